@@ -61,22 +61,25 @@ const (
 
 func (adm *admin) audit(ctx context.Context, after uint64) iter.Seq2[Act, error] {
 	return func(yield func(Act, error) bool) {
-		t := &trailReader{after: after, totals: make(map[int]uint64)}
+		trail := &trailReader{after: after, totals: make(map[int]uint64)}
 		err := adm.cluster.awaitLimits(ctx)
-		for round := 1; err == nil && !t.done; round++ {
+		for round := 1; err == nil && !trail.done; round++ {
 			var page []*pbftv1.Act
-			page, err = adm.askActs(ctx, t, round == listingRounds)
+			page, err = adm.askActs(ctx, trail, round == listingRounds)
 			for _, x := range page {
 				if !yield(actOf(x), nil) {
 					return
 				}
 			}
+
+			// Only consecutive rounds without progress count towards the limit, so the trail may have any length.
 			if len(page) > 0 {
 				round = 0
-			} else if err == nil && !t.done {
+			} else if err == nil && !trail.done {
 				err = adm.cluster.pause(ctx, redialFirst<<round)
 			}
 		}
+
 		if err != nil {
 			yield(Act{}, err)
 		}
@@ -85,34 +88,37 @@ func (adm *admin) audit(ctx context.Context, after uint64) iter.Seq2[Act, error]
 
 // askActs asks all voters for the next page, and returns the acts that they confirm. If last is set, making no progress
 // is an error.
-func (adm *admin) askActs(ctx context.Context, t *trailReader, last bool) ([]*pbftv1.Act, error) {
-	v, err := adm.cluster.votersView()
+func (adm *admin) askActs(ctx context.Context, trail *trailReader, last bool) ([]*pbftv1.Act, error) {
+	view, err := adm.cluster.votersView()
 	if err != nil {
 		return nil, err
 	}
-	in := &pbftv1.ListActsRequest{After: t.after}
+
+	in := &pbftv1.ListActsRequest{After: trail.after}
 	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListActsResponse, error) {
 		return pbftv1.NewClusterServiceClient(conn).ListActs(ctx, in, grpc.MaxCallRecvMsgSize(maxActPageBytes))
 	}
-	l := newListing()
-	p := &actPage{}
-	for a := range clusterview.Poll(ctx, v, ask) {
+
+	replies := newListing()
+	page := &actPage{}
+	for a := range clusterview.Poll(ctx, view, ask) {
 		if status.Code(a.Err) == codes.Unimplemented {
 			a.Err = errNoTrail
 		}
 		if a.Err != nil {
-			if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
+			if err := replies.fail(view.Voters(), a.Replica, a.Err); err != nil {
 				return nil, err
 			}
-		} else if t.add(v.Voters(), p, a.Replica, a.Value) {
+		} else if trail.add(view.Voters(), page, a.Replica, a.Value) {
 			break
 		}
 	}
-	if last && len(p.confirmed) == 0 && !t.done && ctx.Err() == nil {
+
+	if last && len(page.confirmed) == 0 && !trail.done && ctx.Err() == nil {
 		return nil, fmt.Errorf("pbftclient: the audit trail is confirmed only up to act %d: %w",
-			t.after, whyUnconfirmed(v.Voters(), l.failures))
+			trail.after, whyUnconfirmed(view.Voters(), replies.failures))
 	}
-	return p.confirmed, ctx.Err()
+	return page.confirmed, ctx.Err()
 }
 
 var errNoTrail = errors.New("its release has no audit trail: upgrade it")
@@ -145,48 +151,56 @@ type actPage struct {
 
 // add counts a replica's answer, and reports whether there is no need to wait for further answers. Acts are compared
 // one by one, because the last page differs between correct replicas while the trail grows.
-func (t *trailReader) add(voters quorum.Voters, p *actPage, replica int, x *pbftv1.ListActsResponse) bool {
-	if total, ok := t.totals[replica]; !ok || x.GetTotal() < total {
-		t.totals[replica] = x.GetTotal()
+func (t *trailReader) add(voters quorum.Voters, page *actPage, replica int, answer *pbftv1.ListActsResponse) bool {
+	if total, ok := t.totals[replica]; !ok || answer.GetTotal() < total {
+		t.totals[replica] = answer.GetTotal()
 	}
-	acts := x.GetActs()[:min(len(x.GetActs()), maxActsPerPage)]
-	for i, a := range acts {
-		if i == len(p.tallies) {
-			p.tallies = append(p.tallies, quorum.Tally[[sha256.Size]byte]{})
+
+	acts := answer.GetActs()[:min(len(answer.GetActs()), maxActsPerPage)]
+	for i, act := range acts {
+		if i == len(page.tallies) {
+			page.tallies = append(page.tallies, quorum.Tally[[sha256.Size]byte]{})
 		}
-		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(a) // This cannot fail: a was just unmarshalled.
-		if voters.Vouch(p.tallies[i].Add(replica, sha256.Sum256(b))) && i == len(p.confirmed) {
-			p.confirmed = append(p.confirmed, a)
+
+		// An act is accepted only directly after the last confirmed one, so the trail has no gaps.
+		encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(act) // It was just unmarshalled, so this succeeds.
+		same := page.tallies[i].Add(replica, sha256.Sum256(encoded))
+		if voters.Vouch(same) && i == len(page.confirmed) {
+			page.confirmed = append(page.confirmed, act)
 			t.after++
 		}
 	}
-	p.lengths.Add(replica, len(acts))
+	page.lengths.Add(replica, len(acts))
+
+	// The end of the trail takes a quorum, because f+1 voters could be f liars and one that lags. The end of a page
+	// takes only f+1, since the next page continues from there.
 	t.done = voters.Decide(voters.Where(func(i int) bool {
 		total, ok := t.totals[i]
 		return ok && total <= t.after
 	}))
-	return t.done || (len(p.confirmed) > 0 && voters.Vouch(p.lengths.Saying(len(p.confirmed))))
+	return t.done || (len(page.confirmed) > 0 && voters.Vouch(page.lengths.Saying(len(page.confirmed))))
 }
 
 func actOf(x *pbftv1.Act) Act {
-	a := Act{
+	act := Act{
 		Serial: x.GetSerial(), Kind: x.GetKind(), Batch: x.GetBatch(), By: x.GetBy(), Holder: x.GetHolder(),
 		Approvals: x.GetApprovals(), Proposal: x.GetProposal(), Client: x.GetClient(), Changes: []ActChange{},
 		Reason: x.GetReason(),
 	}
+
 	for _, o := range x.GetOrganisations() {
-		if a.Organisations == nil {
-			a.Organisations = map[string]string{}
+		if act.Organisations == nil {
+			act.Organisations = map[string]string{}
 		}
-		a.Organisations[o.GetMember()] = o.GetOrganisation()
+		act.Organisations[o.GetMember()] = o.GetOrganisation()
 	}
 	if x.GetTimeUs() != 0 {
-		a.Time = time.UnixMicro(x.GetTimeUs()).UTC()
+		act.Time = time.UnixMicro(x.GetTimeUs()).UTC()
 	}
 	for _, d := range x.GetChanges() {
-		a.Changes = append(a.Changes, ActChange{Name: d.GetName(), Before: d.GetBefore(), After: d.GetAfter()})
+		act.Changes = append(act.Changes, ActChange{Name: d.GetName(), Before: d.GetBefore(), After: d.GetAfter()})
 	}
-	return a
+	return act
 }
 
 // describeFromTrail describes those enacted changes whose previous settings are known only to the audit trail. If the
@@ -202,6 +216,7 @@ func (adm *admin) describeFromTrail(ctx context.Context, a *agenda, all []Review
 	if len(missing) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	for act, err := range adm.audit(ctx, 0) {

@@ -19,8 +19,10 @@ import (
 // checkWithout refuses a change unless the active voters would still form a quorum without replica i. If removed is
 // set, replica i ceases to be a voter, so the quorum is that of the smaller cluster.
 func (m *members) checkWithout(i int, removed bool) error {
-	voters := quorum.NewVoters(slices.DeleteFunc(slices.Clone(m.Voters), func(k int) bool { return removed && k == i })...)
+	remaining := slices.DeleteFunc(slices.Clone(m.Voters), func(k int) bool { return removed && k == i })
+	voters := quorum.NewVoters(remaining...)
 	up := voters.Where(func(k int) bool { return k != i && m.status[k].takesPart() })
+
 	if n := voters.Len(); n < 4 {
 		return fmt.Errorf("%d replicas would be left, and it takes 4 to tolerate a faulty one: add a replica first", n)
 	}
@@ -39,6 +41,7 @@ func (m *members) checkAdmins(next *config.Config) error {
 	if slices.Equal(next.Admins, m.Config.Admins) || slices.Contains(next.Admins, m.own) {
 		return nil
 	}
+
 	staying := rules.Without(next.Admins, rules.Without(next.Admins, m.Config.Admins))
 	if m.Config.AdminQuorum > 1 && rules.CountAdmins(staying) >= next.AdminQuorum {
 		return nil
@@ -61,6 +64,7 @@ func (m *members) checkSupport(next *config.Config, force bool) error {
 		}
 		return why == ""
 	})
+
 	list := strings.Join(lacking, "; ")
 	switch {
 	case len(lacking) == 0, force && voters.Decide(supporting):
@@ -78,6 +82,7 @@ func (m *members) checkSupport(next *config.Config, force bool) error {
 func (m *members) lacksSupport(i int, next *config.Config) string {
 	newRules := next.RulesVersion > m.Config.RulesVersion
 	newApp := next.AppVersion > m.Config.AppVersion
+
 	switch s := m.status[i]; {
 	case next.Nodes[i].Key != m.Config.Nodes[i].Key: // A faulty replica must not be able to block its own removal.
 		return ""
@@ -97,6 +102,7 @@ func (m *members) lacksSupport(i int, next *config.Config) string {
 // checkRemaining refuses a change that takes a replica out of service, unless the remaining replicas form a quorum.
 // That must also hold in each later epoch in which a replica leaves.
 func (m *members) checkRemaining(next *config.Config) error {
+	// The departures are played through on a copy, so that each check allows for the replicas that went before.
 	later := members{Latest: new(*m.Latest), status: slices.Clone(m.status)}
 	takeOut := func(i int, removed bool) error {
 		err := later.checkWithout(i, removed)
@@ -104,17 +110,22 @@ func (m *members) checkRemaining(next *config.Config) error {
 		later.status[i] = ReplicaStatus{}
 		return err
 	}
+
 	for i, old := range m.Config.Nodes {
-		n := next.Nodes[i]
-		s := m.status[i].Claim
-		staysUp := n.Addr() == old.Addr() && n.PeerPort == old.PeerPort && n.Key == s.GetNextKey() && m.status[i].takesPart()
-		if old.Removed || n == old || staysUp {
+		node := next.Nodes[i]
+		claim := m.status[i].Claim
+
+		// A running replica that only changes to the key that it has prepared remains in service.
+		samePlace := node.Addr() == old.Addr() && node.PeerPort == old.PeerPort
+		staysUp := samePlace && node.Key == claim.GetNextKey() && m.status[i].takesPart()
+		if old.Removed || node == old || staysUp {
 			continue
 		}
-		if err := takeOut(i, n.Removed); err != nil {
+		if err := takeOut(i, node.Removed); err != nil {
 			return err
 		}
 	}
+
 	for _, i := range founding.Owners(next).Leavers() {
 		if err := takeOut(i, true); err != nil {
 			return err
@@ -127,19 +138,21 @@ func (m *members) checkRemaining(next *config.Config) error {
 // reason to refuse the change, because a replica in the wrong hands could then keep its key for ever.
 func (m *members) keyWarnings(next *config.Config) (lines []string) {
 	for i, old := range m.Config.Nodes[:min(len(m.Config.Nodes), len(next.Nodes))] {
-		n := next.Nodes[i]
-		s := m.status[i].Claim
-		if n.Removed || old.Removed || n.Key == old.Key || n.Addr() != old.Addr() || n.Key == s.GetNextKey() {
+		node := next.Nodes[i]
+		claim := m.status[i].Claim
+		rekeyedInPlace := !node.Removed && !old.Removed && node.Key != old.Key && node.Addr() == old.Addr()
+		if !rekeyedInPlace || node.Key == claim.GetNextKey() {
 			continue
 		}
+
 		why := `it says that it has no next key, which "pbft member rekey" creates on its host`
 		switch {
-		case s == nil:
+		case claim == nil:
 			why = "it does not answer, so this cannot be checked"
-		case s.GetNextKeyError() != "":
-			why = fmt.Sprintf("it says that it cannot read its next key: %.300q", s.GetNextKeyError())
-		case s.GetNextKey() != "":
-			why = fmt.Sprintf("it says that its next key is %.100q", s.GetNextKey())
+		case claim.GetNextKeyError() != "":
+			why = fmt.Sprintf("it says that it cannot read its next key: %.300q", claim.GetNextKeyError())
+		case claim.GetNextKey() != "":
+			why = fmt.Sprintf("it says that its next key is %.100q", claim.GetNextKey())
 		}
 		lines = append(lines, fmt.Sprintf("warning: replica %d will stop unless its operator gives it the new key first; %s",
 			i, why))

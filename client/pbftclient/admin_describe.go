@@ -17,36 +17,40 @@ const unknownGrant = "replace the name's current grant, if it has one: the repli
 
 // describeGrant describes a grant or a revocation. The argument now is the name's current grant, or zero if it has
 // none.
-func describeGrant(g *Grant, now GrantInfo) []string {
-	key := crypto.FormatPublicKey(g.Key[:])
-	lines := []string{"revoke all rights of " + quoteName(g.Name)}
-	if g.Rights != 0 {
+func describeGrant(grant *Grant, now GrantInfo) []string {
+	key := crypto.FormatPublicKey(grant.Key[:])
+	lines := []string{"revoke all rights of " + quoteName(grant.Name)}
+	if grant.Rights != 0 {
 		lines[0] = fmt.Sprintf("grant %s the rights %s and %d client ids, with the key %s",
-			quoteName(g.Name), g.Rights, g.IDs, key)
+			quoteName(grant.Name), grant.Rights, grant.IDs, key)
 	}
-	if g.Rights&RightAdmin != 0 {
+
+	if grant.Rights&RightAdmin != 0 {
 		// The grant outlasts the present quorum, so both cases matter.
 		lines = append(lines, "while admin_quorum is 1, let it "+founding.HolderPower, fmt.Sprintf("with a higher "+
-			"quorum, let it grant all rights but admin to new names, with up to %d further client ids", g.IDs))
+			"quorum, let it grant all rights but admin to new names, with up to %d further client ids", grant.IDs))
 		if now.Name != "" {
 			lines = append(lines, "let it act as any client that this name has granted before")
 		}
 	}
+
 	switch {
-	case now.Name == "" || g.Rights == 0:
+	case now.Name == "" || grant.Rights == 0:
 	case now.Key == "":
 		lines = append(lines, "reuse a name that was revoked: the holder of the key could act as that client")
 	case now.Key != key:
 		lines = append(lines, fmt.Sprintf("replace the name's current key %s: the holder of the new one could act as that "+
 			"client", now.Key))
 	}
+
 	switch {
-	case now.Rights == 0 || g.Rights == 0:
-	case now.Rights == g.Rights && now.IDs == g.IDs:
+	case now.Rights == 0 || grant.Rights == 0:
+	case now.Rights == grant.Rights && now.IDs == grant.IDs:
 		lines = append(lines, "keep its current rights and number of client ids")
 	default:
 		lines = append(lines, fmt.Sprintf("replace its current rights %s and %d client ids", now.Rights, now.IDs))
 	}
+
 	if now.Manager != "" {
 		lines = append(lines, "take the name away from "+quoteName(now.Manager)+", which has managed it so far")
 	}
@@ -55,10 +59,11 @@ func describeGrant(g *Grant, now GrantInfo) []string {
 
 // quoteName quotes a client's name. A name that is not ASCII could imitate another, so it is also shown with escapes.
 func quoteName(name string) string {
-	if quoted, ascii := strconv.Quote(name), strconv.QuoteToASCII(name); quoted != ascii {
+	quoted := strconv.Quote(name)
+	if ascii := strconv.QuoteToASCII(name); quoted != ascii {
 		return quoted + " (" + ascii + ")"
 	}
-	return strconv.Quote(name)
+	return quoted
 }
 
 // describeChange describes the differences between two configurations. If from is nil, it lists every shared value of
@@ -71,6 +76,7 @@ func describeChange(from, to *config.Config) []string {
 		}
 		return lines
 	}
+
 	lines := founding.Difference(from, to)
 	if len(lines) == 0 {
 		return []string{"keep the configuration as it is"}

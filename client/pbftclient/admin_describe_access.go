@@ -27,20 +27,23 @@ func spacesOf(ctx context.Context, v *clusterview.View) spaceSource {
 }
 
 // describeAccess lists the spaces over which a grant gives power, including those in open proposals.
-func describeAccess(g *Grant, spaces spaceSource, grants grantSource, proposals []Proposal) (lines []string) {
-	if g.Rights&(RightSubmit|RightAdmin) == 0 {
+func describeAccess(grant *Grant, spaces spaceSource, grants grantSource, proposals []Proposal) (lines []string) {
+	if grant.Rights&(RightSubmit|RightAdmin) == 0 {
 		return nil
 	}
+
+	// A holder of the admin right also reaches spaces through the names that it manages, whose keys it can replace.
 	all, err := spaces()
 	var others []GrantInfo
-	if g.Rights&RightAdmin != 0 && len(all) > 0 {
+	if grant.Rights&RightAdmin != 0 && len(all) > 0 {
 		others, err = grants()
 	}
 	if err != nil {
 		lines = append(lines, "let it write to any space that lists the name: the replicas have not confirmed which do")
 	}
+
 	describe := func(s *Space, condition string) {
-		if slices.Contains(s.Writers, g.Name) {
+		if slices.Contains(s.Writers, grant.Name) {
 			line := "let it change and delete all keys in the space " + quoteName(s.Prefix)
 			if s.Compact {
 				line += ", compact everybody's history and raise the revision"
@@ -48,11 +51,12 @@ func describeAccess(g *Grant, spaces spaceSource, grants grantSource, proposals 
 			lines = append(lines, line+", "+condition)
 		}
 		for _, other := range others {
-			if other.Manager == g.Name && slices.Contains(s.Writers, other.Name) {
+			if other.Manager == grant.Name && slices.Contains(s.Writers, other.Name) {
 				lines = append(lines, "let it manage "+quoteName(other.Name)+", a writer of the space "+quoteName(s.Prefix))
 			}
 		}
 	}
+
 	for _, s := range all {
 		describe(&s.Space, "because that space already lists the name")
 	}

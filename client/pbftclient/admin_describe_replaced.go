@@ -19,6 +19,7 @@ func compareGrants(now GrantInfo, g *Grant) (lines []string) {
 		lines = append(lines, "warning: any clients that "+quoteName(g.Name)+` has granted keep their rights; `+
 			`review them with "pbft grants"`)
 	}
+
 	if now.Name == "" || g.Rights == 0 {
 		return lines
 	}

@@ -27,45 +27,48 @@ type forecast struct {
 	outdated          bool   // outdated is set if the replica's release does not support rehearsals.
 }
 
-func (adm *admin) dryRun(ctx context.Context, p *Plan) (Effect, error) {
-	if done, err := adm.checkPlan(p); done {
+func (adm *admin) dryRun(ctx context.Context, plan *Plan) (Effect, error) {
+	if done, err := adm.checkPlan(plan); done {
 		return Effect{}, err
 	}
-	if err := adm.checkPremise(ctx, p.premise); err != nil {
+	if err := adm.checkPremise(ctx, plan.premise); err != nil {
 		return Effect{}, err
 	}
 
-	f, err := withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (forecast, error) {
-		return rehearse(ctx, v, p.note.Wrap(p.op))
+	predicted, err := withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (forecast, error) {
+		return rehearse(ctx, v, plan.note.Wrap(plan.op))
 	})
 	switch {
 	case err != nil:
 		return Effect{}, err
-	case f.denial != "":
-		return Effect{}, &RefusedError{Reason: "UNAUTHENTICATED", Message: f.denial}
-	case f.rejection != "":
-		return Effect{}, &RejectedError{f.rejection}
-	case f.needed == 0:
-		return Effect{Unchecked: f.outdated}, nil
+	case predicted.denial != "":
+		return Effect{}, &RefusedError{Reason: "UNAUTHENTICATED", Message: predicted.denial}
+	case predicted.rejection != "":
+		return Effect{}, &RejectedError{predicted.rejection}
+	case predicted.needed == 0:
+		return Effect{Unchecked: predicted.outdated}, nil
 	}
-	w := &Waiting{Approvals: f.approvals, Needed: f.needed}
-	if p.Proposal != nil {
-		w.ID = p.Proposal.ID
+
+	w := &Waiting{Approvals: predicted.approvals, Needed: predicted.needed}
+	if plan.Proposal != nil {
+		w.ID = plan.Proposal.ID
 	}
 	return Effect{Waiting: w}, nil
 }
 
 // rehearse returns the forecast that f+1 voters make for an operation. If f+1 voters run a release that does not
 // support rehearsals, it reports that only if no f+1 others agree on an actual forecast.
-func rehearse(ctx context.Context, v *clusterview.View, op []byte) (forecast, error) {
-	if err := v.Resolve(ctx, clusterview.ResolveTimeout); err != nil {
+func rehearse(ctx context.Context, view *clusterview.View, op []byte) (forecast, error) {
+	if err := view.Resolve(ctx, clusterview.ResolveTimeout); err != nil {
 		return forecast{}, err
 	}
-	if err := needQuorum(v); errors.Is(err, ErrRefused) {
+	if err := needQuorum(view); errors.Is(err, ErrRefused) {
 		return forecast{denial: err.Error()}, nil
 	} else if err != nil {
 		return forecast{}, err
 	}
+
+	// A refusal and a lack of support count as forecasts, so that they too are believed only from f+1 voters.
 	query := func(ctx context.Context, g grpc.ClientConnInterface) (forecast, error) {
 		r, err := pbftv1.NewRehearsalServiceClient(g).Rehearse(ctx, &pbftv1.RehearseRequest{Operation: op})
 		switch {
@@ -76,21 +79,29 @@ func rehearse(ctx context.Context, v *clusterview.View, op []byte) (forecast, er
 		}
 		return forecast{rejection: r.GetRejection(), approvals: int(r.GetApprovals()), needed: int(r.GetNeeded())}, err
 	}
+
 	for round := 1; ; round++ {
 		var tally quorum.Tally[forecast]
-		d := &quorum.Disagreement{Needed: v.Voters().Witnesses()}
-		for a := range clusterview.Poll(ctx, v, query) {
+		disagreement := &quorum.Disagreement{Needed: view.Voters().Witnesses()}
+		for a := range clusterview.Poll(ctx, view, query) {
 			if a.Err != nil {
-				d.Failures = append(d.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
-			} else if v.Voters().Vouch(tally.Add(a.Replica, a.Value)) && !a.Value.outdated {
+				disagreement.Failures = append(disagreement.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
+				continue
+			}
+
+			same := tally.Add(a.Replica, a.Value)
+			if view.Voters().Vouch(same) && !a.Value.outdated {
 				return a.Value, nil
 			}
 		}
-		if f, ok := tally.Agreed(v.Voters()); ok {
+
+		if f, ok := tally.Agreed(view.Voters()); ok {
 			return f, nil
 		}
+
+		// Correct replicas can differ while some have executed more than others, so another round may agree.
 		if round == rehearsalRounds || sleep(ctx, changePause) != nil {
-			return forecast{}, cmp.Or(context.Cause(ctx), error(d))
+			return forecast{}, cmp.Or(context.Cause(ctx), error(disagreement))
 		}
 	}
 }
@@ -110,22 +121,24 @@ func (adm *admin) dryRunHandOver(ctx context.Context) (Handover, error) {
 		if err != nil {
 			return Handover{}, err
 		}
+
 		voters := slices.Collect(v.Voters().All())
-		h := Handover{From: old, To: Lead{
+		handover := Handover{From: old, To: Lead{
 			View:    old.View + 1,
 			Primary: voters[(slices.Index(voters, old.Primary)+1)%len(voters)],
 		}}
+
 		primary := pbftv1.NewRehearsalServiceClient(v.Conns[old.Primary])
 		_, err = primary.RehearseHandOver(ctx, &pbftv1.RehearseHandOverRequest{View: old.View})
 		switch status.Code(err) {
 		case codes.OK:
 		case codes.Unimplemented:
-			h.Unchecked = true
+			handover.Unchecked = true
 		case codes.DeadlineExceeded, codes.Canceled:
 			return Handover{}, fmt.Errorf("replica %d, the primary, did not answer in time", old.Primary)
 		default:
 			return Handover{}, handoverError(old, err)
 		}
-		return h, nil
+		return handover, nil
 	})
 }

@@ -39,11 +39,13 @@ func AddReplica(addr, key string, peerPort int) Edit {
 		if i := m.joining(); i >= 0 {
 			return fmt.Errorf("replica %d has no vote yet: start it, and wait until \"pbft member list\" shows that it votes", i)
 		}
+
 		next := p.After
 		node, err := parseNode(next, addr, key, peerPort)
 		if err != nil {
 			return err
 		}
+
 		i := slices.IndexFunc(next.Nodes, func(n config.Node) bool { return n.Removed })
 		if i < 0 {
 			i = len(next.Nodes)
@@ -76,6 +78,7 @@ func ReplaceReplica(index int, addr, key string, peerPort int) Edit {
 		if err != nil {
 			return err
 		}
+
 		if peerPort == 0 && node.Port == old.Port {
 			node.PeerPort = old.PeerPort
 		}
@@ -90,27 +93,30 @@ func ReplaceReplica(index int, addr, key string, peerPort int) Edit {
 // overrides whatever the replica reports, because the replica may be in the hands of a thief.
 func ChangeKey(index int, key string) Edit {
 	return editReplica(index, func(m *members, p *Plan) error {
-		s := &m.status[index]
-		reported := s.Claim.GetNextKey()
+		replica := &m.status[index]
+		reported := replica.Claim.GetNextKey()
 		switch {
 		case key != "":
-		case s.Claim.GetNextKeyError() != "":
+		case replica.Claim.GetNextKeyError() != "":
 			return fmt.Errorf("replica %d cannot read its next key: %s\nits operator must repair that file first",
-				index, escape.Printable(s.Claim.GetNextKeyError()))
-		case s.Err != nil:
+				index, escape.Printable(replica.Claim.GetNextKeyError()))
+		case replica.Err != nil:
 			return fmt.Errorf("replica %d does not answer, so its next key is unknown: %s\nstart it; "+
 				"if it has lost its key, make a new one on its host and run \"pbft member key %[1]d KEY\"",
-				index, escape.Printable(s.Err.Error()))
+				index, escape.Printable(replica.Err.Error()))
 		case reported == "":
 			return fmt.Errorf("replica %d has no next key: run \"pbft member rekey\" on its host", index)
 		}
+
 		next, err := parseKey(p.After, cmp.Or(key, reported))
 		if err != nil {
 			return err
 		}
 		p.After.Nodes[index].Key = next
 		p.NeedsStart = reported != next
-		if !p.NeedsStart && s.takesPart() && keepsProofs(s.Claim) {
+
+		// A replica that switches keys while it runs is never missing, so the others need not form a quorum without it.
+		if !p.NeedsStart && replica.takesPart() && keepsProofs(replica.Claim) {
 			return nil
 		}
 		return m.checkWithout(index, false)
@@ -146,21 +152,26 @@ func editReplica(index int, apply func(*members, *Plan) error) Edit {
 }
 
 // parseNode parses the address and the key of a new replica. A peerPort of 0 selects the default.
-func parseNode(c *config.Config, addr, key string, peerPort int) (n config.Node, err error) {
+func parseNode(c *config.Config, addr, key string, peerPort int) (node config.Node, err error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		host, port = strings.Trim(addr, "[]"), strconv.Itoa(defaultPort)
+		host = strings.Trim(addr, "[]")
+		port = strconv.Itoa(defaultPort)
 	}
-	n.Port, err = strconv.Atoi(port)
+	node.Port, err = strconv.Atoi(port)
 	if err != nil || host == "" {
-		return n, invalidf("the address must be HOST or HOST:PORT, got %q", addr)
+		return node, invalidf("the address must be HOST or HOST:PORT, got %q", addr)
 	}
-	n.Host, n.PeerPort = strings.TrimSuffix(strings.ToLower(host), "."), cmp.Or(peerPort, n.Port+peerPortOffset)
+	node.PeerPort = cmp.Or(peerPort, node.Port+peerPortOffset)
+
+	// Addresses are compared as text, so each host must have a single spelling.
+	node.Host = strings.TrimSuffix(strings.ToLower(host), ".")
 	if ip, err := netip.ParseAddr(host); err == nil {
-		n.Host = ip.Unmap().String()
+		node.Host = ip.Unmap().String()
 	}
-	n.Key, err = parseKey(c, key)
-	return n, err
+
+	node.Key, err = parseKey(c, key)
+	return node, err
 }
 
 // parseKey parses a key for a replica, which no other replica may have.
@@ -169,6 +180,7 @@ func parseKey(c *config.Config, text string) (string, error) {
 	if err != nil {
 		return "", invalidf("the key is %w", err)
 	}
+
 	key := crypto.FormatPublicKey(public)
 	if i := slices.IndexFunc(c.Nodes, func(n config.Node) bool { return n.Key == key }); i >= 0 {
 		return "", fmt.Errorf("the key already belongs to replica %d, and every replica needs a key of its own", i)

@@ -73,6 +73,7 @@ func NewKey(file, name string) (public string, err error) {
 	if err := request.CheckClient(name); err != nil {
 		return "", markedError{error: err, mark: ErrInvalid}
 	}
+
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return "", err
 	}
@@ -96,12 +97,14 @@ func askGrants(ctx context.Context, v *clusterview.View) (all []GrantInfo, err e
 	for after := ""; ; after = all[len(all)-1].Name {
 		page, err := clusterview.AskAgreed(ctx, v, listGrants(after))
 		d, disagreed := errors.AsType[*quorum.Disagreement](err)
-		if disagreed && v.Voters().Decide(d.Failed(func(err error) bool { return errors.Is(err, clusterview.ErrDenied) })) {
+		isDenial := func(err error) bool { return errors.Is(err, clusterview.ErrDenied) }
+		if disagreed && v.Voters().Decide(d.Failed(isDenial)) {
 			err = markedError{error: err, mark: ErrRefused}
 		}
 		if err != nil {
 			return nil, err
 		}
+
 		if len(page.GetGrants()) == 0 {
 			return all, nil
 		}
@@ -136,6 +139,7 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 	if adm.o.Signer == nil {
 		return nil, errNoKey
 	}
+
 	useDefault := g.IDs == 0 && g.Rights != 0
 	if useDefault {
 		g.IDs = defaultIDs
@@ -146,6 +150,8 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 	if err := rules.CheckNames(organisation); err != nil && organisation != "" && organisation != rules.Nobody {
 		return nil, markedError{error: err, mark: ErrInvalid}
 	}
+
+	// The client knows whether several administrators must approve only once it has heard from the cluster.
 	if err := adm.cluster.awaitLimits(ctx); err != nil {
 		return nil, err
 	}
@@ -153,34 +159,44 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 	if several && useDefault && g.Rights&RightAdmin != 0 {
 		g.IDs = holderIDs
 	}
-	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
-		ctx, cancel := clusterview.WithTrips(ctx, lookupTimeout, clusterview.AskTrips, v.Dialer.Pool.RoundTrip)
+
+	return withView(ctx, adm.cluster, func(ctx context.Context, view *clusterview.View) (*Plan, error) {
+		ctx, cancel := clusterview.WithTrips(ctx, lookupTimeout, clusterview.AskTrips, view.Dialer.Pool.RoundTrip)
 		defer cancel()
-		p := &Plan{Grant: &g, Replica: -1, note: request.Note{Organisation: organisation}}
+
+		plan := &Plan{Grant: &g, Replica: -1, note: request.Note{Organisation: organisation}}
 		wanted := GrantInfo{Name: g.Name, Key: crypto.FormatPublicKey(g.Key[:]), Rights: g.Rights, IDs: g.IDs}
-		now, witnesses := lookUpGrant(ctx, v, wanted)
+		now, witnesses := lookUpGrant(ctx, view, wanted)
 		wanted.Organisation = cmp.Or(organisation, now.Organisation)
-		if several && g.Rights != 0 && now == wanted && v.Voters().Decide(witnesses) && isAdmin(v) {
-			p.Unneeded = true
-			return p, nil
+
+		// Skipping the request takes a quorum's word, because f+1 voters may include one that has missed a revocation.
+		alreadyGranted := g.Rights != 0 && now == wanted && view.Voters().Decide(witnesses)
+		if several && alreadyGranted && isAdmin(view) {
+			plan.Unneeded = true
+			return plan, nil
 		}
-		p.Changes, p.op = describeGrant(&g, now), g.AppendOp(nil)
-		owners := v.Found.Owners()
+
+		plan.Changes = describeGrant(&g, now)
+		plan.op = g.AppendOp(nil)
+
+		// A name without a current organisation goes to the caller's by default, and the description must say so.
+		owners := view.Found.Owners()
 		if organisation == "" && now.Organisation != rules.Nobody && !owners.Has(now.Organisation) {
-			wanted.Organisation = owners[publicKey(v.Dialer.Key)]
+			wanted.Organisation = owners[publicKey(view.Dialer.Key)]
 		}
-		p.Changes = append(p.Changes, describeOwner(&g, wanted.Organisation, now)...)
+		plan.Changes = append(plan.Changes, describeOwner(&g, wanted.Organisation, now)...)
+
 		var open []Proposal
-		if several && g.Rights != 0 && isAdmin(v) {
+		if several && g.Rights != 0 && isAdmin(view) {
 			open, _ = adm.proposals(ctx, false) // If this fails, the other approvers still see the proposed spaces.
 		}
-		p.Changes = slices.Concat(p.Changes, describeAccess(&g, spacesOf(ctx, v), grantsOf(ctx, v), open),
+		plan.Changes = slices.Concat(plan.Changes, describeAccess(&g, spacesOf(ctx, view), grantsOf(ctx, view), open),
 			nameWarnings(&g, wanted.Organisation, owners), adviseUpdate(compareGrants(now, &g)))
 		if witnesses == 0 && g.Rights != 0 {
-			p.Changes = append(p.Changes, fmt.Sprintf("warning: the rights %s and %d client ids %s",
+			plan.Changes = append(plan.Changes, fmt.Sprintf("warning: the rights %s and %d client ids %s",
 				g.Rights, g.IDs, unknownGrant))
 		}
-		return p, nil
+		return plan, nil
 	})
 }
 
@@ -193,34 +209,38 @@ func isAdmin(v *clusterview.View) bool {
 // lookUpGrant returns the current grant for wanted.Name, or zero if there is none, and the f+1 or more voters that
 // report it. If that grant equals wanted, it waits until a quorum reports it. witnesses is empty if the grant could not
 // be determined, for example because the key lacks RightRead.
-func lookUpGrant(ctx context.Context, v *clusterview.View, wanted GrantInfo) (now GrantInfo, witnesses quorum.Set) {
-	if v.Resolve(ctx, clusterview.AskTimeout) != nil {
+func lookUpGrant(ctx context.Context, view *clusterview.View, wanted GrantInfo) (now GrantInfo, witnesses quorum.Set) {
+	if view.Resolve(ctx, clusterview.AskTimeout) != nil {
 		return now, 0
 	}
+
 	_, last := utf8.DecodeLastRuneInString(wanted.Name)
 	query := listGrants(wanted.Name[:len(wanted.Name)-last]) // Start listing shortly before the name.
 	ask := func(ctx context.Context, i int) (GrantInfo, error) {
-		page, err := clusterview.AskOne(ctx, v, i, query)
+		page, err := clusterview.AskOne(ctx, view, i, query)
 		list := page.GetGrants()
 		if k := slices.IndexFunc(list, func(x *pbftv1.Grant) bool { return x.GetName() == wanted.Name }); k >= 0 {
 			return grantInfo(list[k]), nil
 		}
+
+		// A full page that ends before the name does not show that the name has no grant.
 		if len(list) >= grantsPerPage && list[len(list)-1].GetName() < wanted.Name {
 			err = errors.New("the name is not on the first page")
 		}
 		return GrantInfo{}, err
 	}
+
 	var tally quorum.Tally[GrantInfo]
-	for a := range quorum.Poll(ctx, v.Voters(), ask) {
+	for a := range quorum.Poll(ctx, view.Voters(), ask) {
 		if a.Err != nil {
 			continue
 		}
-		if same := tally.Add(a.Replica, a.Value); v.Voters().Vouch(same) {
+		if same := tally.Add(a.Replica, a.Value); view.Voters().Vouch(same) {
 			now = a.Value
 			witnesses = same
 			wanted.Organisation = a.Value.Organisation
 		}
-		if witnesses != 0 && (now != wanted || v.Voters().Decide(witnesses)) {
+		if witnesses != 0 && (now != wanted || view.Voters().Decide(witnesses)) {
 			break
 		}
 	}

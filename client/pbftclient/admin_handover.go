@@ -42,13 +42,17 @@ func (adm *admin) handOver(ctx context.Context) (Lead, error) {
 		if err != nil {
 			return Lead{}, err
 		}
-		r, err := pbftv1.NewHandoverServiceClient(v.Conns[old.Primary]).HandOver(ctx, &pbftv1.HandOverRequest{View: old.View})
+
+		primary := pbftv1.NewHandoverServiceClient(v.Conns[old.Primary])
+		r, err := primary.HandOver(ctx, &pbftv1.HandOverRequest{View: old.View})
 		switch {
 		case err != nil:
 			return Lead{}, handoverError(old, err)
 		case agreed:
 			return awaitViewAfter(ctx, v, old) // The old primary may have lied.
 		}
+
+		// The other replicas do not accept this key, so the primary's word is all that there is.
 		return Lead{View: r.GetView(), Primary: int(r.GetPrimary())}, nil
 	})
 }
@@ -58,6 +62,7 @@ func handoverError(old Lead, err error) error {
 	because := func(why string) error {
 		return fmt.Errorf("replica %d, the primary, does not hand over: %s", old.Primary, why)
 	}
+
 	why := clusterview.Describe(err)
 	switch status.Code(err) {
 	case codes.DeadlineExceeded, codes.Canceled:
@@ -94,6 +99,7 @@ func findPrimary(ctx context.Context, v *clusterview.View) (found Lead, agreed b
 	if err := v.Resolve(ctx, clusterview.AskTimeout); err != nil {
 		return Lead{}, false, err
 	}
+
 	found, err = agreedLead(ctx, v)
 	switch {
 	case err != nil && ctx.Err() == nil:
@@ -118,6 +124,8 @@ func findOwnPrimary(ctx context.Context, v *clusterview.View, disagreement error
 			outdated = outdated.With(i)
 		}
 	}
+
+	// If no replica refuses the key, it is not a replica's own, and there is no reason to settle for one answer.
 	if denied == nil && v.Voters().Vouch(outdated) {
 		return Lead{}, fmt.Errorf("%d replicas run a release without this command: "+
 			"upgrade them, or restart the primary, which also hands over", outdated.Len())
@@ -125,6 +133,7 @@ func findOwnPrimary(ctx context.Context, v *clusterview.View, disagreement error
 	if denied == nil {
 		return Lead{}, fmt.Errorf("cannot tell which replica is the primary: %w", disagreement)
 	}
+
 	for i, a := range answers {
 		switch {
 		case a.Err != nil:
@@ -134,6 +143,7 @@ func findOwnPrimary(ctx context.Context, v *clusterview.View, disagreement error
 			denied = fmt.Errorf("only replica %d accepts it, and the primary is replica %d", i, a.Value.Primary)
 		}
 	}
+
 	err := fmt.Errorf("handover needs an administrator's key or the primary's own: %w", denied)
 	return Lead{}, markedError{error: err, mark: ErrRefused}
 }

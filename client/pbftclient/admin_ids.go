@@ -29,8 +29,9 @@ func (adm *admin) operationID(ctx context.Context) (string, error) {
 
 // idFor returns the preferred client id for a kind of request, according to what the client already knows.
 func (adm *admin) idFor(kind request.Kind) string {
-	x := adm.ids.standing()
-	if adm.o.Signer != nil && (x.several || adm.spent.Load() || (kind == request.KindConfig && !x.unowned)) {
+	known := adm.ids.standing()
+	needsOwnID := known.several || adm.spent.Load() || (kind == request.KindConfig && !known.unowned)
+	if adm.o.Signer != nil && needsOwnID {
 		return request.AdminID(adm.o.ownKey())
 	}
 	return request.AdminClient
@@ -38,10 +39,14 @@ func (adm *admin) idFor(kind request.Kind) string {
 
 // submit orders an operation under the name "admin", and waits for its result.
 func (adm *admin) submit(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
+	// A key revokes its own name under a special id, which a thief who has the key cannot use for anything else.
 	if s := adm.revocationSession(ctx, op, kind); s != nil {
 		a := s.attemptAlone(ctx, uint64(time.Now().UnixMicro()), op, kind)
 		return a.result, a.err
 	}
+
+	// The name "admin" may have no room for this key's own id. An administrative request must get through even then,
+	// either marked as a rescue or under the shared id.
 	id, number, err := adm.chooseNumber(ctx, kind)
 	switch {
 	case err != nil, kind != request.KindConfig, adm.hasRoomFor(ctx, id):
@@ -51,14 +56,16 @@ func (adm *admin) submit(ctx context.Context, op []byte, kind request.Kind) (Res
 		id = request.AdminClient
 		number, err = adm.ids.freeNumber(ctx, id, minSpread)
 	}
-	x := adm.ids.standing() // A key without any rights cannot learn the version.
-	tooEarly := x.unowned || (x.version > 0 && x.version < rules.RightsSince)
+
+	known := adm.ids.standing() // A key without any rights cannot learn the version.
+	tooEarly := known.unowned || (known.version > 0 && known.version < rules.RightsSince)
 	if request.Lacks(err, request.RightAdmin) && kind == request.KindConfig && tooEarly {
 		err = fmt.Errorf("%w; a client can revoke its own name only from rules_version %d on", err, rules.RightsSince)
 	}
 	if err != nil {
 		return Result{}, err
 	}
+
 	s, err := adm.ids.Session(id)
 	if err != nil {
 		return Result{}, err
@@ -76,6 +83,7 @@ func (adm *admin) revocationSession(ctx context.Context, op []byte, kind request
 	if x := adm.ids.standing(); x.listed || x.version < rules.RightsSince {
 		return nil
 	}
+
 	id := request.RevocationID(adm.o.ownKey(), g.Name)
 	if _, err := adm.ids.nextNumber(ctx, id); err != nil { // The replicas answer only if the name belongs to this key.
 		return nil
@@ -90,6 +98,7 @@ func (adm *admin) chooseNumber(ctx context.Context, kind request.Kind) (id strin
 		refused, ok := errors.AsType[*RefusedError](err)
 		return ok && refused.Reason == "INVALID" && adm.o.Signer != nil
 	}
+
 	// A new client does not know the right id until it has heard from the cluster, which happens while it asks for the
 	// number. Guessing the id saves a round trip.
 	id = adm.idFor(kind)
@@ -101,6 +110,7 @@ func (adm *admin) chooseNumber(ctx context.Context, kind request.Kind) (id strin
 		id = right
 		number, err = adm.ids.freeNumber(ctx, id, minSpread)
 	}
+
 	// Under version 0 of the rules, another administrator and a faulty replica may have colluded to use up this id's
 	// numbers. The spare id is derived from a secret, so nobody else can predict it and use up its numbers too.
 	if usedUp() {
@@ -117,12 +127,13 @@ func (adm *admin) chooseNumber(ctx context.Context, kind request.Kind) (id strin
 
 // hasRoomFor reports whether the cluster is known to have an entry, or room for one, for an id under the name "admin".
 func (adm *admin) hasRoomFor(ctx context.Context, id string) bool {
-	x := adm.ids.standing()
+	known := adm.ids.standing()
 	most := request.MaxHolderPool - 1
-	if id == request.AdminClient || x.several || (x.listed && x.version >= rules.RightsSince) {
+	if id == request.AdminClient || known.several || (known.listed && known.version >= rules.RightsSince) {
 		return true
 	}
-	if x.listed {
+
+	if known.listed {
 		most = listedAdminIDs
 	}
 	ids, err := adm.ids.IDs(ctx, request.AdminClient)
@@ -139,8 +150,12 @@ func (adm *admin) canRescue(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
+
 	next := *m.Config
 	next.RulesVersion = rules.RightsSince
+
+	// A refusal shows that the shared id cannot be used either.
 	_, err = adm.ids.freeNumber(ctx, request.AdminClient, minSpread)
-	return m.checkSupport(&next, errors.As(err, new(*RefusedError))) == nil
+	noAlternative := errors.As(err, new(*RefusedError))
+	return m.checkSupport(&next, noAlternative) == nil
 }

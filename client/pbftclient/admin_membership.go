@@ -57,31 +57,34 @@ func (adm *admin) membership(ctx context.Context) (*Membership, error) {
 		if err != nil {
 			return nil, err
 		}
-		x := &Membership{
+
+		result := &Membership{
 			Epoch: m.Epoch, BeginsAfter: m.BeginsAfter, Pending: m.Pending, Voters: m.Voters,
 			MaxFaulty: protocol.MaxFaulty(len(m.Voters)), Config: m.Config, Unconfirmed: v.Unconfirmed,
 		}
 		for i, n := range m.Config.Nodes {
 			if !n.Removed {
-				x.Replicas = append(x.Replicas, m.status[i])
+				result.Replicas = append(result.Replicas, m.status[i])
 			}
 		}
-		return x, nil
+		return result, nil
 	})
 }
 
 // askMembers asks the replicas for their configuration and status, and waits up to timeout for a quorum. It also
 // succeeds without a quorum if f+1 voters agree, so the caller must check v.Unconfirmed.
-func askMembers(ctx context.Context, v *clusterview.View, timeout time.Duration) (*members, error) {
-	if err := v.Resolve(ctx, timeout); err != nil {
+func askMembers(ctx context.Context, view *clusterview.View, timeout time.Duration) (*members, error) {
+	if err := view.Resolve(ctx, timeout); err != nil {
 		return nil, err
 	}
-	m := &members{status: askReplicas(ctx, v), own: publicKey(v.Dialer.Key)}
+	m := &members{status: askReplicas(ctx, view), own: publicKey(view.Dialer.Key)}
+
 	// Until the members change for the first time, their addresses come from the configuration files of the running
 	// replicas. If a running replica was too slow for the first attempt, ask again and wait for it.
-	for i, x := range v.Found.Responses {
-		if x == nil && m.status[i].Err == nil && !v.Known.Changed() && v.Unconfirmed == nil {
-			if err := v.ResolveWith(ctx, timeout, clusterview.AskTimeout); err != nil {
+	for i, response := range view.Found.Responses {
+		wasSlow := response == nil && m.status[i].Err == nil
+		if wasSlow && !view.Known.Changed() && view.Unconfirmed == nil {
+			if err := view.ResolveWith(ctx, timeout, clusterview.AskTimeout); err != nil {
 				return nil, err
 			}
 			break
@@ -90,23 +93,28 @@ func askMembers(ctx context.Context, v *clusterview.View, timeout time.Duration)
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return nil, context.Cause(ctx)
 	}
-	latest, err := v.Found.Latest()
+
+	latest, err := view.Found.Latest()
 	if err != nil {
-		return nil, cmp.Or(needQuorum(v), err)
+		return nil, cmp.Or(needQuorum(view), err)
 	}
-	m.Latest, m.unchanging = latest, v.Found.Unchanging
+	m.Latest = latest
+	m.unchanging = view.Found.Unchanging
+
+	// The latest configuration may not be in force yet, so it can list members that the view has not asked.
 	owners := rules.ParseOwners(m.Config.Organisations)
-	for i, n := range m.Config.Nodes {
+	for i, node := range m.Config.Nodes {
 		absent := ReplicaStatus{
-			Index: i, Addr: n.Addr(), Key: n.Key, State: "unreachable", Err: errors.New("its epoch has not begun"),
+			Index: i, Addr: node.Addr(), Key: node.Key, State: "unreachable", Err: errors.New("its epoch has not begun"),
 		}
 		switch {
 		case i >= len(m.status):
 			m.status = append(m.status, absent)
-		case errors.Is(m.status[i].Err, clusterview.ErrRemoved) && !n.Removed:
+		case errors.Is(m.status[i].Err, clusterview.ErrRemoved) && !node.Removed:
 			m.status[i] = absent
 		}
-		m.status[i].Votes, m.status[i].Organisation = m.votes(i), owners[strconv.Itoa(i)]
+		m.status[i].Votes = m.votes(i)
+		m.status[i].Organisation = owners[strconv.Itoa(i)]
 	}
 	return m, nil
 }
@@ -161,12 +169,14 @@ func (adm *admin) awaitEpoch(ctx context.Context, epoch uint64) error {
 		return err
 	}
 	defer done()
+
 	for {
 		err := v.Resolve(ctx, clusterview.AskTimeout)
 		// If the epoch removes this key, a refusal by f+1 voters is the only sign of it that the client will get.
 		if err == nil && (hasEntered(v, epoch) || (v.Found.Refused && epoch <= adm.removedIn.Load())) {
 			return nil
 		}
+
 		if err != nil && ctx.Err() == nil {
 			return err
 		}
@@ -181,8 +191,14 @@ func hasEntered(v *clusterview.View, epoch uint64) bool {
 	voters := v.Voters()
 	entered := voters.Where(func(i int) bool {
 		now := v.Found.Responses[i].GetPresent()
-		return now.GetEpoch() >= epoch && (!v.Known.Changed() || rules.OwnersOf(membership.SettingsOf(now)).Leavers() == nil)
+		if now.GetEpoch() < epoch {
+			return false
+		}
+
+		// Replicas leave in successive epochs, and the change is complete only when the last one has gone.
+		return !v.Known.Changed() || rules.OwnersOf(membership.SettingsOf(now)).Leavers() == nil
 	})
+
 	// If the replicas run a release that keeps no proofs, too few of them may remain to confirm the epoch after a member
 	// has left. However, a quorum confirmed these members a moment ago, so any f+1 of them still include a correct
 	// replica.

@@ -18,23 +18,27 @@ import (
 // empty, that organisation leaves in the same change, as with [RemoveOrganisation], and the newcomer takes its index.
 func AddOrganisation(description []byte, name, replaces string) Edit {
 	return Edit{ofReplica: replaces != "", apply: func(m *members, p *Plan) error {
-		d, err := readNewcomer(description, name, p.Before)
+		newcomer, err := readNewcomer(description, name, p.Before)
 		if err == nil && replaces != "" {
 			err = p.expel(m, replaces)
 		}
 		if err != nil {
 			return err
 		}
-		next, edit := p.After, AddReplica(d.Node.Addr(), d.Node.Key, d.Node.PeerPort)
+
+		// If a replica has been expelled, the newcomer's takes its index.
+		next := p.After
+		edit := AddReplica(newcomer.Node.Addr(), newcomer.Node.Key, newcomer.Node.PeerPort)
 		if p.Replica >= 0 {
-			edit = ReplaceReplica(p.Replica, d.Node.Addr(), d.Node.Key, d.Node.PeerPort)
+			edit = ReplaceReplica(p.Replica, newcomer.Node.Addr(), newcomer.Node.Key, newcomer.Node.PeerPort)
 		}
 		if err := edit.apply(m, p); err != nil {
 			return err
 		}
-		next.Admins = append(next.Admins, d.Admin)
+
+		next.Admins = append(next.Admins, newcomer.Admin)
 		p.After.AdminQuorum = founding.FitQuorum(p.Before, p.After.Admins)
-		return assign(next, rules.Owners{strconv.Itoa(p.Replica): d.Name, d.Admin: d.Name})
+		return assign(next, rules.Owners{strconv.Itoa(p.Replica): newcomer.Name, newcomer.Admin: newcomer.Name})
 	}}
 }
 
@@ -59,27 +63,31 @@ func readNewcomer(text []byte, name string, c *config.Config) (*founding.Descrip
 		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 	all = founding.Merge(all)
-	d, owners, keys := all[0], founding.Owners(c), slices.Clone(c.Admins)
+	newcomer := all[0]
+	newcomer.Name = cmp.Or(newcomer.Name, name)
+
+	owners := founding.Owners(c)
+	keys := slices.Clone(c.Admins)
 	for _, n := range c.Nodes {
 		keys = append(keys, n.Key)
 	}
-	d.Name = cmp.Or(d.Name, name)
+
 	switch {
 	case len(all) > 1:
 		return nil, invalidf("the file has %d descriptions: save the newcomer's alone", len(all))
-	case d.Name == "":
+	case newcomer.Name == "":
 		return nil, invalidf("the description has no name: give the organisation one with --name")
-	case name != "" && name != d.Name:
-		return nil, invalidf("the description is that of %q, not of %q", d.Name, name)
-	case owners.Has(d.Name):
-		return nil, invalidf("the cluster already has an organisation %q", d.Name)
-	case slices.Contains(keys, d.Admin) || slices.Contains(keys, d.Node.Key):
+	case name != "" && name != newcomer.Name:
+		return nil, invalidf("the description is that of %q, not of %q", newcomer.Name, name)
+	case owners.Has(newcomer.Name):
+		return nil, invalidf("the cluster already has an organisation %q", newcomer.Name)
+	case slices.Contains(keys, newcomer.Admin) || slices.Contains(keys, newcomer.Node.Key):
 		return nil, invalidf("a key in the description already belongs to a member, but a newcomer needs its own")
 	}
-	if err := rules.CheckNames(d.Name); err != nil {
+	if err := rules.CheckNames(newcomer.Name); err != nil {
 		return nil, markedError{error: err, mark: ErrInvalid}
 	}
-	return d, nil
+	return newcomer, nil
 }
 
 // RemoveOrganisation removes an organisation's replicas and administrators, revokes its clients and those that they
@@ -92,6 +100,7 @@ func RemoveOrganisation(name string) Edit {
 			return err
 		}
 		p.After.AdminQuorum = founding.FitQuorum(p.Before, p.After.Admins)
+
 		owners := founding.Owners(p.Before)
 		staying := slices.DeleteFunc(slices.Clone(m.Voters), func(i int) bool { return owners[strconv.Itoa(i)] == name })
 		switch {
@@ -116,18 +125,24 @@ func (p *Plan) expel(m *members, name string) error {
 	if !owners.Has(name) {
 		return invalidf("there is no organisation %q among %q; \"pbft org name\" names the members", name, owners.Names())
 	}
+
 	for i := range p.Before.Nodes {
 		if owners[strconv.Itoa(i)] != name {
 			continue
 		}
+
 		// A voter goes first, because it may have to be replaced. One that is down is the easiest to do without.
-		if p.Replica < 0 || (m.votes(i) && (!m.votes(p.Replica) || !m.status[i].takesPart())) {
-			p.Replica, i = i, p.Replica
+		goesFirst := p.Replica < 0 || (m.votes(i) && (!m.votes(p.Replica) || !m.status[i].takesPart()))
+		leavesLater := i
+		if goesFirst {
+			leavesLater = p.Replica
+			p.Replica = i
 		}
-		if i >= 0 {
-			owners[strconv.Itoa(i)] = rules.Leaving
+		if leavesLater >= 0 {
+			owners[strconv.Itoa(leavesLater)] = rules.Leaving
 		}
 	}
+
 	p.After.Organisations = owners.String()
 	p.After.Admins = slices.DeleteFunc(p.After.Admins, func(key string) bool { return owners[key] == name })
 	p.note.Organisation = name
@@ -151,6 +166,8 @@ func assign(c *config.Config, some rules.Owners) error {
 	all := founding.Owners(c)
 	maps.Copy(all, some)
 	c.Organisations = all.String()
+
+	// Owners leaves out whatever is not a current member, so reading the result back reveals mistaken entries.
 	kept := founding.Owners(c)
 	for member := range some {
 		if kept[member] == "" {
@@ -168,6 +185,7 @@ func describeClients(grants grantSource, from, to *config.Config, leaves string)
 	renamed := founding.Renamed(from, to)
 	stays := func(name string) bool { return owners.Has(name) || renamed[name] != "" }
 	gone := slices.DeleteFunc(founding.Owners(from).Names(), stays)
+
 	for _, name := range gone {
 		if name != leaves {
 			lines = slices.Insert(lines, 0, "warning: the clients of "+name+" are not revoked")
@@ -176,10 +194,12 @@ func describeClients(grants grantSource, from, to *config.Config, leaves string)
 	if leaves == "" && len(added)+len(gone) == 0 {
 		return nil
 	}
+
 	all, err := grants()
 	if err != nil { // A holder can bring this about by granting all the time, so it must not prevent the change.
 		return append(lines, "warning: the replicas have not confirmed the current clients, so they were not checked")
 	}
+
 	list := func(what string, chosen func(GrantInfo) bool) {
 		var names []string
 		for _, g := range all {
@@ -187,6 +207,7 @@ func describeClients(grants grantSource, from, to *config.Config, leaves string)
 				names = append(names, quoteName(g.Name))
 			}
 		}
+
 		if most := 20; len(names) > most {
 			names = append(names[:most], fmt.Sprintf("and %d more in \"pbft grants\"", len(names)-most))
 		}
@@ -194,6 +215,7 @@ func describeClients(grants grantSource, from, to *config.Config, leaves string)
 			lines = append(lines, what+": "+strings.Join(names, ", "))
 		}
 	}
+
 	revoked := func(g GrantInfo) bool { return leaves != "" && g.Organisation == leaves }
 	list("  at present, these are", revoked)
 	list("warning: these clients keep their rights, and may belong to the organisation that goes", func(g GrantInfo) bool {

@@ -1,7 +1,6 @@
 package pbftclient
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,11 +82,14 @@ func (p *Plan) SetReason(reason string) error {
 	if err := (request.Note{Reason: reason}).Check(); err != nil {
 		return markedError{error: err, mark: ErrInvalid}
 	}
-	if reason != "" && p.After != nil &&
-		p.Before.RulesVersion < rules.OrganisationsSince && p.After.RulesVersion >= rules.OrganisationsSince {
+
+	tooEarly := reason != "" && p.After != nil &&
+		p.Before.RulesVersion < rules.OrganisationsSince && p.After.RulesVersion >= rules.OrganisationsSince
+	if tooEarly {
 		p.Changes = append(p.Changes, "warning: the reason is not recorded, because the present rules have no place for it")
 		return nil
 	}
+
 	p.note.Reason = reason
 	return nil
 }
@@ -122,52 +124,65 @@ func (adm *admin) planEdit(ctx context.Context, edit Edit, force bool) (*Plan, e
 var errPending = errors.New("an earlier change has been ordered but has not taken effect; " +
 	"\"pbft status\" shows which replicas are holding it up")
 
-func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (*Plan, error) {
-	m, err := confirmedMembers(ctx, v)
+func planEdit(ctx context.Context, view *clusterview.View, edit Edit, force bool) (*Plan, error) {
+	m, err := confirmedMembers(ctx, view)
 	switch {
 	case err != nil:
 		return nil, err
-	case v.Known.Changed() && len(founding.Owners(m.Config).Leavers()) > 0: // The next removal would void a proposal.
+	case view.Known.Changed() && len(founding.Owners(m.Config).Leavers()) > 0:
+		// Replicas are still leaving, and the next removal would void a proposal.
 		return nil, errPending
-	case m.Pending && v.Found.InForce(m.Digest) &&
+	case m.Pending && view.Found.InForce(m.Digest) &&
 		(m.Config.AdminQuorum > 1 || (edit.ofReplica && m.Config.RulesVersion > 0)):
 		// The pending change is only a rejoin. A faulty replica can request one rejoin after another, so neither a
 		// proposal nor a change to that replica may wait for them.
 	case m.Pending:
 		return nil, errPending
 	}
+
+	// The edit works on a copy, because the plan is checked and described by comparing it with the original.
 	next := *m.Config
 	next.Nodes = slices.Clone(next.Nodes)
 	next.Admins = slices.Clone(next.Admins)
-	p := &Plan{Before: m.Config, After: &next, Replica: -1, epoch: m.Epoch}
-	if err := edit.apply(m, p); err != nil {
+	plan := &Plan{Before: m.Config, After: &next, Replica: -1, epoch: m.Epoch}
+	if err := edit.apply(m, plan); err != nil {
 		return nil, err
 	}
+
+	// Encoding the owners again drops the entries of any members that the edit has removed.
 	next.Organisations = founding.Owners(&next).String()
 	if next.Organisations != "" && m.Config.RulesVersion < rules.OrganisationsSince {
 		return nil, &RejectedError{rules.NamesTooEarly.With()}
 	}
+
 	settings, err := membership.Settings(&next)
 	if err != nil {
 		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 	if slices.Equal(next.Shared(), m.Config.Shared()) {
-		p.Unneeded = true
-		return p, nil
+		plan.Unneeded = true
+		return plan, nil
 	}
-	p.After = founding.Final(&next)
-	if !slices.Equal(p.After.Nodes, next.Nodes) {
-		err = m.checkRemaining(&next)
+
+	// If further replicas are to leave in later epochs, the cluster must survive each of those steps too.
+	plan.After = founding.Final(&next)
+	if !slices.Equal(plan.After.Nodes, next.Nodes) {
+		if err := m.checkRemaining(&next); err != nil {
+			return nil, err
+		}
 	}
-	if err := cmp.Or(err, m.checkSupport(p.After, force)); err != nil {
+	if err := m.checkSupport(plan.After, force); err != nil {
 		return nil, err
 	}
-	p.Changes, p.op = describeChange(m.Config, &next), (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)
-	p.Changes = append(p.Changes, describeClients(grantsOf(ctx, v), m.Config, &next, p.note.Organisation)...)
-	p.Changes = append(p.Changes, founding.AuthorWarnings(m.Config, &next, m.own, p.note.Organisation)...)
-	p.Changes = append(p.Changes, m.keyWarnings(&next)...)
-	p.removesCaller = !slices.Contains(next.Admins, m.own)
-	return p, nil
+
+	plan.Changes = describeChange(m.Config, &next)
+	plan.Changes = append(plan.Changes, describeClients(grantsOf(ctx, view), m.Config, &next, plan.note.Organisation)...)
+	plan.Changes = append(plan.Changes, founding.AuthorWarnings(m.Config, &next, m.own, plan.note.Organisation)...)
+	plan.Changes = append(plan.Changes, m.keyWarnings(&next)...)
+
+	plan.op = (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)
+	plan.removesCaller = !slices.Contains(next.Admins, m.own)
+	return plan, nil
 }
 
 // A notYetError is an error that may go away if the client waits a little.
@@ -178,6 +193,8 @@ type notYetError struct{ error }
 func patiently(ctx context.Context, try func() (*Plan, error)) (*Plan, error) {
 	for began := time.Now(); ; {
 		p, err := try()
+
+		// Success and permanent errors leave the patience at zero, and so return at once.
 		var patience time.Duration
 		switch {
 		case errors.Is(err, errPending):
@@ -188,6 +205,7 @@ func patiently(ctx context.Context, try func() (*Plan, error)) (*Plan, error) {
 		if time.Since(began) >= patience {
 			return p, err
 		}
+
 		if stopped := sleep(ctx, changePause); stopped != nil {
 			return nil, fmt.Errorf("%w; nothing was changed: %w", stopped, err)
 		}
@@ -225,28 +243,32 @@ func (adm *admin) apply(ctx context.Context, p *Plan) (Effect, error) {
 
 // sendPlan submits the plan's request, and interprets the result.
 func (adm *admin) sendPlan(ctx context.Context, p *Plan) (Effect, error) {
-	r, err := adm.submit(ctx, p.note.Wrap(p.op), request.KindConfig)
+	result, err := adm.submit(ctx, p.note.Wrap(p.op), request.KindConfig)
 	if err != nil {
 		return Effect{}, err
 	}
-	if w, waiting := r.Waiting(); waiting {
+
+	if w, waiting := result.Waiting(); waiting {
 		return Effect{Waiting: &w}, nil
 	}
-	if r.Gone {
+	if result.Gone {
 		return Effect{}, errors.New("the request was executed, but its result is longer than max_cached_result; " +
 			"\"pbft proposals --all\" shows what became of it")
 	}
-	e := Effect{Message: string(r.Value)}
-	if reason, rejected := strings.CutPrefix(e.Message, "ERROR "); rejected {
+
+	effect := Effect{Message: string(result.Value)}
+	if reason, rejected := strings.CutPrefix(effect.Message, "ERROR "); rejected {
 		return Effect{}, &RejectedError{reason}
 	}
-	if _, err := fmt.Sscanf(e.Message, "epoch %d", &e.Epoch); err != nil && p.After != nil {
-		e.Epoch = p.epoch + 1
+	if _, err := fmt.Sscanf(effect.Message, "epoch %d", &effect.Epoch); err != nil && p.After != nil {
+		effect.Epoch = p.epoch + 1
 	}
+
+	// The replicas will refuse this key from that epoch on, which awaitEpoch must not mistake for a failure.
 	if p.removesCaller {
-		adm.removedIn.Store(e.Epoch)
+		adm.removedIn.Store(effect.Epoch)
 	}
-	return e, nil
+	return effect, nil
 }
 
 // checkPlan reports whether the caller should return without sending the plan's request. In that case, the error says

@@ -33,6 +33,7 @@ func grantPremise(now, wanted GrantInfo) *premise {
 			"key": g.Key, "rights": g.Rights.String(), "ids": fmt.Sprint(g.IDs), "organisation": g.Organisation,
 		}
 	}
+
 	return &premise{
 		subject: "the grant of " + quoteName(now.Name),
 		client:  now.Name,
@@ -57,6 +58,7 @@ func spacePremise(now, wanted Space) *premise {
 			"quota": strconv.Itoa(s.Quota), "compact": strconv.FormatBool(s.Compact),
 		}
 	}
+
 	return &premise{
 		subject: "the space " + quoteName(now.Prefix),
 		before:  values(now),
@@ -78,6 +80,7 @@ func (adm *admin) checkPremise(ctx context.Context, m *premise) error {
 	if m == nil {
 		return nil
 	}
+
 	now, err := m.read(ctx, adm)
 	if err == nil && !m.allows(now) {
 		return &RejectedError{Reason: m.subject + " has changed since this update was prepared; make the update again"}
@@ -87,6 +90,7 @@ func (adm *admin) checkPremise(ctx context.Context, m *premise) error {
 
 // applyUpdate applies a plan that has a premise.
 func (adm *admin) applyUpdate(ctx context.Context, p *Plan) (Effect, error) {
+	// The trail is measured first, so that the search afterwards is sure to include this update's own act.
 	acts := adm.countActs(ctx)
 	if err := adm.checkPremise(ctx, p.premise); err != nil {
 		return Effect{}, err
@@ -166,6 +170,7 @@ func (m *premise) valuesIn(act Act) (before, after auditedValues) {
 
 // countActs returns a length that the audit trail has reached, or 0 if the replicas do not say.
 func (adm *admin) countActs(ctx context.Context) uint64 {
+	// Asking for the acts beyond the end brings only each replica's total.
 	t := &trailReader{after: math.MaxUint64, totals: make(map[int]uint64)}
 	if _, err := adm.askActs(ctx, t, false); err != nil {
 		return 0

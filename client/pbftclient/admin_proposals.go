@@ -94,22 +94,28 @@ func (adm *admin) proposals(ctx context.Context, enacted bool) ([]Proposal, erro
 	if err := adm.cluster.awaitLimits(ctx); err != nil {
 		return nil, err
 	}
+
 	for round := 1; ; round++ {
-		v, err := adm.cluster.votersView()
+		view, err := adm.cluster.votersView()
 		if err != nil {
 			return nil, err
 		}
-		l, err := adm.askProposals(ctx, v, enacted)
+		listed, err := adm.askProposals(ctx, view, enacted)
 		if err != nil {
 			return nil, err
 		}
-		confirmed, complete := l.confirmed(v.Voters())
+
+		// A proposal that keeps changing may never be confirmed. In the last round it is left out, provided that a
+		// quorum has answered, so that it cannot block the listing of the others.
+		confirmed, complete := listed.confirmed(view.Voters())
 		switch {
-		case complete, round == listingRounds && v.Voters().Decide(l.heard):
+		case complete, round == listingRounds && view.Voters().Decide(listed.heard):
 			return decodeProposals(confirmed)
 		case round == listingRounds:
-			return nil, fmt.Errorf("pbftclient: %w", &quorum.Disagreement{Needed: v.Voters().Witnesses(), Failures: l.failures})
+			disagreement := &quorum.Disagreement{Needed: view.Voters().Witnesses(), Failures: listed.failures}
+			return nil, fmt.Errorf("pbftclient: %w", disagreement)
 		}
+
 		if err := adm.cluster.pause(ctx, redialFirst<<round); err != nil {
 			return nil, err
 		}
@@ -118,37 +124,40 @@ func (adm *admin) proposals(ctx context.Context, enacted bool) ([]Proposal, erro
 
 // askProposals asks all voters once. It returns as soon as a quorum has given identical answers. If a quorum
 // has answered but disagrees, it waits up to Options.Retry for the remaining voters.
-func (adm *admin) askProposals(ctx context.Context, v *clusterview.View, enacted bool) (*listing, error) {
+func (adm *admin) askProposals(ctx context.Context, view *clusterview.View, enacted bool) (*listing, error) {
 	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListProposalsResponse, error) {
 		in := &pbftv1.ListProposalsRequest{Enacted: enacted, Spaces: true}
 		return pbftv1.NewProposalServiceClient(conn).ListProposals(ctx, in, grpc.MaxCallRecvMsgSize(maxListing))
 	}
+
 	polling, cancel := context.WithCancel(ctx)
 	defer cancel()
-	l := newListing()
+	listed := newListing()
 	var grace *time.Timer
-	for a := range clusterview.Poll(polling, v, ask) {
+	for a := range clusterview.Poll(polling, view, ask) {
 		if a.Err != nil {
-			if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
+			if err := listed.fail(view.Voters(), a.Replica, a.Err); err != nil {
 				return nil, err
 			}
 			continue
 		}
-		l.add(a.Replica, a.Value.GetProposals())
-		if !v.Voters().Decide(l.heard) {
+
+		listed.add(a.Replica, a.Value.GetProposals())
+		if !view.Voters().Decide(listed.heard) {
 			continue
 		}
-		if l.unanimous() {
+		if listed.unanimous() {
 			break
 		}
 		if grace == nil {
 			grace = time.AfterFunc(adm.o.Retry, cancel)
 		}
 	}
+
 	if grace != nil {
 		grace.Stop()
 	}
-	return l, ctx.Err()
+	return listed, ctx.Err()
 }
 
 // A listing holds what the replicas say about each proposal.
@@ -192,7 +201,8 @@ func (l *listing) add(replica int, all []*pbftv1.AdminProposal) {
 			v = &version{proposal: x}
 			l.versions[string(b)] = v
 		}
-		v.from, l.named[x.GetSerial()] = v.from.With(replica), l.named[x.GetSerial()].With(replica)
+		v.from = v.from.With(replica)
+		l.named[x.GetSerial()] = l.named[x.GetSerial()].With(replica)
 	}
 }
 
@@ -208,6 +218,7 @@ func (l *listing) unanimous() bool {
 // confirmed returns the proposals on which f+1 voters agree. complete reports whether every other proposal is
 // absent from the lists of f+1 voters. A single replica can therefore neither invent a proposal nor hide one.
 func (l *listing) confirmed(voters quorum.Voters) (all []*pbftv1.AdminProposal, complete bool) {
+	// Correct replicas that have executed different batches can confirm two versions of one proposal.
 	bySerial := make(map[uint64]*pbftv1.AdminProposal)
 	for _, v := range l.versions {
 		x := v.proposal
@@ -215,10 +226,12 @@ func (l *listing) confirmed(voters quorum.Voters) (all []*pbftv1.AdminProposal, 
 			bySerial[x.GetSerial()] = x
 		}
 	}
+
 	complete = voters.Vouch(l.heard)
 	for serial, from := range l.named {
 		complete = complete && (bySerial[serial] != nil || voters.Vouch(l.heard&^from))
 	}
+
 	for _, serial := range slices.Sorted(maps.Keys(bySerial)) {
 		all = append(all, bySerial[serial])
 	}
@@ -227,8 +240,11 @@ func (l *listing) confirmed(voters quorum.Voters) (all []*pbftv1.AdminProposal, 
 
 // isLater reports whether a is a later version of a proposal than b. Both versions must have been confirmed.
 func isLater(a, b *pbftv1.AdminProposal) bool {
-	return cmp.Or(cmp.Compare(a.GetState(), b.GetState()), cmp.Compare(len(a.GetApprovals()), len(b.GetApprovals())),
-		cmp.Compare(len(a.GetRejections()), len(b.GetRejections()))) > 0
+	return cmp.Or(
+		cmp.Compare(a.GetState(), b.GetState()),
+		cmp.Compare(len(a.GetApprovals()), len(b.GetApprovals())),
+		cmp.Compare(len(a.GetRejections()), len(b.GetRejections())),
+	) > 0
 }
 
 func decodeProposals(confirmed []*pbftv1.AdminProposal) ([]Proposal, error) {
@@ -255,19 +271,20 @@ func decodeProposal(x *pbftv1.AdminProposal) (Proposal, error) {
 	if err != nil {
 		return Proposal{}, err
 	}
+
 	content := request.Proposal{Serial: x.GetSerial(), Author: request.Key(author), Op: x.GetOperation()}
-	p := Proposal{
+	proposal := Proposal{
 		ID: content.ID(), Change: op.Change, State: ProposalState(x.GetState()),
 		Author: x.GetAuthor(), Approvals: x.GetApprovals(), Created: time.UnixMicro(x.GetCreatedUs()),
 		Rejections: x.GetRejections(), Rationale: op.Reason, Organisation: op.Organisation,
 	}
-	p.Expires = p.Created.Add(rules.ProposalLifetime)
-	p.Space = (*Space)(op.Space)
+	proposal.Expires = proposal.Created.Add(rules.ProposalLifetime)
+	proposal.Space = (*Space)(op.Space)
 	if op.Change == nil && op.Space == nil {
-		p.Grant = &op.Grant
+		proposal.Grant = &op.Grant
 	}
-	if p.State == ProposalEnacted {
-		p.Enacted = time.UnixMicro(x.GetEnactedUs())
+	if proposal.State == ProposalEnacted {
+		proposal.Enacted = time.UnixMicro(x.GetEnactedUs())
 	}
-	return p, nil
+	return proposal, nil
 }

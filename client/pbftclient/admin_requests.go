@@ -53,6 +53,7 @@ func (adm *admin) planChange(ctx context.Context, edit func(next *config.Config)
 	if err != nil {
 		return Change{}, fmt.Errorf("pbftclient: %w", err)
 	}
+
 	if err := edit(latest.Config); err != nil {
 		return Change{}, err
 	}

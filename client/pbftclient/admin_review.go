@@ -45,6 +45,7 @@ func (adm *admin) reviewProposals(ctx context.Context, enacted bool) ([]Review, 
 		if err != nil {
 			return nil, err
 		}
+
 		all := a.review(ctx, a.proposals)
 		if a.Config.RulesVersion >= rules.AuditSince {
 			adm.describeFromTrail(ctx, a, all)
@@ -72,9 +73,11 @@ func (adm *admin) agenda(ctx context.Context, v *clusterview.View, enacted bool)
 	if m.Config.RulesVersion == 0 { // Version 0 has no proposals.
 		return a, nil
 	}
+
 	ctx, cancel := clusterview.WithTrips(ctx, listTimeout, 2*clusterview.AskTrips, v.Dialer.Pool.RoundTrip)
 	defer cancel()
 	a.proposals, err = adm.proposals(ctx, enacted)
+
 	for i, x := range a.proposals {
 		// The agreed time stands still in an idle cluster, so the replicas may not have noticed the expiry.
 		if x.State == ProposalOpen && time.Now().After(x.Expires) {
@@ -90,26 +93,29 @@ func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 	spaces := spacesOf(ctx, a.view)
 	a.fetchBases(ctx, chosen)
 	history := a.history()
+
 	all := make([]Review, len(chosen))
-	for i, x := range chosen {
-		r := &all[i]
-		r.Proposal, r.Organisations = x, founding.Owners(a.Config)
-		if x.State == ProposalOpen {
-			r.Needed = a.Config.AdminQuorum
+	for i, proposal := range chosen {
+		review := &all[i]
+		review.Proposal = proposal
+		review.Organisations = founding.Owners(a.Config)
+		if proposal.State == ProposalOpen {
+			review.Needed = a.Config.AdminQuorum
 		}
-		if x.State == ProposalVoid {
-			r.Reason = a.whyVoid(&x, history)
+		if proposal.State == ProposalVoid {
+			review.Reason = a.whyVoid(&proposal, history)
 		}
+
 		switch {
-		case x.Space != nil:
-			r.Changes = a.describeSpace(ctx, x.Space, x.State == ProposalOpen)
-		case x.Change != nil:
-			a.reviewChange(r, a.base(x.Change, history), grants)
+		case proposal.Space != nil:
+			review.Changes = a.describeSpace(ctx, proposal.Space, proposal.State == ProposalOpen)
+		case proposal.Change != nil:
+			a.reviewChange(review, a.base(proposal.Change, history), grants)
 		default:
-			reviewGrant(r, grants)
-			if x.State == ProposalOpen {
-				r.Changes = slices.Concat(r.Changes, describeAccess(x.Grant, spaces, grants, a.proposals),
-					nameWarnings(x.Grant, x.Organisation, r.Organisations))
+			reviewGrant(review, grants)
+			if proposal.State == ProposalOpen {
+				review.Changes = slices.Concat(review.Changes, describeAccess(proposal.Grant, spaces, grants, a.proposals),
+					nameWarnings(proposal.Grant, proposal.Organisation, review.Organisations))
 			}
 		}
 	}
@@ -121,6 +127,7 @@ func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource
 	if base != nil {
 		r.Organisations = founding.Owners(base)
 	}
+
 	switch next, err := a.parse(r.Change.Settings); {
 	case err != nil:
 		r.Changes = []string{fmt.Sprintf("make a change that this program does not understand: %v", err)}
@@ -133,6 +140,8 @@ func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource
 }
 
 func reviewGrant(r *Review, grants grantSource) {
+	// Only an open proposal is compared with the name's current grant, which says nothing about what a closed one
+	// replaced.
 	var now GrantInfo
 	var doubts []string
 	if r.State == ProposalOpen {
@@ -146,6 +155,7 @@ func reviewGrant(r *Review, grants grantSource) {
 				now.Organisation, r.Organisation)...)
 		}
 	}
+
 	r.Changes = slices.Concat(describeGrant(r.Grant, now), describeOwner(r.Grant, r.Organisation, now), doubts,
 		compareGrants(now, r.Grant))
 }
@@ -181,27 +191,40 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 	if i < 0 {
 		return nil, &RejectedError{fmt.Sprintf("there is no proposal %s; \"pbft proposals\" lists the open ones", id)}
 	}
-	r := &a.review(ctx, a.proposals[i:i+1])[0]
-	p := &Plan{Proposal: r, Grant: r.Grant, Replica: -1, Unneeded: r.State == ProposalEnacted, epoch: a.Epoch}
-	if p.Unneeded {
-		return p, nil
+
+	review := &a.review(ctx, a.proposals[i:i+1])[0]
+	plan := &Plan{
+		Proposal: review,
+		Grant:    review.Grant,
+		Replica:  -1,
+		Unneeded: review.State == ProposalEnacted,
+		epoch:    a.Epoch,
 	}
-	p.Changes, p.op = r.Changes, (&request.Vote{Proposal: id}).AppendOp(nil)
-	if r.Change == nil || r.State != ProposalOpen {
-		return p, nil
+	if plan.Unneeded {
+		return plan, nil
 	}
-	if r.Change.From != a.Digest {
+
+	plan.Changes = review.Changes
+	plan.op = (&request.Vote{Proposal: id}).AppendOp(nil)
+	if review.Change == nil || review.State != ProposalOpen {
+		return plan, nil
+	}
+
+	// The configuration and the proposals were fetched separately, so a change may have come between them.
+	if review.Change.From != a.Digest {
 		return nil, notYetError{errors.New("the configuration has just changed: try again")}
 	}
-	next, err := a.parse(r.Change.Settings)
+	next, err := a.parse(review.Change.Settings)
 	if err != nil {
 		return nil, fmt.Errorf("this program does not understand proposal %s, and may need an upgrade: %w", id, err)
 	}
 	if err := a.checkSupport(founding.Final(next), force); err != nil {
 		return nil, err
 	}
-	approvals := len(r.Approvals)
-	if !slices.Contains(r.Approvals, a.own) {
+
+	// Which replicas are running matters only for the approval that puts the change into effect.
+	approvals := len(review.Approvals)
+	if !slices.Contains(review.Approvals, a.own) {
 		approvals++
 	}
 	if approvals >= a.Config.AdminQuorum {
@@ -209,22 +232,26 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 			return nil, err
 		}
 	}
-	p.Before, p.After, p.removesCaller = a.Config, founding.Final(next), !slices.Contains(next.Admins, a.own)
-	return p, nil
+
+	plan.Before = a.Config
+	plan.After = founding.Final(next)
+	plan.removesCaller = !slices.Contains(next.Admins, a.own)
+	return plan, nil
 }
 
 // whyVoid explains what made a proposal void. The replicas do not record the reason, so it is inferred from the current
 // configuration and the record of past changes.
-func (a *agenda) whyVoid(x *Proposal, history membership.SettingsIndex) string {
-	if !slices.Contains(a.Config.Admins, x.Author) {
+func (a *agenda) whyVoid(void *Proposal, history membership.SettingsIndex) string {
+	if !slices.Contains(a.Config.Admins, void.Author) {
 		return "its author is no longer an administrator"
 	}
+
 	for _, later := range a.proposals {
 		switch {
-		case later.State != ProposalEnacted || later.Enacted.Before(x.Created):
-		case x.Grant != nil && later.Grant != nil && later.Grant.Name == x.Grant.Name:
-			return fmt.Sprintf("proposal %s has granted or revoked %q since", later.ID, x.Grant.Name)
-		case x.Change != nil && later.Change != nil && later.Change.From == x.Change.From:
+		case later.State != ProposalEnacted || later.Enacted.Before(void.Created):
+		case void.Grant != nil && later.Grant != nil && later.Grant.Name == void.Grant.Name:
+			return fmt.Sprintf("proposal %s has granted or revoked %q since", later.ID, void.Grant.Name)
+		case void.Change != nil && later.Change != nil && later.Change.From == void.Change.From:
 			reason := fmt.Sprintf("proposal %s has changed the members or settings since", later.ID)
 			if next, err := a.parse(later.Change.Settings); err == nil {
 				all := strings.Join(describeChange(a.base(later.Change, history), next), "; ")
@@ -234,14 +261,15 @@ func (a *agenda) whyVoid(x *Proposal, history membership.SettingsIndex) string {
 			return reason
 		}
 	}
-	if x.Change != nil {
+
+	if void.Change != nil {
 		return "the members or settings have changed since, or the cluster was sealed or restored"
 	}
-	if x.Space != nil {
+	if void.Space != nil {
 		return "the space was set or removed since, or the author was not an administrator for a while"
 	}
-	if hasLostOwner(x.Organisation, founding.Owners(a.Config)) {
-		return fmt.Sprintf("the organisation %s was renamed or removed since; propose the grant again", x.Organisation)
+	if hasLostOwner(void.Organisation, founding.Owners(a.Config)) {
+		return fmt.Sprintf("the organisation %s was renamed or removed since; propose the grant again", void.Organisation)
 	}
 	return "the name was granted or revoked since, the key has revoked itself, " +
 		"or the author was not an administrator for a while"
@@ -279,6 +307,7 @@ func (a *agenda) fetchBases(ctx context.Context, chosen []Proposal) {
 		return
 	}
 
+	// One replica's word is enough here, because the settings are looked up by their digest.
 	var answered quorum.Set
 	for answer := range clusterview.Poll(ctx, a.view, fetchChain) {
 		offered := membership.IndexSettings(a.Config.ClusterID, answer.Value)

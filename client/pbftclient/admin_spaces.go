@@ -43,24 +43,27 @@ func (adm *admin) spaces(ctx context.Context) ([]SpaceInfo, error) {
 // askSpaces also returns the number of keys outside firstPrefix, or -1 if they were not counted. The numbers differ
 // between correct replicas while clients write. Taking the highest that f+1 members of a quorum have reached gives one
 // that lies between those of two correct replicas.
-func askSpaces(ctx context.Context, v *clusterview.View, firstPrefix string) ([]SpaceInfo, int, error) {
+func askSpaces(ctx context.Context, view *clusterview.View, firstPrefix string) ([]SpaceInfo, int, error) {
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListSpacesResponse, error) {
 		const limit = 2 << 20 // The longest list takes about half of this.
 		in := &pbftv1.ListSpacesRequest{FirstPrefix: firstPrefix}
 		return pbftv1.NewClusterServiceClient(g).ListSpaces(ctx, in, grpc.MaxCallRecvMsgSize(limit))
 	}
+
 	for round := 1; ; round++ {
 		var tally quorum.Tally[string]
-		l := newListing()
+		replies := newListing()
 		answers := make(map[int]*pbftv1.ListSpacesResponse)
-		for a := range clusterview.Poll(ctx, v, ask) {
+		for a := range clusterview.Poll(ctx, view, ask) {
 			if a.Err != nil {
-				if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
+				if err := replies.fail(view.Voters(), a.Replica, a.Err); err != nil {
 					return nil, 0, err
 				}
 				continue
 			}
 			answers[a.Replica] = a.Value
+
+			// The usage is left out of the comparison, and filled in once a quorum agrees on the rest.
 			all := make([]SpaceInfo, min(len(a.Value.GetSpaces()), rules.MaxSpaces))
 			for k, s := range a.Value.GetSpaces()[:len(all)] {
 				all[k].Space = Space{
@@ -71,11 +74,12 @@ func askSpaces(ctx context.Context, v *clusterview.View, firstPrefix string) ([]
 				}
 			}
 			same := tally.Add(a.Replica, fmt.Sprintf("%#v", all))
-			if !v.Voters().Decide(same) {
+			if !view.Voters().Decide(same) {
 				continue
 			}
+
 			reached := func(number func(*pbftv1.ListSpacesResponse) uint64) int {
-				n, _ := v.Voters().Reached(func(i int) (uint64, bool) {
+				n, _ := view.Voters().Reached(func(i int) (uint64, bool) {
 					if !same.Has(i) {
 						return 0, false
 					}
@@ -86,13 +90,17 @@ func askSpaces(ctx context.Context, v *clusterview.View, firstPrefix string) ([]
 			for k := range all {
 				all[k].Used = reached(func(x *pbftv1.ListSpacesResponse) uint64 { return x.GetSpaces()[k].GetUsedBytes() })
 			}
-			if same&^v.Voters().Where(func(i int) bool { return answers[i].GetCounted() }) != 0 {
+
+			counted := view.Voters().Where(func(i int) bool { return answers[i].GetCounted() })
+			if same&^counted != 0 {
 				return all, -1, nil
 			}
 			return all, reached((*pbftv1.ListSpacesResponse).GetKeysOutside), nil
 		}
+
 		if round == rehearsalRounds || sleep(ctx, changePause) != nil {
-			return nil, 0, cmp.Or[error](ctx.Err(), &quorum.Disagreement{Needed: v.Voters().Quorum(), Failures: l.failures})
+			disagreement := &quorum.Disagreement{Needed: view.Voters().Quorum(), Failures: replies.failures}
+			return nil, 0, cmp.Or[error](ctx.Err(), disagreement)
 		}
 	}
 }
@@ -103,6 +111,7 @@ func (adm *admin) planSpace(ctx context.Context, s Space) (*Plan, error) {
 	if err != nil {
 		return nil, markedError{error: err, mark: ErrInvalid}
 	}
+
 	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
 		return patiently(ctx, func() (*Plan, error) {
 			m, err := confirmedMembers(ctx, v)
@@ -112,8 +121,10 @@ func (adm *admin) planSpace(ctx context.Context, s Space) (*Plan, error) {
 			if m.Config.RulesVersion < rules.SpacesSince {
 				return nil, &RejectedError{rules.NoSpacesYet.With(m.Config.RulesVersion)}
 			}
+
 			a := &agenda{members: m, view: v}
-			return &Plan{Replica: -1, op: op, Changes: adviseUpdate(a.describeSpace(ctx, (*Space)(canonical), true))}, nil
+			changes := a.describeSpace(ctx, (*Space)(canonical), true)
+			return &Plan{Replica: -1, op: op, Changes: adviseUpdate(changes)}, nil
 		})
 	})
 }
@@ -127,21 +138,22 @@ func (s *Space) describe() string {
 }
 
 // describeSpace describes the setting or removal of a space. If that has yet to happen, it adds the consequences.
-func (a *agenda) describeSpace(ctx context.Context, s *Space, pending bool) []string {
-	lines := []string{"give the space " + quoteName(s.Prefix) + " " + s.describe()}
-	removes := len(s.Writers) == 0
+func (a *agenda) describeSpace(ctx context.Context, space *Space, pending bool) []string {
+	lines := []string{"give the space " + quoteName(space.Prefix) + " " + space.describe()}
+	removes := len(space.Writers) == 0
 	if removes {
-		lines[0] = "remove the space " + quoteName(s.Prefix) + ", but keep its keys"
+		lines[0] = "remove the space " + quoteName(space.Prefix) + ", but keep its keys"
 	}
-	if !removes && strings.Contains(s.Prefix, "*") {
+	if !removes && strings.Contains(space.Prefix, "*") {
 		lines = append(lines, `cover only keys that have a literal "*" there, because a prefix has no wildcards`)
 	}
 	if !pending {
 		return lines
 	}
-	now, outside, err := askSpaces(ctx, a.view, s.Prefix)
+
+	now, outside, err := askSpaces(ctx, a.view, space.Prefix)
 	grants, grantsErr := askGrants(ctx, a.view)
-	switch i := slices.IndexFunc(now, func(x SpaceInfo) bool { return x.Prefix == s.Prefix }); {
+	switch i := slices.IndexFunc(now, func(x SpaceInfo) bool { return x.Prefix == space.Prefix }); {
 	case err != nil || grantsErr != nil:
 		return append(lines, "perhaps change who may write other keys: the replicas have not confirmed the current spaces")
 	case removes && i >= 0 && len(now) == 1:
@@ -150,15 +162,16 @@ func (a *agenda) describeSpace(ctx context.Context, s *Space, pending bool) []st
 		lines = append(lines, "make those keys read-only, or open all keys to all clients if no other space is left by then")
 	case i >= 0:
 		lines = append(lines, fmt.Sprintf("replace %s; %d bytes are in use", now[i].describe(), now[i].Used))
-		lines = append(lines, compareSpaces(&now[i].Space, s)...)
+		lines = append(lines, compareSpaces(&now[i].Space, space)...)
 	case outside == 1:
 		lines = append(lines, "make the one key outside this first space read-only")
 	case outside >= 0:
 		lines = append(lines, fmt.Sprintf("make the %d keys outside this first space read-only", outside))
-	case len(now) == 0 && s.Prefix != "":
+	case len(now) == 0 && space.Prefix != "":
 		lines = append(lines, "make all keys outside this first space read-only")
 	}
-	for _, name := range s.Writers {
+
+	for _, name := range space.Writers {
 		i := slices.IndexFunc(grants, func(g GrantInfo) bool { return g.Name == name })
 		if i >= 0 && grants[i].Rights&RightSubmit == 0 {
 			lines = append(lines, "list "+quoteName(name)+", which cannot write until it is granted the submit right")
@@ -169,6 +182,7 @@ func (a *agenda) describeSpace(ctx context.Context, s *Space, pending bool) []st
 			lines = append(lines, "trust "+quoteName(manager)+", which has chosen the key of "+quoteName(name))
 		}
 	}
+
 	if app := a.Config.StateMachine; app != "kv" && app != "etcd" && !removes {
 		lines = append(lines, "protect nothing unless the application "+quoteName(app)+" enforces spaces")
 	}

@@ -90,30 +90,40 @@ func (adm *admin) status(ctx context.Context) (*Status, error) {
 	return withView(ctx, adm.cluster, askStatus)
 }
 
-func askStatus(ctx context.Context, v *clusterview.View) (*Status, error) {
+func askStatus(ctx context.Context, view *clusterview.View) (*Status, error) {
 	resolving := ctx
 	if deadline, ok := ctx.Deadline(); ok { // Silent replicas must not use up the time for asking the others.
 		var cancel context.CancelFunc
 		resolving, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 		defer cancel()
 	}
-	if err := v.Resolve(resolving, clusterview.AskTimeout); err != nil && !errors.Is(err, ErrOutdatedConfig) {
+	if err := view.Resolve(resolving, clusterview.AskTimeout); err != nil && !errors.Is(err, ErrOutdatedConfig) {
 		return nil, err
 	}
-	replicas := slices.DeleteFunc(askReplicas(ctx, v), func(r ReplicaStatus) bool {
+
+	replicas := slices.DeleteFunc(askReplicas(ctx, view), func(r ReplicaStatus) bool {
 		return errors.Is(r.Err, clusterview.ErrRemoved)
 	})
-	c := examine(v, replicas, 0)
+	cluster := examine(view, replicas, 0)
 	s := &Status{
-		Epoch: v.Known.Epoch(), Voters: slices.Collect(c.Voters.All()), MaxFaulty: v.Known.F(), Quorum: c.Voters.Quorum(),
-		Unconfirmed: v.Unconfirmed, Agreed: agreedStatus(c), Replicas: replicas,
+		Epoch:       view.Known.Epoch(),
+		Voters:      slices.Collect(cluster.Voters.All()),
+		MaxFaulty:   view.Known.F(),
+		Quorum:      cluster.Voters.Quorum(),
+		Unconfirmed: view.Unconfirmed,
+		Agreed:      agreedStatus(cluster),
+		Replicas:    replicas,
 	}
 	for i, r := range replicas {
 		if r.Err == nil {
-			replicas[i].Lag = health.Progress{Own: r.Claim.GetLastExecuted(), Agreed: c.Executed()}.Lag()
+			replicas[i].Lag = health.Progress{Own: r.Claim.GetLastExecuted(), Agreed: cluster.Executed()}.Lag()
 		}
 	}
-	s.Problems = findProblems(v, s, stillAdrift(ctx, *v, c))
+
+	adrift := stillAdrift(ctx, *view, cluster)
+	s.Problems = findProblems(view, s, adrift)
+
+	// After a deadline, the status still shows who did not answer in time. After a cancellation, it means nothing.
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return nil, context.Cause(ctx)
 	}
@@ -146,6 +156,7 @@ func agreedStatus(c *health.Cluster) *AgreedStatus {
 	if !ok {
 		return nil
 	}
+
 	a := &AgreedStatus{View: view, Primary: -1, Executed: c.Executed()}
 	if at := c.Position; at != nil {
 		a.View = at.View
@@ -168,10 +179,13 @@ func stillAdrift(ctx context.Context, v clusterview.View, first *health.Cluster)
 	if adrift == 0 || sleep(ctx, catchUpPause) != nil {
 		return adrift
 	}
+
+	// Waiting once for the unreachable replicas is enough. The slice is cloned because the caller's view shares it.
 	v.Conns = slices.Clone(v.Conns)
-	for i := range first.InState(health.Unreachable).All() { // Waiting for these once is enough.
+	for i := range first.InState(health.Unreachable).All() {
 		v.Conns[i] = nil
 	}
+
 	second := examine(&v, askReplicas(ctx, &v), 0)
 	for i := range adrift.All() {
 		if !health.Adrift(first.Progress(i), second.Progress(i)) {
@@ -195,6 +209,8 @@ func (adm *admin) waitHealthy(ctx context.Context) (*Status, error) {
 		if err != nil || s.Healthy() {
 			return s, err
 		}
+
+		// Waiting cures neither an outdated configuration nor a missing right.
 		if errors.Is(s.Unconfirmed, ErrOutdatedConfig) {
 			return s, markedError{error: s.Unconfirmed, mark: ErrUnhealthy}
 		}
@@ -202,10 +218,12 @@ func (adm *admin) waitHealthy(ctx context.Context) (*Status, error) {
 			err := errors.New("the cluster refuses this key: the status of all replicas needs the metrics or the read right")
 			return s, markedError{error: err, mark: ErrRefused}
 		}
+
 		// A round that the deadline has cut short may blame replicas that merely had no time to answer.
 		if last == nil || !limited || time.Now().Before(deadline) {
 			last = s
 		}
+
 		err = sleep(ctx, healthPause)
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return last, err

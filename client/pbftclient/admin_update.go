@@ -34,6 +34,7 @@ func (adm *admin) planGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, er
 	if adm.o.Signer == nil {
 		return nil, errNoKey
 	}
+
 	now, err := adm.confirmedGrant(ctx, u.Name)
 	if err != nil {
 		return nil, err
@@ -43,19 +44,19 @@ func (adm *admin) planGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, er
 			`never granted; use "pbft grant" with --rights, and without --update`}
 	}
 
-	g, err := NewGrant(u.Name, cmp.Or(u.Key, now.Key), cmp.Or(u.Rights, now.Rights))
+	grant, err := NewGrant(u.Name, cmp.Or(u.Key, now.Key), cmp.Or(u.Rights, now.Rights))
 	if err != nil {
 		return nil, err
 	}
-	g.IDs = cmp.Or(u.IDs, now.IDs)
+	grant.IDs = cmp.Or(u.IDs, now.IDs)
 
 	wanted := now
-	wanted.Key = crypto.FormatPublicKey(g.Key[:])
-	wanted.Rights = g.Rights
-	wanted.IDs = g.IDs
+	wanted.Key = crypto.FormatPublicKey(grant.Key[:])
+	wanted.Rights = grant.Rights
+	wanted.IDs = grant.IDs
 	wanted.Organisation = cmp.Or(u.Organisation, now.Organisation)
 	if wanted == now {
-		return &Plan{Grant: &g, Replica: -1, Unneeded: true}, nil
+		return &Plan{Grant: &grant, Replica: -1, Unneeded: true}, nil
 	}
 
 	organisation, err := withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (string, error) {
@@ -66,10 +67,12 @@ func (adm *admin) planGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, er
 	}
 	wanted.Organisation = cmp.Or(organisation, now.Organisation)
 
-	p, err := adm.planGrant(ctx, g, organisation)
+	p, err := adm.planGrant(ctx, grant, organisation)
 	if err != nil {
 		return nil, err
 	}
+
+	// The comparison warns of values that are replaced unawares, but an update changes only what its caller names.
 	p.Changes = slices.DeleteFunc(p.Changes, isComparison)
 	p.premise = grantPremise(now, wanted)
 	return p, nil
@@ -100,6 +103,7 @@ func keepOwnership(ctx context.Context, v *clusterview.View, wanted GrantInfo, n
 			quoteName(wanted.Name), quoteName(wanted.Manager), takeOver)}
 	}
 
+	// Unless the request says "none", a name without an organisation would move to the administrator's.
 	if owners := v.Found.Owners(); named == "" && len(owners) > 0 && !owners.Has(wanted.Organisation) {
 		return rules.Nobody, nil
 	}
@@ -154,6 +158,7 @@ func (adm *admin) planSpaceUpdate(ctx context.Context, u SpaceUpdate) (*Plan, er
 	if u.Writers != nil && len(u.Writers) == 0 {
 		return nil, invalidf("a space needs at least one writer; leave Writers nil to keep the current ones")
 	}
+
 	now, err := adm.confirmedSpace(ctx, u.Prefix)
 	if err != nil {
 		return nil, err

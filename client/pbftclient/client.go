@@ -85,6 +85,7 @@ func FromConfig(c *config.Config) Options {
 		id := c.ClusterID
 		o.ClusterID = &id
 	}
+
 	for _, n := range c.Nodes {
 		addr := ""
 		if !n.Removed {
@@ -194,6 +195,7 @@ type Client struct {
 // New creates a client. It returns immediately and connects in the background, retrying until the client is
 // closed, so it does not fail if the cluster is unreachable.
 func New(o Options) (*Client, error) {
+	// This must be noted first, because check replaces an empty id with a random one.
 	drawn := o.ClientID == ""
 	if err := o.check(); err != nil {
 		return nil, redact.Error(err)
@@ -202,10 +204,17 @@ func New(o Options) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("pbftclient: %w", err)
 	}
+
 	c := &Client{
-		o: o, log: o.Logger, began: time.Now(), spread: random(),
-		retryLoop: newRetryLoop(), sessionTable: newSessionTable(), reads: make(map[uint64]*reading),
-		arrived: make(chan struct{}), asking: make(chan struct{}, maxAsking),
+		o:            o,
+		log:          o.Logger,
+		began:        time.Now(),
+		spread:       random(),
+		retryLoop:    newRetryLoop(),
+		sessionTable: newSessionTable(),
+		reads:        make(map[uint64]*reading),
+		arrived:      make(chan struct{}),
+		asking:       make(chan struct{}, maxAsking),
 	}
 	if o.Streams == AutoStreams {
 		c.streams.hold = firstHold
@@ -213,6 +222,7 @@ func New(o Options) (*Client, error) {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.feeds = feed.NewHub(c.ctx, feedSource{c}, ErrClosed)
 	c.admin = admin{o: &c.o, cluster: c, ids: c}
+
 	c.know(known)
 	c.confirm = confirmation{wake: wait.NewBell(), wanted: c.membersCanChange()}
 	for i := range o.Replicas {
@@ -223,9 +233,12 @@ func New(o Options) (*Client, error) {
 		}
 		c.conns = append(c.conns, k)
 	}
+
 	c.first = c.session(o.ClientID)
 	c.first.drawn = drawn
 	private.Set[private.Client](c, privateClient{privateSession: privateSession{c.first}, c: c})
+
+	// The goroutines start last, which is why nothing above needs the mutex.
 	for _, k := range c.conns {
 		k.start()
 	}
@@ -239,6 +252,7 @@ func (o *Options) check() error {
 	if err := o.checkSigner(); err != nil {
 		return err
 	}
+
 	n := len(o.Replicas)
 	index := make(map[string]int, n)
 	for i, addr := range o.Replicas {
@@ -253,6 +267,7 @@ func (o *Options) check() error {
 		}
 		index[addr] = i
 	}
+
 	if present := len(index); (present != 1 && present < 4) || n > config.MaxNodes {
 		return fmt.Errorf("pbftclient: got %d replicas, but a cluster must have 1, or between 4 and %d",
 			present, config.MaxNodes)
@@ -266,6 +281,7 @@ func (o *Options) check() error {
 			return fmt.Errorf("pbftclient: the key of replica %d is empty: set Options.Keys for every replica, or for none", i)
 		}
 	}
+
 	switch {
 	case o.Streams < AutoStreams || o.Streams > AllStreams:
 		return fmt.Errorf("pbftclient: Options.Streams must be AutoStreams, OneStream or AllStreams, got %d", o.Streams)
@@ -277,6 +293,7 @@ func (o *Options) check() error {
 	case o.Signer != nil && o.ClientID == "":
 		return errors.New("pbftclient: a key needs the name that was granted to it: set Options.ClientID")
 	}
+
 	if shared := o.shared(); shared.Pool == nil {
 		shared.Pool = new(membership.Pool)
 		private.Set(o, shared)
@@ -287,6 +304,7 @@ func (o *Options) check() error {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	if o.ClientID == "" {
 		o.ClientID = fmt.Sprintf("client-%016x", random())
 	}
@@ -301,7 +319,9 @@ func (o *Options) keyOf(i int) string {
 	if o.Keys == nil {
 		return ""
 	}
-	if key, err := crypto.ParsePublicKey(o.Keys[i]); err == nil { // Keys are compared as text.
+
+	// Keys are compared as text, so they must all be written in the same form.
+	if key, err := crypto.ParsePublicKey(o.Keys[i]); err == nil {
 		return crypto.FormatPublicKey(key)
 	}
 	return o.Keys[i]
@@ -323,9 +343,13 @@ func (c *Client) now() int64 { return int64(time.Since(c.began)) }
 // The error of each pending call matches [ErrClosed]. If the request was already sent, the error is an
 // [*UnknownError] with the request's number. Otherwise it also matches [ErrNotSent].
 func (c *Client) Close() error {
+	// There is no default session yet if New is cleaning up after an error.
 	if c.o.shared().Linger && c.first != nil {
 		c.linger()
 	}
+
+	// No call is admitted once closed is set, so one pass ends them all. A read that was not ordered has no effect, and
+	// therefore counts as not sent even if the replicas have received it.
 	c.mu.Lock()
 	c.closed = true
 	var ended []*Call
@@ -337,6 +361,7 @@ func (c *Client) Close() error {
 	clear(c.reads)
 	c.mu.Unlock()
 	finished(ended)
+
 	c.cancel()
 	c.feeds.Wait()
 	c.wg.Wait()
@@ -380,6 +405,7 @@ func (c *Client) Session(id string) (*Session, error) {
 	if err := request.CheckClient(id); err != nil {
 		return nil, fmt.Errorf("pbftclient: %w", err)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -389,6 +415,7 @@ func (c *Client) Session(id string) (*Session, error) {
 		return nil, fmt.Errorf("pbftclient: client %q: the limit of %d open sessions has been reached; create another Client",
 			id, maxSessions)
 	}
+
 	return c.session(id), nil
 }
 
@@ -397,6 +424,7 @@ func (c *Client) session(id string) *Session {
 	if s := c.byID[id]; s != nil {
 		return s
 	}
+
 	s := newSession(c, id, uint32(len(c.sessions)))
 	c.sessions = append(c.sessions, s)
 	c.byID[id] = s

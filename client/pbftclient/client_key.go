@@ -37,6 +37,7 @@ func (o *Options) checkSigner() error {
 	case o.Signer == nil:
 		return nil
 	}
+
 	var inMemory bool
 	o.Key, inMemory = o.Signer.(ed25519.PrivateKey)
 	if inMemory && len(o.Key) != ed25519.PrivateKeySize {
@@ -45,6 +46,7 @@ func (o *Options) checkSigner() error {
 	if public, _ := o.Signer.Public().(ed25519.PublicKey); len(public) != ed25519.PublicKeySize {
 		return fmt.Errorf("pbftclient: Options.Signer must have an Ed25519 key, got %T", o.Signer.Public())
 	}
+
 	if o.external() && o.Streams == AutoStreams {
 		o.Streams = AllStreams // Every reconnection would cost a signature.
 	}
@@ -94,37 +96,44 @@ type signedGroup struct{ message, signature []byte }
 // signExternally signs every group with Options.Signer, and drops the groups that it fails to sign. It remembers the
 // last signature, so that retransmitting a lone request to all replicas needs no further ones.
 func (c *Client) signExternally(f *frame) {
+	// The frame's list is filtered in place, but the dropped groups are still needed for ending their calls.
 	groups := slices.Clone(f.out.Groups)
 	errs := make([]error, len(f.owners))
 	f.out.Groups = f.out.Groups[:0]
 	for i, s := range f.owners {
 		g := request.Group{Client: s.id, Session: s.session, Requests: groups[i].Requests}
 		message := crypto.SignedBytes(f.cluster, crypto.TagGroup, g.AppendSigned(nil))
-		x := c.lastSigned.Load()
-		if x == nil || !bytes.Equal(x.message, message) {
-			x = &signedGroup{message: message}
-			if x.signature, errs[i] = keys.Sign(c.ctx, c.o.Signer, message); errs[i] != nil {
+		signed := c.lastSigned.Load()
+		if signed == nil || !bytes.Equal(signed.message, message) {
+			signed = &signedGroup{message: message}
+			if signed.signature, errs[i] = keys.Sign(c.ctx, c.o.Signer, message); errs[i] != nil {
 				continue
 			}
-			c.lastSigned.Store(x)
+			c.lastSigned.Store(signed)
 		}
-		groups[i].Signature = slices.Concat(keys.Public(c.o.Signer), x.signature)
+
+		groups[i].Signature = slices.Concat(keys.Public(c.o.Signer), signed.signature)
 		f.out.Groups = append(f.out.Groups, groups[i])
 	}
+
+	// The mutex was not held during signing, so each request must be looked up again.
 	var ended []*Call
 	c.mu.Lock()
 	for i, s := range f.owners {
-		for _, q := range groups[i].Requests {
-			switch r := s.out.at(q.Number); {
+		for _, sent := range groups[i].Requests {
+			switch r := s.out.at(sent.Number); {
 			case r == nil || r.unsignedIn != f: // If there is another copy, the call may still succeed.
 			case errs[i] != nil:
 				r.sent = false
 				ended = append(ended, s.end(r, Result{}, fmt.Errorf("%w: %w", ErrNotSent, errs[i])))
 			default: // The signer's delay must not be held against the primary.
-				r.unsignedIn, r.begun, r.sentAt = nil, c.now(), c.now()
+				r.unsignedIn = nil
+				r.begun = c.now()
+				r.sentAt = c.now()
 			}
 		}
 	}
+
 	c.mu.Unlock()
 	finished(ended)
 }

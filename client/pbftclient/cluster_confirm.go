@@ -93,27 +93,35 @@ func (c *Client) trackMembers() {
 	var again <-chan time.Time
 	for pause := confirmGrace; ; {
 		c.mu.Lock()
-		x := &c.confirm
-		urgent := x.wanted || c.holdsStreams()
+		confirm := &c.confirm
+		urgent := confirm.wanted || c.holdsStreams()
 		needed := urgent || c.ahead() != 0 || c.amongStrangers() || c.leftBehind()
-		known, patience := c.known, c.patience()
-		x.resting = false
-		x.wanted = false
+		known := c.known
+		patience := c.patience()
+
+		confirm.resting = false
+		confirm.wanted = false
 		again = nil
 		if needed {
-			x.rounds++
+			confirm.rounds++
 		}
 		c.mu.Unlock()
+
 		if needed {
+			// If nobody is waiting for the round, it can give more time to a replica that claims a later epoch but is
+			// slow to answer.
 			grace := confirmGrace
 			if !urgent {
-				grace = min(pause, patience) // the replica that claims a later epoch may be slow to answer
+				grace = min(pause, patience)
 			}
 			err := c.resolve(known, grace)
 			settled, stop := c.conclude(err, known, urgent)
 			if stop {
 				return
 			}
+
+			// A faulty replica can keep every round inconclusive by claiming an epoch that does not exist. The growing
+			// pause limits the work that this causes.
 			pause = min(2*pause, maxRecheck)
 			if settled {
 				pause = confirmGrace
@@ -121,8 +129,9 @@ func (c *Client) trackMembers() {
 				again = time.After(pause)
 			}
 		}
+
 		select {
-		case <-x.wake:
+		case <-confirm.wake:
 		case <-again:
 		case <-c.ctx.Done():
 			return
@@ -135,8 +144,11 @@ func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
 	if id := c.clusterID(); id != (crypto.ClusterID{}) { // The client may have learned the id from its streams.
 		known = known.Named(id)
 	}
+
 	found, err := membership.Resolver{
-		Dialer: c.dialer(), Grace: grace, Patient: true,
+		Dialer:  c.dialer(),
+		Grace:   grace,
+		Patient: true,
 		Conn: func(e membership.Endpoint) grpc.ClientConnInterface {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -153,6 +165,7 @@ func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
 			}
 		},
 	}.Resolve(c.ctx, known)
+
 	if err == nil {
 		c.noteAdmins(found)
 	}
@@ -169,6 +182,7 @@ func (c *Client) explainDenial(denial error) error {
 	c.mu.Lock()
 	patience := c.patience()
 	c.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(c.ctx, patience)
 	defer cancel()
 	_, _, err := c.askNext(ctx, c.o.ClientID)
@@ -182,17 +196,19 @@ func (c *Client) explainDenial(denial error) error {
 // a call or a stream was waiting for the round. conclude reports whether no further round is needed, and whether the
 // client must stop following the cluster permanently.
 func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (settled, stop bool) {
+	// Deferred functions run in reverse order, so the callbacks run after the mutex has been released.
 	var ended []*Call
 	defer func() { finished(ended) }()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	x := &c.confirm
+	confirm := &c.confirm
 	switch {
 	case c.closed:
 		return false, true
 	case err == nil:
-		x.confirmed++
-		x.refusal = nil
+		confirm.confirmed++
+		confirm.refusal = nil
 		c.admitStreams()
 	case errors.Is(err, ErrOutdatedConfig):
 		if !c.leftBehind() {
@@ -206,27 +222,34 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 		c.log.Error("the client no longer trusts the cluster", "err", err)
 		ended = c.refuseAll(fmt.Errorf("%w: %w", ErrNotSent, err))
 		stop = true
-		x.refusedIn = math.MaxUint64
+
+		// There will be no further round, so checkRefusal must not wait for one. For the same reason, the streams that
+		// replace the cancelled ones are never confirmed.
+		confirm.refusedIn = math.MaxUint64
 		c.useAllStreams("the cluster has two histories")
 		for _, k := range c.conns {
 			if k.up {
-				k.cancel() // trackMembers stops, so the next stream is never confirmed
+				k.cancel()
 			}
 		}
-	case x.refusal == nil:
+	case confirm.refusal == nil:
 		// The key may have been granted its rights after this round began, but before one of the pending calls began. Run one
 		// more round before failing any call.
-		x.refusal = err
-		x.refusedIn = x.rounds
-		x.wanted = true
+		confirm.refusal = err
+		confirm.refusedIn = confirm.rounds
+		confirm.wanted = true
 		c.each((*Session).moved)
 		c.confirmSoon()
 	default:
 		ended = c.refuseAll(err)
 	}
 	c.announce()
-	settled = err == nil && c.ahead() == 0 && (urgent || c.known != before)
-	x.resting = !settled
+
+	// A round that nobody was waiting for, and that brought no news, is followed by a pause too. Otherwise a faulty
+	// replica could cause one round after another by making a claim and withdrawing it.
+	wasUseful := urgent || c.known != before
+	settled = err == nil && c.ahead() == 0 && wasUseful
+	confirm.resting = !settled
 	return settled, stop
 }
 
@@ -236,6 +259,7 @@ func (c *Client) admitStreams() {
 		if !k.unconfirmed {
 			continue
 		}
+
 		k.unconfirmed = false
 		if err := k.admit(k.info); err != nil {
 			k.rejected = err
@@ -250,6 +274,7 @@ func (c *Client) admitStreams() {
 func (c *Client) refuseAll(err error) (ended []*Call) {
 	c.confirm.refusal = err
 	c.confirm.refusedIn = c.confirm.rounds
+
 	refusal, shutOut := errors.AsType[*RefusedError](err)
 	c.each(func(s *Session) {
 		s.out.each(func(r *slot) {
@@ -261,6 +286,7 @@ func (c *Client) refuseAll(err error) (ended []*Call) {
 				ended = append(ended, s.endRefused(r, refusal))
 			}
 		})
+
 		for _, q := range slices.Clone(s.queries) {
 			q.fail(err)
 			s.forget(q)
@@ -274,15 +300,17 @@ func (c *Client) refuseAll(err error) (ended []*Call) {
 // returning an error, it waits for a new round, because the key may have been granted its rights in the meantime. It
 // releases the client's mutex while it waits, and returns nil if ctx ends or the client is closed.
 func (c *Client) checkRefusal(ctx context.Context) error {
-	x := &c.confirm
-	for round := x.rounds; x.refusal != nil; {
-		if x.refusedIn > round {
-			return x.refusal
+	confirm := &c.confirm
+	for round := confirm.rounds; confirm.refusal != nil; {
+		// Only the verdict of a round that began after this call is recent enough.
+		if confirm.refusedIn > round {
+			return confirm.refusal
 		}
-		if x.rounds == round {
-			x.wanted = true
+		if confirm.rounds == round {
+			confirm.wanted = true
 			c.confirmSoon()
 		}
+
 		if !c.awaitNews(ctx) {
 			break
 		}

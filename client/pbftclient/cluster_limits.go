@@ -25,29 +25,32 @@ const maxWindow = 1 << 20
 // replica or the cluster that the client expects. It returns zero limits if the replica is in a later epoch with
 // a different number of members.
 func (k *conn) limitsOf(info *wire.ServerInfo) (clusterLimits, error) {
-	t := clusterLimits{
+	limits := clusterLimits{
 		cluster:    info.Cluster,
 		window:     info.ClientWindow,
 		group:      info.MaxGroup,
 		groupBytes: info.MaxGroupBytes,
 		operation:  info.MaxOperationBytes,
 	}
+
 	switch n := len(k.c.members); {
 	case info.Replicas != n && info.Epoch == k.c.epoch: // The cluster may have had another size in an earlier epoch.
-		return t, fmt.Errorf("it says that its cluster has %d replicas, not %d", info.Replicas, n)
+		return limits, fmt.Errorf("it says that its cluster has %d replicas, not %d", info.Replicas, n)
 	case info.Replicas != n && info.Epoch > k.c.epoch:
 		return clusterLimits{}, nil // adopt checks again once the client has caught up with the epoch
 	case info.Index != k.index:
-		return t, fmt.Errorf("it says that it is replica %d: the addresses are mixed up", info.Index)
+		return limits, fmt.Errorf("it says that it is replica %d: the addresses are mixed up", info.Index)
 	case k.c.o.ClusterID != nil && *k.c.o.ClusterID != info.Cluster:
-		return t, fmt.Errorf("it belongs to cluster %s, not %s: its configuration differs", info.Cluster, *k.c.o.ClusterID)
-	case t.window < 1 || t.window > maxWindow || t.group < 1 || t.group > request.MaxGroup ||
-		t.groupBytes < 1 || t.operation < 1:
-		return t, fmt.Errorf("it reports invalid limits: a window of %d, groups of %d requests and %d bytes, and "+
+		return limits, fmt.Errorf("it belongs to cluster %s, not %s: its configuration differs",
+			info.Cluster, *k.c.o.ClusterID)
+	case limits.window < 1 || limits.window > maxWindow,
+		limits.group < 1 || limits.group > request.MaxGroup,
+		limits.groupBytes < 1 || limits.operation < 1:
+		return limits, fmt.Errorf("it reports invalid limits: a window of %d, groups of %d requests and %d bytes, and "+
 			"operations of %d bytes",
-			t.window, t.group, t.groupBytes, t.operation)
+			limits.window, limits.group, limits.groupBytes, limits.operation)
 	}
-	return t, nil
+	return limits, nil
 }
 
 // onServerInfo handles a replica's description of itself, which the replica sends at the start of a stream and after
@@ -56,41 +59,55 @@ func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
 	if old := k.info; k == c.streams.through && (info.View != old.View || info.Epoch != old.Epoch || !info.Normal) {
 		c.useAllStreams("the primary has changed")
 	}
+
+	// The epoch is noted before the description is validated, because a replica that does not fit the client's
+	// configuration may be the first sign that the configuration is out of date.
 	k.info = info
 	c.noticeEpoch()
 	c.noticeOutdated()
-	t, err := k.limitsOf(info)
-	if err == nil && c.settled && t != (clusterLimits{}) && t.cluster != c.cluster {
-		err = fmt.Errorf("it belongs to cluster %s, but the other replicas belong to %s", t.cluster, c.cluster)
+
+	limits, err := k.limitsOf(info)
+	if err == nil && c.settled && limits != (clusterLimits{}) && limits.cluster != c.cluster {
+		err = fmt.Errorf("it belongs to cluster %s, but the other replicas belong to %s", limits.cluster, c.cluster)
 	}
 	if err != nil {
 		k.limits = clusterLimits{}
 		return err
 	}
-	k.limits = t
+
+	// The limits are zero if the replica is in a later epoch of another size. Neither they nor its view count until the
+	// client has caught up.
+	k.limits = limits
 	k.normal = info.Normal
-	if t == (clusterLimits{}) {
+	if limits == (clusterLimits{}) {
 		return nil
 	}
+
 	c.learn(k, info.View)
 	c.wakeTarget()
-	equal := c.voters.Where(func(i int) bool { return c.conns[i].limits == t })
-	if c.voters.Vouch(equal) && (!c.settled || c.limits != t) {
-		c.settle(t)
+
+	// A faulty replica must not be able to choose the cluster id, or to stall the client with tiny limits.
+	equal := c.voters.Where(func(i int) bool { return c.conns[i].limits == limits })
+	if c.voters.Vouch(equal) && (!c.settled || c.limits != limits) {
+		c.settle(limits)
 	}
 	return nil
 }
 
 // settle adopts the limits that f+1 replicas agree on, and wakes everything that was waiting for them.
-func (c *Client) settle(t clusterLimits) {
+func (c *Client) settle(limits clusterLimits) {
 	c.settled = true
-	c.limits = t
-	c.cluster = t.cluster
+	c.limits = limits
+	c.cluster = limits.cluster
+
 	c.each((*Session).moved)
 	c.announce()
+
+	// Until now, a replica of another cluster may have gone unnoticed. Its next stream fails with an error that
+	// explains the mismatch.
 	for _, k := range c.conns {
-		if k.up && k.limits != (clusterLimits{}) && k.limits.cluster != t.cluster {
-			k.cancel() // the next stream fails with an error that explains why
+		if k.up && k.limits != (clusterLimits{}) && k.limits.cluster != limits.cluster {
+			k.cancel()
 		}
 		k.wakeUp()
 	}
@@ -103,6 +120,8 @@ func (c *Client) learn(k *conn, view uint64) {
 		return
 	}
 	k.view = view
+
+	// The view determines where requests go, so a faulty replica's claim alone must not move it.
 	reached, _ := c.voters.Reached(func(i int) (uint64, bool) { return c.conns[i].view, true })
 	if reached > c.view {
 		c.view = reached
@@ -149,23 +168,25 @@ func (c *Client) state() string {
 			reasons.Add(k.index, k.addr, k.err.Error())
 		}
 	}
-	s := fmt.Sprintf("%d of %d replicas connected, %d needed", up, c.n, c.quorum())
+
+	text := fmt.Sprintf("%d of %d replicas connected, %d needed", up, c.n, c.quorum())
 	if up >= c.quorum() {
-		s = fmt.Sprintf("%d of %d replicas connected, but too few have answered; the cluster may be overloaded, "+
+		text = fmt.Sprintf("%d of %d replicas connected, but too few have answered; the cluster may be overloaded, "+
 			"replacing its primary or short of voters", up, c.n)
 	}
 	if c.holdsStreams() {
-		s = fmt.Sprintf("%d of %d replicas connected, %d needed to confirm the cluster's members", up, c.n, c.quorum())
+		text = fmt.Sprintf("%d of %d replicas connected, %d needed to confirm the cluster's members", up, c.n, c.quorum())
 	}
+
 	if c.outdated {
-		s += "; the cluster's members have changed, so this client needs a current configuration"
+		text += "; the cluster's members have changed, so this client needs a current configuration"
 	} else if c.leftBehind() {
-		s += "; " + c.confirm.refusal.Error()
+		text += "; " + c.confirm.refusal.Error()
 	} else if c.holdsStreams() && c.voters.Vouch(c.ahead()) {
-		s += "; if the cluster was sealed after the configuration file was written, get the current file from an operator"
+		text += "; if the cluster was sealed after the configuration file was written, get the current file from an operator"
 	}
 	for _, line := range reasons.Lines() {
-		s += "; " + line
+		text += "; " + line
 	}
-	return s
+	return text
 }

@@ -42,6 +42,7 @@ func (p privateClient) Unusable() error {
 	c := p.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case c.leftBehind(), errors.Is(c.confirm.refusal, membership.ErrConflict):
 		return c.confirm.refusal

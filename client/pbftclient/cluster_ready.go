@@ -15,7 +15,7 @@ import (
 // progress, so the word of one correct replica is enough. It may not have noticed yet that its peers hang, which is
 // why a quorum must answer too.
 func (p privateClient) CheckOrdering(ctx context.Context) error {
-	v, err := p.c.votersView()
+	view, err := p.c.votersView()
 	if err != nil {
 		return reasonOf(err)
 	}
@@ -23,9 +23,9 @@ func (p privateClient) CheckOrdering(ctx context.Context) error {
 		return healthv1.NewHealthClient(g).Check(ctx, &healthv1.HealthCheckRequest{})
 	}
 
-	voters := v.Voters()
+	voters := view.Voters()
 	var answered, ready quorum.Set
-	for a := range clusterview.Poll(ctx, v, ask) {
+	for a := range clusterview.Poll(ctx, view, ask) {
 		if a.Err == nil {
 			answered = answered.With(a.Replica)
 		}

@@ -24,8 +24,11 @@ type roster struct {
 
 // know records what the client knows about the cluster.
 func (r *roster) know(known *membership.Cluster) {
-	r.known, r.epoch, r.members = known, known.Epoch(), known.Anchor().Voters
-	r.n, r.voters = len(r.members), known.Voters()
+	r.known = known
+	r.epoch = known.Epoch()
+	r.members = known.Anchor().Voters
+	r.n = len(r.members)
+	r.voters = known.Voters()
 }
 
 // quorum returns the size of a quorum, which is the number of matching answers that a read needs.
@@ -51,6 +54,7 @@ func (o *Options) cluster() (*membership.Cluster, error) {
 			replicas[i] = membership.Replica{Addr: addr, Key: o.keyOf(i)}
 		}
 	}
+
 	if o.ClusterID != nil {
 		return membership.FromReplicas(*o.ClusterID, replicas)
 	}
@@ -75,12 +79,16 @@ func (c *Client) adopt(known *membership.Cluster) {
 	if known.Epoch() != c.epoch {
 		c.log.Info("the cluster has a new configuration", "epoch", known.Epoch(), "replicas", len(known.Anchor().Voters))
 		c.useAllStreams("a new epoch has begun")
-		if c.streams.hold > firstHold { // changes often come in series, and each one would force the client to reconnect
+
+		// Changes often come in series, and each one would force a client with one stream to reconnect.
+		if c.streams.hold > firstHold {
 			c.streams.hold = max(c.streams.hold, longHold)
 			c.streams.since = c.now()
 		}
 	}
 	c.know(known)
+
+	// A replica is identified by its key. One that has only moved keeps its conn, and its votes still count.
 	for i := len(c.conns); i < len(known.Replicas()); i++ {
 		c.conns = append(c.conns, &conn{c: c, index: i, end: func() {}})
 	}
@@ -94,56 +102,68 @@ func (c *Client) adopt(known *membership.Cluster) {
 			c.replace(e)
 		}
 	}
+
+	// The descriptions that the replicas have sent were judged against the earlier members. If one no longer fits, that
+	// replica's next stream fails with an error that explains why.
 	for _, k := range c.conns {
 		if k.up && k.info != nil {
 			if err := c.onServerInfo(k, k.info); err != nil {
-				k.cancel() // the next stream fails with an error that explains why
+				k.cancel()
 			}
 		}
 	}
+
 	c.wakeTarget()
 	c.announce()
 }
 
 // replace installs a new conn for a replica that has a new key, or has gained or lost its vote. Everything that
 // the previous conn received is discarded.
-func (c *Client) replace(e membership.Endpoint) {
-	i := e.Index
-	old := c.conns[e.Index]
-	k, err := newConn(c, e)
-	if err != nil { // the old key must be dropped even so
-		c.log.Warn("no stream to replica", "replica", i, "err", err)
-		k = &conn{c: c, index: i, end: func() {}, err: err}
+func (c *Client) replace(endpoint membership.Endpoint) {
+	index := endpoint.Index
+	old := c.conns[endpoint.Index]
+	k, err := newConn(c, endpoint)
+
+	// The old key must no longer be trusted even so, and a placeholder takes its place.
+	if err != nil {
+		c.log.Warn("no stream to replica", "replica", index, "err", err)
+		k = &conn{c: c, index: index, end: func() {}, err: err}
 	}
-	c.conns[i] = k
+	c.conns[index] = k
 	if old == c.streams.through {
 		c.useAllStreams("the primary has moved")
 		old.up = false
 	}
+
+	// Votes are stored by index. If they stayed, a vote of the retired key would count as its successor's.
 	c.each(func(s *Session) {
-		for len(s.opening) <= i {
+		for len(s.opening) <= index {
 			s.opening = append(s.opening, false)
 		}
-		s.opening[i] = false
+		s.opening[index] = false
+
 		s.release(old)
-		if i < len(s.tally.rings) {
-			s.tally.rings[i] = nil
+
+		if index < len(s.tally.rings) {
+			s.tally.rings[index] = nil
 		}
 		s.out.each(func(r *slot) {
 			if r.votes != nil {
-				r.votes.drop(i)
+				r.votes.drop(index)
 			}
-			if r.sent && r.to == i {
+			if r.sent && r.to == index {
 				r.markLost()
 			}
 		})
 		for _, q := range s.queries {
-			q.votes.drop(i)
+			q.votes.drop(index)
 		}
-		if s.source == i {
+
+		if s.source == index {
 			s.moveSource()
 		}
 	})
+
 	c.updateRoundTrip()
 	old.end()
 	k.start()

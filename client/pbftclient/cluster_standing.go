@@ -27,12 +27,14 @@ func (c *Client) noteAdmins(found membership.Resolution) {
 		return
 	}
 	latest, err := found.Latest()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	x := &c.confirm.standing
-	x.several = found.SeveralAdmins()
+	own := &c.confirm.standing
+	own.several = found.SeveralAdmins()
 	if err == nil {
-		x.version, x.listed = latest.Config.RulesVersion, slices.Contains(latest.Config.Admins, publicKey(c.o.Signer))
-		x.unowned = x.version == 0
+		own.version = latest.Config.RulesVersion
+		own.listed = slices.Contains(latest.Config.Admins, publicKey(c.o.Signer))
+		own.unowned = own.version == 0
 	}
 }

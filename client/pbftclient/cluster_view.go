@@ -15,7 +15,7 @@ import (
 // openView returns a view of the cluster for one call, and a context that also ends when the client is closed. Unlike
 // the client's streams, a view reaches the members that have no vote, and works without a quorum. The caller must call
 // done when it has finished.
-func (c *Client) openView(ctx context.Context) (_ context.Context, v *clusterview.View, done func(), err error) {
+func (c *Client) openView(ctx context.Context) (_ context.Context, view *clusterview.View, done func(), err error) {
 	c.mu.Lock()
 	known := c.known
 	closed := c.closed
@@ -23,22 +23,26 @@ func (c *Client) openView(ctx context.Context) (_ context.Context, v *clustervie
 	if closed {
 		return nil, nil, nil, ErrClosed
 	}
-	v = c.o.shared().View
-	if v == nil {
-		v = &clusterview.View{Dialer: c.dialer(), Dissent: &c.dissent.book}
-		if err := v.Adopt(known); err != nil {
+
+	// A view that a command shares with the client belongs to that command, and must stay open afterwards.
+	view = c.o.shared().View
+	if view == nil {
+		view = &clusterview.View{Dialer: c.dialer(), Dissent: &c.dissent.book}
+		if err := view.Adopt(known); err != nil {
 			return nil, nil, nil, fmt.Errorf("pbftclient: %w", err)
 		}
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
-	return ctx, v, func() {
+	done = func() {
 		stop()
 		cancel(nil)
-		if v != c.o.shared().View {
-			v.Close()
+		if view != c.o.shared().View {
+			view.Close()
 		}
-	}, nil
+	}
+	return ctx, view, done, nil
 }
 
 // resolveAnew asks the cluster for its members and settings, and leaves what the client knows as it is.
@@ -55,12 +59,14 @@ func (c *Client) resolveAnew(ctx context.Context) (membership.Resolution, error)
 func (c *Client) votersView() (*clusterview.View, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return nil, errUnsent
 	}
 	if c.leftBehind() {
 		return nil, c.confirm.refusal
 	}
+
 	v := &clusterview.View{Known: c.known, Patience: 2 * c.patience()}
 	for _, k := range c.conns {
 		v.Conns = append(v.Conns, k.grpc)
@@ -108,6 +114,7 @@ func (r replicaConn) dial() (*membership.Link, error) {
 	known := r.c.known
 	closed := r.c.closed
 	r.c.mu.Unlock()
+
 	if closed {
 		return nil, ErrClosed
 	}
@@ -123,6 +130,7 @@ func (r replicaConn) Invoke(ctx context.Context, method string, in, out any, opt
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = link.Close() }()
 	defer context.AfterFunc(r.c.ctx, func() { _ = link.Close() })()
 	return link.Invoke(ctx, method, in, out, options...)
@@ -141,6 +149,8 @@ func (r replicaConn) NewStream(
 		_ = link.Close() // The first error is the one to report.
 		return nil, err
 	}
+
+	// The caller has nothing to close, so the link is released when its stream ends.
 	go func() {
 		select {
 		case <-stream.Context().Done():

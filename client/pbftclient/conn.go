@@ -130,6 +130,7 @@ func newConn(c *Client, e membership.Endpoint) (*conn, error) {
 			return nil, fmt.Errorf("pbftclient: replica %d at %s: %w", e.Index, k.addr, err)
 		}
 	}
+
 	k.ctx, k.end = context.WithCancel(c.ctx)
 	return k, nil
 }
@@ -159,10 +160,14 @@ func (k *conn) wakeUp() { k.wake.Ring() }
 // run opens one stream after another, until the client is closed or the conn is replaced.
 func (k *conn) run() {
 	defer func() { _ = k.grpc.Close() }() // the error does not matter
+
 	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
 	for {
 		began := time.Now()
-		if resume := k.down(k.stream()); resume != nil {
+		err := k.stream()
+
+		// A stream that the client has suspended did not fail, so it reopens without a pause.
+		if resume := k.down(err); resume != nil {
 			select {
 			case <-resume:
 				continue
@@ -172,6 +177,9 @@ func (k *conn) run() {
 		if k.ctx.Err() != nil {
 			return
 		}
+
+		// Only a stream that has lasted resets the pause, or a replica that accepts streams and drops them at once
+		// would keep the client spinning. The jitter spreads out the clients of a restarted replica.
 		if time.Since(began) > redialMost {
 			backoff.Reset()
 		}
@@ -189,6 +197,7 @@ func (k *conn) backOff(pause time.Duration) {
 		k.grpc.WaitForStateChange(ctx, connectivity.TransientFailure)
 		return
 	}
+
 	<-ctx.Done()
 }
 
@@ -196,14 +205,19 @@ func (k *conn) backOff(pause time.Duration) {
 func (k *conn) stream() error {
 	ctx, cancel := context.WithCancel(k.ctx)
 	defer cancel()
+
+	// The count is taken first, so that begin can tell whether a confirmation is newer than this stream.
 	confirmations := k.c.confirmations()
+
 	// The size limit is repeated here because a shared link may have been dialled with a lower one.
-	g, err := pbftv1.NewClientServiceClient(k.grpc).Session(ctx, grpc.MaxCallRecvMsgSize(maxMessage))
+	stream, err := pbftv1.NewClientServiceClient(k.grpc).Session(ctx, grpc.MaxCallRecvMsgSize(maxMessage))
 	if err != nil {
 		return err
 	}
-	opened := time.Now() // the handshakes are complete, so the first message takes one round trip
-	in, err := k.read(g)
+
+	// The handshakes are complete, so the wait for the first message measures one round trip.
+	opened := time.Now()
+	in, err := k.read(stream)
 	if err != nil {
 		return err
 	}
@@ -213,30 +227,36 @@ func (k *conn) stream() error {
 	if err := k.begin(in.Info, cancel, confirmations, time.Since(opened)); err != nil {
 		return err
 	}
-	sent := make(chan struct{})
+
+	senderDone := make(chan struct{})
 	go func() {
-		defer close(sent)
-		_ = k.send(ctx, g) // the reader sees the same error, unless the stream was cancelled
+		defer close(senderDone)
+		_ = k.send(ctx, stream) // the reader sees the same error, unless the stream was cancelled
 	}()
+
 	for err == nil {
-		in, err = k.read(g)
+		in, err = k.read(stream)
 		if err == nil {
 			err = k.receive(in)
 		}
 	}
+
+	// The sender must be gone before the next stream opens, because all senders share the conn's queues.
 	cancel()
-	<-sent
+	<-senderDone
 	return err
 }
 
 // read returns the next message. The next call overwrites the message and its lists of reads and vouchers, but
 // the results in it remain valid.
-func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
-	k.raw = wire.Raw{} // an idle stream must not keep the previous message in memory
+func (k *conn) read(stream grpc.ClientStream) (*wire.SessionResponse, error) {
+	// Clearing the buffers before the wait keeps an idle stream from holding its previous message in memory.
+	k.raw = wire.Raw{}
 	k.in.Reset()
-	if err := g.RecvMsg(&k.raw); err != nil {
+	if err := stream.RecvMsg(&k.raw); err != nil {
 		return nil, err
 	}
+
 	k.transfer.start.Store(k.grpc.Received())
 	return &k.in, k.in.Parse(k.raw.Data)
 }
@@ -248,14 +268,20 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmat
 	c := k.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if k.replaced() {
 		return errReplaced
 	}
 	k.cancel = cancel
-	defer k.measured(trip) // deferred, because only connected replicas count towards the client's round trip
-	if !c.membersCanChange() || (c.confirm.confirmed > confirmations && c.confirm.refusal == nil) {
+
+	// The measurement is recorded last, because only connected replicas count towards the client's round trip.
+	defer k.measured(trip)
+
+	confirmedSince := c.confirm.confirmed > confirmations && c.confirm.refusal == nil
+	if !c.membersCanChange() || confirmedSince {
 		return k.admit(info)
 	}
+
 	k.unconfirmed = true
 	k.info = info
 	c.confirmSoon()
@@ -276,6 +302,7 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 	if err := c.onServerInfo(k, info); err != nil {
 		return markedError{error: err, mark: errUnexpected}
 	}
+
 	if k.wasUp {
 		k.reopenedAt = c.now()
 	}
@@ -284,15 +311,19 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 	k.err = nil
 	k.unexpected = false
 	c.announce()
+
 	c.each(func(s *Session) {
+		// Digests alone complete no request, so every session needs a connected replica to send full results.
 		if !c.conns[s.source].up {
 			s.source = k.index
 		}
 		k.open(s)
+
 		for _, q := range s.queries {
 			k.ask(wire.OutcomeQuery{Handle: s.handle, Number: q.number})
 		}
 		s.askAll(k)
+
 		s.out.each(func(r *slot) {
 			switch {
 			case r.sent && r.sentToAll():
@@ -303,6 +334,7 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 			}
 		})
 	})
+
 	c.log.Debug("replica connected", "replica", k.index, "addr", k.addr, "view", info.View)
 	k.wakeUp()
 	return nil
@@ -312,21 +344,28 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 // the client suspended the stream on purpose, down returns a channel that is closed when a stream is needed
 // again.
 func (k *conn) down(err error) (resume <-chan struct{}) {
+	// The error is classified first, because rewording it loses its type.
 	unexpected := membership.HasOtherKey(err) || errors.Is(err, errUnexpected)
 	if _, ok := status.FromError(err); ok {
 		err = errors.New(membership.Describe(err))
 	}
+
 	c := k.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if k.replaced() || c.closed {
 		return nil
 	}
+
+	// What was queued belongs to the old stream. On the next one, admit opens the sessions and queues the queries and
+	// retransmissions afresh. A read that misses an answer is left to checkReads.
 	k.opens = nil
 	k.closes = nil
 	k.asks = nil
 	k.resend = nil
 	k.reads = nil
+
+	// If the client has ended the stream itself, err only reports the cancellation.
 	err = cmp.Or(k.rejected, err)
 	k.rejected = nil
 	k.unconfirmed = false
@@ -334,17 +373,20 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 		k.dismissed = false
 		return k.resume
 	}
+
 	k.logOutage(err)
 	k.unexpected = unexpected
 	if c.amongStrangers() && !c.confirm.resting {
 		c.confirmSoon()
 	}
+
 	wasUp := k.up
 	k.up = false
 	k.err = err
 	if !wasUp {
 		return nil
 	}
+
 	c.updateRoundTrip()
 	c.useAllStreams("a stream has failed")
 	c.each(func(s *Session) {
@@ -364,6 +406,7 @@ func (k *conn) logOutage(err error) {
 	if k.err == nil {
 		k.warnAt = c.now() + int64(quietOutage)
 	}
+
 	switch {
 	case k.warnAt != 0 && c.now() >= k.warnAt:
 		k.warnAt = 0

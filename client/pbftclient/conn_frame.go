@@ -26,15 +26,18 @@ type frame struct {
 	bytes int
 }
 
-func (f *frame) reset(t *clusterLimits) {
+func (f *frame) reset(limits *clusterLimits) {
 	clear(f.requests) // so that operations can be freed
 	clear(f.out.Groups)
 	clear(f.owners)
+
 	*f = frame{
-		limits:   t,
+		limits:   limits,
 		out:      wire.SessionRequest{Opens: f.out.Opens[:0], Groups: f.out.Groups[:0]},
-		requests: f.requests[:0], owners: f.owners[:0], signed: f.signed,
-		cluster: t.cluster,
+		requests: f.requests[:0],
+		owners:   f.owners[:0],
+		signed:   f.signed,
+		cluster:  limits.cluster,
 	}
 }
 
@@ -47,14 +50,20 @@ func (f *frame) begin(alone, retry bool) {
 
 // add appends a request to the last group or to a new one. It returns false if the
 // message is full.
-func (f *frame) add(s *Session, r *slot) bool {
-	need := r.size()
-	n := len(f.requests)
-	if (n > 0 && f.size+need > maxFrame) || n >= wire.MaxRequests {
+func (f *frame) add(s *Session, req *slot) bool {
+	// The first request is accepted whatever its size, or one above maxFrame could never be sent.
+	need := req.size()
+	count := len(f.requests)
+	if (count > 0 && f.size+need > maxFrame) || count >= wire.MaxRequests {
 		return false
 	}
-	if f.last != s || len(f.group().Requests) >= f.limits.group || f.bytes+need > f.limits.groupBytes ||
-		f.requests[n-1].Number >= r.number {
+
+	// Replicas accept a group only if it stays within the cluster's limits, and its numbers ascend.
+	joinsLast := f.last == s &&
+		len(f.group().Requests) < f.limits.group &&
+		f.bytes+need <= f.limits.groupBytes &&
+		f.requests[count-1].Number < req.number
+	if !joinsLast {
 		if len(f.out.Groups) >= wire.MaxItems {
 			return false
 		}
@@ -64,15 +73,20 @@ func (f *frame) add(s *Session, r *slot) bool {
 		f.bytes = groupBytes + len(s.id)
 		f.size += 16 + request.GroupSignatureSize
 	}
+
 	f.requests = append(f.requests, request.Request{
-		Number: r.number, Kind: s.kind, Op: r.call.Op, ClientTime: request.NoClientTime,
+		Number: req.number, Kind: s.kind, Op: req.call.Op, ClientTime: request.NoClientTime,
 	})
-	r.unsignedIn = nil
-	if !r.sent && s.c.o.external() {
-		r.unsignedIn = f
+
+	// If an external signer fails, the caller can be promised ErrNotSent only while this is the sole copy.
+	req.unsignedIn = nil
+	if !req.sent && s.c.o.external() {
+		req.unsignedIn = f
 	}
+
+	// The group is sliced afresh, because append may have moved f.requests.
 	g := f.group()
-	g.Requests = f.requests[n-len(g.Requests):] // append may have reallocated f.requests
+	g.Requests = f.requests[count-len(g.Requests):]
 	f.bytes += need
 	f.size += need
 	return true

@@ -8,8 +8,11 @@ import (
 
 // receive handles a message from the replica. An error ends the stream.
 func (k *conn) receive(in *wire.SessionResponse) error {
-	k.digest(in) // hashing is most of the work, so it happens outside the mutex
+	// Hashing is most of the work, so it happens outside the mutex.
+	k.digest(in)
 	ended, err := k.count(in)
+
+	// The slice is reused for the next message, and must not keep the calls in memory until then.
 	finished(ended)
 	clear(ended)
 	return err
@@ -20,13 +23,18 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	c := k.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if k.replaced() {
 		return nil, errReplaced
 	}
+
+	// A stream that has not been admitted may come from a retired key, so its replies do not count. Only its latest
+	// description is kept, for admitStreams.
 	if k.unconfirmed || k.rejected != nil {
 		k.info = cmp.Or(in.Info, k.info)
 		return nil, nil
 	}
+
 	if in.Info != nil {
 		if err := c.onServerInfo(k, in.Info); err != nil {
 			return nil, err
@@ -38,38 +46,46 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	if !c.settled {
 		return nil, nil // no request has been sent yet
 	}
+
 	c.clock = c.now()
 	ended := k.ended[:0]
 	for i := range in.Blocks {
-		b := &in.Blocks[i]
-		c.learn(k, b.View)
-		switch s := c.ownerOf(b); {
-		case s == nil || b.N == 0 || k.digests[i].digest.IsZero():
-		case s == c.at(b.Handle):
-			ended = s.onBlock(k, b, k.digests[i], ended)
-		default: // The session has just been closed.
+		block := &in.Blocks[i]
+		c.learn(k, block.View)
+		switch s := c.ownerOf(block); {
+		case s == nil || block.N == 0 || k.digests[i].digest.IsZero():
+			// The block belongs to no known session, or is malformed.
+		case s == c.at(block.Handle):
+			ended = s.onBlock(k, block, k.digests[i], ended)
+		default:
+			// The session has just been closed. Nobody needs the results, but they can still expose a liar.
 			s.judgeBlock(k, &blockVote{digest: k.digests[i].digest, at: c.clock}, &c.dissent.last)
 		}
 	}
+
 	for i := range in.Vouchers {
 		ended = c.onVoucher(&in.Vouchers[i], ended)
 	}
+
 	for i := range in.Singles {
-		x := &in.Singles[i]
-		c.learn(k, x.View)
-		if s := c.at(x.Handle); s != nil {
-			ended = s.onSingle(k, x, ended)
+		single := &in.Singles[i]
+		c.learn(k, single.View)
+		if s := c.at(single.Handle); s != nil {
+			ended = s.onSingle(k, single, ended)
 		}
 	}
+
 	for i := range in.Refusals {
-		x := &in.Refusals[i]
-		if s := c.at(x.Handle); s != nil {
-			ended = s.onRefusal(k, x, ended)
+		refusal := &in.Refusals[i]
+		if s := c.at(refusal.Handle); s != nil {
+			ended = s.onRefusal(k, refusal, ended)
 		}
 	}
+
 	for i := range in.Reads {
 		ended = c.onRead(k, &in.Reads[i], ended)
 	}
+
 	k.ended = ended
 	return ended, nil
 }
@@ -78,21 +94,26 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 func (k *conn) digest(in *wire.SessionResponse) {
 	k.owners = k.owners[:0]
 	k.digests = k.digests[:0]
+
+	// A digest covers the cluster id and the session number, and looking those up needs the mutex.
 	k.c.mu.Lock()
 	cluster := k.limits.cluster
 	for i := range in.Blocks {
 		k.owners = append(k.owners, k.c.ownerOf(&in.Blocks[i]))
 	}
 	k.c.mu.Unlock()
+
+	// The replica's own digest is used only for a block without results. Otherwise a faulty replica could attach false
+	// results to the digest that the correct ones have sent.
 	for i := range in.Blocks {
-		b := &in.Blocks[i]
-		d := blockDigest{digest: b.Digest}
-		if s := k.owners[i]; s != nil && len(b.Results) > 0 {
+		block := &in.Blocks[i]
+		d := blockDigest{digest: block.Digest}
+		if s := k.owners[i]; s != nil && len(block.Results) > 0 {
 			k.hasher.Reset(cluster)
 			size := 0
-			for j := range b.Results {
-				k.hasher.Add(s.session, &b.Results[j])
-				size += resultBytes + len(b.Results[j].Value)
+			for j := range block.Results {
+				k.hasher.Add(s.session, &block.Results[j])
+				size += resultBytes + len(block.Results[j].Value)
 			}
 			d = blockDigest{digest: k.hasher.Sum(), size: size}
 		}

@@ -69,13 +69,18 @@ func (t *roundTrips) mayBeNear(doubt time.Duration) bool {
 	case t.hop > nearby, t.count <= startSamples:
 		return false
 	}
+
+	// Sorting a copy keeps the order of the ring, on which add relies to overwrite the oldest sample.
 	samples := t.samples
 	sorted := samples[:min(t.count, len(samples))]
 	slices.Sort(sorted)
 	typical := sorted[len(sorted)/2]
-	if t.count <= 2*startSamples { // the median may still be one of the inflated first samples
+
+	// This early, the median may still be one of the inflated first samples.
+	if t.count <= 2*startSamples {
 		typical = min(typical, t.samples[t.count-1])
 	}
+
 	return t.least-doubt*(typical-t.least) <= nearby
 }
 
@@ -87,7 +92,9 @@ func (t *roundTrips) isDistant() bool { return t.count > 2*startSamples && !t.ma
 func (c *Client) isNear(primary *conn) bool {
 	near := 0
 	for _, i := range c.members {
-		if k := c.conns[i]; k.up && ((k.trips.hop > 0 && k.trips.hop <= nearby) || k.trips.mayBeNear(possible)) {
+		k := c.conns[i]
+		shortHop := k.trips.hop > 0 && k.trips.hop <= nearby
+		if k.up && (shortHop || k.trips.mayBeNear(possible)) {
 			near++
 		}
 	}
@@ -111,10 +118,12 @@ func (c *Client) updateRoundTrip() {
 		}
 	}
 	slices.Sort(all)
+
 	switch {
 	case len(all) >= c.quorum():
 		c.pace.roundTrip = all[c.quorum()-1]
 	case len(all) >= c.voters.Witnesses():
+		// Without a quorum, skip the f longest round trips, which faulty replicas may have inflated.
 		c.pace.roundTrip = all[len(all)-c.voters.Witnesses()]
 	}
 }
@@ -140,6 +149,7 @@ func (s *Session) placeSource() {
 		return
 	}
 	s.progress.placed = true
+
 	conns := s.c.conns
 	for i := range conns {
 		if k := conns[(s.source+i)%len(conns)]; k.up && !k.isFar() {
@@ -156,11 +166,13 @@ func (c *Client) withPatience() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	go func() {
 		defer cancel()
+
 		c.mu.Lock()
 		for !c.settled && c.awaitNews(ctx) {
 		}
 		patience := c.patience()
 		c.mu.Unlock()
+
 		wait.Sleep(ctx, patience)
 	}()
 	return ctx, cancel
@@ -173,6 +185,7 @@ func (c *Client) probe(now int64) {
 		if !k.up || t.least <= nearby || t.probing || now < t.nextProbe || c.closed {
 			continue
 		}
+
 		t.probing = true
 		c.wg.Go(k.probe)
 	}
@@ -182,16 +195,22 @@ func (c *Client) probe(now int64) {
 func (k *conn) probe() {
 	ctx, cancel := context.WithTimeout(k.ctx, maxRoundTrip)
 	defer cancel()
+
 	began := time.Now()
 	_, err := healthv1.NewHealthClient(k.grpc).Check(ctx, &healthv1.HealthCheckRequest{})
 	took := time.Since(began)
+
 	c := k.c
-	t := &k.trips
+	trips := &k.trips
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	t.pause = min(max(2*t.pause, firstProbe), lastProbe)
-	t.probing, t.nextProbe = false, c.now()+int64(t.pause)
+
+	trips.pause = min(max(2*trips.pause, firstProbe), lastProbe)
+	trips.probing = false
+	trips.nextProbe = c.now() + int64(trips.pause)
+
+	// A refusal takes a full round trip too, but these two errors can arise without reaching the replica.
 	if code := status.Code(err); code != codes.Unavailable && code != codes.Canceled {
-		k.measured(took) // a refusal also takes a full round trip
+		k.measured(took)
 	}
 }

@@ -24,17 +24,22 @@ const (
 )
 
 // send is the sender's loop. It sends whatever is queued for this replica until the stream fails.
-func (k *conn) send(ctx context.Context, g grpc.ClientStream) error {
-	defer context.AfterFunc(ctx, k.wakeUp)() // cheaper than a select for each message
+func (k *conn) send(ctx context.Context, stream grpc.ClientStream) error {
+	// Ringing the bell when ctx ends is cheaper than a select for each message.
+	defer context.AfterFunc(ctx, k.wakeUp)()
+
 	k.sending.Lock()
 	defer k.sending.Unlock()
-	k.out = g
+	k.out = stream
 	defer func() { k.out = nil }()
+
 	for ctx.Err() == nil {
 		more, err := k.sendMessage()
 		if err != nil {
 			return err // the reader reports the cause
 		}
+
+		// An idle sender gives up the lock, so that a caller can send in its place; see trySend.
 		if !more {
 			k.sending.Unlock()
 			<-k.wake
@@ -59,6 +64,7 @@ func (c *Client) yieldToCallers() {
 	busy := c.outstanding+len(c.reads) > 1
 	collected := len(c.waiting) > 0 && len(c.waiting[0].queue) >= enoughToSign
 	c.mu.Unlock()
+
 	if busy && !collected {
 		runtime.Gosched()
 	}
@@ -83,20 +89,24 @@ func (k *conn) sendMessage() (more bool, err error) {
 // have read all of those, because it has answered all earlier calls.
 func (c *Client) sendAndUnlock() {
 	c.retryLoop.wake()
+
+	// Nothing earlier is unread if the replica has acted on the tickets, no caller has given up, and there is no other
+	// call. Even then, an external signer could block the caller beyond the end of its context.
 	s := &c.streams
-	k := c.streams.through
+	through := c.streams.through
 	alone := s.phase == vouched && s.served && s.lost == 0 && c.outstanding+len(c.reads) == 1
-	if target, _ := c.target(); alone && k == target && !c.o.external() { // A slow signer would block the caller.
+	if target, _ := c.target(); alone && through == target && !c.o.external() {
 		c.mu.Unlock()
-		if !k.trySend() {
-			k.wakeUp()
+		if !through.trySend() {
+			through.wakeUp()
 		}
 		return
 	}
+
 	defer c.mu.Unlock()
 	c.wakeTarget()
-	if k != nil && len(k.reads) > 0 {
-		k.wakeUp()
+	if through != nil && len(through.reads) > 0 { // askThrough queues a read without waking the sender.
+		through.wakeUp()
 	}
 }
 
@@ -107,6 +117,7 @@ func (k *conn) trySend() bool {
 		return false
 	}
 	defer k.sending.Unlock()
+
 	if k.out == nil {
 		return false
 	}
@@ -126,7 +137,7 @@ func (c *Client) wakeOther(k *conn) {
 // gather builds one message from what is queued, and reports whether more is left. A caller may modify its
 // operation as soon as its call has ended, so operations are copied while the client's mutex is held. Signing
 // is slower, and happens after the mutex is released.
-func (k *conn) gather() (b []byte, more bool) {
+func (k *conn) gather() (message []byte, more bool) {
 	c := k.c
 	f := &k.frame
 	c.mu.Lock()
@@ -135,10 +146,13 @@ func (k *conn) gather() (b []byte, more bool) {
 		c.mu.Unlock()
 		return nil, more
 	}
+
+	// With nothing to sign, encoding under the mutex is the only copy that the operations need.
 	if c.o.Signer == nil {
 		defer c.mu.Unlock()
 		return f.encode(), more
 	}
+
 	f.detach()
 	c.mu.Unlock()
 	if c.o.external() {
@@ -155,30 +169,43 @@ func (k *conn) fill(f *frame) (more, some bool) {
 	if !c.settled || !k.up {
 		return false, false
 	}
+
 	f.reset(&c.limits)
-	f.to, f.now = k.index, c.now()
+	f.to = k.index
+	f.now = c.now()
+
+	// Everything else refers to a session by its handle, and has to wait until all sessions are open.
 	k.gatherOpens(f)
 	if len(k.opens) > 0 {
-		return true, !f.empty() // later items may need a session that is not open yet
+		return true, !f.empty()
 	}
+
 	n := min(len(k.asks), wire.MaxItems)
 	f.out.Outcomes = k.asks[:n]
 	k.asks = k.asks[n:]
 	k.gatherReads(f)
 	k.gatherResends(f)
-	if t, isPrimary := c.target(); t == k {
+
+	// New requests go to one replica only. If that is a backup, it is told that no other replica has them.
+	if target, isPrimary := c.target(); target == k {
 		f.begin(!isPrimary, false)
 		c.pace.throttle.aim(k.index)
 		c.gatherQueues(f)
+
+		// A throttled sender must sleep instead of spinning. It is woken by landed or by the retry loop.
 		more = len(c.waiting) > 0 && !c.pace.throttle.blocked
 	}
-	if !f.empty() || k.closeNow { // closing sessions is not usually worth a message of its own
+
+	// Closing sessions is not usually worth a message of its own.
+	if !f.empty() || k.closeNow {
 		n := min(len(k.closes), wire.MaxItems)
 		f.out.Closes = slices.Clone(k.closes[:n])
 		k.closes = k.closes[n:]
 		k.closeNow = k.closeNow && len(k.closes) > 0
 	}
-	return more || k.closeNow || len(k.asks)+len(k.resend)+len(k.reads) > 0, !f.empty()
+
+	more = more || k.closeNow || len(k.asks)+len(k.resend)+len(k.reads) > 0
+	return more, !f.empty()
 }
 
 func (k *conn) gatherReads(f *frame) {
@@ -187,6 +214,7 @@ func (k *conn) gatherReads(f *frame) {
 		f.size += requestBytes + len(k.reads[n].Op)
 		n++
 	}
+
 	f.out.Reads = k.reads[:n]
 	k.reads = k.reads[n:]
 	if len(k.reads) == 0 {
@@ -199,17 +227,24 @@ func (k *conn) gatherOpens(f *frame) {
 	for _, s := range k.opens[:n] {
 		s.opening[k.index] = false
 		s.placeSource()
+
+		// A replica that forwards vouchers must send the results itself, because a voucher holds only a digest.
 		open := wire.Open{Handle: s.handle, Client: s.id, Session: s.session, Digests: s.source != k.index}
 		if k == k.c.streams.through {
 			open.Digests = false
 			open.Tickets = k.c.streams.tickets
 		}
+
 		f.out.Opens = append(f.out.Opens, open)
 		f.size += 32 + len(s.id) + 24*len(open.Tickets)
+
+		// A temporary session sends its request at once, so the request may have been executed before the session is
+		// open at this replica. No block would then report it.
 		if s.isSingle() {
-			s.askAll(k) // the request may have been executed before the session was opened here
+			s.askAll(k)
 		}
 	}
+
 	k.opens = k.opens[n:]
 	if len(k.opens) == 0 {
 		k.opens = nil
@@ -218,6 +253,7 @@ func (k *conn) gatherOpens(f *frame) {
 
 func (k *conn) gatherResends(f *frame) {
 	f.begin(false, true)
+
 	n := 0
 	for _, q := range k.resend {
 		if r := q.s.out.at(q.number); r != nil {
@@ -228,6 +264,7 @@ func (k *conn) gatherResends(f *frame) {
 		}
 		n++
 	}
+
 	k.resend = k.resend[n:]
 	if len(k.resend) == 0 {
 		k.resend = nil
@@ -243,11 +280,13 @@ func (c *Client) gatherQueues(f *frame) {
 		if !fits && len(c.waiting) == 1 {
 			return
 		}
+
 		copy(c.waiting, c.waiting[1:])
 		if !fits {
 			c.waiting[len(c.waiting)-1] = s
 			return
 		}
+
 		s.listed = false
 		c.waiting = c.waiting[:len(c.waiting)-1]
 	}
@@ -255,21 +294,25 @@ func (c *Client) gatherQueues(f *frame) {
 
 // gatherQueue adds the session's queued requests to a message, and reports whether all of them fitted.
 func (s *Session) gatherQueue(f *frame) bool {
-	if s.progress.requeued { // send the lowest numbers first, because they hold the window back
+	// The lowest numbers go first, because they hold the window back.
+	if s.progress.requeued {
 		s.progress.requeued = false
 		slices.Sort(s.queue)
 	}
+
 	for i, number := range s.queue {
 		r := s.out.at(number)
 		if r == nil || !r.queued {
 			continue // the request has ended, or was already sent
 		}
 		if !s.c.pace.throttle.admits(r.size(), f.now) || !f.add(s, r) {
-			s.queue = s.queue[:copy(s.queue, s.queue[i:])]
+			left := copy(s.queue, s.queue[i:])
+			s.queue = s.queue[:left]
 			return false
 		}
 		s.c.launched(r, f.to, f.now)
 	}
+
 	s.queue = s.queue[:0]
 	return true
 }

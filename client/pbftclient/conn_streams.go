@@ -81,34 +81,38 @@ type streams struct {
 
 // chooseStreams moves to the next phase if it is time to. oldest is when the oldest call in flight began.
 func (c *Client) chooseStreams(now, oldest int64) {
-	s := &c.streams
+	state := &c.streams
 	load := c.outstanding + len(c.reads)
 	late := time.Duration(now-oldest) > c.lateAfter()
+
 	switch {
-	case s.phase == direct:
-		if !late && time.Duration(now-s.since) >= s.hold && c.wantsOneStream(load) {
+	case state.phase == direct:
+		if !late && time.Duration(now-state.since) >= state.hold && c.wantsOneStream(load) {
 			c.subscribe(now)
 		}
-	case s.phase == returning:
-		if c.upMembers() >= c.quorum() || !s.through.up || late {
-			c.reopen(s.through)
-			s.phase = direct
-			s.since = now
-			s.through = nil
-			s.tickets = nil
+	case state.phase == returning:
+		// Vouchers keep the calls going until enough streams have reopened, unless they have stopped helping. The
+		// sessions are then opened without tickets: reopen only queues them, so the sender sees the new phase.
+		if c.upMembers() >= c.quorum() || !state.through.up || late {
+			c.reopen(state.through)
+			state.phase = direct
+			state.since = now
+			state.through = nil
+			state.tickets = nil
 		}
 	case late:
 		c.useAllStreams("an answer is late")
 	case c.o.Streams == AutoStreams && load > heavyLoad, len(c.sessions) > maxVouchedSessions:
 		c.useAllStreams("the load is heavy")
-	case c.o.Streams == AutoStreams && s.through.trips.isDistant():
+	case c.o.Streams == AutoStreams && state.through.trips.isDistant():
 		c.useAllStreams("the primary is far away")
-	case s.phase == vouched && slices.ContainsFunc(c.conns, func(k *conn) bool { return k != s.through && k.vouches() }):
+	case state.phase == vouched && slices.ContainsFunc(c.conns, (*conn).couldVouchToo):
 		c.useAllStreams("one more replica can vouch")
-	case s.phase == entering && oldest > s.since:
-		s.phase = vouched
-		c.log.Debug("one stream", "replica", s.through.index, "vouching", len(s.tickets))
-		for _, t := range s.tickets {
+	case state.phase == entering && oldest > state.since:
+		// Every call in flight began after the subscription, so none depends on the other streams any more.
+		state.phase = vouched
+		c.log.Debug("one stream", "replica", state.through.index, "vouching", len(state.tickets))
+		for _, t := range state.tickets {
 			c.conns[t.Replica].suspend()
 		}
 	}
@@ -119,16 +123,19 @@ func (c *Client) wantsOneStream(load int) bool {
 	if c.streams.needsAll {
 		return false
 	}
-	k, isPrimary := c.target()
-	if !c.settled || !isPrimary || !k.vouches() || c.questions > 0 || len(c.sessions) > maxVouchedSessions {
+
+	target, isPrimary := c.target()
+	if !c.settled || !isPrimary || !target.vouches() || c.questions > 0 || len(c.sessions) > maxVouchedSessions {
 		return false
 	}
+
 	// Wait for missing replicas, because adding one later means reconnecting to all of them.
 	complete := c.upMembers() == c.n || time.Duration(c.now()-c.streams.since) > longHold
-	light := k.info.ManyClients && load <= lightLoad
+	light := target.info.ManyClients && load <= lightLoad
+
 	// Over a long distance, routing vouchers through the primary would add one network delay to a write, and two
 	// to a read.
-	return c.o.Streams == OneStream || (c.o.Streams == AutoStreams && complete && light && c.isNear(k))
+	return c.o.Streams == OneStream || (c.o.Streams == AutoStreams && complete && light && c.isNear(target))
 }
 
 // lateAfter returns how long a call may take before the client stops relying on one stream.
@@ -139,6 +146,9 @@ func (c *Client) lateAfter() time.Duration { return c.o.Retry/2 + 4*c.roundTrip(
 func (k *conn) vouches() bool {
 	return k.up && k.normal && k.info.Ticket != voucher.Ticket{} && k.info.Epoch == k.c.epoch
 }
+
+// couldVouchToo reports whether the replica can vouch, and is not the one that forwards the vouchers.
+func (k *conn) couldVouchToo() bool { return k != k.c.streams.through && k.vouches() }
 
 // subscribe gives the primary the other replicas' tickets, provided that they form a quorum together with the
 // primary.
@@ -151,6 +161,8 @@ func (c *Client) subscribe(now int64) {
 			tickets = append(tickets, wire.Ticket{Replica: i, Ticket: k.info.Ticket})
 		}
 	}
+
+	// Writes would manage with f+1 replicas, but reads need a quorum.
 	if len(tickets) > 0 && 1+len(tickets) >= c.quorum() {
 		c.streams = streams{phase: entering, since: now, through: through, tickets: tickets, hold: c.streams.hold}
 		c.reopen(through)
@@ -176,22 +188,26 @@ func (c *Client) countLost(begun int64) {
 // useAllStreams reopens the streams to all replicas, unless the client is already using or reopening them. It logs why
 // as the reason.
 func (c *Client) useAllStreams(why string) {
-	s := &c.streams
-	if s.phase != entering && s.phase != vouched {
+	state := &c.streams
+	if state.phase != entering && state.phase != vouched {
 		return
 	}
 	c.log.Debug("streams to all replicas", "why", why)
-	if time.Duration(c.now()-s.since) > maxHold {
-		s.hold = 0
+
+	// A single stream that has worked for a long time makes up for earlier failures, so the hold starts afresh.
+	if time.Duration(c.now()-state.since) > maxHold {
+		state.hold = 0
 	}
-	s.phase = returning
-	s.hold = min(2*max(s.hold, firstHold), maxHold)
+	state.phase = returning
+	state.hold = min(2*max(state.hold, firstHold), maxHold)
+
 	for _, k := range c.conns {
 		if k.suspended {
 			k.suspended = false
 			close(k.resume)
 		}
 	}
+
 	c.retryLoop.wake()
 	c.retryLoop.hurry()
 }

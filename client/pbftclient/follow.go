@@ -118,6 +118,7 @@ func followFeed[T any](
 			if err != nil && !yield(none, err) {
 				return
 			}
+
 			for i := range page.Entries {
 				if !yield(convert(&page.Entries[i]), nil) {
 					return

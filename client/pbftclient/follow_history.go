@@ -55,26 +55,23 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 	if err := c.awaitLimits(ctx); err != nil {
 		return err
 	}
-	v, err := c.votersView()
+	view, err := c.votersView()
 	if err != nil {
 		return ErrClosed
 	}
-	r := dump.Reader{
-		Voters: v.Voters(),
+
+	reader := dump.Reader{
+		Voters: view.Voters(),
 		Fetch: func(ctx context.Context, replica int, from uint64) (*pbftv1.DumpResponse, error) {
 			dump := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
 				return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
 			}
-			return clusterview.AskOne(ctx, v, replica, dump)
+			return clusterview.AskOne(ctx, view, replica, dump)
 		},
 		Batch: func(requests []*pbftv1.DumpEntry) error {
 			for _, e := range requests {
-				if err := emit(Executed{
-					N:      e.GetN(),
-					Client: e.GetClient(),
-					Number: e.GetNumber(),
-					Op:     e.GetOp(),
-				}, nil); err != nil {
+				executed := Executed{N: e.GetN(), Client: e.GetClient(), Number: e.GetNumber(), Op: e.GetOp()}
+				if err := emit(executed, nil); err != nil {
 					return err
 				}
 			}
@@ -82,10 +79,13 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 		},
 		Gap: func(gap dump.Gap) error { return emit(Executed{}, &GapError{First: gap.First, Last: gap.Last}) },
 	}
-	report, err := r.Read(ctx, from)
+
+	report, err := reader.Read(ctx, from)
 	if report.Complete || (err != nil && !errors.Is(err, dump.ErrCutShort)) {
 		return err
 	}
+
+	// The end of the history is unconfirmed, and the caller must not mistake what it has received for all of it.
 	var denials quorum.Tally[string]
 	errs := []error{fmt.Errorf("pbftclient: no quorum confirms that the history ends before batch %d", report.Next)}
 	for _, f := range report.Failures {
@@ -95,8 +95,8 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 		}
 		errs = append(errs, fmt.Errorf("replica %d: %s", f.Replica, why))
 	}
-	if v.Voters().Decide(denials.Heard()) {
-		return &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, v.Voters())}
+	if view.Voters().Decide(denials.Heard()) {
+		return &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, view.Voters())}
 	}
 	return errors.Join(errs...)
 }

@@ -31,6 +31,7 @@ func (s feedSource) Members(ctx context.Context) (feed.Members, error) {
 	if err := c.awaitLimits(ctx); err != nil {
 		return feed.Members{}, err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.checkRefusal(ctx); err != nil {
@@ -50,10 +51,12 @@ func (s feedSource) Stream(
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := pbftv1.NewFollowServiceClient(link).Follow(ctx, wire.FollowRequest(kind, from, streamBytes),
 		grpc.MaxCallRecvMsgSize(wire.MaxPageMessage))
+
 	for err == nil {
 		var raw wire.Raw
 		var page feed.Page
@@ -75,8 +78,10 @@ func (s feedSource) link(epoch uint64, replica int) (grpc.ClientConnInterface, e
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	k := c.conns[replica]
-	if epoch != c.epoch || k.absent() || (!k.up && !k.suspended) {
+	admitted := k.up || k.suspended
+	if epoch != c.epoch || k.absent() || !admitted {
 		return nil, errNotConfirmed
 	}
 	return k.grpc, nil
@@ -93,6 +98,7 @@ func (feedSource) Verdict(voters quorum.Voters, failures map[int]error) error {
 			unable = unable.With(replica)
 		}
 	}
+
 	switch {
 	case voters.Decide(denials.Heard()):
 		return &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, voters)}

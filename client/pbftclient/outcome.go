@@ -89,7 +89,8 @@ func (s *Session) OutcomeOf(ctx context.Context, id RequestID) (Outcome, error) 
 // lookUp asks the replicas' client tables about a number. It returns ErrExpired if the number is closed.
 func (s *Session) lookUp(ctx context.Context, number uint64) (Outcome, error) {
 	c := s.c
-	q := &query{number: number, done: make(chan struct{})}
+	pending := &query{number: number, done: make(chan struct{})}
+
 	c.mu.Lock()
 	if err := c.checkRefusal(ctx); err != nil {
 		c.mu.Unlock()
@@ -99,20 +100,24 @@ func (s *Session) lookUp(ctx context.Context, number uint64) (Outcome, error) {
 		c.mu.Unlock()
 		return Outcome{}, s.unknown(number, ErrClosed)
 	}
-	q.first, s.queries = s.owed.next, append(s.queries, q)
+
+	pending.first = s.owed.next
+	s.queries = append(s.queries, pending)
 	c.questions++
 	c.useAllStreams("a stored result has no vouchers")
 	s.checkQueries(c.now())
 	c.retryLoop.wake()
 	c.mu.Unlock()
+
 	select {
-	case <-q.done:
-		return q.answer, q.err
+	case <-pending.done:
+		return pending.answer, pending.err
 	case <-ctx.Done():
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s.forget(q)
+	s.forget(pending)
 	return Outcome{}, &UnknownError{Client: s.id, Number: number, Cause: ctx.Err(), state: c.state()}
 }
 
@@ -128,6 +133,7 @@ func (s *Session) checkQueries(now int64) {
 	if !s.c.settled {
 		return
 	}
+
 	for _, q := range s.queries {
 		if now >= q.due {
 			q.due = now + int64(s.c.patience())
@@ -139,39 +145,56 @@ func (s *Session) checkQueries(now int64) {
 }
 
 // answerQueries counts a replica's answer.
-func (s *Session) answerQueries(k *conn, x *wire.Single) {
-	if x.Result.Status == request.StatusRejected {
-		return // this answers a request under a particular session, not a query
+func (s *Session) answerQueries(k *conn, answer *wire.Single) {
+	// A rejection answers a request under a particular session, and not a query.
+	if answer.Result.Status == request.StatusRejected {
+		return
 	}
-	unexecuted := x.Result.Status == request.StatusNotExecuted
-	if unexecuted && x.Session != 0 {
-		return // this answers askAll or retry, for which the replica does not catch up first
+
+	// A NOT_EXECUTED with a session answers askAll or retry. The replica does not catch up before it answers those, so
+	// it may merely be behind.
+	unexecuted := answer.Result.Status == request.StatusNotExecuted
+	if unexecuted && answer.Session != 0 {
+		return
 	}
-	c, serial, outdated := s.c, s.owed.settle(k, x.Result.Number), false
+
+	c := s.c
+	serial := s.owed.settle(k, answer.Result.Number)
+	outdated := false
 	for _, q := range slices.Clone(s.queries) {
-		if q.number != x.Result.Number {
+		if q.number != answer.Result.Number {
 			continue
 		}
+
+		// This answers a question from before the query began, and the request may have been executed since.
 		if unexecuted && serial < q.first {
 			outdated = true
 			continue
 		}
-		session := x.Session
-		if x.Result.Status != request.StatusOK {
+
+		session := answer.Session
+		if answer.Result.Status != request.StatusOK {
 			session = 0
 		}
-		equal, r := c.addVote(&q.votes, k.index, session, &x.Result)
-		if !c.voters.Vouch(equal) || (unexecuted && !c.voters.Decide(equal)) {
+
+		// One correct replica is enough to show that something has happened. It takes a quorum to show that nothing
+		// has, because a correct replica may be behind.
+		equal, result := c.addVote(&q.votes, k.index, session, &answer.Result)
+		confirmed := c.voters.Vouch(equal) && (!unexecuted || c.voters.Decide(equal))
+		if !confirmed {
 			continue
 		}
-		q.answer = outcomeOf(session, &r)
-		if r.Status == request.StatusExpired {
+
+		q.answer = outcomeOf(session, &result)
+		if result.Status == request.StatusExpired {
 			q.err = ErrExpired
 		}
 		close(q.done)
 		s.forget(q)
 	}
-	if outdated { // the replica may have dropped the earlier question, in which case no other answer will come
-		s.askOutcome(k, x.Result.Number)
+
+	// The replica may have dropped the earlier question, in which case no other answer will come.
+	if outdated {
+		s.askOutcome(k, answer.Result.Number)
 	}
 }

@@ -32,6 +32,7 @@ func (s *Session) askOutcome(k *conn, number uint64) {
 	if !k.up {
 		return
 	}
+
 	o := &s.owed
 	if len(o.list) == maxOwed {
 		o.list = o.list[1:]
@@ -50,6 +51,7 @@ func (o *owedAnswers) settle(k *conn, number uint64) uint64 {
 	if i < 0 {
 		return o.next
 	}
+
 	serial := o.list[i].serial
 	o.list = slices.Delete(o.list, i, i+1)
 	return serial

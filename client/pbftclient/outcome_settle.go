@@ -39,6 +39,8 @@ func (s *Session) settleRequest(ctx context.Context, id RequestID, op []byte, re
 		find = s.findClosedUse
 	}
 	use, err := find(ctx, id)
+
+	// It is the query that was refused. Passing that error on would promise that the request was not executed.
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		err = s.unknownAfter(id.Number, refused)
 	}
@@ -139,8 +141,8 @@ func (s *Session) provenOutcome(ctx context.Context, id RequestID) *pbftv1.Answe
 			ProofsAfter: math.MaxUint64,
 		}, nil)
 
-		passes := status.Code(err) == codes.Unavailable || status.Code(err) == codes.NotFound
-		if !passes || s.c.pause(ctx, receiptPause<<i) != nil {
+		temporary := status.Code(err) == codes.Unavailable || status.Code(err) == codes.NotFound
+		if !temporary || s.c.pause(ctx, receiptPause<<i) != nil {
 			return proof.GetAnswer()
 		}
 	}
@@ -155,26 +157,30 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 		return s.fetchOperation(ctx, g, number, n)
 	}
 	isOp := func(executed []byte) bool { return bytes.Equal(executed, op) }
-	passes := func(err error) bool {
+	isTemporary := func(err error) bool {
 		return status.Code(err) == codes.ResourceExhausted || status.Code(err) == codes.NotFound
 	}
+
 	for began := time.Now(); ; {
-		v, err := s.c.votersView()
+		view, err := s.c.votersView()
 		if err != nil {
 			return s.unknown(number, reasonOf(err))
 		}
-		executed, err := quorum.Ask(ctx, v.Voters(), clusterview.Asking(v, ask), isOp)
-		d, unsettled := errors.AsType[*quorum.Disagreement](err)
+
+		executed, err := quorum.Ask(ctx, view.Voters(), clusterview.Asking(view, ask), isOp)
+		disagreement, unsettled := errors.AsType[*quorum.Disagreement](err)
 		switch {
 		case !unsettled && isOp(executed):
 			return nil
 		case !unsettled:
 			return ErrNumberReused
 		}
+
+		// Asking again is worthwhile only if some replica was too busy, or had not reached the batch yet.
 		if err := s.c.pause(ctx, redialFirst); err != nil {
 			return s.unknown(number, err)
 		}
-		if d.Failed(passes) == 0 || time.Since(began) > v.Timeout() {
+		if disagreement.Failed(isTemporary) == 0 || time.Since(began) > view.Timeout() {
 			return ErrExpired
 		}
 	}
@@ -191,6 +197,7 @@ func (s *Session) fetchOperation(ctx context.Context, g grpc.ClientConnInterface
 	if err != nil {
 		return nil, err
 	}
+
 	if len(log.GetEntries()) == 0 {
 		return nil, status.Error(codes.NotFound, "it has not executed the batch yet")
 	}

@@ -91,6 +91,7 @@ func (s *Session) read(ctx context.Context, op []byte, hint private.Hint) (Resul
 	w.Read = true
 	w.Result = Result{}
 	w.Err = nil
+
 	finished(s.start(ctx, []*Call{&w.Call}, hint))
 	return s.await(ctx, w)
 }
@@ -111,18 +112,23 @@ func (s *Session) readUnordered(ctx context.Context, op []byte, hint private.Hin
 		return s.readAhead(ctx, op, hint)
 	}
 	c.awaitReplicas(ctx)
+
 	w := c.newWaiter()
 	w.Op = op
 	w.Read = true
 	w.Result = Result{}
 	w.Err = nil
+
 	c.mu.Lock()
 	c.clock = c.now()
+
+	// A read that cannot start still ends through await, which returns the waiter to the pool.
 	if !s.tryRead(ctx, &w.Call, readGoal{kind: orFail, hint: hint}) {
 		w.Err = errOrder
 		w.done <- struct{}{}
 	}
 	c.sendAndUnlock()
+
 	r, err = s.await(ctx, w)
 	if errors.Is(err, errOrder) {
 		return r, false, nil
@@ -142,19 +148,22 @@ func (c *Client) Read(ctx context.Context, op []byte) (Result, error) { return c
 // first read. Once enough replicas for ordering are connected, it waits at most Client.patience for the others.
 func (c *Client) awaitReplicas(ctx context.Context) {
 	for !c.waited.Load() {
+		// The channel is taken together with the state, so that no announcement can slip in before the wait.
 		c.mu.Lock()
 		arrived := c.arrived
-		ready := (c.settled && !c.voters.Vouch(c.ahead()) && c.upMembers() >= c.quorum()) ||
-			c.confirm.refusal != nil || c.streams.phase != direct || c.closed
+		hasQuorum := c.settled && !c.voters.Vouch(c.ahead()) && c.upMembers() >= c.quorum()
+		pointless := c.confirm.refusal != nil || c.streams.phase != direct || c.closed
 		var late <-chan time.Time
 		if c.settled {
 			late = time.After(time.Duration(c.pace.reachedAt-c.now()) + c.patience())
 		}
 		c.mu.Unlock()
-		if ready {
+
+		if hasQuorum || pointless {
 			c.waited.Store(true)
 			return
 		}
+
 		select {
 		case <-arrived:
 		case <-late:
@@ -182,31 +191,39 @@ func (s *Session) tryRead(ctx context.Context, call *Call, goal readGoal) bool {
 	if !c.settled || c.closed || len(call.Op) > c.limits.operation {
 		return false
 	}
-	r := readings.Get().(*reading)
-	r.id = random()
-	r.epoch = c.epoch
-	r.s = s
-	r.call = call
-	r.ctx = ctx
-	r.op = bytes.Clone(call.Op)
-	r.begun = c.clock
-	r.goal = goal
+
+	// The operation is copied, because a query may still be queued for a slow replica after the call has ended and its
+	// caller has reused the memory.
+	read := readings.Get().(*reading)
+	read.id = random()
+	read.epoch = c.epoch
+	read.s = s
+	read.call = call
+	read.ctx = ctx
+	read.op = bytes.Clone(call.Op)
+	read.begun = c.clock
+	read.goal = goal
+
 	call.Result = Result{}
 	call.Err = nil
 	call.Number = 0
+
 	var asked bool
 	switch goal.kind {
 	case givenBatch:
-		r.hedged = true
-		r.pinning = new(pinning)
-		asked = c.pin(r, goal.at)
+		// The batch is known already, so the round of first answers is skipped.
+		read.hedged = true
+		read.pinning = new(pinning)
+		asked = c.pin(read, goal.at)
 	case latestBatch:
-		asked = c.askReplicas(r, c.quorum())
+		// A voucher does not say which batch it reflects, so the replicas must be asked directly.
+		asked = c.askReplicas(read, c.quorum())
 	default:
-		asked = c.askThrough(r) || c.askReplicas(r, c.quorum())
+		asked = c.askThrough(read) || c.askReplicas(read, c.quorum())
 	}
+
 	if asked {
-		c.reads[r.id] = r
+		c.reads[read.id] = read
 	}
 	return asked
 }
@@ -218,6 +235,8 @@ func (c *Client) askThrough(r *reading) bool {
 	if k == nil || !k.up || !k.info.Reads {
 		return false
 	}
+
+	// Vouchers pass through onRead, which accepts answers only from the replicas that count as asked.
 	r.through = k
 	r.hedged = true
 	r.asked = 1 << k.index
@@ -234,9 +253,10 @@ func (c *Client) askThrough(r *reading) bool {
 func (c *Client) askReplicas(r *reading, count int) bool {
 	var list []*conn
 	for rank := 0; rank <= slowRank && len(list) < count; rank++ {
-		for i := range c.members {
+		for i := 0; i < len(c.members) && len(list) < count; i++ {
 			k := c.conns[c.members[(int(c.spread%64)+i)%len(c.members)]]
-			if len(list) < count && k.up && k.normal && k.info.Reads && r.asked&(1<<k.index) == 0 && k.rank() == rank {
+			available := k.up && k.normal && k.info.Reads && r.asked&(1<<k.index) == 0
+			if available && k.rank() == rank {
 				list = append(list, k)
 			}
 		}
@@ -244,6 +264,7 @@ func (c *Client) askReplicas(r *reading, count int) bool {
 	if len(list) < count {
 		return false
 	}
+
 	for i, k := range list {
 		r.asked |= 1 << k.index
 		k.reads = append(k.reads, wire.ReadQuery{Handle: r.s.handle, ID: r.id, Op: r.op, Digest: i > 0 && !r.hedged})
@@ -277,43 +298,64 @@ func (c *Client) askOthers(r *reading) {
 }
 
 // onRead counts a replica's answer.
-func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
-	r := c.reads[x.ID]
+func (c *Client) onRead(k *conn, reply *wire.ReadAnswer, ended []*Call) []*Call {
+	read := c.reads[reply.ID]
 	switch {
-	case r == nil, x.Pinned && r.pinning == nil, !x.Pinned && (r.asked&(1<<k.index) == 0 || r.answered(k.index)):
+	case read == nil, reply.Pinned && read.pinning == nil:
 		return ended
-	case r.epoch != c.epoch: // the client knows the quorums of one epoch only
-		r.pinning = nil
-		return c.order(r, ended)
-	case x.Pinned:
-		return c.onPinned(k, r, x, ended)
+	case !reply.Pinned && (read.asked&(1<<k.index) == 0 || read.answered(k.index)):
+		// A replica gets one answer, or a faulty one could form a quorum by repeating itself.
+		return ended
+	case read.epoch != c.epoch:
+		// The answers so far are from the voters of an earlier epoch, whose quorums the client no longer knows.
+		read.pinning = nil
+		return c.order(read, ended)
+	case reply.Pinned:
+		return c.onPinned(k, read, reply, ended)
 	}
-	a := readAnswer{replica: k.index, digest: x.Digest, result: x.Result, order: x.Order || x.Epoch != r.epoch}
-	a.full = x.Digest.IsZero() && !a.order
-	a.n = x.N
-	a.hasN = !a.order && r.through == nil && k.info.ReadsAt
-	if a.full {
-		a.digest = c.cluster.ValueDigest(a.result)
+
+	// Quorums of different epochs need not overlap, so an answer from another epoch counts as a refusal. The client
+	// hashes a full result itself, which ties that result to the digests of the other replicas.
+	answer := readAnswer{
+		replica: k.index,
+		digest:  reply.Digest,
+		result:  reply.Result,
+		order:   reply.Order || reply.Epoch != read.epoch,
 	}
-	r.answers = append(r.answers, a)
-	most, full := r.agreed()
+	answer.full = reply.Digest.IsZero() && !answer.order
+	answer.n = reply.N
+	answer.hasN = !answer.order && read.through == nil && k.info.ReadsAt
+	if answer.full {
+		answer.digest = c.cluster.ValueDigest(answer.result)
+	}
+
+	read.answers = append(read.answers, answer)
+	most, full := read.agreed()
 	switch need := c.quorum(); {
-	case most >= need && full != nil && !r.goal.namesBatch():
-		return c.finishRead(r, 0, full.result, ended)
-	case r.through == k: // this replica sends its own answer last, so no more vouchers will arrive
-		if !x.Order {
+	case most >= need && full != nil && !read.goal.namesBatch():
+		// Unlike a write, a read needs a quorum. Only that is sure to include a correct replica that has seen any given
+		// earlier write.
+		return c.finishRead(read, 0, full.result, ended)
+	case read.through == k:
+		// This replica sends its own answer last, so no more vouchers will arrive.
+		if !reply.Order {
 			c.useAllStreams("a read lacks vouchers")
 		}
-		return c.order(r, ended)
-	case r.through != nil, len(r.answers) < need:
-	case r.pinning != nil, c.canPin(r):
-		return c.settlePinned(r, ended)
-	case !r.hedged:
-		c.askOthers(r)
+		return c.order(read, ended)
+	case read.through != nil, len(read.answers) < need:
+		// It is too early to tell.
+	case read.pinning != nil, c.canPin(read):
+		return c.settlePinned(read, ended)
+	case !read.hedged:
+		c.askOthers(read)
 		fallthrough
 	default:
-		if most+c.unanswered(r) < need || (full == nil && c.unanswered(r) == 0) {
-			ended = c.order(r, ended)
+		// There is no point in waiting for a timeout if the missing answers cannot complete the read.
+		unanswered := c.unanswered(read)
+		quorumImpossible := most+unanswered < need
+		resultWithheld := full == nil && unanswered == 0
+		if quorumImpossible || resultWithheld {
+			ended = c.order(read, ended)
 		}
 	}
 	return ended
@@ -325,6 +367,7 @@ func (c *Client) finishRead(r *reading, n uint64, result []byte, ended []*Call) 
 	delete(c.reads, r.id)
 	defer r.release()
 	c.judgeRead(r)
+
 	r.call.Result = Result{View: c.view, Value: result}
 	if r.goal.namesBatch() {
 		r.call.Result.N = n
@@ -342,18 +385,19 @@ func (r *reading) agreed() (most int, full *readAnswer) {
 	for i := range r.answers {
 		a := &r.answers[i]
 		equal := 0
-		with := (*readAnswer)(nil)
+		withResult := (*readAnswer)(nil)
 		for j := range r.answers {
-			if o := &r.answers[j]; !a.order && !o.order && o.digest == a.digest {
+			if other := &r.answers[j]; !a.order && !other.order && other.digest == a.digest {
 				equal++
-				if o.full {
-					with = o
+				if other.full {
+					withResult = other
 				}
 			}
 		}
+
 		if equal > most {
 			most = equal
-			full = with
+			full = withResult
 		}
 	}
 	return most, full
@@ -382,6 +426,7 @@ func (c *Client) order(r *reading, ended []*Call) []*Call {
 		r.call.Err = c.failure(r)
 		return append(ended, r.call)
 	}
+
 	c.wg.Go(func() { finished(r.s.orderReads(r.ctx, []*Call{r.call}, r.goal.hint)) })
 	return ended
 }
@@ -390,31 +435,40 @@ func (c *Client) order(r *reading, ended []*Call) []*Call {
 // replicas, and later has the operation ordered.
 func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 	busy := c.checkTransfers(now)
-	for _, r := range c.reads {
-		age := time.Duration(now - r.begun)
-		if err := r.ctx.Err(); err != nil {
-			ended = append(ended, c.giveUpRead(r, err))
+	for _, read := range c.reads {
+		age := time.Duration(now - read.begun)
+		if err := read.ctx.Err(); err != nil {
+			ended = append(ended, c.giveUpRead(read, err))
 			continue
 		}
-		c.oldest = min(c.oldest, r.begun)
-		if r.isLong() && len(r.answers) < c.voters.Witnesses() && len(r.answers)+c.unanswered(r) >= c.quorum() {
-			// No replica is late until a correct one has answered. Any that are asked after that need as long again.
-			r.begun = now
-			r.goal.slack += 2*age
+		c.oldest = min(c.oldest, read.begun)
+
+		// No replica is late with a long read until a correct one has answered, which takes f+1 answers. Any that are
+		// asked after that need as long again.
+		stillWorking := read.isLong() && len(read.answers) < c.voters.Witnesses() &&
+			len(read.answers)+c.unanswered(read) >= c.quorum()
+		if stillWorking {
+			read.begun = now
+			read.goal.slack += 2 * age
 			continue
 		}
-		beforeHedging, beforeOrdering := c.extraWaits(r)
-		if age >= c.hedgeAfter() && !r.hedged {
-			c.markSlow(r, now+int64(slowFor*min(age, beforeHedging))) // A replica that abuses the wait is rarely asked again.
+
+		beforeHedging, beforeOrdering := c.extraWaits(read)
+		if age >= c.hedgeAfter() && !read.hedged {
+			// The penalty grows with the extra wait, so a replica that abuses that wait is rarely asked again.
+			c.markSlow(read, now+int64(slowFor*min(age, beforeHedging)))
 			if age >= c.hedgeAfter()+beforeHedging {
-				c.askOthers(r)
+				c.askOthers(read)
 			}
 		}
-		if busy && r.through == nil {
-			c.allowForTransfers(r)
+
+		if busy && read.through == nil {
+			c.allowForTransfers(read)
 		}
-		if age > c.lateAfter()+r.goal.slack+r.transferWait+beforeOrdering || (r.through != nil && !r.through.up) {
-			ended = c.order(r, ended)
+		late := age > c.lateAfter()+read.goal.slack+read.transferWait+beforeOrdering
+		cutOff := read.through != nil && !read.through.up
+		if late || cutOff {
+			ended = c.order(read, ended)
 		}
 	}
 	return ended
@@ -433,9 +487,11 @@ func (c *Client) extraWaits(r *reading) (beforeHedging, beforeOrdering time.Dura
 	if !c.isOwedAnswer(r) { // The replicas that have not answered are disconnected.
 		return 0, 0
 	}
+
 	if _, full := r.agreed(); full == nil {
 		beforeHedging = largeWait
 	}
+
 	// Even a digest may be late, because each replica pauses a name's expensive reads at different moments. Ordering the
 	// read could make the primary pause the name's writes too.
 	return beforeHedging, 2 * largeWait
@@ -457,6 +513,7 @@ func (c *Client) giveUpRead(r *reading, cause error) *Call {
 	if !r.hedged {
 		c.markSlow(r, c.now())
 	}
+
 	c.countLost(r.begun)
 	r.call.Err = fmt.Errorf("%w: %w (%s)", ErrNotSent, cause, c.state())
 	return r.call

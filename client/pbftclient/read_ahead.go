@@ -28,15 +28,21 @@ var errNoResult = errors.New("pbftclient: the replicas have no result for this r
 func (s *Session) readAhead(ctx context.Context, op []byte, hint private.Hint) (r Result, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maxReadSlack)
 	defer cancel()
-	for attempt, unanswered := 0, 0; unanswered < maxUnanswered; attempt++ {
+
+	unanswered := 0
+	for attempt := 0; unanswered < maxUnanswered; attempt++ {
 		pause := min(firstReadPause<<min(attempt/2, leadSteps), maxReadPause)
 		goal := readGoal{
-			kind: latestBatch, hint: hint, lead: 1 << (attempt % leadSteps), slack: time.Duration(attempt) * maxReadPause,
+			kind:  latestBatch,
+			hint:  hint,
+			lead:  1 << (attempt % leadSteps),
+			slack: time.Duration(attempt) * maxReadPause,
 		}
 		got, err := s.readOnce(ctx, op, goal)
 		if errors.Is(err, errNoResult) {
 			err = s.probeRead(ctx, op, hint)
 		}
+
 		switch {
 		case errors.Is(err, ErrNoAnswer):
 			unanswered++
@@ -45,6 +51,7 @@ func (s *Session) readAhead(ctx context.Context, op []byte, hint private.Hint) (
 		default:
 			return Result{N: got.N, Value: got.Value}, err == nil, err
 		}
+
 		if err := s.c.pause(ctx, pause); err != nil {
 			return r, false, fmt.Errorf("%w: too few replicas have given the same answer: %w", ErrNotSent, err)
 		}

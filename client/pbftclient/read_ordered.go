@@ -35,13 +35,19 @@ func (s *Session) setReadsAside(ctx context.Context, calls []*Call, hint private
 	if !slices.ContainsFunc(calls, isRead) {
 		return calls
 	}
+
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	// The reads can stay if this package numbers the session's requests, or is about to. They also stay if the client
+	// is closed, because no goroutine may start then, and order fails them.
 	writes := slices.DeleteFunc(slices.Clone(calls), isRead)
-	if c.closed || (!s.chosen && !c.confirm.standing.readOnly && (s.counted || len(writes) > 0)) {
+	automaticNumbers := !s.chosen && (s.counted || len(writes) > 0)
+	if c.closed || (automaticNumbers && !c.confirm.standing.readOnly) {
 		return calls
 	}
+
 	for _, call := range calls {
 		if call.Read {
 			c.wg.Go(func() {
@@ -64,6 +70,8 @@ func (s *Session) readAside(ctx context.Context, op []byte, hint private.Hint) (
 			return r, err
 		}
 	}
+
+	// The client's idea of its rights may be out of date in either direction, so the replicas have the last word.
 	r, err := s.orderAside(ctx, op)
 	switch {
 	case readOnly && err == nil: // The key has been granted the right since.
@@ -95,15 +103,20 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 // underReadersID calls order with the session in which a client that has a key orders a read.
 func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Result, error)) (Result, error) {
 	c := s.c
+
 	// All programs with this name share the id, so that it counts only once against their quota.
 	owner := request.NameOf(s.id)
 	if owner == request.AdminClient {
 		owner = request.AdminID(c.o.ownKey())
 	}
+
 	shared, err := c.Session(owner + readsSuffix)
 	if err == nil {
 		var r Result
 		r, err = order(shared)
+
+		// Only a refusal of the id is worth working around. A key that may not submit would fare no better under
+		// another one.
 		if _, refused := errors.AsType[*RefusedError](err); !refused || request.Lacks(err, request.RightSubmit) {
 			return r, err
 		}
@@ -111,14 +124,15 @@ func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Resu
 	if errors.Is(err, ErrClosed) {
 		return Result{}, errUnsent
 	}
+
 	// The name has no client id to spare. The caller's own id can be used instead if its numbers come from the clock,
 	// because that shows that the caller is not choosing them.
 	c.mu.Lock()
 	chosen := s.chosen
 	c.mu.Unlock()
-	next, own := s.NextNumber(ctx)
-	if refused, ok := errors.AsType[*RefusedError](own); ok && refused.Reason == "UNAUTHENTICATED" {
-		return Result{}, own // The key itself is refused.
+	next, ownErr := s.NextNumber(ctx)
+	if refused, ok := errors.AsType[*RefusedError](ownErr); ok && refused.Reason == "UNAUTHENTICATED" {
+		return Result{}, ownErr // The key itself is refused.
 	}
 	if next >= leastFromClock && !chosen {
 		return order(s)
@@ -129,6 +143,7 @@ func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Resu
 // readSession returns the session in which a client without a key orders its reads. It has a random client id.
 func (c *Client) readSession() *Session {
 	c.mu.Lock()
+
 	defer c.mu.Unlock()
 	if c.reader == nil {
 		c.reader = c.session(fmt.Sprintf("client-%016x", random()))

@@ -75,6 +75,7 @@ func (c *Client) pin(r *reading, n uint64) bool {
 	p.at = n
 	p.inFull = 0
 	p.unknown = 0
+
 	before := len(p.pending)
 	answered := p.count.Answered(n)
 	for rank := range slowRank + 1 {
@@ -93,71 +94,86 @@ func (c *Client) askPinned(r *reading, k *conn, n uint64, inFull bool) {
 	if !k.up || !k.info.ReadsAt {
 		return
 	}
+
 	p := r.pinning
 	p.pending = append(p.pending, pinnedQuery{replica: k.index, at: n, inFull: inFull})
 	if inFull {
 		p.inFull = p.inFull.With(k.index)
 	}
+
 	k.reads = append(k.reads, wire.ReadQuery{Handle: r.s.handle, ID: r.id, Op: r.op, Digest: !inFull, Pinned: true, At: n})
 	k.wakeUp()
 }
 
 // onPinned counts a replica's answer to a pinned query. It ignores an answer that was not asked for.
-func (c *Client) onPinned(k *conn, r *reading, x *wire.ReadAnswer, ended []*Call) []*Call {
-	p := r.pinning
-	i := slices.IndexFunc(p.pending, func(q pinnedQuery) bool { return q.replica == k.index && q.at == x.N })
+func (c *Client) onPinned(k *conn, read *reading, reply *wire.ReadAnswer, ended []*Call) []*Call {
+	// Each query admits one answer, which bounds what a faulty replica can make the client store.
+	p := read.pinning
+	i := slices.IndexFunc(p.pending, func(q pinnedQuery) bool { return q.replica == k.index && q.at == reply.N })
 	if i < 0 {
 		return ended
 	}
 	p.pending = slices.Delete(p.pending, i, i+1)
+
 	switch {
-	case x.Order && x.Denied:
+	case reply.Order && reply.Denied:
 		p.denied = p.denied.With(k.index)
-	case x.Order && x.Unknown && x.N == p.at:
+	case reply.Order && reply.Unknown && reply.N == p.at:
 		p.unknown = p.unknown.With(k.index)
-	case x.Order:
-	case x.Digest.IsZero():
-		a := readAnswer{digest: c.cluster.ValueDigest(x.Result), result: x.Result, full: true}
+	case reply.Order:
+		// The replica has no result to count.
+	case reply.Digest.IsZero():
+		a := readAnswer{digest: c.cluster.ValueDigest(reply.Result), result: reply.Result, full: true}
 		p.values = append(p.values, a)
-		p.count.AddPast(k.index, x.N, a.digest)
+		p.count.AddPast(k.index, reply.N, a.digest)
 	default:
-		p.count.AddPast(k.index, x.N, x.Digest)
+		p.count.AddPast(k.index, reply.N, reply.Digest)
 	}
-	return c.settlePinned(r, ended)
+
+	return c.settlePinned(read, ended)
 }
 
 // settlePinned ends a read if it has enough answers, or can no longer get enough. Otherwise it asks for the missing
 // answers.
-func (c *Client) settlePinned(r *reading, ended []*Call) []*Call {
-	if r.pinning == nil {
-		r.pinning = new(pinning)
+func (c *Client) settlePinned(read *reading, ended []*Call) []*Call {
+	if read.pinning == nil {
+		read.pinning = new(pinning)
 	}
-	p := r.pinning
-	for _, a := range r.answers[p.counted:] {
+
+	// The first answers determine how recent the batch must be. Each is also a vote for a result as of its own batch,
+	// so the read may succeed without any pinned query.
+	p := read.pinning
+	for _, a := range read.answers[p.counted:] {
 		if a.hasN {
 			p.count.AddCurrent(a.replica, a.n, a.digest)
 		}
 	}
-	p.counted = len(r.answers)
+	p.counted = len(read.answers)
+
 	n, digest, agreed := p.count.Latest(c.voters)
-	if r.goal.kind == givenBatch {
-		n, digest, agreed = p.count.From(c.voters, r.goal.at)
+	if read.goal.kind == givenBatch {
+		n, digest, agreed = p.count.From(c.voters, read.goal.at)
 	}
-	if full := r.withDigest(digest); agreed && full != nil {
-		return c.finishRead(r, n, full.result, ended)
+	if full := read.withDigest(digest); agreed && full != nil {
+		return c.finishRead(read, n, full.result, ended)
 	}
-	if !r.hedged {
-		c.askOthers(r)
+
+	if !read.hedged {
+		c.askOthers(read)
 	}
+
+	// A faulty replica can inflate the floor to a batch that does not exist. The floor falls again as the correct
+	// replicas answer, and the read must then follow it, or it would wait for that batch in vain.
 	floor, known := p.count.Batch(c.voters)
 	switch {
 	case agreed:
-		c.fetchResult(r, n)
-	case known && (!p.pinned || floor+r.goal.lead < p.at):
-		c.pin(r, floor+r.goal.lead)
+		c.fetchResult(read, n)
+	case known && (!p.pinned || floor+read.goal.lead < p.at):
+		c.pin(read, floor+read.goal.lead)
 	}
-	if !c.mayStillSettle(r, agreed) {
-		return c.order(r, ended)
+
+	if !c.mayStillSettle(read, agreed) {
+		return c.order(read, ended)
 	}
 	return ended
 }
@@ -183,6 +199,9 @@ func (c *Client) fetchResult(r *reading, n uint64) {
 		p.inFull = 0
 		p.unknown = 0
 	}
+
+	// The replicas that have answered as of n are known to have a result. Any f+1 of them include one that will send
+	// it.
 	for i := range (p.count.Answered(n) &^ p.inFull).All() {
 		if !c.voters.Vouch(c.awaited(p, true)) {
 			c.askPinned(r, c.conns[i], n, true)
@@ -204,8 +223,10 @@ func (c *Client) awaited(p *pinning, inFull bool) (s quorum.Set) {
 // mayStillSettle reports whether a read should wait for more answers. agreed is set if the replicas agree on the
 // digest, and only the result itself is missing.
 func (c *Client) mayStillSettle(r *reading, agreed bool) bool {
-	p, unanswered := r.pinning, c.unanswered(r)
+	p := r.pinning
+	unanswered := c.unanswered(r)
 	most, _ := r.agreed()
+
 	switch {
 	case c.voters.Decide(p.denied), !agreed && c.voters.Decide(p.unknown):
 		return false

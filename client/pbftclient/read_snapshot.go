@@ -47,6 +47,9 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 			return got, err
 		}
 	}
+
+	// Ordering yields a batch that is recent enough. Its result cannot be used, however, because it reflects the state
+	// in the middle of that batch, and a snapshot is as of the end.
 	w := s.c.newWaiter()
 	w.Op = op
 	w.Read = true
@@ -79,6 +82,8 @@ func (s *Session) readAt(ctx context.Context, n uint64, op []byte, hint private.
 		if !errors.Is(err, errOrder) {
 			return got, err
 		}
+
+		// The attempt may simply have run out of time, so the next one gets longer.
 		goal.slack = min(goal.slack+time.Since(began), maxReadSlack)
 		if err := s.c.pause(ctx, backoff.Next()); err != nil {
 			return Snapshot{}, fmt.Errorf("%w: too few replicas have answered as of batch %d: %w", ErrNotSent, n, err)
@@ -133,22 +138,26 @@ func (s *Session) readOnce(ctx context.Context, op []byte, goal readGoal) (Snaps
 		return Snapshot{}, err
 	}
 	c.awaitReplicas(ctx)
+
 	c.mu.Lock()
 	if err := c.preparePinned(ctx, op); err != nil {
 		c.mu.Unlock()
 		return Snapshot{}, err
 	}
+
 	w := c.newWaiter()
 	w.Op = op
 	w.Read = true
 	w.Result = Result{}
 	w.Err = nil
+
 	c.clock = c.now()
 	if !s.tryRead(ctx, &w.Call, goal) {
 		w.Err = errOrder
 		w.done <- struct{}{}
 	}
 	c.sendAndUnlock()
+
 	got, err := s.await(ctx, w)
 	return Snapshot{N: got.N, Value: got.Value}, err
 }
@@ -165,9 +174,11 @@ func (c *Client) preparePinned(ctx context.Context, op []byte) error {
 		for c.upMembers() < c.quorum() && c.awaitNews(reopening) {
 		}
 	}
+
 	if err := c.checkRefusal(ctx); err != nil {
 		return err
 	}
+
 	unable := c.voters.Where(func(i int) bool { return c.conns[i].up && !c.conns[i].info.ReadsAt })
 	switch {
 	case c.closed:

@@ -36,7 +36,9 @@ func (c *Client) checkTransfers(now int64) (busy bool) {
 		if !k.up || k.absent() {
 			continue
 		}
-		t, received := &k.transfer, k.grpc.Received()
+
+		t := &k.transfer
+		received := k.grpc.Received()
 		if received > t.received && received-t.start.Load() >= largeMessage {
 			t.busyUntil = now + int64(transferGap)
 		}
@@ -50,14 +52,20 @@ func (c *Client) checkTransfers(now int64) (busy bool) {
 // busy downlink. More than f answers must be missing, so faulty replicas cannot prolong a read that all correct ones
 // have answered.
 func (c *Client) allowForTransfers(r *reading) {
-	missing := c.voters.Where(func(i int) bool { return !c.conns[i].up || (r.goal.kind != givenBatch && !r.answered(i)) })
+	missing := c.voters.Where(func(i int) bool {
+		// A read as of a given batch has only pinned queries, and no first answers.
+		return !c.conns[i].up || (r.goal.kind != givenBatch && !r.answered(i))
+	})
 	if r.pinning != nil {
 		missing |= c.awaited(r.pinning, false)
 	}
+
 	limit := maxUnprovenWait
-	if c.voters.Vouch(c.voters.Where(func(i int) bool { return c.conns[i].transfer.busyUntil > r.begun })) {
+	sending := c.voters.Where(func(i int) bool { return c.conns[i].transfer.busyUntil > r.begun })
+	if c.voters.Vouch(sending) {
 		limit = maxReadSlack // A correct replica has been sending large messages too.
 	}
+
 	if c.voters.Vouch(missing) && r.transferWait < limit {
 		r.transferWait += c.interval()
 	}

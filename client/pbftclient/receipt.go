@@ -43,6 +43,8 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 	if err := s.checkID(RequestID{Client: s.id, Number: number}); err != nil {
 		return nil, err
 	}
+
+	// The loop below keeps trying until ctx ends, so a request that has not been executed must be caught first.
 	switch o, err := s.lookUp(ctx, number); {
 	case errors.Is(err, ErrExpired): // The history may still have the request.
 	case err != nil:
@@ -50,23 +52,28 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 	case !o.Executed:
 		return nil, fmt.Errorf("request %d of client %q %w", number, s.id, ErrNotExecuted)
 	}
+
 	var failure error
 	for began := time.Now(); ; {
-		v, err := s.c.votersView()
+		view, err := s.c.votersView()
 		if err != nil {
 			return nil, reasonOf(err)
 		}
-		v.Patience = max(v.Patience, time.Since(began)) // Searching a long history takes time.
-		r, err := s.collectReceipt(ctx, v, number)
+		view.Patience = max(view.Patience, time.Since(began)) // Searching a long history takes time.
+
+		receipt, err := s.collectReceipt(ctx, view, number)
 		if err == nil && s.c.o.Signer != nil { // Members can change only if clients have keys.
-			err = attachChain(ctx, v, r)
+			err = attachChain(ctx, view, receipt)
 		}
 		if err == nil || errors.Is(err, ErrExpired) {
-			return r, err
+			return receipt, err
 		}
+
+		// An attempt that ctx has cut short explains less than the one before it.
 		if failure == nil || ctx.Err() == nil {
 			failure = err
 		}
+
 		// Some replicas may not have executed the request yet, or may be in the next epoch already.
 		if err := s.c.pause(ctx, receiptPause); err != nil {
 			return nil, fmt.Errorf("pbftclient: no receipt (%w): %w", err, failure)
@@ -88,14 +95,15 @@ type signedReceipt struct {
 }
 
 // collectReceipt asks each voter for its signature once.
-func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, number uint64) (*pbftv1.Receipt, error) {
+func (s *Session) collectReceipt(ctx context.Context, view *clusterview.View, number uint64) (*pbftv1.Receipt, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	fetch := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetReceiptResponse, error) {
 		return pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: s.id, Number: number})
 	}
 	ask := func(ctx context.Context, i int) (signedReceipt, error) {
-		x, err := clusterview.AskOne(ctx, v, i, fetch)
+		x, err := clusterview.AskOne(ctx, view, i, fetch)
 		if status.Code(err) == codes.OutOfRange {
 			return signedReceipt{}, tooOld(err.Error())
 		}
@@ -105,8 +113,9 @@ func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, numbe
 		if r := x.GetReceipt(); r.GetClient() != s.id || r.GetNumber() != number {
 			return signedReceipt{}, errors.New("its receipt is for another request")
 		}
-		return checkSignature(s.c.clusterID(), i, v.Known.Anchor().Keys[i], x.GetReceipt())
+		return checkSignature(s.c.clusterID(), i, view.Known.Anchor().Keys[i], x.GetReceipt())
 	}
+
 	type statement struct {
 		signed crypto.Digest
 		size   uint64 // size is the size of the result, which the signature does not cover.
@@ -114,39 +123,48 @@ func (s *Session) collectReceipt(ctx context.Context, v *clusterview.View, numbe
 	var tally quorum.Tally[statement]
 	var signers, withoutResult quorum.Set
 	receipts := map[int]*pbftv1.Receipt{}
-	d := &quorum.Disagreement{Needed: v.Voters().Witnesses()}
-	for a := range quorum.Poll(ctx, v.Voters(), ask) {
+	disagreement := &quorum.Disagreement{Needed: view.Voters().Witnesses()}
+	for a := range quorum.Poll(ctx, view.Voters(), ask) {
 		if a.Err != nil {
-			d.Failures = append(d.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
-			if v.Voters().Decide(d.Failed(func(err error) bool { return errors.Is(err, ErrExpired) })) {
+			disagreement.Failures = append(disagreement.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})
+
+			// Replicas may keep different amounts of history, so the client gives up only when a quorum lacks the request.
+			lacking := disagreement.Failed(func(err error) bool { return errors.Is(err, ErrExpired) })
+			if view.Voters().Decide(lacking) {
 				return nil, tooOld(fmt.Sprintf("pbftclient: request %d of client %q is too old for a receipt, "+
 					"or was never executed: it is not in the replicas' history (see docs/receipts.md)", number, s.id))
 			}
 			continue
 		}
-		r := a.Value
-		receipts[a.Replica] = r.Receipt
+
+		receipt := a.Value
+		receipts[a.Replica] = receipt.Receipt
 		equal := tally.Add(a.Replica, statement{
-			signed: r.signed,
-			size:   uint64(len(r.GetResult())) + r.GetTombstone().GetSize(),
+			signed: receipt.signed,
+			size:   uint64(len(receipt.GetResult())) + receipt.GetTombstone().GetSize(),
 		})
-		if !v.Voters().Vouch(equal) {
+		if !view.Voters().Vouch(equal) {
 			continue
 		}
-		if request.LacksResult(r.GetTombstone().GetDigest()) {
+
+		// A receipt that proves only the execution is a last resort while f+1 other voters may still sign the result.
+		if request.LacksResult(receipt.GetTombstone().GetDigest()) {
 			withoutResult = equal
-			if v.Voters().Vouch(^equal) { // The other voters may still sign the result.
+			if view.Voters().Vouch(^equal) {
 				continue
 			}
 		}
+
 		if signers == 0 {
-			defer time.AfterFunc(receiptGrace, cancel).Stop()
+			grace := time.AfterFunc(receiptGrace, cancel)
+			defer grace.Stop()
 		}
 		signers = equal
 	}
+
 	signers = cmp.Or(signers, withoutResult)
 	if signers == 0 {
-		return nil, d
+		return nil, disagreement
 	}
 	return mergeReceipts(receipts, signers), nil
 }
@@ -163,10 +181,13 @@ func mergeReceipts(receipts map[int]*pbftv1.Receipt, signers quorum.Set) (merged
 				Tombstone: &pbftv1.Tombstone{Digest: x.GetTombstone().GetDigest(), Size: x.GetTombstone().GetSize()},
 			}
 		}
+
+		// The signatures cover the result's digest, so the value from any one signer fits them all.
 		if x.GetTombstone() == nil {
 			merged.Result = x.GetResult()
 			merged.Tombstone = nil
 		}
+
 		signature := &pbftv1.ReceiptSignature{Replica: uint32(i), Signature: x.GetSignatures()[0].GetSignature()}
 		merged.Signatures = append(merged.Signatures, signature)
 	}
@@ -185,6 +206,7 @@ func checkSignature(
 	if len(list) != 1 || int(list[0].GetReplica()) != replica {
 		return signedReceipt{}, errors.New("its receipt must have exactly one signature, its own")
 	}
+
 	signed := r.Append(nil, cluster)
 	err = crypto.Verify(key, cluster, crypto.TagReply, signed, list[0].GetSignature())
 	return signedReceipt{Receipt: x, signed: cluster.ValueDigest(signed)}, err

@@ -25,10 +25,12 @@ func (s *Session) withReceipt(
 	if s.c.o.Keys == nil {
 		return Result{}, nil, invalid("a proof needs replicas with keys: set Options.Keys")
 	}
+
 	r, err := submit(ctx, op)
 	if err != nil {
 		return r, nil, err
 	}
+
 	receipt, err := s.Receipt(ctx, r.Number)
 	if err != nil { // The cause is not wrapped, because it could suggest that the request was not executed.
 		return r, nil, fmt.Errorf("request %d of client %q was executed, but has no receipt: %s", r.Number, s.id, err.Error())
@@ -39,11 +41,13 @@ func (s *Session) withReceipt(
 // ReadProved is like [Session.Read], but also returns proof of the result for a third party. The proof holds an answer
 // for [VerifyAnswer] or, if the read had to be ordered, a receipt for [VerifyReceipt].
 func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *pbftv1.ProveResponse, err error) {
+	// The random nonce keeps a faulty replica from replaying a signed answer from before this call.
 	q := &pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: make([]byte, signedanswer.NonceSize)}
 	rand.Read(q.GetNonce())
 	if proof, err = s.c.relay(ctx, request.NameOf(s.id), q, nil); err == nil {
 		return Result{Value: proof.GetAnswer().GetResult()}, proof, nil
 	}
+
 	// Ordering also works with replicas of earlier releases, and explains any refusal.
 	var receipt *pbftv1.Receipt
 	order := func(under *Session) (r Result, err error) {
@@ -58,6 +62,7 @@ func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *p
 	if err != nil {
 		return Result{}, nil, err
 	}
+
 	r.Number = 0 // The number may belong to another client id.
 	return r, &pbftv1.ProveResponse{Receipt: receipt}, nil
 }
@@ -74,10 +79,12 @@ func VerifyAnswer(cfg *config.Config, x *pbftv1.Answer) ([]*pbftv1.AnswerSignatu
 	if err != nil {
 		return nil, err
 	}
+
 	valid, err := signedanswer.Verify(anchor, x)
 	if err == nil && !bytes.Equal(x.GetVotersDigest(), signedanswer.VotersDigest(anchor)) {
 		return nil, fmt.Errorf("its chain of proofs does not lead from this file to the voters of epoch %d", x.GetEpoch())
 	}
+
 	slices.SortFunc(valid, func(a, b *pbftv1.AnswerSignature) int { return int(a.GetReplica()) - int(b.GetReplica()) })
 	return valid, err
 }

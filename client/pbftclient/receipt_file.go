@@ -27,10 +27,12 @@ func ParseReceipt(text []byte) (*pbftv1.Receipt, error) {
 	if len(text) > MaxReceipt {
 		return nil, fmt.Errorf("it has more than %d bytes, which is too large for a receipt", MaxReceipt)
 	}
+
 	text = signedanswer.Unwrap(text)
 	if n := bytes.Count(text, []byte(",")); n > maxCommas {
 		return nil, fmt.Errorf("it has about %d values, but a receipt has at most %d signatures", n, config.MaxNodes)
 	}
+
 	r := &pbftv1.Receipt{}
 	if err := (wire.Marshaler{}).Unmarshal(text, r); err != nil {
 		return nil, err

@@ -30,45 +30,62 @@ func (c *Client) relay(
 	ctx context.Context, name string, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
 ) (*pbftv1.ProveResponse, error) {
 	c.awaitReplicas(ctx)
-	v, err := c.votersView()
+	view, err := c.votersView()
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	v.Patience += clusterview.AskTimeout // A call may wait for the next batch, or for a new view.
+	view.Patience += clusterview.AskTimeout // A call may wait for the next batch, or for a new view.
+
 	// One replica's chain would be of no use, because the part that precedes this client's file cannot be verified.
 	after := q.GetProofsAfter()
 	q.ProofsAfter = math.MaxUint64
 	if submit != nil {
 		submit.ProofsAfter = &q.ProofsAfter
 	}
-	x, err := firstProof(ctx, v, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
+
+	// Each response is verified as it arrives, so that a false proof merely passes the turn to the next replica.
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
 		if submit == nil {
-			x, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, q)
-			return x, cmp.Or(err, checkProof(v.Known.Anchor(), name, q, x))
+			offered, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, q)
+			if err != nil {
+				return nil, err
+			}
+			return offered, checkProof(view.Known.Anchor(), name, q, offered)
 		}
+
 		out, err := pbftv1.NewClientServiceClient(g).Submit(ctx, submit)
-		r := out.GetReceipt()
-		kind := cmp.Or(submit.GetKind(), pbftv1.RequestKind_REQUEST_KIND_OPERATION)
-		if err == nil && (r.GetKind() != kind || !bytes.Equal(r.GetOp(), submit.GetOp())) {
-			err = errWrongProof
+		if err != nil {
+			return nil, err
 		}
-		x := &pbftv1.ProveResponse{Receipt: r}
-		err = cmp.Or(err, checkProof(v.Known.Anchor(), name, q, x))
-		x.Answer = outcomeIn(v.Known.Anchor(), out)
-		return x, err
-	})
+
+		// A genuine receipt for this number may be that of another operation.
+		receipt := out.GetReceipt()
+		kind := cmp.Or(submit.GetKind(), pbftv1.RequestKind_REQUEST_KIND_OPERATION)
+		if receipt.GetKind() != kind || !bytes.Equal(receipt.GetOp(), submit.GetOp()) {
+			return nil, errWrongProof
+		}
+
+		offered := &pbftv1.ProveResponse{Receipt: receipt}
+		if err := checkProof(view.Known.Anchor(), name, q, offered); err != nil {
+			return nil, err
+		}
+		offered.Answer = outcomeIn(view.Known.Anchor(), out)
+		return offered, nil
+	}
+	proof, err := firstProof(ctx, view, ask)
 	if err != nil {
 		return nil, err
 	}
+
 	var chain epochproof.Chain
-	epoch := max(x.GetAnswer().GetEpoch(), x.GetReceipt().GetEpoch())
+	epoch := max(proof.GetAnswer().GetEpoch(), proof.GetReceipt().GetEpoch())
 	if after < epoch && c.o.Signer != nil { // Members can change only if clients have keys.
-		if chain, err = collectChain(ctx, v, epoch); err != nil {
+		if chain, err = collectChain(ctx, view, epoch); err != nil {
 			return nil, status.Errorf(codes.Unavailable, "collecting the proofs of the changes of members: %v", err)
 		}
 	}
-	signedanswer.SetChain(x, chain.Until(epoch).After(after))
-	return x, nil
+	signedanswer.SetChain(proof, chain.Until(epoch).After(after))
+	return proof, nil
 }
 
 // outcomeIn returns the valid outcome that accompanies the receipt in a response, or nil.
@@ -90,22 +107,24 @@ var errWrongProof = errors.New("its response is not a current proof of what was 
 
 // checkProof checks that x proves the answer to q, and holds nothing else.
 func checkProof(trusted epochproof.Anchor, name string, q *pbftv1.ProveRequest, x *pbftv1.ProveResponse) error {
-	a := x.GetAnswer()
-	r := x.GetReceipt()
+	answer := x.GetAnswer()
+	receipt := x.GetReceipt()
 	if q.GetToken() != "" { // Only the signer of the token knows its name, and can check it.
-		name = a.GetCaller()
+		name = answer.GetCaller()
 	}
+
 	switch {
-	case !signedanswer.Matches(x, q, name), max(a.GetEpoch(), r.GetEpoch()) < trusted.Epoch,
-		len(r.GetSignatures()) > len(trusted.Keys):
+	case !signedanswer.Matches(x, q, name), max(answer.GetEpoch(), receipt.GetEpoch()) < trusted.Epoch,
+		len(receipt.GetSignatures()) > len(trusted.Keys):
 		return errWrongProof
-	case r != nil:
-		_, err := verifySigners(trusted, r)
+	case receipt != nil:
+		_, err := verifySigners(trusted, receipt)
 		return err
 	}
-	valid, err := signedanswer.Verify(trusted, a)
+
+	valid, err := signedanswer.Verify(trusted, answer)
 	if err == nil {
-		a.Signatures = valid
+		answer.Signatures = valid
 	}
 	return err
 }
@@ -113,13 +132,15 @@ func checkProof(trusted epochproof.Anchor, name string, q *pbftv1.ProveRequest, 
 // firstProof asks a random voter, and one more whenever a call has failed or proofHedge has passed. It stops at the
 // first proof, or at a refusal that f+1 of them give.
 func firstProof(
-	ctx context.Context, v *clusterview.View, ask clusterview.Query[*pbftv1.ProveResponse],
+	ctx context.Context, view *clusterview.View, ask clusterview.Query[*pbftv1.ProveResponse],
 ) (last *pbftv1.ProveResponse, err error) {
-	voters := v.Known.Anchor().Voters
+	voters := view.Known.Anchor().Voters
 	first := voters[rand.N(len(voters))]
 	turn := make(chan struct{}, len(voters))
 	hedge := time.NewTicker(proofHedge)
 	defer hedge.Stop()
+
+	// Poll starts all calls at once, so all but the first wait here. Each tick or failure releases one of them.
 	inTurn := func(ctx context.Context, i int) (*pbftv1.ProveResponse, error) {
 		if i != first {
 			select {
@@ -129,36 +150,44 @@ func firstProof(
 				return nil, ctx.Err()
 			}
 		}
-		return clusterview.AskOne(ctx, v, i, ask)
+		return clusterview.AskOne(ctx, view, i, ask)
 	}
+
 	var refusals quorum.Tally[codes.Code]
 	var reasons quorum.Tally[string]
 	code := codes.Unavailable
-	for a := range quorum.Poll(ctx, v.Voters(), inTurn) {
+	for a := range quorum.Poll(ctx, view.Voters(), inTurn) {
 		if a.Err == nil && a.Value.GetReceipt().GetTombstone() == nil {
 			return a.Value, nil
 		}
+
 		turn <- struct{}{}
 		if a.Err == nil {
 			last = a.Value // This replica may have replaced the result with its digest.
 		} else {
 			reasons.Add(a.Replica, a.Err.Error())
 		}
-		if c := status.Code(a.Err); v.Voters().Vouch(refusals.Add(a.Replica, c)) {
+
+		// Receipts with a tombstone are counted under codes.OK. Once there are f+1, a correct replica lacks the result
+		// too, and the search for it ends.
+		c := status.Code(a.Err)
+		same := refusals.Add(a.Replica, c)
+		if view.Voters().Vouch(same) {
 			switch c {
 			case codes.OK:
 				return last, nil
 			case codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied, codes.AlreadyExists,
 				codes.FailedPrecondition:
-				return nil, status.Error(c, quorum.Explain(&reasons, v.Voters()))
+				return nil, status.Error(c, quorum.Explain(&reasons, view.Voters()))
 			case codes.NotFound, codes.OutOfRange: // Other replicas may be further ahead, or have more history.
 				code = c
 			default:
 			}
 		}
 	}
+
 	if last != nil {
 		return last, nil
 	}
-	return nil, status.Error(code, "no replica has returned a proof: "+quorum.Explain(&reasons, v.Voters()))
+	return nil, status.Error(code, "no replica has returned a proof: "+quorum.Explain(&reasons, view.Voters()))
 }

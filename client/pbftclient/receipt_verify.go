@@ -31,6 +31,7 @@ func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err er
 	if n := len(x.GetSignatures()); n > config.MaxNodes {
 		return nil, fmt.Errorf("it has %d signatures, but a cluster has at most %d replicas", n, config.MaxNodes)
 	}
+
 	anchor, chain, err := anchorFor(cfg, x)
 	if err != nil {
 		return nil, err
@@ -61,6 +62,7 @@ func anchorFor(cfg *config.Config, x chained) (none epochproof.Anchor, _ []*mess
 	if err != nil {
 		return none, nil, err
 	}
+
 	// A proof that fails for any reason is ignored, as if it had been left out. The verdict therefore does not depend on
 	// the order of the checks, in which verifiers in other languages may differ.
 	anchor := file.Anchor()
@@ -69,6 +71,8 @@ func anchorFor(cfg *config.Config, x chained) (none epochproof.Anchor, _ []*mess
 			anchor = next
 		}
 	}
+
+	// If no proof has applied, only the file can say which of its replicas have no vote yet.
 	if anchor.Epoch == file.Anchor().Epoch {
 		joining := func(i int) bool { return slices.Contains(cfg.Joining, cfg.Nodes[i].Key) }
 		anchor.Voters = slices.DeleteFunc(anchor.Voters, joining)
@@ -87,11 +91,13 @@ func chainOf(x chained) ([]*message.EpochStart, error) {
 	} else if size > most {
 		return nil, fmt.Errorf("its chain of proofs has %d bytes, but at most %d are allowed", size, most)
 	}
+
 	in := crypto.NewReader(x.GetChain())
 	count := in.U32()
 	if count > maxChainProofs {
 		return nil, fmt.Errorf("its chain has %d proofs, but at most %d are allowed", count, maxChainProofs)
 	}
+
 	var chain []*message.EpochStart
 	for ; count > 0 && in.Err() == nil; count-- {
 		if one, err := epochproof.Parse([][]byte{in.Bytes()}); err == nil {
@@ -114,12 +120,16 @@ func verifySigners(a epochproof.Anchor, x *pbftv1.Receipt) ([]int, error) {
 	for i, s := range x.GetSignatures() {
 		list[i] = request.ReceiptSignature{Replica: int(s.GetReplica()), Signature: s.GetSignature()}
 	}
+
 	// Verify derives f from all the keys, so forgers cannot lower it by ending the chain before a newcomer got its vote.
 	signers, err := r.Verify(a.Cluster, a.Keys, list)
 	if err != nil {
 		return nil, err
 	}
-	if voters, valid := quorum.NewVoters(a.Voters...), quorum.SetOf(signers...); !voters.Vouch(valid) {
+
+	voters := quorum.NewVoters(a.Voters...)
+	valid := quorum.SetOf(signers...)
+	if !voters.Vouch(valid) {
 		return nil, fmt.Errorf("it needs the signatures of %d voters, and has %d: "+
 			"the replicas %v do not count, because they have no vote in this configuration",
 			voters.Witnesses(), voters.Count(valid), slices.DeleteFunc(signers, voters.Has))
@@ -157,13 +167,18 @@ func receiptOf(cluster crypto.ClusterID, x *pbftv1.Receipt) (*request.Receipt, e
 		return nil, fmt.Errorf("it belongs to cluster %.64x, but the configuration describes cluster %x",
 			x.GetClusterId(), cluster[:])
 	}
-	if kind := x.GetKind(); kind < 0 || kind > math.MaxUint8 { // only one byte of it is signed
+
+	// Only one byte of the kind is signed, so a larger value could borrow the signatures of another kind.
+	if kind := x.GetKind(); kind < 0 || kind > math.MaxUint8 {
 		return nil, fmt.Errorf("there are no requests of kind %d", kind)
 	}
+
 	r := &request.Receipt{
 		Epoch: x.GetEpoch(), Client: x.GetClient(), Number: x.GetNumber(), Kind: request.Kind(x.GetKind()),
 		Op: x.GetOp(), N: x.GetN(), Result: cluster.ValueDigest(x.GetResult()),
 	}
+
+	// A result beside a tombstone would not be covered by the signatures, yet would appear to be proven.
 	if t := x.GetTombstone(); t != nil {
 		if len(t.GetDigest()) != len(r.Result) || len(x.GetResult()) > 0 {
 			return nil, errors.New("it must have either a result or a 32-byte digest of one")

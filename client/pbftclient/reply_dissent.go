@@ -23,6 +23,7 @@ type Dissent struct {
 func (c *Client) Dissent() (all []Dissent) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, k := range c.conns {
 		for _, kind := range evidence.Kinds {
 			if n := c.dissent.book.Count(k.member(), kind); n > 0 {
@@ -63,6 +64,7 @@ func (s *Session) judgeBlock(k *conn, vote, accepted *blockVote) {
 	if d := &s.c.dissent; d.session == s && d.last.n == accepted.n {
 		d.heard = d.heard.With(k.index)
 	}
+
 	if vote.digest != accepted.digest && min(vote.at, accepted.at) >= k.reopenedAt {
 		s.falseResult(k.index, accepted.number)
 	}
@@ -81,6 +83,7 @@ func (c *Client) judgeRead(r *reading) {
 	if r.pinning == nil && len(r.answers) <= c.quorum() {
 		return // They are all equal.
 	}
+
 	var count quorum.Read[crypto.Digest]
 	if r.pinning != nil {
 		count = r.pinning.count
@@ -90,6 +93,7 @@ func (c *Client) judgeRead(r *reading) {
 			count.AddPast(a.replica, a.n, a.digest)
 		}
 	}
+
 	for i := range count.Outvoted(c.voters).All() {
 		c.falseRead(i, r.op)
 	}
@@ -114,6 +118,7 @@ func (c *Client) linger() {
 		unheard := c.voters.Where(func(i int) bool { return d.session != nil && c.conns[i].up && !d.heard.Has(i) })
 		done := d.proving == 0 && (unheard == 0 || time.Since(began) >= forReplies)
 		c.mu.Unlock()
+
 		if done {
 			return
 		}

@@ -42,20 +42,22 @@ func (s *Session) falseResult(replica int, number uint64) {
 	cluster := s.c.cluster
 	in := &pbftv1.GetReceiptRequest{Client: s.id, Number: number}
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.SignedStatement, error) {
-		x, err := pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, in)
+		out, err := pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, in)
 		for try := 1; err != nil && try < proofTries && c.pause(ctx, receiptPause) == nil; try++ {
-			x, err = pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, in)
+			out, err = pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, in)
 		}
-		all := x.GetReceipt().GetSignatures()
-		if len(all) != 1 {
+
+		signatures := out.GetReceipt().GetSignatures()
+		if len(signatures) != 1 {
 			return nil, cmp.Or(err, errWrongProof)
 		}
-		r, err := receiptOf(cluster, x.GetReceipt())
+		r, err := receiptOf(cluster, out.GetReceipt())
 		if err != nil {
 			return nil, err
 		}
-		return &pbftv1.SignedStatement{Signed: r.Append(nil, cluster), Signature: all[0].GetSignature()}, nil
+		return &pbftv1.SignedStatement{Signed: r.Append(nil, cluster), Signature: signatures[0].GetSignature()}, nil
 	}
+
 	c.inquire(inquiry{replica: replica, subject: evidence.Receipt}, 1, ask)
 }
 
@@ -64,79 +66,95 @@ func (c *Client) falseRead(replica int, op []byte) {
 	cluster := c.cluster
 	nonce := make([]byte, signedanswer.NonceSize)
 	rand.Read(nonce)
+
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.SignedStatement, error) {
-		x, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, &pbftv1.ProveRequest{
+		out, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, &pbftv1.ProveRequest{
 			Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: nonce, Own: true, ProofsAfter: math.MaxUint64,
 		})
-		all := x.GetAnswer().GetSignatures()
-		if len(all) != 1 {
+		signatures := out.GetAnswer().GetSignatures()
+		if len(signatures) != 1 {
 			return nil, cmp.Or(err, errWrongProof)
 		}
-		signed := signedanswer.Dated(signedanswer.Statement(cluster, x.GetAnswer()), all[0].GetN(), all[0].GetTimeUs())
-		return &pbftv1.SignedStatement{Signed: signed, Signature: all[0].GetSignature()}, nil
+
+		statement := signedanswer.Statement(cluster, out.GetAnswer())
+		signed := signedanswer.Dated(statement, signatures[0].GetN(), signatures[0].GetTimeUs())
+		return &pbftv1.SignedStatement{Signed: signed, Signature: signatures[0].GetSignature()}, nil
 	}
+
 	c.inquire(inquiry{replica: replica, subject: evidence.Read}, proofTries, ask)
 }
 
 // inquire counts a false result. Unless it has done so lately, it also collects evidence in the background, in at most
 // the given number of rounds.
 func (c *Client) inquire(q inquiry, rounds int, ask signedQuery) {
-	d, m := &c.dissent, c.conns[q.replica].member()
+	dissent := &c.dissent
+	accused := c.conns[q.replica].member()
 	c.outvoted(quorum.SetOf(q.replica), evidence.Results)
-	if m.Key == "" || c.closed || d.resting[q] {
+
+	// A replica without a key signs nothing that could be held against it.
+	if accused.Key == "" || c.closed || dissent.resting[q] {
 		return
 	}
-	if d.resting == nil {
-		d.resting = make(map[inquiry]bool)
+
+	if dissent.resting == nil {
+		dissent.resting = make(map[inquiry]bool)
 	}
-	d.proving++
-	d.resting[q] = true
+	dissent.proving++
+	dissent.resting[q] = true
+
 	c.wg.Go(func() {
-		for rounds > 0 && !c.proveFalse(m, q.subject, ask) {
+		for rounds > 0 && !c.proveFalse(accused, q.subject, ask) {
 			rounds--
 		}
 		c.mu.Lock()
-		d.proving--
+		dissent.proving--
 		c.mu.Unlock()
+
 		_ = c.pause(c.ctx, proofPause) // It fails only if the client is closed.
 		c.mu.Lock()
-		delete(d.resting, q)
+		delete(dissent.resting, q)
 		c.mu.Unlock()
 	})
 }
 
-// proveFalse collects the voters' statements. If a quorum contradicts that of m, it hands them to the voters. It
-// reports false if another round could end differently, because m has signed something that no quorum confirms.
-func (c *Client) proveFalse(m evidence.Member, subject string, ask signedQuery) (done bool) {
-	v, err := c.votersView()
+// proveFalse collects the voters' statements. If a quorum contradicts the accused, it hands them to the voters. It
+// reports false if another round could end differently, because the accused has signed something that no quorum
+// confirms.
+func (c *Client) proveFalse(accused evidence.Member, subject string, ask signedQuery) (done bool) {
+	view, err := c.votersView()
 	if err != nil {
 		return true
 	}
-	x := &pbftv1.Exhibit{Subject: subject, Epoch: v.Known.Epoch(), Key: m.Key}
+
+	exhibit := &pbftv1.Exhibit{Subject: subject, Epoch: view.Known.Epoch(), Key: accused.Key}
 	submit := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.SubmitEvidenceResponse, error) {
-		return pbftv1.NewClusterServiceClient(g).SubmitEvidence(ctx, &pbftv1.SubmitEvidenceRequest{Exhibit: x})
+		return pbftv1.NewClusterServiceClient(g).SubmitEvidence(ctx, &pbftv1.SubmitEvidenceRequest{Exhibit: exhibit})
 	}
+
 	alike := map[string][]*pbftv1.SignedStatement{}
-	for a := range clusterview.Poll(c.ctx, v, ask) {
+	for a := range clusterview.Poll(c.ctx, view, ask) {
 		signed := a.Value.GetSigned()
 		s := &pbftv1.SignedStatement{Replica: uint32(a.Replica), Signed: signed, Signature: a.Value.GetSignature()}
-		if a.Err != nil || !evidence.Valid(v.Known.Anchor(), subject, s) {
+		if a.Err != nil || !evidence.Valid(view.Known.Anchor(), subject, s) {
 			continue
 		}
+
 		alike[string(signed)] = append(alike[string(signed)], s)
-		if a.Replica == m.Index {
-			x.Accused = s
-		} else if len(alike[string(signed)]) == v.Voters().Quorum() {
-			x.Against = alike[string(signed)]
+		if a.Replica == accused.Index {
+			exhibit.Accused = s
+		} else if len(alike[string(signed)]) == view.Voters().Quorum() {
+			exhibit.Against = alike[string(signed)]
 		}
-		if _, err := evidence.Verify(v.Known, x); err == nil {
-			for a := range clusterview.Poll(c.ctx, v, submit) {
-				c.log.Debug("submitted evidence", "against", m.Index, "to", a.Replica, "err", a.Err)
+
+		if _, err := evidence.Verify(view.Known, exhibit); err == nil {
+			for a := range clusterview.Poll(c.ctx, view, submit) {
+				c.log.Debug("submitted evidence", "against", accused.Index, "to", a.Replica, "err", a.Err)
 			}
 			return true
 		}
 	}
-	return x.GetAccused() == nil || len(alike[string(x.GetAccused().GetSigned())]) >= v.Voters().Quorum()
+
+	return exhibit.GetAccused() == nil || len(alike[string(exhibit.GetAccused().GetSigned())]) >= view.Voters().Quorum()
 }
 
 // Evidence collects the signed evidence that the voters hold against faulty replicas, for "pbft verify". If the client
@@ -145,44 +163,51 @@ func (c *Client) proveFalse(m evidence.Member, subject string, ask signedQuery) 
 // The result holds only exhibits that the client's configuration verifies. skipped has an error for each voter that did
 // not answer, or whose exhibits were left out, for example because they are older than that configuration.
 func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []error, err error) {
-	ctx, v, done, err := c.openView(ctx)
+	ctx, view, done, err := c.openView(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer done()
-	if err := v.Resolve(ctx, clusterview.AskTimeout); err != nil {
+	if err := view.Resolve(ctx, clusterview.AskTimeout); err != nil {
 		return nil, nil, err
 	}
-	chain, err := collectChain(ctx, v, v.Known.Epoch())
+
+	chain, err := collectChain(ctx, view, view.Known.Epoch())
 	if err != nil { // Without a quorum, the proofs since the client's own configuration must do.
-		chain = v.Known.Chain()
+		chain = view.Known.Chain()
 	}
+
+	// The exhibits are checked from the client's original configuration, as a verifier with that file would check them.
 	o := c.o
-	o.ClusterID = new(v.Known.Anchor().Cluster) // The configuration may not have the id.
-	first, _ := o.cluster()                     // New has checked the rest.
+	o.ClusterID = new(view.Known.Anchor().Cluster) // The configuration may not have the id.
+	first, _ := o.cluster()                        // New has checked the rest.
+
 	list := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListEvidenceResponse, error) {
 		return pbftv1.NewClusterServiceClient(g).ListEvidence(ctx, &pbftv1.ListEvidenceRequest{})
 	}
+
 	var book evidence.Book
 	var doubtful []*pbftv1.Exhibit
 	holders := map[evidence.Member]quorum.Set{}
-	l := newListing()
-	for a := range clusterview.Poll(ctx, v, list) {
+	replies := newListing()
+	for a := range clusterview.Poll(ctx, view, list) {
 		if a.Err != nil {
-			if err := l.fail(v.Voters(), a.Replica, a.Err); err != nil {
+			if err := replies.fail(view.Voters(), a.Replica, a.Err); err != nil {
 				return nil, nil, err
 			}
 		}
+
 		all := a.Value.GetExhibits()
 		for _, x := range all[:min(len(all), evidence.MaxExhibits)] {
-			_, outdated := evidence.Verify(v.Known, x)
+			_, outdated := evidence.Verify(view.Known, x)
 			if outdated == nil {
-				x.Epoch = v.Known.Epoch() // A liar could otherwise name an epoch that spoils the exhibit under older files.
+				x.Epoch = view.Known.Epoch() // A liar could otherwise name an epoch that spoils the exhibit under older files.
 			}
 			if _, err := evidence.Verify(first.Follow(chain.Until(x.GetEpoch())), x); err != nil {
 				a.Err = fmt.Errorf("an exhibit of epoch %d is forged, or needs an earlier file: %w", x.GetEpoch(), err)
 				continue
 			}
+
 			// Retired keys may have been stolen. Whether the cluster has disks is left to the verifier, which knows.
 			m := evidence.Accused(x)
 			holders[m] = holders[m].With(a.Replica)
@@ -192,19 +217,23 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 				doubtful = append(doubtful, x)
 			}
 		}
+
 		if a.Err != nil {
 			skipped = append(skipped, fmt.Errorf("replica %d: %w", a.Replica, a.Err))
 		}
 	}
+
+	// An exhibit that is not conclusive by itself counts only if a correct voter holds one against the same key.
 	for _, x := range doubtful {
-		if m := evidence.Accused(x); v.Voters().Vouch(holders[m]) {
+		if m := evidence.Accused(x); view.Voters().Vouch(holders[m]) {
 			book.Keep(x)
 		} else {
 			skipped = append(skipped, fmt.Errorf("only %s can show an inconclusive exhibit", health.Names(holders[m])))
 		}
 	}
-	if needed := v.Voters().Witnesses(); v.Voters().Len()-len(l.failures) < needed {
-		return nil, nil, &quorum.Disagreement{Needed: needed, Failures: l.failures}
+
+	if needed := view.Voters().Witnesses(); view.Voters().Len()-len(replies.failures) < needed {
+		return nil, nil, &quorum.Disagreement{Needed: needed, Failures: replies.failures}
 	}
 	return &pbftv1.Evidence{Exhibits: book.Exhibits(), Chain: chain.Append(nil)}, skipped, nil
 }

@@ -70,38 +70,44 @@ func (v *refusals) err(voters quorum.Voters) *RefusedError {
 
 // refuse records a final refusal of a request. The first refusal causes the request to be sent to all replicas,
 // because the replica that refused it may be faulty.
-func (s *Session) refuse(k *conn, r *slot, x *wire.Refusal, ended []*Call) []*Call {
-	v := &s.ask(r).refusals
-	if v.reasons.Heard() == 0 {
-		r.markLost()
+func (s *Session) refuse(k *conn, req *slot, refusal *wire.Refusal, ended []*Call) []*Call {
+	refused := &s.ask(req).refusals
+	if refused.reasons.Heard() == 0 {
+		req.markLost()
 	}
-	v.add(k.index, x)
-	if v.repeatAt != 0 && s.c.clock >= v.repeatAt {
-		v.repeated = v.repeated.With(k.index)
+
+	refused.add(k.index, refusal)
+	if refused.repeatAt != 0 && s.c.clock >= refused.repeatAt {
+		refused.repeated = refused.repeated.With(k.index)
 	}
-	return s.judgeRefusals(k, r, ended)
+	return s.judgeRefusals(k, req, ended)
 }
 
 // judgeRefusals ends a request if its refusals are conclusive. It is called whenever replica k has refused the
 // request or answered NOT_EXECUTED.
-func (s *Session) judgeRefusals(k *conn, r *slot, ended []*Call) []*Call {
+func (s *Session) judgeRefusals(k *conn, req *slot, ended []*Call) []*Call {
 	c := s.c
-	v := &r.votes.refusals
-	refusers := v.reasons.Heard()
-	if refusers.Has(k.index) && s.hasNotReported(k, r) {
-		v.proving = v.proving.With(k.index)
+	refused := &req.votes.refusals
+	refusers := refused.reasons.Heard()
+	if refusers.Has(k.index) && s.hasNotReported(k, req) {
+		refused.proving = refused.proving.With(k.index)
 	}
+
 	if !c.voters.Decide(refusers) {
 		return ended
 	}
-	if v.repeatAt == 0 {
-		v.repeatAt = c.clock + int64(refusalGrace)
+	if refused.repeatAt == 0 {
+		refused.repeatAt = c.clock + int64(refusalGrace)
 	}
+
+	// A working replica that has not refused may be ahead of the others, and have accepted the request. It may also be
+	// faulty and stay silent, so it is waited for only until a quorum refuses again after the grace period.
 	undecided := c.voters.Where(func(i int) bool {
 		return c.conns[i].connected() && c.conns[i].normal && !refusers.Has(i)
 	})
-	if (undecided == 0 && c.voters.Decide(v.proving)) || c.voters.Decide(v.repeated) {
-		return append(ended, s.endRefused(r, v.err(c.voters)))
+	conclusive := undecided == 0 && c.voters.Decide(refused.proving)
+	if conclusive || c.voters.Decide(refused.repeated) {
+		return append(ended, s.endRefused(req, refused.err(c.voters)))
 	}
 	return ended
 }
@@ -109,11 +115,13 @@ func (s *Session) judgeRefusals(k *conn, r *slot, ended []*Call) []*Call {
 // hasNotReported reports whether the client can be sure that replica k has not reported the request as
 // executed. It cannot be sure if a reply may have been lost with an earlier stream, or if the replica has sent
 // a block that is not confirmed yet, since a mere digest may cover the request.
-func (s *Session) hasNotReported(k *conn, r *slot) bool {
-	if (k.reopenedAt > r.begun && !r.votes.refusals.unexecuted.Has(k.index)) || r.votes.outcomes.Heard().Has(k.index) {
+func (s *Session) hasNotReported(k *conn, req *slot) bool {
+	replyMayBeLost := k.reopenedAt > req.begun && !req.votes.refusals.unexecuted.Has(k.index)
+	if replyMayBeLost || req.votes.outcomes.Heard().Has(k.index) {
 		return false
 	}
-	pending := func(b blockVote) bool { return b.n != 0 && !b.done && b.at >= r.begun }
+
+	pending := func(b blockVote) bool { return b.n != 0 && !b.done && b.at >= req.begun }
 	return k.index >= len(s.tally.rings) || !slices.ContainsFunc(s.tally.rings[k.index], pending)
 }
 
@@ -137,15 +145,16 @@ func (s *Session) unknownAfter(number uint64, refusal *RefusedError) *UnknownErr
 }
 
 // refuseQueries counts a replica's final refusal of an outcome query, and fails the query once a quorum has refused it.
-func (s *Session) refuseQueries(replica int, x *wire.Refusal) {
+func (s *Session) refuseQueries(replica int, refusal *wire.Refusal) {
 	for _, q := range slices.Clone(s.queries) {
-		if q.number != x.First || q.number != x.Last {
+		if q.number != refusal.First || q.number != refusal.Last {
 			continue
 		}
-		v := &q.votes.refusals
-		v.add(replica, x)
-		if s.c.voters.Decide(v.reasons.Heard()) {
-			q.fail(v.err(s.c.voters))
+
+		refused := &q.votes.refusals
+		refused.add(replica, refusal)
+		if s.c.voters.Decide(refused.reasons.Heard()) {
+			q.fail(refused.err(s.c.voters))
 			s.forget(q)
 		}
 	}

@@ -47,23 +47,29 @@ func (t *tally) at(replica int, n uint64) *blockVote {
 // onBlock counts a replica's block. The block's requests are answered once f+1 replicas have sent the same
 // digest and at least one of them has also sent the results. d is the block's digest, which the client has
 // computed itself if the block contains results.
-func (s *Session) onBlock(k *conn, b *wire.Block, d blockDigest, ended []*Call) []*Call {
+func (s *Session) onBlock(k *conn, block *wire.Block, d blockDigest, ended []*Call) []*Call {
+	// After a retry, some replicas may answer a request individually and others in a block. Counting the block's
+	// results individually too lets the two kinds add up to f+1.
 	if s.asked > 0 {
-		for i := range b.Results {
-			ended = s.vote(k, s.session, &b.Results[i], ended)
+		for i := range block.Results {
+			ended = s.vote(k, s.session, &block.Results[i], ended)
 		}
 	}
-	equal, full := s.record(k, b, d)
+
+	equal, full := s.record(k, block, d)
 	switch {
 	case !s.c.voters.Vouch(equal):
 		return ended
 	case full == nil:
+		// The digest is confirmed, but the results are missing. If that lasts, the retry loop picks another source.
 		if s.tally.starved == 0 {
-			s.tally.starved, s.tally.since = b.N, s.c.now()
+			s.tally.starved = block.N
+			s.tally.since = s.c.now()
 		}
 		return ended
 	}
-	accepted := blockVote{n: b.N, digest: d.digest, at: s.c.clock, done: true, number: full.results[0].Number}
+
+	accepted := blockVote{n: block.N, digest: d.digest, at: s.c.clock, done: true, number: full.results[0].Number}
 	for i := range full.results {
 		if r := s.out.at(full.results[i].Number); r != nil && !r.elsewhere {
 			if call := s.accept(r, &full.results[i]); call != nil {
@@ -78,7 +84,7 @@ func (s *Session) onBlock(k *conn, b *wire.Block, d blockDigest, ended []*Call) 
 // record stores a replica's vote for a batch. It returns the replicas that have sent the same digest, and one
 // of their votes that includes the results, if there is one. It returns zero values if the batch was already
 // accepted.
-func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal quorum.Set, full *blockVote) {
+func (s *Session) record(k *conn, block *wire.Block, d blockDigest) (equal quorum.Set, full *blockVote) {
 	t := &s.tally
 	if n := len(s.c.conns); len(t.rings) < n {
 		t.rings = append(t.rings, make([][]blockVote, n-len(t.rings))...)
@@ -86,32 +92,39 @@ func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal quorum.Se
 	if t.rings[k.index] == nil {
 		t.rings[k.index] = make([]blockVote, recent)
 	}
-	mine := t.at(k.index, b.N)
-	if mine.n == b.N && mine.done {
+
+	vote := t.at(k.index, block.N)
+	if vote.n == block.N && vote.done {
 		return 0, nil
 	}
-	s.c.release(k, mine)
-	*mine = blockVote{n: b.N, digest: d.digest, at: s.c.clock}
-	if len(b.Results) > 0 && k.held+d.size <= maxHeld {
-		mine.results = b.Results
-		mine.size = d.size
+
+	// The vote replaces whatever the entry held, so a replica never counts twice for a batch. If its results exceed the
+	// replica's allowance of memory, its digest still counts.
+	s.c.release(k, vote)
+	*vote = blockVote{n: block.N, digest: d.digest, at: s.c.clock}
+	if len(block.Results) > 0 && k.held+d.size <= maxHeld {
+		vote.results = block.Results
+		vote.size = d.size
 		k.held += d.size
 	}
+
 	for replica := range t.rings {
 		if t.rings[replica] == nil {
 			continue
 		}
-		switch o := t.at(replica, b.N); {
-		case o.n != b.N:
-		case o.done:
-			s.c.release(k, mine)
-			s.judgeBlock(k, mine, o)
-			*mine = *o
+		switch other := t.at(replica, block.N); {
+		case other.n != block.N:
+			// There is no vote of this replica for the batch.
+		case other.done:
+			// The batch was accepted without this vote, which can now only show whether its sender has lied.
+			s.c.release(k, vote)
+			s.judgeBlock(k, vote, other)
+			*vote = *other
 			return 0, nil
-		case o.digest == d.digest:
+		case other.digest == d.digest:
 			equal = equal.With(replica)
-			if o.results != nil {
-				full = o
+			if other.results != nil {
+				full = other
 			}
 		default:
 			s.c.useAllStreams("two replicas contradict each other")
@@ -128,16 +141,19 @@ func (s *Session) settle(accepted *blockVote) {
 	d.last = *accepted
 	d.session = s
 	d.heard = 0
+
+	// The entries keep the accepted digest, so that votes which arrive later can be judged too.
 	for replica := range t.rings {
 		if t.rings[replica] == nil {
 			continue
 		}
-		if o := t.at(replica, n); o.n == n {
-			s.c.release(s.c.conns[replica], o)
-			s.judgeBlock(s.c.conns[replica], o, accepted)
-			*o = *accepted
+		if vote := t.at(replica, n); vote.n == n {
+			s.c.release(s.c.conns[replica], vote)
+			s.judgeBlock(s.c.conns[replica], vote, accepted)
+			*vote = *accepted
 		}
 	}
+
 	if t.starved == n {
 		t.starved = 0
 	}

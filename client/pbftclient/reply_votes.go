@@ -28,6 +28,8 @@ func (c *Client) addVote(v *votes, replica int, session uint64, r *request.Resul
 	}
 	v.results[replica] = *r
 	equal := v.outcomes.Add(replica, outcome{Outcome: request.OutcomeOf(c.cluster, r), session: session})
+
+	// Outcomes are compared by digest, so a replica that has dropped the value agrees with one that still has it.
 	for i := range equal.All() {
 		if result := v.results[i]; !result.Tombstone {
 			return equal, result
@@ -46,23 +48,34 @@ func (v *votes) drop(replica int) {
 // vote counts a reply for an outstanding request whose votes are being collected individually (see
 // Session.ask). All other requests are answered by tallying whole blocks.
 func (s *Session) vote(k *conn, session uint64, result *request.Result, ended []*Call) []*Call {
-	r := s.out.at(result.Number)
-	if r == nil || r.votes == nil || session != s.session {
+	req := s.out.at(result.Number)
+	if req == nil || req.votes == nil || session != s.session {
 		return ended
 	}
+
+	// NOT_EXECUTED is not an outcome, since the request may yet be executed. But it can turn the replica's refusal into
+	// proof; see hasNotReported.
 	if result.Status == request.StatusNotExecuted {
-		r.votes.refusals.unexecuted = r.votes.refusals.unexecuted.With(k.index)
-		return s.judgeRefusals(k, r, ended)
+		req.votes.refusals.unexecuted = req.votes.refusals.unexecuted.With(k.index)
+		return s.judgeRefusals(k, req, ended)
 	}
-	if equal, won := s.c.addVote(r.votes, k.index, session, result); s.c.voters.Vouch(equal) {
-		for i := range (r.votes.outcomes.Heard() &^ equal).All() { // Other statuses depend on a replica's progress.
-			if o := r.votes.results[i]; o.N == won.N && o.Status == request.StatusOK && won.Status == request.StatusOK {
-				s.falseResult(i, won.Number)
-			}
+
+	equal, won := s.c.addVote(req.votes, k.index, session, result)
+	if !s.c.voters.Vouch(equal) {
+		return ended
+	}
+
+	// Only a different result for the same batch is held against a replica. The other statuses depend on its
+	// progress, so correct replicas can disagree about them.
+	for i := range (req.votes.outcomes.Heard() &^ equal).All() {
+		other := req.votes.results[i]
+		if other.N == won.N && other.Status == request.StatusOK && won.Status == request.StatusOK {
+			s.falseResult(i, won.Number)
 		}
-		if call := s.accept(r, &won); call != nil {
-			ended = append(ended, call)
-		}
+	}
+
+	if call := s.accept(req, &won); call != nil {
+		ended = append(ended, call)
 	}
 	return ended
 }
@@ -78,44 +91,54 @@ func (s *Session) ask(r *slot) *votes {
 
 // onSingle counts the reply to a retransmission or a query. The sender is identified by its stream, because the
 // reply's own claim cannot be trusted. The session number ties the reply to this program's request.
-func (s *Session) onSingle(k *conn, x *wire.Single, ended []*Call) []*Call {
-	if x.Client != s.id {
+func (s *Session) onSingle(k *conn, reply *wire.Single, ended []*Call) []*Call {
+	if reply.Client != s.id {
 		return ended
 	}
-	s.answerQueries(k, x)
-	if s.c.streams.phase == vouched && x.Result.Status != request.StatusNotExecuted && s.out.at(x.Result.Number) != nil {
+	s.answerQueries(k, reply)
+
+	// No vouchers follow a stored result, so the other replicas can confirm it only on streams of their own.
+	req := s.out.at(reply.Result.Number)
+	if s.c.streams.phase == vouched && reply.Result.Status != request.StatusNotExecuted && req != nil {
 		s.c.useAllStreams("a stored result has no vouchers")
 	}
-	lost := x.Result.Status == request.StatusRejected || x.Result.Status == request.StatusExpired
-	if r := s.out.at(x.Result.Number); lost && r != nil && r.votes == nil && !r.elsewhere && x.Session == s.session {
-		s.ask(r) // No block will answer this request, so ask the others now instead of after a timeout.
+
+	// No block will answer a request that has lost its number, so ask the others now instead of after a timeout.
+	lost := reply.Result.Status == request.StatusRejected || reply.Result.Status == request.StatusExpired
+	awaitsBlock := req != nil && req.votes == nil && !req.elsewhere
+	if lost && awaitsBlock && reply.Session == s.session {
+		s.ask(req)
 		for _, other := range s.c.conns {
 			if other != k {
-				other.ask(wire.OutcomeQuery{Handle: s.handle, Number: r.number, Session: s.session})
+				other.ask(wire.OutcomeQuery{Handle: s.handle, Number: req.number, Session: s.session})
 			}
 		}
 	}
-	return s.vote(k, x.Session, &x.Result, ended)
+
+	return s.vote(k, reply.Session, &reply.Result, ended)
 }
 
 // onRefusal handles a replica's refusal of a group or a query. If the refusal is temporary, the requests are
 // sent again.
-func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
-	if final(x.Reason) {
-		s.refuseQueries(k.index, x)
+func (s *Session) onRefusal(k *conn, refusal *wire.Refusal, ended []*Call) []*Call {
+	if final(refusal.Reason) {
+		s.refuseQueries(k.index, refusal)
 	}
+
 	if s.out.count == 0 {
 		return ended
 	}
 	s.c.retryLoop.hurry()
-	for number := max(x.First, s.out.low); number <= x.Last && number < s.out.high; number++ {
+
+	// The range is clipped to the window, because a faulty replica could name one that takes for ever to walk.
+	for number := max(refusal.First, s.out.low); number <= refusal.Last && number < s.out.high; number++ {
 		r := s.out.at(number)
 		switch {
 		case r == nil || r.elsewhere:
-		case !final(x.Reason):
-			s.postpone(k, r, x)
+		case !final(refusal.Reason):
+			s.postpone(k, r, refusal)
 		default:
-			ended = s.refuse(k, r, x, ended)
+			ended = s.refuse(k, r, refusal, ended)
 		}
 	}
 	return ended

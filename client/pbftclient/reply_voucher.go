@@ -7,22 +7,30 @@ import (
 
 // onVoucher counts a voucher as if its replica had sent the digest on a stream of its own.
 func (c *Client) onVoucher(v *wire.Voucher, ended []*Call) []*Call {
+	// A replica whose ticket was never passed on has the zero key, under which anybody could forge a voucher.
 	if v.Replica >= len(c.conns) || c.conns[v.Replica].voucherKey == (voucher.Key{}) || v.Digest.IsZero() {
 		c.useAllStreams("a voucher is invalid")
 		return ended
 	}
+
 	k := c.conns[v.Replica]
 	if v.Epoch != c.epoch {
 		c.useAllStreams("a replica is in another epoch")
 	}
-	switch s, r := c.at(v.Handle), c.reads[v.Read]; {
-	case v.N > 0 && s == nil, v.N == 0 && r == nil: // the session or the read has already ended
+
+	// A voucher is for a block if it names a batch, and otherwise for a read. The MAC is computed over the client's
+	// own record of the session or the read, so the forwarding replica cannot pass off a voucher for another one.
+	s := c.at(v.Handle)
+	read := c.reads[v.Read]
+	switch {
+	case v.N > 0 && s == nil, v.N == 0 && read == nil:
+		// The session or the read has already ended.
 	case v.N > 0 && v.MAC.Equal(k.voucherKey.Block(v.Epoch, v.N, s.id, s.session, v.Digest)):
 		c.streams.served = true
 		return s.onBlock(k, &wire.Block{N: v.N}, blockDigest{digest: v.Digest}, ended)
-	case v.N == 0 && v.MAC.Equal(k.voucherKey.Read(v.Epoch, r.id, r.op, v.Digest)):
+	case v.N == 0 && v.MAC.Equal(k.voucherKey.Read(v.Epoch, read.id, read.op, v.Digest)):
 		c.streams.served = true
-		return c.onRead(k, &wire.ReadAnswer{ID: r.id, Epoch: v.Epoch, Digest: v.Digest}, ended)
+		return c.onRead(k, &wire.ReadAnswer{ID: read.id, Epoch: v.Epoch, Digest: v.Digest}, ended)
 	default:
 		c.useAllStreams("a voucher is wrong, or its replica has restarted")
 	}

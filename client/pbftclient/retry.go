@@ -67,12 +67,14 @@ func (c *Client) interval() time.Duration {
 func (c *Client) runRetryLoop() {
 	t := time.NewTimer(c.interval())
 	defer t.Stop()
+
 	for {
 		select {
 		case <-c.retryLoop.woken:
 		case <-c.ctx.Done():
 			return
 		}
+
 		for next := c.interval(); next > 0; {
 			t.Reset(next)
 			select {
@@ -81,6 +83,7 @@ func (c *Client) runRetryLoop() {
 			case <-c.ctx.Done():
 				return
 			}
+
 			var ended []*Call
 			ended, next = c.checkDeadlines()
 			finished(ended)
@@ -93,28 +96,39 @@ func (c *Client) runRetryLoop() {
 func (c *Client) checkDeadlines() (ended []*Call, next time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := c.now()
 	for _, k := range c.conns {
 		// A replica that has not accepted the previous retransmissions yet gets no further ones.
 		k.behind = !k.up || len(k.resend) > 0
 	}
+
+	// The checks of the sessions and the reads lower this, and chooseStreams uses the result.
 	c.oldest = now
+
 	// The loop can wait longer if it has only late answers on a single stream to look for.
 	c.retryLoop.longWait = c.streams.phase == vouched && c.questions == 0 && !c.retryLoop.contexts.Load()
-	t := c.timeouts(now)
+
+	// All sessions share the budget for retries, so their lost requests are collected before any is sent.
+	timing := c.timeouts(now)
 	c.renewBudget(now)
-	c.each(func(s *Session) { ended = s.checkDeadlines(&t, ended) })
-	c.retryLost(&t)
+	c.each(func(s *Session) { ended = s.checkDeadlines(&timing, ended) })
+	c.retryLost(&timing)
 	c.probe(now)
+
+	// A pause of the throttle has no timer of its own. It is this loop that wakes the sender afterwards.
 	c.retryLoop.longWait = c.retryLoop.longWait && now >= c.pace.throttle.pausedUntil
+
 	for _, k := range c.conns {
 		if k.up && len(k.resend) > 0 {
 			k.wakeUp()
 		}
 	}
 	c.wakeTarget()
+
 	ended = c.checkReads(now, ended)
 	c.chooseStreams(now, c.oldest)
+
 	switch {
 	case c.outstanding+c.questions+len(c.reads) == 0:
 		return ended, 0
@@ -126,39 +140,49 @@ func (c *Client) checkDeadlines() (ended []*Call, next time.Duration) {
 
 // checkDeadlines checks the calls of one session. It adds the requests that should be sent to all replicas to
 // pacing.lost.
-func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
+func (s *Session) checkDeadlines(timing *timeouts, ended []*Call) []*Call {
 	c := s.c
-	s.checkQueries(t.now)
+	s.checkQueries(timing.now)
 	if s.out.count == 0 {
 		return ended
 	}
+
 	target, _ := c.target()
-	s.out.each(func(r *slot) {
-		if err := r.ctx.Err(); err != nil {
-			ended = append(ended, s.giveUp(r, err))
+	s.out.each(func(req *slot) {
+		if err := req.ctx.Err(); err != nil {
+			ended = append(ended, s.giveUp(req, err))
 			return
 		}
-		if r.elsewhere || r.unsignedIn != nil {
+
+		// A placeholder's request is retried by its own session, and one that awaits its signature has not left yet.
+		if req.elsewhere || req.unsignedIn != nil {
 			return
 		}
-		c.oldest = min(c.oldest, r.begun)
-		if c.inTransit(r, t, target) {
+		c.oldest = min(c.oldest, req.begun)
+		if c.inTransit(req, timing, target) {
 			return
 		}
-		lost := s.isLost(r, t)
-		if r.sentToAll() {
+
+		lost := s.isLost(req, timing)
+		if req.sentToAll() {
 			// The backoff ends with the primary that caused it.
-			lost = t.now >= r.due || (r.sentAt < c.pace.primaryAt && t.now >= c.pace.primaryAt+t.patience/2)
+			newPrimaryHadTime := req.sentAt < c.pace.primaryAt && timing.now >= c.pace.primaryAt+timing.patience/2
+			lost = timing.now >= req.due || newPrimaryHadTime
 		}
-		r.overdue = r.overdue || lost
-		old := !r.sentToAll() && t.now-r.begun >= maxAge*t.patience
+		req.overdue = req.overdue || lost
+
+		// Age alone is a reason too, because a faulty primary can avoid every sign of loss. A request for which the
+		// budget has no room can at least follow the primary to another replica.
+		old := !req.sentToAll() && timing.now-req.begun >= maxAge*timing.patience
 		if (lost || old) && c.pace.budget.allows(lost) {
-			c.pace.lost = append(c.pace.lost, outstanding{s: s, number: r.number})
+			c.pace.lost = append(c.pace.lost, outstanding{s: s, number: req.number})
 		} else {
-			s.redirect(r, target)
+			s.redirect(req, target)
 		}
 	})
-	if x := &s.tally; x.starved != 0 && time.Duration(t.now-x.since) > c.o.Retry/2+c.roundTrip() {
+
+	// The source gets some time to deliver results that others have confirmed, since they are larger than digests.
+	if blocks := &s.tally; blocks.starved != 0 && time.Duration(timing.now-blocks.since) > c.o.Retry/2+c.roundTrip() {
 		s.moveSource()
 	}
 	return ended
@@ -169,7 +193,8 @@ func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
 // them.
 func (s *Session) redirect(r *slot, target *conn) {
 	stale := r.overdue || r.sentAt < s.c.pace.primaryAt
-	if stale && r.inFlight > 0 && !r.sentToAll() && target != nil && r.to != target.index {
+	misdirected := r.inFlight > 0 && !r.sentToAll() && target != nil && r.to != target.index
+	if stale && misdirected {
 		r.lost = false
 		s.requeue(r)
 	}
@@ -178,40 +203,50 @@ func (s *Session) redirect(r *slot, target *conn) {
 // retryLost sends the requests in pacing.lost to all replicas, as far as the budget allows. The requests that
 // have waited longest go first.
 func (c *Client) retryLost(t *timeouts) {
-	p := &c.pace
-	slices.SortStableFunc(p.lost, func(a, b outstanding) int {
+	pace := &c.pace
+	slices.SortStableFunc(pace.lost, func(a, b outstanding) int {
 		x := a.s.out.at(a.number)
 		y := b.s.out.at(b.number)
 		return cmp.Compare(max(x.begun, x.due), max(y.begun, y.due))
 	})
-	for _, q := range p.lost {
+
+	for _, q := range pace.lost {
 		r := q.s.out.at(q.number)
-		if !p.budget.allows(r.overdue) {
+		if !pace.budget.allows(r.overdue) {
 			target, _ := c.target()
 			q.s.redirect(r, target)
 			continue
 		}
-		p.budget.spend(r.size())
+
+		pace.budget.spend(r.size())
 		q.s.retry(r, t)
 	}
-	clear(p.lost)
-	p.lost = p.lost[:0]
+
+	clear(pace.lost)
+	pace.lost = pace.lost[:0]
 }
 
 // retry sends a request to all replicas, and schedules the next retry with exponential backoff.
-func (s *Session) retry(r *slot, t *timeouts) {
+func (s *Session) retry(req *slot, t *timeouts) {
 	s.c.useAllStreams("a request goes to all replicas")
-	s.ask(r)
-	r.wait = min(max(2*r.wait, time.Duration(t.client)), time.Duration(maxBackoff*t.patience))
-	r.sentAt, r.due, r.lost = t.now, t.now+max(int64(r.wait), s.c.transit(r, t.now)), false
+
+	// A replica that has already executed the request answers it individually, and not in a block.
+	s.ask(req)
+
+	req.wait = min(max(2*req.wait, time.Duration(t.client)), time.Duration(maxBackoff*t.patience))
+	req.sentAt = t.now
+	req.due = t.now + max(int64(req.wait), s.c.transit(req, t.now))
+	req.lost = false
+
 	for _, k := range s.c.conns {
 		if !k.behind {
-			k.resend = append(k.resend, outstanding{s: s, number: r.number})
+			k.resend = append(k.resend, outstanding{s: s, number: req.number})
 		}
+
 		// Other programs may have the same session open, and a replica sends its replies to only a limited number of
 		// streams, so ask for the outcome explicitly.
 		if s.isSingle() {
-			k.ask(wire.OutcomeQuery{Handle: s.handle, Number: r.number, Session: s.session})
+			k.ask(wire.OutcomeQuery{Handle: s.handle, Number: req.number, Session: s.session})
 		}
 	}
 }
@@ -221,6 +256,7 @@ func (s *Session) retry(r *slot, t *timeouts) {
 func (s *Session) sendElsewhere(k *conn) {
 	c := s.c
 	wasPrimary := c.settled && c.members[c.view%uint64(len(c.members))] == k.index
+
 	s.out.each(func(r *slot) {
 		switch {
 		case !r.sent || r.to != k.index:
@@ -237,6 +273,7 @@ func (s *Session) sendElsewhere(k *conn) {
 func (s *Session) moveSource() {
 	c := s.c
 	s.tally.starved = 0
+
 	old := s.source
 	for i := 1; i < len(c.conns); i++ {
 		if next := (old + i) % len(c.conns); c.conns[next].up {
@@ -247,6 +284,9 @@ func (s *Session) moveSource() {
 	if s.source == old {
 		return
 	}
+
+	// Opening the session again tells each of the two replicas its new role. That affects only future blocks, so the
+	// results that are already due must be asked for.
 	c.log.Debug("another replica sends results", "client", s.id, "before", old, "now", s.source)
 	c.conns[s.source].open(s)
 	if c.conns[old].up {

@@ -25,18 +25,25 @@ type budget struct {
 
 // renewBudget begins a new period if the current one is over.
 func (c *Client) renewBudget(now int64) {
-	p, b, period := &c.pace, &c.pace.budget, c.patience()
-	if b.grant > 0 && time.Duration(now-b.since) < period {
+	pace := &c.pace
+	current := &c.pace.budget
+	period := c.patience()
+	if current.grant > 0 && time.Duration(now-current.since) < period {
 		return
 	}
+
 	grant := retryBytes
 	switch {
-	case b.used && p.answeredAt <= b.since:
-		grant = max(min(b.grant, retryBytes)/2, minRetryBytes)
-	case time.Duration(now-p.servedAt) >= maxStretch*period:
-		grant = min(max(grant, 2*b.rescued), maxRetryBytes) // the backups are the only way to the primary
+	case current.used && pace.answeredAt <= current.since:
+		// The last retries brought no answer, and more of them would only add to the load.
+		grant = max(min(current.grant, retryBytes)/2, minRetryBytes)
+	case time.Duration(now-pace.servedAt) >= maxStretch*period:
+		// No request has got through directly for a long time, so the backups are the only way to the primary.
+		grant = min(max(grant, 2*current.rescued), maxRetryBytes)
 	}
-	*b = budget{since: now, grant: grant, left: min(b.left, 0) + grant}
+
+	// A debt carries over into the new period, but an unused allowance does not.
+	*current = budget{since: now, grant: grant, left: min(current.left, 0) + grant}
 }
 
 // allows reports whether another request may be sent to all replicas. A request that is known to be lost is always

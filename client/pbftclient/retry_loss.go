@@ -88,6 +88,7 @@ func (c *Client) refreshWaits(now int64) {
 		p.clientWait = peak{}
 		p.sessionWait = peak{}
 	}
+
 	period := maxAge * c.patience()
 	p.clientWait.advance(now, period)
 	p.sessionWait.advance(now, period)
@@ -95,38 +96,52 @@ func (c *Client) refreshWaits(now int64) {
 
 // observe updates the client's measurements when a request ends with err. Only answers that f+1 replicas agree
 // on count as progress.
-func (s *Session) observe(r *slot, err error) {
+func (s *Session) observe(req *slot, err error) {
 	c := s.c
-	p := &s.c.pace
+	pace := &s.c.pace
 	now := s.c.clock
-	size := c.landed(r)
-	if !r.sent || (err != nil && r.ctx.Err() != nil) {
+
+	// Every request makes room when it ends, but one that was never sent, or whose caller gave up, says nothing about
+	// the cluster's speed.
+	size := c.landed(req)
+	if !req.sent || (err != nil && req.ctx.Err() != nil) {
 		return
 	}
-	if s.progress.answeredAt != now { // one sample per batch is enough
+
+	// The requests that one message completes share a reading of the clock, and one sample is enough for them.
+	if s.progress.answeredAt != now {
 		c.refreshWaits(now)
+
 		// A wait is counted from the last transmission. Otherwise a primary that orders only what
 		// the backups relay would stretch the timeout with each request.
-		if r.sentAt >= p.primaryAt {
-			p.clientWait.current = max(p.clientWait.current, time.Duration(now-max(r.sentAt, p.answeredAt)))
-			p.sessionWait.current = max(p.sessionWait.current, time.Duration(now-max(r.sentAt, s.progress.answeredAt)))
+		if req.sentAt >= pace.primaryAt {
+			clientWait := time.Duration(now - max(req.sentAt, pace.answeredAt))
+			sessionWait := time.Duration(now - max(req.sentAt, s.progress.answeredAt))
+			pace.clientWait.current = max(pace.clientWait.current, clientWait)
+			pace.sessionWait.current = max(pace.sessionWait.current, sessionWait)
 		}
-		p.answeredAt, s.progress.answeredAt = now, now
+
+		pace.answeredAt = now
+		s.progress.answeredAt = now
 	}
-	if r.size() >= largeRequest && err == nil {
+
+	if req.size() >= largeRequest && err == nil {
 		// Only a request that was slow through the backups too raises the estimate, so the primary cannot creep up on it.
-		took := time.Duration(now-r.sentAt) / time.Duration(r.load()>>10)
-		if p.perKiB == 0 || took < p.perKiB || r.sentToAll() {
-			p.perKiB = max(took, 1)
+		took := time.Duration(now-req.sentAt) / time.Duration(req.load()>>10)
+		if pace.perKiB == 0 || took < pace.perKiB || req.sentToAll() {
+			pace.perKiB = max(took, 1)
 		}
 	}
-	if r.sentToAll() {
-		p.budget.rescued += r.size()
+
+	// A request that went to all replicas may have been ordered only because the backups relayed it. It does not show
+	// that the primary serves this client, or that it has skipped earlier requests.
+	if req.sentToAll() {
+		pace.budget.rescued += req.size()
 		return
 	}
-	p.servedAt = now
-	s.progress.overtaker = max(s.progress.overtaker, r.serial)
-	p.throttle.served(size)
+	pace.servedAt = now
+	s.progress.overtaker = max(s.progress.overtaker, req.serial)
+	pace.throttle.served(size)
 }
 
 // timeouts holds the limits for one check of the outstanding requests, in nanoseconds.
@@ -145,11 +160,15 @@ type timeouts struct {
 
 func (c *Client) timeouts(now int64) timeouts {
 	c.refreshWaits(now)
-	p, patience := &c.pace, c.patience()
+
+	pace := &c.pace
+	patience := c.patience()
 	t := timeouts{
-		now: now, patience: int64(patience),
-		client: int64(p.clientWait.timeout(patience)), session: int64(p.sessionWait.timeout(patience)),
-		quietSince: max(p.answeredAt, p.throttle.pausedUntil),
+		now:        now,
+		patience:   int64(patience),
+		client:     int64(pace.clientWait.timeout(patience)),
+		session:    int64(pace.sessionWait.timeout(patience)),
+		quietSince: max(pace.answeredAt, pace.throttle.pausedUntil),
 	}
 	t.ignored = c.gaveUp != 0 && now-c.gaveUp >= t.client
 	return t
@@ -160,11 +179,15 @@ func (c *Client) transit(r *slot, now int64) int64 {
 	if r.size() < largeRequest {
 		return 0
 	}
-	d := time.Duration(r.load()>>10) * min(cmp.Or(3*c.pace.perKiB, slowestKiB), slowestKiB)
+
+	// Until a large request has been measured, the uplink is assumed to be the slowest that the client allows for.
+	perKiB := min(cmp.Or(3*c.pace.perKiB, slowestKiB), slowestKiB)
+	allowance := time.Duration(r.load()>>10) * perKiB
 	if deadline, ok := r.ctx.Deadline(); ok {
-		d = min(d, (time.Until(deadline)+time.Duration(now-r.begun))/2)
+		callersTime := time.Until(deadline) + time.Duration(now-r.begun)
+		allowance = min(allowance, callersTime/2)
 	}
-	return int64(d)
+	return int64(allowance)
 }
 
 // inTransit reports whether a request may still be on its way to the target, where copies would only slow it down.
@@ -172,8 +195,16 @@ func (c *Client) inTransit(r *slot, t *timeouts, target *conn) bool {
 	if r.lost || r.sentToAll() || t.now-max(r.begun, c.pace.primaryAt) >= c.transit(r, t.now) {
 		return false
 	}
-	_, timed := r.ctx.Deadline() // Without a deadline, there is no telling when this caller will give up too.
-	return (timed || !t.ignored) && (!r.sent || r.sentAt >= c.pace.primaryAt || (target != nil && r.to == target.index))
+
+	// Other callers have given up. Without a deadline, there is no telling when this one will too, so the backups must
+	// see its request now.
+	if _, timed := r.ctx.Deadline(); t.ignored && !timed {
+		return false
+	}
+
+	// A copy that is on its way to a former primary is not worth waiting for.
+	sentToTarget := target != nil && r.to == target.index
+	return !r.sent || r.sentAt >= c.pace.primaryAt || sentToTarget
 }
 
 // isLost reports whether there is evidence that the primary will not answer a request.
@@ -182,11 +213,16 @@ func (s *Session) isLost(r *slot, t *timeouts) bool {
 	case r.lost, t.ignored:
 		return true
 	case t.now-max(r.begun, r.sentAt, t.quietSince) >= t.client:
-		return true // the cluster has fallen silent
+		// The cluster has fallen silent.
+		return true
 	case r.queued:
+		// The client itself is holding the request back.
 		return false
 	case r.serial < s.progress.overtaker:
-		return t.now-r.sentAt >= t.patience // a correct primary orders a session's requests as they arrive
+		// A later request has been answered, although a correct primary orders a session's requests as they arrive.
+		return t.now-r.sentAt >= t.patience
 	}
+
+	// The primary may be serving the client's other sessions while it ignores this one.
 	return t.now-max(r.sentAt, s.progress.answeredAt) >= t.session
 }

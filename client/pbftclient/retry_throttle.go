@@ -49,7 +49,8 @@ type throttle struct {
 // admits reports whether a request of the given size may be sent now. The limit does not apply while nothing is
 // in flight, so that a large request cannot get stuck.
 func (t *throttle) admits(size int, now int64) bool {
-	t.blocked = now < t.pausedUntil || (t.limit > 0 && t.inFlight > 0 && t.inFlight+size > t.limit)
+	full := t.limit > 0 && t.inFlight > 0 && t.inFlight+size > t.limit
+	t.blocked = now < t.pausedUntil || full
 	return !t.blocked
 }
 
@@ -71,6 +72,7 @@ func (t *throttle) aim(replica int) {
 // served records an answer. The request has made room for another one, so a pause ends early.
 func (t *throttle) served(size int) {
 	t.resume()
+
 	switch {
 	case t.limit == 0:
 	case t.limit >= maxInFlight:
@@ -94,6 +96,7 @@ func (c *Client) launched(r *slot, to int, now int64) {
 	r.sentAt = now
 	r.inFlight = r.size()
 	r.overdue = false
+
 	p.throttle.inFlight += r.inFlight
 	r.ahead = p.throttle.inFlight
 }
@@ -102,7 +105,9 @@ func (c *Client) launched(r *slot, to int, now int64) {
 func (c *Client) landed(r *slot) int {
 	t := &c.pace.throttle
 	size := r.inFlight
-	t.inFlight, r.inFlight = t.inFlight-size, 0
+	t.inFlight -= size
+	r.inFlight = 0
+
 	if t.blocked && size > 0 {
 		t.blocked = false
 		c.wakeTarget()
@@ -120,31 +125,38 @@ func (s *Session) requeue(r *slot) {
 // postpone handles a temporary refusal. It ignores the refusal unless it comes from the replica that the client
 // relies on to order the request, so no other replica can slow the client down. Even that replica cannot do so
 // for long; see maxAge.
-func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
+func (s *Session) postpone(k *conn, req *slot, refusal *wire.Refusal) {
 	c := s.c
 	t := &s.c.pace.throttle
-	if x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY {
-		if why := x.Message[:min(len(x.Message), maxReason)]; why != k.notReady {
+
+	// Any replica's reason is worth keeping, because giveUp quotes it if the request is never answered.
+	if refusal.Reason == pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY {
+		if why := refusal.Message[:min(len(refusal.Message), maxReason)]; why != k.notReady {
 			k.notReady = strings.Clone(why)
 		}
 		k.notReadyAt = c.now()
 	}
-	if r.inFlight == 0 || r.to != k.index {
+
+	if req.inFlight == 0 || req.to != k.index {
 		return
 	}
-	s.requeue(r)
+	s.requeue(req)
+
 	switch {
-	case x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_WINDOW && r.quick < quickRetries:
-		r.quick++
+	case refusal.Reason == pbftv1.RefusalReason_REFUSAL_REASON_WINDOW && req.quick < quickRetries:
+		req.quick++
 		c.wakeTarget()
 		return
-	case x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED,
-		x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA:
+	case refusal.Reason == pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED,
+		refusal.Reason == pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA:
+		// The refused request no longer counts as in flight, so what remains estimates the replica's capacity.
 		t.limit = max(t.inFlight, minInFlight)
 		t.caution = calmRounds * t.limit
 	}
-	if k.index == t.replica && r.serial > t.pausedAfter { // the requests that were sent together share one pause
-		t.pausedUntil = c.now() + int64(c.pauseFor(x.RetryAfter))
+
+	// Requests that were sent together share one pause. Otherwise each of their refusals would double it.
+	if k.index == t.replica && req.serial > t.pausedAfter {
+		t.pausedUntil = c.now() + int64(c.pauseFor(refusal.RetryAfter))
 		t.pauses++
 		t.pausedAfter = c.pace.sends
 	}
@@ -153,6 +165,7 @@ func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
 // pauseFor returns how long to pause after a refusal with the given hint. The pause doubles while nothing is
 // answered, and includes jitter so that clients that were refused together do not return together.
 func (c *Client) pauseFor(hint time.Duration) time.Duration {
+	// The hint is capped, because it may come from a faulty primary that wants to stall the client.
 	patience := c.patience()
 	hint = min(max(hint, minBackoff), maxStretch*patience)
 	pause := max(hint, min(hint<<min(c.pace.throttle.pauses, maxDoublings), patience))

@@ -51,10 +51,15 @@ type Session struct {
 
 func newSession(c *Client, id string, handle uint32) *Session {
 	s := &Session{
-		c: c, id: id, session: identity.Short(random()), handle: handle, kind: request.KindOperation,
+		c:       c,
+		id:      id,
+		session: identity.Short(random()),
+		handle:  handle,
+		kind:    request.KindOperation,
 		next:    uint64(time.Now().UnixMicro()),
 		source:  int((c.spread + uint64(handle)) % uint64(len(c.conns))),
-		opening: make([]bool, len(c.conns)), first: make(chan struct{}),
+		opening: make([]bool, len(c.conns)),
+		first:   make(chan struct{}),
 	}
 	private.Set[private.Reader](s, privateSession{s})
 	return s
@@ -69,8 +74,10 @@ func (s *Session) start(ctx context.Context, calls []*Call, hint private.Hint) (
 	if !slices.ContainsFunc(calls, func(call *Call) bool { return call.Read }) {
 		return s.order(ctx, nil, calls)
 	}
+
 	c := s.c
 	c.awaitReplicas(ctx)
+
 	c.mu.Lock()
 	c.clock = c.now()
 	var rest []*Call
@@ -80,6 +87,7 @@ func (s *Session) start(ctx context.Context, calls []*Call, hint private.Hint) (
 		}
 	}
 	c.sendAndUnlock()
+
 	return s.orderReads(ctx, rest, hint)
 }
 
@@ -89,18 +97,25 @@ func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (end
 	if len(calls) == 0 {
 		return nil
 	}
+
+	// No other program has used a random client id, so there is no need to ask the replicas for its first number.
 	if number == nil && !s.drawn {
 		s.begin(ctx)
 	}
+
+	// Sending is left to the end, so that the calls can share a message and a signature.
 	c := s.c
 	c.mu.Lock()
 	defer c.sendAndUnlock()
 	c.clock = c.now()
 	s.counted = s.counted || number == nil
+
 	for i, call := range calls {
 		if err := s.place(ctx, number, call); err != nil {
 			call.Err = err
 			ended = append(ended, call)
+
+			// An invalid operation fails only its own call, but these causes apply to all the remaining ones.
 			if ctx.Err() != nil || c.closed {
 				for _, rest := range calls[i+1:] {
 					rest.Err = err
@@ -121,24 +136,29 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	if number != nil && *number > request.MaxNumber {
 		return invalid("request number %d exceeds the maximum of %d", *number, uint64(request.MaxNumber))
 	}
-	x, err := s.waitForRoom(ctx, number)
+
+	assigned, err := s.waitForRoom(ctx, number)
 	if err != nil {
 		return err
 	}
+
+	// These checks follow the wait, because neither the cluster's limits nor the number are certain before it.
 	if len(call.Op) > c.limits.operation {
 		return invalid("the operation of %d bytes exceeds the limit of %d", len(call.Op), c.limits.operation)
 	}
-	if x > request.MaxNumber {
+	if assigned > request.MaxNumber {
 		return invalid("client %q has used up its numbers or has been retired: use another client id", s.id)
 	}
-	call.Number = x
-	r := s.out.add(x)
-	r.call = call
-	r.ctx = ctx
-	r.begun = c.clock
-	r.since = c.executed.Load()
-	s.next = max(s.next, x+1)
-	s.enqueue(r)
+
+	call.Number = assigned
+	req := s.out.add(assigned)
+	req.call = call
+	req.ctx = ctx
+	req.begun = c.clock
+	req.since = c.executed.Load()
+
+	s.next = max(s.next, assigned+1)
+	s.enqueue(req)
 	c.outstanding++
 	return nil
 }
@@ -150,39 +170,49 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 // call may have the same operation, and only the replicas can tell whether the number is being reused.
 func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, error) {
 	c := s.c
-	for waited := false; ; {
-		x := s.next
+	for wasBusy := false; ; {
+		// The number is picked afresh each time, because other calls take numbers while the mutex is released.
+		candidate := s.next
 		if number != nil {
-			x = *number
+			candidate = *number
 			s.chosen = true
 		}
-		busy := number != nil && s.out.at(x) != nil
+
+		// Another call with this number may have sent the very same request. Having met one, this call reports an
+		// unknown outcome if it is cut short, since ErrNotSent would promise that the operation is never executed.
+		busy := number != nil && s.out.at(candidate) != nil
+
 		switch {
-		case c.closed && waited:
-			return 0, &UnknownError{Client: s.id, Number: x, Cause: ErrClosed, state: c.state()}
+		case c.closed && wasBusy:
+			return 0, &UnknownError{Client: s.id, Number: candidate, Cause: ErrClosed, state: c.state()}
 		case c.closed:
 			return 0, errUnsent
-		case ctx.Err() != nil && (busy || waited):
-			return 0, &UnknownError{Client: s.id, Number: x, Cause: ctx.Err(), state: c.state()}
+		case ctx.Err() != nil && (busy || wasBusy):
+			return 0, &UnknownError{Client: s.id, Number: candidate, Cause: ctx.Err(), state: c.state()}
 		case ctx.Err() != nil:
 			return 0, fmt.Errorf("%w: %w (%s)", ErrNotSent, ctx.Err(), c.state())
 		case busy:
-			waited = true
+			wasBusy = true
 		case c.confirm.refusal != nil:
+			// checkRefusal may release the mutex, so everything must be checked again afterwards.
 			if err := c.checkRefusal(ctx); err != nil {
 				return 0, err
 			}
 			c.clock = c.now()
 			continue
-		case c.settled && s.out.fits(x, c.limits.window):
-			return x, nil
+		case c.settled && s.out.fits(candidate, c.limits.window):
+			return candidate, nil
 		}
+
 		if s.room == nil {
 			s.room = make(chan struct{})
 		}
 		room := s.room
-		c.retryLoop.wake() // the calls that were already placed must make progress while this one waits
+
+		// The window moves only when the calls that were already placed end, and they may not have been sent yet.
+		c.retryLoop.wake()
 		c.wakeTarget()
+
 		c.mu.Unlock()
 		select {
 		case <-room:
@@ -208,11 +238,13 @@ func (s *Session) enqueue(r *slot) {
 		return
 	}
 	r.queued = true
+
 	if len(s.queue) > 2*s.out.count+minSlots {
 		// Nothing drains the queue while no replica is connected, so drop the requests that have ended.
 		s.queue = slices.DeleteFunc(s.queue, func(x uint64) bool { return s.out.at(x) == nil })
 	}
 	s.queue = append(s.queue, r.number)
+
 	if !s.listed {
 		s.listed = true
 		s.c.waiting = append(s.c.waiting, s)
@@ -220,22 +252,27 @@ func (s *Session) enqueue(r *slot) {
 }
 
 // end removes a request from the window and returns its call. The caller must invoke Done after releasing the mutex.
-func (s *Session) end(r *slot, result Result, err error) *Call {
-	call := r.call
+func (s *Session) end(req *slot, result Result, err error) *Call {
+	call := req.call
 	call.Result = result
 	call.Err = err
-	if err == nil && !r.elsewhere { // A placeholder ends without an error, whatever became of its request.
+
+	// A placeholder ends without an error, whatever became of its request, so it is no sign of progress.
+	if err == nil && !req.elsewhere {
 		s.c.gaveUp = 0
 		s.c.executed.Store(result.N)
 	}
-	if err != nil && !r.elsewhere {
-		s.noteAbandoned(withID(err, s.ownID(r.number, r.since)))
+	if err != nil && !req.elsewhere {
+		id := s.ownID(req.number, req.since)
+		s.noteAbandoned(withID(err, id))
 	}
-	if r.votes != nil {
+
+	// Removing the request clears its slot, so everything that reads the slot comes first.
+	if req.votes != nil {
 		s.asked--
 	}
-	s.observe(r, err)
-	s.out.remove(r)
+	s.observe(req, err)
+	s.out.remove(req)
 	s.c.outstanding--
 	s.moved()
 	return call
@@ -246,8 +283,12 @@ func (s *Session) giveUp(r *slot, cause error) *Call {
 	if !r.sent {
 		return s.end(r, Result{}, fmt.Errorf("%w: %w (%s)", ErrNotSent, cause, s.c.state()))
 	}
+
+	// If callers always give up before a retry is due, no single request ever exposes a faulty primary. The client
+	// therefore keeps track of such waits across calls.
 	s.c.gaveUp = cmp.Or(s.c.gaveUp, s.c.now())
 	s.c.countLost(r.begun)
+
 	state := s.c.state()
 	for _, k := range s.c.conns {
 		if k.notReady != "" && k.notReadyAt >= r.begun {
@@ -261,11 +302,15 @@ func (s *Session) giveUp(r *slot, cause error) *Call {
 func (s *Session) abandon(call *Call, cause error) []*Call {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
+
 	if call.Read {
 		if ended := s.c.abandonRead(call, cause); ended != nil {
 			return ended
 		}
 	}
+
+	// A read that has fallen back on ordering may be in the window too. The number alone is not enough, because the
+	// call may have ended, and another may have taken its slot.
 	if r := s.out.at(call.Number); r != nil && r.call == call {
 		return []*Call{s.giveUp(r, cause)}
 	}
@@ -277,6 +322,7 @@ func (s *Session) endAll(ended []*Call) []*Call {
 	unknown := func(number uint64) error {
 		return &UnknownError{Client: s.id, Number: number, Cause: ErrClosed, state: "the client is no longer listening"}
 	}
+
 	s.out.each(func(r *slot) {
 		err := errUnsent
 		if r.sent {
@@ -284,6 +330,7 @@ func (s *Session) endAll(ended []*Call) []*Call {
 		}
 		ended = append(ended, s.end(r, Result{}, err))
 	})
+
 	for _, q := range s.queries {
 		q.fail(unknown(q.number))
 	}

@@ -17,6 +17,7 @@ func (c *Client) Borrow(id string) (s *Session, release func(), err error) {
 	if err := request.CheckClient(id); err != nil {
 		return nil, nil, fmt.Errorf("pbftclient: %w", err)
 	}
+
 	// Any random session number will do, as long as all borrowers use the same one.
 	s, err = c.openSingle(id, c.spread, request.KindOperation)
 	if err != nil {

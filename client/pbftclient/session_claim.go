@@ -41,11 +41,13 @@ func (c *Client) Claim(ctx context.Context, prefix string) (s *Session, release 
 	if c.o.Streams != AllStreams {
 		return nil, nil, errors.New("pbftclient: Claim needs Options.Streams to be AllStreams")
 	}
+
 	for i := 0; ; i++ {
 		id := prefix + strconv.Itoa(i)
 		if err := request.CheckClient(id); err != nil {
 			return nil, nil, fmt.Errorf("pbftclient: %w", err)
 		}
+
 		s, err := c.claim(ctx, id)
 		if err != nil {
 			return nil, nil, err
@@ -60,11 +62,14 @@ func (c *Client) Claim(ctx context.Context, prefix string) (s *Session, release 
 func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
 	for {
+		// Looking before opening a session avoids disturbing another program that is just claiming the id. Only the
+		// second look, with the session open, makes the claim safe.
 		session := random()
 		free, err := c.isFree(ctx, id, session, nil)
 		if err != nil || !free {
 			return nil, err
 		}
+
 		s, err := c.openSingle(id, session, request.KindOperation)
 		if err != nil {
 			return nil, err
@@ -73,8 +78,12 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 		if free {
 			return s, nil
 		}
+
 		trip := c.unclaim(s)
-		if err == nil { // Another program is trying too. Retry the same id later, since both may give it up now.
+
+		// Another program is trying too, and both may give the id up now. The same id is therefore tried again, after a
+		// random pause that lets one of them go first.
+		if err == nil {
 			pause := backoff.Next()
 			err = c.pause(ctx, pause+2*trip+rand.N(4*(pause+trip)))
 		}
@@ -88,6 +97,7 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 // round-trip time to the replicas.
 func (c *Client) unclaim(s *Session) time.Duration {
 	c.closeSingle(s)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, k := range c.conns {
@@ -105,15 +115,17 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
 		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id, Session: session})
 	}
+
 	var undecidedSince time.Time
 	for {
-		v, err := c.votersView()
+		view, err := c.votersView()
 		if err != nil {
 			return false, err
 		}
+
 		var free, taken, unopened, old quorum.Set
 		var denials quorum.Tally[string]
-		for a := range clusterview.Poll(ctx, v, ask) {
+		for a := range clusterview.Poll(ctx, view, ask) {
 			switch {
 			case clusterview.Denied(a.Err):
 				denials.Add(a.Replica, a.Err.Error())
@@ -127,30 +139,36 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 			default:
 				unopened = unopened.With(a.Replica)
 			}
+
 			switch {
-			case v.Voters().Decide(free), v.Voters().Vouch(taken):
-				return v.Voters().Decide(free), nil
-			case v.Voters().Vouch(old):
+			case view.Voters().Decide(free), view.Voters().Vouch(taken):
+				return view.Voters().Decide(free), nil
+			case view.Voters().Vouch(old):
 				return false, errNoClaims
-			case v.Voters().Decide(denials.Heard()):
-				return false, notClaimable(id, quorum.Explain(&denials, v.Voters()))
+			case view.Voters().Decide(denials.Heard()):
+				return false, notClaimable(id, quorum.Explain(&denials, view.Voters()))
 			}
 		}
-		if v.Voters().Vouch(unopened) {
-			if err := opened.checkRightToOpen(ctx, v.Timeout()); err != nil {
+
+		// The session may still be on its way. But if the key has no right to open it, waiting would never end.
+		if view.Voters().Vouch(unopened) {
+			if err := opened.checkRightToOpen(ctx, view.Timeout()); err != nil {
 				return false, err
 			}
 		}
+
 		// While one replica is down, another that still holds the session of a dead program can prevent a decision for a long
 		// time. After a timeout, treat the id as taken.
 		switch {
-		case !v.Voters().Decide(free | taken):
+		case !view.Voters().Decide(free | taken):
 			undecidedSince = time.Time{}
 		case undecidedSince.IsZero():
 			undecidedSince = time.Now()
-		case time.Since(undecidedSince) > v.Timeout():
+		case time.Since(undecidedSince) > view.Timeout():
 			return false, nil
 		}
+
+		// If the pause ends because the client is closed, votersView reports that in the next round.
 		if c.pause(ctx, redialFirst) != nil && ctx.Err() != nil {
 			return false, c.notAsked(ctx)
 		}
@@ -163,6 +181,7 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 func (s *Session) checkRightToOpen(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	head, err := s.c.AwaitBatch(ctx, 0)
 	if err == nil && head > 0 { // A cluster without batches has granted no keys.
 		_, err = s.ReadAt(ctx, head, nil)

@@ -37,11 +37,13 @@ const (
 // begin waits until the session's first number has been chosen, or ctx ends. Choosing it involves the replicas,
 // because other programs may have used the client id before.
 func (s *Session) begin(ctx context.Context) {
+	// The choice is made on its own goroutine, because it serves all callers, and must not end with this one's context.
 	s.begun.Do(func() {
 		if !s.c.spawn(s.takeOver) {
 			close(s.first)
 		}
 	})
+
 	select {
 	case <-s.first:
 	case <-ctx.Done():
@@ -56,12 +58,14 @@ func (s *Session) begin(ctx context.Context) {
 // as those programs had requests pending.
 func (s *Session) takeOver() {
 	defer close(s.first)
+
 	ctx, cancel := s.c.withPatience()
 	defer cancel()
 	found, err := s.c.survey(ctx, s.id, unreserved)
 	if err != nil {
 		return
 	}
+
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if next := found.next; found.busy && next > 0 && s.renumbers() {
@@ -89,6 +93,8 @@ func (c *Client) reserveNumber(
 	if err != nil {
 		return 0, err
 	}
+
+	// A reserved number below next has been overtaken, and may be used or closed already.
 	if found.reserved > 0 && found.reserved >= found.next {
 		return found.reserved, nil
 	}
@@ -144,6 +150,7 @@ func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose
 	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
 	for doubts := 0; ; {
 		numbers, voters, err := c.askNext(asking, id)
+
 		// A refusal means nothing if it comes from another cluster.
 		if unconfirmed := c.awaitLimits(ctx); err == nil || errors.Is(unconfirmed, ErrOutdatedConfig) {
 			err = unconfirmed
@@ -151,6 +158,7 @@ func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose
 		if err != nil {
 			return idSurvey{}, err
 		}
+
 		if highest, ok := voters.Covering(numbers.next.Of); ok {
 			next, _ := voters.Reached(numbers.next.Of)
 			if doubts == maxDoubts || !c.closes(highest, next) {
@@ -161,6 +169,7 @@ func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose
 			}
 			doubts++
 		}
+
 		select {
 		case <-time.After(backoff.Next()):
 		case <-ctx.Done():
@@ -198,6 +207,7 @@ func (c *Client) awaitSettled(ctx context.Context) error {
 	settled := c.settled
 	closed := c.closed
 	c.mu.Unlock()
+
 	switch {
 	case err != nil || settled:
 		return err
@@ -255,14 +265,15 @@ func askAboutID(ctx context.Context, g grpc.ClientConnInterface, id string) (idR
 
 // askNext asks the voters once for a client's next number, and returns as soon as a quorum has answered.
 func (c *Client) askNext(ctx context.Context, id string) (*idReports, quorum.Voters, error) {
-	v, err := c.votersView()
+	view, err := c.votersView()
 	if err != nil {
 		return nil, quorum.Voters{}, err
 	}
+
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (idReport, error) { return askAboutID(ctx, g, id) }
 	var numbers idReports
 	var denials quorum.Tally[string]
-	for a := range clusterview.Poll(ctx, v, ask) {
+	for a := range clusterview.Poll(ctx, view, ask) {
 		if a.Err == nil {
 			numbers.next.Add(a.Replica, a.Value.GetNext())
 			numbers.executed.Add(a.Replica, a.Value.GetLastExecuted())
@@ -273,13 +284,14 @@ func (c *Client) askNext(ctx context.Context, id string) (*idReports, quorum.Vot
 		} else if clusterview.Denied(a.Err) {
 			denials.Add(a.Replica, a.Err.Error())
 		}
+
 		// A refusal takes a quorum, because some replicas may not have executed the key's grant yet.
-		if v.Voters().Decide(denials.Heard()) {
-			return nil, v.Voters(), &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, v.Voters())}
+		if view.Voters().Decide(denials.Heard()) {
+			return nil, view.Voters(), &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, view.Voters())}
 		}
-		if v.Voters().Decide(numbers.next.Heard()) {
+		if view.Voters().Decide(numbers.next.Heard()) {
 			break
 		}
 	}
-	return &numbers, v.Voters(), nil
+	return &numbers, view.Voters(), nil
 }

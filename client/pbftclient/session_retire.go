@@ -29,7 +29,8 @@ func (c *Client) IDs(ctx context.Context, name string) (ids []string, err error)
 		if err != nil {
 			return nil, err
 		}
-		ids, first = append(ids, page.GetIds()...), page.GetMoreIdsFrom()
+		ids = append(ids, page.GetIds()...)
+		first = page.GetMoreIdsFrom()
 	}
 	return ids, nil
 }
@@ -58,20 +59,24 @@ func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
 	if name := request.NameOf(c.o.ClientID); dryRun && request.NameOf(id) != name {
 		return invalid("client id %q does not belong to the name %q, whose key this client has", id, name)
 	}
+
 	info, err := c.describeID(ctx, id, false)
 	if err != nil {
 		return err
 	}
+
 	// Under older rules, the request would close the id without freeing it.
 	if v := info.GetRulesVersion(); v < rules.RetiringSince {
 		return invalid("retiring a client id needs rules_version %d, but the cluster has %d: "+
 			"an administrator can raise it with \"pbft member set rules_version=%[1]d\"", rules.RetiringSince, v)
 	}
+
 	s, release, err := c.Borrow(id)
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	switch next, err := s.NextNumber(ctx); {
 	case err != nil:
 		return err
@@ -80,6 +85,8 @@ func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
 	case dryRun:
 		return nil
 	}
+
+	// The replicas recognise a retirement by this operation together with the highest number.
 	r, err := s.SubmitNumber(ctx, request.MaxNumber, []byte(request.RetireOp))
 	switch {
 	case errors.Is(err, ErrExpired): // The highest number expires only once the id has been retired.
@@ -98,12 +105,15 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 	if err := request.CheckClient(id); err != nil {
 		return nil, invalid("%v", err)
 	}
+
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
 		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id, ListIds: true})
 	}
 	if err := c.awaitLimits(ctx); err != nil { // Only the confirmed members of this cluster may be believed.
 		return nil, err
 	}
+
+	// The other fields change with every request, so correct replicas need not agree on them.
 	statement := func(x *pbftv1.GetClientInfoResponse) string {
 		s := fmt.Sprint(x.RulesVersion != nil, x.GetRulesVersion())
 		if list {
@@ -111,24 +121,27 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 		}
 		return s
 	}
+
 	backoff := wait.Backoff{First: redialFirst, Max: time.Second}
 	for {
-		v, err := c.votersView()
+		view, err := c.votersView()
 		if err != nil {
 			return nil, err
 		}
-		x, err := quorum.Ask(ctx, v.Voters(), clusterview.Asking(v, ask), statement)
-		d, unsettled := errors.AsType[*quorum.Disagreement](err)
+
+		info, err := quorum.Ask(ctx, view.Voters(), clusterview.Asking(view, ask), statement)
+		disagreement, unsettled := errors.AsType[*quorum.Disagreement](err)
 		switch {
-		case err == nil && x.RulesVersion == nil:
+		case err == nil && info.RulesVersion == nil:
 			return nil, errors.New("pbftclient: the replicas are too old to list or retire client ids: upgrade them")
 		case !unsettled:
-			return x, err
-		case v.Voters().Decide(d.Failed(clusterview.Denied)):
-			return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: d.Error()}
+			return info, err
+		case view.Voters().Decide(disagreement.Failed(clusterview.Denied)):
+			return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: disagreement.Error()}
 		}
+
 		if cause := c.pause(ctx, backoff.Next()); cause != nil {
-			return nil, fmt.Errorf("%w: %w: %w", ErrNotSent, cause, d)
+			return nil, fmt.Errorf("%w: %w: %w", ErrNotSent, cause, disagreement)
 		}
 	}
 }

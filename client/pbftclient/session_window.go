@@ -79,6 +79,7 @@ func (w *window) fits(x, span uint64) bool {
 
 // add makes x outstanding and returns its slot. x must fit, and must not be outstanding already.
 func (w *window) add(x uint64) *slot {
+	// An empty window starts afresh at x, which may be far from the numbers that it held before.
 	if w.count == 0 {
 		w.low = x
 		w.high = x
@@ -88,6 +89,7 @@ func (w *window) add(x uint64) *slot {
 	if span := w.high - w.low; span > uint64(len(w.slots)) {
 		w.grow(span)
 	}
+
 	w.count++
 	s := &w.slots[x&uint64(len(w.slots)-1)]
 	s.number = x
@@ -99,6 +101,8 @@ func (w *window) grow(span uint64) {
 	for size < span {
 		size *= 2
 	}
+
+	// A request's index depends on the size of the ring, so the slots cannot simply be copied.
 	old := w.slots
 	w.slots = make([]slot, size)
 	for i := range old {
@@ -116,6 +120,7 @@ func (w *window) remove(s *slot) {
 		w.low = w.high
 		return
 	}
+
 	for w.at(w.low) == nil {
 		w.low++
 	}
@@ -126,6 +131,7 @@ func (w *window) remove(s *slot) {
 
 // each calls f for every outstanding request, in order of their numbers. f may remove the request that it is given.
 func (w *window) each(f func(*slot)) {
+	// The count is taken in advance, because a removal changes it.
 	left := w.count
 	for x := w.low; left > 0; x++ {
 		if s := w.at(x); s != nil {

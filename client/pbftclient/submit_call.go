@@ -71,6 +71,7 @@ func (s *Session) Submit(ctx context.Context, op []byte) (Result, error) {
 // Go orders an operation without waiting for its result. It calls done exactly once, with the values that
 // [Session.Submit] would return; done must not block. Go itself blocks in the same cases as [Session.Start].
 func (s *Session) Go(ctx context.Context, op []byte, done func(Result, error)) {
+	// If the number expires, settling the request needs a batch from before it was sent.
 	since := s.since(ctx)
 	s.Start(ctx, &Call{Op: op, Done: func(call *Call) {
 		if !s.mustRenumber(call.Err) {
@@ -78,6 +79,7 @@ func (s *Session) Go(ctx context.Context, op []byte, done func(Result, error)) {
 			return
 		}
 
+		// Renumbering waits for the replicas, and Done must not block the goroutine that reads their replies.
 		rejoin := func() { done(s.rejoin(ctx, op, attempt{id: s.ownID(call.Number, since), err: call.Err})) }
 		if !s.c.spawn(rejoin) {
 			done(call.Result, call.Err)
@@ -87,6 +89,7 @@ func (s *Session) Go(ctx context.Context, op []byte, done func(Result, error)) {
 
 // spawn runs f on a goroutine for which Close waits. It reports false if the client is closed already.
 func (c *Client) spawn(f func()) bool {
+	// The mutex ensures that no goroutine is added once Close has begun to wait.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed {
@@ -123,6 +126,8 @@ func (c *Client) newWaiter() *waiter {
 	if w, ok := c.waiters.Get().(*waiter); ok {
 		return w
 	}
+
+	// The channel has room for the one signal, so Done never blocks.
 	w := &waiter{done: make(chan struct{}, 1)}
 	w.Done = func(*Call) { w.done <- struct{}{} }
 	return w
@@ -136,6 +141,8 @@ func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (uint64, 
 	w.Result = Result{}
 	w.Err = nil
 	finished(s.order(ctx, number, []*Call{&w.Call}))
+
+	// The number must be read now, because await hands the waiter on to other callers.
 	used := w.Number
 	r, err := s.await(ctx, w)
 	return used, r, err
@@ -146,16 +153,20 @@ func (s *Session) await(ctx context.Context, w *waiter) (Result, error) {
 	select {
 	case <-w.done:
 	case <-ctx.Done():
+		// The signal comes either from here or from whatever else ends the call. It must be consumed in any case, or it
+		// would wake the waiter's next user.
 		finished(s.abandon(&w.Call, ctx.Err()))
-		<-w.done // signalled by abandon, or by a reply that arrived first
+		<-w.done
 	}
-	r := w.Result
+
+	result := w.Result
 	err := w.Err
+
 	w.Op = nil
 	w.Result = Result{}
 	w.Err = nil
 	s.c.waiters.Put(w)
-	return r, err
+	return result, err
 }
 
 // finished calls Done for each call. The client's mutex must not be held.

@@ -56,6 +56,7 @@ func (s *Session) Send(ctx context.Context, id RequestID, op []byte) (Result, er
 		if errors.Is(err, ErrClosed) {
 			cause = ErrClosed
 		} else if cause == nil {
+			// Only the text is kept, so that the new error does not match ErrNotSent.
 			cause = errors.New(err.Error())
 		}
 		err = withID(s.unknown(id.Number, cause), id)

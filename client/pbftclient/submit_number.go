@@ -46,6 +46,9 @@ func (s *Session) submitAs(ctx context.Context, id RequestID, signed uint64, op 
 	if err := s.checkID(id); err != nil {
 		return Result{}, err
 	}
+
+	// The window belongs to the client id, but the request travels in a session of its own. Without a place here,
+	// concurrent requests could get so far apart that the higher numbers close the lower ones.
 	place, err := s.reserve(ctx, id.Number)
 	if err != nil {
 		return Result{}, withID(err, id)
@@ -73,13 +76,18 @@ func (s *Session) reserve(ctx context.Context, number uint64) (*Call, error) {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.clock = c.now()
 	if _, err := s.waitForRoom(ctx, &number); err != nil {
 		return nil, err
 	}
+
+	// The placeholder's context never ends, so that the retry loop leaves it for free to remove.
 	place := &Call{Number: number, Done: func(*Call) {}}
 	r := s.out.add(number)
-	r.call, r.ctx, r.elsewhere = place, context.Background(), true
+	r.call = place
+	r.ctx = context.Background()
+	r.elsewhere = true
 	s.next = max(s.next, number+1)
 	c.outstanding++
 	return place, nil
@@ -103,6 +111,7 @@ func (s *Session) submitAlone(
 		return Result{}, err
 	}
 	defer s.c.closeSingle(one)
+
 	s.skipNumber(number)
 	_, r, err := one.wait(ctx, op, &number)
 	return r, err
@@ -126,6 +135,7 @@ func (s *Session) isSingle() bool { return s.handle >= maxSessions }
 func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	key := singleKey{client: id, session: session}
 	s := c.singleOf[key]
 	switch {
@@ -139,6 +149,7 @@ func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Sess
 			"for some of them to finish",
 			ErrNotSent, maxSingles)
 	}
+
 	s = newSession(c, id, c.nextSingleHandle())
 	s.session = session
 	s.kind = kind
@@ -152,12 +163,16 @@ func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Sess
 func (c *Client) closeSingle(s *Session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	s.users--
 	if s.users > 0 {
 		return
 	}
+
 	delete(c.singles, s.handle)
 	delete(c.singleOf, singleKey{client: s.id, session: s.session})
+
+	// Unconfirmed results count against their replica's allowance (maxHeld), which would otherwise shrink for good.
 	for _, k := range c.conns {
 		s.release(k)
 		if k.up {

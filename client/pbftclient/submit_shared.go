@@ -22,22 +22,24 @@ type attempt struct {
 // renumber returns the final outcome of op, whose first attempt has ended. Whenever an attempt has certainly lost its
 // number, renumber calls again for the next one, and tells it how many numbers have expired so far.
 func (s *Session) renumber(
-	ctx context.Context, op []byte, a attempt, again func(expiries int) attempt,
+	ctx context.Context, op []byte, last attempt, again func(expiries int) attempt,
 ) (Result, error) {
-	for expiries := 0; ; a = again(expiries) {
-		if errors.Is(a.err, ErrExpired) {
+	for expiries := 0; ; last = again(expiries) {
+		// An expired number may have executed the operation before it was closed. Taking a new number without finding
+		// out could execute it twice.
+		if errors.Is(last.err, ErrExpired) {
 			expiries++
-			a.result, a.err = s.settleRequest(ctx, a.id, op, a.err)
+			last.result, last.err = s.settleRequest(ctx, last.id, op, last.err)
 		}
-		if !errors.Is(a.err, ErrNumberReused) {
+		if !errors.Is(last.err, ErrNumberReused) {
 			break
 		}
 	}
 
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	s.noteAbandoned(a.err)
-	return a.result, a.err
+	s.noteAbandoned(last.err)
+	return last.result, last.err
 }
 
 // SubmitShared is like [Session.Submit], but asks the replicas for a free number before each operation. It suits
@@ -52,7 +54,8 @@ func (s *Session) SubmitShared(ctx context.Context, op []byte) (Result, error) {
 
 // submitFrom orders op under a number that was free a moment ago or, if it loses that one, under a later number.
 func (s *Session) submitFrom(ctx context.Context, number uint64, op []byte, kind request.Kind) (Result, error) {
-	return s.renumber(ctx, op, s.attemptAlone(ctx, number, op, kind), func(expiries int) attempt {
+	first := s.attemptAlone(ctx, number, op, kind)
+	return s.renumber(ctx, op, first, func(expiries int) attempt {
 		free, err := s.c.freeNumber(ctx, s.id, math.MaxUint32)
 		if err != nil {
 			return attempt{err: err}
@@ -68,7 +71,8 @@ func (s *Session) attemptAlone(ctx context.Context, number uint64, op []byte, ki
 	}
 
 	id := s.newID(number)
-	result, err := s.submitAlone(ctx, number, op, identity.Signed(s.c.clusterID(), id.Session, op), kind)
+	signed := identity.Signed(s.c.clusterID(), id.Session, op)
+	result, err := s.submitAlone(ctx, number, op, signed, kind)
 	return attempt{id: id, result: result, err: withID(err, id)}
 }
 
@@ -79,6 +83,7 @@ func (c *Client) aimAhead(free uint64, expiries int) uint64 {
 	if expiries < patience {
 		return free
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return free + c.limits.window<<min(expiries-patience, maxDoublings)
@@ -96,6 +101,7 @@ func lostNumber(err error) bool { return errors.Is(err, ErrNumberReused) || erro
 
 // since returns a batch that was executed before the session's next request.
 func (s *Session) since(ctx context.Context) uint64 {
+	// A new client has not seen any batch yet, but learns of one while the session's first number is chosen.
 	if s.renumbers() {
 		s.begin(ctx)
 	}
