@@ -91,12 +91,22 @@ func (i *Info) count(kind message.Component, keys func() uint64) {
 // describe completes i from a reader that has reached the end of its backup.
 func (i *Info) describe(r *backup.Reader, o Options) {
 	h := r.Header
-	i.Cluster, i.Epoch, i.N, i.Format, i.Size = h.Cluster, h.State.Epoch, h.State.N, int(h.Format), r.Size()
-	i.Signers, i.Admins, i.Settings = r.Proof.Signers, h.Admins(), backup.Limits(h.Latest())
+	i.Cluster = h.Cluster
+	i.Epoch = h.State.Epoch
+	i.N = h.State.N
+	i.Format = int(h.Format)
+	i.Size = r.Size()
+	i.Signers = r.Proof.Signers
+	i.Admins = h.Admins()
+	i.Settings = backup.Limits(h.Latest())
 	if h.State.LastTimeUS > 0 {
 		i.Time = time.UnixMicro(h.State.LastTimeUS).UTC()
 	}
-	i.History, i.history, i.Warnings = describeHistory(r.History), r.History, append(i.Warnings, r.History.Warnings()...)
+
+	i.History = describeHistory(r.History)
+	i.history = r.History
+	i.Warnings = append(i.Warnings, r.History.Warnings()...)
+
 	i.Summary = r.Describe()
 	i.Details = fmt.Sprintf("It is a backup of cluster %x, epoch %d, in format %d.\nIt holds %s.\nTrusted: %s.\n"+
 		"A restored cluster gets these settings:\n%s",

@@ -90,11 +90,15 @@ func (j *job) fetchFromMembers(ctx context.Context, out output) (err error) {
 	if err != nil {
 		return err
 	}
-	j.problems, j.oversized, j.history = nil, 0, j.wantsHistory() && j.canAttest(ctx)
+
+	j.history = j.wantsHistory() && j.canAttest(ctx)
+	j.problems = nil
+	j.oversized = 0
 	err = j.fetchFromSources(ctx, out, true)
 	if err == nil || errors.As(err, &outputError{}) {
 		return err
 	}
+
 	// A valid state can exceed the limits if they were lowered after it had grown. If f+1 voters or all of the sources
 	// exceeded them, try again without limits.
 	if j.Voters().Vouch(j.oversized) || j.oversized.Len() == len(j.at.replicas) {

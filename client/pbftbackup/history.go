@@ -82,7 +82,10 @@ func (i *Info) CheckBases(bases ...*Info) error {
 }
 
 func (j *job) wantsHistory() bool {
-	return j.o.History == WithHistory || (j.o.History == DefaultHistory && (j.o.Since != nil || j.cfg.StateMachine == "log"))
+	if j.o.History == DefaultHistory {
+		return j.o.Since != nil || j.cfg.StateMachine == "log"
+	}
+	return j.o.History == WithHistory
 }
 
 // canAttest reports false if the backup has to do without the history. Unless the caller expects replicas to be down,

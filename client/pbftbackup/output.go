@@ -45,14 +45,19 @@ func (j *job) stream(ctx context.Context, w io.Writer) error {
 	}
 	defer func() { _ = f.Close() }()
 	if os.Remove(f.Name()) != nil { // Windows removes a file only once it is closed.
-		defer func() { _, _ = f.Close(), os.Remove(f.Name()) }()
+		defer func() {
+			_ = f.Close()
+			_ = os.Remove(f.Name())
+		}()
 	}
+
 	if err := j.fetch(ctx, fileOutput{f}); errors.As(err, &outputError{}) {
 		_ = f.Truncate(0) // Free the space, which other programs may need.
 		return j.fetch(ctx, pipe)
 	} else if err != nil {
 		return err
 	}
+
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -100,6 +105,9 @@ type meter struct {
 func (m *meter) Write(b []byte) (int, error) {
 	began := time.Now()
 	n, err := m.w.Write(b)
-	m.bytes, m.longest, m.failed = m.bytes+int64(n), max(m.longest, time.Since(began)), err
+
+	m.bytes += int64(n)
+	m.longest = max(m.longest, time.Since(began))
+	m.failed = err
 	return n, err
 }

@@ -145,12 +145,16 @@ func (j *job) currentStates(ctx context.Context) (at sources, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, checkpointTimeout,
 		fmt.Errorf("no checkpoint became stable for %v; \"pbft status\" shows why. %s", checkpointTimeout, withoutQuorum))
 	defer cancel()
+
 	var named quorum.Tally[uint64] // named holds the first checkpoint that each replica named.
 	answers, err := j.prepareAll(ctx)
 	if err != nil {
 		return at, err
 	}
-	for checked, hadQuorum := time.Now(), time.Now(); ; {
+
+	checked := time.Now()
+	hadQuorum := time.Now()
+	for {
 		for i, a := range answers {
 			if a.Err == nil && !named.Heard().Has(i) {
 				named.Add(i, a.Value.GetN())
@@ -161,6 +165,7 @@ func (j *job) currentStates(ctx context.Context) (at sources, err error) {
 		if n > 0 && len(at.replicas) >= j.Voters().Witnesses() {
 			return at, nil
 		}
+
 		if !wait.Sleep(ctx, checkpointPause) {
 			return at, context.Cause(ctx)
 		}
@@ -168,12 +173,14 @@ func (j *job) currentStates(ctx context.Context) (at sources, err error) {
 			answers = askAnswering(ctx, j.View, answers, prepare(n))
 			continue
 		}
+
 		// Go back to asking all replicas if the silent ones are needed, either for a quorum or to outvote a replica that
 		// named too high a checkpoint.
-		if !j.Voters().Decide(j.Voters().Where(func(i int) bool { return answers[i].Err == nil })) ||
-			!j.othersReach(answers, n) {
+		answering := j.Voters().Where(func(i int) bool { return answers[i].Err == nil })
+		if !j.Voters().Decide(answering) || !j.othersReach(answers, n) {
 			answers = clusterview.AskAll(ctx, j.View, prepare(n))
 		}
+
 		switch err := j.checkQuorum(ctx, answers); {
 		case err == nil:
 			hadQuorum = time.Now()
@@ -224,9 +231,12 @@ func (j *job) stableAt(answers []prepared, n uint64) []source {
 
 // checkQuorum returns an error unless a quorum of the voters answer and are able to vote for a checkpoint.
 func (j *job) checkQuorum(ctx context.Context, answers []prepared) error {
+	voters := j.Known.Anchor().Voters
+	statuses := askAnswering(ctx, j.View, answers, clusterview.GetStatus)
+
 	var reasons quorum.Reasons
 	up := 0
-	voters, statuses, verb := j.Known.Anchor().Voters, askAnswering(ctx, j.View, answers, clusterview.GetStatus), "answer"
+	verb := "answer"
 	for _, i := range voters {
 		err := answers[i].Err
 		if err == nil {

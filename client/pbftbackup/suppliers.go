@@ -66,15 +66,20 @@ func (w *witnesses) collect(ctx context.Context, found *archive.Finding, last ui
 		}
 		return w.suppliers[i].spent
 	}
-	for lacks, tried := found.Parts, quorum.Set(0); ; {
+
+	lacks := found.Parts
+	var tried quorum.Set
+	for {
 		left := slices.Collect((holdersOf(found, lacks) &^ (tried | w.failed)).All())
 		if len(left) == 0 {
 			return all
 		}
+
 		i := slices.MinFunc(left, func(a, b int) int { return cmp.Compare(cost(a), cost(b)) })
 		if cost(i) >= 0 && !w.readPage(ctx, i, archive.Range{First: found.N, Last: last}) {
 			continue
 		}
+
 		tried = tried.With(i)
 		if r := w.suppliers[i].seek(w.Cluster, found.N); r != nil {
 			r.Keep(found.Parts)
@@ -85,9 +90,11 @@ func (w *witnesses) collect(ctx context.Context, found *archive.Finding, last ui
 			all = combine(all, r)
 			lacks = lacks &^ r.Parts
 		}
+
 		if holdersOf(found, lacks).Has(i) {
 			// The voter has trimmed its history since it made the attestation, or is withholding the record.
-			w.Latest[i], w.suppliers[i] = nil, supplier{spent: w.suppliers[i].spent + partTimeout}
+			w.Latest[i] = nil
+			w.suppliers[i] = supplier{spent: w.suppliers[i].spent + partTimeout}
 		}
 	}
 }
@@ -97,13 +104,15 @@ func combine(all, r *archive.Record) *archive.Record {
 	if all == nil {
 		return r
 	}
+
 	if all.Parts.Has(archive.Results) {
 		r.Results = all.Results
 	}
 	if all.Parts.Has(archive.Events) {
 		r.Events = all.Events
 	}
-	r.Parts, r.Link = r.Parts|all.Parts, cmp.Or(r.Link, all.Link)
+	r.Parts |= all.Parts
+	r.Link = cmp.Or(r.Link, all.Link)
 	return r
 }
 
@@ -125,7 +134,11 @@ func (w *witnesses) readPage(ctx context.Context, i int, span archive.Range) boo
 		}
 		return page, err
 	})
-	s.spent, s.head, s.rest = s.spent+time.Since(began), nil, crypto.NewReader(page)
+
+	s.spent += time.Since(began)
+	s.head = nil
+	s.rest = crypto.NewReader(page)
+
 	switch {
 	case errors.Is(err, io.EOF):
 		return true

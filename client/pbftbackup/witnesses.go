@@ -97,10 +97,12 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 		pending := w.Voters.Where(func(i int) bool { return !(heard | w.failed).Has(i) })
 		found := w.Find(n, pending)
 		decided := w.Voters.Decide(heard)
+
 		switch {
 		case found.Open || (!decided && pending != 0):
 			for i := range (pending &^ w.busy).All() {
-				asked, w.busy = asked.With(i), w.busy.With(i)
+				asked = asked.With(i)
+				w.busy = w.busy.With(i)
 				w.calls.Go(func() {
 					a, err := w.ask(ctx, i, n)
 					w.answers <- quorum.Answer[*archive.Attestation]{Replica: i, Value: a, Err: err}
@@ -111,6 +113,7 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 		case grace == nil:
 			grace = time.After(attestGrace)
 		}
+
 		began := time.Now()
 		select {
 		case a := <-w.answers:
@@ -167,12 +170,15 @@ func attest(ctx context.Context, g grpc.ClientConnInterface, span archive.Range,
 func insist(ctx context.Context, timeout time.Duration, call func(context.Context) ([]byte, error)) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	for began := time.Now(); ; {
 		data, err := call(ctx)
-		if code := status.Code(err); (code != codes.Unavailable && code != codes.ResourceExhausted) ||
-			time.Since(began) > retryFor {
+		code := status.Code(err)
+		temporary := code == codes.Unavailable || code == codes.ResourceExhausted
+		if !temporary || time.Since(began) > retryFor {
 			return data, err
 		}
+
 		if !wait.Sleep(ctx, retryPause) {
 			return nil, err
 		}

@@ -96,13 +96,17 @@ func (r *Reader) Read(ctx context.Context, from uint64) (Report, error) {
 	for i := range r.Voters.All() {
 		x.sources[i] = &source{}
 	}
+
 	asking, cancel := context.WithCancel(ctx)
 	err := x.run(asking)
 	cancel()
 	x.wg.Wait()
+
 	x.Ahead, x.Behind = x.sides()
 	if err == nil || errors.Is(err, ErrCutShort) {
-		err = cmp.Or(x.reportGap(), err)
+		if gapErr := x.reportGap(); gapErr != nil {
+			err = gapErr
+		}
 	}
 	return x.Report, err
 }
@@ -161,8 +165,17 @@ func (x *reading) sides() (ahead, behind quorum.Set) {
 // ask requests the next page from each replica whose current page is used up.
 func (x *reading) ask(ctx context.Context) {
 	due := x.where(func(s *source) bool {
-		return !s.busy && (s.page == nil || (s.page.GetEnd() <= x.Next && (s.page.GetNext() != 0 || s.again)))
+		if s.busy {
+			return false
+		}
+		if s.page == nil {
+			return true
+		}
+
+		usedUp := s.page.GetEnd() <= x.Next
+		return usedUp && (s.page.GetNext() != 0 || s.again)
 	})
+
 	for i := range due.All() {
 		x.sources[i].busy = true
 		x.sources[i].again = false
@@ -207,15 +220,18 @@ func (x *reading) advance() error {
 		if !ok {
 			return nil
 		}
+
 		var requests []*pbftv1.DumpEntry
 		for i := range holders.All() {
 			s := x.sources[i]
 			if tally.Saying(agreed).Has(i) {
 				requests = s.batch(x.Next)
 			} else {
-				s.out, x.Liars = true, x.Liars.With(i)
+				s.out = true
+				x.Liars = x.Liars.With(i)
 			}
 		}
+
 		err := x.reportGap()
 		if err == nil && len(requests) > 0 {
 			err = x.Batch(requests)
@@ -223,6 +239,7 @@ func (x *reading) advance() error {
 		if err != nil {
 			return err
 		}
+
 		x.Next++
 		x.rounds = 0
 	}
@@ -283,12 +300,15 @@ func checkPage(page *pbftv1.DumpResponse, from uint64) error {
 	begin := page.GetBegin()
 	end := page.GetEnd()
 	next := page.GetNext()
-	ok := from <= begin && begin <= end && (next == 0 || (next == end && begin < end))
+
+	endsOrAdvances := next == 0 || (next == end && begin < end)
+	ok := from <= begin && begin <= end && endsOrAdvances
 	last := begin
 	for _, e := range page.GetEntries() {
 		ok = ok && last <= e.GetN() && e.GetN() < end
 		last = e.GetN()
 	}
+
 	if !ok {
 		return fmt.Errorf("it sent an invalid page (first batch %d, end %d, next batch %d)",
 			begin, end, next)

@@ -50,7 +50,10 @@ func noQuorum(c *Cluster) Problem {
 
 func unconfirmed(c *Cluster) Problem {
 	const text = "no quorum confirms the list of members, so it may be out of date"
-	switch err, active := c.view.Unconfirmed, c.InState(Normal, Changing); {
+	err := c.view.Unconfirmed
+	active := c.InState(Normal, Changing)
+
+	switch {
 	case errors.Is(err, membership.ErrConflict):
 		return problem("unconfirmed", "%v", err)
 	case err == nil, !c.view.CanChange(), !c.Voters.Vouch(active):
@@ -127,7 +130,11 @@ func unready(c *Cluster, r *Replica) (p Problem) {
 }
 
 func elsewhere(c *Cluster, r *Replica) Problem {
-	switch own, at, epoch := PositionOf(r.Claim), c.Position, c.view.Known.Epoch(); {
+	own := PositionOf(r.Claim)
+	at := c.Position
+	epoch := c.view.Known.Epoch()
+
+	switch {
 	case c.view.Unconfirmed == nil && own.Epoch < epoch:
 		return problem("other_epoch", "is still in epoch %d, while the cluster is in epoch %d", own.Epoch, epoch)
 	case at == nil || own == *at || !c.settled():
@@ -161,7 +168,10 @@ func Adrift(before, after Progress) bool {
 }
 
 func adrift(c *Cluster, r *Replica) Problem {
-	switch own, agreed := r.Claim.GetLastExecuted(), c.Executed(); {
+	own := r.Claim.GetLastExecuted()
+	agreed := c.Executed()
+
+	switch {
 	case r.Adrift && own < agreed:
 		return problem("behind", "is behind: it has executed up to batch %d, and the cluster up to batch %d", own, agreed)
 	case r.Adrift && own-agreed > maxLead && c.Voters.Decide(c.InState(Normal)):

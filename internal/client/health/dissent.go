@@ -24,6 +24,7 @@ func hasDissented(p *pbftv1.PeerInfo) bool { return len(p.GetDissent()) > 0 || h
 // Dissent returns what is held against a replica.
 func (c *Cluster) Dissent(replica int) Dissent {
 	d := Dissent{Witnesses: c.witnesses(replica, hasDissented)}
+
 	proven := ""
 	d.Proven = c.Voters.Vouch(c.witnesses(replica, func(p *pbftv1.PeerInfo) bool { return p.GetExhibit() != nil }))
 	durability, _ := Agreed(c, (*Claim).GetDurability)
@@ -32,10 +33,12 @@ func (c *Cluster) Dissent(replica int) Dissent {
 		credible := evidence.Conclusive(x, durability == "disk")
 		if !d.Proven && credible && evidence.Accused(x).Index == replica && proto.Size(x) <= evidence.SmallExhibit {
 			if _, err := evidence.Verify(c.view.Known, x); err == nil {
-				d.Proven, proven = true, evidence.KindOf(x)
+				d.Proven = true
+				proven = evidence.KindOf(x)
 			}
 		}
 	}
+
 	for _, kind := range evidence.Kinds {
 		own := c.view.Dissent.Count(evidence.Member{Index: replica, Key: c.keyOf(replica)}, kind)
 		who := c.witnesses(replica, func(p *pbftv1.PeerInfo) bool {
@@ -46,6 +49,7 @@ func (c *Cluster) Dissent(replica int) Dissent {
 			d.Kinds = append(d.Kinds, kind)
 		}
 	}
+
 	if d.Kinds == nil && c.Voters.Vouch(d.Witnesses) && !c.Voters.Vouch(c.witnesses(replica, hasEquivocated)) {
 		d.Kinds = []string{evidence.Messages} // The witnesses have seen different lies.
 	}
