@@ -88,18 +88,22 @@ func (f *Finder) Search(ctx context.Context, caller string, q Query) (Finding, e
 	return s.Finding, err
 }
 
+// run takes steps, each in the caller's turn, until the search has no batches left to read.
 func (f *Finder) run(ctx context.Context, caller string, s *search) error {
 	var held archive.Ranges
 	err := f.use(func(h History) { held = h.Holdings()[archive.Batch] })
 	if err != nil {
 		return err
 	}
-	s.left, s.Missing = s.In.Intersect(held), s.In.Minus(held)
+
+	s.left = s.In.Intersect(held)
+	s.Missing = s.In.Minus(held)
 	if len(s.left) > 0 {
 		s.oldest = held[0].First
 		s.low = s.left[0].First
 		s.high = s.left[len(s.left)-1].Last
 	}
+
 	for err == nil && len(s.left) > 0 {
 		err = f.steps.Do(ctx, caller, func() (time.Duration, error) { return f.step(s) })
 	}
@@ -116,11 +120,16 @@ func (f *Finder) step(s *search) (took time.Duration, err error) {
 	if !ok {
 		return took, nil
 	}
+
+	// Only the reading holds up the goroutine that owns the history. The caller is charged for it, but not for the time
+	// spent waiting for that goroutine.
 	var records []*archive.Record
 	err = f.use(func(h History) {
-		began, size := time.Now(), 0 // Waiting for the history costs nothing.
+		began := time.Now()
+		size := 0
 		for r := range h.Records(next.First, next.Last, true) {
-			records, size = append(records, r), size+sizeOf(r)
+			records = append(records, r)
+			size += sizeOf(r)
 			if size >= stepBytes {
 				next.Last = r.Header.N
 				break
@@ -131,12 +140,20 @@ func (f *Finder) step(s *search) (took time.Duration, err error) {
 	if err != nil {
 		return 0, err
 	}
+
+	// The whole range counts as missing until examine has parsed its batches. Otherwise a batch that is damaged, or has
+	// just been trimmed, would pass for one that does not contain the request.
 	began = time.Now()
-	s.left, s.Missing = s.left.Minus(archive.Ranges{next}), s.Missing.Union(archive.Ranges{next})
+	s.left = s.left.Minus(archive.Ranges{next})
+	s.Missing = s.Missing.Union(archive.Ranges{next})
 	for _, r := range records {
 		s.examine(r, &f.summary)
 	}
-	s.left, s.Missing = s.left.Intersect(s.In), s.Missing.Intersect(s.In)
+
+	// Batches that the client's window has just ruled out no longer matter, whether or not they can be read.
+	s.left = s.left.Intersect(s.In)
+	s.Missing = s.Missing.Intersect(s.In)
+
 	return took + time.Since(began), nil
 }
 

@@ -20,63 +20,86 @@ type search struct {
 
 // next rules out what it can with the summary, and returns the batches to read next. It reports false if none are left.
 func (s *search) next(known *summary) (archive.Range, bool) {
+	// The summary's filters may match in vain, but never miss a request. Of the batches that it covers, only the
+	// matches therefore need to be read.
 	likely := known.matches(s.Client, s.Number).Intersect(s.left)
 	s.left = s.left.Minus(known.read).Union(likely)
-	upper := archive.Span((s.low+s.high)/2, s.high)
-	whole := archive.Span(s.low, s.high)
+
+	// The matches come first, and then the batches that the summary does not cover. Within each set, starting halfway
+	// between low and high makes this a binary search, because examine moves those bounds. They are only a guess, so
+	// the batches outside them are read too, but last.
+	upperHalf := archive.Span((s.low+s.high)/2, s.high)
+	withinBounds := archive.Span(s.low, s.high)
 	for _, batches := range []archive.Ranges{likely, s.left} {
-		for _, part := range []archive.Ranges{upper, whole, batches} {
-			if both := batches.Intersect(part); len(both) > 0 {
+		for _, preferred := range []archive.Ranges{upperHalf, withinBounds, batches} {
+			if both := batches.Intersect(preferred); len(both) > 0 {
+				// A step counts only the bytes that it could read, but skipping a damaged batch takes time too.
 				r := both[0]
-				r.Last = min(r.Last, r.First+stepBytes/batchBytes-1) // Skipping a damaged batch takes time too.
+				r.Last = min(r.Last, r.First+stepBytes/batchBytes-1)
 				return r, true
 			}
 		}
 	}
+
 	return archive.Range{}, false
 }
 
 // examine looks for the request in a batch, and adds the batch to the summary.
-func (s *search) examine(r *archive.Record, known *summary) {
-	batch, err := r.Parse()
+func (s *search) examine(record *archive.Record, known *summary) {
+	batch, err := record.Parse()
 	if err != nil {
 		return // The batch stays out of the summary, so it is read again once it has been repaired.
 	}
-	n := r.Header.N
-	keys := make([]key, 0, r.Header.Count)
+
+	n := record.Header.N
 	s.Missing = s.Missing.Minus(archive.Span(n, n))
-	var notBefore, notAfter bool
-	for it := range r.Items(batch) {
-		if !it.Executed {
+
+	keys := make([]key, 0, record.Header.Count)
+	var hasFarLower, hasFarHigher bool // whether the batch has a number that is a window or more from the one sought
+	for item := range record.Items(batch) {
+		if !item.Executed {
 			continue
 		}
-		if k := keyOf(it.Group.Client, it.Number, it.Group.Count >= bulk); len(keys) == 0 || k != keys[len(keys)-1] {
+
+		// The summary serves later searches too, so it gets the requests of all clients.
+		k := keyOf(item.Group.Client, item.Number, item.Group.Count >= bulk)
+		if len(keys) == 0 || k != keys[len(keys)-1] {
 			keys = append(keys, k)
 		}
+
 		switch {
-		case string(it.Group.Client) != s.Client:
-		case it.Number < s.Number:
+		case string(item.Group.Client) != s.Client:
+			// Another client's numbers say nothing about this request.
+		case item.Number < s.Number:
 			s.low = max(s.low, n)
-			notBefore = notBefore || s.Number-it.Number >= s.Window
-		case it.Number > s.Number:
+			hasFarLower = hasFarLower || s.Number-item.Number >= s.Window
+		case item.Number > s.Number:
 			s.high = min(s.high, n)
-			notAfter = notAfter || it.Number-s.Number >= s.Window
-		case len(it.Group.Signature) == request.GroupSignatureSize:
+			hasFarHigher = hasFarHigher || item.Number-s.Number >= s.Window
+		case len(item.Group.Signature) == request.GroupSignatureSize:
+			// This is the request. A client with a key uses each number only once, so the search is over.
 			s.Batch = n
-			s.Session = it.Group.Session
+			s.Session = item.Group.Session
 			s.left = nil
 		default:
-			// A client without a key can be forgotten and use the number again. All replicas must name the same execution.
-			s.Batch, s.Session, s.left = n, it.Group.Session, s.left.Minus(archive.Span(1, n))
+			// A client without a key can be forgotten and use the number again. All replicas must name the same
+			// execution, so the search goes on in the later batches until it has found the last one.
+			s.Batch = n
+			s.Session = item.Group.Session
+			s.left = s.left.Minus(archive.Span(1, n))
 		}
 	}
-	if s.Window > 0 && notBefore { // The request would have closed a number that this batch has executed.
+
+	// Executing a number closes all those that are a window or more below it. The request therefore cannot have come
+	// before a far lower number, which it would have closed, or after a far higher one, which has closed it.
+	if s.Window > 0 && hasFarLower {
 		s.In = s.In.Minus(archive.Span(1, n-1))
 	}
-	if s.Window > 0 && notAfter { // This batch has closed the request's number.
+	if s.Window > 0 && hasFarHigher {
 		s.In = s.In.Intersect(archive.Span(1, n))
 	}
+
 	if !known.read.Contains(n) {
-		known.add(n, sizeOf(r), keys)
+		known.add(n, sizeOf(record), keys)
 	}
 }

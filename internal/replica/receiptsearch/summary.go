@@ -80,9 +80,11 @@ func (s *summary) add(n uint64, size int, keys []key) {
 	if len(s.spans) == maxSpans {
 		s.mergeLightest()
 	}
+
 	i := sort.Search(len(s.spans), func(i int) bool { return s.spans[i].Last >= n })
 	switch {
 	case i < len(s.spans) && s.spans[i].First <= n:
+		// Spans must stay disjoint, so one that reaches across the batch takes it even if it is full.
 	case i > 0 && s.spans[i-1].Last == n-1 && s.spans[i-1].weight < fullWeight:
 		i--
 		s.spans[i].Last = n
@@ -93,6 +95,7 @@ func (s *summary) add(n uint64, size int, keys []key) {
 			filter: new([filterBits / 64]uint64),
 		})
 	}
+
 	s.spans[i].weight += size
 	for _, k := range keys {
 		s.spans[i].add(k)
@@ -100,6 +103,7 @@ func (s *summary) add(n uint64, size int, keys []key) {
 	s.read = s.read.Union(archive.Span(n, n))
 }
 
+// mergeLightest makes room for a span by merging the two neighbours that weigh least together.
 func (s *summary) mergeLightest() {
 	weight := func(i int) int { return s.spans[i].weight + s.spans[i+1].weight }
 	best := 0
@@ -108,11 +112,13 @@ func (s *summary) mergeLightest() {
 			best = i
 		}
 	}
-	a := &s.spans[best]
-	b := &s.spans[best+1]
-	a.Last, a.weight = b.Last, weight(best)
-	for i, word := range b.filter {
-		a.filter[i] |= word
+
+	earlier := &s.spans[best]
+	later := &s.spans[best+1]
+	earlier.Last = later.Last
+	earlier.weight = weight(best)
+	for i, word := range later.filter {
+		earlier.filter[i] |= word
 	}
 	s.spans = slices.Delete(s.spans, best+1, best+2)
 }
@@ -125,6 +131,7 @@ func (s *summary) trim(first uint64) {
 
 // matches returns the batches that have been read, and may have executed a request.
 func (s *summary) matches(client string, number uint64) (found archive.Ranges) {
+	// The size of the request's group is unknown, so it may have been recorded under either key.
 	alone := keyOf([]byte(client), number, false)
 	inBulk := keyOf([]byte(client), number, true)
 	for i := range s.spans {
@@ -132,5 +139,6 @@ func (s *summary) matches(client string, number uint64) (found archive.Ranges) {
 			found.Add(x.Range)
 		}
 	}
+
 	return found.Intersect(s.read)
 }

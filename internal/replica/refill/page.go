@@ -41,6 +41,7 @@ type candidate struct {
 
 var everything = archive.Span(1, archive.MaxBatch)
 
+// ask asks the source for the next fragment of the page.
 func (g *page) ask(post Post) {
 	g.fragments++
 	post(message.ReplicaID(g.source), &message.FetchHistory{
@@ -49,60 +50,74 @@ func (g *page) ask(post Post) {
 }
 
 // expire handles a missed deadline.
-func (r *Refiller) expire(g *page) {
-	if g.candidates != nil {
-		r.accept(g)
+func (r *Refiller) expire(page *page) {
+	// If the source has delivered, it is a witness that is late. What has been verified without it is worth keeping.
+	if page.candidates != nil {
+		r.accept(page)
 		return
 	}
-	p := &r.peers[g.source]
-	p.doublings = min(p.doublings+1, maxDoublings)
+
+	// The source's link may just be too slow for a page, so its next attempt gets more time.
+	source := &r.peers[page.source]
+	source.doublings = min(source.doublings+1, maxDoublings)
 	r.end(everything)
 }
 
-func (r *Refiller) receiveRecords(g *page, m *message.HistoryAnswer, post Post) {
+// receiveRecords takes a fragment of the page from its source, and verifies the page once it is complete.
+func (r *Refiller) receiveRecords(page *page, answer *message.HistoryAnswer, post Post) {
 	switch {
-	case m.Offset != uint64(len(g.data)):
+	case answer.Offset != uint64(len(page.data)):
 		return
-	case len(g.data)+len(m.Data) > maxPage, m.More && len(m.Data) != message.MaxHistory:
+	case len(page.data)+len(answer.Data) > maxPage, answer.More && len(answer.Data) != message.MaxHistory:
+		// A correct source stays within the size of a page, and fills every fragment but the last.
 		r.end(everything)
 		return
-	case g.data == nil:
-		g.data = slices.Clip(m.Data)
+	case page.data == nil:
+		page.data = slices.Clip(answer.Data)
 	default:
-		g.data = append(g.data, m.Data...)
+		page.data = append(page.data, answer.Data...)
 	}
-	if m.More {
-		g.ask(post)
+
+	if answer.More {
+		page.ask(post)
 		return
 	}
-	// The time that the messages merely spent travelling has cost the clients nothing.
-	p := &r.peers[g.source]
-	took := r.now - g.askedAt
-	cost := took - min(took, p.roundTrip*g.fragments)
+
+	// A busy replica pauses in proportion to what the page has cost, which leaves most of the time to its clients. The
+	// time that the messages merely spent travelling has cost them nothing. The cost is capped, or else a slow source
+	// could impose a very long pause on all the others.
+	source := &r.peers[page.source]
+	took := r.now - page.askedAt
+	cost := took - min(took, source.roundTrip*page.fragments)
 	if r.busy {
-		r.readyAt = max(r.readyAt, g.askedAt-min(g.askedAt, burstTicks)) + max(busyShare*min(cost, pageTicks), minPageTicks)
+		pauseFrom := max(r.readyAt, page.askedAt-min(page.askedAt, burstTicks))
+		pause := max(busyShare*min(cost, pageTicks), minPageTicks)
+		r.readyAt = pauseFrom + pause
 	}
 	if took < pageTicks/2 {
-		p.doublings = 0
+		source.doublings = 0
 	}
-	steps, err := r.decode(g)
+
+	steps, err := r.decode(page)
 	if err != nil {
 		r.end(everything)
 		return
 	}
-	if len(g.candidates) == 0 { // The source has lost or trimmed the batch since it listed its holdings.
-		r.end(archive.Span(g.Last, g.Last))
+	if len(page.candidates) == 0 { // The source has lost or trimmed the batch since it listed its holdings.
+		r.end(archive.Span(page.Last, page.Last))
 		return
 	}
-	prover := r.Prover(g.Last, steps)
-	for i := range g.candidates {
-		c := &g.candidates[i]
+
+	// One copy is enough for the parts that this replica's own history tree proves. Any others need f+1 voters.
+	prover := r.Prover(page.Last, steps)
+	for i := range page.candidates {
+		c := &page.candidates[i]
 		c.verified = prover.Prove(c.Record, c.batch)
 	}
-	if slices.ContainsFunc(g.candidates, func(c candidate) bool { return c.Parts&^c.verified != 0 }) {
-		r.callWitnesses(g, post)
+	if slices.ContainsFunc(page.candidates, func(c candidate) bool { return c.Parts&^c.verified != 0 }) {
+		r.callWitnesses(page, post)
 	}
-	r.acceptIfSettled(g)
+	r.acceptIfSettled(page)
 }
 
 // Prover returns a prover for a range of batches that ends with last, given their steps.
@@ -111,73 +126,88 @@ func (r *Refiller) Prover(last uint64, steps []archive.Step) archive.Prover {
 }
 
 // decode turns the page's data into candidates, and returns all steps that came with them.
-func (r *Refiller) decode(g *page) (steps []archive.Step, err error) {
-	in := crypto.NewReader(g.data)
-	bodies := 0
+func (r *Refiller) decode(page *page) (steps []archive.Step, err error) {
+	in := crypto.NewReader(page.data)
 	for range in.U8() {
 		steps = append(steps, archive.ReadStep(&in))
 	}
-	for n := g.Last; in.Len() > 0 && in.Err() == nil; n-- {
+
+	bodyBytes := 0
+	for n := page.Last; in.Len() > 0 && in.Err() == nil; n-- {
 		var c candidate
 		if c.Record, err = archive.ReadRecord(&in, r.Cluster); err != nil {
 			return nil, err
 		}
-		if c.Header.N != n || n < g.First || len(g.candidates) == pageBatches || bodies >= pageBytes {
+
+		// The page's size does not bound the work, because omitted bodies are read from this replica's own disk.
+		isFull := len(page.candidates) == pageBatches || bodyBytes >= pageBytes
+		if c.Header.N != n || n < page.First || isFull {
 			return nil, errors.New("the page has a batch that was not asked for")
 		}
-		if g.noBodies {
+		if page.noBodies {
 			c.Body = cmp.Or(r.Store.Record(n, true), c.Record).Body
 		}
-		bodies += len(c.Body)
+		bodyBytes += len(c.Body)
+
+		// Proofs and marks cover the body only through the header, so the two must be checked against each other.
 		if c.batch, err = c.Parse(); err != nil {
 			return nil, err
 		}
+
 		if c.Link != nil {
 			steps = append(steps, c.Step())
 		}
-		g.candidates = append(g.candidates, c)
+		page.candidates = append(page.candidates, c)
 	}
-	g.First = g.Last + 1 - uint64(len(g.candidates))
+
+	// The source may have sent only the end of the range, and the witnesses are asked about no more than that.
+	page.First = page.Last + 1 - uint64(len(page.candidates))
 	return steps, in.Done()
 }
 
 // callWitnesses counts the source's vote, and asks the other voters that hold some of the page for theirs.
-func (r *Refiller) callWitnesses(g *page, post Post) {
-	for i := range g.candidates {
-		c := &g.candidates[i]
+func (r *Refiller) callWitnesses(page *page, post Post) {
+	for i := range page.candidates {
+		c := &page.candidates[i]
 		c.marks = c.Marks()
-		g.marks = appendMarks(g.marks, c.marks)
+		page.marks = appendMarks(page.marks, c.marks)
 	}
-	r.count(g, g.marks)
-	g.deadline = r.now + pageTicks
+
+	r.count(page, page.marks)
+
+	// The question carries the digest of the marks, so that a witness that agrees need not send them all.
+	page.deadline = r.now + pageTicks
 	question := &message.FetchHistory{
-		Subject: message.HistoryMarks, First: g.First, Last: g.Last, Digest: r.Cluster.ValueDigest(g.marks),
+		Subject: message.HistoryMarks, First: page.First, Last: page.Last, Digest: r.Cluster.ValueDigest(page.marks),
 	}
 	for _, i := range r.voters {
-		if i != g.source && len(r.peers[i].holds[archive.Batch].Intersect(archive.Span(g.First, g.Last))) > 0 {
-			g.awaited[i] = true
+		if i != page.source && len(r.peers[i].holds[archive.Batch].Intersect(archive.Span(page.First, page.Last))) > 0 {
+			page.awaited[i] = true
 			post(message.ReplicaID(i), question)
 		}
 	}
 }
 
-func (r *Refiller) receiveMarks(g *page, from int, marks []byte) {
-	if digest := r.Cluster.ValueDigest(g.marks); bytes.Equal(marks, digest[:]) {
-		marks = g.marks
+func (r *Refiller) receiveMarks(page *page, from int, marks []byte) {
+	// A witness that has the same marks answers with just their digest.
+	if digest := r.Cluster.ValueDigest(page.marks); bytes.Equal(marks, digest[:]) {
+		marks = page.marks
 	}
-	g.awaited[from] = false
-	r.count(g, marks)
-	r.acceptIfSettled(g)
+
+	page.awaited[from] = false
+	r.count(page, marks)
+	r.acceptIfSettled(page)
 }
 
 // count counts the marks of one voter. Each mark names its batch, so those of another page simply do not match.
-func (r *Refiller) count(g *page, marks []byte) {
+func (r *Refiller) count(page *page, marks []byte) {
 	in := crypto.NewReader(marks)
-	for i := range g.candidates {
-		c := &g.candidates[i]
+	for i := range page.candidates {
+		c := &page.candidates[i]
 		for part := range archive.NumParts {
 			if in.Digest() == c.marks[part] && c.Parts.Has(part) {
-				if c.votes[part]++; c.votes[part] >= r.enough() {
+				c.votes[part]++
+				if c.votes[part] >= r.enough() {
 					c.verified = c.verified.With(part)
 				}
 			}
@@ -186,35 +216,44 @@ func (r *Refiller) count(g *page, marks []byte) {
 }
 
 // acceptIfSettled accepts the page, unless a witness may still confirm more of it.
-func (r *Refiller) acceptIfSettled(g *page) {
-	open := func(c candidate) bool { return c.Parts&^c.verified&g.confirmable.Of(c.Header.N) != 0 }
-	if !slices.Contains(g.awaited[:], true) || !slices.ContainsFunc(g.candidates, open) {
-		r.accept(g)
+func (r *Refiller) acceptIfSettled(page *page) {
+	// An unverified part is worth waiting for only if f+1 voters have claimed to hold it.
+	open := func(c candidate) bool { return c.Parts&^c.verified&page.confirmable.Of(c.Header.N) != 0 }
+	if !slices.Contains(page.awaited[:], true) || !slices.ContainsFunc(page.candidates, open) {
+		r.accept(page)
 	}
 }
 
 // accept stores the verified parts of the page.
-func (r *Refiller) accept(g *page) {
-	p, held := &r.peers[g.source], r.Store.Holdings()
+func (r *Refiller) accept(page *page) {
+	held := r.Store.Holdings()
 	var failed archive.Ranges
-	for _, c := range slices.Backward(g.candidates) {
+	for _, c := range slices.Backward(page.candidates) {
 		n := c.Header.N
 		c.complete(r.Store.Record(n, false))
-		if c.Parts.Has(archive.Batch) && c.Parts&^held.Of(n) != 0 {
-			g.kept += c.Size()
+
+		// A copy that adds nothing counts as a failure. Otherwise its source would be asked for it again at once.
+		newParts := c.Parts &^ held.Of(n)
+		if c.Parts.Has(archive.Batch) && newParts != 0 {
+			page.kept += c.Size()
 			r.Store.Add(c.detached(r.Cluster))
 		} else {
 			failed.Add(archive.Range{First: n, Last: n})
 		}
 	}
-	p.refused = p.refused.Union(failed).Minus(held[archive.Events]).Coarse()
+
+	source := &r.peers[page.source]
+	source.refused = source.refused.Union(failed).Minus(held[archive.Events]).Coarse()
 	r.end(failed)
 }
 
 // complete reduces a candidate to its verified parts, and adds those of the replica's own record, which may be nil. If
 // only the body of that record was damaged, it verifies the candidate's.
 func (c *candidate) complete(own *archive.Record) {
+	// A link that the source has only guessed is not among its parts, but may have turned out to be right.
 	c.Parts |= c.verified
+
+	// The store requires the new record to have every part that it already holds.
 	if own != nil && own.Marks()[archive.Batch] == c.Marks()[archive.Batch] {
 		kept := own.Parts &^ c.verified
 		if kept.Has(archive.Results) {
@@ -228,7 +267,10 @@ func (c *candidate) complete(own *archive.Record) {
 		}
 		c.verified |= kept
 	}
-	if c.Parts = c.verified; !c.Parts.Has(archive.Results) { // Events are stored only together with results.
+
+	// Events are stored only together with results.
+	c.Parts = c.verified
+	if !c.Parts.Has(archive.Results) {
 		c.Parts &^= 1 << archive.Events
 	}
 	c.Keep(c.Parts)

@@ -105,21 +105,30 @@ type peer struct {
 func (r *Refiller) Tick(now uint64, voters []int, busy bool, post Post) {
 	r.now = max(r.now, now)
 	r.busy = busy
+
+	// Only the voters of one epoch may confirm a page together, so a change of voters drops the page in progress.
 	if !slices.Equal(voters, r.voters) {
-		r.voters, r.page = voters, nil // Only the voters of one epoch may confirm a page together.
+		r.voters = voters
+		r.page = nil
 	}
-	if g := r.page; g != nil && r.now >= g.deadline {
-		r.expire(g)
+	if r.page != nil && r.now >= r.page.deadline {
+		r.expire(r.page)
 	}
+
 	for i := range r.peers {
 		p := &r.peers[i]
+
+		// The claims of a peer that has fallen silent or left must not count as copies for ever.
 		if !r.isHeard(i) || !slices.Contains(voters, i) {
 			p.holds = archive.Holdings{}
 		}
+
+		// Once the longest possible deadline has passed, the peer will not ask for the rest of its page.
 		if r.now > p.sending.askedAt+pageTicks<<maxDoublings {
 			p.sending = outgoing{}
 		}
 	}
+
 	if r.now >= r.pollAt {
 		r.poll(post)
 	}
@@ -135,26 +144,29 @@ func (r *Refiller) isHeard(i int) bool {
 func (r *Refiller) lacking() (lacks archive.Holdings, some bool) {
 	wanted := r.Store.Wanted()
 	held := r.Store.Holdings()
+
+	// There is no need to fetch links that the store may yet reconstruct by itself.
 	if r.Store.Guessing() {
 		held[archive.Proof] = wanted
 	}
-	for p := range lacks {
-		lacks[p] = wanted.Minus(held[p])
-		some = some || len(lacks[p]) > 0
+
+	for part := range lacks {
+		lacks[part] = wanted.Minus(held[part])
+		some = some || len(lacks[part]) > 0
 	}
 	return lacks, some
 }
 
-// claimed returns the parts of h that at least k other voters claim to hold.
-func (r *Refiller) claimed(h archive.Holdings, k int) archive.Holdings {
-	for p := range h {
+// claimed returns the parts of sought of which the other voters claim to hold at least the given number of copies.
+func (r *Refiller) claimed(sought archive.Holdings, copies int) archive.Holdings {
+	for part := range sought {
 		var claims []archive.Ranges
 		for _, i := range r.voters {
-			claims = append(claims, r.peers[i].holds[p].Intersect(h[p]))
+			claims = append(claims, r.peers[i].holds[part].Intersect(sought[part]))
 		}
-		h[p] = archive.InAtLeast(k, claims)
+		sought[part] = archive.InAtLeast(copies, claims)
 	}
-	return h
+	return sought
 }
 
 // enough returns the number of voters among which at least one is correct.
@@ -166,19 +178,25 @@ func (r *Refiller) poll(post Post) {
 		return
 	}
 	r.pollAt = r.now + pollTicks
-	longest := uint64(maxHopelessPause)
+
+	// Retrying soon is worthwhile only if f+1 voters hold a missing batch, and not all of its copies have been refused.
+	longestPause := uint64(maxHopelessPause)
 	if s := r.Status(); len(s.Missing.Minus(s.Unconfirmed)) > 0 {
-		longest = maxPause
+		longestPause = maxPause
 	}
+
 	for _, i := range r.voters {
 		if i == r.Self {
 			continue
 		}
+
+		// After its pause, a source gets another chance at the batches that it has failed to supply.
 		p := &r.peers[i]
-		if p.tried != nil && r.now >= p.failedAt+min(p.pause, longest) {
+		if p.tried != nil && r.now >= p.failedAt+min(p.pause, longestPause) {
 			p.tried = nil
-			p.pause = min(2*p.pause+pollTicks, longest)
+			p.pause = min(2*p.pause+pollTicks, longestPause)
 		}
+
 		p.polled = true
 		post(message.ReplicaID(i), &message.FetchHistory{Subject: message.HistoryHoldings})
 	}
@@ -190,88 +208,119 @@ func data(h archive.Holdings) archive.Ranges {
 }
 
 // Receive handles an answer from another replica, and ignores anything that was not asked for.
-func (r *Refiller) Receive(from int, m *message.HistoryAnswer, now uint64, post Post) {
+func (r *Refiller) Receive(from int, answer *message.HistoryAnswer, now uint64, post Post) {
 	r.now = max(r.now, now)
-	r.received += uint64(len(m.Data))
-	switch g := r.page; {
+	r.received += uint64(len(answer.Data))
+
+	switch page := r.page; {
 	case !slices.Contains(r.voters, from):
 		return
-	case m.Subject == message.HistoryHoldings && r.peers[from].polled:
+	case answer.Subject == message.HistoryHoldings && r.peers[from].polled:
 		p := &r.peers[from]
-		p.holds, p.guessing = readHoldings(m.Data)
+		p.holds, p.guessing = readHoldings(answer.Data)
 		p.polled = false
 		p.heardAt = r.now
-		p.roundTrip = r.now + pollTicks - r.pollAt
+		polledAt := r.pollAt - pollTicks
+		p.roundTrip = r.now - polledAt
+
+		// Only voters whose holdings are known are called as witnesses. The others have until the next tick to answer,
+		// so that the first page does not go without them.
 		if slices.ContainsFunc(r.voters, func(i int) bool { return r.peers[i].polled }) {
-			return // The others have until the next tick, so that the first page does not go without witnesses.
+			return
 		}
-	case g == nil || m.Last != g.Last:
+	case page == nil || answer.Last != page.Last:
 		return
-	case m.Subject == message.HistoryRecords && from == g.source && g.candidates == nil:
-		r.receiveRecords(g, m, post)
-	case m.Subject == message.HistoryMarks && g.awaited[from]:
-		r.receiveMarks(g, from, m.Data)
+	case answer.Subject == message.HistoryRecords && from == page.source && page.candidates == nil:
+		r.receiveRecords(page, answer, post)
+	case answer.Subject == message.HistoryMarks && page.awaited[from]:
+		r.receiveMarks(page, from, answer.Data)
 	default:
 		return
 	}
+
 	r.fetch(post)
 }
 
 // fetch asks for the next page, if there is one and its time has come.
 func (r *Refiller) fetch(post Post) {
-	if r.page != nil || r.Store.Full() || (r.busy && r.now < r.readyAt) {
+	yieldsToClients := r.busy && r.now < r.readyAt
+	if r.page != nil || r.Store.Full() || yieldsToClients {
 		return
 	}
+
 	lacks, some := r.lacking()
 	if !some {
 		return
 	}
-	g := &page{source: -1, askedAt: r.now, confirmable: r.claimed(lacks, r.enough())}
+
+	// Of the peers that have something to offer, the one that has used the least time becomes the source. Nothing
+	// verifies a claim in advance, so choosing the best offer instead would let a liar take every turn.
+	next := &page{source: -1, askedAt: r.now, confirmable: r.claimed(lacks, r.enough())}
 	for _, i := range r.voters {
+		// A source cannot save up time while it has nothing to offer.
 		p := &r.peers[i]
-		p.used = max(p.used, r.turn) // A source cannot save up time while it has nothing to offer.
+		p.used = max(p.used, r.turn)
 		if r.now < p.restsUntil {
 			continue
 		}
-		if offer := p.offer(lacks, g.confirmable); len(offer) > 0 && (g.source < 0 || p.used < r.peers[g.source].used) {
-			g.source = i
-			g.Range = offer[len(offer)-1]
+
+		// The newest batches come first, because the proof of a batch needs the links of later ones.
+		offer := p.offer(lacks, next.confirmable)
+		hasUsedLeast := next.source < 0 || p.used < r.peers[next.source].used
+		if len(offer) > 0 && hasUsedLeast {
+			next.source = i
+			next.Range = offer[len(offer)-1]
 		}
 	}
-	if g.source >= 0 {
-		p := &r.peers[g.source]
-		r.page = g
-		r.turn = p.used
-		g.deadline = r.now + pageTicks<<p.doublings
-		g.noBodies = len(lacks[archive.Batch].Intersect(archive.Span(g.First, g.Last))) == 0
-		g.ask(post)
+	if next.source < 0 {
+		return
 	}
+
+	source := &r.peers[next.source]
+	r.page = next
+	r.turn = source.used
+	next.deadline = r.now + pageTicks<<source.doublings
+
+	// If only results, events or links are missing, the bodies need not travel again.
+	next.noBodies = len(lacks[archive.Batch].Intersect(archive.Span(next.First, next.Last))) == 0
+	next.ask(post)
 }
 
 // offer returns the batches that are worth fetching from a peer.
 func (p *peer) offer(lacks, confirmable archive.Holdings) (batches archive.Ranges) {
 	for part := range archive.NumParts {
+		// A part that needs witnesses is worth fetching only if f+1 voters hold it. Events that the tree covers arrive
+		// together with the results, so any others need witnesses. So may anything from a peer that is still
+		// reconstructing its links.
 		sought := lacks[part]
-		// Events that the tree covers arrive together with the results, so any others need witnesses.
 		if part == archive.Events || p.guessing {
 			sought = confirmable[part]
 		}
 		batches = batches.Union(sought.Intersect(p.holds[part]))
 	}
+
 	return batches.Minus(p.tried)
 }
 
 // end ends the page in progress. failed holds the batches for which its source should not be asked for a while.
 func (r *Refiller) end(failed archive.Ranges) {
-	p := &r.peers[r.page.source]
-	p.used += r.now - r.page.askedAt + 1
-	p.restsUntil = r.now + uint64(max(len(r.page.data)-r.page.kept, 0)/wasteBytes)
+	// Every page costs at least one tick, so that the turn passes on even if the source answers at once.
+	source := &r.peers[r.page.source]
+	source.used += r.now - r.page.askedAt + 1
+
+	// Time alone would not restrain a fast source that sends large, useless pages.
+	wasted := max(len(r.page.data)-r.page.kept, 0)
+	source.restsUntil = r.now + uint64(wasted/wasteBytes)
+
+	// A success resets the pause only if no failure is outstanding. Otherwise the source's good batches would keep the
+	// pause for its bad ones from growing.
 	if len(failed) > 0 {
-		p.tried = p.tried.Union(failed).Coarse()
-		p.failedAt = r.now
-	} else if p.tried == nil {
-		p.pause = 0
+		source.tried = source.tried.Union(failed).Coarse()
+		source.failedAt = r.now
+	} else if source.tried == nil {
+		source.pause = 0
 	}
+
 	r.page = nil
 }
 
@@ -287,22 +336,30 @@ type Status struct {
 // Status returns the state of the gaps.
 func (r *Refiller) Status() Status {
 	lacks, _ := r.lacking()
-	some := r.claimed(lacks, 1)
-	enough := r.claimed(lacks, r.enough())
-	s := Status{Missing: data(enough), Received: r.received}
-	if !slices.ContainsFunc(r.voters, func(i int) bool { return i != r.Self && !r.isHeard(i) }) {
-		s.Lost = lacks[archive.Batch].Minus(some[archive.Batch])
+	heldByAny := r.claimed(lacks, 1)
+	heldByEnough := r.claimed(lacks, r.enough())
+	status := Status{Missing: data(heldByEnough), Received: r.received}
+
+	// A voter that has not answered may hold the only copy.
+	allHeard := !slices.ContainsFunc(r.voters, func(i int) bool { return i != r.Self && !r.isHeard(i) })
+	if allHeard {
+		status.Lost = lacks[archive.Batch].Minus(heldByAny[archive.Batch])
 	}
-	some[archive.Events] = enough[archive.Events] // Fewer copies of events are not even fetched.
+
+	// Events with fewer than f+1 copies are not even fetched, so they count as neither scarce nor unconfirmed.
+	heldByAny[archive.Events] = heldByEnough[archive.Events]
 	for _, part := range []archive.Part{archive.Batch, archive.Results, archive.Events} {
-		s.Scarce = s.Scarce.Union(some[part].Minus(enough[part]))
-		hopeless := some[part]
+		status.Scarce = status.Scarce.Union(heldByAny[part].Minus(heldByEnough[part]))
+
+		// There is hope for a batch as long as one of its holders has a copy that has not been refused.
+		hopeless := heldByAny[part]
 		for _, i := range r.voters {
 			hopeless = hopeless.Minus(r.peers[i].holds[part].Minus(r.peers[i].refused))
 		}
-		s.Unconfirmed = s.Unconfirmed.Union(hopeless)
+		status.Unconfirmed = status.Unconfirmed.Union(hopeless)
 	}
-	return s
+
+	return status
 }
 
 // Idle reports whether the refiller is neither fetching a page nor resting before the next one.

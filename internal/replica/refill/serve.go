@@ -22,30 +22,36 @@ type outgoing struct {
 }
 
 // Serve answers a question from another replica.
-func (r *Refiller) Serve(from int, m *message.FetchHistory, post Post) {
-	answer := &message.HistoryAnswer{Subject: m.Subject, Last: m.Last, Offset: m.Offset}
-	switch m.Subject {
+func (r *Refiller) Serve(from int, question *message.FetchHistory, post Post) {
+	answer := &message.HistoryAnswer{Subject: question.Subject, Last: question.Last, Offset: question.Offset}
+	switch question.Subject {
 	case message.HistoryHoldings:
 		answer.Data = r.holdings()
 	case message.HistoryMarks:
-		answer.Data = r.marks(m)
+		answer.Data = r.marks(question)
 	case message.HistoryRecords:
+		// A page is encoded once, and kept until its last fragment has been sent. The fragments thus fit together even
+		// if the history changes meanwhile.
 		out := &r.peers[from].sending
-		if m.Offset == 0 {
-			*out = outgoing{last: m.Last, data: r.records(m), askedAt: r.now}
+		if question.Offset == 0 {
+			*out = outgoing{last: question.Last, data: r.records(question), askedAt: r.now}
 		}
-		if out.last != m.Last || m.Offset >= uint64(len(out.data)) {
+		if out.last != question.Last || question.Offset >= uint64(len(out.data)) {
 			return
 		}
-		answer.Data = out.data[m.Offset:]
-		if answer.More = len(answer.Data) > message.MaxHistory; answer.More || m.Offset > 0 {
+
+		answer.Data = out.data[question.Offset:]
+		answer.More = len(answer.Data) > message.MaxHistory
+		if answer.More || question.Offset > 0 {
 			// The send queue counts only the fragment, so the fragment must not keep the whole page in memory.
 			answer.Data = append([]byte(nil), answer.Data[:min(len(answer.Data), message.MaxHistory)]...)
 		}
+
 		if !answer.More {
 			*out = outgoing{}
 		}
 	}
+
 	post(message.ReplicaID(from), answer)
 }
 
@@ -54,6 +60,7 @@ func (r *Refiller) holdings() []byte {
 	if r.Store.Guessing() {
 		b[0] = 1
 	}
+
 	for _, batches := range r.Store.Holdings() {
 		b = batches.Coarse().Append(b)
 	}
@@ -80,7 +87,9 @@ func (r *Refiller) records(m *message.FetchHistory) []byte {
 	for _, s := range steps {
 		b = s.Append(b)
 	}
-	omitted := 0 // The receiver reads the omitted bodies from its own disk, so they count too.
+
+	// The receiver reads the omitted bodies from its own disk, so they count towards the size of the page too.
+	omitted := 0
 	for n := m.Last; n >= max(m.First, 1) && m.Last-n < pageBatches && len(b)+omitted < pageBytes; n-- {
 		record := r.Store.Record(n, !m.NoBodies)
 		if record == nil {
@@ -92,6 +101,7 @@ func (r *Refiller) records(m *message.FetchHistory) []byte {
 		}
 		b = record.Append(b, r.Cluster)
 	}
+
 	return b
 }
 
@@ -110,6 +120,7 @@ func (r *Refiller) ancestors(n uint64) (steps []archive.Step) {
 func (r *Refiller) marks(m *message.FetchHistory) (b []byte) {
 	read := 0
 	for n := m.Last; n >= max(m.First, 1) && m.Last-n < pageBatches && read < pageBytes; n-- {
+		// The receiver compares marks by their position, so a missing batch keeps its place, with marks of zero.
 		var marks archive.Marks
 		if record := r.Store.Record(n, false); record != nil {
 			marks = record.Marks()
@@ -117,6 +128,7 @@ func (r *Refiller) marks(m *message.FetchHistory) (b []byte) {
 		}
 		b = appendMarks(b, marks)
 	}
+
 	if r.Cluster.ValueDigest(b) == m.Digest {
 		return m.Digest[:]
 	}
