@@ -73,6 +73,8 @@ func (g *guardedReader) report(panicked any) bool {
 	if panicked == nil {
 		return false
 	}
+
+	// A client can repeat the read at will, and must not be able to fill the log with stack traces.
 	if now := time.Now(); now.Sub(g.logged) >= logInterval {
 		g.logged = now
 		g.log.Error("the application panicked in a read", "panic", fmt.Sprint(panicked), "stack", string(debug.Stack()))

@@ -52,10 +52,12 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 	if err := r.requireFirstState(&c, "memory"); err != nil {
 		return nil, err
 	}
+
 	r.core, err = consensus.New(c, c.Sign)
 	if err != nil {
 		return nil, err
 	}
+
 	return execution.New(setup.Engine(r.cfg, r.o.Index), &guardedReader{hosted: r.host(sm), log: r.log})
 }
 
@@ -65,8 +67,11 @@ func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine,
 	if err := r.checkAnyData(); err != nil {
 		return nil, err
 	}
+
 	dir := r.dir
 	engine, err := r.openData(dir, sm)
+
+	// The directory was created with other settings, but never used, so it can begin again with those of the file.
 	if errors.Is(err, errBlank) {
 		r.disk.close()
 		if err := r.reclaim(); err != nil {
@@ -74,9 +79,12 @@ func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine,
 		}
 		engine, err = r.openData(dir, sm)
 	}
+
+	// A replica without peers has nobody to fetch the state from, so its damaged data stays in place.
 	if _, damaged := errors.AsType[*file.DamageError](err); !damaged || len(r.cfg.Nodes) == 1 {
 		return engine, err
 	}
+
 	r.disk.close()
 	aside, failed := storage.SetAside(dir)
 	if failed != nil {
@@ -93,66 +101,86 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	app := replay.NewRecorder(r.host(sm), maxEffectSaves*r.saveBytes())
 	d := &disk{r: r, dir: dir, past: past{app: app}}
 	r.disk = d
-	if d.store, err = storage.Open(storage.Options{
+
+	d.store, err = storage.Open(storage.Options{
 		Dir: dir, Limits: setup.Limits(r.cfg), Logger: r.log, Failed: d.stateFailed, Nodes: r.file.Nodes,
 		Identity: *r.identity(r.cfg), Expendable: execution.Expendable, Lost: r.fileLost,
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
-	of := setup.Engine(r.cfg, r.o.Index)
-	of.Lost = r.batchLost
-	of.Refilled = r.historyRefilled
-	of.Bodies = d.store.Bodies
-	of.Remembers = storage.Remembers(dir, r.cfg.Digest())
-	engine, loaded, err := execution.Open(of, &guardedReader{hosted: d.past.app, log: r.log}, d.store.State)
+
+	// The saved state is loaded first, because the log is replayed on top of it.
+	engineConfig := setup.Engine(r.cfg, r.o.Index)
+	engineConfig.Lost = r.batchLost
+	engineConfig.Refilled = r.historyRefilled
+	engineConfig.Bodies = d.store.Bodies
+	engineConfig.Remembers = storage.Remembers(dir, r.cfg.Digest())
+	engine, loaded, err := execution.Open(engineConfig, &guardedReader{hosted: d.past.app, log: r.log}, d.store.State)
 	if err != nil {
 		return nil, setup.StateError(dir, err)
 	}
+
+	// If history_keep was lowered to relieve a full disk, the space must be freed before the log needs any.
 	if err := engine.TrimHistory(); err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", dir, err)
 	}
+
 	if err := r.beginEpoch(d.store, loaded.State); err != nil {
 		return nil, err
 	}
-	c := r.coreConfig(sm)
-	c.SetAside = storage.HasAside(dir)
-	// Without this, a cluster whose disks were all damaged would start afresh with an empty state.
-	c.Invited = c.Invited || c.SetAside
+
+	// Data that was set aside shows that the cluster has run, so the replica must wait for the others' state.
+	// Otherwise, a cluster whose disks were all damaged would start afresh with an empty one.
+	coreConfig := r.coreConfig(sm)
+	coreConfig.SetAside = storage.HasAside(dir)
+	coreConfig.Invited = coreConfig.Invited || coreConfig.SetAside
+
 	if loaded.N == 0 {
-		if err := r.requireFirstState(&c, dir); err != nil {
+		if err := r.requireFirstState(&coreConfig, dir); err != nil {
 			return nil, err
 		}
 	}
-	y, err := consensus.NewRecovery(c, c.Sign, loaded.Restored())
+
+	// Replaying restores the core's view and votes. The committed batches are executed later, in executor.replay.
+	recovery, err := consensus.NewRecovery(coreConfig, coreConfig.Sign, loaded.Restored())
 	if err != nil {
 		return nil, err
 	}
-	log, err := d.store.Replay(y.Take)
+	log, err := d.store.Replay(recovery.Take)
 	if err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", dir, err)
 	}
-	if err := storage.CheckContinuity(dir, y); err != nil {
+	if err := storage.CheckContinuity(dir, recovery); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
-	r.core = y.Replica()
+
+	r.core = recovery.Replica()
 	r.loaded = loaded.State
-	at := y.Position()
-	if err := r.checkData(at, loaded.N); err != nil {
+	position := recovery.Position()
+	if err := r.checkData(position, loaded.N); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
 	if err := d.past.open(d, loaded.N); err != nil {
 		return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), log.Close())
 	}
-	if at.Saved > loaded.N {
-		r.log.Warn(setup.LostSave(at.Saved, loaded.N), "dir", dir)
+
+	if position.Saved > loaded.N {
+		r.log.Warn(setup.LostSave(position.Saved, loaded.N), "dir", dir)
 	}
+
+	// If a quorum has lost its data and begun again, this may be the only good copy. The core must then halt instead of
+	// replacing it.
 	r.core.GuardPast(engine.Committed(r.o.Index, loaded.N, loaded.N, 1))
-	if err := d.startWriting(log, loaded.N, at); err != nil {
+
+	if err := d.startWriting(log, loaded.N, position); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
 	r.log.Info("data directory opened",
 		"dir", dir, "new", d.store.New, "sync", d.store.Sync(), "took", time.Since(began).Round(time.Millisecond),
-		"view", at.View, "low_watermark", at.LowWatermark, "state", loaded.N, "committed", at.LastCommitted)
+		"view", position.View, "low_watermark", position.LowWatermark, "state", loaded.N, "committed", position.LastCommitted)
+
+	// The flag is set before the check, so that a concurrent failure is either found here or halts the replica.
 	d.opened.Store(true)
 	if err := d.failure.Load(); err != nil {
 		return nil, *err
@@ -166,9 +194,11 @@ func (d *disk) startWriting(log *wal.Log, saved uint64, at consensus.Position) (
 	if err := r.checkFounding(at); err != nil {
 		return err
 	}
+
 	if d.present, err = d.store.WatchPresence(); err != nil {
 		return err
 	}
+
 	d.w = storage.NewWriter(log, saved, at, storage.WriterOptions{
 		Durable: func(k consensus.PersistID) {
 			d.noteDurable(k)
@@ -233,6 +263,7 @@ func (r *Replica) historyRefilled(x execution.Refilled) {
 		level = slog.LevelWarn
 		text = "some old batches have too few copies to be verified; this replica will keep trying"
 	}
+
 	r.log.Log(context.Background(), level, text, "first", x.First, "last", x.Last, "batches", x.Batches, "left", x.Left)
 	if x.Found && x.Left == 0 {
 		r.disk.lost.Store(false) // any further damage is worth logging again
@@ -252,10 +283,13 @@ func (d *disk) commit(p *execution.PendingSave) {
 		if d.closed {
 			return
 		}
+
 		if err := p.Commit(); err != nil {
 			d.r.diskFailed(fmt.Errorf("state: %w", err))
 			return
 		}
+
+		// Only now that the state is on disk may the log, the effects and the answers that it covers be released.
 		d.r.exec.do(func() {
 			e := d.r.exec.Engine
 			e.Saved(p)
@@ -275,9 +309,11 @@ func (d *disk) close() {
 	if d.w != nil {
 		d.w.Close()
 	}
+
 	d.saving.Lock()
 	defer d.saving.Unlock()
 	d.closed = true
+
 	var err error
 	if answers := d.past.answers; answers != nil {
 		err = answers.Close()
@@ -292,8 +328,10 @@ func (d *disk) close() {
 func (r *Replica) coreConfig(sm statemachine.StateMachine) consensus.Config {
 	c := setup.Core(r.cfg, r.o.Index)
 	r.useKey(&c, r.key)
-	c.Cheap, c.Overtakes = apps.Cheap(sm), apps.Overtakes(sm)
-	c.Nonce = rand.Uint64() | 1
+	c.Cheap = apps.Cheap(sm)
+	c.Overtakes = apps.Overtakes(sm)
+	c.Nonce = rand.Uint64() | 1 // With a nonce of 0, the core would never ask to rejoin.
+
 	c.Reconfigure = r.reconfigure
 	c.File = config.EncodeValues(r.cfg.Shared())
 	c.Invited = r.file.ClusterState == config.Existing

@@ -40,11 +40,13 @@ func (r *Replica) foundingPaths() (paths []string) {
 	if r.o.Config.File == "" && r.o.KeyFile == "" {
 		return nil
 	}
+
 	if state := os.Getenv("XDG_STATE_HOME"); state != "" {
 		paths = append(paths, filepath.Join(state, "pbft", name))
 	} else if home, err := os.UserHomeDir(); err == nil {
 		paths = append(paths, filepath.Join(home, ".local", "state", "pbft", name))
 	}
+
 	return append(slices.Compact(paths), filepath.Join(r.dir, "..", "..", name))
 }
 
@@ -70,6 +72,8 @@ func (r *Replica) recordFounding() {
 		}
 		failed = errors.Join(failed, err)
 	}
+
+	// With "cluster_state: existing", the replica would not found a cluster even without the record.
 	if failed != nil && r.file.ClusterState != config.Existing {
 		r.log.Warn("cannot keep a founding record away from the data, so this replica could found its cluster again "+
 			"after losing its disk; add \"cluster_state: existing\" to its configuration (docs/founding.md)", "err", failed)
@@ -97,10 +101,11 @@ func (r *Replica) writeFounding(path string) error {
 
 // noteRecords looks for the first sign that the replica takes part. Only the event loop calls it.
 func (f *founding) noteRecords(k consensus.PersistID, records []consensus.Record) {
-	if f.joined.Load() == 0 && slices.ContainsFunc(records, func(rec consensus.Record) bool {
+	showsJoining := func(rec consensus.Record) bool {
 		return rec.Kind == consensus.RecJoined || rec.Kind == consensus.RecAccept ||
 			(rec.Kind == consensus.RecEpoch && rec.Selected)
-	}) {
+	}
+	if f.joined.Load() == 0 && slices.ContainsFunc(records, showsJoining) {
 		f.joined.Store(uint64(k))
 	}
 }
@@ -116,14 +121,18 @@ func (d *disk) noteDurable(k consensus.PersistID) {
 // checkFounding compares the founding record with the data, whose log stands at the given position.
 func (r *Replica) checkFounding(at consensus.Position) error {
 	alone := r.cfg.NumReplicas() == 1
-	if at.Joined || at.Lost || (alone && at.Highest > 0) {
+	tookPart := at.Joined || at.Lost || (alone && at.Highest > 0)
+	if tookPart {
 		r.disk.founding.once.Do(r.recordFounding) // The data may come from an earlier release or another host.
 		return nil
 	}
+
 	record := r.findFounding()
 	if record == "" {
 		return nil
 	}
+
+	// The replica has run, but its log does not show it, so the data is gone. Only peers can bring it back.
 	if alone {
 		return r.noDataError(record)
 	}
@@ -139,9 +148,11 @@ func (r *Replica) checkFounding(at consensus.Position) error {
 // They would wait for each other forever.
 func (r *Replica) checkAnyData() error {
 	record := r.findFounding()
-	if record == "" || max(r.o.ReplicasInProcess, r.o.Together, 1) < r.file.NumReplicas() || r.file.Epoch > 0 {
+	runsAll := max(r.o.ReplicasInProcess, r.o.Together, 1) >= r.file.NumReplicas()
+	if record == "" || !runsAll || r.file.Epoch > 0 {
 		return nil // After a seal, requireFirstState has better advice.
 	}
+
 	for i := range r.file.Nodes {
 		if agreed, err := storage.Agreed(filepath.Join(r.dir, "..", fmt.Sprint(i))); agreed != nil || err != nil {
 			return err

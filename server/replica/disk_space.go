@@ -43,21 +43,29 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 	if r.disk == nil {
 		return
 	}
-	rewritten := 0
+
+	toWrite := 0
 	wait.Every(ctx, checkInterval, func() {
 		r.disk.checkPresence()
-		in, cancel := context.WithTimeout(ctx, checkInterval)
-		if n, err := inspectExecutor(in, r.exec, r.disk.bytesToWrite); err == nil {
-			rewritten = n // if the executor is too busy to answer, the previous value is close enough
+
+		// If the executor is too busy to answer, the previous value is close enough.
+		limited, cancel := context.WithTimeout(ctx, checkInterval)
+		if n, err := inspectExecutor(limited, r.exec, r.disk.bytesToWrite); err == nil {
+			toWrite = n
 		}
 		cancel()
-		if err := r.disk.past.answers.Sync(); err != nil { // syncing here keeps it off the path of requests
+
+		// Syncing the answer log here keeps that sync off the path of requests.
+		if err := r.disk.past.answers.Sync(); err != nil {
 			r.diskFailed(err)
 		}
-		now, err := r.disk.store.Space(rewritten)
-		if err == nil { // after an error, the next write will fail too and report it
-			r.updateSpace(now)
+
+		// An error needs no report, because the next write will fail too.
+		space, err := r.disk.store.Space(toWrite)
+		if err == nil {
+			r.updateSpace(space)
 		}
+
 		if r.shouldStepDown(time.Now()) {
 			r.log.Warn("this replica is stepping down as primary, because its disk is low "+
 				"and the others are still accepting requests", "view", r.view.Load())
@@ -74,25 +82,27 @@ func (d *disk) bytesToWrite(e *execution.Engine) int {
 
 // updateSpace decides whether requests are accepted. Once they are being refused, the threshold for accepting them
 // again is an eighth higher, so that the decision does not flap.
-func (r *Replica) updateSpace(now storage.Space) {
-	was := r.checkSpace()
-	if was != nil {
-		now.Required += now.Required / 8
+func (r *Replica) updateSpace(space storage.Space) {
+	wasLow := r.checkSpace()
+	if wasLow != nil {
+		space.Required += space.Required / 8
 	}
-	check := &spaceCheck{Space: now}
-	if now.Free < now.Required {
+
+	check := &spaceCheck{Space: space}
+	if space.Free < space.Required {
 		check.low = fmt.Errorf("the disk of replica %d is low: the file system of %s has %d MiB free, "+
 			"but the replica needs %d MiB before it accepts new requests; "+
 			"free some space there, or restart it with a smaller history_keep",
-			r.o.Index, r.disk.dir, now.Free>>20, (now.Required+1<<20-1)>>20)
+			r.o.Index, r.disk.dir, space.Free>>20, (space.Required+1<<20-1)>>20)
 	}
 	r.space.last.Store(check)
+
 	switch {
-	case was != nil && check.low == nil:
+	case wasLow != nil && check.low == nil:
 		r.log.Info("the disk has room again, so requests are accepted",
-			"free_bytes", now.Free, "least_bytes", now.Required)
-	case was == nil && check.low != nil:
-		r.log.Warn("requests are refused", "reason", check.low, "free_bytes", now.Free, "least_bytes", now.Required)
+			"free_bytes", space.Free, "least_bytes", space.Required)
+	case wasLow == nil && check.low != nil:
+		r.log.Warn("requests are refused", "reason", check.low, "free_bytes", space.Free, "least_bytes", space.Required)
 	}
 }
 
@@ -120,20 +130,25 @@ const (
 // shouldStepDown reports whether this replica should give up being the primary, because it is low on disk space and the
 // others keep relaying requests to it. It then continues as a backup for as long as it has space.
 func (r *Replica) shouldStepDown(now time.Time) bool {
-	p := r.loopState.Load()
-	if p == nil {
+	published := r.loopState.Load()
+	if published == nil {
 		return false
 	}
-	w := &r.space
-	more := p.info.LastCommitted > w.committed
-	w.committed = p.info.LastCommitted
-	if more {
-		w.rose = now
+
+	space := &r.space
+	progressed := published.info.LastCommitted > space.committed
+	space.committed = published.info.LastCommitted
+	if progressed {
+		space.rose = now
 	}
-	since(&w.busy, now, r.checkSpace() != nil && r.leads() && now.Sub(w.rose) <= maxPause)
-	if !more || w.busy.IsZero() || now.Sub(w.busy) < stepDownAfter {
+
+	// If all disks are low, the batches stop by themselves, and another primary would not help.
+	leadsWhileLow := r.checkSpace() != nil && r.leads()
+	since(&space.busy, now, leadsWhileLow && now.Sub(space.rose) <= maxPause)
+	if !progressed || space.busy.IsZero() || now.Sub(space.busy) < stepDownAfter {
 		return false
 	}
-	w.busy = time.Time{}
+
+	space.busy = time.Time{}
 	return true
 }

@@ -71,10 +71,12 @@ func (e *exit) depart(d *departure) (first bool) {
 // departureFrom returns why this process has no part in an epoch with the given configuration, or nil
 // if it has one.
 func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
-	i, known := r.o.Index, r.known.Cluster()
+	i := r.o.Index
+	known := r.known.Cluster()
 	if epoch < known.Epoch() {
-		return nil // the core is about to enter a later epoch, and that one decides
+		return nil // The core is about to enter a later epoch, and that one decides.
 	}
+
 	depart := func(final bool, why error) *departure {
 		d := &departure{error: why, epoch: epoch, final: final, idle: r.disk != nil && r.disk.founding.joined.Load() == 0}
 		if r.key != nil {
@@ -82,6 +84,7 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 		}
 		return d
 	}
+
 	if i >= len(c.Nodes) || c.Nodes[i].Removed {
 		return depart(true, &RemovedError{Index: i, Epoch: epoch})
 	}
@@ -112,6 +115,7 @@ func (r *Replica) checkRetired(d *departure) error {
 func (r *Replica) leave(m *message.EpochStart, d *departure) error {
 	text := d.Error()
 	r.reason.Store(&text)
+
 	// The transport must know the epoch before depart wakes Run, which would otherwise find the previous one handed over.
 	err := r.transport.Load().Leave(m)
 	if r.depart(d) {
@@ -125,19 +129,24 @@ func (r *Replica) leave(m *message.EpochStart, d *departure) error {
 func (r *Replica) finishLeaving(ctx context.Context) error {
 	handedOver := r.transport.Load().HandedOver
 	poll(leaveTimeout, func() bool { return ctx.Err() != nil || handedOver() })
+
 	// The departure may be out of date: a replica with a new configuration file cannot tell an old proof from the latest.
 	known := r.known.Cluster()
 	i := r.o.Index
-	if now := known.Replicas(); r.departure.final && r.departure.key != "" &&
-		i < len(now) && now[i].Key == r.departure.key {
+	replicas := known.Replicas()
+	keyIsCurrent := r.departure.key != "" && i < len(replicas) && replicas[i].Key == r.departure.key
+	if r.departure.final && keyIsCurrent {
 		return fmt.Errorf("replica %d was not a member in epoch %d, but is a member again in epoch %d: start it again",
 			i, r.departure.epoch, known.Epoch())
 	}
+
+	// The mark makes later starts fail at once, so it must not be written while the others may still need the proof.
 	if handedOver() && r.departure.final && r.dir != "" {
 		if err := storage.MarkRetired(r.dir, known.Epoch()); err != nil {
 			r.log.Warn("cannot record that this replica has left", "err", err)
 		}
 	}
+
 	if r.leftBeforeStart { // The process should not have been started.
 		return r.departure.error
 	}

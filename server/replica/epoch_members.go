@@ -61,12 +61,14 @@ func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
 	if err != nil {
 		return consensus.Config{}, err
 	}
+
 	key := r.key
 	if r.o.Index < len(cfg.Nodes) {
 		if own, err := r.keyFor(cfg); err == nil {
 			key = own
 		}
 	}
+
 	c := setup.Core(cfg, r.o.Index)
 	r.useKey(&c, key)
 	c.Reconfigure = r.reconfigure
@@ -74,16 +76,17 @@ func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
 }
 
 // adoptEpoch switches to the configuration and key of the epoch that the core is in. If this process has no part in
-// that epoch, it returns a departure instead. m is nil for the epoch that the data began with. Only New and the event
-// loop call it.
-func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
+// that epoch, it returns a departure instead. start is nil for the epoch that the data began with. Only New and the
+// event loop call it.
+func (r *Replica) adoptEpoch(start *message.EpochStart) (*departure, error) {
 	next := r.first()
 	epoch := r.cfg.Epoch
-	if m != nil {
-		if err := r.known.Add(m); err != nil {
+	if start != nil {
+		if err := r.known.Add(start); err != nil {
 			return nil, err
 		}
-		next.settings = m.Epoch.Settings
+
+		next.settings = start.Epoch.Settings
 		if next.settings != nil {
 			var err error
 			next.cfg, err = r.cfg.WithShared(next.settings)
@@ -91,14 +94,20 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 				return nil, err
 			}
 		}
-		next.members, epoch = setup.Members(next.cfg, &m.Epoch), m.Number()
+		next.members = setup.Members(next.cfg, &start.Epoch)
+		epoch = start.Number()
+
 		if d := r.departureFrom(next.cfg, epoch); d != nil {
 			return d, nil
 		}
 	}
+
 	if err := r.checkSupport(next.cfg); err != nil {
 		return nil, err
 	}
+
+	// The key may have been changed while the replica was down. If it refused to start, it would never learn of the
+	// epoch to which its new key belongs.
 	key, err := r.keyFor(next.cfg)
 	switch {
 	case err == nil:
@@ -108,6 +117,7 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 	default:
 		return nil, err
 	}
+
 	r.key = key
 	r.present.Store(next)
 	return nil, nil
@@ -126,25 +136,28 @@ func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport,
 }
 
 // BeginEpoch switches the links, the gateway and the queues to a new epoch.
-func (e *env) BeginEpoch(m *message.EpochStart) {
+func (e *env) BeginEpoch(start *message.EpochStart) {
 	r := (*Replica)(e)
 	before := r.epochConfig()
-	r.epoch.Store(m)
+	r.epoch.Store(start)
 	r.moved.Store(time.Now().UnixNano())
-	d, err := r.adoptEpoch(m)
+
+	departed, err := r.adoptEpoch(start)
 	r.watchEpoch(before.cfg)
 	switch {
-	case d != nil:
-		err = r.leave(m, d)
+	case departed != nil:
+		err = r.leave(start, departed)
 	case err == nil:
-		err = r.enterEpoch(m, before)
+		err = r.enterEpoch(start, before)
 	}
+
 	if err != nil {
-		r.halt(fmt.Sprintf("epoch %d cannot begin: %v", m.Number(), err))
+		r.halt(fmt.Sprintf("epoch %d cannot begin: %v", start.Number(), err))
 	}
 }
 
-func (r *Replica) enterEpoch(m *message.EpochStart, before *epochConfig) error {
+func (r *Replica) enterEpoch(start *message.EpochStart, before *epochConfig) error {
+	// The queues must have room for new replicas before any link can deliver their messages.
 	now := r.present.Load()
 	n := len(now.cfg.Nodes)
 	r.inbox.grow(n)
@@ -152,17 +165,21 @@ func (r *Replica) enterEpoch(m *message.EpochStart, before *epochConfig) error {
 	if err := r.gateway.Reconfigure(now.cfg, now.members, r.key); err != nil {
 		return err
 	}
+
+	// A transport is built for one configuration. It can move on to a later epoch, but new settings need a new one.
 	if bytes.Equal(now.settings, before.settings) {
-		return r.transport.Load().SetEpoch(m)
+		return r.transport.Load().SetEpoch(start)
 	}
 	r.log.Info("the configuration has changed",
-		"epoch", m.Number(), "replicas", now.cfg.NumReplicas(), "with_a_vote", len(now.members))
-	next, err := r.newTransport(m)
+		"epoch", start.Number(), "replicas", now.cfg.NumReplicas(), "with_a_vote", len(now.members))
+	next, err := r.newTransport(start)
 	if err != nil {
 		return err
 	}
+
+	// The old transport stops in the background, because its readers may be waiting for this very event loop.
 	old := r.transport.Swap(next)
-	r.links.Go(old.Stop) // in the background, because its readers may be waiting for the event loop
+	r.links.Go(old.Stop)
 	r.serveLinks(next)
 	return nil
 }

@@ -18,19 +18,22 @@ func (r *Replica) beginEpoch(store *storage.Storage, state *message.State) error
 	if !sealed || err != nil {
 		return err
 	}
-	c, err := setup.FirstState(r.cfg)
+
+	// Each operator seals its own data, so the state here need not be the one that won the vote.
+	certificate, err := setup.FirstState(r.cfg)
 	if err != nil {
 		return err
 	}
 	own := message.CheckpointDigest(r.cluster, state)
-	if v := &c.Votes[0]; v.N != state.N || v.Digest != own {
+	if v := &certificate.Votes[0]; v.N != state.N || v.Digest != own {
 		return fmt.Errorf("a quorum has sealed batch %d with state %s, but this replica has sealed batch %d with state %s: "+
 			"start it without data so that it fetches the others' state; otherwise, "+setup.SealAgain,
 			v.N, v.Digest.Hex(), state.N, own.Hex())
 	}
+
 	r.log.Info("a new epoch begins", "epoch", r.cfg.Epoch, "after", state.N, "state", own.Hex())
 	return store.Begin([]consensus.Record{{Kind: consensus.RecJoined},
-		{Kind: consensus.RecStable, N: state.N, Certificate: c}})
+		{Kind: consensus.RecStable, N: state.N, Certificate: certificate}})
 }
 
 // requireFirstState configures a replica that has no state to fetch the initial state of its epoch.
@@ -38,8 +41,10 @@ func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 	if r.cfg.Epoch == 0 {
 		return nil
 	}
+
 	first, err := setup.FirstState(r.cfg)
-	if err != nil && (c.Invited || r.cfg != r.file) && c.N > 1 {
+	joinsRunningCluster := (c.Invited || r.cfg != r.file) && c.N > 1
+	if err != nil && joinsRunningCluster {
 		// The votes were signed by the members at the time of the seal. A replica that joins the running cluster does not
 		// need them, since it waits for the others' state in any case.
 		c.Invited = true
@@ -48,6 +53,7 @@ func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 	if err != nil {
 		return err
 	}
+
 	c.First = first.N()
 	if c.N == 1 {
 		return fmt.Errorf("epoch %d begins with the state at %d, which is not in %s: "+
@@ -55,6 +61,7 @@ func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 			"a relative path depends on where the program is started",
 			r.cfg.Epoch, c.First, where)
 	}
+
 	r.startingReason = fmt.Sprintf("it found no data in %s, and is waiting for the other replicas to send "+
 		"the state at %d, with which epoch %d begins", where, c.First, r.cfg.Epoch)
 	r.events.lostData("this replica is not taking part yet: " + r.startingReason)

@@ -26,12 +26,15 @@ func (r *Replica) limitFileVersions() {
 	if r.file.ClusterState != config.Existing || !r.file.Signed() || r.checkSupport(r.file) == nil {
 		return
 	}
+
 	c := *r.file
-	c.RulesVersion, c.AppVersion = min(c.RulesVersion, rules.Latest), min(c.AppVersion, r.maxAppVersion())
+	c.RulesVersion = min(c.RulesVersion, rules.Latest)
+	c.AppVersion = min(c.AppVersion, r.maxAppVersion())
 	r.log.Warn("the configuration file names a version that this program does not support; "+
 		"the replica halts if the cluster uses it",
 		"rules_version", r.file.RulesVersion, "max_rules_version", rules.Latest,
 		"app_version", r.file.AppVersion, "max_app_version", r.maxAppVersion())
+
 	r.cfg = &c
 	r.file = &c
 }

@@ -75,6 +75,7 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 	}
 	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(),
 		MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
+
 	if x.keyed {
 		e.MeasureCosts(x.clock)
 	}
@@ -82,6 +83,7 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))
 	}
+
 	return x
 }
 
@@ -98,11 +100,13 @@ func (x *executor) grow(n int, members []int) {
 	x.mu.Lock()
 	x.queue.Grow(n, x.Self)
 	x.mu.Unlock()
-	most := x.r.config().MaxBatchBytes
+
+	// The lock guards only the queue. The other fields belong to the executor's goroutine, so it sets them itself.
+	maxReply := x.r.config().MaxBatchBytes
 	x.do(func() {
 		x.Replicas = n
 		x.Members = members
-		x.MaxReply = most
+		x.MaxReply = maxReply
 	})
 }
 
@@ -143,6 +147,7 @@ func (x *executor) add(put func() bool) bool {
 	x.mu.Lock()
 	ok := !x.closed && put()
 	x.mu.Unlock()
+
 	if ok {
 		x.bell.Ring()
 	}
@@ -156,6 +161,7 @@ func (x *executor) close() {
 	}
 	x.closed = true
 	x.mu.Unlock()
+
 	x.bell.Ring()
 }
 
@@ -195,41 +201,54 @@ func (x *executor) start() {
 	x.run()
 }
 
+// run performs the queued tasks, and does the engine's background work in the gaps between them. It returns once the
+// executor is closed and no task is ready.
 func (x *executor) run() {
 	defer x.close() // also after a panic, so that no caller waits forever
 	defer x.r.reportPanic()
+
 	pause := digestPause
 	answered := 0
 	worked := time.Now() // when the last task other than a query ended
 	x.feeds.advance(x.Engine.LastExecuted())
+
 	for now := worked; ; {
 		x.mu.Lock()
 		x.queue.SetTime(now.Sub(x.began).Microseconds())
-		t, ok := x.queue.Next()
+		task, ok := x.queue.Next()
 		_, resting := x.queue.Waiting()
 		closed := x.closed
 		x.mu.Unlock()
+
 		switch {
 		case ok:
-			if t.Do != nil {
-				t.Do()
+			if task.Do != nil {
+				task.Do()
 			} else {
-				x.Execute(new(t.Exec)) // copied so that t stays on the stack and only batches allocate
+				// The copy lets the task stay on the stack, so that only batches allocate.
+				x.Execute(new(task.Exec))
 				x.lastBatch.Store(now.Sub(x.began).Microseconds())
 			}
 			x.feeds.advance(x.Engine.LastExecuted())
+
+			// The queue needs each task's duration in order to share out the time between batches and queries, and
+			// among the callers.
 			began := now
 			now = time.Now()
 			x.mu.Lock()
 			x.queue.SetTime(now.Sub(x.began).Microseconds())
-			x.queue.Took(&t, int64(now.Sub(began)))
+			x.queue.Took(&task, int64(now.Sub(began)))
 			x.mu.Unlock()
-			if !t.Query {
+
+			if !task.Query {
 				worked = now
 				pause = digestDelay
 				answered = 0
 				continue
 			}
+
+			// While queries keep coming, the executor is never idle. Unless batches are advancing the digest, it must
+			// get its turns here.
 			answered++
 			if answered%maxQueriesAtOnce == 0 && x.Engine.HasWork() && now.Sub(worked) > digestDelay {
 				x.Advance()
@@ -240,6 +259,7 @@ func (x *executor) run() {
 		case x.Engine.HasWork():
 			pause = x.advanceAfter(pause)
 		case resting > 0:
+			// Queries are waiting, but their names must rest. Nobody rings the bell when a rest ends.
 			x.idle.Reset(restPause)
 			select {
 			case <-x.bell:
@@ -248,6 +268,7 @@ func (x *executor) run() {
 		default:
 			<-x.bell
 		}
+
 		now = time.Now()
 	}
 }
@@ -259,9 +280,12 @@ func (x *executor) advanceAfter(pause time.Duration) time.Duration {
 	select {
 	case <-x.bell:
 		x.idle.Stop()
+
+		// Only the rest of the pause remains, or else occasional queries could put off the work for ever.
 		return max(digestPause, time.Until(due))
 	case <-x.idle.C:
 	}
+
 	began := x.clock()
 	x.Advance()
 	return x.payForUpkeep(began)
@@ -271,27 +295,36 @@ func (x *executor) advanceAfter(pause time.Duration) time.Duration {
 func (x *executor) payForUpkeep(began int64) time.Duration {
 	now := x.clock()
 	x.upkeep.Charge(began, now-began)
+
+	// The pause leaves time for batches, so it need not last beyond the time when they are expected.
 	debt := time.Duration(x.upkeep.OverdrawnUntil()-now) * time.Microsecond
 	return max(digestPause, min(debt, time.Until(x.busyUntil())))
 }
 
 // tick advances the clock for state transfer and triggers periodic disk work. Only the event loop calls it.
-func (x *executor) tick(k uint64) {
-	x.now.Store(k)
-	if k < x.ticked+driver.StateTicks || !x.ticking.CompareAndSwap(false, true) {
+func (x *executor) tick(now uint64) {
+	x.now.Store(now)
+
+	// At most one tick is queued at a time, so that they do not pile up behind a slow batch.
+	if now < x.ticked+driver.StateTicks || !x.ticking.CompareAndSwap(false, true) {
 		return
 	}
-	x.ticked = k
+	x.ticked = now
+
 	x.do(func() {
 		x.ticking.Store(false)
 		if d := x.r.disk; d != nil {
+			// A certificate may have confirmed a held state, and in an idle cluster no batch would release it.
 			d.proceed()
 			if d.check.Swap(false) {
 				x.Engine.CheckHistory()
 			}
 		}
-		x.Tick(k)
+
+		x.Tick(now)
 		x.watchTime()
+
+		// Old batches must not use up the space that the replica needs in order to keep running.
 		if x.r.checkSpace() == nil {
 			x.Refill()
 		}
@@ -307,7 +340,8 @@ func (x *executor) receiveState(from message.ReplicaID, msgs []message.Message) 
 	case <-x.stopped:
 		return
 	}
-	if !x.ask(int(from), func() {
+
+	queued := x.ask(int(from), func() {
 		<-share
 		for _, m := range msgs {
 			if _, ok := m.(*message.HistoryAnswer); ok {
@@ -316,7 +350,8 @@ func (x *executor) receiveState(from message.ReplicaID, msgs []message.Message) 
 				x.ReceiveState(from, m)
 			}
 		}
-	}) {
+	})
+	if !queued {
 		<-share
 	}
 }
@@ -336,6 +371,7 @@ func (o *outlet) Send(to int, m message.Message) {
 	if isFromState(m) && o.r.withheld() != nil {
 		return
 	}
+
 	if r, ok := m.(*message.Reply); ok {
 		o.r.lies.reply(r)
 	}
@@ -346,6 +382,7 @@ func (o *outlet) Answer(n, view uint64, b *execution.Block) {
 	if o.r.withheld() != nil {
 		return
 	}
+
 	o.r.lies.block(b)
 	o.r.gateway.DeliverBlock(n, view, b)
 }
@@ -354,6 +391,7 @@ func (o *outlet) Reply(m *message.Reply) {
 	if o.r.withheld() != nil {
 		return
 	}
+
 	o.r.lies.reply(m)
 	o.r.gateway.DeliverReply(m)
 	o.r.dissent.witness.Load().Reply(o.r.o.Index, o.r.epochNumber(), m)
@@ -363,6 +401,7 @@ func (o *outlet) Callback(c *driver.Callback) {
 	if o.r.withheld() != nil {
 		return
 	}
+
 	o.r.gateway.PostReply(gateway.Posting{
 		View: c.View, Client: c.Client, Number: c.Result.Number, N: c.Result.N,
 		URL: c.URL, ClientTime: c.Time, Op: c.Op, Result: c.Result,
@@ -371,13 +410,19 @@ func (o *outlet) Callback(c *driver.Callback) {
 
 func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 	o.r.trace.Executed(e.N)
+
 	o.mu.Lock()
 	o.queue.Executed(out.Executed.Costs)
 	o.mu.Unlock()
+
 	o.acts.write(o.r.log, out.Acts, !e.Answer)
+
+	// The driver sends the batch's replies after this call. By then, their fingerprints must have been written, or
+	// compared with those of an earlier run.
 	if o.r.disk != nil {
 		o.r.disk.executed(e, out.Blocks)
 	}
+
 	requests := uint32(0) // a null batch has no requests
 	if e.Batch != nil {
 		requests = e.Batch.Header.Count
@@ -388,7 +433,11 @@ func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 			o.r.skipped.Add(1)
 		}
 	}
-	if len(out.Grants)+len(out.NewIDs)+len(out.GoneIDs)+len(out.Executed.Revoked) > 0 {
+
+	// The gateway must learn of new rights before the batch's replies, so that it can end a revoked key's streams at
+	// exactly this batch.
+	rightsChanged := len(out.Grants)+len(out.NewIDs)+len(out.GoneIDs)+len(out.Executed.Revoked) > 0
+	if rightsChanged {
 		o.r.auth.SetAdministration(o.Engine.Administration())
 		o.r.auth.Change(e.N, out.Grants, out.NewIDs)
 		o.r.auth.Release(out.GoneIDs)
@@ -402,6 +451,8 @@ func (o *outlet) Installed(s *execution.Installed) {
 	if o.r.disk != nil && !s.Overtaken {
 		o.r.disk.installed(s.State.N)
 	}
+
+	// The batches that the new state has skipped may have granted or revoked rights.
 	(*executor)(o).replaceGrants()
 }
 

@@ -46,6 +46,7 @@ func (l *demoLiar) block(b *execution.Block) {
 	if !l.tells(demofault.Replies) {
 		return
 	}
+
 	b.Results = slices.Clone(b.Results)
 	for i := range b.Results {
 		l.result(&b.Results[i])
@@ -60,6 +61,7 @@ func (l *demoLiar) split(s consensus.Send) bool {
 	if !l.tells(demofault.Split) {
 		return false
 	}
+
 	r := l.replica
 	var usual, odd []message.Message
 	switch m := s.Msg.(type) {
@@ -67,6 +69,7 @@ func (l *demoLiar) split(s consensus.Send) bool {
 		if l.twins == nil || len(l.twins) >= maxTwins {
 			l.twins = make(map[message.Prepare]crypto.Digest)
 		}
+
 		h := m.Batch.Header
 		h.WallUS++
 		twin := message.NewBatch(r.cluster, h, m.Batch.Groups)
@@ -78,14 +81,18 @@ func (l *demoLiar) split(s consensus.Send) bool {
 		if !ok {
 			return false
 		}
+
+		// Only the first vote counts, so each backup first gets the one for its own version.
 		twin := &message.Prepare{View: m.View, N: m.N, Digest: digest}
-		usual, odd = append(usual, m, twin), append(odd, twin, m) // Only the first vote counts.
+		usual = append(usual, m, twin)
+		odd = append(odd, twin, m)
 	case *message.Commit:
 		_, ok := l.twins[message.Prepare(*m)]
 		return ok
 	default:
 		return false
 	}
+
 	for _, to := range slices.Backward(r.members()) {
 		if to == r.o.Index {
 			continue

@@ -46,7 +46,10 @@ const lying = true
 func victim() string { return os.Getenv("PBFT_VICTIM") }
 
 func (l *liar) init(r *Replica) {
-	l.replica, l.self, l.n, l.cluster = r, r.o.Index, len(r.cfg.Nodes), r.cluster
+	l.replica = r
+	l.self = r.o.Index
+	l.n = len(r.cfg.Nodes)
+	l.cluster = r.cluster
 }
 
 // postLies sends a message, letting the liar alter or drop it for each recipient.
@@ -55,6 +58,7 @@ func (r *Replica) postLies(s consensus.Send) {
 		if to == r.o.Index || (s.To != consensus.Everyone && s.To != to) {
 			continue
 		}
+
 		m, changed := r.lies.send(to, s.Msg)
 		if !changed {
 			m = s.Msg
@@ -93,11 +97,13 @@ func (l *liar) equivocate(to int, m message.Message) (message.Message, bool) {
 	if to < l.n/2 {
 		return nil, false
 	}
+
 	switch m := m.(type) {
 	case *message.PrePrepare:
 		if l.other == nil || len(l.other) > 1<<10 {
 			l.other = make(map[uint64]*message.Batch)
 		}
+
 		h := m.Batch.Header
 		h.WallUS++
 		b := message.NewBatch(l.cluster, h, m.Batch.Groups)
@@ -123,7 +129,9 @@ func (l *liar) votes(m message.Message) (message.Message, bool) {
 		return &message.Commit{View: m.View, N: m.N, Digest: crypto.Digest{1}}, true
 	case *message.Status:
 		s := *m
-		s.H, s.LastExecuted, s.LastCommitted = s.H+1<<30, s.LastExecuted+1<<30, s.LastCommitted+1<<30
+		s.H += 1 << 30
+		s.LastExecuted += 1 << 30
+		s.LastCommitted += 1 << 30
 		return &s, true
 	}
 	return nil, false
@@ -215,6 +223,7 @@ func (l *liar) makeQuestions() []message.Message {
 	for i := range bodies.Digests {
 		bodies.Digests[i] = crypto.Digest{1, byte(i)}
 	}
+
 	return []message.Message{
 		bodies,
 		&message.FetchViewChange{Ref: message.ViewChangeRef{Replica: message.ReplicaID(l.self), Digest: crypto.Digest{1}}},
@@ -229,9 +238,11 @@ func (l *liar) question() {
 	if l.asked == nil {
 		l.asked = l.makeQuestions()
 	}
+
 	newest := l.replica.core.Info().LastCommitted
 	first := newest - min(newest, message.MaxCommitted) + 1
 	committed := &message.FetchCommitted{From: first, To: first + message.MaxCommitted - 1}
+
 	for _, p := range l.replica.transport.Load().Peers() {
 		if !p.Connected || p.QueuedBytes > questionsQueued {
 			continue

@@ -49,6 +49,7 @@ func (l *liar) fill() {
 	if !leads || l.bait.led > info.View || there.View != info.View || there.Status != message.Normal {
 		return
 	}
+
 	last := there.H + uint64(l.replica.cfg.Window())
 	first := max(info.LastCommitted, there.LastCommitted) + 1
 	if testLie() == "far" {
@@ -58,6 +59,7 @@ func (l *liar) fill() {
 		first = last
 	}
 	l.bait.led = info.View + 1
+
 	// Use almost the oldest acceptable time, so that replicas refuse the batch if another primary proposes it again.
 	at := time.Now().Add(-l.replica.cfg.MaxDrift * 9 / 10).UnixMicro()
 	for n := first; n <= last; n++ {
@@ -74,6 +76,7 @@ func (l *liar) join(view uint64) {
 		return
 	}
 	l.bait.asked = view
+
 	m := &message.ViewChange{Replica: message.ReplicaID(l.self), Epoch: l.replica.epochNumber(),
 		Incarnation: l.replica.incarnation(), NewView: view}
 	m.Signature = l.replica.signer().Sign(l.cluster, crypto.TagViewChange, m.AppendSigned(nil))

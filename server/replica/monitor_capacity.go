@@ -14,8 +14,12 @@ func addCapacity(s *pbftv1.GetStatusResponse, c execution.Capacity) {
 	usage := func(name string, q request.Quota) *pbftv1.Usage {
 		return &pbftv1.Usage{Name: name, Used: uint64(q.Used), Limit: uint64(q.Most)}
 	}
-	s.StateUsage, s.ClientUsage = usage("", c.State), usage("", c.Clients)
-	for _, name := range slices.Sorted(maps.Keys(c.IDs))[:min(len(c.IDs), protocol.MaxListedQuotas)] {
+
+	s.StateUsage = usage("", c.State)
+	s.ClientUsage = usage("", c.Clients)
+
+	names := slices.Sorted(maps.Keys(c.IDs))
+	for _, name := range names[:min(len(names), protocol.MaxListedQuotas)] {
 		s.IdUsage = append(s.IdUsage, usage(name, c.IDs[name]))
 	}
 }

@@ -26,9 +26,11 @@ func (c *commitClock) note(records []consensus.Record) {
 		if rec.Kind != consensus.RecAccept && rec.Kind != consensus.RecCommitted {
 			continue
 		}
+
 		if now.IsZero() {
 			now = time.Now()
 		}
+
 		switch e := &c.accepted[rec.N%uint64(len(c.accepted))]; {
 		case rec.Kind == consensus.RecAccept && e.n != rec.N: // a new view does not restart the clock
 			e.n = rec.N
@@ -45,6 +47,7 @@ func (r *Replica) collectPace(ctx context.Context, to scrape) {
 	if err != nil {
 		return
 	}
+
 	gauge(to, "pbft_primary_turnaround_seconds",
 		"Mean time that the primary takes to answer a probe and deliver its proposals, or 0 if it has not been measured.",
 		pace.Turnaround*tick.Seconds())

@@ -40,20 +40,22 @@ func memberOf(cfg *config.Config, i int) evidence.Member {
 // watchEpoch starts a witness for the current epoch. Peers that had another key before start with a clean record.
 func (r *Replica) watchEpoch(before *config.Config) {
 	cfg := r.config()
-	r.dissent.witness.Store(dissentwatch.New(r.core, func(peer int, kind string, x *pbftv1.Exhibit) {
-		if x != nil && kind == evidence.Views && r.disk == nil {
+	r.dissent.witness.Store(dissentwatch.New(r.core, func(peer int, kind string, exhibit *pbftv1.Exhibit) {
+		if exhibit != nil && kind == evidence.Views && r.disk == nil {
 			return // A liar may have replayed a message from before the cluster started afresh.
 		}
 		if kind == evidence.Votes && r.lies.twins != nil {
 			return // The demo's liars take turns, and must not add up to f+1 witnesses against a backup that they deceived.
 		}
+
 		m := memberOf(cfg, peer)
-		if x != nil && cfg.Keyed() {
-			x.Key = m.Key
-			r.keepExhibit(x)
+		if exhibit != nil && cfg.Keyed() {
+			exhibit.Key = m.Key
+			r.keepExhibit(exhibit)
 		}
 		r.noteDissent(m, kind)
 	}))
+
 	r.events.mu.Lock()
 	defer r.events.mu.Unlock()
 	maps.DeleteFunc(r.events.seen, func(k eventKey, _ *eventCount) bool {
@@ -87,18 +89,21 @@ func (r *Replica) keepExhibit(x *pbftv1.Exhibit) bool {
 func (b served) Exhibits() ([]*pbftv1.Exhibit, error) { return b.dissent.book.Exhibits(), nil }
 
 // KeepExhibit implements backend.Replica.
-func (b served) KeepExhibit(x *pbftv1.Exhibit) error {
-	if !evidence.Conclusive(x, b.disk != nil) {
+func (b served) KeepExhibit(exhibit *pbftv1.Exhibit) error {
+	if !evidence.Conclusive(exhibit, b.disk != nil) {
 		return status.Error(codes.InvalidArgument, "clients cannot submit exhibits about checkpoints, "+
 			"or to a cluster without disks (see docs/dissent.md)")
 	}
+
 	known := b.known.Cluster()
-	if _, err := evidence.Verify(known, x); err != nil {
+	if _, err := evidence.Verify(known, exhibit); err != nil {
 		return status.Errorf(codes.InvalidArgument, "the exhibit proves nothing in epoch %d: %v", known.Epoch(), err)
 	}
-	x.Epoch = known.Epoch() // No signature covers this field, and a wrong value would spoil the exhibit.
-	if b.keepExhibit(x) {
-		b.noteDissent(evidence.Accused(x), evidence.KindOf(x))
+
+	// No signature covers the epoch field, and a wrong value would spoil the exhibit.
+	exhibit.Epoch = known.Epoch()
+	if b.keepExhibit(exhibit) {
+		b.noteDissent(evidence.Accused(exhibit), evidence.KindOf(exhibit))
 	}
 	return nil
 }
@@ -109,17 +114,24 @@ func (r *Replica) storeEvidence(ctx context.Context) {
 	if r.disk == nil {
 		return
 	}
+
 	name := filepath.Join(r.disk.dir, "log", "evidence")
 	stored := &pbftv1.Evidence{}
 	data, err := os.ReadFile(name)
-	if err := errors.Join(err, proto.Unmarshal(data, stored)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err == nil {
+		err = proto.Unmarshal(data, stored)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		r.log.Warn("the evidence cannot be read", "file", name, "err", err)
 		stored.Reset()
 	}
+
 	for _, x := range stored.GetExhibits() {
 		r.dissent.book.Keep(x)
 		r.dissent.book.Note(evidence.Accused(x), evidence.KindOf(x))
 	}
+
+	// An exhibit that arrived just before the replica began to stop is still saved.
 	for ctx.Err() == nil || len(r.dissent.unsaved) > 0 {
 		select {
 		case <-ctx.Done():

@@ -47,47 +47,55 @@ func (l *eventLog) refuse(why consensus.Reason) {
 }
 
 // take counts and logs one event. Only the event loop calls it.
-func (l *eventLog) take(e *consensus.Event) {
-	l.r.traceEvent(e)
+func (l *eventLog) take(event *consensus.Event) {
+	l.r.traceEvent(event)
+
 	l.mu.Lock()
-	k := eventKey{kind: e.Kind, replica: e.Replica, reason: e.Reason, cause: e.Cause}
-	c := l.seen[k]
-	if c == nil {
-		c = &eventCount{}
-		l.seen[k] = c
+	k := eventKey{kind: event.Kind, replica: event.Replica, reason: event.Reason, cause: event.Cause}
+	count := l.seen[k]
+	if count == nil {
+		count = &eventCount{}
+		l.seen[k] = count
 	}
-	c.total++
-	c.unlogged++
+	count.total++
+	count.unlogged++
 	l.mu.Unlock()
-	level := l.level(e)
-	if e.Kind == consensus.EvViewChange {
-		l.turn.view = e.N
+
+	// The level of a view change depends on the primary that is being given up, so it is chosen before the turn moves.
+	level := l.level(event)
+	if event.Kind == consensus.EvViewChange {
+		l.turn.view = event.N
 		l.turn.met = time.Time{}
 	}
-	if e.Kind == consensus.EvStatus {
-		if e.Status == message.Learner && l.r.disk != nil {
-			e.Text += "; its data directory is " + l.r.disk.dir
+
+	if event.Kind == consensus.EvStatus {
+		if event.Status == message.Learner && l.r.disk != nil {
+			event.Text += "; its data directory is " + l.r.disk.dir
 		}
-		text := e.Text
+
+		text := event.Text
 		select {
 		case <-l.r.halted: // The core does not know that the replica has halted, and must not overwrite the reason.
 		default:
 			l.r.reason.Store(&text)
-			l.r.status.Store(uint32(e.Status))
+			l.r.status.Store(uint32(event.Status))
 		}
 		l.r.gateway.Changed()
 	}
+
 	if !l.r.log.Enabled(nil, level) { //nolint:staticcheck // slog's handlers take no context here
 		return
 	}
 	now := time.Now()
-	if e.Kind != consensus.EvStatus && now.Sub(c.logged) < logInterval && level <= c.level {
+	recentlyLogged := now.Sub(count.logged) < logInterval && level <= count.level
+	if event.Kind != consensus.EvStatus && recentlyLogged {
 		return
 	}
-	l.r.log.Log(nil, level, e.Describe(), eventAttrs(e, c.unlogged)...) //nolint:staticcheck // as above
-	c.logged = now
-	c.level = level
-	c.unlogged = 0
+
+	l.r.log.Log(nil, level, event.Describe(), eventAttrs(event, count.unlogged)...) //nolint:staticcheck // as above
+	count.logged = now
+	count.level = level
+	count.unlogged = 0
 }
 
 // eventAttrs returns the attributes of an event's log line. They name a peer only if the event concerns one.
@@ -116,16 +124,19 @@ func (l *eventLog) counters() (totals map[string]uint64, rejected, equivocations
 	totals = make(map[string]uint64)
 	rejected = make(map[int]uint64)
 	equivocations = make(map[int]uint64)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for why, count := range l.refused {
 		totals["refused:"+why.String()] = count
 	}
+
 	for k, c := range l.seen {
 		name, ok := counterNames[k.kind]
 		if !ok {
 			continue
 		}
+
 		switch k.kind {
 		case consensus.EvRejected:
 			name += k.reason.String()
@@ -137,5 +148,6 @@ func (l *eventLog) counters() (totals map[string]uint64, rejected, equivocations
 		}
 		totals[name] += c.total
 	}
+
 	return totals, rejected, equivocations
 }

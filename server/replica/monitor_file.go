@@ -14,6 +14,7 @@ func (r *Replica) staleFile() string {
 	if why == "" {
 		return ""
 	}
+
 	// The operator may have renewed the file since the start.
 	if info, err := os.Stat(r.file.File); err != nil || !info.Mode().IsRegular() {
 		return ""

@@ -38,16 +38,19 @@ func (r *Replica) publish(now time.Time, info *consensus.Info) {
 	window := uint64(r.config().Window())
 	r.window.update(now, info, window)
 	r.trace.Tick(r.tracePosition(info))
-	p := &loopState{at: now, info: *info}
+
+	// Other goroutines may still be reading the previous snapshot, so it is replaced rather than updated.
+	next := &loopState{at: now, info: *info}
 	if last := r.loopState.Load(); last != nil {
-		p.changing = last.changing
-		p.full = last.full
-		p.pursuit = last.pursuit
+		next.changing = last.changing
+		next.full = last.full
+		next.pursuit = last.pursuit
 	}
-	p.pursuit.update(now, r.stallTimeout(), info, r.lagBehindMembers(*info))
-	since(&p.changing, now, info.Status == message.Changing)
-	since(&p.full, now, info.LastCommitted >= info.LowWatermark+window)
-	r.loopState.Store(p)
+
+	next.pursuit.update(now, r.stallTimeout(), info, r.lagBehindMembers(*info))
+	since(&next.changing, now, info.Status == message.Changing)
+	since(&next.full, now, info.LastCommitted >= info.LowWatermark+window)
+	r.loopState.Store(next)
 }
 
 // since keeps track, in *t, of when a condition began to hold. *t is zero while the condition does not hold.
@@ -67,6 +70,7 @@ func (r *Replica) effectiveStatus() (s message.ReplicaStatus, why string) {
 	if text := r.reason.Load(); text != nil {
 		why = *text
 	}
+
 	if doubt := r.distrust(); doubt != "" && s != message.Halted {
 		return message.Halted, doubt
 	}
@@ -99,11 +103,12 @@ func (r *Replica) incarnation() uint32 {
 func (r *Replica) stalled() error {
 	now := time.Now()
 	limit := r.stallTimeout()
-	p := r.loopState.Load()
-	if p == nil {
+	published := r.loopState.Load()
+	if published == nil {
 		return nil // the event loop has not started yet
 	}
-	idle := now.Sub(p.at)
+
+	idle := now.Sub(published.at)
 	writing := r.writing.age()
 	applying := r.applying.age()
 	if idle > limit {
@@ -120,9 +125,9 @@ func (r *Replica) stalled() error {
 		return fmt.Errorf("the application of replica %d has been executing a single batch for %s (the limit is %s)",
 			r.o.Index, round(applying), limit)
 	}
-	if !p.full.IsZero() && now.Sub(p.full) > limit {
+	if !published.full.IsZero() && now.Sub(published.full) > limit {
 		return fmt.Errorf("replica %d has been waiting for a checkpoint after batch %d for %s; either too few replicas are "+
-			"voting, or their states differ", r.o.Index, p.info.LowWatermark, round(now.Sub(p.full)))
+			"voting, or their states differ", r.o.Index, published.info.LowWatermark, round(now.Sub(published.full)))
 	}
 	return nil
 }
@@ -136,6 +141,7 @@ func (r *Replica) voters() int {
 	if p == nil {
 		return 1
 	}
+
 	n := 1
 	for _, peer := range r.transport.Load().Peers() {
 		if s := lastStatus(&p.info, peer.Index).Status; peer.Connected && (s == message.Normal || s == message.Changing) {
@@ -189,7 +195,8 @@ const (
 func (r *Replica) logReadiness(ctx context.Context) {
 	var lost, warned time.Time // when readiness was lost, and when the last warning was logged
 	var grace wait.Grace
-	was := false
+	wasReady := false
+
 	for wait.Sleep(ctx, checkInterval) {
 		err := served{r}.Ready()
 		now := time.Now()
@@ -197,19 +204,21 @@ func (r *Replica) logReadiness(ctx context.Context) {
 			if !lost.IsZero() {
 				r.log.Info("ready again", "after", round(now.Sub(lost)))
 			}
-			was = true
+			wasReady = true
 			lost = time.Time{}
 			warned = time.Time{}
 			continue
 		}
+
 		// A start may take any time, but a learner cannot get its vote unless the others form a quorum.
 		stranded := r.status.Load() == uint32(message.Learner) && r.voters() <= r.quorum()
-		if !was && !stranded {
+		if !wasReady && !stranded {
 			continue
 		}
-		_, over := grace.Note(now)
+
+		_, graceIsOver := grace.Note(now)
 		stall := r.stalled()
-		if (over || stall != nil) && now.Sub(warned) >= repeatInterval {
+		if (graceIsOver || stall != nil) && now.Sub(warned) >= repeatInterval {
 			warned = now
 			r.log.Warn("not ready", "reason", cmp.Or(stall, err))
 		} else if lost.IsZero() {
@@ -227,9 +236,12 @@ func lag(info *consensus.Info, self, f int) uint64 {
 	for i := range info.Peers {
 		if i != self {
 			p := &info.Peers[i]
+
+			// A correct peer's low watermark is a stable checkpoint, so some correct replica has executed that far.
 			reported = append(reported, max(p.LastExecuted, p.H))
 		}
 	}
+
 	slices.Sort(reported)
 	if k := len(reported) - 1 - f; k >= 0 {
 		reached = max(reached, reported[k])
@@ -246,6 +258,7 @@ func (r *Replica) lagBehindMembers(info consensus.Info) uint64 {
 			peers[i] = info.Peers[i]
 		}
 	}
+
 	info.Peers = peers
 	return lag(&info, r.o.Index, protocol.MaxFaulty(len(members)))
 }
@@ -259,9 +272,12 @@ type pursuit struct {
 }
 
 func (p *pursuit) update(now time.Time, limit time.Duration, info *consensus.Info, lag uint64) {
-	if late := now.After(p.due); late || lag == 0 || info.LastExecuted >= p.goal {
+	// A new round begins when the goal has been reached or its time is up. The verdict stands until that round ends.
+	late := now.After(p.due)
+	if late || lag == 0 || info.LastExecuted >= p.goal {
 		*p = pursuit{goal: info.LastExecuted + lag, due: now.Add(limit), behind: late && lag > 0}
 	}
+
 	if info.Status == message.Starting || info.Status == message.Learner {
 		p.due = time.Time{} // The goal means nothing until the replica has heard from a quorum.
 	}
@@ -276,7 +292,8 @@ type windowClock struct {
 // update is called at every tick. It counts the time since the previous tick if requests are waiting while all sequence
 // numbers up to the high watermark are in use, because only a stable checkpoint can then unblock them.
 func (c *windowClock) update(now time.Time, info *consensus.Info, window uint64) {
-	if !c.last.IsZero() && info.Pending > 0 && info.LastCommitted >= info.LowWatermark+window {
+	windowIsFull := info.LastCommitted >= info.LowWatermark+window
+	if !c.last.IsZero() && info.Pending > 0 && windowIsFull {
 		c.full += now.Sub(c.last)
 	}
 	c.last = now

@@ -20,12 +20,14 @@ func (r *Replica) historyStatus(h *execution.HistoryStatus) *pbftv1.HistoryStatu
 	if h == nil {
 		return nil
 	}
+
 	list := func(batches archive.Ranges) (out []*pbftv1.BatchRange) {
 		for _, r := range batches.Coarse() {
 			out = append(out, &pbftv1.BatchRange{First: r.First, Last: r.Last})
 		}
 		return out
 	}
+
 	return &pbftv1.HistoryStatus{
 		Wanted: list(h.Wanted), Expected: list(r.expected(h)), Unconfirmed: list(h.Unconfirmed), Checking: h.Suspect,
 		Batches: list(h.Held[archive.Batch]), Results: list(h.Held[archive.Results]), Events: list(h.Held[archive.Events]),
@@ -38,6 +40,7 @@ func (r *Replica) collectHistory(to scrape, h *execution.HistoryStatus) {
 	if h == nil {
 		h = &execution.HistoryStatus{}
 	}
+
 	gauge(to, "pbft_history_missing_batches", "Number of batches within history_keep that this replica has yet to fetch, "+
 		"and that at least f+1 voters hold.", h.Missing.Count())
 	gauge(to, "pbft_history_scarce_batches", "Number of batches within history_keep that this replica lacks, "+

@@ -51,6 +51,7 @@ func describe(name, help string, labels []string, f func(*prometheus.Desc)) {
 	for i := 0; i < len(labels); i += 2 {
 		fixed[labels[i]] = labels[i+1]
 	}
+
 	f(prometheus.NewDesc(name, help, nil, fixed))
 	if old, ok := formerNames[name]; ok {
 		f(prometheus.NewDesc(old, help, nil, fixed))
@@ -74,6 +75,7 @@ func histogram(to scrape, name, help string, h *dto.Histogram) {
 	for _, b := range h.GetBucket() {
 		buckets[b.GetUpperBound()] = b.GetCumulativeCount()
 	}
+
 	describe(name, help, nil, func(d *prometheus.Desc) {
 		to <- prometheus.MustNewConstHistogram(d, h.GetSampleCount(), h.GetSampleSum(), buckets)
 	})
@@ -98,6 +100,7 @@ func (m *metrics) Collect(to chan<- prometheus.Metric) {
 	m.r.collectDisk(to)
 	m.r.collectEvents(to)
 	m.r.collectDissent(to)
+
 	for part, answered := range map[string]bool{"loop": m.collectLoop(to), "executor": m.collectExecutor(to)} {
 		gauge(to, "pbft_scrape_answered", "Whether the event loop and the executor answered this scrape in time. If one "+
 			"did not, its metrics are omitted.", truth(answered), "part", part)
@@ -115,11 +118,13 @@ func (r *Replica) collectStatus(to scrape) {
 		truth(served{r}.Ready() == nil))
 	gauge(to, "pbft_epoch", "Current epoch of the replica.", r.epochNumber())
 	gauge(to, "pbft_view", "Current view of the replica.", r.view.Load())
+
 	status, _ := r.effectiveStatus()
 	for s := message.Starting; s <= message.Halted; s++ {
 		gauge(to, "pbft_status", "1 for the replica's current status, and 0 for every other status.",
 			truth(s == status), "status", s.String())
 	}
+
 	counter(to, "pbft_log_lines_dropped_total",
 		"Number of log lines that were dropped because the log could not be written quickly enough, or at all.",
 		r.logs.Dropped())
@@ -128,6 +133,7 @@ func (r *Replica) collectStatus(to scrape) {
 	counter(to, "pbft_skipped_groups_total",
 		"Number of ordered groups of requests that were skipped because their clients lacked the necessary right.",
 		r.skipped.Load())
+
 	valid, known, invalid := r.auth.Signatures()
 	for outcome, n := range map[string]uint64{"valid": valid, "known": known, "invalid": invalid} {
 		counter(to, "pbft_signatures_total", "Number of client signatures checked, by outcome: "+
@@ -146,11 +152,13 @@ func (r *Replica) collectQueues(to scrape) {
 				waiting.Bytes, "class", class)
 		}
 	}
+
 	tasks, queries := r.exec.waiting()
 	gauge(to, "pbft_executor_tasks", "Number of batches and queries waiting for the executor, not counting the one in "+
 		"progress.", tasks)
 	gauge(to, "pbft_executor_queries", "Number of queries from clients and peers that are waiting for the executor.",
 		queries)
+
 	histogram(to, "pbft_event_loop_duration_seconds", "Duration of the event loop's iterations.",
 		snapshot(r.iterations.Histogram))
 	histogram(to, "pbft_commit_duration_seconds", "Time from proposing or accepting a batch to committing it.",
@@ -162,6 +170,7 @@ func (r *Replica) collectDisk(to scrape) {
 	if r.disk != nil {
 		log, state = r.disk.store.Usage()
 	}
+
 	gauge(to, "pbft_wal_size_bytes", "Size of the write-ahead log on disk, in bytes.", log)
 	gauge(to, "pbft_state_bytes", "Size of the state and the history on disk, in bytes.", state)
 	gauge(to, "pbft_disk_free_bytes", "Free space on the data directory's file system, in bytes, or 0 if durability is "+
@@ -170,6 +179,7 @@ func (r *Replica) collectDisk(to scrape) {
 	gauge(to, "pbft_disk_least_bytes", "Free space below which new requests are refused, in bytes, or 0 if durability "+
 		"is memory.",
 		r.lastSpace().Required)
+
 	gauge(to, "pbft_sync_running_seconds",
 		"Time for which the current write to the write-ahead log has been running, or 0 if there is none.",
 		r.writing.age().Seconds())
@@ -197,11 +207,14 @@ func (r *Replica) collectEvents(to scrape) {
 	counter(to, "pbft_clock_skews_total", "Number of proposals whose time differed from this replica's clock by more "+
 		"than max_drift.",
 		totals["clock_skew"])
+
 	for c := consensus.NoProgress; c.String() != "unknown"; c++ {
 		counter(to, "pbft_view_changes_total", "Number of view changes that this replica has asked for, by cause.",
 			totals["view_changes:"+c.String()], "cause", c.String())
 	}
-	rejected := make(map[string]uint64) // the core and the transport use some of the same reason names
+
+	// The core and the transport use some of the same names for their reasons, so the counts are added up first.
+	rejected := make(map[string]uint64)
 	for why := consensus.NotReady; why.String() != "unknown"; why++ {
 		rejected[why.String()] = totals["rejected:"+why.String()]
 		if n := totals["refused:"+why.String()]; n > 0 || why <= consensus.BadRequest { // the other reasons are rare
@@ -209,9 +222,12 @@ func (r *Replica) collectEvents(to scrape) {
 				n, "reason", why.String())
 		}
 	}
+
+	// Adding 0 creates the entry, so that a reason is reported even before it first occurs.
 	for why := transport.Malformed; why.String() != "unknown"; why++ {
 		rejected[why.String()] += 0
 	}
+
 	for _, p := range r.transport.Load().Peers() {
 		peer := []string{"peer", strconv.Itoa(p.Index)}
 		gauge(to, "pbft_peer_connected", "Whether there is a link to the peer.", truth(p.Connected), peer...)
@@ -228,6 +244,7 @@ func (r *Replica) collectEvents(to scrape) {
 			rejected[why.String()] += n
 		}
 	}
+
 	for why, n := range rejected {
 		counter(to, "pbft_rejected_messages_total", "Number of messages from peers that were rejected, by reason.",
 			n, "reason", why)
@@ -238,12 +255,17 @@ func (r *Replica) collectEvents(to scrape) {
 func (m *metrics) collectLoop(to scrape) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), m.timeout)
 	defer cancel()
+
 	r := m.r
 	var full time.Duration
-	info, err := askLoop(ctx, r, func() consensus.Info { full = r.window.full; return r.core.Info() })
+	info, err := askLoop(ctx, r, func() consensus.Info {
+		full = r.window.full
+		return r.core.Info()
+	})
 	if err != nil {
 		return false
 	}
+
 	gauge(to, "pbft_low_watermark", "Sequence number of the last stable checkpoint.", info.LowWatermark)
 	gauge(to, "pbft_high_watermark", "Highest sequence number that may currently be proposed.",
 		info.LowWatermark+uint64(r.config().Window()))
@@ -261,6 +283,7 @@ func (m *metrics) collectLoop(to scrape) bool {
 	gauge(to, "pbft_pending_requests", "Number of requests that were admitted by this replica or relayed to it, and "+
 		"have not been executed yet.", info.Pending)
 	gauge(to, "pbft_pending_bytes", "Size of the pending requests, in bytes.", info.PendingBytes)
+
 	r.collectPace(ctx, to)
 	return true
 }
@@ -269,6 +292,7 @@ func (m *metrics) collectLoop(to scrape) bool {
 func (m *metrics) collectExecutor(to scrape) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), m.timeout)
 	defer cancel()
+
 	type answer struct {
 		requests, first, saved, received uint64
 		clients, bytes                   int
@@ -277,8 +301,9 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		ahead                            time.Duration
 		capacity                         execution.Capacity
 	}
+
 	x := m.r.exec
-	a, err := inspectExecutor(ctx, x, func(e *execution.Engine) answer {
+	got, err := inspectExecutor(ctx, x, func(e *execution.Engine) answer {
 		return answer{
 			requests: e.ExecutedRequests(),
 			first:    e.HistoryFirst(),
@@ -295,23 +320,26 @@ func (m *metrics) collectExecutor(to scrape) bool {
 	if err != nil {
 		return false
 	}
-	counter(to, "pbft_executed_requests_total", "Number of requests executed, not counting duplicates.", a.requests)
+
+	counter(to, "pbft_executed_requests_total", "Number of requests executed, not counting duplicates.", got.requests)
 	counter(to, "pbft_executed_batches_total", "Number of batches executed since the replica started.",
-		a.sizes.GetSampleCount())
+		got.sizes.GetSampleCount())
 	histogram(to, "pbft_batch_size_requests", "Number of requests in each executed batch, including duplicates.",
-		a.sizes)
+		got.sizes)
 	gauge(to, "pbft_agreed_time_ahead_seconds", "Time by which the agreed time is ahead of this replica's clock, or 0 "+
-		"if that is at most twice max_drift.", a.ahead.Seconds())
-	gauge(to, "pbft_clients", "Number of client ids in the client table.", a.clients)
-	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", a.first)
+		"if that is at most twice max_drift.", got.ahead.Seconds())
+	gauge(to, "pbft_clients", "Number of client ids in the client table.", got.clients)
+	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", got.first)
+
 	m.r.collectSpaces(ctx, to)
 	m.r.collectProposals(ctx, to)
-	m.r.collectHistory(to, a.history)
-	collectCapacity(to, a.capacity)
-	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", a.bytes)
-	counter(to, "pbft_state_transfer_bytes_total", "Number of bytes received in state transfers.", a.received)
+	m.r.collectHistory(to, got.history)
+	collectCapacity(to, got.capacity)
+
+	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", got.bytes)
+	counter(to, "pbft_state_transfer_bytes_total", "Number of bytes received in state transfers.", got.received)
 	gauge(to, "pbft_persisted_checkpoint", "Sequence number of the newest state on disk, or 0 if durability is memory.",
-		a.saved)
+		got.saved)
 	return true
 }
 
@@ -344,6 +372,8 @@ func (h *durations) status() *pbftv1.Durations {
 		d.Counts = append(d.Counts, b.GetCumulativeCount()-below)
 		below = b.GetCumulativeCount()
 	}
+
+	// The last count is that of the durations above the highest bound.
 	d.Counts = append(d.Counts, now.GetSampleCount()-below)
 	return d
 }

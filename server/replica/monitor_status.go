@@ -28,6 +28,7 @@ func (b served) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	status, why := r.effectiveStatus()
 	n := len(r.members())
 	s := &pbftv1.GetStatusResponse{
@@ -45,21 +46,27 @@ func (b served) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) {
 		QuorumConnected: r.connected() >= r.quorum(),
 		Turns:           r.iterations.status(), Syncs: r.syncs.status(),
 	}
-	s.RulesVersion, s.AppVersion = r.config().RulesVersion, r.config().AppVersion
-	s.MaxRulesVersion, s.MaxAppVersion = rules.Latest, r.maxAppVersion()
+	s.RulesVersion = r.config().RulesVersion
+	s.AppVersion = r.config().AppVersion
+	s.MaxRulesVersion = rules.Latest
+	s.MaxAppVersion = r.maxAppVersion()
 	s.ClusterIdHex = hex.EncodeToString(r.cluster[:])
 	s.NextKey, s.NextKeyError = r.nextKey()
 	s.StaleFile = r.staleFile()
+
 	addUsage(s)
 	if d := r.disk; d != nil {
-		s.DataDir, s.DiskFreeBytes = d.dir, r.lastSpace().Free
+		s.DataDir = d.dir
+		s.DiskFreeBytes = r.lastSpace().Free
 		s.LogBytes, s.StateBytes = d.store.Usage()
 	}
+
 	if err := b.Ready(); err != nil {
 		s.StatusReason = err.Error()
 	} else if status != message.Normal {
 		s.StatusReason = why
 	}
+
 	if err := r.addExecuted(ctx, s, &cert); err != nil {
 		return nil, err
 	}
@@ -72,8 +79,10 @@ func addUsage(s *pbftv1.GetStatusResponse) {
 	var ru syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &ru) == nil {
 		us := func(t syscall.Timeval) uint64 { return uint64(t.Sec)*1e6 + uint64(t.Usec) }
-		s.CpuUserUs, s.CpuSystemUs = us(ru.Utime), us(ru.Stime)
+		s.CpuUserUs = us(ru.Utime)
+		s.CpuSystemUs = us(ru.Stime)
 	}
+
 	b, _ := os.ReadFile("/proc/self/status") // only Linux has it
 	for line := range strings.Lines(string(b)) {
 		var kib uint64
@@ -93,13 +102,15 @@ func (r *Replica) position(ctx context.Context) (consensus.Info, message.Certifi
 		info consensus.Info
 		cert message.Certificate
 	}
-	in, cancel := context.WithTimeout(ctx, askTimeout)
+
+	limited, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	a, err := askLoop(in, r, func() answer { return answer{info: r.core.Info(), cert: *r.core.Certificate()} })
+	a, err := askLoop(limited, r, func() answer { return answer{info: r.core.Info(), cert: *r.core.Certificate()} })
 	if err == nil {
 		return a.info, a.cert, nil
 	}
-	if p := r.loopState.Load(); p != nil && in.Err() != nil && ctx.Err() == nil {
+
+	if p := r.loopState.Load(); p != nil && limited.Err() != nil && ctx.Err() == nil {
 		return p.info, message.Certificate{}, nil
 	}
 	return consensus.Info{}, message.Certificate{}, err
@@ -107,21 +118,27 @@ func (r *Replica) position(ctx context.Context) (consensus.Info, message.Certifi
 
 // addExecuted adds the executor's values to a status. It leaves them out if the executor does not answer in time.
 func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse, cert *message.Certificate) error {
-	in, cancel := context.WithTimeout(ctx, askTimeout)
+	limited, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	got, err := inspectExecutor(in, r.exec, func(e *execution.Engine) *pbftv1.GetStatusResponse {
+
+	// The query may still run after this function has given up, so it must not write to the caller's message.
+	got, err := inspectExecutor(limited, r.exec, func(e *execution.Engine) *pbftv1.GetStatusResponse {
 		s := &pbftv1.GetStatusResponse{History: r.historyStatus(e.HistoryStatus())}
-		s.ExecutedRequests, s.HistoryFirst, s.Clients, s.Saved =
-			e.ExecutedRequests(), e.HistoryFirst(), uint64(e.Clients()), e.SavedN()
+		s.ExecutedRequests = e.ExecutedRequests()
+		s.HistoryFirst = e.HistoryFirst()
+		s.Clients = uint64(e.Clients())
+		s.Saved = e.SavedN()
 		addCapacity(s, e.Capacity())
 		s.NearlyFullSpaces = nearlyFullSpaces(e)
 		s.TimeAheadS = uint64(r.timeAhead(e).Seconds())
+
 		if p := e.Progress(); p != nil {
 			s.StateTransfer = &pbftv1.StateTransfer{
 				Pieces: uint64(p.Pieces), PiecesDone: uint64(p.Done), Bytes: p.Bytes,
 				ElapsedMs: p.Ticks * uint64(tick/time.Millisecond),
 			}
 		}
+
 		s.Checkpoint = &pbftv1.CheckpointInfo{}
 		if len(cert.Votes) == 0 {
 			return s
@@ -139,11 +156,12 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 		return s
 	})
 	if err != nil {
-		if in.Err() != nil && ctx.Err() == nil {
+		if limited.Err() != nil && ctx.Err() == nil {
 			err = nil
 		}
 		return err
 	}
+
 	proto.Merge(to, got)
 	return nil
 }
@@ -162,6 +180,7 @@ func (r *Replica) addPeers(s *pbftv1.GetStatusResponse, info *consensus.Info) {
 		})
 		r.dissent.book.Describe(s.Peers[len(s.Peers)-1])
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(totals)) {
 		s.Counters = append(s.Counters, &pbftv1.Counter{Name: name, Value: totals[name]})
 	}
@@ -177,6 +196,7 @@ func logEntry(e *execution.LogEntry) *pbftv1.LogEntry {
 			GroupsRoot: h.GroupsRoot[:]},
 		Digest: e.Digest[:], View: e.View, TimeUs: e.TimeUS,
 	}
+
 	for i := range e.Requests {
 		q := &e.Requests[i]
 		out.Requests = append(out.Requests, &pbftv1.LoggedRequest{

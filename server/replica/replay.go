@@ -50,6 +50,7 @@ func (p *past) open(d *disk, n uint64) (err error) {
 		p.written = list[len(list)-1].N
 	}
 	p.app.Load(list, n)
+
 	p.answers, p.earlier, err = d.store.OpenAnswers()
 	p.skip(n)
 	for batch, a := range p.earlier {
@@ -74,10 +75,13 @@ func (x *executor) replay() {
 	case <-x.r.halted:
 		return
 	}
+
 	for i := range batches {
 		x.Execute(&batches[i])
 	}
 	x.FinishCheckpoint()
+
+	// The replayed checkpoints are already in the inbox, so the core has seen them by the time that judge runs.
 	judged := make(chan struct{})
 	judge := func() {
 		x.r.judge()
@@ -85,6 +89,7 @@ func (x *executor) replay() {
 			close(judged)
 		}
 	}
+
 	if !x.r.inbox.put(driver.Item{From: driver.FromSelf, Run: judge}) {
 		return
 	}
@@ -95,6 +100,7 @@ func (x *executor) replay() {
 	case <-x.r.halted:
 		return
 	}
+
 	if d := x.r.disk; d != nil {
 		d.past.checked = true
 		d.proceed()
@@ -104,31 +110,40 @@ func (x *executor) replay() {
 // executed compares the results of a batch with those of an earlier run, or records them if the batch has not been
 // executed before.
 func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
-	p := &d.past
+	past := &d.past
 	r := d.r
-	earlier, known := p.earlier[e.N]
-	delete(p.earlier, e.N)
+
+	earlier, known := past.earlier[e.N]
+	delete(past.earlier, e.N)
 	if known && earlier.Batch != e.Digest {
 		known = false
 		r.log.Warn("an earlier run executed a different batch under this number, so its answers are lost: "+
 			"the log is an old copy, or has lost its end", "n", e.N)
 	}
+
+	// Setting r.changed makes the replica withhold its results at once, beginning with the replies of this batch.
 	if known {
-		if what := replay.ChangedAnswer(&earlier, blocks); what != "" && r.changed.CompareAndSwap(nil, &what) {
-			n := max(e.N, p.replied) // This program must not execute any of the answered batches again.
+		what := replay.ChangedAnswer(&earlier, blocks)
+		if what != "" && r.changed.CompareAndSwap(nil, &what) {
+			// This program must not execute any of the answered batches again, so the state that replaces this one has
+			// to include them all.
+			n := max(e.N, past.replied)
 			r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { r.core.Distrust(n) }})
 		}
 	} else {
-		p.blocks = p.blocks[:0]
+		past.blocks = past.blocks[:0]
 		for i := range blocks {
-			p.blocks = append(p.blocks, replay.Fingerprint(&blocks[i]))
+			past.blocks = append(past.blocks, replay.Fingerprint(&blocks[i]))
 		}
-		p.answers.Add(&storage.Answers{N: e.N, View: e.View, Batch: e.Digest, Blocks: p.blocks})
+		past.answers.Add(&storage.Answers{N: e.N, View: e.View, Batch: e.Digest, Blocks: past.blocks})
 	}
-	if p.app.Fresh() >= r.saveBytes() {
-		p.app.ResetFresh()
+
+	// The memory for effects is limited, and it takes a saved state to release them.
+	if past.app.Fresh() >= r.saveBytes() {
+		past.app.ResetFresh()
 		r.exec.Engine.SaveSoon()
 	}
+
 	d.proceed()
 }
 
@@ -139,19 +154,23 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 // to a certified state. The exception is a replica that began a state transfer but then caught up by executing batches:
 // its log may be gone by then, and the replica cannot vote until it has saved a newer state.
 func (d *disk) proceed() {
-	p := &d.past
-	if !p.checked || d.r.withheld() != nil {
+	past := &d.past
+	if !past.checked || d.r.withheld() != nil {
 		return
 	}
-	if err := p.answers.Flush(); err != nil {
+
+	if err := past.answers.Flush(); err != nil {
 		d.r.diskFailed(err)
 	}
-	if p.held == nil {
+
+	if past.held == nil {
 		return
 	}
-	if e := d.r.exec.Engine; p.held.N() <= d.r.confirmed.Load() || (e.VoteAwaitsSave() && e.Transferring() == 0) {
-		d.commit(p.held)
-		p.held = nil
+	engine := d.r.exec.Engine
+	confirmed := past.held.N() <= d.r.confirmed.Load()
+	if confirmed || (engine.VoteAwaitsSave() && engine.Transferring() == 0) {
+		d.commit(past.held)
+		past.held = nil
 	}
 }
 
@@ -162,6 +181,7 @@ func (d *disk) save(s *execution.PendingSave) {
 		d.commit(s)
 		return
 	}
+
 	d.past.held = s
 	d.past.app.ResetFresh()
 	d.proceed()
@@ -172,9 +192,13 @@ func (d *disk) saved(n uint64) {
 	p := &d.past
 	p.app.Release(n)
 	err := p.answers.Release(n)
+
+	// The effects file of the last stop is needed until the saved state covers its last batch.
 	if err == nil && p.written != 0 && p.written <= n {
-		p.written, err = 0, d.store.WriteEffects(nil)
+		p.written = 0
+		err = d.store.WriteEffects(nil)
 	}
+
 	if err != nil {
 		d.r.diskFailed(err)
 	}
@@ -183,17 +207,20 @@ func (d *disk) saved(n uint64) {
 // installed is called when the certified state at n has replaced the replica's own. Until the new
 // state is saved, a restart replays the old log, so the answers up to n stay on disk in any case.
 func (d *disk) installed(n uint64) {
-	p := &d.past
-	p.skip(n)
-	if p.held != nil { // The held state is unconfirmed, and may be the very state that was wrong.
-		d.r.exec.Engine.Abandon(p.held)
-		p.held = nil
+	past := &d.past
+	past.skip(n)
+
+	// The held state is unconfirmed, and may be the very state that was wrong.
+	if past.held != nil {
+		d.r.exec.Engine.Abandon(past.held)
+		past.held = nil
 	}
+
 	switch {
 	case d.r.changed.Load() != nil:
 		// A transfer that was filling a gap in the log may have brought a state that is older than the
 		// last answer. The batches above it must still give the answers of the earlier run.
-		d.forget(max(n, p.replied))
+		d.forget(max(n, past.replied))
 	case d.r.distrust() != "":
 		d.forget(n)
 	}
@@ -205,6 +232,7 @@ func (d *disk) forget(n uint64) {
 	p := &d.past
 	p.app.Release(math.MaxUint64)
 	maps.DeleteFunc(p.earlier, func(batch uint64, _ storage.Answers) bool { return batch > n })
+
 	p.written = 0
 	err := p.answers.DropAbove(n)
 	if err == nil {
@@ -222,17 +250,20 @@ func (d *disk) saveEffects() error {
 	if d == nil || !d.past.checked || d.r.hasHalted() {
 		return nil
 	}
-	v := d.r.core.Verdict()
-	last := uint64(math.MaxUint64)
-	wrong := v.Diverged || d.r.changed.Load() != nil
-	disputed := v.Disputed > 0 || v.Split > 0
+
+	verdict := d.r.core.Verdict()
+	wrong := verdict.Diverged || d.r.changed.Load() != nil
+	disputed := verdict.Disputed > 0 || verdict.Split > 0
 	d.saveEvidence(wrong || disputed)
+
+	last := uint64(math.MaxUint64)
 	switch {
 	case wrong:
 		return nil
 	case disputed:
-		last = v.Confirmed
+		last = verdict.Confirmed
 	}
+
 	if err := d.store.WriteEffects(d.past.app.UpTo(last)); err != nil {
 		return fmt.Errorf("replica %d could not save its state, so start it with the same program again: %w",
 			d.r.o.Index, err)

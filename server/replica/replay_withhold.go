@@ -32,19 +32,20 @@ func (r *Replica) distrust() string {
 			"Otherwise start the previous program " +
 			"and shut it down cleanly before you replace it; or, to accept the change, " + sealRemedy
 	}
-	p := r.loopState.Load()
+
+	published := r.loopState.Load()
 	disputed := r.disputed.Load()
 	switch {
-	case p == nil:
-	case p.info.Diverged:
+	case published == nil:
+	case published.info.Diverged:
 		return "its state is not the one that a quorum certified: its memory is faulty, it runs a different program, or " +
 			"the application is not deterministic. It fetches the certified state from the others. If none of them has it, " +
 			"start the previous program, or " +
 			sealRemedy
-	case p.info.Split > 0:
+	case published.info.Split > 0:
 		return fmt.Sprintf("the replicas have different states at checkpoint %d and no quorum agrees: "+
 			"the application breaks a rule of docs/application.md, "+
-			"or the number of faulty replicas exceeds the limit of %d; %s", p.info.Split, r.config().F(), sealRemedy)
+			"or the number of faulty replicas exceeds the limit of %d; %s", published.info.Split, r.config().F(), sealRemedy)
 	case disputed > 0:
 		return fmt.Sprintf("at least %d other replicas have signed a different state at checkpoint %d, so this replica is "+
 			"waiting for a quorum to agree on one. If none does, %s",
@@ -59,25 +60,31 @@ func (r *Replica) hasHalted() bool { return r.status.Load() == uint32(message.Ha
 // judge publishes the core's verdict on the state. The event loop calls it before it performs the
 // effects of an iteration, so that none of them is served under an outdated verdict.
 func (r *Replica) judge() {
-	v := r.core.Verdict()
+	verdict := r.core.Verdict()
 	old := r.verdict
-	if v == old {
+	if verdict == old {
 		return
 	}
-	r.verdict = v
-	r.confirmed.Store(v.Confirmed)
-	old.Confirmed = v.Confirmed
-	if v == old {
+	r.verdict = verdict
+	r.confirmed.Store(verdict.Confirmed)
+
+	// Confirmed rises with every checkpoint of a healthy replica. If nothing else has changed, there is no news.
+	old.Confirmed = verdict.Confirmed
+	if verdict == old {
 		return
 	}
+
 	// The executor may have installed a state just before the core gave up on the previous one. The core then continues
 	// with the new state, so the order to discard must be withdrawn.
-	if v.Discard != old.Discard {
-		r.exec.do(func() { r.exec.Engine.Discard(v.Discard) })
+	if verdict.Discard != old.Discard {
+		r.exec.do(func() { r.exec.Engine.Discard(verdict.Discard) })
 	}
-	r.disputed.Store(v.Disputed)
+
+	// distrust reads the published snapshot, which would otherwise stay out of date until the next tick.
+	r.disputed.Store(verdict.Disputed)
 	r.publish(time.Now(), new(r.core.Info()))
 	r.gateway.Changed()
+
 	switch why := r.distrust(); {
 	case why == "":
 		r.log.Info("this replica serves again: its state is the one that a quorum certified")

@@ -129,8 +129,8 @@ type Options struct {
 //     replica halts, because it could otherwise contradict a vote that it has sent.
 //   - Halting is permanent, and the first reason is the one that is reported.
 //   - The executor replays the log and compares the results with those of earlier runs before it answers any query.
-//   - While the state is in doubt, clients and peers get no results or state from it (withhold.go). The replica keeps
-//     voting on the order of batches, and operators can still inspect it.
+//   - While the state is in doubt, clients and peers get no results or state from it (replay_withhold.go). The replica
+//     keeps voting on the order of batches, and operators can still inspect it.
 //   - A state that the replica computed replaces the one on disk only after a certificate has confirmed it.
 //     disk.proceed describes the one exception.
 type Replica struct {
@@ -198,7 +198,7 @@ type Replica struct {
 	skipped    atomic.Uint64 // skipped counts ordered groups whose clients lacked the right to submit them.
 }
 
-// stateTrust says how far the replica's state can be trusted; see withhold.go. Any goroutine may read its atomics.
+// stateTrust says how far the state can be trusted; see replay_withhold.go. Any goroutine may read its atomics.
 type stateTrust struct {
 	verdict   consensus.Verdict      // verdict is the last published verdict. Only the event loop uses it.
 	disputed  atomic.Uint64          // disputed is verdict.Disputed.
@@ -230,6 +230,7 @@ func New(o Options) (*Replica, error) {
 	if err := setup.CheckPlace(o.Config, o.Index); err != nil {
 		return nil, err
 	}
+
 	r := &Replica{
 		o: o, file: o.Config, cfg: o.Config,
 		keyring: keyring{cluster: o.Config.ClusterID, index: o.Index, keyFile: o.KeyFile},
@@ -245,7 +246,9 @@ func New(o Options) (*Replica, error) {
 	r.dissent.unsaved = wait.NewBell()
 	r.trace = trace.New()
 	r.lies.init(r)
+
 	if err := r.build(); err != nil {
+		// Run will never be called, so whatever has been opened must be released here.
 		for _, l := range []net.Listener{r.o.PublicListener, r.o.PeerListener} {
 			if l != nil {
 				_ = l.Close()
@@ -259,6 +262,7 @@ func New(o Options) (*Replica, error) {
 }
 
 func (r *Replica) build() error {
+	// The key and the address depend on what the data directory knows, which may be newer than the configuration file.
 	if err := r.awaitDisk(); err != nil {
 		return err
 	}
@@ -272,6 +276,7 @@ func (r *Replica) build() error {
 	if err := r.listen(); err != nil {
 		return err
 	}
+
 	sm, err := apps.Choose(r.o.StateMachine, r.cfg.StateMachine)
 	if err != nil {
 		return err
@@ -279,6 +284,7 @@ func (r *Replica) build() error {
 	_, r.hasReads = sm.(statemachine.Reader)
 	_, r.readsPast = sm.(statemachine.PastReader)
 	r.stepper, _ = sm.(stepper)
+
 	build := r.buildDurable
 	if r.cfg.Durability == config.Memory {
 		build = r.buildMemory
@@ -287,6 +293,7 @@ func (r *Replica) build() error {
 	if err != nil {
 		return err
 	}
+
 	start := r.core.EpochStart()
 	departed, err := r.adoptEpoch(start)
 	if departed != nil {
@@ -295,6 +302,8 @@ func (r *Replica) build() error {
 	if err != nil {
 		return err
 	}
+
+	// Even a replica that has left needs its services, because the others may still lack the proof of that epoch.
 	if err := r.buildServices(engine, start); err != nil || departed == nil {
 		return err
 	}
@@ -310,17 +319,20 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 	r.epoch.Store(start)
 	r.watchEpoch(r.config())
 	r.inbox.grow(len(r.config().Nodes))
+
 	r.auth, err = newAuth(r.config())
 	if err != nil {
 		return err
 	}
 	r.exec = newExecutor(r, engine)
 	r.exec.replaceGrants()
+
 	links, err := r.newTransport(start)
 	if err != nil {
 		return err
 	}
 	r.transport.Store(links)
+
 	r.gateway, err = gateway.New(gateway.Options{
 		Config: r.config(), Index: r.o.Index, Logger: r.log, Version: r.o.Version,
 		ReplicasInProcess: cmp.Or(r.o.ReplicasInProcess, r.o.Together),
@@ -349,12 +361,15 @@ func (r *Replica) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.started = time.Now() // New may have taken a long time
+
 	var wg sync.WaitGroup
 	failed := make(chan error, 1)
 	wg.Go(r.exec.start)
 	wg.Go(func() { r.logReadiness(ctx) })
 	wg.Go(func() { r.watchDiskSpace(ctx) })
 	wg.Go(func() { r.storeEvidence(ctx) })
+
+	// The peer port must be in place before the event loop starts, because a new epoch's transport uses it too.
 	r.peerPort = &peerPort{Listener: r.o.PeerListener, conns: make(chan net.Conn), closed: make(chan struct{})}
 	wg.Go(func() { r.peerPort.run(r.log) })
 	r.serveLinks(r.transport.Load())
@@ -367,6 +382,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	r.log.Info("replica started", "addr", r.Addr().String(), "peer_addr", r.o.PeerListener.Addr().String(),
 		"replicas", r.config().NumReplicas(), "cluster", r.cluster.String(),
 		"state_machine", r.cfg.StateMachine, "durability", r.cfg.Durability)
+
 	var err error
 	select {
 	case <-ctx.Done():
@@ -376,18 +392,25 @@ func (r *Replica) Run(ctx context.Context) error {
 		err = errors.New(*r.reason.Load())
 	case err = <-failed:
 	}
+
 	cancel()
 	r.stop()
 	wg.Wait()
-	r.transport.Load().Stop() // the event loop may have begun an epoch, with a new transport, during stop
+
+	// The event loop may have begun an epoch, with a new transport, during stop.
+	r.transport.Load().Stop()
 	r.links.Wait()
+
+	// The event loop and the executor have ended, so this goroutine may now read the core and the effects.
 	if failed := r.disk.saveEffects(); failed != nil {
 		err = errors.Join(err, failed)
 	}
 	r.disk.close()
+
 	if s, why := r.effectiveStatus(); err == nil && s == message.Halted {
 		err = fmt.Errorf("replica %d was stopped, and must not be trusted: %s", r.o.Index, why)
 	}
+
 	r.log.Info("replica stopped")
 	r.logs.Flush(flushTimeout)
 	return err

@@ -21,76 +21,93 @@ var _ backend.Drafter = served{}
 var errNotCurrent = errors.New("it is busy, behind, between two epochs or without a vote")
 
 // Draft answers a question once the replica has reached its read floor, and the batches that the question names.
-func (b served) Draft(asker int, q *message.FetchSignature, done func(*backend.Draft)) {
-	read := &driver.Read{Op: q.Op, WaitOnly: true}
+func (b served) Draft(asker int, question *message.FetchSignature, done func(*backend.Draft)) {
+	read := &driver.Read{Op: question.Op, WaitOnly: true}
 	if floor := b.readFrom.Load(); floor != nil {
 		read.From = *floor
 	}
-	subject := pbftv1.Subject(q.Subject)
+
+	subject := pbftv1.Subject(question.Subject)
 	switch {
 	case subject == pbftv1.Subject_SUBJECT_RECEIPT, subject == pbftv1.Subject_SUBJECT_PROGRESS,
-		subject == pbftv1.Subject_SUBJECT_OUTCOME && q.Batch > 0:
-		read.From.N = q.Batch // These statements stay true, so they need no floor.
-	case q.Index > 0:
-		read.From.N = max(read.From.N, q.Batch)
-	case q.Batch > 0:
-		read.From.N = max(read.From.N, q.Batch-1)
+		subject == pbftv1.Subject_SUBJECT_OUTCOME && question.Batch > 0:
+		// These statements stay true, so they need no floor.
+		read.From.N = question.Batch
+	case question.Index > 0:
+		// The page must end inside this batch.
+		read.From.N = max(read.From.N, question.Batch)
+	case question.Batch > 0:
+		// The page must end just before this batch, which need not exist yet.
+		read.From.N = max(read.From.N, question.Batch-1)
 	}
+
 	read.Answer = func(_ []byte, reached bool) {
-		e, known := b.exec.Engine, b.known.Cluster()
-		if !reached || b.withheld() != nil || e.Epoch() != read.From.Epoch || e.Epoch() != known.Epoch() {
+		// An answer names an epoch and its voters, so the floor, the state and the proofs must all be of one epoch.
+		engine := b.exec.Engine
+		known := b.known.Cluster()
+		if !reached || b.withheld() != nil || engine.Epoch() != read.From.Epoch || engine.Epoch() != known.Epoch() {
 			done(&backend.Draft{Err: errNotCurrent})
 			return
 		}
-		d := &backend.Draft{N: e.LastExecuted(), TimeUS: e.TimeUS(), Anchor: known.Anchor(), Chain: known.Chain()}
+
+		draft := &backend.Draft{
+			N: engine.LastExecuted(), TimeUS: engine.TimeUS(), Anchor: known.Anchor(), Chain: known.Chain(),
+		}
 		if subject == pbftv1.Subject_SUBJECT_OUTCOME {
-			b.draftOutcome(asker, d, q, done)
+			b.draftOutcome(asker, draft, question, done)
 			return
 		}
-		d.Err = b.fillDraft(d, q)
-		done(d)
+		draft.Err = b.fillDraft(draft, question)
+		done(draft)
 	}
-	b.exec.queueReads(asker, q.Caller, func(int) { read.Answer(nil, false) }, read)
+
+	b.exec.queueReads(asker, question.Caller, func(int) { read.Answer(nil, false) }, read)
 }
 
 // fillDraft adds the answer or the receipt to a draft. It runs on the executor.
-func (b served) fillDraft(d *backend.Draft, q *message.FetchSignature) error {
-	switch e, subject := b.exec.Engine, pbftv1.Subject(q.Subject); subject {
+func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature) error {
+	engine := b.exec.Engine
+	switch subject := pbftv1.Subject(question.Subject); subject {
 	case pbftv1.Subject_SUBJECT_RECEIPT:
-		r, result, err := e.ReceiptIn(max(q.Batch, 1), string(q.Op), q.Number) // There is no batch 0.
+		batch := max(question.Batch, 1) // There is no batch 0.
+		r, result, err := engine.ReceiptIn(batch, string(question.Op), question.Number)
 		if err == nil {
-			d.Receipt, d.Statement = b.draftReceipt(&unsignedReceipt{receipt: r, result: result})
+			draft.Receipt, draft.Statement = b.draftReceipt(&unsignedReceipt{receipt: r, result: result})
 		}
 		return err
 	case pbftv1.Subject_SUBJECT_READ:
+		// The answer names the caller only if the application needs to know it, so the first attempt is anonymous.
 		var caller string
-		result, ok := e.Answer(q.Op)
-		if !ok { // The application may have asked for the caller.
-			caller = q.Caller
-			result, ok = e.AnswerFor(q.Caller, q.Op)
+		result, ok := engine.Answer(question.Op)
+		if !ok {
+			caller = question.Caller
+			result, ok = engine.AnswerFor(question.Caller, question.Op)
 		}
 		if !ok {
 			return status.Error(codes.FailedPrecondition, "the operation cannot be answered without ordering: submit it")
 		}
-		b.setAnswer(d, q, caller, bytes.Clone(result))
+		b.setAnswer(draft, question, caller, bytes.Clone(result))
 	case pbftv1.Subject_SUBJECT_NUMBERS:
-		low, next := e.ClientInfo(string(q.Op))
-		b.setAnswer(d, q, "", crypto.AppendU64(crypto.AppendU64(nil, low), next))
+		low, next := engine.ClientInfo(string(question.Op))
+		b.setAnswer(draft, question, "", crypto.AppendU64(crypto.AppendU64(nil, low), next))
 	case pbftv1.Subject_SUBJECT_PROGRESS:
-		if _, next := e.ClientInfo(string(q.Op)); next < q.Number {
+		// Replicas differ on the next number while the client is writing, but all can confirm one that it has reached.
+		if _, next := engine.ClientInfo(string(question.Op)); next < question.Number {
 			return errNotCurrent
 		}
-		b.setAnswer(d, q, "", crypto.AppendU64(nil, q.Number))
+		b.setAnswer(draft, question, "", crypto.AppendU64(nil, question.Number))
 	default:
-		from, err := feed.ParsePosition(string(q.Op))
+		from, err := feed.ParsePosition(string(question.Op))
 		if err != nil {
 			return err
 		}
-		page, ok := e.Page(signedanswer.Feeds[subject], from.Start())
+
+		page, ok := engine.Page(signedanswer.Feeds[subject], from.Start())
 		if !ok {
 			page = feed.Page{From: from.Start(), Next: from.Start()}
 		}
-		b.setAnswer(d, q, "", signedanswer.EncodePage(page, feed.Position{Batch: q.Batch, Index: q.Index}))
+		end := feed.Position{Batch: question.Batch, Index: question.Index}
+		b.setAnswer(draft, question, "", signedanswer.EncodePage(page, end))
 	}
 	return nil
 }

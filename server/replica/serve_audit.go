@@ -17,6 +17,7 @@ func (b served) Acts(ctx context.Context, after uint64) ([]request.Act, uint64, 
 		page  []request.Act
 		total uint64
 	}
+
 	a, err := inspectExecutor(ctx, b.exec, func(e *execution.Engine) (a answer) {
 		a.page, a.total = e.Acts(after)
 		return a
@@ -41,6 +42,7 @@ func (l *actLog) write(log *slog.Logger, acts []request.Act, replayed bool) {
 			l.since = time.Now()
 			l.lines = make(map[string]int)
 		}
+
 		a := &acts[i]
 		l.lines[a.By]++
 		if n := l.lines[a.By]; n <= maxActLines {
@@ -57,10 +59,12 @@ func actFields(a *request.Act) []any {
 	if a.Serial != 0 {
 		fields = append(fields, "serial", a.Serial)
 	}
+
 	changes := make([]string, len(a.Changes))
 	for i, d := range a.Changes {
 		changes[i] = d.String()
 	}
+
 	for _, f := range [][2]string{
 		{"client", a.Client}, {"by", a.By}, {"holder", a.Holder}, {"proposal", a.Proposal},
 		{"approvals", strings.Join(a.Approvals, ",")}, {"changes", strings.Join(changes, "; ")},

@@ -50,7 +50,7 @@ func (b served) Accepts() error {
 
 // ordering returns nil if admitted requests can be ordered, and otherwise the reason why they cannot.
 func (r *Replica) ordering() error {
-	switch s, why := r.effectiveStatus(); s {
+	switch status, why := r.effectiveStatus(); status {
 	case message.Normal:
 	case message.Changing:
 		p := r.loopState.Load()
@@ -64,15 +64,18 @@ func (r *Replica) ordering() error {
 		if why == "" {
 			why = r.startingReason
 		}
-		err := fmt.Errorf("replica %d has the status %s: %s", r.o.Index, s, why)
-		if s == message.Learner || s == message.Halted {
+		err := fmt.Errorf("replica %d has the status %s: %s", r.o.Index, status, why)
+		if status == message.Learner || status == message.Halted {
 			return gateway.Permanent(err)
 		}
 		return err
 	}
-	if up, q := r.connected(), r.quorum(); up < q && !r.isMoving() {
+
+	connected := r.connected()
+	quorum := r.quorum()
+	if connected < quorum && !r.isMoving() {
 		return fmt.Errorf("replica %d reaches %d of %d replicas, itself included; a quorum is %d",
-			r.o.Index, up, len(r.members()), q)
+			r.o.Index, connected, len(r.members()), quorum)
 	}
 	return nil
 }
@@ -88,10 +91,15 @@ func (b served) Ready() error {
 	if err := b.stalled(); err != nil {
 		return err
 	}
-	if n, q := b.voters(), b.quorum(); n < q && !b.isMoving() {
+
+	// Accepts has only counted links, but a connected member may be a learner, which cannot help to form a quorum.
+	voters := b.voters()
+	quorum := b.quorum()
+	if voters < quorum && !b.isMoving() {
 		return fmt.Errorf("replica %d knows of only %d of %d replicas that are voting, including itself, but a quorum "+
-			"is %d: run pbft status to see which ones are learners", b.o.Index, n, len(b.members()), q)
+			"is %d: run pbft status to see which ones are learners", b.o.Index, voters, len(b.members()), quorum)
 	}
+
 	if p := b.loopState.Load(); p != nil && p.pursuit.behind {
 		return fmt.Errorf("replica %d is catching up: it has executed batch %d, but the others have reached batch %d",
 			b.o.Index, p.info.LastExecuted, p.pursuit.goal)
@@ -123,10 +131,11 @@ func (b served) Submit(g request.GroupView, src consensus.Source, admitted func(
 const minRequestBytes = 128
 
 func (b served) submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
-	if !b.inbox.put(driver.Item{
+	queued := b.inbox.put(driver.Item{
 		From: driver.FromClient, Bytes: max(len(g.Raw), minRequestBytes*g.Count), Decided: admitted,
 		Input: consensus.Input{Kind: consensus.InRequest, Group: g, Source: src},
-	}) {
+	})
+	if !queued {
 		b.events.refuse(consensus.Overloaded)
 		return consensus.Overloaded
 	}
@@ -172,10 +181,14 @@ func (b served) Lookup(
 		res  request.Result
 		real uint64
 	}
+
 	look := func(e *execution.Engine) (a answer) {
 		a.res, a.real = e.Lookup(client, session, number)
 		return a
 	}
+
+	// Session 0 asks whether the request was executed under any session. Only a current state may deny that, because a
+	// replica that is merely behind would say the same.
 	a, err := askExecutor(ctx, b.exec, look)
 	if err == nil && session == 0 && a.res.Status == request.StatusNotExecuted {
 		err = b.CatchUp(ctx)
@@ -183,6 +196,7 @@ func (b served) Lookup(
 			a, err = askExecutor(ctx, b.exec, look)
 		}
 	}
+
 	return b.view.Load(), a.real, a.res, err
 }
 
@@ -216,6 +230,7 @@ func (b served) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLo
 // Dump lists executed requests.
 func (b served) Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
 	page, err := b.dumpPage(ctx, from, limitBytes)
+
 	// The last page should include every answered request, so catch up first. A replica that cannot catch up returns what
 	// it has.
 	if err == nil && page.GetNext() == 0 && b.CatchUp(ctx) == nil {
@@ -239,6 +254,8 @@ func (b served) dumpPage(ctx context.Context, from uint64, limitBytes int) (*pbf
 // Complain passes a client's complaint about the primary to the core.
 func (b served) Complain() {
 	b.complaints.Add(1)
+
+	// The second item returns the token once the event loop has taken the complaint.
 	select {
 	case b.inbox.asked <- struct{}{}:
 		b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InComplaint}})
@@ -253,7 +270,6 @@ const maxAsked = 256
 
 // askLoop runs f on the event loop and returns its result.
 func askLoop[T any](ctx context.Context, r *Replica, f func() T) (answer T, err error) {
-	done := make(chan T, 1) // buffered, because the caller may have given up by then
 	select {
 	case r.inbox.asked <- struct{}{}:
 	case <-ctx.Done():
@@ -261,16 +277,25 @@ func askLoop[T any](ctx context.Context, r *Replica, f func() T) (answer T, err 
 	case <-r.halted:
 		return answer, errStopping
 	}
-	if !r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { <-r.inbox.asked; done <- f() }}) {
+
+	// The channel is buffered, because the event loop must not wait for a caller that has given up.
+	done := make(chan T, 1)
+	run := func() {
+		<-r.inbox.asked
+		done <- f()
+	}
+	if !r.inbox.put(driver.Item{From: driver.FromSelf, Run: run}) {
 		<-r.inbox.asked
 		return answer, errStopping
 	}
+
 	return await(ctx, r, done)
 }
 
 // askExecutor runs f on the executor and returns its result. While the replica withholds its state, it returns an error
 // instead.
 func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
+	// The check runs on the executor, because the state may come into doubt while the query waits.
 	var withheld error
 	answer, err = inspectExecutor(ctx, x, func(e *execution.Engine) (answer T) {
 		withheld = x.r.withheld()
@@ -279,6 +304,8 @@ func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engi
 		}
 		return answer
 	})
+
+	// After an error, the query may still be running, so withheld must not be read.
 	if err != nil {
 		return answer, err
 	}

@@ -56,6 +56,7 @@ func (b served) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBac
 			// the members that a current configuration file lists.
 			covering = max(covering, start.State.N+uint64(b.config().CheckpointInterval))
 		}
+
 		stable := b.core.Certificate().N()
 		if n > stable && b.backups.isOverdue(n, time.Now()) {
 			// In an idle cluster, nothing else would reveal that the primary is gone.
@@ -66,6 +67,7 @@ func (b served) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBac
 	if err != nil {
 		return nil, err
 	}
+
 	got.Primary = b.leads()
 	b.inbox.put(driver.Item{From: driver.FromSelf,
 		Input: consensus.Input{Kind: consensus.InWantCheckpoint, N: max(n, got.GetN())}})
@@ -82,33 +84,38 @@ func (b served) ReadBackup(ctx context.Context, n uint64, send func(part []byte)
 func (b served) ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	// A stalled reader may block send indefinitely, so its slot is freed when ctx ends rather than on return.
 	context.AfterFunc(ctx, func() { b.backups.readers.Add(-1) })
 	readers := b.backups.readers.Add(1)
 	if readers > maxBackups {
 		return fmt.Errorf("replica %d is already sending %d backups: ask another replica", b.o.Index, maxBackups)
 	}
-	late := time.AfterFunc(checkpointWait, func() {
+
+	checkpointTimer := time.AfterFunc(checkpointWait, func() {
 		cancel(fmt.Errorf("replica %d has no stable checkpoint at %d or above yet: "+
 			"ask for one first, or ask another replica", b.o.Index, n))
 	})
-	c, err := b.openCheckpoint(ctx, n)
-	late.Stop()
+	checkpoint, err := b.openCheckpoint(ctx, n)
+	checkpointTimer.Stop()
 	if err != nil {
 		return err
 	}
-	late = time.AfterFunc(readerWait, func() {
+
+	readerTimer := time.AfterFunc(readerWait, func() {
 		cancel(fmt.Errorf("the caller has not read any more of the backup for %v", readerWait))
 	})
-	defer late.Stop()
-	h, err := b.backupHeader(c, format)
+	defer readerTimer.Stop()
+
+	header, err := b.backupHeader(checkpoint, format)
 	if err != nil {
 		return err
 	}
-	buf := backup.AppendHeader(nil, h)
+
+	buf := backup.AppendHeader(nil, header)
 	for done := false; !done; {
 		var pieces []execution.Piece
-		pieces, done, err = b.readPieces(ctx, c.read)
+		pieces, done, err = b.readPieces(ctx, checkpoint.read)
 		if err != nil {
 			return err
 		}
@@ -118,9 +125,11 @@ func (b served) ReadBackupAs(ctx context.Context, n uint64, format uint32, send 
 		if done {
 			buf = backup.AppendEnd(buf)
 		}
+
+		// Until the end, only full parts are sent, and the remainder waits for the next pieces.
 		rest := buf
 		for len(rest) >= partBytes || (done && len(rest) > 0) {
-			late.Reset(readerWait)
+			readerTimer.Reset(readerWait)
 			part := rest[:min(partBytes, len(rest))]
 			if err := send(part); err != nil {
 				return err
@@ -137,31 +146,37 @@ func (b served) ReadBackupAs(ctx context.Context, n uint64, format uint32, send 
 func (b served) backupHeader(c certified, format uint32) (*backup.Header, error) {
 	state := c.read.State()
 	chain := b.known.Cluster().Chain()
-	h := &backup.Header{
+	header := &backup.Header{
 		Format: min(format, backup.LatestFormat()), Cluster: b.cluster, State: *state, Certificate: *c.proof,
 		Epoch: c.read.Epoch(), Next: c.read.NextEpoch(), Chain: chain.Until(state.Epoch),
 	}
+
+	// The checkpoint names its settings by their digest, so any copy with that digest will do.
 	want := state.ConfigDigest
 	var candidates [][]byte
-	if h.Epoch != nil {
-		want = h.Epoch.Config
-		candidates = append(candidates, h.Epoch.Settings)
+	if header.Epoch != nil {
+		want = header.Epoch.Config
+		candidates = append(candidates, header.Epoch.Settings)
 	}
 	if b.cfg.Digest() == want {
-		h.Agreed = b.cfg.Agreed()
-		return h, nil
+		header.Agreed = b.cfg.Agreed()
+		return header, nil
 	}
+
+	// A replica that joined later finds the cluster's original settings only in the proofs.
 	for _, m := range chain {
-		if m.NeedsFile() { // a replica that joined later finds the cluster's original settings only here
+		if m.NeedsFile() {
 			candidates = append(candidates, m.File)
 		}
 	}
+
 	for _, settings := range candidates {
 		if cfg, err := config.ParseShared(b.cluster, settings); err == nil && cfg.Digest() == want {
-			h.Agreed = cfg.Agreed()
-			return h, nil
+			header.Agreed = cfg.Agreed()
+			return header, nil
 		}
 	}
+
 	return nil, fmt.Errorf("replica %d does not have the settings of epoch %d yet: ask another replica",
 		b.o.Index, state.Epoch)
 }
@@ -176,10 +191,12 @@ type certified struct {
 // checkpoint is released when ctx ends.
 func (b served) openCheckpoint(ctx context.Context, n uint64) (c certified, err error) {
 	for c.read == nil {
+		// The core has the certificate, and the engine has the state. The event loop itself queues the executor's task,
+		// which puts it ahead of any batch that would release this checkpoint.
 		opened := make(chan certified, 1)
 		b.inbox.put(driver.Item{From: driver.FromSelf, Run: func() {
 			c := certified{proof: b.core.Certificate()}
-			b.exec.do(func() { // queued ahead of any batch that would release this checkpoint
+			b.exec.do(func() {
 				if at := c.proof.N(); at > 0 && at >= n {
 					c.read = b.exec.Engine.OpenSnapshot(at)
 				}
@@ -189,6 +206,7 @@ func (b served) openCheckpoint(ctx context.Context, n uint64) (c certified, err 
 				opened <- c
 			})
 		}})
+
 		c, err = await(ctx, b.Replica, opened)
 		if err != nil {
 			return c, causeOf(ctx, err)
@@ -197,6 +215,8 @@ func (b served) openCheckpoint(ctx context.Context, n uint64) (c certified, err 
 			time.Sleep(pollInterval)
 		}
 	}
+
+	// A checkpoint can become stable without this replica's vote, so its own state may differ.
 	if message.CheckpointDigest(b.cluster, c.read.State()) != c.proof.Votes[0].Digest {
 		return c, fmt.Errorf("the state of replica %d is not the one that a quorum certified: ask another replica",
 			b.o.Index)
@@ -211,6 +231,7 @@ func (b served) readPieces(ctx context.Context, r *execution.Reading) (list []ex
 		done bool
 		err  error
 	}
+
 	a, err := askExecutor(inBulk(ctx), b.exec, func(*execution.Engine) (a answer) {
 		a.list, a.done, a.err = r.Next()
 		return a

@@ -25,6 +25,7 @@ const catchUpTimeout = 3 * time.Second
 func (b served) CatchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
+
 	floor, err := askLoop(ctx, b.Replica, func() consensus.ReadFloor { return b.core.ReadFloor() })
 	if err != nil {
 		return err
@@ -32,6 +33,7 @@ func (b served) CatchUp(ctx context.Context) error {
 	if !floor.OK {
 		return fmt.Errorf("replica %d is not currently taking part, so its state may be out of date", b.o.Index)
 	}
+
 	for {
 		reached := make(chan bool, 1)
 		read := &driver.Read{From: floor, WaitOnly: true, Answer: func(_ []byte, ok bool) { reached <- ok }}
@@ -39,15 +41,18 @@ func (b served) CatchUp(ctx context.Context) error {
 		if !b.exec.askFor(b.o.Index, read.Owner, readCost, func() { b.exec.Read(read) }) {
 			return errors.New("too many queries are waiting")
 		}
+
 		ok, err := await(ctx, b.Replica, reached)
 		if err != nil {
 			return fmt.Errorf("replica %d has not executed batch %d yet", b.o.Index, floor.N)
 		}
+
 		// The executor sends a batch's replies before it takes the next query, so one more query waits for them.
 		if ok {
 			_, err := askExecutor(ctx, b.exec, (*execution.Engine).LastExecuted)
 			return err
 		}
+
 		// The executor holds a read for only a tick or two, and refuses it if too many are waiting, so try again.
 		wait.Sleep(ctx, 10*time.Millisecond)
 	}
@@ -62,6 +67,7 @@ func (r *Replica) answerFetch(to int, client string, session, number uint64) {
 		r.exec.Reply(to, client, session, number)
 		return
 	}
+
 	if floor := r.readFrom.Load(); floor != nil {
 		r.exec.Read(&driver.Read{From: *floor, WaitOnly: true, Answer: func(_ []byte, ok bool) {
 			if ok {

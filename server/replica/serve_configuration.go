@@ -19,6 +19,7 @@ func (b served) Configuration(ctx context.Context) (*pbftv1.GetConfigurationResp
 			now = &start.Epoch
 		}
 		out := &pbftv1.GetConfigurationResponse{ClusterId: b.cluster[:], Present: b.configuration(now)}
+
 		// An epoch counts as the next one until the event loop has entered it.
 		if next := e.LatestEpoch(); next != nil && next.Number > out.GetPresent().GetEpoch() {
 			out.Next = b.configuration(next)
@@ -29,12 +30,15 @@ func (b served) Configuration(ctx context.Context) (*pbftv1.GetConfigurationResp
 
 // configuration describes the configuration of an epoch. e is nil for the epoch that the data began with.
 func (r *Replica) configuration(e *message.Epoch) *pbftv1.Configuration {
-	cfg, digest := r.cfg, r.cfg.Digest()
+	cfg := r.cfg
+	digest := r.cfg.Digest()
 	if e != nil && e.Settings != nil {
 		if next, err := config.ParseShared(r.cluster, e.Settings); err == nil { // execution has already validated them
-			cfg, digest = next, r.cluster.ValueDigest(e.Settings)
+			cfg = next
+			digest = r.cluster.ValueDigest(e.Settings)
 		}
 	}
+
 	out := membership.ConfigurationOf(cfg)
 	out.Epoch = r.cfg.Epoch
 	out.Digest = digest[:]
@@ -42,6 +46,7 @@ func (r *Replica) configuration(e *message.Epoch) *pbftv1.Configuration {
 		out.Epoch = e.Number
 		out.BeginsAfter = e.Boundary
 	}
+
 	for _, i := range setup.Members(cfg, e) {
 		out.Members = append(out.Members, uint32(i))
 	}

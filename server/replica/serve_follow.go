@@ -44,9 +44,11 @@ type sharedPage struct {
 
 // advance publishes the last executed batch. The executor calls it after every task.
 func (f *feeds) advance(n uint64) {
+	// This is the only goroutine that writes head, so it may read it without the lock.
 	if n == f.head {
 		return
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.moved != nil {
@@ -60,9 +62,11 @@ func (f *feeds) advance(n uint64) {
 func (f *feeds) reached(n uint64) (head uint64, moved <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.head >= n {
 		return f.head, nil
 	}
+
 	if f.moved == nil {
 		f.moved = make(chan struct{})
 	}
@@ -75,16 +79,21 @@ func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position) *s
 	f := &x.feeds
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	now := time.Now()
 	f.pages = slices.DeleteFunc(f.pages, func(p *sharedPage) bool { return now.Sub(p.asked) > sharePagesFor })
 	i := slices.IndexFunc(f.pages, func(p *sharedPage) bool { return p.kind == kind && p.from == from })
 	if i < 0 {
 		p := &sharedPage{kind: kind, from: from, asked: now, names: map[string]bool{}, done: make(chan struct{})}
-		f.pages = append(slices.Delete(f.pages, 0, max(len(f.pages)+1-maxSharedPages, 0)), p)
+		excess := max(len(f.pages)+1-maxSharedPages, 0)
+		f.pages = slices.Delete(f.pages, 0, excess)
+		f.pages = append(f.pages, p)
 		i = len(f.pages) - 1
 	}
 	p := f.pages[i]
-	w := weak.Make(p) // A long queue must not retain pages that others have filled in, or that nobody awaits.
+
+	// A long queue must not retain pages that others have filled in, or that nobody awaits.
+	w := weak.Make(p)
 	if !p.names[name] && !x.askInBackground(x.Self, name, 0, func() { w.Value().fill(x.Engine) }) {
 		return nil
 	}
@@ -102,10 +111,13 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 			}
 			continue
 		}
+
 		page, err := b.page(ctx, kind, from, head)
 		if err != nil {
 			return err
 		}
+
+		// Pages are not read through askExecutor, so nothing has checked yet whether the state is in doubt.
 		if err := b.withheld(); err != nil {
 			return err
 		}
@@ -121,10 +133,12 @@ func (b served) page(ctx context.Context, kind feed.Kind, from feed.Position, he
 	if kind == feed.Heads {
 		return &feed.Page{From: from, Next: feed.Position{Batch: head + 1}}, nil
 	}
+
 	p := b.exec.sharePage(backend.Caller(ctx), kind, from)
 	if p == nil {
 		return nil, errStopping
 	}
+
 	if _, err := await(ctx, b.Replica, p.done); err != nil {
 		return nil, err
 	}

@@ -63,9 +63,11 @@ func (b served) Accuse(ctx context.Context, in *pbftv1.AccuseRequest) (*pbftv1.A
 	if err != nil {
 		return nil, err
 	}
+
 	order := consensus.Input{Kind: consensus.InAccuse, From: message.ReplicaID(info.Primary)}
 	switch {
 	case in.GetPrimary() != uint32(info.Primary):
+		// The view may have changed since the operator looked, and the order must not hit the next primary.
 		return nil, status.Errorf(codes.FailedPrecondition, "the primary is replica %d, not replica %d",
 			info.Primary, in.GetPrimary())
 	case in.GetWithdraw():
@@ -75,16 +77,20 @@ func (b served) Accuse(ctx context.Context, in *pbftv1.AccuseRequest) (*pbftv1.A
 	case info.Status != message.Normal:
 		return nil, status.Errorf(codes.FailedPrecondition, "its status is %q; try again once it votes", info.Status)
 	}
+
 	if !b.inbox.put(driver.Item{From: driver.FromSelf, Input: order}) {
 		return nil, errStopping
 	}
 	b.log.Info("the operator has changed this replica's verdict on the primary",
 		"primary", info.Primary, "accused", !in.GetWithdraw())
+
+	// It takes f+1 accusations to end the view. The other operators may act much later, so a timeout is no error.
 	if !in.GetWithdraw() {
 		briefly, cancel := context.WithTimeout(ctx, accuseWait)
 		defer cancel()
-		_, _, _ = b.awaitViewAfter(briefly, info.View) // The other operators may act much later.
+		_, _, _ = b.awaitViewAfter(briefly, info.View)
 	}
+
 	view, primary, err := b.Primary(ctx)
 	return &pbftv1.AccuseResponse{View: view, Primary: uint32(primary)}, err
 }

@@ -43,6 +43,7 @@ func (b served) serveHistory(ctx context.Context, caller string, span *archive.R
 		return fmt.Errorf("replica %d has not executed batch %d yet", b.o.Index, span.First)
 	}
 	span.Last = min(span.Last, head)
+
 	return b.exec.history.calls.Do(ctx, caller, func() (time.Duration, error) {
 		began := time.Now()
 		err := serve()
@@ -59,6 +60,7 @@ func (b served) scanHistory(
 		last    uint64
 		took    time.Duration
 	}
+
 	span := *rest
 	return b.exec.history.steps.Do(ctx, caller, func() (time.Duration, error) {
 		// The query is the replica's own. The caller must not escape the charge by cancelling its call, nor keep the
@@ -78,6 +80,8 @@ func (b served) scanHistory(
 			a.took = time.Since(began)
 			return a
 		})
+
+		// Encoding or hashing the records does not hold up the executor, but is charged to the caller all the same.
 		began := time.Now()
 		for _, r := range a.records {
 			use(r)
@@ -100,6 +104,7 @@ func (b served) ReadHistory(ctx context.Context, caller string, first, last uint
 			if err := b.scanHistory(ctx, caller, &rest, true, add); err != nil {
 				return err
 			}
+
 			for part := range slices.Chunk(buf, partBytes) {
 				if err := send(part); err != nil {
 					return err
@@ -116,13 +121,15 @@ func (b served) AttestHistory(
 	ctx context.Context, caller string, first, last uint64, state crypto.Digest,
 ) ([]byte, error) {
 	rest := archive.Range{First: first, Last: last}
-	a := archive.Attestation{Replica: b.o.Index, Range: rest}
+	attestation := archive.Attestation{Replica: b.o.Index, Range: rest}
 	hashed := 0
 	add := func(r *archive.Record) {
-		a.Held, hashed = append(a.Held, archive.Attested{N: r.Header.N, Marks: r.Marks()}), hashed+weight(r)
+		attestation.Held = append(attestation.Held, archive.Attested{N: r.Header.N, Marks: r.Marks()})
+		hashed += weight(r)
 	}
+
 	err := b.serveHistory(ctx, caller, &rest, func() (err error) {
-		for err == nil && hashed < attestBytes && len(a.Held) < archive.MaxAttested && rest.First <= rest.Last {
+		for err == nil && hashed < attestBytes && len(attestation.Held) < archive.MaxAttested && rest.First <= rest.Last {
 			err = b.scanHistory(ctx, caller, &rest, false, add)
 		}
 		return err
@@ -130,15 +137,20 @@ func (b served) AttestHistory(
 	if err != nil {
 		return nil, err
 	}
-	a.Last = rest.First - 1
-	if len(a.Held) > archive.MaxAttested {
-		a.Held, a.Last = a.Held[:archive.MaxAttested], a.Held[archive.MaxAttested].N-1
+
+	// The attestation must list every batch in its range that this replica holds. If the last step has found too many,
+	// the range therefore ends just before the first one that is left out.
+	attestation.Last = rest.First - 1
+	if len(attestation.Held) > archive.MaxAttested {
+		attestation.Last = attestation.Held[archive.MaxAttested].N - 1
+		attestation.Held = attestation.Held[:archive.MaxAttested]
 	}
+
 	// The key can change with the epoch, so only the event loop may read it.
 	signer, err := askLoop(ctx, b.Replica, func() crypto.Signer { return b.signer() })
 	if err != nil {
 		return nil, err
 	}
-	a.Sign(signer, b.cluster, state)
-	return a.Append(nil, nil), nil
+	attestation.Sign(signer, b.cluster, state)
+	return attestation.Append(nil, nil), nil
 }

@@ -13,6 +13,7 @@ func (b served) IDsFrom(ctx context.Context, first string, limit int) ([]string,
 		ids     []string
 		version uint64
 	}
+
 	a, err := inspectExecutor(ctx, b.exec, func(e *execution.Engine) answer {
 		version, _ := e.Versions()
 		return answer{ids: e.IDsFrom(first, limit), version: version}

@@ -23,15 +23,20 @@ const outcomeSearch = 2 * time.Second
 // draftOutcome completes the draft for SUBJECT_OUTCOME, and passes it to done. It runs on the executor, but searches
 // the history in the background.
 func (b served) draftOutcome(asker int, d *backend.Draft, q *message.FetchSignature, done func(*backend.Draft)) {
-	e, x := b.exec.Engine, signedanswer.ParseOutcomeQuery(q.Op)
-	low, next := e.ClientInfo(x.Client)
+	engine := b.exec.Engine
+	query := signedanswer.ParseOutcomeQuery(q.Op)
+	low, next := engine.ClientInfo(query.Client)
 	d.Next = next
-	switch result, session := e.Lookup(x.Client, 0, x.Number); {
+
+	switch result, session := engine.Lookup(query.Client, 0, query.Number); {
 	case result.Status == request.StatusOK:
 		b.setAnswer(d, q, "", signedanswer.ExecutedUnder(session))
-	case x.Number >= low:
-		d.Err = status.Errorf(codes.NotFound, "request %d of client %q has not been executed yet", x.Number, x.Client)
+	case query.Number >= low:
+		d.Err = status.Errorf(codes.NotFound, "request %d of client %q has not been executed yet",
+			query.Number, query.Client)
 	default:
+		// The number is closed, and only the history can tell whether it was used. The search waits for the executor at
+		// every step, so it would deadlock on this goroutine.
 		go func() {
 			d.Err = b.searchOutcome(asker, d, q)
 			done(d)
@@ -45,13 +50,19 @@ func (b served) draftOutcome(asker int, d *backend.Draft, q *message.FetchSignat
 func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSignature) error {
 	ctx, cancel := context.WithTimeout(context.Background(), outcomeSearch)
 	defer cancel()
-	x := signedanswer.ParseOutcomeQuery(q.Op)
+
+	// A peer could invent callers in order to get more turns, so all its questions share one name.
 	caller := q.Caller
-	if asker != b.o.Index { // A peer could invent callers in order to get more turns.
+	if asker != b.o.Index {
 		caller = fmt.Sprint("/replica ", asker)
 	}
+
+	query := signedanswer.ParseOutcomeQuery(q.Op)
 	found, err := b.exec.finder.Search(ctx, caller, receiptsearch.Query{
-		Client: x.Client, Number: x.Number, In: archive.Span(min(x.Since, d.N)+1, d.N), Window: uint64(b.cfg.ClientWindow),
+		Client: query.Client,
+		Number: query.Number,
+		In:     archive.Span(min(query.Since, d.N)+1, d.N),
+		Window: uint64(b.cfg.ClientWindow),
 	})
 	switch {
 	case err != nil:
@@ -59,8 +70,11 @@ func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSigna
 	case found.Batch > 0:
 		b.setAnswer(d, q, "", signedanswer.ExecutedUnder(found.Session))
 	case len(found.Missing) > 0:
+		// A client that is told that its number went unused may send the operation again under another one. If a
+		// missing batch holds the request, the operation would then be executed twice.
 		return status.Errorf(codes.OutOfRange, "this replica cannot tell whether request %d of client %q was executed, "+
-			"because batch %d is not in its history (see docs/disks.md)", x.Number, x.Client, found.Missing[0].First)
+			"because batch %d is not in its history (see docs/disks.md)",
+			query.Number, query.Client, found.Missing[0].First)
 	default:
 		b.setAnswer(d, q, "", signedanswer.ClosedUnused())
 	}

@@ -31,9 +31,11 @@ func (x *executor) queueReads(asker int, owner string, refuse func(i int), reads
 	for i, r := range reads {
 		bytes += readCost + len(r.Op)
 		if x.keyed {
-			r.Owner, r.Resume = owner, func() { x.resumeRead(asker, r, func(int) { refuse(i) }) }
+			r.Owner = owner
+			r.Resume = func() { x.resumeRead(asker, r, func(int) { refuse(i) }) }
 		}
 	}
+
 	queued := x.askFor(asker, x.laneFor(owner, reads...), bytes, func() {
 		for i, r := range reads {
 			if x.keyed && x.now.Load() > deadline {
@@ -43,8 +45,10 @@ func (x *executor) queueReads(asker int, owner string, refuse func(i int), reads
 			}
 		}
 	})
-	for i := 0; !queued && i < len(reads); i++ {
-		refuse(i)
+	if !queued {
+		for i := range reads {
+			refuse(i)
+		}
 	}
 }
 
@@ -81,6 +85,8 @@ func (x *executor) resumeRead(asker int, r *driver.Read, refuse func(int)) {
 		x.queueReads(asker, r.Owner, refuse, r)
 		return
 	}
+
+	// The read runs inside another task, so the queue would not charge its owner for it.
 	began := x.clock()
 	x.Read(r)
 	took := x.clock() - began
@@ -96,41 +102,49 @@ func (b served) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch ui
 
 // AnswerReadsOf queues reads for the executor, where they count against the owner's part of the asker's share.
 func (b served) AnswerReadsOf(asker int, owner string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
-	from := b.readFrom.Load()
-	reads := make([]*driver.Read, len(ops))
-	if from == nil {
-		from = new(consensus.ReadFloor) // This floor refuses every read.
+	// The floor is fixed when the reads arrive. They need not reflect later writes, and could wait for ever if they
+	// chased a rising floor.
+	floor := b.readFrom.Load()
+
+	if floor == nil {
+		floor = new(consensus.ReadFloor) // This floor refuses every read.
 	}
+
+	reads := make([]*driver.Read, len(ops))
 	for i, op := range ops {
-		reads[i] = &driver.Read{From: *from, Op: op, Answer: func(result []byte, ok bool) {
+		reads[i] = &driver.Read{From: *floor, Op: op, Answer: func(result []byte, ok bool) {
 			if b.withheld() != nil {
 				result = nil
 				ok = false
 			} else if ok {
 				result = b.told(result)
 			}
-			answer(i, from.Epoch, result, ok)
+			answer(i, floor.Epoch, result, ok)
 		}}
 	}
+
 	b.exec.queueReads(asker, owner, func(i int) { answer(i, 0, nil, false) }, reads...)
 }
 
 // AnswerQuery queues a read for a client whose name this replica has established. Unlike AnswerReads, it says which
 // batch the result reflects, and it can answer as of a given batch.
 func (b served) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.ReadAnswer)) {
-	from := b.readFrom.Load()
+	floor := b.readFrom.Load()
 	refusal := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, N: q.At, Pinned: q.Pinned, Order: true}
-	if from == nil {
+	if floor == nil {
 		answer(refusal)
 		return
 	}
-	read := &driver.Read{From: *from, Op: q.Op, Caller: caller, Pinned: q.Pinned, At: q.At}
+
+	read := &driver.Read{From: *floor, Op: q.Op, Caller: caller, Pinned: q.Pinned, At: q.At}
 	read.Answer = func(result []byte, ok bool) {
 		out := refusal
-		out.Epoch = from.Epoch
+		out.Epoch = floor.Epoch
 		if !out.Pinned {
 			out.N = b.exec.Engine.LastExecuted()
 		}
+
+		// The result may be only the first step of a long read, in which case the client is answered after the last.
 		if ok && b.stepper != nil {
 			if next, all := b.stepper.ContinueRead(q.Op, nil, result); next != nil {
 				b.continueRead(&longRead{caller: caller, out: out, answer: answer, began: b.exec.clock()}, next, all)
@@ -139,6 +153,7 @@ func (b served) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.Re
 		}
 		answer(b.withResult(out, result, ok))
 	}
+
 	b.exec.queueReads(b.o.Index, caller, func(int) { answer(refusal) }, read)
 }
 
@@ -146,10 +161,12 @@ func (b served) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.Re
 func (b served) withResult(out wire.ReadAnswer, result []byte, ok bool) wire.ReadAnswer {
 	switch {
 	case b.withheld() != nil:
+		// The refusal stands.
 	case ok:
 		out.Result = b.told(result)
 		out.Order = false
 	default:
+		// If the pinned batch has been executed and there is still no result, waiting for it will not help.
 		out.Unknown = out.Pinned && out.N <= b.exec.Engine.LastExecuted()
 	}
 	return out
@@ -183,6 +200,7 @@ func (b served) continueRead(r *longRead, step, joined []byte) {
 			r.answer(r.out)
 			return
 		}
+
 		result, ok := b.exec.Engine.AnswerAt(r.out.N, r.caller, step)
 		next, all := b.stepper.ContinueRead(step, joined, result)
 		r.steps++
@@ -192,6 +210,7 @@ func (b served) continueRead(r *longRead, step, joined []byte) {
 			r.answer(b.withResult(r.out, all, ok))
 		}
 	}
+
 	if !b.exec.askFor(b.o.Index, bulkLane(r.caller), readCost+len(step)+len(joined), take) {
 		r.answer(r.out)
 	}

@@ -22,27 +22,32 @@ type unsignedReceipt struct {
 
 // useHistory gives the finder access to the engine.
 func (x *executor) useHistory(f func(receiptsearch.History)) error {
-	_, err := askExecutor(context.Background(), x, func(e *execution.Engine) bool { f(e); return true })
+	_, err := askExecutor(context.Background(), x, func(e *execution.Engine) bool {
+		f(e)
+		return true
+	})
 	return err
 }
 
 // findReceipt looks for a request in the client table, and then in the history.
 func (x *executor) findReceipt(ctx context.Context, caller, client string, number uint64) (unsignedReceipt, error) {
-	a, err := askExecutor(ctx, x, func(e *execution.Engine) (a unsignedReceipt) {
+	found, err := askExecutor(ctx, x, func(e *execution.Engine) (a unsignedReceipt) {
 		a.receipt, a.result, a.err = e.Receipt(client, number)
 		return a
 	})
-	if err != nil || a.result.Status != request.StatusExpired {
-		return a, err
+	if err != nil || found.result.Status != request.StatusExpired {
+		return found, err
 	}
+
 	n, err := x.finder.Find(ctx, caller, client, number)
 	if err != nil {
-		return a, err
+		return found, err
 	}
 	if n == 0 {
-		return a, status.Errorf(codes.OutOfRange, "request %d of client %q is not in this replica's history: "+
+		return found, status.Errorf(codes.OutOfRange, "request %d of client %q is not in this replica's history: "+
 			"either it was never executed, or the replica lacks its batch (see docs/disks.md)", number, client)
 	}
+
 	return askExecutor(ctx, x, func(e *execution.Engine) (a unsignedReceipt) {
 		a.receipt, a.result, a.err = e.ReceiptIn(n, client, number)
 		return a
@@ -59,22 +64,24 @@ func (b served) Receipt(ctx context.Context, client string, number uint64) (*pbf
 func (b served) ReceiptFor(
 	ctx context.Context, caller, client string, number uint64,
 ) (*pbftv1.Receipt, request.Result, error) {
-	a, err := b.exec.findReceipt(ctx, caller, client, number)
-	if err == nil && a.err != nil {
-		err = status.Error(codes.OutOfRange, a.err.Error()) // The batch is gone, so asking again would not help.
+	found, err := b.exec.findReceipt(ctx, caller, client, number)
+	if err == nil && found.err != nil {
+		err = status.Error(codes.OutOfRange, found.err.Error()) // The batch is gone, so asking again would not help.
 	}
-	if err != nil || a.result.Status != request.StatusOK {
-		return nil, a.result, err
+	if err != nil || found.result.Status != request.StatusOK {
+		return nil, found.result, err
 	}
+
 	// The key can change with the epoch, so only the event loop may read it.
 	signer, err := askLoop(ctx, b.Replica, func() crypto.Signer { return b.signer() })
 	if err != nil {
-		return nil, a.result, err
+		return nil, found.result, err
 	}
-	out, statement := b.draftReceipt(&a)
+
+	out, statement := b.draftReceipt(&found)
 	sig := signer.Sign(b.cluster, crypto.TagReply, statement)
 	out.Signatures = []*pbftv1.ReceiptSignature{{Replica: uint32(b.o.Index), Signature: sig[:]}}
-	return out, a.result, nil
+	return out, found.result, nil
 }
 
 // draftReceipt returns a receipt without signatures, and the bytes to sign.
@@ -85,6 +92,7 @@ func (b served) draftReceipt(a *unsignedReceipt) (out *pbftv1.Receipt, statement
 		ClusterId: b.cluster[:], Epoch: r.Epoch, Client: r.Client, Number: r.Number,
 		Kind: pbftv1.RequestKind(r.Kind), Op: r.Op, N: r.N,
 	}
+
 	if result.Tombstone {
 		out.Tombstone = &pbftv1.Tombstone{Digest: result.Digest[:], Size: result.Size}
 	} else {

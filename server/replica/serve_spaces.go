@@ -20,10 +20,14 @@ const (
 func (b served) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpacesResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListSpacesResponse {
 		out := &pbftv1.ListSpacesResponse{Spaces: spacesOf(e)}
+
+		// Keys are counted only for a caller that is about to create the first space.
 		began := time.Now()
-		if debt := max(b.exec.countedUntil.Sub(began), 0); firstPrefix != "" && out.Spaces == nil && debt < countBurst {
+		debt := max(b.exec.countedUntil.Sub(began), 0)
+		if firstPrefix != "" && out.Spaces == nil && debt < countBurst {
 			st, meter := e.Meter()
-			out.Counted, out.KeysOutside = true, uint64(meter.KeysOutside(st, firstPrefix))
+			out.Counted = true
+			out.KeysOutside = uint64(meter.KeysOutside(st, firstPrefix))
 			b.exec.countedUntil = began.Add(debt + countShare*time.Since(began))
 		}
 		return out

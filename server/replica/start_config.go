@@ -21,9 +21,10 @@ import (
 // resolveCluster sets r.cfg to the values that the replica's data began with, and r.known to the
 // cluster as far as the file and the data directory describe it. It reports whether there is data.
 func (r *Replica) resolveCluster() (hasData bool, err error) {
+	r.limitFileVersions()
+
 	var chain epochproof.Chain
 	var store func(epochproof.Chain)
-	r.limitFileVersions()
 	if r.file.Durability != config.Memory {
 		r.dir, err = r.file.LocateData(r.o.Index)
 		if err != nil {
@@ -32,11 +33,14 @@ func (r *Replica) resolveCluster() (hasData bool, err error) {
 		if err := r.adoptClusterID(); err != nil {
 			return false, err
 		}
+
 		agreed, err := storage.Agreed(r.dir)
 		if err != nil {
 			return false, err
 		}
-		hasData, r.cfg = agreed != nil, firstConfig(r.file, agreed)
+		hasData = agreed != nil
+		r.cfg = firstConfig(r.file, agreed)
+
 		// Everything below assumes that the data is this replica's.
 		if err := storage.Matches(r.dir, r.identity(r.cfg)); err != nil {
 			return false, err
@@ -44,9 +48,11 @@ func (r *Replica) resolveCluster() (hasData bool, err error) {
 		if r.o.Index >= len(r.cfg.Nodes) {
 			return false, fmt.Errorf("%s holds the data of another replica: start this one with an empty directory", r.dir)
 		}
+
 		chain = r.loadChain()
 		store = r.storeChain
 	}
+
 	c, err := membership.FromData(r.file, r.cfg, chain)
 	if err != nil && chain != nil {
 		r.log.Warn("ignoring the proofs in the data directory, which do not fit the configuration", "err", err)
@@ -55,6 +61,7 @@ func (r *Replica) resolveCluster() (hasData bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	r.known = membership.NewKeeper(c, r.cfg.Digest(), store)
 	return hasData, nil
 }
@@ -88,22 +95,30 @@ func firstConfig(file *config.Config, agreed []config.Value) *config.Config {
 	if agreed == nil || slices.Equal(agreed, sorted(file.Agreed())) {
 		return file
 	}
+
 	first, err := file.WithShared(config.EncodeValues(agreed))
 	if err != nil {
 		return file // opening the storage will report the differences
 	}
-	if shared, err := config.ParseShared(file.ClusterID, config.EncodeValues(agreed)); err == nil &&
-		shared.Epoch > file.Epoch {
-		first.Epoch, first.Sealed = shared.Epoch, nil // the file predates a seal
+
+	// If the file predates a seal, its epoch and its votes are out of date.
+	shared, err := config.ParseShared(file.ClusterID, config.EncodeValues(agreed))
+	if err == nil && shared.Epoch > file.Epoch {
+		first.Epoch = shared.Epoch
+		first.Sealed = nil
 	}
 	if !slices.Equal(agreed, sorted(first.Agreed())) {
 		return file
 	}
-	for i := range min(len(first.Nodes), len(file.Nodes)) { // the data directory does not record addresses
-		if n, own := &first.Nodes[i], file.Nodes[i]; !n.Removed && !own.Removed {
-			n.Host = own.Host
-			n.Port = own.Port
-			n.PeerPort = own.PeerPort
+
+	// The agreed values include no addresses, so those come from the file.
+	for i := range min(len(first.Nodes), len(file.Nodes)) {
+		node := &first.Nodes[i]
+		inFile := file.Nodes[i]
+		if !node.Removed && !inFile.Removed {
+			node.Host = inFile.Host
+			node.Port = inFile.Port
+			node.PeerPort = inFile.PeerPort
 		}
 	}
 	return first
@@ -125,6 +140,8 @@ func (r *Replica) checkData(at consensus.Position, saved uint64) error {
 			return err
 		}
 	}
+
+	// A directory whose damaged data was set aside looks blank too, but its replica may well have taken part.
 	blank := !at.Joined && !at.Lost && at.Highest == 0 && saved == 0 && len(r.known.Cluster().Chain()) == 0
 	if blank && r.cfg != r.file && !storage.HasAside(r.dir) {
 		return errBlank
@@ -139,6 +156,7 @@ func (r *Replica) reclaim() error {
 	if err := storage.Reclaim(r.dir, r.identity(r.cfg)); err != nil {
 		return err
 	}
+
 	if _, err := r.resolveCluster(); err != nil {
 		return err
 	}
@@ -155,12 +173,16 @@ func (r *Replica) checkFile() error {
 	if err != nil {
 		return err
 	}
+
 	file := r.file
 	canChange := now.Signed() && file.Signed() && len(now.Nodes) > 1 &&
 		now.StateMachine == file.StateMachine && now.ClientWindow == file.ClientWindow
-	if r.cfg != file && now == r.cfg && !canChange && file.Epoch == now.Epoch {
+	differsFromData := r.cfg != file
+	clusterIsUnchanged := now == r.cfg
+	if differsFromData && clusterIsUnchanged && !canChange && file.Epoch == now.Epoch {
 		return storage.Matches(r.dir, r.identity(file))
 	}
+
 	if now == file {
 		return nil
 	}
@@ -178,9 +200,11 @@ func (r *Replica) adoptClusterID() error {
 	if err != nil || id == r.cluster {
 		return err
 	}
+
 	r.log.Warn("the addresses have changed since the cluster was created, and the cluster keeps its original id; "+
 		"add that id to the configuration, because a replica without data cannot know it",
 		"cluster_id", crypto.Digest(id).Hex())
+
 	c := *r.file
 	c.ClusterID = id
 	r.cfg = &c

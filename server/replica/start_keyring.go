@@ -40,10 +40,12 @@ func (k *keyring) nextKey() (line, problem string) {
 	if k.keyFile == "" {
 		return "", ""
 	}
+
 	name := setup.NextKeyFile(k.keyFile, k.index)
 	if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
 		return "", ""
 	}
+
 	key, err := keys.ReadKey(name)
 	if err != nil {
 		return "", err.Error()

@@ -21,15 +21,19 @@ import (
 // ownNode returns this replica's configuration entry with the address to listen on, and sets r.place. That is the
 // address that the cluster has recorded, unless the file is newer (see movedTo).
 func (r *Replica) ownNode() (config.Node, error) {
-	node, known := r.file.Nodes[r.o.Index], r.known.Cluster()
+	node := r.file.Nodes[r.o.Index]
+	known := r.known.Cluster()
 	r.place = membership.Replica{Addr: node.Addr(), PeerAddr: node.PeerAddr()}
 	to, moved := r.movedTo(known)
 	if !moved {
 		return node, nil
 	}
+
+	// If another host has taken over, this one stays where it is, because it only has to hand over the proof.
 	if next, _ := r.nextKey(); r.isRetired(r.key) && next != to.Key {
-		return node, nil // another host has taken over, and this one only has to hand over the proof
+		return node, nil
 	}
+
 	now, err := known.Config(r.cfg)
 	if err != nil {
 		return node, err
@@ -45,6 +49,7 @@ func (r *Replica) movedTo(known *membership.Cluster) (to membership.Replica, mov
 	if len(routes) == 0 || (routes[0].Addr == r.place.Addr && routes[0].PeerAddr == r.place.PeerAddr) {
 		return to, false
 	}
+
 	// If the replica holds the key that the file lists, and that key appears nowhere in the chain of proofs, then the file
 	// is newer than the chain, and its address applies.
 	if _, err := r.keyFor(r.file); err == nil && !known.Knows(r.file.Nodes[r.o.Index].Key) {
@@ -74,6 +79,7 @@ func (r *Replica) openPorts(node config.Node) error {
 	if err != nil {
 		return err
 	}
+
 	if r.o.PublicListener == nil {
 		r.o.PublicListener, err = listenOn(addrs, node.Port, net.Listen, r.log)
 		if err != nil {
@@ -81,6 +87,7 @@ func (r *Replica) openPorts(node config.Node) error {
 				hint(err, "is another replica running? port and peer_port are set in the configuration"))
 		}
 	}
+
 	if r.o.PeerListener == nil {
 		r.o.PeerListener, err = listenOn(addrs, node.PeerPort, net.Listen, r.log)
 		if err != nil {
@@ -118,6 +125,7 @@ func listenAddresses(
 ) ([]netip.Addr, error) {
 	name := cmp.Or(listen, host)
 	found, err := lookup(name)
+
 	var loopback, others []netip.Addr
 	for _, a := range found {
 		a = a.Unmap()
@@ -127,6 +135,7 @@ func listenAddresses(
 			others = append(others, a)
 		}
 	}
+
 	switch {
 	case name == "localhost" && len(loopback) == 0: // not every container lists it in /etc/hosts
 		loopback = []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
@@ -143,6 +152,7 @@ func listenAddresses(
 			"set listen in the configuration to choose one address", "host", host, "is", loopback)
 		return allAddresses, nil
 	}
+
 	if !config.IsLoopback(host) {
 		log.Warn("listening on loopback only, so no other machine can reach this replica",
 			"host", host, "listen", listen)
@@ -169,6 +179,7 @@ func listenOn(
 			host = a.String()
 		}
 		addr := net.JoinHostPort(host, strconv.Itoa(port))
+
 		ln, err := open("tcp", addr)
 		absent := late.IsAddress(err) || errors.Is(err, syscall.EAFNOSUPPORT)
 		switch {
@@ -182,6 +193,7 @@ func listenOn(
 			log.Warn("one of this replica's addresses is taken by another program", "addr", addr, "err", err)
 		}
 	}
+
 	switch len(all) {
 	case 0:
 		return nil, failed

@@ -31,6 +31,8 @@ func (p *peerPort) run(log *slog.Logger) {
 			time.Sleep(acceptPause)
 			continue
 		}
+
+		// Between two transports, the connection waits here for the next one.
 		select {
 		case p.conns <- c:
 		case <-p.closed:

@@ -29,6 +29,7 @@ func (r *Replica) handOver() {
 	if !r.leads() {
 		return
 	}
+
 	r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}})
 	done := false
 	inTime := poll(handOverTimeout, func() bool {
@@ -37,6 +38,7 @@ func (r *Replica) handOver() {
 		possible := r.connected() >= r.quorum() && !r.hasHalted()
 		return done || !possible
 	})
+
 	if done {
 		r.log.Info("handed over", "view", r.view.Load())
 	} else if !inTime {
@@ -59,13 +61,16 @@ func poll(most time.Duration, done func() bool) (ok bool) {
 func (r *Replica) stop() {
 	r.stopping.Store(true)
 	r.handOver()
+
 	// Let waiting callers get their results. New calls are still accepted, because load balancers keep sending some.
 	poll(answerTimeout, func() bool { return r.gateway.Waiting() == 0 || r.ordering() != nil })
+
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	if err := r.gateway.Stop(ctx); err != nil {
 		r.log.Warn("some calls were still in progress, and were cut off", "err", err)
 	}
+
 	_ = r.peerPort.Close() // it may have failed already
 	r.transport.Load().Stop()
 	r.inbox.close()
@@ -75,6 +80,7 @@ func (r *Replica) stop() {
 // halt stops the replica permanently. Only the first reason is kept.
 func (r *Replica) halt(why string) {
 	r.haltOnce.Do(func() {
+		// The reason is stored first, so that whoever notices the halt can read it.
 		r.reason.Store(&why)
 		r.status.Store(uint32(message.Halted))
 		r.log.Error("replica halts", "reason", why)

@@ -42,14 +42,17 @@ func StartApp(t testing.TB, newApp func() statemachine.StateMachine, o Options) 
 		t.Fatalf("Options.Replicas must not be negative, got %d", o.Replicas)
 	}
 	check(t, apps.CheckMethods(newApp()))
+
 	settings := map[string]string{
 		"durability": config.Disk, rules.RulesVersionName: fmt.Sprint(rules.Latest),
 		"view_change_timeout": "2", // The test may stop the replica that is next in line to be the primary.
 	}
 	maps.Copy(settings, o.Settings)
 	extra := string(apps.App{Name: "app", New: newApp, Settings: settings}.YAML())
+
 	testhook.UseSmallSegments()
-	c, n := &Cluster{t: t, newestApp: newApp}, cmp.Or(o.Replicas, 4)
+	c := &Cluster{t: t, newestApp: newApp}
+	n := cmp.Or(o.Replicas, 4)
 	if o.Keys {
 		return startSigned(c, n, extra)
 	}
@@ -196,6 +199,7 @@ func (c *Cluster) seal(edit func(next *config.Config)) {
 			c.t.Fatalf("replica %d must be running for a cluster without keys to change its settings", i)
 		}
 	}
+
 	epoch := uint64(0)
 	c.await("all replicas have executed the same batches", func() bool {
 		first := c.Status(0)
@@ -208,9 +212,13 @@ func (c *Cluster) seal(edit func(next *config.Config)) {
 		return true
 	})
 	c.Stop()
+
 	next := *c.Config
-	next.Epoch, next.Sealed, next.DataDir = epoch+1, nil, c.t.TempDir()
+	next.Epoch = epoch + 1
+	next.Sealed = nil
+	next.DataDir = c.t.TempDir()
 	edit(&next)
+
 	var votes []string
 	for i, n := range c.nodes {
 		o := replica.SealOptions{Dir: c.DataDir(i), Config: &next, Index: i, KeyFile: c.keyFile(i)}
@@ -223,6 +231,7 @@ func (c *Cluster) seal(edit func(next *config.Config)) {
 		}
 		votes = append(votes, sealed.Vote)
 	}
+
 	next.Sealed = votes
 	c.Config = &next
 	c.RestartAll()

@@ -50,29 +50,36 @@ func CheckDeterminismWithSpaces(
 ) []string {
 	t.Helper()
 	check(t, apps.CheckMethods(newApp()))
+
 	store := execution.NewStore(crypto.ClusterID{})
 	byPrefix := func(a, b statemachine.Space) int { return cmp.Compare(a.Prefix, b.Prefix) }
 	store.SetSpaces(slices.SortedFunc(slices.Values(spaces), byPrefix), 1)
+
 	checker := &determinism.Checker{New: newApp}
 	var previous statemachine.Batch
 	var results []string
 	for i, b := range batches {
-		b.N, b.Version = cmp.Or(b.N, previous.N+1), cmp.Or(b.Version, previous.Version)
+		b.N = cmp.Or(b.N, previous.N+1)
+		b.Version = cmp.Or(b.Version, previous.Version)
 		b.TimeUS = cmp.Or(b.TimeUS, previous.TimeUS+time.Second.Microseconds())
 		b.Seed = cmp.Or(b.Seed, sha256.Sum256(fmt.Append(nil, b.N)))
 		if newest := checker.MaxVersion(); b.Version > newest {
 			t.Fatalf("batch %d has version %d, but the application's MaxVersion is %d", b.N, b.Version, newest)
 		}
+
 		st := statemachine.AtVersion(store, b.Version)
 		if i == 0 {
 			if err := checker.Restored(0, st); err != nil {
 				t.Fatalf("the application refuses the empty state: %v", err)
 			}
 		}
-		b.Timers, previous = store.TakeDue(b.TimeUS), b
+
+		previous = b
+		b.Timers = store.TakeDue(b.TimeUS)
 		if len(b.Ops) == 0 && len(b.Timers) == 0 {
 			continue // A replica does not call the application for such a batch.
 		}
+
 		var r statemachine.Results
 		checker.Apply(&b, st, &r)
 		check(t, checker.Err())
