@@ -41,9 +41,11 @@ func (b *Benchmark) Run(ctx context.Context, c Cluster) error {
 	if os.Getenv("GOGC") == "" {
 		defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	}
+
 	for _, point := range b.points {
 		if err := b.runPoint(ctx, point, c); err != nil {
-			return cmp.Or(err, b.end())
+			_ = b.end() // The point's error is the one to report.
+			return err
 		}
 	}
 	return b.end()

@@ -49,14 +49,18 @@ func parseRate(s string) (float64, error) { return strconv.ParseFloat(s, 64) }
 // Points returns the validated options of every point of the series, or a single element if there is no series. fs is
 // the flag set that was passed to Define, after parsing.
 func (o *Options) Points(fs *pflag.FlagSet) ([]*Options, error) {
-	o.sizeGiven, o.keysGiven = fs.Changed("size"), fs.Changed("keys")
+	o.sizeGiven = fs.Changed("size")
+	o.keysGiven = fs.Changed("keys")
 	if o.outstandings.series() && o.rates.series() {
 		return nil, errors.New("only one of --outstanding and --rate can be a list: give the other a single value")
 	}
+
 	var points []*Options
 	for i := range max(1, len(o.outstandings), len(o.rates)) {
 		x := *o
-		x.outstanding, x.rate = o.outstandings.at(i), o.rates.at(i)
+		x.outstanding = o.outstandings.at(i)
+		x.rate = o.rates.at(i)
+
 		// As a single value, 0 selects the default, but it is not allowed in a list.
 		switch {
 		case o.outstandings.series() && x.outstanding == 0:
@@ -64,11 +68,13 @@ func (o *Options) Points(fs *pflag.FlagSet) ([]*Options, error) {
 		case o.rates.series() && x.rate == 0:
 			return nil, errors.New("each value in --rate must be positive, got 0: measure the closed loop separately")
 		}
+
 		if err := x.complete(); err != nil {
 			return nil, fmt.Errorf("%w%s", err, x.inSeries())
 		}
 		points = append(points, &x)
 	}
+
 	return points, o.checkFiles(len(points))
 }
 

@@ -77,7 +77,9 @@ func (x *worker) run(at time.Time) {
 
 // add creates the next request.
 func (x *worker) add(p *place, from time.Time) {
-	p.from, p.Op, p.Read = from, x.ops.next(p.buf), x.ops.kind == "kv-get"
+	p.from = from
+	p.Op = x.ops.next(p.buf)
+	p.Read = x.ops.kind == "kv-get"
 	x.calls = append(x.calls, &p.Call)
 }
 

@@ -131,7 +131,10 @@ func (o *Options) completeMicro() error {
 	case o.keysGiven:
 		return fmt.Errorf("--keys does not apply to --workload %s, which has one key per client: leave it out", o.workload)
 	}
-	o.micro, o.size, o.keys = &m, m.size, maxClients // This gives the keys four digits, enough for one per client.
+
+	o.micro = &m
+	o.size = m.size
+	o.keys = maxClients // This gives the keys four digits, enough for one per client.
 	return nil
 }
 

@@ -156,6 +156,7 @@ func merge(old, next *yaml.Node) *yaml.Node {
 	if old.Kind != next.Kind || next.Kind == yaml.ScalarNode {
 		return &merged
 	}
+
 	merged.Style = old.Style
 	merged.Content = slices.Clone(next.Content)
 	for i := range next.Content {
@@ -163,7 +164,8 @@ func merge(old, next *yaml.Node) *yaml.Node {
 			merged.Content[i] = merge(old.Content[i], next.Content[i])
 		}
 		if k := indexOf(old, next.Content[i].Value); next.Kind == yaml.MappingNode && i%2 == 0 && k >= 0 {
-			merged.Content[i], merged.Content[i+1] = old.Content[k], merge(old.Content[k+1], next.Content[i+1])
+			merged.Content[i] = old.Content[k]
+			merged.Content[i+1] = merge(old.Content[k+1], next.Content[i+1])
 		}
 	}
 	return &merged

@@ -54,9 +54,14 @@ func (p *process) start() (exited <-chan struct{}, err error) {
 		return nil, err
 	}
 	defer func() { _ = log.Close() }() // The child has its own descriptor.
+
 	cmd := exec.Command(p.command[0], p.command[1:]...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.dir, log, log, childAttributes()
+	cmd.Dir = p.dir
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.SysProcAttr = childAttributes()
 	cmd.Env = childEnvironment(os.Environ())
+
 	orders, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -64,6 +69,7 @@ func (p *process) start() (exited <-chan struct{}, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r := &run{process: cmd.Process, orders: orders, exited: make(chan struct{})}
 	go func() {
 		defer close(r.exited)

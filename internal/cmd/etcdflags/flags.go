@@ -54,15 +54,19 @@ type Flags struct {
 // Define adds the flags to a command's flags.
 func (f *Flags) Define(all *pflag.FlagSet) {
 	fs := pflag.NewFlagSet("etcd", pflag.ContinueOnError)
+	fs.SortFlags = false
+	all.SortFlags = false
+	f.set = fs
+
 	o := &f.options
 	c := &f.certificates
-	f.set, fs.SortFlags, all.SortFlags = fs, false, false
 	fs.StringSliceVar(&f.listenProbes, probesFlag, nil, "serve the health paths and metrics at these `URLS` too")
 	fs.StringSliceVar(&f.Listen, ListenFlag, f.Listen, "serve etcd's API at these `URLS`")
 	fs.StringSliceVar(&f.listenHTTP, "listen-client-http-urls", nil, "serve it at these `URLS` too")
 	fs.StringSliceVar(&o.Advertised, "advertise-client-urls", nil,
 		"list these `URLS` as the members: all your proxies, or their load balancer")
 	fs.StringVar(&o.MemberName, "name", "", "the `NAME` of this proxy in that list")
+
 	fs.StringVar(&c.CertFile, "cert-file", "", "the `FILE` with the proxy's certificate (also --tls-cert)")
 	fs.StringVar(&c.KeyFile, "key-file", "", "the `FILE` with that certificate's private key (also --tls-key)")
 	fs.StringVar(&c.CAFile, "trusted-ca-file", "",
@@ -74,6 +78,7 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 	fs.StringVar(&f.minVersion, "tls-min-version", "TLS1.2", "the oldest `VERSION` of TLS: TLS1.2 or TLS1.3")
 	fs.StringVar(&f.maxVersion, "tls-max-version", "TLS1.3", "the newest `VERSION` of TLS")
 	fs.StringSliceVar(&f.ciphers, "cipher-suites", nil, "allow only these `SUITES` in TLS 1.2")
+
 	fs.String("metrics", "", "ignored, because the `LEVEL` of detail is always etcd's extensive")
 	fs.BoolVar(&o.ReadOnly, "read-only", false, "refuse all calls that could change the store")
 	fs.BoolVar(&o.Strict, "strict", false, "follow etcd 3.7 more closely, as docs/etcd.md describes")
@@ -81,6 +86,7 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 	fs.IntVar(&o.MaxTxnOps, "max-txn-ops", op.MaxTxnOps, "allow `N` operations in a transaction")
 	fs.IntVar(&o.MaxRequestBytes, "max-request-bytes", etcdproxy.DefaultRequestBytes,
 		"allow requests of `N` bytes, within max_batch_bytes")
+
 	all.AddFlagSet(fs)
 	all.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(cmp.Or(aliases[name], name))
@@ -153,9 +159,17 @@ func (f *Flags) CheckUnused() (err error) {
 // of the certificates go to log.
 func (f *Flags) Check(log *slog.Logger) (err error) {
 	f.WarnOfIgnoredEnv(log)
-	if err := cmp.Or(f.checkLimits(), f.checkTLS(), f.checkAddresses()); err != nil {
+
+	if err := f.checkLimits(); err != nil {
 		return cli.Misused(err)
 	}
+	if err := f.checkTLS(); err != nil {
+		return cli.Misused(err)
+	}
+	if err := f.checkAddresses(); err != nil {
+		return cli.Misused(err)
+	}
+
 	if f.certificates.CertFile != "" {
 		if f.tls, err = f.certificates.Load(log); err != nil {
 			return cli.BadConfig(err)

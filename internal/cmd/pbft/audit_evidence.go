@@ -33,6 +33,7 @@ check them with "` + p.names.Self + ` verify FILE". It needs the read right. See
 			if c.cfg == nil || !c.cfg.Keyed() {
 				return cli.Misused(errors.New("evidence needs replicas with keys, and the file that lists them (-c)"))
 			}
+
 			client, err := c.admin()
 			if err != nil {
 				return err
@@ -41,12 +42,17 @@ check them with "` + p.names.Self + ` verify FILE". It needs the read right. See
 			if err != nil {
 				return err
 			}
+
 			for _, err := range skipped {
 				p.names.Notef(p.stderr, "warning: %s", printable(err.Error()))
 			}
 			p.names.Notef(p.stderr, "exhibits found: %d", len(x.GetExhibits()))
+
 			text, err := wire.Marshaler{}.Marshal(x)
-			return cmp.Or(err, cli.WriteJSON(p.stdout, json.RawMessage(text)))
+			if err != nil {
+				return err
+			}
+			return cli.WriteJSON(p.stdout, json.RawMessage(text))
 		}),
 	}
 	cli.AlwaysJSON(cmd)

@@ -92,14 +92,19 @@ type change struct {
 // carryOut applies a change, or rehearses it in a dry run, and reports the outcome.
 func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	client, err := c.admin()
-	if err := cmp.Or(err, x.SetReason(x.reason)); err != nil {
+	if err != nil {
 		return err
 	}
+	if err := x.SetReason(x.reason); err != nil {
+		return err
+	}
+
 	for _, line := range x.Changes { // An approver and a dry run see the whole description anyway.
 		if strings.HasPrefix(line, "warning: ") && !*x.dryRun && !*x.json && x.Proposal == nil {
 			p.names.Notef(p.stderr, "%s", printable(line))
 		}
 	}
+
 	send := client.Apply
 	if *x.dryRun {
 		send = client.DryRun
@@ -112,9 +117,11 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 		x.Unneeded = true
 		err = nil
 	}
+
 	if w := e.Waiting; w != nil && !*x.dryRun && x.Proposal == nil {
 		err = p.say(x.changeOptions, "%s", w.ID)
 	}
+
 	report := x.report(e, err)
 	if w := e.Waiting; w != nil && x.wait && !*x.dryRun {
 		p.names.Notef(p.stderr, "waiting with %d of %d approvals; the others approve with \"%s approve %s --wait\"",
@@ -123,6 +130,7 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 		report = x.report(e, err)
 		report.Proposal = w.ID.String()
 	}
+
 	switch {
 	case err != nil:
 		err = p.howToFindOut(err)
@@ -133,6 +141,7 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	default:
 		err = p.complete(ctx, c, x, e, &report)
 	}
+
 	if *x.json && report.Status != "" {
 		return cmp.Or(cli.WriteJSON(p.stdout, report), err)
 	}

@@ -120,6 +120,7 @@ func (o *options) cluster() (*cluster, error) {
 			return nil, cli.Misused(err)
 		}
 	}
+
 	if o.replicas == nil || o.configGiven {
 		if err := c.load(o); err != nil {
 			return nil, err
@@ -128,8 +129,11 @@ func (o *options) cluster() (*cluster, error) {
 			return nil, err
 		}
 	}
+
 	c.Dialer = membership.Dialer{Key: c.key, Name: c.name, Options: wire.DialOptions(maxMessage), Pool: &c.pool}
-	c.Fixed, c.Resolved = c.file == nil, c.resolved // With --replicas alone, there is nothing more to learn.
+	c.Fixed = c.file == nil // With --replicas alone, there is nothing more to learn.
+	c.Resolved = c.resolved
+
 	first, err := c.first()
 	if err == nil {
 		err = c.Adopt(first)

@@ -1,7 +1,6 @@
 package pbft
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -26,10 +25,14 @@ Exit codes: 0 the approval was counted; 3 the cluster refuses this key; 8 the cl
 refuses the approval, or there is no such open proposal.`,
 		Args: cli.Args(1, 1, "the id of a proposal"),
 	}
+
 	o := defineMemberChange(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		id, err := parseProposalID(args[0])
-		if err := cmp.Or(err, p.checkWrite(o.writes())); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := p.checkWrite(o.writes()); err != nil {
 			return err
 		}
 		return p.approve(ctx, c, id, o)

@@ -121,8 +121,10 @@ func (p *program) writeFile(name string, changed []string, next *config.Config) 
 		return fmt.Errorf("%s was not updated, because that would drop keys that this program does not know (%s): "+
 			"correct them, or use a newer program", name, strings.Join(ignored, ", "))
 	}
+
 	if next.Durability == config.Disk && next.ClusterState != config.Existing { // The cluster has evidently run.
-		next.ClusterState, changed = config.Existing, append(slices.Clip(changed), "cluster_state")
+		next.ClusterState = config.Existing
+		changed = append(slices.Clip(changed), "cluster_state")
 	}
 	return configfile.Write(name, changed, next, func(w string) { p.names.Notef(p.stderr, "warning: %s", w) })
 }

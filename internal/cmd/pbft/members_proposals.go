@@ -45,6 +45,7 @@ func (p *program) listProposals(ctx context.Context, c *cluster, args []string, 
 		}
 		chosen = func(x *pbftclient.Review) bool { return x.ID == id }
 	}
+
 	client, err := c.keyedAdmin()
 	if err != nil {
 		return err
@@ -53,14 +54,17 @@ func (p *program) listProposals(ctx context.Context, c *cluster, args []string, 
 	if err != nil {
 		return refusedIfDenied(err)
 	}
+
 	shown := []*shownProposal{}
 	texts := []string{}
 	for i := range reviews {
 		if chosen(&reviews[i]) {
 			s := showProposal(&reviews[i])
-			shown, texts = append(shown, s), append(texts, s.text(c.publicKey()))
+			shown = append(shown, s)
+			texts = append(texts, s.text(c.publicKey()))
 		}
 	}
+
 	text := strings.Join(texts, "\n")
 	switch {
 	case len(shown) > 0:

@@ -49,24 +49,29 @@ It uses the replica's key file beside the configuration file, or the one in --ke
 }
 
 func (p *program) rekey(ctx context.Context, c *cluster, o *changeOptions) error {
-	file, i := p.options.key, c.ownReplica()
+	file := p.options.key
+	i := c.ownReplica()
 	if i < 0 || filepath.Ext(file) == keys.Next {
 		return cli.Misused(fmt.Errorf("--key must name the file with a replica's key, such as replica.pem, got %s", file))
 	}
+
 	out := cli.KeyJSON{File: file + keys.Next}
 	if *o.dryRun {
 		return p.report(*o.json, out, fmt.Appendf(nil, "dry run: replica %d would switch to a key in %s\n", i, out.File))
 	}
+
 	_, err := configfile.MakeReplicaKey(out.File)
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	out.Created = err == nil
+
 	next, err := p.options.withNextKey()
 	if err != nil {
 		return err
 	}
 	defer next.close()
+
 	out.Key = next.publicKey()
 	if out.Key != c.publicKey() {
 		if err := c.checkNextKey(ctx, out.File, out.Key); err != nil {
@@ -78,14 +83,17 @@ func (p *program) rekey(ctx context.Context, c *cluster, o *changeOptions) error
 	if err := p.report(*o.json, out, []byte(out.Key+"\n")); err != nil {
 		return err
 	}
+
 	if err := awaitKey(ctx, c, next, i); err != nil {
 		return err
 	}
+
 	// An administrator's --wait in the same directory may have been quicker.
 	if err := os.Rename(out.File, file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	p.names.Notef(p.stderr, "replica %d now uses its new key, which is in %s; replace your backup of that file", i, file)
+
 	if err := next.reload(&p.options); err != nil {
 		return err
 	}

@@ -147,15 +147,18 @@ func (p *program) renewCertificates(ctx context.Context, c *cluster, now *config
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
+
 	var all []byte
 	for i, n := range now.Nodes {
 		pair := founding.FindCertificates(n, old)
 		if pair == nil && !n.Removed {
 			fetched, err := p.certificatesOf(ctx, c, i)
-			pair, lacking = fetched, cmp.Or(lacking, err)
+			pair = fetched
+			lacking = cmp.Or(lacking, err)
 		}
 		all = append(all, pair...)
 	}
+
 	if err == nil && !slices.Equal(all, old) {
 		p.names.Notef(p.stderr, "updating %s", file)
 		err = configfile.Replace(file, all)

@@ -75,12 +75,14 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 	if err != nil {
 		return err
 	}
+
 	show := statusView(func(s, before *pbftclient.Status) ([]byte, error) {
 		return statusTable(s, before, c.diagnose(s).Reason), nil
 	})
 	if o.json {
 		show = statusJSON
 	}
+
 	switch {
 	case o.wait:
 		return p.waitHealthy(ctx, c, o, show)
@@ -90,6 +92,7 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 		defer second.Stop()
 		return p.watchStatus(ctx, c, second.C, show, !o.json)
 	}
+
 	s, err := client.Status(ctx)
 	if err != nil {
 		return err
@@ -97,6 +100,7 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 	if c.outdated() {
 		return cmp.Or(p.printStatus(s, show), c.Unconfirmed)
 	}
+
 	if c.restrictToOwn(s) {
 		if latest, err := c.Found.Latest(); err == nil && s.Unconfirmed == nil && !o.json {
 			_ = p.refreshFile(c, latest.Config, latest.Config, false) // This only prints a note.
@@ -104,7 +108,10 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 		if c.diagnose(s).LeftBehind(c.ownReplica()) && !o.json {
 			defer p.noteOwnProblems(s)
 		}
-		return cmp.Or(p.printStatus(s, show), checkOwn(&s.Replicas[0]))
+		if err := p.printStatus(s, show); err != nil {
+			return err
+		}
+		return checkOwn(&s.Replicas[0])
 	}
 
 	p.noteClaims(o)

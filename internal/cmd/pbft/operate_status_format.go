@@ -178,19 +178,24 @@ func statusJSON(s, _ *pbftclient.Status) ([]byte, error) {
 	if a := s.Agreed; a != nil {
 		whole.Agreed = &agreedJSON{View: a.View, Primary: a.Primary, Executed: a.Executed, Checkpoint: a.Checkpoint}
 	}
+
 	var b bytes.Buffer
 	for _, r := range s.Replicas {
 		line := replicaJSON{
 			Index: r.Index, Address: r.Addr, State: r.State, Votes: r.Votes, Lag: r.Lag,
 			Problems: problemsOf(s, r.Index), Cluster: whole, Organisation: r.Organisation,
 		}
+
 		var err error
 		if r.Err != nil {
 			line.Error = r.Err.Error()
 		} else {
 			line.Status, err = wire.Marshaler{}.Marshal(r.Claim)
 		}
-		if err := cmp.Or(err, cli.WriteJSON(&b, line)); err != nil {
+		if err == nil {
+			err = cli.WriteJSON(&b, line)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("status of replica %d: %w", r.Index, err)
 		}
 	}

@@ -78,17 +78,22 @@ func transferText(s, before *pbftv1.GetStatusResponse) string {
 	if x.GetPieces() == 0 {
 		return fmt.Sprintf("fetching the state at %d: comparing it with its own", n)
 	}
+
 	done := x.GetPiecesDone()
 	bytes := x.GetBytes()
 	ms := x.GetElapsedMs()
 	text := fmt.Sprintf("fetching the state at %d: %d %%, %s", n, 100*done/x.GetPieces(), megabytes(float64(bytes)))
+
 	if old := before.GetStateTransfer(); before.GetInstalling() == n && old.GetElapsedMs() < ms &&
 		old.GetBytes() < bytes && old.GetPiecesDone() < done {
-		done, bytes, ms = done-old.GetPiecesDone(), bytes-old.GetBytes(), ms-old.GetElapsedMs()
+		done -= old.GetPiecesDone()
+		bytes -= old.GetBytes()
+		ms -= old.GetElapsedMs()
 	}
 	if done == 0 || ms == 0 {
 		return text
 	}
+
 	left := time.Duration(float64(x.GetPieces()-x.GetPiecesDone()) / float64(done) *
 		float64(ms) * float64(time.Millisecond))
 	return fmt.Sprintf("%s at %s/s, %v left", text, megabytes(float64(bytes)*1000/float64(ms)), left.Round(time.Second))

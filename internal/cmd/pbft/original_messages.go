@@ -112,6 +112,7 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 	target := 0
 	failures := 0
 	backoff := wait.Backoff{First: firstPause, Max: maxPause}
+
 	for {
 		word, err := m.try(ctx, target, number, data, agreed)
 		if err == nil {
@@ -121,12 +122,14 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 			return context.Cause(ctx)
 		}
 		m.logf("message %d sent fail: %v", number, err)
+
 		if refusal, ok := errors.AsType[coded](err); ok {
 			same := refusals.Add(target, refusal.code)
 			if voters := m.c.voters(); voters.Decide(same) || (refusal.code != exitRefused && voters.Vouch(same)) {
 				return err
 			}
-			failures, target = 0, (target+1)%m.c.n()
+			failures = 0
+			target = (target + 1) % m.c.n()
 			if _, again := refusals.Of(target); again { // All replicas were asked, and they disagree.
 				if !wait.Sleep(ctx, maxPause) {
 					return context.Cause(ctx)
@@ -134,11 +137,14 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 			}
 			continue
 		}
+
 		failures++
 		if failures >= m.c.cfg.RetryTimesBeforeViewChange {
 			m.complain(ctx)
-			failures, target = 0, (target+1)%m.c.n()
+			failures = 0
+			target = (target + 1) % m.c.n()
 		}
+
 		if errors.Is(err, errNoQuorum) {
 			backoff.Reset() // The attempt itself has already waited long enough.
 			continue

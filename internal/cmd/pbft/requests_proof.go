@@ -86,20 +86,24 @@ func (p *program) verifyAnswer(cfg *config.Config, name string, text []byte, asJ
 	if err := (wire.Marshaler{}).Unmarshal(text, a); err != nil {
 		return cli.BadConfig(fmt.Errorf("%s: %w", name, err))
 	}
+
 	valid, err := pbftclient.VerifyAnswer(cfg, a)
 	if err != nil {
 		return p.reportInvalid(asJSON, fmt.Errorf("%s is not valid under %s: %w\n"+
 			"unless it is forged or damaged, it needs another file: see docs/configuration.md", name, p.options.config, err))
 	}
+
 	out := answerJSON{
 		Valid: true, Epoch: a.GetEpoch(), Subject: strings.ToLower(strings.TrimPrefix(a.GetSubject().String(), "SUBJECT_")),
 		Nonce: a.GetNonce(), Caller: a.GetCaller(), Operation: cli.Text(a.GetOp()), Base64: a.GetOp(),
 		resultJSON: resultAsJSON(a.GetResult(), false, nil),
 	}
 	for _, s := range valid {
-		out.Signers, out.Batches = append(out.Signers, s.GetReplica()), append(out.Batches, s.GetN())
+		out.Signers = append(out.Signers, s.GetReplica())
+		out.Batches = append(out.Batches, s.GetN())
 		out.Times = append(out.Times, time.UnixMicro(s.GetTimeUs()).UTC().Format(time.RFC3339))
 	}
+
 	var b bytes.Buffer
 	list := func(items any) string { return strings.Trim(fmt.Sprint(items), "[]") }
 	fmt.Fprintf(&b, "valid: signed by replicas %s\ntrue at one of the batches: %s\ntimes: %s\n",

@@ -172,13 +172,16 @@ func (p *program) printSubmitted(client string, read bool, r *pbftclient.Result,
 	case err != nil:
 		return nil
 	case read:
-		out.Status, out.N, out.resultJSON = "read", r.N, resultAsJSON(r.Value, r.Gone, r.Digest[:])
+		out.Status = "read"
+		out.N = r.N
+		out.resultJSON = resultAsJSON(r.Value, r.Gone, r.Digest[:])
 	default:
 		out.Status = "executed"
 		out.Number = &r.Number
 		out.N = r.N
 		out.resultJSON = resultAsJSON(r.Value, r.Gone, r.Digest[:])
 	}
+
 	return cli.WriteJSON(p.stdout, out)
 }
 

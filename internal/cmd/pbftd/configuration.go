@@ -1,7 +1,6 @@
 package pbftd
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -114,6 +113,7 @@ func (p *program) printConfig(file string) error {
 	if err != nil {
 		return err
 	}
+
 	var b strings.Builder
 	for _, note := range cfg.Notes {
 		fmt.Fprintf(&b, "# note: %s\n", note)
@@ -124,6 +124,9 @@ func (p *program) printConfig(file string) error {
 	if err := cfg.CheckAddresses(false); err != nil {
 		fmt.Fprintf(&b, "# refused without --insecure: %v\n", err)
 	}
-	_, err = fmt.Fprintf(p.stdout, "%s%s", &b, out)
-	return cmp.Or(err, p.emitConfig(cfg, out))
+
+	if _, err := fmt.Fprintf(p.stdout, "%s%s", &b, out); err != nil {
+		return err
+	}
+	return p.emitConfig(cfg, out)
 }

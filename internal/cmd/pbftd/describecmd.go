@@ -1,7 +1,6 @@
 package pbftd
 
 import (
-	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -52,6 +51,7 @@ func (p *program) describe(name, dir, addr string, peerPort int) error {
 	if err := rules.CheckNames(name); err != nil && name != "" {
 		return cli.Misused(fmt.Errorf("--name: %w", err))
 	}
+
 	nodes, err := nodesOf([]string{addr})
 	if err != nil {
 		return cli.Misused(fmt.Errorf("the address must be HOST or HOST:PORT, got %q", addr))
@@ -61,6 +61,7 @@ func (p *program) describe(name, dir, addr string, peerPort int) error {
 	if err != nil {
 		return cli.Misused(err)
 	}
+
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -68,6 +69,7 @@ func (p *program) describe(name, dir, addr string, peerPort int) error {
 	if err != nil {
 		return err
 	}
+
 	makeAdmin := func(file string) (ed25519.PrivateKey, error) { return keys.MakeClient(file, request.AdminClient) }
 	admin, _, err := cli.ReadSigner(keys.AdminFile(dir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -78,12 +80,15 @@ func (p *program) describe(name, dir, addr string, peerPort int) error {
 	if err != nil {
 		return err
 	}
+
 	d, err := founding.Describe(name, node, replica, admin)
 	if err != nil {
 		return err
 	}
-	_, err = p.stdout.Write(d.Text())
-	return cmp.Or(err, p.emitDescription(d))
+	if _, err := p.stdout.Write(d.Text()); err != nil {
+		return err
+	}
+	return p.emitDescription(d)
 }
 
 type keyMaker func(file string) (ed25519.PrivateKey, error)

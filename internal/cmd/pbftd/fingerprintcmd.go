@@ -2,7 +2,6 @@ package pbftd
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -162,6 +161,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	if err != nil {
 		return err
 	}
+
 	yours := map[bool]string{true: "  (yours)"}
 	owners := founding.Owners(c)
 	var b bytes.Buffer
@@ -172,6 +172,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 				owners.Label(fmt.Sprint(i)), n.Key, n.Addr(), n.PeerPort, yours[i == own.replica])
 		}
 	}
+
 	if n := rules.CountAdmins(c.Admins); n == 1 {
 		b.WriteString("1 administrator, who decides alone:\n")
 	} else {
@@ -180,6 +181,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	for i, key := range c.Admins {
 		fmt.Fprintf(&b, "     %s%s\n", owners.Label(key), yours[i == own.admin])
 	}
+
 	b.WriteString("Settings that differ from their defaults:\n")
 	ofOneHost := map[bool]string{true: "  (not in the fingerprint)"}
 	for _, v := range settings {
@@ -189,16 +191,20 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 		fmt.Fprintf(&b, "  %s: %s%s\n", v.Name, escape.Printable(v.Value),
 			ofOneHost[slices.Contains(founding.OfOneHost, v.Name)])
 	}
+
 	fmt.Fprintf(&b, "\nFingerprint: %s\n\n", fingerprint)
 	b.WriteString("Compare the whole fingerprint with every other organisation, by telephone or in person.\n")
 	if own.replica >= 0 && c.Epoch == 0 { // A later epoch needs an imported or recovered state first.
 		fmt.Fprintf(&b, "If everyone has the same one, start your replica: %s\n", p.startLine(file, own))
 	}
+
 	for _, warning := range p.warningsOf(c, own) {
 		p.names.Notef(p.stderr, "warning: %s", warning)
 	}
-	_, err = p.stdout.Write(b.Bytes())
-	return cmp.Or(err, p.emitFingerprint(file, c, own, settings, fingerprint))
+	if _, err := p.stdout.Write(b.Bytes()); err != nil {
+		return err
+	}
+	return p.emitFingerprint(file, c, own, settings, fingerprint)
 }
 
 // startLine returns the command that starts this organisation's replica.

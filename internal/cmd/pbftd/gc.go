@@ -79,14 +79,18 @@ func (p *pacer) collected() {
 	if p.stopped {
 		return
 	}
+
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
 	metrics.Read(samples)
-	live, scanned := int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64())
+	live := int64(samples[0].Value.Uint64())
+	scanned := int64(samples[1].Value.Uint64())
+
 	if percent := p.percentFor(live, scanned); percent != p.percent {
 		p.percent = percent
 		debug.SetGCPercent(int(percent))
 	}
 	p.warnIfCrowded(live, time.Now())
+
 	// The sentinel contains a pointer, because the runtime packs tiny pointer-free objects together, and the cleanup might
 	// then never run.
 	runtime.AddCleanup(new(*byte), (*pacer).collected, p)

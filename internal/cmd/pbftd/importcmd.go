@@ -31,10 +31,12 @@ etcd's users and roles are not imported. If it had authentication enabled, impor
 that the store will be open to every caller, and on a terminal asks whether to go on.`,
 		Args: cli.Args(1, 2, "a snapshot, and a directory for the new cluster"),
 	}
+
 	r.defineFlags(cmd)
 	set := cmd.Flags().StringArray("set", nil, "a `KEY=VALUE` of the configuration in DIR; may be repeated")
 	yes := cmd.Flags().Bool("yes", false, "accept the loss of etcd's authentication without being asked")
 	again := defineAgain(cmd)
+
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		r.fill = func(st statemachine.State) error {
 			done, err := snapshot.Read(args[0], st, p.warnAll)
@@ -43,7 +45,8 @@ that the store will be open to every caller, and on a terminal asks whether to g
 			}
 			return err
 		}
-		b, given := &openBackup{args: r, name: args[0]}, cmd.Flags().Changed
+
+		given := cmd.Flags().Changed
 		oneReplica := len(args) == 1 && !given("hosts") && !given("set")
 		wholeCluster := len(args) == 2 && !slices.ContainsFunc(locatingFlags, given) && !*again
 		if !oneReplica && !wholeCluster {
@@ -53,6 +56,8 @@ that the store will be open to every caller, and on a terminal asks whether to g
 		if err := p.acceptOpenStore(args[0], *yes); err != nil {
 			return err
 		}
+
+		b := &openBackup{args: r, name: args[0]}
 		if oneReplica {
 			return p.importHere(cmd.Flags(), b, *again)
 		}

@@ -30,7 +30,10 @@ func (p *program) reporting(commands ...*cobra.Command) []*cobra.Command {
 			if *asJSON {
 				p.json = p.stdout
 				p.stdout = io.Discard
-				defer func() { p.json, p.stdout = nil, p.json }()
+				defer func() {
+					p.stdout = p.json
+					p.json = nil
+				}()
 			}
 			return run(cmd, args)
 		}
@@ -98,7 +101,14 @@ func (p *program) emitFingerprint(
 		OwnReplica int               `json:"own_replica"`
 		OwnAdmin   int               `json:"own_admin"`
 		Warnings   []string          `json:"warnings"`
-	}{Fingerprint: fingerprint, clusterJSON: clusterAsJSON(file, c), Settings: cli.Settings(settings), OwnReplica: own.replica, OwnAdmin: own.admin, Warnings: cli.List(p.warningsOf(c, own))})
+	}{
+		Fingerprint: fingerprint,
+		clusterJSON: clusterAsJSON(file, c),
+		Settings:    cli.Settings(settings),
+		OwnReplica:  own.replica,
+		OwnAdmin:    own.admin,
+		Warnings:    cli.List(p.warningsOf(c, own)),
+	})
 }
 
 // emitDescription emits an organisation's description.
@@ -114,12 +124,15 @@ func (p *program) emitConfig(c *config.Config, text []byte) error {
 	if err := yaml.Unmarshal(text, &values); err != nil {
 		return err
 	}
+
 	// An id that happens to have only decimal digits must not turn into a number.
 	former := make([]string, len(c.FormerIDs))
 	for i, id := range c.FormerIDs {
 		former[i] = hex.EncodeToString(id[:])
 	}
-	values["cluster_id"], values["former_ids"] = hex.EncodeToString(c.ClusterID[:]), former
+	values["cluster_id"] = hex.EncodeToString(c.ClusterID[:])
+	values["former_ids"] = former
+
 	return p.emit(struct {
 		Config        map[string]any `json:"config"`
 		MaxFaulty     int            `json:"max_faulty"`
@@ -188,7 +201,16 @@ func (p *program) emitComparison(c *offline.Comparison) error {
 		Key        *string `json:"key,omitempty"`
 		KeyBase64  []byte  `json:"key_base64,omitempty"`
 		Difference string  `json:"difference,omitempty"`
-	}{Same: c.Batch == 0 && c.Unchecked == 0, First: c.First, Last: c.Last, Executed: c.Executed, Unchecked: c.Unchecked, Batch: c.Batch, Key: nil, KeyBase64: c.Key, Difference: c.Difference}
+	}{
+		Same:       c.Batch == 0 && c.Unchecked == 0,
+		First:      c.First,
+		Last:       c.Last,
+		Executed:   c.Executed,
+		Unchecked:  c.Unchecked,
+		Batch:      c.Batch,
+		KeyBase64:  c.Key,
+		Difference: c.Difference,
+	}
 	if c.Key != nil {
 		out.Key = cli.Text(c.Key)
 	}
@@ -218,18 +240,28 @@ func (p *program) emitSealed(s *offline.Sealed, dryRun bool) error {
 		ChangedAt   uint64   `json:"changed_at"`
 		Differences []string `json:"differences"`
 		Warnings    []string `json:"warnings"`
-	}{stateJSON: stateAsJSON(s, dryRun), Executed: s.Executed, Lacks: s.Lacks, Undecided: s.Undecided, ChangedAt: s.ChangedAt, Differences: linesOf(s.Settings), Warnings: linesOf(s.Warnings)})
+	}{
+		stateJSON:   stateAsJSON(s, dryRun),
+		Executed:    s.Executed,
+		Lacks:       s.Lacks,
+		Undecided:   s.Undecided,
+		ChangedAt:   s.ChangedAt,
+		Differences: linesOf(s.Settings),
+		Warnings:    linesOf(s.Warnings),
+	})
 }
 
 // emitRestored emits the result of restore, with its warnings. cluster is nil if only one replica was restored.
 func (p *program) emitRestored(r *restoration, b *openBackup, done *offline.Restored, cluster *clusterJSON) error {
 	state := stateAsJSON(done.Replicas[0], *r.dryRun)
 	if cluster != nil {
-		state.Dir, state.Vote = filepath.Dir(cluster.Config), "" // The votes are in the configuration file.
+		state.Dir = filepath.Dir(cluster.Config)
+		state.Vote = "" // The votes are in the configuration file.
 		if *r.dryRun {
 			state.State = "" // The digest depends on the new keys.
 		}
 	}
+
 	return p.emit(struct {
 		stateJSON
 		*clusterJSON

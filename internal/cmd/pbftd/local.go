@@ -36,7 +36,9 @@ func (l *Local) File() string { return filepath.Join(l.Dir, defaultConfig) }
 // Run creates the cluster unless it exists, and runs it until a signal arrives.
 func (l *Local) Run(cmd *cobra.Command, names cli.Names) error {
 	p := newProgram(names)
-	p.stdout, p.stderr = io.Discard, cmd.ErrOrStderr() // The advice of init and --all does not apply.
+	p.stdout = io.Discard // The advice of init and --all does not apply.
+	p.stderr = cmd.ErrOrStderr()
+
 	data, err := filepath.Abs(filepath.Join(l.Dir, dataName))
 	if err != nil {
 		return err
@@ -47,6 +49,7 @@ func (l *Local) Run(cmd *cobra.Command, names cli.Names) error {
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "Created a cluster with keys in %s.\n", escape.ShellWord(l.Dir))
 	}
+
 	o := &options{all: true, config: l.File(), logFormat: l.LogFormat, logLevel: l.LogLevel}
 	cfg, err := o.loadConfig()
 	if err != nil {
@@ -56,10 +59,12 @@ func (l *Local) Run(cmd *cobra.Command, names cli.Names) error {
 		return cli.BadConfig(fmt.Errorf("the cluster in %s runs %q instead of %q, and cannot change its application; "+
 			"choose another directory", l.Dir, cfg.StateMachine, l.App))
 	}
+
 	sameAddress := func(a, b config.Node) bool { return strings.EqualFold(a.Addr(), b.Addr()) }
 	if nodes, _ := nodesOf(l.Hosts); l.Hosts != nil && !slices.EqualFunc(nodes, cfg.Nodes, sameAddress) {
 		names.Notef(p.stderr, "warning: --hosts applies only to a new cluster, so the addresses in %s remain", l.File())
 	}
+
 	if o.host.dataDir, err = l.movedData(cfg, data); err != nil {
 		return err
 	}

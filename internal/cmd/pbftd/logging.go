@@ -35,6 +35,7 @@ func openLogs(stderr io.Writer, o *options, indices []int) (*logs, error) {
 	case o.logFormat != "text" && o.logFormat != "json":
 		return nil, cli.Misused(fmt.Errorf("--log-format must be text or json, got %q", o.logFormat))
 	}
+
 	l := &logs{out: stderr}
 	l.process = l.to(stderr, o.logFormat, level)
 	for _, i := range indices {
@@ -49,8 +50,11 @@ func openLogs(stderr io.Writer, o *options, indices []int) (*logs, error) {
 		}
 		l.replicas = append(l.replicas, base.With("replica", i))
 	}
+
 	if o.logToFile && len(indices) == 1 {
-		l.process, l.out = l.replicas[0], l.files[0] // Standard error stays empty, as in the original program.
+		// Standard error stays empty, as in the original program.
+		l.process = l.replicas[0]
+		l.out = l.files[0]
 	}
 	return l, nil
 }

@@ -24,6 +24,7 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("--pprof: %w: choose another address", err)
 	}
+
 	host, _, _ := net.SplitHostPort(addr) // pprofAddr has validated the address.
 	guard := func(w http.ResponseWriter, r *http.Request) {
 		err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckHost(r, []string{host}))
@@ -35,10 +36,15 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 		}
 		http.MaxBytesHandler(http.DefaultServeMux, 1<<20).ServeHTTP(w, r)
 	}
+
 	server := &http.Server{Handler: http.HandlerFunc(guard), ReadTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10}
 	go localhttp.Serve(server, ln) //nolint:errcheck // Serve returns an error once closed
 	log.Info("serving profiles", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
-	return func() { _, _ = server.Close(), ln.Close() }, nil
+
+	return func() {
+		_ = server.Close()
+		_ = ln.Close()
+	}, nil
 }
 
 // pprofAddr turns the value of --pprof into a full address. The host defaults to 127.0.0.1, because profiles reveal the

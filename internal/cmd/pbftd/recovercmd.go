@@ -117,7 +117,9 @@ func (r *recovery) prepare(again bool, vote func() error) error {
 	mine, voted := r.pendingVote()
 	begun := mine != nil && slices.Contains(r.own.Sealed, mine.vote)
 	if begun && r.hasReached(mine.plan) && r.held.Committed >= mine.state.N && r.held.Committed != voted.Committed {
-		mine, begun = nil, false // The replica has fetched the state that an interrupted finish did not put in place.
+		// The replica has fetched the state that an interrupted finish did not put in place.
+		mine = nil
+		begun = false
 	}
 
 	if begun || (mine != nil && !again) {
@@ -165,11 +167,13 @@ A FILE of - means standard input. If FILE is an increment, name all earlier back
 its series with --base.`,
 		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 2, "a backup, and at most one directory")),
 	}
+
 	r.defineSources(cmd)
 	id := cmd.Flags().BytesHex("id", nil, "the new cluster's `ID`, which must never have been used (default: random)")
 	r.dryRun = cmd.Flags().Bool("dry-run", false, "with DIR, check and report everything, but create nothing")
 	cmd.Flags().StringSliceVar(&r.hosts, "hosts", nil,
 		"with DIR, one `HOST[:PORT],…` for each replica (default: all on this machine)")
+
 	jointly := r.bindVoting(cmd, func(args []string) error {
 		var planned plan
 		_, _ = rand.Read(planned.Cluster[:]) // never fails
@@ -178,9 +182,12 @@ its series with --base.`,
 			slices.Contains(r.own.FormerIDs, planned.Cluster) {
 			return cli.Misused(fmt.Errorf("--id must be 64 hexadecimal digits that no cluster has used, got %x", *id))
 		}
-		r.file, r.from = args[0], cmp.Or(r.from, r.config)
+
+		r.file = args[0]
+		r.from = cmp.Or(r.from, r.config)
 		return p.withBackup(&r.restoration, func(in *openBackup) error { return r.restore(planned, in) })
 	}).RunE
+
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		switch {
 		case len(args) == 2:
@@ -204,10 +211,13 @@ func (r *recovery) restoreAlone(flags *pflag.FlagSet, backup, dir string) error 
 	if len(given) > 0 {
 		return cli.Misused(fmt.Errorf("--%s applies to one host's vote, so it cannot be used with a directory", given[0]))
 	}
+
 	if err := cli.ReadEnv(flags, "config"); err != nil {
 		return err
 	}
-	r.file, r.from = backup, cmp.Or(r.from, r.config)
+
+	r.file = backup
+	r.from = cmp.Or(r.from, r.config)
 	return r.withBackup(&r.restoration, func(in *openBackup) error { return r.restoreCluster(&r.restoration, in, dir) })
 }
 

@@ -1,7 +1,6 @@
 package pbftd
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -126,6 +125,7 @@ func (r *recovery) readBallots(files []string) (all []*ballot, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		blocks := keys.Blocks(text)
 		var votes [][]keys.Block
 		for i, block := range blocks {
@@ -140,11 +140,13 @@ func (r *recovery) readBallots(files []string) (all []*ballot, err error) {
 			r.ignore("%s, which has %d votes, although a file may have at most %d", name, len(votes), 4*config.MaxNodes)
 			continue
 		}
+
 		for _, vote := range votes {
 			if b, err := readVote(vote, r.own); err != nil {
 				r.ignore("a vote in %s, which was edited or damaged: %.200v", name, err)
 			} else {
-				b.source, all = name, append(all, b)
+				b.source = name
+				all = append(all, b)
 			}
 		}
 	}
@@ -165,6 +167,7 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 			r.ignore("the vote of replica %d in %s: %s; %v", b.replica, b.source, b.against(mine), b.reach)
 			continue
 		}
+
 		votes := map[int]string{}
 		known := map[int]bool{}
 		for _, o := range all {
@@ -176,6 +179,7 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 				}
 			}
 		}
+
 		follows := b.plan.Of == r.own.ClusterID
 		if b.plan.Cluster == r.own.ClusterID {
 			follows = b.plan.Epoch >= r.own.Epoch
@@ -184,12 +188,14 @@ func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, 
 		case len(votes) < protocol.Quorum(b.next.NumReplicas()):
 		case !same && (!follows || len(known) < protocol.Quorum(r.own.NumReplicas())):
 		case won == nil:
-			won, b.next.Sealed = b, slices.Sorted(maps.Values(votes))
+			won = b
+			b.next.Sealed = slices.Sorted(maps.Values(votes))
 			fmt.Fprintf(r.stderr, "the replicas %v agree on state %s\n", slices.Sorted(maps.Keys(votes)), b.state.State.Hex())
 		case !b.matches(won):
 			return nil, errors.New("the votes are from two attempts that each have a quorum: pass only those of the last")
 		}
 	}
+
 	switch {
 	case won != nil:
 		return won, nil
@@ -225,6 +231,7 @@ func (r *recovery) install(next *config.Config, useStaged bool) error {
 			return fmt.Errorf("the state that this host has prepared no longer opens, so vote with --again: %w", err)
 		}
 	}
+
 	if exists(r.live) {
 		lock, err := file.Lock(filepath.Join(r.live, "LOCK"))
 		if err != nil {
@@ -232,6 +239,7 @@ func (r *recovery) install(next *config.Config, useStaged bool) error {
 		}
 		defer lock.Close()
 	}
+
 	changed, err := configfile.ChangedKeys(r.own, next)
 	if err == nil && len(changed) > 0 {
 		if _, err := configfile.KeepOriginal(r.config); err != nil {
@@ -243,11 +251,16 @@ func (r *recovery) install(next *config.Config, useStaged bool) error {
 			err = configfile.Write(r.config, changed, next, func(w string) { r.warnAll([]string{w}) })
 		}
 	}
-	// The new file must be on the disk before the directories change places.
-	written, _ := filepath.EvalSymlinks(r.config) // The file has just been read.
-	if err := cmp.Or(err, file.OS().SyncDir(filepath.Dir(written))); err != nil {
+	if err != nil {
 		return err
 	}
+
+	// The new file must be on the disk before the directories change places.
+	written, _ := filepath.EvalSymlinks(r.config) // The file has just been read.
+	if err := file.OS().SyncDir(filepath.Dir(written)); err != nil {
+		return err
+	}
+
 	if disk, err := os.Readlink(r.live); err == nil {
 		r.names.Notef(r.stderr, "warning: %s was a link to %s; to keep using that disk, move the new data there, "+
 			"and link to it again", r.live, disk)
@@ -260,8 +273,12 @@ func (r *recovery) install(next *config.Config, useStaged bool) error {
 		}
 		r.names.Notef(r.stderr, "kept the previous data as %s: never start it, and delete it once all is well", kept)
 	}
+
 	if useStaged {
-		if err := cmp.Or(os.Rename(r.staged, r.live), file.OS().SyncDir(filepath.Dir(r.live))); err != nil {
+		if err := os.Rename(r.staged, r.live); err != nil {
+			return err
+		}
+		if err := file.OS().SyncDir(filepath.Dir(r.live)); err != nil {
 			return err
 		}
 	}

@@ -1,7 +1,6 @@
 package pbftd
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -117,12 +116,15 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 		return c.SetAgreed(name, value)
 	case "admin-key":
 		var pair config.Config
-		if err := pair.SetAgreed("admins", arg); err != nil || len(pair.Admins) != 2 ||
-			!slices.Contains(c.Admins, pair.Admins[0]) {
-			return cmp.Or(err, fmt.Errorf("write OLD,NEW, where OLD is one of %v", c.Admins))
+		if err := pair.SetAgreed("admins", arg); err != nil {
+			return err
+		}
+		if len(pair.Admins) != 2 || !slices.Contains(c.Admins, pair.Admins[0]) {
+			return fmt.Errorf("write OLD,NEW, where OLD is one of %v", c.Admins)
 		}
 		return c.SetAgreed("admins", strings.ReplaceAll(strings.Join(c.Admins, ","), pair.Admins[0], pair.Admins[1]))
 	}
+
 	i, err := strconv.Atoi(name)
 	if err != nil && flag == "remove" {
 		return removeOrganisation(c, arg)
@@ -133,6 +135,7 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 	if err != nil || i < 0 || i >= len(c.Nodes) {
 		return fmt.Errorf("the value must begin with a replica's index, from 0 to %d", len(c.Nodes)-1)
 	}
+
 	n := &c.Nodes[i]
 	switch flag {
 	case "remove":
@@ -153,9 +156,11 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 		if err != nil {
 			return fmt.Errorf("write INDEX=HOST:PORT or INDEX=HOST:PORT,PEERPORT, got %q", arg)
 		}
+
 		to, err := founding.CheckAddress(nodes[0])
 		to.Key = n.Key
-		*n, e.moved = to, append(e.moved, i)
+		*n = to
+		e.moved = append(e.moved, i)
 		return err
 	}
 	return nil

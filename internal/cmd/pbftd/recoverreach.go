@@ -67,15 +67,17 @@ func (x reach) sign(signer crypto.Signer, cluster crypto.ClusterID, vote string)
 // readReach verifies the encoded reach that came with a ballot, and adds it to the ballot.
 func (b *ballot) readReach(data []byte) error {
 	in := crypto.NewReader(data)
-	x, signature := reach{
+	x := reach{
 		origin:    origin(in.U8()),
 		executed:  in.U64(),
 		committed: in.U64(),
 		accepted:  in.U64(),
-	}, in.Bytes()
+	}
+	signature := in.Bytes()
 	if in.Done() != nil || originNames[x.origin] == "" || x.executed >= b.state.N || x.committed < x.executed {
 		return errors.New("its second block is malformed")
 	}
+
 	err := crypto.Verify(b.key, b.plan.Cluster, tagReach, crypto.AppendString(x.encode(), b.vote), signature)
 	if err == nil {
 		b.reach = x

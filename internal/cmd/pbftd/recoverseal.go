@@ -53,8 +53,12 @@ A host that has lost its data names a copy of a survivor's as DIR, and adds --bo
 
 // seal prepares the next epoch from the data in o.Dir, and votes for it.
 func (r *recovery) seal(o offline.SealOptions) error {
-	o.Config, o.Current, o.Index, o.StateMachine = new(*r.own), r.own, r.Index, r.appOrStandIn(r.own.StateMachine)
+	o.Config = new(*r.own)
 	o.Config.DataDir = filepath.Dir(r.staged)
+	o.Current = r.own
+	o.Index = r.Index
+	o.StateMachine = r.appOrStandIn(r.own.StateMachine)
+
 	b := &ballot{plan: plan{Cluster: r.own.ClusterID, Of: r.own.ClusterID}}
 	o.Next = new(func(epoch uint64, settings []byte) (_ *config.Config, keyFile string, err error) {
 		if epoch <= r.own.Epoch { // Beginning an epoch twice would make the replica forget its votes.
@@ -66,6 +70,7 @@ func (r *recovery) seal(o offline.SealOptions) error {
 		}
 		return b.next, r.of(b.next, r.Index).KeyFile, nil
 	})
+
 	s, tail, err := offline.SealWithTail(o)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package pbftd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +37,7 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 	if err := o.check(); err != nil {
 		return cli.Misused(err)
 	}
+
 	made, err := p.makeConfig(o)
 	if err != nil {
 		return err
@@ -50,6 +50,7 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 		return err
 	}
 	keepRulesOfData(cfg)
+
 	indices, err := o.chooseReplicas(cfg)
 	if err != nil {
 		return err
@@ -57,16 +58,21 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 	if err := o.host.applyListen(cfg, indices); err != nil {
 		return err
 	}
+
 	app, err := p.apps.Find(cfg.StateMachine)
-	err = cmp.Or(err, cfg.CheckAddresses(o.insecure))
+	if err == nil {
+		err = cfg.CheckAddresses(o.insecure)
+	}
 	if err != nil {
 		return cli.BadConfig(fmt.Errorf("%s: %w", o.config, err))
 	}
+
 	logs, err := openLogs(p.stderr, o, indices)
 	if err != nil {
 		return err
 	}
 	defer logs.flush()
+
 	stopTuning := tuneMemory(cfg, len(indices), logs.process)
 	defer stopTuning()
 	proc := p.begin(logs)
@@ -74,6 +80,7 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 		o.host.signalled = proc.ctx.Err() != nil
 		proc.end()
 	}()
+
 	if o.pprof != "" {
 		stop, err := servePprof(o.pprof, logs.process)
 		if err != nil {
@@ -84,11 +91,13 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 	if o.gomaxprocs > 0 {
 		runtime.GOMAXPROCS(o.gomaxprocs)
 	}
+
 	runners, err := p.open(o, cfg, app, indices, logs)
 	if err != nil {
 		return err
 	}
 	announce(logs.process, cfg)
+
 	if server != nil {
 		return proc.runBeside(runners, func(ctx context.Context) error { return server(ctx, cfg, logs.process) })
 	}

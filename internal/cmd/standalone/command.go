@@ -66,7 +66,9 @@ such as ETCD_LISTEN_CLIENT_URLS. See docs/etcd.md.`,
 
 // chooseDir sets *dir, which holds the value of --data-dir, to the cluster's directory.
 func chooseDir(cmd *cobra.Command, args []string, dir *string) error {
-	switch given, env := cmd.Flags().Changed("data-dir"), os.Getenv("ETCD_DATA_DIR"); {
+	given := cmd.Flags().Changed("data-dir")
+	env := os.Getenv("ETCD_DATA_DIR")
+	switch {
 	case len(args) > 0 && given:
 		return cli.Misused(fmt.Errorf("give either DIR or --data-dir, got %q and %q", args[0], *dir))
 	case len(args) > 0:
@@ -77,6 +79,7 @@ func chooseDir(cmd *cobra.Command, args []string, dir *string) error {
 	if *dir == "" {
 		return cli.Misused(errors.New("the name of the directory must not be empty"))
 	}
+
 	// An empty store in the place of etcd's would look to its programs as if all their data had been deleted.
 	if _, err := os.Stat(filepath.Join(*dir, "member", "snap")); err == nil {
 		return cli.BadConfig(fmt.Errorf("%s holds the data of etcd itself; import a snapshot of it into another "+
