@@ -64,15 +64,19 @@ func Parse(name string, data []byte) (*Config, error) {
 }
 
 func (p *parser) parse(data []byte) (*Config, error) {
-	p.lines, p.config = map[string]int{}, defaults()
+	p.lines = map[string]int{}
+	p.config = defaults()
+
 	root := p.document(data)
 	if root == nil {
 		return nil, p.problems()
 	}
+
 	p.read(root)
 	if len(p.errs) > 0 {
 		return nil, p.problems()
 	}
+
 	p.config.readJoining(p.text)
 	return p.config, nil
 }

@@ -162,10 +162,14 @@ func (c *Config) setAdmins(list string) error {
 		}
 		admins = append(admins, key)
 	}
+
 	// A single key that takes the place of another belongs to the same organisation.
-	if gone, added := rules.Without(c.Admins, admins), rules.Without(admins, c.Admins); len(gone) == 1 && len(added) == 1 {
+	gone := rules.Without(c.Admins, admins)
+	added := rules.Without(admins, c.Admins)
+	if len(gone) == 1 && len(added) == 1 {
 		c.Organisations = strings.ReplaceAll(c.Organisations, gone[0], added[0])
 	}
+
 	c.Admins = admins
 	return nil
 }

@@ -187,10 +187,13 @@ func (a Anchor) at(number uint64, e *message.Epoch, first []byte) (Anchor, error
 		}
 		a.Keys = p.Keys
 	}
+
 	if e != nil && len(e.Replicas) != len(a.Keys) {
 		return a, fmt.Errorf("it has %d replicas, but there are keys for %d", len(e.Replicas), len(a.Keys))
 	}
-	a.Epoch, a.Voters = number, VotersOf(a.Keys, e)
+
+	a.Epoch = number
+	a.Voters = VotersOf(a.Keys, e)
 	a.Quorum = protocol.Quorum(len(a.Voters))
 	return a, nil
 }

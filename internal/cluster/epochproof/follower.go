@@ -111,16 +111,19 @@ func (f *Follower) followFile(proofs Chain) {
 	if len(f.File.Voters) == 0 || sameKeys(f.File.Keys, f.Anchor.Keys) {
 		return
 	}
+
 	_, believed := f.File.Follow(proofs.After(f.Anchor.Epoch))
 	if m := f.shown(&f.File, proofs); m != nil {
 		believed = append(believed, m)
 	}
+
 	for _, m := range believed {
 		next, err := f.Anchor.advance(m, func(before, _ *Anchor) bool {
 			return max(f.Anchor.signers(m, before), f.witnesses(&f.Anchor, m)) >= protocol.WeakQuorum(len(f.Anchor.Voters))
 		})
 		if err == nil {
-			f.Anchor, f.Chain = next, f.Chain.With(m)
+			f.Anchor = next
+			f.Chain = f.Chain.With(m)
 			f.follow(proofs)
 			return
 		}

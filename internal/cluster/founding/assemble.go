@@ -37,19 +37,23 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 		return nil, fmt.Errorf("a cluster needs between %d and %d descriptions, including your own, got %d",
 			minFounders, config.MaxNodes, len(all))
 	}
+
 	all = slices.SortedFunc(slices.Values(all), func(a, b *Description) int {
 		return cmp.Or(cmp.Compare(a.Node.Host, b.Node.Host), cmp.Compare(a.Node.Port, b.Node.Port))
 	})
+
 	c := &Cluster{}
 	var fields [][]byte
 	owners := rules.Owners{}
 	for i, d := range all {
 		if d.Name != "" {
-			owners[strconv.Itoa(i)], owners[d.Admin] = d.Name, d.Name
+			owners[strconv.Itoa(i)] = d.Name
+			owners[d.Admin] = d.Name
 		}
 		fields = append(fields, d.fields())
 		c.Certificates = append(c.Certificates, d.Certificates.PEM()...)
 	}
+
 	values := map[string]string{
 		"cluster_id":           noCluster.Hash(tagFounders, fields...).Hex(),
 		rules.RulesVersionName: fmt.Sprint(rules.Latest),
@@ -58,16 +62,19 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 	if len(owners) > 0 {
 		values[rules.OrganisationsName] = owners.String()
 	}
+
 	for _, name := range fixed {
 		if _, ok := settings[name]; ok {
 			return nil, fmt.Errorf("%s cannot be set, because it follows from the descriptions", name)
 		}
 	}
+
 	// Founders who ask for earlier rules may have a release that lacks this key, and all must arrive at the same file.
 	if version, err := strconv.Atoi(settings[rules.RulesVersionName]); err != nil || version >= 3 {
 		values["reply_policy"] = config.ReplyListed
 	}
 	maps.Copy(values, settings)
+
 	c.File = fileOf(all, values)
 	var err error
 	if c.Config, err = config.Parse("the new configuration", c.File); err != nil {

@@ -201,16 +201,19 @@ func parse(b keys.Block) (*Description, error) {
 	if len(b.Text) > maxText {
 		return nil, changed("it is too long")
 	}
+
 	m := layout.FindStringSubmatch(b.Text)
 	if m == nil {
 		return nil, changed("it does not have the lines host, port, peer-port, replica, admin and proof, in this order")
 	}
 	name := m[1]
 	m = m[1:]
+
 	proof, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(m[6], "="))
 	if err != nil || len(proof) < 2*crypto.SignatureSize {
 		return nil, changed("its proof is incomplete")
 	}
+
 	d := &Description{Name: name, Node: config.Node{Host: m[1]}, signatures: proof[:2*crypto.SignatureSize]}
 	d.Node.Port, _ = strconv.Atoi(m[2]) // layout admits only digits
 	d.Node.PeerPort, _ = strconv.Atoi(m[3])
@@ -220,6 +223,7 @@ func parse(b keys.Block) (*Description, error) {
 	if d.Certificates, err = x509.ParseCertificates(proof[len(d.signatures):]); err != nil || len(d.Certificates) != 2 {
 		return nil, changed("its proof is incomplete")
 	}
+
 	replica, err := crypto.ParsePublicKey(m[4])
 	if err != nil {
 		return nil, fmt.Errorf("the replica's key is %w", err)
@@ -228,7 +232,9 @@ func parse(b keys.Block) (*Description, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the administrator's key is %w", err)
 	}
-	d.Node.Key, d.Admin = crypto.FormatPublicKey(replica), crypto.FormatPublicKey(admin)
+
+	d.Node.Key = crypto.FormatPublicKey(replica)
+	d.Admin = crypto.FormatPublicKey(admin)
 	return d, d.verify(replica, admin)
 }
 

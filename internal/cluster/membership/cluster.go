@@ -176,26 +176,21 @@ func (c *Cluster) record(settings []byte) {
 	if settings == nil {
 		return
 	}
+
 	replicas, _, err := readSettings(settings)
 	if err != nil {
 		return // This cannot happen, because the settings were parsed when the proof was verified.
 	}
 	c.settings = settings
 	c.current = replicas
+
 	if c.signed == nil {
 		c.signed = make(map[indexedAddr]bool)
 	}
 	for i, r := range replicas {
 		c.remember(i, r)
-		c.signed[indexedAddr{
-			index:    i,
-			addr:     r.Addr,
-			peerAddr: r.PeerAddr,
-		}], c.signed[indexedAddr{
-			index:    i,
-			addr:     r.Addr,
-			peerAddr: "",
-		}] = true, true
+		c.signed[indexedAddr{index: i, addr: r.Addr, peerAddr: r.PeerAddr}] = true
+		c.signed[indexedAddr{index: i, addr: r.Addr, peerAddr: ""}] = true
 	}
 }
 

@@ -34,6 +34,7 @@ func (r Resolution) Latest() (*Latest, error) {
 		from int
 		x    *pbftv1.Configuration
 	}
+
 	c := r.Cluster
 	var all []statement
 	for _, i := range c.anchor.Voters {
@@ -45,18 +46,21 @@ func (r Resolution) Latest() (*Latest, error) {
 			}
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b statement) int { return cmp.Compare(b.epoch, a.epoch) })
 	for _, s := range all {
 		witnesses := make(map[int]*claim)
 		var same quorum.Set
 		for _, o := range all {
 			if o.digest == s.digest && o.x.GetBeginsAfter() == s.x.GetBeginsAfter() {
-				witnesses[o.from], same = o.claim, same.With(o.from)
+				witnesses[o.from] = o.claim
+				same = same.With(o.from)
 			}
 		}
 		if !c.Voters().Vouch(same) || len(s.x.GetDigest()) != len(crypto.Digest{}) {
 			continue
 		}
+
 		settings := s.settings
 		if settings == nil {
 			var err error
@@ -65,6 +69,7 @@ func (r Resolution) Latest() (*Latest, error) {
 				return nil, err
 			}
 		}
+
 		cfg, err := config.ParseShared(s.id, settings)
 		if err != nil {
 			return nil, fmt.Errorf("this program does not understand the cluster's configuration, "+
@@ -75,6 +80,7 @@ func (r Resolution) Latest() (*Latest, error) {
 				cfg.Joining = append(cfg.Joining, n.Key)
 			}
 		}
+
 		return &Latest{
 			Epoch:       s.epoch,
 			BeginsAfter: s.x.GetBeginsAfter(),
@@ -84,6 +90,7 @@ func (r Resolution) Latest() (*Latest, error) {
 			Config:      cfg,
 		}, nil
 	}
+
 	return nil, fmt.Errorf("%w: fewer than %d voters report the same configuration for epoch %d",
 		ErrUnconfirmed, c.Voters().Witnesses(), c.Epoch())
 }

@@ -40,6 +40,7 @@ func readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, error) {
 	if len(clusterID) != len(crypto.ClusterID{}) {
 		return nil, fmt.Errorf("its cluster id must have %d bytes, got %d", len(crypto.ClusterID{}), len(clusterID))
 	}
+
 	cl := &claim{id: crypto.ClusterID(clusterID), epoch: x.GetEpoch(), settings: SettingsOf(x)}
 	replicas, agreed, err := readSettings(cl.settings)
 	if err != nil {
@@ -52,20 +53,24 @@ func readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, error) {
 	if slices.ContainsFunc(replicas, func(r Replica) bool { return r.Key != "" && r.Addr == "" }) {
 		return nil, errors.New("one of its replicas has no address")
 	}
+
 	cl.replicas = replicas
 	if first := config.DigestOf(cl.id, agreed); string(first[:]) == string(x.GetDigest()) {
 		cl.settings = nil
 	}
+
 	b := crypto.AppendU64(nil, cl.epoch)
 	for k, i := range x.GetMembers() {
 		if i >= uint32(len(cl.keys)) || cl.keys[i] == nil || (k > 0 && i <= x.GetMembers()[k-1]) {
 			return nil, fmt.Errorf("its list of voters has an unknown, repeated or misplaced replica %d", i)
 		}
-		cl.voters, b = append(cl.voters, int(i)), crypto.AppendU32(b, i)
+		cl.voters = append(cl.voters, int(i))
+		b = crypto.AppendU32(b, i)
 	}
 	if len(cl.voters) == 0 {
 		return nil, errors.New("its list of voters is empty")
 	}
+
 	for _, key := range cl.keys {
 		b = crypto.AppendBytes(b, key)
 	}
@@ -83,8 +88,11 @@ func (cl *claim) sameMembers(a epochproof.Anchor) bool {
 func (c *Cluster) believe(cl *claim) *Cluster {
 	next := *c
 	next.vouched = true
-	a := &next.anchor
-	a.Epoch, a.Keys, a.Voters, a.Quorum = cl.epoch, cl.keys, cl.voters, protocol.Quorum(len(cl.voters))
+	next.anchor.Epoch = cl.epoch
+	next.anchor.Keys = cl.keys
+	next.anchor.Voters = cl.voters
+	next.anchor.Quorum = protocol.Quorum(len(cl.voters))
+
 	if cl.settings != nil {
 		next.recorded = slices.Clone(c.recorded)
 		for i := range next.recorded {
@@ -94,6 +102,7 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 		next.record(cl.settings)
 		return &next
 	}
+
 	// The cluster has not changed since it began or was sealed, so it has recorded no addresses.
 	replicas := slices.Clone(cl.replicas)
 	for i, r := range replicas {
@@ -101,6 +110,7 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 			replicas[i] = c.file[i]
 		}
 	}
+
 	next.first = replicas
 	next.current = replicas
 	next.settings = nil
@@ -127,8 +137,11 @@ func (c *Cluster) Named(id crypto.ClusterID) *Cluster {
 	if !c.unnamed {
 		return c
 	}
+
 	next := *c
-	next.unnamed, next.anchor.Cluster, next.anchor.Settle = false, id, settle(id)
+	next.unnamed = false
+	next.anchor.Cluster = id
+	next.anchor.Settle = settle(id)
 	next.anchor.Keys, _ = publicKeys(id, c.first) // These keys have been parsed before.
 	return &next
 }

@@ -187,16 +187,20 @@ func (s *search) askAll(ctx context.Context) {
 		if src.busy || src.conn == nil {
 			continue
 		}
+
 		// The first question asks for all proofs since the starting epoch, in order to detect a conflicting history.
-		pause, after := src.pause, s.start.Epoch()
+		after := s.start.Epoch()
 		if src.heard {
 			after = s.cluster.Epoch()
 		}
+
 		src.busy = true
+		pause := src.pause
 		src.pause = min(max(2*pause, firstPause), longestPause)
 		if src.last.unreachable() {
 			pause = min(pause, redialPause)
 		}
+
 		s.wg.Go(func() {
 			if !wait.Sleep(ctx, pause) {
 				return
@@ -218,7 +222,8 @@ func (s *search) sources() []*source {
 			return src.Index == i && src.Key == e.Key && slices.Equal(src.Addrs, e.Addrs)
 		})
 		if k < 0 {
-			k, s.all = len(s.all), append(s.all, s.connect(e))
+			k = len(s.all)
+			s.all = append(s.all, s.connect(e))
 			s.all[k].since = time.Now()
 		}
 		s.current = append(s.current, s.all[k])
@@ -249,17 +254,23 @@ func (s *search) connect(e Endpoint) *source {
 func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+
 	r := fetch(ctx, src.conn, after)
 	if !HasOtherKey(r.err) {
 		return r
 	}
+
 	l, err := s.Dialer.dialAnybody(src.Addrs)
 	if err != nil {
 		return r
 	}
 	defer func() { _ = l.Close() }()
+
 	stranger := fetch(ctx, l, after)
-	r.id, r.proofs, r.strangerClaim, r.strangerDenied = stranger.id, stranger.proofs, stranger.present, stranger.denied()
+	r.id = stranger.id
+	r.proofs = stranger.proofs
+	r.strangerClaim = stranger.present
+	r.strangerDenied = stranger.denied()
 	return r
 }
 

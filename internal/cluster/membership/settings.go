@@ -24,6 +24,7 @@ func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, e
 	if err != nil {
 		return nil, nil, err
 	}
+
 	named := make(map[string]string, len(values))
 	for _, v := range values {
 		if _, twice := named[v.Name]; twice {
@@ -31,16 +32,19 @@ func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, e
 		}
 		named[v.Name] = v.Value
 	}
+
 	n, err := strconv.Atoi(named["replicas"])
 	if err != nil || n < 1 || n > config.MaxNodes {
 		return nil, nil, fmt.Errorf("the number of replicas must be between 1 and %d, got %q",
 			config.MaxNodes, named["replicas"])
 	}
+
 	take := func(i int, field string) string {
 		name := fmt.Sprintf("nodes[%d].%s", i, field)
 		defer delete(named, name)
 		return named[name]
 	}
+
 	replicas = make([]Replica, n)
 	keyed := slices.ContainsFunc(values, func(v config.Value) bool { return strings.HasSuffix(v.Name, "].key") })
 	for i := range replicas {
@@ -49,9 +53,11 @@ func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, e
 		peerPort := take(i, "peer_port")
 		replicas[i].Key = named[fmt.Sprintf("nodes[%d].key", i)]
 		if host != "" && (replicas[i].Key != "" || !keyed) {
-			replicas[i].Addr, replicas[i].PeerAddr = net.JoinHostPort(host, port), net.JoinHostPort(host, peerPort)
+			replicas[i].Addr = net.JoinHostPort(host, port)
+			replicas[i].PeerAddr = net.JoinHostPort(host, peerPort)
 		}
 	}
+
 	for _, v := range values {
 		if _, ok := named[v.Name]; ok {
 			agreed = append(agreed, v)

@@ -99,9 +99,11 @@ func ReadAct(serial uint64, b []byte) Act {
 		Serial: serial, Batch: r.U64(), TimeUS: int64(r.U64()), Kind: text(),
 		By: text(), Holder: text(), Approvals: strings.Fields(text()), Proposal: text(), Client: text(),
 	}
+
 	for r.Len() > 0 && r.Err() == nil {
 		if name := text(); name == "" {
-			a.Reason, a.Organisations = text(), text()
+			a.Reason = text()
+			a.Organisations = text()
 		} else {
 			a.Changes = append(a.Changes, Difference{Name: name, Before: text(), After: text()})
 		}

@@ -69,7 +69,8 @@ const MaxHolderPool = 256
 //
 // Older programs know only the id "admin", so a holder may still use it, in steps as small as theirs.
 func (r AdminRules) CheckHolder(g *GroupView, next uint64, window, used int) error {
-	id, own := string(g.Client), AdminID(Key(g.Signer()))
+	id := string(g.Client)
+	own := AdminID(Key(g.Signer()))
 	switch {
 	case id == AdminClient:
 	case OwnerOf(id) != own:
@@ -80,10 +81,12 @@ func (r AdminRules) CheckHolder(g *GroupView, next uint64, window, used int) err
 	default:
 		return nil
 	}
+
 	most := next + uint64(window/8)
 	if next == 0 {
 		most = MaxNumber / 2
 	}
+
 	var x Request
 	for cur := g.Cursor(); cur.Next(&x); {
 		if x.Number > most {

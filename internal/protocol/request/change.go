@@ -35,7 +35,9 @@ func (c *Change) AppendOp(b []byte) []byte {
 func namesVersion(settings []byte) bool {
 	r := crypto.NewReader(settings)
 	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
-		if name, _ := r.Bytes(), r.Bytes(); string(name) == "rules_version" {
+		name := r.Bytes()
+		_ = r.Bytes() // the setting's value
+		if string(name) == "rules_version" {
 			return r.Err() == nil
 		}
 	}

@@ -141,11 +141,13 @@ func ParseGrant(op []byte) (g Grant, err error) {
 	g.Name = string(r.Bytes())
 	if kind == opGrant {
 		g.Key = r.Digest()
-		g.Rights, g.IDs = Rights(r.U8()), r.U32()
+		g.Rights = Rights(r.U8())
+		g.IDs = r.U32()
 	}
 	if err := r.Done(); err != nil {
 		return g, fmt.Errorf("grant: %w", err)
 	}
+
 	switch {
 	case kind != opGrant && kind != opRevoke:
 		return g, fmt.Errorf("grant: unknown operation %d: it must be %d or %d", kind, opGrant, opRevoke)
@@ -167,6 +169,7 @@ func ParseGrant(op []byte) (g Grant, err error) {
 		return g, fmt.Errorf("grant to %q: cannot grant %d client ids: the number must be between 1 and %d",
 			g.Name, g.IDs, MaxIDs)
 	}
+
 	if err := crypto.CheckPublicKey(g.Key[:]); err != nil {
 		return g, fmt.Errorf("grant to %q: the key is %w", g.Name, err)
 	}
@@ -190,10 +193,13 @@ func ReadGrant(name string, b []byte) (g Grant, err error) {
 	if len(b) != grantBytes {
 		return g, errGrant
 	}
+
 	r := crypto.NewReader(b)
 	g.Name = name
 	g.Key = r.Digest()
-	g.Rights, g.IDs = Rights(r.U8()), r.U32()
+	g.Rights = Rights(r.U8())
+	g.IDs = r.U32()
+
 	if g.Rights&NarrowRights != 0 || g.IDs < 1 || g.IDs > MaxIDs ||
 		(g.Rights != 0 && bytes.Equal(g.Key[:], make([]byte, len(g.Key)))) {
 		return g, errGrant

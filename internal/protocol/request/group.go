@@ -104,6 +104,7 @@ func ParseGroup(b []byte) (GroupView, error) {
 	if err := r.Err(); err != nil {
 		return g, fmt.Errorf("group: %w", err)
 	}
+
 	if err := CheckClient(string(g.Client)); err != nil {
 		return g, err
 	}
@@ -111,18 +112,22 @@ func ParseGroup(b []byte) (GroupView, error) {
 		return g, fmt.Errorf("the group of client %q has %d requests, but must have between 1 and %d",
 			g.Client, count, MaxGroup)
 	}
+
 	g.Count = int(count)
 	g.requests = b[len(b)-r.Len():]
 	rest, err := checkRequests(g.requests, g.Client, g.Count)
 	if err != nil {
 		return g, err
 	}
-	g.requests, r = g.requests[:len(g.requests)-len(rest)], crypto.NewReader(rest)
+	g.requests = g.requests[:len(g.requests)-len(rest)]
+
+	r = crypto.NewReader(rest)
 	g.Signature = r.Bytes()
 	g.Origin = r.U16()
 	if err := r.Done(); err != nil {
 		return g, fmt.Errorf("group of client %q: %w", g.Client, err)
 	}
+
 	if n := len(g.Signature); n != 0 && n != crypto.SignatureSize && n != GroupSignatureSize {
 		return g, fmt.Errorf("the group of client %q has a signature of %d bytes, but the size must be 0, %d or %d",
 			g.Client, n, crypto.SignatureSize, GroupSignatureSize)

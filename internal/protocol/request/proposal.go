@@ -92,12 +92,19 @@ func (p *Proposal) Size() int {
 
 // ReadProposal decodes the output of Proposal.Append. Op aliases the reader's bytes.
 func ReadProposal(r *crypto.Reader) (p Proposal) {
-	p.Serial, p.Author, p.Op, p.State = r.U64(), r.Digest(), r.Bytes(), ProposalState(r.U8())
+	p.Serial = r.U64()
+	p.Author = r.Digest()
+	p.Op = r.Bytes()
+	p.State = ProposalState(r.U8())
+
 	p.Approvals = readKeys(r)
 	if p.State&hasRejections != 0 {
-		p.State, p.Rejections = p.State&^hasRejections, readKeys(r)
+		p.State &^= hasRejections
+		p.Rejections = readKeys(r)
 	}
-	p.CreatedUS, p.EnactedUS = int64(r.U64()), int64(r.U64())
+
+	p.CreatedUS = int64(r.U64())
+	p.EnactedUS = int64(r.U64())
 	return p
 }
 

@@ -66,11 +66,13 @@ func ParseSpace(op []byte) (*Space, error) {
 	code := r.U8()
 	s := &Space{Prefix: string(r.Bytes())}
 	if code == opSetSpace {
-		s.Quota, s.Compact = int(r.U64()), r.U8() == 1
+		s.Quota = int(r.U64())
+		s.Compact = r.U8() == 1
 	}
 	for r.Len() > 0 && r.Err() == nil && len(s.Writers) <= maxWriters {
 		s.Writers = append(s.Writers, string(r.Bytes()))
 	}
+
 	switch {
 	case len(s.Prefix) > maxPrefix || !utf8.ValidString(s.Prefix):
 		return nil, fmt.Errorf("a prefix must be valid UTF-8 of at most %d bytes, got %.200q", maxPrefix, s.Prefix)
@@ -81,6 +83,7 @@ func ParseSpace(op []byte) (*Space, error) {
 	case !bytes.Equal(s.AppendOp(nil), op):
 		return nil, errors.New("the operation on a space is not in its canonical encoding (see docs/spaces.md)")
 	}
+
 	for _, name := range s.Writers {
 		if CheckClient(name) != nil || strings.Contains(name, "/") || name == AdminClient || name == MemberClient {
 			return nil, fmt.Errorf("%.100q cannot be a writer: use a name that can be granted, which has 1 to %d bytes and "+

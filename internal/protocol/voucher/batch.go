@@ -38,14 +38,18 @@ func (b *Batch) Flush() {
 		inner, outer [batchSize][sha256.Size]byte
 	)
 	n := b.count
+
 	for i := range n {
 		heads[i] = b.keys[i].padded(blocks[i][:], innerPad)
 	}
 	sha256pair.SumAll(inner[:], nil, heads[:n], b.texts[:n])
+
 	for i := range n {
-		heads[i], texts[i] = b.keys[i].padded(blocks[i][:], outerPad), inner[i][:]
+		heads[i] = b.keys[i].padded(blocks[i][:], outerPad)
+		texts[i] = inner[i][:]
 	}
 	sha256pair.SumAll(outer[:], nil, heads[:n], texts[:n])
+
 	for i, mac := range b.macs[:n] {
 		*mac = MAC(outer[i][:])
 	}

@@ -145,16 +145,20 @@ func (p *point) add(m *multiple, negative bool) {
 	dMinusC := &f
 	dPlusC := &g
 	if negative { // Negating x swaps y+x with y-x, and changes the sign of c.
-		sum, difference, dMinusC, dPlusC = difference, sum, dPlusC, dMinusC
+		sum, difference = difference, sum
+		dMinusC, dPlusC = dPlusC, dMinusC
 	}
+
 	a.Multiply(a.Subtract(&p.y, &p.x), difference)
 	b.Multiply(b.Add(&p.y, &p.x), sum)
 	c.Multiply(&p.t, &m.product)
 	d.Add(&p.z, &p.z)
+
 	e.Subtract(&b, &a)
 	h.Add(&b, &a)
 	dMinusC.Subtract(&d, &c)
 	dPlusC.Add(&d, &c)
+
 	p.x.Multiply(&e, &f)
 	p.y.Multiply(&g, &h)
 	p.z.Multiply(&f, &g)

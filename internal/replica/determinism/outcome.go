@@ -75,11 +75,12 @@ func execute(source string, b *statemachine.Batch, st statemachine.State, apply 
 		w.finish()
 		spoil(lent)
 	}()
+
 	if !apply(lent, w, &w.results) {
 		return nil
 	}
-	if got, want := w.results.Len(), len(b.Ops); got != want {
-		o.failure = fmt.Sprintf("gave %d results for %d operations", got, want)
+	if got := w.results.Len(); got != len(b.Ops) {
+		o.failure = fmt.Sprintf("gave %d results for %d operations", got, len(b.Ops))
 	}
 	return o
 }

@@ -193,7 +193,10 @@ func (w *Witness) Reply(from int, epoch uint64, m *message.Reply) {
 	if epoch != w.epoch || !w.voters.Has(from) || r.Status != request.StatusOK || r.Tombstone {
 		return // The other statuses, and whether a result is still kept, depend on the sender's progress.
 	}
-	slot, value := uint64(crc32.ChecksumIEEE([]byte(m.Client)))+r.Number, maphash.Bytes(w.seed, r.Value)
+
+	slot := uint64(crc32.ChecksumIEEE([]byte(m.Client))) + r.Number
+	value := maphash.Bytes(w.seed, r.Value)
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	q := executed{client: m.Client, session: m.Session, number: r.Number, n: r.N}

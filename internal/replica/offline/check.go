@@ -53,23 +53,30 @@ func examine(dir string, out io.Writer) (found findings, err error) {
 		return found, err
 	}
 	defer func() { err = errors.Join(err, i.Close()) }()
+
 	var details bytes.Buffer // printed after the line about the members, which needs the log to be read first
 	start, err := checkContent(dir, i, &details, &found)
+
 	var now *message.Epoch
-	epoch, members := i.Config.Epoch, setup.Members(i.Config, nil)
+	epoch := i.Config.Epoch
+	members := setup.Members(i.Config, nil)
 	if start != nil {
-		now, epoch, members = &start.Epoch, start.Number(), nil
+		now = &start.Epoch
+		epoch = start.Number()
+		members = nil
 		for index, x := range now.Replicas {
 			if x.Number > 0 {
 				members = append(members, index)
 			}
 		}
 	}
+
 	fmt.Fprintf(out, "%s: replica %d of %d, cluster %s, incarnation %d\n",
 		dir, i.Replica, len(members), i.Cluster, now.Incarnation(i.Replica).Number)
 	fmt.Fprintf(out, "configuration: epoch %d, with the members %v\n", epoch, members)
 	err = errors.Join(err, checkProofs(dir, out), checkEffects(i, out))
 	_, _ = details.WriteTo(out)
+
 	found.Replica = i.Replica
 	found.Cluster = i.Cluster
 	found.Epoch = epoch
@@ -122,6 +129,7 @@ func checkContent(
 	if historyErr != nil && !errors.Is(historyErr, execution.ErrHistory) {
 		return nil, setup.StateError(dir, historyErr)
 	}
+
 	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are correct "+
 		"(this is the last save; any later batches are in the log)\n", sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
 	found.Saved = sum.N
@@ -135,10 +143,12 @@ func checkContent(
 		}
 		fmt.Fprintf(out, "%d bytes\n", sum.HistoryBytes)
 	}
+
 	if sealed, err := i.Sealed(); sealed || err != nil {
 		fmt.Fprintf(out, "log: none yet, epoch %d begins with this state\n", i.Config.Epoch)
 		return nil, errors.Join(err, historyErr)
 	}
+
 	y, err := newLogReader(setup.Core(i.Config, i.Replica), consensus.Restored{N: sum.N})
 	if err != nil {
 		return nil, err
@@ -151,6 +161,7 @@ func checkContent(
 	if err != nil {
 		return nil, err
 	}
+
 	clean := "it ends with a crash"
 	if stats.Clean {
 		clean = "it ends with an orderly stop"
@@ -167,12 +178,14 @@ func checkContent(
 
 	start = y.Replica().EpochStart()
 	p := y.Position()
-	found.View, found.Committed = p.View, max(p.LastCommitted, sum.N, lastAnswered(i))
+	found.View = p.View
+	found.Committed = max(p.LastCommitted, sum.N, lastAnswered(i))
 	fmt.Fprintf(out, "position: view %d, asked for view %d, low watermark %d, committed up to %d, accepted up to %d\n",
 		p.View, p.Asked, p.LowWatermark, p.LastCommitted, p.Highest)
 	if p.Saved > sum.N {
 		fmt.Fprintln(out, setup.LostSave(p.Saved, sum.N))
 	}
+
 	switch {
 	case p.Lost:
 		fmt.Fprintln(out, "this replica has lost votes that it sent: it will vote again once it has rejoined")

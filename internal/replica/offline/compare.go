@@ -242,9 +242,12 @@ func (c *comparer) noteChecked(n uint64) {
 func (c *comparer) noteEnd(n uint64, reason error) error {
 	if d, ok := errors.AsType[*determinism.Difference](reason); ok {
 		c.noteChecked(n)
-		c.result.Batch, c.result.Key, c.result.Difference = n, d.Key, d.Error()
+		c.result.Batch = n
+		c.result.Key = d.Key
+		c.result.Difference = d.Error()
 		return nil
 	}
+
 	if errors.Is(reason, determinism.ErrUnknownBatch) {
 		c.result.Unchecked = n
 		return nil

@@ -1,7 +1,6 @@
 package offline
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -19,14 +18,19 @@ func RehearseSeal(o SealOptions) (s *Sealed, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	err = inScratch(o.Config, func(scratch *config.Config) error {
 		o.Config = scratch
 		s, err = Seal(o)
 		return err
 	})
-	if err := cmp.Or(err, checkAbsent(dir)); err != nil {
+	if err != nil {
 		return nil, err
 	}
+	if err := checkAbsent(dir); err != nil {
+		return nil, err
+	}
+
 	s.Dir = dir
 	s.Vote = ""
 	return s, nil

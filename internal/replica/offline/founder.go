@@ -59,6 +59,7 @@ func (f *founder) voteFor(dir string, app statemachine.StateMachine, s *Sealed) 
 	if err := storage.Seal(dir, setup.Identity(f.cfg.ClusterID, f.index, f.cfg)); err != nil {
 		return err
 	}
+
 	i, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
 		return err
@@ -69,6 +70,7 @@ func (f *founder) voteFor(dir string, app statemachine.StateMachine, s *Sealed) 
 		}
 		err = errors.Join(err, i.Close())
 	}()
+
 	_, loaded, err := execution.Open(setup.Engine(f.cfg, f.index), app, i.State)
 	if err == nil {
 		_, err = consensus.NewRecovery(setup.Core(f.cfg, f.index), noSignature, loaded.Restored())
@@ -76,7 +78,9 @@ func (f *founder) voteFor(dir string, app statemachine.StateMachine, s *Sealed) 
 	if err != nil {
 		return fmt.Errorf("the new configuration does not fit the data: %w", err)
 	}
-	s.N, s.State = loaded.N, message.CheckpointDigest(f.cfg.ClusterID, loaded.State)
+
+	s.N = loaded.N
+	s.State = message.CheckpointDigest(f.cfg.ClusterID, loaded.State)
 	s.Vote = setup.SignVote(f.cfg, f.index, f.key, s.N, s.State)
 	return nil
 }

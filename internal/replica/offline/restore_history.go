@@ -80,7 +80,9 @@ func importHistory(e *execution.Engine, in *backup.Reader) error {
 		if held[archive.Events].Contains(r.Header.N) { // Results without events would replace the outputs from another file.
 			r.Keep(archive.Whole &^ (1<<archive.Results | 1<<archive.Events))
 		}
-		records, size = append(records, r), size+recordOverhead+r.Size()
+
+		records = append(records, r)
+		size += recordOverhead + r.Size()
 		if size >= importBytes {
 			err = e.ImportHistory(records)
 			records = nil
@@ -91,5 +93,6 @@ func importHistory(e *execution.Engine, in *backup.Reader) error {
 	if err != nil || len(records) == 0 {
 		return err
 	}
+
 	return e.ImportHistory(records)
 }

@@ -92,11 +92,13 @@ func powersAfter(acts []request.Act) (grants map[string]map[string]string, keys 
 			clear(grants)
 			clear(keys)
 		}
+
 		grants[a.Client] = map[string]string{}
 		for _, d := range a.Changes {
 			grants[a.Client][d.Name] = d.After
 			if d.Name == "admin" || strings.HasSuffix(d.Name, "].key") {
-				keys[d.Before], keys[d.After] = false, true
+				keys[d.Before] = false
+				keys[d.After] = true
 			}
 		}
 	}

@@ -179,7 +179,9 @@ func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution
 // earlier run in the report.
 func (f *finisher) replay(core *consensus.Replica) {
 	batches := loggedBatches(core)
-	e, proof := f.engine, core.Certificate()
+	e := f.engine
+	proof := core.Certificate()
+
 	for i := range batches {
 		x := &batches[i]
 		x.Checkpoint = x.N == proof.N()
@@ -187,12 +189,14 @@ func (f *finisher) replay(core *consensus.Replica) {
 		if earlier, ok := f.earlier[x.N]; ok && earlier.Batch == x.Digest {
 			f.noteChange(x.N, replay.ChangedAnswer(&earlier, blocks))
 		}
+
 		for e.Digesting() {
 			e.Advance()
 		}
 		if x.Checkpoint && message.CheckpointDigest(f.old.Cluster, e.CheckpointState(x.N)) != proof.Votes[0].Digest {
 			f.noteChange(x.N, fmt.Sprintf("the state after batch %d is not the one that a quorum certified", x.N))
 		}
+
 		f.report.Executed = x.N
 		f.timeUS = x.TimeUS
 	}
@@ -207,10 +211,12 @@ func (f *finisher) noteChange(n uint64, what string) {
 
 // prepare settles and checks the configuration of the next epoch, once the log has been replayed.
 func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
-	o, settings := f.o, config.EncodeValues(f.old.Config.Agreed())
+	o := f.o
+	settings := config.EncodeValues(f.old.Config.Agreed())
 	if e := f.engine.LatestEpoch(); e != nil && e.Settings != nil {
 		settings = e.Settings
 	}
+
 	if o.Next != nil {
 		if o.Config, o.KeyFile, err = (*o.Next)(epoch, settings); err != nil {
 			return err
@@ -220,6 +226,7 @@ func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
 	if f.founder, err = newFounder(next, o.Index, o.KeyFile); err != nil {
 		return err
 	}
+
 	if err := (rules.Versions{Rules: next.RulesVersion, App: next.AppVersion}).Check(maxVersion); err != nil {
 		return fmt.Errorf("new configuration: %w", err)
 	}
@@ -227,7 +234,14 @@ func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
 		return fmt.Errorf("epoch is %d in the new configuration, but %d in %s: write epoch: %d",
 			next.Epoch, epoch-1, o.Dir, epoch)
 	}
-	return cmp.Or(checkNextEpoch(f.old, o), checkSealedVersions(f.engine, next), f.describe(settings))
+
+	if err := checkNextEpoch(f.old, o); err != nil {
+		return err
+	}
+	if err := checkSealedVersions(f.engine, next); err != nil {
+		return err
+	}
+	return f.describe(settings)
 }
 
 // describe reports how the next configuration differs from the cluster's latest settings, and what is weak about it.

@@ -49,7 +49,8 @@ const (
 
 func (r *Recorder) clock(p phase) time.Duration {
 	if r.phase != p {
-		r.phase, r.now = p, time.Since(r.start)
+		r.phase = p
+		r.now = time.Since(r.start)
 	}
 	return r.now
 }
@@ -217,11 +218,13 @@ func (r *Recorder) Report(in *pbftv1.GetTraceRequest) *pbftv1.GetTraceResponse {
 		NowUs: r.micros(time.Since(r.start)), LatestBatch: b.latest,
 		TimedBatches: b.timed, TimedUs: uint64(b.took.Microseconds()),
 	}
+
 	if s := b.find(in.GetBatch()); s != nil {
 		out.Batch = &pbftv1.BatchTrace{N: s.n, View: s.view, Requests: s.requests, Events: r.report(s.events)}
 	}
 	if in.GetViewChanges() {
-		out.LastViewChange, out.OpenViewChange = r.reportChange(&r.views.last), r.reportChange(&r.views.open)
+		out.LastViewChange = r.reportChange(&r.views.last)
+		out.OpenViewChange = r.reportChange(&r.views.open)
 	}
 	return out
 }
