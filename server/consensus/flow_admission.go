@@ -25,24 +25,31 @@ func (r *Replica) minBacklog() int {
 // backlogLimit returns how many bytes of requests from this replica's clients the cluster can execute in good time.
 func (r *Replica) backlogLimit() int {
 	rate := r.served.Rate()
-	if f := &r.flight; r.isPrimary() && f.Latency < f.Unloaded+r.c.Timeout/8 {
+	if r.isPrimary() && r.flight.Latency < r.flight.Unloaded+r.c.Timeout/8 {
 		rate *= 2 // Batches hardly queue yet, so the rate is still rising with the bytes in flight.
 	}
-	return max(rate*int(r.c.Timeout*3/4+2*r.ticksToQuorum()), r.minBacklog())
+
+	longestWait := r.c.Timeout*3/4 + 2*r.ticksToQuorum()
+	return max(rate*int(longestWait), r.minBacklog())
 }
 
 // hasStandingQueue reports whether requests remain pending for so many ticks while batches are executed. Without such a
 // queue, the measured rate reflects the offered load and says nothing about the capacity. Short bursts are
 // therefore admitted, as are requests that arrive while the primary is being replaced.
 func (r *Replica) hasStandingQueue(ticks uint64) bool {
-	e := r.pend.watched.Front() // Nobody may ever order the other groups that a backup holds.
+	// A backup goes by the groups that it watches, because nobody may ever order the others that it holds.
+	oldest := r.pend.watched.Front()
 	if r.isPrimary() {
-		e = r.pend.all.Front()
+		oldest = r.pend.all.Front()
 	}
-	if e == nil || r.isCostly(e.Value.(*group).client.owner) {
+
+	// A costly owner's group is held back on purpose, so its age says nothing about the capacity.
+	if oldest == nil || r.isCostly(oldest.Value.(*group).client.owner) {
 		return false
 	}
-	since := max(e.Value.(*group).since, r.timers.servingSince) + r.timers.paused
+
+	// The wait is measured up to the last executed batch, so it does not grow while the cluster is stalled.
+	since := max(oldest.Value.(*group).since, r.timers.servingSince) + r.timers.paused
 	return r.timers.executed >= since+ticks
 }
 
@@ -52,29 +59,32 @@ const fewOwners = 4
 // admitsBacklog reports whether a group of size bytes from client c would be executed in good time. Even above the
 // backlog limit, round-robin scheduling quickly serves owners that have less than their share.
 func (r *Replica) admitsBacklog(c *client, size int) bool {
-	p := &r.pend
-	if p.own.bytes <= r.minBacklog() {
+	pend := &r.pend
+	if pend.own.bytes <= r.minBacklog() {
 		return true
 	}
+
 	limit := r.backlogLimit()
 	switch {
-	case p.own.bytes <= limit || !r.hasStandingQueue(r.c.Timeout/8+2*r.ticksToQuorum()):
+	case pend.own.bytes <= limit || !r.hasStandingQueue(r.c.Timeout/8+2*r.ticksToQuorum()):
 		return true
-	case r.isPrimary() && p.own.bytes <= batchesPerFlight*size:
+	case r.isPrimary() && pend.own.bytes <= batchesPerFlight*size:
 		return true // Fewer groups would leave the links idle, and a refused one has to cross them again.
-	case c.pending.count == 0 && p.own.bytes <= 2*limit:
+	case c.pending.count == 0 && pend.own.bytes <= 2*limit:
 		return true // The group may be larger than any share, or another client of the same name may be busy.
-	case c.owner.bytes == 0 && p.ownOwners < fewOwners:
+	case c.owner.bytes == 0 && pend.ownOwners < fewOwners:
 		return true // One name with many client ids can keep the backlog above twice the limit.
 	}
-	return c.owner.bytes+size <= limit/max(p.ownOwners, 2)
+
+	// A share is at most half of the limit. A lone owner thus leaves room for a second one.
+	return c.owner.bytes+size <= limit/max(pend.ownOwners, 2)
 }
 
 // exceedsBacklog reports whether a peer keeps relaying far more than a correct one would admit. It could otherwise
 // build a queue at the primary that no group gets through in time, and then have the backups watch the last group.
 func (r *Replica) exceedsBacklog(p *peer) bool {
-	most := max(2*r.c.Limits.MaxBatchBytes, r.drained.Rate()*int(2*r.timeout()))
-	return p.bytes > most && r.isPrimary() && r.hasStandingQueue(r.patience())
+	limit := max(2*r.c.Limits.MaxBatchBytes, r.drained.Rate()*int(2*r.timeout()))
+	return p.bytes > limit && r.isPrimary() && r.hasStandingQueue(r.patience())
 }
 
 // retryHint returns the number of ticks that a refused client should wait before it retries. This is the time that
@@ -96,20 +106,25 @@ const (
 // likes.
 func (r *Replica) countService(e *Executed) {
 	r.chargeCosts(e.Costs)
+
 	s := r.peek(e.N)
 	if r.pend.requests == 0 || s == nil || s.body(s.committedDigest) == nil {
 		return
 	}
+
 	groups := s.body(s.committedDigest).Groups
 	for i := range groups {
 		g := &groups[i]
 		c := r.pend.client(request.PendingID(g))
+
+		// A group that execution skipped is no service either, since a faulty primary may have forged it.
 		_, skipped := slices.BinarySearch(e.Skipped, i)
 		if !skipped && c.owner.requests > 0 && c.advances(g, e.N) {
 			c.owner.servedAt = r.tick
 			c.owner.served += uint64(len(g.Raw))
 		}
-		r.pend.removeIdle(c)
+
+		r.pend.removeIdle(c) // The lookup may have created the entry.
 	}
 }
 
@@ -117,19 +132,25 @@ func (r *Replica) countService(e *Executed) {
 // admitted before any queue has been measured, and on slow links a correct primary may need many timeouts to work
 // through it. The groups of all other owners keep their timers, and so move to the front of the watched list.
 func (r *Replica) excuseBacklog() {
-	p := &r.pend
 	r.reviewHeld()
+
 	for {
 		r.excuseCostly()
+
+		// A group is considered once it is within one timeout of its deadline.
 		since, ok := r.oldestWatched()
 		if !ok || r.tick < since+r.patience()-r.timeout() {
 			return
 		}
-		g := p.oldest()
+
+		// Without these two limits, a primary could starve one group for ever by ordering a trickle of others from the
+		// same owner.
+		g := r.pend.oldest()
 		o := g.client.owner
 		if g.excuses == maxExcuses || o.served-g.ownerServed < excuseBytes {
 			return
 		}
+
 		g.excuses++
 		r.restartTimer(g)
 	}
@@ -137,10 +158,13 @@ func (r *Replica) excuseBacklog() {
 
 // restartTimer restarts the fairness timer of a watched group.
 func (r *Replica) restartTimer(g *group) {
+	// The cursor of forwardWatched must not follow the group to the back, or it would skip all groups in between.
 	if r.pend.nextForward == g.watch {
 		r.pend.nextForward = g.watch.Next()
 		r.forward(g)
 	}
-	g.ownerServed, g.since = g.client.owner.served, r.serviceTime()
+
+	g.ownerServed = g.client.owner.served
+	g.since = r.serviceTime()
 	r.pend.watched.MoveToBack(g.watch)
 }

@@ -42,10 +42,14 @@ func (r *Replica) batchLimit() int {
 
 // adjustFlight adjusts the limit when the primary has executed its own batch at s.
 func (r *Replica) adjustFlight(s *slot) {
-	d := flow.Delivery{
-		Size: s.freshSize, Ahead: s.ahead, Latency: r.tick + 2 - s.acceptedAt, Limited: s.n <= r.flight.reachedAt,
+	// acceptedAt is stored plus one, and the window needs a positive latency, so two ticks are added.
+	delivery := flow.Delivery{
+		Size:    s.freshSize,
+		Ahead:   s.ahead,
+		Latency: r.tick + 2 - s.acceptedAt,
+		Limited: s.n <= r.flight.reachedAt,
 	}
-	r.flight.Adjust(d, r.c.Timeout/4, batchesPerFlight*r.c.Pipeline*r.c.Limits.MaxBatchBytes)
+	r.flight.Adjust(delivery, r.c.Timeout/4, batchesPerFlight*r.c.Pipeline*r.c.Limits.MaxBatchBytes)
 }
 
 // isDueAtDistance reports whether the primary may propose a partly filled batch even though that exceeds the depth.
@@ -55,8 +59,12 @@ func (r *Replica) isDueAtDistance() bool {
 	if !r.c.AutoDepth || r.tick == r.flight.proposedAt {
 		return false
 	}
+
+	// Even a local round trip can straddle a tick, so one tick is no sign of distance.
 	rtt := r.ticksToQuorum()
-	f := &r.flight
+	distant := rtt > 1
+	queueing := r.flight.Latency > 2*r.flight.Unloaded+rtt
+
 	interval := (rtt + batchesPerRoundTrip - 1) / batchesPerRoundTrip
-	return rtt > 1 && r.tick >= f.proposedAt+interval && f.Latency <= 2*f.Unloaded+rtt
+	return distant && !queueing && r.tick >= r.flight.proposedAt+interval
 }

@@ -47,6 +47,8 @@ func (r *Replica) measureTick() {
 func (r *Replica) measureBatch(b *message.Batch) {
 	r.drained.Add(len(b.Body), r.c.Timeout/2)
 	r.timers.executed = r.tick
+
+	// Only the primary knows when a batch was sent, and only if it proposed the batch in this view.
 	if s := r.peek(b.Header.N); s != nil && s.acceptedAt > 0 && s.freshSize > 0 && r.isPrimary() {
 		r.adjustFlight(s)
 		r.noteDelivery(s.freshSize, r.tick+1-s.acceptedAt)
@@ -61,6 +63,8 @@ func (r *Replica) noteDelivery(bytes int, ticks uint64) {
 // noteTransfer updates linkRate, given the size of a message and an upper bound on its transfer time, in ticks.
 // Without the samples from fetched bodies, a backup that has no clients would have to assume the slowest possible link.
 func (r *Replica) noteTransfer(bytes int, ticks uint64) {
+	// The time of a small message reflects the distance rather than the rate. Any other sample is a lower bound on the
+	// rate, so a higher one is adopted at once, whereas a lower one takes off at most an eighth.
 	if bytes > smallBytes {
 		r.linkRate = max(bytes/int(ticks+1), r.linkRate-r.linkRate/8)
 	}
@@ -89,8 +93,12 @@ func (r *Replica) slowestBroadcast(bytes int) uint64 {
 func (r *Replica) lossTimeout(to, bytes int, tries uint) uint64 {
 	rtt := r.ticksTo(to)
 	tries = min(tries, maxDoublings)
+
+	// Both parts double with each try, because duplicates would prolong an overload. Both are also capped, so that a
+	// real loss is still repaired after many tries, or if the measured rate is far too low.
 	forDistance := max(rtt, min(max(rtt, 1)<<tries, r.busyInterval()/2))
-	forBytes := min(r.transferTime(bytes)<<tries, max(r.timeout()/2, r.slowestBroadcast(bytes))<<min(tries/2, 2))
+	maxForBytes := max(r.timeout()/2, r.slowestBroadcast(bytes)) << min(tries/2, 2)
+	forBytes := min(r.transferTime(bytes)<<tries, maxForBytes)
 	return forDistance + forBytes
 }
 

@@ -31,6 +31,7 @@ func (r *Replica) relayRate() int {
 	return max(r.drained.Rate()/4, relayBurst/int(r.busyInterval()), r.c.N) / r.c.N
 }
 
+// mayRelay reports whether the budget has any credit.
 func (r *Replica) mayRelay() bool { return r.pend.relays.spent < relayBurst }
 
 // chargeRelay charges the budget for the given number of copies of a group. A large group may overdraw the budget,
@@ -38,24 +39,31 @@ func (r *Replica) mayRelay() bool { return r.pend.relays.spent < relayBurst }
 // could renew the debt for ever, and no other client's group would be announced.
 func (r *Replica) chargeRelay(bytes, copies int) {
 	if r.mayRelay() {
-		x := &r.pend.relays
-		x.spent = min(x.spent+bytes*copies, relayBurst+r.relayRate()*int(fairFactor*r.timeout()))
+		budget := &r.pend.relays
+		maxDebt := r.relayRate() * int(fairFactor*r.timeout())
+		budget.spent = min(budget.spent+bytes*copies, relayBurst+maxDebt)
 	}
 }
 
 // continueRelays refills the budget and announces the groups that are due, taking their owners in turn.
 func (r *Replica) continueRelays() {
-	x := &r.pend.relays
-	x.spent = max(x.spent-r.relayRate()*int(min(r.timers.elapsed, r.timeout())), 0)
-	if x.owners.Len() == 0 || !r.takesPart() {
+	budget := &r.pend.relays
+	refill := r.relayRate() * int(min(r.timers.elapsed, r.timeout()))
+	budget.spent = max(budget.spent-refill, 0)
+	if budget.owners.Len() == 0 || !r.takesPart() {
 		return
 	}
+
+	// While no group is watched, no timer would notice a primary that ignores these. If nothing is being executed
+	// either, the links are idle, so enough debt is forgiven for one announcement.
 	if r.pend.watched.Len() == 0 && r.tick >= r.timers.executed+r.timeout()/2 {
-		x.spent = min(x.spent, relayBurst-1) // The links are idle, and no timer would notice a dead primary.
+		budget.spent = min(budget.spent, relayBurst-1)
 	}
-	for skipped := 0; skipped < min(x.owners.Len(), maxRelayAgain) && r.mayRelay(); {
-		o := x.owners.Front().Value.(*owner)
-		x.owners.MoveToBack(o.announcing)
+
+	// An owner goes to the back after each group, so that one client's retries cannot take the whole budget.
+	for skipped := 0; skipped < min(budget.owners.Len(), maxRelayAgain) && r.mayRelay(); {
+		o := budget.owners.Front().Value.(*owner)
+		budget.owners.MoveToBack(o.announcing)
 		if g := o.unannounced.Front().Value.(*group); r.isOverdue(g) {
 			r.announce(g)
 		} else {
@@ -73,10 +81,14 @@ func (r *Replica) isOverdue(g *group) bool {
 // batch is under way. Such a group is more likely to be waiting at the primary than to be lost.
 func (r *Replica) isQueuedBehindOthers(g *group) bool {
 	size := len(g.view.Raw)
+	underWay := r.highest > r.lastExec && r.bytesUnderWay() > size/2
+
+	// The owner's next turn may not come until everything that is pending here has crossed the links.
 	servedAt := g.client.owner.servedAt
 	turn := min(r.transferTime(r.pend.bytes+r.bodySize), r.timeout()/2)
-	underWay := r.highest > r.lastExec && r.bytesUnderWay() > size/2
-	return size > smallBytes && (underWay || (servedAt > 0 && r.tick < servedAt+turn))
+	beingServed := servedAt > 0 && r.tick < servedAt+turn
+
+	return size > smallBytes && (underWay || beingServed)
 }
 
 // forward relays a group to the primary, unless the current primary has already been sent it. The primary must not
@@ -93,12 +105,15 @@ func (r *Replica) forward(g *group) {
 // makeUrgent has all replicas watch a group. If only one replica watched it,
 // a primary that ignored the group would never be replaced.
 func (r *Replica) makeUrgent(g *group) {
+	// A further retry suggests that a relay was lost, unless the group is still waiting to be announced. Clients can
+	// retry as often as they like, so these relays are limited by time as well as by the budget.
 	if g.urgent {
 		if g.unannounced == nil && r.tick >= g.relayedAt+r.c.RetryFirst && r.mayRelay() {
 			r.relayAgain(g)
 		}
 		return
 	}
+
 	g.urgent = true
 	g.urgentAt = r.tick
 	if r.mayRelay() && r.isOverdue(g) {
@@ -111,12 +126,16 @@ func (r *Replica) makeUrgent(g *group) {
 // announce watches an urgent group, and asks all others to do so.
 func (r *Replica) announce(g *group) {
 	r.pend.cancelAnnouncement(g)
+
+	// watch would forward the group to the primary. If it is large, the broadcast below has to be enough.
 	size := len(g.view.Raw)
-	g.forwarded = g.forwarded || size > smallBytes // The copy below is enough.
+	g.forwarded = g.forwarded || size > smallBytes
 	r.watch(g)
+
 	if size > smallBytes && r.isPrimary() && r.normal() {
 		return // The primary's bandwidth is the scarcest, and its proposal will carry the group anyway.
 	}
+
 	g.forwarded = true
 	g.relayedAt = r.tick
 	g.broadcastAt = r.tick
@@ -151,6 +170,8 @@ func (p *pending) cancelAnnouncement(g *group) {
 // all replicas from time to time, since one of them may have restarted and stopped watching it. A replica that
 // accuses the primary, or has left its view, sends every group to all, so that they can judge for themselves.
 func (r *Replica) relayAgain(g *group) {
+	// A group that is probably in the primary's queue gets at least a timeout, since another copy would only compete
+	// with the batches ahead of it.
 	size := len(g.view.Raw)
 	wait := r.lossTimeout(r.primary(), size, g.tries)
 	if r.isQueuedBehindOthers(g) {
@@ -159,9 +180,10 @@ func (r *Replica) relayAgain(g *group) {
 	if g.forwarded && r.tick < g.relayedAt+wait {
 		return
 	}
+
+	reminderDue := g.urgent && !r.isPrimary() && r.tick >= g.broadcastAt+r.timeout()/2
 	switch {
-	case r.status == message.Changing, r.accuses(),
-		g.urgent && !r.isPrimary() && r.tick >= g.broadcastAt+r.timeout()/2 && r.mayRelay():
+	case r.status == message.Changing, r.accuses(), reminderDue && r.mayRelay():
 		g.broadcastAt = r.tick
 		r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
 		r.chargeRelay(size, r.c.N-1)
@@ -171,6 +193,7 @@ func (r *Replica) relayAgain(g *group) {
 		r.send(r.primary(), &message.Relay{Group: g.view, Watch: g.urgent})
 		r.chargeRelay(size, 1)
 	}
+
 	g.forwarded = true
 	g.relayedAt = r.tick
 	g.tries++
@@ -179,12 +202,12 @@ func (r *Replica) relayAgain(g *group) {
 // relayPending resends the oldest watched groups, as far as the budget allows. The parameter anyway is the
 // approximate number of bytes to send even if the budget has no credit.
 func (r *Replica) relayPending(anyway int) {
-	k := 0
-	for e := r.pend.watched.Front(); e != nil && k < maxRelayAgain && (anyway > 0 || r.mayRelay()); e = e.Next() {
+	count := 0
+	for e := r.pend.watched.Front(); e != nil && count < maxRelayAgain && (anyway > 0 || r.mayRelay()); e = e.Next() {
 		g := e.Value.(*group)
 		r.relayAgain(g)
 		anyway -= len(g.view.Raw)
-		k++
+		count++
 	}
 }
 
@@ -196,8 +219,11 @@ func (r *Replica) relayStarved() {
 	if !ok || r.tick < since+r.timeout() || r.tick < r.timers.relay {
 		return
 	}
+
 	r.timers.relay = r.tick + r.timeout()/2
 	r.relayPending(relayBurst / 4)
+
+	// The deadline has been extended on the assumption that the links are slow. A trial shows whether they are.
 	if r.patience() > fairFactor*r.timeout() {
 		r.startTrial()
 	}
@@ -209,6 +235,7 @@ func (r *Replica) forwardAgain() {
 	for e := r.pend.all.Front(); e != nil; e = e.Next() {
 		e.Value.(*group).forwarded = false
 	}
+
 	r.pend.nextForward = r.pend.watched.Front()
 	r.forwardWatched()
 }
@@ -216,14 +243,15 @@ func (r *Replica) forwardAgain() {
 // forwardWatched forwards the next watched groups, at a pace that covers all of them in about a quarter of the
 // timeout. It skips none, since the primary would be suspected over a group that it never received.
 func (r *Replica) forwardWatched() {
-	p := &r.pend
-	if p.nextForward == nil || !r.normal() {
+	pend := &r.pend
+	if pend.nextForward == nil || !r.normal() {
 		return
 	}
-	most := max(maxRelayAgain, 4*p.watched.Len()/int(r.timeout()))
-	for k := 0; k < most && p.nextForward != nil; k++ {
-		g := p.nextForward.Value.(*group)
-		p.nextForward = p.nextForward.Next()
+
+	perTick := max(maxRelayAgain, 4*pend.watched.Len()/int(r.timeout()))
+	for k := 0; k < perTick && pend.nextForward != nil; k++ {
+		g := pend.nextForward.Value.(*group)
+		pend.nextForward = pend.nextForward.Next()
 		r.forward(g)
 	}
 }

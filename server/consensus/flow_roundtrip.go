@@ -21,9 +21,13 @@ type RoundTrip struct {
 
 // measureRoundTrip takes a sample of the round trip, and of the peer's clock, from its Status.
 func (r *Replica) measureRoundTrip(p *peer, m *message.Status) {
+	// A message that leaves now reaches the peer one round trip after it read its clock. The sample is moved back to
+	// tick 0, so that proposalClock can extrapolate it to any later tick.
 	if m.WallUS > 0 {
-		p.originUS = [2]int64{m.WallUS + (int64(p.trip.Mean/fine)-int64(r.tick))*TickUS, p.originUS[0]}
+		originUS := m.WallUS + (int64(p.trip.Mean/fine)-int64(r.tick))*TickUS
+		p.originUS = [2]int64{originUS, p.originUS[0]}
 	}
+
 	p.trip.Receive(r.tick, m.Stamp, m.Echo, max(r.c.MaxTimeout, r.c.Timeout), leastSpan*r.timers.second)
 }
 
@@ -32,9 +36,12 @@ func (r *Replica) RoundTrip(peer int) (RoundTrip, bool) {
 	if peer < 0 || peer >= len(r.peers) || !r.peers[peer].trip.Known {
 		return RoundTrip{}, false
 	}
+
 	t := &r.peers[peer].trip
 	return RoundTrip{
-		Least: t.Least(), Mean: (t.Mean + fine/2) / fine, Timeout: flow.WholeTicks(t.Mean+4*t.Deviation) + 1,
+		Least:   t.Least(),
+		Mean:    (t.Mean + fine/2) / fine,
+		Timeout: flow.WholeTicks(t.Mean+4*t.Deviation) + 1,
 	}, true
 }
 
@@ -55,6 +62,8 @@ func (r *Replica) QuorumRoundTrip() (RoundTrip, bool) {
 	if r.q < 2 || count < r.q-1 {
 		return RoundTrip{}, false
 	}
+
+	// This replica is a member of the quorum, so the (q-1)-th fastest peer completes it.
 	pick := func(values []uint64) uint64 {
 		slices.Sort(values)
 		return values[r.q-2]

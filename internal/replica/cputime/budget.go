@@ -18,9 +18,14 @@ type Budget struct {
 // A turn begins on an overdrawn budget only if nobody else wants the time, so the earlier debt is forgiven. A rest
 // therefore makes up for one turn at most.
 func (b *Budget) Charge(began, cost int64) {
+	// The balance is kept as the time at which the budget will be full. For a full budget that is began, and for an
+	// empty one it is as much later as a whole burst takes to refill.
 	empty := began + b.Burst*b.Share
-	b.full = min(max(b.full, began), empty) + cost*b.Share
-	b.full = min(b.full, empty+max(cost, 0)+maxRest)
+	before := min(max(b.full, began), empty)
+
+	// The rest begins when the turn ends, so the turn's own length does not count towards maxRest.
+	latest := empty + max(cost, 0) + maxRest
+	b.full = min(before+cost*b.Share, latest)
 }
 
 // OverdrawnUntil returns the time by which the debt, if there is one, will have been paid.

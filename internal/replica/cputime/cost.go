@@ -30,6 +30,7 @@ const (
 	maxConcentratedWaiver = 2_000_000
 )
 
+// tolerance returns the time that the requests may take without counting towards making their owner costly.
 func (c *Cost) tolerance() int64 { return 2 * Nominal(c.Requests, c.Bytes, 0) }
 
 // Excess returns the part of the time for which a costly owner has to rest.
@@ -74,6 +75,7 @@ func (g *Gauge) hasAllowance(now int64, c *Cost) bool {
 // becomes costly, because a backup cannot know whether the primary has waived the excess too.
 func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
 	excess = c.Excess()
+
 	var waiver int64
 	if occasional && excess >= minWaiver && g.hasAllowance(now, c) {
 		waiver = min(excess, maxWaiver)
@@ -83,13 +85,22 @@ func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
 		g.waived = max(g.waived, now) + waiver*gaugeShare
 		excess -= waiver
 	}
+
+	// Work that was waived in full is treated as an exception. Anything else predicts the owner's next requests.
 	if waiver == 0 || excess > 0 {
 		g.each = max(c.Took/int64(max(c.Requests, 1)), g.each*3/4)
-		if c.concentrated() { // Cover the rest that this work may cause, so that the next turn counts as a repetition.
+
+		// The period covers the rest that this work may cause, so that the next turn counts as a repetition.
+		if c.concentrated() {
 			g.repeat = min(max(g.repeat, now+memory)+excess*share, now+memory+maxRest)
 		}
 	}
+
+	// The debt ignores waivers, and requests that take less than the tolerance reduce it.
 	g.paid = min(max(g.paid, now)+(c.Took-c.tolerance())*gaugeShare, now+2*maxRest)
+
+	// The owner is costly while its debt exceeds a burst. Cheap work can end a current period early, but the end of a
+	// past one stays as it is, because the backups excuse delays up to that time.
 	if end := g.paid - burst*gaugeShare; end > now || g.until > now {
 		g.until = max(end, now)
 	}

@@ -29,11 +29,17 @@ type Pacer struct{ Activity }
 // Charge adds work that has just ended to a name's account. A negative cost makes up for earlier work.
 func (p *Pacer) Charge(name string, a *Account, now, cost int64) {
 	const ahead = burst * share
-	// Time that nobody else wanted leaves no lasting debt.
-	a.paid = min(max(a.paid, now), max(a.rest, now)+ahead) + cost*share
-	a.paid = min(a.paid, now+ahead+maxRest)
+
+	// Unused time is not saved up, and time that nobody else wanted leaves no lasting debt: only a burst and the
+	// current rest are carried over.
+	carried := min(max(a.paid, now), max(a.rest, now)+ahead)
+	a.paid = min(carried+cost*share, now+ahead+maxRest)
+
+	// A name that is more than a burst ahead of its share is heavy, but begins a rest only if a light name can use the
+	// time.
 	if a.paid > now+ahead {
 		a.heavy = a.paid + memory
+
 		// A light name may be silent only because it is waiting for slower replicas to finish this work.
 		if a.rest > now || p.Rival(name, now-cost*share) != "" {
 			a.rest = a.paid - ahead

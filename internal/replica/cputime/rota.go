@@ -47,6 +47,7 @@ func (r *Rota[T]) Caller(name string) *Caller[T] {
 	case name != "" && r.MaxCallers > 0 && len(r.callers) >= r.MaxCallers:
 		return r.Caller("")
 	}
+
 	c = &Caller[T]{Name: name}
 	r.callers[name] = c
 	return c
@@ -54,6 +55,7 @@ func (r *Rota[T]) Caller(name string) *Caller[T] {
 
 // Join makes c wait for turns, unless it does already.
 func (r *Rota[T]) Join(c *Caller[T]) {
+	// The place just before first is the end of the ring, so the newcomer goes after the callers that are its equals.
 	if !c.waits {
 		c.waits = true
 		r.waiting = slices.Insert(r.waiting, r.first, c)
@@ -81,6 +83,8 @@ func (r *Rota[T]) Next(ready func(*T) bool) (next *Caller[T]) {
 		if (next != nil && c.used >= next.used) || !ready(&c.State) {
 			continue
 		}
+
+		// Nobody counts as having used less than the level, so no later caller in the ring can beat this one.
 		if c.used <= r.level {
 			return c
 		}
@@ -104,8 +108,10 @@ func (r *Rota[T]) Forget(now int64, needed func(*T) bool) {
 	if now-r.forgot < forgetEvery {
 		return
 	}
+
 	r.forgot = now
 	maps.DeleteFunc(r.callers, func(_ string, c *Caller[T]) bool {
-		return !c.waits && (c.used <= r.level || len(r.waiting) == 0) && !needed(&c.State)
+		ahead := c.used > r.level && len(r.waiting) > 0
+		return !c.waits && !ahead && !needed(&c.State)
 	})
 }

@@ -49,8 +49,10 @@ type calls struct {
 func NewScheduler(l Limits) *Scheduler {
 	l.Slots = max(l.Slots, 1)
 	return &Scheduler{
-		limits: l, origin: time.Now(),
-		rota: Rota[calls]{MaxCallers: maxCallers}, budget: Budget{Share: l.Share, Burst: l.Burst.Microseconds()},
+		limits: l,
+		origin: time.Now(),
+		rota:   Rota[calls]{MaxCallers: maxCallers},
+		budget: Budget{Share: l.Share, Burst: l.Burst.Microseconds()},
 	}
 }
 
@@ -61,21 +63,25 @@ func (s *Scheduler) Do(ctx context.Context, caller string, work func() (time.Dur
 	if err != nil {
 		return err
 	}
+
 	var took time.Duration
 	began := s.clock(time.Now())
 	defer func() { // The slot must be freed even if work panics.
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		s.rota.Charge(c, took.Microseconds())
 		s.budget.Charge(began, took.Microseconds())
 		c.State.running = false
 		s.running--
 		s.dispatch()
 	}()
+
 	took, err = work()
 	return err
 }
 
+// clock converts t to the microseconds that the rota and the budget use.
 func (s *Scheduler) clock(t time.Time) int64 { return t.Sub(s.origin).Microseconds() }
 
 // awaitTurn returns once a turn of the named caller has begun.
@@ -83,16 +89,22 @@ func (s *Scheduler) awaitTurn(ctx context.Context, name string) (*Caller[calls],
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.rota.Forget(s.clock(time.Now()), func(c *calls) bool { return c.running })
-	c := s.rota.Caller(name)
-	if most := s.limits.MaxWaiting; most > 0 && s.rest() > 0 && (c.waits || s.rota.Waiting() >= most) {
+	caller := s.rota.Caller(name)
+	limit := s.limits.MaxWaiting
+	lineFull := caller.waits || s.rota.Waiting() >= limit
+	if limit > 0 && s.rest() > 0 && lineFull {
 		return nil, ErrBusy
 	}
+
+	// Every call joins the line, so that dispatch alone decides who goes next. It may begin this turn at once.
 	begun := make(chan struct{})
-	call := c.State.waiting.PushBack(begun)
-	s.rota.Join(c)
+	call := caller.State.waiting.PushBack(begun)
+	s.rota.Join(caller)
 	s.dispatch()
 
 	s.mu.Unlock()
@@ -102,11 +114,12 @@ func (s *Scheduler) awaitTurn(ctx context.Context, name string) (*Caller[calls],
 	}
 	s.mu.Lock()
 
+	// The turn may have begun just as ctx ended. It then holds a slot, which only Do can free, so it has to be taken.
 	select {
-	case <-begun: // The turn may have begun just as ctx ended.
-		return c, nil
+	case <-begun:
+		return caller, nil
 	default:
-		s.remove(c, call)
+		s.remove(caller, call)
 		return nil, ctx.Err()
 	}
 }
@@ -135,22 +148,27 @@ func (s *Scheduler) dispatch() {
 		if c == nil {
 			return
 		}
+
 		if rest := s.rest(); rest > 0 {
 			s.dispatchAfter(rest)
 			return
 		}
+
 		s.rota.Begin(c)
 		c.State.running = true
 		s.running++
-		close(s.remove(c, c.State.waiting.Front()))
+		begun := s.remove(c, c.State.waiting.Front())
+		close(begun)
 	}
 }
 
+// dispatchAfter calls dispatch when a rest is over. The caller must hold s.mu.
 func (s *Scheduler) dispatchAfter(rest time.Duration) {
 	if s.timer != nil {
 		s.timer.Reset(rest)
 		return
 	}
+
 	s.timer = time.AfterFunc(rest, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()

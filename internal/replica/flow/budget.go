@@ -36,6 +36,7 @@ func (b *Budget) SpendReserve(size int) bool {
 	if b.Spend(size) {
 		return true
 	}
+
 	if b.reserve+size > b.limit/16 {
 		return false
 	}

@@ -20,6 +20,7 @@ func (f *Failures) Answer(now, interval uint64, inTime bool) {
 	if !inTime {
 		f.punctual = 0
 	}
+
 	switch {
 	case f.punctual >= enoughPunctual:
 		f.Count = 0

@@ -19,13 +19,15 @@ type Estimate struct {
 
 // Add adds a duration in ticks.
 func (e *Estimate) Add(ticks uint64) {
-	x := ticks * Fine
+	sample := ticks * Fine
 	if !e.Known {
-		*e = Estimate{Known: true, Mean: x}
+		*e = Estimate{Known: true, Mean: sample}
 		return
 	}
-	e.Deviation = (3*e.Deviation + max(x, e.Mean) - min(x, e.Mean)) / 4
-	e.Mean = (7*e.Mean + x) / 8
+
+	distance := max(sample, e.Mean) - min(sample, e.Mean)
+	e.Deviation = (3*e.Deviation + distance) / 4
+	e.Mean = (7*e.Mean + sample) / 8
 }
 
 // A Meter measures a rate. It counts only the ticks in which there was work, so it reflects the capacity rather than
@@ -43,6 +45,8 @@ func (m *Meter) Add(bytes int, memory uint64) {
 	m.bytes += uint64(bytes)
 	m.ticks += m.waited
 	m.waited = 0
+
+	// Scaling both totals leaves the rate as it is, but lets new samples outweigh old ones.
 	if m.ticks > memory {
 		m.bytes = m.bytes * memory / m.ticks
 		m.ticks = memory

@@ -26,6 +26,8 @@ func NewLap(secret, now uint64, to int, kind uint64) Lap {
 	for _, x := range [...]uint64{secret, now, uint64(to), kind} {
 		seed = binary.BigEndian.AppendUint64(seed, x)
 	}
+
+	// The lowest bit is set because a nonce of 0 means that no query is outstanding.
 	sum := sha256.Sum256(seed)
 	return Lap{Nonce: binary.BigEndian.Uint64(sum[:]) | 1, SentAt: now}
 }
@@ -42,7 +44,10 @@ type Trial struct {
 func (t *Trial) Finish(now, roundTrip uint64) (took uint64) {
 	took = now - t.SentAt
 	t.Nonce = 0
-	t.rate = max(t.Bytes/(took-min(took, roundTrip)+1), UntriedRate)
+
+	// The round trip is due to the distance rather than the rate. The rest is rounded up, so it is never zero.
+	transfer := took - min(took, roundTrip) + 1
+	t.rate = max(t.Bytes/transfer, UntriedRate)
 	t.measured = now
 	return took
 }

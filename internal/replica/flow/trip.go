@@ -16,7 +16,7 @@ func (t *Trip) Send(now uint64) (stamp, echo uint64) {
 	if t.Stamps() {
 		echo = t.stamp + (now - t.stampAt)
 	}
-	return now + 1, echo
+	return now + 1, echo // A stamp of 0 would mean that there is none.
 }
 
 // Receive takes a sample of at most longest ticks from the fields of the peer's message. The minimum is kept for one
@@ -24,12 +24,16 @@ func (t *Trip) Send(now uint64) (stamp, echo uint64) {
 func (t *Trip) Receive(now, stamp, echo, longest, span uint64) {
 	t.stamp = stamp
 	t.stampAt = now
+
 	// The ticks of two replicas are out of phase, so an echo can be one tick ahead. An echo that is further ahead dates
 	// from before this replica restarted.
 	if echo == 0 || echo > now+2 {
 		return
 	}
 	sample := min(now+1-min(echo, now+1), longest)
+
+	// The minimum has to expire, because a route can become longer. The previous span is kept so that the result never
+	// rests on just the first few samples of a new one.
 	switch {
 	case !t.Known:
 		t.least = [2]uint64{sample, sample}

@@ -22,12 +22,19 @@ type Delivery struct {
 // Adjust moves the limit towards the value at which batches queue for the given time, but not above most.
 func (w *Window) Adjust(d Delivery, queueing uint64, most int) {
 	w.Latency = d.Latency
+
+	// Any batch can lower the latency without load. It is raised only by a batch that a lower limit could not have made
+	// faster. That delay has another cause, such as a slow disk, and is no reason for small batches.
+	unqueued := d.Ahead+d.Size <= MinWindow || (w.Limit == MinWindow && d.Ahead == 0)
 	switch {
 	case w.Unloaded == 0 || w.Latency < w.Unloaded:
 		w.Unloaded = w.Latency
-	case d.Ahead+d.Size <= MinWindow || (w.Limit == MinWindow && d.Ahead == 0):
-		w.Unloaded += (w.Latency - w.Unloaded + 3) / 4 // A slow disk is no reason for small batches.
+	case unqueued:
+		w.Unloaded += (w.Latency - w.Unloaded + 3) / 4
 	}
+
+	// The limit grows only while it holds something back. Otherwise a light load would raise it to a value that the
+	// links have never carried.
 	switch target := w.Unloaded + queueing; {
 	case w.Latency > target:
 		// Over one round this scales the limit by target/latency.
