@@ -60,9 +60,11 @@ func (r *Replica) onAccuse(primary message.ReplicaID) {
 // countAccusers counts the replicas that have asked for a later view, or have made an accusation that satisfies ok.
 func (r *Replica) countAccusers(ok func(accusation) bool) (count int) {
 	for _, i := range r.members {
-		a := r.peers[i].accusation
-		left := r.views.held[i].m
-		if (a.gen == r.views.asked+1 && ok(a)) || (left != nil && left.NewView > r.views.asked) {
+		last := r.peers[i].accusation
+		viewChange := r.views.held[i].m
+		accuses := last.gen == r.views.asked+1 && ok(last)
+		hasLeft := viewChange != nil && viewChange.NewView > r.views.asked
+		if accuses || hasLeft {
 			count++
 		}
 	}
@@ -78,19 +80,26 @@ func (r *Replica) weighAccusations() {
 		return
 	}
 	view := r.views.asked
-	own := &r.peers[r.c.Self].accusation
+
+	// One of any f+1 accusers is correct, so this replica joins them even if it has no grounds of its own.
 	recent := r.countAccusers(func(a accusation) bool { return r.tick <= a.at+r.timeout() })
 	was := r.accuses()
 	is := r.grounds != grounds{} || recent > r.f
 	if is && !was {
 		r.event(Event{Kind: EvAccused, Replica: message.ReplicaID(r.primaryOf(view)), N: view, Cause: r.causeOfJoining()})
 	}
+
+	// An accusation expires, and may be lost, so it is repeated for as long as it stands. Every Pace carries the
+	// sender's opinion, which is why an empty one is enough.
+	own := &r.peers[r.c.Self].accusation
 	if is != was || (is && r.tick >= own.at+r.retransmitAfter()) {
 		*own = accusation{gen: view + 1, at: r.tick, stands: is}
 		r.broadcastPace(message.Pace{})
 	}
+
+	// Leaving the view cannot be undone, so it takes a quorum. Peers that run the first releases know no accusations,
+	// but follow f+1 view changes, so they count towards that quorum once f+1 replicas accuse.
 	standing := r.countAccusers(func(a accusation) bool { return a.stands && r.tick <= a.at+r.timeout()/2 })
-	// The first releases know no accusations, but follow f+1 view changes.
 	deaf := r.countPeers(func(p *peer) bool {
 		return r.c.RulesVersion == 0 && p.takesPart() && !p.trip.Stamps() && p.accusation.gen == 0
 	})
@@ -101,10 +110,13 @@ func (r *Replica) weighAccusations() {
 
 // causeOfJoining returns the best explanation that this replica has for following the others out of its view.
 func (r *Replica) causeOfJoining() Cause {
+	// The backups do not reach the debt limit at the same moment. One that is close to it assumes that the others have
+	// found the primary too slow.
 	why := Joined
 	if r.normal() && r.pace.debt >= r.debtLimit()*3/4 {
 		why = TooSlow
 	}
+
 	return cmp.Or(r.grounds.proof, r.grounds.order, r.grounds.timer, why)
 }
 
@@ -113,7 +125,9 @@ func (r *Replica) noteDeposed(why Cause) {
 	if !r.normal() || !r.accuses() || why == PassedOver {
 		return
 	}
-	if why == TooSlow || r.isPrimary() { // A primary is not told why it is replaced.
+
+	// A primary is not told why it is replaced, so it assumes that it was too slow.
+	if why == TooSlow || r.isPrimary() {
 		r.pace.deposed.Add(r.tick, r.f+maxLeniency)
 	}
 	r.peers[r.primary()].pace.shunnedAt = r.tick + 1
@@ -136,6 +150,7 @@ func (r *Replica) isShunned() bool {
 		return false
 	}
 
+	// Only the last f are shunned, so that there are always correct replicas left to lead.
 	later := slices.DeleteFunc(slices.Clone(r.members), func(i int) bool { return r.peers[i].pace.shunnedAt <= since })
 	return len(later) < r.f
 }
@@ -145,6 +160,8 @@ func (r *Replica) inheritPace(old *Replica) {
 	r.pace.trials = old.pace.trials
 	r.pace.deposed = old.pace.deposed
 	r.pace.sawStart = true
+
+	// The links are the same as before, but outstanding probes and opinions about the primary end with their epoch.
 	for i := range r.peers {
 		p := &r.peers[i]
 		if i < len(old.peers) {
@@ -152,11 +169,16 @@ func (r *Replica) inheritPace(old *Replica) {
 			p.trip = was.trip
 			p.originUS = was.originUS
 			p.pace = peerPace{
-				answers: was.pace.answers, trial: was.pace.trial, padding: was.pace.padding, shunnedAt: was.pace.shunnedAt,
+				answers:   was.pace.answers,
+				trial:     was.pace.trial,
+				padding:   was.pace.padding,
+				shunnedAt: was.pace.shunnedAt,
 			}
 		}
+
+		// A new nonce means that the peer has rejoined. It ranks after any primary that was deposed in this tick.
 		if r.c.Current.Incarnation(i).Nonce != old.c.Current.Incarnation(i).Nonce {
-			p.pace.shunnedAt = r.tick + 2 // Rank this peer after any primary that was deposed in this tick.
+			p.pace.shunnedAt = r.tick + 2
 		}
 	}
 }

@@ -44,6 +44,7 @@ func (r *Replica) allowance() uint64 {
 	if limit >= unknown {
 		return unknown
 	}
+
 	// Two other backups may be further from each other than either is from this one.
 	reported, _ := r.rankBackups(func(p *peer) uint64 {
 		if p.pace.gen != r.gen() {
@@ -51,6 +52,9 @@ func (r *Replica) allowance() uint64 {
 		}
 		return p.pace.reach
 	})
+
+	// A faulty backup can inflate both values, by answering late or by lying, and could thus keep a slow primary in
+	// place. It cannot raise the limit beyond what some correct backup's delay justifies.
 	return max(min(max(own, reported), limit), leastAllowance*fine)
 }
 
@@ -58,16 +62,19 @@ func (r *Replica) allowance() uint64 {
 // outliers can raise it.
 func (r *Replica) measuredAllowance() (own, limit uint64) {
 	own, typical := r.rankBackups(func(p *peer) uint64 {
-		e := &p.pace.answers
-		if !e.Known {
+		answers := &p.pace.answers
+		if !answers.Known {
 			return unknown
 		}
-		mean := e.Mean
+
+		// A probe that is still unanswered shows a sudden delay before the mean does.
+		mean := answers.Mean
 		if p.pace.probe.Nonce != 0 {
 			mean = max(mean, (r.tick-p.pace.probe.SentAt)*fine)
 		}
-		return mean*3/2 + 4*e.Deviation + slack*fine
+		return mean*3/2 + 4*answers.Deviation + slack*fine
 	})
+
 	return own, max(outlierFactor*typical, farthest*fine)
 }
 
@@ -76,7 +83,8 @@ func (r *Replica) measuredAllowance() (own, limit uint64) {
 // some correct backup has a value of at least typical.
 func (r *Replica) rankBackups(value func(*peer) uint64) (high, typical uint64) {
 	var room [protocol.MaxReplicas]uint64
-	values, primary := room[:0], r.primary()
+	values := room[:0]
+	primary := r.primary()
 	for _, i := range r.members {
 		if i != int(r.c.Self) && i != primary {
 			values = append(values, value(&r.peers[i]))
@@ -85,14 +93,17 @@ func (r *Replica) rankBackups(value func(*peer) uint64) (high, typical uint64) {
 	if r.f == 0 {
 		return unknown, unknown
 	}
+
 	slices.Sort(values)
 	return values[len(values)-r.f], values[len(values)-r.f-1]
 }
 
 // processingTime returns the time that a slow processor needs for b.
 func processingTime(b *message.Batch) uint64 {
-	return uint64(len(b.Groups)*fine/groupsPerTick + int(b.Header.Count)*fine/requestsPerTick +
-		len(b.Body)/(bytesPerTick/fine))
+	forGroups := len(b.Groups) * fine / groupsPerTick
+	forRequests := int(b.Header.Count) * fine / requestsPerTick
+	forBytes := len(b.Body) / (bytesPerTick / fine)
+	return uint64(forGroups + forRequests + forBytes)
 }
 
 // A primary whose link is saturated answers late, but so would any other replica in its place, unless that replica
@@ -108,6 +119,8 @@ func (r *Replica) deliveryTime(bytes uint64) uint64 {
 	high, typical := r.rankBackups(func(p *peer) uint64 {
 		return bytes * fine / p.pace.trial.Rate(r.tick, 2*trialEvery*r.c.Timeout, r.c.Timeout/4)
 	})
+
+	// As with the allowance, a backup that dawdles in the trial can buy the primary only a limited amount of time.
 	return linkFactor * min(high, outlierFactor*typical)
 }
 
@@ -124,6 +137,7 @@ func (r *Replica) startTrial() {
 	if !r.normal() || r.isPrimary() || r.isBehind() || !r.pace.trials.Allow(r.tick, trialEvery*r.c.Timeout) {
 		return
 	}
+
 	for _, i := range r.members {
 		if r.understandsPace(i) && i != r.primary() {
 			r.askForPadding(i, flow.FirstTransfer)
@@ -131,17 +145,23 @@ func (r *Replica) startTrial() {
 	}
 }
 
+// askForPadding starts a timed transfer of so many bytes from a peer.
 func (r *Replica) askForPadding(from int, bytes uint64) {
-	t := &r.peers[from].pace.trial
-	t.Lap, t.Bytes = flow.NewLap(r.c.Nonce, r.tick, from, bytes), bytes
-	r.sendPace(from, message.Pace{Ask: t.Nonce, Trial: uint32(bytes)})
+	trial := &r.peers[from].pace.trial
+	trial.Lap = flow.NewLap(r.c.Nonce, r.tick, from, bytes)
+	trial.Bytes = bytes
+	r.sendPace(from, message.Pace{Ask: trial.Nonce, Trial: uint32(bytes)})
 }
 
 // answerTrial sends a peer the padding that it asked for, subject to a quota, and joins the trial.
 func (r *Replica) answerTrial(to int, m *message.Pace) {
+	// A small query causes a large answer, so without a quota a faulty peer could fill this replica's link.
 	size := int(min(m.Trial, message.MaxPadding))
 	budget := r.peers[to].pace.padding.Renew(r.tick, trialEvery*r.c.Timeout/2, 2*message.MaxPadding)
-	if r.normal() && !r.isPrimary() && to != r.primary() && budget.Spend(max(size, flow.FirstTransfer)) {
+
+	// A primary sends to all backups at once. Joining the trial puts the backups' links under a similar load.
+	betweenBackups := r.normal() && !r.isPrimary() && to != r.primary()
+	if betweenBackups && budget.Spend(max(size, flow.FirstTransfer)) {
 		r.startTrial()
 		r.sendPace(to, message.Pace{Echo: m.Ask, Padding: padding[:size]})
 	}
@@ -150,12 +170,16 @@ func (r *Replica) answerTrial(to int, m *message.Pace) {
 // onTrialAnswer measures the rate of a completed transfer, and asks for a larger one if this one was quick. TCP may
 // need a few round trips to open its congestion window.
 func (r *Replica) onTrialAnswer(from int, m *message.Pace) {
-	t := &r.peers[from].pace.trial
-	if uint64(len(m.Padding)) < t.Bytes {
+	// A peer that sent less than it was asked for would make its link look faster than it is.
+	trial := &r.peers[from].pace.trial
+	if uint64(len(m.Padding)) < trial.Bytes {
 		return
 	}
+
 	distance := r.peers[from].trip.Least()
-	if t.Finish(r.tick, distance) < r.c.Timeout/16+3*distance && t.Bytes < message.MaxPadding {
-		r.askForPadding(from, 4*t.Bytes)
+	took := trial.Finish(r.tick, distance)
+	quick := took < r.c.Timeout/16+3*distance
+	if quick && trial.Bytes < message.MaxPadding {
+		r.askForPadding(from, 4*trial.Bytes)
 	}
 }

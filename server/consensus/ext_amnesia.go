@@ -38,14 +38,18 @@ func (r *Replica) hasForgottenVote(m *message.Status) bool {
 	if m.HighestViewChange > r.views.asked {
 		return true
 	}
-	v := m.HighestVote
-	if v.N <= r.h {
+
+	reported := m.HighestVote
+	if reported.N <= r.h {
 		// A certificate may have moved h past the vote before this answer arrived. A replica that is still starting has
 		// cast no new votes, so it can compare the vote with the records that it started from.
-		return r.status == message.Starting && v.N > r.restart.highestRecorded
+		return r.status == message.Starting && reported.N > r.restart.highestRecorded
 	}
-	s := r.peek(v.N)
-	known := func(e qEntry) bool { return e.digest == v.Digest && e.view >= v.View }
+
+	// Every Prepare and Commit is for a digest in Q, and Q forgets nothing above h. It keeps only the highest view of
+	// each digest, so an entry from a later view accounts for the vote too.
+	s := r.peek(reported.N)
+	known := func(e qEntry) bool { return e.digest == reported.Digest && e.view >= reported.View }
 	return s == nil || !slices.ContainsFunc(s.q, known)
 }
 
@@ -56,6 +60,7 @@ func (r *Replica) checkForgottenVotes(p *peer, m *message.Status) {
 	if !r.restart.restored || r.status == message.Learner || r.c.N == 1 {
 		return
 	}
+
 	p.hasForgotten = r.hasForgottenVote(m)
 	if r.countPeers(func(p *peer) bool { return p.hasForgotten }) >= r.f+1 {
 		r.becomeLearner("peers hold votes from this replica that are missing from its disk")
@@ -66,9 +71,11 @@ func (r *Replica) checkForgottenVotes(p *peer, m *message.Status) {
 // that is still asking whether it is new has not voted since it started, so it records nothing and asks again at
 // its next start.
 func (r *Replica) becomeLearner(why string) {
-	if (r.status != message.Starting && !r.restart.undecided) || r.restart.restored {
+	asksIfNew := r.status == message.Starting || r.restart.undecided
+	if !asksIfNew || r.restart.restored {
 		r.record(Record{Kind: RecLost})
 	}
+
 	r.restart.undecided = false
 	r.rejoin.lost = true
 	r.out.LiveGen = max(r.view, r.views.asked) + 2 // Discard all votes that are still held back.
@@ -80,7 +87,11 @@ func (r *Replica) becomeLearner(why string) {
 // A vote for the epoch's first state does not count, since it was cast before the epoch began.
 func (r *Replica) checkOwnSignature(c *message.Certificate) {
 	n := c.N()
-	if r.hasSigned(c) && n > max(r.ckpt.highestVote, r.c.First) && (r.status != message.Learner || r.restart.undecided) {
+	forgotten := r.hasSigned(c) && n > max(r.ckpt.highestVote, r.c.First)
+
+	// An undecided learner could still conclude that it is new, so it needs this evidence as much as a voter does.
+	alreadyKnown := r.status == message.Learner && !r.restart.undecided
+	if forgotten && !alreadyKnown {
 		r.becomeLearner(
 			fmt.Sprintf("checkpoint %d is certified with this replica's signature, but the replica remembers no vote above "+
 				"%d: its disk or memory was lost, or is an old copy",

@@ -56,6 +56,8 @@ type Verdict struct {
 func (r *Replica) Verdict() Verdict {
 	a := &r.ckpt.audit
 	v := Verdict{Diverged: a.diverged, Disputed: r.disputedAt(), Split: r.splitAt(), Confirmed: a.confirmed}
+
+	// discardWrongState resets execSent when it gives the state up.
 	if a.diverged && r.execSent == 0 {
 		v.Discard = a.floor
 	}
@@ -72,19 +74,21 @@ func (r *Replica) Distrust(n uint64) {
 // disputedAt returns the first checkpoint above the stable one for which f+1 other voters signed a different digest
 // than this replica did, or 0 if there is none. One of those voters is correct, so correct replicas disagree.
 func (r *Replica) disputedAt() (n uint64) {
+	// The checkpoints are kept in a ring, so the first one that is found need not be the lowest.
 	for i := range r.ckpt.votes {
-		v := &r.ckpt.votes[i]
-		if v.own == nil || v.n <= r.ckpt.stable.N() || (n != 0 && v.n >= n) {
+		checkpoint := &r.ckpt.votes[i]
+		if checkpoint.own == nil || checkpoint.n <= r.ckpt.stable.N() || (n != 0 && checkpoint.n >= n) {
 			continue
 		}
+
 		others := 0
-		for _, m := range v.votes {
-			if m != nil && m.Replica != r.c.Self && m.Digest != v.own.Digest {
+		for _, m := range checkpoint.votes {
+			if m != nil && m.Replica != r.c.Self && m.Digest != checkpoint.own.Digest {
 				others++
 			}
 		}
 		if others > r.f {
-			n = v.n
+			n = checkpoint.n
 		}
 	}
 	return n
@@ -94,12 +98,13 @@ func (r *Replica) disputedAt() (n uint64) {
 // checkpoint against the remembered digests.
 func (r *Replica) noteCertificate() {
 	a := &r.ckpt.audit
-	c := r.ckpt.stable
-	if c.N() <= a.proofs[0].n {
+	stable := r.ckpt.stable
+	if stable.N() <= a.proofs[0].n {
 		return
 	}
+
 	copy(a.proofs[1:], a.proofs[:])
-	a.proofs[0] = stateAt{n: c.N(), digest: c.Votes[0].Digest}
+	a.proofs[0] = stateAt{n: stable.N(), digest: stable.Votes[0].Digest}
 	r.compareWithCertificate(a.own.n, a.own.digest)
 }
 
@@ -107,17 +112,17 @@ func (r *Replica) noteCertificate() {
 // known.
 func (r *Replica) compareWithCertificate(n uint64, own crypto.Digest) {
 	a := &r.ckpt.audit
-	for _, p := range a.proofs {
+	for _, certified := range a.proofs {
 		switch {
-		case a.diverged || n == 0 || p.n != n:
-		case p.digest == own:
+		case a.diverged || n == 0 || certified.n != n: // There is nothing to learn from this entry.
+		case certified.digest == own:
 			a.confirmed = max(a.confirmed, n)
 		default:
 			r.Distrust(n)
 			r.doubtPeers() // The fault is this replica's only if the others have executed the same batches.
 			r.event(Event{Kind: EvDiverged, N: n,
 				Text: fmt.Sprintf("this replica's state after batch %d is %s, but a quorum certified %s",
-					n, own.Hex(), p.digest.Hex())})
+					n, own.Hex(), certified.digest.Hex())})
 		}
 	}
 }
@@ -128,18 +133,28 @@ func (r *Replica) compareWithCertificate(n uint64, own crypto.Digest) {
 // neither signed nor saved any later state, so it never has to contradict itself.
 func (r *Replica) discardWrongState() {
 	a := &r.ckpt.audit
-	if !a.diverged || r.c.N == 1 || r.execSent == 0 || r.execSent != r.lastExec || r.catchUp.installing != 0 {
+	if !a.diverged || r.c.N == 1 || r.execSent == 0 {
+		return // The state is sound, nobody could supply another one, or it has already been discarded.
+	}
+
+	// The host must finish its work on the old state first, or its reports would arrive after the counters were reset.
+	if r.execSent != r.lastExec || r.catchUp.installing != 0 {
 		return
 	}
+
 	floor := max(a.floor, r.ckpt.highestVote, r.lastExec/r.c.Interval*r.c.Interval)
 	if r.h < floor {
 		return
 	}
+
+	// The tail holds the entries just above lastExec, which is about to become 0.
 	for i := range r.tail {
 		if t := &r.tail[i]; t.n != 0 {
 			r.freeSlot(t)
 		}
 	}
+
+	// From here on, the replica looks like one that has executed nothing. Verdict passes the floor on to the host.
 	a.floor = floor
 	a.own = stateAt{}
 	r.extendPast(message.NDigest{})

@@ -21,6 +21,8 @@ func (r *Replica) onComplaint() {
 	if !r.normal() || !r.probe.complaints.Allow(r.tick, r.timers.second) {
 		return
 	}
+
+	// Only the groups of this replica's own clients are announced. The others are left to the peers that relayed them.
 	made := 0
 	for e := r.pend.all.Front(); e != nil && made < maxRelayAgain; e = e.Next() {
 		if g := e.Value.(*group); g.from < 0 {
@@ -28,6 +30,8 @@ func (r *Replica) onComplaint() {
 			made++
 		}
 	}
+
+	// The progress timer runs only while something is awaited, so an idle replica needs a batch to wait for.
 	if !r.isAwaiting() {
 		r.probe.open = true
 		r.timers.progressed(r.tick)

@@ -28,8 +28,8 @@ type correction struct {
 
 // isSetBack reports whether this replica's clock is more than us behind the latest timestamp that it has executed.
 func (r *Replica) isSetBack(us int64) bool {
-	c := r.wake.clock
-	return r.wallUS > 0 && c.TimeUS-c.LeadUS-r.wallUS > us
+	latestStampUS := r.wake.clock.TimeUS - r.wake.clock.LeadUS
+	return r.wallUS > 0 && latestStampUS-r.wallUS > us
 }
 
 // justifiedUS is the setback beyond which a backup accepts a correction. No primary can fake it, because a timestamp is
@@ -41,9 +41,12 @@ func (r *Replica) neededUS() int64 { return r.justifiedUS() + r.c.MaxDriftUS + c
 
 // watchClock notes whether a correction is needed, and reports whether every correct primary must have noticed too.
 func (r *Replica) watchClock() (overdue bool) {
-	if c, needed := &r.wake.correction, r.isSetBack(r.neededUS()); needed != c.needed {
-		*c = correction{needed: needed, after: r.lastUnderWay()}
+	needed := r.isSetBack(r.neededUS())
+	if needed != r.wake.correction.needed {
+		r.wake.correction = correction{needed: needed, after: r.lastUnderWay()}
 	}
+
+	// The primary's clock may be max_drift ahead of this one, in which case it sees a smaller setback.
 	return r.isSetBack(r.neededUS() + r.c.MaxDriftUS)
 }
 
@@ -51,9 +54,15 @@ func (r *Replica) watchClock() (overdue bool) {
 func (r *Replica) stamp() int64 {
 	c := &r.wake.correction
 	c.after = min(c.after, r.lastProposed-1) // A view change may have discarded batches.
+
+	// The lead is computed from the last executed batch. Until the batches that may change it have been executed,
+	// including those of the new view, proposals carry ordinary timestamps.
 	if !c.needed || !r.isSetBack(r.neededUS()) || r.lastExec < max(c.after, r.maxS) {
 		return r.proposalClock()
 	}
+
+	// This batch changes the lead too, so a further correction has to wait for it. The result is negative, which is
+	// what marks it as a correction.
 	c.after = r.lastProposed
 	return r.wallUS - r.wake.clock.TimeUS
 }
@@ -61,7 +70,9 @@ func (r *Replica) stamp() int64 {
 // acceptsCorrection reports whether this replica's own clock confirms a correction. It makes no allowance for an
 // outage, because the primary could spend that allowance on firing timers early.
 func (r *Replica) acceptsCorrection(stamp int64) bool {
+	// The correction implies a reading of the primary's clock, which must be as plausible as an ordinary timestamp.
 	primaryUS := r.wake.clock.TimeUS + stamp
-	return r.isSetBack(r.justifiedUS()) && primaryUS <= r.wallUS+r.c.MaxDriftUS &&
-		primaryUS >= r.wallUS-r.c.MaxDriftUS-int64(r.timeout())*TickUS
+	earliestUS := r.wallUS - r.c.MaxDriftUS - int64(r.timeout())*TickUS
+	latestUS := r.wallUS + r.c.MaxDriftUS
+	return r.isSetBack(r.justifiedUS()) && earliestUS <= primaryUS && primaryUS <= latestUS
 }

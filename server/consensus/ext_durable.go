@@ -44,10 +44,13 @@ type deferred struct {
 
 // record adds a record to the batch of this event-loop iteration and returns the batch's number.
 func (r *Replica) record(rec Record) PersistID {
-	if r.epoch.start != nil { // A restart would attribute any other record to the next epoch.
+	// Once the next epoch has been recorded, a restart would attribute any other record to that epoch.
+	if r.epoch.start != nil {
 		assertf(rec.Kind == RecEpoch, "a record of kind %d was written after the record of epoch %d",
 			rec.Kind, r.epoch.start.Number())
 	}
+
+	// The first record of an iteration opens a batch. The others join it, and so share its sync.
 	if r.out.K == 0 {
 		r.recorded++
 		r.out.K = r.recorded
@@ -70,15 +73,20 @@ func (r *Replica) whenDurable(k PersistID, action deferredAction, n uint64) {
 func (r *Replica) onDurable(k PersistID) {
 	assertf(k <= r.recorded, "batch %d of records was reported as durable, but the newest is %d", k, r.recorded)
 	r.durable = max(r.durable, k)
-	i := 0
-	for ; i < len(r.deferred) && r.deferred[i].k <= r.durable; i++ {
-		d := r.deferred[i]
+
+	// An action may defer further ones, as a Prepare that completes a quorum does for its Commit. The list can
+	// therefore grow during the loop.
+	done := 0
+	for ; done < len(r.deferred) && r.deferred[done].k <= r.durable; done++ {
+		d := r.deferred[done]
 		r.lastSync = r.tick - d.at
 		if r.epoch.start != nil && d.action != discardLog && d.action != enterEpoch {
 			continue // The action belongs to an epoch that has ended.
 		}
+
 		switch d.action {
 		case enterEpoch:
+			// The proof of an even later epoch may have replaced this one, and then has to wait for its own sync.
 			r.epoch.durable = r.epoch.durable || r.epoch.start.Number() == d.n
 		case countPrepare:
 			r.raiseReadFloor(d)
@@ -95,7 +103,9 @@ func (r *Replica) onDurable(k PersistID) {
 			r.installNewView(d.n)
 		}
 	}
-	r.deferred = slices.Delete(r.deferred, 0, i)
+	r.deferred = slices.Delete(r.deferred, 0, done)
+
+	// Entering an epoch replaces the whole replica, including the list, so it cannot be done inside the loop.
 	r.enterNextEpoch()
 }
 
@@ -105,6 +115,7 @@ func (r *Replica) countOwnVote(d deferred) {
 	if s == nil || d.gen != r.gen() || !r.normal() {
 		return // The number is already stable, or the view has been abandoned.
 	}
+
 	v := vote{gen: r.gen(), digest: s.digest}
 	if d.action == countPrepare {
 		s.prepareOK = true
@@ -113,6 +124,7 @@ func (r *Replica) countOwnVote(d deferred) {
 		r.tryEarlyCommit(s, v)
 		return
 	}
+
 	s.commitOK = true
 	s.commits[r.c.Self] = v
 	r.tryCommitted(s, v)

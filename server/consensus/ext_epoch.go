@@ -86,11 +86,12 @@ func (r *Replica) reachedBoundary(s *message.State) {
 // begins the next epoch only after they have returned.
 func (r *Replica) tryNextEpoch() {
 	e := &r.epoch
-	proof := r.ckpt.stable
-	if e.state == nil || e.next == nil || proof.N() != e.boundary || r.ckpt.diverged {
+	certificate := r.ckpt.stable
+	if e.state == nil || e.next == nil || certificate.N() != e.boundary || r.ckpt.diverged {
 		return
 	}
-	m := &message.EpochStart{Before: r.c.Current, Epoch: *e.next, State: *e.state, Certificate: *proof}
+
+	m := &message.EpochStart{Before: r.c.Current, Epoch: *e.next, State: *e.state, Certificate: *certificate}
 	if m.NeedsFile() {
 		m.File = r.c.File
 	}
@@ -101,20 +102,35 @@ func (r *Replica) tryNextEpoch() {
 // has verified. Until its record is durable, this replica votes in neither epoch and records nothing else.
 func (r *Replica) beginEpoch(m *message.EpochStart) {
 	r.epoch.proven = nil
-	if r.status == message.Halted || m.Number() <= r.c.Epoch ||
-		(r.epoch.start != nil && r.epoch.start.Number() >= m.Number()) || !r.admitEpoch(m) {
+
+	alreadyRecorded := r.epoch.start != nil && r.epoch.start.Number() >= m.Number()
+	if r.status == message.Halted || m.Number() <= r.c.Epoch || alreadyRecorded {
 		return
 	}
+	if !r.admitEpoch(m) {
+		return
+	}
+
+	// Noting the signers writes records, which is no longer allowed if another epoch is already waiting to be entered.
 	if r.epoch.start == nil {
 		r.noteSigners(m)
 	}
-	k := r.record(Record{
-		Kind: RecEpoch, N: m.State.N, View: m.Number(), Replica: r.c.Self, Selected: r.votesIn(&m.Epoch), Msg: m,
+
+	// The record says whether this replica may vote in the epoch, so that a restart comes to the same conclusion.
+	record := r.record(Record{
+		Kind:     RecEpoch,
+		N:        m.State.N,
+		View:     m.Number(),
+		Replica:  r.c.Self,
+		Selected: r.votesIn(&m.Epoch),
+		Msg:      m,
 	})
 	r.epoch.start = m
 	r.epoch.durable = false
-	r.whenDurable(k, enterEpoch, m.Number())
-	if r.takesPart() { // As in a view change, requests are still accepted and wait.
+	r.whenDurable(record, enterEpoch, m.Number())
+
+	// As in a view change, the replica stops voting, but still accepts requests and lets them wait.
+	if r.takesPart() {
 		r.setStatus(message.Changing, fmt.Sprintf("epoch %d begins after batch %d", m.Number(), m.State.N))
 		r.timers.newView = 0
 	}
@@ -129,9 +145,13 @@ func (r *Replica) votesIn(next *message.Epoch) bool {
 	if now.Number == 0 {
 		return false
 	}
+
+	// Only the disk that recorded the nonce may vote as that incarnation. Otherwise a replica that lost its disk twice
+	// could resume an incarnation whose votes it has forgotten.
 	if r.rejoin.nonce != 0 && now.Nonce == r.rejoin.nonce {
 		return true
 	}
+
 	hasVotes := r.takesPart() || (r.status == message.Starting && r.restart.restored)
 	return hasVotes && now.Nonce == r.c.Current.Incarnation(int(r.c.Self)).Nonce
 }
@@ -143,21 +163,29 @@ func (r *Replica) enterNextEpoch() {
 	if m == nil || !r.epoch.durable || r.execSent != r.lastExec {
 		return
 	}
+
+	// Both answers depend on the status in the old epoch, which the reset overwrites.
 	votes := r.votesIn(&m.Epoch)
 	wasVoting := r.takesPart()
 	if err := r.resetForEpoch(m); err != nil {
 		r.halt(fmt.Sprintf("epoch %d cannot begin here: %v", m.Number(), err))
 		return
 	}
+
+	// The host switches its links before it sends, so this iteration's messages would count in the new epoch. Views are
+	// numbered afresh there, so the old LiveGen could discard valid votes.
 	clear(r.out.Sends)
 	r.out.Sends = r.out.Sends[:0]
 	r.out.LiveGen = 0
 	r.out.Epoch = m
 	r.event(Event{Kind: EvEpoch, N: m.Number()})
 	r.restart.startedAt = r.tick
+
+	// An epoch in which the replica may vote makes up for any votes that it lost before.
 	r.restart.restored = r.restart.restored && votes
 	r.rejoin.lost = r.rejoin.lost && !votes
 	r.spendNonce()
+
 	switch {
 	case !r.hasVote(r.c.Self):
 		r.setStatus(message.Learner, fmt.Sprintf("epoch %d began, and this replica has no vote in it", m.Number()))
@@ -176,6 +204,7 @@ func (r *Replica) enterNextEpoch() {
 		r.setStatus(message.Starting, fmt.Sprintf("epoch %d began after batch %d, and this replica has executed %d",
 			m.Number(), r.c.First, r.lastExec))
 	}
+
 	r.startCatchUp()
 }
 
@@ -199,40 +228,68 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	if err != nil {
 		return err
 	}
+
 	*r = *fresh
+
+	// The host carries on with the same effects and the same log.
 	r.out = old.out
 	r.recorded = old.recorded
 	r.durable = old.durable
-	r.pend, r.pend.c, r.ckpt.audit = old.pend, &r.c, old.ckpt.audit
+
+	// Clients need not send their requests again.
+	r.pend = old.pend
+	r.pend.c = &r.c
+	r.revoked = old.revoked
+
+	// The application's state outlasts the epoch, and so does what is known about it.
 	r.execSent = old.execSent
 	r.lastExec = old.lastExec
 	r.lastTimeUS = old.lastTimeUS
-	r.revoked = old.revoked
+	r.wake = old.wake
+	r.ckpt.audit = old.ckpt.audit
+
+	// Any gap remains, and the host keeps fetching the state that it was asked for.
+	r.catchUp = old.catchUp
+	r.catchUp.target = nil
+	r.catchUp.nextTarget = nil
+
+	// The caller decides whether the new epoch makes up for lost votes.
+	r.rejoin = old.rejoin
+	r.restart.restored = old.restart.restored
+
+	// Neither the clocks nor the network have changed, so the timeout keeps its length too.
 	r.tick = old.tick
 	r.wallUS = old.wallUS
 	r.outage = old.outage
-	r.rejoin = old.rejoin
-	r.restart.restored, r.measurements, r.wake = old.restart.restored, old.measurements, old.wake
-	r.catchUp = old.catchUp // The gap remains, and the host keeps fetching any state that it was asked for.
-	r.catchUp.target = nil
-	r.catchUp.nextTarget = nil
+	r.measurements = old.measurements
 	r.timers.paused = old.timers.paused
 	r.timers.latency = old.timers.latency
+	r.timers.cutOff = old.timers.cutOff
+	r.views.backoff = old.views.backoff
+	r.views.calm = old.views.calm
+
+	// As in a new view, the first primary is not blamed for the time that requests have already waited.
 	r.timers.progressed(r.tick)
 	r.timers.servingSince = r.serviceTime()
-	r.views.backoff = old.views.backoff
 	r.views.executed = r.lastExec
 	r.views.installed = r.tick
 	r.views.noSuspicionSince = r.lastExec
-	r.views.calm = old.views.calm
-	r.timers.cutOff = old.timers.cutOff
+
+	// The pending groups still use their peers' quotas. And a peer that has voted in any epoch must not pass as new if
+	// it loses its disk.
 	for i := range min(len(r.peers), len(old.peers)) {
 		p := &r.peers[i]
 		was := &old.peers[i]
-		p.load, p.watched, p.heardAt, p.hasVoted = was.load, was.watched, was.heardAt, was.hasVoted
+		p.load = was.load
+		p.watched = was.watched
+		p.heardAt = was.heardAt
+		p.hasVoted = was.hasVoted
 	}
 	r.inheritPace(&old)
+
 	r.adoptStart(m)
+
+	// A primary must not escape the operator's accusation by beginning an epoch that it leads again.
 	if r.primary() == old.primary() {
 		r.grounds.order = old.grounds.order
 	}
@@ -242,14 +299,19 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 // newForEpoch returns a replica with an empty log and the configuration of an epoch that began with m.
 func newForEpoch(c *Config, sign SignFunc, m *message.EpochStart) (*Replica, error) {
 	next := *c
-	if settings := m.Epoch.Settings; settings != nil && (c.Current == nil || !bytes.Equal(settings, c.Current.Settings)) {
+	settings := m.Epoch.Settings
+	changed := settings != nil && (c.Current == nil || !bytes.Equal(settings, c.Current.Settings))
+	if changed {
 		if c.Reconfigure == nil {
 			return nil, errors.New("this replica cannot change its settings")
 		}
+
 		var err error
 		if next, err = c.Reconfigure(settings); err != nil {
 			return nil, err
 		}
+
+		// These describe this process and its data, so they do not follow from the settings.
 		next.Nonce = c.Nonce
 		next.File = c.File
 		next.Invited = c.Invited
@@ -258,7 +320,11 @@ func newForEpoch(c *Config, sign SignFunc, m *message.EpochStart) (*Replica, err
 			sign = next.Sign
 		}
 	}
-	next.Epoch, next.Current, next.First, next.Fresh = m.Number(), &m.Epoch, m.State.N, false
+
+	next.Epoch = m.Number()
+	next.Current = &m.Epoch
+	next.First = m.State.N
+	next.Fresh = false
 	next.Incarnation = m.Epoch.Incarnation(int(c.Self)).Number
 	next.Cheap = c.Cheap
 	next.Overtakes = c.Overtakes
@@ -268,8 +334,12 @@ func newForEpoch(c *Config, sign SignFunc, m *message.EpochStart) (*Replica, err
 // adoptStart positions the log just after the state that the epoch began with.
 func (r *Replica) adoptStart(m *message.EpochStart) {
 	r.epoch.began = m
+
+	// If every epoch began in view 0, a faulty replica 0 would regain the lead whenever somebody rejoined.
 	r.view = protocol.FirstView(m.Number(), r.c.N, len(r.members))
 	r.views.asked = r.view
+
+	// The certificate that ended the previous epoch is the first stable checkpoint of this one.
 	r.ckpt.stable = &m.Certificate
 	r.ckpt.highestVote = m.State.N
 	r.h = m.State.N

@@ -14,12 +14,15 @@ type fill struct {
 // has been answered is in a batch that a quorum accepted. The (f+1)-th highest of the replicas' results therefore
 // covers it, even if f replicas lie or do not answer.
 func (r *Replica) CoveringCheckpoint() uint64 {
+	// A batch that was committed early may be in no replica's P, so the search goes by Q. It starts at 1 because
+	// checkpoint 0 has no certificate.
 	last := max(r.h, r.lastCommitted, 1)
 	r.eachSlot(func(s *slot) {
 		if len(s.q) > 0 || s.committed {
 			last = max(last, s.n)
 		}
 	})
+
 	return (last + r.c.Interval - 1) / r.c.Interval * r.c.Interval
 }
 

@@ -46,56 +46,66 @@ type timing struct {
 // isPatient reports whether this replica lets the others hold their Commits back.
 func (r *Replica) isPatient() bool { return r.commitsEarly() && !r.lazy.impatient }
 
+// areAllPatient reports whether every voter, including this replica, lets Commits be held back.
 func (r *Replica) areAllPatient() bool {
 	return r.isPatient() && r.countPeers(func(p *peer) bool { return !p.status.Patient }) == 0
 }
 
 // holdCommit postpones the commit phase of the batch at s.
 func (r *Replica) holdCommit(s *slot) {
-	l := &r.lazy
-	if len(l.held) == 0 {
-		l.heldSince = r.tick
+	lazy := &r.lazy
+	if len(lazy.held) == 0 {
+		lazy.heldSince = r.tick
 	}
-	if !slices.Contains(l.held, s.n) {
-		l.held = append(l.held, s.n)
+
+	// Each further Prepare for the batch leads here again.
+	if !slices.Contains(lazy.held, s.n) {
+		lazy.held = append(lazy.held, s.n)
 	}
 }
 
 // releaseCommits runs the postponed commit phases if they are due. It is called at the end of an event-loop iteration.
 func (r *Replica) releaseCommits() {
-	l := &r.lazy
-	if len(l.held) == 0 {
+	lazy := &r.lazy
+	if len(lazy.held) == 0 {
 		return
 	}
+
+	// If an action is waiting for this iteration's records, there will be a sync anyway, which the Commits can share.
 	syncs := len(r.deferred) > 0 && r.deferred[len(r.deferred)-1].k == r.out.K
-	if !syncs && r.tick < l.heldSince+holdTicks && r.areAllPatient() {
+	if !syncs && r.tick < lazy.heldSince+holdTicks && r.areAllPatient() {
 		return
 	}
-	for _, n := range l.held {
+
+	// In the meantime, the number may have become stable, or this replica may have left the view.
+	for _, n := range lazy.held {
 		if s := r.peek(n); s != nil && r.owesCommit(s) {
 			r.sendCommit(s)
 		}
 	}
-	l.held = l.held[:0]
+	lazy.held = lazy.held[:0]
 }
 
 // timeBatches notes the progress of the open batches. It is called at the end of an event-loop iteration, which is the
 // only time at which the core has a clock that is finer than a tick.
 func (r *Replica) timeBatches() {
 	open := r.lazy.open[:0]
-	for _, t := range r.lazy.open {
-		s := r.peek(t.n)
+	for _, batch := range r.lazy.open {
+		s := r.peek(batch.n)
 		if s == nil || !r.normal() {
 			continue
 		}
-		t.acceptedUS = cmp.Or(t.acceptedUS, r.wallUS)
-		if t.quorumUS == 0 && r.isPrepared(s) {
-			t.quorumUS = r.wallUS
+
+		batch.acceptedUS = cmp.Or(batch.acceptedUS, r.wallUS)
+		if batch.quorumUS == 0 && r.isPrepared(s) {
+			batch.quorumUS = r.wallUS
 		}
+
+		// A batch that was committed before it was prepared here has no wait to measure.
 		if !s.committed {
-			open = append(open, t)
-		} else if t.quorumUS != 0 {
-			r.weighPatience(s, t)
+			open = append(open, batch)
+		} else if batch.quorumUS != 0 {
+			r.weighPatience(s, batch)
 		}
 	}
 	r.lazy.open = open
@@ -105,12 +115,12 @@ func (r *Replica) timeBatches() {
 // early commit has saved a sync and a delay, which take at least half as long as the way to that quorum did. That
 // estimate would be too generous for a large batch, which spends most of the time in transit.
 func (r *Replica) weighPatience(s *slot, t timing) {
-	l := &r.lazy
+	lazy := &r.lazy
 	unanimous := r.isUnanimous(s, vote{gen: r.gen(), digest: s.digest})
 
 	// Whether patience pays can be measured only by trying it, so impatience simply expires.
-	if l.impatient && unanimous && r.tick >= l.retryAt {
-		l.impatient = false
+	if lazy.impatient && unanimous && r.tick >= lazy.retryAt {
+		lazy.impatient = false
 		r.sendStatus(false)
 		return
 	}
@@ -122,13 +132,16 @@ func (r *Replica) weighPatience(s *slot, t timing) {
 	if unanimous && s.freshSize <= smallBytes {
 		loss -= (t.quorumUS - t.acceptedUS) / 2
 	}
-	loss = min(max(loss, -maxHoldUS), maxHoldUS)
-	l.lossUS = max(l.lossUS+loss, 0)
 
-	if l.lossUS >= maxLossUS {
-		l.impatient = true
-		l.lossUS = 0
-		l.retryAt = r.tick + impatienceTicks
+	// Patience delays a Commit by at most maxHoldUS, so any longer wait has another cause. Gains are not saved up, or a
+	// voter could be punctual for a while and then late for just as long.
+	loss = min(max(loss, -maxHoldUS), maxHoldUS)
+	lazy.lossUS = max(lazy.lossUS+loss, 0)
+
+	if lazy.lossUS >= maxLossUS {
+		lazy.impatient = true
+		lazy.lossUS = 0
+		lazy.retryAt = r.tick + impatienceTicks
 		r.sendStatus(false)
 	}
 }

@@ -18,10 +18,11 @@ func (r *Replica) Quorum() int { return r.q }
 // Rank returns the number of view changes until the given replica becomes the primary. It returns 0 for the current
 // primary, and -1 for a replica without a vote.
 func (r *Replica) Rank(replica int) int {
-	at := slices.Index(r.members, replica)
-	n := len(r.members)
-	if at < 0 {
+	position := slices.Index(r.members, replica)
+	if position < 0 {
 		return -1
 	}
-	return (at + n - protocol.Primary(r.view, n)) % n
+
+	n := len(r.members)
+	return (position + n - protocol.Primary(r.view, n)) % n
 }

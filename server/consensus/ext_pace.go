@@ -17,6 +17,7 @@ import (
 // The check finds a primary that is slow by accident. A malicious one can answer probes promptly and still let requests
 // wait, up to the deadlines in ext_suspicion.go.
 
+// lateWeight is how many ticks of debt each tick of a late lap adds. A tick of any other lap pays off one.
 const lateWeight = 2
 
 // pace is what a backup knows about the pace of the current primary.
@@ -68,11 +69,12 @@ func (r *Replica) Pace() PaceInfo {
 	if !r.normal() || r.pace.gen != r.gen() {
 		return PaceInfo{}
 	}
-	i := PaceInfo{Turnaround: float64(r.pace.turnaround.Mean) / fine, Accused: r.accuses()}
+
+	info := PaceInfo{Turnaround: float64(r.pace.turnaround.Mean) / fine, Accused: r.accuses()}
 	if allowed := r.allowance(); allowed < unknown && !r.isPrimary() {
-		i.Allowed = float64(allowed) / fine
+		info.Allowed = float64(allowed) / fine
 	}
-	return i
+	return info
 }
 
 // checkPace times the primary and sends the probes that are due. It is called on every tick.
@@ -81,11 +83,14 @@ func (r *Replica) checkPace() {
 		return
 	}
 	r.startPace()
+
+	// Probing stops one timeout after the last work, so that an idle cluster stays quiet.
 	p := &r.pace
 	if r.isAwaiting() || r.lastExec != p.executed {
 		p.activeUntil = r.tick + r.c.Timeout
 		p.executed = r.lastExec
 	}
+
 	stalled := r.timers.elapsed > max(r.c.RetryFirst, leastAllowance)
 	switch {
 	case r.isShunned():
@@ -105,8 +110,12 @@ func (r *Replica) checkPace() {
 func (r *Replica) startPace() {
 	if p := &r.pace; p.gen != r.gen() {
 		*p = pace{
-			gen: r.gen(), executed: r.lastExec, arrived: r.lastCommitted,
-			trials: p.trials, deposed: p.deposed.NextParty(), sawStart: p.sawStart,
+			gen:      r.gen(),
+			executed: r.lastExec,
+			arrived:  r.lastCommitted,
+			trials:   p.trials,
+			deposed:  p.deposed.NextParty(),
+			sawStart: p.sawStart,
 		}
 		r.dropProbes()
 	}
@@ -124,13 +133,14 @@ func (r *Replica) dropProbes() {
 func (r *Replica) countProposals() {
 	p := &r.pace
 	p.arrived = max(p.arrived, r.h)
+
 	for s := r.peek(p.arrived + 1); s != nil && (s.accepted || s.committed); s = r.peek(p.arrived + 1) {
 		p.arrived++
 		if b := cmp.Or(s.body(s.committedDigest), s.body(s.digest)); b != nil {
 			p.delivered.bytes += uint64(len(b.Body))
 			p.delivered.time += processingTime(b)
 		} else {
-			p.delivered.bytes += uint64(r.bodySize)
+			p.delivered.bytes += uint64(r.bodySize) // Only the digest is known, so the size is an estimate.
 		}
 	}
 }
@@ -151,16 +161,25 @@ func (r *Replica) understandsPace(i int) bool {
 // sendProbes sends the probes that are due. It repeats outstanding ones, so that a lost message costs little time.
 func (r *Replica) sendProbes() {
 	for _, i := range r.members {
-		p := &r.peers[i].pace
-		if !r.understandsPace(i) || (r.tick < p.nextAt && (p.probe.Nonce != 0 || !r.isDueInDoubt(i))) {
+		if !r.understandsPace(i) {
 			continue
 		}
-		if p.probe.Nonce == 0 {
+
+		p := &r.peers[i].pace
+		outstanding := p.probe.Nonce != 0
+		due := r.tick >= p.nextAt || (!outstanding && r.isDueInDoubt(i))
+		if !due {
+			continue
+		}
+
+		// A repeated probe keeps its nonce and its starting time, so the primary gains nothing by ignoring one.
+		if !outstanding {
 			p.probe = flow.NewLap(r.c.Nonce, r.tick, i, 0)
 			if i == r.primary() {
 				r.pace.delivered = work{}
 			}
 		}
+
 		p.nextAt = r.tick + r.timers.poll
 		r.sendPace(i, message.Pace{Ask: p.probe.Nonce})
 	}
@@ -174,15 +193,21 @@ func (r *Replica) isDueInDoubt(i int) bool {
 
 // sendPace adds this replica's current opinion of the primary to m, and sends it.
 func (r *Replica) sendPace(to int, m message.Pace) {
-	m.View, m.Slow = r.views.asked, r.takesPart() && r.accuses()
+	m.View = r.views.asked
+	m.Slow = r.takesPart() && r.accuses()
+
+	// The primary says which proposals the receiver should have by now. A backup shares its allowance instead, since
+	// the receiver cannot measure the distances between other backups.
 	if r.normal() && r.isPrimary() {
 		m.Proposed = r.lastProposed
 	} else if own, limit := r.measuredAllowance(); r.normal() && limit < unknown {
 		m.Reach = min(own, limit)
 	}
+
 	r.send(to, &m)
 }
 
+// broadcastPace sends m to every voting peer that understands it.
 func (r *Replica) broadcastPace(m message.Pace) {
 	for _, i := range r.members {
 		if r.understandsPace(i) {
@@ -194,41 +219,53 @@ func (r *Replica) broadcastPace(m message.Pace) {
 // onPace handles a Pace, which may carry a probe to answer, an answer to this replica's probe, and the peer's
 // opinion of the primary.
 func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
-	i := int(from)
-	p := &r.peers[from].pace
+	sender := int(from)
+	peer := &r.peers[from].pace
+
+	// A probe is answered whatever view its sender is in.
 	switch {
 	case m.Ask == 0 || !r.hasVote(r.c.Self):
 	case m.Trial > 0:
-		r.answerTrial(i, m)
+		r.answerTrial(sender, m)
 	default:
-		r.sendPace(i, message.Pace{Echo: m.Ask})
+		r.sendPace(sender, message.Pace{Echo: m.Ask})
 	}
-	if len(m.Padding) == 0 { // An answer with padding may have been overtaken by a newer opinion.
-		p.gen = m.View + 1
-		p.reach = min(m.Reach, unknown)
-		r.peers[i].accusation.stands = false
+
+	// Each Pace replaces the peer's previous opinion, so one without an accusation is a withdrawal. An answer with
+	// padding is the exception, because a newer opinion may have overtaken it.
+	if len(m.Padding) == 0 {
+		peer.gen = m.View + 1
+		peer.reach = min(m.Reach, unknown)
+		r.peers[sender].accusation.stands = false
 		if m.Slow {
-			r.peers[i].accusation = accusation{gen: m.View + 1, at: r.tick, stands: true}
+			r.peers[sender].accusation = accusation{gen: m.View + 1, at: r.tick, stands: true}
 			r.weighAccusations()
 		}
 	}
+
 	if !r.normal() || r.f == 0 {
 		return
 	}
 	r.startPace()
-	if i == r.primary() {
+
+	// The primary announces a large proposal so that it is not taken for lost while it is in transit. The claim extends
+	// deadlines, so it is believed only up to the size of a valid batch.
+	if sender == r.primary() {
 		r.bodySize = max(r.bodySize, int(min(m.Sending, uint32(r.c.Limits.MaxBatchBytes))))
 	}
+
 	switch {
-	case m.Echo == 0 || (m.Echo != p.trial.Nonce && m.Echo != p.probe.Nonce):
-	case m.Echo == p.trial.Nonce:
-		r.onTrialAnswer(i, m)
-	case i != r.primary():
-		if !p.answers.Known || r.tick > p.trial.SentAt+r.c.Timeout/4 { // A trial's own traffic must not excuse the primary.
-			p.answers.Add(r.tick - p.probe.SentAt)
+	case m.Echo == 0 || (m.Echo != peer.trial.Nonce && m.Echo != peer.probe.Nonce):
+		// The message answers nothing that is outstanding.
+	case m.Echo == peer.trial.Nonce:
+		r.onTrialAnswer(sender, m)
+	case sender != r.primary():
+		// A trial's own traffic delays the backups' answers, which must not raise the primary's allowance.
+		if !peer.answers.Known || r.tick > peer.trial.SentAt+r.c.Timeout/4 {
+			peer.answers.Add(r.tick - peer.probe.SentAt)
 		}
-		p.probe.Nonce = 0
-		p.nextAt = r.tick + r.timers.second
+		peer.probe.Nonce = 0
+		peer.nextAt = r.tick + r.timers.second
 	case !r.pace.answered:
 		// The answer counts only once everything that the primary had proposed before it has arrived. Otherwise the
 		// primary could answer promptly while holding back some or all of its proposals.
@@ -241,49 +278,75 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 // timePrimary closes the probe to the primary if it is complete or far overdue, and charges its lap.
 func (r *Replica) timePrimary() {
 	r.countProposals()
-	p, peer := &r.pace, &r.peers[r.primary()].pace
-	if peer.probe.Nonce == 0 {
+
+	p := &r.pace
+	primary := &r.peers[r.primary()].pace
+	if primary.probe.Nonce == 0 {
 		return
 	}
-	took, allowed := r.tick-peer.probe.SentAt, r.allowance()
+
+	// An incomplete probe has to end at some point, or a primary could stay out of debt by never answering.
+	took := r.tick - primary.probe.SentAt
+	allowed := r.allowance()
 	complete := p.answered && p.arrived >= p.awaits
 	if !complete && took < r.c.Timeout+min(flow.WholeTicks(allowed), r.c.MaxTimeout)+r.grace(r.bytesUnderWay()) {
 		return
 	}
-	// The missing proposals may lie beyond this replica's window.
+
+	// The missing proposals may lie beyond this replica's window, which is not the primary's fault. Such a lap ends
+	// without a verdict, as does one for which there is no allowance yet.
 	blocked := p.answered && !complete && r.waitsForCheckpoint()
-	peer.probe.Nonce, peer.nextAt, p.answered = 0, r.tick+min(flow.WholeTicks(allowed), r.timers.second), false
+	primary.probe.Nonce = 0
+	primary.nextAt = r.tick + min(flow.WholeTicks(allowed), r.timers.second)
+	p.answered = false
 	p.turnaround.Add(took)
 	if allowed >= unknown || blocked {
 		return
 	}
-	// Half of the allowance is for the distance, and half for what the processor and the link add.
-	w := p.delivered
-	length := peer.nextAt - peer.probe.SentAt
-	w.time = allowed/2 + min(w.time, r.c.Timeout*fine/4)
+
+	// Half of the allowance is for the distance, and half for what the processor and the link add. A busy primary may
+	// claim the work that it has delivered in place of the second half.
+	excuse := p.delivered
+	excuse.time = allowed/2 + min(excuse.time, r.c.Timeout*fine/4)
 	allowed += allowed/8 + fine // Probes are timed in whole ticks.
-	p.deposed.Answer(r.tick, leniencyFor*r.timers.second, took*fine <= max(allowed, w.time+r.deliveryTime(w.bytes)))
-	r.charge(length, took*fine > allowed<<r.leniency() && r.isLate(took, w, length))
+
+	// Leniency is withdrawn once the primary shows that it can do without, so this verdict leaves it out.
+	punctual := took*fine <= max(allowed, excuse.time+r.deliveryTime(excuse.bytes))
+	p.deposed.Answer(r.tick, leniencyFor*r.timers.second, punctual)
+
+	// The lap is late only if neither the allowance nor the work explains it.
+	length := primary.nextAt - primary.probe.SentAt
+	late := took*fine > allowed<<r.leniency() && r.isLate(took, excuse, length)
+	r.charge(length, late)
 }
 
 // isLate reports whether took is more ticks than w explains. Until the links have had a trial, even a few bytes explain
 // almost any delay, so it starts one if laps keep needing that excuse. length is the length of the lap.
 // A primary that has fallen silent is not worth a trial, whose traffic would only delay the view change.
 func (r *Replica) isLate(took uint64, w work, length uint64) bool {
-	took = took * fine >> r.leniency()
-	if took > w.time && took <= w.time+linkFactor*w.bytes*fine/flow.UntriedRate { // Only here does the rate matter.
+	steps := (took * fine) >> r.leniency()
+
+	// The rate of the links matters only if the delay is too long for the fastest link, but not for the slowest.
+	slowestDelivery := linkFactor * w.bytes * fine / flow.UntriedRate
+	if steps > w.time && steps <= w.time+slowestDelivery {
 		r.pace.doubt += length
 	}
+
 	if r.pace.doubt >= r.c.Timeout/4 && r.tick <= r.peers[r.primary()].heardAt+r.c.Timeout/8 {
 		r.pace.doubt = 0
 		r.startTrial()
 	}
-	return took > w.time+r.deliveryTime(w.bytes)
+
+	return steps > w.time+r.deliveryTime(w.bytes)
 }
 
 // charge adds a lap of the given length to the debt. A single lap is never enough for an accusation.
 func (r *Replica) charge(ticks uint64, late bool) {
-	p, limit := &r.pace, r.debtLimit()
+	p := &r.pace
+	limit := r.debtLimit()
+
+	// The debt may exceed the limit, so that an accusation outlasts a few punctual laps. It is capped, so that a
+	// primary that has recovered can soon pay it off.
 	if late {
 		p.debt = min(p.debt+min(lateWeight*ticks, limit*2/3), limit*3/2)
 	} else {

@@ -36,22 +36,29 @@ func (r *Replica) askToRejoin() {
 		return
 	}
 	r.rejoin.askAt = r.tick + r.c.RetryFirst
+
+	// If the request has already been executed, its incarnation is in the epoch that has yet to begin.
 	latest := r.c.Current
 	if r.epoch.next != nil {
 		latest = r.epoch.next
 	}
-	now := latest.Incarnation(int(r.c.Self))
+	incarnation := latest.Incarnation(int(r.c.Self))
+
 	// If this process drew the nonce of the current incarnation, it has lost nothing. The votes that it lacks were
 	// cast by a second process with the same key, and another incarnation would not help.
-	if now.Nonce == cmp.Or(r.rejoin.nonce, r.c.Nonce) || !r.othersCanOrder() || r.isBehind() {
+	if incarnation.Nonce == cmp.Or(r.rejoin.nonce, r.c.Nonce) || !r.othersCanOrder() || r.isBehind() {
 		return
 	}
+
+	// The request waits for the record of its nonce. Otherwise a crash could leave an incarnation that no disk can use.
 	if r.rejoin.nonce == 0 {
 		r.rejoin.nonce = r.c.Nonce
 		r.rejoin.recorded = r.record(Record{Kind: RecRejoin, View: r.rejoin.nonce})
 	}
+
+	// A learner cannot accuse a primary that ignores the request, so it asks all replicas to watch it.
 	r.rejoin.askAt = r.tick + r.timers.second
-	ask := request.Rejoin{Replica: int(r.c.Self), Incarnation: now.Number + 1, Nonce: r.rejoin.nonce}
+	ask := request.Rejoin{Replica: int(r.c.Self), Incarnation: incarnation.Number + 1, Nonce: r.rejoin.nonce}
 	g, err := ask.Group(r.c.SignGroup)
 	assertf(err == nil, "request to rejoin: %v", err)
 	r.post(Send{To: Everyone, Msg: &message.Relay{Group: g, Watch: true}, After: r.rejoin.recorded})
@@ -63,6 +70,7 @@ func (r *Replica) askToRejoin() {
 func (r *Replica) othersCanOrder() bool {
 	able := r.countPeers(func(p *peer) bool { return p.status.Rejoins && p.takesPart() })
 	lost := 1 + r.countPeers(func(p *peer) bool { return p.status.Status == message.Learner })
+
 	if r.hasVote(r.c.Self) && lost > r.f && able < r.q && !r.restart.tooMany {
 		r.restart.tooMany = true
 		r.setStatus(message.Learner, fmt.Sprintf("at least %d of %d replicas lost their data, including this one, but the "+
@@ -71,5 +79,6 @@ func (r *Replica) othersCanOrder() bool {
 			"is no survivor, restore a backup (docs/recovery.md)",
 			lost, len(r.members), r.f, r.q))
 	}
+
 	return able >= r.q
 }

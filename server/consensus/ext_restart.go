@@ -32,30 +32,42 @@ type logged struct {
 // may vote.
 func (r *Replica) onStart() {
 	r.restart.startedAt = r.tick
+
+	// A replica that votes from the outset, such as a new cluster of one, has nothing to replay and nothing to ask.
 	if r.status == message.Normal && !r.restart.restored {
 		r.record(Record{Kind: RecJoined})
 		return
 	}
+
 	if r.status == message.Learner {
 		why := "this replica has lost its votes, and must not vote until it has rejoined"
 		if r.isInvited() && !r.rejoin.lost {
+			// A voter that has merely started late may yet turn out to be new (see countStartAnswers).
 			r.restart.undecided = r.hasVote(r.c.Self) && !r.c.SetAside
 			why = "this replica has no data, but its cluster is running: it will fetch the state, and then ask for its vote"
 		}
 		r.setStatus(message.Learner, why)
 	}
+
+	// The batches up to h come from the recovery, because the log may have no room for them. tryExecute continues with
+	// those in the log.
 	for _, b := range r.restart.batches {
 		r.sendToExecution(b.slot, b.epoch)
 	}
 	r.restart.batches = nil
 	r.tryExecute()
+
+	// While this replica was down, the others may have lost their data and begun again (ext_survivor.go).
 	r.doubtPeers()
+
 	r.startCatchUp()
 	r.eachSlot(func(s *slot) {
 		if s.committed {
 			r.requireBody(s, s.committedDigest) // The crash may have come before the body was recorded.
 		}
 	})
+
+	// A cluster of one has no peers whose answers it could wait for.
 	if r.c.N == 1 {
 		r.resumeVoting()
 	}
@@ -71,6 +83,8 @@ func (r *Replica) resumeVoting() {
 // gives up its view, since it does not know what it proposed last.
 func (r *Replica) resumeFromRecords() {
 	r.timers.progressed(r.tick)
+
+	// A view change is a promise not to vote in lower views, and a restart does not release the replica from it.
 	if r.views.asked > r.view {
 		r.setStatus(message.Changing, fmt.Sprintf("restarted while asking for view %d", r.views.asked))
 		r.timers.statusEvery = r.retransmitAfter()
@@ -78,24 +92,36 @@ func (r *Replica) resumeFromRecords() {
 		r.storeViewChange(r.views.own, r.views.own.Digest(r.c.Cluster))
 		return
 	}
+
 	r.setStatus(message.Normal, fmt.Sprintf("restarted in view %d, replica %d is primary", r.view, r.primary()))
-	r.views.executed, r.views.installed, r.timers.servingSince = r.lastExec, r.tick, r.serviceTime()
+	r.views.executed = r.lastExec
+	r.views.installed = r.tick
+	r.timers.servingSince = r.serviceTime()
 	r.sendOwnCheckpoints()
+
+	// Proposals are sent before they are synced. If this primary carried on, it could propose a second batch for a
+	// number that it has already used.
 	if r.started != 0 && r.isPrimary() && r.c.N > 1 {
 		r.changeView(r.view+1, Abdication)
 		return
 	}
+
+	// The crash may have come after the record of the new view, but before the Prepares for its batches.
 	for _, c := range r.restart.chosen {
 		r.acceptSelected(c.n, c.digest)
 	}
 	r.restart.chosen = nil
 	r.requeuePending() // Requests may be left over from the previous epoch.
+
+	// The votes that arrived while the replica was starting, together with its own restored ones, may already form
+	// quorums. They are counted now, because there may be no further vote to prompt that.
 	r.processEarlyVotes()
 	r.eachSlot(func(s *slot) {
 		if s.commitOK {
 			r.tryCommitted(s, vote{gen: r.gen(), digest: s.digest})
 		}
 	})
+
 	r.sendStatus(true)
 }
 
@@ -107,14 +133,16 @@ func (r *Replica) resumeFromRecords() {
 // missing replicas answer, because one faulty replica must not keep a new replica out for good. Every Status counts
 // as an answer, so the replica need not ask again.
 func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
+	// A peer cannot take back having seen a vote, since it may have lost its own data in between.
 	p.answered = true
 	p.sawOwnVote = p.sawOwnVote || m.SeenYou
 	seen := r.countPeers(func(p *peer) bool { return p.answered && p.sawOwnVote })
-	fresh := r.countUnseen()
+	unseen := r.countUnseen()
+
 	switch {
 	case seen >= r.f+1:
 		r.becomeLearner("this replica started empty, but its peers hold votes from it")
-	case fresh >= r.q && r.ckpt.stable.N() >= r.c.First && r.hasFirstState() && !r.needsState() && !r.awaitsCertificate():
+	case unseen >= r.q && r.isReadyToVoteAsNew():
 		r.restart.undecided = false
 		r.timers.progressed(r.tick)
 		r.record(Record{Kind: RecJoined}) // This must precede the record of any vote.
@@ -122,17 +150,25 @@ func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 		r.sendOwnCheckpoints()
 		r.sendStatus(true)
 		r.processHeldViewChanges()
-	case seen > 0 && fresh+seen >= r.q && r.tick >= r.restart.startedAt+r.timeout() && !r.restart.undecided:
+	case seen > 0 && unseen+seen >= r.q && r.tick >= r.restart.startedAt+r.timeout() && !r.restart.undecided:
 		r.restart.undecided = true
 		r.setStatus(message.Learner, fmt.Sprintf("this replica started empty, and will not vote until more peers answer. "+
 			"So far %d others hold votes from it (%d would prove a loss of data), and %d replicas, including itself, hold "+
 			"none (%d would prove that it is new)",
-			seen, r.f+1, fresh, r.q))
+			seen, r.f+1, unseen, r.q))
 	}
+}
+
+// isReadyToVoteAsNew reports whether a replica that appears to be new has nothing else to wait for. It needs the
+// epoch's first state with its certificate, and any later certificate that might show that it has voted after all.
+func (r *Replica) isReadyToVoteAsNew() bool {
+	return r.ckpt.stable.N() >= r.c.First && r.hasFirstState() && !r.needsState() && !r.awaitsCertificate()
 }
 
 // countUnseen returns how many replicas, including this one, have seen no vote from this replica.
 func (r *Replica) countUnseen() int {
+	// When a cluster is founded, nobody votes yet, so peers that are starting must count. Once it is known to have run,
+	// they must not, or replicas that all lost their data could declare each other new.
 	mayFound := !r.isInvited() && !r.rejoin.emptied
 	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote && (p.takesPart() || mayFound) })
 }

@@ -41,20 +41,23 @@ type Restored struct {
 func NewRecovery(c Config, sign SignFunc, at Restored) (*Recovery, error) {
 	c.Fresh = false
 	y := &Recovery{at: at, first: c.Epoch, replay: make(map[uint64]*slot)}
+
 	r, err := New(c, sign)
-	if err == nil {
-		y.begin(r)
+	if err != nil {
+		return y, err
 	}
-	return y, err
+	y.begin(r)
+	return y, nil
 }
 
 // begin continues the recovery with r, a replica at the start of an epoch whose log is empty.
 func (y *Recovery) begin(r *Replica) {
-	c := &r.c
 	y.r = r
-	y.prepares = make([]vote, c.Window)
+	y.prepares = make([]vote, r.c.Window)
 	y.chosen = nil
 	r.restart.restored = true
+
+	// Execution resumes from the state on disk, whichever epoch the records have reached.
 	r.lastExec = y.at.N
 	r.execSent = y.at.N
 	r.lastTimeUS = y.at.LastTimeUS
@@ -63,7 +66,9 @@ func (y *Recovery) begin(r *Replica) {
 	for i := range y.at.Windows {
 		r.pend.setWindow(&y.at.Windows[i])
 	}
-	if next := y.at.Next; next != nil && next.Number == c.Epoch+1 {
+
+	// The state may be several epochs old, in which case the boundary that it names is not this epoch's.
+	if next := y.at.Next; next != nil && next.Number == r.c.Epoch+1 {
 		r.epoch.next = next
 		r.epoch.boundary = next.Boundary
 	}
@@ -81,17 +86,24 @@ func (y *Recovery) takeEpoch(rec *Record) error {
 	if m.Number() <= y.r.c.Epoch {
 		return nil // This is a copy of an earlier record.
 	}
+
 	r, err := newForEpoch(&y.r.c, y.r.sign, m)
 	if err != nil {
 		return fmt.Errorf("epoch %d: %w", m.Number(), err)
 	}
+
+	// The request to rejoin outlasts an epoch, and so does the knowledge of which peers have ever voted.
 	r.rejoin.nonce = y.r.rejoin.nonce
 	for i := range min(len(r.peers), len(y.r.peers)) {
 		r.peers[i].hasVoted = y.r.peers[i].hasVoted
 	}
+
 	y.begin(r)
 	y.r.adoptStart(m)
-	y.joined, y.lost = rec.votes(), y.lost && !rec.votes()
+
+	// Lost votes cease to matter only in an epoch in which the replica may vote.
+	y.joined = rec.votes()
+	y.lost = y.lost && !rec.votes()
 	return nil
 }
 
@@ -119,45 +131,19 @@ func (y *Recovery) Take(rec *Record) error {
 	case RecAccept, RecPrepared, RecCommitted, RecBody:
 		return y.takeNumbered(rec)
 	case RecViewChange:
-		m, ok := rec.Msg.(*message.ViewChange)
-		if !ok || m.NewView != rec.View {
-			return fmt.Errorf("the record of a view change to view %d holds an unexpected %T", rec.View, rec.Msg)
-		}
-		if m.Replica != y.r.c.Self {
-			return foreign(m.Replica)
-		}
-		if rec.View > y.r.views.asked && !y.isOver(m.Epoch) {
-			y.r.views.asked = rec.View
-			y.r.views.own = m
-		}
+		return y.takeViewChange(rec)
+
 	case RecNewView:
 		return y.takeNewView(rec)
 	case RecCheckpoint:
 		return y.takeCheckpoint(rec)
 	case RecStable:
-		if n := rec.Certificate.N(); n > y.r.h {
-			for old := y.r.h + 1; old <= n && y.r.inWindow(old); old++ {
-				y.prepares[old%y.r.c.Window] = vote{}
-			}
-			y.r.ckpt.stable = rec.Certificate
-			if v := &rec.Certificate.Votes[0]; v.Epoch == y.r.c.Epoch && v.Boundary != 0 {
-				y.r.epoch.boundary = v.Boundary
-			}
-			y.r.truncate(n)
-		}
+		y.takeStable(rec.Certificate)
 	case RecStarted:
-		y.r.started = 1
+		y.r.started = 1 // All restored records count as batch 1.
 	case RecSeen:
-		if int(rec.Replica) >= y.r.c.N {
-			return fmt.Errorf("a record names replica %d, but there are only %d replicas", rec.Replica, y.r.c.N)
-		}
-		p := &y.r.peers[rec.Replica]
-		p.hasVoted = true
-		if rec.Replica == y.r.c.Self { // This is a SavedRecord.
-			y.saved = max(y.saved, rec.N)
-		} else if rec.N > 0 {
-			p.highestVote = message.PQ{N: rec.N, Digest: rec.Digest, View: rec.View}
-		}
+		return y.takeSeen(rec)
+
 	case RecJoined:
 		y.joined = true
 	case RecLost:
@@ -172,6 +158,60 @@ func (y *Recovery) Take(rec *Record) error {
 	return nil
 }
 
+// takeViewChange applies the record of one of this replica's view changes.
+func (y *Recovery) takeViewChange(rec *Record) error {
+	m, ok := rec.Msg.(*message.ViewChange)
+	if !ok || m.NewView != rec.View {
+		return fmt.Errorf("the record of a view change to view %d holds an unexpected %T", rec.View, rec.Msg)
+	}
+	if m.Replica != y.r.c.Self {
+		return foreign(m.Replica)
+	}
+
+	// The message itself is kept, so that the replica resends it rather than signing a different one for the same view.
+	if rec.View > y.r.views.asked && !y.isOver(m.Epoch) {
+		y.r.views.asked = rec.View
+		y.r.views.own = m
+	}
+	return nil
+}
+
+// takeStable applies the record of a stable checkpoint, which moves the window.
+func (y *Recovery) takeStable(certificate *message.Certificate) {
+	n := certificate.N()
+	if n <= y.r.h {
+		return
+	}
+
+	// The numbers that enter the window reuse these places, and must not inherit their Prepares.
+	for old := y.r.h + 1; old <= n && y.r.inWindow(old); old++ {
+		y.prepares[old%y.r.c.Window] = vote{}
+	}
+
+	// The state on disk may be too old to name the boundary, but the replica must still not vote beyond it.
+	y.r.ckpt.stable = certificate
+	if v := &certificate.Votes[0]; v.Epoch == y.r.c.Epoch && v.Boundary != 0 {
+		y.r.epoch.boundary = v.Boundary
+	}
+	y.r.truncate(n)
+}
+
+// takeSeen applies the record that a peer has voted, or a SavedRecord.
+func (y *Recovery) takeSeen(rec *Record) error {
+	if int(rec.Replica) >= y.r.c.N {
+		return fmt.Errorf("a record names replica %d, but there are only %d replicas", rec.Replica, y.r.c.N)
+	}
+
+	p := &y.r.peers[rec.Replica]
+	p.hasVoted = true
+	if rec.Replica == y.r.c.Self { // This is a SavedRecord.
+		y.saved = max(y.saved, rec.N)
+	} else if rec.N > 0 {
+		p.highestVote = message.PQ{N: rec.N, Digest: rec.Digest, View: rec.View}
+	}
+	return nil
+}
+
 // foreign returns the error for a log whose own votes were signed by replica id, which is not this replica.
 func foreign(id message.ReplicaID) error {
 	return fmt.Errorf("the log belongs to replica %d", id)
@@ -180,18 +220,23 @@ func foreign(id message.ReplicaID) error {
 // takeNumbered applies a record about one sequence number.
 func (y *Recovery) takeNumbered(rec *Record) error {
 	r := y.r
+
+	// The window moves only after its certificate has been recorded, so an intact log has no record above it.
 	if rec.N > r.h+r.c.Window {
 		return fmt.Errorf("a record has sequence number %d, but the window ends at %d", rec.N, r.h+r.c.Window)
 	}
+
 	y.keepForReplay(rec)
 	if !r.inLog(rec.N) {
 		return nil // The batch is stable and executed, or far above the state on disk.
 	}
+
 	s := r.slot(rec.N)
 	if rec.Batch != nil {
 		s.addBody(rec.Batch)
 		s.takeUnrecorded(rec.Batch.Digest) // This record contains the body.
 	}
+
 	switch {
 	case rec.Kind == RecCommitted:
 		if s.committed && s.committedDigest != rec.Digest {
@@ -201,8 +246,9 @@ func (y *Recovery) takeNumbered(rec *Record) error {
 		s.committed = true
 		s.committedDigest = rec.Digest
 		s.committedView = rec.View
-	case !r.inWindow(rec.N):
+	case !r.inWindow(rec.N): // The number is stable, so its votes no longer matter.
 	case rec.Kind == RecAccept:
+		// The current view is known only after the last record, so the Prepare is set aside for restoreVotes.
 		s.addToQ(rec.Digest, rec.View, !rec.Selected)
 		if v := &y.prepares[rec.N%r.c.Window]; rec.View+1 > v.gen {
 			*v = vote{gen: rec.View + 1, digest: rec.Digest}
@@ -218,11 +264,13 @@ func (y *Recovery) keepForReplay(rec *Record) {
 	if rec.N <= y.r.lastExec || rec.Kind == RecPrepared {
 		return
 	}
+
 	s := y.replay[rec.N]
 	if s == nil {
 		s = &slot{n: rec.N}
 		y.replay[rec.N] = s
 	}
+
 	if rec.Batch != nil {
 		s.addBody(rec.Batch)
 	}
@@ -241,6 +289,7 @@ func (y *Recovery) batchesUpTo(last uint64) (list []logged) {
 		if s == nil || !s.committed {
 			break
 		}
+
 		epoch, ok := y.epochOf(s)
 		if !ok {
 			break
@@ -256,6 +305,9 @@ func (y *Recovery) epochOf(s *slot) (epoch uint64, ok bool) {
 	if b := s.body(s.committedDigest); b != nil {
 		return b.Header.Epoch, true
 	}
+
+	// Without a body, this is the null batch of one of the epochs that the data has been through, or else a batch that
+	// cannot be executed.
 	for epoch = y.r.epochOf(s.n); s.committedDigest != y.r.c.Cluster.NullDigest(epoch, s.n); epoch-- {
 		if epoch <= y.first {
 			return 0, false
@@ -276,20 +328,26 @@ func (y *Recovery) takeNewView(rec *Record) error {
 	if y.isOver(m.Epoch) {
 		return nil
 	}
-	x, err := (&decider{c: &r.c, f: r.f, q: r.q, set: rec.Set}).decideAs(m.DecisionDigest)
+
+	procedure := decider{c: &r.c, f: r.f, q: r.q, set: rec.Set}
+	decided, err := procedure.decideAs(m.DecisionDigest)
 	if err != nil {
 		return fmt.Errorf("record of new view %d: %w", rec.View, err)
 	}
 	if rec.View < r.view {
 		return fmt.Errorf("the record of new view %d comes after that of view %d", rec.View, r.view)
 	}
+
 	r.view = rec.View
 	r.views.asked = max(r.views.asked, rec.View)
-	r.maxS = x.maxS
+	r.maxS = decided.maxS
 	r.views.last = m
 	r.views.lastSet = rec.Set
-	y.chosen = x.chosen
-	for _, c := range x.chosen {
+
+	// Installing the view put these digests into Q, but each gets a record of its own only with its Prepare, which may
+	// still have been waiting for the body.
+	y.chosen = decided.chosen
+	for _, c := range decided.chosen {
 		if r.inWindow(c.n) {
 			r.slot(c.n).addToQ(c.digest, rec.View, false)
 		}
@@ -312,12 +370,15 @@ func (y *Recovery) takeCheckpoint(rec *Record) error {
 		return fmt.Errorf("there is a record of checkpoint %d, but epoch %d has a checkpoint every %d batches",
 			m.N, r.c.Epoch, r.c.Interval)
 	}
+
 	if r.inWindow(m.N) {
 		v := r.ckpt.at(m.N)
 		v.own = m
 		v.sent = true
 		v.votes[r.c.Self] = m
 	}
+
+	// checkOwnSignature takes any signature above the highest recorded vote as proof that votes were lost.
 	y.ckpt = max(y.ckpt, m.N)
 	return nil
 }
@@ -325,16 +386,24 @@ func (y *Recovery) takeCheckpoint(rec *Record) error {
 // Replica returns the restored replica. InStart must be its first input.
 func (y *Recovery) Replica() *Replica {
 	r := y.r
-	r.recorded, r.durable = 1, 1 // All restored records are durable.
+
+	// The restored records count as batch 1, which is durable.
+	r.recorded = 1
+	r.durable = 1
 	r.ckpt.highestVote = max(y.ckpt, r.h)
+
 	r.lastCommitted = max(r.h, r.lastExec)
 	r.highest = r.lastCommitted
 	r.awaited = r.lastCommitted
 	r.advanceCommitted()
+
+	// The committed batches above the state on disk are executed again, but their clients may have been answered.
 	r.restart.answeredUpTo = r.lastCommitted
 	r.restart.batches = y.batchesUpTo(r.h)
+
+	// eachSlot stops at highest, so that number has to be found without it.
 	for i := range r.slots {
-		r.highest = max(r.highest, r.slots[i].n) // eachSlot stops at highest.
+		r.highest = max(r.highest, r.slots[i].n)
 	}
 	r.restart.highestRecorded = r.highest
 	r.eachSlot(func(s *slot) {
@@ -343,6 +412,7 @@ func (y *Recovery) Replica() *Replica {
 			r.awaited = max(r.awaited, s.n)
 		}
 	})
+
 	r.restart.chosen = y.chosen
 	r.spendNonce()
 	y.restoreStatus()
@@ -352,16 +422,20 @@ func (y *Recovery) Replica() *Replica {
 // restoreStatus decides what the replica must find out before it votes.
 func (y *Recovery) restoreStatus() {
 	r := y.r
-	y.lost = y.lost || (!y.joined && r.epoch.began != nil && !r.mayBeNew())
+
+	// A replica that entered its epoch without a vote has to rejoin, unless it may merely have started late.
+	mustRejoin := !y.joined && r.epoch.began != nil && !r.mayBeNew()
+	y.lost = y.lost || mustRejoin
+
 	switch {
 	case y.lost:
 		r.status = message.Learner
 		r.rejoin.lost = true
-	case r.c.N == 1:
-	case r.isInvited() && !y.joined:
+	case r.c.N == 1: // There is nobody to ask.
+	case r.isInvited() && !y.joined: // The cluster has run without this replica, which needs the state first.
 		r.status = message.Learner
 		r.restart.restored = false
-	case y.joined:
+	case y.joined: // The disk may be an old copy, so the replica asks which of its votes the peers hold.
 		r.status = message.Starting
 	default: // The replica has never voted, so it asks whether it is new.
 		r.status = message.Starting
@@ -384,35 +458,48 @@ type Position struct {
 func (y *Recovery) Position() Position {
 	r := y.r
 	return Position{
-		Epoch: r.c.Epoch,
-		View:  r.view, Asked: r.views.asked, LowWatermark: r.h, LastCommitted: r.lastCommitted, Highest: r.highest,
-		Voted:  max(y.ckpt, r.h), // Votes up to h are not kept.
-		Joined: y.joined, Lost: y.lost,
-		Self: r.c.Self, Saved: y.saved,
+		Epoch:         r.c.Epoch,
+		View:          r.view,
+		Asked:         r.views.asked,
+		LowWatermark:  r.h,
+		LastCommitted: r.lastCommitted,
+		Highest:       r.highest,
+		Voted:         max(y.ckpt, r.h), // Votes up to h are not kept.
+		Joined:        y.joined,
+		Lost:          y.lost,
+		Self:          r.c.Self,
+		Saved:         y.saved,
 	}
 }
 
 // restoreVotes restores this replica's votes in the current view at one entry.
 func (y *Recovery) restoreVotes(s *slot) {
 	r := y.r
-	v := y.prepares[s.n%r.c.Window]
-	if !r.inWindow(s.n) || v.gen != r.gen() {
+	own := y.prepares[s.n%r.c.Window]
+	if !r.inWindow(s.n) || own.gen != r.gen() {
 		return
 	}
+
+	// The Prepare may have been sent. The replica must therefore accept no other digest here in this view, and its read
+	// floor must cover the batch, which others may have committed early.
 	s.accepted = true
-	s.digest = v.digest
+	s.digest = own.digest
 	s.prepareOK = true
-	s.prepares[r.c.Self] = v
+	s.prepares[r.c.Self] = own
 	r.acceptedUpTo = max(r.acceptedUpTo, s.n)
-	if b := s.body(v.digest); b != nil && s.n > r.maxS {
+
+	// A batch above max-s was proposed in this view, so it still counts towards window_bytes.
+	if b := s.body(own.digest); b != nil && s.n > r.maxS {
 		s.freshSize = len(b.Body)
 		r.freshBytes += s.freshSize
 		r.lastProposed = max(r.lastProposed, s.n)
 	}
+
+	// An entry in P from this view is the record that the Commit was waiting for.
 	if s.p.N != 0 && s.p.View == r.view {
 		s.prepared = true
 		s.commitOK = true
 		r.preparedUpTo = max(r.preparedUpTo, s.n)
-		s.commits[r.c.Self] = v
+		s.commits[r.c.Self] = own
 	}
 }

@@ -27,6 +27,9 @@ type past struct {
 	differing uint64          // differing is the set of peers that have contradicted a committed batch.
 }
 
+// doubts reports whether peer i has yet to confirm the last executed batch.
+func (p *past) doubts(i int) bool { return p.unchecked>>i&1 != 0 }
+
 // peerPast is the progress of the comparison with one peer.
 type peerPast struct {
 	link       uint64 // link is the value of peer.linkedAt at the peer's last Status.
@@ -54,13 +57,13 @@ func (r *Replica) extendPast(batch message.NDigest) {
 // doubtPeer requires peer i to confirm the last executed batch. If the peer is in doubt already, the queries so far
 // still count. Otherwise a faulty replica that begins epoch after epoch could keep this one from catching up.
 func (r *Replica) doubtPeer(i int) {
-	inDoubt := r.ckpt.past.unchecked&(1<<i) != 0
-	if r.ckpt.past.last.N > 0 && i != int(r.c.Self) && !inDoubt {
+	if r.ckpt.past.last.N > 0 && i != int(r.c.Self) && !r.ckpt.past.doubts(i) {
 		r.ckpt.past.unchecked |= 1 << i
 		r.ckpt.queried[i].unanswered = 0
 	}
 }
 
+// doubtPeers requires every peer to confirm the last executed batch.
 func (r *Replica) doubtPeers() {
 	for i := range r.peers {
 		r.doubtPeer(i)
@@ -86,60 +89,76 @@ func (r *Replica) countVoters(set uint64) (count int) {
 // its state as it is. It still votes, because peers that merely lag may need its votes to reach the batch.
 func (r *Replica) mayBeSurvivor() bool {
 	unchecked := r.ckpt.past.unchecked
-	return unchecked != 0 && r.countVoters(^unchecked&^(1<<r.c.Self)) <= r.f
+	believedPeers := ^unchecked &^ (1 << r.c.Self)
+	return unchecked != 0 && r.countVoters(believedPeers) <= r.f
 }
 
 // askAboutPast queries the peers that are in doubt and able to answer. The query also covers the earlier batches in the
 // log, so that a different past shows even if it is shorter.
 func (r *Replica) askAboutPast() {
-	a := &r.ckpt.past
+	own := &r.ckpt.past
 	for _, i := range r.members {
 		p := &r.peers[i]
-		q := &r.ckpt.queried[i]
-		due := q.askedAt == 0 || (r.tick >= q.askedAt+r.retryAfter() && p.heardAt >= q.askedAt)
-		if a.unchecked>>i&1 == 0 || !due || !p.takesPart() {
+		queries := &r.ckpt.queried[i]
+
+		// A query is repeated only if the peer has been heard from since. Otherwise a peer would come to be believed
+		// merely by being down.
+		due := queries.askedAt == 0 || (r.tick >= queries.askedAt+r.retryAfter() && p.heardAt >= queries.askedAt)
+		if !own.doubts(i) || !due || !p.takesPart() {
 			continue
 		}
-		if q.unanswered >= strangerQueries || (q.unanswered >= pastQueries && p.status.SeenYou) {
+
+		if queries.unanswered >= strangerQueries || (queries.unanswered >= pastQueries && p.status.SeenYou) {
 			r.believePeer(i)
 			continue
 		}
-		if p.status.LastCommitted >= a.last.N && a.differing>>i&1 == 0 {
-			q.unanswered++
+
+		// Silence suggests that the peer has discarded the batch only if it claims to have got that far, and has
+		// contradicted nothing.
+		if p.status.LastCommitted >= own.last.N && own.differing>>i&1 == 0 {
+			queries.unanswered++
 		}
-		q.askedAt = r.tick
-		first := max(r.h, a.last.N-min(a.last.N, message.MaxCommitted)) + 1
-		r.send(i, &message.FetchCommitted{From: min(first, a.last.N), To: a.last.N})
+
+		queries.askedAt = r.tick
+		first := max(r.h, own.last.N-min(own.last.N, message.MaxCommitted)) + 1
+		r.send(i, &message.FetchCommitted{From: min(first, own.last.N), To: own.last.N})
 		r.sendStatusTo(i, true)
 	}
 }
 
 // screen looks at a message for signs of the sender's past, and reports whether the replica may act on it.
 func (r *Replica) screen(from message.ReplicaID, m message.Message) bool {
-	a := &r.ckpt.past
+	own := &r.ckpt.past
 	p := &r.peers[from]
-	q := &r.ckpt.queried[from]
-	if s, ok := m.(*message.Status); ok && q.link != p.linkedAt { // A peer that has restarted needs a new link.
-		q.link = p.linkedAt
-		if !s.SeenYou || s.LastCommitted < a.last.N {
+	queries := &r.ckpt.queried[from]
+
+	// A peer that has restarted needs a new link, so the first Status on each link is examined. A peer that does not
+	// remember this replica's votes, or lacks its last batch, may have lost its data.
+	if s, ok := m.(*message.Status); ok && queries.link != p.linkedAt {
+		queries.link = p.linkedAt
+		if !s.SeenYou || s.LastCommitted < own.last.N {
 			r.doubtPeer(int(from))
 		}
-		if s.LastCommitted < a.last.N { // The peer may have begun again since it left those queries unanswered.
-			q.unanswered = 0
+		if s.LastCommitted < own.last.N { // The peer may have begun again since it left those queries unanswered.
+			queries.unanswered = 0
 		}
 	}
-	if a.unchecked == 0 {
+
+	if own.unchecked == 0 {
 		return true
 	}
-	believed := func() bool { return a.unchecked>>from&1 == 0 && !r.mayBeSurvivor() }
+
+	// The dangerous messages are those that could make this replica execute another history's batches on top of its
+	// state, or give that state up for another history's certificate. All others pass, so that it can still vote.
+	believed := func() bool { return !own.doubts(int(from)) && !r.mayBeSurvivor() }
 	switch m := m.(type) {
 	case *message.Commit:
-		return m.N <= a.last.N || !r.mayBeSurvivor()
+		return m.N <= own.last.N || !r.mayBeSurvivor()
 	case *message.Checkpoint:
 		return r.sharesCheckpoint(m) || !r.mayBeSurvivor()
 	case *message.Committed:
 		r.comparePast(from, m.Entries[:min(len(m.Entries), message.MaxCommitted)])
-		return a.unchecked>>from&1 == 0
+		return !own.doubts(int(from))
 	case *message.StableCertificate:
 		r.checkOwnSignature(&m.Certificate) // This evidence holds no matter who delivers it.
 		return believed() || r.isHarmless(&m.Certificate)
@@ -154,6 +173,7 @@ func (r *Replica) sharesCheckpoint(m *message.Checkpoint) bool {
 	if !r.inWindow(m.N) || m.N%r.c.Interval != 0 {
 		return false
 	}
+
 	own := r.ckpt.at(m.N).own
 	return own != nil && own.Digest == m.Digest
 }
@@ -166,21 +186,27 @@ func (r *Replica) isHarmless(c *message.Certificate) bool {
 // comparePast compares the batches that a peer in doubt has committed with this replica's own. It takes f+1
 // contradictions to halt the replica, so faulty peers alone cannot.
 func (r *Replica) comparePast(from message.ReplicaID, committed []message.NDigest) {
-	a := &r.ckpt.past
-	if a.unchecked>>from&1 == 0 {
+	own := &r.ckpt.past
+	if !own.doubts(int(from)) {
 		return
 	}
-	for _, e := range committed {
-		if e == a.last {
+
+	for _, batch := range committed {
+		if batch == own.last {
 			r.believePeer(int(from))
 			return
 		}
-		if s := r.peek(e.N); e.N == a.last.N || (s != nil && s.committed && s.committedDigest != e.Digest) {
-			a.differing |= 1 << from
+
+		// The last executed batch may have left the log, but having failed the test above, any digest for it differs.
+		s := r.peek(batch.N)
+		contradictsLog := s != nil && s.committed && s.committedDigest != batch.Digest
+		if batch.N == own.last.N || contradictsLog {
+			own.differing |= 1 << from
 			r.ckpt.queried[from].unanswered = 0
 		}
 	}
-	if count := r.countVoters(a.differing); count > r.f {
+
+	if count := r.countVoters(own.differing); count > r.f {
 		r.haltAsSurvivor(fmt.Sprintf("%d replicas have committed different batches", count))
 	}
 }
@@ -188,14 +214,18 @@ func (r *Replica) comparePast(from message.ReplicaID, committed []message.NDiges
 // admitEpoch reports whether the proof of a later epoch can follow this replica's past, and halts the replica if not.
 // Peers can be asked only within their epoch, so a replica that has not reached the proof's state asks them there.
 func (r *Replica) admitEpoch(m *message.EpochStart) bool {
-	a := &r.ckpt.past
-	if m.State.N < a.last.N {
+	// Nothing is ordered beyond an epoch's boundary, so within one history, no later epoch can begin below a batch that
+	// this replica has executed.
+	own := &r.ckpt.past
+	if m.State.N < own.last.N {
 		r.haltAsSurvivor(fmt.Sprintf("the others began epoch %d after batch %d", m.Number(), m.State.N))
 		return false
 	}
-	if a.guarded && r.epoch.start == nil && r.takesPart() {
+
+	if own.guarded && r.epoch.start == nil && r.takesPart() {
 		r.checkOwnSignature(&m.Certificate) // This replica may itself be one of those that began again.
 	}
+
 	if m.State.N > r.highest {
 		r.doubtPeers()
 	}

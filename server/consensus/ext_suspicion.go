@@ -9,21 +9,27 @@ const fairFactor = 4
 
 // checkPrimary determines which deadline, if any, the primary has missed.
 func (r *Replica) checkPrimary() {
+	// The grounds are determined afresh on every tick, so they lapse as soon as the primary has caught up. If several
+	// checks fail, the last one names the cause.
 	r.grounds.timer = 0
 	r.checkPresence()
 	r.checkPace()
 	r.checkTerm()
+
+	windowFull := r.lastExec >= r.h+r.c.Window
+	lagging := r.lastExec < r.h
+	epochOver := r.epoch.boundary != 0 && r.lastExec >= r.epoch.boundary
 	switch {
 	case r.status == message.Changing && r.timers.newView != 0 && r.tick >= r.timers.newView:
 		r.expire(NewViewLate)
-	case !r.normal():
-	case r.lastExec >= r.h+r.c.Window, r.lastExec < r.h, r.epoch.boundary != 0 && r.lastExec >= r.epoch.boundary:
+	case !r.normal(): // The remaining deadlines apply only to an acting primary.
+	case windowFull, lagging, epochOver:
 		// No primary could have ordered anything in this tick, or this replica lags and cannot tell. The progress timer
 		// restarts, but the fairness timer only pauses. Otherwise a faulty primary could starve a client for ever by
 		// filling the window from time to time.
 		r.timers.progressed(r.tick)
 		r.timers.paused += r.timers.elapsed
-	case !r.isAwaiting():
+	case !r.isAwaiting(): // The primary owes this replica nothing.
 	case !r.heardQuorumWithin(r.timeout() / 2): // This replica is cut off or was stalled, so both timers restart.
 		r.timers.progressed(r.tick)
 		r.timers.servingSince = r.serviceTime()
@@ -47,13 +53,15 @@ func (r *Replica) checkTerm() {
 	if r.c.Term == 0 || !r.normal() {
 		return
 	}
+
 	if r.lastExec <= max(r.maxS, r.c.First) && !r.isAwaiting() {
 		r.views.idle = r.tick
 	}
+
 	// A term outlasts all deadlines, or it could be too short to order anything.
 	end := max(r.views.installed, r.views.idle) + max(r.c.Term, r.patience()+r.timeout())
 	switch {
-	case r.tick < end || !r.hearsQuorum():
+	case r.tick < end || !r.hearsQuorum(): // Without a quorum, no successor could take over.
 	case r.isPrimary():
 		r.suspect(Abdication)
 	case r.tick >= end+r.c.Timeout:
@@ -64,6 +72,8 @@ func (r *Replica) checkTerm() {
 // expire notes that a timer has expired.
 func (r *Replica) expire(why Cause) {
 	r.grounds.timer = why
+
+	// If the next batch is executed in this view after all, the timeout was too short (see increaseTimeout).
 	if r.views.expiredOn == 0 {
 		r.views.expiredOn = r.lastExec + 1
 	}
@@ -72,14 +82,18 @@ func (r *Replica) expire(why Cause) {
 // bytesUnderWay returns how many bytes may have to cross the links before the next batch can be executed. Votes
 // overtake proposals, so the primary's Prepare announces a batch that has yet to arrive, although not its size.
 func (r *Replica) bytesUnderWay() (bytes int) {
+	// A silent primary gets no grace, so that slow links do not delay the replacement of a dead one.
 	if !r.heardPrimaryWithin(r.timeout() / 2) {
 		return 0
 	}
+
+	// The oldest group may still be on its way to the primary.
 	if g := r.pend.oldest(); g != nil {
 		bytes = len(g.view.Raw)
 	}
+
 	switch s := r.peek(r.lastExec + 1); {
-	case s == nil || !s.rejected.IsZero():
+	case s == nil || !s.rejected.IsZero(): // Nothing has been proposed, or nothing worth waiting for.
 	case s.body(s.digest) != nil:
 		bytes += len(s.body(s.digest).Body)
 	case s.prepares[r.primary()].gen == r.gen() || !s.missingBody.IsZero():
@@ -90,7 +104,8 @@ func (r *Replica) bytesUnderWay() (bytes int) {
 
 // patience returns how many ticks a watched group may wait. Even a fair primary may have a few batches ahead of it.
 func (r *Replica) patience() uint64 {
-	return max(fairFactor*r.timeout(), r.timeout()+r.grace(fairFactor*max(r.bodySize, r.bytesUnderWay())))
+	bytesAhead := fairFactor * max(r.bodySize, r.bytesUnderWay())
+	return max(fairFactor*r.timeout(), r.timeout()+r.grace(bytesAhead))
 }
 
 // isBusy reports whether this replica is executing a committed batch, or waiting only for its body. At least f+1
@@ -109,17 +124,21 @@ func (r *Replica) isBusy() bool {
 // satisfy it with batches whose timestamps are too early to fire the timer.
 func (r *Replica) checkFairness() {
 	t := &r.timers
-	check := func(e *expiry, since, patience uint64) {
+	check := func(expired *expiry, since, patience uint64) {
 		if r.tick < since+patience || r.isPrimary() {
 			return
 		}
-		if since >= e.next+t.paused {
-			*e = expiry{next: since - t.paused + 1, committed: r.lastCommitted}
+
+		// lastCommitted is noted only when a timer is first found to have expired, which shows in its having started
+		// later than the previous one. If it were noted on every tick, execution might never reach it.
+		if since >= expired.next+t.paused {
+			*expired = expiry{next: since - t.paused + 1, committed: r.lastCommitted}
 		}
-		if r.lastExec >= e.committed {
+		if r.lastExec >= expired.committed {
 			r.grounds.timer = Starved
 		}
 	}
+
 	if since, ok := r.oldestWatched(); ok {
 		check(&t.group, since, r.patience())
 	}

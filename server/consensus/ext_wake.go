@@ -29,8 +29,10 @@ func (r *Replica) setWake(atUS int64, fired bool) {
 // is awaited in the same way.
 func (r *Replica) watchWake() {
 	w := &r.wake
-	overdue := w.atUS != 0 && r.wallUS-r.c.MaxDriftUS >= w.atUS
-	overdue = (r.watchClock() || overdue) && r.takesPart() && !r.ckpt.diverged
+	timerOverdue := w.atUS != 0 && r.wallUS-r.c.MaxDriftUS >= w.atUS
+	correctionOverdue := r.watchClock()
+	overdue := (timerOverdue || correctionOverdue) && r.takesPart() && !r.ckpt.diverged
+
 	if overdue && !w.overdue {
 		w.since = r.serviceTime()
 	}
@@ -43,7 +45,11 @@ func (r *Replica) isWakeDue() bool {
 	if r.lastUnderWay() > r.lastExec {
 		return false
 	}
-	return (r.wake.atUS != 0 && r.wallUS >= r.wake.atUS && r.proposalClock() >= r.wake.atUS) || r.wake.correction.needed
+
+	// A batch is stamped with proposalClock, which may be behind the wall clock. If it were proposed before that clock
+	// had reached the timer, it would fire nothing.
+	timerDue := r.wake.atUS != 0 && r.wallUS >= r.wake.atUS && r.proposalClock() >= r.wake.atUS
+	return timerDue || r.wake.correction.needed
 }
 
 // lastUnderWay returns the highest sequence number that this replica, as the primary, knows to be in use.
