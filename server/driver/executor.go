@@ -88,13 +88,17 @@ func (x *Executor) Execute(e *consensus.Exec) {
 	if e.N <= x.Engine.LastExecuted() {
 		return
 	}
+
 	out := x.Engine.Execute(e)
 	x.Out.Executed(e, out)
-	done := out.Executed // Copy it, because the core reads it later.
+
+	// The core gets a copy, because it reads the report later, while the engine may be executing another batch.
+	done := out.Executed
 	done.StateBytes = x.Engine.StateBytes()
 	x.Out.Input(consensus.Input{Kind: consensus.InExecuted, Executed: &done})
 	x.ready(out.State)
 	x.answerReads()
+
 	if !e.Answer || x.Out.Dead() {
 		return
 	}
@@ -120,6 +124,7 @@ func (x *Executor) ready(s *message.State) {
 		x.Out.State(s)
 		x.Out.Input(consensus.Input{Kind: consensus.InCheckpointReady, State: s})
 	}
+
 	for p := x.Engine.TakeSave(); p != nil; p = x.Engine.TakeSave() {
 		x.Out.Save(p)
 	}
@@ -127,18 +132,28 @@ func (x *Executor) ready(s *message.State) {
 
 // answer sends a block of results to its session's streams at this replica. It also sends the result of each single
 // request to the replica that admitted the request, and to the URL that the request names.
-func (x *Executor) answer(n, view uint64, b *execution.Block) {
-	x.Out.Answer(n, view, b)
-	for i := range b.Singles {
-		it := &b.Singles[i]
-		res := b.Results[it.Result]
+func (x *Executor) answer(n, view uint64, block *execution.Block) {
+	x.Out.Answer(n, view, block)
+	for i := range block.Singles {
+		single := &block.Singles[i]
+		res := block.Results[single.Result]
 		res.Value = bytes.Clone(res.Value) // The reply outlives the batch.
-		if it.Origin != 0 {
-			x.sendReply(int(it.Origin)-1, &message.Reply{View: view, Client: b.Client, Session: b.Session, Result: res})
+
+		// Origin is the index of the admitting replica plus one, so that 0 can stand for none.
+		if single.Origin != 0 {
+			reply := &message.Reply{View: view, Client: block.Client, Session: block.Session, Result: res}
+			x.sendReply(int(single.Origin)-1, reply)
 		}
-		if len(it.URL) > 0 && it.Executed {
+
+		if len(single.URL) > 0 && single.Executed {
 			x.Out.Callback(&Callback{
-				View: view, Client: b.Client, Session: b.Session, URL: it.URL, Op: it.Op, Time: it.ClientTime, Result: res,
+				View:    view,
+				Client:  block.Client,
+				Session: block.Session,
+				URL:     single.URL,
+				Op:      single.Op,
+				Time:    single.ClientTime,
+				Result:  res,
 			})
 		}
 	}
@@ -153,7 +168,10 @@ func (x *Executor) sendReply(to int, m *message.Reply) {
 	case to < x.Replicas:
 		if r := &m.Result; x.MaxReply > 0 && len(r.Value) > x.MaxReply {
 			// The waiting replica has the result itself, so the digest is enough.
-			r.Tombstone, r.Digest, r.Size, r.Value = true, x.Cluster.ValueDigest(r.Value), uint64(len(r.Value)), nil
+			r.Tombstone = true
+			r.Digest = x.Cluster.ValueDigest(r.Value)
+			r.Size = uint64(len(r.Value))
+			r.Value = nil
 		}
 		x.Out.Send(to, m)
 	}
@@ -161,10 +179,11 @@ func (x *Executor) sendReply(to int, m *message.Reply) {
 
 // Reply looks up a result, sends it to replica to, and returns it. A session of 0 matches any session.
 func (x *Executor) Reply(to int, client string, session, number uint64) request.Result {
-	res, real := x.Engine.Lookup(client, session, number)
+	res, executedIn := x.Engine.Lookup(client, session, number)
 	if session == 0 {
-		session = real
+		session = executedIn
 	}
+
 	x.sendReply(to, &message.Reply{View: x.Out.View(), Client: client, Session: session, Result: res})
 	return res
 }
@@ -176,18 +195,28 @@ func (x *Executor) Resend(s *consensus.Resend) (from, bytes int, answer func()) 
 	if from < 0 {
 		from = x.Self
 	}
+
+	// The query runs after the core has reused its effects, so it must not refer to s.
 	client := string(s.Group.Client)
 	session := s.Group.Session
 	number := s.Request.Number
 	if !s.URL { // This query retains nothing of the group.
 		return from, 0, func() { x.Reply(from, client, session, number) }
 	}
-	r := s.Request
+
+	// A callback needs the URL and the operation, which point into the group and so keep all of it in memory.
+	req := s.Request
 	return from, len(s.Group.Raw), func() {
-		if res := x.Reply(from, client, session, number); res.Status == request.StatusOK {
+		res := x.Reply(from, client, session, number)
+		if res.Status == request.StatusOK {
 			x.Out.Callback(&Callback{
-				View: x.Out.View(), Client: client, Session: session, URL: r.ReplyURL, Op: r.Op, Time: r.ClientTime,
-				Result: res,
+				View:    x.Out.View(),
+				Client:  client,
+				Session: session,
+				URL:     req.ReplyURL,
+				Op:      req.Op,
+				Time:    req.ClientTime,
+				Result:  res,
 			})
 		}
 	}
@@ -200,15 +229,21 @@ func (x *Executor) Serve(s *consensus.Serve) {
 			x.Out.Send(int(s.To), &message.Committed{Entries: entries})
 		}
 	}
+
 	if len(s.Digests) == 0 {
 		return
 	}
+
+	// The core does not know the sizes of these bodies, so the peer's budget is enforced here, across all its queries
+	// in an interval.
 	sent := &x.served[s.To]
 	if sent.interval != s.Interval {
 		*sent = served{interval: s.Interval}
 	}
+
 	for _, d := range s.Digests {
-		if x.Out.Dead() || (sent.bytes > 0 && sent.bytes >= s.Budget) {
+		exhausted := sent.bytes > 0 && sent.bytes >= s.Budget
+		if x.Out.Dead() || exhausted {
 			return
 		}
 		if b := x.Engine.Body(d); b != nil {

@@ -88,6 +88,7 @@ func (b *Inbox) Room(peer, bytes int) bool {
 func (b *Inbox) Put(it Item) bool {
 	switch {
 	case it.From >= 0:
+		// Once one of a peer's items has been postponed, all later ones follow it, so that they stay in order.
 		if p := &b.peers[it.From]; len(p.later) > 0 || !p.fits(&it) {
 			p.later = append(p.later, it)
 			p.rest += it.Bytes
@@ -102,6 +103,7 @@ func (b *Inbox) Put(it Item) bool {
 	default:
 		b.own++
 	}
+
 	b.add(it)
 	return true
 }
@@ -131,6 +133,9 @@ func (b *Inbox) Take(spare []Item) []Item {
 	b.next = spare[:0]
 	b.clients = Load{}
 	b.own = 0
+
+	// A peer's first item always fits, so only a peer with items in this iteration can have postponed ones. Moving them
+	// up now keeps the inbox from looking empty while they wait.
 	for i := range b.peers {
 		if p := &b.peers[i]; p.next.Items > 0 {
 			p.next = Load{}
@@ -143,13 +148,15 @@ func (b *Inbox) Take(spare []Item) []Item {
 
 // refill moves a peer's oldest postponed items into the next iteration, as far as they fit.
 func (b *Inbox) refill(p *peerQueue) {
-	k := 0
-	for ; k < len(p.later) && p.fits(&p.later[k]); k++ {
-		p.rest -= p.later[k].Bytes
-		b.add(p.later[k])
+	moved := 0
+	for ; moved < len(p.later) && p.fits(&p.later[moved]); moved++ {
+		p.rest -= p.later[moved].Bytes
+		b.add(p.later[moved])
 	}
-	clear(p.later[:k])
-	p.later = p.later[k:]
+
+	// The array must not keep the moved messages alive, and is itself released once the flood is over.
+	clear(p.later[:moved])
+	p.later = p.later[moved:]
 	if len(p.later) == 0 {
 		p.later = nil
 	}

@@ -12,7 +12,8 @@ import (
 const (
 	// A lane's budget refills at 1/readShare of the time, or at 1/backgroundShare for background work. Reads get less
 	// because clients have the late ones ordered, which takes further time.
-	readShare, backgroundShare = 16, 8
+	readShare       = 16
+	backgroundShare = 8
 	// burstUS is the size of a budget. It absorbs a burst of small reads, or one that the operating system interrupts,
 	// which would otherwise pause all programs behind a proxy.
 	burstUS = 100_000
@@ -50,7 +51,7 @@ type lane struct {
 // lane returns the lane of a name, and creates it if necessary.
 func (a *asker) lane(name string) *cputime.Caller[lane] {
 	c := a.lanes.Caller(name)
-	if l := &c.State; l.budget.Share == 0 {
+	if l := &c.State; l.budget.Share == 0 { // The rota has just added the lane.
 		l.owner, l.background = strings.CutPrefix(c.Name, cputime.Background)
 		l.budget = cputime.Budget{Share: readShare, Burst: burstUS}
 		if l.background {
@@ -60,23 +61,33 @@ func (a *asker) lane(name string) *cputime.Caller[lane] {
 	return c
 }
 
+// ask queues a query in the lane of a replica and a name. It returns false if there is no room.
 func (q *Queue) ask(from int, name string, x query) bool {
-	a := &q.askers[from].State
-	c := a.lane(name)
-	l := &c.State
-	fits := cputime.Fits(len(l.queries), a.count, a.most) &&
-		(a.bytes == 0 || cputime.Fits(l.bytes, a.bytes+x.bytes, a.mostBytes))
-	if !fits && (from != q.self || request.NameOf(l.owner) != request.AdminClient || len(l.queries) >= adminQueries) {
-		return false
+	replica := &q.askers[from].State
+	caller := replica.lane(name)
+	l := &caller.State
+
+	fitsCount := cputime.Fits(len(l.queries), replica.count, replica.most)
+	fitsBytes := replica.bytes == 0 || cputime.Fits(l.bytes, replica.bytes+x.bytes, replica.mostBytes)
+	if !fitsCount || !fitsBytes {
+		// A flood must not lock out the administrators, who can end it. A peer could merely claim to be asking for
+		// one, so their reserve is only for this replica's own callers.
+		reserved := from == q.self && request.NameOf(l.owner) == request.AdminClient && len(l.queries) < adminQueries
+		if !reserved {
+			return false
+		}
 	}
+
+	// A light name is active from the moment it asks, so that overdrawn lanes already rest while its query waits.
 	if l.owner != "" && !l.background && l.budget.Light(q.now) {
 		q.active.Notice(l.owner, q.now)
 		q.readers.Notice(l.owner, q.now)
 	}
+
 	x.after = q.put
 	l.queries = append(l.queries, x)
-	a.lanes.Join(c)
-	q.count(a, l, x, 1)
+	replica.lanes.Join(caller)
+	q.count(replica, l, x, 1)
 	return true
 }
 
@@ -84,7 +95,8 @@ func (q *Queue) ask(from int, name string, x query) bool {
 func (q *Queue) count(a *asker, l *lane, x query, sign int) {
 	q.waiting += sign
 	a.count += sign
-	a.bytes, l.bytes = a.bytes+sign*x.bytes, l.bytes+sign*x.bytes
+	a.bytes += sign * x.bytes
+	l.bytes += sign * x.bytes
 	if x.state {
 		a.state += sign
 	}
@@ -92,26 +104,29 @@ func (q *Queue) count(a *asker, l *lane, x query, sign int) {
 
 // query removes and returns the next query in turn.
 func (q *Queue) query() (t Task, ok bool) {
+	// The replica is chosen before the name, so a peer gains no turns by inventing names.
 	replica := q.turns.Next(func(a *asker) bool { return a.lanes.Next(q.ready) != nil })
 	if replica == nil {
 		return t, false
 	}
 	a := &replica.State
-	c := a.lanes.Next(q.ready)
+	caller := a.lanes.Next(q.ready)
 	q.turns.Begin(replica)
-	a.lanes.Begin(c)
+	a.lanes.Begin(caller)
 
-	l := &c.State
-	x := l.queries[0]
+	// A lane that becomes empty keeps its array, so a client that asks one query at a time causes no allocations here.
+	l := &caller.State
+	next := l.queries[0]
 	l.queries[0] = query{}
 	if len(l.queries) == 1 {
 		l.queries = l.queries[:0]
-		a.lanes.Leave(c)
+		a.lanes.Leave(caller)
 	} else {
 		l.queries = l.queries[1:]
 	}
-	q.count(a, l, x, -1)
-	return Task{Do: x.answer, Query: true, from: a.index, name: c.Name}, true
+
+	q.count(a, l, next, -1)
+	return Task{Do: next.answer, Query: true, from: a.index, name: caller.Name}, true
 }
 
 // ready reports whether a lane's first query may run.
@@ -127,6 +142,8 @@ func (q *Queue) rests(l *lane) bool {
 // queries are waiting, and the host has to try again later.
 func (q *Queue) SetTime(now int64) {
 	q.now = now
+
+	// A lane is kept until its budget has refilled. Otherwise a name could shed its debt by pausing briefly.
 	for _, a := range q.askers {
 		a.State.lanes.Forget(now, func(l *lane) bool { return !l.budget.Full(now) })
 	}
@@ -141,16 +158,19 @@ func (q *Queue) Heavy(from int, name string) bool {
 // Charge records that a query took so many microseconds.
 func (q *Queue) Charge(from int, name string, took int64) {
 	a := &q.askers[from].State
-	c := a.lane(name)
+	caller := a.lane(name)
 	q.turns.Charge(q.askers[from], took)
-	a.lanes.Charge(c, took)
+	a.lanes.Charge(caller, took)
 
-	l := &c.State
+	l := &caller.State
 	if l.owner == "" {
 		return
 	}
+
+	// A query that is quicker than an ordinary one has a negative cost, and so makes up for slower ones.
+	cost := (took - ordinaryQueryUS) * q.routes(from, name)
 	l.last = took
-	l.budget.Charge(q.now-took, (took-ordinaryQueryUS)*q.routes(from, name))
+	l.budget.Charge(q.now-took, cost)
 	if l.budget.Light(q.now) {
 		q.active.Notice(l.owner, q.now)
 	}
@@ -163,6 +183,7 @@ func (q *Queue) routes(from int, name string) (n int64) {
 	if !q.Heavy(from, name) {
 		return 1
 	}
+
 	for i := range q.askers {
 		if q.Heavy(i, name) {
 			n++

@@ -93,13 +93,16 @@ const (
 
 // Take processes one item from the inbox. It drops items that a peer sent in another epoch.
 func (l *Loop) Take(it *Item) {
+	// Prepares and Commits do not name their epoch, so the core would take an old one for a vote in this epoch.
 	if it.From >= 0 && it.Epoch != l.Core.Epoch() {
 		return
 	}
+
 	if it.Run != nil {
 		it.Run()
 		return
 	}
+
 	for _, m := range it.Messages {
 		l.take(consensus.Input{Kind: consensus.InMessage, From: message.ReplicaID(it.From), Msg: m}, nil)
 	}
@@ -114,11 +117,16 @@ func (l *Loop) take(in consensus.Input, decided func(consensus.Reason)) {
 	if l.Filter != nil && !l.Filter(&in) {
 		return
 	}
+
+	// The core reports its decision only for a group with a ticket. The value does not matter, because decisions are
+	// matched to callers by their order.
 	if decided != nil {
 		in.Ticket = 1
 	}
 	l.Step(in)
-	if len(l.out.Admitted) > len(l.callers) { // The core decides on each group in the step that delivers it.
+
+	// The core decides on each group in the step that delivers it, so a new decision belongs to this caller.
+	if len(l.out.Admitted) > len(l.callers) {
 		l.callers = append(l.callers, decided)
 	}
 }
@@ -128,6 +136,7 @@ func (l *Loop) Step(in consensus.Input) {
 	if in.Kind == consensus.InDurable {
 		l.durable = max(l.durable, in.K)
 	}
+
 	l.in = in
 	l.Core.Step(&l.in, &l.out)
 	if l.Stepped != nil {
@@ -139,23 +148,33 @@ func (l *Loop) Step(in consensus.Input) {
 // as records become durable immediately.
 func (l *Loop) Perform() {
 	for {
+		// The primary proposes only now, so that all requests of this iteration can share a batch.
 		l.Step(consensus.Input{Kind: consensus.InFlush, WallUS: l.WallUS})
 		out := &l.out
+
+		// Even if the records are durable at once, their votes stay held until the next round, in which the core raises
+		// its read floor for them.
 		var durable consensus.PersistID
 		if out.K != 0 && l.Env.Persist(out.K, out.Records) {
-			// The votes stay held until the next round, in which the core raises its read floor for them.
 			durable = out.K
 		}
+
+		// Whatever is still held belongs to the old epoch, and must not be sent over the links of the new one.
 		if out.Epoch != nil {
 			clear(l.held)
 			l.held = l.held[:0]
 			l.Env.BeginEpoch(out.Epoch)
 		}
-		if p := l.Core.ReadFloor(); p != l.reads {
-			l.reads = p
-			l.Env.ReadFrom(p)
+
+		// The floor is published before the votes leave. Otherwise a vote could complete a write, and a later read
+		// could still be answered here from a state without that write.
+		if floor := l.Core.ReadFloor(); floor != l.reads {
+			l.reads = floor
+			l.Env.ReadFrom(floor)
 		}
 		l.send()
+
+		// The executor must learn of a state transfer before it gets the batches that follow (see Env).
 		if out.Install != nil {
 			l.Env.Install(out.Install)
 		}
@@ -168,11 +187,13 @@ func (l *Loop) Perform() {
 		for i := range out.Serves {
 			l.Env.Serve(&out.Serves[i])
 		}
+
 		if l.Env.Dead() {
 			return
 		}
 		l.report()
 		out.Reset()
+
 		if durable == 0 || l.Env.Dead() {
 			return
 		}
@@ -191,13 +212,17 @@ func (l *Loop) report() {
 	}
 	clear(l.callers)
 	l.callers = l.callers[:0]
+
 	l.Env.View(l.Core.View())
 	for i := range l.out.Events {
 		e := &l.out.Events[i]
 		l.Env.Note(e)
+
+		// A peer that keeps relaying beyond its quota has its relays paused (see maxRefused).
 		if e.Kind != consensus.EvRejected || e.Reason != consensus.PeerQuota {
 			continue
 		}
+
 		if l.refused == nil {
 			l.refused = make(map[message.ReplicaID]int)
 		}
@@ -206,6 +231,7 @@ func (l *Loop) report() {
 			l.Env.PauseRelays(e.Replica, relayPause)
 		}
 	}
+
 	if l.out.Halt != nil {
 		l.Env.Halt(l.out.Halt.Reason)
 	}
@@ -226,6 +252,8 @@ func (l *Loop) send() {
 	}
 	clear(l.held[len(kept):])
 	l.held = kept
+
+	// A message that needs no sync overtakes the held ones, so a proposal does not wait for earlier votes.
 	for _, s := range l.out.Sends {
 		if s.After > l.durable {
 			l.held = append(l.held, s)
@@ -235,6 +263,7 @@ func (l *Loop) send() {
 	}
 }
 
+// abandoned reports whether s is a vote in a view that the core has given up.
 func (l *Loop) abandoned(s *consensus.Send) bool { return s.Gen > 0 && s.Gen < l.out.LiveGen }
 
 // Deferred returns 0.

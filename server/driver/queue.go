@@ -69,10 +69,12 @@ func NewQueue(replicas, self int) *Queue {
 // Grow makes room for the queries of more replicas.
 func (q *Queue) Grow(replicas, self int) {
 	for i := len(q.askers); i < replicas; i++ {
+		// This replica's own callers get half of each limit, and the peers divide the other half.
 		parts := 2
 		if i != self {
 			parts *= replicas - 1
 		}
+
 		a := q.turns.Caller(strconv.Itoa(i))
 		a.State = asker{index: i, most: maxQueries / parts, mostBytes: queryBytes / parts}
 		a.State.lanes.MaxCallers = a.State.most // A peer can invent names.
@@ -89,6 +91,7 @@ func (q *Queue) Put(t Task) {
 		q.tasks = q.tasks[:n]
 		q.first = 0
 	}
+
 	q.tasks = append(q.tasks, t)
 	q.put++
 }
@@ -114,6 +117,7 @@ func (q *Queue) Waiting() (all, queries int) { return len(q.tasks) - q.first + q
 
 // Next removes and returns the next task, if there is one. The caller must call Took after running it.
 func (q *Queue) Next() (t Task, ok bool) {
+	// A query goes ahead of waiting tasks only on the time that earlier tasks have earned for it (see Took).
 	idle := q.first == len(q.tasks)
 	if q.waiting > 0 && (idle || q.allowed > 0) {
 		t, ok = q.query()
@@ -121,6 +125,7 @@ func (q *Queue) Next() (t Task, ok bool) {
 	if ok || idle {
 		return t, ok
 	}
+
 	t = q.tasks[q.first]
 	q.tasks[q.first] = Task{}
 	q.done++
@@ -133,14 +138,19 @@ func (q *Queue) Next() (t Task, ok bool) {
 }
 
 // Took records the duration of a task, in nanoseconds.
-func (q *Queue) Took(t *Task, d int64) {
+func (q *Queue) Took(t *Task, nanos int64) {
+	// Each task earns the queries their share of its time. A debt is carried over, but unused time is not, or it would
+	// build up until a burst of queries could stall the batches.
 	if !t.Query {
-		q.allowed = min(q.allowed, 0) + d/(queryTime-1)
+		q.allowed = min(q.allowed, 0) + nanos/(queryTime-1)
 		return
 	}
-	q.Charge(t.from, t.name, (d+500)/1000)
-	q.allowed -= d
+
+	q.Charge(t.from, t.name, (nanos+500)/1000)
+	q.allowed -= nanos
+
+	// A query that has kept no task waiting leaves no debt.
 	if q.first == len(q.tasks) {
-		q.allowed = 0 // No task was waiting.
+		q.allowed = 0
 	}
 }

@@ -37,14 +37,17 @@ type Read struct {
 
 // Read answers a read as soon as this replica has executed the batch that it needs.
 func (x *Executor) Read(r *Read) {
+	// A pinned read waits for its own batch in place of the floor.
 	if r.Pinned {
 		r.From.N = r.At
 		r.From.OK = true
 	}
+
 	switch {
 	case r.From.OK && r.From.N <= x.Engine.LastExecuted():
 		x.answerRead(r)
 	case r.From.OK && cputime.Fits(x.parked[r.Owner], len(x.reads), maxReads) && len(r.Op) <= message.MaxReadBytes:
+		// A waiting read holds memory, so only small ones may wait, and no single name can take all the places.
 		if x.parked == nil {
 			x.parked = map[string]int{}
 		}
@@ -62,10 +65,13 @@ func (x *Executor) answerRead(r *Read) {
 		r.Answer(nil, true)
 		return
 	}
+
+	// The result as of a given batch never changes, so it does not matter which epoch has begun since.
 	if r.Pinned {
 		r.Answer(x.Engine.AnswerAt(r.At, r.Caller, r.Op))
 		return
 	}
+
 	if r.From.Epoch != x.Engine.Epoch() {
 		r.Answer(nil, false)
 		return
@@ -76,13 +82,16 @@ func (x *Executor) answerRead(r *Read) {
 // answerReads answers the waiting reads whose batch has been executed.
 func (x *Executor) answerReads() {
 	x.removeReads(func(r *Read) bool {
-		due := r.From.N <= x.Engine.LastExecuted()
-		if due && r.Resume != nil {
+		if r.From.N > x.Engine.LastExecuted() {
+			return false
+		}
+
+		if r.Resume != nil {
 			r.Resume()
-		} else if due {
+		} else {
 			x.answerRead(r)
 		}
-		return due
+		return true
 	})
 }
 
@@ -102,6 +111,7 @@ func (x *Executor) refuseLateReads() {
 // removeReads removes the waiting reads for which done returns true.
 func (x *Executor) removeReads(done func(*Read) bool) {
 	x.reads = slices.DeleteFunc(x.reads, done)
+
 	clear(x.parked)
 	for _, r := range x.reads {
 		x.parked[r.Owner]++

@@ -32,21 +32,29 @@ func (x *Executor) ServeState(from message.ReplicaID, m message.Message) {
 
 // ReceiveState handles a part of the state that this replica is fetching.
 func (x *Executor) ReceiveState(from message.ReplicaID, m message.Message) {
-	if done := x.Engine.Receive(from, m, x.send); done != nil {
-		x.answerReads()
+	done := x.Engine.Receive(from, m, x.send)
+	if done != nil {
+		x.answerReads() // The new state may include the batches that they are waiting for.
 		x.Out.Installed(done)
+
 		if done.Overtaken {
 			// Tell the core only that the transfer is over. It may have discarded its state by the time it gets this input,
 			// and would mistake this state for the replacement.
 			done = &execution.Installed{State: &message.State{}}
 		}
 		x.Out.Input(consensus.Input{
-			Kind: consensus.InStateInstalled, State: done.State,
+			Kind:  consensus.InStateInstalled,
+			State: done.State,
 			Executed: &consensus.Executed{
-				N: done.State.N, Windows: done.Windows, Next: done.Next, WakeUS: done.WakeUS, Clock: done.Clock,
+				N:       done.State.N,
+				Windows: done.Windows,
+				Next:    done.Next,
+				WakeUS:  done.WakeUS,
+				Clock:   done.Clock,
 			},
 		})
 	}
+
 	for _, err := range x.Engine.SourceErrors() {
 		x.Out.StateRejected(from, err)
 	}
