@@ -60,8 +60,12 @@ type Auth struct {
 // adminIDs client ids.
 func New(c crypto.ClusterID, admins []crypto.PublicKey, adminIDs int) *Auth {
 	a := &Auth{
-		adminIDs: adminIDs, cluster: c, admins: make(map[key]bool), grants: make(map[string]request.Grant),
-		names: make(map[key]string), ids: make(map[string]int),
+		cluster:  c,
+		adminIDs: adminIDs,
+		admins:   make(map[key]bool),
+		grants:   make(map[string]request.Grant),
+		names:    make(map[key]string),
+		ids:      make(map[string]int),
 	}
 	for _, k := range admins {
 		a.admins[key(k)] = true
@@ -74,6 +78,7 @@ func New(c crypto.ClusterID, admins []crypto.PublicKey, adminIDs int) *Auth {
 func (a *Auth) Replace(n uint64, all []request.Grant, ids map[string]int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.ids = ids
 	clear(a.grants)
 	clear(a.names)
@@ -84,6 +89,7 @@ func (a *Auth) Replace(n uint64, all []request.Grant, ids map[string]int) {
 func (a *Auth) SetAdmins(admins []key) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	clear(a.admins)
 	for _, k := range admins {
 		a.admins[k] = true
@@ -91,21 +97,24 @@ func (a *Auth) SetAdmins(admins []key) {
 }
 
 // SetAdministration replaces the administrators, and the rules for their client ids.
-func (a *Auth) SetAdministration(x request.Administration) {
-	a.SetAdmins(x.Admins)
+func (a *Auth) SetAdministration(administration request.Administration) {
+	a.SetAdmins(administration.Admins)
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.version = x.InForce
-	a.adminRules = x.AdminRules
-	a.adminQuotas = x.Quotas
+
+	a.version = administration.InForce
+	a.adminRules = administration.AdminRules
+	a.adminQuotas = administration.Quotas
 }
 
-// Change applies the grants and revocations of batch n. come lists a name once for each new client id that it used in
+// Change applies the grants and revocations of batch n. newIDs lists a name once for each new client id that it used in
 // that batch.
-func (a *Auth) Change(n uint64, changes []request.Grant, come []string) {
+func (a *Auth) Change(n uint64, changes []request.Grant, newIDs []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, name := range come {
+
+	for _, name := range newIDs {
 		a.ids[name]++
 	}
 	a.take(n, changes)
@@ -115,6 +124,7 @@ func (a *Auth) Change(n uint64, changes []request.Grant, come []string) {
 func (a *Auth) Release(names []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, name := range names {
 		a.ids[name]--
 		if a.ids[name] <= 0 {
@@ -129,13 +139,16 @@ func (a *Auth) Full(id string) (most int, full bool) {
 	if a == nil {
 		return 0, false
 	}
+
 	a.mu.RLock()
 	defer a.mu.RUnlock()
+
 	name := request.NameOf(id)
 	if name == request.AdminClient && id != name && a.adminRules.Separate() {
-		q := a.adminQuotas[request.OwnerOf(id)]
-		return q.Most, q.Used >= q.Most
+		quota := a.adminQuotas[request.OwnerOf(id)]
+		return quota.Most, quota.Used >= quota.Most
 	}
+
 	most = int(a.grants[name].IDs)
 	if name == request.AdminClient {
 		most = a.adminIDs
@@ -147,6 +160,7 @@ func (a *Auth) Full(id string) (most int, full bool) {
 func (a *Auth) take(n uint64, changes []request.Grant) {
 	a.known = n
 	for _, g := range changes {
+		// The name's previous key must lose it, whether the grant is revoked or passes to another key.
 		delete(a.names, a.grants[g.Name].Key)
 		a.grants[g.Name] = g
 		if g.Rights != 0 {
@@ -161,8 +175,10 @@ func (a *Auth) Rights(k crypto.PublicKey) (name string, r request.Rights) {
 	if len(k) != len(key{}) {
 		return "", 0
 	}
+
 	a.mu.RLock()
 	defer a.mu.RUnlock()
+
 	if a.admins[key(k)] {
 		return "", request.RightSubmit | request.RightRead | request.RightAdmin
 	}
@@ -180,8 +196,12 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	if a == nil || err != nil || string(request.NameOf(g.Client)) != request.AdminClient {
 		return known, err
 	}
+
 	a.mu.RLock()
 	defer a.mu.RUnlock()
+
+	// An id under the name "admin" is also open to holders of the admin right, and to a key that is revoking itself.
+	// Neither may do everything that a listed administrator may.
 	_, _, revokesItself := g.SelfRevocation()
 	switch signer := key(g.Signer()); {
 	case !revokesItself && a.isRevocationID(signer, string(g.Client)):
@@ -226,23 +246,27 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 		return 0, errors.New("this cluster requires a client key: present one, or use \"pbft serve\" for programs that " +
 			"have none")
 	}
+
 	name := request.NameOf(id)
 	a.mu.RLock()
 	defer a.mu.RUnlock()
-	own, holds := a.names[key(k)]
-	g, granted := a.grants[name]
+
+	ownName, hasName := a.names[key(k)]
+	grant, granted := a.grants[name]
+
+	// Only the first two cases can allow the id. The others find the explanation that helps the caller most.
 	switch {
 	case name == request.AdminClient:
 		return a.known, a.speaksAsAdmin(key(k), id)
-	case holds && own == name && request.Allows(g.Rights, needed):
+	case hasName && ownName == name && request.Allows(grant.Rights, needed):
 		return a.known, nil
-	case holds && own == name:
+	case hasName && ownName == name:
 		return a.known, fmt.Errorf("%s: client %q may not submit requests: its rights are %s",
-			request.Missing(needed), id, g.Rights)
-	case holds:
+			request.Missing(needed), id, grant.Rights)
+	case hasName:
 		return a.known, fmt.Errorf("client %q is not yours: your key may use only the client id %q, and ids that begin "+
-			"with it followed by a slash", id, own)
-	case g.Rights != 0:
+			"with it followed by a slash", id, ownName)
+	case grant.Rights != 0:
 		return a.known, fmt.Errorf("client %q is registered with a key other than %s: if its key has been changed, "+
 			"use the new one, and sign any earlier request again with the same number and session",
 			id, crypto.FormatPublicKey(k))
@@ -275,7 +299,7 @@ func (a *Auth) isRevocationID(k key, id string) bool {
 // speaksAsAdmin implements Speaks for a client id under the name "admin". The caller must hold a.mu.
 func (a *Auth) speaksAsAdmin(k key, id string) error {
 	switch {
-	case a.isRevocationID(k, id):
+	case a.isRevocationID(k, id): // A key needs no right to revoke itself. Admits checks that it does nothing else.
 	case !a.admins[k] && a.names[k] == "":
 		return fmt.Errorf("%s: the key %s has already been revoked or replaced, or was never granted; client %q is "+
 			"reserved for administrators", request.Missing(request.RightAdmin), crypto.FormatPublicKey(k[:]), id)
@@ -295,13 +319,17 @@ func (a *Auth) Grants(after string, limit int) (list []request.Grant) {
 	if a == nil {
 		return nil
 	}
+
 	a.mu.RLock()
 	defer a.mu.RUnlock()
+
+	// The list holds the lowest names found so far, in order, so a page needs no copy of all the grants.
 	for name, g := range a.grants {
 		full := len(list) == limit
 		if name <= after || (full && name > list[limit-1].Name) {
 			continue
 		}
+
 		if full {
 			list = list[:limit-1]
 		}
@@ -331,6 +359,7 @@ type verified struct {
 func (v *verified) has(d crypto.Digest) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	_, ok := v.now[d]
 	if !ok {
 		_, ok = v.before[d]
@@ -341,9 +370,12 @@ func (v *verified) has(d crypto.Digest) bool {
 func (v *verified) add(digests []crypto.Digest) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if len(v.now)+len(digests) > maxVerified || v.now == nil {
-		v.now, v.before = make(map[crypto.Digest]struct{}), v.now
+		v.before = v.now
+		v.now = make(map[crypto.Digest]struct{})
 	}
+
 	for _, d := range digests {
 		v.now[d] = struct{}{}
 	}
@@ -355,22 +387,27 @@ func (a *Auth) Verify(groups []request.GroupView) error {
 	if a == nil || len(groups) == 0 {
 		return nil
 	}
+
 	fresh := make([]request.GroupView, 0, len(groups))
 	digests := make([]crypto.Digest, 0, len(groups))
 	for i := range groups {
 		// The digest covers the signature but not the origin, which is unsigned and may change in transit.
-		d := crypto.Digest(sha256.Sum256(groups[i].Raw[:len(groups[i].Raw)-2]))
-		if a.verified.has(d) {
+		raw := groups[i].Raw
+		digest := crypto.Digest(sha256.Sum256(raw[:len(raw)-2]))
+		if a.verified.has(digest) {
 			a.verified.known.Add(1)
 			continue
 		}
 		fresh = append(fresh, groups[i])
-		digests = append(digests, d)
+		digests = append(digests, digest)
 	}
+
+	// The remaining signatures are verified together, so if one is invalid, none of them is cached.
 	if err := request.VerifyGroups(a.cluster, fresh); err != nil {
 		a.verified.invalid.Add(1)
 		return err
 	}
+
 	a.verified.valid.Add(uint64(len(fresh)))
 	if len(digests) > 0 {
 		a.verified.add(digests)

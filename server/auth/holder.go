@@ -9,6 +9,7 @@ import (
 func (a *Auth) Holder(name string) crypto.PublicKey {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
+
 	g := a.grants[name]
 	if g.Rights == 0 {
 		return nil

@@ -1,7 +1,6 @@
 package message
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -32,7 +31,12 @@ func (h *Header) Append(b []byte) []byte {
 // ReadHeader decodes a header that was encoded by [Header.Append].
 func ReadHeader(r *crypto.Reader) Header {
 	return Header{
-		Epoch: r.U64(), N: r.U64(), WallUS: int64(r.U64()), Count: r.U32(), Bytes: r.U32(), GroupsRoot: r.Digest(),
+		Epoch:      r.U64(),
+		N:          r.U64(),
+		WallUS:     int64(r.U64()),
+		Count:      r.U32(),
+		Bytes:      r.U32(),
+		GroupsRoot: r.Digest(),
 	}
 }
 
@@ -79,6 +83,7 @@ func ParseBatch(c crypto.ClusterID, lim Limits, h Header, body []byte) (*Batch, 
 	if int(h.Bytes) != len(body) {
 		return nil, fmt.Errorf("batch %d: the header says %d bytes, but the body has %d", h.N, h.Bytes, len(body))
 	}
+
 	groups, count, err := parseBody(body, lim)
 	if err != nil {
 		return nil, fmt.Errorf("batch %d: %w", h.N, err)
@@ -87,6 +92,9 @@ func ParseBatch(c crypto.ClusterID, lim Limits, h Header, body []byte) (*Batch, 
 		return nil, fmt.Errorf("batch %d has %d requests, but its header says %d, and the limit is %d",
 			h.N, count, h.Count, lim.MaxBatch)
 	}
+
+	// Replicas vote on the digest of the header alone. Only this root ties the body to it, so without the check they
+	// could agree on a digest and yet execute different requests.
 	if root := groupsRoot(c, groups); root != h.GroupsRoot {
 		return nil, fmt.Errorf("batch %d: the groups hash to %s, but the header says %s", h.N, root, h.GroupsRoot)
 	}
@@ -97,25 +105,35 @@ func ParseBatch(c crypto.ClusterID, lim Limits, h Header, body []byte) (*Batch, 
 // the session, the request count, one empty request, an empty signature and the origin.
 const minGroupBytes = 4 + 5 + 8 + 4 + 25 + 4 + 2
 
+// parseBody splits a body into its groups, which point into it, and counts their requests.
 func parseBody(body []byte, lim Limits) (groups []request.GroupView, count int, err error) {
+	// The number of groups is the sender's claim, so it is checked before any memory is allocated for it.
 	r := crypto.NewReader(body)
-	k := r.U32()
-	if uint64(k)*minGroupBytes > uint64(len(body)) {
-		return nil, 0, fmt.Errorf("%d groups do not fit into %d bytes", k, len(body))
+	claimed := r.U32()
+	if uint64(claimed)*minGroupBytes > uint64(len(body)) {
+		return nil, 0, fmt.Errorf("%d groups do not fit into %d bytes", claimed, len(body))
 	}
-	if lim.Signed && k > MaxSignedGroups {
-		return nil, 0, fmt.Errorf("there are %d signed groups, which exceeds the limit of %d", k, MaxSignedGroups)
+	if lim.Signed && claimed > MaxSignedGroups {
+		return nil, 0, fmt.Errorf("there are %d signed groups, which exceeds the limit of %d", claimed, MaxSignedGroups)
 	}
-	groups = make([]request.GroupView, 0, k)
-	for range k {
-		g, err := request.ParseGroup(r.Bytes())
-		err = cmp.Or(r.Err(), err)
-		if err == nil && !lim.Past {
-			err = CheckGroup(&g, lim.Signed)
+
+	groups = make([]request.GroupView, 0, claimed)
+	for range claimed {
+		raw := r.Bytes()
+		if err := r.Err(); err != nil {
+			return nil, 0, err
 		}
+
+		g, err := request.ParseGroup(raw)
 		if err != nil {
 			return nil, 0, err
 		}
+		if !lim.Past {
+			if err := CheckGroup(&g, lim.Signed); err != nil {
+				return nil, 0, err
+			}
+		}
+
 		count += g.Count
 		groups = append(groups, g)
 	}
@@ -127,11 +145,13 @@ func BodySize(g *request.GroupView) int { return 4 + 4 + len(g.Raw) }
 
 // NewBatch builds a batch from copies of the groups. It sets h.Count, h.Bytes and h.GroupsRoot.
 func NewBatch(c crypto.ClusterID, h Header, groups []request.GroupView) *Batch {
+	// The batch's groups will point into its body, so the body gets its full size at once and never moves.
 	size := 4
 	for i := range groups {
 		size += 4 + len(groups[i].Raw)
 	}
 	b := &Batch{Body: make([]byte, 0, size), Groups: make([]request.GroupView, len(groups))}
+
 	b.Body = crypto.AppendU32(b.Body, uint32(len(groups)))
 	h.Count = 0
 	for i := range groups {
@@ -140,11 +160,15 @@ func NewBatch(c crypto.ClusterID, h Header, groups []request.GroupView) *Batch {
 		b.Groups[i] = groups[i].Rebase(b.Body[end-len(groups[i].Raw) : end : end])
 		h.Count += uint32(groups[i].Count)
 	}
-	h.Bytes, h.GroupsRoot = uint32(len(b.Body)), groupsRoot(c, b.Groups)
-	b.Header, b.Digest = h, h.Digest(c)
+
+	h.Bytes = uint32(len(b.Body))
+	h.GroupsRoot = groupsRoot(c, b.Groups)
+	b.Header = h
+	b.Digest = h.Digest(c)
 	return b
 }
 
+// groupsRoot returns the root of the Merkle tree whose leaves are the groups' digests.
 func groupsRoot(c crypto.ClusterID, groups []request.GroupView) crypto.Digest {
 	leaves := make([]crypto.Digest, len(groups))
 	var bodies [crypto.HashesAtOnce][]byte
@@ -155,5 +179,6 @@ func groupsRoot(c crypto.ClusterID, groups []request.GroupView) crypto.Digest {
 		}
 		c.HashAll(crypto.TagGroup, leaves[first:], nil, bodies[:n])
 	}
+
 	return c.MerkleRoot(leaves)
 }

@@ -49,16 +49,18 @@ func (e *Epoch) Append(b []byte) []byte {
 	b = crypto.AppendU64(b, e.Number)
 	b = crypto.AppendU64(b, e.Boundary)
 	b = append(b, e.Config[:]...)
+
 	count := uint32(len(e.Replicas))
 	if e.Settings != nil {
 		count |= withSettings
 	}
 	b = crypto.AppendU32(b, count)
-	for _, x := range e.Replicas {
-		b = crypto.AppendU32(b, x.Number)
-		b = crypto.AppendU64(b, x.Nonce)
-		b = crypto.AppendU64(b, uint64(x.BeganUS))
+	for _, incarnation := range e.Replicas {
+		b = crypto.AppendU32(b, incarnation.Number)
+		b = crypto.AppendU64(b, incarnation.Nonce)
+		b = crypto.AppendU64(b, uint64(incarnation.BeganUS))
 	}
+
 	if e.Settings != nil {
 		b = crypto.AppendBytes(b, e.Settings)
 	}
@@ -68,6 +70,7 @@ func (e *Epoch) Append(b []byte) []byte {
 // ReadEpoch decodes an epoch that was encoded by [Epoch.Append].
 func ReadEpoch(r *crypto.Reader) (e Epoch, err error) {
 	e = Epoch{Number: r.U64(), Boundary: r.U64(), Config: r.Digest()}
+
 	count := r.U32()
 	n := count &^ withSettings
 	if r.Err() == nil && (n > protocol.MaxReplicas || int(n)*incarnationBytes > r.Len()) {
@@ -76,7 +79,10 @@ func ReadEpoch(r *crypto.Reader) (e Epoch, err error) {
 	for range n {
 		e.Replicas = append(e.Replicas, Incarnation{Number: r.U32(), Nonce: r.U64(), BeganUS: int64(r.U64())})
 	}
-	if count != n {
+
+	if count&withSettings != 0 {
+		// The copy is not nil even if it is empty. Nil would mean that there are no settings, which is encoded
+		// differently.
 		e.Settings = append([]byte{}, r.Bytes()...)
 		if len(e.Settings) > request.MaxSettings {
 			return e, fmt.Errorf("epoch %d has settings of %d bytes, which exceeds the limit of %d",

@@ -33,18 +33,21 @@ func (m *EpochStart) NeedsFile() bool { return m.Epoch.Settings != nil && m.Befo
 // Append appends the proof's canonical encoding to b. The log and messages to peers both use it.
 func (m *EpochStart) Append(b []byte) []byte {
 	b = m.appendContent(b)
+
 	b = crypto.AppendU32(b, uint32(len(m.Certificate.Votes)))
 	for i := range m.Certificate.Votes {
 		v := &m.Certificate.Votes[i]
 		b = v.AppendSigned(b)
 		b = append(b, v.Signature[:]...)
 	}
+
 	if m.NeedsFile() {
 		b = crypto.AppendBytes(b, m.File)
 	}
 	return b
 }
 
+// appendContent appends the part of the encoding that all proofs of one epoch have in common.
 func (m *EpochStart) appendContent(b []byte) []byte {
 	b = AppendEpoch(b, m.Before)
 	b = m.Epoch.Append(b)
@@ -68,18 +71,20 @@ func ReadEpochStart(r *crypto.Reader) (*EpochStart, error) {
 		return nil, err
 	}
 	m.State = ReadState(r)
-	n := r.U32()
-	if r.Err() == nil && n > protocol.MaxReplicas {
+
+	votes := r.U32()
+	if r.Err() == nil && votes > protocol.MaxReplicas {
 		return nil, fmt.Errorf("the certificate of epoch %d has %d votes, but there can be at most %d replicas",
-			m.Epoch.Number, n, protocol.MaxReplicas)
+			m.Epoch.Number, votes, protocol.MaxReplicas)
 	}
-	for i := uint32(0); i < n && r.Err() == nil; i++ {
+	for i := uint32(0); i < votes && r.Err() == nil; i++ {
 		v, err := ReadCheckpoint(r)
 		if err != nil {
 			return nil, err
 		}
 		m.Certificate.Votes = append(m.Certificate.Votes, v)
 	}
+
 	if m.NeedsFile() {
 		m.File = append([]byte{}, r.Bytes()...)
 	}
@@ -103,14 +108,19 @@ var ErrStrangers = ErrUnknownSigners
 // EpochStart verifies the proof that an epoch has begun, and returns the verifier for that epoch. If the error is
 // [ErrUnknownSigners], it returns the verifier as well. v may belong to any earlier epoch.
 func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
-	s := &m.State
+	state := &m.State
 	fail := func(format string, args ...any) (*Verifier, error) {
 		return nil, fmt.Errorf("epoch %d: %w", m.Epoch.Number, fmt.Errorf(format, args...))
 	}
+
+	// Certificate accepts an empty certificate as that of checkpoint 0, so this case has to be ruled out here.
 	if len(m.Certificate.Votes) == 0 {
 		return fail("the certificate of its boundary is missing")
 	}
-	before, err := v.of(s.Epoch, m.Before, m.File)
+
+	// v may be several epochs behind, so the signers are taken from the proof itself. Whether they can be trusted is
+	// decided at the end.
+	before, err := v.of(state.Epoch, m.Before, m.File)
 	if err != nil {
 		return fail("the epoch before it: %w", err)
 	}
@@ -118,24 +128,33 @@ func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 	if err != nil {
 		return fail("%w", err)
 	}
+
+	// The votes sign the digest of the state, which in turn holds the digests of both epochs. Every link of that chain
+	// is checked, or a genuine certificate could be attached to an invented epoch.
 	first := &m.Certificate.Votes[0]
 	switch {
-	case m.Epoch.Number != s.Epoch+1 || m.Epoch.Boundary != s.N || m.Epoch.Config != next.Config:
-		return fail("it does not follow the state at %d of epoch %d", s.N, s.Epoch)
-	case first.N != s.N || first.Boundary != s.N || first.Digest != CheckpointDigest(v.Cluster, s):
-		return fail("its certificate is not for the boundary, batch %d", s.N)
-	case s.ConfigDigest != m.Before.ConfigDigest(v.Cluster, before.Config) ||
+	case m.Epoch.Number != state.Epoch+1 || m.Epoch.Boundary != state.N || m.Epoch.Config != next.Config:
+		return fail("it does not follow the state at %d of epoch %d", state.N, state.Epoch)
+	case first.N != state.N || first.Boundary != state.N || first.Digest != CheckpointDigest(v.Cluster, state):
+		return fail("its certificate is not for the boundary, batch %d", state.N)
+	case state.ConfigDigest != m.Before.ConfigDigest(v.Cluster, before.Config) ||
 		(m.Before != nil && m.Before.Config != before.Config):
-		return fail("the state at %d does not have the configuration of the previous epoch", s.N)
-	case s.NextConfigDigest != m.Epoch.ConfigDigest(v.Cluster, next.Config):
-		return fail("the state at %d names a different next epoch", s.N)
+		return fail("the state at %d does not have the configuration of the previous epoch", state.N)
+	case state.NextConfigDigest != m.Epoch.ConfigDigest(v.Cluster, next.Config):
+		return fail("the state at %d names a different next epoch", state.N)
 	}
 	if err := before.Certificate(&m.Certificate); err != nil {
 		return fail("%w", err)
 	}
-	next.before, next.first = before, *first
-	if before.Config != v.Config ||
-		!slices.EqualFunc(before.Members, v.Members, func(a, b Member) bool { return a.Mute == b.Mute }) {
+
+	// Until the new epoch has a stable checkpoint of its own, its view changes carry a certificate from the old one.
+	next.before = before
+	next.first = *first
+
+	// So far, the proof is merely consistent, which anybody could achieve with keys of their own. It convinces v only
+	// if its signers had the settings and the voters that v knows.
+	sameVote := func(a, b Member) bool { return a.Mute == b.Mute }
+	if before.Config != v.Config || !slices.EqualFunc(before.Members, v.Members, sameVote) {
 		return next, fmt.Errorf("epoch %d: %w", m.Epoch.Number, ErrUnknownSigners)
 	}
 	return next, nil
@@ -148,14 +167,16 @@ func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 	other.Epoch = number
 	other.before = nil
 	other.first = Checkpoint{}
-	if settings := e.settings(); settings != nil {
-		file = settings
+
+	settings := e.settings()
+	if settings == nil {
+		settings = file
 	}
-	if file != nil {
+	if settings != nil {
 		if v.Settle == nil {
 			return nil, errors.New("this replica cannot change its settings")
 		}
-		p, err := v.Settle(file)
+		p, err := v.Settle(settings)
 		if err != nil {
 			return nil, err
 		}
@@ -164,16 +185,20 @@ func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 	if e != nil && len(e.Replicas) != len(other.Members) {
 		return nil, fmt.Errorf("it has %d replicas, but its settings list %d", len(e.Replicas), len(other.Members))
 	}
+
+	// The list may still be shared with v, which must not be modified, so the incarnations go into a new one.
 	members := make([]Member, len(other.Members))
-	votes := 0
+	voters := 0
 	for i := range members {
 		members[i] = Member{Key: other.Members[i].Key, Incarnation: e.Incarnation(i).Number}
 		members[i].Mute = members[i].Incarnation == 0 || members[i].Key == nil
 		if !members[i].Mute {
-			votes++
+			voters++
 		}
 	}
-	other.Members, other.Quorum = members, protocol.Quorum(votes)
+
+	other.Members = members
+	other.Quorum = protocol.Quorum(voters)
 	return &other, nil
 }
 
@@ -181,7 +206,8 @@ func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 func (v *Verifier) adopt(p *Params) {
 	v.Config = p.ConfigDigest
 	v.Window = p.Window
-	v.PerNumber = protocol.M*p.N + 1
+	v.PerNumber = protocol.M*p.N + 1 // Each replica may contribute M fresh digests to Q, and a new view the null batch.
+
 	v.Members = make([]Member, p.N)
 	for i := range v.Members {
 		v.Members[i] = Member{Key: p.Keys[i], Incarnation: FirstIncarnation, Mute: p.Keys[i] == nil}

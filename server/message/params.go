@@ -70,6 +70,7 @@ func (p *Params) Members(e *Epoch) []int {
 
 // Incarnation returns the incarnation of a replica in an epoch.
 func (p *Params) Incarnation(e *Epoch, replica int) Incarnation {
+	// The configuration file has no incarnations, and marks a removed replica by giving it no key.
 	if e == nil && p.Keys != nil && p.Keys[replica] == nil {
 		return Incarnation{}
 	}

@@ -14,9 +14,15 @@ func (m *ViewChange) CheckSets(window uint64, perNumber int) error {
 	if m.NewView == 0 {
 		return fmt.Errorf("view change of replica %d: it asks for view 0, which needs no view change", m.Replica)
 	}
-	if err := cmp.Or(m.checkSet("P", m.P, window, 1), m.checkSet("Q", m.Q, window, perNumber)); err != nil {
+
+	if err := m.checkSet("P", m.P, window, 1); err != nil {
 		return err
 	}
+	if err := m.checkSet("Q", m.Q, window, perNumber); err != nil {
+		return err
+	}
+
+	// Both sets are now known to be sorted, so a single pass over Q finds the match for each entry of P.
 	q := m.Q
 	for _, p := range m.P {
 		for len(q) > 0 && order(q[0], p) < 0 {
@@ -33,16 +39,18 @@ func (m *ViewChange) CheckSets(window uint64, perNumber int) error {
 
 // checkSet validates one of the two sets. The argument what is the name of the set, for use in errors.
 func (m *ViewChange) checkSet(what string, set []PQ, window uint64, perNumber int) error {
-	at := 0 // at counts the entries with the current sequence number.
+	atNumber := 0 // atNumber counts the entries with the current sequence number.
 	for i, e := range set {
 		if i > 0 && order(set[i-1], e) >= 0 {
 			return fmt.Errorf("view change of replica %d: %s is not sorted, or holds an entry twice, at %d",
 				m.Replica, what, e.N)
 		}
-		at++
+
+		atNumber++
 		if i == 0 || set[i-1].N != e.N {
-			at = 1
+			atNumber = 1
 		}
+
 		switch {
 		case e.N <= m.H || e.N-m.H > window:
 			return fmt.Errorf("view change of replica %d: %s has an entry at %d, which is outside the window from %d to %d",
@@ -50,7 +58,7 @@ func (m *ViewChange) checkSet(what string, set []PQ, window uint64, perNumber in
 		case e.View >= m.NewView:
 			return fmt.Errorf("view change of replica %d: %s has an entry from view %d, although it asks for view %d",
 				m.Replica, what, e.View, m.NewView)
-		case at > perNumber:
+		case atNumber > perNumber:
 			return fmt.Errorf("view change of replica %d: %s has more than %d entries at %d", m.Replica, what, perNumber, e.N)
 		}
 	}

@@ -28,9 +28,15 @@ func (s *State) Append(b []byte) []byte {
 // ReadState decodes a state that was encoded by [State.Append].
 func ReadState(r *crypto.Reader) State {
 	return State{
-		Epoch: r.U64(), N: r.U64(),
-		AppRoot: r.Digest(), ClientsRoot: r.Digest(), HistoryRoot: r.Digest(), HistorySize: r.U64(),
-		LastTimeUS: int64(r.U64()), ConfigDigest: r.Digest(), NextConfigDigest: r.Digest(),
+		Epoch:            r.U64(),
+		N:                r.U64(),
+		AppRoot:          r.Digest(),
+		ClientsRoot:      r.Digest(),
+		HistoryRoot:      r.Digest(),
+		HistorySize:      r.U64(),
+		LastTimeUS:       int64(r.U64()),
+		ConfigDigest:     r.Digest(),
+		NextConfigDigest: r.Digest(),
 	}
 }
 
@@ -57,8 +63,15 @@ func ReadCheckpoint(r *crypto.Reader) (m Checkpoint, err error) {
 	if v := r.U16(); v != Version && r.Err() == nil {
 		return m, fmt.Errorf("the message has version %d, but this program supports version %d", v, Version)
 	}
-	m.Epoch, m.Replica, m.Incarnation = r.U64(), ReplicaID(r.U16()), r.U32()
-	m.N, m.Digest, m.Boundary = r.U64(), r.Digest(), r.U64()
+
+	m.Epoch = r.U64()
+	m.Replica = ReplicaID(r.U16())
+	m.Incarnation = r.U32()
+	m.N = r.U64()
+	m.Digest = r.Digest()
+	m.Boundary = r.U64()
+
+	// The signature has no length prefix, and is as long as two digests, so it is read as such.
 	for i := 0; i < len(m.Signature); i += len(crypto.Digest{}) {
 		half := r.Digest()
 		copy(m.Signature[i:], half[:])
@@ -71,12 +84,14 @@ func (m *ViewChange) AppendSigned(b []byte) []byte {
 	b = appendEnvelope(b, m.Epoch, m.Replica, m.Incarnation)
 	b = crypto.AppendU64(b, m.NewView)
 	b = crypto.AppendU64(b, m.H)
+
 	b = crypto.AppendU32(b, uint32(len(m.Certificate.Votes)))
 	for i := range m.Certificate.Votes {
 		v := &m.Certificate.Votes[i]
 		b = v.AppendSigned(b)
 		b = append(b, v.Signature[:]...)
 	}
+
 	b = appendPQ(b, m.P)
 	return appendPQ(b, m.Q)
 }
@@ -100,14 +115,17 @@ func appendPQ(b []byte, set []PQ) []byte {
 func (m *NewView) AppendSigned(b []byte) []byte {
 	b = appendEnvelope(b, m.Epoch, m.Replica, m.Incarnation)
 	b = crypto.AppendU64(b, m.View)
+
 	b = crypto.AppendU32(b, uint32(len(m.ViewChanges)))
 	for _, r := range m.ViewChanges {
 		b = crypto.AppendU16(b, uint16(r.Replica))
 		b = append(b, r.Digest[:]...)
 	}
+
 	return append(b, m.DecisionDigest[:]...)
 }
 
+// appendEnvelope appends the fields with which every signed message begins.
 func appendEnvelope(b []byte, epoch uint64, from ReplicaID, incarnation uint32) []byte {
 	b = crypto.AppendU16(b, Version)
 	b = crypto.AppendU64(b, epoch)
@@ -147,7 +165,10 @@ type Verifier struct {
 	first  Checkpoint // first is one of the votes for that state.
 }
 
+// verify checks that a message was signed by a voter of this epoch, in its current incarnation.
 func (v *Verifier) verify(tag crypto.Tag, from ReplicaID, epoch uint64, incarnation uint32, signed, sig []byte) error {
+	// A replica keeps its key when it loses its disk, so a valid signature is not enough. It is the epoch and the
+	// incarnation that void the messages that it has signed and then forgotten.
 	switch {
 	case epoch != v.Epoch:
 		return fmt.Errorf("the message belongs to epoch %d, but this replica is in epoch %d", epoch, v.Epoch)
@@ -159,6 +180,7 @@ func (v *Verifier) verify(tag crypto.Tag, from ReplicaID, epoch uint64, incarnat
 		return fmt.Errorf("replica %d has incarnation %d, but the epoch expects %d",
 			from, incarnation, v.Members[from].Incarnation)
 	}
+
 	check := v.Check
 	if check == nil {
 		check = crypto.Verify
@@ -171,8 +193,8 @@ func (v *Verifier) verify(tag crypto.Tag, from ReplicaID, epoch uint64, incarnat
 
 // Checkpoint verifies one vote.
 func (v *Verifier) Checkpoint(m *Checkpoint) error {
-	if err := v.verify(crypto.TagCheckpoint, m.Replica, m.Epoch, m.Incarnation,
-		m.AppendSigned(nil), m.Signature[:]); err != nil {
+	signed := m.AppendSigned(nil)
+	if err := v.verify(crypto.TagCheckpoint, m.Replica, m.Epoch, m.Incarnation, signed, m.Signature[:]); err != nil {
 		return fmt.Errorf("checkpoint %d: %w", m.N, err)
 	}
 	return nil
@@ -184,19 +206,25 @@ func (v *Verifier) Certificate(c *Certificate) error {
 	if len(c.Votes) == 0 {
 		return nil
 	}
+
+	// The state that this epoch began with was certified by the members of the previous one.
 	if v.before != nil && c.N() == v.first.N {
 		// The previous epoch's keys may have been retired by now, so they must not certify anything new.
 		if got := &c.Votes[0]; got.Digest != v.first.Digest || got.Boundary != v.first.Boundary {
 			return fmt.Errorf("certificate %d: it is not for the state that epoch %d began with", c.N(), v.Epoch)
 		}
+
 		before := *v.before
 		before.Check = v.Check
 		return before.Certificate(c)
 	}
+
 	if len(c.Votes) < v.Quorum || len(c.Votes) > len(v.Members) {
 		return fmt.Errorf("certificate %d has %d votes, but needs between %d and %d",
 			c.N(), len(c.Votes), v.Quorum, len(v.Members))
 	}
+
+	// The strict order ensures that no replica is counted twice towards the quorum.
 	first := &c.Votes[0]
 	for i := range c.Votes {
 		m := &c.Votes[i]
@@ -208,6 +236,7 @@ func (v *Verifier) Certificate(c *Certificate) error {
 			return fmt.Errorf("certificate %d: replicas %d and %d do not agree", c.N(), first.Replica, m.Replica)
 		}
 	}
+
 	// The signatures are checked last, because that is by far the most expensive step.
 	for i := range c.Votes {
 		if err := v.Checkpoint(&c.Votes[i]); err != nil {
@@ -219,14 +248,17 @@ func (v *Verifier) Certificate(c *Certificate) error {
 
 // ViewChange verifies the signature, the sets and the certificate.
 func (v *Verifier) ViewChange(m *ViewChange) error {
+	// A new view begins at the highest h of its view changes, so an unproven h would let a liar skip committed batches.
 	if m.Certificate.N() != m.H {
 		return fmt.Errorf("view change of replica %d: the certificate proves checkpoint %d, but the low watermark is %d",
 			m.Replica, m.Certificate.N(), m.H)
 	}
-	if err := v.verify(crypto.TagViewChange, m.Replica, m.Epoch, m.Incarnation,
-		m.AppendSigned(nil), m.Signature[:]); err != nil {
+
+	signed := m.AppendSigned(nil)
+	if err := v.verify(crypto.TagViewChange, m.Replica, m.Epoch, m.Incarnation, signed, m.Signature[:]); err != nil {
 		return fmt.Errorf("view change to %d: %w", m.NewView, err)
 	}
+
 	if err := m.CheckSets(v.Window, v.PerNumber); err != nil {
 		return err
 	}
@@ -235,10 +267,12 @@ func (v *Verifier) ViewChange(m *ViewChange) error {
 
 // NewView verifies the signature and the order of the references.
 func (v *Verifier) NewView(m *NewView) error {
-	if err := v.verify(crypto.TagNewView, m.Replica, m.Epoch, m.Incarnation,
-		m.AppendSigned(nil), m.Signature[:]); err != nil {
+	signed := m.AppendSigned(nil)
+	if err := v.verify(crypto.TagNewView, m.Replica, m.Epoch, m.Incarnation, signed, m.Signature[:]); err != nil {
 		return fmt.Errorf("new view %d: %w", m.View, err)
 	}
+
+	// The strict order keeps a faulty primary from making up a quorum by naming one replica several times.
 	for i := 1; i < len(m.ViewChanges); i++ {
 		if m.ViewChanges[i].Replica <= m.ViewChanges[i-1].Replica {
 			return fmt.Errorf("new view %d: the references are not in ascending order", m.View)

@@ -21,6 +21,7 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 	if _, ok := g.Rejoin(); ok {
 		return nil // The signature of a request to rejoin is verified when it is executed.
 	}
+
 	admin := false
 	switch name := request.NameOf(g.Client); {
 	case !signed && len(g.Signature) > crypto.SignatureSize:
@@ -28,7 +29,7 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 			g.Client, len(g.Signature))
 	case !signed && Reserved(string(g.Client)):
 		return fmt.Errorf("client id %q is reserved for signed requests, and clients have no keys in this cluster", g.Client)
-	case !signed:
+	case !signed: // The remaining cases concern clusters whose clients have keys.
 	case len(g.Signature) != request.GroupSignatureSize:
 		return fmt.Errorf("the group of client %q has a signature of %d bytes instead of %d: "+
 			"clients must sign their requests in this cluster",
@@ -38,6 +39,9 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 	case string(name) == request.AdminClient:
 		admin = true
 	}
+
+	// Only the form of an administrative request is checked here. Whether its signer has the right depends on the
+	// state, which a lagging replica lacks, so execution decides that.
 	var r request.Request
 	for cur := g.Cursor(); cur.Next(&r); {
 		switch {
