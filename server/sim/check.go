@@ -198,17 +198,21 @@ func (k *checker) afterIteration(h *host) {
 	if h.liar != nil {
 		return
 	}
-	s, view := &k.replicas[h.id], h.core.View()
+
+	s := &k.replicas[h.id]
+	view := h.core.View()
 	s.barred = s.mustNotVote
 	if view < s.currentView {
 		k.fail("I14", "replica %d went back from view %d to view %d", h.id, s.currentView, view)
 	}
+
 	k.iterations++
 	if view > s.currentView || k.iterations%32 == 0 {
 		if err := h.core.CheckInvariants(); err != nil {
 			k.fail("I15", "replica %d: %v", h.id, err)
 		}
 	}
+
 	s.currentView = max(s.currentView, view)
 	k.maxClock = max(k.maxClock, h.clock())
 }

@@ -46,10 +46,12 @@ func (k *checker) beganEpoch(h *host, m *message.EpochStart) {
 // rejoined counts a replica as correct again if it rejoined with the epoch that m begins. Whatever it forgot
 // concerned only sequence numbers up to the boundary.
 func (k *checker) rejoined(h *host, m *message.EpochStart) {
-	s, nonce := &k.replicas[h.id], m.Epoch.Incarnation(h.id).Nonce
+	s := &k.replicas[h.id]
+	nonce := m.Epoch.Incarnation(h.id).Nonce
 	if nonce == s.nonce || h.liar != nil || h.core.Info().Status == message.Learner {
 		return
 	}
+
 	s.nonce = nonce
 	k.w.cover.add("replicas rejoined")
 	k.faulty &^= 1 << h.id
@@ -59,6 +61,7 @@ func (k *checker) rejoined(h *host, m *message.EpochStart) {
 	s.barred = false
 	s.barredAtStart = false
 	s.mustNotVote = false
+
 	for n, votes := range k.votes { //maporder: each entry is updated independently
 		if n > s.boundary {
 			continue

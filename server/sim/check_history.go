@@ -46,9 +46,11 @@ func (l *liveness) historiesAreFull() bool {
 		var lacked archive.Ranges
 		for _, h := range l.followers() {
 			if s := h.engine.HistoryStatus(); s != nil {
-				held, lacked = append(held, s.Held[part]), lacked.Union(s.Wanted.Minus(s.Held[part]))
+				held = append(held, s.Held[part])
+				lacked = lacked.Union(s.Wanted.Minus(s.Held[part]))
 			}
 		}
+
 		if len(lacked.Intersect(archive.InAtLeast(copies, held))) > 0 {
 			return false
 		}

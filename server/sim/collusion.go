@@ -156,7 +156,8 @@ func (c *Collusion) ViewChangesFor(view uint64) []*message.ViewChange {
 func (c *Collusion) ViewChange(replica int, view uint64) *message.ViewChange {
 	m := &message.ViewChange{Replica: message.ReplicaID(replica), NewView: view}
 	if c.Certificate != nil {
-		m.H, m.Certificate = c.Certificate.N(), *c.Certificate
+		m.H = c.Certificate.N()
+		m.Certificate = *c.Certificate
 	}
 	c.Sign(m)
 	return m

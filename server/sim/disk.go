@@ -83,7 +83,9 @@ type contents struct {
 
 // open restores a replica as package replica does. Power may fail while it does so.
 func (d *disk) open() (c contents, err error) {
-	d.logWriter, d.failed = logWriter{}, false
+	d.logWriter = logWriter{}
+	d.failed = false
+
 	if d.db, err = state.Open(state.Options{FS: d.state.wrap(d), Dir: stateDir, Small: true}); err != nil {
 		return c, err
 	}
@@ -229,7 +231,9 @@ func (d *disk) restoreBackup() bool {
 	if b == nil {
 		return false
 	}
-	d.files, d.state.fs = b.files.Copy().Crash(crashfs.Power{}), b.state.fs.CrashClone(crashed)
+
+	d.files = b.files.Copy().Crash(crashfs.Power{})
+	d.state.fs = b.state.fs.CrashClone(crashed)
 	d.proofs = b.proofs
 	return true
 }

@@ -25,15 +25,18 @@ func drawResize(p *Plan) {
 // drawMembers draws how often the configuration changes, and whether a replica may be added.
 func drawMembers(p *Plan) {
 	defer drawBoard(p)
+
 	r := rand.New(rand.NewPCG(p.Seed, membersStream))
 	switch {
 	case p.Members.Resize != KeepSize:
-		p.Limits.Signed, p.Members.Changes = true, 2+r.IntN(maxChanges-1)
+		p.Limits.Signed = true
+		p.Members.Changes = 2 + r.IntN(maxChanges-1)
 	case !p.Limits.Signed || r.IntN(3) == 0:
 		return
 	default:
 		p.Members = MembersPlan{Changes: 1 + r.IntN(maxChanges), Spare: r.IntN(2) == 0}
 	}
+
 	if !p.Members.Spare {
 		return
 	}

@@ -74,7 +74,11 @@ func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
 	p.Fresh = false
 	p.Durable = false
 	p.StateBytes = 0
-	p.Interval, p.Window, p.Pipeline, p.Depth = 16, 64, 16, pick(r, 1, 2)
+
+	p.Interval = 16
+	p.Window = 64
+	p.Pipeline = 16
+	p.Depth = pick(r, 1, 2)
 	p.Limits = message.Limits{MaxBatch: 64, MaxBatchBytes: 8 << 10}
 	p.WindowBytes = 1 << 20
 	p.MaxPending = 20_000
@@ -83,6 +87,7 @@ func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
 	p.MaxTimeout = 400
 	p.SyncInterval = 100
 	p.RetryFirst = 10
+
 	timeout := int64(p.Timeout) * tick
 	delay := between(r, 20_000, 50_000)
 	p.Net = NetPlan{Delay: delay, Jitter: between(r, 0, delay/8), FIFO: true}
@@ -96,7 +101,8 @@ func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
 	client := ClientPlan{Mode: ModeStream, Window: 2, Group: 1, Requests: 1 << 20, Pause: tick / 2}
 	switch kind {
 	case LatePackets, LateProposals, LateRequests:
-		race.Amount, race.Ramp = between(r, 8*delay, timeout/3), pick(r, 0, 2*timeout)
+		race.Amount = between(r, 8*delay, timeout/3)
+		race.Ramp = pick(r, 0, 2*timeout)
 	case Stutter:
 		race.Amount = between(r, timeout/4, timeout*3/4)
 	case SlowDisks, SlowHosts:
@@ -111,6 +117,7 @@ func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
 			race.Lags[i] = between(r, 0, delay*3/4)
 		}
 	}
+
 	p.Race = race
 	p.Clients = []ClientPlan{client, client}
 	p.End = race.From + race.Ramp + 10*timeout

@@ -96,12 +96,15 @@ func (h *host) call(g request.GroupView, posted bool) {
 	if h.down {
 		return
 	}
-	client, number := string(g.Client), g.FirstNumber()
+
+	client := string(g.Client)
+	number := g.FirstNumber()
 	if !posted && h.caller(client, g.Session, number) == nil {
 		c := &caller{client: client, session: g.Session, number: number, delay: h.w.plan.Retry}
 		h.callers = append(h.callers, c)
 		h.later(c.delay, func() { h.retryCall(c, g) })
 	}
+
 	h.submit(g, consensus.Source{Alone: true, JSON: true})
 }
 

@@ -61,7 +61,8 @@ func sendToSome(l *Liar) {
 
 // sendConflict sends each replica a different request with the same number, in one session or in several.
 func sendConflict(l *Liar) {
-	first, step := l.number+1, l.Rand.IntN(2) // step is the difference between consecutive sessions
+	first := l.number + 1
+	step := l.Rand.IntN(2) // step is the difference between consecutive sessions
 	for to := range l.N {
 		l.Submit(to, l.puppetGroup(first, 1+l.Rand.IntN(2), uint64(1+step*to)), l.source())
 	}
@@ -141,15 +142,19 @@ func (f *falseReplies) Answer(l *Liar, a *Answer) []*Answer {
 	if a.Refused != consensus.OK || len(a.Results) == 0 {
 		return []*Answer{a}
 	}
+
 	x := *a
 	x.Results = nil
 	for i := range a.Results {
 		x.Results = append(x.Results, l.falseResult(&a.Results[i]))
 	}
+
 	what := "results without their digest"
 	switch a.Results[0].Number / 8 % 6 {
 	case 1:
-		x.Results, x.Digest, what = a.Results, l.invented(a.N), "digest without its results"
+		x.Results = a.Results
+		x.Digest = l.invented(a.N)
+		what = "digest without its results"
 	case 2:
 		x.Results = a.Results
 		x.N = a.N + 1<<20
@@ -166,6 +171,7 @@ func (f *falseReplies) Answer(l *Liar, a *Answer) []*Answer {
 		x.Digest = blockDigest(a.Session, x.Results)
 		what = "false block"
 	}
+
 	l.countLie("B33 " + what)
 	return []*Answer{&x}
 }
@@ -181,9 +187,13 @@ func (l *Liar) falseResult(r *request.Result) request.Result {
 	case 2:
 		x.N++
 	case 3: // Pretend that the result is no longer stored.
-		x.Tombstone, x.Value, x.Digest, x.Size = true, nil, l.invented(r.Number), 1<<40
+		x.Tombstone = true
+		x.Value = nil
+		x.Digest = l.invented(r.Number)
+		x.Size = 1 << 40
 	default:
-		x.Tombstone, x.Value = false, fmt.Appendf(nil, "false %d", r.Number)
+		x.Tombstone = false
+		x.Value = fmt.Appendf(nil, "false %d", r.Number)
 	}
 	return x
 }
@@ -207,6 +217,7 @@ func (f *falseReplies) Tick(l *Liar) {
 		return
 	}
 	l.pause(1, l.timeout()/4)
+
 	g := &l.Groups[last]
 	name := string(g.Client)
 	var results []request.Result
@@ -214,11 +225,13 @@ func (f *falseReplies) Tick(l *Liar) {
 		x := request.Result{N: 1 + r.Number%64, Number: r.Number, Status: request.StatusOK}
 		results = append(results, l.falseResult(&x))
 	}
+
 	l.countLie("B33 answer before execution")
 	a := Answer{Client: name, Session: g.Session, View: l.view(), Results: results}
 	if c := l.w.clientByName[name]; c != nil {
 		block := a
-		block.N, block.Digest = results[0].N, blockDigest(g.Session, results)
+		block.N = results[0].N
+		block.Digest = blockDigest(g.Session, results)
 		l.h.transmitAnswer(c, &block)
 		for _, posted := range []bool{false, true} {
 			single := a
@@ -227,6 +240,7 @@ func (f *falseReplies) Tick(l *Liar) {
 			l.h.transmitAnswer(c, &single)
 		}
 	}
+
 	l.Broadcast(&message.Reply{
 		View: a.View, Client: name, Session: a.Session, Result: results[0], Replica: message.ReplicaID(l.Index),
 	})

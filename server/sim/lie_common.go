@@ -95,7 +95,8 @@ func (r *resigning) Tick(l *Liar) {
 		r.at = 0
 		r.leaving = false
 	case r.at == 0:
-		r.at, r.receivers = l.w.now+between(l.Rand, l.timeout()/4, 2*l.timeout()), l.Rand.Uint64()
+		r.at = l.w.now + between(l.Rand, l.timeout()/4, 2*l.timeout())
+		r.receivers = l.Rand.Uint64()
 	case l.w.now >= r.at+l.timeout(): // There has been nothing to propose.
 		r.resign(l)
 	}

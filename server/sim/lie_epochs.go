@@ -50,9 +50,11 @@ func (p *replaying) remember(l *Liar, m message.Message) {
 	switch m.(type) {
 	case *message.ViewChange, *message.NewView, *message.Checkpoint, *message.Prepare, *message.Commit:
 		if len(p.old) < maxReplayed {
-			p.old, p.epochs = append(p.old, m), append(p.epochs, l.h.core.Epoch())
+			p.old = append(p.old, m)
+			p.epochs = append(p.epochs, l.h.core.Epoch())
 		} else if i := l.Rand.IntN(4 * maxReplayed); i < maxReplayed {
-			p.old[i], p.epochs[i] = m, l.h.core.Epoch()
+			p.old[i] = m
+			p.epochs[i] = l.h.core.Epoch()
 		}
 	}
 }

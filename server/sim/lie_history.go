@@ -49,6 +49,7 @@ func (l *Liar) falsePage(page []byte) []byte {
 		archive.ReadStep(&in)
 	}
 	out := bytes.Clone(page[:len(page)-in.Len()])
+
 	for r, err := archive.ReadRecord(&in, clusterID); err == nil; r, err = archive.ReadRecord(&in, clusterID) {
 		switch k := l.Rand.IntN(6); {
 		case k == 0:
@@ -58,7 +59,8 @@ func (l *Liar) falsePage(page []byte) []byte {
 		case k == 2 && len(r.Results) > 0:
 			r.Results[len(r.Results)-1]++
 		case k == 3 && !r.Null:
-			r.Events, r.Parts = []byte("\x05topic\x07planted"), r.Parts.With(archive.Events)
+			r.Events = []byte("\x05topic\x07planted")
+			r.Parts = r.Parts.With(archive.Events)
 		case k == 4 && !r.Null:
 			r.Header.WallUS++
 		default:

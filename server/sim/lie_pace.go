@@ -68,17 +68,24 @@ type falsePace struct{ Honest }
 
 func (falsePace) Send(l *Liar, to int, m message.Message) []Outgoing {
 	wild := func(x uint64) uint64 { return pick(l.Rand, x, x, 0, 1, x+1, math.MaxUint64, l.Rand.Uint64()) }
+
 	switch x := m.(type) {
 	case *message.Pace:
 		lie := *x
-		lie.View, lie.Reach, lie.Proposed, lie.Slow = wild(x.View), wild(x.Reach), wild(x.Proposed), l.Rand.IntN(2) == 0
-		lie.Ask, lie.Echo, lie.Trial = wild(x.Ask), wild(x.Echo), pick[uint32](l.Rand, x.Trial, 1, message.MaxPadding)
+		lie.View = wild(x.View)
+		lie.Reach = wild(x.Reach)
+		lie.Proposed = wild(x.Proposed)
+		lie.Slow = l.Rand.IntN(2) == 0
+		lie.Ask = wild(x.Ask)
+		lie.Echo = wild(x.Echo)
+		lie.Trial = pick[uint32](l.Rand, x.Trial, 1, message.MaxPadding)
 		lie.Sending = uint32(wild(0))
 		l.countLie("B50 false probe")
 		m = &lie
 	case *message.Status:
 		lie := *x
-		lie.Stamp, lie.Echo = wild(x.Stamp), wild(x.Echo)
+		lie.Stamp = wild(x.Stamp)
+		lie.Echo = wild(x.Echo)
 		lie.WallUS = int64(lie.Stamp)
 		m = &lie
 	}

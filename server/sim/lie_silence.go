@@ -95,10 +95,12 @@ func (s *slowProposals) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if !ok {
 		return []Outgoing{{to, m}}
 	}
+
 	at := proposalOf(pp)
 	due := cached(&s.due, at, func() int64 {
 		if s.interval == 0 || s.view != pp.View {
-			s.view, s.interval = pp.View, l.timeout()*between(l.Rand, 40, 98)/100
+			s.view = pp.View
+			s.interval = l.timeout() * between(l.Rand, 40, 98) / 100
 		}
 		l.countLie("B12 proposal held back")
 		s.last = max(l.w.now, s.last) + s.interval
@@ -107,6 +109,7 @@ func (s *slowProposals) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if l.w.now >= due {
 		return []Outgoing{{to, m}}
 	}
+
 	if s.held.add(delayed{proposal: at, to: to}) {
 		l.w.at(due, func() { l.Send(to, m) })
 	}

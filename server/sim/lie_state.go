@@ -20,14 +20,21 @@ func (f *falseState) Send(l *Liar, to int, m message.Message) []Outgoing {
 	var kind, n uint64
 	switch m := m.(type) {
 	case *message.Manifest:
-		kind, n, x = 0, m.State.N, l.falseManifest(m)
+		kind = 0
+		n = m.State.N
+		x = l.falseManifest(m)
 	case *message.Nodes:
-		kind, n, x = 1, m.N, l.falseNodes(m)
+		kind = 1
+		n = m.N
+		x = l.falseNodes(m)
 	case *message.Piece:
-		kind, n, x = 2, m.N, l.falsePiece(m)
+		kind = 2
+		n = m.N
+		x = l.falsePiece(m)
 	default:
 		return []Outgoing{{to, m}}
 	}
+
 	if (n/l.Plan.Interval+l.Plan.Seed)%3 == kind {
 		switch k := l.Rand.IntN(6); {
 		case k == 1:

@@ -26,6 +26,7 @@ func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if !ok || l.Plan.lies(to) {
 		return []Outgoing{{to, m}}
 	}
+
 	x := *s
 	far := l.Rand.Uint64() >> l.Rand.IntN(60)
 	what := "status that lacks everything"
@@ -34,7 +35,9 @@ func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 		x = message.Status{Status: s.Status, WantStatus: true}
 	case 1: // Stay in the current view, so that votes and proposals are resent.
 		x = message.Status{View: s.View, VCView: s.VCView, Status: message.Normal, WantStatus: true, Probe: true}
-		x.H, x.LastExecuted, x.LastCommitted = s.H, s.H, s.H
+		x.H = s.H
+		x.LastExecuted = s.H
+		x.LastCommitted = s.H
 	case 2:
 		x.View = s.View + far
 		x.VCView = s.VCView + far
@@ -46,7 +49,9 @@ func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 		what = "status of far numbers"
 	default:
 		x.Status = message.ReplicaStatus(l.Rand.IntN(7))
-		x.H, x.LastExecuted, x.LastCommitted = far, ^far, ^uint64(0)-uint64(l.Rand.IntN(2))
+		x.H = far
+		x.LastExecuted = ^far
+		x.LastCommitted = ^uint64(0) - uint64(l.Rand.IntN(2))
 		x.HasBody = far
 		x.Prepared = ^far
 		x.Committed = far << 1
@@ -56,6 +61,7 @@ func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 		x.HighestViewChange = ^uint64(0)
 		what = "random status"
 	}
+
 	l.countLie("B36 " + what)
 	x.SeenYou = l.Rand.IntN(2) == 0 // This delays replicas that ask whether they are new.
 	return []Outgoing{{to, &x}}

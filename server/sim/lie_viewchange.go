@@ -117,13 +117,16 @@ func sorted(set []message.PQ) []message.PQ {
 // inventP claims to have prepared batches in the previous view (B21). These are invented batches, null
 // batches, or batches that were proposed to other replicas.
 func inventP(l *Liar, m *message.ViewChange) {
-	everywhere, kind := l.Rand.IntN(2) == 0, l.Rand.IntN(4)
+	everywhere := l.Rand.IntN(2) == 0
+	kind := l.Rand.IntN(4)
+
 	var p []message.PQ
 	for n := m.H + 1; n <= m.H+l.Plan.Window; n++ {
 		known := l.digestsAt(n)
 		if !everywhere && len(known) == 0 {
 			continue
 		}
+
 		d := l.invented(n)
 		switch {
 		case kind == 0:
@@ -136,6 +139,7 @@ func inventP(l *Liar, m *message.ViewChange) {
 	if len(p) > 0 {
 		m.P = p
 	}
+
 	// Drop some entries, because Q has a limit for each sequence number.
 	m.Q = slices.DeleteFunc(m.Q, func(message.PQ) bool { return l.Rand.IntN(2) == 0 })
 	m.Q = sorted(append(m.Q, m.P...))

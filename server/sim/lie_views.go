@@ -100,19 +100,23 @@ func (t *translator) toCore(l *Liar, m *message.NewView) *message.NewView {
 	if i < 0 || genuine == nil || l.own(m) {
 		return m
 	}
+
 	digest := genuine.Digest(clusterID)
 	set := l.named(m)
 	if set == nil || m.ViewChanges[i].Digest == digest {
 		return m
 	}
+
 	set[i] = genuine
 	d := decide(l.Plan, set)
 	if !d.ok {
 		return m
 	}
+
 	x := *m // The copy need not be signed again, because the core does not verify signatures.
 	x.ViewChanges = slices.Clone(m.ViewChanges)
-	x.ViewChanges[i].Digest, x.DecisionDigest = digest, d.digest()
+	x.ViewChanges[i].Digest = digest
+	x.DecisionDigest = d.digest()
 	cached(&t.theirs, &x, func() *message.NewView { return m })
 	return &x
 }

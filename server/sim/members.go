@@ -73,6 +73,7 @@ func (w *world) settle(b []byte) (message.Params, error) {
 	if len(s) < 2 || s.replicas() > w.plan.slots() || s.interval() == 0 {
 		return message.Params{}, errors.New("invalid settings")
 	}
+
 	p := w.plan
 	params := w.params()
 	params.N = s.replicas()
@@ -85,7 +86,9 @@ func (w *world) settle(b []byte) (message.Params, error) {
 		}
 		params.Keys = append(params.Keys, key)
 	}
-	params.Interval, params.Window = s.interval(), s.interval()*(p.Window/p.Interval)
+
+	params.Interval = s.interval()
+	params.Window = s.interval() * (p.Window / p.Interval)
 	if !bytes.Equal(b, p.firstSettings()) {
 		params.ConfigDigest = clusterID.ValueDigest(b)
 		if p.raisesRules {
@@ -254,14 +257,19 @@ func (h *host) enterMembers(m *message.EpochStart) {
 	if m.Epoch.Settings == nil {
 		return
 	}
+
 	s := settings(m.Epoch.Settings)
 	h.adoptKey(m)
 	if m.Before == nil || !bytes.Equal(m.Before.Settings, s) {
 		h.askedAll = 0
 	}
-	if before, now := h.w.tolerated(m.Number()-1), h.w.tolerated(m.Number()); before != now {
+
+	before := h.w.tolerated(m.Number() - 1)
+	now := h.w.tolerated(m.Number())
+	if before != now {
 		h.w.cover.add(fmt.Sprintf("epochs entered with f from %d to %d", before, now))
 	}
+
 	if h.stopIfRemoved(m) {
 		return
 	}

@@ -37,11 +37,14 @@ func (t *network) send(from int, to *host, m message.Message) {
 	if (t.drop != nil && t.drop(from, to.id, m)) || t.w.liars.ambush.drops(from, to.id, m) {
 		return
 	}
-	boot, epoch := to.boot, t.w.hosts[from].core.EpochStart()
+
+	boot := to.boot
+	epoch := t.w.hosts[from].core.EpochStart()
 	bytes, bulk := sizeOf(m)
 	if _, ok := m.(*message.PrePrepare); ok {
 		bulk = t.routeProposal(t.link(from, to.id), bulk)
 	}
+
 	t.carry(from, to.id, bytes, bulk, func() {
 		if !to.down && (boot == 0 || boot == to.boot) {
 			t.w.deliver(from, to, epoch, m)

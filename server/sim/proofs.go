@@ -125,16 +125,21 @@ func (h *host) callPeers() {
 func (h *host) callProofs(peer *host, after uint64, deliver epochproof.Chain, done func(theirs uint64)) {
 	w := h.w
 	boot := h.boot
-	number, key, epoch := h.key, h.publicKey(), h.claimedEpoch()
+	number := h.key
+	key := h.publicKey()
+	epoch := h.claimedEpoch()
+
 	w.net.transmit(h.id, peer.id, func() {
 		if !peer.servesProofs() {
 			return
 		}
+
 		peer.hear(key, epoch, deliver)
 		var proofs epochproof.Chain
 		if peer.knowsKey(h.id, number) && !peer.withholdsProofs() {
 			proofs = peer.follower.Chain.After(after)
 		}
+
 		theirKey := peer.publicKey()
 		theirs := peer.claimedEpoch()
 		w.net.transmit(peer.id, h.id, func() {

@@ -137,7 +137,8 @@ func (r *pinnedRead) answerFalsely(h *host, q *driver.Read, answer func(epoch, n
 // settle accepts a result if the answers for an epoch are sufficient. Otherwise it asks all replicas about the batch
 // that those answers point to.
 func (r *pinnedRead) settle(epoch uint64) {
-	count, voters := r.epochs[epoch], quorum.NewVoters(r.w.members(epoch)...)
+	count := r.epochs[epoch]
+	voters := quorum.NewVoters(r.w.members(epoch)...)
 	if n, value, ok := count.Latest(voters); ok {
 		r.done = true
 		r.w.check.pinnedRead(r.key, value, n, r.after)
@@ -149,10 +150,12 @@ func (r *pinnedRead) settle(epoch uint64) {
 		}
 		return
 	}
+
 	n, known := count.Batch(voters)
 	if !known || (count.pinned && n >= count.at) {
 		return
 	}
+
 	count.pinned = true
 	count.at = n
 	for _, h := range r.w.hosts {

@@ -80,6 +80,7 @@ func newWorld(p *Plan, o *Options) *world {
 	w.check = newChecker(w, o.Ignore)
 	w.net = newNetwork(w)
 	w.liars = &Collusion{w: w, versions: map[crypto.Digest]*message.ViewChange{}}
+
 	for i := range p.slots() {
 		w.hosts = append(w.hosts, newHost(w, i))
 	}
@@ -91,12 +92,15 @@ func newWorld(p *Plan, o *Options) *world {
 			h.disk = newDisk(h)
 		}
 	}
+
 	for i := range p.Clients {
 		c := newClient(w, i)
 		w.clients = append(w.clients, c)
 		w.clientByName[c.name] = c
 	}
-	w.live, w.strain.w = newLiveness(w), w
+
+	w.live = newLiveness(w)
+	w.strain.w = w
 	return w
 }
 
@@ -129,16 +133,20 @@ func (w *world) chance(p float64) bool { return p > 0 && w.rnd.Float64() < p }
 // run processes events until the liveness check ends the run, or too many invariants have been violated.
 func (w *world) run() {
 	defer w.close()
+
 	for _, h := range w.hosts {
 		switch {
 		case h.id >= w.plan.N:
-			h.down, h.gone = true, true // The spare replica may join later.
+			// The spare replica may join later.
+			h.down = true
+			h.gone = true
 		case w.plan.startsLate(h.id):
 			h.down = true
 		default:
 			h.start(w.plan.Fresh)
 		}
 	}
+
 	for _, c := range w.clients {
 		c.start()
 	}
@@ -146,16 +154,19 @@ func (w *world) run() {
 		(&authority{w: w, number: 1}).start()
 	}
 	w.startReaders()
+
 	w.scheduleFaults()
 	w.startRace()
 	w.strain.start()
 	w.exchangeProofs()
 	w.at(livenessInterval, w.live.check)
+
 	for !w.done && len(w.queue) > 0 {
 		e := heap.Pop(&w.queue).(*event)
 		w.now = e.at
 		e.run()
 	}
+
 	if !w.done {
 		w.check.fail("L1", "the simulation ran out of events")
 	}
