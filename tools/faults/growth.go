@@ -76,11 +76,13 @@ func (c *trial) waitForRequests(ctx context.Context, n uint64) error {
 			if err := c.Procs[i].Check(); err != nil {
 				return "", err
 			}
-			least, busy = min(least, s.Requests), errors.Join(busy, s.err)
+			least = min(least, s.Requests)
+			busy = errors.Join(busy, s.err)
 		}
 		if least == n {
 			return "", nil
 		}
+
 		missing := fmt.Sprintf("%d of %d requests were executed (%v)", least, n, busy)
 		if !c.bench.Running() {
 			return "", errors.New("the load has ended: " + missing)

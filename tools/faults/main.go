@@ -77,10 +77,14 @@ func main() {
 	fs := flag.NewFlagSet("faults", flag.ExitOnError)
 	o.define(fs)
 	chosen, err := cluster.Parse(fs, os.Args[1:], faults, describe)
+	if err == nil {
+		err = o.check()
+	}
 	if chosen == nil {
 		chosen = slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return f.long })
 	}
-	cluster.Main("faults", cmp.Or(err, o.check()), func(ctx context.Context, scratch string) error {
+
+	cluster.Main("faults", err, func(ctx context.Context, scratch string) error {
 		return runAll(ctx, &o, chosen, scratch)
 	})
 }
@@ -118,14 +122,19 @@ func runAll(ctx context.Context, o *options, chosen []fault, scratch string) (er
 	if o.dir, err = filepath.Abs(cmp.Or(o.dir, scratch)); err != nil {
 		return err
 	}
+
 	names := []string{"pbftd", "pbft", "loader"}
 	if slices.ContainsFunc(chosen, func(f fault) bool { return f.lie != "" }) {
 		names = append(names, "liar")
 	}
 	o.programs, err = cluster.Source{Prebuilt: o.bin}.Programs(ctx, scratch, names...)
-	if err := cmp.Or(err, os.MkdirAll(o.dir, 0o755)); err != nil {
+	if err != nil {
 		return err
 	}
+	if err := os.MkdirAll(o.dir, 0o755); err != nil {
+		return err
+	}
+
 	var failed []string
 	for _, f := range chosen {
 		if ctx.Err() == nil && !runCase(ctx, o, &f) {

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +22,10 @@ func keyFile(i int) string { return fmt.Sprintf("replica-%d.pem", i) }
 
 func add(ctx context.Context, c *trial, i int) error {
 	key, err := c.NewKey(ctx, "pbftd", keyFile(i))
-	return cmp.Or(err, c.member(ctx, "add %s %s", c.Endpoint(i), key))
+	if err != nil {
+		return err
+	}
+	return c.member(ctx, "add %s %s", c.Endpoint(i), key)
 }
 
 func remove(ctx context.Context, c *trial, i int) error {
@@ -36,9 +38,13 @@ func remove(ctx context.Context, c *trial, i int) error {
 func replace(ctx context.Context, c *trial, i int) error {
 	host := len(c.Procs)
 	key, err := c.NewKey(ctx, "pbftd", "new.pem")
-	if err := cmp.Or(err, c.member(ctx, "replace %d %s %s", i, c.Endpoint(host), key)); err != nil {
+	if err != nil {
 		return err
 	}
+	if err := c.member(ctx, "replace %d %s %s", i, c.Endpoint(host), key); err != nil {
+		return err
+	}
+
 	_ = c.Procs[i].Wait(ctx, catchUpTimeout) // A replaced replica stops by itself, with an error.
 	if err := errors.Join(os.Rename(c.Path("new.pem"), c.Path(keyFile(i))), os.RemoveAll(c.Data(i))); err != nil {
 		return err
@@ -47,8 +53,14 @@ func replace(ctx context.Context, c *trial, i int) error {
 }
 
 func rotate(ctx context.Context, c *trial, i int) error {
-	_, err := c.NewKey(ctx, "pbftd", keyFile(i)+".next")
-	return cmp.Or(err, c.member(ctx, "key %d", i), os.Rename(c.Path(keyFile(i)+".next"), c.Path(keyFile(i))))
+	next := keyFile(i) + ".next"
+	if _, err := c.NewKey(ctx, "pbftd", next); err != nil {
+		return err
+	}
+	if err := c.member(ctx, "key %d", i); err != nil {
+		return err
+	}
+	return os.Rename(c.Path(next), c.Path(keyFile(i)))
 }
 
 func setLimits(ctx context.Context, c *trial, _ int) error {

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
@@ -63,18 +62,26 @@ func (c *trial) newProbe(first int) (*probe, error) {
 		if err != nil {
 			return nil, err
 		}
-		to.From, to.KeyFile = cluster.Clients, file
+		to.From = cluster.Clients
+		to.KeyFile = file
 		p.replicas = append(p.replicas, to)
 	}
 	if c.NoKeys {
 		return p, nil
 	}
-	own, err1 := tls.LoadX509KeyPair(file, file)
-	f, err2 := cluster.ReadConfig(c.Path("pbft.yaml"))
-	id, err3 := hex.DecodeString(fmt.Sprint(f["cluster_id"]))
+
+	own, err := tls.LoadX509KeyPair(file, file)
+	if err != nil {
+		return nil, err
+	}
 	p.key, _ = own.PrivateKey.(ed25519.PrivateKey)
-	p.clusterID = id
-	return p, cmp.Or(err1, err2, err3)
+
+	f, err := cluster.ReadConfig(c.Path("pbft.yaml"))
+	if err != nil {
+		return nil, err
+	}
+	p.clusterID, err = hex.DecodeString(fmt.Sprint(f["cluster_id"]))
+	return p, err
 }
 
 // sign returns the signature of a request without a session, as docs/signing.md defines it for other languages.
@@ -115,10 +122,15 @@ func (p *probe) client(ctx, running context.Context, index int) {
 		if p.paused.Load() {
 			continue
 		}
+
 		op := operation{Client: probeClient(p.name, index), Number: number, Call: time.Now().UnixNano()}
 		op.Op = fmt.Sprintf("probe %d of %d", number, index)
 		err := p.submit(ctx, &replica, op)
-		op.Return, op.Known, op.Failed, op.Error = time.Now().UnixNano(), err == nil, err != nil, fmt.Sprint(err)
+		op.Return = time.Now().UnixNano()
+		op.Known = err == nil
+		op.Failed = err != nil
+		op.Error = fmt.Sprint(err)
+
 		p.mu.Lock()
 		p.ops = append(p.ops, op)
 		p.mu.Unlock()

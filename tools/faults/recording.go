@@ -72,15 +72,19 @@ func (r *recording) runClient(index int, id string) {
 		// Each value is written only once, so a value identifies the operation that wrote it.
 		fresh := fmt.Sprintf("%d.%d.%d", index, r.seed%1_000_000, len(r.records[index]))
 		op := operation{Connection: index, Client: id, Op: draw(random, key, seen[key], fresh), Timeout: answerTimeout}
-		op.Read, op.Try = strings.HasPrefix(op.Op, "get") && random.IntN(2) == 0, true
+		op.Read = strings.HasPrefix(op.Op, "get") && random.IntN(2) == 0
+		op.Try = true
 		if giveUp {
 			op.Timeout = 1 + time.Duration(random.ExpFloat64()*float64(5*time.Millisecond))
 		}
+
 		op, err := r.loader.Do(op)
 		if err != nil {
 			return // result reports why the loader has ended.
 		}
-		if op.Failed = op.Failed || (!op.Known && !giveUp); op.Failed {
+
+		op.Failed = op.Failed || (!op.Known && !giveUp)
+		if op.Failed {
 			r.left.Store(0)
 		} else if op.Known && !op.Gone {
 			seen[key] = valueAfter(op)

@@ -34,23 +34,41 @@ func testRefill(ctx context.Context, c *trial) error {
 	}
 	c.bench.Kill()
 	size := float64(c.status(ctx, 0).Requests * refillValue)
+
 	if err := c.startBench(refillLimit, 0, fmt.Sprintf(load, 16, 16)); err != nil {
 		return err
 	}
 	defer c.bench.Kill()
 	calm := func() error { return cluster.Sleep(ctx, refillCalm) }
 	before, err := c.rateDuring(ctx, calm)
-	if err := cmp.Or(err, kill(ctx, c, victim), removeData(ctx, c, victim), restart(ctx, c, victim)); err != nil {
+	if err != nil {
 		return err
 	}
+
+	for _, step := range []action{kill, removeData, restart} {
+		if err := step(ctx, c, victim); err != nil {
+			return err
+		}
+	}
+
 	began := time.Now()
-	during, err1 := c.rateDuring(ctx, func() error { return c.waitForHistory(ctx) })
-	took, own, other := time.Since(began), c.status(ctx, victim).PeakMemory, c.status(ctx, victim+1).PeakMemory
-	after, err2 := c.rateDuring(ctx, calm)
-	fetched, err3 := c.Metric(ctx, victim, "pbft_history_fetched_bytes_total")
-	if err := cmp.Or(err1, err2, err3); err != nil {
+	during, err := c.rateDuring(ctx, func() error { return c.waitForHistory(ctx) })
+	if err != nil {
 		return err
 	}
+	took := time.Since(began)
+	own := c.status(ctx, victim).PeakMemory
+	other := c.status(ctx, victim+1).PeakMemory
+
+	after, err := c.rateDuring(ctx, calm)
+	if err != nil {
+		return err
+	}
+	fetched, err := c.Metric(ctx, victim, "pbft_history_fetched_bytes_total")
+	if err != nil {
+		return err
+	}
+
 	r := c.result
 	share := 2 * during / (before + after)
 	r.note = fmt.Sprintf("%.0f MiB in %.0f s, transfer %.2f, throughput %.2f (%.0f, %.0f and %.0f/s), "+

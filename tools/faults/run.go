@@ -78,6 +78,7 @@ func (c *trial) test(ctx context.Context) error {
 	length := c.o.duration * time.Duration(max(c.f.durationFactor, 1))
 	ctx, cancel := context.WithTimeout(ctx, max(length+caseTimeout, c.f.limit))
 	defer cancel()
+
 	if err := c.Start(ctx); err != nil {
 		return err
 	}
@@ -92,19 +93,26 @@ func (c *trial) test(ctx context.Context) error {
 	if c.f.ownLoad != nil {
 		return c.f.ownLoad(ctx, c)
 	}
+
 	p, err := c.newProbe(0)
-	if err := cmp.Or(err, c.startBench(length, cmp.Or(c.f.rate, c.o.rate), c.f.load)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := c.startBench(length, cmp.Or(c.f.rate, c.o.rate), c.f.load); err != nil {
 		return err
 	}
 	p.start(ctx)
+
 	if err = cluster.Sleep(ctx, c.o.duration/5); err == nil {
 		err = c.inject(ctx)
 	}
 	r := c.result
 	r.check(err)
+
 	requests, slowest := c.finishBench(ctx, length)
 	end := time.Now()
 	p.end()
+
 	r.pause = max(r.pause, p.pause(end))
 	r.slowest = append(r.slowest, slowest)
 	r.limit("nothing was acknowledged for", p.pause(end), maxPause)

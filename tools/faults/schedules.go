@@ -60,11 +60,13 @@ func settle(ctx context.Context, _ *trial, _ int) error { return cluster.Sleep(c
 // testRollingRestarts restarts all replicas one after the other, as an operator does, and then goes on to testChanges.
 func testRollingRestarts(ctx context.Context, c *trial) error {
 	ops, times, err := c.record(ctx, workload{seed: c.o.seed, keys: 32, think: 10 * time.Millisecond},
-		stage{replicas: []int{0}, steps: []action{settle}}, stage{replicas: everyReplica, steps: []action{terminate, restart, settle}})
+		stage{replicas: []int{0}, steps: []action{settle}},
+		stage{replicas: everyReplica, steps: []action{terminate, restart, settle}})
 	if err != nil {
 		return err
 	}
-	r, l := c.result, newLedger()
+
+	r := c.result
 	var pauses []int64
 	for i := range c.Procs {
 		pause := longestGap(answers(ops), times[i+1], times[i+2])
@@ -73,6 +75,8 @@ func testRollingRestarts(ctx context.Context, c *trial) error {
 	}
 	r.note = fmt.Sprintf("seed %d, pauses %v ms, %d operations, longest wait of a client %d ms, back after %.1f s",
 		c.o.seed, pauses, len(ops), longestWait(ops).Milliseconds(), r.caughtUp.Seconds())
+
+	l := newLedger()
 	c.checkRecording(ctx, l, ops)
 	return testChanges(ctx, c, l.values)
 }
@@ -81,16 +85,14 @@ func testRollingRestarts(ctx context.Context, c *trial) error {
 // replica's key, and changes limits. before holds the values of the keys at the start.
 func testChanges(ctx context.Context, c *trial, before map[string]value) error {
 	ops, _, err := c.record(ctx, workload{seed: c.o.seed + 1, keys: 200, think: 2 * time.Millisecond},
-		stage{
-			replicas: []int{4, 5, 6},
-			steps:    []action{add, start, awaitVote},
-		}, stage{
-			replicas: []int{1, 5, 0},
-			steps:    []action{remove},
-		},
-		stage{replicas: []int{3}, steps: []action{replace, awaitVote}}, stage{replicas: []int{2, 3, 4, 6}, steps: []action{rotate}},
+		stage{replicas: []int{4, 5, 6}, steps: []action{add, start, awaitVote}},
+		stage{replicas: []int{1, 5, 0}, steps: []action{remove}},
+		stage{replicas: []int{3}, steps: []action{replace, awaitVote}},
+		stage{replicas: []int{2, 3, 4, 6}, steps: []action{rotate}},
 		stage{replicas: []int{2}, steps: []action{setLimits}})
-	r, wait := c.result, longestWait(ops)
+
+	r := c.result
+	wait := longestWait(ops)
 	r.limit("during a change, a client waited for", wait, changePause)
 	r.failures = slices.Concat(r.failures, failures(ops), checkLinear(before, ops))
 	r.note += fmt.Sprintf("; changes: %d operations, longest wait of a client %d ms", len(ops), wait.Milliseconds())

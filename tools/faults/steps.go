@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -92,7 +91,14 @@ func kill(_ context.Context, c *trial, i int) error {
 // terminate stops a replica gracefully.
 func terminate(ctx context.Context, c *trial, i int) error {
 	c.stopped[i] = true
-	return cmp.Or(c.Procs[i].Check(), c.Procs[i].Signal(syscall.SIGTERM), c.Procs[i].Wait(ctx, stopTimeout))
+	if err := c.Procs[i].Check(); err != nil {
+		return err
+	}
+
+	if err := c.Procs[i].Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	return c.Procs[i].Wait(ctx, stopTimeout)
 }
 
 // restart starts a replica again with its data directory, and waits until it has caught up.

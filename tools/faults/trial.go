@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -108,6 +107,9 @@ func (c *trial) startBench(length time.Duration, rate float64, flags string) (er
 // answered requests and the duration of the slowest one.
 func (c *trial) finishBench(ctx context.Context, length time.Duration) (requests uint64, slowest time.Duration) {
 	report, err := c.bench.Report(ctx, length+benchTimeout)
-	c.result.check(cmp.Or(err, report.Failure()))
+	if err == nil {
+		err = report.Failure()
+	}
+	c.result.check(err)
 	return report.Requests, time.Duration(report.Latency.Max) * time.Microsecond
 }

@@ -219,7 +219,10 @@ func (r *run) checkFile(path string, m *model, tunnels bool, moved ...int) error
 // list saves the output of "pbft member list --file" after a step, and checks it.
 func (r *run) list(ctx context.Context, s *step, with int, path string) error {
 	out, err := r.insist(ctx, r.pbft(s.after, r.file(with), "member", "list", "--file")...)
-	if err := cmp.Or(err, os.WriteFile(path, []byte(out), 0o644)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(path, []byte(out), 0o644); err != nil {
 		return err
 	}
 	return r.checkFile(path, s.after, false)

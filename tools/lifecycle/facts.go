@@ -64,14 +64,17 @@ func (n *names) adminKeys(m *model) (keys []string) {
 func (n *names) facts(m *model) facts {
 	want := facts{}
 	maps.Copy(want, n.defaults)
-	want["replicas"], want["state_machine"] = strconv.Itoa(len(m.members)), m.machine
-	want["rules_version"], want["app_version"] = strconv.Itoa(n.oldest), "0"
+	want["replicas"] = strconv.Itoa(len(m.members))
+	want["state_machine"] = m.machine
+	want["rules_version"] = strconv.Itoa(n.oldest)
+	want["app_version"] = "0"
 	if m.halfway {
 		want["rules_version"] = "1"
 	}
 	if m.raised {
 		want["rules_version"] = strconv.Itoa(n.newest)
 	}
+
 	delete(want, "admin_quorum")
 	if m.partners != nil {
 		want["admin_quorum"] = strconv.Itoa(m.approvals)
@@ -80,6 +83,7 @@ func (n *names) facts(m *model) facts {
 	for name, value := range m.settings {
 		want[name] = strconv.Itoa(value)
 	}
+
 	for _, i := range m.indexes() {
 		want.addReplica(i, n.address(m.members[i].host), cluster.Port, cluster.PeerPort, n.keys[m.members[i].key])
 	}

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +46,11 @@ func (r *run) file(n int) string { return filepath.Join(r.dir, "files", fmt.Spri
 // copyFile copies a file, and creates the directory for the copy if necessary.
 func copyFile(from, to string) error {
 	text, err := os.ReadFile(from)
-	if err := cmp.Or(err, os.MkdirAll(filepath.Dir(to), 0o700)); err != nil {
+	if err != nil {
+		return err
+	}
+
+	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 		return err
 	}
 	return os.WriteFile(to, text, 0o600)

@@ -126,7 +126,9 @@ func planRenumber(p *planner, s *step) {
 
 func planLoseKey(p *planner, s *step) {
 	r := p.chooseTarget(s)
-	r.key, r.file, s.byKey = p.newKey(), s.number, p.chance(2)
+	r.key = p.newKey()
+	r.file = s.number
+	s.byKey = p.chance(2)
 }
 
 // limits lists the agreed values that a plan changes, each with values that differ from its default.
@@ -145,7 +147,8 @@ var limits = []struct {
 }
 
 func (s *step) set(name string, value int) {
-	s.after.settings[name], s.values = value, append(s.values, fmt.Sprintf("%s=%d", name, value))
+	s.after.settings[name] = value
+	s.values = append(s.values, fmt.Sprintf("%s=%d", name, value))
 }
 
 // changeLimit gives limits[i] another value.
@@ -168,7 +171,8 @@ func planSet(p *planner, s *step) {
 func planAdmins(p *planner, s *step) {
 	s.after.admins = append(s.after.admins, p.newKey())
 	if !p.chance(4) {
-		s.after.admins, s.after.shutOut = []int{s.after.admin()}, s.before.admin()
+		s.after.admins = []int{s.after.admin()}
+		s.after.shutOut = s.before.admin()
 	}
 }
 
@@ -214,11 +218,13 @@ func planSeal(p *planner, s *step) {
 		r.file = s.number
 		r.oldDisk = false
 	}
+
 	if p.chance(2) {
 		p.changeLimit(s, p.IntN(len(limits)))
 	}
 	if p.chance(3) {
-		s.after.admins, s.after.shutOut = []int{p.newKey()}, s.before.admin()
+		s.after.admins = []int{p.newKey()}
+		s.after.shutOut = s.before.admin()
 	}
 }
 

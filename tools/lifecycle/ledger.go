@@ -41,10 +41,13 @@ func newLedger(machine string) *ledger {
 func (l *ledger) begin(client string) *request {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.sent++
 	n := len(l.answered[client])
 	q := &request{least: l.next}
-	q.Client, q.Number, q.Op = client, uint64(n+1), fmt.Sprintf("cas %s %d %d", client, n, n+1)
+	q.Client = client
+	q.Number = uint64(n + 1)
+	q.Op = fmt.Sprintf("cas %s %d %d", client, n, n+1)
 	if n == 0 {
 		q.Op = fmt.Sprintf("put %s 1", client)
 	}
@@ -55,13 +58,17 @@ func (l *ledger) begin(client string) *request {
 func (l *ledger) finish(q *request, result string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	q.Result, l.answered[q.Client] = result, append(l.answered[q.Client], q)
+
+	q.Result = result
+	l.answered[q.Client] = append(l.answered[q.Client], q)
+
 	if l.machine == "kv" {
 		if result != "OK" {
 			return fmt.Errorf("%q returned %q: an answered request was lost, or this one was executed twice", q.Op, result)
 		}
 		return nil
 	}
+
 	position, err := strconv.Atoi(result)
 	switch {
 	case err != nil:
@@ -76,6 +83,7 @@ func (l *ledger) finish(q *request, result string) error {
 		return fmt.Errorf("a request was executed twice: %q got position %d, but only %d requests were sent",
 			q.Op, position, l.sent)
 	}
+
 	l.positions[position] = q
 	l.next = max(l.next, position+1)
 	return nil

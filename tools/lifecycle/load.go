@@ -161,22 +161,31 @@ func (r *run) submit(ctx context.Context, m *model, file int, client string) err
 func (r *run) checkRequests(ctx context.Context, s *step) error {
 	for _, q := range r.ledger.sample(commandClient, 1) {
 		result, err := r.insist(ctx, r.submitLine(s.after, s.checkFile, q)...)
-		if err := cmp.Or(err, checkRepeat(q, result)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := checkRepeat(q, result); err != nil {
 			return err
 		}
 	}
+
 	if strings.Contains(s.after.grants[s.client].rights, "submit") {
 		if err := r.submit(ctx, s.after, s.checkFile, s.client); err != nil {
 			return err
 		}
 	}
+
 	defer r.watchdog().Stop()
 	for _, q := range r.ledger.sample(numberedSession, 8) {
 		result, err := r.ask(q.Operation)
-		if err := cmp.Or(err, checkRepeat(q, result)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := checkRepeat(q, result); err != nil {
 			return err
 		}
 	}
+
 	for _, client := range append([]string{numberedSession, plainSession, commandClient}, guests...) {
 		if err := r.read(client); err != nil {
 			return err

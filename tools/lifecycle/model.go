@@ -62,8 +62,10 @@ func (m *model) clone() *model {
 	c := *m
 	c.members = slices.Clone(m.members)
 	c.admins = slices.Clone(m.admins)
-	c.grants, c.settings = maps.Clone(m.grants), maps.Clone(m.settings)
-	c.partners, c.orgs = slices.Clone(m.partners), maps.Clone(m.orgs)
+	c.grants = maps.Clone(m.grants)
+	c.settings = maps.Clone(m.settings)
+	c.partners = slices.Clone(m.partners)
+	c.orgs = maps.Clone(m.orgs)
 	return &c
 }
 

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -30,6 +29,7 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	if err := r.distribute(ctx, m, made); err != nil {
 		return err
 	}
+
 	f, err := cluster.ReadConfig(filepath.Join(made, "pbft.yaml"))
 	if err != nil {
 		return err
@@ -45,13 +45,18 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 		if err := r.makePartners(ctx, m); err != nil {
 			return err
 		}
-		f["admins"], f["admin_quorum"] = r.adminKeys(m), adminQuorum
+		f["admins"] = r.adminKeys(m)
+		f["admin_quorum"] = adminQuorum
 	}
 	// Short timeouts make the run faster. A slow machine only sees more retries and view changes.
-	f["state_machine"], f["view_change_timeout"], f["client_retry"], f["sync_interval"] = m.machine, 1, 0.5, 0.25
+	f["state_machine"] = m.machine
+	f["view_change_timeout"] = 1
+	f["client_retry"] = 0.5
+	f["sync_interval"] = 0.25
 	if err := f.Write(r.file(0)); err != nil {
 		return err
 	}
+
 	if err := r.start(m, m.indexes()...); err != nil {
 		return err
 	}
@@ -61,6 +66,7 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	}
 	r.defaults = all[0].facts()
 	maps.DeleteFunc(r.defaults, func(name, _ string) bool { return strings.HasPrefix(name, "replica ") })
+
 	for _, name := range []string{libraryClient, commandClient} {
 		args, err := r.grantArgs(ctx, m, name)
 		if err != nil {
@@ -74,6 +80,7 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 			return err
 		}
 	}
+
 	if err := r.leaveProposalOpen(ctx, m, r.file(0)); err != nil {
 		return err
 	}
@@ -108,9 +115,13 @@ func (r *run) distribute(ctx context.Context, m *model, made string) error {
 // record of the old addresses, it then corrects that record.
 func (r *run) renumber(ctx context.Context, s *step) error {
 	f, err := cluster.ReadConfig(r.file(s.number - 1))
-	if err := cmp.Or(err, r.stop(ctx, s.before, s.kill, s.before.indexes()...)); err != nil {
+	if err != nil {
 		return err
 	}
+	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
+		return err
+	}
+
 	for _, i := range s.after.indexes() {
 		host := s.after.members[i].host
 		f.Nodes()[i]["host"] = r.address(host)
@@ -121,6 +132,7 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 	if err := f.Write(r.file(s.number)); err != nil {
 		return err
 	}
+
 	if err := r.start(s.after, s.after.indexes()...); err != nil {
 		return err
 	}
@@ -128,6 +140,7 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 	if err != nil || differences(all[0].facts(), r.facts(s.after)) == "" {
 		return err
 	}
+
 	recorded := s.before.clone()
 	for _, i := range s.after.indexes() {
 		recorded.members[i] = s.after.members[i]
@@ -155,11 +168,16 @@ func (r *run) abandon(ctx context.Context, s *step) (backup string, err error) {
 	if _, err := r.insist(ctx, r.pbft(s.before, r.file(s.file), args...)...); err != nil {
 		return "", err
 	}
-	err = r.stop(ctx, s.before, true, s.before.indexes()...)
-	for _, i := range s.before.indexes() {
-		err = cmp.Or(err, os.RemoveAll(r.onHost(s.before.members[i].host)))
+
+	if err := r.stop(ctx, s.before, true, s.before.indexes()...); err != nil {
+		return "", err
 	}
-	return backup, err
+	for _, i := range s.before.indexes() {
+		if err := os.RemoveAll(r.onHost(s.before.members[i].host)); err != nil {
+			return "", err
+		}
+	}
+	return backup, nil
 }
 
 func (r *run) restore(ctx context.Context, s *step) error {
@@ -167,11 +185,14 @@ func (r *run) restore(ctx context.Context, s *step) error {
 	if err != nil {
 		return err
 	}
-	m, made := s.after, filepath.Join(r.dir, fmt.Sprint("made-", s.number))
+
+	m := s.after
+	made := filepath.Join(r.dir, fmt.Sprint("made-", s.number))
 	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "recover", "restore", backup, made,
 		"--from", r.file(s.file), "--hosts", r.endpoints(m)); err != nil {
 		return err
 	}
+
 	if err := r.distribute(ctx, m, made); err != nil {
 		return err
 	}
@@ -191,10 +212,13 @@ func (r *run) restoreByHost(ctx context.Context, s *step) error {
 	if _, err := r.abandon(ctx, s); err != nil {
 		return err
 	}
+
 	args := []string{"restore", "BACKUP"}
 	for i, replica := range s.after.members {
-		err := copyFile(r.file(s.file), r.onHost(replica.host, "pbft.yaml"))
-		if err := cmp.Or(err, r.replicaKey(ctx, s.after, i, keyName(i))); err != nil {
+		if err := copyFile(r.file(s.file), r.onHost(replica.host, "pbft.yaml")); err != nil {
+			return err
+		}
+		if err := r.replicaKey(ctx, s.after, i, keyName(i)); err != nil {
 			return err
 		}
 		args = append(args, fmt.Sprintf("--address=%d=%s", i, r.endpoint(replica.host)),

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -56,14 +55,25 @@ func (r *run) addOrganisation(ctx context.Context, s *step) error {
 	replica := r.onHost(host, "replica.pem")
 	admin := r.onHost(host, "admin.pem")
 	file := r.cluster.Path("description.txt")
+
 	if err := os.Rename(r.targetKey(s), replica); err != nil {
 		return err
 	}
 	out, err := r.pbftd(ctx, s.after, host, "describe", r.endpoint(host), "--name", orgName(key))
-	if err := cmp.Or(err, os.WriteFile(file, []byte(out), 0o600), os.Rename(replica, r.targetKey(s))); err != nil {
+	if err != nil {
 		return err
 	}
-	if err := cmp.Or(r.clientKey(ctx, s.after, key, "admin", admin), os.Remove(admin)); err != nil {
+	if err := os.WriteFile(file, []byte(out), 0o600); err != nil {
+		return err
+	}
+	if err := os.Rename(replica, r.targetKey(s)); err != nil {
+		return err
+	}
+
+	if err := r.clientKey(ctx, s.after, key, "admin", admin); err != nil {
+		return err
+	}
+	if err := os.Remove(admin); err != nil {
 		return err
 	}
 	return r.administer(ctx, s, "org", "add", file, "--reason", fmt.Sprint("step ", s.number))

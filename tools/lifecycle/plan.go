@@ -142,14 +142,18 @@ func (p *planner) chooseOutage(s *step) {
 func (p *planner) chooseClients(s *step) {
 	s.load = pick(p, "", "", "", idle, asleep)
 	if s.kind.offline {
-		s.load, s.file, s.checkFile = idle, p.usableFile(s, member{}), s.number
+		s.load = idle
+		s.file = p.usableFile(s, member{})
+		s.checkFile = s.number
 		return
 	}
+
 	s.file = p.usableFile(s, member{})
 	s.checkFile = s.number
 	if p.chance(2) {
 		s.checkFile = p.usableFile(s, member{})
 	}
+
 	if s.kind.command != "" {
 		s.slow = pick(p, "", "", "", paused, tunneled)
 		s.write = s.kind.command == "member" && p.chance(3)

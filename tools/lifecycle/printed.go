@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -65,6 +64,7 @@ func (r *run) awaitPrinted(ctx context.Context, p *cluster.Process, intro string
 func (r *run) rekey(ctx context.Context, s *step) error {
 	m := s.before
 	replica := s.before.members[s.target]
+
 	// Unlike the replica, the command needs a file that still has a current address.
 	hostFile := r.onHost(replica.host, "pbft.yaml")
 	if err := copyFile(r.file(max(replica.file, s.file)), hostFile); err != nil {
@@ -74,6 +74,7 @@ func (r *run) rekey(ctx context.Context, s *step) error {
 	if err != nil {
 		return err
 	}
+
 	waiting := []*cluster.Process{p}
 	for n, key := range append([]int{m.admin()}, m.partners...)[:max(1, m.approvals)] {
 		from := waiting[0]
@@ -82,9 +83,13 @@ func (r *run) rekey(ctx context.Context, s *step) error {
 			from = waiting[1]
 			intro = "the others approve with"
 		}
+
 		desk := filepath.Dir(r.keyFiles[key])
 		command, err := r.awaitPrinted(ctx, from, intro)
-		if err := cmp.Or(err, copyFile(r.file(s.file), filepath.Join(desk, "pbft.yaml"))); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := copyFile(r.file(s.file), filepath.Join(desk, "pbft.yaml")); err != nil {
 			return err
 		}
 		if p, err = r.launch(desk, shell(command)); err != nil {
@@ -92,16 +97,21 @@ func (r *run) rekey(ctx context.Context, s *step) error {
 		}
 		waiting = append(waiting, p)
 	}
+
 	for _, p := range waiting {
 		if err := p.Wait(ctx, 2*r.patience); err != nil {
 			return err
 		}
 	}
+
 	if _, err := os.Stat(r.targetKey(s) + ".next"); err == nil {
 		return fmt.Errorf("%s still holds the old key", r.targetKey(s))
 	}
 	// The key file exists, so makeKey only reads it.
-	if err := cmp.Or(r.makeKey(ctx, s), r.checkFile(hostFile, s.after, false)); err != nil {
+	if err := r.makeKey(ctx, s); err != nil {
+		return err
+	}
+	if err := r.checkFile(hostFile, s.after, false); err != nil {
 		return err
 	}
 	return r.publish(ctx, s)

@@ -69,6 +69,7 @@ func (r *run) beginEpoch(ctx context.Context, s *step, args []string, lost ...in
 		if command, err = printed(reports[order[0]], forOthers); err != nil {
 			return err
 		}
+
 		vote := fmt.Sprint(i, ".vote")
 		for _, to := range m.indexes(i) {
 			if err := copyFile(r.onHost(m.members[i].host, vote), r.onHost(m.members[to].host, vote)); err != nil {
@@ -76,16 +77,23 @@ func (r *run) beginEpoch(ctx context.Context, s *step, args []string, lost ...in
 			}
 		}
 	}
+
 	fetching, err := r.finish(ctx, s, reports)
 	if err != nil {
 		return err
 	}
 	for _, i := range m.indexes() {
-		err := copyFile(r.onHost(m.members[i].host, "pbft.yaml"), r.file(s.number))
-		if err := cmp.Or(err, r.checkFile(r.file(s.number), m, false), os.RemoveAll(r.disk(m, i)+".old-1")); err != nil {
+		if err := copyFile(r.onHost(m.members[i].host, "pbft.yaml"), r.file(s.number)); err != nil {
+			return err
+		}
+		if err := r.checkFile(r.file(s.number), m, false); err != nil {
+			return err
+		}
+		if err := os.RemoveAll(r.disk(m, i) + ".old-1"); err != nil {
 			return err
 		}
 	}
+
 	defer r.expectLoss(m, fetching...)
 	return r.start(m, m.indexes()...)
 }
@@ -137,7 +145,9 @@ func (r *run) finish(ctx context.Context, s *step, reports map[int]string) (outv
 func (r *run) standstill(ctx context.Context, m *model) error {
 	_, err := r.await(ctx, m, func(all []*observation) string {
 		for _, o := range all {
-			if a, b := &o.status, &all[0].status; a.LastExecuted != b.LastExecuted || a.Epoch != b.Epoch {
+			a := &o.status
+			b := &all[0].status
+			if a.LastExecuted != b.LastExecuted || a.Epoch != b.Epoch {
 				return fmt.Sprintf("replica %d is at batch %d of epoch %d, and replica %d at batch %d of epoch %d",
 					o.index, a.LastExecuted, a.Epoch, all[0].index, b.LastExecuted, b.Epoch)
 			}
@@ -206,11 +216,16 @@ func (r *run) sealLostDisks(ctx context.Context, s *step) error {
 	if err := r.stop(ctx, s.before, true, s.lost...); err != nil {
 		return err
 	}
+
 	var empty []*cluster.Process
 	for _, i := range s.lost {
-		if err := cmp.Or(os.RemoveAll(r.disk(s.before, i)), r.checkLogs()); err != nil {
+		if err := os.RemoveAll(r.disk(s.before, i)); err != nil {
 			return err
 		}
+		if err := r.checkLogs(); err != nil {
+			return err
+		}
+
 		// With an outdated file, the replica may rightly complain or refuse to start, so it is not watched.
 		r.logOf(hostName(s.before.members[i].host)).quiet = false
 		p, err := r.spawn(s.before, i)
@@ -219,12 +234,14 @@ func (r *run) sealLostDisks(ctx context.Context, s *step) error {
 		}
 		empty = append(empty, p)
 	}
+
 	if err := cluster.Sleep(ctx, unattended); err != nil {
 		return err
 	}
 	for _, p := range empty {
 		p.Kill()
 	}
+
 	if s.fetches() {
 		if err := r.fetchState(ctx, s); err != nil {
 			return err
@@ -240,11 +257,15 @@ func (r *run) fetchState(ctx context.Context, s *step) error {
 	proofs := filepath.Join(r.disk(m, m.indexes(s.lost...)[0]), "proofs")
 	for _, i := range s.lost {
 		m.members[i].file = s.number - 1
-		err := cmp.Or(os.RemoveAll(r.disk(m, i)), copyFile(proofs, filepath.Join(r.disk(m, i), "proofs")))
+		if err := os.RemoveAll(r.disk(m, i)); err != nil {
+			return err
+		}
+		err := copyFile(proofs, filepath.Join(r.disk(m, i), "proofs"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // A cluster that has never changed has no proofs.
 			return err
 		}
 	}
+
 	if err := r.start(m, s.lost...); err != nil {
 		return err
 	}

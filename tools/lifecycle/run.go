@@ -60,12 +60,14 @@ func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
 			return err
 		}
 	}
+
 	logFile, err := os.Create(filepath.Join(r.dir, "run.log"))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = logFile.Close() }()
 	r.log = log.New(logFile, "", log.Ltime|log.Lmicroseconds)
+
 	if r.cluster, err = cluster.New(ctx, cluster.Options{Dir: r.dir}); err != nil {
 		return err
 	}
@@ -83,7 +85,11 @@ func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
 	for i := 0; err == nil && i < len(steps); i++ {
 		err = r.step(ctx, steps[i])
 	}
-	return cmp.Or(context.Cause(ctx), err, r.checkLogs())
+
+	// The logs are read even after a failure, so that their warnings about timeouts reach run.log.
+	aborted := context.Cause(ctx)
+	logErr := r.checkLogs()
+	return cmp.Or(aborted, err, logErr)
 }
 
 func (r *run) step(ctx context.Context, s *step) error {

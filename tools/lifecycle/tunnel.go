@@ -19,7 +19,8 @@ const tunnelPort = cluster.Port + 50
 func replacePort(f cluster.Config, old, port int) (n int) {
 	for _, node := range f.Nodes() {
 		if node["port"] == old {
-			node["port"], node["peer_port"] = port, cluster.PeerPort
+			node["port"] = port
+			node["peer_port"] = cluster.PeerPort
 			n++
 		}
 	}

@@ -18,7 +18,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -48,11 +47,16 @@ func main() {
 	fs.IntVar(&o.replicas, "replicas", 4, "`number` of replicas")
 	fs.DurationVar(&o.delay, "delay", 0, "one-way delay between any two hosts (default: that of the scenario)")
 	fs.DurationVar(&o.length, "for", time.Minute, "length of the scenario \"unequal\"")
+
 	chosen, err := cluster.Parse(fs, os.Args[1:], scenarios, func(s scenario) (string, string) { return s.name, s.about })
+	if err == nil {
+		err = o.check()
+	}
 	if chosen == nil {
 		chosen = scenarios
 	}
-	cluster.Main("wan", cmp.Or(err, o.check()), func(ctx context.Context, scratch string) error {
+
+	cluster.Main("wan", err, func(ctx context.Context, scratch string) error {
 		return run(ctx, &o, chosen, scratch)
 	})
 }

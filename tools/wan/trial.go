@@ -35,7 +35,8 @@ func (c *trial) limitReplicas(mbit float64) {
 func (c *trial) highest(ctx context.Context, name string) (most float64, err error) {
 	for i := range c.Replicas {
 		value, failure := c.Metric(ctx, i, name)
-		most, err = max(most, value), cmp.Or(err, failure)
+		most = max(most, value)
+		err = cmp.Or(err, failure)
 	}
 	return most, err
 }
@@ -55,7 +56,10 @@ func (c *trial) startBench(flags string) (*cluster.Process, error) {
 // finishBench waits for a load to end, and returns its figures. It returns an error if any request failed.
 func (c *trial) finishBench(ctx context.Context, bench *cluster.Process) (*cluster.Report, error) {
 	report, err := bench.Report(ctx, c.o.length+3*time.Minute) // This limit only guards against a load that hangs.
-	return report, cmp.Or(err, report.Failure())
+	if err != nil {
+		return report, err
+	}
+	return report, report.Failure()
 }
 
 // bench runs "pbft bench" with the given flags.

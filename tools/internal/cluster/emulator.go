@@ -92,7 +92,8 @@ func (n *Emulator) SetDelays(delay func(from, to int) time.Duration) {
 func (n *Emulator) SetRate(host int, mbit float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.links.sites[host].up.mbit, n.links.sites[host].down.mbit = mbit, mbit
+	n.links.sites[host].up.mbit = mbit
+	n.links.sites[host].down.mbit = mbit
 }
 
 // SetCut disconnects a host from all others, or reconnects it.
@@ -119,7 +120,10 @@ func (n *Emulator) Lateness() time.Duration {
 func (n *Emulator) close() {
 	n.closing.Store(true)
 	n.running.Wait()
+
 	for _, h := range n.hosts {
-		_, _ = h.file.Close(), unix.Close(h.tun) // Either may never have been opened.
+		// Either may never have been opened.
+		_ = h.file.Close()
+		_ = unix.Close(h.tun)
 	}
 }

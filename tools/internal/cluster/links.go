@@ -82,21 +82,27 @@ func (l *links) send(now time.Duration, from int, b []byte) {
 	if ip[0]>>4 != 4 || !bytes.HasPrefix(ip[16:], subnet) || to < 0 || to >= len(l.sites) {
 		return
 	}
-	s, size := &l.sites[from], wireSize(b)
+
+	s := &l.sites[from]
+	size := wireSize(b)
 	left, ok := s.up.pass(now, size)
 	if !ok || s.cut || l.sites[to].cut {
 		return
 	}
+
 	s.lastArrival[to] = max(s.lastArrival[to], left+s.delay[to]) // Lowering a delay must not reorder packets.
 	l.schedule(&packet{due: s.lastArrival[to], to: to, size: size, data: bytes.Clone(b)})
 }
 
 // wireSize returns the size of a packet after it has been split into segments, each with its own headers.
 func wireSize(b []byte) int {
-	ip, segmented, mss := b[virtioHeader:], b[1] != 0, int(binary.NativeEndian.Uint16(b[4:]))
+	ip := b[virtioHeader:]
+	segmented := b[1] != 0
+	mss := int(binary.NativeEndian.Uint16(b[4:]))
 	if !segmented || mss == 0 {
 		return len(ip)
 	}
+
 	headers := int(ip[0]&15) * 4
 	headers += int(ip[headers+12]>>4) * 4
 	segments := (len(ip) - headers + mss - 1) / mss
@@ -110,13 +116,16 @@ func (l *links) deliver(now time.Duration, arrive func(*packet)) time.Duration {
 			return l.inFlight[0].due - now
 		}
 		p := l.inFlight[0]
-		l.inFlight[0], l.inFlight = nil, l.inFlight[1:]
+		l.inFlight[0] = nil
+		l.inFlight = l.inFlight[1:]
+
 		s := &l.sites[p.to]
 		if p.arrived {
 			s.received += p.size
 			arrive(p)
 			continue
 		}
+
 		p.due, p.arrived = s.down.pass(p.due, p.size)
 		if p.arrived {
 			l.schedule(p)

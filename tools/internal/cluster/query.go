@@ -4,7 +4,6 @@ package cluster
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/base64"
@@ -129,13 +128,16 @@ func (c *Cluster) Get(ctx context.Context, i int, path string, answer any) error
 // Metric returns the value of a replica's metric that has no labels.
 func (c *Cluster) Metric(ctx context.Context, i int, name string) (float64, error) {
 	var page string
-	err := c.Get(ctx, i, "/metrics", &page)
+	if err := c.Get(ctx, i, "/metrics", &page); err != nil {
+		return 0, err
+	}
+
 	for line := range strings.Lines(page) {
 		if value, ok := strings.CutPrefix(line, name+" "); ok {
 			return strconv.ParseFloat(strings.TrimSpace(value), 64)
 		}
 	}
-	return 0, cmp.Or(err, fmt.Errorf("replica %d has no metric %s", i, name))
+	return 0, fmt.Errorf("replica %d has no metric %s", i, name)
 }
 
 // These are values of Status.State.
@@ -190,12 +192,18 @@ func lacks(s, other *Status) int {
 
 // Votes returns an error unless replica i is among the voters and takes part in ordering. It also returns the status.
 func (c *Cluster) Votes(ctx context.Context, i int) (s Status, err error) {
-	var epochs struct{ Present struct{ Members []int } }
-	err = cmp.Or(c.Get(ctx, i, "/v1/status", &s), c.Get(ctx, i, "/v1/configuration", &epochs))
-	if err == nil && (s.State != Normal || !slices.Contains(epochs.Present.Members, i)) {
-		err = fmt.Errorf("the status is %s %s, and the voters are %v", s.State, s.Reason, epochs.Present.Members)
+	if err := c.Get(ctx, i, "/v1/status", &s); err != nil {
+		return s, err
 	}
-	return s, err
+	var epochs struct{ Present struct{ Members []int } }
+	if err := c.Get(ctx, i, "/v1/configuration", &epochs); err != nil {
+		return s, err
+	}
+
+	if s.State != Normal || !slices.Contains(epochs.Present.Members, i) {
+		return s, fmt.Errorf("the status is %s %s, and the voters are %v", s.State, s.Reason, epochs.Present.Members)
+	}
+	return s, nil
 }
 
 // AwaitReady waits until every replica votes, is connected to all its peers, and says that it is ready.

@@ -51,12 +51,14 @@ func Parse[T any](fs *flag.FlagSet, args []string, table []T, describe func(T) (
 	help := ""
 	for _, entry := range table {
 		name, about := describe(entry)
-		byName[name], help = entry, help+fmt.Sprintf("  %-17s %s\n", name, about)
+		byName[name] = entry
+		help += fmt.Sprintf("  %-17s %s\n", name, about)
 	}
 	fs.Usage = func() {
 		fmt.Fprintf(fs.Output(), "usage: go -C tools run ./%s [flags] [NAME…]\n\nnames:\n%s\nflags:\n", fs.Name(), help)
 		fs.PrintDefaults()
 	}
+
 	for chosen := []T(nil); ; args = fs.Args()[1:] {
 		if err := fs.Parse(args); err != nil || fs.NArg() == 0 {
 			return chosen, err

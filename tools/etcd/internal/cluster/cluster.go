@@ -55,11 +55,13 @@ func Start(t testing.TB, o Options) *Cluster {
 		options.Programs[name] = path
 	}
 	if o.Lie != "" {
-		options.Liars, options.Programs["liar"] = []int{o.Liar}, Program(t, "etcd-liar")
+		options.Liars = []int{o.Liar}
+		options.Programs["liar"] = Program(t, "etcd-liar")
 	}
 	if o.DefaultThreads {
 		options.Env = append(options.Env, "GOMAXPROCS=")
 	}
+
 	h, err := harness.New(t.Context(), options)
 	check(t, err)
 	t.Cleanup(h.Close)
@@ -67,6 +69,7 @@ func Start(t testing.TB, o Options) *Cluster {
 	for _, p := range h.Procs {
 		untilEnd(t, p)
 	}
+
 	Await(t, func() error { return h.Grant(t.Context(), "proxy", "--rights", "submit") })
 	return &Cluster{t: t, c: h}
 }

@@ -83,21 +83,29 @@ func now() int64 { return began.UnixNano() + int64(time.Since(began)) }
 
 // run carries out the operation and records its outcome.
 func (op *operation) run(s *pbftclient.Session) {
-	ctx, cancel := context.Background(), func() {}
+	ctx := context.Background()
 	if op.Timeout > 0 {
+		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, op.Timeout)
+		defer cancel()
 	}
-	defer cancel()
+
 	op.Call = now()
 	r, err := op.send(ctx, s)
 	op.Return = now()
 	if err == nil {
-		op.Known, op.Number, op.Gone, op.Result = true, r.Number, r.Gone, string(r.Value)
+		op.Known = true
+		op.Number = r.Number
+		op.Gone = r.Gone
+		op.Result = string(r.Value)
 		return
 	}
-	op.Error, op.Unsent = err.Error(), errors.Is(err, pbftclient.ErrNotSent)
+
+	op.Error = err.Error()
+	op.Unsent = errors.Is(err, pbftclient.ErrNotSent)
 	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok {
-		op.Number, op.Unsent = unknown.Number, false
+		op.Number = unknown.Number
+		op.Unsent = false
 	} else {
 		op.Failed = !op.Unsent
 	}
