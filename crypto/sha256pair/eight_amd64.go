@@ -53,11 +53,13 @@ func sumEights[D digest](sums []D, m *messages) {
 		for i := range all {
 			l := &all[i]
 			if l.done == l.total && waiting < len(sums) {
-				*l, message[i] = lane{}, waiting
+				*l = lane{}
+				message[i] = waiting
 				l.init(m.start(buf[:0], waiting), m.bodies[waiting])
 				s.reset(i)
 				waiting++
 			}
+
 			at[i] = nil
 			if l.done < l.total {
 				p, blocks := l.next(m.bodies[message[i]])
@@ -69,12 +71,14 @@ func sumEights[D digest](sums []D, m *messages) {
 		if some == nil {
 			return
 		}
+
 		for i := range at {
 			if at[i] == nil {
 				at[i] = some // an idle lane still needs valid memory to read
 			}
 		}
 		blocks8(&s, &at, uint64(n))
+
 		for i := range all {
 			if l := &all[i]; l.done < l.total {
 				l.done += n

@@ -76,9 +76,11 @@ func (a *Attestation) Append(b []byte, previous *Attestation) []byte {
 func (a *Attestation) appendList(b []byte, previous *Attestation) []byte {
 	b = crypto.AppendU64(crypto.AppendU64(crypto.AppendU16(b, uint16(a.Replica)), a.First), a.Last)
 	b = crypto.AppendU32(b, uint32(len(a.Held)))
+
 	for _, x := range a.Held {
 		b = append(crypto.AppendU64(b, x.N), 0)
-		flags, known := len(b)-1, previous.At(x.N)
+		flags := len(b) - 1
+		known := previous.At(x.N)
 		for p, mark := range x.Marks {
 			if mark != known[p] {
 				b[flags] |= 1 << p

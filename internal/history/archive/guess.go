@@ -43,10 +43,16 @@ type original struct {
 func (g *Guesser) Next(r *Record, b *message.Batch) (guess *Link) {
 	for g.bytes > maxRecentBytes {
 		g.bytes -= g.recent[0].size()
-		g.recent[0], g.recent = parsed{}, g.recent[1:]
+		g.recent[0] = parsed{}
+		g.recent = g.recent[1:]
 	}
-	g.recent, g.bytes = append(g.recent, parsed{Record: r, batch: b}), g.bytes+parsed{Record: r, batch: b}.size()
-	height, linked := Height(r.Header.N), *r
+
+	newest := parsed{Record: r, batch: b}
+	g.recent = append(g.recent, newest)
+	g.bytes += newest.size()
+
+	height := Height(r.Header.N)
+	linked := *r
 	if !r.Parts.Has(Proof) {
 		if !r.Parts.Has(Results) {
 			return nil
@@ -56,6 +62,7 @@ func (g *Guesser) Next(r *Record, b *message.Batch) (guess *Link) {
 		guess.ResultsRoot, _ = r.resultsRoot(b, guess.Answers)
 		linked.Link = guess
 	}
+
 	g.peaks[height] = linked.Step().node()
 	return guess
 }
@@ -66,6 +73,7 @@ func (g *Guesser) answers(r *Record, b *message.Batch) (answers []byte) {
 		if it.Applied() {
 			continue
 		}
+
 		res := it.Result
 		o := originals[numbered{client: string(it.Group.Client), number: it.Number}]
 		switch {
@@ -78,11 +86,15 @@ func (g *Guesser) answers(r *Record, b *message.Batch) (answers []byte) {
 		case o.N != 0:
 			res = o.Result
 			if res.N < r.Header.N && len(res.Value) > g.MaxCached {
-				res.Tombstone, res.Digest, res.Size = true, r.Cluster.ValueDigest(res.Value), uint64(len(res.Value))
+				res.Tombstone = true
+				res.Digest = r.Cluster.ValueDigest(res.Value)
+				res.Size = uint64(len(res.Value))
 			}
 		case it.Retires():
-			res.N, res.Value = r.Header.N, []byte(rules.Retired.With())
+			res.N = r.Header.N
+			res.Value = []byte(rules.Retired.With())
 		}
+
 		if answers = AppendAnswer(answers, it.Index, &res); len(answers) > maxRecentBytes {
 			return nil
 		}

@@ -22,7 +22,9 @@ const MaxBatch = math.MaxInt64
 
 // Span returns the set of the batches from first to last, which may be empty.
 func Span(first, last uint64) Ranges {
-	if first, last = max(first, 1), min(last, MaxBatch); first > last {
+	first = max(first, 1)
+	last = min(last, MaxBatch)
+	if first > last {
 		return nil
 	}
 	return Ranges{{first, last}}

@@ -169,11 +169,17 @@ func ReadRecord(in *crypto.Reader, cluster crypto.ClusterID) (*Record, error) {
 	if flags&flagFormer != 0 {
 		r.Cluster = crypto.ClusterID(in.Digest())
 	}
-	r.Header, r.TimeUS = message.ReadHeader(in), int64(in.U64())
-	r.Body, r.Outcomes, r.Results, r.Events = in.Bytes(), in.Bytes(), in.Bytes(), in.Bytes()
+
+	r.Header = message.ReadHeader(in)
+	r.TimeUS = int64(in.U64())
+	r.Body = in.Bytes()
+	r.Outcomes = in.Bytes()
+	r.Results = in.Bytes()
+	r.Events = in.Bytes()
 	if flags&flagLink != 0 {
 		r.Link = ReadLink(in, r.Header.N)
 	}
+
 	switch {
 	case in.Err() != nil:
 		return nil, fmt.Errorf("the record of a batch is cut short: %w", in.Err())

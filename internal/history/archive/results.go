@@ -73,14 +73,17 @@ func readAnswer(answers []byte, index int, r *request.Result) (rest []byte, ok b
 	if len(answers) < 4 || binary.BigEndian.Uint32(answers) != uint32(index) {
 		return answers, false
 	}
+
 	in := crypto.NewReader(answers[4:])
 	r.N = in.U64()
 	kind := in.U8()
 	if r.Tombstone = kind == 1; r.Tombstone {
-		r.Digest, r.Size = in.Digest(), in.U64()
+		r.Digest = in.Digest()
+		r.Size = in.U64()
 	} else {
 		r.Value = in.Bytes()
 	}
+
 	if in.Err() != nil || kind > 1 {
 		return answers, false
 	}
@@ -121,7 +124,8 @@ func (r *Record) walk(b *message.Batch, answers []byte, yield func(*Item) bool) 
 		for cur := it.Group.Cursor(); cur.Next(&it.Request); it.Index++ {
 			outcome := r.Outcomes[it.Index]
 			res := &it.Result
-			it.Executed, *res = outcome&1 == 1, request.Result{Number: it.Number, Status: request.Status(outcome >> 1)}
+			it.Executed = outcome&1 == 1
+			*res = request.Result{Number: it.Number, Status: request.Status(outcome >> 1)}
 			if it.Applied() {
 				res.Value, res.Size, res.Digest = results.Value()
 				res.N = r.Header.N
@@ -130,6 +134,7 @@ func (r *Record) walk(b *message.Batch, answers []byte, yield func(*Item) bool) 
 			} else {
 				answers, it.Known = readAnswer(answers, it.Index, res)
 			}
+
 			if !yield(&it) {
 				return false
 			}

@@ -30,11 +30,11 @@ var subjects = map[string]struct {
 	kind, noun string
 	shared     bool // shared is set if all correct replicas give the same answer.
 }{
-	Checkpoint: {crypto.TagCheckpoint, Checkpoints, "the state after batch", true},
-	ViewChange: {crypto.TagViewChange, Views, "its change to view", false},
-	NewView:    {crypto.TagNewView, Views, "the start of view", false},
-	Receipt:    {crypto.TagReply, Results, "the outcome of request", true},
-	Read:       {signedanswer.Tag, Results, "the result of a read", true},
+	Checkpoint: {tag: crypto.TagCheckpoint, kind: Checkpoints, noun: "the state after batch", shared: true},
+	ViewChange: {tag: crypto.TagViewChange, kind: Views, noun: "its change to view"},
+	NewView:    {tag: crypto.TagNewView, kind: Views, noun: "the start of view"},
+	Receipt:    {tag: crypto.TagReply, kind: Results, noun: "the outcome of request", shared: true},
+	Read:       {tag: signedanswer.Tag, kind: Results, noun: "the result of a read", shared: true},
 }
 
 // Accused returns the member against whom an exhibit is directed.
@@ -71,6 +71,7 @@ func Prove(a epochproof.Anchor, x *pbftv1.Exhibit) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var signers quorum.Set
 	var other []byte
 	for i, s := range x.GetAgainst() {
@@ -86,7 +87,9 @@ func Prove(a epochproof.Anchor, x *pbftv1.Exhibit) (string, error) {
 		signers = signers.With(int(s.GetReplica()))
 		other = says
 	}
-	accused, voters := Accused(x).Index, quorum.NewVoters(a.Voters...)
+
+	accused := Accused(x).Index
+	voters := quorum.NewVoters(a.Voters...)
 	switch {
 	case signers.Has(accused):
 		return fmt.Sprintf("replica %d signed two different statements about %s", accused, question), nil
@@ -110,22 +113,34 @@ func Valid(a epochproof.Anchor, subject string, s *pbftv1.SignedStatement) bool 
 // number can be used again once its client has been forgotten.
 func open(a epochproof.Anchor, subject string, s *pbftv1.SignedStatement) (question string, says []byte, err error) {
 	about, ok := subjects[subject]
-	signer, signed, check := int(s.GetReplica()), s.GetSigned(), a.Check
+	signer := int(s.GetReplica())
 	if !ok || !slices.Contains(a.Voters, signer) {
 		return "", nil, fmt.Errorf("the subject %.40q is unknown, or replica %d is not a voter", subject, signer)
 	}
+
+	signed := s.GetSigned()
+	check := a.Check
 	if check == nil {
 		check = crypto.Verify
 	}
 	if err := check(a.Keys[signer], a.Cluster, about.tag, signed, s.GetSignature()); err != nil {
 		return "", nil, fmt.Errorf("replica %d: %w", signer, err)
 	}
+
 	r := crypto.NewReader(signed)
 	switch subject {
 	case Read:
-		epoch, _, _ := r.U64(), r.U32(), r.Digest()
-		asked, nonce, caller := r.U8(), [2]uint64{r.U64(), r.U64()}, r.Bytes()
-		op, result, n, _ := r.Digest(), r.Digest(), r.U64(), r.U64()
+		epoch := r.U64()
+		r.U32()    // the number of voters
+		r.Digest() // the digest of the voters
+		asked := r.U8()
+		nonce := [2]uint64{r.U64(), r.U64()}
+		caller := r.Bytes()
+		op := r.Digest()
+		result := r.Digest()
+		n := r.U64()
+		r.U64() // the agreed time
+
 		// Pages are signed in the same form, but correct replicas may end them at different places, or have gaps.
 		if r.Err() == nil && r.Len() == 0 && pbftv1.Subject(asked) == pbftv1.Subject_SUBJECT_READ {
 			return fmt.Sprintf("%s after batch %d of epoch %d (caller %q, operation digest %x, nonce %016x%016x)",
@@ -137,13 +152,20 @@ func open(a epochproof.Anchor, subject string, s *pbftv1.SignedStatement) (quest
 		client := r.Bytes()
 		number := r.U64()
 		n := r.U64()
+
 		question = fmt.Sprintf("%s %d of client %q in batch %d of epoch %d", about.noun, number, client, n, epoch)
 		ok = !request.LacksResult(signed[max(len(signed)-len(crypto.Digest{}), 0):])
 	default:
-		version, epoch, replica, _, n := r.U16(), r.U64(), r.U16(), r.U32(), r.U64()
+		version := r.U16()
+		epoch := r.U64()
+		replica := r.U16()
+		r.U32() // the incarnation
+		n := r.U64()
+
 		question = fmt.Sprintf("%s %d of epoch %d", about.noun, n, epoch)
 		ok = version == message.Version && int(replica) == signer
 	}
+
 	if !ok || r.Err() != nil {
 		return "", nil, fmt.Errorf("the statement of replica %d is malformed, or lacks a result", signer)
 	}

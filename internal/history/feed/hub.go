@@ -244,13 +244,18 @@ func (h *Hub) pull(ctx context.Context, r *run) error {
 	h.mu.Unlock()
 	page, err := r.puller.next(ctx)
 	h.mu.Lock()
+
 	close(r.busy)
 	r.busy = nil
 	r.pulled = time.Now()
 	if err != nil {
 		return err
 	}
-	r.recent, r.bytes, r.end = append(r.recent, page), r.bytes+page.Bytes(), page.Next
+
+	r.recent = append(r.recent, page)
+	r.bytes += page.Bytes()
+	r.end = page.Next
+
 	for r.bytes > recentBytes && len(r.recent) > 1 {
 		r.bytes -= r.recent[0].Bytes()
 		r.recent[0] = Page{}

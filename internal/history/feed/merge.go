@@ -36,7 +36,8 @@ func (m *Merger) Needs(replica int) bool { return !m.heard.Has(replica) }
 // Add takes a replica's next page, which must have passed Page.Check. It ignores a page that does not cover At.
 func (m *Merger) Add(replica int, p Page) {
 	if m.voters.Has(replica) && !m.at.Before(p.From) && m.at.Before(p.Next) {
-		m.pages[replica], m.heard = p.Since(m.at), m.heard.With(replica)
+		m.pages[replica] = p.Since(m.at)
+		m.heard = m.heard.With(replica)
 	}
 }
 
@@ -60,30 +61,37 @@ func (m *Merger) Next() (Page, bool) {
 	for size := 0; size < PageBytes; {
 		if e := m.confirmed(true); e != nil {
 			m.judge(e, m.at.Next())
-			p.Entries, size = append(p.Entries, *e), size+e.Bytes()
+			p.Entries = append(p.Entries, *e)
+			size += e.Bytes()
 			m.advance(m.at.Next())
 			continue
 		}
+
 		if to := m.emptyUpTo(); m.at.Before(to) {
 			m.judge(nil, to)
 			m.advance(to)
 			continue
 		}
+
 		if !m.voters.Decide(m.heard) || m.worthWaiting() {
 			break
 		}
+
 		if e := m.confirmed(false); e != nil {
 			bare := Entry{Position: e.Position, TimeUS: e.TimeUS, Client: e.Client, Number: e.Number, Op: e.Op, NoResult: true}
-			p.Entries, size = append(p.Entries, bare), size+bare.Bytes()
+			p.Entries = append(p.Entries, bare)
+			size += bare.Bytes()
 			m.advance(m.at.Next())
 			continue
 		}
+
 		p.Gap = m.at == p.From
 		if p.Gap {
 			m.advance(m.endOfGap())
 		}
 		break
 	}
+
 	p.Next = m.at
 	return p, p.From != p.Next
 }
@@ -92,11 +100,13 @@ func (m *Merger) Next() (Page, bool) {
 // that there is none. A voter that admits to a gap, or lacks a result or has only its digest, contradicts nothing.
 func (m *Merger) judge(e *Entry, to Position) {
 	for i := range m.heard.All() {
-		p, o := &m.pages[i], m.entry(i)
+		p := &m.pages[i]
+		o := m.entry(i)
 		wrong := len(p.Entries) > 0 && p.Entries[0].Before(to)
 		if e != nil {
 			wrong = o == nil || !o.sameSubject(e) || (!o.NoResult && o.Digest.IsZero() == e.Digest.IsZero() && !o.sameValue(e))
 		}
+
 		if wrong && !p.Gap {
 			m.outvoted = m.outvoted.With(i)
 		}
@@ -110,7 +120,8 @@ func (m *Merger) advance(to Position) {
 		if p := &m.pages[i]; to.Before(p.Next) {
 			*p = p.Since(to)
 		} else {
-			*p, m.heard = Page{}, m.heard.Without(i)
+			*p = Page{}
+			m.heard = m.heard.Without(i)
 		}
 	}
 }

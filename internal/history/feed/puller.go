@@ -46,14 +46,19 @@ func (p *puller) close() {
 // open starts a stream to each voter, in place of any earlier streams.
 func (p *puller) open(m Members) {
 	p.close()
+
 	ctx, stop := context.WithCancel(p.hub.ctx)
 	reports := make(chan report, m.Voters.Len())
-	p.members, p.merger, p.stop, p.reports = m, NewMerger(m.Voters, *p.at.Load()), stop, reports
+	p.members = m
+	p.merger = NewMerger(m.Voters, *p.at.Load())
+	p.stop = stop
+	p.reports = reports
 	p.proceed = map[int]chan struct{}{}
 	p.held = 0
 	p.failures = failures{}
 	p.debts = debts{}
 	p.opened = time.Now()
+
 	for replica := range m.Voters.All() {
 		proceed := make(chan struct{}, 1)
 		p.proceed[replica] = proceed

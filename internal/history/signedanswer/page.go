@@ -19,8 +19,11 @@ const (
 // at the same position everywhere.
 func EncodePage(p feed.Page, until feed.Position) []byte {
 	if until.Index == 0 && p.From.Before(until) && until.Before(p.Next) {
-		p.Next, p.Entries = until, p.Entries[:len(p.Entries)-len(p.Since(until).Entries)]
+		beyond := len(p.Since(until).Entries)
+		p.Entries = p.Entries[:len(p.Entries)-beyond]
+		p.Next = until
 	}
+
 	b := slices.Grow([]byte{pageEntries}, p.Bytes())
 	if p.Gap {
 		b[0] = pageGap
@@ -28,6 +31,7 @@ func EncodePage(p feed.Page, until feed.Position) []byte {
 		b[0] = pageNothingNew
 	}
 	b = crypto.AppendU32(crypto.AppendU32(crypto.AppendU64(b, p.Next.Batch), p.Next.Index), uint32(len(p.Entries)))
+
 	for i := range p.Entries {
 		e := &p.Entries[i]
 		noResult := byte(0)

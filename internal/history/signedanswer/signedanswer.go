@@ -101,15 +101,19 @@ func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.Answer
 		len(a.GetSignatures()) > protocol.MaxReplicas:
 		return nil, errors.New("it has an unknown subject, a nonce or digest of the wrong size, or too many signatures")
 	}
+
 	statement := Statement(c, a)
 	voters := quorum.SetOf(trusted.Voters...)
 	for _, s := range a.GetSignatures() {
-		i, signed := int(s.GetReplica()), Dated(statement, s.GetN(), s.GetTimeUs())
+		i := int(s.GetReplica())
+		signed := Dated(statement, s.GetN(), s.GetTimeUs())
 		if voters.Has(i) && FitsJSON(s.GetN(), s.GetTimeUs()) &&
 			crypto.Verify(trusted.Keys[i], c, Tag, signed, s.GetSignature()) == nil {
-			valid, voters = append(valid, s), voters.Without(i)
+			valid = append(valid, s)
+			voters = voters.Without(i)
 		}
 	}
+
 	if needed := Needed(trusted, a); len(valid) < needed {
 		return nil, fmt.Errorf("there are valid signatures from %d different voters, but %d are needed", len(valid), needed)
 	}

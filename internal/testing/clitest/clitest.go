@@ -19,11 +19,14 @@ import (
 func RequireFlag(t *testing.T, root *cobra.Command, flag string, exceptions ...string) {
 	t.Helper()
 	page := readPage(t)
+
 	var walk func(parent *cobra.Command, prefix string)
 	walk = func(parent *cobra.Command, prefix string) {
 		for _, cmd := range parent.Commands() {
 			path := prefix + cmd.Name()
-			switch has, excepted := cmd.Flags().Lookup(flag) != nil, slices.Contains(exceptions, path); {
+			has := cmd.Flags().Lookup(flag) != nil
+			excepted := slices.Contains(exceptions, path)
+			switch {
 			case !has && !excepted:
 				t.Errorf("the command %q has no --%s", path, flag)
 			case has && excepted:
@@ -31,6 +34,7 @@ func RequireFlag(t *testing.T, root *cobra.Command, flag string, exceptions ...s
 			case has && !strings.Contains(page, " "+path+"`"):
 				t.Errorf("docs/scripting.md does not mention the command %q", path)
 			}
+
 			walk(cmd, path+" ")
 		}
 	}

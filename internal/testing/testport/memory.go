@@ -200,7 +200,9 @@ func (c *conn) Close() error {
 	_ = c.CloseWrite() // It may have been called before.
 	c.in.update(func() {
 		// As with TCP, the other end can go on writing for a round trip.
-		c.in.readClosed, c.in.resetAt, c.in.queue = true, time.Now().Add(2*c.in.path.delay()), nil
+		c.in.readClosed = true
+		c.in.resetAt = time.Now().Add(2 * c.in.path.delay())
+		c.in.queue = nil
 	})
 	return nil
 }
