@@ -39,7 +39,9 @@ func startEtcd(ctx context.Context, c *cluster.Cluster) (system, error) {
 	scheme := "http"
 	flags := etcdFlags
 	if !c.NoKeys {
-		scheme, flags, e.Certificate = "https", etcdFlags+etcdTLSFlags, c.Path("etcd.pem")
+		scheme = "https"
+		flags += etcdTLSFlags
+		e.Certificate = c.Path("etcd.pem")
 		if err := writeCertificate(e.Certificate, c.Address(0)); err != nil {
 			return nil, err
 		}

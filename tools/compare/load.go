@@ -105,7 +105,8 @@ func cpuTime(pids []int) (time.Duration, error) {
 	sum := time.Duration(own.Utime.Nano() + own.Stime.Nano())
 	for _, pid := range pids {
 		used, _, err := cluster.Usage(pid)
-		sum, errs = sum+used, errors.Join(errs, err)
+		sum += used
+		errs = errors.Join(errs, err)
 	}
 	return sum, errs
 }
@@ -220,7 +221,8 @@ func summarize(workers []*worker, took, used time.Duration) *figures {
 	}
 	slices.Sort(all)
 	f.Throughput = float64(len(all)) / took.Seconds()
-	f.Latency.P50, f.Latency.P99 = quantile(all, 0.5), quantile(all, 0.99)
+	f.Latency.P50 = quantile(all, 0.5)
+	f.Latency.P99 = quantile(all, 0.99)
 	f.CPU.Total = microseconds(used) / float64(len(all))
 	return f
 }

@@ -155,7 +155,17 @@ func report(o *options, results []*result, failovers ...failover) ([]byte, error
 		Tuned     bool       `json:"one_thread_each"`
 		Shapes    []row      `json:"loads"`
 		Failovers []failover `json:"failovers,omitempty"`
-	}{Etcd: version.Version, Rounds: o.rounds, Duration: o.duration.Seconds(), Warmup: o.warmup.Seconds(), Keys: keyCount, TLS: o.tls, Tuned: o.tune, Shapes: nil, Failovers: failovers}
+	}{
+		Etcd:      version.Version,
+		Rounds:    o.rounds,
+		Duration:  o.duration.Seconds(),
+		Warmup:    o.warmup.Seconds(),
+		Keys:      keyCount,
+		TLS:       o.tls,
+		Tuned:     o.tune,
+		Failovers: failovers,
+	}
+
 	for _, r := range results {
 		t := r.ratio(throughput)
 		p := r.ratio(p50)

@@ -49,7 +49,8 @@ func table(o *options, results []*result) []byte {
 			m := mediansOf(r.Rounds[i])
 			fmt.Fprintf(w, "%s\t%s\t%.0f\t%.2f\t%.2f\t%.1f%s\n", name, system, m.Throughput, m.P50/1000, m.P99/1000, m.CPU,
 				ratios)
-			name, ratios = "", "\t\t" // Empty cells keep the columns aligned.
+			name = ""
+			ratios = "\t\t" // Empty cells keep the columns aligned.
 			remarks = append(remarks, failures(r, i)...)
 		}
 	}
