@@ -19,6 +19,7 @@ const members = 3 // Three nodes tolerate one crash.
 type etcd struct {
 	target
 	endpoints []string
+	http      map[string]string // http maps each endpoint to the URL at which that node accepts JSON.
 }
 
 // quota is etcd's storage limit, in bytes. etcd keeps old values too, so with the default of 2 GB it would soon refuse
@@ -35,7 +36,7 @@ const etcdTLSFlags = ` --cert-file etcd.pem --key-file etcd.pem.key --trusted-ca
 
 // startEtcd starts the nodes, all on one host.
 func startEtcd(ctx context.Context, c *cluster.Cluster) (system, error) {
-	e := &etcd{}
+	e := &etcd{http: map[string]string{}}
 	scheme := "http"
 	flags := etcdFlags
 	if !c.NoKeys {
@@ -50,6 +51,7 @@ func startEtcd(ctx context.Context, c *cluster.Cluster) (system, error) {
 	url := func(port int) string { return fmt.Sprintf("%s://%s:%d", scheme, c.Address(0), port) }
 	for i := range members {
 		e.endpoints = append(e.endpoints, url(client+i))
+		e.http[url(client+i)] = url(http + i)
 		line := fmt.Sprintf(flags, i, url(peer), url(peer+1), url(peer+2), int64(quota),
 			url(http+i), url(client+i), url(peer+i))
 		if err := e.start(c, fmt.Sprint("n", i), c.Command("etcd", strings.Fields(line)...)); err != nil {
@@ -110,5 +112,6 @@ func (c *etcd) measure(ctx context.Context, l *load) (f *figures, err error) {
 	if c.Endpoint, err = c.leader(ctx); err != nil {
 		return nil, err
 	}
+	c.HTTP = c.http[c.Endpoint]
 	return c.target.measure(ctx, l)
 }

@@ -17,8 +17,6 @@ import (
 	"syscall"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
@@ -36,7 +34,7 @@ const (
 	errorPause = 10 * time.Millisecond
 )
 
-// runLoad sends a load to etcd's API or to CometBFT, and prints the figures as "pbft bench --json -" does.
+// runLoad sends a load to a target, and prints the figures as "pbft bench --json -" does.
 func runLoad(arg string) error {
 	var l targetLoad
 	if err := json.Unmarshal([]byte(arg), &l); err != nil {
@@ -54,37 +52,29 @@ func runLoad(arg string) error {
 
 // run keeps l.InFlight requests in flight, and measures those that are answered between the end of the warm-up and the
 // end of the load.
-func (l *targetLoad) run() (_ *figures, err error) {
-	var validator *cometClient
-	if l.Comet {
-		validator, err = dialComet(l.Endpoint, l.Connections)
-	}
-	clients := make([]*clientv3.Client, l.Connections)
-	for i := 0; i < len(clients) && err == nil && !l.Comet; i++ {
-		clients[i], err = connect(l.Certificate, l.Endpoint)
-	}
+func (l *targetLoad) run() (*figures, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+
+	callers, err := l.dial(ctx)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+
 	var measured atomic.Bool
 	var running sync.WaitGroup
 	workers := make([]*worker, l.InFlight)
 	for i := range workers {
 		w := &worker{
-			client: clients[i%len(clients)], random: rand.New(rand.NewPCG(uint64(l.Seed), uint64(i))),
-			reads: l.Reads, errors: map[string]int{}, validator: validator, conn: i % l.Connections,
+			call:   callers[i%len(callers)],
+			random: rand.New(rand.NewPCG(uint64(l.Seed), uint64(i))),
+			errors: map[string]int{},
 		}
 		w.value = w.letters(valueBytes)
-		if l.Watched {
-			if err := w.watch(ctx, &l.target); err != nil {
-				return nil, err
-			}
-		}
 		workers[i] = w
 		running.Go(func() { w.run(ctx, &measured) })
 	}
+
 	time.Sleep(l.Warmup)
 	before, err1 := cpuTime(l.Processes)
 	measured.Store(true)
@@ -93,6 +83,7 @@ func (l *targetLoad) run() (_ *figures, err error) {
 	measured.Store(false)
 	took := time.Since(since)
 	after, err2 := cpuTime(l.Processes)
+
 	cancel()
 	running.Wait()
 	return summarize(workers, took, after-before), errors.Join(err1, err2)
@@ -113,12 +104,8 @@ func cpuTime(pids []int) (time.Duration, error) {
 
 // A worker keeps one request in flight.
 type worker struct {
-	client    *clientv3.Client
-	validator *cometClient // validator replaces client in a load on CometBFT.
-	conn      int          // conn is the index of the connection to the validator.
+	call      caller
 	random    *rand.Rand
-	reads     bool
-	events    clientv3.WatchChan // events is nil unless the worker waits for the event of each put.
 	value     string
 	latencies []time.Duration
 	errors    map[string]int
@@ -136,7 +123,7 @@ func (w *worker) letters(n int) string {
 func (w *worker) run(ctx context.Context, measured *atomic.Bool) {
 	for ctx.Err() == nil {
 		since := time.Now()
-		err := w.request(ctx)
+		err := w.call(ctx, key(w.random.IntN(keyCount)), w.value)
 		took := time.Since(since)
 		switch {
 		case !measured.Load():
@@ -147,59 +134,6 @@ func (w *worker) run(ctx context.Context, measured *atomic.Bool) {
 		}
 		if err != nil && ctx.Err() == nil {
 			time.Sleep(errorPause)
-		}
-	}
-}
-
-func (w *worker) request(ctx context.Context) error {
-	k := key(w.random.IntN(keyCount))
-	if w.validator != nil {
-		return w.validator.put(ctx, w.conn, k, w.value)
-	}
-	if !w.reads {
-		return w.put(ctx, k)
-	}
-	r, err := w.client.Get(ctx, k) // Reads are linearizable by default.
-	if err == nil && len(r.Kvs) == 0 {
-		return errors.New("a key that was stored earlier has no value")
-	}
-	return err
-}
-
-// watch starts a watch on all keys, using a separate connection.
-func (w *worker) watch(ctx context.Context, t *target) error {
-	client, err := connect(t.Certificate, t.Endpoint)
-	if err != nil {
-		return err
-	}
-	w.events = client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-	created := <-w.events
-	return created.Err()
-}
-
-// put stores a value. If the worker watches, put returns as soon as the event has arrived, even before the reply.
-func (w *worker) put(ctx context.Context, k string) error {
-	if w.events == nil {
-		_, err := w.client.Put(ctx, k, w.value)
-		return err
-	}
-	failed := make(chan error, 1)
-	go func() {
-		if _, err := w.client.Put(ctx, k, w.value); err != nil {
-			failed <- err
-		}
-	}()
-	for {
-		select {
-		case err := <-failed:
-			return err
-		case r, open := <-w.events:
-			if !open || r.Canceled {
-				return errors.Join(errors.New("the watch has ended"), r.Err())
-			}
-			if slices.ContainsFunc(r.Events, func(e *clientv3.Event) bool { return string(e.Kv.Key) == k }) {
-				return nil
-			}
 		}
 	}
 }

@@ -4,6 +4,7 @@
 // prints how they compare:
 //
 //	go -C tools/compare run .                              five rounds, about half an hour
+//	go -C tools/compare run . --only plain --tls=false     only JSON and unary gRPC, without keys
 //	go -C tools/compare run . --only clientv3              only the loads through etcd's API
 //	go -C tools/compare run . --only CometBFT              only the comparison with CometBFT
 //	go -C tools/compare run . --only failover              only the pause after the leader is killed or frozen
@@ -15,12 +16,17 @@
 // and with clients. The replicas' clients also sign every request. Every node runs as a separate process on this
 // machine, and so does the load generator.
 //
-// There are three sets of loads. In the first, the replicas run kv and are driven by "pbft bench", while etcd gets an
-// equivalent closed loop through its Go client, clientv3. In the second, whose names start with "clientv3", that same
-// loop drives both systems. The replicas then run the etcd application behind "pbft serve --etcd". The latency of a
-// watched put is the time from sending it until a watch on another connection delivers its event.
+// There are four sets of loads. In the first, the replicas run kv, and each system is driven by its own Go client.
+// Wherever a load has several connections to the replicas, each has a key of its own.
 //
-// The third set compares kv with four validators of CometBFT, which tools/cometbft pins and cometbft.toml tunes. Their
+// The second set, whose names start with "plain", uses no client library. Each put is one call with JSON or unary gRPC,
+// which goes to the primary or to etcd's leader.
+//
+// In the third set, "clientv3", etcd's Go client drives both systems. The replicas then run the etcd application behind
+// "pbft serve --etcd". The latency of a watched put is the time from sending it until a watch on another connection
+// delivers its event.
+//
+// The last set compares kv with four validators of CometBFT, which tools/cometbft pins and cometbft.toml tunes. Their
 // job is easier: their store is not hashed, and their client neither signs nor uses TLS, and believes one validator.
 //
 // On a machine with fewer than four CPUs, all processes of both systems run with GOMAXPROCS=1 and a timer slack of 1
@@ -56,6 +62,7 @@ type options struct {
 	tls      bool
 	tune     bool
 	only     string
+	bin      string
 	programs cluster.Programs
 }
 
@@ -69,6 +76,7 @@ func (o *options) define(fs *flag.FlagSet) {
 	fs.BoolVar(&o.tune, "tune", true,
 		"give all processes one thread and a timer slack of 1 ms if they outnumber the CPUs")
 	fs.StringVar(&o.only, "only", "", "measure only the loads whose name contains this `TEXT`, such as \"200 puts\"")
+	fs.StringVar(&o.bin, "bin", "", "take the programs from this `DIR` instead of building them")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools/compare run . [flags]\n\nflags:")
 		fs.PrintDefaults()

@@ -14,7 +14,10 @@ import (
 const replicas = 4 // Four replicas tolerate one that lies.
 
 // pbft is a cluster of this repository's replicas.
-type pbft struct{ *cluster.Cluster }
+type pbft struct {
+	*cluster.Cluster
+	granted int // granted is the number of connections that have keys of their own so far.
+}
 
 // startReplicas starts the replicas with the default durability, disk. The load generator or the proxy is an ordinary
 // client, with enough client IDs for every shape.
@@ -22,7 +25,7 @@ func startReplicas(ctx context.Context, c *cluster.Cluster) (system, error) {
 	if err := c.Start(ctx); err != nil {
 		return nil, err
 	}
-	return pbft{c}, c.Grant(ctx, "bench", "--ids", "1000")
+	return &pbft{Cluster: c}, c.Grant(ctx, "bench", "--ids", "1000")
 }
 
 // startProxied starts replicas that run the etcd application, together with one proxy for etcd's API.
@@ -47,7 +50,7 @@ func startProxied(ctx context.Context, c *cluster.Cluster) (system, error) {
 
 // fill stores values under nearly all keys, so that reads find a value. "pbft bench" draws its keys at random, so it
 // takes seven puts per key to leave only about one key in a thousand empty.
-func (c pbft) fill(ctx context.Context) error {
+func (c *pbft) fill(ctx context.Context) error {
 	const puts, limit = 7 * keyCount, time.Minute
 	since := time.Now()
 	for done, seed := 0, 1_000_000; done < puts; seed++ { // No round uses these seeds.
@@ -64,7 +67,11 @@ func (c pbft) fill(ctx context.Context) error {
 }
 
 // measure puts a load on the replicas.
-func (c pbft) measure(ctx context.Context, l *load) (*figures, error) {
+func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
+	if l.Connections > 1 || l.Plain != "" {
+		return c.measureCallers(ctx, l)
+	}
+
 	workload := fmt.Sprint("kv-put --size ", operationBytes)
 	if l.Reads {
 		workload = "kv-get"
@@ -75,4 +82,21 @@ func (c pbft) measure(ctx context.Context, l *load) (*figures, error) {
 		return nil, err
 	}
 	return p.Report(ctx, l.limit())
+}
+
+// measureCallers gives each connection a key of its own. "pbft bench" has only one key, and would flatter the replicas,
+// which verify the signatures of a few busy keys faster than those of many.
+func (c *pbft) measureCallers(ctx context.Context, l *load) (*figures, error) {
+	for ; !c.NoKeys && c.granted < l.Connections; c.granted++ {
+		name := callerName(c.granted)
+		if _, err := c.Run(ctx, "pbft", "grant", name, "--key-file", name+".pem"); err != nil {
+			return nil, err
+		}
+	}
+
+	t := target{Dir: c.Dir}
+	for _, p := range c.Procs {
+		t.Processes = append(t.Processes, p.Cmd.Process.Pid)
+	}
+	return t.measure(ctx, l)
 }

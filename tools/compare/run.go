@@ -36,8 +36,10 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 	for _, s := range shapesNamed(o.only) {
 		programs = slices.Compact(append(programs, s.names()[1]))
 	}
-	progress("building %s", strings.Join(programs, ", "))
-	if o.programs, err = (cluster.Source{}).Programs(ctx, dir, programs...); err != nil {
+	if o.bin == "" {
+		progress("building %s", strings.Join(programs, ", "))
+	}
+	if o.programs, err = (cluster.Source{Prebuilt: o.bin}).Programs(ctx, dir, programs...); err != nil {
 		return err
 	}
 	if o.tune {
@@ -79,7 +81,7 @@ func (o *options) with(ctx context.Context, dir, app string, kind shape,
 	}
 	defer c.Close()
 	s, err := start(ctx, c)
-	if err == nil && !kind.Comet { // CometBFT's queries are not linearizable, so none of its loads reads.
+	if err == nil && !kind.Comet && kind.Plain == "" { // The loads of those two sets only write.
 		err = s.fill(ctx)
 	}
 	if err != nil {

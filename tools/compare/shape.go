@@ -28,10 +28,22 @@ type shape struct {
 	// Watched makes a put count as answered only once a watch on another connection has delivered its event.
 	Watched bool `json:"watched"`
 	// Proxied makes the replicas run the etcd application behind a proxy, so that both systems get the very same load.
-	// Otherwise they run kv, and get an equivalent load from "pbft bench".
+	// Otherwise they run kv, and get an equivalent load.
 	Proxied bool `json:"proxied"`
 	Comet   bool `json:"cometbft"` // Comet compares the replicas with CometBFT instead of etcd.
+	// Plain, if it is not empty, replaces the Go clients of both systems with single calls to one node.
+	Plain protocol `json:"plain,omitempty"`
+	// Reconnects makes each call with JSON open a new connection, as curl does.
+	Reconnects bool `json:"reconnects,omitempty"`
 }
+
+// A protocol is a way of calling a system without its client library.
+type protocol string
+
+const (
+	plainJSON protocol = "JSON"
+	plainGRPC protocol = "gRPC"
+)
 
 // names returns the names of the two systems, in the order used in results.
 func (s shape) names() [2]string {
@@ -42,7 +54,9 @@ func (s shape) names() [2]string {
 }
 
 // sameSystems reports whether two shapes run on the same pair of clusters.
-func (s shape) sameSystems(t shape) bool { return s.Proxied == t.Proxied && s.Comet == t.Comet }
+func (s shape) sameSystems(t shape) bool {
+	return s.Proxied == t.Proxied && s.Comet == t.Comet && (s.Plain == "") == (t.Plain == "")
+}
 
 var shapes = []shape{
 	{Name: "1 put", InFlight: 1, Connections: 1},
@@ -51,6 +65,12 @@ var shapes = []shape{
 	{Name: "1 put, after that burst", InFlight: 1, Connections: 1},
 	{Name: "1 read", InFlight: 1, Connections: 1, Reads: true},
 	{Name: "200 reads, 200 connections", InFlight: 200, Connections: 200, Reads: true},
+
+	{Name: "plain JSON, 1 connection", InFlight: 1, Connections: 1, Plain: plainJSON},
+	{Name: "plain JSON, 200 connections", InFlight: 200, Connections: 200, Plain: plainJSON},
+	{Name: "plain JSON, 32 reconnecting", InFlight: 32, Connections: 32, Plain: plainJSON, Reconnects: true},
+	{Name: "plain gRPC, 1 connection", InFlight: 1, Connections: 1, Plain: plainGRPC},
+	{Name: "plain gRPC, 200 connections", InFlight: 200, Connections: 200, Plain: plainGRPC},
 
 	{Name: "clientv3, 1 put", InFlight: 1, Connections: 1, Proxied: true},
 	{Name: "clientv3, 200 puts", InFlight: 200, Connections: 1, Proxied: true},

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,9 +26,12 @@ const (
 	askTimeout = 5 * time.Second
 )
 
-// A target is a system whose load comes from this program: etcd, the proxy for etcd's API, or CometBFT.
+// A target is a system whose load comes from this program: etcd, the proxy for etcd's API, CometBFT, or the
+// replicas themselves.
 type target struct {
 	Endpoint    string
+	HTTP        string // HTTP is the URL at which etcd accepts JSON.
+	Dir         string // Dir holds pbft.yaml and the clients' keys. It is empty unless the load goes straight to the replicas.
 	Certificate string // Certificate names the file for TLS, and is empty without TLS.
 	Processes   []int  // Processes holds the IDs of the system's processes, for measuring their CPU time.
 }
@@ -83,15 +87,20 @@ func (t *target) start(c *cluster.Cluster, name string, cmd *exec.Cmd) error {
 
 // connect returns a client of etcd's API, which uses TLS unless certificate is empty.
 func connect(certificate string, endpoints ...string) (*clientv3.Client, error) {
-	config := clientv3.Config{Endpoints: endpoints, DialTimeout: askTimeout, Logger: zap.NewNop()}
-	if certificate != "" {
-		var err error
-		files := transport.TLSInfo{CertFile: certificate, KeyFile: certificate + keySuffix, TrustedCAFile: certificate}
-		if config.TLS, err = files.ClientConfig(); err != nil {
-			return nil, err
-		}
+	secure, err := etcdTLS(certificate)
+	if err != nil {
+		return nil, err
 	}
-	return clientv3.New(config)
+	return clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: secure, DialTimeout: askTimeout, Logger: zap.NewNop()})
+}
+
+// etcdTLS returns the TLS settings of etcd's clients, or nil if certificate is empty.
+func etcdTLS(certificate string) (*tls.Config, error) {
+	if certificate == "" {
+		return nil, nil
+	}
+	files := transport.TLSInfo{CertFile: certificate, KeyFile: certificate + keySuffix, TrustedCAFile: certificate}
+	return files.ClientConfig()
 }
 
 func key(i int) string { return fmt.Sprintf("k%05d", i) }

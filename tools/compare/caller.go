@@ -1,0 +1,86 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+// A caller makes one request of a load over its connection, and waits for the answer. A read ignores the value.
+type caller func(ctx context.Context, key, value string) error
+
+// dial returns a caller for each of the load's connections. They stay open until the load generator exits.
+func (l *targetLoad) dial(ctx context.Context) (callers []caller, err error) {
+	var validator *cometClient
+	if l.Comet && l.Dir == "" {
+		if validator, err = dialComet(l.Endpoint, l.Connections); err != nil {
+			return nil, err
+		}
+	}
+
+	callers = make([]caller, l.Connections)
+	for i := range callers {
+		switch {
+		case l.Dir != "":
+			callers[i], err = l.dialReplicas(ctx, callerName(i))
+		case l.Comet:
+			callers[i] = func(ctx context.Context, key, value string) error { return validator.put(ctx, i, key, value) }
+		case l.Plain != "":
+			callers[i], err = l.dialPlainEtcd()
+		default:
+			callers[i], err = l.dialEtcd(ctx)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("connection %d: %w", i, err)
+		}
+	}
+	return callers, nil
+}
+
+// dialGRPC returns a connection that uses TLS unless secure is nil.
+func dialGRPC(address string, secure *tls.Config) (*grpc.ClientConn, error) {
+	security := insecure.NewCredentials()
+	if secure != nil {
+		security = credentials.NewTLS(secure)
+	}
+	return grpc.NewClient(address, grpc.WithTransportCredentials(security), grpc.WithNoProxy())
+}
+
+// jsonCaller returns a caller that posts what body returns to url, over HTTP/1.1.
+func (l *load) jsonCaller(url string, secure *tls.Config, body func(key, value string) any) caller {
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: l.Reconnects}}
+
+	return func(ctx context.Context, key, value string) error {
+		text, err := json.Marshal(body(key, value))
+		if err != nil {
+			return err
+		}
+		post, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(text))
+		if err != nil {
+			return err
+		}
+		post.Header.Set("Content-Type", "application/json")
+
+		response, err := client.Do(post)
+		if err != nil {
+			return err
+		}
+		defer response.Body.Close()
+
+		answer, err := io.ReadAll(response.Body)
+		if response.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s: %.200s", response.Status, answer)
+		}
+		return err
+	}
+}

@@ -1,0 +1,101 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// dialEtcd returns a caller that uses etcd's Go client.
+func (l *targetLoad) dialEtcd(ctx context.Context) (caller, error) {
+	client, err := connect(l.Certificate, l.Endpoint)
+	if err != nil {
+		return nil, err
+	}
+
+	put := func(ctx context.Context, key, value string) error {
+		_, err := client.Put(ctx, key, value)
+		return err
+	}
+	get := func(ctx context.Context, key, _ string) error {
+		r, err := client.Get(ctx, key) // Reads are linearizable by default.
+		if err == nil && len(r.Kvs) == 0 {
+			return errors.New("a key that was stored earlier has no value")
+		}
+		return err
+	}
+
+	switch {
+	case l.Reads:
+		return get, nil
+	case l.Watched:
+		return l.watched(ctx, put)
+	}
+	return put, nil
+}
+
+// watched watches all keys on a separate connection. The caller that it returns is done as soon as the event of its put
+// has arrived, even before the reply.
+func (t *target) watched(ctx context.Context, put caller) (caller, error) {
+	client, err := connect(t.Certificate, t.Endpoint)
+	if err != nil {
+		return nil, err
+	}
+	events := client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	created := <-events
+
+	return func(ctx context.Context, key, value string) error {
+		failed := make(chan error, 1)
+		go func() {
+			if err := put(ctx, key, value); err != nil {
+				failed <- err
+			}
+		}()
+
+		for {
+			select {
+			case err := <-failed:
+				return err
+			case r, open := <-events:
+				if !open || r.Canceled {
+					return errors.Join(errors.New("the watch has ended"), r.Err())
+				}
+				if slices.ContainsFunc(r.Events, func(e *clientv3.Event) bool { return string(e.Kv.Key) == key }) {
+					return nil
+				}
+			}
+		}
+	}, created.Err()
+}
+
+// dialPlainEtcd returns a caller that uses etcd's JSON gateway, or its generated stubs.
+func (l *targetLoad) dialPlainEtcd() (caller, error) {
+	secure, err := etcdTLS(l.Certificate)
+	if err != nil {
+		return nil, err
+	}
+	put := func(key, value string) *etcdserverpb.PutRequest {
+		return &etcdserverpb.PutRequest{Key: []byte(key), Value: []byte(value)}
+	}
+
+	if l.Plain == plainJSON {
+		return l.jsonCaller(l.HTTP+"/v3/kv/put", secure, func(key, value string) any { return put(key, value) }), nil
+	}
+
+	_, address, _ := strings.Cut(l.Endpoint, "://")
+	conn, err := dialGRPC(address, secure)
+	if err != nil {
+		return nil, err
+	}
+	stub := etcdserverpb.NewKVClient(conn)
+	return func(ctx context.Context, key, value string) error {
+		_, err := stub.Put(ctx, put(key, value))
+		return err
+	}, nil
+}
