@@ -312,6 +312,12 @@ func (r *Replica) sendCertificate(to message.ReplicaID) {
 
 // resendCheckpoints resends this replica's checkpoint votes above the peer's low watermark h.
 func (r *Replica) resendCheckpoints(to message.ReplicaID, h uint64) {
+	// A faulty peer's h could otherwise make the sum below wrap around to a number that is not a checkpoint. Looking
+	// that number up would erase the votes for the checkpoint that shares its entry.
+	if h >= r.lastExec {
+		return
+	}
+
 	first := max(h, r.h)/r.c.Interval*r.c.Interval + r.c.Interval
 	for n := first; n <= r.lastExec && r.inWindow(n); n += r.c.Interval {
 		// This replica's vote appears in the table only once it is durable, and so may be sent.

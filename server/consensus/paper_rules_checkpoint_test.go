@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"math"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -234,4 +235,16 @@ func TestSection4_4_ACommittedNumberKeepsNoOtherBodies(t *testing.T) {
 	if s := l.slot(1); len(s.bodies) != 1 || s.body(b.Digest) == nil {
 		t.Fatalf("the slot holds %d bodies, want only the committed one", len(s.bodies))
 	}
+}
+
+func TestSection6_2_AHugeWatermarkInAStatusErasesNoVotes(t *testing.T) {
+	// With an interval of 3, the checkpoint after the highest number wraps around to 2.
+	l := newLab(t, 4, 1, func(c *Config) { c.Interval, c.Window = 3, 12 })
+	l.run(1, 5)
+	d := l.ckpt.at(3).own.Digest
+	l.hear(2, l.vote(2, 3, d))
+
+	l.hear(0, &message.Status{Status: message.Normal, H: math.MaxUint64})
+
+	l.want(l.hear(3, l.vote(3, 3, d)), "persist", "stable n3")
 }
