@@ -69,17 +69,22 @@ func NewQueue(replicas, self int) *Queue {
 // Grow makes room for the queries of more replicas.
 func (q *Queue) Grow(replicas, self int) {
 	for i := len(q.askers); i < replicas; i++ {
-		// This replica's own callers get half of each limit, and the peers divide the other half.
-		parts := 2
-		if i != self {
-			parts *= replicas - 1
-		}
-
 		a := q.turns.Caller(strconv.Itoa(i))
-		a.State = asker{index: i, most: maxQueries / parts, mostBytes: queryBytes / parts}
-		a.State.lanes.MaxCallers = a.State.most // A peer can invent names.
+		a.State = asker{index: i}
 		q.turns.Join(a)
 		q.askers = append(q.askers, a)
+	}
+
+	// This replica's own callers get half of each limit, and the peers divide the other half. A new peer therefore
+	// shrinks the shares of the old ones.
+	for i, a := range q.askers {
+		parts := 2
+		if i != self {
+			parts *= len(q.askers) - 1
+		}
+		a.State.most = maxQueries / parts
+		a.State.mostBytes = queryBytes / parts
+		a.State.lanes.MaxCallers = a.State.most // A peer can invent names.
 	}
 }
 

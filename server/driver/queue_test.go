@@ -154,3 +154,18 @@ func TestAQuerySeesTheBatchesBeforeIt(t *testing.T) {
 		t.Errorf("%d batches were executed and %d queries are waiting, want 1 and 0", executed, q.waiting)
 	}
 }
+
+func TestPeersHaveEqualSharesAfterTheClusterHasGrown(t *testing.T) {
+	q := NewQueue(4, 0)
+	q.Grow(7, 0)
+
+	accepted := func(peer int) (n int) {
+		for q.Ask(peer, 1, func() {}) {
+			n++
+		}
+		return n
+	}
+	if old, added := accepted(1), accepted(6); old != added {
+		t.Errorf("an old peer may queue %d queries and a new one %d, want the same number", old, added)
+	}
+}
