@@ -27,6 +27,7 @@ func (p *parser) check() {
 		p.config.ClusterID = clusterIDOf(p.config.Nodes)
 	}
 	p.checkVersions()
+	p.checkPrograms()
 	p.checkOwners()
 	p.checkViewChange()
 	p.checkBytes()

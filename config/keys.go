@@ -48,7 +48,7 @@ func behaviourKeys(c *Config) []key {
 	const yes, no, short = true, false, 10 * time.Millisecond
 	return []key{
 		{"state_machine", "log", yes, name{word{&c.StateMachine}},
-			"application: log, kv, etcd, or the name of your own"},
+			"application: log, kv, etcd, program, or the name of your own"},
 		{"client_auth", NoAuth, yes, choice{allowed: []string{NoAuth, Signature}, word: word{&c.ClientAuth}},
 			"who may send requests: everyone, or clients with granted rights"},
 		{rules.RulesVersionName, "0", yes, version{&c.RulesVersion}, "version of the service's execution rules"},

@@ -81,6 +81,11 @@ func (e *Engine) planChange(op *request.ConfigOp, exec *consensus.Exec) (*messag
 			return nil, err
 		}
 	}
+	if e.cfg.Limits.Programs {
+		if err := rules.CheckProgramSettings(params.RulesVersion, params.Limits.Signed, params.Limits.MaxBatch); err != nil {
+			return nil, err
+		}
+	}
 	if err := e.checkChange(version, &old, &params, next, rules.OwnersOf(settings).Leavers()); err != nil {
 		return nil, err
 	}

@@ -60,13 +60,17 @@ func (e *Engine) enact(
 
 	// effectOf compares the operation with the current state, so it has to run before the operation does.
 	before := e.latestSettings()
-	if op.Change != nil {
+	switch {
+	case op.Change != nil:
 		result, err = e.change(op, exec, out)
 		act.Changes = compareSettings(before, e.latestSettings())
-	} else if op.Space != nil {
+	case op.Space != nil:
 		act.Changes = e.effectOf(op)
 		result, err = e.changeSpace(op.Space)
-	} else {
+	case op.Program != nil:
+		act.Changes = e.effectOf(op)
+		result, err = e.wantProgram(op.Program)
+	default:
 		act.Client = op.Grant.Name
 		act.Changes = e.effectOf(op)
 		result, err = e.changeGrant(op.Grant, "", exec.N, e.grantableIDs(&op.Grant), out)
@@ -95,6 +99,10 @@ func (e *Engine) enact(
 // rehearse returns an operation in the form in which it would be carried out now, or the reason why it
 // would be refused. Approvers thus see exactly the settings that the cluster would get.
 func (e *Engine) rehearse(op *request.ConfigOp, exec *consensus.Exec) ([]byte, error) {
+	if op.Program != nil {
+		return op.Wrap(op.Program.AppendOp(nil)), e.checkProgram(op.Program)
+	}
+
 	if op.Space != nil {
 		_, err := e.planSpace(op.Space)
 		return op.Wrap(op.Space.AppendOp(nil)), err

@@ -31,7 +31,7 @@ func (e *Engine) Rehearse(op *request.ConfigOp, signer request.Key, nowUS int64)
 
 	// A request that its signer may not submit would be skipped with its group, and never reach administer.
 	holder := table.Holder(signer)
-	isGrant := op.Change == nil && op.Vote == nil && op.Space == nil
+	isGrant := request.IsGrant(op)
 	allowedAsHolder := holder != nil && (latest.RulesVersion == 0 || isGrant)
 	if !slices.Contains(e.cfg.Admins, signer) && !allowedAsHolder {
 		return Rehearsal{Unauthorized: true, Rejection: rules.NotAnAdmin.Err()}

@@ -74,7 +74,7 @@ func (e *Engine) grantAsHolder(
 
 	holder := table.Holder(signer)
 	admin := e.adminRules()
-	isPlainGrant := op.Change == nil && op.Vote == nil && op.Space == nil && op.Organisation == ""
+	isPlainGrant := request.IsGrant(op) && op.Organisation == ""
 	if !isPlainGrant || holder == nil {
 		return "", rules.NotAnAdmin.Err()
 	}

@@ -2,6 +2,7 @@ package execution
 
 import (
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -28,11 +29,13 @@ var _ interface {
 	statemachine.CallerView
 	statemachine.Emitter
 	statemachine.SpaceView
+	deployment.State
 } = (*appState)(nil)
 
 // appState is the state as the application sees it during one call.
 type appState struct {
 	*merkle.Store
+	engine   *Engine
 	versions rules.Versions
 	applying bool         // whether the call is to Apply
 	events   *eventBuffer // receives the events that Apply emits; nil in other calls
@@ -44,7 +47,7 @@ type appState struct {
 // appState returns the state to pass to the application. It is valid until appState or viewFor is called again.
 func (e *Engine) appState() *appState {
 	e.spaces()
-	e.run.state = appState{Store: e.store, versions: versionsOf(&e.cfg.Params)}
+	e.run.state = appState{Store: e.store, engine: e, versions: versionsOf(&e.cfg.Params)}
 	return &e.run.state
 }
 

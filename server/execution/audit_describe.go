@@ -36,6 +36,8 @@ func kindOf(op *request.ConfigOp) string {
 	switch {
 	case op.Change != nil:
 		return request.ActChange
+	case op.Program != nil:
+		return request.ActProgram
 	case op.Space != nil:
 		return request.ActSpace
 	case op.Grant.Rights == 0:
@@ -46,6 +48,9 @@ func kindOf(op *request.ConfigOp) string {
 
 // effectOf returns what a grant or a change would do if the administrators enacted it now.
 func (e *Engine) effectOf(op *request.ConfigOp) []request.Difference {
+	if op.Program != nil {
+		return programEffect(op.Program)
+	}
 	if op.Space != nil {
 		return e.spaceEffect(op.Space)
 	}

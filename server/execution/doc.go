@@ -20,6 +20,7 @@
 //	history_outputs.go      the results and events that the history keeps
 //	history_records.go      the links to the history tree, and the history as others read it
 //	history_feed.go         pages of the log and of events, for clients that follow them
+//	history_programs.go     the sources of the programs that executed those batches
 //	query.go                queries about the state
 //	read.go                 read-only operations that bypass ordering
 //	receipt.go              the content of receipts
@@ -30,6 +31,7 @@
 //
 //	admin_rights.go         grants and revocations, and those by holders of the admin right
 //	admin_spaces.go         the writers and quotas of key prefixes
+//	admin_programs.go       the approval and activation of programs
 //	admin_change.go         changes to the members and settings
 //	admin_organisations.go  the organisations that clients belong to
 //	admin_proposals.go      changes that need several approvals

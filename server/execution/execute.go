@@ -7,6 +7,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -124,6 +125,7 @@ type batchRun struct {
 	groups   []batchGroup     // one element for each group of the batch
 	hasher   request.BlockHasher
 	wallUS   int64 // the time on the proposer's clock
+	deploys  bool  // whether the batch tries a new program
 }
 
 // batchRequest is one request of the batch.
@@ -156,6 +158,7 @@ func (r *batchRun) reset() {
 	r.counts = r.counts[:0]
 	clear(r.blocks)
 	r.results.Reset()
+	r.deploys = false
 }
 
 // emptied returns list truncated to length zero. It clears the elements, so that they can be garbage collected.
@@ -321,7 +324,8 @@ func (e *Engine) admitRequests(batch *message.Batch, n uint64, out *Output) {
 func (e *Engine) applyOperations(exec *consensus.Exec, out *Output) {
 	run := &e.run
 	out.Fired = e.takeDueTimers(exec.TimeUS, len(run.batch.Ops))
-	if len(run.batch.Ops) == 0 && len(out.Fired) == 0 {
+	run.deploys = e.wantsProgram()
+	if len(run.batch.Ops) == 0 && len(out.Fired) == 0 && !run.deploys {
 		return
 	}
 
@@ -338,6 +342,11 @@ func (e *Engine) applyOperations(exec *consensus.Exec, out *Output) {
 
 	e.watch.start()
 	e.sm.Apply(&run.batch, st, &run.results)
+
+	// A program that stayed wanted would keep an idle cluster ordering batches for ever.
+	if run.deploys && e.wantsProgram() {
+		st.Conclude(rules.NotConcluded.With())
+	}
 
 	// Results are matched with operations by position, so a wrong count could give a client somebody else's result.
 	if got, want := run.results.Len(), len(run.batch.Ops); got != want {

@@ -36,6 +36,7 @@ type LogEntry struct {
 	outputs  []byte         // the results and events, or nil if they are not in memory; see history_outputs.go
 	link     []byte         // the link to the history tree, or nil if it is not in memory; see history_records.go
 	null     bool           // whether this is the null batch
+	deploys  bool           // whether this replica has tried a new program in the batch
 	place    logPlace       // the body's location in the log, if the entry is from disk or spilled (see disk_spill.go)
 
 	former *crypto.ClusterID // the cluster that executed the batch, if that was before a restore

@@ -90,7 +90,7 @@ func appendOutput(b []byte, cluster *crypto.ClusterID, value []byte) []byte {
 func (e *Engine) recordOutputs(entry *LogEntry, out *Output) {
 	results := &e.run.results
 	events := &e.run.events
-	e.unchanged.extend(entry.Header.N, e.Epoch(), results.Len() > 0 || len(out.Fired) > 0)
+	e.unchanged.extend(entry.Header.N, e.Epoch(), results.Len() > 0 || len(out.Fired) > 0 || e.run.deploys)
 	if entry.batch == nil {
 		return
 	}
@@ -111,6 +111,7 @@ func (e *Engine) recordOutputs(entry *LogEntry, out *Output) {
 		}
 	}
 	entry.outputs = withChecksum(&entry.Digest, b)
+	entry.deploys = e.run.deploys
 
 	events.data = events.data[:0]
 	if cap(events.data) > maxEventsBuffer {
@@ -123,8 +124,8 @@ func (e *Engine) recordOutputs(entry *LogEntry, out *Output) {
 func (h *history) shedOutputs() {
 	for h.outputs > max(maxHeldOutputs, h.limit) && len(h.entries) > 1 {
 		older := h.entries[:len(h.entries)-1]
-		largest := slices.MaxFunc(older, func(a, b *LogEntry) int { return len(a.outputs) - len(b.outputs) })
-		freed := len(largest.outputs) - freeOutputs
+		largest := slices.MaxFunc(older, func(a, b *LogEntry) int { return a.sheddable() - b.sheddable() })
+		freed := largest.sheddable()
 		if freed <= 0 {
 			return
 		}
@@ -134,6 +135,15 @@ func (h *history) shedOutputs() {
 		largest.outputs = nil
 		h.markBare(largest.Header.N)
 	}
+}
+
+// sheddable returns the number of bytes that shedOutputs can gain from an entry. The outputs of a deployment are kept,
+// or a client could erase the source of the outgoing program by causing huge results in that batch.
+func (x *LogEntry) sheddable() int {
+	if x.deploys {
+		return 0
+	}
+	return len(x.outputs) - freeOutputs
 }
 
 // markBare notes that the outputs of batch n cannot be passed on.

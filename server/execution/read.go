@@ -16,6 +16,11 @@ func (e *Engine) AnswerFor(caller string, op []byte) (result []byte, ok bool) {
 		return nil, false
 	}
 
+	// The administrators may already have been told of their approval, so the answer is left to the next batch.
+	if e.wantsProgram() {
+		return nil, false
+	}
+
 	view := e.viewFor(caller)
 	result, ok = app.Read(op, view, e.readBuffer[:0])
 	e.keepReadBuffer(result)

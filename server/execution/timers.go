@@ -5,6 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -43,7 +44,7 @@ func (e *Engine) settleTime(exec *consensus.Exec) (advances bool) {
 func (e *Engine) wakeUS() int64 {
 	atUS, ok := e.store.NextTimer()
 	switch {
-	case e.leaverIsDue():
+	case e.leaverIsDue(), e.wantsProgram():
 		return 1 // Even an idle cluster must order a batch, and replace a primary that withholds it.
 	case !ok && e.leadUS() > 0:
 		// Each batch advances the time by a limited step while there is a lead, so even an idle cluster needs batches.
@@ -64,5 +65,12 @@ func (e *Engine) takeDueTimers(timeUS int64, operations int) []statemachine.Time
 	if e.cfg.RulesVersion < rules.TimersSince {
 		return nil
 	}
-	return e.store.TakeTimers(timeUS, max(statemachine.MaxTimersPerBatch, operations))
+
+	// A program's timer is used up only by a call that succeeds. It stays in the state until then, because a full state
+	// might not take it back.
+	limit := max(statemachine.MaxTimersPerBatch, operations)
+	if e.cfg.Limits.Programs {
+		return merkle.DueTimers(e.store, timeUS, limit)
+	}
+	return e.store.TakeTimers(timeUS, limit)
 }

@@ -66,6 +66,8 @@ type Limits struct {
 	// Past is set for a batch that has already been executed. Its groups are not passed to [CheckGroup], because its epoch
 	// may have had different rules for clients.
 	Past bool
+	// Programs is set if the administrators can deploy programs.
+	Programs bool
 }
 
 // MaxSignedGroups is the maximum number of groups in a batch when clients sign them. Verifying that many signatures
@@ -129,7 +131,7 @@ func parseBody(body []byte, lim Limits) (groups []request.GroupView, count int, 
 			return nil, 0, err
 		}
 		if !lim.Past {
-			if err := CheckGroup(&g, lim.Signed); err != nil {
+			if err := lim.CheckGroup(&g); err != nil {
 				return nil, 0, err
 			}
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // Reserved reports whether a client ID belongs to the cluster itself. Only signed requests may use such an ID;
@@ -57,6 +58,18 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 			return fmt.Errorf("request %d of client %q is of kind %d, but only kind %d is supported",
 				r.Number, g.Client, r.Kind, request.KindOperation)
 		}
+	}
+	return nil
+}
+
+// CheckGroup is like the function [CheckGroup], but also refuses a program unless the cluster runs programs. Releases
+// that predate programs cannot parse one, so any cluster that might include them must find it just as invalid.
+func (l Limits) CheckGroup(g *request.GroupView) error {
+	if err := CheckGroup(g, l.Signed); err != nil {
+		return err
+	}
+	if !l.Programs && request.HasProgram(g) {
+		return rules.NoPrograms.Err()
 	}
 	return nil
 }

@@ -132,7 +132,7 @@ func (v *verifier) batch(b *message.Batch) (*message.Batch, error) {
 func (v *verifier) group(raw []byte) (request.GroupView, error) {
 	g, err := request.ParseGroup(raw)
 	if err == nil {
-		err = message.CheckGroup(&g, v.limits.Signed)
+		err = v.limits.CheckGroup(&g)
 	}
 	if r, ok := g.Rejoin(); ok && err == nil {
 		if r.Replica >= v.slots || !v.keys.signedByReplica(r.Replica, &g) {

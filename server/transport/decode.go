@@ -332,7 +332,7 @@ func (d *decoder) check(m message.Message) error {
 func (d *decoder) relay(m *message.Relay) error {
 	g, err := request.ParseGroup(m.Group.Raw)
 	if err == nil {
-		err = message.CheckGroup(&g, d.limits.Signed)
+		err = d.limits.CheckGroup(&g)
 	}
 	// A request to rejoin is authorised by the replica's own key, not by a client's rights.
 	if r, ok := g.Rejoin(); ok && err == nil {

@@ -44,16 +44,22 @@ func namesVersion(settings []byte) bool {
 	return false
 }
 
-// ConfigOp is a decoded operation of KindConfig. It is a grant or a revocation unless Change, Vote or Space is set.
+// ConfigOp is a decoded operation of KindConfig. It is a grant or a revocation unless one of its pointers is set.
 type ConfigOp struct {
 	Note
-	Grant  Grant
-	Change *Change
-	Vote   *Vote
-	Space  *Space
+	Grant   Grant
+	Change  *Change
+	Vote    *Vote
+	Space   *Space
+	Program *Program
 
 	// Versioned is true if the change uses the operation code that was introduced by version 1 of the rules.
 	Versioned bool
+}
+
+// IsGrant reports whether x is a grant or a revocation.
+func IsGrant(x *ConfigOp) bool {
+	return x.Change == nil && x.Vote == nil && x.Space == nil && x.Program == nil
 }
 
 // ParseConfigOp decodes an operation of KindConfig. It does not validate the settings of a change, which happens when
@@ -66,6 +72,10 @@ func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 		op = op[1:]
 	}
 	x.Note, op = cutNote(op)
+	if len(op) > 0 && op[0] == opProgram {
+		x.Program, err = parseProgram(op)
+		return x, err
+	}
 	if len(op) > 0 && isSpaceOp(KindConfig, op[0]) {
 		x.Space, err = ParseSpace(op)
 		return x, err

@@ -182,7 +182,7 @@ func (c *Checker) check(b *statemachine.Batch, st statemachine.State, r *statema
 		return fmt.Errorf("the application fails in batch %d: it %s", b.N, kept.failure)
 	}
 	for _, e := range kept.events { // Checkpoints cover the events too.
-		statemachine.Emit(st, e.topic, []byte(e.data))
+		e.release(st)
 	}
 	for _, result := range kept.results {
 		r.AddString(result)

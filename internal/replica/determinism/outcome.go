@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -42,7 +43,10 @@ type change struct {
 	op            int // op is the number of results that the batch had when it last wrote the slot.
 }
 
-type event struct{ topic, data string }
+type event struct {
+	topic, data string
+	concludes   bool // concludes is set if this is really a call of Conclude, whose argument is data.
+}
 
 func (o *outcome) equal(other *outcome) bool {
 	return o.failure == other.failure && slices.Equal(o.results, other.results) && slices.Equal(o.events, other.events) &&
@@ -66,7 +70,7 @@ func try(source string, b *statemachine.Batch, st statemachine.State, apply appl
 // execute calls apply, and returns what it did, or nil if it reported false.
 func execute(source string, b *statemachine.Batch, st statemachine.State, apply applyFunc) (o *outcome) {
 	o = &outcome{source: source, changes: make(map[slot]change)}
-	w := &watcher{State: st, outcome: o}
+	w := &watcher{State: st, outcome: o, batch: b.N}
 	lent := lend(b)
 	defer func() {
 		if v := recover(); v != nil {
@@ -132,6 +136,9 @@ type watcher struct {
 	statemachine.State
 	outcome *outcome
 	results statemachine.Results
+
+	batch     uint64
+	concluded *deployment.Program // concluded is the active program once Conclude has been called, and nil before.
 }
 
 func (w *watcher) read(s slot) content {

@@ -31,6 +31,12 @@ func newFounder(cfg *config.Config, index int, keyFile string) (f *founder, err 
 	if leavers := rules.ParseOwners(cfg.Organisations).Leavers(); len(leavers) > 0 { // They would keep their votes.
 		return nil, fmt.Errorf("the new configuration lists the replicas %v as %s: remove them", leavers, rules.Leaving)
 	}
+	if rules.RunsPrograms(cfg.StateMachine, cfg.RulesVersion) {
+		if err := rules.CheckProgramSettings(cfg.RulesVersion, cfg.Signed(), cfg.MaxBatch); err != nil {
+			return nil, fmt.Errorf("new configuration: %w", err)
+		}
+	}
+
 	f = &founder{cfg: cfg, index: index}
 	f.key, err = setup.FindKey(cfg, index, keyFile, nil)
 	return f, err

@@ -68,7 +68,8 @@ func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings
 			}
 		}
 		for _, a := range acts {
-			if a.Batch > of.State.N && (a.Kind == request.ActSpace || a.Kind == request.ActChange) {
+			changesRules := a.Kind == request.ActSpace || a.Kind == request.ActChange || a.Kind == request.ActProgram
+			if a.Batch > of.State.N && changesRules {
 				note("the backup lacks act %d (%s): %v", a.Serial, a.Kind, a.Changes)
 			}
 		}

@@ -31,6 +31,8 @@ type Proposal struct {
 	request.Proposal
 	ID      request.ProposalID
 	Decoded request.ConfigOp
+
+	ProgramDigest crypto.Digest // the digest of Decoded.Program, if that is set
 }
 
 // NewProposal decodes the operation of p, which must be valid.
@@ -39,7 +41,12 @@ func NewProposal(p request.Proposal) *Proposal {
 	if err != nil { // It was validated with its batch, or certified as part of a state.
 		panic(fmt.Sprintf("execution: proposal %d: %v (a bug: please report it)", p.Serial, err))
 	}
-	return &Proposal{Proposal: p, ID: p.ID(), Decoded: op}
+
+	proposal := &Proposal{Proposal: p, ID: p.ID(), Decoded: op}
+	if op.Program != nil {
+		proposal.ProgramDigest = op.Program.Digest()
+	}
+	return proposal
 }
 
 // Encode returns the form in which the register is stored and hashed.

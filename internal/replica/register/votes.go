@@ -68,7 +68,7 @@ func (r *Register) MakeRoom(next *Proposal) error {
 	}
 }
 
-// MoveToRecord records a proposal that has taken effect. The other proposals for its name or its space become void.
+// MoveToRecord records a proposal that has taken effect. The other proposals on its subject become void.
 func (r *Register) MoveToRecord(done *Proposal) {
 	r.Changed = true
 	r.Proposals = slices.DeleteFunc(r.Proposals, func(p *Proposal) bool { return p == done })
@@ -88,8 +88,11 @@ func (r *Register) MoveToRecord(done *Proposal) {
 	}
 }
 
-// sameSubject reports whether two operations concern the same name or the same space.
+// sameSubject reports whether two operations concern the same name, the same space, or the program.
 func sameSubject(a, b *request.ConfigOp) bool {
+	if a.Program != nil {
+		return b.Program != nil
+	}
 	if a.Space != nil && b.Space != nil {
 		return a.Space.Prefix == b.Space.Prefix
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 )
@@ -28,6 +29,8 @@ const (
 
 	effectSetTimer    = 9  // effectSetTimer has a timer's key, and its time in eight bytes.
 	effectCancelTimer = 10 // effectCancelTimer has a timer's key.
+
+	effectConclude = 11 // effectConclude has the reason why a program was not activated, which is empty if it was.
 )
 
 // maxEntryOverhead is the maximum number of bytes that an entry takes in addition to its key and value.
@@ -186,6 +189,12 @@ func (in *effectsReader) repeatEntry(ops []statemachine.Op, st statemachine.Stat
 		if !in.failed {
 			statemachine.CancelTimer(st, first)
 		}
+	case effectConclude:
+		deploying, ok := st.(deployment.State)
+		if in.failed || !ok {
+			return false
+		}
+		deploying.Conclude(string(first))
 	case effectResults:
 		for range in.number(len(ops) - r.Len()) {
 			r.Add(first)

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"iter"
 
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -14,6 +16,7 @@ var _ interface {
 	statemachine.Undoer
 	statemachine.Scheduler
 	statemachine.SpaceView
+	deployment.State
 } = (*recordingState)(nil)
 
 func (s *recordingState) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
@@ -90,4 +93,18 @@ func (s *recordingState) Emit(topic string, data []byte) {
 		s.buf = appendSized(s.buf, data)
 	}
 	statemachine.Emit(s.State, topic, data)
+}
+
+func (s *recordingState) Programs() (active, wanted deployment.Program) {
+	return s.State.(deployment.View).Programs()
+}
+
+func (s *recordingState) Source(digest crypto.Digest) string {
+	return s.State.(deployment.View).Source(digest)
+}
+
+// Conclude records only the outcome, from which the engine derives the rest of a deployment again.
+func (s *recordingState) Conclude(failure string) {
+	s.begin(effectConclude, []byte(failure), 0)
+	s.State.(deployment.State).Conclude(failure)
 }

@@ -24,6 +24,13 @@ func readSettings(fixed rules.Fixed) func(settings []byte) (message.Params, erro
 
 // settledParams returns the values that all replicas share in an epoch with these settings.
 func settledParams(fixed rules.Fixed, s *rules.Settings) message.Params {
+	limits := message.Limits{
+		MaxBatch:      s.MaxBatch,
+		MaxBatchBytes: s.MaxBatchBytes,
+		Signed:        s.Signed(),
+		Programs:      rules.RunsPrograms(s.StateMachine, s.Versions.Rules),
+	}
+
 	p := message.Params{
 		Cluster:         fixed.Cluster,
 		Epoch:           s.Epoch,
@@ -31,7 +38,7 @@ func settledParams(fixed rules.Fixed, s *rules.Settings) message.Params {
 		Keys:            make([]crypto.PublicKey, len(s.Nodes)),
 		Interval:        uint64(s.CheckpointInterval),
 		Window:          uint64(s.Window()),
-		Limits:          message.Limits{MaxBatch: s.MaxBatch, MaxBatchBytes: s.MaxBatchBytes, Signed: s.Signed()},
+		Limits:          limits,
 		WindowBytes:     s.WindowBytes,
 		ClientWindow:    s.ClientWindow,
 		MaxCachedResult: s.MaxCachedResult,

@@ -76,7 +76,12 @@ func Core(c *config.Config, index int) consensus.Config {
 
 // Limits returns the limits on a batch.
 func Limits(c *config.Config) message.Limits {
-	return message.Limits{MaxBatch: c.MaxBatch, MaxBatchBytes: c.MaxBatchBytes, Signed: c.Signed()}
+	return message.Limits{
+		MaxBatch:      c.MaxBatch,
+		MaxBatchBytes: c.MaxBatchBytes,
+		Signed:        c.Signed(),
+		Programs:      rules.RunsPrograms(c.StateMachine, c.RulesVersion),
+	}
 }
 
 // memberKeys returns the public keys of all replicas by index, with nil for removed ones.
