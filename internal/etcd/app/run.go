@@ -14,7 +14,11 @@ import (
 //
 // Watches and the sweep handle a run in one step, so it ends once it has runKeys keys, or runBytes of keys and values.
 // A lease is large if separate records for its keys would take more than largeLease bytes.
-var runKeys, runBytes, largeLease = int64(op.RunKeys), 512 << 10, 256 << 10
+var (
+	runKeys    = int64(op.RunKeys)
+	runBytes   = 512 << 10
+	largeLease = 256 << 10
+)
 
 // runs maps the position of each run that has not been swept to its keys, in ascending order.
 type runs map[op.Position][]string
