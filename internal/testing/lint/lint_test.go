@@ -1,6 +1,7 @@
 // Package lint_test enforces the rules of this repository that no linter covers: which packages may import which, that
 // the consensus core depends on neither map order nor the scheduler, and that the docs name only things that exist. The
-// checks are in check_test.go, and self_test.go shows that each of them can fail. All other rules are in .golangci.yml.
+// checks are in check_test.go, and self_test.go shows that each of them can fail. statements_test.go does both for the
+// rule that a statement does one thing. All other rules are in .golangci.yml.
 package lint_test
 
 import (
@@ -95,15 +96,18 @@ func tree(t *testing.T) []source {
 	return sources
 }
 
-var parseTree = sync.OnceValues(func() ([]source, error) {
+var parseTree = sync.OnceValues(func() ([]source, error) { return parseBelow(".", notOurs) })
+
+// parseBelow parses the Go files in and below top, except in the directories for which skip returns true.
+func parseBelow(top string, skip func(dir string) bool) ([]source, error) {
 	var sources []source
 	fset := token.NewFileSet()
-	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(top, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		if d.IsDir() {
-			if name != "." && notOurs(name) {
+			if name != top && skip(name) {
 				return filepath.SkipDir
 			}
 			return nil
@@ -123,16 +127,21 @@ var parseTree = sync.OnceValues(func() ([]source, error) {
 		return nil
 	})
 	return sources, err
-})
+}
 
 // notOurs reports whether dir is one of the directories that the go command also leaves out of ./... patterns.
 func notOurs(dir string) bool {
-	base := filepath.Base(dir)
-	if base == "testdata" || base == "vendor" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") {
+	if ignored(dir) {
 		return true
 	}
 	_, err := os.Stat(filepath.Join(dir, "go.mod"))
 	return err == nil
+}
+
+// ignored reports whether the go command ignores dir because of its name.
+func ignored(dir string) bool {
+	base := filepath.Base(dir)
+	return base == "testdata" || base == "vendor" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_")
 }
 
 // production returns the files in dir that are not tests.
