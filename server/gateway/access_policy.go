@@ -66,6 +66,7 @@ var policies = map[string]policy{
 	pbftv1.ProposalService_ListProposals_FullMethodName: {right: request.RightRead},
 	pbftv1.TraceService_GetTrace_FullMethodName:         {right: request.RightRead},
 	pbftv1.ClusterService_ListActs_FullMethodName:       {right: request.RightRead},
+	pbftv1.ClusterService_GetProgram_FullMethodName:     {right: request.RightRead},
 	pbftv1.ClusterService_ListSpaces_FullMethodName:     {right: request.RightRead},
 	pbftv1.ClusterService_ListEvidence_FullMethodName:   {right: request.RightRead},
 	pbftv1.ClusterService_ReadHistory_FullMethodName:    {right: request.RightHistory},

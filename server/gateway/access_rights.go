@@ -19,7 +19,8 @@ func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known u
 		return 0, nil
 	}
 
-	if err := message.CheckGroup(g, true); err != nil {
+	limits := message.Limits{Signed: true, Programs: s.runsPrograms()}
+	if err := limits.CheckGroup(g); err != nil {
 		return 0, err
 	}
 

@@ -79,7 +79,8 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 		"/v1/dump":             get(map[string]uint64{"from": math.MaxUint64, "limit_bytes": math.MaxUint32}),
 		"/v1/grants":           get(map[string]uint64{"after": anyText, "limit": maxGrants}),
 		"/v1/audit":            get(map[string]uint64{"after": math.MaxUint64}),
-		"/v1/proposals":        get(map[string]uint64{"enacted": anyText, "spaces": anyText}),
+		"/v1/proposals":        get(map[string]uint64{"enacted": anyText, "spaces": anyText, "programs": anyText}),
+		"/v1/program":          get(map[string]uint64{"sha256": anyText}),
 		"/v1/clients/{client}": get(map[string]uint64{"client": anyText, "session": math.MaxUint64}),
 		"/v1/clients/{client}/outcomes/{number}": get(
 			map[string]uint64{"client": anyText, "number": request.MaxNumber, "session": math.MaxUint64}),

@@ -332,6 +332,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", got.first)
 
 	m.r.collectSpaces(ctx, to)
+	m.r.collectPrograms(to)
 	m.r.collectProposals(ctx, to)
 	m.r.collectHistory(to, got.history)
 	collectCapacity(to, got.capacity)

@@ -130,6 +130,7 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 		s.Saved = e.SavedN()
 		addCapacity(s, e.Capacity())
 		s.NearlyFullSpaces = nearlyFullSpaces(e)
+		s.Program = programOf(e)
 		s.TimeAheadS = uint64(r.timeAhead(e).Seconds())
 
 		if p := e.Progress(); p != nil {

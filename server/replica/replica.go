@@ -49,6 +49,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/replica/trace"
@@ -190,9 +191,11 @@ type Replica struct {
 	exit
 	timings
 
-	hasReads   bool    // hasReads is set if the application can answer reads without ordering.
-	readsPast  bool    // readsPast is set if it can also answer them as of an earlier batch.
-	stepper    stepper // stepper is nil unless the application has long reads.
+	hasReads  bool    // hasReads is set if the application can answer reads without ordering.
+	readsPast bool    // readsPast is set if it can also answer them as of an earlier batch.
+	stepper   stepper // stepper is nil unless the application has long reads.
+
+	runner     deployment.Runner // runner is the application if it runs programs, and otherwise nil.
 	backups    backupService
 	complaints atomic.Uint64
 	skipped    atomic.Uint64 // skipped counts ordered groups whose clients lacked the right to submit them.
@@ -284,6 +287,9 @@ func (r *Replica) build() error {
 	_, r.hasReads = sm.(statemachine.Reader)
 	_, r.readsPast = sm.(statemachine.PastReader)
 	r.stepper, _ = sm.(stepper)
+	if err := r.connectRunner(sm); err != nil {
+		return err
+	}
 
 	build := r.buildDurable
 	if r.cfg.Durability == config.Memory {

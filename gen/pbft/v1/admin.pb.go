@@ -183,7 +183,9 @@ type GetStatusResponse struct {
 	// The prefixes of the spaces that use more than 80 % of their quotas.
 	NearlyFullSpaces []string `protobuf:"bytes,80,rep,name=nearly_full_spaces,json=nearlyFullSpaces,proto3" json:"nearly_full_spaces,omitempty"`
 	// Why the configuration file on the replica's host is too old for a start without data, or empty if it is not.
-	StaleFile     string `protobuf:"bytes,90,opt,name=stale_file,json=staleFile,proto3" json:"stale_file,omitempty"`
+	StaleFile string `protobuf:"bytes,90,opt,name=stale_file,json=staleFile,proto3" json:"stale_file,omitempty"`
+	// The active program. It is absent unless the administrators have deployed one.
+	Program       *ProgramInfo `protobuf:"bytes,91,opt,name=program,proto3" json:"program,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -636,6 +638,13 @@ func (x *GetStatusResponse) GetStaleFile() string {
 		return x.StaleFile
 	}
 	return ""
+}
+
+func (x *GetStatusResponse) GetProgram() *ProgramInfo {
+	if x != nil {
+		return x.Program
+	}
+	return nil
 }
 
 // HistoryStatus says which executed batches a replica holds. Each list is in ascending order and has
@@ -1834,8 +1843,8 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\x96\x11\n" +
+	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x15pbft/v1/program.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
+	"\x10GetStatusRequest\"\xc6\x11\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -1913,7 +1922,8 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\ahistory\x18< \x01(\v2\x16.pbft.v1.HistoryStatusR\ahistory\x12,\n" +
 	"\x12nearly_full_spaces\x18P \x03(\tR\x10nearlyFullSpaces\x12\x1d\n" +
 	"\n" +
-	"stale_file\x18Z \x01(\tR\tstaleFile\"\xea\x02\n" +
+	"stale_file\x18Z \x01(\tR\tstaleFile\x12.\n" +
+	"\aprogram\x18[ \x01(\v2\x14.pbft.v1.ProgramInfoR\aprogram\"\xea\x02\n" +
 	"\rHistoryStatus\x12+\n" +
 	"\x06wanted\x18\x01 \x03(\v2\x13.pbft.v1.BatchRangeR\x06wanted\x12-\n" +
 	"\abatches\x18\x02 \x03(\v2\x13.pbft.v1.BatchRangeR\abatches\x12-\n" +
@@ -2044,10 +2054,11 @@ var file_pbft_v1_admin_proto_goTypes = []any{
 	(*DumpResponse)(nil),      // 15: pbft.v1.DumpResponse
 	(*DumpEntry)(nil),         // 16: pbft.v1.DumpEntry
 	(ReplicaStatus)(0),        // 17: pbft.v1.ReplicaStatus
-	(*Exhibit)(nil),           // 18: pbft.v1.Exhibit
-	(*Header)(nil),            // 19: pbft.v1.Header
-	(RequestKind)(0),          // 20: pbft.v1.RequestKind
-	(ReplyStatus)(0),          // 21: pbft.v1.ReplyStatus
+	(*ProgramInfo)(nil),       // 18: pbft.v1.ProgramInfo
+	(*Exhibit)(nil),           // 19: pbft.v1.Exhibit
+	(*Header)(nil),            // 20: pbft.v1.Header
+	(RequestKind)(0),          // 21: pbft.v1.RequestKind
+	(ReplyStatus)(0),          // 22: pbft.v1.ReplyStatus
 }
 var file_pbft_v1_admin_proto_depIdxs = []int32{
 	17, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
@@ -2061,32 +2072,33 @@ var file_pbft_v1_admin_proto_depIdxs = []int32{
 	3,  // 8: pbft.v1.GetStatusResponse.client_usage:type_name -> pbft.v1.Usage
 	3,  // 9: pbft.v1.GetStatusResponse.id_usage:type_name -> pbft.v1.Usage
 	2,  // 10: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
-	4,  // 11: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
-	4,  // 12: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
-	4,  // 13: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
-	4,  // 14: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
-	4,  // 15: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
-	4,  // 16: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
-	17, // 17: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
-	9,  // 18: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
-	18, // 19: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
-	12, // 20: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
-	19, // 21: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
-	13, // 22: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
-	20, // 23: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
-	21, // 24: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
-	16, // 25: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
-	0,  // 26: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
-	10, // 27: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
-	14, // 28: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
-	1,  // 29: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
-	11, // 30: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
-	15, // 31: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
-	29, // [29:32] is the sub-list for method output_type
-	26, // [26:29] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	18, // 11: pbft.v1.GetStatusResponse.program:type_name -> pbft.v1.ProgramInfo
+	4,  // 12: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
+	4,  // 13: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
+	4,  // 14: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
+	4,  // 15: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
+	4,  // 16: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
+	4,  // 17: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
+	17, // 18: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
+	9,  // 19: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
+	19, // 20: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
+	12, // 21: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
+	20, // 22: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
+	13, // 23: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
+	21, // 24: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
+	22, // 25: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
+	16, // 26: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
+	0,  // 27: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
+	10, // 28: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
+	14, // 29: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
+	1,  // 30: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
+	11, // 31: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
+	15, // 32: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
+	30, // [30:33] is the sub-list for method output_type
+	27, // [27:30] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_admin_proto_init() }
@@ -2096,6 +2108,7 @@ func file_pbft_v1_admin_proto_init() {
 	}
 	file_pbft_v1_evidence_proto_init()
 	file_pbft_v1_peer_proto_init()
+	file_pbft_v1_program_proto_init()
 	file_pbft_v1_types_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -29,6 +29,7 @@ const (
 	ClusterService_ListEvidence_FullMethodName   = "/pbft.v1.ClusterService/ListEvidence"
 	ClusterService_SubmitEvidence_FullMethodName = "/pbft.v1.ClusterService/SubmitEvidence"
 	ClusterService_Accuse_FullMethodName         = "/pbft.v1.ClusterService/Accuse"
+	ClusterService_GetProgram_FullMethodName     = "/pbft.v1.ClusterService/GetProgram"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -65,6 +66,10 @@ type ClusterServiceClient interface {
 	// caller needs the replica's own key or, if clients have no keys, must be on the replica's host.
 	// FAILED_PRECONDITION means that the replica is not a voting backup of that primary.
 	Accuse(ctx context.Context, in *AccuseRequest, opts ...grpc.CallOption) (*AccuseResponse, error)
+	// GetProgram returns the source of the active program, of a proposed one, or of any that has
+	// executed a batch in this replica's history. It answers NOT_FOUND if the replica lacks the source,
+	// and FAILED_PRECONDITION if the cluster does not run programs.
+	GetProgram(ctx context.Context, in *GetProgramRequest, opts ...grpc.CallOption) (*GetProgramResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -164,6 +169,16 @@ func (c *clusterServiceClient) Accuse(ctx context.Context, in *AccuseRequest, op
 	return out, nil
 }
 
+func (c *clusterServiceClient) GetProgram(ctx context.Context, in *GetProgramRequest, opts ...grpc.CallOption) (*GetProgramResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetProgramResponse)
+	err := c.cc.Invoke(ctx, ClusterService_GetProgram_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -198,6 +213,10 @@ type ClusterServiceServer interface {
 	// caller needs the replica's own key or, if clients have no keys, must be on the replica's host.
 	// FAILED_PRECONDITION means that the replica is not a voting backup of that primary.
 	Accuse(context.Context, *AccuseRequest) (*AccuseResponse, error)
+	// GetProgram returns the source of the active program, of a proposed one, or of any that has
+	// executed a batch in this replica's history. It answers NOT_FOUND if the replica lacks the source,
+	// and FAILED_PRECONDITION if the cluster does not run programs.
+	GetProgram(context.Context, *GetProgramRequest) (*GetProgramResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -231,6 +250,9 @@ func (UnimplementedClusterServiceServer) SubmitEvidence(context.Context, *Submit
 }
 func (UnimplementedClusterServiceServer) Accuse(context.Context, *AccuseRequest) (*AccuseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Accuse not implemented")
+}
+func (UnimplementedClusterServiceServer) GetProgram(context.Context, *GetProgramRequest) (*GetProgramResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetProgram not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -390,6 +412,24 @@ func _ClusterService_Accuse_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_GetProgram_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetProgramRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).GetProgram(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_GetProgram_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).GetProgram(ctx, req.(*GetProgramRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -424,6 +464,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Accuse",
 			Handler:    _ClusterService_Accuse_Handler,
+		},
+		{
+			MethodName: "GetProgram",
+			Handler:    _ClusterService_GetProgram_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -100,7 +100,9 @@ type ListProposalsRequest struct {
 	Enacted bool `protobuf:"varint,1,opt,name=enacted,proto3" json:"enacted,omitempty"`
 	// Whether to include proposals about spaces or narrow rights, and those with a reason or an
 	// organisation. Older programs cannot decode any of these.
-	Spaces        bool `protobuf:"varint,2,opt,name=spaces,proto3" json:"spaces,omitempty"`
+	Spaces bool `protobuf:"varint,2,opt,name=spaces,proto3" json:"spaces,omitempty"`
+	// Whether to include proposals to deploy a program, which releases up to 0.5 cannot decode.
+	Programs      bool `protobuf:"varint,3,opt,name=programs,proto3" json:"programs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -145,6 +147,13 @@ func (x *ListProposalsRequest) GetEnacted() bool {
 func (x *ListProposalsRequest) GetSpaces() bool {
 	if x != nil {
 		return x.Spaces
+	}
+	return false
+}
+
+func (x *ListProposalsRequest) GetPrograms() bool {
+	if x != nil {
+		return x.Programs
 	}
 	return false
 }
@@ -317,10 +326,11 @@ var File_pbft_v1_proposal_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_proposal_proto_rawDesc = "" +
 	"\n" +
-	"\x16pbft/v1/proposal.proto\x12\apbft.v1\"H\n" +
+	"\x16pbft/v1/proposal.proto\x12\apbft.v1\"d\n" +
 	"\x14ListProposalsRequest\x12\x18\n" +
 	"\aenacted\x18\x01 \x01(\bR\aenacted\x12\x16\n" +
-	"\x06spaces\x18\x02 \x01(\bR\x06spaces\"M\n" +
+	"\x06spaces\x18\x02 \x01(\bR\x06spaces\x12\x1a\n" +
+	"\bprograms\x18\x03 \x01(\bR\bprograms\"M\n" +
 	"\x15ListProposalsResponse\x124\n" +
 	"\tproposals\x18\x01 \x03(\v2\x16.pbft.v1.AdminProposalR\tproposals\"\x97\x02\n" +
 	"\rAdminProposal\x12\x0e\n" +

@@ -29,6 +29,7 @@ type Replica interface {
 	Archive
 	Auditor
 	SpaceLister
+	ProgramFinder
 
 	// RetryAfter returns how long it will take until the replica's queue has room again.
 	RetryAfter() time.Duration

@@ -42,3 +42,5 @@ http:
       get: /v1/proposals
     - selector: pbft.v1.ClusterService.ListActs
       get: /v1/audit
+    - selector: pbft.v1.ClusterService.GetProgram
+      get: /v1/program
