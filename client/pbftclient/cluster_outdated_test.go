@@ -52,3 +52,36 @@ func TestARunningClientReportsAnotherClusterAndRecovers(t *testing.T) {
 		})
 	}
 }
+
+// replaceCluster starts another cluster at the same addresses, and gives its clients time to notice.
+func replaceCluster(t *testing.T, cluster *replicatest.Cluster) {
+	t.Helper()
+	other := *cluster.Config
+	other.ClusterID = crypto.ClusterID{9}
+	other.DataDir = t.TempDir()
+
+	cluster.Stop()
+	cluster.Config = &other
+	cluster.RestartAll()
+	time.Sleep(15 * time.Second)
+}
+
+func TestHistoryReportsAnOutdatedConfiguration(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "")
+		client := join(t, cluster, "admin", cluster.Admin)
+		if _, err := client.Submit(deadline(t), []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+		replaceCluster(t, cluster)
+
+		var last error
+		for _, err := range client.History(deadline(t), 1) {
+			last = err
+		}
+		if !errors.Is(last, pbftclient.ErrOutdatedConfig) {
+			t.Errorf("History ended with %v, want ErrOutdatedConfig", last)
+		}
+	})
+}

@@ -57,7 +57,7 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 	}
 	view, err := c.votersView()
 	if err != nil {
-		return ErrClosed
+		return reasonOf(err)
 	}
 
 	reader := dump.Reader{
