@@ -3,7 +3,6 @@ package pbftclient
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -220,7 +219,7 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 		c.log.Warn("the cluster's epoch is not confirmed", "err", err)
 	case errors.Is(err, membership.ErrConflict):
 		c.log.Error("the client no longer trusts the cluster", "err", err)
-		ended = c.refuseAll(fmt.Errorf("%w: %w", ErrNotSent, err))
+		ended = c.refuseAll(markedError{error: err, mark: ErrNotSent})
 		stop = true
 
 		// There will be no further round, so checkRefusal must not wait for one. For the same reason, the streams that

@@ -85,3 +85,40 @@ func TestHistoryReportsAnOutdatedConfiguration(t *testing.T) {
 		}
 	})
 }
+
+func TestACallThatWaitedForItsTwinDoesNotClaimThatNothingWasSent(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "")
+		session, err := join(t, cluster, "admin", cluster.Admin).Session("admin")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := session.SubmitNumber(deadline(t), 1, []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+
+		// Without a quorum, one call sends the request and gets no answer, while the other waits behind it.
+		cluster.StopReplica(2)
+		cluster.StopReplica(3)
+		errs := make(chan error, 2)
+		for range cap(errs) {
+			go func() {
+				_, err := session.SubmitNumber(deadline(t), 2, []byte("y"))
+				errs <- err
+			}()
+		}
+		time.Sleep(time.Second)
+		replaceCluster(t, cluster)
+
+		for range cap(errs) {
+			err := <-errs
+			if errors.Is(err, pbftclient.ErrNotSent) || !errors.Is(err, pbftclient.ErrOutcomeUnknown) {
+				t.Errorf("got %v, want an unknown outcome", err)
+			}
+			if !errors.Is(err, pbftclient.ErrOutdatedConfig) {
+				t.Errorf("got %v, want ErrOutdatedConfig as the cause", err)
+			}
+		}
+	})
+}

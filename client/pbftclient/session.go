@@ -3,6 +3,7 @@ package pbftclient
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -183,7 +184,7 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 		busy := number != nil && s.out.at(candidate) != nil
 
 		switch {
-		case c.closed && wasBusy:
+		case c.closed && (busy || wasBusy):
 			return 0, &UnknownError{Client: s.id, Number: candidate, Cause: ErrClosed, state: c.state()}
 		case c.closed:
 			return 0, errUnsent
@@ -195,9 +196,14 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 			wasBusy = true
 		case c.confirm.refusal != nil:
 			// checkRefusal may release the mutex, so everything must be checked again afterwards.
-			if err := c.checkRefusal(ctx); err != nil {
+			err := c.checkRefusal(ctx)
+			if err != nil && wasBusy {
+				return 0, s.unknownDespite(candidate, err)
+			}
+			if err != nil {
 				return 0, err
 			}
+
 			c.clock = c.now()
 			continue
 		case c.settled && s.out.fits(candidate, c.limits.window):
@@ -222,6 +228,20 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 		c.mu.Lock()
 		c.clock = c.now()
 	}
+}
+
+// unknownDespite converts an error from checkRefusal for a request that another call may have sent. The result matches
+// neither ErrNotSent nor *RefusedError, since both promise that the request was not executed.
+func (s *Session) unknownDespite(number uint64, refusal error) *UnknownError {
+	if refused, ok := errors.AsType[*RefusedError](refusal); ok {
+		return s.unknownAfter(number, refused)
+	}
+
+	if unsent, ok := errors.AsType[markedError](refusal); ok {
+		refusal = unsent.error
+	}
+	cause := markedError{error: errors.New("the cluster became unusable"), mark: refusal}
+	return &UnknownError{Client: s.id, Number: number, Cause: cause, state: refusal.Error()}
 }
 
 // moved wakes the goroutines that are waiting for room in the window.
