@@ -94,11 +94,13 @@ func unheard(c *Cluster, r *Replica) Problem {
 	case state == Refuses:
 		return Problem{Kind: "refuses", Text: "refuses this client's key", Quote: r.Err.Error()}
 	case state == Unreachable:
-		text := "does not answer"
+		p := Problem{Kind: "unreachable", Text: "does not answer", plural: "do not answer", Quote: r.Err.Error()}
 		if linked := c.witnesses(r.Index, (*pbftv1.PeerInfo).GetConnected); c.Voters.Vouch(linked) {
-			text += ", but is connected to " + Names(linked) + ", so it may be stuck, or cut off only from this machine"
+			const causes = "may be stuck, or cut off only from this machine"
+			p.Text += ", but is connected to " + Names(linked) + ", so it " + causes
+			p.plural += ", but are connected to " + Names(linked) + ", so they " + causes
 		}
-		return Problem{Kind: "unreachable", Text: text, Quote: r.Err.Error()}
+		return p
 	case state != Stranger:
 		return none
 	case int(r.Claim.GetIndex()) != r.Index:

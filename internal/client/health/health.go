@@ -167,6 +167,7 @@ type Problem struct {
 	Text, Quote string
 
 	predicate string // predicate is Text without the name and address of the replica.
+	plural    string // plural is the predicate for several replicas, if "each of" would read badly before it.
 }
 
 // String returns the text, followed by the quotation if there is one.

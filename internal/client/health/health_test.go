@@ -163,3 +163,17 @@ func TestTheManualListsEveryKindOfProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestSilentReplicasAreDescribedInThePlural(t *testing.T) {
+	c := fourReplicas(t, func(r []Replica) {
+		for _, i := range []int{2, 3} {
+			r[i].Claim = nil
+			r[i].Err = errors.New("no answer")
+		}
+	})
+
+	const want = "replicas 2 and 3 do not answer, but are connected to replicas 0 and 1, so they may be stuck"
+	if got := fmt.Sprint(c.Distinct()); !strings.Contains(got, want) {
+		t.Errorf("the problems are %s, want %q among them", got, want)
+	}
+}

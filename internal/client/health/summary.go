@@ -3,7 +3,6 @@ package health
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -102,7 +101,7 @@ func (c *Cluster) Distinct() (distinct []Problem) {
 
 		merged := &distinct[i]
 		sharers[i] = sharers[i].With(merged.Replica).With(p.Replica)
-		merged.Text = sharedText(sharers[i], p.predicate)
+		merged.Text = p.sharedBy(sharers[i])
 		if merged.Quote != p.Quote {
 			merged.Quote = ""
 		}
@@ -110,11 +109,10 @@ func (c *Cluster) Distinct() (distinct []Problem) {
 	return distinct
 }
 
-// sharedText applies a predicate in the singular to several replicas. "Each of" reads badly before a negation.
-func sharedText(replicas quorum.Set, predicate string) string {
-	if rest, silent := strings.CutPrefix(predicate, "does not answer"); silent {
-		plural := strings.NewReplacer("but is ", "but are ", "so it ", "so they ")
-		return Names(replicas) + " do not answer" + plural.Replace(rest)
+// sharedBy returns the text of the problem for several replicas.
+func (p Problem) sharedBy(replicas quorum.Set) string {
+	if p.plural != "" {
+		return Names(replicas) + " " + p.plural
 	}
-	return "each of " + Names(replicas) + " " + predicate
+	return "each of " + Names(replicas) + " " + p.predicate
 }
