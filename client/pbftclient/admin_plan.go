@@ -67,6 +67,8 @@ type Plan struct {
 	Grant    *Grant  // Grant is the grant or revocation that the request makes or approves, or nil.
 	Proposal *Review // Proposal is the proposal that the request approves, or nil.
 
+	Program *Deployment // Program is the deployment that the request proposes or approves, or nil.
+
 	note          request.Note // note precedes op in the request.
 	removesCaller bool
 	premise       *premise // premise is nil unless the plan updates a grant or a space.
@@ -104,7 +106,8 @@ type Effect struct {
 	// other requests, which take effect at once, and after a dry run.
 	Epoch uint64
 
-	// Message is the cluster's own answer, such as "granted". It is empty if Waiting is set, and after a dry run.
+	// Message is the cluster's own answer, such as "granted", or says when a program became active. It is empty if
+	// Waiting is set, and after a dry run.
 	Message string
 
 	// Unchecked is set by a dry run if too few replicas run a release that can check requests in advance. In that case,
@@ -259,6 +262,9 @@ func (adm *admin) sendPlan(ctx context.Context, p *Plan) (Effect, error) {
 	effect := Effect{Message: string(result.Value)}
 	if reason, rejected := strings.CutPrefix(effect.Message, "ERROR "); rejected {
 		return Effect{}, &RejectedError{reason}
+	}
+	if act, approved := rules.ApprovedIn(effect.Message); approved {
+		return adm.awaitActivation(ctx, act, "")
 	}
 	if _, err := fmt.Sscanf(effect.Message, "epoch %d", &effect.Epoch); err != nil && p.After != nil {
 		effect.Epoch = p.epoch + 1

@@ -39,13 +39,15 @@ const (
 	ProposalRejected  ProposalState = request.ProposalRejected  // Too few administrators are left to approve it.
 )
 
-// A Proposal is a grant, a revocation or a change that an administrator has asked for. It takes effect
+// A Proposal is a grant, a revocation, a change or a program that an administrator has asked for. It takes effect
 // once admin_quorum administrators have approved it.
 type Proposal struct {
 	ID     ProposalID
 	Grant  *Grant  // Grant is nil unless the proposal is a grant or a revocation.
 	Change *Change // Change is nil unless the proposal changes the members or settings.
 	Space  *Space  // Space is nil unless the proposal sets or removes a space.
+
+	Program *Deployment // Program is nil unless the proposal deploys a program.
 
 	// State may be out of date if the replicas run an earlier release: an open proposal may have expired.
 	State ProposalState
@@ -126,7 +128,7 @@ func (adm *admin) proposals(ctx context.Context, enacted bool) ([]Proposal, erro
 // has answered but disagrees, it waits up to Options.Retry for the remaining voters.
 func (adm *admin) askProposals(ctx context.Context, view *clusterview.View, enacted bool) (*listing, error) {
 	ask := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListProposalsResponse, error) {
-		in := &pbftv1.ListProposalsRequest{Enacted: enacted, Spaces: true}
+		in := &pbftv1.ListProposalsRequest{Enacted: enacted, Spaces: true, Programs: true}
 		return pbftv1.NewProposalServiceClient(conn).ListProposals(ctx, in, grpc.MaxCallRecvMsgSize(maxListing))
 	}
 
@@ -280,7 +282,8 @@ func decodeProposal(x *pbftv1.AdminProposal) (Proposal, error) {
 	}
 	proposal.Expires = proposal.Created.Add(rules.ProposalLifetime)
 	proposal.Space = (*Space)(op.Space)
-	if op.Change == nil && op.Space == nil {
+	proposal.Program = deploymentOf(op.Program)
+	if op.Change == nil && op.Space == nil && op.Program == nil {
 		proposal.Grant = &op.Grant
 	}
 	if proposal.State == ProposalEnacted {

@@ -49,6 +49,7 @@ func (adm *admin) reviewProposals(ctx context.Context, enacted bool) ([]Review, 
 		all := a.review(ctx, a.proposals)
 		if a.Config.RulesVersion >= rules.AuditSince {
 			adm.describeFromTrail(ctx, a, all)
+			adm.describeActivations(ctx, all)
 		}
 		return all, nil
 	})
@@ -107,6 +108,8 @@ func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 		}
 
 		switch {
+		case proposal.Program != nil:
+			review.Changes = proposal.Program.describe()
 		case proposal.Space != nil:
 			review.Changes = a.describeSpace(ctx, proposal.Space, proposal.State == ProposalOpen)
 		case proposal.Change != nil:
@@ -196,6 +199,7 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 	plan := &Plan{
 		Proposal: review,
 		Grant:    review.Grant,
+		Program:  review.Program,
 		Replica:  -1,
 		Unneeded: review.State == ProposalEnacted,
 		epoch:    a.Epoch,
@@ -251,6 +255,8 @@ func (a *agenda) whyVoid(void *Proposal, history membership.SettingsIndex) strin
 		case later.State != ProposalEnacted || later.Enacted.Before(void.Created):
 		case void.Grant != nil && later.Grant != nil && later.Grant.Name == void.Grant.Name:
 			return fmt.Sprintf("proposal %s has granted or revoked %q since", later.ID, void.Grant.Name)
+		case void.Program != nil && later.Program != nil:
+			return fmt.Sprintf("the program of proposal %s has been approved since", later.ID)
 		case void.Change != nil && later.Change != nil && later.Change.From == void.Change.From:
 			reason := fmt.Sprintf("proposal %s has changed the members or settings since", later.ID)
 			if next, err := a.parse(later.Change.Settings); err == nil {
@@ -264,6 +270,9 @@ func (a *agenda) whyVoid(void *Proposal, history membership.SettingsIndex) strin
 
 	if void.Change != nil {
 		return "the members or settings have changed since, or the cluster was sealed or restored"
+	}
+	if void.Program != nil {
+		return "another program has been approved since, or the author was not an administrator for a while"
 	}
 	if void.Space != nil {
 		return "the space was set or removed since, or the author was not an administrator for a while"

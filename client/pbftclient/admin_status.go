@@ -58,6 +58,9 @@ type AgreedStatus struct {
 
 	// StateMachine is the name of the application, or empty if the voters disagree about it.
 	StateMachine string
+
+	// Program is the SHA-256 of the active program in hexadecimal, or empty if there is none or the voters disagree.
+	Program string
 }
 
 // A ReplicaStatus describes one member of a cluster.
@@ -166,6 +169,7 @@ func agreedStatus(c *health.Cluster) *AgreedStatus {
 	a.RulesVersion, _ = c.Reached((*health.Claim).GetRulesVersion)
 	a.AppVersion, _ = c.Reached((*health.Claim).GetAppVersion)
 	a.StateMachine, _ = health.Agreed(c, (*health.Claim).GetStateMachine)
+	a.Program, _ = c.Program()
 	return a
 }
 

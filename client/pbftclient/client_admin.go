@@ -139,6 +139,8 @@ func (c *Client) DryRun(ctx context.Context, p *Plan) (Effect, error) {
 // error is a [*RejectedError]. Apply can also return the errors of [Session.Submit].
 //
 // A nil error does not mean that anything has changed yet: see [Effect.Waiting] and [Effect.Epoch].
+//
+// If the request completes the approval of a program, Apply returns the outcome as [Client.AwaitActivation] does.
 func (c *Client) Apply(ctx context.Context, p *Plan) (Effect, error) {
 	return c.admin.apply(ctx, p)
 }

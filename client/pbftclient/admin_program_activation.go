@@ -1,0 +1,123 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// The last approval of a program does not say whether it works: the replicas try it in the next batch, and record the
+// outcome in the audit trail. This file reads those activations.
+
+// maxActivationPause is the longest pause between two searches for an activation.
+const maxActivationPause = 2 * time.Second
+
+// valueAfter returns what the named value was after the act, or "".
+func (a *Act) valueAfter(name string) string {
+	for _, c := range a.Changes {
+		if c.Name == name {
+			return c.After
+		}
+	}
+	return ""
+}
+
+// activationOutcome reports whether an activation has succeeded, and describes it in one printable line.
+func activationOutcome(act *Act) (text string, ok bool) {
+	active := act.valueAfter(request.ChangeProgram)
+	if act.valueAfter(request.ChangeOutcome) == request.OutcomeActivated {
+		return fmt.Sprintf("the program %s became active in batch %d", active, act.Batch), true
+	}
+
+	consequence := "the old program stays, and its data is unchanged"
+	if active == "" {
+		consequence = "the cluster still has no program"
+	}
+
+	// The program chooses its error, so the quotes must keep that apart from the verdict.
+	failure := act.valueAfter(request.ChangeError)
+	return fmt.Sprintf("the activation failed in batch %d, so %s: %q", act.Batch, consequence, failure), false
+}
+
+// lastActivated returns the name of the last program that became active in batch n or earlier, or "".
+func (adm *admin) lastActivated(ctx context.Context, n uint64) (name string, _ error) {
+	for act, err := range adm.audit(ctx, 0) {
+		if err != nil {
+			return "", err
+		}
+		if act.Kind == request.ActActivation && act.Batch <= n {
+			name = act.valueAfter(request.ChangeProgram)
+		}
+	}
+	return name, nil
+}
+
+// awaitActivation returns the outcome of the first activation after the given act. Unless proposal is empty, it skips
+// the activations of other proposals. It outlasts outages.
+func (adm *admin) awaitActivation(ctx context.Context, after uint64, proposal string) (Effect, error) {
+	for pause := changePause; ; pause = min(2*pause, maxActivationPause) {
+		for act, err := range adm.audit(ctx, after) {
+			if errors.As(err, new(*RefusedError)) || errors.Is(err, ErrOutdatedConfig) {
+				return Effect{}, unknownActivation(err)
+			}
+			if err != nil {
+				break
+			}
+
+			after = act.Serial
+			if act.Kind != request.ActActivation || (proposal != "" && act.Proposal != proposal) {
+				continue
+			}
+
+			text, ok := activationOutcome(&act)
+			if !ok {
+				return Effect{}, &RejectedError{Reason: text}
+			}
+			return Effect{Message: text}, nil
+		}
+
+		if err := adm.cluster.pause(ctx, pause); err != nil {
+			return Effect{}, markedError{error: unknownActivation(err), mark: err}
+		}
+	}
+}
+
+// unknownActivation does not wrap its cause, which may promise that nothing was sent or executed.
+func unknownActivation(cause error) error {
+	err := fmt.Errorf("the replicas have not confirmed whether the program became active (%s); "+
+		"\"pbft audit\" shows the outcome", cause.Error())
+	return markedError{error: err, mark: ErrOutcomeUnknown}
+}
+
+// describeActivations adds its outcome to each enacted deployment, which would otherwise look like a success.
+func (adm *admin) describeActivations(ctx context.Context, all []Review) {
+	missing := make(map[string]*Review)
+	for i := range all {
+		if r := &all[i]; r.State == ProposalEnacted && r.Program != nil {
+			missing[r.ID.String()] = r
+		}
+	}
+	if len(missing) == 0 {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	for act, err := range adm.audit(ctx, 0) {
+		if r := missing[act.Proposal]; r != nil && act.Kind == request.ActActivation {
+			text, _ := activationOutcome(&act)
+			r.Changes = append(r.Changes, "outcome: "+text)
+			delete(missing, act.Proposal)
+		}
+		if err != nil || len(missing) == 0 {
+			break
+		}
+	}
+
+	for _, r := range missing { //maporder: each by itself
+		r.Changes = append(r.Changes, "outcome: the replicas have not confirmed it yet")
+	}
+}
