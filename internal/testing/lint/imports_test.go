@@ -25,6 +25,7 @@ var layers = []layer{
 	{"cluster", 2, nil},
 	{"history", 3, []string{"wire"}},
 	{"etcd", 4, nil},
+	{"program", 4, nil},
 	{"client", 5, []string{"client/..."}},
 	{"replica", 5, []string{"server/..."}},
 	{"frontend", 6, nil},
