@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/etcd/app"
+	program "github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -27,6 +28,11 @@ var Builtin = Table{
 	{Name: defaultName, New: func() statemachine.StateMachine { return log.New() }},
 	{Name: "kv", New: func() statemachine.StateMachine { return new(kv.WithPast) }},
 	{Name: "etcd", New: app.New}, // This application's defaults are in package config.
+	{
+		Name:     rules.ProgramApp,
+		New:      func() statemachine.StateMachine { return new(program.App) },
+		Settings: map[string]string{"max_batch": strconv.Itoa(rules.MaxProgramBatch)},
+	},
 }
 
 // An App is an application that a program can run.

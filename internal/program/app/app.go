@@ -1,0 +1,150 @@
+// Package app is the application "program", which runs the program that the administrators have deployed
+// (docs/programs.md). It decides when the program is called, and provides the module pbft.
+//
+// Every result, error text and price here is replicated behaviour. Changing one needs a new [Language].
+//
+// The files are:
+//
+//	app.go         batches, reads, timers and migrations
+//	load.go        checking, compiling and caching a source
+//	call.go        one call of the program, and its result
+//	limits.go      fuel, prices and sizes
+//	module*.go     the functions that a program can call
+//	report.go      the metrics and the log
+package app
+
+import (
+	"errors"
+	"log/slog"
+	"sync/atomic"
+
+	"golang.org/x/time/rate"
+
+	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/program/script"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// Language is the newest version of the language, the module and their prices. It is the application's app_version.
+const Language = 0
+
+// App is the application. The zero value is ready to use. It keeps no entries of its own, so all keys are the program's.
+type App struct {
+	// Observe, if it is not nil, is told about each call once that has been kept or undone.
+	Observe func(Report)
+
+	cached *program // the program that was last found to be active
+
+	log      *slog.Logger
+	logLimit *rate.Limiter
+
+	calls, faults, fuel atomic.Uint64
+}
+
+var _ deployment.Runner = (*App)(nil)
+
+// MaxVersion implements statemachine.Versioned.
+func (*App) MaxVersion() uint64 { return Language }
+
+// OrderedPrefixes implements statemachine.Ordered. The price of a scan assumes that all keys are indexed.
+func (*App) OrderedPrefixes() []string { return []string{""} }
+
+// A batch holds what the calls within one Apply share.
+type batch struct {
+	*statemachine.Batch
+	state statemachine.State
+	seeds uint64 // the number of seeds that have been drawn
+}
+
+// Apply implements statemachine.StateMachine.
+func (a *App) Apply(agreed *statemachine.Batch, st statemachine.State, results *statemachine.Results) {
+	b := &batch{Batch: agreed, state: st}
+
+	// The old program is neither loaded nor called before this, so it has no way to prevent its replacement.
+	if _, wanted := st.(deployment.View).Programs(); wanted.Exists() {
+		a.migrate(b, wanted)
+	}
+
+	active := a.active(st)
+	a.fireTimers(b, active)
+
+	for _, op := range b.Ops {
+		c := a.newCall(active, Apply, string(op.Data))
+		c.caller = op.Caller()
+		c.runIn(b)
+		a.report(c)
+		results.AddString(c.Result)
+	}
+}
+
+// Read implements statemachine.Reader. It tries the operation, and gives up as soon as the program needs a batch.
+func (a *App) Read(op []byte, st statemachine.View, b []byte) ([]byte, bool) {
+	c := a.newCall(a.active(st), Apply, string(op))
+	c.view = st
+	c.finish(c.run())
+
+	if c.needsBatch {
+		a.fuel.Add(uint64(c.Fuel))
+		return b, false
+	}
+
+	a.report(c)
+	return append(b, c.Result...), true
+}
+
+// errInvalid replaces the compiler's advice, which may change between releases, and so must stay out of the state.
+var errInvalid = errors.New(`the source is not a valid program; "pbftd program run" shows why`)
+
+// migrate activates the wanted program, unless it is invalid or its function upgrade fails.
+func (a *App) migrate(b *batch, wanted deployment.Program) {
+	st := b.state.(deployment.State)
+
+	c := a.newCall(nil, Upgrade, "")
+	next, err := load(st.Source(wanted.Digest), c.onPrint)
+	if errors.As(err, new(script.Problems)) {
+		err = errInvalid
+	}
+
+	if err != nil {
+		c.finish(err)
+	} else {
+		c.program = next
+		c.runIn(b)
+	}
+
+	st.Conclude(c.failure())
+	a.report(c)
+}
+
+// fireTimers calls the program for as many of the due timers as the batch's budget allows. The others stay due.
+//
+// Timers run even in empty batches, and belong to no client whom the primary could slow down. Without a budget, timers
+// that keep setting themselves would make every batch so slow that the program could hardly be replaced.
+func (a *App) fireTimers(b *batch, active *program) {
+	budget := CallFuel + int64(len(b.Ops))*timerFuelPerOp
+	for _, timer := range b.Timers {
+		if budget <= 0 {
+			return
+		}
+
+		// The migration or an earlier timer may have cancelled or moved this one.
+		if atUS, exists := statemachine.TimerAt(b.state, timer.Key); !exists || atUS != timer.AtUS {
+			continue
+		}
+
+		// A timer that starts gets its full fuel, so that its outcome does not depend on its neighbours.
+		c := a.newCall(active, Timer, string(timer.Key))
+		c.runIn(b)
+		budget -= writePrice + c.Fuel
+
+		if c.Failed {
+			// The failure has restored the timer. Moving it needs no room, and so works in a full state too.
+			_ = statemachine.SetTimer(b.state, timer.Key, b.TimeUS+retryUS)
+
+			fault := c.Argument + ": " + c.failure()
+			statemachine.Emit(b.state, faultTopic, []byte(fault))
+			budget -= 2*writePrice + keptPrice*int64(len(fault))
+		}
+		a.report(c)
+	}
+}

@@ -1,0 +1,76 @@
+package app
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/pbft-go/pbft/internal/program/script"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// This file connects the module's functions with the evaluator, and decides what each kind of call may touch.
+
+var module = newModule()
+
+func newModule() *script.Module {
+	functions := script.Functions{}
+	for signature, body := range members {
+		name, _, _ := strings.Cut(signature, "(")
+		functions[signature] = func(t *script.Thread, args script.Args) script.Value {
+			t.Pay(1, basePrice)
+
+			c := t.Host().(*call)
+			c.thread = t
+			c.member = name
+			return body(c, args)
+		}
+	}
+	return script.NewModule("pbft", functions)
+}
+
+// fail ends the call because the program has misused the module.
+func (c *call) fail(format string, args ...any) {
+	c.thread.Failf("pbft.%s: %s", c.member, fmt.Sprintf(format, args...))
+}
+
+// check ends the call if the state has refused something. Such an error concerns the client, so it names no function.
+func (c *call) check(err error) {
+	if err != nil {
+		c.thread.Fail(err)
+	}
+}
+
+// bytes checks the length of an argument, pays the given price for each of its bytes, and returns a copy.
+func (c *call) bytes(what, text string, limit, price int) []byte {
+	if len(text) > limit {
+		c.fail("%s has %d bytes, but the limit is %d", what, len(text), limit)
+	}
+
+	c.thread.Pay(len(text), price)
+	return []byte(text)
+}
+
+// reading returns the state. The top level has none, because each replica runs it at different times.
+func (c *call) reading() statemachine.View {
+	if c.view == nil {
+		c.fail("this is not available at the top level; call it from apply, timer or upgrade")
+	}
+	return c.view
+}
+
+// ordered returns the batch. A read has none, so it ends here, and its client has it ordered.
+func (c *call) ordered() *batch {
+	c.reading()
+	if c.batch == nil {
+		c.needsBatch = true
+		c.fail("this read must be ordered")
+	}
+	return c.batch
+}
+
+// writing pays for one change, and returns the state in which to make it.
+func (c *call) writing() statemachine.State {
+	c.ordered()
+	c.thread.Pay(1, writePrice)
+	return c.view.(statemachine.State)
+}
