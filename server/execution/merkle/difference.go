@@ -197,7 +197,7 @@ func Apply(piece, difference []byte) ([]byte, error) {
 		for ; keep > 0 && len(piece) > 0; keep-- {
 			_, piece = nextEntry(piece)
 		}
-		if skip+keep > 0 || newBytes > uint64(len(difference)) {
+		if skip > 0 || keep > 0 || newBytes > uint64(len(difference)) {
 			return nil, errDifference
 		}
 

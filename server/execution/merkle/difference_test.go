@@ -103,3 +103,10 @@ func FuzzApply(f *testing.F) {
 		}
 	})
 }
+
+func TestCountsWhoseSumWrapsAroundAreRefused(t *testing.T) {
+	const half = "\x80\x80\x80\x80\x80\x80\x80\x80\x80\x01" // the varint 1<<63
+	if _, err := Apply(nil, []byte(half+half+"\x00")); err == nil {
+		t.Fatal("a difference skipped and kept entries of an empty piece")
+	}
+}
