@@ -173,10 +173,13 @@ func (s *saver) loadStore(swept uint64) error {
 		return err
 	}
 
+	if err := s.loadRows(loader, swept); err != nil {
+		return err
+	}
 	if err := loader.Done(); err != nil {
 		return damaged("application: %w", err)
 	}
-	return s.loadRows(loader, swept)
+	return nil
 }
 
 // loadClients reads the clients. lastID is the highest id that a client on disk may have.
@@ -272,8 +275,9 @@ func Inspect(c Config, db StateStore) (summary Summary, err error) {
 		return summary, err
 	}
 
-	// A lookup reads only the newest file that has its key, so damage to an older one would go unnoticed.
-	for _, table := range []byte{tableLinks, tableOutputs, tablePosition} {
+	// A lookup reads only the newest file that has its key, so damage to an older one would go unnoticed. Nor does
+	// loading read the obsolete rows.
+	for _, table := range []byte{tableRows, tableLinks, tableOutputs, tablePosition} {
 		if err := scanTable(db, table, func(_, _ []byte) error { return nil }); err != nil {
 			return summary, err
 		}

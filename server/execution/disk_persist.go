@@ -21,7 +21,7 @@ type StateStore interface {
 	// Get returns the value of a key. The caller may retain the value.
 	Get(key []byte) (value []byte, ok bool, err error)
 	// Scan calls f for every key in [from, to), in order. The key and value are valid only until f returns. If f
-	// returns an error, Scan stops and returns that error.
+	// returns an error, Scan stops and returns that error. While a large state is loaded, several scans run at once.
 	Scan(from, to []byte, f func(key, value []byte) error) error
 	NewSave() (Save, error)
 }

@@ -40,27 +40,8 @@ func (s *saver) dropSwept(w *save) (err error) {
 	return nil
 }
 
-// loadRows applies the rows that are not obsolete. swept is that of the position.
-func (s *saver) loadRows(loader *merkle.Loader, swept uint64) error {
-	return scanTable(s.db, tableRows, func(key, row []byte) error {
-		r := crypto.NewReader(key[1:])
-		then := r.U64()
-		bucket := r.U16()
-
-		// A row is obsolete if the sweep has passed its bucket since it was written. The subtraction of 16-bit numbers
-		// wraps around just as the sweep does.
-		distance := uint64(bucket - uint16(then))
-		if distance < swept-then {
-			return nil
-		}
-
-		err := r.Done()
-		if err == nil {
-			err = loader.AddRow(int(bucket), row)
-		}
-		if err != nil {
-			return damaged("row %x of the application's state: %w", key, err)
-		}
-		return nil
-	})
+// rowKey returns the key of a bucket's row in the save with the given value of position.swept. It reuses the memory
+// of b.
+func rowKey(b []byte, swept uint64, bucket int) []byte {
+	return crypto.AppendU16(keyOf(b, tableRows, swept), uint16(bucket))
 }

@@ -3,7 +3,6 @@ package execution
 import (
 	"bytes"
 
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
 )
 
@@ -18,7 +17,7 @@ func (s *saver) saveBucket(w *save, i int) (units int, err error) {
 	delete(s.large, i)
 
 	if w.delta != nil {
-		s.key = crypto.AppendU16(keyOf(s.key, tableRows, w.disk.swept), uint16(i))
+		s.key = rowKey(s.key, w.disk.swept, i)
 		row, work := w.delta.AppendRow(s.value[:0], s.e.store, &bucket)
 		s.value = row
 		return 1 + max(work, len(row))/unitBytes, w.save.Put(s.key, row)

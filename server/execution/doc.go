@@ -51,6 +51,8 @@
 //	disk_layout.go          the format on disk
 //	disk_rows.go            the application's state as a circular log
 //	disk_load.go            starting from the saved state
+//	disk_loadrows.go        reading the circular log on several cores
+//	disk_mergerows.go       combining the rows of a bucket
 //	disk_archive.go         the history on disk
 //	disk_spill.go           dropping from memory the batch bodies that the write-ahead log holds
 //	disk_trim.go            limiting the size of the history on disk

@@ -130,11 +130,12 @@ func (c *chunk) bytesOf(at place) int {
 
 // put replaces whatever is at the given place with entry, which is nil for a deletion. large refers to the entry's
 // long value, if it has one.
-func (c *chunk) put(at place, entry []byte, large *ref, spare *spares) {
+func (c *chunk) put(at place, entry []byte, large *ref) {
 	size := len(c.data) + len(entry) - at.size
 	if size > cap(c.data) || size < cap(c.data)/2-maxSlack {
-		// The buffer is too small, or would be left mostly unused.
-		data := spare.swap(c.data, size)
+		// The buffer is too small, or would be left mostly unused. Rounding up to the allocator's next size class leaves
+		// enough room to grow; append would leave far more.
+		data := slices.Grow([]byte(nil), size)
 		data = append(data, c.data[:at.offset]...)
 		data = append(data, entry...)
 		c.data = append(data, c.data[at.offset+at.size:]...)
@@ -155,33 +156,6 @@ func (c *chunk) put(at place, entry []byte, large *ref, spare *spares) {
 		}
 		c.more.large = slices.Insert(c.more.large, at.large, *large)
 	}
-}
-
-// spares holds the buffers that chunks have outgrown while a state is loaded, by capacity. Without it, loading a large
-// state would spend half of its time on garbage.
-type spares [chunkSize/spareStep + 1][][]byte
-
-const spareStep, maxSpares = 128, 256
-
-// swap returns an empty buffer with room for size bytes. Unless s is nil, a later call may reuse old.
-func (s *spares) swap(old []byte, size int) (buf []byte) {
-	if s != nil && max(size, cap(old)) <= chunkSize {
-		// Take the smallest spare that fits, but none from a class that is more than a fifth too large, because the
-		// chunk may keep it long after loading.
-		for i := (size + spareStep - 1) / spareStep; buf == nil && i < len(s) && i*spareStep <= size+size/5; i++ {
-			if n := len(s[i]); n > 0 {
-				buf = s[i][n-1]
-				s[i] = s[i][:n-1]
-			}
-		}
-
-		if list := &s[cap(old)/spareStep]; len(*list) < maxSpares {
-			*list = append(*list, old[:0])
-		}
-	}
-
-	// Rounding up to the allocator's next size class leaves enough room to grow; append would leave far more.
-	return slices.Grow(buf, size)
 }
 
 // split splits c, which is part i of bucket b, unless it has only one entry.

@@ -2,7 +2,6 @@ package merkle
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -118,43 +117,4 @@ func (d *Delta) AppendRow(row []byte, s *Store, b *Bucket) (_ []byte, work int) 
 	}
 
 	return s.appendPiece(crypto.AppendBytes(row, deleted), changed), len(b.Entries) + len(listed)/8
-}
-
-// AddRow applies a row to bucket i. Add the rows after all buckets, oldest first. They need not have been verified.
-func (l *Loader) AddRow(i int, row []byte) error {
-	s := l.store
-	s.spares = &l.spares
-	defer func() { s.spares = nil }()
-
-	r := crypto.NewReader(row)
-	deleted := crypto.NewReader(r.Bytes())
-	for deleted.Len() > 0 && deleted.Err() == nil {
-		key := deleted.Bytes()
-		s.replace(i, key, nil, nil, 0)
-		s.indexTimer(i, key)
-	}
-	if err := cmp.Or(r.Err(), deleted.Err()); err != nil {
-		return err
-	}
-
-	// An empty bucket can take all the entries at once, which saves a search for each of them.
-	piece := row[len(row)-r.Len():]
-	if s.buckets[i].empty() {
-		data, large, err := entriesOf(s.tree.c, piece)
-		if err != nil {
-			return err
-		}
-		s.fillBucket(i, bytes.Clone(data), s.values.addAll(large)) // The clone drops the room for the long values.
-		return nil
-	}
-
-	return Entries(piece, func(key, value []byte) error {
-		if IsMark(i, key) {
-			s.ForceMark(key, value)
-		} else {
-			s.set(i, key, value)
-			s.indexTimer(i, key)
-		}
-		return nil
-	})
 }

@@ -2,32 +2,52 @@ package merkle
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/pbft-go/pbft/crypto"
 )
 
 // fillBucket fills bucket i, which must be empty, with the given entries and their long values.
 func (s *Store) fillBucket(i int, data []byte, large []ref) {
-	b := &s.buckets[i]
-	b.data = data
-	s.spaces = spaceIndex{}
+	s.setBucket(i, newBucket(data, large))
+	s.indexStrays(i)
+}
+
+// newBucket returns a bucket with the given entries and their long values. Unless it is split, it retains data.
+func newBucket(data []byte, large []ref) chunk {
+	b := chunk{data: data}
 	if len(large) > 0 {
 		b.more = &more{large: large}
 	}
 
-	size := wholeSize(data, large)
-	s.dirty.add(i)
 	if len(data) > chunkSize {
-		b.split(b, 0)
+		b.split(&b, 0)
 	}
-	s.size += size
-	b.setBytes(size)
+	b.setBytes(wholeSize(data, large))
+	return b
+}
 
-	// Only timers and marks are stored outside the bucket that their key hashes to.
-	b.eachKey(func(key []byte) {
+// setBucket puts b in the place of bucket i, which must be empty. The caller must index its strays.
+func (s *Store) setBucket(i int, b chunk) {
+	s.buckets[i] = b
+	s.size += b.bytes()
+	s.dirty.add(i)
+	s.spaces = spaceIndex{}
+}
+
+// hasStrays reports whether b, as bucket i, holds keys that hash to another bucket. Those are timers and marks.
+func (b *chunk) hasStrays(i int) (found bool) {
+	b.eachKey(func(key []byte) { found = found || BucketOf(key) != i })
+	return found
+}
+
+// indexStrays takes account of the timers and marks in bucket i, which has just been filled.
+func (s *Store) indexStrays(i int) {
+	s.buckets[i].eachKey(func(key []byte) {
 		if BucketOf(key) != i {
 			s.indexTimer(i, key)
 			s.markBytes += s.markSize(i, key)
@@ -49,7 +69,7 @@ func wholeSize(data []byte, large []ref) int {
 type Loader struct {
 	store  *Store
 	values map[int][]LongValue // the values whose buckets have not been added yet
-	spares spares
+	mu     sync.Mutex          // guards the store during AddRow, except for the bucket that is being added to
 }
 
 // NewLoader returns a loader that fills s.
@@ -99,11 +119,92 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 	return len(refs) > 0, nil
 }
 
-// Done returns an error if a long value was added but its bucket was not.
+// AddRow applies a row to bucket i. Add the rows after all buckets, oldest first. They need not have been verified.
+// Rows of different buckets may be added concurrently. AddRow is fastest if the bucket is still empty.
+func (l *Loader) AddRow(i int, row []byte) error {
+	s := l.store
+	r := crypto.NewReader(row)
+	deleted := r.Bytes()
+	piece := row[len(row)-r.Len():]
+
+	// listedKeys relies on the list being well formed.
+	keys := crypto.NewReader(deleted)
+	for keys.Len() > 0 && keys.Err() == nil {
+		keys.Bytes()
+	}
+	if err := cmp.Or(r.Err(), keys.Err()); err != nil {
+		return err
+	}
+
+	if s.buckets[i].empty() {
+		return l.addPiece(i, piece)
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for key := range listedKeys(deleted) {
+		s.replace(i, key, nil, nil, 0)
+		s.indexTimer(i, key)
+	}
+	return Entries(piece, func(key, value []byte) error {
+		if IsMark(i, key) {
+			s.ForceMark(key, value)
+			return nil
+		}
+
+		s.set(i, key, value)
+		s.indexTimer(i, key)
+		return nil
+	})
+}
+
+// addPiece fills bucket i, which must be empty, from its wire format. Nearly all of the work is done without the lock.
+func (l *Loader) addPiece(i int, piece []byte) error {
+	s := l.store
+	data, large, err := entriesOf(s.tree.c, piece)
+	if err != nil || len(data) == 0 {
+		return err
+	}
+
+	bucket := newBucket(data, l.copyValues(large))
+	bucket.data = bytes.Clone(bucket.data) // It may alias the piece.
+	hasStrays := bucket.hasStrays(i)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	s.setBucket(i, bucket)
+	if hasStrays {
+		s.indexStrays(i)
+	}
+	return nil
+}
+
+// copyValues stores copies of long values, and returns their locations.
+func (l *Loader) copyValues(list [][]byte) []ref {
+	refs := make([]ref, len(list))
+	for i, value := range list {
+		l.mu.Lock()
+		refs[i] = l.store.values.reserve(len(value))
+		slot := l.store.values.get(refs[i])
+		l.mu.Unlock()
+
+		copy(slot, value)
+	}
+	return refs
+}
+
+// Done hashes the buckets that have been loaded. It returns an error if a long value was added but its bucket was not.
 func (l *Loader) Done() error {
 	for i := range l.values { //maporder: any of them will do
 		return fmt.Errorf("there are long values for bucket %d, but the bucket is missing", i)
 	}
+
+	s := l.store
+	s.unsaved.join(s.dirty)
+	loaded := s.dirty.pop(0, NumBuckets, nil)
+	s.tree.hashInParallel(s.buckets, loaded, s.workers())
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/parallel"
 )
 
 // bucketTree is the Merkle tree over the buckets. A node with no keys below it has the zero digest.
@@ -78,6 +79,9 @@ func (t *bucketTree) step(
 		}
 		t.fillIn(longValues)
 		t.leaves(buckets, work)
+		for k := range work {
+			t.setHashed(&work[k], work[k].sum)
+		}
 
 		// Do not let the scratch space keep large buffers or old buckets alive.
 		for k := range work {
@@ -89,18 +93,47 @@ func (t *bucketTree) step(
 	return false
 }
 
+// hashInParallel brings the digests of the listed buckets up to date. The store must have no snapshots.
+func (t *bucketTree) hashInParallel(buckets []chunk, list []int, workers int) {
+	work := make([]hashing, len(list))
+	for k, i := range list {
+		work[k] = hashing{index: i, data: buckets[i].data}
+	}
+
+	// Each worker needs its own scratch space.
+	hashers := make([]bucketTree, workers)
+	for i := range hashers {
+		hashers[i] = bucketTree{c: t.c, values: t.values, bucketPrefix: t.bucketPrefix}
+	}
+
+	batches := slices.Collect(slices.Chunk(work, batchSize))
+	parallel.Each(workers, len(batches), func(worker, i int) {
+		hasher := &hashers[worker]
+		for _, w := range batches[i] {
+			buckets[w.index].each(hasher.hashValues)
+		}
+		hasher.leaves(buckets, batches[i])
+	})
+
+	for _, w := range work {
+		t.setLeaf(w.index, w.sum)
+	}
+}
+
 // hashing is a bucket that is being hashed.
 type hashing struct {
 	index  int
-	data   []byte  // the bucket's entries, if they are contiguous in memory
-	change *change // nil if the bucket has not changed since the checkpoint
+	data   []byte        // the bucket's entries, if they are contiguous in memory
+	change *change       // nil if the bucket has not changed since the checkpoint
+	sum    crypto.Digest // set by leaves
 }
 
 // maxJoinedParts is the number of parts up to which a split bucket is copied, so that it can be hashed in parallel with
 // others. A bucket with more parts is hashed alone, because parallel hashing needs inputs of similar length.
 const maxJoinedParts = 16
 
-// leaves hashes up to batchSize buckets, whose long values must already have their digests.
+// leaves hashes up to batchSize buckets, whose long values must already have their digests. It leaves the tree
+// unchanged.
 func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 	var (
 		whole         [batchSize]*hashing
@@ -121,9 +154,9 @@ func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 
 		switch {
 		case len(w.data) == 0 && w.change != nil: // The bucket was empty at the checkpoint.
-			t.setHashed(w, crypto.Digest{})
+			w.sum = crypto.Digest{}
 		case len(w.data) == 0: // The bucket is empty, or has too many parts.
-			t.leaf(w.index, bucket)
+			w.sum = t.bucket(w.index, bucket)
 		default:
 			whole[n] = w
 			heads[n] = crypto.AppendU16(indices[n][:0], uint16(w.index))
@@ -134,7 +167,7 @@ func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 
 	t.c.HashAll(crypto.TagBucket, sums[:], heads[:n], bodies[:n])
 	for i, w := range whole[:n] {
-		t.setHashed(w, sums[i])
+		w.sum = sums[i]
 	}
 }
 
@@ -171,6 +204,13 @@ func (t *bucketTree) hashValues(part *chunk) { t.fillIn(part.unhashed(t.values, 
 
 // fillIn computes the digests of the listed values and writes them into their entries.
 func (t *bucketTree) fillIn(list []unhashed) {
+	digestValues(t.c, list)
+	clear(list)
+	t.unhashed = list
+}
+
+// digestValues is like fillIn, but does not keep the list as scratch space.
+func digestValues(c crypto.ClusterID, list []unhashed) {
 	for part := range slices.Chunk(list, batchSize) {
 		var bodies [batchSize][]byte
 		var sums [batchSize]crypto.Digest
@@ -178,14 +218,11 @@ func (t *bucketTree) fillIn(list []unhashed) {
 			bodies[i] = part[i].value
 		}
 
-		t.c.HashAll(crypto.TagValue, sums[:], nil, bodies[:len(part)])
+		c.HashAll(crypto.TagValue, sums[:], nil, bodies[:len(part)])
 		for i := range part {
 			copy(part[i].entry, sums[i][:])
 		}
 	}
-
-	clear(list)
-	t.unhashed = list
 }
 
 // bucket returns the digest of bucket i, which covers its index and its entries. It is zero for an empty bucket.

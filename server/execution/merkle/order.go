@@ -31,18 +31,31 @@ type run struct {
 // maxRun is the number of keys at which a run is split in half.
 const maxRun = 256
 
-// sortedKeys sorts a key list, in which each key follows its length (u32). count is the number of keys.
-func sortedKeys(list []byte, count int) (keys [][]byte) {
-	for keys = make([][]byte, 0, count); len(list) > 0; list = list[4+len(entryKey(list)):] {
-		keys = append(keys, entryKey(list))
+// newRun returns a run with copies of the given keys.
+func newRun(keys [][]byte) *run {
+	size := 0
+	for _, key := range keys {
+		size += 4 + len(key)
 	}
-	slices.SortFunc(keys, bytes.Compare)
-	return keys
+
+	r := &run{list: slices.Grow([]byte(nil), size)}
+	for _, key := range keys {
+		r.add(key, +1)
+	}
+	return r
+}
+
+// add records that a key appears (+1) or disappears (-1).
+func (r *run) add(key []byte, by int) {
+	r.list = crypto.AppendBytes(r.list, key)
+	r.listed++
+	r.live += by
 }
 
 // keys returns the keys that exist, in order.
 func (r *run) keys() [][]byte {
-	all := sortedKeys(r.list, r.listed)
+	all := slices.AppendSeq(make([][]byte, 0, r.listed), listedKeys(r.list))
+	slices.SortFunc(all, bytes.Compare)
 
 	// Sorting has brought the occurrences of each key together, where they cancel out in pairs.
 	live := all[:0]
@@ -61,32 +74,7 @@ func SetOrdered(s *Store, prefixes []string) {
 	s.order = keyIndex{prefixes: slices.Clone(prefixes), wanted: func(key []byte) bool {
 		return slices.ContainsFunc(s.order.prefixes, func(p string) bool { return bytes.HasPrefix(key, []byte(p)) })
 	}}
-	s.order.build(s)
-}
-
-// build scans the whole store. It sorts a few megabytes of keys at a time, which avoids most cache misses in the tree.
-func (x *keyIndex) build(s *Store) {
-	x.runs = btreemap.New[[]byte, *run](16, bytes.Compare)
-	x.setRun(nil, nil)
-
-	list := []byte{}
-	count := 0
-	for i := range s.buckets {
-		s.buckets[i].eachKey(func(key []byte) {
-			if x.wanted(key) && BucketOf(key) == i {
-				list = crypto.AppendBytes(list, key)
-				count++
-			}
-		})
-
-		if len(list) > 4<<20 || i == NumBuckets-1 {
-			for _, key := range sortedKeys(list, count) {
-				x.change(BucketOf(key), key, +1)
-			}
-			list = list[:0]
-			count = 0
-		}
-	}
+	s.order.build(s, s.workers())
 }
 
 // find returns the run that key belongs to, and its lower bound.
@@ -111,10 +99,7 @@ func (x *keyIndex) change(i int, key []byte, by int) {
 		x.runs.ReplaceOrInsert(low, r)
 	}
 
-	r.list = crypto.AppendBytes(r.list, key)
-	r.listed++
-	r.live += by
-
+	r.add(key, by)
 	switch {
 	case r.live == 0 && len(low) > 0:
 		// The preceding run takes over the range. The first run always stays, so that every key belongs to one.
@@ -129,13 +114,7 @@ func (x *keyIndex) change(i int, key []byte, by int) {
 	}
 }
 
-func (x *keyIndex) setRun(low []byte, keys [][]byte) {
-	r := &run{listed: len(keys), live: len(keys)}
-	for _, key := range keys {
-		r.list = crypto.AppendBytes(r.list, key)
-	}
-	x.runs.ReplaceOrInsert(low, r)
-}
+func (x *keyIndex) setRun(low []byte, keys [][]byte) { x.runs.ReplaceOrInsert(low, newRun(keys)) }
 
 // replaceBucket records that bucket b, whose index is i, is about to have the given entries instead of its own.
 func (x *keyIndex) replaceBucket(i int, b *chunk, entries []byte) {

@@ -23,21 +23,39 @@ func Entries(piece []byte, f func(key, value []byte) error) error {
 }
 
 // entriesOf converts a bucket from wire format to the in-memory encoding. It also returns the long values, which
-// alias piece.
+// alias piece. If there are none, the two encodings are the same, and data is piece itself.
 func entriesOf(c crypto.ClusterID, piece []byte) (data []byte, large [][]byte, err error) {
-	data = make([]byte, 0, len(piece))
-	err = Entries(piece, func(key, value []byte) error {
-		data = crypto.AppendBytes(data, key)
+	size := len(piece)
+	err = Entries(piece, func(_, value []byte) error {
 		if len(value) > MaxInline {
-			d := c.ValueDigest(value)
-			data = append(crypto.AppendU32(data, uint32(len(value))), d[:]...)
 			large = append(large, value)
-		} else {
-			data = crypto.AppendBytes(data, value)
+			size -= len(value) - len(noDigest)
 		}
 		return nil
 	})
-	return data, large, err
+	if err != nil || len(large) == 0 {
+		return piece, nil, err
+	}
+
+	// The capacity is exact, so data never moves, and the digests can be filled in together afterwards.
+	data = make([]byte, 0, size)
+	missing := make([]unhashed, 0, len(large))
+	for len(piece) > 0 {
+		var entry []byte
+		entry, piece = nextEntry(piece)
+		head := EntryOverhead + len(entryKey(entry))
+		if len(entry)-head <= MaxInline {
+			data = append(data, entry...)
+			continue
+		}
+
+		data = append(data, entry[:head]...)
+		data = append(data, noDigest[:]...)
+		missing = append(missing, unhashed{entry: data[len(data)-len(noDigest):], value: entry[head:]})
+	}
+
+	digestValues(c, missing)
+	return data, large, nil
 }
 
 // PieceDigest returns the digest of bucket i, given its wire format.

@@ -36,7 +36,7 @@ func (s *Store) KeysIn(start, end []byte) iter.Seq[[]byte] {
 		// If the store's index does not cover the whole range, build a temporary one, at the cost of a full scan.
 		if !slices.ContainsFunc(index.prefixes, covers) {
 			index = &keyIndex{wanted: within}
-			index.build(s)
+			index.build(s, 1) // One request must not occupy every core.
 		}
 
 		// stops yields a key if appropriate, and reports whether the caller has ended the loop. The loop's body may

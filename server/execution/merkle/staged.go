@@ -1,6 +1,7 @@
 package merkle
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -38,14 +39,35 @@ func (g *Staged) Put(i int, leaf crypto.Digest, piece []byte) error {
 		return fmt.Errorf("bucket %d hashes to %s, but the certified state has %s", i, got, leaf)
 	}
 
-	// Without the clone, the bucket would keep room for the long values, which are stored apart.
-	if len(large) > 0 {
-		data = slices.Clone(data)
-	}
-
 	g.Drop(i)
-	g.list[i] = &Bucket{index: i, Entries: data, large: g.store.values.addAll(large), leaf: leaf}
+	g.list[i] = &Bucket{index: i, Entries: slices.Clone(data), large: g.keepValues(i, data, large), leaf: leaf}
 	return nil
+}
+
+// keepValues stores the long values of the given entries of bucket i, and returns their locations. It shares those that
+// the store already has under the same key. After a short absence, a replica lacks a few entries in almost every
+// bucket, and would otherwise hold its state twice.
+func (g *Staged) keepValues(i int, entries []byte, large [][]byte) []ref {
+	values := g.store.values
+	refs := make([]ref, 0, len(large))
+	for len(refs) < len(large) {
+		key := entryKey(entries)
+		size, isLarge := entrySize(entries)
+		entries = entries[size:]
+		if !isLarge {
+			continue
+		}
+
+		value := large[len(refs)]
+		own, _ := g.store.buckets[i].part(key)
+		at := own.find(key)
+		if at.isLarge && bytes.Equal(values.get(own.large()[at.large]), value) {
+			refs = append(refs, values.share(own.large()[at.large]))
+		} else {
+			refs = append(refs, values.add(value))
+		}
+	}
+	return refs
 }
 
 // Drop unstages bucket i, if it is staged.
@@ -76,23 +98,32 @@ func (g *Staged) Install(base *Snapshot) {
 			old := store.versions.content(at, c.index, &store.versions.scratch)
 			b := &Bucket{index: old.index, Entries: slices.Clone(old.Entries), leaf: c.leaf}
 
-			// The long values are duplicated, because clearing the versions and emptying the bucket will free the
-			// originals.
+			// Clearing the versions and emptying the bucket would otherwise free the long values.
 			for _, r := range old.large {
-				b.large = append(b.large, store.values.add(store.values.get(r)))
+				b.large = append(b.large, store.values.share(r))
 			}
 			g.list[old.index] = b
 		}
 	}
 
+	// If most of the keys are new, building the index afresh is much quicker than updating it.
+	reindex := store.order.wanted != nil && g.size() > 2*store.size
+
 	store.versions.clear()
 	for i, b := range g.list {
-		if b != nil {
-			store.order.replaceBucket(i, &store.buckets[i], b.Entries)
-			store.empty(i)
-			store.fillBucket(i, b.Entries, b.large)
-			store.tree.setLeaf(i, b.leaf)
+		if b == nil {
+			continue
 		}
+
+		if !reindex {
+			store.order.replaceBucket(i, &store.buckets[i], b.Entries)
+		}
+		store.empty(i)
+		store.fillBucket(i, b.Entries, b.large)
+		store.tree.setLeaf(i, b.leaf)
+
+		// Splitting a bucket copies its entries, so keeping the staged ones until the end would double the state.
+		g.list[i] = nil
 	}
 
 	// fillBucket has marked the buckets as dirty. They still have to be saved, but their digests are known, so the next
@@ -100,7 +131,21 @@ func (g *Staged) Install(base *Snapshot) {
 	store.unsaved.join(store.dirty)
 	clear(store.dirty)
 	clear(store.patched)
-	clear(g.list)
+
+	if reindex {
+		store.CheckpointRoot() // The new root seeds the build.
+		store.order.build(store, store.workers())
+	}
+}
+
+// size returns the wire size of the staged buckets.
+func (g *Staged) size() (size int) {
+	for _, b := range g.list {
+		if b != nil {
+			size += wholeSize(b.Entries, b.large)
+		}
+	}
+	return size
 }
 
 // empty clears bucket i and frees its long values.

@@ -100,3 +100,57 @@ func contentOf(s *Snapshot) map[string]string {
 	}
 	return m
 }
+
+func TestATransferHoldsUnchangedLongValuesOnlyOnce(t *testing.T) {
+	keys := sameBucket[:10]
+	own := New(testCluster)
+	other := New(testCluster)
+	for i, key := range keys {
+		own.Put(key, []byte(text(1000+i)))
+		other.Put(key, []byte(text(1000+i)))
+	}
+	other.Put(keys[0], []byte(text(2000)))
+	base := own.Checkpoint()
+	want := other.Checkpoint()
+
+	staged := NewStaged(own)
+	bucket := BucketOf(keys[0])
+	for range 2 { // The second round drops what the first has staged.
+		if err := staged.Put(bucket, want.Leaf(bucket), want.Piece(bucket)); err != nil {
+			t.Fatal(err)
+		}
+		if held := own.Held().Values; held != len(keys)+1 {
+			t.Fatalf("the store holds %d values, want its own %d and the one that differs", held, len(keys))
+		}
+	}
+
+	// If a shared value were freed, these writes would reuse its memory.
+	own.Delete(keys[1])
+	staged.Install(base)
+	for i := range keys {
+		own.Put([]byte{byte(i)}, make([]byte, 1000))
+	}
+	if string(own.Checkpoint().Piece(bucket)) != string(want.Piece(bucket)) || own.Held().Values != 2*len(keys) {
+		t.Fatalf("the installed bucket is wrong, or the store holds too much: %+v", own.Held())
+	}
+}
+
+func TestAStoreThatFetchesEverythingIndexesIt(t *testing.T) {
+	own := New(testCluster)
+	SetOrdered(own, []string{""})
+	own.Put(sameBucket[0], nil)
+	other := New(testCluster)
+	other.Put(sameBucket[1], []byte(text(1000)))
+	want := other.Checkpoint()
+
+	staged := NewStaged(own)
+	bucket := BucketOf(sameBucket[0])
+	if err := staged.Put(bucket, want.Leaf(bucket), want.Piece(bucket)); err != nil {
+		t.Fatal(err)
+	}
+	staged.Install(own.Checkpoint())
+
+	if got := slices.Collect(own.KeysIn(nil, nil)); len(got) != 1 || !slices.Equal(got[0], sameBucket[1]) {
+		t.Fatalf("the index has %q, want only %q", got, sameBucket[1])
+	}
+}

@@ -6,6 +6,7 @@
 //	store.go       Store: reads, writes and checkpoints
 //	scan.go        listing entries
 //	order.go       the index of the keys that are listed often
+//	order_build.go building that index in bulk
 //	undo.go        undoing the writes of a failed operation
 //	timers.go      the application's timers
 //	marks.go       entries that the service keeps for itself
@@ -17,7 +18,7 @@
 //	snapshot.go    reading the state as of a checkpoint
 //	versions.go    the copy-on-write versions behind snapshots
 //	changes.go     the copies and undo patches within a version
-//	delta.go       saving and loading only the entries that have changed
+//	delta.go       saving only the entries that have changed
 //	fill.go        loading a saved state
 //	piece.go       the wire format of a bucket
 //	difference.go  sending only the entries that a peer lacks
@@ -29,6 +30,7 @@ import (
 	"encoding/binary"
 	"math"
 	"math/bits"
+	"runtime"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -70,7 +72,7 @@ func fold(x uint64) uint64 {
 // Store is the application's state in memory. It implements statemachine.State.
 //
 // A Store has no locks. It owns its buckets, its long values and the versions behind its snapshots, and only one
-// goroutine may use it and the Snapshot, Staged and Loader values derived from it. Even reading a snapshot may
+// goroutine may use it and the Snapshot and Staged values derived from it. Even reading a snapshot may
 // modify the store, because digests and indexes are computed lazily.
 //
 // Writes change the buckets in place. Checkpoint starts a digest of the current state and returns a snapshot of it,
@@ -107,10 +109,9 @@ type Store struct {
 	spaces     spaceIndex
 	unrationed bool // see SetRationing
 
-	spares  *spares // nil except during Loader.AddRow
-	entry   []byte  // scratch space for Put
-	ahead   []int   // scratch space for Prefetch
-	touched uint64  // keeps the compiler from optimising away the reads in Prefetch
+	entry   []byte // scratch space for Put
+	ahead   []int  // scratch space for Prefetch
+	touched uint64 // keeps the compiler from optimising away the reads in Prefetch
 }
 
 // MaxBucket is the maximum wire size of a bucket, in bytes. A limit is needed because a bucket can be verified only
@@ -135,6 +136,12 @@ func (s *Store) Limit() int { return s.limit }
 
 // Size returns the total wire size of all entries except marks, in bytes.
 func (s *Store) Size() int { return s.size - s.markBytes }
+
+// workers returns the number of goroutines that are worth using for a pass over the whole store.
+func (s *Store) workers() int {
+	const minShare = 1 << 20 // in bytes
+	return min(1+s.size/minShare, runtime.GOMAXPROCS(0))
+}
 
 // EntryOverhead is the number of bytes that each entry adds to Size on top of its key and value.
 const EntryOverhead = 8
@@ -332,7 +339,7 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, wireSize int) {
 		s.versions.replaced(i, part.more.large[at.large], hashed)
 	}
 
-	part.put(at, entry, large, s.spares)
+	part.put(at, entry, large)
 	if len(part.data) == 0 {
 		bucket.drop(partIndex)
 	} else if len(part.data) > chunkSize {

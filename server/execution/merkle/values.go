@@ -7,6 +7,9 @@ type values struct {
 	slabs []slab
 	gone  []uint32                  // the unused indexes in slabs
 	open  [slotClasses + 1][]uint32 // the slabs that have free slots, by size class
+
+	// shared counts the owners of a value beyond the first. Values are shared only during a state transfer.
+	shared map[ref]int32
 }
 
 const (
@@ -34,10 +37,17 @@ type ref struct {
 
 // add stores a copy of value, and returns its location.
 func (v *values) add(value []byte) ref {
-	class := (len(value) + slotStep - 1) / slotStep
+	r := v.reserve(len(value))
+	copy(v.get(r), value)
+	return r
+}
+
+// reserve returns the location for a new value of the given size, which the caller must fill in.
+func (v *values) reserve(size int) ref {
+	class := (size + slotStep - 1) / slotStep
 	if class > slotClasses {
-		i := v.slab(slab{data: append([]byte(nil), value...), slot: len(value), live: 1, at: -1})
-		return ref{slab: i, size: uint32(len(value))}
+		i := v.slab(slab{data: make([]byte, size), slot: size, live: 1, at: -1})
+		return ref{slab: i, size: uint32(size)}
 	}
 
 	if len(v.open[class]) == 0 {
@@ -45,22 +55,35 @@ func (v *values) add(value []byte) ref {
 	}
 	i := v.open[class][len(v.open[class])-1]
 	s := &v.slabs[i]
-	r := ref{slab: i, slot: s.free[len(s.free)-1], size: uint32(len(value))}
+	r := ref{slab: i, slot: s.free[len(s.free)-1], size: uint32(size)}
 	s.free = s.free[:len(s.free)-1]
 	s.live++
 	if len(s.free) == 0 {
 		v.close(i)
 	}
-
-	copy(s.data[int(r.slot)*s.slot:], value)
 	return r
 }
 
-func (v *values) addAll(list [][]byte) (refs []ref) {
-	for _, value := range list {
-		refs = append(refs, v.add(value))
+// share gives a value one more owner, and returns r. The value is freed once each of its owners has removed it.
+func (v *values) share(r ref) ref {
+	if v.shared == nil {
+		v.shared = make(map[ref]int32)
 	}
-	return refs
+	v.shared[r]++
+	return r
+}
+
+// unshare takes an owner from a value that has several.
+func (v *values) unshare(r ref) {
+	v.shared[r]--
+	if v.shared[r] == 0 {
+		delete(v.shared, r)
+	}
+
+	// A map never shrinks.
+	if len(v.shared) == 0 {
+		v.shared = nil
+	}
 }
 
 // slab registers s and returns its index.
@@ -98,7 +121,7 @@ func (v *values) close(i uint32) {
 	s.at = -1
 }
 
-// get returns a stored value. The caller must not modify it.
+// get returns a stored value. Once filled in, it must not be modified.
 func (v *values) get(r ref) []byte {
 	s := &v.slabs[r.slab]
 	at := int(r.slot) * s.slot
@@ -107,6 +130,11 @@ func (v *values) get(r ref) []byte {
 
 // remove frees a value. A slab that becomes empty is freed too, unless it is the only one in its class with free slots.
 func (v *values) remove(r ref) {
+	if v.shared[r] > 0 {
+		v.unshare(r)
+		return
+	}
+
 	s := &v.slabs[r.slab]
 	s.live--
 	if s.class > 0 {
