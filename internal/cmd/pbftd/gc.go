@@ -53,6 +53,20 @@ func tuneMemory(cfg *config.Config, replicas int, log *slog.Logger) (stop func()
 	return p.stop
 }
 
+// stateCommands names the subcommands that load a whole state without running a replica.
+var stateCommands = []string{"check", "compare", "dump", "finish", "import", "restore", "seal"}
+
+// limitGarbage paces the collector for one of stateCommands, which must fit into the memory of the replica's host. By
+// default, Go would let the heap grow to twice the size of the state. Calling stop ends the pacing.
+func limitGarbage() (stop func()) {
+	p := &pacer{replicas: 1}
+	if os.Getenv("GOGC") == "" {
+		p.maxPercent = gcPercentOnDisk
+	}
+	p.collected()
+	return p.stop
+}
+
 // A pacer sets GOGC after each collection, and warns if the memory limit is about to be reached.
 type pacer struct {
 	replicas   int64

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,6 +56,7 @@ type program struct {
 	signals        func() <-chan os.Signal // signals starts catching the signals that a replica handles.
 	exit           func(code int)          // exit ends the process at once, without a graceful stop.
 	start          func(replica.Options) (runner, error)
+	stopPacing     func() // stopPacing is set while one of stateCommands runs; see limitGarbage.
 }
 
 func newProgram(names cli.Names) *program {
@@ -68,7 +70,13 @@ func newProgram(names cli.Names) *program {
 // main runs a command line and returns the exit code.
 func (p *program) main(args []string) int {
 	cmd := p.command()
-	cmd.SetArgs(cli.DoubleDashes(cmd, cli.ReplaceFlags(args, oldFlags)))
+	args = cli.DoubleDashes(cmd, cli.ReplaceFlags(args, oldFlags))
+	if sub, _, err := cmd.Find(args); err == nil && slices.Contains(stateCommands, sub.Name()) {
+		p.stopPacing = limitGarbage()
+		defer p.stopPacing()
+	}
+
+	cmd.SetArgs(args)
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)
 	cmd, err := cmd.ExecuteC()

@@ -54,6 +54,7 @@ seal would drop answered requests, finish changes nothing without --accept-loss.
 				"give %s back to that user before you start it as a service", user.Uid, r.live)
 		}
 		r.indexGiven = true
+		p.stopPacing() // The replica paces the collector itself.
 		return p.serve(&r.options)
 	})
 }

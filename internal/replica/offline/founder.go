@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/storage/state"
 )
 
 // A founder creates the data directory with which a replica begins an epoch from a given state, and votes for that
@@ -41,6 +42,24 @@ func newFounder(cfg *config.Config, index int, keyFile string) (f *founder, err 
 	f.key, err = setup.FindKey(cfg, index, keyFile, nil)
 	return f, err
 }
+
+// A blockingDB makes an engine wait for a disk that has fallen behind. A replica executes batches in the meantime, but
+// the loop in save would only spin, and take the processor from the goroutine that writes the files.
+type blockingDB struct{ *state.DB }
+
+// NewSave implements execution.StateStore.
+func (db blockingDB) NewSave() (execution.Save, error) {
+	s, err := db.DB.NewSave()
+	if err != nil {
+		return nil, err
+	}
+	return blockingSave{s}, nil
+}
+
+type blockingSave struct{ execution.Save }
+
+// Behind implements execution.Save.
+func (blockingSave) Behind() bool { return false }
 
 // save writes the engine's state at n.
 func save(e *execution.Engine, n uint64) error {

@@ -250,21 +250,25 @@ func (f *founder) writeState(
 		c.MaxStateBytes = math.MaxInt // the old cluster may have lowered its limit below the size of its state
 	}
 	app := &anyVersion{}
-	e, _, err := execution.Open(c, app, store.State)
+	e, _, err := execution.Open(c, app, blockingDB{store.State})
 	if err != nil {
 		return err
 	}
 	if in == nil {
 		return errors.Join(o.Fill(app.state), storage.MarkRemembers(dir, f.cfg.Digest()), f.executeNull(e, f.cfg.Epoch, 0, 0))
 	}
+
+	// Reading a record may load a whole state, which must be out of memory again before that of the backup comes in.
+	newer, err := o.readNewer()
+	if err != nil {
+		return err
+	}
+
 	if err := adopt(e, in); err != nil {
 		return err
 	}
 	e.RecordRestore(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
-	undone, err := o.undone(e, in.Header)
-	if err != nil {
-		return err
-	}
+	undone := o.undone(e, in.Header, newer)
 	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.
 		if err := storage.MarkRemembers(dir, f.cfg.Digest()); err != nil {
 			return err

@@ -22,28 +22,43 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// undone compares e, the state of a backup, with the newer records. It warns of the batches that are dropped, and of
-// each power that comes back. The records cause nothing but warnings, so they need not be trusted.
-func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings []string, err error) {
-	owners := founding.Owners(o.Config)
+// A newerRecord is what a restore needs to know about one of RestoreOptions.Newer.
+type newerRecord struct {
+	name string
+	acts []request.Act
+	last uint64 // last is the last batch that the record covers.
+}
+
+// readNewer reads the newer records, one at a time.
+func (o RestoreOptions) readNewer() (records []newerRecord, err error) {
 	for _, name := range o.Newer {
 		acts, last, err := o.readRecord(name)
 		if err != nil {
 			return nil, fmt.Errorf("cannot use %s as a newer record: %w", name, err)
 		}
+		records = append(records, newerRecord{name: name, acts: acts, last: last})
+	}
+	return records, nil
+}
+
+// undone compares e, the state of a backup, with the newer records. It warns of the batches that are dropped, and of
+// each power that comes back. The records cause nothing but warnings, so they need not be trusted.
+func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header, newer []newerRecord) (warnings []string) {
+	owners := founding.Owners(o.Config)
+	for _, record := range newer {
 		note := func(format string, args ...any) {
-			warnings = append(warnings, escape.Printable("according to "+name+", "+fmt.Sprintf(format, args...)))
+			warnings = append(warnings, escape.Printable("according to "+record.name+", "+fmt.Sprintf(format, args...)))
 		}
-		if last <= of.State.N {
+		if record.last <= of.State.N {
 			note("the cluster reached batch %d, which the backup includes; if it got further, all later revocations "+
-				"are undone", last)
+				"are undone", record.last)
 			continue
 		}
-		if last < math.MaxUint64 {
+		if record.last < math.MaxUint64 {
 			note("the restore drops the batches after %d, up to at least %d, and the requests in them would be lost; "+
-				"a seal keeps them, as long as one replica has its data (docs/recovery.md)", of.State.N, last)
+				"a seal keeps them, as long as one replica has its data (docs/recovery.md)", of.State.N, record.last)
 		}
-		grants, keys := powersAfter(acts)
+		grants, keys := powersAfter(record.acts)
 		for _, g := range e.Grants() {
 			later := grants[g.Name]
 			if later["key"] != crypto.FormatPublicKey(g.Key[:]) {
@@ -67,7 +82,7 @@ func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings
 					"--replica-key or --remove", owners.Label(request.Difference{Name: v.Name}.Member()), v.Value)
 			}
 		}
-		for _, a := range acts {
+		for _, a := range record.acts {
 			changesRules := a.Kind == request.ActSpace || a.Kind == request.ActChange || a.Kind == request.ActProgram
 			if a.Batch > of.State.N && changesRules {
 				note("the backup lacks act %d (%s): %v", a.Serial, a.Kind, a.Changes)
@@ -80,7 +95,7 @@ func (o RestoreOptions) undone(e *execution.Engine, of *backup.Header) (warnings
 				"was withdrawn or rejected later; check \"pbft proposals\"", p.ID()))
 		}
 	}
-	return warnings, nil
+	return warnings
 }
 
 // powersAfter returns the values of each name's last grant in an audit trail, and the keys that administrators and

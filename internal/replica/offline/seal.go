@@ -119,6 +119,9 @@ func (f *finisher) seal() (s *Sealed, err error) {
 	if err := f.run(work); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
+
+	// The vote loads the state again, and there may be no room for two copies.
+	f.engine = nil
 	if err := f.founder.voteFor(work, o.StateMachine, s); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}

@@ -64,7 +64,7 @@ func (f *finisher) run(dir string) (err error) {
 	c.Remembers = storage.Remembers(dir, first.Digest())
 	app := replay.NewRecorder(apps.NewHost(sm, nil), 0)
 	var loaded *execution.Loaded
-	f.engine, loaded, err = execution.Open(c, app, store.State)
+	f.engine, loaded, err = execution.Open(c, app, blockingDB{store.State})
 	if err != nil {
 		return err
 	}
