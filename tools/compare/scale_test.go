@@ -25,13 +25,15 @@ type scaleRun struct {
 	seed int
 }
 
-func startScaleRun(b *testing.B, replicas int, settings ...string) *scaleRun {
+func startScaleRun(b *testing.B, o cluster.Options) *scaleRun {
 	r := &scaleRun{b: b}
 	programs, err := cluster.Source{Prebuilt: os.Getenv("PBFT_BIN")}.Programs(b.Context(), b.TempDir(), "pbft", "pbftd")
 	r.must(err)
-	r.Cluster, err = cluster.New(b.Context(), cluster.Options{
-		Dir: b.TempDir(), Programs: programs, Replicas: replicas, App: "kv", Settings: settings, StartLimit: scaleLimit,
-	})
+
+	o.Dir = b.TempDir()
+	o.Programs = programs
+	o.App = "kv"
+	r.Cluster, err = cluster.New(b.Context(), o)
 	r.must(err)
 	b.Cleanup(r.Close)
 	r.must(r.Start(b.Context()))
@@ -115,7 +117,7 @@ func (r *scaleRun) measure(name string, f func() uint64) {
 func BenchmarkReplicas(b *testing.B) {
 	for _, n := range []int{4, 13, 31} {
 		b.Run(strconv.Itoa(n), func(b *testing.B) {
-			r := startScaleRun(b, n)
+			r := startScaleRun(b, cluster.Options{Replicas: n, StartLimit: scaleLimit})
 			r.measure("put", func() uint64 { return r.puts("load", "--outstanding 1 --duration 10s")().Requests })
 			// A view change repeats the batches since the last checkpoint, so every cluster gets equally many.
 			for r.metric(0, "pbft_last_executed") < 128 {
@@ -133,25 +135,5 @@ func BenchmarkReplicas(b *testing.B) {
 			r.measure("catch-up", func() uint64 { r.restart(primary); return 1 })
 			b.Logf("view %.0f before the kill, and %.0f at the end", view, r.metric(n-1, "pbft_view"))
 		})
-	}
-}
-
-func BenchmarkState(b *testing.B) {
-	r := startScaleRun(b, 4, "max_state_bytes: 2000000000")
-	for _, size := range []float64{1e8, 5e8, 1e9} {
-		r.grow(size, fmt.Sprintf("--outstanding 20000 --duration %.1fs", size/2e8))
-		// Together, the two loads make each replica save its state more than once.
-		busy := r.puts("load", "--rate 2000 --outstanding 500 --duration 50s")
-		// At first, the replicas are still hashing and saving the bulk load.
-		first := r.puts("light", "--outstanding 1 --duration 5s")()
-		light := r.puts("light", "--outstanding 1 --duration 45s")()
-		busy()
-		_, memory, err := cluster.Usage(r.Procs[1].Cmd.Process.Pid)
-		r.must(err)
-		b.Logf("%.0f MB: %d MiB of memory; the longest put took %.0f ms at first, and then %.0f ms with a p99 of %.1f ms",
-			r.metric(0, "pbft_application_bytes")/1e6, memory>>20, first.Latency.Max/1e3, light.Latency.Max/1e3,
-			light.Latency.P99/1e3)
-		r.Procs[1].Kill()
-		r.measure("restart", func() uint64 { r.restart(1); return 1 })
 	}
 }
