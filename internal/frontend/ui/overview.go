@@ -21,6 +21,7 @@ type overview struct {
 
 	// These fields are nil unless f+1 voters vouch for them.
 	Position *health.Position `json:"position"`
+	Program  *string          `json:"program"` // Program is the active program's SHA-256, or empty before the first.
 	Executed *uint64          `json:"executed"`
 	Latest   *uint64          `json:"latest"` // Latest is the last batch that held a request, as far as the traces say.
 
@@ -100,6 +101,7 @@ func summarise(s *snapshot) *overview {
 	}
 	application, _ := health.Agreed(s.Cluster, (*health.Claim).GetStateMachine)
 	o.Application = quote(application)
+	o.Program = optional(s.Program())
 	o.Executed = optional(s.Reached((*health.Claim).GetLastExecuted))
 	o.Latest = optional(s.reached(func(r replica) (uint64, bool) {
 		n := r.last().report.trace.GetLatestBatch()

@@ -20,13 +20,14 @@ type proposalsView struct {
 	Known bool           `json:"known"` // Known is set if the last listing succeeded.
 }
 
-// A proposalView is a change or a grant that is waiting for approvals.
+// A proposalView is a change, a grant or a program that is waiting for approvals.
 type proposalView struct {
 	ID        string    `json:"id"`
 	Changes   []string  `json:"changes"`
 	Approvals []string  `json:"approvals"`
 	Needed    int       `json:"needed"`
 	Expires   time.Time `json:"expires"`
+	Program   bool      `json:"program"` // Program is set if there is a source to read before approving.
 }
 
 // A proposalList holds the result of the last listing, so that the overview never waits for one.
@@ -65,6 +66,7 @@ func (s *Server) watchProposals(ctx context.Context) {
 
 func viewOf(r *pbftclient.Review) proposalView {
 	v := proposalView{ID: r.ID.String(), Approvals: []string{}, Needed: r.Needed, Expires: r.Expires}
+	v.Program = r.Program != nil
 	for _, key := range r.Approvals {
 		if name := r.Organisations[key]; name != "" {
 			key += " (" + name + ")"

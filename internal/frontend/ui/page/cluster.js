@@ -12,8 +12,7 @@ const newsMs = 60000;
 export function showCluster(o) {
   byId("content").hidden = false;
   byId("content").classList.remove("stale");
-  const identity = [o.demo ? "demo" : "cluster", o.cluster, o.application && `· ${o.application}`];
-  setText(byId("identity"), identity.filter(Boolean).join(" "));
+  showIdentity(o);
   byId("state").className = `state ${o.verdict.level}`;
   setText(byId("verdict"), o.verdict.text);
   refresh(byId("problems"), o.problems, () =>
@@ -39,6 +38,14 @@ export function showFailure(text) {
   byId("invitation").hidden = byId("outvoted").hidden = true;
   for (const id of ["problems", "news"]) refresh(byId(id), null, () => []);
   byId("content").classList.add("stale");
+}
+
+/** @param {Overview} o */
+function showIdentity(o) {
+  const program = o.program === "" ? "(none yet)" : o.program?.slice(0, 16);
+  const identity = [o.demo ? "demo" : "cluster", o.cluster, o.application && `· ${o.application}`, program];
+  setText(byId("identity"), identity.filter(Boolean).join(" "));
+  byId("identity").title = o.program ? `The active program has the SHA-256 ${o.program}.` : "";
 }
 
 /** @param {Overview} o */
@@ -216,12 +223,13 @@ function showProposals(o) {
 /** @param {Proposal} p */
 function proposal(p) {
   const expiry = new Date(p.expires).toLocaleString("en-GB");
+  const review = p.program ? ["Read the source with ", html("code", {}, `pbft proposals ${p.id}`), ". "] : [];
   return html(
     "article",
     { class: "proposal" },
     html("h3", {}, `${p.approvals.length} of ${p.needed} approvals`),
     html("ul", {}, ...p.changes.map((line) => html("li", {}, line))),
     html("p", { class: "hint" }, `Approved by ${p.approvals.join(", ")}. It expires on ${expiry}.`),
-    html("p", { class: "hint" }, "To approve it, run ", html("code", {}, `pbft approve ${p.id}`)),
+    html("p", { class: "hint" }, ...review, "To approve it, run ", html("code", {}, `pbft approve ${p.id}`)),
   );
 }

@@ -6,7 +6,9 @@
  * @typedef {{epoch: number, view: number, primary: number}} Position
  * @typedef {{time: string, throughput: number | null, latency: number | null}} Sample
  * @typedef {{time: string, level: Level, text: string, viewChange: boolean}} Entry
- * @typedef {{id: string, changes: string[], approvals: string[], needed: number, expires: string}} Proposal
+ * @typedef {{
+ *   id: string, changes: string[], approvals: string[], needed: number, expires: string, program: boolean,
+ * }} Proposal
  * @typedef {{batch: number, result: string}} Submission
  */
 
@@ -28,7 +30,7 @@
  *   verdict: Problem, problems: Problem[],
  *   position: Position | null, executed: number | null, latest: number | null,
  *   voters: number, quorum: number, tolerated: number, replicas: ReplicaView[],
- *   proposals: {open: Proposal[], known: boolean}, samples: Sample[], journal: Entry[],
+ *   proposals: {open: Proposal[], known: boolean}, samples: Sample[], journal: Entry[], program: string | null,
  * }} Overview
  */
 
