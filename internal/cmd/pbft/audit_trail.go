@@ -23,8 +23,8 @@ func (p *program) auditCommand() *cobra.Command {
 		Use:   "audit",
 		Short: "List every act that has changed who may do what",
 		Long: `audit lists the founding, all grants and revocations, all changes of the members, the
-administrators, the spaces and the settings, and all seals and restores, oldest first.
-It shows who acted, who approved, when, and the values before and after
+administrators, the spaces, the program and the settings, and all seals and restores,
+oldest first. It shows who acted, who approved, when, and the values before and after
 (see docs/audit.md).
 
 Every act is confirmed by f+1 replicas, and a quorum confirms that none is missing from
@@ -81,6 +81,9 @@ var actHeadings = map[string]string{
 	request.ActJoin:     "a new replica gets its vote",
 	request.ActSeal:     "a seal by the operators of a quorum of the replicas",
 	request.ActRestore:  "a restore by the operators of a quorum of the replicas; acts after the backup are lost",
+
+	request.ActProgram:    "the approval of a program",
+	request.ActActivation: "the outcome of a deployment",
 }
 
 // actText returns an act as a paragraph.
@@ -93,12 +96,19 @@ func actText(a *pbftclient.Act) string {
 	if a.Client != "" {
 		heading += fmt.Sprintf(" %+q", a.Client) // Without escapes, a name that is not ASCII could imitate another.
 	}
+	if a.Kind == request.ActActivation { // Auditors compare this batch with that of a receipt.
+		heading += fmt.Sprint(", at the start of batch ", a.Batch)
+	}
+
 	lines := []string{heading}
 	owners := rules.Owners(a.Organisations)
 	alters := a.Kind == request.ActChange || a.Kind == request.ActSeal || a.Kind == request.ActRestore
 	for _, d := range a.Changes {
 		if alters && (d.Name == "admin" || strings.HasPrefix(d.Name, "nodes[")) {
 			d.Before = cmp.Or(d.Before, "(none)") // An addition must not look like a value that was already there.
+		}
+		if a.Kind == request.ActActivation {
+			d.After = activationValue(d)
 		}
 		if name := owners[request.Difference(d).Member()]; name != "" {
 			d.Name += " (" + name + ")"
@@ -112,6 +122,8 @@ func actText(a *pbftclient.Act) string {
 	switch {
 	case a.Holder != "":
 		lines = append(lines, fmt.Sprintf("done by %+q, a holder of the admin right, with the key %s", a.Holder, by))
+	case a.Proposal != "" && a.By == "":
+		lines = append(lines, "proposal "+a.Proposal)
 	case a.Proposal != "":
 		lines = append(lines, "proposal "+a.Proposal, "proposed by "+by)
 	case a.By != "":
@@ -126,6 +138,14 @@ func actText(a *pbftclient.Act) string {
 		lines[i] = escape.Printable(lines[i])
 	}
 	return strings.Join(lines, "\n  ") + "\n\n"
+}
+
+// activationValue returns a value of an activation. It quotes the error, whose words the program has chosen.
+func activationValue(d pbftclient.ActChange) string {
+	if d.Name == request.ChangeError {
+		return fmt.Sprintf("%q", d.After)
+	}
+	return cmp.Or(d.After, "(none)")
 }
 
 // actChangeText returns one line of an act. It draws no arrow from an unknown value, because the value may well have

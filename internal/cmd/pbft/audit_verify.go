@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -155,7 +156,7 @@ func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
 	fmt.Fprintf(&b, "client: %s\nnumber: %d\nn: %d\nepoch: %d\n",
 		escape.Printable(r.GetClient()), r.GetNumber(), r.GetN(), r.GetEpoch())
 	if r.GetKind() == pbftv1.RequestKind_REQUEST_KIND_CONFIG {
-		fmt.Fprintln(&b, "kind: a change of rights or members")
+		fmt.Fprintln(&b, "kind:", administrativeKind(r))
 	}
 	describeBytes(&b, "operation", r.GetOp())
 	switch {
@@ -167,6 +168,21 @@ func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
 		describeBytes(&b, "result", r.GetResult())
 	}
 	return b.Bytes()
+}
+
+// administrativeKind describes the administrative request in a receipt.
+func administrativeKind(r *pbftv1.Receipt) string {
+	op, err := request.ParseConfigOp(r.GetOp())
+	if err == nil && op.Program != nil {
+		return "a request to deploy the program " + op.Program.Digest().Hex()
+	}
+	if _, approved := rules.ApprovedIn(string(r.GetResult())); approved {
+		return "the last approval of a program"
+	}
+	if err == nil && op.Vote != nil { // A vote does not say what its proposal is about.
+		return "a vote on proposal " + op.Vote.Proposal.String()
+	}
+	return "a change of rights or members"
 }
 
 // describeBytes prints a value unchanged if it is one line of printable text, and in base64 otherwise. Escapes would be

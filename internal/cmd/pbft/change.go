@@ -30,7 +30,7 @@ const (
 // changeOptions are the flags of the commands that change the cluster.
 type changeOptions struct {
 	json, dryRun       *bool
-	write, force, wait bool // These exist only for changes of members and settings, and for approvals.
+	write, force, wait bool // These exist only for changes of members, settings and programs, and for approvals.
 	reason             string
 }
 
@@ -74,6 +74,8 @@ type changeJSON struct {
 	Client    string   `json:"client,omitempty"`
 	Number    *uint64  `json:"number,omitempty"`
 	retryJSON
+
+	Program *shownProgram `json:"program,omitempty"`
 }
 
 // A change is a plan that a command carries out.
@@ -87,6 +89,8 @@ type change struct {
 
 	// then tells the administrator what to do once the change has taken effect. It may be empty.
 	then string
+
+	program *shownProgram // program is nil unless the change proposes or approves a program.
 }
 
 // carryOut applies a change, or rehearses it in a dry run, and reports the outcome.
@@ -116,6 +120,9 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 		r.Reason == rules.AlreadyEnacted.With(x.Proposal.ID.String()) { // Another approval has overtaken this one.
 		x.Unneeded = true
 		err = nil
+	}
+	if err == nil && x.Unneeded && x.Program != nil { // That the proposal is enacted does not mean that its program runs.
+		e, err = c.awaitActivation(ctx, x.Proposal.ID)
 	}
 
 	if w := e.Waiting; w != nil && !*x.dryRun && x.Proposal == nil {
@@ -151,6 +158,7 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 // report returns the JSON output for the outcome of a change. Its Status is empty if the request was never executed.
 func (x *change) report(e pbftclient.Effect, err error) changeJSON {
 	r := changeJSON{DryRun: *x.dryRun, Changes: cli.List(x.Changes), Unchecked: e.Unchecked, Epoch: e.Epoch}
+	r.Program = x.program
 	if x.Replica >= 0 {
 		r.Replica = &x.Replica
 	}
@@ -168,6 +176,8 @@ func (x *change) report(e pbftclient.Effect, err error) changeJSON {
 		r.Client = unknown.Client
 		r.Number = &unknown.Number
 		r.retryJSON = retryJSON{Session: unknown.Session, Since: unknown.Since}
+	case errors.Is(err, pbftclient.ErrOutcomeUnknown): // Only the outcome of a program's activation is unknown.
+		r.Status = "ordered"
 	case err != nil:
 	case x.Unneeded:
 		r.Status = "unchanged"
@@ -209,6 +219,9 @@ func (p *program) showDryRun(x *change, e pbftclient.Effect) error {
 	}
 	for _, line := range x.Changes {
 		head += "\n  " + printable(line)
+	}
+	if x.program != nil && x.Proposal == nil { // An approver has just been shown the program.
+		head += "\n" + strings.TrimSuffix(x.program.changes(p.width()), "\n")
 	}
 	return p.say(x.changeOptions, "%s", head)
 }

@@ -6,7 +6,7 @@
 // members and holds the connections to them. The name of a command's file begins with its group in the help:
 //   - requests_*.go: submitting, reading and signing requests, their outcomes and proofs, and client ids.
 //   - keys_*.go: this client's key, tokens, certificates, grants and spaces.
-//   - members_*.go: organisations, members and proposals, and updating the configuration file after a change.
+//   - members_*.go: organisations, members, programs and proposals, and updating the configuration file.
 //   - operate_*.go: the status, the web page, handovers, backups and benchmarks.
 //   - audit_*.go: the audit trail, the history, receipts and evidence.
 //   - proxy_*.go: serve, with or without --etcd, and bump-revision.
@@ -175,7 +175,7 @@ func (p *program) command() *cobra.Command {
 	cli.Group(cmd, "Keys and rights", p.keyCommand(), p.tokenCommand(), p.certsCommand(),
 		p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.spaceCommand())
 	cli.Group(cmd, "Members and proposals", p.orgCommand(),
-		p.memberCommand(),
+		p.memberCommand(), p.programCommand(),
 		p.proposalsCommand(), p.approveCommand(), p.rejectCommand(),
 		p.withdrawCommand())
 	cli.Group(cmd, "Operating a cluster", p.statusCommand(), p.uiCommand(), p.handoverCommand(),

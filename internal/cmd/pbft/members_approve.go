@@ -21,8 +21,12 @@ proposal's content, so the approval cannot count for anything else.
 The approval that completes admin_quorum puts the proposal into effect. It is refused
 if the change would stop the cluster, or if a voter does not support it.
 
+For a program, approve shows the source and its difference from the active program, and
+refuses a source that does not compile. The last approval waits until the replicas have
+tried to activate the program, and prints the outcome.
+
 Exit codes: 0 the approval was counted; 3 the cluster refuses this key; 8 the cluster
-refuses the approval, or there is no such open proposal.`,
+refuses the approval, there is no such open proposal, or its program has failed.`,
 		Args: cli.Args(1, 1, "the id of a proposal"),
 	}
 
@@ -57,19 +61,34 @@ func (p *program) approve(ctx context.Context, c *cluster, id pbftclient.Proposa
 	if err != nil {
 		return refusedIfDenied(err)
 	}
-	if !*o.json {
-		fmt.Fprint(p.stdout, showProposal(plan.Proposal).text(c.publicKey()))
+
+	shown := showProposal(plan.Proposal)
+	if err := shown.reviewProgram(ctx, client, plan.Proposal); err != nil {
+		return err
 	}
+	if !*o.json {
+		fmt.Fprint(p.stdout, shown.text(c.publicKey()), p.programText(shown, true))
+	}
+
+	// The proposal may be closed only by this machine's clock, so its state is no reason to skip the check.
+	if plan.Program != nil && !plan.Unneeded {
+		if err := checkDeployment(plan.Program); err != nil {
+			err = fmt.Errorf("nothing was approved, because the program is not valid:\n%w", err)
+			return coded{error: err, code: exitApplication}
+		}
+	}
+
 	text := func(e pbftclient.Effect) string {
 		switch {
-		case plan.Unneeded:
+		case plan.Unneeded && plan.Program == nil:
 			return "it has already taken effect"
 		case plan.Grant != nil:
 			return plan.Grant.Name + ": " + e.Message
 		}
 		return e.Message
 	}
-	return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: changeTimeout, text: text})
+	approval := &change{Plan: plan, changeOptions: o, timeout: changeTimeout, text: text, program: shown.Program}
+	return p.carryOut(ctx, c, approval)
 }
 
 func (p *program) withdrawCommand() *cobra.Command {

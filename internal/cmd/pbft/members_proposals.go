@@ -25,6 +25,9 @@ With --all it also shows those that have ended without taking effect, and the
 record of past changes with the administrators who approved them. With ID it shows
 that one proposal, in whichever state it is.
 
+An open proposal of a program comes with its difference from the active program, and
+with ID also with its whole source.
+
 Everything that it shows is confirmed by f+1 replicas. It needs the read right.`,
 		Args: cli.Args(0, 1, "at most one proposal id"),
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
@@ -58,11 +61,16 @@ func (p *program) listProposals(ctx context.Context, c *cluster, args []string, 
 	shown := []*shownProposal{}
 	texts := []string{}
 	for i := range reviews {
-		if chosen(&reviews[i]) {
-			s := showProposal(&reviews[i])
-			shown = append(shown, s)
-			texts = append(texts, s.text(c.publicKey()))
+		if !chosen(&reviews[i]) {
+			continue
 		}
+
+		s := showProposal(&reviews[i])
+		if err := s.reviewProgram(ctx, client, &reviews[i]); err != nil {
+			return err
+		}
+		shown = append(shown, s)
+		texts = append(texts, s.text(c.publicKey())+p.programText(s, len(args) > 0))
 	}
 
 	text := strings.Join(texts, "\n")
@@ -95,6 +103,8 @@ type shownProposal struct {
 	Rationale     string       `json:"rationale,omitempty"` // Rationale is the author's --reason.
 	Rejections    []string     `json:"rejections,omitempty"`
 	Organisations rules.Owners `json:"organisations,omitempty"`
+
+	Program *shownProgram `json:"program,omitempty"` // Program is set only while the proposal is open.
 }
 
 func showProposal(x *pbftclient.Review) *shownProposal {
@@ -107,6 +117,43 @@ func showProposal(x *pbftclient.Review) *shownProposal {
 		s.Expires = x.Expires.UTC()
 	}
 	return s
+}
+
+// reviewProgram adds what an approver needs to know about an open proposal's program, if it has one.
+func (s *shownProposal) reviewProgram(ctx context.Context, client *pbftclient.Client, x *pbftclient.Review) error {
+	if x.Program == nil || x.State != pbftclient.ProposalOpen {
+		return nil
+	}
+
+	if err := checkDeployment(x.Program); err != nil { // The error may contain words that the author has chosen.
+		warning := fmt.Sprintf("warning: the program is not valid: %.200q", err.Error())
+		s.Changes = append(slices.Clip(s.Changes), warning)
+	}
+
+	var err error
+	s.Program, err = compareProgram(ctx, client, x.Program)
+	return err
+}
+
+// programText returns the lines that follow a proposal of a program. Unless full is set, they are short enough for a
+// list. A long difference is then left out altogether, so that nobody takes its beginning for all of it.
+func (p *program) programText(s *shownProposal, full bool) string {
+	if s.Program == nil {
+		return ""
+	}
+	if full {
+		return s.Program.full(p.width())
+	}
+
+	command := p.line("proposals", s.ID)
+	changes := s.Program.changes(p.width())
+	if strings.Count(changes, "\n") > maxListedRows {
+		return fmt.Sprintf("  the changes to the source are too long for this list; \"%s\" shows them\n", command)
+	}
+	if s.Program.Replaces != "" {
+		changes += fmt.Sprintf("  \"%s\" shows the whole source\n", command)
+	}
+	return changes
 }
 
 // text returns the proposal as a paragraph. own is the reader's key.

@@ -235,25 +235,33 @@ func TestOneReplicaCannotBlockAChange(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "ckpt_interval: 8")
 		r.want(t, exitOK, "member", "set", "rules_version=1")
-		key, err := keys.ReadKey(r.Keys[3])
-		if err != nil {
-			t.Fatal(err)
-		}
-		own, err := keys.Certificate(key, "127.0.0.1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		ln := testport.Listen(t)
-		secure := &tls.Config{Certificates: []tls.Certificate{own}, NextProtos: []string{"http/1.1"}}
-		s := grpc.NewServer(grpc.Creds(credentials.NewTLS(secure)))
-		pbftv1.RegisterAdminServiceServer(s, pretender{})
-		go func() { _ = s.Serve(ln) }()
-		defer s.Stop()
-		r.StopReplica(3)
-		replicas := "--replicas=" + strings.Join(append(addrsOf(r.Config)[:3], ln.Addr().String()), ",")
+		replicas := r.withKeyedFake(t, func(s *grpc.Server) { pbftv1.RegisterAdminServiceServer(s, pretender{}) })
 
 		r.wants(t, exitFailed, "replica 3 supports app_version 0", "member", "set", "app_version=1", replicas)
 		r.want(t, exitOK, "member", "set", "max_clients=20000", replicas)
 		r.want(t, exitOK, "member", "replace", "3", r.Addr(3), r.newActor(t, "next").key, replicas)
 	})
+}
+
+// withKeyedFake stops replica 3, starts a fake one with its key, and returns the flag that substitutes the fake.
+func (r *running) withKeyedFake(t *testing.T, register func(*grpc.Server)) string {
+	t.Helper()
+	key, err := keys.ReadKey(r.Keys[3])
+	if err != nil {
+		t.Fatal(err)
+	}
+	own, err := keys.Certificate(key, "127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	ln := testport.Listen(t)
+	secure := &tls.Config{Certificates: []tls.Certificate{own}, NextProtos: []string{"http/1.1"}}
+	s := grpc.NewServer(grpc.Creds(credentials.NewTLS(secure)))
+	register(s)
+	go func() { _ = s.Serve(ln) }()
+	t.Cleanup(s.Stop)
+
+	r.StopReplica(3)
+	return "--replicas=" + strings.Join(append(addrsOf(r.Config)[:3], ln.Addr().String()), ",")
 }

@@ -50,6 +50,8 @@ func (c *cluster) awaitDecision(ctx context.Context, x *change, id pbftclient.Pr
 			closed = true
 		case all[i].State != pbftclient.ProposalEnacted:
 			return e, &pbftclient.RejectedError{Reason: fmt.Sprintf("proposal %s has ended as %s", id, all[i].State)}
+		case x.Program != nil:
+			return c.awaitActivation(ctx, id)
 		case x.After == nil:
 			return e, nil
 		default: // The members were read before the proposals, and may predate the change.

@@ -71,6 +71,11 @@ func (p *program) bench(ctx context.Context, c *cluster, points []*bench.Options
 	if err := checkWorkload(points[0], answers); err != nil {
 		return err
 	}
+	if c.runsPrograms() {
+		p.names.Notef(p.stderr, "warning: unless the program understands the operations of --workload %s, "+
+			"this measures only how fast it refuses them", points[0].Workload())
+	}
+
 	target := benchCluster{c}
 	if err := target.checkIDs(ctx, points); err != nil {
 		return err

@@ -152,6 +152,7 @@ type agreedJSON struct {
 	Primary    int    `json:"primary"`
 	Executed   uint64 `json:"executed"`
 	Checkpoint uint64 `json:"checkpoint"`
+	Program    string `json:"program,omitempty"`
 }
 
 type problemJSON struct {
@@ -176,7 +177,9 @@ func statusJSON(s, _ *pbftclient.Status) ([]byte, error) {
 		Healthy: s.Healthy(), Epoch: s.Epoch, Confirmed: s.Unconfirmed == nil, Problems: problemsOf(s, -1),
 	}
 	if a := s.Agreed; a != nil {
-		whole.Agreed = &agreedJSON{View: a.View, Primary: a.Primary, Executed: a.Executed, Checkpoint: a.Checkpoint}
+		whole.Agreed = &agreedJSON{
+			View: a.View, Primary: a.Primary, Executed: a.Executed, Checkpoint: a.Checkpoint, Program: a.Program,
+		}
 	}
 
 	var b bytes.Buffer

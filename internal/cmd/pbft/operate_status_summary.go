@@ -33,7 +33,7 @@ func problemText(p health.Problem) string {
 	return p.Text
 }
 
-// summarise returns the lines that follow the table: one for each problem, and then the verdict.
+// summarise returns the lines that follow the table: the active program if any, each problem, and then the verdict.
 func (c *cluster) summarise(s *pbftclient.Status) (lines []string) {
 	diagnosis := c.diagnose(s)
 	tooFew := c.checkVoters(s)
@@ -45,6 +45,12 @@ func (c *cluster) summarise(s *pbftclient.Status) (lines []string) {
 	verdict = strings.Replace(verdict, "the cluster is", "it is", 1)
 	if tooFew != nil {
 		verdict = tooFew.Error()
+	}
+
+	if name, ok := diagnosis.Program(); name != "" {
+		lines = append(lines, "the active program is "+name)
+	} else if ok {
+		lines = append(lines, noProgramYet)
 	}
 
 	for _, problem := range diagnosis.Distinct() {

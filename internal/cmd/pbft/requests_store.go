@@ -8,6 +8,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // A store translates get, put, delete and list into the operations of one application.
@@ -36,6 +37,11 @@ func (p *program) openStore(ctx context.Context, c *cluster, o *submitOptions, c
 		return nil, err
 	}
 
+	if c.runsPrograms() {
+		return nil, cli.BadConfig(fmt.Errorf(`%s needs the application kv, but the cluster runs a program: send the `+
+			`program's own operations with "%s", adding --read for those that change nothing`, command, p.line("submit")))
+	}
+
 	access := storeAccess{p: p, c: c, o: o}
 	switch application {
 	case "kv":
@@ -61,6 +67,11 @@ func (c *cluster) application(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("asking for the cluster's application: %w", err)
 	}
 	return status.GetStateMachine(), nil
+}
+
+// runsPrograms reports whether the cluster has the built-in application program.
+func (c *cluster) runsPrograms() bool {
+	return c.cfg != nil && rules.RunsPrograms(c.cfg.StateMachine, c.cfg.RulesVersion)
 }
 
 // result returns the result of one operation, for which it waits as long as --timeout says.

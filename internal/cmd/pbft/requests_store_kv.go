@@ -24,7 +24,12 @@ const (
 
 // isError reports whether an application's result is an error, which by convention starts with ERROR. A get needs
 // special treatment, because its result is a stored value, which may itself start with ERROR.
-func isError(op, result []byte) bool {
+func (c *cluster) isError(op, result []byte) bool {
+	// A program may call an operation "get" too, but no call that succeeds has a result that looks like an error.
+	if c.runsPrograms() {
+		return bytes.HasPrefix(result, []byte("ERROR"))
+	}
+
 	if key, ok := bytes.CutPrefix(op, []byte("get ")); ok && len(key) > 0 && !bytes.Contains(key, []byte(" ")) {
 		return bytes.HasPrefix(result, []byte(kvTooMuch))
 	}

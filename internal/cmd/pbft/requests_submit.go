@@ -144,7 +144,7 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 			return err
 		}
 	}
-	if isError(op, r.Value) {
+	if c.isError(op, r.Value) {
 		if !*o.json && !cli.IsTerminal(p.stdout) && !bytes.HasSuffix(r.Value, []byte("\n")) && sameFile(p.stdout, p.stderr) {
 			fmt.Fprintln(p.stderr) // Otherwise the message would continue the result's line.
 		}

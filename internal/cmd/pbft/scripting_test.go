@@ -15,11 +15,11 @@ import (
 
 func TestEveryCommandThatReportsHasJSONAndEveryChangeADryRun(t *testing.T) {
 	root := newTestbed("").command()
-	servers := []string{"serve", "ui", "member", "org", "space"} // The last three are only groups of commands.
+	servers := []string{"serve", "ui", "member", "org", "space", "program"} // The last four are only groups of commands.
 	clitest.RequireFlag(t, root, "json", servers...)
 	clitest.RequireFlag(t, root, "dry-run", append(servers, "submit", "get", "sign", "outcome", "receipt", "verify",
 		"status", "dump", "backup", "backup verify", "key", "grants", "member list", "proposals", "ids", "certs", "token",
-		"audit", "evidence", "space list", "org list", "bench", "version", "put", "delete", "list")...)
+		"audit", "evidence", "space list", "org list", "bench", "version", "put", "delete", "list", "program show")...)
 }
 
 // json runs a command with --json, checks its exit code and the form of its output, and returns the first value.

@@ -1,0 +1,154 @@
+package pbft
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/program/app"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+func (p *program) programCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "program",
+		Short: "Deploy a program, or show its source",
+		Long: `A cluster with the application "program" executes its operations with one file of
+Starlark, which the administrators deploy and replace (see docs/programs.md). A program
+is named by the SHA-256 of that file.`,
+		Args: cli.Args(0, 0, "one of the commands propose and show"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return cli.Misused(errors.New("program needs a command; the commands are " + commandNames(cmd)))
+		},
+	}
+	cmd.AddCommand(p.programProposeCommand(), p.programShowCommand())
+	return cmd
+}
+
+func (p *program) programProposeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "propose FILE",
+		Short: "Propose a program, or deploy it if admin_quorum is 1",
+		Long: `propose compiles FILE, and proposes it in place of the active program. If FILE is -,
+it reads standard input. It needs an administrator's key.
+
+Once admin_quorum administrators have approved, the replicas run the new program's
+function upgrade, if it has one. If that fails, the old program and its data stay.
+The command that gives the last approval waits for this outcome, and prints it.
+--dry-run shows the difference from the active program, but does not run upgrade.
+
+Exit codes: 0 the program is active; 2 FILE is not a valid program; 4 the outcome is
+unknown; 8 the cluster refuses the program, runs it already, or failed to activate it;
+10 the proposal, whose id is printed, is waiting for other administrators.`,
+		Args: cli.Args(1, 1, "the file of a program"),
+	}
+
+	o := defineChange(cmd).withReason(cmd)
+	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait for the other approvals, and for the outcome")
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		return refusedIfDenied(p.proposeProgram(ctx, c, args[0], o))
+	})
+	return cmd
+}
+
+func (p *program) proposeProgram(ctx context.Context, c *cluster, file string, o *changeOptions) error {
+	source, err := p.readProgram(ctx, file)
+	if err != nil {
+		return cli.BadConfig(err)
+	}
+	client, err := c.programAdmin()
+	if err != nil {
+		return err
+	}
+
+	planning, cancel := c.withTimeout(ctx, changeTimeout)
+	defer cancel()
+	plan, err := client.PlanProgram(planning, source)
+	if err != nil {
+		return err
+	}
+	if err := checkLanguage(plan.Program); err != nil {
+		return err
+	}
+
+	deployment := &change{
+		Plan:          plan,
+		changeOptions: o,
+		timeout:       changeTimeout,
+		text:          func(e pbftclient.Effect) string { return e.Message },
+	}
+	if deployment.program, err = compareProgram(planning, client, plan.Program); err != nil {
+		return err
+	}
+	return p.carryOut(ctx, c, deployment)
+}
+
+// programAdmin is like keyedAdmin, but its advice leads to a cluster that runs programs.
+func (c *cluster) programAdmin() (*pbftclient.Client, error) {
+	if c.key == nil {
+		return nil, cli.BadConfig(errors.New(`programs need a cluster whose clients have keys: use its configuration ` +
+			`file, or create one with "pbftd init DIR --app program"`))
+	}
+	return c.admin()
+}
+
+// readProgram returns the source in a file, if it compiles. It converts nothing, so that the program's name is the
+// SHA-256 that any other tool computes for the file.
+func (p *program) readProgram(ctx context.Context, file string) (string, error) {
+	source, err := unlessStopped(ctx, func() ([]byte, error) { return cli.ReadInput(file, p.stdin, request.MaxProgram) })
+	if err != nil {
+		return "", err
+	}
+
+	if file == "-" {
+		file = "standard input"
+	}
+	switch {
+	case isUTF16(source):
+		return "", fmt.Errorf("%s is encoded as UTF-16: save it as UTF-8", file)
+	case len(source) > request.MaxProgram:
+		return "", fmt.Errorf("%s is larger than the limit of %d bytes for a program: shorten it, or write the "+
+			"application in Go (see docs/application.md)", file, request.MaxProgram)
+	}
+
+	if err := app.Check(string(source)); err != nil {
+		return "", fmt.Errorf("%s is not a valid program:\n%w", file, err)
+	}
+	return string(source), nil
+}
+
+// isUTF16 reports whether text begins with a byte order mark of UTF-16, or with an ASCII character in that encoding.
+func isUTF16(text []byte) bool {
+	first := text[:min(len(text), 2)]
+	return string(first) == "\xff\xfe" || string(first) == "\xfe\xff" || bytes.Count(first, []byte{0}) == 1
+}
+
+// checkLanguage refuses a program that is too new for app.Check to judge.
+func checkLanguage(d *pbftclient.Deployment) error {
+	if d.Language > app.Language {
+		return fmt.Errorf("the program is for app_version %d, but this release of pbft knows only up to %d: upgrade it",
+			d.Language, app.Language)
+	}
+	return nil
+}
+
+// checkDeployment compiles a proposed program, because its author may not have. The replicas must never be asked to
+// try a source that only some releases of the parser accept.
+func checkDeployment(d *pbftclient.Deployment) error {
+	if err := checkLanguage(d); err != nil {
+		return err
+	}
+	return app.Check(d.Source)
+}
+
+// awaitActivation returns the outcome of a deployment to which somebody else has given the last approval.
+func (c *cluster) awaitActivation(ctx context.Context, id pbftclient.ProposalID) (pbftclient.Effect, error) {
+	ctx, cancel := c.withTimeout(ctx, changeTimeout)
+	defer cancel()
+	return c.adminClient.AwaitActivation(ctx, id)
+}
