@@ -36,6 +36,7 @@ type executor struct {
 	idle   *time.Timer          // idle times the pauses in run.
 	sizes  prometheus.Histogram // sizes records the number of requests in each executed batch.
 
+	batchBegan   time.Time // batchBegan is when the batch in progress began. It is zero during the replay.
 	countedUntil time.Time // countedUntil is when the time spent on counting keys will have been made up for.
 
 	feeds feeds // feeds tells followers how far execution has come.
@@ -225,6 +226,8 @@ func (x *executor) run() {
 			if task.Do != nil {
 				task.Do()
 			} else {
+				x.batchBegan = now
+
 				// The copy lets the task stay on the stack, so that only batches allocate.
 				x.Execute(new(task.Exec))
 				x.lastBatch.Store(now.Sub(x.began).Microseconds())
@@ -410,6 +413,7 @@ func (o *outlet) Callback(c *driver.Callback) {
 
 func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 	o.r.trace.Executed(e.N)
+	(*executor)(o).restAfterTimers(out)
 
 	o.mu.Lock()
 	o.queue.Executed(out.Executed.Costs)

@@ -1,0 +1,100 @@
+package replica_test
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+const (
+	slowTimerCount = 300
+	slowTimerCost  = 10 * time.Millisecond
+)
+
+// slowTimers starts its timers with the operation "start". Each of them is slow, and sets itself again at once. The
+// application handles perBatch of them in a batch, and puts the others back as docs/application.md recommends.
+type slowTimers struct {
+	perBatch int
+	handled  *[slowTimerCount]atomic.Bool
+}
+
+func (slowTimers) MaxVersion() uint64 { return 1 }
+
+func (a slowTimers) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	var now []statemachine.Timer
+	for _, timer := range b.Timers {
+		if len(now) < a.perBatch || statemachine.SetTimer(st, timer.Key, timer.AtUS) != nil {
+			now = append(now, timer)
+		}
+	}
+
+	time.Sleep(time.Duration(len(now)) * slowTimerCost)
+	for _, timer := range now {
+		var i int
+		_, _ = fmt.Sscan(string(timer.Key), &i)
+		a.handled[i].Store(true)
+		_ = statemachine.SetTimer(st, timer.Key, b.TimeUS)
+	}
+
+	for _, op := range b.Ops {
+		for i := 0; string(op.Data) == "start" && i < slowTimerCount; i++ {
+			_ = statemachine.SetTimer(st, fmt.Append(nil, i), b.TimeUS)
+		}
+		r.AddString("OK")
+	}
+}
+
+// measureSlowTimers returns how long a client waits for an answer, and an administrator for a new app_version.
+func measureSlowTimers(t *testing.T, perBatch int) (answer, change time.Duration) {
+	app := slowTimers{perBatch: perBatch, handled: new([slowTimerCount]atomic.Bool)}
+	l := newEpochLab(t, "ckpt_interval: 2\nrules_version: 5\n")
+	l.app = func(int) statemachine.StateMachine { return app }
+	l.start(0, 1, 2, 3)
+	l.wantAnswer("start")
+	l.await("every timer has had its turn", func() bool {
+		for i := range app.handled {
+			if !app.handled[i].Load() {
+				return false
+			}
+		}
+		return true
+	})
+
+	began := time.Now()
+	l.wantAnswer("anything")
+	answer = time.Since(began)
+
+	began = time.Now()
+	l.change(func(c *config.Config) { c.AppVersion = 1 })
+	l.awaitVotes(1, 0, 1, 2, 3)
+	change = time.Since(began)
+
+	t.Logf("a request took %v, and a change %v:%s", answer, change, l)
+	return answer, change
+}
+
+// The engine cannot know what a Go application's timer costs, so every batch waits for all that are due. Without
+// restAfterTimers, the client would run out of patience.
+func TestSlowTimersDelayButDoNotLockOutClientsAndAdministrators(t *testing.T) {
+	longtest.Slow(t)
+	simulate(t, func(t *testing.T) {
+		const batch = statemachine.MaxTimersPerBatch * slowTimerCost
+		if answer, change := measureSlowTimers(t, statemachine.MaxTimersPerBatch); answer < batch || change < 8*batch {
+			t.Error("the delays that docs/application.md warns of are gone")
+		}
+	})
+}
+
+func TestAnApplicationThatRationsItsTimersStaysResponsive(t *testing.T) {
+	longtest.Slow(t)
+	simulate(t, func(t *testing.T) {
+		if answer, change := measureSlowTimers(t, 4); answer > 250*time.Millisecond || change > 2*time.Second {
+			t.Error("want a request to take at most 250ms, and a change 2s")
+		}
+	})
+}
