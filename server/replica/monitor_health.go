@@ -134,7 +134,7 @@ func (r *Replica) stalled() error {
 
 func round(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
 
-// voters returns the number of connected replicas, including this one, whose status says that they vote. A faulty
+// voters returns the number of connected members, including this one, whose status says that they vote. A faulty
 // replica can lie only about itself.
 func (r *Replica) voters() int {
 	p := r.loopState.Load()
@@ -144,7 +144,9 @@ func (r *Replica) voters() int {
 
 	n := 1
 	for _, peer := range r.transport.Load().Peers() {
-		if s := lastStatus(&p.info, peer.Index).Status; peer.Connected && (s == message.Normal || s == message.Changing) {
+		s := lastStatus(&p.info, peer.Index).Status
+		votes := s == message.Normal || s == message.Changing
+		if votes && peer.Connected && slices.Contains(r.members(), peer.Index) {
 			n++
 		}
 	}

@@ -273,7 +273,7 @@ func (m *metrics) collectLoop(to scrape) bool {
 		info.LastCommitted)
 	gauge(to, "pbft_last_executed", "Sequence number of the last executed batch.", info.LastExecuted)
 	gauge(to, "pbft_lag_batches", "Number of batches that this replica has yet to execute, although f+1 peers report "+
-		"them as executed or a certificate covers them.", lag(&info, r.o.Index, r.config().F()))
+		"them as executed or a certificate covers them.", r.lagBehindMembers(info))
 	counter(to, "pbft_window_full_seconds_total",
 		"Time that requests have spent waiting because all sequence numbers up to the high watermark were in use.",
 		full.Seconds())
