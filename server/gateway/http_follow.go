@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	rpccode "google.golang.org/genproto/googleapis/rpc/code"
@@ -91,6 +92,8 @@ type lineWriter struct {
 
 	turn         chan struct{} // turn acts as a mutex for w, begun and ended.
 	begun, ended bool
+
+	interrupted atomic.Bool
 }
 
 // write writes lines and flushes them. It fails if the caller does not read them in time.
@@ -130,13 +133,20 @@ func (l *lineWriter) flush(lines []byte, timeout time.Duration) error {
 	if err := l.control.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
+
+	// The new deadline may have replaced that of interrupt. Checking only now leaves no gap between the two.
+	if l.interrupted.Load() && !l.ended {
+		return http.ErrAbortHandler
+	}
+
 	if _, err := l.w.Write(lines); err != nil {
 		return err
 	}
 	return l.control.Flush()
 }
 
-// interrupt causes a blocked write to fail.
+// interrupt causes a blocked write and all later ones to fail.
 func (l *lineWriter) interrupt() {
+	l.interrupted.Store(true)
 	_ = l.control.SetWriteDeadline(time.Now()) // This fails only if the connection is already closed.
 }
