@@ -23,7 +23,7 @@ export function checkOperation(application: string | undefined, op: Uint8Array):
 /** Throws an error if the application has ignored an operation or, with `check`, if it has refused it. */
 export function checkResult(application: string | undefined, outcome: Receipt | Answer, check: boolean): void {
   if (application === "etcd") checkEtcdResult(outcome, check);
-  else if (check) checkTextResult(outcome.op ?? new Uint8Array(), outcome);
+  else if (check) checkTextResult(application, outcome);
 }
 
 function checkEtcdResult(outcome: Receipt | Answer, check: boolean): void {
@@ -36,10 +36,11 @@ function checkEtcdResult(outcome: Receipt | Answer, check: boolean): void {
 }
 
 /** Applies the same rule as `pbft submit`. */
-function checkTextResult(op: Uint8Array, outcome: Receipt | Answer): void {
+function checkTextResult(application: string | undefined, outcome: Receipt | Answer): void {
   if (!outcome.text?.startsWith("ERROR ")) return;
-  // The result of a get is a stored value, which may itself begin with ERROR.
-  if (/^get [^ ]+$/.test(toText(op)) && !outcome.text.startsWith("ERROR the values of this batch have ")) return;
+  // The result of a get is a stored value, which may itself begin with ERROR. In a program, it is an error.
+  const isGet = application !== "program" && /^get [^ ]+$/.test(toText(outcome.op ?? new Uint8Array()));
+  if (isGet && !outcome.text.startsWith("ERROR the values of this batch have ")) return;
   throw new ApplicationError(`the application has refused the operation: ${printable(outcome.text)}`, outcome);
 }
 

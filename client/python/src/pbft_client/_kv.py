@@ -22,7 +22,7 @@ def check_result(application: str, outcome: Receipt | Answer, check: bool) -> No
     if application == "etcd":
         _check_etcd_result(outcome, check)
     elif check:
-        _check_text_result(outcome)
+        _check_text_result(application, outcome)
 
 
 def _check_etcd_result(outcome: Receipt | Answer, check: bool) -> None:
@@ -34,10 +34,11 @@ def _check_etcd_result(outcome: Receipt | Answer, check: bool) -> None:
         raise ApplicationError(f"the application etcd has refused the operation with its error {code}", outcome)
 
 
-def _check_text_result(outcome: Receipt | Answer) -> None:
+def _check_text_result(application: str, outcome: Receipt | Answer) -> None:
     """Apply the same rule as `pbft submit`."""
-    # The result of a get is a stored value, which may itself begin with ERROR.
-    prefix = b"ERROR the values of this batch have " if re.fullmatch(b"get [^ ]+", outcome.op) else b"ERROR "
+    # The result of a get is a stored value, which may itself begin with ERROR. In a program, it is an error.
+    is_get = application != "program" and re.fullmatch(b"get [^ ]+", outcome.op)
+    prefix = b"ERROR the values of this batch have " if is_get else b"ERROR "
     if outcome.result and outcome.result.startswith(prefix):
         raise ApplicationError(f"the application has refused the operation: {printable(outcome.text or '')}", outcome)
 
