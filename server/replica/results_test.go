@@ -18,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/setup"
+	"github.com/pbft-go/pbft/internal/testing/stubprogram"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -157,8 +158,7 @@ func (r *vectorRun) doForProposals(verb string, args []string) string {
 		}
 		return r.engine.CheckpointState(n).ClientsRoot.Hex()
 	}
-	r.t.Fatalf("unknown command: %s", verb)
-	return ""
+	return r.doForPrograms(verb, args)
 }
 
 // parse splits a command into its verb and its quoted arguments.
@@ -203,6 +203,10 @@ func (r *vectorRun) start(application string, options []string) string {
 			r.file.Admins = append(r.file.Admins, crypto.FormatPublicKey(vectorKey(i)))
 		}
 	}
+	if slices.Contains(options, "version-5") {
+		r.file.RulesVersion = 5
+		r.file.MaxBatch = 256
+	}
 	r.signer, r.client = 9, request.AdminClient
 	if slices.Contains(options, "zero-cluster-id") {
 		r.file.ClusterID = crypto.ClusterID{}
@@ -216,7 +220,10 @@ func (r *vectorRun) start(application string, options []string) string {
 		unsigned.ClientAuth = config.NoAuth
 		c.Settle = setup.Params(&unsigned).Settle
 	}
-	sm, err := apps.Choose(nil, application)
+	sm := stubprogram.New()
+	if application != rules.ProgramApp {
+		sm, err = apps.Choose(nil, application)
+	}
 	if err == nil {
 		r.engine, err = execution.New(c, sm)
 	}
@@ -297,7 +304,8 @@ func (r *vectorRun) order(kind request.Kind, ops ...[]byte) string {
 		r.t.Fatal(err)
 	}
 	// The releases found narrow rights invalid. Now admission refuses them under those releases' rules.
-	if message.CheckGroup(&view, true) != nil || view.GrantsNarrowRights() && r.engine.Administration().InForce < 3 {
+	tooEarly := view.GrantsNarrowRights() && r.engine.Administration().InForce < 3
+	if r.params.Limits.CheckGroup(&view) != nil || tooEarly {
 		return "(never ordered)"
 	}
 	n := r.engine.LastExecuted() + 1
