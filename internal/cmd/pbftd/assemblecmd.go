@@ -66,6 +66,10 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	if err != nil {
 		return cli.BadConfig(err)
 	}
+	if err := p.checkProgramSettings(c.Config); err != nil {
+		return err
+	}
+
 	own, err := findOwnKeys(dir, c.Config)
 	if err != nil {
 		return err

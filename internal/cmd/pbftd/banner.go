@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // printBanner prints what is running and suggests commands to try next. made is the path of a newly created
@@ -41,6 +42,10 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 		command := "submit '" + write + "'"
 		if cfg.StateMachine == "kv" { // This application's operations have commands of their own.
 			command = write
+		}
+		if rules.RunsPrograms(cfg.StateMachine, cfg.RulesVersion) {
+			fmt.Fprintf(w, "  %s program propose FILE\n", client)
+			command = "submit 'YOUR OPERATION'"
 		}
 		fmt.Fprintf(w, "  %s %s\n  %s status\n", client, command, client)
 		fmt.Fprintf(w, "  %s serve\n\nThe last one starts a proxy at http://127.0.0.1:8080 "+

@@ -109,6 +109,10 @@ func (p *program) printConfig(file string) error {
 	if err != nil {
 		return err
 	}
+	if err := p.checkProgramSettings(cfg); err != nil {
+		return err
+	}
+
 	out, err := cfg.YAML()
 	if err != nil {
 		return err

@@ -228,8 +228,11 @@ func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts
 
 // firstCommand returns the arguments of a pbft command that suits the application.
 func firstCommand(app string) string {
-	if app == "kv" {
+	switch app {
+	case "kv":
 		return "put colour green"
+	case rules.ProgramApp:
+		return "program propose FILE"
 	}
 	return "submit hello"
 }

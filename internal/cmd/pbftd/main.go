@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/replica"
 )
@@ -163,6 +164,9 @@ func (p *program) command() *cobra.Command {
 		creating = append(creating, p.reporting(p.importCommand(app))...)
 	}
 	cli.Group(cmd, "Creating a cluster", append(creating, p.extra...)...)
+	if p.runsPrograms(rules.ProgramApp) {
+		cli.Group(cmd, "Writing programs", p.reporting(p.programCommand())...)
+	}
 	cli.Group(cmd, "Examining files and data",
 		append(p.reporting(p.configCommand(), p.checkCommand(), p.compareCommand()), p.dumpCommand())...)
 	cli.Group(cmd, "Recovery", p.reporting(p.recoverCommand(), p.sealCommand(), p.restoreCommand())...)

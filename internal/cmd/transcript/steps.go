@@ -1,0 +1,161 @@
+package transcript
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// operationLine captures the word "read", the client id and the operation.
+var operationLine = regexp.MustCompile(`^(read\s+)?([^\s:]+):\s*(.*)$`)
+
+// perform carries out a step, which is not empty.
+func (p *Player) perform(line string) error {
+	if parts := operationLine.FindStringSubmatch(line); parts != nil {
+		op := statemachine.Op{Client: parts[2], Data: []byte(unquote(parts[3]))}
+		if parts[1] == "" {
+			p.showCalls(p.Sandbox.Submit(op))
+		} else {
+			p.read(op)
+		}
+		return nil
+	}
+
+	words := strings.Fields(line)
+	rest := unquote(strings.TrimSpace(strings.TrimPrefix(line, words[0])))
+	switch words[0] {
+	case "wait":
+		return p.wait(rest)
+	case "state":
+		p.listState(rest)
+		return nil
+	case "space":
+		return p.setSpace(words[1:])
+	case "upgrade":
+		return p.upgrade(rest)
+	}
+	return fmt.Errorf("%q is not a step; a line must be one of these:\n%s", escape.Clip(line, 60), Syntax)
+}
+
+// unquote returns the value of text if all of it is one string in double quotes, and otherwise text itself.
+func unquote(text string) string {
+	if value, err := strconv.Unquote(text); err == nil && text[0] == '"' {
+		return value
+	}
+	return text
+}
+
+func (p *Player) read(op statemachine.Op) {
+	calls, ordered := p.Sandbox.Read(op)
+	if ordered {
+		p.remark("this read has to be ordered, because it writes, or uses the time or the seed")
+	}
+	p.showCalls(calls)
+}
+
+func (p *Player) wait(text string) error {
+	duration, err := parseDuration(text)
+	if err != nil || duration < 0 {
+		return fmt.Errorf("wait needs a duration such as 90s, 1h30m or 30d, got %q", text)
+	}
+
+	calls, late := p.Sandbox.Wait(duration)
+	p.showCalls(calls)
+	if late {
+		p.remark("timers were still due after %d calls, so the rest of the time was skipped", len(calls))
+	}
+	return nil
+}
+
+// parseDuration is like time.ParseDuration, but accepts a number of days at the beginning.
+func parseDuration(text string) (time.Duration, error) {
+	if count, rest, found := strings.Cut(text, "d"); found {
+		days, err := strconv.ParseUint(count, 10, 32)
+		if err != nil {
+			return 0, err
+		}
+		text = fmt.Sprintf("%dh%s", 24*days, rest)
+	}
+	return time.ParseDuration(text)
+}
+
+// maxListed is the number of entries, and of timers, that the step "state" shows. A backup may have millions.
+const maxListed = 100
+
+func (p *Player) listState(prefix string) {
+	entries := 0
+	for key, value := range p.Sandbox.Store.Scan([]byte(prefix)) {
+		entries++
+		if entries <= maxListed {
+			p.record(resultMark, fmt.Sprintf("%s %s", key, value))
+		}
+	}
+
+	timers := 0
+	for key, atUS := range p.Sandbox.Store.Timers() {
+		if !strings.HasPrefix(string(key), prefix) {
+			continue
+		}
+		timers++
+		if timers <= maxListed {
+			p.record(resultMark, fmt.Sprintf("timer %s at %s", key, formatTime(atUS)))
+		}
+	}
+
+	switch {
+	case entries+timers == 0:
+		p.record(resultMark, "")
+	case max(entries, timers) > maxListed:
+		p.remark("there are %d entries and %d timers; give a longer prefix to see the others", entries, timers)
+	}
+}
+
+func (p *Player) setSpace(args []string) error {
+	if len(args) != 3 {
+		return errors.New(`space needs a prefix, the writers and a quota, as in "space north/ anna,nils 4096"`)
+	}
+	quota, err := strconv.Atoi(args[2])
+	if err != nil || quota < 0 {
+		return fmt.Errorf("the quota must be a number of bytes, got %q", args[2])
+	}
+
+	return p.Sandbox.SetSpace(statemachine.Space{
+		Prefix:  unquote(args[0]),
+		Writers: strings.Split(args[1], ","),
+		Quota:   quota,
+	})
+}
+
+func (p *Player) upgrade(file string) error {
+	if file == "" {
+		return errors.New("upgrade needs the name of a file")
+	}
+	if !filepath.IsAbs(file) {
+		file = filepath.Join(p.Dir, file)
+	}
+	source, err := ReadProgram(file)
+	if err != nil {
+		return err
+	}
+	if p.Sandbox.Runs(source) {
+		return fmt.Errorf("%s is already active, so a cluster would refuse to deploy it", file)
+	}
+
+	calls := p.Sandbox.Deploy(source)
+	migration := calls[0]
+	p.showCall(migration, file)
+	if migration.Failed {
+		p.remark("%s stays active", p.program)
+	} else {
+		p.program = file
+	}
+	p.showCalls(calls[1:])
+	return nil
+}

@@ -1,0 +1,139 @@
+// Package transcript implements "pbftd program run", which plays a list of steps against a program, shows what happens,
+// and compares that with what the author expects.
+//
+// The output is itself a transcript, in which every result and event is expected. Saving it therefore makes a test.
+package transcript
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/replica/sandbox"
+)
+
+// Syntax describes the lines of a transcript.
+const Syntax = `  CLIENT: OPERATION           submit an operation; in double quotes, it may have escapes
+  read CLIENT: OPERATION      try it as a read first
+  wait DURATION               let time pass, such as 90s, 12h or 30d, and fire the timers
+  state [PREFIX]              list entries and timers
+  space PREFIX WRITERS QUOTA  set a space, as in: space north/ anna,nils 4096
+  upgrade FILE                deploy another program, and keep the data
+  = TEXT                      expect this line in the result of the step above
+  ! TOPIC DATA                expect this event from the step above
+  # TEXT                      a comment`
+
+// These characters begin the lines that are not steps.
+const (
+	resultMark  = "="
+	eventMark   = "!"
+	commentMark = "#"
+)
+
+// maxLine is the length of the longest line, in bytes.
+const maxLine = 4 << 20
+
+// A Player plays one transcript.
+type Player struct {
+	Sandbox *sandbox.Sandbox
+	Out     io.Writer
+	Dir     string // Dir is the directory to which the transcript's file names are relative.
+	// Interactive makes the player prompt for each line, and carry on after one that it does not understand.
+	Interactive bool
+
+	program string // the file of the active program
+	step    *step  // the latest step, for which expectations may still follow
+	verdict Verdict
+}
+
+// Start deploys the first program. If the sandbox has data, that is a rehearsal of an upgrade.
+func (p *Player) Start(file, source string) error {
+	p.program = file
+	if p.Sandbox.Runs(source) {
+		p.remark("%s is already active, so there is nothing to migrate", file)
+		return nil
+	}
+
+	// No step has caused these calls, so everything about them is shown in comments.
+	calls := p.Sandbox.Deploy(source)
+	migration := calls[0]
+	if migration.Failed {
+		p.showCall(migration, file)
+		return fmt.Errorf("%s would not be activated: %s", file, escape.Printable(migration.Result))
+	}
+
+	p.remark("%s is active", file)
+	p.showCalls(calls)
+	return nil
+}
+
+// Play reads and plays a transcript. It returns an error if a line is invalid.
+func (p *Player) Play(in io.Reader) (Verdict, error) {
+	if !p.Interactive {
+		// Some editors and shells on Windows write a byte-order mark, or even UTF-16.
+		in = transform.NewReader(in, unicode.BOMOverride(transform.Nop))
+	}
+	lines := bufio.NewScanner(in)
+	lines.Buffer(nil, maxLine)
+
+	number := 1
+	for ; p.next(lines); number++ {
+		err := p.playLine(number, strings.TrimSpace(lines.Text()))
+		if err != nil && !p.Interactive {
+			return Verdict{}, fmt.Errorf("line %d: %w", number, err)
+		}
+		if err != nil {
+			p.printLines(commentMark, err.Error())
+		}
+	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return Verdict{}, fmt.Errorf("line %d is longer than %d bytes", number, maxLine)
+	}
+
+	p.endStep()
+	p.verdict.finish()
+	return p.verdict, lines.Err()
+}
+
+func (p *Player) next(lines *bufio.Scanner) bool {
+	if p.Interactive {
+		fmt.Fprint(p.Out, "> ")
+	}
+	return lines.Scan()
+}
+
+func (p *Player) playLine(number int, line string) error {
+	if line == "" {
+		return nil
+	}
+
+	switch mark := line[:1]; mark {
+	case commentMark:
+		return nil
+	case resultMark, eventMark:
+		if p.step == nil {
+			return fmt.Errorf("a line that begins with %q must follow a step, such as \"anna: hello\"", mark)
+		}
+		p.step.want[mark] = append(p.step.want[mark], marked(mark, strings.TrimPrefix(line[1:], " ")))
+		return nil
+	}
+
+	p.endStep()
+	p.step = newStep(number, line)
+	if !p.Interactive {
+		fmt.Fprintln(p.Out, escape.Printable(line))
+	}
+	return p.perform(line)
+}
+
+func (p *Player) endStep() {
+	if p.step != nil {
+		p.verdict.judge(p.step)
+	}
+}

@@ -1,0 +1,124 @@
+// Package sandbox runs programs without a cluster. It gives the replicas' application the replicas' store, and takes
+// the engine's part itself: it forms the batches, and keeps a clock that moves only when it is told to.
+package sandbox
+
+import (
+	"crypto/sha256"
+	"time"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/program/app"
+	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/server/execution/merkle"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// start is the time of a new sandbox. It is fixed, so that a transcript always gives the same results.
+var start = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// A Call is a call of the program, with what the sandbox has seen of it.
+type Call struct {
+	app.Report
+	TimeUS int64
+	Events []Event
+}
+
+// An Event is what a follower would receive.
+type Event struct{ Topic, Data string }
+
+// A Sandbox is a state and the application that works on it. Each method returns the calls that it has caused, in order.
+type Sandbox struct {
+	Store *merkle.Store
+
+	app    *app.App
+	state  *state
+	timeUS int64
+	calls  []Call
+}
+
+// New returns a sandbox with an empty state and no program.
+func New() *Sandbox {
+	store := merkle.New(crypto.ClusterID{})
+	s := &Sandbox{
+		Store:  store,
+		state:  &state{Store: store, Slots: deployment.Slots{Marks: store}},
+		timeUS: start.UnixMicro(),
+	}
+	s.Restart()
+	merkle.SetOrdered(store, s.app.OrderedPrefixes())
+	return s
+}
+
+// Restart replaces the application with a new instance, as restarting a replica does.
+func (s *Sandbox) Restart() { s.app = &app.App{Observe: s.observe} }
+
+func (s *Sandbox) observe(report app.Report) {
+	s.calls = append(s.calls, Call{Report: report, TimeUS: s.timeUS, Events: s.state.events})
+	s.state.events = nil
+}
+
+// Runs reports whether source is the active program.
+func (s *Sandbox) Runs(source string) bool {
+	active, _ := s.state.Programs()
+	return active.Digest == sha256.Sum256([]byte(source))
+}
+
+// Deploy tries to replace the program, as the last approval of a proposal does. The first call is the migration.
+func (s *Sandbox) Deploy(source string) []Call {
+	s.state.Want(source, statemachine.MaxVersion(s.app), 0)
+	return s.Submit()
+}
+
+// Submit executes one batch, a microsecond after the previous one. Timers that are due run before the operations.
+func (s *Sandbox) Submit(ops ...statemachine.Op) []Call {
+	s.timeUS++
+	s.state.n++
+	batch := &statemachine.Batch{
+		N:      s.state.n,
+		TimeUS: s.timeUS,
+		Seed:   sha256.Sum256(crypto.AppendU64(nil, s.state.n)),
+		Ops:    ops,
+		Timers: merkle.DueTimers(s.Store, s.timeUS, statemachine.MaxTimersPerBatch),
+	}
+
+	s.calls = nil
+	s.app.Apply(batch, s.state, new(statemachine.Results))
+	return s.calls
+}
+
+// Read tries an operation as a read. Like a client, it has the operation ordered if that is necessary.
+func (s *Sandbox) Read(op statemachine.Op) (calls []Call, ordered bool) {
+	s.calls = nil
+	s.state.reader = op.Caller()
+	if _, answered := s.app.Read(op.Data, s.state, nil); answered {
+		return s.calls, false
+	}
+	return s.Submit(op), true
+}
+
+// A timer that keeps setting itself could run a million times in each second of a wait. These limits end that.
+const (
+	maxWaitCalls = 100_000
+	maxWaitFuel  = 1000 * app.CallFuel
+)
+
+// Wait lets time pass, and fires each timer when it is due. If the timers do too much work, Wait leaves the remaining
+// ones for later batches, and reports that they are late.
+func (s *Sandbox) Wait(d time.Duration) (calls []Call, late bool) {
+	endUS := s.timeUS + d.Microseconds()
+	defer func() { s.timeUS = max(s.timeUS, endUS) }()
+
+	for fuel := int64(0); fuel < maxWaitFuel && len(calls) < maxWaitCalls; {
+		atUS, exists := s.Store.NextTimer()
+		if !exists || atUS > endUS {
+			return calls, false
+		}
+
+		s.timeUS = max(s.timeUS, atUS-1)
+		for _, call := range s.Submit() {
+			calls = append(calls, call)
+			fuel += call.Fuel
+		}
+	}
+	return calls, true
+}
