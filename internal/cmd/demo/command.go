@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/frontend/ui"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/demofault"
 )
@@ -34,6 +35,8 @@ type options struct {
 	app      string
 	rate     float64
 	etcd     string
+	program  string
+	source   string // source is the text in the file of --program.
 	services []service
 }
 
@@ -56,8 +59,14 @@ The keys, the data and the replicas' logs are in a temporary directory. Ctrl-C s
 the replicas and deletes that directory.
 
 With --etcd, the cluster also serves etcd's API, so that "etcdctl put colour green"
-works. See docs/etcd.md.`,
+works. See docs/etcd.md.
+
+With --program, the cluster runs the rules in FILE, and gets no load unless --rate asks
+for one. See docs/programs.md.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := o.readProgram(cmd); err != nil {
+				return err
+			}
 			if err := o.addEtcd(cmd); err != nil {
 				return err
 			}
@@ -72,6 +81,7 @@ works. See docs/etcd.md.`,
 	cmd.Flags().StringVar(&o.listen, "listen", ui.DefaultAddress,
 		"serve the page at this `ADDRESS`; port 0 selects any free port")
 	cmd.Flags().StringVar(&o.app, "app", "kv", "the `NAME` of the application")
+	cmd.Flags().StringVar(&o.program, "program", "", "deploy the program in `FILE`")
 	cmd.Flags().Float64Var(&o.rate, "rate", 4, "send `N` requests per second; 0 sends none")
 	o.defineEtcd(cmd)
 	cmd.AddCommand(&cobra.Command{
@@ -126,6 +136,9 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	}
 	defer func() { err = errors.Join(err, c.remove()) }()
 	err = c.start(ctx)
+	if err == nil && o.source != "" {
+		err = c.deploy(ctx, o.source)
+	}
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -171,6 +184,8 @@ func (o *options) printBanner(w io.Writer, names cli.Names, c *cluster, url stri
 	switch o.app {
 	case "kv":
 		fmt.Fprintf(w, "  %[1]s put colour green\n  %[1]s get colour\n", client)
+	case rules.ProgramApp:
+		o.printProgramHints(w, c, client)
 	case "log":
 		fmt.Fprintf(w, "  %s submit hello\n", client)
 	}
