@@ -37,12 +37,13 @@ type options struct {
 	delay    time.Duration
 	length   time.Duration
 	programs cluster.Programs
+	scratch  string // scratch is the directory in which programs are built.
 }
 
 func main() {
 	var o options
 	fs := flag.NewFlagSet("wan", flag.ExitOnError)
-	fs.StringVar(&o.bin, "bin", "", "`DIR` with the programs pbftd and pbft (default: build them)")
+	fs.StringVar(&o.bin, "bin", "", "`DIR` with the programs pbftd, pbft and, if needed, ledger (default: build them)")
 	fs.StringVar(&o.settings, "settings", "", "`YAML` to add to pbft.yaml")
 	fs.IntVar(&o.replicas, "replicas", 4, "`number` of replicas")
 	fs.DurationVar(&o.delay, "delay", 0, "one-way delay between any two hosts (default: that of the scenario)")
@@ -73,9 +74,15 @@ func (o *options) check() error {
 	return nil
 }
 
+// build finds or builds the named programs.
+func (o *options) build(ctx context.Context, names ...string) (cluster.Programs, error) {
+	return cluster.Source{Prebuilt: o.bin}.Programs(ctx, o.scratch, names...)
+}
+
 // run runs each scenario on a network and a cluster of its own.
 func run(ctx context.Context, o *options, chosen []scenario, dir string) (err error) {
-	if o.programs, err = (cluster.Source{Prebuilt: o.bin}).Programs(ctx, dir, "pbftd", "pbft"); err != nil {
+	o.scratch = dir
+	if o.programs, err = o.build(ctx, "pbftd", "pbft"); err != nil {
 		return err
 	}
 	var failures []error

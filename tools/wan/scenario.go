@@ -19,39 +19,100 @@ type scenario struct {
 	name, about string
 	delay       time.Duration // delay is the one-way delay between the hosts, unless a flag overrides it.
 	run         func(context.Context, *trial, *report) error
+
+	local bool // local leaves out the emulator.
+	// prepare, if it is not nil, selects an application other than kv.
+	prepare func(context.Context, *options, *cluster.Options) error
 }
 
 var scenarios = []scenario{
-	{"latency", "writes, reads and commands, in one-way delays (d) of 50 ms", 50 * time.Millisecond, latency},
-	{"overload", "1,000 puts of 1 KiB in flight over links of 20 Mbit/s", 25 * time.Millisecond, overload},
-	{"large", "three puts of 1 MB in flight over links of 20 Mbit/s", 25 * time.Millisecond, largeValues},
-	{"thin", "f+1 backups with links of 5 Mbit/s, and the others with 50", 25 * time.Millisecond, thinLinks},
-	{"starved", "100 and 1,000 puts of 4 KiB in flight, with a tenth of a CPU per replica", 0, starved},
-	{"catchup", "a replica that missed 50 MB, over a link of 100 Mbit/s", 25 * time.Millisecond, catchUp},
-	{"slow", "a primary whose packets take 800 ms longer", 50 * time.Millisecond, slowAtOnce},
-	{"creeping", "a primary whose packets take 10 ms longer every second", 50 * time.Millisecond, slowByDegrees},
-	{"unequal", "a healthy cluster in Singapore, Virginia, Frankfurt and Oregon", 0, unequal},
+	{
+		name: "latency", delay: 50 * time.Millisecond, run: latency,
+		about: "writes, reads and commands, in one-way delays (d) of 50 ms",
+	},
+	{
+		name: "overload", delay: 25 * time.Millisecond, run: overload,
+		about: "1,000 puts of 1 KiB in flight over links of 20 Mbit/s",
+	},
+	{
+		name: "large", delay: 25 * time.Millisecond, run: largeValues,
+		about: "three puts of 1 MB in flight over links of 20 Mbit/s",
+	},
+	{
+		name: "thin", delay: 25 * time.Millisecond, run: thinLinks,
+		about: "f+1 backups with links of 5 Mbit/s, and the others with 50",
+	},
+	{
+		name: "starved", run: starved,
+		about: "100 and 1,000 puts of 4 KiB in flight, with a tenth of a CPU per replica",
+	},
+	{
+		name: "catchup", delay: 25 * time.Millisecond, run: catchUp,
+		about: "a replica that missed 50 MB, over a link of 100 Mbit/s",
+	},
+	{
+		name: "slow", delay: 50 * time.Millisecond, run: slowAtOnce,
+		about: "a primary whose packets take 800 ms longer",
+	},
+	{
+		name: "creeping", delay: 50 * time.Millisecond, run: slowByDegrees,
+		about: "a primary whose packets take 10 ms longer every second",
+	},
+	{
+		name: "unequal", run: unequal,
+		about: "a healthy cluster in Singapore, Virginia, Frankfurt and Oregon",
+	},
+	{
+		name: "ledger", local: true, prepare: goLedger, run: transfers,
+		about: "transfers in the ledger that is written in Go, on the loopback device",
+	},
+	{
+		name: "program", local: true, prepare: programLedger, run: transfers,
+		about: "transfers in the ledger that is a program, on the loopback device",
+	},
+	{
+		name: "ledger-far", delay: 50 * time.Millisecond, prepare: goLedger, run: transfers,
+		about: "transfers in the ledger that is written in Go, with one-way delays of 50 ms",
+	},
+	{
+		name: "program-far", delay: 50 * time.Millisecond, prepare: programLedger, run: transfers,
+		about: "transfers in the ledger that is a program, with one-way delays of 50 ms",
+	},
 }
 
 // runIn runs the scenario with its files in dir, and leaves nothing behind.
 func (s *scenario) runIn(ctx context.Context, o *options, dir string) (err error) {
 	defer func() { _ = os.RemoveAll(dir) }()
-	c := &trial{o: o}
-	c.Cluster, err = cluster.New(ctx, cluster.Options{
-		Dir: dir, Programs: o.programs, Replicas: o.replicas, App: "kv", Settings: []string{o.settings}, Emulated: true,
+
+	setup := cluster.Options{
+		Dir: dir, Programs: o.programs, Replicas: o.replicas, App: "kv", Settings: []string{o.settings},
+		Emulated:   !s.local,
 		StartLimit: time.Minute, Env: []string{"GOMAXPROCS="}, // Each process has as many threads as it would by default.
-	})
+	}
+	if s.prepare != nil {
+		if err := s.prepare(ctx, o, &setup); err != nil {
+			return err
+		}
+	}
+
+	c := &trial{o: o}
+	c.Cluster, err = cluster.New(ctx, setup)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	c.setDistance(cmp.Or(o.delay, s.delay))
+
+	if c.Emulated {
+		c.setDistance(cmp.Or(o.delay, s.delay))
+	}
 	if err := c.Start(ctx); err != nil {
 		return err
 	}
 	r := report{out: os.Stdout}
 	err = s.run(ctx, c, &r)
-	r.show("mean lateness of the emulator, ms", c.Lateness().Seconds()*1000)
+	if c.Emulated {
+		r.show("mean lateness of the emulator, ms", c.Lateness().Seconds()*1000)
+	}
 	return errors.Join(append(r.missed, err)...)
 }
 

@@ -20,6 +20,7 @@ type Programs map[string]string
 var recipes = map[string][]string{
 	"pbft":      {".", "./cmd/pbft"},
 	"pbftd":     {".", "./cmd/pbftd"},
+	"ledger":    {".", "./examples/ledger"},
 	"liar":      {".", "-tags", "liar", "./cmd/pbftd"},
 	"loader":    {"."}, // Its source is always the current one, whichever client library it is built with.
 	"etcd":      {"tools/etcd/reference", "go.etcd.io/etcd/server/v3"},
