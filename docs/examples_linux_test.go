@@ -1,7 +1,9 @@
 package docs_test
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -19,6 +21,8 @@ var (
 	helpExample = regexp.MustCompile(`(?m)^  (pbftd?|curl|grpcurl|etcdctl) .*(\n      .*)*`)
 	synopsis    = regexp.MustCompile(`(?m)^Usage:\n(.+\n)*`)
 	demoDir     = regexp.MustCompile(`pbft -c (\S+)/pbft.yaml`)
+	// namedFile matches a block that the reader is to save, whose first line is a comment with the file's name.
+	namedFile = regexp.MustCompile("(?ms)^```\\w+\n(# (\\w+\\.\\w+)\n.*?)^```")
 )
 
 func TestTheExamplesRunAsPrinted(t *testing.T) {
@@ -33,6 +37,7 @@ func TestTheExamplesRunAsPrinted(t *testing.T) {
 	if t.Run("README", followTheREADME) {
 		t.Run("API", followTheAPIGuide)
 		t.Run("tutorial", followTheTutorial)
+		t.Run("programs", followThePageOnPrograms)
 		t.Run("help", followTheHelp)
 	}
 }
@@ -62,12 +67,33 @@ func followTheREADME(t *testing.T) {
 		switch heading {
 		case "With keys":
 			s.expectReplies(4)
-		case "In place of etcd":
+		case "With rules of your own":
 			s.repeatThroughTheProxy("../README.md")
 			s.run("pbft -c demo/pbft.yaml get colour # prints blue")
+		case "In place of etcd":
+			s.followTheDemoOfTheRegistry()
 		}
 		s.interrupt()
 	})
+}
+
+// followTheDemoOfTheRegistry changes the program, and runs the commands that the demo has suggested.
+func (s *shell) followTheDemoOfTheRegistry() {
+	s.run("echo '# changed' >>examples/programs/registry.star")
+
+	var output string
+	for i, command := range helpExample.FindAllString(s.jobs[0].output(), -1) {
+		output = s.run(strings.Replace(command, "YOUR OPERATION", fmt.Sprintf("shop%d 192.0.2.1", i), 1))
+	}
+	s.expect(output, "became active")
+}
+
+func followThePageOnPrograms(t *testing.T) {
+	s := newShell(t)
+	for _, block := range namedFile.FindAllStringSubmatch(read(t, "programs.md"), -1) {
+		check(t, os.WriteFile(filepath.Join(s.dir, block[2]), []byte(block[1]), 0o600))
+	}
+	s.follow("programs.md", func(string) {})
 }
 
 func followTheAPIGuide(t *testing.T) {

@@ -46,6 +46,9 @@ var foreign = map[string]string{
 	"run.log":              "a file that the lifecycle test writes",
 	"Mutex.IsOwner":        "a method in etcd's client",
 	"AsyncClient":          "a class of the Python library",
+	"pbft.caller":          "a function that programs call",
+	"pbft.seed":            "a function that programs call",
+	"pbft.time_us":         "a function that programs call",
 	"ACCEPTED":             "a JSON string",
 	"misc.network_timeout": "a nested key of pbft.yaml",
 }

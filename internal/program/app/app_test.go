@@ -1,0 +1,216 @@
+package app_test
+
+import (
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/program/app"
+	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/replica/sandbox"
+	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/execution/merkle"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+func op(text string) statemachine.Op { return statemachine.Op{Client: "north/2", Data: []byte(text)} }
+
+func deploy(t *testing.T, box *sandbox.Sandbox, source string) *sandbox.Sandbox {
+	t.Helper()
+	if migration := box.Deploy(source)[0]; migration.Failed {
+		t.Fatalf("%s (%v):\n%s", migration.Result, app.Check(source), source)
+	}
+	return box
+}
+
+// expect submits an operation, and checks the beginning of its result.
+func expect(t *testing.T, box *sandbox.Sandbox, text, want string) {
+	t.Helper()
+	calls := box.Submit(op(text))
+	if got := calls[len(calls)-1].Result; !strings.HasPrefix(got, want) {
+		t.Errorf("%q gives %q, want %q", text, got, want)
+	}
+}
+
+// activated is a state whose program has arrived as it does in a state transfer, without a migration.
+type activated struct {
+	*merkle.Store
+	deployment.Slots
+}
+
+func activate(source string) activated {
+	store := merkle.New(crypto.ClusterID{})
+	st := activated{Store: store, Slots: deployment.Slots{Marks: store}}
+	st.Want(source, app.Language, 1)
+	st.Activate(1)
+	return st
+}
+
+func TestCheckRefusesWhatCouldNotRun(t *testing.T) {
+	const valid = "def apply(op): pass\n"
+	for source, want := range map[string]string{
+		"\ufeffdef apply(op):\r\n  pass\r\n": "<nil>",
+		"def apply(op, more = 1): pass":      "<nil>",
+		"apply = lambda *args: 1":            "<nil>",
+		"":                                   "between 1 and 49152 bytes",
+		valid + strings.Repeat("#", 48<<10):  "between 1 and 49152 bytes",
+		"def aply(op): pass":                 "def apply(op):",
+		"def apply(): pass":                  "def apply(op):",
+		valid + "timer = 5":                  "def timer(key):",
+		valid + "def upgrade(old): pass":     "def upgrade():",
+		valid + "x = pbft.get('a')":          "line 2: pbft.get",
+		valid + "x = 'a' * 100000000":        "fuel",
+		valid + "def f(): pbft.putt('a')":    "line 2",
+		valid + "# hidden\rx = 1":            "line 2",
+		valid + "# \xff":                     "UTF-8",
+	} {
+		if got := fmt.Sprint(app.Check(source)); !strings.Contains(got, want) {
+			t.Errorf("%.60q: got %s, want %s", source, got, want)
+		}
+	}
+}
+
+func TestTheCacheFollowsTheState(t *testing.T) {
+	runner := new(app.App)
+	for _, want := range []string{"1", "2", "1"} {
+		if got, _ := runner.Read(nil, activate("def apply(op): return "+want), nil); string(got) != want {
+			t.Errorf("the answer is %s, want %s", got, want)
+		}
+	}
+}
+
+func TestAnActiveProgramThatCannotBeLoadedHaltsTheReplica(t *testing.T) {
+	defer func() {
+		if reason := fmt.Sprint(recover()); !strings.Contains(reason, "cannot load the active program") {
+			t.Errorf("the panic is %s", reason)
+		}
+	}()
+	new(app.App).Apply(&statemachine.Batch{}, activate("def"), new(statemachine.Results))
+}
+
+func TestNoCallLeavesATraceInTheCachedProgram(t *testing.T) {
+	const source = `
+LIST = [1, 2]
+DICT = {str(i): [i] for i in range(50)}
+def counter(seen):
+    return lambda: seen.append(1) or seen
+def default(seen = []):
+    seen.append(1)
+    return seen
+def upgrade():
+    pbft.put("size", str(len([k for k in DICT])))
+CASES = [counter([]), default, LIST.pop, DICT.clear, lambda: DICT["7"].append(1), lambda: [fail() for x in LIST],
+         lambda: [DICT[k] for k in DICT], lambda: LIST + [3], lambda: pbft.put(pbft.seed(), str(DICT))]
+def apply(op):
+    return CASES[int(op) % len(CASES)]()
+`
+	warm := deploy(t, sandbox.New(), source)
+	cold := deploy(t, sandbox.New(), source)
+	for i := range 27 {
+		// Only some replicas see a read, and only some are restarted.
+		warm.Read(op("6"))
+		cold.Restart()
+
+		next := op(fmt.Sprint(i))
+		if got, want := warm.Submit(next), cold.Submit(next); !reflect.DeepEqual(got, want) {
+			t.Errorf("a replica that has kept running has %+v, but a restarted one has %+v", got, want)
+		}
+	}
+	if warm.Store.Root() != cold.Store.Root() {
+		t.Error("the states differ")
+	}
+}
+
+const busyTimers = `
+def apply(op):
+    for i in range(int(op)):
+        pbft.set_timer(str(i), 0)
+def timer(key):
+    pbft.set_timer(key, -1)
+    "x" * 1000000
+`
+
+func TestTimersShareABudgetAndTakeTurns(t *testing.T) {
+	box := deploy(t, sandbox.New(), busyTimers)
+	expect(t, box, "300", "OK")
+
+	fired := map[string]bool{}
+	for batch := 0; len(fired) < 300; batch++ {
+		operations := batch % 2 * 16
+		budget := int64(app.CallFuel + operations*app.CallFuel/16)
+
+		for _, call := range box.Submit(slices.Repeat([]statemachine.Op{op("0")}, operations)...) {
+			switch {
+			case call.Failed:
+				t.Fatalf("a call has failed: %+v", call)
+			case call.Function != app.Timer:
+				continue
+			case budget <= 0:
+				t.Fatalf("timer %s has started after the budget was used up", call.Argument)
+			case fired[call.Argument] && len(fired) < 300:
+				t.Fatalf("timer %s has fired twice, although only %d have had their turn", call.Argument, len(fired))
+			}
+			fired[call.Argument] = true
+			budget -= call.Fuel
+		}
+
+		if budget > app.CallFuel/16 {
+			t.Fatalf("timers were left waiting, although %d units of the budget remained", budget)
+		}
+	}
+
+	deploy(t, box, "def apply(op): pass\ndef timer(key): pass")
+	if _, late := box.Wait(time.Second); late || box.Store.Size() != 0 {
+		t.Error("the next program has not used up the timers")
+	}
+}
+
+func TestAFullStateLosesNoTimerAndAllowsAReplacement(t *testing.T) {
+	box := deploy(t, sandbox.New(), `
+def apply(op):
+    pbft.put(op, "value")
+    pbft.set_timer(op, 0)
+def timer(key):
+    pbft.put(key, "a longer value")
+`)
+	expect(t, box, "a", "OK")
+
+	// The administrators may lower the limit below the size.
+	box.Store.SetLimit(1)
+	expect(t, box, "b", "ERROR the state is full")
+	if retries, _ := box.Wait(150 * time.Second); len(retries) != 2 {
+		t.Errorf("the timer's retries are %+v, want two", retries)
+	}
+
+	deploy(t, box, "def apply(op): pass\ndef timer(key): pbft.delete(key)")
+	box.Wait(time.Minute)
+	if size := box.Store.Size(); size != 0 {
+		t.Errorf("the state still has %d bytes", size)
+	}
+}
+
+func TestTheLogIsLimitedButTheUsageCountsEveryCall(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		var log strings.Builder
+		runner := new(app.App)
+		runner.SetLogger(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+
+		st := activate("def apply(op):\n  print('x' * 9999)\n  return 1 // int(op)")
+		for i := range 100 {
+			runner.Read(fmt.Append(nil, i%4), st, nil)
+		}
+
+		text := log.String()
+		if lines := strings.Count(text, "\n"); lines != 20 || len(text) > 50_000 || !strings.Contains(text, "apply:3") {
+			t.Errorf("the log has %d lines and %d bytes, want 20 short lines with a trace", lines, len(text))
+		}
+		if usage := runner.Usage(); usage.Calls != 100 || usage.Faults != 25 || usage.Fuel < 100*9999 {
+			t.Errorf("the usage is %+v", usage)
+		}
+	})
+}

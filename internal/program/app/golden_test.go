@@ -1,0 +1,51 @@
+package app_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/datadriven"
+
+	"github.com/pbft-go/pbft/internal/cmd/transcript"
+	"github.com/pbft-go/pbft/internal/replica/sandbox"
+)
+
+// The files in testdata pin results, error texts, events and fuel, all of which replicas must agree on. Add cases with
+// -rewrite, but never change what an existing one computes. The commands are:
+//
+//	deploy   deploy the input
+//	play     play the input as a transcript
+//	eval     for each line of the input, call a program that returns that expression
+func TestResultsAndFuelAreFrozen(t *testing.T) {
+	datadriven.Walk(t, "testdata", func(t *testing.T, file string) {
+		box := sandbox.New()
+		var out strings.Builder
+		fresh := transcript.Player{Sandbox: box, Out: &out}
+		started := fresh
+
+		datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
+			out.Reset()
+			var err error
+			switch d.Cmd {
+			case "deploy":
+				started = fresh
+				err = started.Start("test.star", d.Input)
+			case "play":
+				_, err = started.Play(strings.NewReader(d.Input))
+			case "eval":
+				for expression := range strings.SplitSeq(d.Input, "\n") {
+					call := deploy(t, box, "def apply(op): return "+expression).Submit(op(""))[0]
+					fmt.Fprintf(&out, "%7d %4d %.200q\n", call.Fuel, len(call.Result), call.Result)
+				}
+			default:
+				t.Fatalf("unknown command %s", d.Cmd)
+			}
+
+			if err != nil {
+				fmt.Fprintln(&out, err)
+			}
+			return out.String()
+		})
+	})
+}

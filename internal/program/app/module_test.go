@@ -1,0 +1,184 @@
+package app_test
+
+import (
+	"crypto/ed25519"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/program/app"
+	"github.com/pbft-go/pbft/internal/replica/sandbox"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+)
+
+// awkward is a program that calls a function with the operands whose indexes are in the operation. If the operation
+// begins with "loop", it does so until the fuel runs out.
+const awkward = `
+CYCLE = []
+CYCLE.append(CYCLE)
+OPERANDS = [None, 0, -1, 9223372036854775807, CYCLE, "", "big/", "big/1", "k" * 1024, "é"[:1] * 100000, " " * 1000000]
+def timer(key): pass
+def apply(op):
+    words = op.split()
+    args = [OPERANDS[int(word)] for word in words[1:]]
+    while words[0] == "loop":
+        pbft.NAME(*args)
+    return repr(pbft.NAME(*args))
+`
+
+const operands = 11
+
+// eachCombination calls f for every function of the module and every list of operands.
+func eachCombination(t *testing.T, f func(box *sandbox.Sandbox, name, indexes string)) {
+	for _, signature := range app.Signatures() {
+		words := strings.Fields(strings.NewReplacer("(", " ", ")", "").Replace(signature))
+		box := deploy(t, sandbox.New(), strings.ReplaceAll(awkward, "NAME", words[0]))
+		for i := range 100 {
+			box.Store.Put(fmt.Append(nil, "big/", i), make([]byte, 100<<10))
+		}
+
+		var extend func(indexes string, missing int)
+		extend = func(indexes string, missing int) {
+			if missing == 0 {
+				f(box, words[0], indexes)
+				return
+			}
+			for i := range operands {
+				extend(fmt.Sprint(indexes, " ", i), missing-1)
+			}
+		}
+		extend("", len(words)-1)
+	}
+}
+
+// The digest pins replicated behaviour. If it changes, the change needs a new version of the language.
+func TestAwkwardOperandsGiveFrozenResultsWhetherReadOrOrdered(t *testing.T) {
+	digest := sha256.New()
+	eachCombination(t, func(box *sandbox.Sandbox, name, indexes string) {
+		calls, ordered := box.Read(op("once" + indexes))
+		got := calls[len(calls)-1]
+		fmt.Fprintln(digest, name, indexes, ordered, got.Fuel, got.Result)
+		if strings.Contains(got.Result, "a bug") {
+			t.Errorf("%s%s: %s", name, indexes, got.Result)
+		}
+		if ordered {
+			return
+		}
+
+		calls = box.Submit(op("once" + indexes))
+		if want := calls[len(calls)-1]; got.Result != want.Result || got.Fuel != want.Fuel {
+			t.Errorf("%s%s: a read gives %.80q for %d, but an operation gives %.80q for %d",
+				name, indexes, got.Result, got.Fuel, want.Result, want.Fuel)
+		}
+	})
+
+	const want = "a0c52a144b135493e8249c1473592d88823bff5d8375d5c064c75b39b7f394f7"
+	if got := hex.EncodeToString(digest.Sum(nil)); got != want {
+		t.Errorf("the digest is %s, want %s", got, want)
+	}
+}
+
+// allocatedBy returns the number of bytes that an operation allocates.
+func allocatedBy(box *sandbox.Sandbox, text string) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	box.Submit(op(text))
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+func TestFuelBoundsWhatTheModuleAllocates(t *testing.T) {
+	longtest.Slow(t)
+	eachCombination(t, func(box *sandbox.Sandbox, name, indexes string) {
+		if bytes := allocatedBy(box, "loop"+indexes); bytes > 2*app.CallFuel {
+			t.Errorf("%s%s has allocated %d bytes", name, indexes, bytes)
+		}
+	})
+}
+
+func TestDeletingPaysForWhatHasToBeUndone(t *testing.T) {
+	box := deploy(t, sandbox.New(), "def apply(op): fail([pbft.delete(str(i)) for i in range(200)])")
+	for i := range 200 {
+		box.Store.Put(fmt.Append(nil, i), make([]byte, 100<<10))
+	}
+
+	if bytes := allocatedBy(box, ""); bytes > 2*app.CallFuel {
+		t.Errorf("the call has allocated %d bytes", bytes)
+	}
+}
+
+func TestVerifyTakesKeysAndSignaturesAsToolsPrintThem(t *testing.T) {
+	box := deploy(t, sandbox.New(), `
+def apply(op):
+    key, message, signature = op.split("|||")
+    return "%s %s" % (pbft.verify(key, message, signature), pbft.public_key(key))
+`)
+	check := func(key, message, signature, want string) {
+		t.Helper()
+		expect(t, box, key+"|||"+message+"|||"+signature, want)
+	}
+	spellings := func(data []byte) []string {
+		text := base64.StdEncoding.EncodeToString(data)
+		return []string{
+			string(data), fmt.Sprintf("%x", data), fmt.Sprintf("%X\n", data), text, text[:20] + "\r\n" + text[20:] + "\n",
+			base64.RawURLEncoding.EncodeToString(data),
+		}
+	}
+
+	private := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	public := private.Public().(ed25519.PublicKey)
+	usual := crypto.FormatPublicKey(public)
+	file := "-----BEGIN PUBLIC KEY-----\r\n" + usual + "\r\n-----END PUBLIC KEY-----\r\n"
+
+	for _, key := range append(spellings(public), usual, file) {
+		for _, signature := range spellings(ed25519.Sign(private, []byte("deed"))) {
+			check(key, "deed", signature, "True "+usual)
+			check(key, "deed\n", signature, "False "+usual)
+			check(key, "deed", signature[1:], "False "+usual)
+			check(key[2:], "deed", signature, "False None")
+		}
+	}
+
+	// With the neutral point as the key, this signature satisfies the equation for every message.
+	neutral := "01" + strings.Repeat("00", 31)
+	check(neutral, "deed", neutral+strings.Repeat("00", 32), "False None")
+}
+
+func TestOneCallCanDoWhatTheManualSays(t *testing.T) {
+	box := sandbox.New()
+	for i := range 2000 {
+		box.Store.Put(fmt.Appendf(nil, "bid/%08d", i), make([]byte, 100))
+	}
+
+	for _, work := range []string{
+		`len([pbft.put("key/%d" % i, "a small value") for i in range(500)])`,
+		`len(pbft.scan("bid/"))`,
+		`[pbft.verify("58" + "66" * 31, "message", "00" * 64) for i in range(20)]`,
+		`pbft.put("large", "x" * 102400)`,
+		`pbft.get("large")`,
+	} {
+		if call := deploy(t, box, "def apply(op): return "+work).Submit(op(""))[0]; call.Failed {
+			t.Errorf("%s: %s", work, call.Result)
+		}
+	}
+}
+
+func TestTheManualListsEveryFunctionWithItsParameters(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/programs.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	listed := strings.NewReplacer("=None", "?", `=""`, "?").Replace(string(page))
+	for _, signature := range app.Signatures() {
+		if !strings.Contains(listed, "| `pbft."+signature+"` |") {
+			t.Errorf("the table lacks pbft.%s", signature)
+		}
+	}
+}
