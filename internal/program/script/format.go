@@ -71,8 +71,7 @@ func (t *Thread) render(f field, v Value) string {
 	case f.verb == 'c' && isInt:
 		text = character(n)
 	case f.verb == 'c' && TypeOf(v) == "string":
-		text = v.(string)
-		codeOf(text) // This fails unless the text is a single character.
+		text = character(codeOf(v.(string)))
 	case isInt:
 		text = formatInt(n, f)
 		align = alignRight
