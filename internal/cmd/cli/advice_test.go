@@ -59,8 +59,8 @@ var (
 	plainLine = regexp.MustCompile(`(?m)(?:([Rr]un:? +|  |\$[ (]|\| )|^| )(pbftd? [^\n]*?)(?:[,;:.)]\s|  |\)|$)`)
 	endOfLine = regexp.MustCompile(`\s[|&#>]|[;']`)
 	plainWord = regexp.MustCompile(`^[a-z][a-z-]*$`)
-	flagName  = regexp.MustCompile(`^--?[a-z][a-z_-]*`)
-	loneFlag  = regexp.MustCompile(`[\s("](--[a-z][a-z_-]*)`)
+	flagName  = regexp.MustCompile(`^--?[a-z][a-z0-9_-]*`)
+	loneFlag  = regexp.MustCompile(`[\s("](--[a-z][a-z0-9_-]*)`)
 	// otherProgram matches the command lines of other programs, and the parts from which some of them are built.
 	otherProgram = regexp.MustCompile(`\b(curl|grpcurl|etcdctl|etcdutl|docker run) (\\\n|[^\n|$"])*|` +
 		`--endpoints|watch --prefix|--cacert`)
