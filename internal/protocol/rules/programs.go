@@ -27,12 +27,14 @@ const (
 	ProgramPending  Text = "another program has just been approved: review that one and try again"
 	ProgramReplaced Text = "the active program is not the one that this request would replace: review it and try again"
 	ProgramActive   Text = "this program is already active"
-	LanguageTooNew  Text = "the program needs app_version %d, but the cluster has %d: raise it as docs/upgrade.md describes"
-	NotConcluded    Text = "the application does not run programs"
+	LanguageTooNew  Text = "the program needs app_version %d, but the cluster has %d: " +
+		"raise it as docs/upgrade.md describes"
+	NotConcluded Text = "the application does not run programs"
 
 	programsNeedRules      Text = "state_machine program needs rules_version 5 or later, got %d"
-	programsNeedSignatures Text = "state_machine program needs client_auth signature, because administrators deploy programs"
-	programsNeedBatch      Text = "state_machine program needs a max_batch of %d, which limits the work in a batch, got %d"
+	programsNeedSignatures Text = "state_machine program needs client_auth signature, " +
+		"because administrators deploy programs"
+	programsNeedBatch Text = "state_machine program needs a max_batch of %d, which limits the work in a batch, got %d"
 )
 
 // RunsPrograms reports whether a cluster with the given settings runs programs. Under older rules, an application that
