@@ -38,6 +38,8 @@ type disk struct {
 	founding founding
 	present  func() error // present fails once dir no longer leads to the open data.
 
+	unsavedWork time.Duration // unsavedWork is how long batches have taken since the last save. The executor owns it.
+
 	opened  atomic.Bool           // opened is set once the replica has begun to rely on this data.
 	failure atomic.Pointer[error] // failure is the latest error that the state's database reported, or nil.
 

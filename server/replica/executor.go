@@ -36,7 +36,7 @@ type executor struct {
 	idle   *time.Timer          // idle times the pauses in run.
 	sizes  prometheus.Histogram // sizes records the number of requests in each executed batch.
 
-	batchBegan   time.Time // batchBegan is when the batch in progress began. It is zero during the replay.
+	batchBegan   time.Time // batchBegan is when the batch in progress began.
 	countedUntil time.Time // countedUntil is when the time spent on counting keys will have been made up for.
 
 	feeds feeds // feeds tells followers how far execution has come.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/replay"
@@ -77,6 +78,7 @@ func (x *executor) replay() {
 	}
 
 	for i := range batches {
+		x.batchBegan = time.Now()
 		x.Execute(&batches[i])
 	}
 	x.FinishCheckpoint()
@@ -106,6 +108,9 @@ func (x *executor) replay() {
 		d.proceed()
 	}
 }
+
+// maxUnsavedWork is the time of execution after which the state is saved, however few and small the batches were.
+const maxUnsavedWork = 30 * time.Second
 
 // executed compares the results of a batch with those of an earlier run, or records them if the batch has not been
 // executed before.
@@ -141,6 +146,14 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 	// The memory for effects is limited, and it takes a saved state to release them.
 	if past.app.Fresh() >= r.saveBytes() {
 		past.app.ResetFresh()
+		r.exec.Engine.SaveSoon()
+	}
+
+	// After a crash, everything since the last save is executed again. Tiny operations can be expensive enough for that
+	// to take hours.
+	d.unsavedWork += time.Since(r.exec.batchBegan)
+	if d.unsavedWork >= maxUnsavedWork {
+		d.unsavedWork = 0
 		r.exec.Engine.SaveSoon()
 	}
 
@@ -184,6 +197,7 @@ func (d *disk) save(s *execution.PendingSave) {
 
 	d.past.held = s
 	d.past.app.ResetFresh()
+	d.unsavedWork = 0
 	d.proceed()
 }
 

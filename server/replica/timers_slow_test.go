@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -95,6 +96,24 @@ func TestAnApplicationThatRationsItsTimersStaysResponsive(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		if answer, change := measureSlowTimers(t, 4); answer > 250*time.Millisecond || change > 2*time.Second {
 			t.Error("want a request to take at most 250ms, and a change 2s")
+		}
+	})
+}
+
+// A replica that crashes has to repeat all the work since its last save, and answers nobody in the meantime.
+func TestSlowBatchesAreSavedHoweverSmallTheyAre(t *testing.T) {
+	longtest.Slow(t)
+	simulate(t, func(t *testing.T) {
+		app := slowTimers{perBatch: 100, handled: new([slowTimerCount]atomic.Bool)}
+		c := replicatest.StartApp(t, func() statemachine.StateMachine { return app },
+			replicatest.Options{Replicas: 1, Settings: map[string]string{"ckpt_interval": "2"}})
+		if _, err := c.Client("alice").Submit(t.Context(), []byte("start")); err != nil {
+			t.Fatal(err)
+		}
+
+		time.Sleep(time.Minute)
+		if !within(5*time.Second, func() bool { return c.Status(0).GetSaved() > 0 }) {
+			t.Error("nothing was saved in a minute of slow batches")
 		}
 	})
 }
