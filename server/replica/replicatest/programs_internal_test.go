@@ -51,7 +51,8 @@ func nameOf(source string) string { return fmt.Sprintf("%x", sha256.Sum256([]byt
 func (l *programLab) propose(source string) error {
 	l.number++
 	op := (&request.Program{From: l.active, Source: source}).AppendOp(nil)
-	g := request.Group{Client: "admin/lab", Session: identity.Signed(l.Config.ClusterID, 0, op), Requests: []request.Request{
+	session := identity.Signed(l.Config.ClusterID, 0, op)
+	g := request.Group{Client: "admin/lab", Session: session, Requests: []request.Request{
 		{Number: l.number, Kind: request.KindConfig, Op: op, ClientTime: request.NoClientTime},
 	}}
 	signature := request.SignGroup(crypto.NewSigner(l.Admin), l.Config.ClusterID, g.AppendSigned(nil))
