@@ -28,7 +28,7 @@ import (
 // Language is the newest version of the language, the module and their prices. It is the application's app_version.
 const Language = 0
 
-// App is the application. The zero value is ready to use. It keeps no entries of its own, so all keys are the program's.
+// App is the application. The zero value is ready to use. It reserves no keys for itself.
 type App struct {
 	// Observe, if it is not nil, is told about each call once that has been kept or undone.
 	Observe func(Report)

@@ -75,6 +75,15 @@ func TestCheckRefusesWhatCouldNotRun(t *testing.T) {
 	}
 }
 
+// The engine takes an empty reason to mean success.
+func TestAMigrationThatFailsWithoutAReasonStillFails(t *testing.T) {
+	box := deploy(t, sandbox.New(), "def apply(op): return 'old'")
+	for _, body := range []string{`fail()`, `fail("")`, `fail("", "", sep = "")`, `return "ERROR "`} {
+		box.Deploy("def apply(op): return 'new'\ndef upgrade(): " + body)
+		expect(t, box, body, "old")
+	}
+}
+
 func TestTheCacheFollowsTheState(t *testing.T) {
 	runner := new(app.App)
 	for _, want := range []string{"1", "2", "1"} {

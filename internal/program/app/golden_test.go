@@ -17,6 +17,7 @@ import (
 //	deploy   deploy the input
 //	play     play the input as a transcript
 //	eval     for each line of the input, call a program that returns that expression
+//	full     leave no room in the state
 func TestResultsAndFuelAreFrozen(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, file string) {
 		box := sandbox.New()
@@ -38,6 +39,8 @@ func TestResultsAndFuelAreFrozen(t *testing.T) {
 					call := deploy(t, box, "def apply(op): return "+expression).Submit(op(""))[0]
 					fmt.Fprintf(&out, "%7d %4d %.200q\n", call.Fuel, len(call.Result), call.Result)
 				}
+			case "full":
+				box.Store.SetLimit(box.Store.Size())
 			default:
 				t.Fatalf("unknown command %s", d.Cmd)
 			}

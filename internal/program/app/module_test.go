@@ -148,6 +148,11 @@ def apply(op):
 	// With the neutral point as the key, this signature satisfies the equation for every message.
 	neutral := "01" + strings.Repeat("00", 31)
 	check(neutral, "deed", neutral+strings.Repeat("00", 32), "False None")
+
+	// No point has the coordinate 2. The one with 3 is valid, but not if the field's modulus is added to it.
+	check("02"+strings.Repeat("00", 31), "", "", "False None")
+	check("03"+strings.Repeat("00", 31), "", "", "False MCow")
+	check("f0"+strings.Repeat("ff", 30)+"7f", "", "", "False None")
 }
 
 func TestOneCallCanDoWhatTheManualSays(t *testing.T) {

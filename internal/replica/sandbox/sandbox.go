@@ -26,7 +26,7 @@ type Call struct {
 // An Event is what a follower would receive.
 type Event struct{ Topic, Data string }
 
-// A Sandbox is a state and the application that works on it. Each method returns the calls that it has caused, in order.
+// A Sandbox is a state and the application that works on it. Its methods return the calls that they cause.
 type Sandbox struct {
 	Store *merkle.Store
 
