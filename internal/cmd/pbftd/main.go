@@ -165,7 +165,7 @@ func (p *program) command() *cobra.Command {
 	}
 	cli.Group(cmd, "Creating a cluster", append(creating, p.extra...)...)
 	if p.runsPrograms(rules.ProgramApp) {
-		cli.Group(cmd, "Writing programs", p.reporting(p.programCommand())...)
+		cli.Group(cmd, "Writing programs", p.programCommand())
 	}
 	cli.Group(cmd, "Examining files and data",
 		append(p.reporting(p.configCommand(), p.checkCommand(), p.compareCommand()), p.dumpCommand())...)

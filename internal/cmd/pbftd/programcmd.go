@@ -50,7 +50,7 @@ func (p *program) programCommand() *cobra.Command {
 				p.names.Other))
 		},
 	}
-	cmd.AddCommand(p.programRunCommand())
+	cmd.AddCommand(p.reporting(p.programRunCommand())...)
 	return cmd
 }
 

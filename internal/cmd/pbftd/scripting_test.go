@@ -14,7 +14,7 @@ import (
 )
 
 func TestEveryCommandHasJSON(t *testing.T) {
-	clitest.RequireFlag(t, newTestbed(0, untilEnd).command(), "json")
+	clitest.RequireFlag(t, newTestbed(0, untilEnd).command(), "json", "program")
 }
 
 // runJSON runs a command with --json, checks its exit code and the form of its output, and returns the value.
