@@ -18,7 +18,7 @@ const MaxInline = 256
 // affect any digest.
 const chunkSize = 4 << 10
 
-// partSize is the maximum size, in bytes, of a part that a split produces, unless the part has a single entry.
+// partSize is the maximum size, in bytes, of a part that a write splits off, unless the part has a single entry.
 const partSize = chunkSize * 5 / 8
 
 // maxSlack is the number of unused bytes that a chunk may have beyond half of its capacity before it is shrunk. It
@@ -158,17 +158,28 @@ func (c *chunk) put(at place, entry []byte, large *ref) {
 	}
 }
 
-// split splits c, which is part i of bucket b, unless it has only one entry.
-func (b *chunk) split(c *chunk, i int) {
+// evenParts is the limit for splitting a chunk that a write has made too large.
+func evenParts([]byte) int { return partSize }
+
+// mixedParts is the limit for splitting a bucket that is loaded or fetched as a whole. It imitates the mix of sizes
+// that writes produce, in which small parts are more common than large ones. Parts of equal size would all outgrow the
+// same size class of the allocator, and leave gaps in the heap that nothing fills.
+func mixedParts(firstKey []byte) int {
+	return chunkSize - int(max(fingerprint(1, firstKey)%partSize, fingerprint(2, firstKey)%partSize))
+}
+
+// split splits c, which is part i of bucket b, unless it has only one entry. limit returns the maximum size of a part.
+func (b *chunk) split(c *chunk, i int, limit func(firstKey []byte) int) {
 	large := c.large()
 	var parts []chunk
 	for data := c.data; len(data) > 0; {
-		// A part always takes its first entry, even if that alone exceeds partSize.
+		// A part always takes its first entry, even if that alone exceeds the limit.
+		most := limit(entryKey(data))
 		end := 0
 		longs := 0
 		for end < len(data) {
 			size, isLarge := entrySize(data[end:])
-			if end > 0 && end+size > partSize {
+			if end > 0 && end+size > most {
 				break
 			}
 			end += size

@@ -25,7 +25,7 @@ func newBucket(data []byte, large []ref) chunk {
 	}
 
 	if len(data) > chunkSize {
-		b.split(&b, 0)
+		b.split(&b, 0, mixedParts)
 	}
 	b.setBytes(wholeSize(data, large))
 	return b

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+
+	"github.com/pbft-go/pbft/crypto"
 )
 
 func liveMiB() float64 {
@@ -83,5 +85,42 @@ func BenchmarkNewKeys(b *testing.B) {
 			b.ReportMetric((cpuNanoseconds(b)-began)/float64(b.N), "cpu-ns/op")
 			b.ReportMetric(liveMiB()*(1<<20)/float64(s.Keys()), "B/key")
 		})
+	}
+}
+
+func TestALoadedStateGrowsWithoutFragmentingTheHeap(t *testing.T) {
+	const buckets, keys = 1000, 130 // The buckets are as full as in a state of 1 GB.
+	inUse := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapInuse)
+	}
+
+	s := New(testCluster)
+	value := []byte(text(99))
+	before := inUse()
+	for i := range buckets {
+		var data []byte
+		for k := range keys {
+			data = crypto.AppendBytes(data, fmt.Appendf(nil, "%03d%06d", k, i))
+			data = crypto.AppendBytes(data, value)
+		}
+		s.setBucket(i, newBucket(data, nil))
+	}
+
+	// Add a tenth, and collect the garbage about as often as pbftd would.
+	rnd := rand.New(rand.NewPCG(1, 1))
+	for range keys / 10 {
+		for i := range buckets {
+			s.set(i, fmt.Appendf(nil, "%03d%06d", rnd.IntN(keys), rnd.IntN(1e6)), value)
+		}
+		runtime.GC()
+	}
+
+	ratio := float64(inUse()-before) / float64(s.Size())
+	t.Logf("the heap takes %.2f times the state", ratio)
+	if ratio > 1.35 {
+		t.Error("want at most 1.35")
 	}
 }

@@ -343,7 +343,7 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, wireSize int) {
 	if len(part.data) == 0 {
 		bucket.drop(partIndex)
 	} else if len(part.data) > chunkSize {
-		bucket.split(part, partIndex)
+		bucket.split(part, partIndex, evenParts)
 	}
 
 	// The size is recorded last, because splitting the bucket may reset it.
