@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -110,6 +111,8 @@ func (b *bank) measure(ctx context.Context, c *trial, r *report, inFlight int, l
 		return err
 	}
 
+	// The rate leaves out the time after the end, in which a few stragglers may keep an idle cluster waiting.
+	var inTime atomic.Int64
 	began := time.Now()
 	latencies := make([][]time.Duration, inFlight)
 	err = concurrently(inFlight, func(worker int) error {
@@ -119,13 +122,15 @@ func (b *bank) measure(ctx context.Context, c *trial, r *report, inFlight int, l
 				return err
 			}
 			latencies[worker] = append(latencies[worker], latency)
+			if time.Since(began) < length {
+				inTime.Add(1)
+			}
 		}
 		return ctx.Err()
 	})
 	if err != nil {
 		return err
 	}
-	elapsed := time.Since(began)
 
 	after, err := meanCPU(c)
 	if err != nil {
@@ -135,7 +140,7 @@ func (b *bank) measure(ctx context.Context, c *trial, r *report, inFlight int, l
 	all := slices.Concat(latencies...)
 	count := float64(len(all))
 	load := fmt.Sprintf("%d in flight: ", inFlight)
-	r.show(load+"transfers/s", count/elapsed.Seconds())
+	r.show(load+"transfers/s", float64(inTime.Load())/length.Seconds())
 	r.show(load+"median latency, ms", cluster.Median(all).Seconds()*1e3)
 	r.show(load+"a replica's CPU per transfer, µs", (after-before).Seconds()*1e6/count)
 	return nil
