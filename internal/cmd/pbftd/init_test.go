@@ -77,7 +77,7 @@ func TestInitChoosesTheApplication(t *testing.T) {
 	}
 	dir, b := filepath.Join(t.TempDir(), "c"), newTestbed(0, untilEnd)
 	code := b.main([]string{"init", dir, "--app", "redis"})
-	if code != cli.ExitInvalid || !strings.Contains(b.stderr.String(), `etcd, kv, log, got "redis"`) || exists(dir) {
+	if code != cli.ExitInvalid || !strings.Contains(b.stderr.String(), `log, program, got "redis"`) || exists(dir) {
 		t.Errorf("an unknown application gave exit code %d, want 2 and no files: %s", code, b.stderr.String())
 	}
 }

@@ -76,7 +76,7 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 		all += string(text)
 	}
 	for name := range foreign {
-		if !strings.Contains(all, "`"+name+"`") {
+		if !strings.Contains(all, "`"+name+"`") && !strings.Contains(all, "`"+name+"()`") {
 			t.Errorf("no document mentions %s: remove it from the list named foreign", name)
 		}
 	}
