@@ -79,7 +79,10 @@ func (x *executor) replay() {
 
 	for i := range batches {
 		x.batchBegan = time.Now()
-		x.Execute(&batches[i])
+		x.Execute(new(batches[i]))
+
+		// After a bulk load, the log may hold gigabytes, which must leave memory as the state grows.
+		batches[i] = consensus.Exec{}
 	}
 	x.FinishCheckpoint()
 
