@@ -53,6 +53,7 @@ const (
 
 	paceBytes = 64 << 10 // bytes written between two pauses
 	pace      = 100 * time.Microsecond
+	maxPaces  = 8 // the most pauses that a single long one counts for
 )
 
 func (t tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
@@ -91,16 +92,20 @@ func (f openTable) ReadAt(b []byte, offset int64) (int, error) {
 // tableFile is an sstable that is being written. It is not safe for concurrent use.
 type tableFile struct {
 	vfs.File
-	stream *file.Stream
-	since  int // bytes written since the last pause
+	stream  *file.Stream
+	unpaced int // bytes written that no pause has made up for; negative after a long pause
 }
 
 func (f *tableFile) Write(b []byte) (int, error) {
 	n, err := f.stream.Write(b)
-	f.since += n
-	if f.since >= paceBytes {
-		f.since = 0
+	f.unpaced += n
+	if f.unpaced >= paceBytes {
+		began := time.Now()
 		time.Sleep(pace)
+
+		// A pause often lasts a millisecond or more. Unless that is made up for, saves fall behind a bulk load.
+		paces := min(int(time.Since(began)/pace), maxPaces)
+		f.unpaced = paceBytes - paces*paceBytes
 	}
 	return n, err
 }
