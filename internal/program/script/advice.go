@@ -13,6 +13,7 @@ const (
 	adviceChain     = "comparisons cannot be chained; write a < b and b < c"
 	adviceDivision  = "there are no floats, so divide with //, which rounds down"
 	adviceFloat     = "there are no floats, so count in a smaller unit, such as cents"
+	adviceGlobal    = "global variables are constant; keep what changes in the state"
 	adviceImport    = "a program is one file, and imports nothing; modules such as json are always available"
 	adviceNesting   = "the code is nested more than 50 deep; move a part into a variable or a function"
 	adviceParameter = "parameters must be in the order: required, optional, *args, named only, **kwargs"
@@ -30,7 +31,7 @@ var keywordAdvice = map[string]string{
 	"del":      "there is no del; write x.pop(key)",
 	"except":   adviceCatch,
 	"finally":  adviceCatch,
-	"global":   "global variables are constant; keep what changes in the state",
+	"global":   adviceGlobal,
 	"import":   adviceImport,
 	"is":       `there is no operator "is"; write == or !=, as in x == None`,
 	"nonlocal": "an outer variable cannot be assigned; return the value, or keep it in a dict",
@@ -46,7 +47,7 @@ var nameAdvice = map[string]string{
 	"bin":        `write "{:b}".format(n)`,
 	"bytearray":  adviceBytes,
 	"bytes":      adviceBytes,
-	"datetime":   "use pbft.time_us and pbft.format_time",
+	"datetime":   "use pbft.time_us, pbft.parse_time and pbft.format_time",
 	"dir":        "use a dict, and write x.keys()",
 	"filter":     "write [x for x in items if condition]",
 	"float":      adviceFloat,
@@ -56,6 +57,7 @@ var nameAdvice = map[string]string{
 	"hasattr":    "use a dict, and write name in x",
 	"hash":       "use pbft.sha256",
 	"hashlib":    "use pbft.sha256",
+	"hex":        `write "%x" % n for a number, or hex.encode(data) and hex.decode(text) for a string`,
 	"isinstance": adviceType,
 	"iter":       "use a for loop",
 	"map":        "write [f(x) for x in items]",
@@ -80,11 +82,13 @@ var methodAdvice = map[string]string{
 	"casefold":  "use lower",
 	"center":    `write "{:^10}".format(x)`,
 	"decode":    "a string already holds bytes, so leave out the conversion",
+	"digest":    "write hex.decode(pbft.sha256(data))",
 	"discard":   adviceSet,
 	"encode":    "a string already holds bytes, so leave out the conversion",
 	"fromkeys":  "write {key: value for key in keys}",
 	"has_key":   "write key in x",
 	"hex":       "write hex.encode(x)",
+	"hexdigest": "pbft.sha256(data) already returns hex",
 	"isdecimal": "use isdigit",
 	"isnumeric": "use isdigit",
 }

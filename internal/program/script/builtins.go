@@ -123,7 +123,11 @@ func builtinList(t *Thread, args Args) Value {
 }
 
 func builtinOrd(_ *Thread, args Args) Value {
-	return codeOf(args.String(0))
+	text := args.String(0)
+	if len(text) == 1 && !utf8.ValidString(text) {
+		panic(args.failf("the byte %s is not a character; use codepoints(), or elem_ords() for bytes", Quote(text)))
+	}
+	return codeOf(text)
 }
 
 func codeOf(text string) int64 {

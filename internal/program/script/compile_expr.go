@@ -119,6 +119,10 @@ func (c *compiler) unary(node *syntax.UnaryExpr) expr {
 		return constant(int64(math.MinInt64))
 	}
 
+	if node.Op == syntax.NOT {
+		c.checkCalled(node.X)
+	}
+
 	apply, ok := unaryOperators[node.Op]
 	if !ok {
 		c.refuse(node, adviceUnknown)
@@ -133,6 +137,7 @@ func (c *compiler) binary(node *syntax.BinaryExpr) expr {
 
 	switch node.Op {
 	case syntax.AND, syntax.OR:
+		c.checkCalled(node.X)
 		decisive := node.Op == syntax.OR
 		return func(f *frame) Value {
 			if left := x(f); truth(left) == decisive {
@@ -145,6 +150,10 @@ func (c *compiler) binary(node *syntax.BinaryExpr) expr {
 	case syntax.EQL, syntax.NEQ, syntax.IN, syntax.NOT_IN:
 		c.checkTypeTest(node.X, node.Y)
 		c.checkTypeTest(node.Y, node.X)
+		fallthrough
+	case syntax.LT, syntax.LE, syntax.GT, syntax.GE:
+		c.checkCalled(node.X)
+		c.checkCalled(node.Y)
 	}
 
 	apply := c.operator(binaryOperators, node.Op, node.OpPos)
@@ -179,30 +188,14 @@ func (c *compiler) checkFormat(node syntax.Expr, n notation) {
 	})
 }
 
-// checkTypeTest refuses tests such as type(x) == int and type(x) == "str". They are valid Starlark, but never true.
-func (c *compiler) checkTypeTest(subject, expected syntax.Expr) {
-	call, ok := subject.(*syntax.CallExpr)
-	if !ok || predeclaredName(call.Fn) != "type" {
-		return
-	}
-
-	choices := []syntax.Expr{expected}
-	switch expected := unparenthesised(expected).(type) {
-	case *syntax.TupleExpr:
-		choices = expected.List
-	case *syntax.ListExpr:
-		choices = expected.List
-	}
-
-	for _, choice := range choices {
-		if text, _ := stringLiteral(choice); text == "str" || builtins[predeclaredName(choice)] != nil {
-			c.refuse(choice, adviceType)
-		}
-	}
+// condition compiles an expression whose truth is tested.
+func (c *compiler) condition(node syntax.Expr) expr {
+	c.checkCalled(node)
+	return c.expr(node)
 }
 
 func (c *compiler) conditional(node *syntax.CondExpr) expr {
-	condition := c.expr(node.Cond)
+	condition := c.condition(node.Cond)
 	ifTrue := c.expr(node.True)
 	ifFalse := c.expr(node.False)
 
@@ -277,7 +270,7 @@ func (c *compiler) clause(node syntax.Node, body stmt) stmt {
 		return c.forLoop(loop.Vars, loop.X, body)
 	}
 
-	condition := c.expr(node.(*syntax.IfClause).Cond)
+	condition := c.condition(node.(*syntax.IfClause).Cond)
 	return func(f *frame) flow {
 		if truth(condition(f)) {
 			return body(f)

@@ -12,6 +12,7 @@ import (
 type compiler struct {
 	modules  map[string]*Module
 	idents   []*syntax.Ident // idents lists the names in the source, for suggesting spellings.
+	globals  map[string]bool
 	problems Problems
 }
 
@@ -36,6 +37,11 @@ const (
 
 func (c *compiler) file(file *syntax.File) *Code {
 	module := file.Module.(*resolve.Module)
+	c.globals = map[string]bool{}
+	for _, binding := range module.Globals {
+		c.globals[binding.First.Name] = true
+	}
+
 	return &Code{
 		body:    c.block(file.Stmts),
 		locals:  len(module.Locals),
@@ -108,7 +114,8 @@ func (c *compiler) ifStmt(node *syntax.IfStmt) stmt {
 	var branches []branch
 	var last []syntax.Stmt
 	for ; node != nil; node = elifOf(node) {
-		branches = append(branches, branch{line: node.If.Line, condition: c.expr(node.Cond), body: c.block(node.True)})
+		condition := c.condition(node.Cond)
+		branches = append(branches, branch{line: node.If.Line, condition: condition, body: c.block(node.True)})
 		last = node.False
 	}
 	otherwise := c.block(last)
@@ -155,7 +162,7 @@ func (c *compiler) forLoop(variables, over syntax.Expr, body stmt) stmt {
 }
 
 func (c *compiler) whileLoop(node *syntax.WhileStmt) stmt {
-	condition := c.expr(node.Cond)
+	condition := c.condition(node.Cond)
 	body := c.block(node.Body)
 
 	return func(f *frame) flow {
@@ -187,6 +194,7 @@ func (c *compiler) augmentedAssignment(node *syntax.AssignStmt) stmt {
 
 	switch left := unparenthesised(node.LHS).(type) {
 	case *syntax.Ident:
+		c.checkAugmented(left)
 		old := c.expr(left)
 		return assign(c.target(left), func(f *frame) Value { return apply(f.Thread, old(f), right(f)) })
 	case *syntax.IndexExpr:

@@ -22,6 +22,7 @@
 //   - problems.go: how a source is refused
 //   - advice.go: what to write instead
 //   - habits.go: finding Python in a source that does not parse
+//   - mistakes.go: refusing valid Starlark that cannot be what its author means
 //   - compile_stmt.go, compile_expr.go, compile_name.go and compile_call.go: the compiler
 //
 // Values and operators:
@@ -29,6 +30,7 @@
 //   - value.go: types, truth and ownership
 //   - int.go, list.go, dict.go, range.go and function.go: one type each
 //   - string.go, string_split.go and string_case.go: the methods of strings
+//   - unicode.go and unicode_tables.go: letters, digits and cases
 //   - signature.go: matching arguments to parameters
 //   - operator.go, compare.go, index.go and iterate.go: operations on several types
 //

@@ -10,15 +10,15 @@ import (
 var builtinModules = []*Module{
 	newModule("json", Functions{
 		"encode(x, /)":              jsonEncode,
-		"decode(text, /, default?)": jsonDecode,
+		"decode(text, /, default?)": decodeFunction(jsonDecode),
 	}),
 	newModule("hex", Functions{
 		"encode(data, /)":           encodeFunction(hex.EncodeToString),
-		"decode(text, /, default?)": hexDecode,
+		"decode(text, /, default?)": decodeFunction(hexDecode),
 	}),
 	newModule("base64", Functions{
 		"encode(data, /)":           encodeFunction(base64.StdEncoding.EncodeToString),
-		"decode(text, /, default?)": base64Decode,
+		"decode(text, /, default?)": decodeFunction(base64Decode),
 	}),
 }
 
@@ -27,6 +27,16 @@ func encodeFunction(encode func([]byte) string) Body {
 		data := args.String(0)
 		t.Pay(len(data), 2*scanPrice)
 		return encode([]byte(data))
+	}
+}
+
+// decodeFunction extends a decoder's default to input that is not a string, such as the None of a missing field.
+func decodeFunction(decode Body) Body {
+	return func(t *Thread, args Args) Value {
+		if _, isString := args.Value(0).(string); !isString && args.present(1) {
+			return args.Value(1)
+		}
+		return decode(t, args)
 	}
 }
 

@@ -110,7 +110,7 @@ func formatInt(n int64, f field) string {
 
 // cutNumber parses any digits at the start of a text.
 func cutNumber(text string) (number int, rest string) {
-	for text != "" && isDigit(rune(text[0])) {
+	for text != "" && isASCIIDigit(rune(text[0])) {
 		number = boundedCount(int64(number)*10 + int64(text[0]-'0'))
 		text = text[1:]
 	}
@@ -145,6 +145,8 @@ func interpolate(t *Thread, x, y Value) Value {
 			return t.index(y, f.name)
 		case f.hasName:
 			panic(failf("a format with names needs a dict, not %s", aType(y)))
+		case used > len(values) && TypeOf(y) == "list":
+			panic(failf("the format %s needs several values, but a list counts as one; pass a tuple", Quote(format)))
 		case used > len(values):
 			panic(tooFewValues(format, len(values)))
 		}

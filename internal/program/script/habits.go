@@ -117,10 +117,12 @@ func (h *habitFinder) wordAdvice(token string) string {
 		return "adjacent strings are not joined; put + or a comma between them"
 	case !isASCII(rune(token[0])):
 		return adviceASCII
-	case isDigit(rune(token[0])) && strings.Contains(token, "_"):
+	case isASCIIDigit(rune(token[0])) && strings.Contains(token, "_"):
 		return "a number cannot contain underscores; remove them"
 	case token == "assert" && startsStatement:
 		return "there is no assert; " + adviceAssert
+	case token == "if" && previous == "else":
+		return `write elif instead of "else if"`
 	case token == "for" && h.group().bracket == "(":
 		return "there are no generator expressions; use square brackets, as in sum([x for x in items])"
 	case token == "load", token == "from" && !startsStatement, token == "as":
@@ -164,6 +166,9 @@ func (h *habitFinder) symbolAdvice(token string) string {
 		afterVariable := len(h.statement) == 1 && !h.beginsWith("else", "try", "except", "finally", "lambda")
 		if afterParameter || afterVariable {
 			return adviceAnnotation
+		}
+		if h.beginsWith("match") && len(h.groups) == 1 && !h.group().hasLambda {
+			return "there is no match statement; use if and elif, or a dict of functions"
 		}
 	}
 	return ""

@@ -20,6 +20,8 @@ func (t *Thread) index(x, key Value) Value {
 		return x[i : i+1]
 	case *intRange:
 		return x.at(position(x, key))
+	case *stringView:
+		panic(x.needsList("cannot be indexed"))
 	}
 	panic(failf("%s cannot be indexed", aType(x)))
 }
@@ -69,6 +71,10 @@ func (t *Thread) slice(x, from, to, step Value) Value {
 			picked[i] = items[start+int64(i)*stride]
 		}
 		return t.sequenceLike(x, picked)
+	}
+
+	if view, ok := x.(*stringView); ok {
+		panic(view.needsList("cannot be sliced"))
 	}
 
 	text, ok := x.(string)

@@ -148,9 +148,11 @@ func builtinPow(t *Thread, args Args) Value {
 }
 
 func builtinInt(t *Thread, args Args) Value {
-	base := args.intOr(1, 10)
-	if base < 0 || base == 1 || base > 36 {
-		panic(args.failf("the base must be 0 or from 2 to 36, not %d", base))
+	// The decoders take their default as the second argument, so authors expect that here too.
+	base, isInt := args.valueOr(1, int64(10)).(int64)
+	if !isInt || base < 0 || base == 1 || base > 36 {
+		given := t.describe(args.Value(1))
+		panic(args.failf("the base must be 0 or from 2 to 36, not %s; for a default, write default=%s", given, given))
 	}
 
 	switch x := args.Value(0).(type) {
@@ -158,6 +160,11 @@ func builtinInt(t *Thread, args Args) Value {
 		t.Pay(len(x), scanPrice)
 		if n, ok := parseInt(x, int(base)); ok {
 			return n
+		}
+
+		if base == 0 {
+			return args.defaultOrFail(2, x, "is not an integer literal of at most 64 bits; "+
+				"0 is the base here, so for a default, write default=0")
 		}
 		return args.defaultOrFail(2, x, "is not an integer of at most 64 bits")
 	case int64:

@@ -38,7 +38,7 @@ func (t *Thread) openCursor(iterable Value) cursor {
 		c.guard = &v.guard
 		c.position = v.first
 	case string:
-		panic(failf("a string is not iterable; use its method elems(), codepoints() or split()"))
+		panic(failf("a string is not iterable; use its method codepoints() or split(), or elems() for bytes"))
 	default:
 		panic(failf("%s is not iterable", aType(v)))
 	}
@@ -123,6 +123,11 @@ func viewMethod(kind stringView) Body {
 		view.method = args.signature.name
 		return &view
 	}
+}
+
+// needsList returns the failure for treating the view as a sequence.
+func (v *stringView) needsList(complaint string) *failure {
+	return failf("%s %s; write list(text.%s())", aType(v), complaint, v.method)
 }
 
 // at returns the element at an offset and its width in bytes, or nil at the end.

@@ -140,7 +140,7 @@ func (d *jsonDecoder) object(depth int) Value {
 
 func (d *jsonDecoder) number() Value {
 	unsigned := strings.TrimPrefix(d.rest, "-")
-	rest := trimLeft(unsigned, isDigit)
+	rest := trimLeft(unsigned, isASCIIDigit)
 	digits := unsigned[:len(unsigned)-len(rest)]
 	if digits == "" || (len(digits) > 1 && digits[0] == '0') {
 		return d.refuse("expected a value")

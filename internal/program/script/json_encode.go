@@ -88,7 +88,8 @@ func (p *printer) jsonObject(d *dict) {
 func (p *printer) jsonString(s string) {
 	p.Pay(len(s), copyPrice)
 	if !utf8.ValidString(s) {
-		panic(failf("%s is not UTF-8, which JSON requires; encode it with hex or base64 first", Quote(s)))
+		panic(failf("%s is not UTF-8, which JSON requires; if a slice has cut a character, "+
+			"slice list(text.codepoints()) instead, and encode binary data with hex or base64", Quote(s)))
 	}
 
 	p.write(`"`)

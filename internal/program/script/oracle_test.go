@@ -61,7 +61,8 @@ var additions = regexp.MustCompile(
 // "STATEMENT with OPERANDS; ours: OUTCOME; theirs: OUTCOME".
 var differences = map[string]string{
 	"integers have 64 bits":                   `ours: error: the result does not fit`,
-	"letters are known only within ASCII":     `ours: error: .* is not ASCII`,
+	"ord refuses a part of a character":       `ours: error: ord: the byte`,
+	"a default covers input of any type":      `^r = json.decode\(a, b, \).*theirs: error: .*want string`,
 	"JSON must be UTF-8":                      `ours: error: .* is not UTF-8`,
 	"functions and views are not keys":        `ours: error: a (function|string.elems) cannot be the key`,
 	"the specification slices no ranges":      `ours: error: .* sliced, not a range`,
@@ -137,7 +138,7 @@ func TestEveryFormAgreesWithStarlarkGo(t *testing.T) {
 	}
 
 	t.Logf("%d results agreed", agreed)
-	checkDigest(t, digest.Sum(nil), longtest.Pick("ff67e5a008c68943", "4f72bfd325743509"))
+	checkDigest(t, digest.Sum(nil), longtest.Pick("d33800024d973f7d", "a9caa5f3cdfe0093"))
 }
 
 // grammar expands the capitals into integers, lists, strings, booleans and statements. The first three choices of each

@@ -77,7 +77,8 @@ func (c *compiler) refuseName(node *syntax.Ident) {
 		return
 	}
 	if module, ok := c.modules[node.Name]; ok {
-		c.refuse(node, fmt.Sprintf("%s is a module; add a dot and one of its functions: %s", node.Name, module.contents()))
+		advice := cmp.Or(nameAdvice[node.Name], "add a dot and one of its functions: "+module.contents())
+		c.refuse(node, fmt.Sprintf("%s is a module; %s", node.Name, advice))
 		return
 	}
 

@@ -1,38 +1,25 @@
 package script
 
-import (
-	"strings"
-	"unicode/utf8"
-)
-
-func isDigit(r rune) bool        { return '0' <= r && r <= '9' }
-func isLower(r rune) bool        { return 'a' <= r && r <= 'z' }
-func isUpper(r rune) bool        { return 'A' <= r && r <= 'Z' }
-func isLetter(r rune) bool       { return isLower(r) || isUpper(r) }
-func isAlphanumeric(r rune) bool { return isLetter(r) || isDigit(r) }
-func isASCII(r rune) bool        { return r < utf8.RuneSelf }
+import "strings"
 
 // consistsOf reports whether every character of text belongs to a class.
 func consistsOf(text string, class func(rune) bool) bool {
 	return trimLeft(text, class) == ""
 }
 
-// asciiReceiver returns the receiver of a method that needs to know letters or digits, and pays for examining it.
-//
-// Beyond ASCII, the right answer depends on the version of Unicode, and so would differ between replicas that were
-// built with different versions of Go. Failing is better than giving an answer that the specification does not.
-func asciiReceiver(t *Thread, args Args) string {
+// classifiedReceiver returns the receiver of a method that needs Unicode's tables, and pays for searching them.
+func classifiedReceiver(t *Thread, args Args) string {
 	text := args.text()
 	t.Pay(len(text), 3*scanPrice)
 	if !consistsOf(text, isASCII) {
-		panic(args.failf("%s is not ASCII; check it with isascii() first", Quote(text)))
+		t.Pay(len(text), stepPrice)
 	}
 	return text
 }
 
 func classMethod(class func(rune) bool) Body {
 	return func(t *Thread, args Args) Value {
-		text := asciiReceiver(t, args)
+		text := classifiedReceiver(t, args)
 		return text != "" && consistsOf(text, class)
 	}
 }
@@ -47,35 +34,64 @@ func stringIsASCII(t *Thread, args Args) Value {
 	return consistsOf(args.text(), isASCII)
 }
 
-// A casing reports whether a letter that follows the given text should be a capital.
-type casing func(before string) bool
+// A casing returns the mapping for the character that follows previous, which is startOfText for the first.
+type casing func(previous rune) runeTable
 
-func lowerCase(string) bool           { return false }
-func upperCase(string) bool           { return true }
-func sentenceCase(before string) bool { return before == "" }
-func titleCase(before string) bool    { return before == "" || !isLetter(rune(before[len(before)-1])) }
+const startOfText = -1
 
-func changeCase(text string, wantsCapital casing) string {
-	const caseBit = 'a' - 'A'
+func lowerCase(rune) runeTable { return lowerMapping }
+func upperCase(rune) runeTable { return upperMapping }
 
-	changed := []byte(text)
-	for i, r := range text {
-		if isLetter(r) && isUpper(r) != wantsCapital(text[:i]) {
-			changed[i] ^= caseBit
-		}
+func sentenceCase(previous rune) runeTable {
+	if previous == startOfText {
+		return titleMapping
 	}
-	return string(changed)
+	return lowerMapping
+}
+
+func titleCase(previous rune) runeTable {
+	if isCased(previous) {
+		return lowerMapping
+	}
+	return titleMapping
+}
+
+// changeCase maps each character to one other. As in starlark-go, a byte that is not UTF-8 becomes U+FFFD.
+func changeCase(text string, mappingAfter casing) string {
+	var changed strings.Builder
+	changed.Grow(len(text))
+
+	previous := rune(startOfText)
+	for _, r := range text {
+		changed.WriteRune(mappingAfter(previous).convert(r))
+		previous = r
+	}
+	return changed.String()
 }
 
 func caseMethod(style casing) Body {
 	return func(t *Thread, args Args) Value {
-		return changeCase(asciiReceiver(t, args), style)
+		return changeCase(classifiedReceiver(t, args), style)
 	}
 }
 
-func hasCaseMethod(style casing) Body {
+// hasCaseMethod returns a method that requires at least one cased letter. Those that begin a word must belong to the
+// class initial, and the others to the class inner.
+func hasCaseMethod(initial, inner func(rune) bool) Body {
 	return func(t *Thread, args Args) Value {
-		text := asciiReceiver(t, args)
-		return strings.ContainsFunc(text, isLetter) && text == changeCase(text, style)
+		found := false
+		expected := initial
+		for _, r := range classifiedReceiver(t, args) {
+			switch {
+			case !isCased(r):
+				expected = initial
+			case expected(r):
+				found = true
+				expected = inner
+			default:
+				return false
+			}
+		}
+		return found
 	}
 }

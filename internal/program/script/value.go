@@ -83,6 +83,8 @@ func length(v Value) int64 {
 		return int64(v.size)
 	case *intRange:
 		return v.count
+	case *stringView:
+		panic(v.needsList("has no length"))
 	}
 	panic(failf("%s has no length", aType(v)))
 }
