@@ -39,7 +39,8 @@ func activationOutcome(act *Act) (text string, ok bool) {
 
 	// The program chooses its error, so the quotes must keep that apart from the verdict.
 	failure := act.valueAfter(request.ChangeError)
-	return fmt.Sprintf("the activation failed in batch %d, so %s: %q", act.Batch, consequence, failure), false
+	text = fmt.Sprintf("the activation failed in batch %d, so %s: %q", act.Batch, consequence, failure)
+	return text + `; to see the line, use "pbftd program run FILE --state BACKUP"`, false
 }
 
 // lastActivated returns the name of the last program that became active in batch n or earlier, or "".

@@ -242,7 +242,7 @@ func (p *program) showWaiting(c *cluster, x *change, w *pbftclient.Waiting) erro
 		fmt.Fprintf(p.stderr, "Once the proposal has taken effect:\n%s\n\n", x.then)
 	}
 	err := fmt.Errorf("nothing has changed yet: this is proposal %s, "+
-		"which has %d of %d approvals\nthe other administrators can read it with \"%s proposals\", "+
+		"which has %d of %d approvals\nthe other administrators can read it with \"%s proposals %[1]s\", "+
 		"and approve it with \"%[4]s approve %[1]s\"", w.ID, w.Approvals, w.Needed, p.names.Self)
 	return coded{error: err, code: exitProposed}
 }

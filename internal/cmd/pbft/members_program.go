@@ -85,6 +85,7 @@ func (p *program) proposeProgram(ctx context.Context, c *cluster, file string, o
 	if deployment.program, err = compareProgram(planning, client, plan.Program); err != nil {
 		return err
 	}
+	plan.Changes = append(plan.Changes, deployment.program.warnings...)
 	return p.carryOut(ctx, c, deployment)
 }
 
@@ -116,7 +117,7 @@ func (p *program) readProgram(ctx context.Context, file string) (string, error) 
 			"application in Go (see docs/application.md)", file, request.MaxProgram)
 	}
 
-	if err := app.Check(string(source)); err != nil {
+	if err := app.CheckFile(file, string(source)); err != nil {
 		return "", fmt.Errorf("%s is not a valid program:\n%w", file, err)
 	}
 	return string(source), nil

@@ -127,12 +127,29 @@ func TestEverybodyWhoAsksLearnsOfAFailedMigration(t *testing.T) {
 		all := listed(t, approver)
 		id := all[len(all)-1].ID
 		approver.wants(t, exitApplication, outcome, "approve", id)
+		approver.wants(t, exitApplication, "--state BACKUP", "approve", id)
 		author.wants(t, exitApplication, outcome, "approve", id)
 		author.wants(t, exitOK, outcome, "proposals", id)
 
 		if got := <-code; got != exitApplication || !strings.Contains(waiting.stderr.String(), outcome) {
 			t.Errorf("propose --wait exited with %d, want %d and the outcome:\n%s", got, exitApplication, &waiting.stderr)
 		}
+	})
+}
+
+func TestAuthorAndApproverAreWarnedIfTheFunctionTimerGoes(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r, author, approver := startWithTwoAdmins(t)
+		timed := sourceFile(t, secondProgram+"def timer(key): pass\n")
+		approver.wants(t, exitOK, "became active", "approve", author.propose(t, "program", "propose", timed))
+
+		const warning = "drops the function timer"
+		proposed := r.want(t, exitProposed, "program", "propose", sourceFile(t, secondProgram))
+		all := listed(t, approver)
+		id := all[len(all)-1].ID
+		wantAll(t, proposed, warning, "proposals "+id)
+		approver.wants(t, exitOK, warning, "approve", id)
 	})
 }
 
@@ -244,7 +261,7 @@ func TestProposeExplainsWhatItRefuses(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "state_machine: kv\nrules_version: 4")
 		for _, test := range []struct{ source, want string }{
-			{misspeltSource, "line 2"},
+			{misspeltSource, "program.star:2: opp"},
 			{"", "not a valid program"},
 			{"\xff\xfed\x00", "UTF-16"},
 			{"\x00d\x00e", "UTF-16"},

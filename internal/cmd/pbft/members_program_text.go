@@ -14,6 +14,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/program/app"
 )
 
 // This file shows programs to those who must approve them. The author may be hostile, so a source must be able neither
@@ -36,6 +37,8 @@ type shownProgram struct {
 	Source     []byte  `json:"source_base64"`
 	Replaces   string  `json:"replaces,omitempty"`
 	Difference string  `json:"difference,omitempty"` // Difference is escaped, and is only meant for people.
+
+	warnings []string // These join the description of the change.
 }
 
 func showSource(name, source string) *shownProgram {
@@ -57,6 +60,11 @@ func compareProgram(ctx context.Context, client *pbftclient.Client, d *pbftclien
 
 	shown.Replaces = d.Replaces
 	shown.Difference = sourceDifference(active, d.Source)
+
+	// This is no reason to refuse, because a program's timers must never prevent its replacement.
+	if app.HandlesTimers(active) && !app.HandlesTimers(d.Source) && app.Check(d.Source) == nil {
+		shown.warnings = []string{"warning: the new program drops the function timer, so any pending timers will fail"}
+	}
 	return shown, nil
 }
 

@@ -132,7 +132,12 @@ func (s *shownProposal) reviewProgram(ctx context.Context, client *pbftclient.Cl
 
 	var err error
 	s.Program, err = compareProgram(ctx, client, x.Program)
-	return err
+	if err != nil {
+		return err
+	}
+
+	s.Changes = slices.Concat(s.Changes, s.Program.warnings)
+	return nil
 }
 
 // programText returns the lines that follow a proposal of a program. Unless full is set, they are short enough for a

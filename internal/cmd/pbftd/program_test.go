@@ -64,6 +64,7 @@ func TestATranscriptDecidesTheExitCode(t *testing.T) {
 			utf16:                       "passed",
 			"a: hello\n= he...":         "passed",
 			"a:\n=":                     "passed",
+			"a:\n= ...":                 "passed",
 			"a: fail":                   "# at echo.star:4, in apply",
 			"a: \"x\\n y\"\n= x\n=  y":  "passed",
 			"a: \x1b[2J":                "a: \\x1b[2J\n  # print: \\x1b[2J\n  = \\x1b[2J\n",
@@ -85,6 +86,8 @@ func TestATranscriptDecidesTheExitCode(t *testing.T) {
 			"upgrade bad.star":              "# at bad.star:4, in upgrade",
 		},
 		exitUsage: {
+			"# a test\ra: x\r= y\r":     "end lines with LF or CRLF",
+			"a: M\xfcller":              "not text in UTF-8",
 			"= OK":                      "must follow a step",
 			"\nhello":                   `steps: line 2: "hello" is not a step`,
 			"wait -1s":                  "wait needs a duration",
@@ -100,6 +103,25 @@ func TestATranscriptDecidesTheExitCode(t *testing.T) {
 			runs(t, code, want, "program", "run", "echo.star", "steps")
 		}
 	}
+}
+
+func TestDueTimersFireInTheStepThatSetThem(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeText(t, "count.star", `
+def apply(op): pbft.set_timer(op, 0)
+def timer(key):
+    pbft.emit("left", key)
+    if key != "0": apply(str(int(key) - 1))`)
+
+	writeText(t, "steps", "a: 1\n= OK\n! left 1\n! left 0\nstate\n=\na: -1")
+	runs(t, exitOK, "still due after 100 calls", "program", "run", "count.star", "steps")
+}
+
+func TestARunWarnsOfTimersThatNothingHandles(t *testing.T) {
+	writePrograms(t)
+	writeText(t, "plain.star", "def apply(op): pass")
+	writeText(t, "steps", "a: remind x\nupgrade plain.star")
+	runs(t, exitOK, "plain.star has no function timer", "program", "run", "echo.star", "steps")
 }
 
 func TestTheOutputOfARunIsATestThatPasses(t *testing.T) {

@@ -19,8 +19,8 @@ func ReadProgram(file string) (string, error) {
 		return "", fmt.Errorf("%s has more than %d bytes, which is the limit for a program", file, request.MaxProgram)
 	}
 
-	if err := app.Check(string(source)); err != nil {
-		return "", fmt.Errorf("%s: %w", file, err)
+	if err := app.CheckFile(file, string(source)); err != nil {
+		return "", err
 	}
 	return string(source), nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -25,6 +26,7 @@ func (p *Player) perform(line string) error {
 		} else {
 			p.read(op)
 		}
+		p.settle()
 		return nil
 	}
 
@@ -70,8 +72,19 @@ func (p *Player) wait(text string) error {
 	p.showCalls(calls)
 	if late {
 		p.remark("timers were still due after %d calls, so the rest of the time was skipped", len(calls))
+	} else {
+		p.settle()
 	}
 	return nil
+}
+
+// settle fires the timers that a step has left due, so that their events belong to that step.
+func (p *Player) settle() {
+	calls, late := p.Sandbox.Settle()
+	p.showCalls(calls)
+	if late {
+		p.remark("timers are still due after %d calls; a wait fires more of them", len(calls))
+	}
 }
 
 // parseDuration is like time.ParseDuration, but accepts a number of days at the beginning.
@@ -155,7 +168,16 @@ func (p *Player) upgrade(file string) error {
 		p.remark("%s stays active", p.program)
 	} else {
 		p.program = file
+		p.checkTimers(source)
 	}
 	p.showCalls(calls[1:])
+	p.settle()
 	return nil
+}
+
+// checkTimers warns if the program that has just been deployed cannot handle the timers that it has inherited.
+func (p *Player) checkTimers(source string) {
+	if _, pending := p.Sandbox.Store.NextTimer(); pending && !app.HandlesTimers(source) {
+		p.remark("warning: timers are pending, but %s has no function timer, so they will fail", p.program)
+	}
 }

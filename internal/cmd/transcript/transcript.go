@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -69,7 +70,9 @@ func (p *Player) Start(file, source string) error {
 	}
 
 	p.remark("%s is active", file)
+	p.checkTimers(source)
 	p.showCalls(calls)
+	p.settle()
 	return nil
 }
 
@@ -109,8 +112,13 @@ func (p *Player) next(lines *bufio.Scanner) bool {
 }
 
 func (p *Player) playLine(number int, line string) error {
-	if line == "" {
+	switch {
+	case line == "":
 		return nil
+	case !utf8.ValidString(line):
+		return errors.New("this is not text in UTF-8; save the file in that encoding")
+	case strings.Contains(line, "\r"):
+		return errors.New("there is a carriage return within this line; end lines with LF or CRLF")
 	}
 
 	switch mark := line[:1]; mark {

@@ -86,7 +86,8 @@ func (v *Verdict) finish() {
 // matches compares two lines. Three dots at the end of the expected one stand for any text.
 func matches(want, got string) bool {
 	if beginning, open := strings.CutSuffix(want, "..."); open {
-		return strings.HasPrefix(got, beginning)
+		// The line may have lost a final space, as an empty result does.
+		return strings.HasPrefix(got+" ", beginning)
 	}
 	return want == got
 }

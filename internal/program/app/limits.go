@@ -41,6 +41,8 @@ const (
 const (
 	// retryUS is the time after which a timer that has failed is tried again.
 	retryUS = 60_000_000
+	// minTimeUS is the beginning of the year 1.
+	minTimeUS = -62_135_596_800_000_000
 	// maxTimeUS is the end of the year 9999, after which RFC 3339 has no dates.
 	maxTimeUS = 253_402_300_799_999_999
 )

@@ -89,6 +89,31 @@ func Check(source string) error {
 	return err
 }
 
+// CheckFile is like Check, but begins each reason with the file's name and any line, as editors expect.
+func CheckFile(file, source string) error {
+	err := Check(source)
+	if err == nil {
+		return nil
+	}
+
+	problems, ok := errors.AsType[script.Problems](err)
+	if !ok {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+
+	reasons := make([]error, len(problems))
+	for i, problem := range problems {
+		reasons[i] = fmt.Errorf("%s:%d: %s", file, problem.Line, problem.Message)
+	}
+	return errors.Join(reasons...)
+}
+
+// HandlesTimers reports whether a source is a valid program with a function timer.
+func HandlesTimers(source string) bool {
+	p, err := load(source, nil)
+	return err == nil && p.Function(string(Timer)) != nil
+}
+
 // active returns the active program, or nil if there is none.
 //
 // The cache cannot make replicas differ. It is checked against the state on every use, and filling it neither costs a

@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"strings"
-	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/script"
@@ -13,10 +12,11 @@ import (
 
 // members holds the functions of the module pbft, by signature. Like the evaluator, each pays before it works.
 var members = map[string]func(c *call, args script.Args) script.Value{
-	"caller()":        (*call).callerName,
-	"time_us()":       (*call).timeUS,
-	"format_time(us)": (*call).formatTime,
-	"seed()":          (*call).seed,
+	"caller()":                   (*call).callerName,
+	"time_us()":                  (*call).timeUS,
+	"format_time(us)":            (*call).formatTime,
+	"parse_time(text, default?)": (*call).parseTime,
+	"seed()":                     (*call).seed,
 
 	"get(key, default?)":            (*call).get,
 	"put(key, value)":               (*call).put,
@@ -26,6 +26,7 @@ var members = map[string]func(c *call, args script.Args) script.Value{
 
 	"emit(topic, data)":     (*call).emit,
 	"set_timer(key, at_us)": (*call).setTimer,
+	"get_timer(key)":        (*call).getTimer,
 	"cancel_timer(key)":     (*call).cancelTimer,
 
 	"sha256(data)":                    (*call).sha256,
@@ -43,18 +44,6 @@ func (c *call) who() string {
 		return statemachine.CallerOf(view)
 	}
 	return c.caller
-}
-
-func (c *call) timeUS(script.Args) script.Value { return c.ordered().TimeUS }
-
-func (c *call) formatTime(args script.Args) script.Value {
-	us := args.Int(0)
-	if us < 0 || us > maxTimeUS {
-		c.fail("the time must be between 0 and %d microseconds, got %d", int64(maxTimeUS), us)
-	}
-
-	c.thread.Pay(2, basePrice)
-	return time.UnixMicro(us).UTC().Format(time.RFC3339)
 }
 
 // seed returns another value each time, so that neither two draws nor two operations of a batch share one.
@@ -78,7 +67,7 @@ func (c *call) emit(args script.Args) script.Value {
 	if strings.HasPrefix(topic, reservedTopics) {
 		c.fail("the topics that begin with %s are reserved for the cluster", reservedTopics)
 	}
-	data := c.bytes("the data", args.String(1), maxValue, keptPrice)
+	data := c.bytes("the data", c.content("data", args.Value(1)), maxValue, keptPrice)
 
 	statemachine.Emit(c.writing(), topic, data)
 	return script.None
@@ -98,6 +87,16 @@ func (c *call) setTimer(args script.Args) script.Value {
 
 	// Timers fire in the order of their times, so one that is always set to the past would keep the others waiting.
 	c.check(statemachine.SetTimer(st, key, max(atUS, c.batch.TimeUS)))
+	return script.None
+}
+
+func (c *call) getTimer(args script.Args) script.Value {
+	key := c.bytes("the key", args.String(0), statemachine.MaxTimerKey, hashPrice)
+	c.thread.Pay(1, readPrice)
+
+	if atUS, exists := statemachine.TimerAt(c.reading(), key); exists {
+		return atUS
+	}
 	return script.None
 }
 

@@ -50,6 +50,22 @@ func (c *call) bytes(what, text string, limit, price int) []byte {
 	return []byte(text)
 }
 
+// content returns an argument that is to be stored or published, and so must be a string.
+func (c *call) content(name string, v script.Value) string {
+	text, ok := v.(string)
+	if !ok {
+		c.fail("%s must be a string, but has the type %s; use str or json.encode", name, script.TypeOf(v))
+	}
+	return text
+}
+
+// untrusted returns an argument that may come straight from a client's JSON. Any other type than a string gives "",
+// which is malformed as a key, a signature or a time.
+func untrusted(v script.Value) string {
+	text, _ := v.(string)
+	return text
+}
+
 // reading returns the state. The top level has none, because each replica runs it at different times.
 func (c *call) reading() statemachine.View {
 	if c.view == nil {

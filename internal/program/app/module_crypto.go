@@ -23,7 +23,7 @@ func (c *call) sha256(args script.Args) script.Value {
 // publicKey returns the one spelling of a key that "pbft key" prints, or None. A program that counts signers needs it,
 // because the same key in two spellings would otherwise count twice.
 func (c *call) publicKey(args script.Args) script.Value {
-	key := c.parseKey(args.String(0))
+	key := c.parseKey(untrusted(args.Value(0)))
 	if key == nil {
 		return script.None
 	}
@@ -33,14 +33,16 @@ func (c *call) publicKey(args script.Args) script.Value {
 // verify checks an Ed25519 signature by the rules of ZIP 215, which leave no case to the implementation. Keys and
 // signatures come from clients, so one that is malformed is simply not valid.
 func (c *call) verify(args script.Args) script.Value {
-	key := c.parseKey(args.String(0))
-	message := c.bytes("the message", args.String(1), math.MaxInt, copyPrice+hashPrice)
+	key := c.parseKey(untrusted(args.Value(0)))
+	text, isString := args.Value(1).(string)
+	message := c.bytes("the message", text, math.MaxInt, copyPrice+hashPrice)
 
-	c.thread.Pay(len(args.String(2)), parsePrice)
-	signature := decodeSized(args.String(2), ed25519.SignatureSize)
+	encoded := untrusted(args.Value(2))
+	c.thread.Pay(len(encoded), parsePrice)
+	signature := decodeSized(encoded, ed25519.SignatureSize)
 
 	c.thread.Pay(1, verifyPrice)
-	return key != nil && signature != nil && ed25519consensus.Verify(key, message, signature)
+	return isString && key != nil && signature != nil && ed25519consensus.Verify(key, message, signature)
 }
 
 // derPrefix precedes an Ed25519 key in a PEM file.

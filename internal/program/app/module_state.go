@@ -30,7 +30,7 @@ func (c *call) lookUp(key []byte) (value string, exists bool) {
 
 func (c *call) put(args script.Args) script.Value {
 	key := c.bytes("the key", args.String(0), maxKey, keptPrice)
-	value := c.bytes("the value", args.String(1), maxValue, keptPrice)
+	value := c.bytes("the value", c.content("value", args.Value(1)), maxValue, keptPrice)
 
 	if !c.overwriting(key).Put(key, value) {
 		c.check(statemachine.ErrFull)
@@ -97,7 +97,7 @@ func (c *call) checkSpace(args script.Args) script.Value {
 	spaces, _ := statemachine.SpacesOf(c.reading())
 
 	if args.Given(1) {
-		value := c.bytes("the value", args.String(1), maxValue, copyPrice)
+		value := c.bytes("the value", c.content("value", args.Value(1)), maxValue, copyPrice)
 		c.check(spaces.CheckPut(c.view, c.who(), key, value))
 	} else if !spaces.Allows(c.who(), key) {
 		c.check(statemachine.ErrNotWriter)

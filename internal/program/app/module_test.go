@@ -78,7 +78,7 @@ func TestAwkwardOperandsGiveFrozenResultsWhetherReadOrOrdered(t *testing.T) {
 		}
 	})
 
-	const want = "a0c52a144b135493e8249c1473592d88823bff5d8375d5c064c75b39b7f394f7"
+	const want = "bbad6398795c4f297b4e12ba5a3f8d3a1d755f597a0e789bcd3a61784ce536d0"
 	if got := hex.EncodeToString(digest.Sum(nil)); got != want {
 		t.Errorf("the digest is %s, want %s", got, want)
 	}
@@ -145,6 +145,11 @@ def apply(op):
 		}
 	}
 
+	// A missing message must not pass for an empty one.
+	signed := ed25519.Sign(private, nil)
+	source := fmt.Sprintf(`def apply(op): return [pbft.verify("%x", m, "%x") for m in ["", None]]`, public, signed)
+	expect(t, deploy(t, sandbox.New(), source), "", "[true,false]")
+
 	// With the neutral point as the key, this signature satisfies the equation for every message.
 	neutral := "01" + strings.Repeat("00", 31)
 	check(neutral, "deed", neutral+strings.Repeat("00", 32), "False None")
@@ -162,7 +167,7 @@ func TestOneCallCanDoWhatTheManualSays(t *testing.T) {
 	}
 
 	for _, work := range []string{
-		`len([pbft.put("key/%d" % i, "a small value") for i in range(500)])`,
+		`len([pbft.put("key/%d" % i, json.encode({"owner": "anna", "amount": i})) for i in range(400)])`,
 		`len(pbft.scan("bid/"))`,
 		`[pbft.verify("58" + "66" * 31, "message", "00" * 64) for i in range(20)]`,
 		`pbft.put("large", "x" * 102400)`,
@@ -180,7 +185,7 @@ func TestTheManualListsEveryFunctionWithItsParameters(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	listed := strings.NewReplacer("=None", "?", `=""`, "?").Replace(string(page))
+	listed := strings.NewReplacer("=None", "?", `=""`, "?", "default)", "default?)").Replace(string(page))
 	for _, signature := range app.Signatures() {
 		if !strings.Contains(listed, "| `pbft."+signature+"` |") {
 			t.Errorf("the table lacks pbft.%s", signature)

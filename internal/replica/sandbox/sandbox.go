@@ -122,3 +122,18 @@ func (s *Sandbox) Wait(d time.Duration) (calls []Call, late bool) {
 	}
 	return calls, true
 }
+
+// maxSettleBatches ends a chain of timers that keep setting each other to the present.
+const maxSettleBatches = 100
+
+// Settle fires the timers that are already due, as a cluster would at once. It reports whether some are still due.
+func (s *Sandbox) Settle() (calls []Call, late bool) {
+	for batches := 0; ; batches++ {
+		atUS, exists := s.Store.NextTimer()
+		due := exists && atUS <= s.timeUS
+		if !due || batches == maxSettleBatches {
+			return calls, due
+		}
+		calls = append(calls, s.Submit()...)
+	}
+}
