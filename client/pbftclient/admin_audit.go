@@ -172,8 +172,8 @@ func (t *trailReader) add(voters quorum.Voters, page *actPage, replica int, answ
 	}
 	page.lengths.Add(replica, len(acts))
 
-	// The end of the trail takes a quorum, because f+1 voters could be f liars and one that lags. The end of a page
-	// takes only f+1, since the next page continues from there.
+	// A quorum must confirm the end of the trail, because f+1 voters could be f liars and one that lags. For the end of
+	// a page, f+1 are enough, since the next page continues from there.
 	t.done = voters.Decide(voters.Where(func(i int) bool {
 		total, ok := t.totals[i]
 		return ok && total <= t.after

@@ -102,7 +102,7 @@ func (m *members) lacksSupport(i int, next *config.Config) string {
 // checkRemaining refuses a change that takes a replica out of service, unless the remaining replicas form a quorum.
 // That must also hold in each later epoch in which a replica leaves.
 func (m *members) checkRemaining(next *config.Config) error {
-	// The departures are played through on a copy, so that each check allows for the replicas that went before.
+	// The departures are simulated on a copy, so that each check allows for the replicas that have already left.
 	later := members{Latest: new(*m.Latest), status: slices.Clone(m.status)}
 	takeOut := func(i int, removed bool) error {
 		err := later.checkWithout(i, removed)

@@ -169,7 +169,8 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 		now, witnesses := lookUpGrant(ctx, view, wanted)
 		wanted.Organisation = cmp.Or(organisation, now.Organisation)
 
-		// Skipping the request takes a quorum's word, because f+1 voters may include one that has missed a revocation.
+		// The request is skipped only if a quorum reports the grant, because f+1 voters could be f liars and one that
+		// has missed a revocation.
 		alreadyGranted := g.Rights != 0 && now == wanted && view.Voters().Decide(witnesses)
 		if several && alreadyGranted && isAdmin(view) {
 			plan.Unneeded = true

@@ -52,7 +52,7 @@ func (adm *admin) handOver(ctx context.Context) (Lead, error) {
 			return awaitViewAfter(ctx, v, old) // The old primary may have lied.
 		}
 
-		// The other replicas do not accept this key, so the primary's word is all that there is.
+		// The other replicas do not accept this key, so the primary's answer cannot be confirmed.
 		return Lead{View: r.GetView(), Primary: int(r.GetPrimary())}, nil
 	})
 }

@@ -46,6 +46,7 @@ func grantPremise(now, wanted GrantInfo) *premise {
 	}
 }
 
+// spacePremise returns the premise of an update that changes a space from now to wanted.
 func spacePremise(now, wanted Space) *premise {
 	const quoted rules.Text = "%q"
 	values := func(s Space) auditedValues {

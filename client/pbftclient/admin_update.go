@@ -72,7 +72,8 @@ func (adm *admin) planGrantUpdate(ctx context.Context, u GrantUpdate) (*Plan, er
 		return nil, err
 	}
 
-	// The comparison warns of values that are replaced unawares, but an update changes only what its caller names.
+	// The comparison warns of values that may be replaced unintentionally, but an update changes only what its caller
+	// names.
 	p.Changes = slices.DeleteFunc(p.Changes, isComparison)
 	p.premise = grantPremise(now, wanted)
 	return p, nil

@@ -124,7 +124,7 @@ func (c *Client) replace(endpoint membership.Endpoint) {
 	old := c.conns[endpoint.Index]
 	k, err := newConn(c, endpoint)
 
-	// The old key must no longer be trusted even so, and a placeholder takes its place.
+	// Even after an error, the old key must no longer be trusted, so a placeholder replaces its conn.
 	if err != nil {
 		c.log.Warn("no stream to replica", "replica", index, "err", err)
 		k = &conn{c: c, index: index, end: func() {}, err: err}

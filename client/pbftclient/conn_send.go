@@ -90,8 +90,8 @@ func (k *conn) sendMessage() (more bool, err error) {
 func (c *Client) sendAndUnlock() {
 	c.retryLoop.wake()
 
-	// Nothing earlier is unread if the replica has acted on the tickets, no caller has given up, and there is no other
-	// call. Even then, an external signer could block the caller beyond the end of its context.
+	// The replica has read all earlier messages if it has acted on the tickets, no caller has given up, and there is no
+	// other call. Even then, an external signer could block the caller beyond the end of its context.
 	s := &c.streams
 	through := c.streams.through
 	alone := s.phase == vouched && s.served && s.lost == 0 && c.outstanding+len(c.reads) == 1

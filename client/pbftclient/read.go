@@ -304,7 +304,7 @@ func (c *Client) onRead(k *conn, reply *wire.ReadAnswer, ended []*Call) []*Call 
 	case read == nil, reply.Pinned && read.pinning == nil:
 		return ended
 	case !reply.Pinned && (read.asked&(1<<k.index) == 0 || read.answered(k.index)):
-		// A replica gets one answer, or a faulty one could form a quorum by repeating itself.
+		// Each replica may answer only once, or a faulty one could form a quorum by repeating itself.
 		return ended
 	case read.epoch != c.epoch:
 		// The answers so far are from the voters of an earlier epoch, whose quorums the client no longer knows.
@@ -443,8 +443,8 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 		}
 		c.oldest = min(c.oldest, read.begun)
 
-		// No replica is late with a long read until a correct one has answered, which takes f+1 answers. Any that are
-		// asked after that need as long again.
+		// No replica is late with a long read until a correct one has answered, which takes f+1 answers. The slack
+		// grows, because replicas that are asked later will need just as much time.
 		stillWorking := read.isLong() && len(read.answers) < c.voters.Witnesses() &&
 			len(read.answers)+c.unanswered(read) >= c.quorum()
 		if stillWorking {

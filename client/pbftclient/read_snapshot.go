@@ -48,8 +48,8 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 		}
 	}
 
-	// Ordering yields a batch that is recent enough. Its result cannot be used, however, because it reflects the state
-	// in the middle of that batch, and a snapshot is as of the end.
+	// Ordering yields a batch that is recent enough. Its result cannot be used, however, because it may reflect the
+	// state in the middle of that batch, whereas a snapshot reflects the state at its end.
 	w := s.c.newWaiter()
 	w.Op = op
 	w.Read = true

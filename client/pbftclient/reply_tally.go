@@ -114,7 +114,7 @@ func (s *Session) record(k *conn, block *wire.Block, d blockDigest) (equal quoru
 		}
 		switch other := t.at(replica, block.N); {
 		case other.n != block.N:
-			// There is no vote of this replica for the batch.
+			// No vote from this replica is stored for the batch.
 		case other.done:
 			// The batch was accepted without this vote, which can now only show whether its sender has lied.
 			s.c.release(k, vote)

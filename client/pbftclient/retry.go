@@ -171,8 +171,8 @@ func (s *Session) checkDeadlines(timing *timeouts, ended []*Call) []*Call {
 		}
 		req.overdue = req.overdue || lost
 
-		// Age alone is a reason too, because a faulty primary can avoid every sign of loss. A request for which the
-		// budget has no room can at least follow the primary to another replica.
+		// Age alone is a reason too, because a faulty primary can avoid every sign of loss. If the budget has no room
+		// for a request, it can still be redirected to a new primary.
 		old := !req.sentToAll() && timing.now-req.begun >= maxAge*timing.patience
 		if (lost || old) && c.pace.budget.allows(lost) {
 			c.pace.lost = append(c.pace.lost, outstanding{s: s, number: req.number})

@@ -143,7 +143,7 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 		return err
 	}
 
-	// These checks follow the wait, because neither the cluster's limits nor the number are certain before it.
+	// These checks follow the wait, because neither the cluster's limits nor the number is certain before it.
 	if len(call.Op) > c.limits.operation {
 		return invalid("the operation of %d bytes exceeds the limit of %d", len(call.Op), c.limits.operation)
 	}
@@ -179,8 +179,8 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 			s.chosen = true
 		}
 
-		// Another call with this number may have sent the very same request. Having met one, this call reports an
-		// unknown outcome if it is cut short, since ErrNotSent would promise that the operation is never executed.
+		// Another call with this number may have sent the very same request. If this call has found one and is then cut
+		// short, it reports an unknown outcome, since ErrNotSent would promise that the operation is never executed.
 		busy := number != nil && s.out.at(candidate) != nil
 
 		switch {

@@ -83,7 +83,7 @@ type Config struct {
 // batches, whatever their own ClassicCommit says.
 func (c *Config) allowsEarlyCommit() bool { return c.RulesVersion >= rules.EarlyCommitSince }
 
-// Validate returns an error for the first invalid value in c.
+// Validate checks the number of replicas, Self, the windows, the pipeline and the main intervals.
 func (c *Config) Validate() error {
 	switch n := len(c.Members(c.Current)); {
 	case n != 1 && n < 4:

@@ -67,7 +67,7 @@ var recordNames = map[RecordKind]string{
 	RecBody: "body", RecJoined: "joined", RecLost: "lost", RecEpoch: "epoch", RecRejoin: "rejoin",
 }
 
-// Describe describes the effects, one line each, in the order in which the host performs them.
+// Describe returns one line for each effect, grouped by kind.
 func (e *Effects) Describe() []string {
 	var out []string
 	line := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }

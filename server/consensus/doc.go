@@ -48,8 +48,8 @@
 //
 // Each replica measures round trips and throughput, and uses them to keep overload from being mistaken for a fault
 // (sections 4.1, 4.2 and 8.1). It refuses requests that would wait for about as long as the view-change timeout.
-// The primary limits its bytes in flight and shares each batch fairly among the clients. Bulk data is resent only
-// on evidence of loss, and within a budget. The measurements affect when messages are sent, but never safety.
+// The primary limits its bytes in flight and shares each batch fairly among the clients. Bulk data is normally resent
+// only if it seems to be lost, and within a budget. The measurements affect when messages are sent, but never safety.
 //
 // # Judging the primary
 //

@@ -42,7 +42,7 @@ type Effects struct {
 
 // Reset empties e and keeps its memory.
 func (e *Effects) Reset() {
-	// The memory that is kept must not keep old messages and batches from being collected.
+	// Clearing the slices lets the garbage collector free the old messages and batches.
 	clear(e.Records)
 	clear(e.Sends)
 	clear(e.Execs)
@@ -71,7 +71,8 @@ const (
 	RecAccept RecordKind = 1
 	// RecPrepared (R2) records that Digest was prepared at N in View.
 	RecPrepared RecordKind = 2
-	// RecCommitted (R3) records that Digest is committed at N. View is the view of its Commits, if it is known.
+	// RecCommitted (R3) records that Digest is committed at N. View is the view of the votes that committed it or, if
+	// that is unknown, this replica's view at the time.
 	RecCommitted RecordKind = 3
 	// RecViewChange (R4) records Msg, this replica's view change for View.
 	RecViewChange RecordKind = 4
@@ -102,8 +103,8 @@ const (
 // Record is one fact that must survive a crash. The meaning of its fields depends on Kind.
 type Record struct {
 	Kind RecordKind
-	// Selected is set in a RecAccept if a new view selected the digest or f+1 others prepared it, as opposed to only
-	// the primary having proposed it. For its other meaning, see RecEpoch.
+	// Selected is set in a RecAccept if a new view selected the digest or f+1 others sent Prepares for it, as opposed
+	// to only the primary having proposed it. For its other meaning, see RecEpoch.
 	Selected    bool
 	N, View     uint64
 	Digest      crypto.Digest
@@ -139,7 +140,7 @@ type Send struct {
 // Exec asks the host to execute the batch at N.
 type Exec struct {
 	Epoch, N, View uint64
-	TimeUS         int64 // TimeUS is the agreed time, in microseconds. An empty batch does not advance it.
+	TimeUS         int64 // TimeUS is the agreed time in microseconds, before execution adjusts it.
 	Digest         crypto.Digest
 	Batch          *message.Batch // Batch is nil for the null batch.
 	Checkpoint     bool           // Checkpoint asks for the resulting state to be reported with InCheckpointReady.
@@ -192,12 +193,12 @@ const (
 	BelowTop              // The proposal is for a number that the new view decided.
 	NotBoundary           // The vote or certificate is for a number that is not a checkpoint.
 	Unsolicited           // The message answers no outstanding query.
-	BadSignature          // The signature or its signer is not valid.
+	BadSignature          // The checkpoint vote has the wrong epoch or signer.
 	StaleVote             // The same or a newer vote from this sender is already held.
 	TooLarge              // The message has too many entries.
 	FromSelf              // The message claims to be from this replica or an unknown one.
 	NotSupported          // The core does not handle this message.
-	BadNewViewSet         // The new view does not follow from its view changes.
+	BadNewViewSet         // The new view's set of view changes or its decision is invalid.
 	NotMember             // The sender has no vote in this epoch.
 	numReasons
 )
@@ -232,7 +233,7 @@ const (
 	EvSplit                             // Correct replicas may disagree at checkpoint N.
 	EvStalled                           // Nothing has been executed after batch N for half the timeout.
 	EvComplaint                         // A client asked for a view change.
-	EvClockSkew                         // The primary's clock differs too much from this replica's.
+	EvClockSkew                         // The time that Replica gave batch N is implausible.
 	EvViewChange                        // This replica asked for view N because of Cause.
 	EvNewView                           // View N was installed.
 	EvBehind                            // The state at N is being fetched from other replicas.
@@ -253,5 +254,5 @@ type Event struct {
 	Text    string
 }
 
-// Halt says why the replica must stop: it found a contradiction that cannot happen with at most f faulty replicas.
+// Halt says why the replica must stop.
 type Halt struct{ Reason string }

@@ -23,10 +23,10 @@ const (
 	leniencyFor = 300
 )
 
-// An accusation is the last one that a replica has made.
+// An accusation records a replica's latest demand that a primary be replaced.
 type accusation struct {
 	gen    uint64 // gen is the view whose primary was accused, plus one.
-	at     uint64 // The accusation was last made at this tick.
+	at     uint64 // at is the tick at which it was last made or, if it is this replica's own, withdrawn.
 	stands bool   // stands reports whether it has not been withdrawn since.
 }
 
@@ -73,8 +73,8 @@ func (r *Replica) countAccusers(ok func(accusation) bool) (count int) {
 
 // weighAccusations makes, repeats or withdraws this replica's accusation, and leaves the view once a quorum accuses.
 //
-// An accusation counts for longer towards joining than towards leaving, and even if it has been withdrawn. So the f+1
-// correct accusers that let one replica leave are sure to make all the others join.
+// An accusation counts for longer towards joining than towards leaving, and even if it has been withdrawn. On a timely
+// network, the f+1 correct accusers that let one replica leave therefore make all other correct replicas join.
 func (r *Replica) weighAccusations() {
 	if !r.takesPart() {
 		return
@@ -97,8 +97,8 @@ func (r *Replica) weighAccusations() {
 		r.broadcastPace(message.Pace{})
 	}
 
-	// Leaving the view cannot be undone, so it takes a quorum. Peers that run the first releases know no accusations,
-	// but follow f+1 view changes, so they count towards that quorum once f+1 replicas accuse.
+	// Leaving the view cannot be undone, so it takes a quorum. Peers that run the earliest releases do not understand
+	// accusations, but follow f+1 view changes, so they count towards that quorum once f+1 replicas accuse.
 	standing := r.countAccusers(func(a accusation) bool { return a.stands && r.tick <= a.at+r.timeout()/2 })
 	deaf := r.countPeers(func(p *peer) bool {
 		return r.c.RulesVersion == 0 && p.takesPart() && !p.trip.Stamps() && p.accusation.gen == 0

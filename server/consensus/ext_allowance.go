@@ -145,7 +145,7 @@ func (r *Replica) startTrial() {
 	}
 }
 
-// askForPadding starts a timed transfer of so many bytes from a peer.
+// askForPadding starts a timed transfer of the given number of bytes from a peer.
 func (r *Replica) askForPadding(from int, bytes uint64) {
 	trial := &r.peers[from].pace.trial
 	trial.Lap = flow.NewLap(r.c.Nonce, r.tick, from, bytes)

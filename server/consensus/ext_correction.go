@@ -15,8 +15,8 @@ type Clock struct {
 	LeadUS int64 // LeadUS is how far the agreed time is known to be ahead of the clocks.
 }
 
-// correctionMarginUS keeps small adjustments of the clocks from justifying a correction. It is also the time that a
-// correction has to reach the backups, whose clocks are catching up meanwhile.
+// correctionMarginUS keeps small adjustments of the clocks from justifying a correction. It also gives a correction
+// time to reach the backups, whose clocks are catching up meanwhile.
 const correctionMarginUS = 5_000_000
 
 // A correction is what the primary remembers while its clock calls for one.

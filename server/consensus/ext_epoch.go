@@ -12,10 +12,10 @@ import (
 // This file ends one epoch and begins the next while the cluster is running (epochs.md section 12).
 //
 // Executing certain requests schedules the next epoch and fixes the last sequence number of the current one, its
-// boundary. Nothing above the boundary is ordered in this epoch, and the primary fills the numbers up to it with
-// empty batches. The certificate of the state at the boundary begins the next epoch, with an empty log. Votes of
-// the old epoch are void from then on, so a replica that forgot its own votes can vote again, and the next epoch
-// may have different members, keys and limits.
+// boundary. Nothing above the boundary is ordered in this epoch, and the primary fills the numbers up to it, with empty
+// batches if there are no requests. The certificate of the state at the boundary begins the next epoch, with an empty
+// log. Votes of the old epoch are void from then on, so a replica that forgot its own votes can vote again, and the
+// next epoch may have different members, keys and limits.
 
 // epoch tracks the transition from the current epoch to the next.
 type epoch struct {
@@ -257,7 +257,7 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	r.rejoin = old.rejoin
 	r.restart.restored = old.restart.restored
 
-	// Neither the clocks nor the network have changed, so the timeout keeps its length too.
+	// The clocks and the network are unchanged, so the timeout keeps its backoff too.
 	r.tick = old.tick
 	r.wallUS = old.wallUS
 	r.outage = old.outage

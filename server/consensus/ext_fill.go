@@ -27,7 +27,8 @@ func (r *Replica) CoveringCheckpoint() uint64 {
 }
 
 // onWantCheckpoint makes the primary fill the log up to the checkpoint at n, or up to its CoveringCheckpoint if
-// that is higher. It does so at most once a second, so that nobody can keep an idle cluster busy.
+// that is higher. It stays within the window, and acts at most once a second, which limits the work that callers can
+// cause.
 func (r *Replica) onWantCheckpoint(n uint64) {
 	if r.normal() && r.isPrimary() && r.fill.requests.Allow(r.tick, r.timers.second) {
 		r.fill.to = min(max(n, r.CoveringCheckpoint()), r.h+r.c.Window)

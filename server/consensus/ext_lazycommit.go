@@ -8,7 +8,7 @@ import (
 // This file keeps the commit phase off the path of a write (protocol.md section 15.4).
 //
 // While batches commit early, nobody waits for the Commits, but their sync would still hold up the next batch. A
-// replica therefore postpones the commit phase until it has to sync anyway, or a tick has passed. To the protocol,
+// replica therefore postpones the commit phase until it has to sync anyway, or for at most holdTicks. To the protocol,
 // this looks as if the Prepares had arrived later, so nothing here affects safety.
 //
 // The price is paid by a replica that misses a Prepare, and a faulty voter can choose who that is. So each replica
@@ -86,8 +86,8 @@ func (r *Replica) releaseCommits() {
 	lazy.held = lazy.held[:0]
 }
 
-// timeBatches notes the progress of the open batches. It is called at the end of an event-loop iteration, which is the
-// only time at which the core has a clock that is finer than a tick.
+// timeBatches notes the progress of the open batches. It is called at the end of an event-loop iteration, when InFlush
+// has just updated the wall clock. Ticks are too coarse for these waits.
 func (r *Replica) timeBatches() {
 	open := r.lazy.open[:0]
 	for _, batch := range r.lazy.open {
@@ -112,8 +112,8 @@ func (r *Replica) timeBatches() {
 }
 
 // weighPatience accounts for a batch that has just been committed. The wait since the quorum of Prepares is a loss. An
-// early commit has saved a sync and a delay, which take at least half as long as the way to that quorum did. That
-// estimate would be too generous for a large batch, which spends most of the time in transit.
+// early commit has saved a sync and a delay, which are estimated at half the time that it took to reach that quorum.
+// That estimate would be too generous for a large batch, which spends most of the time in transit.
 func (r *Replica) weighPatience(s *slot, t timing) {
 	lazy := &r.lazy
 	unanimous := r.isUnanimous(s, vote{gen: r.gen(), digest: s.digest})
@@ -125,7 +125,7 @@ func (r *Replica) weighPatience(s *slot, t timing) {
 		return
 	}
 	if !r.areAllPatient() {
-		return // No Commit was postponed for this batch.
+		return // Commits are not being postponed.
 	}
 
 	loss := r.wallUS - t.quorumUS

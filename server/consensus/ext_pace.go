@@ -32,11 +32,11 @@ type pace struct {
 	awaits    uint64 // awaits is the last number that the primary had proposed when it answered.
 
 	debt       uint64        // debt is the primary's debt, in ticks.
-	doubt      uint64        // doubt is the length of the laps, in ticks, that only bytes have excused lately.
+	doubt      uint64        // doubt adds up the ticks of the laps that only a slow link could excuse.
 	turnaround flow.Estimate // turnaround estimates how long the primary takes to answer a probe.
 
 	// These fields are kept across views.
-	trials   flow.Throttle // trials limits how often the links are tried.
+	trials   flow.Throttle // trials limits how often a trial of the links starts.
 	deposed  flow.Failures // deposed counts the primaries that were replaced for being too slow.
 	sawStart bool          // sawStart reports whether the current epoch began while this replica was running.
 }
@@ -53,7 +53,7 @@ type peerPace struct {
 	shunnedAt uint64      // shunnedAt is roughly the tick at which the peer last rejoined or was deposed, or 0.
 }
 
-// work measures a set of batches by their size, and by the time, in fine steps, that they may take apart from that.
+// work holds the size of a set of batches, and the time, in fine steps, that they may take on top of their transfer.
 type work struct{ bytes, time uint64 }
 
 // PaceInfo is a backup's assessment of the primary's pace. Durations are in ticks, and are zero until they have
@@ -121,7 +121,7 @@ func (r *Replica) startPace() {
 	}
 }
 
-// dropProbes abandons all open measurements.
+// dropProbes abandons all outstanding probes. A trial that is under way continues.
 func (r *Replica) dropProbes() {
 	for i := range r.peers {
 		r.peers[i].pace.probe = flow.Lap{}
@@ -310,7 +310,7 @@ func (r *Replica) timePrimary() {
 	excuse.time = allowed/2 + min(excuse.time, r.c.Timeout*fine/4)
 	allowed += allowed/8 + fine // Probes are timed in whole ticks.
 
-	// Leniency is withdrawn once the primary shows that it can do without, so this verdict leaves it out.
+	// Leniency is withdrawn once the primary no longer needs it, so this verdict ignores it.
 	punctual := took*fine <= max(allowed, excuse.time+r.deliveryTime(excuse.bytes))
 	p.deposed.Answer(r.tick, leniencyFor*r.timers.second, punctual)
 
@@ -340,7 +340,8 @@ func (r *Replica) isLate(took uint64, w work, length uint64) bool {
 	return steps > w.time+r.deliveryTime(w.bytes)
 }
 
-// charge adds a lap of the given length to the debt. A single lap is never enough for an accusation.
+// charge raises the debt for a late lap of the given length, and lowers it for any other. A single lap is never enough
+// for an accusation.
 func (r *Replica) charge(ticks uint64, late bool) {
 	p := &r.pace
 	limit := r.debtLimit()

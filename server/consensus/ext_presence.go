@@ -64,13 +64,14 @@ func (r *Replica) checkPresence() {
 	}
 }
 
-// isPresent reports whether a peer has its link, and has not missed a periodic Status.
+// isPresent reports whether a peer has neither lost its link nor missed a periodic Status.
 func (r *Replica) isPresent(p *peer) bool {
 	return p.unlinkedAt == 0 && r.tick <= p.heardAt+r.c.SyncInterval+r.timeout()/4
 }
 
-// allowedAbsence returns for how many ticks a primary may give no sign of life. A broken link is much better evidence
-// than silence, so the primary then gets only the time that it takes to dial again.
+// allowedAbsence returns the number of ticks for which a primary may give no sign of life. A broken link is much better
+// evidence than silence, so the primary then gets only a tenth of the timeout plus the time that it takes to dial
+// again.
 func (r *Replica) allowedAbsence(primary int) uint64 {
 	silence := max(r.timeout(), r.idleSilence())
 	if r.peers[primary].unlinkedAt == 0 {
@@ -79,19 +80,21 @@ func (r *Replica) allowedAbsence(primary int) uint64 {
 	return min(silence, r.timeout()/10+redialTrips*r.ticksTo(primary))
 }
 
-// idleSilence returns for how many ticks a reachable peer can be silent in an idle cluster. A replica asks silent peers
-// for their Status within two of its own sync intervals, so the result does not depend on their settings.
+// idleSilence returns the number of ticks for which a reachable peer can be silent in an idle cluster. A replica asks
+// silent peers for their Status within two of its own sync intervals, so the result does not depend on their settings.
 func (r *Replica) idleSilence() uint64 { return 2*r.c.SyncInterval + r.timeout()/2 }
 
 // hearsQuorum reports whether a quorum is reachable, even if the cluster is idle.
 func (r *Replica) hearsQuorum() bool { return r.heardQuorumWithin(r.idleSilence()) }
 
-// heardQuorumWithin reports whether a quorum, including this replica, has been heard from in the last so many ticks.
+// heardQuorumWithin reports whether a quorum, including this replica, has been heard from within the given number of
+// ticks.
 func (r *Replica) heardQuorumWithin(ticks uint64) bool {
 	return 1+r.countPeers(func(p *peer) bool { return r.tick-p.heardAt <= ticks }) >= r.q
 }
 
-// heardPrimaryWithin reports whether this replica is the primary, or has heard from it in the last so many ticks.
+// heardPrimaryWithin reports whether this replica is the primary, or has heard from it within the given number of
+// ticks.
 func (r *Replica) heardPrimaryWithin(ticks uint64) bool {
 	return r.isPrimary() || r.tick <= r.peers[r.primary()].heardAt+ticks
 }

@@ -17,7 +17,7 @@ type rejoin struct {
 	nonce    uint64    // nonce identifies the incarnation that this disk has asked for, or is 0 if there is none.
 	recorded PersistID // recorded is the batch of records with the nonce, or 0 if the nonce was restored from disk.
 	askAt    uint64    // askAt is the tick at which to consider asking again.
-	lost     bool      // lost reports whether this replica has found that it lost votes, in any epoch.
+	lost     bool      // lost reports whether this replica has lost votes and has yet to rejoin.
 	emptied  bool      // emptied is set by LostData.
 }
 

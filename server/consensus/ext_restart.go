@@ -9,7 +9,7 @@ import (
 // This file decides when a replica that has just started may vote, whether it has its disk (storage.md
 // section 5.5) or is empty (section 5.6).
 
-// restart is the state of a replica between its start and its first vote.
+// restart holds what a replica needs to replay its log after a start, and to decide whether it may vote.
 type restart struct {
 	restored        bool     // restored reports whether the replica resumes from its records rather than as a new one.
 	startedAt       uint64   // startedAt is the tick of InStart, or the tick at which the epoch was entered.
@@ -28,8 +28,8 @@ type logged struct {
 	epoch uint64
 }
 
-// onStart executes the committed batches in the log. The peers' next Status messages determine whether this replica
-// may vote.
+// onStart hands the committed batches in the log to execution. The peers' next Status messages determine whether this
+// replica may vote.
 func (r *Replica) onStart() {
 	r.restart.startedAt = r.tick
 
@@ -73,7 +73,7 @@ func (r *Replica) onStart() {
 	}
 }
 
-// resumeVoting resumes voting after a restart.
+// resumeVoting continues where the records end, and then acts on the view changes that have arrived since the restart.
 func (r *Replica) resumeVoting() {
 	r.resumeFromRecords()
 	r.processHeldViewChanges()
@@ -129,9 +129,9 @@ func (r *Replica) resumeFromRecords() {
 //
 // If a quorum, including the replica itself, has seen no vote from it in any epoch, it is new and may vote. If f+1
 // peers have seen one, or a certificate carries its signature (see checkOwnSignature), it has forgotten votes and
-// must stay silent. If a quorum has answered and neither condition holds, it becomes a learner, but only until the
-// missing replicas answer, because one faulty replica must not keep a new replica out for good. Every Status counts
-// as an answer, so the replica need not ask again.
+// must stay silent. If a quorum has answered and neither condition holds after a timeout, it becomes a learner, but
+// only until the missing replicas answer, because one faulty replica must not keep a new replica out for good. Every
+// Status counts as an answer, so the replica need not ask again.
 func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 	// A peer cannot take back having seen a vote, since it may have lost its own data in between.
 	p.answered = true

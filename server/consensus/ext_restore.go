@@ -7,8 +7,8 @@ import (
 )
 
 // This file restores a replica from an intact disk (storage.md section 5). Applying the records in the order
-// in which they were written restores all its votes, so that it never contradicts them. Nothing is inferred. The
-// view, for example, comes from the newest record of a view change or new view.
+// in which they were written restores all its votes, so that it never contradicts them. The view comes from the newest
+// record of a new view or an epoch, and is never inferred from votes.
 
 // Recovery restores a replica from the records of its log.
 type Recovery struct {
@@ -383,7 +383,7 @@ func (y *Recovery) takeCheckpoint(rec *Record) error {
 	return nil
 }
 
-// Replica returns the restored replica. InStart must be its first input.
+// Replica returns the restored replica. Only InTick may precede InStart.
 func (y *Recovery) Replica() *Replica {
 	r := y.r
 

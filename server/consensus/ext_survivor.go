@@ -37,9 +37,9 @@ type peerPast struct {
 	unanswered int    // unanswered counts the queries since the peer claimed to have passed the batch.
 }
 
-// GuardPast makes the replica halt rather than follow peers that have committed other batches than it has executed.
-// A host whose data outlasts a halt calls it before InStart. saved holds the last batch of the state on disk, unless
-// the history lacks it.
+// GuardPast makes the replica halt rather than follow peers whose committed batches differ from those that it has
+// executed. A host whose data outlasts a halt calls it before InStart. saved holds the last batch of the state on disk,
+// unless the history lacks it.
 func (r *Replica) GuardPast(saved []message.NDigest) {
 	r.ckpt.past.guarded = true
 	for _, batch := range saved {
@@ -183,8 +183,8 @@ func (r *Replica) isHarmless(c *message.Certificate) bool {
 	return c.N() <= r.ckpt.stable.N() || r.sharesCheckpoint(&c.Votes[0])
 }
 
-// comparePast compares the batches that a peer in doubt has committed with this replica's own. It takes f+1
-// contradictions to halt the replica, so faulty peers alone cannot.
+// comparePast compares the batches that a peer in doubt has committed with this replica's own. The replica halts only
+// if f+1 voters contradict it, so faulty peers alone cannot stop it.
 func (r *Replica) comparePast(from message.ReplicaID, committed []message.NDigest) {
 	own := &r.ckpt.past
 	if !own.doubts(int(from)) {
@@ -197,7 +197,8 @@ func (r *Replica) comparePast(from message.ReplicaID, committed []message.NDiges
 			return
 		}
 
-		// The last executed batch may have left the log, but having failed the test above, any digest for it differs.
+		// The last executed batch may have left the log. A match returned above, so the same number means a different
+		// digest.
 		s := r.peek(batch.N)
 		contradictsLog := s != nil && s.committed && s.committedDigest != batch.Digest
 		if batch.N == own.last.N || contradictsLog {

@@ -4,7 +4,7 @@ import "github.com/pbft-go/pbft/server/message"
 
 // This file decides when a replica suspects its primary (protocol.md section 7.2).
 
-// fairFactor is how many timeouts a client's oldest request may wait.
+// fairFactor is the number of timeouts for which a watched group may wait, unless its deadline is extended.
 const fairFactor = 4
 
 // checkPrimary determines which deadline, if any, the primary has missed.
@@ -58,7 +58,7 @@ func (r *Replica) checkTerm() {
 		r.views.idle = r.tick
 	}
 
-	// A term outlasts all deadlines, or it could be too short to order anything.
+	// A term outlasts the fairness deadline, or it could be too short to order anything.
 	end := max(r.views.installed, r.views.idle) + max(r.c.Term, r.patience()+r.timeout())
 	switch {
 	case r.tick < end || !r.hearsQuorum(): // Without a quorum, no successor could take over.
@@ -129,8 +129,8 @@ func (r *Replica) checkFairness() {
 			return
 		}
 
-		// lastCommitted is noted only when a timer is first found to have expired, which shows in its having started
-		// later than the previous one. If it were noted on every tick, execution might never reach it.
+		// lastCommitted is noted only once for each expired timer, and a later starting time identifies a new timer. If
+		// lastCommitted were noted on every tick, execution might never reach it.
 		if since >= expired.next+t.paused {
 			*expired = expiry{next: since - t.paused + 1, committed: r.lastCommitted}
 		}

@@ -33,11 +33,11 @@ func (r *Replica) backlogLimit() int {
 	return max(rate*int(longestWait), r.minBacklog())
 }
 
-// hasStandingQueue reports whether requests remain pending for so many ticks while batches are executed. Without such a
-// queue, the measured rate reflects the offered load and says nothing about the capacity. Short bursts are
-// therefore admitted, as are requests that arrive while the primary is being replaced.
+// hasStandingQueue reports whether requests remain pending for the given number of ticks while batches are executed.
+// Without such a queue, the measured rate reflects the offered load and says nothing about the capacity. Short bursts
+// are therefore admitted, as are requests that arrive while the primary is being replaced.
 func (r *Replica) hasStandingQueue(ticks uint64) bool {
-	// A backup goes by the groups that it watches, because nobody may ever order the others that it holds.
+	// A backup goes by the groups that it watches, because the others that it holds might never be ordered.
 	oldest := r.pend.watched.Front()
 	if r.isPrimary() {
 		oldest = r.pend.all.Front()
@@ -95,15 +95,15 @@ func (r *Replica) retryHint() uint64 {
 }
 
 const (
-	// maxExcuses is the number of times that a group's fairness timer may be restarted.
+	// maxExcuses is the number of times that excuseBacklog may restart a group's fairness timer.
 	maxExcuses = 3
 	// excuseBytes is how many bytes of the owner's requests must have been executed to justify a restart.
 	excuseBytes = 64 << 10
 )
 
-// countService credits the owners that are waiting here with what a batch has executed for them. It must see the
-// clients' windows from before the batch, because repetitions do not count: the primary can make up as many as it
-// likes.
+// countService charges a batch's costs to their owners, and credits the owners that are waiting here with what it has
+// executed for them. It must see the clients' windows from before the batch, because repetitions do not count: the
+// primary can make up as many as it likes.
 func (r *Replica) countService(e *Executed) {
 	r.chargeCosts(e.Costs)
 

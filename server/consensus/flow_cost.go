@@ -15,7 +15,7 @@ const (
 	// An owner floods if it has more than flood requests pending, and floodFactor times as many as all others.
 	flood       = 512
 	floodFactor = 4
-	// rivalTicks is how long before the last executed batch a light name must have been active to restrain a flood.
+	// A light name restrains a flood if it was active no more than rivalTicks before the last executed batch.
 	rivalTicks = 25
 	// unproven is the number of requests that an owner may have in flight before their cost is known.
 	unproven = 32
@@ -33,7 +33,7 @@ const (
 	restFactor = 5
 	// excuseFactor is the number of timeouts for which it may wait for its owner's earlier work.
 	excuseFactor = maxExcuses * (fairFactor - 1)
-	// costRules is the first version of the rules under which every backup is known to excuse it.
+	// costRules is the first version of the rules under which every backup is known to excuse such waits.
 	costRules = 3
 )
 
@@ -170,13 +170,13 @@ func (r *Replica) chargeTurn(o *owner, g *group, floods bool) {
 	pacer.Charge(o.name, &o.account, r.nowUS(), cost)
 }
 
-// mayOvertake reports whether g is exempt from its owner's rests. The programs behind a proxy share an owner, and one's
-// expensive work must not end another's lease.
+// mayOvertake reports whether g is exempt from its owner's rests. The programs behind a proxy share an owner, and one
+// program's expensive work must not end another's lease.
 func (r *Replica) mayOvertake(o *owner, g *request.GroupView) bool {
 	return r.c.Overtakes != nil && o.requests <= maxOvertaken && len(g.Raw) <= 4*smallBytes && g.All(r.c.Overtakes)
 }
 
-// overtaker returns a group that a resting owner may have proposed out of turn, or nil. Such groups get a sixteenth of
+// overtaker returns a group of a resting owner that may be proposed out of turn, or nil. Such groups get a sixteenth of
 // the time, and a search that finds none is not repeated within the tick.
 func (r *Replica) overtaker(o *owner) *group {
 	now := r.nowUS()
@@ -270,14 +270,15 @@ func (r *Replica) isDroppableExcess(g *group) bool {
 	return onlyHere && rests && r.hasWorkFor(o, r.c.Timeout/2) && !r.mayOvertake(o, &g.view)
 }
 
-// hasWorkFor reports whether a costly owner's pending requests would take more than so many ticks plus two round trips.
+// hasWorkFor reports whether a costly owner's pending requests would take longer than the given number of ticks plus
+// two round trips.
 func (r *Replica) hasWorkFor(o *owner, ticks uint64) bool {
 	return r.isCostly(o) && o.gauge.Expect(r.nowUS(), o.requests) > int64(ticks+2*r.ticksToQuorum())*TickUS
 }
 
-// excuseCostly keeps the groups of costly owners from being timed, or from counting as a standing queue, because a
-// correct primary holds them back. A faulty one cannot invent this excuse: it covers only the owner whose own signed
-// requests this replica has executed for the first time, and has timed itself.
+// excuseCostly restarts the timers of costly owners' groups, up to a limit, and keeps those groups from hiding a
+// standing queue, because a correct primary holds them back. A faulty one cannot invent this excuse: it covers only the
+// owner whose own signed requests this replica has executed for the first time, and has timed itself.
 func (r *Replica) excuseCostly() {
 	pend := &r.pend
 

@@ -8,8 +8,8 @@ import (
 )
 
 // This file holds the measurements that let a replica tell a lost message from one that is still in transit
-// (flow-control.md section 8.1). They only determine when something is sent. A faulty peer that distorts them can
-// therefore only cause delays, within the bounds that each caller applies.
+// (flow-control.md section 8.1). They also influence admission and deadlines, but never safety. Each caller bounds the
+// effect of a faulty peer that distorts them.
 
 const (
 	fine = flow.Fine
@@ -25,15 +25,15 @@ const (
 
 // measurements describe the network and the load, so they are kept across views and epochs.
 type measurements struct {
-	drained  flow.Meter // drained counts the bodies of executed batches.
-	served   flow.Meter // served counts the groups of this replica's own clients that were executed.
-	bodySize int        // bodySize is the size of the largest recent body, or 0 before the first one.
+	drained  flow.Meter // drained counts the bytes of the batches that this replica has executed.
+	served   flow.Meter // served counts the bytes of its own clients' groups that are no longer pending.
+	bodySize int        // bodySize is a decaying maximum of the sizes of received or announced bodies.
 	linkRate int        // linkRate is the highest rate that a large message has recently reached, in bytes per tick.
 	lastSync uint64     // lastSync is the number of ticks that the latest record took to become durable.
 	flight   flight
 }
 
-// measureTick counts a tick for the meters that have work.
+// measureTick adds the elapsed ticks to the meters that have work.
 func (r *Replica) measureTick() {
 	if r.awaited > r.lastExec || r.pend.own.requests > 0 {
 		r.drained.Wait(r.timers.elapsed)
@@ -82,8 +82,8 @@ func (r *Replica) transferTime(bytes int) uint64 {
 	return uint64(bytes / max(r.drained.Rate()/2, r.linkRate/2, minRate))
 }
 
-// slowestBroadcast returns how many ticks the slowest link needs to send the given bytes to all other replicas. It caps
-// every wait that follows from a measured rate, because faulty replicas can lower those rates.
+// slowestBroadcast returns how many ticks the slowest link needs to send the given bytes to all other replicas. It
+// helps to cap the waits that follow from measured rates, because faulty replicas can lower those rates.
 func (r *Replica) slowestBroadcast(bytes int) uint64 {
 	return uint64(bytes / slowestLink * (r.c.N - 1))
 }
@@ -102,13 +102,14 @@ func (r *Replica) lossTimeout(to, bytes int, tries uint) uint64 {
 	return forDistance + forBytes
 }
 
-// ticksTo returns the mean round trip to a peer, or 0 if it is unknown.
+// ticksTo returns the mean round trip to a peer, capped at half the timeout, or 0 if it is unknown.
 func (r *Replica) ticksTo(peer int) uint64 {
 	t, _ := r.RoundTrip(peer)
 	return min(t.Mean, r.timeout()/2) // A faulty peer can make its round trip as long as it likes.
 }
 
-// ticksToQuorum returns the round trip to a quorum without queueing delay, or 0 if it is unknown.
+// ticksToQuorum returns the round trip to a quorum without queueing delay, capped at half the timeout, or 0 if it is
+// unknown.
 func (r *Replica) ticksToQuorum() uint64 {
 	t, _ := r.QuorumRoundTrip()
 	return min(t.Least, r.timeout()/2)

@@ -25,7 +25,7 @@ type relayBudget struct {
 	owners list.List // owners holds each *owner with groups to announce, in round-robin order.
 }
 
-// relayRate returns the rate at which the budget is refilled, in bytes per tick. All replicas together relay a
+// relayRate returns the rate at which the budget is refilled, in bytes per tick. All replicas together may relay a
 // quarter of the cluster's throughput, or one burst per busy interval if that is more.
 func (r *Replica) relayRate() int {
 	return max(r.drained.Rate()/4, relayBurst/int(r.busyInterval()), r.c.N) / r.c.N
@@ -91,8 +91,8 @@ func (r *Replica) isQueuedBehindOthers(g *group) bool {
 	return size > smallBytes && (underWay || beingServed)
 }
 
-// forward relays a group to the primary, unless the current primary has already been sent it. The primary must not
-// be suspected over a group that it never received.
+// forward relays a group to the primary, unless it has already been sent to the current one. The primary must not be
+// suspected over a group that it never received.
 func (r *Replica) forward(g *group) {
 	if !g.forwarded && !r.isPrimary() {
 		g.forwarded = true
@@ -123,7 +123,8 @@ func (r *Replica) makeUrgent(g *group) {
 	}
 }
 
-// announce watches an urgent group, and asks all others to do so.
+// announce watches an urgent group. It asks all others to do so too, unless the group is large and this replica is the
+// primary.
 func (r *Replica) announce(g *group) {
 	r.pend.cancelAnnouncement(g)
 

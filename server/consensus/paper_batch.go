@@ -182,8 +182,7 @@ func (r *Replica) selectGroups() []request.GroupView {
 
 // proposeBatch proposes the groups at the next sequence number. The batch's time may be earlier than that of the
 // previous batch; agreedTime makes it monotonic. A proposal is not a vote, so it is sent without waiting for a
-// sync. The only exception is RecStarted, which records that this replica has proposed at all and must be durable
-// first.
+// sync. It waits only for RecStarted, which records that this replica has proposed in this epoch.
 func (r *Replica) proposeBatch(groups []request.GroupView) {
 	r.lastProposed++
 	r.probe.due = false

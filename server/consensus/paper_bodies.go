@@ -37,10 +37,10 @@ type bodyFetch struct {
 // fetching is the state that the searches for all missing bodies share.
 type fetching struct {
 	turns      uint64 // turns is the number of queries so far.
-	gap        uint64 // gap is the longest recent wait for a source's next body, in ticks.
+	gap        uint64 // gap is the longest recent wait for a source's next large body, in ticks.
 	gapAt      uint64 // gapAt is the tick at which that wait ended.
-	proposal   uint64 // proposal is the sequence number of the last proposal that came from the primary.
-	proposalAt uint64 // proposalAt is the tick at which that proposal arrived.
+	proposal   uint64 // proposal is the highest sequence number among the current primary's proposals.
+	proposalAt uint64 // proposalAt is the tick at which the latest proposal arrived.
 	fetched    uint64 // fetched is the sequence number of the last body that had to be fetched instead.
 }
 
@@ -97,8 +97,8 @@ func (r *Replica) isProposalOnItsWay(s *slot) bool {
 		return false
 	}
 
-	// Each proposal that arrives restarts the wait. A body that has just been missed gets a wait of its own, unless
-	// the primary has been leaving this replica out.
+	// Each proposal that arrives restarts the wait. A body that has only just been found missing gets a wait of its
+	// own, unless the primary has been leaving this replica out.
 	since := r.fetching.proposalAt
 	leftOut := r.fetching.fetched > r.fetching.proposal
 	if !leftOut {
@@ -166,18 +166,19 @@ func (r *Replica) isOfUse(s *slot) bool {
 	return r.execSent >= r.h || !s.committed || s.accepted
 }
 
-// checkQuestion abandons the outstanding query at s if it is late, and otherwise counts it in source.open.
+// checkQuestion abandons the outstanding query at s if it is late, up to a limit for each silent source. A query that
+// stays outstanding is counted in source.open.
 func (r *Replica) checkQuestion(s *slot, source *sourceLoad) {
 	f := &s.fetch
 	switch {
 	case r.tick < f.at:
-	// The query is not late yet.
+		// The query is not late yet.
 	case f.overtaken:
 		// Sources answer in order, so this one has skipped the query. That does not count as silence.
 		f.turn = 0
 		return
 	case source.expired < max(r.sourceWindow()/firstExpiries, 1)<<(2*r.peers[f.source].silences):
-		// The source is silent. Each time that it stays so, four times as many of its queries may be abandoned.
+		// The source is silent. With each further silence, four times as many of its queries may be abandoned.
 		source.expired++
 		f.turn = 0
 		return
@@ -252,8 +253,8 @@ func (s *slot) hasVouched(i int) bool {
 }
 
 // bodyTimeout returns how many ticks the source of an outstanding query may remain silent. The timeout grows after
-// each round over all sources. In the first round it is short enough that f faulty sources cannot cause a view
-// change.
+// each round over all sources. In the first round, the time allowed for the transfer is capped, which limits how long f
+// faulty sources can stall this replica.
 func (r *Replica) bodyTimeout(fetch *bodyFetch) uint64 {
 	round := min((fetch.tries-1)/uint(max(len(r.members)-1, 1)), maxDoublings)
 	rtt := r.ticksTo(fetch.source) * 3 / 2
@@ -332,7 +333,7 @@ func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 	r.eachSlot(func(other *slot) {
 		switch query := &other.fetch; {
 		case other.missingBody.IsZero() || query.turn == 0 || query.source != int(from):
-		// This source owes nothing here.
+			// This source owes nothing here.
 		case query.turn > answered.turn:
 			query.at = r.tick + r.bodyTimeout(query)
 		default:

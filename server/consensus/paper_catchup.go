@@ -10,7 +10,8 @@ import (
 //
 // There are two ways to close the gap below h. As long as the others still have the batches and the gap is
 // shrinking, the replica executes each batch that f+1 others report as committed, which keeps its history complete.
-// Otherwise, or if those batches are larger than the state, it fetches the state that the certificate proves.
+// Otherwise, or if those batches are numerous and larger than the state, it fetches the state that the certificate
+// proves.
 
 const (
 	// cheapReplay is how many bytes of batches are worth fetching for the sake of a complete history, however small the
@@ -71,8 +72,8 @@ func (r *Replica) isBehind() bool {
 	return r.lastExec < r.h || (r.h == 0 && r.countPeers(func(p *peer) bool { return p.status.H > r.lastExec }) > r.f)
 }
 
-// trackCertificate holds on to a certificate until h has reached it. Under load a newer certificate is always being
-// written to the log, so the newest one is never the certificate for h.
+// trackCertificate holds on to a certificate until h has reached it. Under load a newer certificate may always be
+// waiting for its sync, so h might never reach the newest one.
 func (r *Replica) trackCertificate() {
 	c := &r.catchUp
 	if c.nextTarget == nil || c.nextTarget.N() <= r.h {
@@ -152,7 +153,7 @@ func (r *Replica) continueCatchUp() {
 
 	// Silence suggests that the batches are gone only if enough peers were there to answer.
 	if r.peersCouldAnswer() {
-		// The difference exceeds the busy interval only if this replica itself was stalled.
+		// The cap keeps a long pause, such as a stall of this replica, from counting in full.
 		progress.clock += min(r.tick-progress.askedAt, r.busyInterval())
 	}
 
@@ -326,7 +327,8 @@ func (r *Replica) onStateInstalled(state *message.State, executed *Executed) {
 	r.enterNextEpoch()
 }
 
-// replaceWindows adopts the client table of an installed state, and drops the requests that the state has executed.
+// replaceWindows adopts the client table of an installed state, and drops the pending requests that it shows to be
+// closed. Where clients have keys, it drops all pending requests.
 func (r *Replica) replaceWindows(windows []Window) {
 	// A client that is missing from windows is not in the new table, and must not keep its old window.
 	for _, c := range r.pend.clients { //maporder: every client is treated the same way

@@ -26,7 +26,7 @@ type checkpoints struct {
 type ckptVotes struct {
 	n     uint64
 	own   *message.Checkpoint   // own is this replica's signed vote, or nil.
-	sent  bool                  // sent reports whether own has been recorded and sent.
+	sent  bool                  // sent reports whether own has been recorded and queued for sending.
 	votes []*message.Checkpoint // votes is indexed by replica. It includes own once that is durable.
 	split bool                  // split reports whether EvSplit has been emitted.
 }
@@ -303,7 +303,7 @@ func (r *Replica) advanceWatermark(n uint64) {
 // Certificate returns the certificate of the newest stable checkpoint.
 func (r *Replica) Certificate() *message.Certificate { return r.ckpt.stable }
 
-// sendCertificate sends the newest certificate to a peer whose h is lower.
+// sendCertificate sends a peer the newest certificate, if there is one and the peer's budget allows it.
 func (r *Replica) sendCertificate(to message.ReplicaID) {
 	if len(r.ckpt.stable.Votes) > 0 {
 		r.answer(to, 128*len(r.ckpt.stable.Votes), &message.StableCertificate{Certificate: *r.ckpt.stable})

@@ -117,14 +117,14 @@ func (p *pending) forget(c *client) {
 }
 
 // exceedsWindow reports whether number is W or more above a pending number, in which case executing it could close
-// the pending number without executing it. Requests in batches up to committed are ignored. They are certain to be
-// executed, and their client may already have its answers from faster replicas.
+// the pending number without executing it. Requests that this replica has proposed in batches up to committed are
+// ignored. They are certain to be executed, and their client may already have its answers from faster replicas.
 func (c *client) exceedsWindow(number, window, committed uint64) bool {
 	if number < c.minUnordered+window {
 		return false
 	}
 
-	// The bounds are not raised as requests complete, so they may merely be out of date. They are computed afresh only
+	// The bounds do not follow each completed request, so they may merely be out of date. They are computed afresh only
 	// here, when they would refuse a request.
 	c.minPending = number
 	c.minUnordered = number

@@ -38,7 +38,8 @@ func (w *clientWindow) closed(number uint64) bool {
 	return w.bits[x/64]&(1<<(x%64)) != 0
 }
 
-// advances reports whether g, which is part of batch n, has an open request above those of the batch's earlier groups.
+// advances reports whether g, which is part of batch n, has an open request, and its first one is above the first of
+// each earlier group in the batch. If so, it remembers that request.
 func (w *clientWindow) advances(g *request.GroupView, n uint64) bool {
 	var req request.Request
 	for cur := g.Cursor(); cur.Next(&req); {

@@ -7,9 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file decides when a batch is committed (protocol.md section 4.4). A replica may always learn that a
-// batch is committed, so Commit and Committed messages count in every status and for every view. Only voting is
-// restricted.
+// This file decides when a batch is committed (protocol.md section 4.4). A replica need not be voting to learn that a
+// batch is committed, so Commit and Committed messages count in any view, during a view change, and at a learner.
 
 // onCommit stores a Commit for any view, and checks whether it completes a quorum.
 func (r *Replica) onCommit(from message.ReplicaID, m *message.Commit) {
@@ -66,7 +65,7 @@ func (r *Replica) onCommitted(from message.ReplicaID, m *message.Committed) {
 	}
 }
 
-// markCommitted marks the batch at s as committed and executes every batch that is ready.
+// markCommitted marks the batch at s as committed and hands every batch that is ready to execution.
 func (r *Replica) markCommitted(s *slot, d crypto.Digest, view uint64) {
 	// Further proofs for the same digest are normal. A proof for another one means that agreement has failed, and
 	// carrying on would only widen the fork.

@@ -67,7 +67,7 @@ func entriesAt(set []message.PQ, n uint64) []message.PQ {
 	return set[first:end]
 }
 
-// decide runs the procedure. The result does not depend on the order of set.
+// decide runs the procedure. The decision's digest does not depend on the order of set.
 func (d *decider) decide() (*decision, error) {
 	result, err := d.highestCheckpoint()
 	if err != nil {

@@ -57,8 +57,9 @@ func (r *Replica) sendToExecution(s *slot, epoch uint64) {
 	})
 }
 
-// repliesToClients reports whether this replica should reply to the clients of batch n. It does not for batches
-// that it executes again after a restart, since it may have replied already. A client that got no reply will retry.
+// repliesToClients reports whether this replica should reply to the clients of batch n. It stays silent while it is a
+// learner or starting. Nor does it reply for batches that it executes again after a restart, since it may have done so
+// already. A client that got no reply will retry.
 func (r *Replica) repliesToClients(n uint64) bool {
 	return r.status != message.Learner && r.status != message.Starting && n > r.restart.answeredUpTo
 }

@@ -62,9 +62,8 @@ const discount = 32
 
 // sendBody sends a body if the peer's budget allows it. Two kinds of bodies are charged at a discount:
 //
-//   - Bodies that the new view selected, up to two windows of them per view. Faulty replicas can get a whole window
-//     of batches selected that only one correct replica holds, and no new batch is ordered until the others have
-//     them.
+//   - Bodies that the new view selected, up to twice window_bytes per view. Faulty replicas can get a whole window of
+//     batches selected that only one correct replica holds, and no later batch is executed until the others have them.
 //   - Committed bodies while a checkpoint is overdue. A backup that a faulty primary left out needs them before it
 //     can vote for the checkpoint, and meanwhile the window fills up.
 func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {

@@ -33,7 +33,7 @@ type slot struct {
 	committedDigest crypto.Digest
 	committedView   uint64
 
-	rejected    crypto.Digest // rejected is the digest of a proposal in this view that was not accepted, or zero.
+	rejected    crypto.Digest // rejected is the digest of a proposal in this view that broke rule 7 or 8, or zero.
 	missingBody crypto.Digest // missingBody is the digest of the body to fetch, or zero.
 	fetch       bodyFetch
 	announcedAt uint64 // announcedAt is the tick at which the primary's Prepare arrived, or 0.
@@ -274,8 +274,8 @@ func (s *slot) inQ(d crypto.Digest) bool {
 }
 
 // addToQ records in Q that d was pre-prepared in view. fresh means that d was accepted on the primary's word alone.
-// Otherwise a new view selected d or f+1 others prepared it, in which case it is already in some correct replica's
-// Q, and was fresh at the first correct replica that accepted it.
+// Otherwise a new view selected d or f+1 others sent Prepares for it, in which case it is already in some correct
+// replica's Q, and was fresh at the first correct replica that accepted it.
 func (s *slot) addToQ(d crypto.Digest, view uint64, fresh bool) {
 	for i := range s.q {
 		if s.q[i].digest == d {

@@ -330,7 +330,7 @@ func (r *Replica) installNewView(view uint64) {
 	}
 	r.lastProposed = decided.maxS
 
-	// Backups ask for a probe's batch in their Status, but no Status brings a primary its own probe.
+	// Backups ask for a probe's batch in their Status, but a primary has to schedule the batch for its own probe.
 	r.probe.due = r.probe.open && r.isPrimary()
 	r.requeuePending()
 

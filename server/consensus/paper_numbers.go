@@ -76,7 +76,8 @@ func (t *numberTable) grow() {
 	}
 }
 
-// remove removes x if it is present. If the table becomes empty, it is added to spare.
+// remove removes x if it is present. The table must not be empty. If it becomes empty, its memory goes to spare,
+// provided that there is room.
 func (t *numberTable) remove(x uint64, spare *spareTables) {
 	if s := t.at(x); s.group != nil && s.number == x {
 		*s = numbered{}

@@ -27,7 +27,7 @@ type pending struct {
 	selected   []request.GroupView // selected is scratch space for selectGroups.
 	open       []uint64            // open is scratch space for sortRequests.
 
-	all         list.List     // all holds every *group, in order of arrival.
+	all         list.List     // all holds every *group, oldest first unless excuseCostly has moved it.
 	watched     list.List     // watched holds each *group whose execution this replica awaits, oldest first.
 	nextForward *list.Element // nextForward is the next element of watched to forward to the primary, or nil.
 	active      list.List     // active holds each *owner with queued groups, in round-robin order.
@@ -55,7 +55,7 @@ type group struct {
 	urgentAt    uint64 // urgentAt is the tick at which it became urgent.
 	broadcastAt uint64 // broadcastAt is the tick at which all replicas were last asked to watch it.
 	relayedAt   uint64 // relayedAt is the tick at which it was last sent to the primary.
-	excuses     int    // excuses is the number of times that its fairness timer was restarted.
+	excuses     int    // excuses is how many of its maxExcuses timer restarts have been used up.
 	ownerServed uint64 // ownerServed is the value of owner.served when that timer last started.
 	tries       uint   // tries is the number of times that it was resent to the primary.
 	watchedFor  int    // watchedFor is the peer that asked for it to be watched and whose quota it uses, or -1.
@@ -73,7 +73,7 @@ type group struct {
 	unannounced *list.Element // unannounced is its element in owner.unannounced, or nil.
 }
 
-// oldest returns the group that has been watched for longest, or nil.
+// oldest returns the watched group whose fairness timer has been running longest, or nil.
 func (p *pending) oldest() *group {
 	if e := p.watched.Front(); e != nil {
 		return e.Value.(*group)
@@ -255,8 +255,8 @@ func (r *Replica) releaseWatchQuota(g *group) {
 
 // removeExecuted removes the requests that a batch closed: those in the batch, and those that fell below their
 // clients' windows. A group that execution skipped closes nothing, because a faulty primary may have signed for the
-// client's name with another key. Such a group only removes requests with the same signer, which execution would
-// skip too, and which the primary may have dropped as duplicates.
+// client's name with another key. Such a group removes only requests with the same signer, which execution would skip
+// too, and which the primary may have dropped as duplicates.
 func (r *Replica) removeExecuted(batch *message.Batch, skipped []int) {
 	pend := &r.pend
 	r.measureBatch(batch)

@@ -2,7 +2,8 @@ package consensus
 
 import "github.com/pbft-go/pbft/server/message"
 
-// onPrepare stores a Prepare for any view. Only votes for the current view take effect immediately.
+// onPrepare stores a Prepare for any view. Only votes for the current view can make this replica vote, but those of any
+// view can complete an early commit.
 func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
 	v := vote{gen: m.View + 1, digest: m.Digest}
 	s := r.addVote(from, m.N, v, func(s *slot) []vote { return s.prepares })
@@ -30,8 +31,8 @@ func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
 	r.acceptOnPrepares(s, v)
 }
 
-// addVote stores a vote in one of the tables of the log entry for n. It returns the entry, or nil if the vote is not
-// new.
+// addVote stores a vote in one of the tables of the log entry for n. It returns the entry, or nil if the vote was not
+// stored.
 func (r *Replica) addVote(from message.ReplicaID, n uint64, v vote, table func(*slot) []vote) *slot {
 	// Even a vote that is of no use here is evidence if its sender later loses its disk.
 	r.notePeerVote(from, message.PQ{N: n, Digest: v.digest, View: v.gen - 1})
@@ -68,7 +69,7 @@ func (r *Replica) addVote(from message.ReplicaID, n uint64, v vote, table func(*
 // including the body, is durable. The primary does this too, since its pre-prepare is only a proposal and its
 // Prepare is the vote. [differs]
 //
-// selected means that a new view selected the digest or f+1 others prepared it.
+// selected means that a new view selected the digest or f+1 others have sent Prepares for it.
 func (r *Replica) sendPrepare(s *slot, selected bool) {
 	body := s.takeUnrecorded(s.digest)
 	k := r.record(Record{Kind: RecAccept, Selected: selected, N: s.n, View: r.view, Digest: s.digest, Batch: body})

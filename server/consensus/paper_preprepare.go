@@ -11,8 +11,9 @@ import (
 // This file implements the first phase of normal-case operation (OSDI '99 section 4.2). The rule numbers are those
 // of protocol.md section 3.3.
 
-// admitBatch checks rules 1 to 4, 7 and 8, but does not check who proposed the batch. The transport checked rules 5
-// and 6 when it parsed the batch. vouched means that f+1 others prepared it.
+// admitBatch checks rules 1 to 4, 7 and 8, but does not check who proposed the batch. The transport checked most of
+// rules 5 and 6 when it parsed the batch, and the parts that depend on the epoch are checked here. vouched means that
+// f+1 others have sent Prepares for it.
 func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	n := b.Header.N
 	switch {
@@ -167,9 +168,9 @@ func (r *Replica) acceptBatch(b *message.Batch, fresh bool) {
 	r.tryExecute() // A committed entry may have been waiting for this body.
 }
 
-// acceptOnPrepares accepts the batch that v votes for if f+1 others prepared it in the current view and this
-// replica has accepted nothing at s (Bracha amplification). One of those replicas is correct, so it has checked the
-// batch and holds its body. As a result, a primary cannot stall up to f backups by leaving them out, or by having
+// acceptOnPrepares accepts the batch that v votes for if f+1 others have sent Prepares for it in the current view and
+// this replica has accepted nothing at s (Bracha amplification). One of those replicas is correct, so it has checked
+// the batch and holds its body. As a result, a primary cannot stall up to f backups by leaving them out, or by having
 // used up their M fresh digests in earlier views. [differs]
 func (r *Replica) acceptOnPrepares(s *slot, v vote) {
 	mayAccept := v.gen == r.gen() && !s.accepted && r.normal() && r.inWindow(s.n)
@@ -200,7 +201,7 @@ func (r *Replica) acceptOnPrepares(s *slot, v vote) {
 	}
 }
 
-// acceptOnAnyPrepares calls acceptOnPrepares for each Prepare at s.
+// acceptOnAnyPrepares looks among the stored Prepares at s for a batch that this replica can now accept.
 func (r *Replica) acceptOnAnyPrepares(s *slot) {
 	for _, v := range s.prepares {
 		r.acceptOnPrepares(s, v)

@@ -92,7 +92,7 @@ func (r *Replica) acceptPostponed() {
 	})
 }
 
-// proposalClock returns this replica's clock, set back as far as necessary for a quorum to vote without waiting. A
+// proposalClock returns this replica's clock, set back by up to max_drift so that a quorum can vote without waiting. A
 // quorum of replicas is correct, so the faulty ones cannot set it back beyond the slowest correct clock.
 func (r *Replica) proposalClock() int64 {
 	var room [protocol.MaxReplicas]int64
@@ -107,7 +107,8 @@ func (r *Replica) proposalClock() int64 {
 		clocks = append(clocks, min(origin, r.wallUS)+sinceUS+clockErrorUS/2)
 	}
 
-	// A quorum has reached the q-th highest of these times. It is followed back by at most max_drift, and never ahead.
+	// A quorum has reached the q-th highest of these times. The result is at most max_drift behind this replica's
+	// clock, and never ahead of it.
 	slices.Sort(clocks)
 	quorumUS := clocks[len(clocks)-r.q]
 	return min(max(quorumUS, r.wallUS-r.c.MaxDriftUS), r.wallUS)

@@ -63,7 +63,7 @@ func (r *Replica) admitRequest(in *Input) Reason {
 	return OK
 }
 
-// passOn watches a client's new group, and relays it to the replicas that may not have it.
+// passOn arranges for a client's new group to be watched, and relayed to the replicas that may not have it.
 func (r *Replica) passOn(g *group, src Source) {
 	g.since = r.serviceTime()
 	g.arrived = g.since
@@ -84,7 +84,7 @@ func (r *Replica) fitsBatch(g *request.GroupView) bool {
 	return message.BodySize(g) <= r.c.Limits.MaxBatchBytes && g.Count <= r.c.Limits.MaxBatch && !r.misusesRescue(*g)
 }
 
-// misusesRescue reports whether g holds a rescue operation that its signer may not have ordered under the current
+// misusesRescue reports whether g holds a rescue operation that its signer is not allowed to submit under the current
 // rules, because it would leave the replicas of earlier releases behind.
 func (r *Replica) misusesRescue(g request.GroupView) bool {
 	return r.c.RulesVersion < 3 && g.MisusesRescue(r.c.Admins, r.c.AdminQuorum <= 1)
@@ -160,7 +160,7 @@ func (r *Replica) checkQuota(client *client, open []uint64, g *request.GroupView
 		// The group would wait too long behind its owner's expensive requests.
 		return Overloaded
 	case pend.own.requests > 0 && !r.hasRoom(used, len(open), size, share):
-		// One group always gets in, so that what is watched for peers cannot lock this replica's own clients out.
+		// The first group is exempt, so that what is watched for peers cannot lock this replica's own clients out.
 		return Overloaded
 	case !r.admitsBacklog(client, size):
 		// There is memory for the group, but it would wait for so long that the primary would look faulty.

@@ -123,7 +123,7 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 		r.learnView()
 	}
 
-	// The rest is work on the peer's behalf, of which a faulty one must not get as much as it likes.
+	// The rest is work on the peer's behalf, so it is rationed in case the peer is faulty.
 	if !r.budget(from).Query() {
 		return
 	}
@@ -225,11 +225,11 @@ func (r *Replica) resendHeldViewChanges(to message.ReplicaID, m *message.Status,
 	for _, held := range r.views.held {
 		switch own := held.m == r.views.own; {
 		case held.m == nil || held.m.NewView < view || held.at > seen:
-		// The view change is missing, outdated, or too recent for the Status to show.
+			// The view change is missing, outdated, or too recent for the Status to show.
 		case !own && held.at+wait <= seen:
 			others = append(others, held.m)
 		case held.at+1 == m.Echo:
-		// The Status that the peer has echoed may have left before the view change, in the same tick.
+			// The peer's Status reflects the very tick in which the view change was stored, and so may have just missed it.
 		case own && m.HighestViewChange < view && p.ownResends.Allow(r.tick, ownInterval):
 			// This one bypasses the budget, which a faulty replica's large view change could use up.
 			r.send(int(to), held.m)
@@ -312,8 +312,8 @@ func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch
 	since := last.at
 	switch {
 	case last.tries == 0 && (p.linkedAt > last.at || hasAcceptedAbove(m, s.n)):
-		// The link has come up since, or a later proposal has arrived. Either way the original is lost, so there is no
-		// transfer to wait for.
+		// The link has come up since, or a later proposal has arrived. Either way the original is probably lost, so
+		// there is no transfer to wait for.
 		size = 0
 	case size > smallBytes && p.acked < s.n:
 		// The proposal may be queued behind earlier ones. Their bytes count too, and each Prepare from the peer shows

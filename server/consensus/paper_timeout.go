@@ -10,7 +10,7 @@ const (
 	// batchesPerDecrease is the number of executed batches after which the timeout halves.
 	batchesPerDecrease = 128
 	// timeoutsPerDecrease is the time, in units of T, after which it halves even without that much work. Every deadline
-	// can expire within this time.
+	// that has not been extended can expire within this time.
 	timeoutsPerDecrease = fairFactor + 1
 	// tripsPerTimeout is the number of round trips and of syncs that must still fit into the timeout after it has
 	// halved. Relaying and ordering a request takes two of each.
@@ -73,7 +73,7 @@ func (r *Replica) decreaseTimeout() {
 	r.views.calm = 0
 	r.views.expiredOn = 0
 
-	// Unlike the time that batches take, these measurements are not for the faulty replicas to choose.
+	// Faulty replicas can choose how long batches take, but they do not control these measurements.
 	trip, _ := r.QuorumRoundTrip()
 	if r.views.backoff > 0 && r.timeout()/2 >= tripsPerTimeout*(trip.Mean+r.lastSync) {
 		r.views.backoff--

@@ -7,10 +7,10 @@ type timers struct {
 	second       uint64 // second is the number of ticks in a second.
 	poll         uint64 // poll is the minimum time between two queries to all peers.
 	progress     uint64 // progress is the tick at which the progress timer last restarted.
-	executed     uint64 // executed is the tick at which the last batch was executed.
+	executed     uint64 // executed is the tick at which the last batch with a body was executed.
 	cutOff       uint64 // cutOff is the last tick at which this replica was stalled, heard no quorum or had no vote.
 	elapsed      uint64 // elapsed is the time between the last two InTick inputs.
-	paused       uint64 // paused is the total time in which no primary could have ordered anything.
+	paused       uint64 // paused is the total time in which nothing could be ordered, or this replica lagged.
 	servingSince uint64 // servingSince is the serviceTime since which the primary has been able to serve clients.
 	stalled      bool   // stalled reports whether EvStalled has been emitted since the last progress.
 	resend       uint64 // resend is the tick of the next retransmission, or 0 if it is not armed.
@@ -34,7 +34,8 @@ func (t *timers) progressed(now uint64) {
 	t.stalled = false
 }
 
-// isAwaiting reports whether this replica is waiting for a batch to be executed.
+// isAwaiting reports whether this replica is waiting for a batch to be executed, for the next epoch, or for its peers'
+// answers after a start.
 func (r *Replica) isAwaiting() bool {
 	return r.pend.watched.Len() > 0 || r.awaited > r.lastExec || r.probe.open || r.wake.overdue ||
 		r.status == message.Starting || r.epoch.boundary != 0
@@ -89,7 +90,8 @@ func (r *Replica) retransmitAfter() uint64 {
 // retransmit exchanges Status with all peers as soon as execution has stalled for longer than a batch normally
 // takes. A lost vote therefore costs only that much time, rather than the interval between two periodic Status
 // messages. A repair takes several messages, any of which may be lost too, so the second attempt follows after the same
-// delay as the first. Later ones back off. After half the timeout, it reports a stall and may try the links.
+// delay as the first. Later ones back off. After half the timeout, it reports a stall and may start a trial of the
+// links.
 func (r *Replica) retransmit() {
 	timers := &r.timers
 
@@ -126,8 +128,8 @@ func (r *Replica) retransmit() {
 // busyInterval returns the number of ticks between two Status messages while something is missing.
 func (r *Replica) busyInterval() uint64 { return max(min(r.c.SyncInterval, r.c.Timeout/4), 1) }
 
-// sendPeriodicStatus sends Status to all peers when it is due. Their answers repair any lost message, so other
-// messages need no retransmission of their own.
+// sendPeriodicStatus sends Status to all peers when it is due. Their answers replace lost proposals, votes and view
+// changes, which therefore need no retransmission timers of their own.
 func (r *Replica) sendPeriodicStatus() {
 	every := r.c.SyncInterval
 	switch {

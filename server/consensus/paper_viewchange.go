@@ -176,8 +176,8 @@ func (r *Replica) followAbdication(m *message.ViewChange) {
 	}
 }
 
-// joinViewChange asks for the highest view that f+1 other replicas have asked for, unless this replica already has.
-// One of those f+1 is correct, so faulty replicas alone cannot move the others.
+// joinViewChange asks for the (f+1)-th highest view that other replicas have asked for, unless this replica has already
+// got that far. One of those f+1 is correct, so faulty replicas alone cannot move the others.
 func (r *Replica) joinViewChange() {
 	var asked []uint64
 	for i := range r.views.held {

@@ -27,7 +27,7 @@ type views struct {
 
 	backoff          uint   // backoff is the number of times that the initial timeout is doubled.
 	executed         uint64 // executed is the value of lastExec when the current view was installed.
-	noSuspicionSince uint64 // noSuspicionSince is the value of lastExec at the last suspicion or decrease of backoff.
+	noSuspicionSince uint64 // noSuspicionSince is the value of lastExec when backoff was last reconsidered.
 	calm             uint64 // calm is the number of ticks that this replica has spent in working views since then.
 	expiredOn        uint64 // expiredOn is the batch that was next when a timer first expired in this view, or 0.
 	installed        uint64 // installed is the tick at which the current view was installed.
@@ -48,13 +48,13 @@ type Cause uint8
 const (
 	NoProgress  Cause = iota + 1 // Nothing was executed within the timeout.
 	Starved                      // A client's oldest request has waited too long.
-	BadProposal                  // The primary sent an invalid proposal.
+	BadProposal                  // The primary sent an invalid proposal, or was banned.
 	BadNewView                   // The new view does not follow from its view changes.
 	NewViewLate                  // No new view arrived in time.
 	Abdication                   // The primary gave up its view.
 	Joined                       // Others accused the primary, or asked for this view or a later one.
 	Draining                     // This replica is the primary, and is stopping or handing over.
-	TooSlow                      // A quorum found the primary slower than the delays between the backups allow.
+	TooSlow                      // The primary was slower than the delays between the backups explain.
 	PassedOver                   // The primary had recently rejoined or been deposed, or its turn was over.
 	Dismissed                    // This replica's operator told it to accuse the primary.
 	Gone                         // The primary's link stayed down, or it fell silent.

@@ -56,7 +56,7 @@ type Callback struct {
 
 // Executor owns the execution engine. It executes batches, answers reads and queries about what was executed, and
 // drives state transfers. It is not safe for concurrent use: the host calls it from a single goroutine, in the
-// order that a Queue determines. Each method returns once its work is done.
+// order that a Queue determines. Checkpoints, state transfers and waiting reads are completed by later calls.
 type Executor struct {
 	Engine   *execution.Engine
 	Out      Outlet

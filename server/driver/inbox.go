@@ -21,7 +21,7 @@ const (
 	clientItems = 1 << 16
 )
 
-// Item is one entry in the inbox: a single input, several messages from one peer, a function or a query.
+// Item is one entry in the inbox: a single input, several messages from one peer, or a function.
 type Item struct {
 	From     int    // From is the index of a peer, FromClient or FromSelf.
 	Epoch    uint64 // Epoch is the epoch in which a peer sent the item.
@@ -47,7 +47,7 @@ func Work(m message.Message) int {
 	case *message.Relay:
 		return 1 + m.Group.Count/16 // Each request is looked up.
 	case *message.FetchBody:
-		return 1 + len(m.Digests)*8 // Each digest may be searched for in the whole log.
+		return 1 + len(m.Digests)*8 // The whole log is searched, and each digest may add a body to send.
 	}
 	return 1
 }

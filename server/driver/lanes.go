@@ -11,7 +11,7 @@ import (
 
 const (
 	// A lane's budget refills at 1/readShare of the time, or at 1/backgroundShare for background work. Reads get less
-	// because clients have the late ones ordered, which takes further time.
+	// because clients resubmit late ones as ordered requests, which take further time.
 	readShare       = 16
 	backgroundShare = 8
 	// burstUS is the size of a budget. It absorbs a burst of small reads, or one that the operating system interrupts,
@@ -155,7 +155,7 @@ func (q *Queue) Heavy(from int, name string) bool {
 	return c != nil && !c.State.budget.Light(q.now)
 }
 
-// Charge records that a query took so many microseconds.
+// Charge records the duration of a query, in microseconds.
 func (q *Queue) Charge(from int, name string, took int64) {
 	a := &q.askers[from].State
 	caller := a.lane(name)

@@ -60,8 +60,9 @@ type Env interface {
 }
 
 // Loop is the event loop, and the only caller of the core's Step. In each iteration, the host passes all waiting items
-// to Take and then calls Perform. The effects of all these items are thus performed together, with one write to the log
-// and one frame to each peer. All methods must be called from the same goroutine.
+// to Take and then calls Perform. The effects of all these items are thus performed together, so the records can share
+// a write to the log, and the messages to each peer can share a frame. All methods must be called from the same
+// goroutine.
 type Loop struct {
 	Core *consensus.Replica
 	Env  Env

@@ -25,7 +25,7 @@ const (
 // queries are guaranteed a share of the time. A flood of queries therefore hardly delays batches, and a constant load
 // of batches does not starve queries. A Queue is not safe for concurrent use.
 type Queue struct {
-	tasks     []Task // tasks[first:] are waiting. The core's window bounds them, so none is refused.
+	tasks     []Task // tasks[first:] are waiting. A task is never refused.
 	first     int
 	done, put uint64 // done counts the tasks ever taken, and put the tasks ever queued.
 	waiting   int    // waiting is the number of waiting queries.

@@ -167,7 +167,7 @@ func (e *Engine) checkStep(old, asked *message.Params, next *message.Epoch) erro
 // next.Boundary to suit the new checkpoint interval, unless the boundary has already been fixed by an earlier
 // request.
 func (e *Engine) checkChange(version uint64, old, asked *message.Params, next *message.Epoch, leavers []int) error {
-	// Approvers are told that these replicas go, so none of them may bring in a key.
+	// Approvers are told that these replicas are leaving, so the change must not add any of them or give it a new key.
 	for _, i := range leavers {
 		if i >= old.N || !bytes.Equal(old.Keys[i], asked.Keys[i]) {
 			return rules.NotALeaver.Err(i)

@@ -108,7 +108,8 @@ func (e *Engine) needsEpochs(s *message.State) bool {
 func (e *Engine) rejoin(r request.Rejoin, group *request.GroupView, exec *consensus.Exec) {
 	params, next := e.nextEpoch(exec)
 
-	// Only a member can sign for itself, and the nonce 0 is reserved for first incarnations.
+	// The replica must be a member, and must have signed the request itself. The nonce 0 is reserved for the
+	// incarnations with which the cluster began.
 	isMember := r.Replica < len(next.Replicas) && r.Replica < len(params.Keys) && params.Keys[r.Replica] != nil
 	if r.Nonce == 0 || !isMember || !e.checkRejoin(r.Replica, params.Keys[r.Replica], group) {
 		return

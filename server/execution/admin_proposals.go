@@ -50,7 +50,8 @@ func resultOf(result string, refusal error) string {
 	return result
 }
 
-// enact carries out a grant or a change, and records it as act. If it is refused, nothing has changed.
+// enact carries out a grant, or a change to the settings or to a space, and records it as act. If it is refused,
+// nothing has changed.
 func (e *Engine) enact(
 	op *request.ConfigOp, act request.Act, exec *consensus.Exec, out *Output,
 ) (result string, err error) {

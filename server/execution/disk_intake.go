@@ -109,7 +109,7 @@ func (s *saver) saveOld(p *PendingSave, entry *LogEntry, body []byte) error {
 			if s.held[archive.Batch].Contains(n) && own.TimeUS == entry.TimeUS && slices.Equal(own.outcomes, entry.outcomes) {
 				return nil
 			}
-			entry.View = own.View // The view is not agreed data, so only the replica's own entry can tell it.
+			entry.View = own.View // The view is not agreed data, so only the replica's own entry has it.
 		}
 	}
 

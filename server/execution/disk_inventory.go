@@ -111,7 +111,8 @@ func (s *saver) list(first uint64) (found archive.Holdings, err error) {
 		return nil
 	})
 
-	// An older program may have trimmed a batch and left its outputs behind. A null batch has none to lack.
+	// An older program may have trimmed a batch and left its outputs behind. A null batch has no outputs, so it counts
+	// as complete.
 	outputs = outputs.Intersect(found[archive.Batch]).Union(nulls)
 	found[archive.Results] = outputs
 	found[archive.Events] = outputs

@@ -272,7 +272,7 @@ func (e *Engine) Log(from uint64, limit int) (out []LogEntry) {
 		entry := &out[len(out)-1]
 		entry.Requests = x.decode()
 
-		// Only Page returns the outputs.
+		// The outputs and the link are not part of the log's listing.
 		entry.outputs = nil
 		entry.link = nil
 	}

@@ -32,7 +32,8 @@ func (t *transfer) stage() {
 		leaf, ok := have.buckets.Leaf(i)
 		switch {
 		case t.own.snapshot.Leaf(i) == t.leaves[i]:
-			// Whatever was staged for an earlier state would overwrite the replica's own bucket, which is right.
+			// The replica's own bucket is already correct, and must not be overwritten by one that was staged for an
+			// earlier state.
 			have.buckets.Drop(i)
 		case ok && leaf == t.leaves[i]: // An earlier fetch has staged the bucket.
 		case t.leaves[i].IsZero():

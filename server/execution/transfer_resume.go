@@ -246,8 +246,8 @@ func (s *saver) writeFetched(out Save) error {
 }
 
 // room returns the number of bytes of pieces to write now. The disk must still have space for the fetched state
-// itself, estimated as the size of the pieces plus that of the current state. If it does not, room drops the
-// waiting pieces, which then exist only in memory, and returns 0.
+// itself, estimated as the size of the current state plus twice that of the pieces, including those about to be
+// written. If it does not, room drops the waiting pieces, which then exist only in memory, and returns 0.
 func (s *saver) room() int {
 	most := s.progressBytes() + 1
 	db, ok := s.db.(interface {

@@ -224,12 +224,12 @@ func (s *Server) mayCount(ctx context.Context, client string) error {
 
 	return s.recheckCaller(ctx, func() error {
 		who := s.caller(ctx)
-		_, err := s.auth.Speaks(who.key, client)
 		if who.rights == 0 {
 			return s.maySeeNow(ctx, client)
 		}
 
 		// A client may see the numbers under its own name even if it lacks the right to submit.
+		_, err := s.auth.Speaks(who.key, client)
 		if err == nil || who.name == request.NameOf(client) {
 			return nil
 		}

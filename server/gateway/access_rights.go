@@ -39,7 +39,7 @@ func (s *Server) checkID(ctx context.Context, g *request.GroupView) error {
 	full = full && id != request.OwnerOf(id)
 	byHolder := request.NameOf(id) == request.AdminClient && !s.holderOf(g.Signer()).listed()
 
-	// Most groups need no look at the client table. A key may revoke itself even if no ids are left.
+	// Most groups can be accepted without consulting the client table. A key may revoke itself even if no ids are left.
 	_, _, revokesItself := g.SelfRevocation()
 	if revokesItself || (!full && !byHolder) {
 		return nil

@@ -196,7 +196,8 @@ func (a api) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.Li
 		return nil, err
 	}
 
-	// Truncate the response at maxLogBytes. The caller continues after the last entry that it gets.
+	// Truncate the response at maxLogBytes, but keep at least one entry. The caller continues after the last entry that
+	// it gets.
 	size := 0
 	for i, entry := range out.GetEntries() {
 		size += proto.Size(entry)
@@ -205,6 +206,7 @@ func (a api) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.Li
 			break
 		}
 
+		// Released Go clients ask for a single batch, and then expect ids without the proxy's prefix.
 		for _, r := range entry.GetRequests() {
 			r.Client = a.listedAs(r.GetClient(), limit)
 			r.Session = a.loggedSession(r.GetSession())
@@ -257,7 +259,7 @@ func rightNames(r request.Rights) []string {
 }
 
 // mayList checks that the caller has the given right, and returns the limit to apply to a list. The requested limit
-// must not exceed most. If it is 0, the limit is usual.
+// must not exceed most. If it is 0, mayList returns usual.
 func (a api) mayList(
 	ctx context.Context, right request.Rights, field string, requested uint32, usual, most int,
 ) (int, error) {

@@ -21,7 +21,7 @@ func (a api) listIDs(ctx context.Context, in *pbftv1.GetClientInfoRequest, out *
 		return errUnavailable(ctx, err)
 	}
 
-	// The one id more than a page holds shows that there is another page, and where it begins.
+	// The extra id shows that there is another page, and where it begins.
 	if len(ids) > maxListedIDs {
 		out.MoreIdsFrom = ids[maxListedIDs]
 		ids = ids[:maxListedIDs]

@@ -225,8 +225,8 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 		return nil, err
 	}
 
-	// The caller may have proven no key but by the request's signature, which begins with the signer's key and has now
-	// been verified. The proof is requested in that signer's name.
+	// The caller may have proven its key only by signing the request. The signature begins with the signer's key, and
+	// has now been verified. The proof is requested in that signer's name.
 	if a.auth != nil {
 		ctx = withKey(ctx, in.GetSignature()[:len(request.Key{})])
 	}
@@ -246,7 +246,7 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 		outcome.Wait()
 	}
 
-	// Any other code would tell the caller that the request was not executed.
+	// The proof's own error may be UNAVAILABLE, which would tell the caller that the request was not ordered.
 	if err != nil {
 		return nil, status.Errorf(codes.DeadlineExceeded, "request %d of client %q was executed, but has no proof yet, "+
 			"so send the same request again: %s", in.GetNumber(), in.GetClient(), status.Convert(err).Message())

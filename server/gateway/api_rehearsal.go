@@ -34,7 +34,8 @@ func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseReque
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 
-	// A grant that has nothing but a name revokes that name. Any client may do that to itself.
+	// A grant that has nothing but a name revokes that name. A client needs no admin right to rehearse its own
+	// revocation.
 	own := r.s.caller(ctx).name
 	revokesItself := own != "" && op.Grant == (request.Grant{Name: own})
 	if !revokesItself {

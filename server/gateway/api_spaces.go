@@ -15,7 +15,7 @@ func (a api) ListSpaces(ctx context.Context, in *pbftv1.ListSpacesRequest) (*pbf
 
 	a.refresh(ctx)
 
-	// Counting the keys under a prefix is expensive, and reveals which keys exist, so it needs the admin right.
+	// Counting the keys outside a prefix is expensive, and reveals which keys exist, so it needs the admin right.
 	firstPrefix := in.GetFirstPrefix()
 	if a.caller(ctx).rights&request.RightAdmin == 0 {
 		firstPrefix = ""

@@ -28,8 +28,9 @@ func (s *Server) settle(ctx context.Context, o *order, refusal *request.Result) 
 		ctx = withKey(ctx, o.group.Signer())
 	}
 
-	// A rejection does not say which session has used the number, so the replicas are asked for that. This is needless
-	// at a proxy if the request has no session, because the proxy's client has already compared the operations.
+	// A rejection does not say which session has used the number, so the replicas are asked for that. This is
+	// unnecessary at a proxy if the request has no session, because the proxy's client has already compared the
+	// operations.
 	used := agreement{result: *refusal}
 	comparedByProxy := s.standIn != nil && o.named == 0
 	if refusal.Status == request.StatusRejected && !comparedByProxy {

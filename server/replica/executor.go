@@ -299,7 +299,7 @@ func (x *executor) payForUpkeep(began int64) time.Duration {
 	now := x.clock()
 	x.upkeep.Charge(began, now-began)
 
-	// The pause leaves time for batches, so it need not last beyond the time when they are expected.
+	// The pause leaves time for batches, so it can end once no more of them are expected.
 	debt := time.Duration(x.upkeep.OverdrawnUntil()-now) * time.Microsecond
 	return max(digestPause, min(debt, time.Until(x.busyUntil())))
 }

@@ -187,8 +187,8 @@ func (b served) Lookup(
 		return a
 	}
 
-	// Session 0 asks whether the request was executed under any session. Only a current state may deny that, because a
-	// replica that is merely behind would say the same.
+	// Session 0 asks whether the request was executed under any session. The replica catches up before it says no,
+	// because it may simply not have reached the request yet.
 	a, err := askExecutor(ctx, b.exec, look)
 	if err == nil && session == 0 && a.res.Status == request.StatusNotExecuted {
 		err = b.CatchUp(ctx)

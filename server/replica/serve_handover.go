@@ -84,7 +84,7 @@ func (b served) Accuse(ctx context.Context, in *pbftv1.AccuseRequest) (*pbftv1.A
 	b.log.Info("the operator has changed this replica's verdict on the primary",
 		"primary", info.Primary, "accused", !in.GetWithdraw())
 
-	// It takes f+1 accusations to end the view. The other operators may act much later, so a timeout is no error.
+	// It takes f+1 accusations to end the view. The other operators may act much later, so a timeout is not an error.
 	if !in.GetWithdraw() {
 		briefly, cancel := context.WithTimeout(ctx, accuseWait)
 		defer cancel()

@@ -70,9 +70,9 @@ func (g *Gauge) hasAllowance(now int64, c *Cost) bool {
 
 // Add records a measurement, and returns the excess for which the owner has to rest if it is costly.
 //
-// If occasional is set, a large excess is waived, and is not expected of the owner's next requests.
-// Otherwise all programs behind a proxy would wait eight times as long as one large deletion took. The owner still
-// becomes costly, because a backup cannot know whether the primary has waived the excess too.
+// If occasional is set and enough allowance is left, a large excess is waived, up to a limit. Without waivers, all
+// programs behind a proxy would wait eight times as long as one large deletion took. Waived work still counts towards
+// making the owner costly, because a backup cannot know whether the primary has waived the excess too.
 func (g *Gauge) Add(now int64, c *Cost, occasional bool) (excess int64) {
 	excess = c.Excess()
 

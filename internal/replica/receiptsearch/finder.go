@@ -115,7 +115,7 @@ func (f *Finder) run(ctx context.Context, caller string, s *search) error {
 func (f *Finder) step(s *search) (took time.Duration, err error) {
 	began := time.Now()
 	f.summary.trim(s.oldest)
-	next, ok := s.next(s.known)
+	next, ok := s.next()
 	took = time.Since(began)
 	if !ok {
 		return took, nil

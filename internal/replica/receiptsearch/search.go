@@ -8,7 +8,7 @@ import (
 // A search is the state of one call of Search.
 type search struct {
 	Finding
-	Query                 // Its batches shrink as the window rules them out.
+	Query                 // Query.In shrinks as the client's window rules batches out.
 	known  *summary       // known is the summary that spares this search from reading batches.
 	oldest uint64         // oldest is the first batch of the history.
 	left   archive.Ranges // left holds the batches that have not been ruled out.
@@ -19,11 +19,11 @@ type search struct {
 }
 
 // next rules out what it can with the summary, and returns the batches to read next. It reports false if none are left.
-func (s *search) next(known *summary) (archive.Range, bool) {
+func (s *search) next() (archive.Range, bool) {
 	// The summary's filters may match in vain, but never miss a request. Of the batches that it covers, only the
 	// matches therefore need to be read.
-	likely := known.matches(s.Client, s.Number).Intersect(s.left)
-	s.left = s.left.Minus(known.read).Union(likely)
+	likely := s.known.matches(s.Client, s.Number).Intersect(s.left)
+	s.left = s.left.Minus(s.known.read).Union(likely)
 
 	// The matches come first, and then the batches that the summary does not cover. Within each set, starting halfway
 	// between low and high makes this a binary search, because examine moves those bounds. They are only a guess, so
@@ -44,8 +44,8 @@ func (s *search) next(known *summary) (archive.Range, bool) {
 	return archive.Range{}, false
 }
 
-// examine looks for the request in a batch, and adds the batch to the summary.
-func (s *search) examine(record *archive.Record, known *summary) {
+// examine looks for the request in a batch, and adds the batch to the summary that all searches share.
+func (s *search) examine(record *archive.Record, shared *summary) {
 	batch, err := record.Parse()
 	if err != nil {
 		return // The batch stays out of the summary, so it is read again once it has been repaired.
@@ -99,7 +99,7 @@ func (s *search) examine(record *archive.Record, known *summary) {
 		s.In = s.In.Intersect(archive.Span(1, n))
 	}
 
-	if !known.read.Contains(n) {
-		known.add(n, sizeOf(record), keys)
+	if !shared.read.Contains(n) {
+		shared.add(n, sizeOf(record), keys)
 	}
 }

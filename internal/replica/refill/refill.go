@@ -1,6 +1,9 @@
 // Package refill is the protocol by which replicas copy missing parts of the history from each other; see
 // docs/disks.md. Like the consensus core, it has no goroutines, clocks or I/O. Time is measured in ticks of 10 ms.
 //
+// A batch has four parts: its body, its results, its events, and its link in the history tree (archive.Link). A page is
+// a range of batches from one voter, its source. The voters that are asked to confirm it are its witnesses.
+//
 // A replica that lacks something asks all voters what they hold, and then fetches one page at a time, newest first. It
 // keeps the parts that the history tree proves. For any others, it asks the remaining voters to confirm the page.
 //
@@ -47,8 +50,9 @@ const (
 	pageTicks    = 500
 	maxDoublings = 5
 
-	// A source that has failed is asked again after a pause that doubles from pollTicks. The first limit applies if f+1
-	// voters hold what is missing. Otherwise there is little hope, and each attempt costs another transfer.
+	// A source that has failed is asked again after a pause that doubles from pollTicks. maxPause applies if f+1 voters
+	// hold a missing batch, and not all of its copies have been refused. Otherwise there is little hope, and each
+	// attempt costs another transfer.
 	maxPause         = 3000
 	maxHopelessPause = 360_000
 	// A source also rests for one tick per wasteBytes that it has sent in vain.

@@ -200,7 +200,7 @@ func (b *chunk) split(c *chunk, i int, limit func(firstKey []byte) int) {
 
 	switch {
 	case len(parts) == 1:
-	// A single entry cannot be split.
+		// A single entry cannot be split.
 	case c == b:
 		// The bucket is being split for the first time.
 		*b = chunk{more: &more{parts: parts}}

@@ -80,8 +80,8 @@ func (l *Log) files() (leftover []string, err error) {
 		slices.SortFunc(list, func(a, b segment) int { return cmp.Compare(a.number, b.number) })
 	}
 
-	// Segments are retired oldest first, and the last one never is. So neither a gap nor a log without segments can be
-	// the result of a crash.
+	// Segments are retired oldest first, and the last one never is. A crash therefore cannot leave a gap, or remove all
+	// segments of an existing log.
 	for i := 1; i < len(l.segs); i++ {
 		if want := l.segs[i-1].number + 1; l.segs[i].number != want {
 			return nil, l.o.missing(want, "this segment is missing, although %s exists", l.segs[i].name())
