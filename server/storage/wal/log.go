@@ -84,6 +84,8 @@ type Log struct {
 	f file.File
 	// off is the offset in f for the next frame. It is atomic because Preallocation reads it too.
 	off atomic.Int64
+	// reserved says which blocks of f have never been written.
+	reserved reservation
 	// k is the counter of the last frame.
 	k uint64
 	// chain is the chain value for the next frame.
@@ -209,7 +211,7 @@ func (l *Log) put(k kind, frame []byte, payload int) error {
 	h.seal(frame)
 
 	off := l.off.Load()
-	if err := l.f.WriteSync(frame, off); err != nil {
+	if err := l.f.WriteSync(l.reserved.pad(frame, off), off); err != nil {
 		return l.fail(fmt.Errorf("frame %d of the log, at %d of %s: %w", h.counter, off, l.o.path(seg.name()), err))
 	}
 

@@ -57,6 +57,8 @@ type segment struct {
 	first uint64
 	// high is the highest sequence number that must be released before the segment can be recycled, or 0 if none.
 	high uint64
+	// reserved is set for a spare whose blocks are known to be only reserved.
+	reserved bool
 }
 
 func (s *segment) name() string { return nameOf(s.number, suffixLog) }
@@ -138,11 +140,21 @@ func (l *Log) next(number uint64, size int64) (file.File, error) {
 	// The file takes the name of a segment only once it has its full size. Otherwise, a crash could leave a short
 	// segment, which Open would report as truncated.
 	from := nameNew
+	var reserved bool
 	if n := len(l.spares); n > 0 && l.spares[n-1].size == size {
 		from = nameOf(l.spares[n-1].number, suffixSpare)
+		reserved = l.spares[n-1].reserved
 		l.spares = l.spares[:n-1]
-	} else if err := l.o.create(nameNew, size, l.o.Bodies.fills(l.last()), nil); err != nil {
-		return nil, err
+	} else {
+		reserved = l.o.Bodies.fills(l.last())
+		if err := l.o.create(nameNew, size, reserved, nil); err != nil {
+			return nil, err
+		}
+	}
+
+	l.reserved = reservation{}
+	if reserved {
+		l.reserved.to = size
 	}
 
 	to := nameOf(number, suffixLog)
@@ -237,7 +249,7 @@ func (l *Log) Adopt(a *Preallocation) error {
 	if err := l.rename(namePrealloc, nameOf(0, suffixSpare)); err != nil {
 		return l.fail(fmt.Errorf("add a spare segment to the log: %w", err))
 	}
-	l.spares = append(l.spares, segment{size: a.size})
+	l.spares = append(l.spares, segment{size: a.size, reserved: a.filled})
 	return nil
 }
 
