@@ -30,7 +30,7 @@ func (a slowTimers) Apply(b *statemachine.Batch, st statemachine.State, r *state
 	var now []statemachine.Timer
 	for _, timer := range b.Timers {
 		if len(now) < a.perBatch || statemachine.SetTimer(st, timer.Key, timer.AtUS) != nil {
-			now = append(now, timer)
+			now = append(now, timer) // A timer that cannot be put back must be handled too.
 		}
 	}
 

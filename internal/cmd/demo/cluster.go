@@ -101,15 +101,11 @@ func (c *cluster) create(app apps.App) error {
 	return keys.WriteNew(c.file, text, 0o644)
 }
 
-// clientOptions returns the options for a client with the administrator's key. Its client id is "admin" or, if suffix
-// is not empty, "admin/" followed by the suffix.
-func (c *cluster) clientOptions(suffix string) pbftclient.Options {
+// clientOptions returns the options for a client with the administrator's key.
+func (c *cluster) clientOptions() pbftclient.Options {
 	o := pbftclient.FromConfig(c.config)
 	o.Key = c.admin
 	o.ClientID = request.AdminClient
-	if suffix != "" {
-		o.ClientID += "/" + suffix
-	}
 	return o
 }
 
@@ -132,7 +128,7 @@ func (c *cluster) start(ctx context.Context) error {
 			}
 		}()
 	}
-	client, err := pbftclient.New(c.clientOptions(""))
+	client, err := pbftclient.New(c.clientOptions())
 	if err != nil {
 		return err
 	}

@@ -145,7 +145,7 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	if err != nil {
 		return err
 	}
-	page, err := ui.New(ui.Options{Client: c.clientOptions(""), Host: host, Controls: c})
+	page, err := ui.New(ui.Options{Client: c.clientOptions(), Host: host, Controls: c})
 	if err != nil {
 		return err
 	}

@@ -70,7 +70,7 @@ func openEtcd(
 	}
 	hint = fmt.Sprintf("etcd's API is at %s:\n\n  %[2]s put colour green\n  %[2]s watch --prefix weather/", url, etcdctl)
 	return func() error {
-		options := c.clientOptions("")
+		options := c.clientOptions()
 		options.Streams = pbftclient.AllStreams
 		client, err := pbftclient.New(options)
 		if err != nil {

@@ -46,7 +46,7 @@ func (c *cluster) deploy(ctx context.Context, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
-	client, err := pbftclient.New(c.clientOptions(""))
+	client, err := pbftclient.New(c.clientOptions())
 	if err != nil {
 		return err
 	}

@@ -127,7 +127,8 @@ func TestARunWarnsOfTimersThatNothingHandles(t *testing.T) {
 func TestTheOutputOfARunIsATestThatPasses(t *testing.T) {
 	writePrograms(t)
 	b := newTestbed(0, untilEnd)
-	b.stdin = strings.NewReader("a: remind x\na: remind fail\nstate\nwait 2h\na: \"\\xff \\n\"\na: fail\nupgrade next.star")
+	b.stdin = strings.NewReader("a: remind x\na: remind fail\nstate\nwait 2h\n" +
+		"a: \"\\xff \\n\"\na: fail\nupgrade next.star")
 	if code := b.main([]string{"program", "run", "echo.star"}); code != exitOK {
 		t.Fatalf("exit code %d: %s", code, b.stderr.String())
 	}

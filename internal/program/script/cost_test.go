@@ -200,7 +200,8 @@ func TestCompilingIsBounded(t *testing.T) {
 		"[0 " + strings.Repeat("for x in y ", 4000) + "]",
 		strings.Repeat("x", 24000) + "=" + strings.Repeat("y", 24000),
 	}
-	for _, piece := range []string{"x=1\n", "x\n", "''.x\n", "'%99999999d'%1\n", "len()\n", `\"`, `"""\`, "(", "is ", "é"} {
+	pieces := []string{"x=1\n", "x\n", "''.x\n", "'%99999999d'%1\n", "len()\n", `\"`, `"""\`, "(", "is ", "é"}
+	for _, piece := range pieces {
 		sources = append(sources, strings.Repeat(piece, MaxSourceBytes/len(piece)))
 	}
 	for _, shape := range nestings {
