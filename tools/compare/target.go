@@ -31,7 +31,7 @@ const (
 type target struct {
 	Endpoint    string
 	HTTP        string // HTTP is the URL at which etcd accepts JSON.
-	Dir         string // Dir holds pbft.yaml and the clients' keys. It is empty unless the load goes straight to the replicas.
+	Dir         string // Dir holds pbft.yaml and the clients' keys. It is set only for a load on the replicas.
 	Certificate string // Certificate names the file for TLS, and is empty without TLS.
 	Processes   []int  // Processes holds the IDs of the system's processes, for measuring their CPU time.
 }
