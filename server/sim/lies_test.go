@@ -37,8 +37,8 @@ type liarRun struct {
 var bestRuns = map[string]liarRun{
 	"B31 false state":                       {4, 81},
 	"B31 state that never ends":             {4, 9},
-	"B34 data lost, claims to be new":       {4, 95},
-	"B43 colluding primaries fill replicas": {7, 13},
+	"B34 data lost, claims to be new":       {4, 61},
+	"B43 colluding primaries fill replicas": {7, 48},
 }
 
 // runs returns the runs of a behaviour: each seed with 4 and with 7 replicas, the best run first.
