@@ -26,7 +26,7 @@ const (
 // An accusation records a replica's latest demand that a primary be replaced.
 type accusation struct {
 	gen    uint64 // gen is the view whose primary was accused, plus one.
-	at     uint64 // at is the tick at which it was last made or, if it is this replica's own, withdrawn.
+	at     uint64 // at is the tick of the latest demand. This replica also updates it when it withdraws its own.
 	stands bool   // stands reports whether it has not been withdrawn since.
 }
 

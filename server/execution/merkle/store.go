@@ -139,7 +139,7 @@ func (s *Store) Size() int { return s.size - s.markBytes }
 
 // workers returns the number of goroutines that are worth using for a pass over the whole store.
 func (s *Store) workers() int {
-	const minShare = 1 << 20 // in bytes
+	const minShare = 1 << 20 // Each further worker needs this many bytes of the store to be worth starting.
 	return min(1+s.size/minShare, runtime.GOMAXPROCS(0))
 }
 
