@@ -10,7 +10,8 @@
 //	undo.go        undoing the writes of a failed operation
 //	timers.go      the application's timers
 //	marks.go       entries that the service keeps for itself
-//	spaces.go      the sizes of the spaces, and their rations in a bucket
+//	spaces.go      the sizes of the spaces
+//	ration.go      sharing a crowded bucket
 //	chunk.go       how a bucket stores its entries
 //	values.go      the slab allocator for long values
 //	tree.go        a generic incremental Merkle tree
@@ -325,6 +326,7 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, wireSize int) {
 	grow := wireSize - part.bytesOf(at)
 	bucketSize := bucket.bytes() + grow
 	s.spaces.count(i, key, grow)
+	s.spaces.countShares(i, key, grow)
 	s.noteWrite(i, key, max(wireSize, EntryOverhead+len(key)))
 	if at.size == 0 {
 		s.order.change(i, key, +1)
