@@ -82,7 +82,9 @@ func (c *trial) test(ctx context.Context) error {
 	if err := c.Start(ctx); err != nil {
 		return err
 	}
-	if name := c.f.client(); name != c.Client {
+
+	// Without keys, there is no grant to wait for. Waiting would also delay the load until a liar's flood was over.
+	if name := c.f.client(); !c.f.noKeys && name != c.Client {
 		if err := c.Grant(ctx, name, "--ids", "1000"); err != nil {
 			return err
 		}
