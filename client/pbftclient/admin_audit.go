@@ -203,13 +203,18 @@ func actOf(x *pbftv1.Act) Act {
 	return act
 }
 
-// describeFromTrail describes those enacted changes whose previous settings are known only to the audit trail. If the
-// trail cannot be read, they keep their descriptions, which list all the new settings.
+// describeFromTrail completes the reviews of enacted proposals with what only the audit trail knows: the outcome of a
+// deployment, and the previous settings of an old change. If the trail cannot be read, a change keeps its description,
+// which lists all the new settings.
 func (adm *admin) describeFromTrail(ctx context.Context, a *agenda, all []Review) {
 	history := a.history()
 	missing := make(map[string]*Review)
 	for i := range all {
-		if r := &all[i]; r.State == ProposalEnacted && r.Change != nil && a.base(r.Change, history) == nil {
+		r := &all[i]
+		if r.State != ProposalEnacted {
+			continue
+		}
+		if r.Program != nil || (r.Change != nil && a.base(r.Change, history) == nil) {
 			missing[r.ID.String()] = r
 		}
 	}
@@ -220,15 +225,35 @@ func (adm *admin) describeFromTrail(ctx context.Context, a *agenda, all []Review
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	for act, err := range adm.audit(ctx, 0) {
-		if r := missing[act.Proposal]; r != nil && act.Batch != 0 { // An act without a batch predates the trail.
-			r.Changes = founding.Revocation(r.Organisation)
-			for _, d := range act.Changes {
-				r.Changes = append(r.Changes, "set "+d.String())
-			}
+		if r := missing[act.Proposal]; r != nil && r.describeFrom(&act) {
+			delete(missing, act.Proposal)
 		}
-		delete(missing, act.Proposal)
 		if err != nil || len(missing) == 0 {
-			return
+			break
 		}
 	}
+
+	// Without an outcome, an enacted deployment would look like a success.
+	for _, r := range missing { //maporder: each by itself
+		if r.Program != nil {
+			r.Changes = append(r.Changes, "outcome: the replicas have not confirmed it yet")
+		}
+	}
+}
+
+// describeFrom adds what one of the proposal's acts says about it, and reports whether the review is now complete.
+func (r *Review) describeFrom(act *Act) (complete bool) {
+	switch {
+	case act.Kind == request.ActActivation:
+		text, _ := activationOutcome(act)
+		r.Changes = append(r.Changes, "outcome: "+text)
+	case r.Program != nil: // This is the last approval, and the activation follows it.
+		return false
+	case act.Batch != 0: // An act without a batch predates the trail.
+		r.Changes = founding.Revocation(r.Organisation)
+		for _, d := range act.Changes {
+			r.Changes = append(r.Changes, "set "+d.String())
+		}
+	}
+	return true
 }

@@ -92,33 +92,3 @@ func unknownActivation(cause error) error {
 		"\"pbft audit\" shows the outcome", cause.Error())
 	return markedError{error: err, mark: ErrOutcomeUnknown}
 }
-
-// describeActivations adds its outcome to each enacted deployment, which would otherwise look like a success.
-func (adm *admin) describeActivations(ctx context.Context, all []Review) {
-	missing := make(map[string]*Review)
-	for i := range all {
-		if r := &all[i]; r.State == ProposalEnacted && r.Program != nil {
-			missing[r.ID.String()] = r
-		}
-	}
-	if len(missing) == 0 {
-		return
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	for act, err := range adm.audit(ctx, 0) {
-		if r := missing[act.Proposal]; r != nil && act.Kind == request.ActActivation {
-			text, _ := activationOutcome(&act)
-			r.Changes = append(r.Changes, "outcome: "+text)
-			delete(missing, act.Proposal)
-		}
-		if err != nil || len(missing) == 0 {
-			break
-		}
-	}
-
-	for _, r := range missing { //maporder: each by itself
-		r.Changes = append(r.Changes, "outcome: the replicas have not confirmed it yet")
-	}
-}

@@ -49,7 +49,6 @@ func (adm *admin) reviewProposals(ctx context.Context, enacted bool) ([]Review, 
 		all := a.review(ctx, a.proposals)
 		if a.Config.RulesVersion >= rules.AuditSince {
 			adm.describeFromTrail(ctx, a, all)
-			adm.describeActivations(ctx, all)
 		}
 		return all, nil
 	})
