@@ -17,8 +17,9 @@ import (
 const sealedName = "SEALED"
 
 // Copy copies a data directory, which no replica may be using. Immutable files are hard-linked instead of
-// copied, if the file system allows it.
+// copied, if the file system allows it. Once Copy has returned nil, the contents of the new directory are durable.
 func Copy(from, to string) error {
+	var dirs []string
 	err := filepath.WalkDir(from, func(name string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -31,6 +32,7 @@ func Copy(from, to string) error {
 		target := filepath.Join(to, inside)
 		switch {
 		case e.IsDir():
+			dirs = append(dirs, target)
 			return os.MkdirAll(target, 0o700)
 		case e.Name() == lockName:
 			return nil
@@ -44,6 +46,13 @@ func Copy(from, to string) error {
 	})
 	if err != nil {
 		return fmt.Errorf("copy of the data directory: %w", err)
+	}
+
+	// Syncing a file does not make its name durable.
+	for _, dir := range dirs {
+		if err := file.OS().SyncDir(dir); err != nil {
+			return fmt.Errorf("copy of the data directory: %w", err)
+		}
 	}
 	return nil
 }

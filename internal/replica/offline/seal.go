@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -13,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/storage/file"
 )
 
 // Sealing is the offline way to begin a new epoch, for changes that a running cluster cannot make and for recovery when
@@ -125,7 +127,11 @@ func (f *finisher) seal() (s *Sealed, err error) {
 	if err := f.founder.voteFor(work, o.StateMachine, s); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
-	return s, os.Rename(work, dir)
+
+	if err := os.Rename(work, dir); err != nil {
+		return s, err
+	}
+	return s, file.OS().SyncDir(filepath.Dir(work))
 }
 
 // checkAbsent returns an error if the data directory for the next epoch exists already.
