@@ -27,6 +27,7 @@ func TestNoProgramHaltsOrSplitsTheReplicasOrPreventsItsReplacement(t *testing.T)
 	c.runAway()
 	c.failToMigrate()
 	c.checkAgreement()
+	c.checkMetrics()
 
 	for _, stage := range []struct {
 		name    string
@@ -100,6 +101,24 @@ func (c *consortium) failToMigrate() {
 			c.t.Fatalf("the migration %s ended with %q, want %q", migration.statement, got, migration.reason)
 		}
 		c.checkSource(c.count())
+	}
+}
+
+// checkMetrics checks that the runaway calls show in the metrics, next to those that have succeeded.
+func (c *consortium) checkMetrics() {
+	total := func(name string) float64 {
+		value, err := c.Metric(c.t.Context(), 0, "pbft_program_"+name+"_total")
+		c.must(err)
+		return value
+	}
+
+	const migrationFuel = 128_000_000
+	faults := total("faults")
+	calls := total("calls")
+	fuel := total("fuel")
+	if faults == 0 || calls <= faults || fuel < migrationFuel {
+		c.t.Fatalf("the metrics count %v calls, %v faults and %v units of fuel; "+
+			"want both failed and successful calls, and at least the fuel of an endless migration", calls, faults, fuel)
 	}
 }
 
