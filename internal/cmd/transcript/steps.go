@@ -54,6 +54,39 @@ func unquote(text string) string {
 	return text
 }
 
+// respell rewrites a step that has tabs or other invisible characters, so that it means the same once it is printed.
+// Escaping them is not enough, because escapes are understood only in double quotes.
+func respell(line string) string {
+	if escape.Printable(line) == line {
+		return line
+	}
+
+	if parts := operationLine.FindStringSubmatch(line); parts != nil {
+		submission := parts[2] + ": " + quoteInvisible(parts[3])
+		if parts[1] != "" {
+			return "read " + submission
+		}
+		return submission
+	}
+
+	words := strings.Fields(line)
+	if words[0] == "space" && len(words) > 1 {
+		words[1] = quoteInvisible(words[1])
+		return strings.Join(words, " ")
+	}
+
+	rest := strings.TrimSpace(strings.TrimPrefix(line, words[0]))
+	return words[0] + " " + quoteInvisible(rest)
+}
+
+// quoteInvisible puts an argument in double quotes if it needs escapes.
+func quoteInvisible(argument string) string {
+	if escape.Printable(argument) == argument {
+		return argument
+	}
+	return strconv.Quote(unquote(argument))
+}
+
 func (p *Player) read(op statemachine.Op) {
 	calls, ordered := p.Sandbox.Read(op)
 	if ordered {

@@ -135,7 +135,7 @@ func (p *Player) playLine(number int, line string) error {
 	p.endStep()
 	p.step = newStep(number, line)
 	if !p.Interactive {
-		fmt.Fprintln(p.Out, escape.Printable(line))
+		fmt.Fprintln(p.Out, escape.Printable(respell(line)))
 	}
 	return p.perform(line)
 }
