@@ -83,7 +83,8 @@ func (c *trial) test(ctx context.Context) error {
 		return err
 	}
 
-	// Without keys, there is no grant to wait for. Waiting would also delay the load until a liar's flood was over.
+	// Without keys, there is no grant to wait for. Waiting for idle replicas would also outlast any flood of invented
+	// requests, which the load is meant to compete with.
 	if name := c.f.client(); !c.f.noKeys && name != c.Client {
 		if err := c.Grant(ctx, name, "--ids", "1000"); err != nil {
 			return err

@@ -9,7 +9,7 @@ const (
 	rationedFromNoSpaces = 60 << 20 // the same for a store without spaces
 	ration               = 64 << 10 // what one space may always hold in the bucket; all spaces add at most 16 MiB
 
-	// If it is more, a space may instead hold a quarter of what remains free below this size.
+	// A space may hold a quarter of what remains free below this size, if that is more than its ration.
 	sharedUpTo, sharedUpToNoSpaces = 47 << 20, 63 << 20
 )
 
@@ -68,8 +68,8 @@ type share struct {
 // could be so numerous that the cache would outgrow the bucket. The value affects no result.
 const minCachedShare = 1 << 10
 
-// shareBytes returns the wire size of the entries in bucket i whose keys begin with prefix, apart from marks. The prefix
-// must belong to a space, or end with its only slash.
+// shareBytes returns the wire size of the entries in bucket i whose keys begin with prefix, apart from marks. The
+// prefix must be that of a space, or end with its only slash.
 //
 // A share can have hundreds of thousands of entries. If each write scanned them, one batch could take many minutes.
 func (s *Store) shareBytes(i int, prefix []byte) int {
@@ -111,7 +111,8 @@ func (x *spaceIndex) countShares(i int, key []byte, grow int) {
 		return
 	}
 
-	// A key in the space a/b/ also counts against the keys under a/ that are in no space.
+	// Spaces never overlap, so a key is in at most two shares. One in the space a/b/ also counts against the keys
+	// under a/ that are in no space.
 	first := string(throughSlash(key))
 	x.growShare(share{bucket: i, prefix: first}, grow)
 

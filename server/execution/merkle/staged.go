@@ -148,7 +148,7 @@ func (g *Staged) size() (size int) {
 	return size
 }
 
-// empty clears bucket i and frees its long values.
+// empty clears bucket i and frees its long values. The caller must then call fillBucket, which drops the cached sizes.
 func (s *Store) empty(i int) {
 	b := &s.buckets[i]
 	s.size -= b.bytes()
