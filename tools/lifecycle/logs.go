@@ -24,7 +24,7 @@ var (
 	// timeoutWarning matches the warnings that a timer raises. They are right after a replica was killed or suspended,
 	// and whenever the machine is too slow, so they are only counted. The tests of server/replica show, on a fake clock,
 	// that planned operations do not cause them.
-	timeoutWarning = regexp.MustCompile(`stalled behind|no_progress|new_view_late|too_slow|starved|` +
+	timeoutWarning = regexp.MustCompile(`stalled behind|no_progress|new_view_late|too_slow|starved|=gone|: gone"|` +
 		`clock skew|not ready|took over as primary in time|were cut off|too few copies|lasted=`)
 )
 
@@ -70,7 +70,7 @@ func (r *run) checkLogs() error {
 				l.mayLose = false
 			case timeout != "" && strings.Contains(line, " level=WARN "):
 				r.logf("%s: %s", name, line)
-				r.observed["warning "+strings.TrimSuffix(timeout, "=")]++
+				r.observed["warning "+strings.Trim(timeout, `=: "`)]++
 			default:
 				return fmt.Errorf("%s has an unexpected warning: %s", name, line)
 			}

@@ -26,6 +26,9 @@ func TestOnlyExpectedWarningsPass(t *testing.T) {
 		{logFile{quiet: true, mayLose: true}, loss + loss, "unexpected warning"},
 		{logFile{quiet: true}, "time=1 level=WARN msg=\"view change to 1: abdication\"\n", "unexpected warning"},
 		{logFile{quiet: true}, "time=1 level=WARN msg=\"view change to 1: no_progress\"\n", ""},
+		{logFile{quiet: true}, "time=1 level=WARN msg=\"view change to 1: gone\"\n", ""},
+		{logFile{quiet: true}, "time=1 level=WARN msg=\"accuses 0, the primary of view 0\" cause=gone\n", ""},
+		{logFile{quiet: true}, "time=1 level=WARN msg=\"the history is gone\"\n", "unexpected warning"},
 		{logFile{quiet: true}, "time=1 level=WARN msg=\"view cha", ""},
 	} {
 		r := newRun(&options{}, t.TempDir(), testModel)
