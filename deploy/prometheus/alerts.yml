@@ -229,7 +229,7 @@ groups:
       - alert: PBFTRepeatedViewChanges
         expr: |
           sum by (job, instance) (
-            increase(pbft_view_changes_total{cause=~"no_progress|starved|new_view_late"}[10m])
+            increase(pbft_view_changes_total{cause=~"no_progress|starved|gone|new_view_late"}[10m])
           ) > 1.5
         for: 10m
         labels:

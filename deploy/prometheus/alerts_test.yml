@@ -132,13 +132,14 @@ tests:
       - {series: 'pbft_view_changes_total{job="pbft", instance="a", cause="no_progress"}', values: '0+2x30'}
       - {series: 'pbft_view_changes_total{job="pbft", instance="b", cause="draining"}', values: '0+2x30'}
       - {series: 'pbft_view_changes_total{job="pbft", instance="b", cause="starved"}', values: '0 0 1x28'}
+      - {series: 'pbft_view_changes_total{job="pbft", instance="c", cause="gone"}', values: '0+2x30'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PBFTRepeatedViewChanges", alertstate="firing"})
         eval_time: 9m
         exp_samples: []
       - expr: count by (instance) (ALERTS{alertname="PBFTRepeatedViewChanges", alertstate="firing"})
         eval_time: 12m
-        exp_samples: [{labels: '{instance="a"}', value: 1}]
+        exp_samples: [{labels: '{instance="a"}', value: 1}, {labels: '{instance="c"}', value: 1}]
 
   - name: PBFTSlowPrimaryReplaced
     interval: 1m
