@@ -67,7 +67,7 @@ func TestATranscriptDecidesTheExitCode(t *testing.T) {
 			"a:\n= ...":                 "passed",
 			"a: fail":                   "# at echo.star:4, in apply",
 			"a: \"x\\n y\"\n= x\n=  y":  "passed",
-			"a: \x1b[2J":                "a: \\x1b[2J\n  # print: \\x1b[2J\n  = \\x1b[2J\n",
+			"a: \x1b[2J":                "a: \"\\x1b[2J\"\n  # print: \\x1b[2J\n  = \\x1b[2J\n",
 			"read a: remind x":          "has to be ordered",
 			"a: remind fail\nwait 1d1h": "retries that failed in the same way: 1440",
 
