@@ -25,9 +25,13 @@ const (
 
 // An accusation records a replica's latest demand that a primary be replaced.
 type accusation struct {
-	gen    uint64 // gen is the view whose primary was accused, plus one.
-	at     uint64 // at is the tick of the latest demand. This replica also updates it when it withdraws its own.
-	stands bool   // stands reports whether it has not been withdrawn since.
+	// gen is the view whose primary was accused, plus one.
+	gen uint64
+	// at is the tick at which the accusation was last made. If this replica has withdrawn its own accusation, the field
+	// holds the tick of the withdrawal instead.
+	at uint64
+	// stands is true until the accusation is withdrawn.
+	stands bool
 }
 
 // grounds is what this replica itself holds against the primary. Each field is 0 if there is nothing.

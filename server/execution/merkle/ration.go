@@ -111,8 +111,8 @@ func (x *spaceIndex) countShares(i int, key []byte, grow int) {
 		return
 	}
 
-	// Spaces never overlap, so a key is in at most two shares. One in the space a/b/ also counts against the keys
-	// under a/ that are in no space.
+	// Spaces never overlap, so a key is in at most two shares. For example, a key in the space a/b/ counts towards
+	// that space's share, and towards the share a/, which limits the keys under a/ that belong to no space.
 	first := string(throughSlash(key))
 	x.growShare(share{bucket: i, prefix: first}, grow)
 
