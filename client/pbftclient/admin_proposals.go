@@ -255,7 +255,7 @@ func decodeProposals(confirmed []*pbftv1.AdminProposal) ([]Proposal, error) {
 		var err error
 		all[i], err = decodeProposal(x)
 		if err != nil {
-			return nil, fmt.Errorf("pbftclient: this program does not understand proposal %q, and may need an upgrade: %w",
+			return nil, fmt.Errorf("pbftclient: this client does not understand proposal %q, and may need an upgrade: %w",
 				x.GetId(), err)
 		}
 	}

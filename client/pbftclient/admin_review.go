@@ -132,7 +132,7 @@ func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource
 
 	switch next, err := a.parse(r.Change.Settings); {
 	case err != nil:
-		r.Changes = []string{fmt.Sprintf("make a change that this program does not understand: %v", err)}
+		r.Changes = []string{fmt.Sprintf("make a change that this client does not understand: %v", err)}
 	case base != nil && r.State == ProposalOpen:
 		r.Changes = slices.Concat(describeChange(base, next), describeClients(grants, base, next, r.Organisation),
 			founding.AuthorWarnings(base, next, r.Author, r.Organisation), a.keyWarnings(next))
@@ -219,7 +219,7 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 	}
 	next, err := a.parse(review.Change.Settings)
 	if err != nil {
-		return nil, fmt.Errorf("this program does not understand proposal %s, and may need an upgrade: %w", id, err)
+		return nil, fmt.Errorf("this client does not understand proposal %s, and may need an upgrade: %w", id, err)
 	}
 	if err := a.checkSupport(founding.Final(next), force); err != nil {
 		return nil, err

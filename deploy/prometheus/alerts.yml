@@ -222,7 +222,7 @@ groups:
         annotations:
           summary: The state of {{ $labels.instance }} differed from that of a quorum.
           description: >-
-            The cause may be faulty memory, a different program, or an application that is not deterministic. Keep
+            The cause may be faulty memory, a different build, or an application that is not deterministic. Keep
             the data and the log, and see docs/recovery.md.
 
       # increase() extrapolates, so a single view change can count as slightly more than 1.
@@ -414,7 +414,7 @@ groups:
           severity: critical
         annotations:
           summary: The proxy {{ $labels.instance }} cannot be scraped.
-          description: Programs that know no other proxy cannot use the cluster. Read its log, and start it.
+          description: Callers that know no other proxy cannot use the cluster. Read its log, and start it.
 
       - alert: PBFTProxyNotReady
         expr: pbft_proxy_ready{job!~"pbft.*"} == 0

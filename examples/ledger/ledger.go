@@ -35,7 +35,7 @@ func (Ledger) Read(op []byte, st statemachine.View, b []byte) ([]byte, bool) {
 	return append(b, answer(query(st, statemachine.CallerOf(st), verb, args))...), true
 }
 
-// MaxVersion returns the newest version of the rules that this program supports.
+// MaxVersion returns the newest version of the rules that this server supports.
 func (Ledger) MaxVersion() uint64 { return 1 }
 
 // fee returns what the payer's bank charges for a payment. Version 1 introduced a fee of 1% between different banks.

@@ -243,7 +243,7 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 		return 0, nil
 	}
 	if len(k) != len(key{}) {
-		return 0, errors.New("this cluster requires a client key: present one, or use \"pbft serve\" for programs that " +
+		return 0, errors.New("this cluster requires a client key: present one, or use \"pbft serve\" for callers that " +
 			"have none")
 	}
 

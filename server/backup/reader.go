@@ -73,7 +73,7 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 	}
 	format := uint32(binary.BigEndian.Uint16(version))
 	if format < 1 || format > HistoryFormat {
-		return nil, fmt.Errorf("it has format %d, and this program reads formats 1 to %d: use the release that wrote it",
+		return nil, fmt.Errorf("it has format %d, and this release reads formats 1 to %d: use the release that wrote it",
 			format, HistoryFormat)
 	}
 	r.size = int64(startSize)

@@ -89,9 +89,9 @@ func (r *Replica) onCheckpointReady(state *message.State) {
 	// different one would be equivocation.
 	votes := r.ckpt.at(state.N)
 	if votes.own != nil && votes.own.Digest != digest {
-		r.halt(fmt.Sprintf("the state at %d, executed again, is %s, but this replica voted for %s: its program was "+
+		r.halt(fmt.Sprintf("the state at %d, executed again, is %s, but this replica voted for %s: its server was "+
 			"replaced, its disk is damaged, or the application is not deterministic. If the other replicas go on, start this "+
-			"one with an empty data directory. If they say the same, start the previous program, or continue with the "+
+			"one with an empty data directory. If they say the same, start the previous server, or continue with the "+
 			"corrected one through \"pbftd recover seal\" (docs/recovery.md)",
 			votes.n, digest.Hex(), votes.own.Digest.Hex()))
 		return

@@ -168,7 +168,7 @@ func readPosition(cfg *Config, db StateStore) (*position, error) {
 	version := r.U16()
 	if version == 0 || version > layoutVersion {
 		return nil, fmt.Errorf(
-			"execution: the saved state has layout %d, but this program reads only layouts up to %d: "+
+			"execution: the saved state has layout %d, but this server reads only layouts up to %d: "+
 				"use the release that wrote it",
 			version, layoutVersion)
 	}

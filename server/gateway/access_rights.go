@@ -61,7 +61,7 @@ func (s *Server) checkID(ctx context.Context, g *request.GroupView) error {
 func tooManyIDs(id string, most int) error {
 	remedy := "give one back (pbft ids, pbft retire), or ask an administrator for more (pbft grant NAME --update --ids N)"
 	if request.NameOf(id) == request.AdminClient {
-		remedy = "reuse one of them, or grant the program a name of its own (pbft grant)"
+		remedy = "reuse one of them, or grant the client a name of its own (pbft grant)"
 	}
 	return fmt.Errorf("client id %q is one too many: %q has already used all of its %d client ids; %s",
 		id, request.OwnerOf(id), most, remedy)

@@ -51,7 +51,7 @@ func (s *Server) serveIndex(w http.ResponseWriter, _ *http.Request) {
 		page.Access = "Callers need no key, because the proxy signs their requests with its own."
 	case s.auth != nil:
 		page.Access = "Writes need a signature (pbft sign), and queries a token (pbft token) or a client certificate. " +
-			"Programs without a key call the proxy (pbft serve), which also serves POST /request."
+			"Callers without a key call the proxy (pbft serve), which also serves POST /request."
 	}
 
 	body, _ := json.MarshalIndent(page, "", "  ") // This cannot fail, because the examples are valid JSON.

@@ -48,7 +48,7 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 			return err
 		}
 		if host := o.Config.Nodes[o.Index].Host; others.Get().Leaf.VerifyHostname(host) == nil {
-			log.Warn("the certificate of --tls-cert names the replica's own host, so programs that dial that host "+
+			log.Warn("the certificate of --tls-cert names the replica's own host, so callers that dial that host "+
 				"must trust its authority; to let them use cluster.crt, issue it for another name", "host", host)
 		}
 		choose = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return p.own.Load().Or(others.Get(), h), nil }

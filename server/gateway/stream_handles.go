@@ -51,7 +51,7 @@ func (t *stream) open(in *wire.Open) error {
 	case err != nil:
 		text = err.Error()
 	case in.Session == 0:
-		text = "the session must not be 0; choose a random number when the program starts"
+		text = "the session must not be 0; choose a random number when the client starts"
 	case n != 0 && n != crypto.SignatureSize:
 		text = fmt.Sprintf("the signature has %d bytes, but must be absent or have %d", n, crypto.SignatureSize)
 	case !isNew && closed:

@@ -61,7 +61,7 @@ func (m *Checkpoint) AppendSigned(b []byte) []byte {
 // ReadCheckpoint decodes the signed bytes of a checkpoint vote and the signature that follows them.
 func ReadCheckpoint(r *crypto.Reader) (m Checkpoint, err error) {
 	if v := r.U16(); v != Version && r.Err() == nil {
-		return m, fmt.Errorf("the message has version %d, but this program supports version %d", v, Version)
+		return m, fmt.Errorf("the message has version %d, but this release supports version %d", v, Version)
 	}
 
 	m.Epoch = r.U64()

@@ -58,7 +58,7 @@ func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 	if c.N == 1 {
 		return fmt.Errorf("epoch %d begins with the state at %d, which is not in %s: "+
 			"set data_dir to the directory that holds it; "+
-			"a relative path depends on where the program is started",
+			"a relative path depends on where the server is started",
 			r.cfg.Epoch, c.First, where)
 	}
 

@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// A replica never runs under versions that its program does not support. The engine refuses to open such a state, and
+// A replica never runs under versions that its server does not support. The engine refuses to open such a state, and
 // adoptEpoch refuses such an epoch, whether the replica reached it by itself or learned of it from a peer. The replica
 // does vote for the checkpoint that ends the preceding epoch, because that state was computed under the old versions.
 
@@ -19,7 +19,7 @@ func (r *Replica) checkSupport(c *config.Config) error {
 	return rules.Versions{Rules: c.RulesVersion, App: c.AppVersion}.Check(r.maxAppVersion())
 }
 
-// limitFileVersions caps the versions in the configuration file at those that this program supports, if the replica is
+// limitFileVersions caps the versions in the configuration file at those that this server supports, if the replica is
 // joining a running cluster. Such a replica executes nothing until it has a certified state, and that state then
 // determines the versions.
 func (r *Replica) limitFileVersions() {
@@ -30,7 +30,7 @@ func (r *Replica) limitFileVersions() {
 	c := *r.file
 	c.RulesVersion = min(c.RulesVersion, rules.Latest)
 	c.AppVersion = min(c.AppVersion, r.maxAppVersion())
-	r.log.Warn("the configuration file names a version that this program does not support; "+
+	r.log.Warn("the configuration file names a version that this server does not support; "+
 		"the replica halts if the cluster uses it",
 		"rules_version", r.file.RulesVersion, "max_rules_version", rules.Latest,
 		"app_version", r.file.AppVersion, "max_app_version", r.maxAppVersion())

@@ -97,7 +97,7 @@ func journalLab(t *testing.T) *epochLab {
 }
 
 func TestAReplicaHaltsAtAVersionThatItDoesNotSupport(t *testing.T) {
-	const unsupported = "the cluster uses app_version 2, but this program supports only versions up to 0"
+	const unsupported = "the cluster uses app_version 2, but this server supports only versions up to 0"
 	for _, learns := range []string{"by executing", "from a proof", "without a disk"} {
 		t.Run(learns, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {

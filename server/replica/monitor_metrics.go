@@ -108,7 +108,7 @@ func (m *metrics) Collect(to chan<- prometheus.Metric) {
 }
 
 func (r *Replica) collectStatus(to scrape) {
-	gauge(to, "pbft_build_info", "Always 1. The labels give the versions of the program and of Go.", 1,
+	gauge(to, "pbft_build_info", "Always 1. The labels give the versions of the server and of Go.", 1,
 		"version", r.o.Version, "goversion", runtime.Version())
 	gauge(to, "pbft_replicas", "Number of replicas that vote in the current epoch.", len(r.members()))
 	gauge(to, "pbft_quorum", "Number of replicas that must take part for requests to be ordered.", r.quorum())

@@ -133,7 +133,7 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 	if known {
 		what := replay.ChangedAnswer(&earlier, blocks)
 		if what != "" && r.changed.CompareAndSwap(nil, &what) {
-			// This program must not execute any of the answered batches again, so the state that replaces this one has
+			// This server must not execute any of the answered batches again, so the state that replaces this one has
 			// to include them all.
 			n := max(e.N, past.replied)
 			r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { r.core.Distrust(n) }})
@@ -164,7 +164,7 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 }
 
 // proceed performs the writes that were waiting for the state to be trusted. Results that are withheld are not
-// recorded; otherwise, after one start with the wrong program, the correct program would appear to give wrong answers.
+// recorded; otherwise, after one start with the wrong server, the correct server would appear to give wrong answers.
 //
 // A state replaces the one on disk only after a certificate has confirmed it, so that the replica can always roll back
 // to a certified state. The exception is a replica that began a state transfer but then caught up by executing batches:
@@ -261,7 +261,7 @@ func (d *disk) forget(n uint64) {
 }
 
 // saveEffects is the last step of a stop, after the event loop and the executor have ended. If the
-// replicas disagree, it saves only what is certified, so that a corrected program executes the rest.
+// replicas disagree, it saves only what is certified, so that a corrected server executes the rest.
 // If this replica is known to be wrong, it leaves the effects of the previous stop in place.
 func (d *disk) saveEffects() error {
 	if d == nil || !d.past.checked || d.r.hasHalted() {
@@ -282,7 +282,7 @@ func (d *disk) saveEffects() error {
 	}
 
 	if err := d.store.WriteEffects(d.past.app.UpTo(last)); err != nil {
-		return fmt.Errorf("replica %d could not save its state, so start it with the same program again: %w",
+		return fmt.Errorf("replica %d could not save its state, so start it with the same server again: %w",
 			d.r.o.Index, err)
 	}
 	return nil

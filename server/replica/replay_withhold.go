@@ -13,7 +13,7 @@ import (
 // and what callers fetch through askExecutor, AnswerReads, AnswerQuery and Follow.
 
 // sealRemedy tells the operator how to recover if no quorum of replicas has the same state.
-const sealRemedy = "stop all replicas, correct the program, and continue with " +
+const sealRemedy = "stop all replicas, correct the server, and continue with " +
 	"\"pbftd recover seal --replay\" (docs/recovery.md)"
 
 // withheld returns why the replica must not serve anything, or nil if it may.
@@ -27,9 +27,9 @@ func (r *Replica) withheld() error {
 // distrust returns why the state may be wrong, or the empty string.
 func (r *Replica) distrust() string {
 	if what := r.changed.Load(); what != nil {
-		return *what + ": the program was replaced after a crash, or the application is not deterministic. " +
+		return *what + ": the server was replaced after a crash, or the application is not deterministic. " +
 			"If a quorum of the others keeps running, this replica fetches their next certified state. " +
-			"Otherwise start the previous program " +
+			"Otherwise start the previous server " +
 			"and shut it down cleanly before you replace it; or, to accept the change, " + sealRemedy
 	}
 
@@ -38,9 +38,9 @@ func (r *Replica) distrust() string {
 	switch {
 	case published == nil:
 	case published.info.Diverged:
-		return "its state is not the one that a quorum certified: its memory is faulty, it runs a different program, or " +
+		return "its state is not the one that a quorum certified: its memory is faulty, it runs a different server, or " +
 			"the application is not deterministic. It fetches the certified state from the others. If none of them has it, " +
-			"start the previous program, or " +
+			"start the previous server, or " +
 			sealRemedy
 	case published.info.Split > 0:
 		return fmt.Sprintf("the replicas have different states at checkpoint %d and no quorum agrees: "+

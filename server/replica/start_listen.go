@@ -190,7 +190,7 @@ func listenOn(
 		case absent: // the name also resolves to other machines, or IPv6 is disabled
 			failed = cmp.Or(failed, err)
 		default:
-			log.Warn("one of this replica's addresses is taken by another program", "addr", addr, "err", err)
+			log.Warn("one of this replica's addresses is taken by another process", "addr", addr, "err", err)
 		}
 	}
 

@@ -93,7 +93,7 @@ func readMarker(dir string) (*marker, error) {
 	case first.Format == 0:
 		return nil, unreadable(name, errors.New("it names no format"))
 	case first.Format != Format:
-		return nil, fmt.Errorf("%s has format %d, but this program reads format %d: run the version that wrote it",
+		return nil, fmt.Errorf("%s has format %d, but this server reads format %d: run the version that wrote it",
 			name, first.Format, Format)
 	}
 

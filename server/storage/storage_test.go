@@ -182,7 +182,7 @@ func TestTheFormatOfAMarkerIsReadFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := readMarker(dir); err == nil ||
-		!strings.Contains(err.Error(), "format 9, but this program reads format 1") {
+		!strings.Contains(err.Error(), "format 9, but this server reads format 1") {
 		t.Errorf("got %v, want an error about the format", err)
 	}
 }

@@ -28,7 +28,7 @@ export async function parseKey(pem: string): Promise<Key> {
   if (/BEGIN (OPENSSH|ENCRYPTED) PRIVATE KEY/.test(pem)) {
     throw new ConfigError(
       "the key is encrypted or in OpenSSH's format, which this library cannot read: " +
-        'create a plain key for this program with "pbft key FILE", and have it granted',
+        'create a plain key for this client with "pbft key FILE", and have it granted',
     );
   }
   const body = /-----BEGIN PRIVATE KEY-----([^-]*)-----END/.exec(unquote(pem))?.[1] ?? "";

@@ -35,7 +35,7 @@ spec:
             matchLabels:
               app.kubernetes.io/name: pbft-app
       containers:
-        # Add your program's container here. It reaches the cluster at http://127.0.0.1:8080.
+        # Add your service's container here. It reaches the cluster at http://127.0.0.1:8080.
         - name: proxy
           # Replace this with the name under which you have pushed the image.
           image: registry.example/pbft:VERSION

@@ -146,7 +146,7 @@ func (v *View) Config(file *config.Config) (*config.Config, error) {
 	named.ClusterID, _ = v.Known.ID()
 	cfg, err := v.Known.Config(&named)
 	if err != nil {
-		return nil, fmt.Errorf("this program does not understand the cluster's configuration, and may need an upgrade: %w",
+		return nil, fmt.Errorf("this client does not understand the cluster's configuration, and may need an upgrade: %w",
 			err)
 	}
 	return cfg, nil

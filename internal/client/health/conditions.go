@@ -123,7 +123,7 @@ func unready(c *Cluster, r *Replica) (p Problem) {
 	case state == Changing:
 		p = problem("changing", "has given up on its primary, and is waiting for a new view")
 	case state != Normal:
-		p = problem("not_ready", "reports a status that this program does not know")
+		p = problem("not_ready", "reports a status that this client does not know")
 	case r.Claim.GetStatusReason() != "":
 		p = problem("not_ready", "says that it is not ready")
 	}

@@ -86,7 +86,7 @@ func mixedVersions(c *Cluster) Problem {
 	for _, v := range versions {
 		groups = append(groups, "one on "+Names(running[v]))
 	}
-	p := warning("mixed_versions", "the replicas report different versions of the program (%s); "+
+	p := warning("mixed_versions", "the replicas report different versions of the server (%s); "+
 		"finish the upgrade (see docs/upgrade.md)", strings.Join(groups, ", "))
 	p.Quote = strings.Join(versions, "; ")
 	return p

@@ -72,7 +72,7 @@ func (r Resolution) Latest() (*Latest, error) {
 
 		cfg, err := config.ParseShared(s.id, settings)
 		if err != nil {
-			return nil, fmt.Errorf("this program does not understand the cluster's configuration, "+
+			return nil, fmt.Errorf("this release does not understand the cluster's configuration, "+
 				"and may need an upgrade: %w", err)
 		}
 		for i, n := range cfg.Nodes {

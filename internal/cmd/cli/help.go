@@ -28,12 +28,12 @@ func printHelp(cmd *cobra.Command, _ []string) {
 	fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s%s\n", intro, usage, notes)
 }
 
-// Examples formats lines for the help that can be pasted into a shell. Each example consists of a command line without
-// the program's name, and a description.
+// Examples formats lines for the help that can be pasted into a shell. Each example consists of a command's arguments
+// and a description. The description gets a line of its own, because zsh takes a comment for further arguments.
 func (n Names) Examples(examples [][2]string) string {
 	var b strings.Builder
 	for _, x := range examples {
-		fmt.Fprintf(&b, "\n  %s %-25s  # %s", n.Self, x[0], x[1])
+		fmt.Fprintf(&b, "\n\nTo %s:\n  %s %s", x[1], n.Self, x[0])
 	}
 	return b.String()
 }

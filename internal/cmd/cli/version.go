@@ -23,7 +23,7 @@ type versionJSON struct {
 
 // VersionCommand returns the command that prints the same line as --version.
 func VersionCommand(program string) *cobra.Command {
-	cmd := &cobra.Command{Use: "version", Short: "Print the version of this program", Args: Args(0, 0, "no arguments")}
+	cmd := &cobra.Command{Use: "version", Short: "Print the version of this build", Args: Args(0, 0, "no arguments")}
 	asJSON := JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *asJSON {

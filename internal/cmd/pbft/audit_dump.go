@@ -18,7 +18,7 @@ import (
 )
 
 const dumpHelp = `dump prints, in order, every executed request that f+1 replicas still hold and agree
-on. The format is that of the original program: [[[client, number], "data"], …].
+on. The format is that of the original server: [[[client, number], "data"], …].
 Client ids that are not numbers are printed as strings, and data that is not UTF-8
 as {"base64": "…"}. Missing batches, and replicas that contradict the others, are
 reported on standard error.

@@ -210,7 +210,7 @@ func (p *program) showDryRun(x *change, e pbftclient.Effect) error {
 	}
 	if e.Unchecked {
 		p.names.Notef(p.stderr, "warning: the replicas run a release that cannot check a change in advance, "+
-			"so only this program has checked it")
+			"so only this command has checked it")
 	}
 	head := "dry run: the cluster would accept this. It would:"
 	if w := e.Waiting; w != nil {

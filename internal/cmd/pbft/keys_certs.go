@@ -25,7 +25,7 @@ func (p *program) certsCommand() *cobra.Command {
 	var only int
 	cmd := &cobra.Command{
 		Use:   "certs [FILE]",
-		Short: "Write the replicas' certificates to a file for curl and other programs",
+		Short: "Write the replicas' certificates to a file for curl and other tools",
 		Long: `certs asks every replica for its certificates and writes them all to FILE (default:
 standard output), for use with curl --cacert FILE or grpcurl -cacert FILE. It accepts
 only certificates that come from the replica's key and are restricted to its host.

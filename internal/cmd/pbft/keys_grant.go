@@ -39,7 +39,7 @@ To change an existing client, add --update, and name only what is to change: its
 --rights, --ids or --org. Without --update, a key is required, and the grant replaces
 the whole of the old one, so --rights and --ids return to their defaults.
 
-For a program of your own, such as a proxy, --key-file creates the key and grants it in
+For a client of your own, such as a proxy, --key-file creates the key and grants it in
 one step. It keeps a file that exists, so the command can be repeated.
 
 The rights are submit (order operations), read (see everything) and admin (grant and

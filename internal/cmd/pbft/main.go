@@ -110,12 +110,12 @@ such as the one that "` + p.names.Other + ` init demo --app kv" creates:` + p.na
 Commands that report something accept --json, and changes accept --dry-run; see
 docs/scripting.md. If something fails, see docs/troubleshooting.md.
 
-With -id and no command, this program acts as the original client, a simple test of
+With -id and no command, this tool acts as the original client, a simple test of
 the JSON API. It listens for replies at the address of entry ID under clients in the
 configuration, and sends COUNT messages in turn to POST /request, each with its own
 number as data. It exits once f+1 replicas have replied to every message. Anybody who
 can reach its port can pose as a replica; the commands open no such port. It needs a
-cluster without keys, which "` + p.names.Other + ` --all" creates in an empty directory:` +
+cluster without keys, which "` + p.names.Other + ` --all" creates in an empty directory.` +
 		p.names.Examples([][2]string{{"-id 0 -nm 5", "send five messages as client 0"}}) + "\n\n" + exitCodesHelp
 }
 

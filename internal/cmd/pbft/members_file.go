@@ -118,8 +118,8 @@ func (p *program) refreshFile(c *cluster, shared, before *config.Config, write b
 // writeFile changes some keys of a configuration file to their values in next.
 func (p *program) writeFile(name string, changed []string, next *config.Config) error {
 	if _, ignored, _ := config.LoadForClient(name); len(ignored) > 0 {
-		return fmt.Errorf("%s was not updated, because that would drop keys that this program does not know (%s): "+
-			"correct them, or use a newer program", name, strings.Join(ignored, ", "))
+		return fmt.Errorf("%s was not updated, because that would drop keys that this release does not know (%s): "+
+			"correct them, or use a newer release", name, strings.Join(ignored, ", "))
 	}
 
 	if next.Durability == config.Disk && next.ClusterState != config.Existing { // The cluster has evidently run.

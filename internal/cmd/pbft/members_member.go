@@ -127,7 +127,7 @@ Copy new.yaml to that host, put the key file next to it as replica-%[1]d.pem, an
 
   %[3]s -i %[1]d -c new.yaml
 
-If the cluster runs an application of your own, start its program instead.
+If the cluster runs an application of your own, start its server instead.
 %[4]s`, x.Replica, p.line("member", "list", "--file"), p.names.Other, p.howToRenewCerts())
 }
 

@@ -31,7 +31,7 @@ func (p *program) serveCommand() *cobra.Command {
 	var etcd etcdOptions
 	cmd := &cobra.Command{
 		Use:   "serve",
-		Short: "Run a local proxy for curl, programs without keys, or etcd's clients",
+		Short: "Run a local proxy for curl, callers without keys, or etcd's clients",
 		Long: `serve runs a proxy that offers the JSON and gRPC API of a replica, and signs requests
 with this client's key. It passes on only results that f+1 replicas agree on. A
 caller with client id 7 appears in the cluster as NAME/7, where NAME is the key's name.
@@ -89,7 +89,7 @@ func (p *program) serve(
 		}
 	}
 	if c.key == nil {
-		return cli.Misused(errors.New("clients have no keys in this cluster, so programs can use its replicas directly " +
+		return cli.Misused(errors.New("clients have no keys in this cluster, so callers can use its replicas directly " +
 			"and need no proxy; to serve etcd's API, add --etcd"))
 	}
 	c.preferOwnID() // The cluster may have a higher admin_quorum than the file.
@@ -110,7 +110,7 @@ func (p *program) serve(
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
-	fmt.Fprintf(p.stdout, "Programs without keys can use the API at http://%s, as client %q.\nPress Ctrl-C to stop.\n",
+	fmt.Fprintf(p.stdout, "Callers without keys can use the API at http://%s, as client %q.\nPress Ctrl-C to stop.\n",
 		ln.Addr(), name)
 	host, _, _ := net.SplitHostPort(listen) // Listening has succeeded.
 	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)

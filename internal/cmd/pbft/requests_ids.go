@@ -53,7 +53,7 @@ func (p *program) retireCommand() *cobra.Command {
 towards the limit of NAME. It needs the key of NAME, and rules_version 2.
 
 This cannot be undone. No request under a retired id is ever executed again, and
-the outcomes of its past requests are reported as expired. Stop the program that
+the outcomes of its past requests are reported as expired. Stop the process that
 uses the id first. "` + p.names.Self + ` ids" lists the ids that are in use.`,
 		Args: cli.Args(1, math.MaxInt, "one or more client ids"),
 	}

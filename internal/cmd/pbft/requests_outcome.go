@@ -23,7 +23,7 @@ f+1 of them agree on: its status, the number n of the batch that executed it, an
 its result. The result is shown as result_base64 unless it is one line of printable
 text. It takes a quorum to confirm that a request has not been executed.
 
-If several programs share the client id, the request with that number may not be
+If several processes share the client id, the request with that number may not be
 yours. Add the --session that was printed for it, to ask about yours alone.
 
 The command orders nothing. If clients have keys, it needs the client's own key or

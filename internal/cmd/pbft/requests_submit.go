@@ -47,7 +47,7 @@ func (p *program) submitCommand() *cobra.Command {
 If OP is - or missing, the operation is all of standard input, including newlines.
 The result is printed byte for byte, and followed by a newline only on a terminal.
 
-Several programs may use one client ID at the same time, and each command is a new
+Several processes may use one client ID at the same time, and each command is a new
 request. After a timeout, submit prints the flags that retry the same request. With
 --number alone, repeating an operation returns its first result.
 

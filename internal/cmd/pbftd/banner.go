@@ -49,7 +49,7 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 		}
 		fmt.Fprintf(w, "  %s %s\n  %s status\n", client, command, client)
 		fmt.Fprintf(w, "  %s serve\n\nThe last one starts a proxy at http://127.0.0.1:8080 "+
-			"for curl and other programs without keys.\nPress Ctrl-C to stop.\n", client)
+			"for curl and other callers without keys.\nPress Ctrl-C to stop.\n", client)
 		return
 	}
 	url := "http://"

@@ -88,13 +88,13 @@ func TestNewClustersRunTheNewestVersionOfTheUsersApplication(t *testing.T) {
 			t.Errorf("%s: got %+v and error %v, want the name, version and settings of the application", file, c, err)
 		}
 	}
-	expectRun(t, stock(), exitOK, []string{"config"}, "state_machine: app", "warning", "this program runs only")
+	expectRun(t, stock(), exitOK, []string{"config"}, "state_machine: app", "warning", "this server runs only")
 	expectRun(t, stock(), exitUsage, []string{"--all"}, `state_machine is "app"`)
 }
 
 func TestAUsersProgramRefusesOtherApplications(t *testing.T) {
 	expectRun(t, own(), exitUsage, []string{"--all", "-c", sample},
-		`state_machine is "log", but this program runs only app`)
+		`state_machine is "log", but this server runs only app`)
 }
 
 func TestAUsersProgramCallsItselfByItsOwnName(t *testing.T) {
@@ -178,13 +178,13 @@ func TestCompareFindsWhereAClusterHasSplit(t *testing.T) {
 	c, draw := splitCluster(t)
 	args := []string{"compare", c.DataDir(0), c.DataDir(1), c.DataDir(2), c.DataDir(3)}
 	first := fmt.Sprintf("batch %d is the first that differs\nkey \"winner\" differs", draw)
-	expectRun(t, own(), exitFailed, args, first, c.DataDir(3)+`: "host `, `this program: "anna"`, `"draw"`)
+	expectRun(t, own(), exitFailed, args, first, c.DataDir(3)+`: "host `, `this server: "anna"`, `"draw"`)
 	expectRun(t, own(), exitFailed, args[:2], first) // An organisation has only its own directory.
 	expectRun(t, stock(), exitFailed, args, first)   // The records suffice without the application.
 
 	// The disputed batches are executed again by seal, which therefore needs the application.
 	seal := sealCommand(t, c)
-	expectRun(t, stock(), exitFailed, seal, `state_machine is "app", but this program runs only`)
+	expectRun(t, stock(), exitFailed, seal, `state_machine is "app", but this server runs only`)
 	expectRun(t, own(), exitOK, seal, "sealed at")
 	text, _ := c.Config.YAML()
 	file := filepath.Join(t.TempDir(), defaultConfig)

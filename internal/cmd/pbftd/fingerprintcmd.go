@@ -228,7 +228,7 @@ func (p *program) warningsOf(c *config.Config, own ownKeys) (warnings []string) 
 	warn(own.replica < 0 && !own.outsider, unchecked, filepath.Join(own.dir, founderKey), "replica")
 	warn(own.admin < 0 && !own.outsider, unchecked, filepath.Join(own.dir, adminKey), "administrator")
 	_, err := p.apps.Find(c.StateMachine)
-	warn(err != nil && !own.outsider, "this program cannot run the cluster: %v", err)
+	warn(err != nil && !own.outsider, "this server cannot run the cluster: %v", err)
 	warn(len(c.Joining) > 0, "the comment \"# no vote yet\" marks %s, whose signatures would not count on receipts; "+
 		"a new cluster has no such comments", strings.Join(c.Joining, " and "))
 	return append(warnings, founding.Warnings(c)...)

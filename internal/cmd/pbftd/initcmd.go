@@ -39,7 +39,7 @@ func (p *program) initCommand() *cobra.Command {
 		Use:   "init DIR",
 		Short: "Create the configuration and the keys of a new cluster",
 		Long: `init creates DIR and writes the configuration of a new cluster to it, along with a
-private key for each replica, and the replicas' certificates for programs such as
+private key for each replica, and the replicas' certificates for tools such as
 curl. It never overwrites a file. By default, the replicas run on this machine and
 keep their data in DIR. Unless DIR has a .gitignore, it gets one for the keys and data.
 

@@ -327,7 +327,7 @@ func TestWrongUseIsRefusedWithCode2(t *testing.T) {
 		{[]string{"-i", "0", "-c", sample, "--gomaxprocs", "-1"}, "server: --gomaxprocs must be at least 1, got -1"},
 		{[]string{"-i", "0", "-c", sample, "--pprof", "a:b:c"}, `server: --pprof must be PORT or HOST:PORT, got "a:b:c"`},
 		{[]string{"-i", "0", "-c", "absent.yaml"}, "server: cannot read the configuration: open absent.yaml: no such file"},
-		{[]string{"-i", "0", "-c", kvv}, `cluster.yaml: state_machine is "kvv", but this program runs only `},
+		{[]string{"-i", "0", "-c", kvv}, `cluster.yaml: state_machine is "kvv", but this server runs only `},
 		{[]string{"config", write(t, "nodes: [{host: localhost, port: 30000}]\ndata_dir: $HOME/x\n")},
 			`cluster.yaml: cannot use "$HOME/x" as data_dir: variables are not expanded`},
 		{[]string{"-i", "0", "-c", far}, `nodes[0].host must be a loopback address`},

@@ -138,7 +138,7 @@ func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (e
 	// An embedded replica may run an application of its own under a built-in name.
 	version := rules.VersionsOf(config.EncodeValues(b.head.Header.Latest())).App
 	if version > statemachine.MaxVersion(b.app) {
-		p.warnAll([]string{fmt.Sprintf("the backup has app_version %d, so this program can neither run the new cluster "+
+		p.warnAll([]string{fmt.Sprintf("the backup has app_version %d, so this server can neither run the new cluster "+
 			"nor check that the application accepts its state", version)})
 		b.app = nil
 	}

@@ -82,5 +82,5 @@ func (e Error) Error() string {
 	if text, ok := errorTexts[e]; ok {
 		return text
 	}
-	return fmt.Sprintf("error %d of the etcd application, which this program does not know; upgrade it", uint8(e))
+	return fmt.Sprintf("error %d of the etcd application, which this release does not know; upgrade it", uint8(e))
 }

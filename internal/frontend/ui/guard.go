@@ -70,7 +70,7 @@ func (s *Server) requireSecret(next http.Handler) http.Handler {
 		case subtle.ConstantTimeCompare([]byte(given), []byte(s.secret)) != 1:
 			fail(w, failure{
 				status: http.StatusUnauthorized,
-				text:   "Open the whole URL that the program printed, including the part after #. It changes with every start.",
+				text:   "Open the whole URL that the command printed, including the part after #. It changes with every start.",
 			})
 		default:
 			next.ServeHTTP(w, r)

@@ -53,7 +53,7 @@ func TestOneReplicaCannotChangeTheFiguresAndIsNamed(t *testing.T) {
 		"claims to have executed batch 184467440737":     func(s *status) { s.LastExecuted = math.MaxUint64 },
 		"is behind: it has executed up to batch 50":      func(s *status) { s.LastExecuted = 50 },
 		"reports a state at checkpoint 128 that differs": func(s *status) { s.Checkpoint.Digest = []byte{2} },
-		"reports a status that this program does not":    func(s *status) { s.Status = 99 },
+		"reports a status that this client does not":     func(s *status) { s.Status = 99 },
 		`says that it is not ready. a\nb\u202e`: func(s *status) {
 			s.StatusReason, s.ExecutedRequests = "a\nb\u202e"+strings.Repeat("x", 1e5), s.ExecutedRequests*1e9
 		},

@@ -100,7 +100,7 @@ func (b *batchSketch) addClient() {
 	}
 	if b.own != nil {
 		b.tracks[clientLane] = &track{clock: new(clock), events: b.own.events}
-		b.setRole(clientLane, "this program")
+		b.setRole(clientLane, "this client")
 	}
 }
 

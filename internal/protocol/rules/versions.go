@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Latest is the newest version of the rules that this program implements.
+// Latest is the newest version of the rules that this server implements.
 const Latest = 5
 
 // TimersSince is the first version of the rules in which applications can set timers.
@@ -56,7 +56,7 @@ func IsNewer(name string) bool {
 }
 
 // VersionsOf returns the versions in settings that a cluster has accepted. It ignores all
-// other values, and so also works for rules that are newer than this program.
+// other values, and so also works for rules that are newer than this server.
 func VersionsOf(settings []byte) Versions {
 	values, _ := decode(settings) // Malformed settings have no versions.
 	return versionsIn(values)
@@ -68,10 +68,10 @@ func versionsIn(values map[string]string) (v Versions) {
 	return v
 }
 
-// Check returns an error unless this program can execute batches under the versions. maxApp
+// Check returns an error unless this server can execute batches under the versions. maxApp
 // is the newest version that its application supports. The error never becomes a result.
 func (v Versions) Check(maxApp uint64) error {
-	const format = "the cluster uses %s %d, but this program supports only versions up to %d: replace it with %s"
+	const format = "the cluster uses %s %d, but this server supports only versions up to %d: replace it with %s"
 	switch {
 	case v.Rules > Latest:
 		return fmt.Errorf(format, RulesVersionName, v.Rules, Latest, "a newer release")

@@ -93,8 +93,8 @@ func (t Table) Find(name string) (App, error) {
 			return a, nil
 		}
 	}
-	return App{}, fmt.Errorf("state_machine is %q, but this program runs only %s; "+
-		"use the program that was built for that application (docs/application.md)", name, list(t.Names()))
+	return App{}, fmt.Errorf("state_machine is %q, but this server runs only %s; "+
+		"use the server that was built for that application (docs/application.md)", name, list(t.Names()))
 }
 
 // list joins words as in "a, b and c".

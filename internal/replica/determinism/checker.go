@@ -89,8 +89,8 @@ func (c *Checker) Restored(n uint64, st statemachine.State) error {
 		if err != nil {
 			return err
 		}
-		c.instances = append(c.instances, instance{app: app, name: "another run of this program"})
-		c.instances[0].name = "this program"
+		c.instances = append(c.instances, instance{app: app, name: "another run of this server"})
+		c.instances[0].name = "this server"
 	}
 	return nil
 }
@@ -134,7 +134,7 @@ func (c *Checker) replaceOne(n uint64, st statemachine.State) error {
 		return fmt.Errorf("the application cannot restore its own state after batch %d: %w", n, err)
 	}
 	at := 1 + 2*(c.restores%(len(c.instances)/2))
-	c.instances[at] = instance{app: app, name: fmt.Sprintf("this program, restored after batch %d", n)}
+	c.instances[at] = instance{app: app, name: fmt.Sprintf("this server, restored after batch %d", n)}
 	c.restores++
 	c.credit = 0
 	return nil

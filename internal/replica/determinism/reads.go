@@ -43,7 +43,7 @@ func (c *Checker) checkRead(b *statemachine.Batch, op statemachine.Op, st statem
 			return fmt.Errorf("fails if it is ordered: the application %s", ordered.failure)
 		}
 		if result != ordered.results[0] {
-			return fmt.Errorf("has a different result if it is ordered:\n  Read, in %s: %s\n  Apply, in a restored program: %s",
+			return fmt.Errorf("has a different result if it is ordered:\n  Read, in %s: %s\n  Apply, in a restored server: %s",
 				i.name, quote(result), quote(ordered.results[0]))
 		}
 	}

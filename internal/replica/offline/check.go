@@ -109,7 +109,7 @@ func checkProofs(dir string, out io.Writer) error {
 func checkEffects(i *storage.Inspection, out io.Writer) error {
 	list, err := i.ReadEffects()
 	if err != nil {
-		return fmt.Errorf("%w; start the replica with the program that last ran it, "+
+		return fmt.Errorf("%w; start the replica with the server that last ran it, "+
 			"which will execute the remaining batches again", err)
 	}
 	if len(list) > 0 {

@@ -293,4 +293,4 @@ func (c *comparer) votesDiffer(engine *execution.Engine, agreed, n uint64) bool 
 
 // noEffectsHint explains a difference for which no key can be named.
 const noEffectsHint = "that replica has no record of what it wrote, which only an orderly stop saves, so no key can " +
-	"be named; every run here gave the same outcome, so look for a dependence on the clock, the host or the program"
+	"be named; every run here gave the same outcome, so look for a dependence on the clock, the host or the build"

@@ -145,9 +145,9 @@ func (c *Cluster) await(what string, done func() bool) {
 	}
 }
 
-// Upgrade replaces the program of replica i: it stops the replica if it is running, starts it with another
+// Upgrade replaces the server of replica i: it stops the replica if it is running, starts it with another
 // application, and waits until it is ready. The cluster's version stays the same until [Cluster.SetAppVersion] is
-// called. To roll out a new program without downtime, call Upgrade for one replica after another.
+// called. To roll out a new server without downtime, call Upgrade for one replica after another.
 func (c *Cluster) Upgrade(i int, newApp func() statemachine.StateMachine) {
 	c.t.Helper()
 	c.StopReplica(i)

@@ -82,7 +82,7 @@ func (l *Log) appendBegin(b []byte, s *begin) []byte {
 // begin decodes the first frame of a segment, stopping at the live records.
 func (d *decoder) begin() (s begin, err error) {
 	if v := d.U16(); d.Err() == nil && v != Version {
-		return s, refused("the log has format version %d, but this program supports %d: start the version that wrote it",
+		return s, refused("the log has format version %d, but this server supports %d: start the version that wrote it",
 			v, Version)
 	}
 	if c := crypto.ClusterID(d.Digest()); d.Err() == nil && c != d.o.Cluster {

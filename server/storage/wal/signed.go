@@ -86,7 +86,7 @@ func (d *decoder) signature() (s [crypto.SignatureSize]byte) {
 
 func (d *decoder) envelope() (epoch uint64, from message.ReplicaID, incarnation uint32) {
 	if v := d.U16(); v != message.Version && d.Err() == nil {
-		d.fail("a message has version %d, but this program supports %d", v, message.Version)
+		d.fail("a message has version %d, but this server supports %d", v, message.Version)
 	}
 	return d.U64(), message.ReplicaID(d.U16()), d.U32()
 }

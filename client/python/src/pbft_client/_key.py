@@ -49,7 +49,7 @@ class Key:
         if re.search(b"BEGIN (OPENSSH|ENCRYPTED) PRIVATE KEY", text):
             raise ConfigError(
                 "the key is encrypted or in OpenSSH's format, which this library cannot read: "
-                'create a plain key for this program with "pbft key FILE", and have it granted'
+                'create a plain key for this client with "pbft key FILE", and have it granted'
             )
 
         with suppress(ValueError, TypeError, UnsupportedAlgorithm):  # Their messages may quote the text.

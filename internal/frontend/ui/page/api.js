@@ -8,7 +8,7 @@ class CallError extends Error {}
  * @returns {never}
  */
 function cutOff(cause) {
-  throw new CallError("The program that serves this page does not answer. It may have been stopped.", { cause });
+  throw new CallError("The command that serves this page does not answer. It may have been stopped.", { cause });
 }
 
 /** The secret from the page's URL. It is moved from the address bar to storage that only this origin can read. */

@@ -242,7 +242,7 @@ function drawLanes(d, f) {
     const at = f.across(lane.id);
     const roomy = !f.upright || f.pitch > 62;
     const name = lane.id < 0 ? "Client" : roomy ? `Replica ${lane.id}` : `R${lane.id}`;
-    const role = roomy ? lane.role : lane.role.replace(/ primary$|this program/, "");
+    const role = roomy ? lane.role : lane.role.replace(/ primary$|this client/, "");
     const anchor = { "text-anchor": f.upright ? "middle" : "start" };
     const first = f.upright ? f.point(16, at) : f.point(0, at + (role ? -2 : 4));
     const line = f.path([f.start - guess, at], [f.end + guess, at]);
