@@ -48,6 +48,11 @@ func (p privateSession) Read(ctx context.Context, op []byte, hint private.Hint) 
 	return private.Result{Value: r.Value, Gone: r.Gone}, err
 }
 
+func (p privateSession) ReadAt(ctx context.Context, n uint64, op []byte, hint private.Hint) (private.Result, error) {
+	r, err := p.s.readAt(ctx, n, op, hint)
+	return private.Result{Value: r.Value}, err
+}
+
 func (p privateSession) TryRead(ctx context.Context, op []byte, hint private.Hint) (private.Result, bool, error) {
 	r, ok, err := p.s.readUnordered(ctx, op, hint)
 	return private.Result{Value: r.Value, Gone: r.Gone}, ok, err

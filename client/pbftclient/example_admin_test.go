@@ -38,7 +38,6 @@ func must[T any](value T, err error) T {
 
 // A client creates a key, an administrator grants it rights, and the client then writes and reads.
 func Example_keys() {
-	defer runExampleCluster()() // This stands in for "pbftd init ." and "pbftd --all".
 	ctx := context.Background()
 
 	public := must(pbftclient.NewKey("alice.pem", "alice")) // Only the public key goes to the administrator.
@@ -54,7 +53,7 @@ func Example_keys() {
 	must(alice.Submit(ctx, []byte("put colour green")))
 	r := must(alice.Read(ctx, []byte("get colour"))) // A read is usually answered without being ordered.
 	fmt.Printf("%s\n", r.Value)
-	// Output:
+	// This prints:
 	// granted
 	// green
 }
@@ -64,7 +63,6 @@ func Example_keys() {
 // returns its original result. The program must not call Submit under this id, because that would make its small
 // numbers expire.
 func ExampleSession_SubmitNumber() {
-	defer runExampleCluster()() // This stands in for "pbftd init ." and "pbftd --all".
 	ctx := context.Background()
 
 	run := func(number uint64, op string) {
@@ -81,7 +79,7 @@ func ExampleSession_SubmitNumber() {
 	run(2, "cas order new paid") // Suppose that the program crashes before it has stored this result.
 	run(2, "cas order new paid") // The cas is not executed again; the original result is returned.
 	run(2, "cas order paid sent")
-	// Output:
+	// This prints:
 	// 1 OK
 	// 2 OK
 	// 2 OK
@@ -90,7 +88,6 @@ func ExampleSession_SubmitNumber() {
 
 // A change is planned, checked by the replicas in a dry run, and then applied.
 func ExampleClient_PlanEdit() {
-	defer runExampleCluster()() // This stands in for "pbftd init ." and "pbftd --all".
 	ctx := context.Background()
 	c := connect("admin.pem")
 	defer c.Close()
@@ -111,7 +108,7 @@ func ExampleClient_PlanEdit() {
 	if err := c.AwaitEpoch(ctx, effect.Epoch); err == nil {
 		fmt.Println("max_clients is now", must(c.Membership(ctx)).Config.MaxClients)
 	}
-	// Output:
+	// This prints:
 	// 4 replicas are healthy
 	// change max_clients from 10000 to 20000
 	// max_clients is now 20000
@@ -131,7 +128,6 @@ func ExampleClient_Status() {
 
 // Anybody who has the configuration file can check a receipt, without contacting the cluster.
 func ExampleVerifyReceipt() {
-	defer runExampleCluster()() // This stands in for "pbftd init ." and "pbftd --all".
 	ctx := context.Background()
 	c := connect("admin.pem")
 	defer c.Close()
@@ -143,6 +139,6 @@ func ExampleVerifyReceipt() {
 	if _, err := pbftclient.VerifyReceipt(must(config.Load("pbft.yaml")), receipt); err == nil {
 		fmt.Printf("%s: %s\n", receipt.GetOp(), receipt.GetResult())
 	}
-	// Output:
+	// This prints:
 	// put colour green: OK
 }

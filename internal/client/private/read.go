@@ -20,6 +20,7 @@ const (
 // A Reader is the private part of a pbftclient.Session. Its methods are like the session's own, but take a hint.
 type Reader interface {
 	Read(ctx context.Context, op []byte, hint Hint) (Result, error)
+	ReadAt(ctx context.Context, n uint64, op []byte, hint Hint) (Result, error)
 	TryRead(ctx context.Context, op []byte, hint Hint) (r Result, ok bool, err error)
 }
 

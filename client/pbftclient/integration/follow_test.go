@@ -1,4 +1,4 @@
-package pbftclient_test
+package integration_test
 
 import (
 	"context"
@@ -16,7 +16,13 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/wire"
 )
+
+// dialer connects to replicas with the member's key.
+func (m *member) dialer() membership.Dialer {
+	return membership.Dialer{Key: m.key, Name: request.NameOf(m.ID()), Options: wire.DialOptions(1 << 20)}
+}
 
 // change orders an edit of the cluster's configuration, and waits until replicas 0 to 3 use it.
 func (m *member) change(t *testing.T, cluster *replicatest.Cluster, edit func(*config.Config)) {
@@ -25,7 +31,7 @@ func (m *member) change(t *testing.T, cluster *replicatest.Cluster, edit func(*c
 	if err != nil {
 		t.Fatal(err)
 	}
-	resolver := membership.Resolver{Dialer: m.Dialer(), Grace: time.Second, Patient: true}
+	resolver := membership.Resolver{Dialer: m.dialer(), Grace: time.Second, Patient: true}
 	latest := func() (*membership.Latest, []*pbftv1.GetConfigurationResponse) {
 		found, err := resolver.Resolve(t.Context(), first)
 		if err != nil {

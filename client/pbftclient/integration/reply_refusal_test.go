@@ -1,4 +1,4 @@
-package pbftclient_test
+package integration_test
 
 import (
 	"context"
@@ -58,7 +58,7 @@ func TestOnlyAReplicaWithACurrentStateRefusesAKey(t *testing.T) {
 		admin, shop, eve := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "shop", nil),
 			join(t, cluster, "eve", nil)
 		ask := func(m *member) codes.Code {
-			link, err := m.Dialer().Dial(membership.Endpoint{Key: cluster.Config.Nodes[0].Key, Addrs: []string{cluster.Addr(0)}})
+			link, err := m.dialer().Dial(membership.Endpoint{Key: cluster.Config.Nodes[0].Key, Addrs: []string{cluster.Addr(0)}})
 			if err != nil {
 				t.Fatal(err)
 			}

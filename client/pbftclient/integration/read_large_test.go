@@ -1,4 +1,4 @@
-package pbftclient_test
+package integration_test
 
 import (
 	"errors"
@@ -128,7 +128,7 @@ func TestASilentReplicaDoesNotDelayTheNewsThatALargeResultIsForgotten(t *testing
 			})
 		}
 		began := time.Now()
-		_, err := c.client(nil).ReadAtWithHint(deadline(t), 1, []byte("x"), private.LargeResult)
+		_, err := private.Of(c.client(nil)).ReadAt(deadline(t), 1, []byte("x"), private.LargeResult)
 		if took := time.Since(began); !errors.Is(err, pbftclient.ErrNoAnswer) || took > time.Second {
 			t.Errorf("ReadAt returned %v after %v, want ErrNoAnswer within a second", err, took)
 		}

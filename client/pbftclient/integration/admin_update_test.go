@@ -1,4 +1,4 @@
-package pbftclient_test
+package integration_test
 
 import (
 	"crypto/ed25519"
