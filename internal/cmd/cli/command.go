@@ -119,6 +119,13 @@ func describeBuild(info *debug.BuildInfo) (v string) {
 			v += " with local changes"
 		}
 	}
+
+	// A server with an application of its own is another module, whose version does not name our release.
+	for _, dep := range info.Deps {
+		if dep.Path == modulePath {
+			v += " on pbft " + versionOfBuild(*dep)
+		}
+	}
 	return v + " " + info.GoVersion
 }
 

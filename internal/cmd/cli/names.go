@@ -5,6 +5,7 @@ package cli
 import (
 	"fmt"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,10 +26,23 @@ func As(arg0, self, other string) Names {
 	n := Names{Short: strings.TrimSuffix(file, ".exe"), Self: arg0, Other: dir + filepath.Base(other)}
 	// The go command runs programs from a temporary directory.
 	if strings.Contains(dir, string(filepath.Separator)+"go-build") {
-		n.Self = "go run ./" + self
-		n.Other = "go run ./" + other
+		n.Self = GoRun("./" + self)
+		n.Other = GoRun("./" + other)
 	}
 	return n
+}
+
+// GoRun returns the command that runs a package with this binary's build tags. With other tags, the go command would
+// spend minutes on compiling again.
+func GoRun(pkg string) string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if s.Key == "-tags" {
+				return "go run -tags " + s.Value + " " + pkg
+			}
+		}
+	}
+	return "go run " + pkg
 }
 
 // Root sets up the parts of a root command that both programs share.

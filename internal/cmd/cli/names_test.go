@@ -10,9 +10,9 @@ func TestNamesCanBeTypedAsTheyStand(t *testing.T) {
 		{"pbftd", "cmd/pbftd", "cmd/pbft", Names{"pbftd", "pbftd", "pbft"}},
 		{"./pbftd", "cmd/pbftd", "cmd/pbft", Names{"pbftd", "./pbftd", "./pbft"}},
 		{"/usr/local/bin/pbft", "cmd/pbft", "cmd/pbftd", Names{"pbft", "/usr/local/bin/pbft", "/usr/local/bin/pbftd"}},
-		{"/tmp/go-build17/b001/exe/server", "server", "client", Names{"server", "go run ./server", "go run ./client"}},
+		{"/tmp/go-build17/b001/exe/server", "server", "client", Names{"server", GoRun("./server"), GoRun("./client")}},
 		{"/root/.cache/go-build/ab/abcd-d/pbft", "cmd/pbft", "cmd/pbftd",
-			Names{"pbft", "go run ./cmd/pbft", "go run ./cmd/pbftd"}},
+			Names{"pbft", GoRun("./cmd/pbft"), GoRun("./cmd/pbftd")}},
 	} {
 		if got := As(tt.arg0, tt.self, tt.other); got != tt.want {
 			t.Errorf("%s: %+v, want %+v", tt.arg0, got, tt.want)

@@ -8,7 +8,7 @@ import (
 
 const (
 	modulePath = "github.com/pbft-go/pbft"
-	// latestRelease is the version of the last release in the table of docs/upgrade.md.
+	// latestRelease is the version of the newest release in CHANGELOG.md.
 	latestRelease = "0.6.0"
 )
 
@@ -33,15 +33,24 @@ func BuildInfo() (*debug.BuildInfo, bool) {
 	return info, true
 }
 
-// untagged matches the version that the go command gives a commit if the clone has no tags. It captures the commit's
+// untagged matches the version that the go command gives a commit without a tag of its own. It captures the commit's
 // time and hash, and a mark for local changes.
-var untagged = regexp.MustCompile(`^v0\.0\.0-(\d{14})-([0-9a-f]{12})(\+dirty)?$`)
+var untagged = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})(\+dirty)?$`)
 
-// versionOfBuild gives a plain "go build" the version that "make release" would give the same commit. A program in
+// versionOfBuild gives a plain "go build" the version that "make release" would give the same commit. A server in
 // another module keeps that module's version.
 func versionOfBuild(main debug.Module) string {
+	if main.Path != modulePath {
+		return main.Version
+	}
+
+	// "go run" does not record the commit, nor does a build from a source archive or through a replace directive.
+	if main.Version == "" || main.Version == "(devel)" || main.Replace != nil {
+		return "v" + latestRelease + "+source"
+	}
+
 	match := untagged.FindStringSubmatch(main.Version)
-	if match == nil || main.Path != modulePath {
+	if match == nil {
 		return main.Version
 	}
 	return "v" + latestRelease + "+" + match[1] + ".g" + match[2] + strings.Replace(match[3], "+", ".", 1)

@@ -18,6 +18,9 @@ func TestVersionNamesModuleRevisionAndGo(t *testing.T) {
 				{Key: "vcs.revision", Value: "0123456789abcdef"}, {Key: "vcs.modified", Value: "true"},
 			},
 		}, "pbft server v1.2.3 revision 0123456789ab with local changes go1.26.8"},
+		{debug.BuildInfo{
+			GoVersion: "go1.26.8", Deps: []*debug.Module{{Path: modulePath, Version: "v0.6.0"}},
+		}, "pbft server on pbft v0.6.0 go1.26.8"},
 	} {
 		if got := "pbft server" + describeBuild(&tt.info); got != tt.want {
 			t.Errorf("got %q, want %q", got, tt.want)
@@ -33,6 +36,9 @@ func TestAPlainBuildIsNumberedAfterTheLatestRelease(t *testing.T) {
 	for _, tt := range []struct{ module, version, want string }{
 		{modulePath, commit, want},
 		{modulePath, commit + "+dirty", want + ".dirty"},
+		{modulePath, "v0.6.1-0.20260102030405-0123456789ab", want},
+		{modulePath, "(devel)", "v" + latestRelease + "+source"},
+		{modulePath, "", "v" + latestRelease + "+source"},
 		{modulePath, "v1.2.3", "v1.2.3"},
 		{"example.com/ledger", commit, commit},
 	} {

@@ -61,7 +61,7 @@ func localConfig(app apps.App) []byte {
 func embeddedNames(arg0, mainPackage string) cli.Names {
 	names := cli.As(arg0, "", "")
 	if strings.HasPrefix(names.Self, "go run ") {
-		names.Self = "go run " + cmp.Or(mainPackage, ".")
+		names.Self = cli.GoRun(cmp.Or(mainPackage, "."))
 	}
 	names.Other = "pbft"
 	return names

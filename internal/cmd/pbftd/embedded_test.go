@@ -109,7 +109,7 @@ func TestAUsersProgramCallsItselfByItsOwnName(t *testing.T) {
 			t.Errorf("%q mentions pbftd:\n%s", args, &b.stdout)
 		}
 	}
-	want := cli.Names{Short: "bank", Self: "go run example.com/bank", Other: "pbft"}
+	want := cli.Names{Short: "bank", Self: cli.GoRun("example.com/bank"), Other: "pbft"}
 	if got := embeddedNames("/tmp/go-build1/b001/exe/bank", "example.com/bank"); got != want {
 		t.Errorf("under go run, the names are %+v, want %+v", got, want)
 	}
