@@ -14,7 +14,7 @@ help: ## list these targets
 build: ## compile everything
 	go build ./...
 
-release: ## build reproducible programs and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=0.6 sets the version
+release: ## build reproducible binaries and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=0.7 sets the version
 	go -C tools/release run . -root ../.. -targets "$(TARGETS)" -version "$(VERSION)"
 
 test: ## run all tests, including the slow ones, with a sample of each exhaustive sweep

@@ -51,7 +51,7 @@ func TestNoPageLinksToAPointerPage(t *testing.T) {
 func TestOnlyTheUpgradePageMentionsEarlierReleases(t *testing.T) {
 	for _, page := range usersPages(t) {
 		if found := earlierRelease.FindString(read(t, page)); found != "" && page != "upgrade.md" {
-			t.Errorf("docs/%s mentions %q: move the remark to docs/upgrade.md", page, found)
+			t.Errorf("docs/%s mentions %q: move the remark to CHANGELOG.md", page, found)
 		}
 	}
 }

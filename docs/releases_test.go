@@ -43,9 +43,17 @@ func TestOnlyTheTableOfReleasesNamesTheirCommits(t *testing.T) {
 	}
 }
 
-func TestTheProgramsAndLibrariesHaveTheVersionOfTheLatestRelease(t *testing.T) {
-	rows := releaseRows(t)
-	version := rows[len(rows)-1][1]
+func TestTheChangelogDescribesEveryRelease(t *testing.T) {
+	for _, row := range releaseRows(t) {
+		if !strings.Contains(read(t, "../CHANGELOG.md"), "\n## "+row[1]+"\n") {
+			t.Errorf("CHANGELOG.md has no section on release %s", row[1])
+		}
+	}
+}
+
+// The version comes from the changelog, because a release's own commit cannot be in its table of releases.
+func TestTheCommandsAndLibrariesHaveTheVersionOfTheLatestRelease(t *testing.T) {
+	version := regexp.MustCompile(`(?m)^## ([0-9.]+)$`).FindStringSubmatch(read(t, "../CHANGELOG.md"))[1]
 	if strings.Count(version, ".") == 1 {
 		version += ".0"
 	}

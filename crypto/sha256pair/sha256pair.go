@@ -6,7 +6,8 @@
 // time. On AMD Zen 5, two 4 KiB messages take 2.2 µs when interleaved, compared with 4.2 µs using crypto/sha256.
 //
 // Intel's Skylake and Cascade Lake server processors have no SHA instructions. On those, each vector
-// instruction performs the same step for eight messages, which saves 6 to 12 % of a busy cluster's CPU time.
+// instruction performs the same step for eight messages, without which a backup needs 3 to 11 % more CPU time for
+// the puts of pbft bench.
 //
 // On other processors, or with the purego build tag, the messages are hashed one at a time by crypto/sha256.
 //

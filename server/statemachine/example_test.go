@@ -84,7 +84,7 @@ func TestRootTellsStatesApart(t *testing.T) {
 	}
 }
 
-// MaxVersion returns the newest version that this program supports.
+// MaxVersion returns the newest version that this server supports.
 func (Lease) MaxVersion() uint64 { return 1 }
 
 // term returns the length of a lease in microseconds. Apply calls it with b.Version.

@@ -7,7 +7,7 @@ import "errors"
 // Timers are part of the replicated state. A timer fires exactly once: the replica removes it, and passes it to Apply
 // in Batch.Timers. It fires in the first batch whose time is at least AtUS, but never in the batch that set it. It
 // may be delayed if more than [MaxTimersPerBatch] timers are due. In an idle cluster, the primary proposes a batch
-// just to fire it. A timer never fires early, but it fires late if the cluster is unable to order batches.
+// just to fire it. A timer is never early in agreed time, but it is late if the cluster is unable to order batches.
 type Timer struct {
 	// Key identifies the timer. The keys of timers are separate from the keys of entries.
 	Key []byte
