@@ -71,6 +71,9 @@ func (s *appState) Caller() string {
 // AppVersion returns the agreed version of the application, for statemachine.VersionOf.
 func (s *appState) AppVersion() uint64 { return s.versions.App }
 
+// RulesVersion returns the agreed version of the rules, for statemachine.RulesVersionOf.
+func (s *appState) RulesVersion() uint64 { return s.versions.Rules }
+
 // SetTimer sets a timer, if the rules in force support timers.
 func (s *appState) SetTimer(key []byte, atUS int64) error {
 	s.mustBeApplying("SetTimer")

@@ -30,6 +30,16 @@ func VersionOf(st View) uint64 {
 	return 0
 }
 
+// RulesVersionOf is like [VersionOf], but returns the version of the service's rules, the setting rules_version. The
+// built-in applications follow it, so an application that passes them a state of its own should give that state a
+// RulesVersion method. It returns 0 for a state without one.
+func RulesVersionOf(st View) uint64 {
+	if v, ok := find[interface{ RulesVersion() uint64 }](st); ok {
+		return v.RulesVersion()
+	}
+	return 0
+}
+
 // AtVersion returns a state for which VersionOf reports the given version. It is meant for the
 // tests of an application.
 func AtVersion(st State, version uint64) State { return versionedState{State: st, version: version} }

@@ -236,6 +236,8 @@ func (w *watcher) Limit() int {
 
 func (w *watcher) AppVersion() uint64 { return statemachine.VersionOf(w.State) }
 
+func (w *watcher) RulesVersion() uint64 { return statemachine.RulesVersionOf(w.State) }
+
 func (w *watcher) Spaces() (statemachine.Spaces, uint64) { return statemachine.SpacesOf(w.State) }
 
 func (w *watcher) SpaceBytes(i int) int { return statemachine.SpaceBytes(w.State, i) }

@@ -93,6 +93,9 @@ func (s *recordingState) Delete(key []byte) {
 // AppVersion lets statemachine.VersionOf see through the wrapper.
 func (s *recordingState) AppVersion() uint64 { return statemachine.VersionOf(s.State) }
 
+// RulesVersion passes on the version of the rules, for statemachine.RulesVersionOf.
+func (s *recordingState) RulesVersion() uint64 { return statemachine.RulesVersionOf(s.State) }
+
 // addResults records the results of the batch.
 func (s *recordingState) addResults() {
 	for i, n := 0, s.results.Len(); i < n; {
