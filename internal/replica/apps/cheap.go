@@ -17,7 +17,10 @@ func Cheap(sm statemachine.StateMachine) func(operation []byte) bool {
 	case log.Log:
 		return func([]byte) bool { return true }
 	case *kv.KV, *kv.WithPast:
-		return func(b []byte) bool { return bytes.HasPrefix(b, []byte("put ")) }
+		// A second "op" makes an operation invalid, so the prefix cannot disguise another verb.
+		return func(b []byte) bool {
+			return bytes.HasPrefix(b, []byte("put ")) || bytes.HasPrefix(b, []byte(`{"op":"put",`))
+		}
 	case *app.App:
 		return func(b []byte) bool {
 			var o op.Op

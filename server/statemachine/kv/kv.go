@@ -1,4 +1,5 @@
-// Package kv is a key-value store with text commands. The commands and their results are:
+// Package kv is a key-value store whose commands have a text form and a JSON form. The text commands and their results
+// are:
 //
 //	put K V         OK
 //	get K           the value, or NOT_FOUND
@@ -14,6 +15,11 @@
 // reason. Once the results of a batch have reached MaxResults bytes, any further command that would return a value
 // gets an ERROR too. Otherwise a few bytes of commands could ask for gigabytes.
 //
+// The JSON form needs version 6 of the rules. It takes any bytes as keys and values, and its results are never
+// ambiguous. docs/kv.md defines it. This command creates a key only if it is absent:
+//
+//	{"op":"cas","key":"my key","old":null,"new":"my value"}
+//
 // If the cluster has spaces, a command that they forbid also changes nothing and returns an ERROR.
 package kv
 
@@ -21,13 +27,14 @@ import (
 	"bytes"
 	"strconv"
 
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // Limits on commands and their results.
 const (
-	MaxKey     = 1024     // maximum length of a key, in bytes
-	MaxResults = 16 << 20 // size of a batch's results, in bytes, at which no further values are returned
+	MaxKey     = kvop.MaxKey // maximum length of a key, in bytes
+	MaxResults = 16 << 20    // size of a batch's results, in bytes, at which no further values are returned
 )
 
 // KV is the key-value store application.
@@ -53,13 +60,19 @@ const mismatch = "MISMATCH "
 
 // Apply runs the commands in order.
 func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	kv.apply(b, st, r, nil)
+}
+
+// apply is like Apply. Unless p is nil, it also lets p save the values that the commands may replace.
+func (kv *KV) apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results, p *past) {
+	allowJSON := hasJSON(st)
 	var by author
 	by.spaces, _ = statemachine.SpacesOf(st)
 
 	for ops := b.Ops; len(ops) > 0; {
 		n := min(window, len(ops))
 		for i := range n {
-			kv.commands[i].parse(ops[i].Data)
+			kv.commands[i].parse(ops[i].Data, allowJSON)
 			kv.keys[i] = kv.commands[i].key
 		}
 		st.Prefetch(kv.keys[:n])
@@ -67,6 +80,9 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 		for i := range n {
 			if len(by.spaces) > 0 {
 				by.name = ops[i].Caller()
+			}
+			if p != nil && len(p.watched) > 0 {
+				p.remember(&kv.commands[i], st)
 			}
 			kv.commands[i].run(&by, st, r)
 		}
@@ -78,12 +94,21 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	clear(kv.keys[:])
 }
 
-// Read implements statemachine.Reader. It answers get and list, and also a cas whose OLD and NEW are equal, since that
-// changes nothing.
+// Read implements statemachine.Reader. It answers get and list, and also a text cas whose OLD and NEW are equal, since
+// that changes nothing.
 func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
-	c.parse(op)
-	if c.lists(st) {
+	c.parse(op, hasJSON(st))
+	return c.read(st, b)
+}
+
+func (c *command) read(st statemachine.View, b []byte) (result []byte, ok bool) {
+	switch {
+	case c.json != nil && c.json.Verb.Writes():
+		return b, false
+	case c.json != nil:
+		return c.json.read(st, b), true
+	case c.lists(st):
 		return c.list(st, b), true
 	}
 
@@ -120,19 +145,29 @@ type author struct {
 
 func refuse(r *statemachine.Results, reason error) { r.AddString("ERROR " + reason.Error()) }
 
-// command is an operation that has been split at its first two spaces.
+// command is an operation that has been split at its first two spaces. In the JSON form, it has only key and json.
 type command struct {
 	name, key, rest []byte
 	more            bool // whether a space follows the key
+	json            *jsonCommand
 }
 
-func (c *command) parse(op []byte) {
+func (c *command) parse(op []byte, allowJSON bool) {
+	if allowJSON && kvop.IsJSON(op) {
+		parsed := parseJSON(op)
+		*c = command{key: parsed.Key, json: parsed}
+		return
+	}
+
+	c.json = nil
 	c.name, c.rest, _ = bytes.Cut(op, space)
 	c.key, c.rest, c.more = bytes.Cut(c.rest, space)
 }
 
 func (c *command) run(by *author, st statemachine.State, r *statemachine.Results) {
 	switch {
+	case c.json != nil:
+		c.json.run(by, st, r)
 	case c.lists(st):
 		give(r, func(b []byte) []byte { return c.list(st, b) })
 	case len(c.key) == 0:
@@ -142,7 +177,7 @@ func (c *command) run(by *author, st statemachine.State, r *statemachine.Results
 	case string(c.name) == "put" && !c.more:
 		r.AddString("ERROR put needs a value: put K V")
 	case string(c.name) == "put":
-		put(by, st, r, c.key, c.rest)
+		put(by, st, r, c.key, c.rest, okText)
 	case string(c.name) == "get", string(c.name) == "delete":
 		c.getOrDelete(by, st, r)
 	case string(c.name) == "cas":
@@ -193,11 +228,12 @@ func (c *command) compareAndSwap(by *author, st statemachine.State, r *statemach
 		// Writing the value back would be refused if the client is not one of the space's writers.
 		r.Add(okText)
 	default:
-		put(by, st, r, c.key, after)
+		put(by, st, r, c.key, after, okText)
 	}
 }
 
-func put(by *author, st statemachine.State, r *statemachine.Results, key, value []byte) {
+// put stores a value, and adds either success or an error to the results.
+func put(by *author, st statemachine.State, r *statemachine.Results, key, value, success []byte) {
 	if err := by.spaces.CheckPut(st, by.name, key, value); err != nil {
 		refuse(r, err)
 		return
@@ -206,7 +242,7 @@ func put(by *author, st statemachine.State, r *statemachine.Results, key, value 
 		r.AddString("ERROR the state is full: delete keys, or store less under them")
 		return
 	}
-	r.Add(okText)
+	r.Add(success)
 }
 
 // give adds the result that f appends, or an error if the batch's results are already too large. All

@@ -2,18 +2,20 @@ package kv
 
 import (
 	"bytes"
+	"iter"
 
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
-
-// maxListed is the number of keys in one result of list. Together with MaxKey, it keeps the result below 1 MiB.
-const maxListed = 1000
 
 // OrderedPrefixes implements statemachine.Ordered.
 func (*KV) OrderedPrefixes() []string { return []string{""} }
 
 // lists reports whether c is a list. That command is unknown before version 3 of the rules, which brought spaces too.
 func (c *command) lists(st statemachine.View) bool {
+	if c.json != nil {
+		return c.json.Verb == kvop.List
+	}
 	if string(c.name) != "list" {
 		return false
 	}
@@ -21,22 +23,29 @@ func (c *command) lists(st statemachine.View) bool {
 	return generation > 0
 }
 
-// list appends the result of a list to b. It reads no values, so their size does not affect its cost.
+// list appends the result of a text list to b. It reads no values, so their size does not affect its cost.
 func (c *command) list(st statemachine.View, b []byte) []byte {
 	if bytes.Contains(c.rest, space) {
 		return append(b, "ERROR list takes a prefix and at most one key: list PREFIX [AFTER]"...)
 	}
 
-	// Appending a zero byte gives the first possible key after AFTER.
-	start := max(string(c.key), string(c.rest)+"\x00")
-
 	page := [][]byte{okText}
-	for key := range statemachine.Keys(st, []byte(start), statemachine.PrefixEnd(c.key)) {
-		if len(page) > maxListed {
+	for key := range keysAfter(st, c.key, c.rest) {
+		if len(page) > kvop.MaxListed {
 			page[0] = []byte("MORE")
 			break
+		}
+		if bytes.Contains(key, space) && hasJSON(st) {
+			return append(b, kvop.ListNeedsJSON...)
 		}
 		page = append(page, key)
 	}
 	return append(b, bytes.Join(page, space)...)
+}
+
+// keysAfter returns the keys that have a prefix and sort after a given key.
+func keysAfter(st statemachine.View, prefix, after []byte) iter.Seq[[]byte] {
+	// Appending a zero byte gives the first possible key after it.
+	start := max(string(prefix), string(after)+"\x00")
+	return statemachine.Keys(st, []byte(start), statemachine.PrefixEnd(prefix))
 }

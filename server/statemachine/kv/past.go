@@ -29,15 +29,7 @@ type WithPast struct {
 // Apply implements statemachine.StateMachine.
 func (kv *WithPast) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	kv.past.begin(b.N)
-	if len(kv.past.watched) > 0 {
-		var c command
-		for i := range b.Ops {
-			c.parse(b.Ops[i].Data)
-			kv.past.remember(&c, st)
-		}
-	}
-
-	kv.KV.Apply(b, st, r)
+	kv.apply(b, st, r, &kv.past)
 }
 
 // past holds the recent values of the watched keys. It is local to a replica, and affects no result of Apply.
@@ -67,7 +59,7 @@ func (v *version) Get([]byte) ([]byte, bool) { return v.value, v.exists }
 // ReadAt implements statemachine.PastReader.
 func (kv *WithPast) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
-	c.parse(op)
+	c.parse(op, hasJSON(st))
 	if c.lists(st) { // Earlier sets of keys are not kept.
 		return b, false
 	}
@@ -81,10 +73,10 @@ func (kv *WithPast) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) 
 	// has not changed since.
 	for i := range watched.earlier {
 		if v := &watched.earlier[i]; v.until > n {
-			return kv.Read(op, v, b)
+			return c.read(v, b)
 		}
 	}
-	return kv.Read(op, st, b)
+	return c.read(st, b)
 }
 
 // Restored implements statemachine.Restorer.
@@ -114,7 +106,8 @@ func (p *past) watch(key []byte) *watchedKey {
 // remember saves the current value of a watched key before a command in the latest batch can change it.
 func (p *past) remember(c *command, st statemachine.View) {
 	watched := p.watched[string(c.key)]
-	if watched == nil || string(c.name) == "get" {
+	onlyReads := string(c.name) == "get" || (c.json != nil && !c.json.Verb.Writes())
+	if watched == nil || onlyReads {
 		return
 	}
 

@@ -1,0 +1,116 @@
+package kvop
+
+import (
+	"encoding/base64"
+	"iter"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+)
+
+// A Status says how an operation has ended. A refusal has none: as in all other applications, it is a text that begins
+// with ERROR, which is how clients recognise it.
+type Status string
+
+// The statuses, which are the same as in the text form.
+const (
+	OK       Status = "OK"
+	NotFound Status = "NOT_FOUND"
+	Mismatch Status = "MISMATCH"
+)
+
+// ListNeedsJSON is the result of a list in the text form whose page has a key with a space. That key would be taken for
+// several others, and leaving it out would make an incomplete list look complete.
+const ListNeedsJSON = `ERROR a key in this list contains a space: upgrade the client, ` +
+	`or send {"op":"list","prefix":"PREFIX"}`
+
+// maxPageBytes is the size after which a page of keys ends, so that its result stays below 1 MiB.
+const maxPageBytes = 1000 << 10
+
+// Append appends a result that consists of the status.
+func (s Status) Append(b []byte) []byte { return append(s.begin(b), '}') }
+
+// AppendWith appends a result that consists of the status and a value.
+func (s Status) AppendWith(b, value []byte) []byte {
+	b = appendField(s.begin(b), "value", value)
+	return append(b, '}')
+}
+
+func (s Status) begin(b []byte) []byte { return append(b, `{"status":"`+s+`"`...) }
+
+// AppendPage appends the result of a List, with at most limit of the keys.
+func AppendPage(b []byte, keys iter.Seq[[]byte], limit int) []byte {
+	full := len(b) + maxPageBytes
+	b = append(OK.begin(b), `,"keys":[`...)
+
+	count := 0
+	more := false
+	for key := range keys {
+		if count == limit || len(b) >= full {
+			more = true
+			break
+		}
+
+		if count > 0 {
+			b = append(b, ',')
+		}
+		b = appendData(b, key)
+		count++
+	}
+
+	return append(b, `],"more":`+strconv.FormatBool(more)+`}`...)
+}
+
+func appendField(b []byte, name string, data []byte) []byte {
+	b = append(b, `,"`+name+`":`...)
+	return appendData(b, data)
+}
+
+// appendData appends a key or a value: as a string if it is text, and otherwise in base64.
+func appendData(b, data []byte) []byte {
+	if !utf8.Valid(data) || slices.ContainsFunc(data, isBinary) {
+		b = append(b, `{"base64":"`...)
+		b = base64.StdEncoding.AppendEncode(b, data)
+		return append(b, `"}`...)
+	}
+
+	b = append(b, '"')
+	for _, c := range data {
+		switch c {
+		case '"', '\\':
+			b = append(b, '\\', c)
+		case '\n':
+			b = append(b, `\n`...)
+		case '\r':
+			b = append(b, `\r`...)
+		case '\t':
+			b = append(b, `\t`...)
+		default:
+			b = append(b, c)
+		}
+	}
+	return append(b, '"')
+}
+
+// isBinary reports whether c is a control character that text does not contain. As a string, a value full of these
+// would grow sixfold.
+func isBinary(c byte) bool { return c < ' ' && c != '\n' && c != '\r' && c != '\t' }
+
+// A Result is a result as a client decodes it with encoding/json.
+type Result struct {
+	Status Status `json:"status"`
+	Value  Data   `json:"value"`
+	Keys   []Data `json:"keys"`
+	More   bool   `json:"more"`
+}
+
+// Data is a key or a value in a Result.
+type Data []byte
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (d *Data) UnmarshalJSON(in []byte) error {
+	s := scanner{in: in}
+	data, err := s.data()
+	*d = slices.Clone(data)
+	return err
+}
