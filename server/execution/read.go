@@ -5,6 +5,13 @@ import "github.com/pbft-go/pbft/server/statemachine"
 // Epoch returns the epoch of the next batch.
 func (e *Engine) Epoch() uint64 { return e.epochs.number(&e.cfg) }
 
+// CanAnswer reports whether the current state may be read. If it may not, a refused read says nothing about its
+// operation.
+func (e *Engine) CanAnswer() bool {
+	// The administrators may already have been told that a program is approved, so reads are left to the next batch.
+	return e.CheckVersions() == nil && !e.wantsProgram()
+}
+
 // Answer evaluates a read-only operation against the current state, for an unknown caller. ok is false if the
 // operation has to be ordered instead. The result is valid until the next read.
 func (e *Engine) Answer(op []byte) (result []byte, ok bool) { return e.AnswerFor("", op) }
@@ -12,12 +19,7 @@ func (e *Engine) Answer(op []byte) (result []byte, ok bool) { return e.AnswerFor
 // AnswerFor is like Answer, but for the named client, whose identity this replica must have established itself.
 func (e *Engine) AnswerFor(caller string, op []byte) (result []byte, ok bool) {
 	app, ok := e.sm.(statemachine.Reader)
-	if !ok || e.CheckVersions() != nil {
-		return nil, false
-	}
-
-	// The administrators may already have been told of their approval, so the answer is left to the next batch.
-	if e.wantsProgram() {
+	if !ok || !e.CanAnswer() {
 		return nil, false
 	}
 
