@@ -8,9 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // A disk that is not mounted yet looks like one that was lost. A replica that rejoined on the bare mount point would
@@ -59,7 +58,7 @@ func checkMounted(dir, record string) error {
 
 	// The records of earlier releases have no note, but a bare mount point usually belongs to root.
 	if parent := existingParent(dir); errors.Is(missing, fs.ErrNotExist) {
-		if err := unix.Access(parent, unix.W_OK); err != nil {
+		if err := platform.CheckWritable(parent); err != nil {
 			return fmt.Errorf("the data is not in %s, and this user cannot write to %s (%w); mount the disk, "+
 				"give a new disk to the replica's user, or correct data_dir", dir, parent, err)
 		}
@@ -95,12 +94,11 @@ func mountPoint(path string) string {
 	if err == nil {
 		path, err = filepath.EvalSymlinks(path)
 	}
-	var own, parent unix.Stat_t
-	if err != nil || unix.Stat(path, &own) != nil {
+	if err != nil {
 		return ""
 	}
 
-	for path != "/" && unix.Stat(filepath.Dir(path), &parent) == nil && parent.Dev == own.Dev {
+	for path != filepath.Dir(path) && platform.SameDevice(path, filepath.Dir(path)) {
 		path = filepath.Dir(path)
 	}
 	return path

@@ -3,17 +3,16 @@ package replica
 import (
 	"context"
 	"encoding/hex"
-	"fmt"
 	"maps"
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -76,23 +75,11 @@ func (b served) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) {
 
 // addUsage adds the CPU time and the memory of the process. Values that cannot be read are 0.
 func addUsage(s *pbftv1.GetStatusResponse) {
-	var ru syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &ru) == nil {
-		us := func(t syscall.Timeval) uint64 { return uint64(t.Sec)*1e6 + uint64(t.Usec) }
-		s.CpuUserUs = us(ru.Utime)
-		s.CpuSystemUs = us(ru.Stime)
-	}
-
-	b, _ := os.ReadFile("/proc/self/status") // only Linux has it
-	for line := range strings.Lines(string(b)) {
-		var kib uint64
-		if _, err := fmt.Sscanf(line, "VmRSS: %d", &kib); err == nil {
-			s.ResidentBytes = kib << 10
-		}
-		if _, err := fmt.Sscanf(line, "VmHWM: %d", &kib); err == nil {
-			s.ResidentPeakBytes = kib << 10
-		}
-	}
+	u := platform.OwnUsage()
+	s.CpuUserUs = uint64(u.User.Microseconds())
+	s.CpuSystemUs = uint64(u.System.Microseconds())
+	s.ResidentBytes = u.Resident
+	s.ResidentPeakBytes = u.Peak
 }
 
 // position returns the state of the core. If the event loop does not answer in time, it falls back to the last

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/late"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
@@ -181,7 +182,7 @@ func listenOn(
 		addr := net.JoinHostPort(host, strconv.Itoa(port))
 
 		ln, err := open("tcp", addr)
-		absent := late.IsAddress(err) || errors.Is(err, syscall.EAFNOSUPPORT)
+		absent := late.IsAddress(err) || platform.IsErrno(err, syscall.EAFNOSUPPORT)
 		switch {
 		case err == nil:
 			all = append(all, ln)

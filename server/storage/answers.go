@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -107,7 +108,7 @@ func (s *Storage) OpenAnswers() (*AnswerLog, map[uint64]Answers, error) {
 		}
 		if err == nil {
 			// Cut off a torn record. Reading stops there, so anything appended behind it could never be read.
-			err = l.files[i].Truncate(int64(size))
+			err = platform.Truncate(l.files[i], int64(size))
 		}
 		if err != nil {
 			return nil, nil, errors.Join(fmt.Errorf("record of answers: %w", err), l.Close())
@@ -175,7 +176,7 @@ func (l *AnswerLog) Release(n uint64) error {
 
 	l.current = other
 	l.last[other] = 0
-	return l.files[other].Truncate(0)
+	return platform.Truncate(l.files[other], 0)
 }
 
 // DropAbove drops the records of the batches above n, as well as any records that have not been flushed.
@@ -184,7 +185,7 @@ func (l *AnswerLog) DropAbove(n uint64) error {
 	for i, f := range l.files {
 		size, last, err := readAnswers(f.Name(), func(a Answers) bool { return a.N <= n })
 		if err == nil {
-			err = f.Truncate(int64(size))
+			err = platform.Truncate(f, int64(size))
 		}
 		if err != nil {
 			return err

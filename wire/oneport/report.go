@@ -7,6 +7,7 @@ import (
 	"net"
 	"syscall"
 
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
@@ -27,7 +28,7 @@ func (r reporter) refused(c net.Conn, reason refusal.Reason, err error) {
 // handshakeEnded reports a failed handshake. A caller that just hangs up, as load balancers do, has not been refused.
 func (r reporter) handshakeEnded(c net.Conn, err error) {
 	switch {
-	case err == nil, errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed):
+	case err == nil, errors.Is(err, io.EOF), platform.IsErrno(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed):
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		r.refused(c, refusal.Certificate, err)
 	default:

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // Printable returns untrusted text as one line that is safe to show on a terminal. Control
@@ -43,7 +45,16 @@ func ShellWord(s string) string {
 	if s != "" && strings.Trim(s, plain) == "" {
 		return s
 	}
+	if platform.Windows && fitsDoubleQuotes(s) { // cmd.exe knows no other quotes.
+		return `"` + s + `"`
+	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// fitsDoubleQuotes reports whether cmd.exe, PowerShell and bash all take s literally between double quotes.
+func fitsDoubleQuotes(s string) bool {
+	const special = "\"“”„$`%!\r\n" // PowerShell also ends a string at a typographic quote.
+	return !strings.ContainsAny(s, special) && !strings.Contains(s, `\\`) && !strings.HasSuffix(s, `\`)
 }
 
 // Clip truncates s if it is longer than most bytes, and marks the cut with an ellipsis. It never splits a character.

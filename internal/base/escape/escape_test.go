@@ -34,6 +34,17 @@ func FuzzPrintable(f *testing.F) {
 	})
 }
 
+func TestDoubleQuotesAreOnlyForTextThatNoShellExpands(t *testing.T) {
+	for in, want := range map[string]bool{
+		`C:\Users\Ann O'Neill\pbft.yaml`: true, `C:\Users\ANNONE~1`: true, "a & b": true,
+		"$x": false, "%x%": false, "`x`": false, "!x": false, `a"b`: false, "a”b": false, `C:\`: false, `\\host`: false,
+	} {
+		if got := fitsDoubleQuotes(in); got != want {
+			t.Errorf("fitsDoubleQuotes(%q) = %t, want %t", in, got, want)
+		}
+	}
+}
+
 func TestShellWordIsOneWord(t *testing.T) {
 	for in, want := range map[string]string{
 		"a/b-c.yaml": "a/b-c.yaml", "a b": "'a b'", "it's": `'it'\''s'`, "": "''", "$x": "'$x'",

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
@@ -52,7 +53,7 @@ func IsAddress(err error) bool {
 		return isTCP && addr.Zone != ""
 	}
 
-	return errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.ENODEV)
+	return platform.IsErrno(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.ENODEV)
 }
 
 // A ListenFunc opens a port, as net.Listen does.

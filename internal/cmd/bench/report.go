@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // A Report holds the results of one point of a benchmark.
@@ -157,7 +158,10 @@ func takeUsage(replicas []Replica) usage {
 			peakB: max(u.replicas[p].peakB, s.GetResidentPeakBytes()),
 		}
 	}
-	u.clientUS, u.clientB = ownUsage()
+
+	own := platform.OwnUsage()
+	u.clientUS = uint64(own.CPU().Microseconds())
+	u.clientB = own.Peak
 	return u
 }
 

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // Write changes some keys of a configuration file to their values in next.
@@ -58,6 +59,13 @@ func Replace(name string, text []byte) (err error) {
 		_ = os.Remove(f.Name()) // The first error is the one to report.
 	}
 	return err
+}
+
+// copyOwner gives f the owner and group of another file, as far as the caller is permitted to.
+func copyOwner(f *os.File, from os.FileInfo) {
+	if owner := platform.OwnerOf(from); owner != nil && f.Chown(owner.Uid, owner.Gid) != nil {
+		_ = f.Chown(-1, owner.Gid) // Only root may change the owner, so try the group alone.
+	}
 }
 
 // Former returns the names of the earlier versions that were kept of a file, oldest first, and the name for the next.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/frontend/ui"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -129,6 +130,9 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	defer ln.Close()
 	if !config.IsLoopback(host) {
 		names.Notef(stderr, "%s", ui.PublicWarning)
+	}
+	if platform.Windows { // The replicas say so too, but only in their log files.
+		names.Notef(stderr, "%s", platform.TrialWarning)
 	}
 	c, err := newCluster(app)
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/frontend/ui"
@@ -91,9 +90,9 @@ func childEnvironment(env []string) []string {
 func (r *run) throttle() {
 	for r.wait(slowTurn) {
 		if r.slowed.Load() {
-			_ = r.process.Signal(syscall.SIGSTOP) // This fails only if the process has exited.
+			suspend(r.process)
 			r.wait(slowPause)
-			_ = r.process.Signal(syscall.SIGCONT)
+			resume(r.process)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
@@ -50,6 +51,10 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 		fmt.Fprintf(w, "  %s %s\n  %s status\n", client, command, client)
 		fmt.Fprintf(w, "  %s serve\n\nThe last one starts a proxy at http://127.0.0.1:8080 "+
 			"for curl and other callers without keys.\nPress Ctrl-C to stop.\n", client)
+		return
+	}
+	if platform.Windows { // Its shells would drop the quotes from the JSON for curl and grpcurl.
+		fmt.Fprintf(w, "  %[1]s submit %[2]s\n  %[1]s status\n\nPress Ctrl-C to stop.\n", client, escape.ShellWord(write))
 		return
 	}
 	url := "http://"

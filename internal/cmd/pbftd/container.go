@@ -7,9 +7,8 @@ import (
 	"sync"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // serveAndHold runs the replicas, and returns only after a signal, even if they have ended by themselves.
@@ -44,7 +43,7 @@ func (p *program) serveAndHold(o *options) error {
 // The image cannot simply set PBFT_DATA_DIR, which would hide the data of those who mount a volume at their data_dir.
 func fallbackDataDir(cfg *config.Config) string {
 	dir := filepath.Clean(cfg.DataDir)
-	if !filepath.IsAbs(dir) || exists(dir) || unix.Access(filepath.Dir(dir), unix.W_OK) == nil {
+	if !filepath.IsAbs(dir) || exists(dir) || platform.CheckWritable(filepath.Dir(dir)) == nil {
 		return ""
 	}
 	return os.Getenv("PBFT_DATA_DIR_FALLBACK")

@@ -5,7 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
+
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // A service runs as a user of its own, but its operator is usually root. Data that root creates must belong to that
@@ -13,7 +14,7 @@ import (
 
 // serviceUser returns the owner of a data directory, or of its nearest parent that exists. It returns nil unless this
 // process runs as root and the owner is somebody else.
-func serviceUser(dir string) *syscall.Stat_t {
+func serviceUser(dir string) *platform.Owner {
 	info, err := os.Stat(dir)
 	if parent := filepath.Dir(dir); err != nil && parent != dir {
 		return serviceUser(parent)
@@ -21,7 +22,7 @@ func serviceUser(dir string) *syscall.Stat_t {
 	if err != nil || os.Geteuid() != 0 {
 		return nil
 	}
-	if owner, ok := info.Sys().(*syscall.Stat_t); ok && owner.Uid != 0 {
+	if owner := platform.OwnerOf(info); owner != nil && owner.Uid != 0 {
 		return owner
 	}
 	return nil
@@ -29,7 +30,7 @@ func serviceUser(dir string) *syscall.Stat_t {
 
 // createFor calls create, which fills dir. Unless owner is nil, it then gives that user the directory, its contents,
 // and any of its parents that had to be created.
-func createFor(owner *syscall.Stat_t, dir string, create func() error) error {
+func createFor(owner *platform.Owner, dir string, create func() error) error {
 	if owner == nil {
 		return create()
 	}
@@ -48,6 +49,6 @@ func createFor(owner *syscall.Stat_t, dir string, create func() error) error {
 		if err != nil {
 			return err
 		}
-		return parent.Lchown(name, int(owner.Uid), int(owner.Gid))
+		return parent.Lchown(name, owner.Uid, owner.Gid)
 	}))
 }

@@ -7,7 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
+
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 const (
@@ -38,12 +39,12 @@ func openClusterDir(path string) (*clusterDir, error) {
 		return nil, err
 	}
 	//nolint:gosec // The configuration is public.
-	d.mark, err = os.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644)
+	d.mark, err = platform.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return nil, err
 	}
-	err = syscall.Flock(int(d.mark.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	if errors.Is(err, syscall.EWOULDBLOCK) {
+	err = platform.TryLock(d.mark)
+	if errors.Is(err, platform.ErrLocked) {
 		err = fmt.Errorf("another restore is filling %s: wait for it, or name another directory", path)
 	} else { // Any other error means that locks are unsupported, which is reported when the data directories are opened.
 		err = d.clear()
@@ -56,7 +57,7 @@ func openClusterDir(path string) (*clusterDir, error) {
 
 // leftovers returns the files of an unfinished restore. It fails if the directory has any others.
 func (d *clusterDir) leftovers() (names []string, err error) {
-	entries, err := os.ReadDir(d.path)
+	entries, err := platform.ReadDir(d.path)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +66,7 @@ func (d *clusterDir) leftovers() (names []string, err error) {
 		name := e.Name()
 		isKey, _ := filepath.Match("replica-*.pem", name) // The pattern is valid.
 		switch {
-		case name == unfinishedName || name == "lost+found":
+		case name == unfinishedName:
 		case marked && (isKey || name == adminKey || name == certificates || name == dataName):
 			names = append(names, name)
 		default:
@@ -99,20 +100,17 @@ func (d *clusterDir) commit(text []byte) error {
 	if err := os.Rename(d.mark.Name(), filepath.Join(d.path, defaultConfig)); err != nil {
 		return err
 	}
-	dir, err := os.Open(d.path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close(), d.mark.Close())
+	return errors.Join(platform.SyncDir(d.path), d.mark.Close())
 }
 
 // abandon removes everything that restore has written, including the directory itself if restore created it.
 func (d *clusterDir) abandon() error {
-	defer func() { _ = d.mark.Close() }()
 	err := d.clear()
 	if err == nil {
 		err = os.Remove(d.mark.Name())
 	}
+	_ = d.mark.Close() // On Windows, the open file could keep the directory from being removed.
+
 	if err == nil && d.made {
 		err = os.Remove(d.path)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/late"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/replica"
@@ -209,8 +210,12 @@ func (m movable) Run(ctx context.Context) error {
 	return r.Run(ctx)
 }
 
-// announce logs notes and warnings about the configuration.
+// announce logs notes and warnings about the system and the configuration.
 func announce(log *slog.Logger, cfg *config.Config) {
+	if platform.Windows {
+		log.Warn(platform.TrialWarning)
+	}
+
 	for _, note := range cfg.Notes {
 		log.Info("configuration adjusted", "what", note)
 	}

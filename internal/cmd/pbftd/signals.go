@@ -20,9 +20,9 @@ const handOverTime = time.Second
 // ignored: the line may be lost, but the replica continues. SIGTSTP and SIGCONT suspend and resume the process as
 // usual.
 func catchSignals() <-chan os.Signal {
-	signal.Ignore(syscall.SIGPIPE, syscall.SIGTTOU)
+	signal.Ignore(syscall.SIGPIPE, sigTTOU)
 	c := make(chan os.Signal, 8)
-	signal.Notify(c, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
+	signal.Notify(c, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, sigUSR1, sigUSR2)
 	if !signal.Ignored(syscall.SIGHUP) { // Under nohup, SIGHUP must stay ignored.
 		signal.Notify(c, syscall.SIGHUP)
 	}
@@ -68,13 +68,13 @@ func (l *process) handle(s os.Signal, terminal bool) bool {
 		}
 		go l.logs.reopen() // The disk may block, so do not wait for it.
 		return false
-	case syscall.SIGUSR1:
+	case sigUSR1:
 		go l.logs.reopen()
 		return false
-	case syscall.SIGUSR2, syscall.SIGQUIT:
+	case sigUSR2, syscall.SIGQUIT:
 		go writeStacks(l.logs.out)
 	}
-	return s != syscall.SIGUSR2
+	return s != sigUSR2
 }
 
 // hasTerminal reports whether the process has a controlling terminal. If SIGHUP was caused by closing the terminal, the

@@ -1,5 +1,3 @@
-//go:build unix
-
 package file
 
 import (
@@ -9,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // Disk implements FS on the operating system's file system. It is safe for concurrent use.
@@ -92,16 +92,12 @@ func (d *Disk) Remove(name string) error {
 	return os.Remove(name)
 }
 
-// SyncDir makes the entries of dir durable.
+// SyncDir makes the entries of dir durable, except on Windows.
 func (d *Disk) SyncDir(dir string) error {
 	if err := d.mayChange("sync", dir); err != nil {
 		return err
 	}
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return platform.SyncDir(dir)
 }
 
 // mayChange returns an error if the Disk is read-only.

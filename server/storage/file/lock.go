@@ -1,5 +1,3 @@
-//go:build unix
-
 package file
 
 import (
@@ -10,22 +8,23 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"syscall"
+
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // ErrLocked is returned by Lock and LockReadOnly if somebody else holds a conflicting lock.
-var ErrLocked = errors.New("locked")
+var ErrLocked = platform.ErrLocked
 
 // Lock takes an exclusive lock on a file, creating the file if necessary, and writes the process ID to it. The
 // lock is released by Close, or when the process exits. The file is never removed, because two processes could
 // then lock different files with the same name.
 func Lock(name string) (io.Closer, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := platform.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if err := flock(f, syscall.LOCK_EX); err != nil {
-		if errors.Is(err, syscall.EWOULDBLOCK) {
+	if err := platform.TryLock(f); err != nil {
+		if errors.Is(err, ErrLocked) {
 			err = fmt.Errorf("%s is %w by %s: stop that process, or name another directory", name, ErrLocked, holder(f))
 		} else {
 			err = fmt.Errorf("lock %s: %w: name a directory on a local file system", name, err)
@@ -55,29 +54,15 @@ func LockReadOnly(name string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = flock(f, syscall.LOCK_SH)
+	err = platform.TryLockShared(f)
 	switch {
-	case errors.Is(err, syscall.EWOULDBLOCK):
+	case errors.Is(err, ErrLocked):
 		err = fmt.Errorf("%s is %w by %s: stop that process, or inspect a copy", name, ErrLocked, holder(f))
 		return nil, errors.Join(err, f.Close())
 	case err != nil:
 		return io.NopCloser(nil), f.Close()
 	}
 	return sharedLock{f}, nil
-}
-
-// flock locks f without blocking.
-func flock(f *os.File, how int) error {
-	return uninterrupted(func() error { return syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB) })
-}
-
-// uninterrupted calls f, and retries whenever a signal interrupts it.
-func uninterrupted(f func() error) error {
-	for {
-		if err := f(); !errors.Is(err, syscall.EINTR) {
-			return err
-		}
-	}
 }
 
 // holder describes the process whose ID is in f, for use in an error message.
@@ -108,7 +93,7 @@ func (l sharedLock) Close() error { return unlockAndClose(l.f) }
 
 // unlockAndClose releases the lock on f. Closing f would not be enough, because a child process that is just starting
 // shares the open file, and would keep it locked until it executes its program.
-func unlockAndClose(f *os.File) error { return errors.Join(flock(f, syscall.LOCK_UN), f.Close()) }
+func unlockAndClose(f *os.File) error { return errors.Join(platform.Unlock(f), f.Close()) }
 
 // LockToLook is the former name of [LockReadOnly].
 //

@@ -1,5 +1,3 @@
-//go:build unix
-
 package file
 
 import (
@@ -55,7 +53,11 @@ func tryDirect(dir string) error {
 	}
 	o := &osFile{f: f, size: 2 * Block}
 	o.direct, err = openDirect(f.Name(), true)
-	err = errors.Join(err, os.Remove(f.Name()))
+	if err != nil {
+		return errors.Join(err, f.Close(), os.Remove(f.Name())) // Windows removes the file only once it is closed.
+	}
+
+	err = os.Remove(f.Name())
 	if err == nil {
 		err = fill(f, o.size, nil)
 	}

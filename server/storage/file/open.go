@@ -1,5 +1,3 @@
-//go:build unix
-
 package file
 
 import (
@@ -8,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // Create creates a file filled with size bytes of zeros. The size must be a multiple of Block. If the file
@@ -26,7 +26,7 @@ func (d *Disk) make(name string, size int64, zeros bool, pace func(int64)) (File
 	if size < 0 || size%Block != 0 {
 		return nil, fmt.Errorf("create %s: its size of %d bytes is not a multiple of %d", name, size, Block)
 	}
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := platform.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (d *Disk) Open(name string) (File, error) {
 	if d.readOnly {
 		flag = os.O_RDONLY
 	}
-	f, err := os.OpenFile(name, flag, 0)
+	f, err := platform.OpenFile(name, flag, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func cause(err error) error {
 // no advice.
 func advice(err error) string {
 	switch {
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case platform.IsErrno(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return ": free space there, or move the data directory to a larger file system"
 	case errors.Is(err, syscall.EIO):
 		return ": check the system log, since the device may be failing"

@@ -1,6 +1,7 @@
 package file
 
 import (
+	"errors"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -21,4 +22,13 @@ func reserve(f *os.File, size int64) error {
 	}
 	err := uninterrupted(func() error { return unix.Fallocate(int(f.Fd()), 0, 0, size) })
 	return os.NewSyscallError("fallocate", err)
+}
+
+// uninterrupted calls f, and retries whenever a signal interrupts it.
+func uninterrupted(f func() error) error {
+	for {
+		if err := f(); !errors.Is(err, unix.EINTR) {
+			return err
+		}
+	}
 }
