@@ -17,6 +17,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -125,15 +126,14 @@ func claim(dir string, id *Identity) (isNew bool, err error) {
 		return false, have.match(filepath.Join(dir, markerName), want)
 	}
 
-	// Without a marker, the directory must be empty, apart from what remains after data has been set aside, the file
-	// system's own lost+found, and the temporary files of interrupted writes.
-	entries, err := os.ReadDir(dir)
+	// Without a marker, the directory must be empty, apart from what remains after data has been set aside, and the
+	// temporary files of interrupted writes.
+	entries, err := platform.ReadDir(dir)
 	if err != nil {
 		return false, fmt.Errorf("data directory: %w", err)
 	}
 	for _, e := range entries {
-		if e.Name() != lockName && e.Name() != asideName && e.Name() != proofsName && e.Name() != "lost+found" &&
-			filepath.Ext(e.Name()) != ".tmp" {
+		if e.Name() != lockName && e.Name() != asideName && e.Name() != proofsName && filepath.Ext(e.Name()) != ".tmp" {
 			return false, fmt.Errorf("data directory %s holds %s but no %s: it does not belong to this service, or is "+
 				"damaged; set data_dir to another directory, or to an empty one", dir, e.Name(), markerName)
 		}

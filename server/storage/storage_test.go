@@ -33,6 +33,23 @@ func TestADirectoryIsClaimedOnce(t *testing.T) {
 	}
 }
 
+func TestADirectoryWithOnlyTheSystemsClutterIsEmpty(t *testing.T) {
+	for name, empty := range map[string]bool{
+		".DS_Store": true, "._LOCK": true, ".fseventsd": true, "Desktop.ini": true, "$RECYCLE.BIN": true, "lost+found": true,
+		".git": false, ".ssh": false, "DS_Store": false, logName: false, stateName: false,
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		id := testIdentity()
+		if isNew, err := claim(dir, &id); isNew != empty || (err == nil) != empty {
+			t.Errorf("%s: got new=%t and error %v, want new=%t", name, isNew, err, empty)
+		}
+	}
+}
+
 func TestADirectoryOfAnotherReplicaOrClusterIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	id := testIdentity()

@@ -66,6 +66,7 @@ func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	t.Parallel()
 	first, last, dir := mustLoad(t, sampleFirst), mustLoad(t, sampleLast), t.TempDir()
 	touch(t, dir, unfinishedName, adminKey, "replica-0.pem", "data/0/restoring/x") // left by an interrupted restore
+	touch(t, dir, ".DS_Store")
 	wantRestore(t, exitOK, []string{dir}, "keys that have since been retired", last.Admins[0], "max_clients         20000")
 	next := mustLoad(t, filepath.Join(dir, defaultConfig))
 	if next.MaxClients != 20000 || !slices.Equal(next.Admins[1:], last.Admins) || next.RulesVersion != last.RulesVersion {
@@ -89,6 +90,7 @@ func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	one(exitFailed, func(c *config.Config) { c.Admins = first.Admins }, "who was removed before the backup")
 	one(exitFailed, func(c *config.Config) { c.RulesVersion = 0 }, "a version cannot be lowered")
 	one(exitFailed, func(c *config.Config) { c.AppVersion = 2 }, "supports only versions up to 0")
+	touch(t, dir, "again/1/.DS_Store")
 	one(exitOK, func(c *config.Config) { c.MaxClients, c.RulesVersion = 10000, 3 },
 		"max_clients is 10000 in the new configuration, but 20000 in the backup", "rules_version is 3",
 		"who is not in the backup")

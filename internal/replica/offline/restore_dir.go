@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -18,7 +19,6 @@ const (
 	restoringName = "restoring"    // restoringName is the subdirectory in which the data is built.
 	identityName  = "replica.yaml" // identityName is the file that marks a directory as a replica's.
 	dirLockName   = "LOCK"         // dirLockName is the lock file, which a running replica also holds.
-	fsckName      = "lost+found"   // fsckName is the only entry in a newly created file system.
 )
 
 // A restoreDir is a data directory that Restore fills. The data is built inside it, and not beside
@@ -62,9 +62,9 @@ func (d *restoreDir) work() string { return filepath.Join(d.path, restoringName)
 
 // contents returns the names in a directory, except for those that even an unused directory may contain.
 func contents(dir string) (names []string, err error) {
-	entries, err := os.ReadDir(dir)
+	entries, err := platform.ReadDir(dir)
 	for _, e := range entries {
-		if name := e.Name(); name != dirLockName && name != fsckName {
+		if name := e.Name(); name != dirLockName {
 			names = append(names, name)
 		}
 	}
