@@ -2,7 +2,7 @@
 // Replicas and Go clients trust pinned keys only, and ignore certificate authorities, names and dates.
 //
 // The files are:
-//   - keyfile.go reads and writes private key files, and mode_*.go checks their permissions.
+//   - keyfile.go reads and writes private key files, and mode.go checks their permissions.
 //   - protected.go, agent.go and signer.go handle keys that have a passphrase, or are held outside the process.
 //   - pem.go is a lenient PEM reader.
 //   - certificate.go makes the self-signed certificates that carry public keys in TLS.
@@ -26,7 +26,6 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
@@ -93,9 +92,8 @@ func readSecret(name string) ([]byte, error) {
 	} else if filepath.Ext(name) == ".pub" && !errors.Is(err, crypto.ErrPrivateKey) {
 		return nil, fmt.Errorf("key file %s: the key is %w", name, err)
 	}
-	if problem, safe := exposure(info); problem != "" {
-		return nil, fmt.Errorf("key file %s has mode %04o, so %s: run chmod %o %s",
-			name, info.Mode().Perm(), problem, safe, escape.ShellWord(name))
+	if err := checkMode(name, info); err != nil {
+		return nil, err
 	}
 	return text, nil
 }

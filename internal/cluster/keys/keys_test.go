@@ -48,6 +48,7 @@ func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 	}{
 		{0o600, ""}, {0o400, ""},
 		{0o644, "has mode 0644, so others can read it: run chmod 600"}, {0o601, "others"},
+		{0o777, "such as a Windows drive under WSL"}, {0o755, "file system without modes"},
 		{0o660, map[bool]string{true: "its group can write or execute it: run chmod 640",
 			false: "its group can read it: run chmod 600"}[ofRoot]},
 		{0o640, map[bool]string{true: "", false: "its group"}[ofRoot]}, // Kubernetes mounts Secrets like this.
