@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -17,12 +18,21 @@ func TestMetricsDescribeThePortAndTheProcess(t *testing.T) {
 	}
 	for _, want := range []string{
 		"pbft_cross_site_refused_total 1\n", "pbft_sessions 0\n", `pbft_reply_posts_total{outcome="dropped"} 0` + "\n",
-		"go_goroutines ", "process_resident_memory_bytes ",
+		"go_goroutines ", "process_cpu_seconds_total ",
 	} {
 		if !strings.Contains(a.body, want) {
 			t.Errorf("the metrics do not contain %q", want)
 		}
 	}
+
+	t.Run("memory", func(t *testing.T) {
+		if runtime.GOOS == "darwin" {
+			t.Skip("on macOS, the resident memory is reported only by a build with cgo")
+		}
+		if !strings.Contains(a.body, "process_resident_memory_bytes ") {
+			t.Error("the metrics do not contain the resident memory")
+		}
+	})
 }
 
 func TestMetricsAreOnlyRead(t *testing.T) {

@@ -4,18 +4,8 @@ package testdisk
 import (
 	"os"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
-)
-
-const (
-	// memoryDir is where Linux systems mount an in-memory file system.
-	memoryDir = "/dev/shm"
-	// memoryNeeded is the number of bytes that must be free there. It covers the tests' files, plus the reserve
-	// below which a replica refuses requests.
-	memoryNeeded = 2 << 30
 )
 
 // Cheapen gives the write-ahead logs of this process small segments, and moves its temporary directories into memory if
@@ -26,11 +16,8 @@ func Cheapen() {
 		return
 	}
 	testhook.UseSmallSegments()
-	var fs unix.Statfs_t
-	if os.Getenv("TMPDIR") != "" || unix.Access(memoryDir, unix.W_OK) != nil || unix.Statfs(memoryDir, &fs) != nil {
-		return
-	}
-	if float64(fs.Bavail)*float64(fs.Bsize) >= memoryNeeded {
-		_ = os.Setenv("TMPDIR", memoryDir) // if this fails, the tests are merely slower
+
+	if dir := memoryDir(); dir != "" && os.Getenv("TMPDIR") == "" {
+		_ = os.Setenv("TMPDIR", dir) // if this fails, the tests are merely slower
 	}
 }

@@ -1,5 +1,3 @@
-//go:build unix
-
 package merkle
 
 import (
@@ -7,10 +5,10 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"strconv"
-	"syscall"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 func liveMiB() float64 {
@@ -20,13 +18,7 @@ func liveMiB() float64 {
 	return float64(m.HeapAlloc) / (1 << 20)
 }
 
-func cpuNanoseconds(b *testing.B) float64 {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
-	return float64(u.Utime.Nano() + u.Stime.Nano())
-}
+func cpuNanoseconds() float64 { return float64(platform.OwnUsage().CPU()) }
 
 // BenchmarkMemory measures the first two terms of the formula in docs/memory.md. Each iteration is a
 // checkpoint interval of 128 batches with 512 random writes each. As in a replica, the digest advances
@@ -49,7 +41,7 @@ func BenchmarkMemory(b *testing.B) {
 			}
 			stable := s.Checkpoint()
 			s.CheckpointRoot()
-			filled, began := liveMiB(), cpuNanoseconds(b)
+			filled, began := liveMiB(), cpuNanoseconds()
 			for b.Loop() {
 				piece, next := s.Changed()*2/batches, s.Checkpoint()
 				for range batches {
@@ -62,7 +54,7 @@ func BenchmarkMemory(b *testing.B) {
 					}
 				}
 			}
-			b.ReportMetric((cpuNanoseconds(b)-began)/float64(b.N*batches*writes), "cpu-ns/write")
+			b.ReportMetric((cpuNanoseconds()-began)/float64(b.N*batches*writes), "cpu-ns/write")
 			b.ReportMetric(float64(s.Size())/(1<<20), "size-MiB")
 			b.ReportMetric(filled-empty, "state-MiB")
 			b.ReportMetric(liveMiB()-filled, "checkpoints-MiB")
@@ -77,12 +69,12 @@ func BenchmarkNewKeys(b *testing.B) {
 		b.Run(fmt.Sprint("indexed=", prefixes != nil), func(b *testing.B) {
 			s, key, value := New(testCluster), []byte{}, []byte(text(100))
 			SetOrdered(s, prefixes)
-			began := cpuNanoseconds(b)
+			began := cpuNanoseconds()
 			for i := range uint32(b.N) {
 				key = fmt.Appendf(key[:0], "%08x", i*0x9E3779B1)
 				s.Put(key, value)
 			}
-			b.ReportMetric((cpuNanoseconds(b)-began)/float64(b.N), "cpu-ns/op")
+			b.ReportMetric((cpuNanoseconds()-began)/float64(b.N), "cpu-ns/op")
 			b.ReportMetric(liveMiB()*(1<<20)/float64(s.Keys()), "B/key")
 		})
 	}

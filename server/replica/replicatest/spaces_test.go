@@ -6,11 +6,11 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
@@ -118,11 +118,7 @@ func TestSpacesSurviveRestartTransferSealAndRestore(t *testing.T) {
 	}
 }
 
-func cpuSeconds() float64 {
-	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // It fails only for invalid arguments.
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano()).Seconds()
-}
+func cpuSeconds() float64 { return platform.OwnUsage().CPU().Seconds() }
 
 // BenchmarkSpaces alternates between two clusters with keys and disks, one of which has 256 spaces, so that both see
 // the same noise. It reports the cost of the spaces in throughput and in CPU time, which should be at most 5 %.

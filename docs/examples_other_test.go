@@ -1,0 +1,9 @@
+//go:build !linux
+
+package docs_test
+
+import "testing"
+
+func TestTheExamplesRunAsPrinted(t *testing.T) {
+	t.Skip("this test needs the network namespaces of Linux")
+}
