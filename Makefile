@@ -4,6 +4,9 @@
 BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
+# This tag saves compiling a C library that the database never uses.
+export GOFLAGS := -tags=pebblegozstd $(shell go env GOFLAGS)
+
 .DEFAULT_GOAL := help
 .PHONY: help build release test long race lint generate api breaking vuln fuzz sim mutations faults
 .PHONY: browser pictures platforms lifecycle wan libraries contract etcd-diff etcd-faults etcd-compat compare ci ci-all run
@@ -40,7 +43,7 @@ api: ## record the names that were exported since the last release in api/next.t
 breaking: ## check that the protobuf API is compatible with that of the branch main
 	bash .ci/run breaking
 
-vuln: ## look for known vulnerabilities, using the pinned database
+vuln: ## look for known vulnerabilities, using the current database
 	bash .ci/run vuln
 
 fuzz: ## run every fuzz target on FUZZTIME new inputs (default: 500000x)
@@ -55,10 +58,8 @@ mutations: ## disable each safety rule in turn, and check that the simulator not
 faults: ## kill, stop and cut off real replicas under load (needs Linux and root)
 	go -C tools run ./faults
 
-platforms: ## compile the programs for 32-bit Linux, macOS and Windows
-	GOOS=linux GOARCH=386 go build ./cmd/pbft ./cmd/pbftd
-	GOOS=darwin GOARCH=arm64 go build ./cmd/pbft ./cmd/pbftd
-	GOOS=windows GOARCH=amd64 go build -o /dev/null ./cmd/pbft
+platforms: ## vet the source and the tests for macOS, and build the commands for Windows and 32-bit Linux
+	bash .ci/run platforms
 
 lifecycle: ## take SEEDS=8 real clusters through random operations, starting at seed FIRST=0, or run for a time with FOR=30m (needs Linux)
 	go -C tools run ./lifecycle $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),8)) -first $(or $(FIRST),0)
@@ -84,7 +85,7 @@ etcd-diff: ## compare this service's answers through etcd's API with those of et
 etcd-faults: ## check long histories of etcd's calls and watches while replicas crash or lie; SEED=1 selects the calls (needs Linux)
 	PBFT_LONG=1 go -C tools/etcd test -count=1 -v -timeout 0 ./faults -seed $(or $(SEED),1)
 
-etcd-compat: ## run etcd's programs, and the test suites of etcd and Kubernetes; RUN=Patroni selects one (see tools/etcd/README.md)
+etcd-compat: ## run etcd's clients, and the test suites of etcd and Kubernetes; RUN=Patroni selects one (see tools/etcd/README.md)
 	PBFT_COMPAT=1 go -C tools/etcd test -count=1 -v -timeout 0 ./compat -run '$(RUN)'
 
 compare: ## run the same loads against this service, etcd and CometBFT (needs Linux)

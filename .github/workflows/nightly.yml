@@ -16,7 +16,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [bash .ci/run all, make long]
+        command:
+          - bash .ci/run all
+          - make long
+          - sudo --preserve-env env "PATH=$PATH" bash .ci/run faults
+          - bash .ci/run compat
     steps:
       - uses: actions/checkout@v4
         with:
@@ -29,6 +33,8 @@ jobs:
           go-version: "1.26"
           check-latest: true
           cache-dependency-path: "**/go.sum"
+      - if: endsWith(matrix.command, 'compat')
+        uses: mamba-org/setup-micromamba@v2
       # The examples run in namespaces of their own, which Ubuntu denies to ordinary users by default.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: ${{ matrix.command }}

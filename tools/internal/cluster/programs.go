@@ -21,13 +21,13 @@ var recipes = map[string][]string{
 	"pbft":      {".", "./cmd/pbft"},
 	"pbftd":     {".", "./cmd/pbftd"},
 	"ledger":    {".", "./examples/ledger"},
-	"liar":      {".", "-tags", "liar", "./cmd/pbftd"},
+	"liar":      {".", "-tags", "liar,pebblegozstd", "./cmd/pbftd"},
 	"loader":    {"."}, // Its source is always the current one, whichever client library it is built with.
 	"etcd":      {"tools/etcd/reference", "go.etcd.io/etcd/server/v3"},
 	"cometbft":  {"tools/cometbft", "github.com/cometbft/cometbft/cmd/cometbft"},
 	"etcdctl":   {"tools/etcd/reference", "go.etcd.io/etcd/etcdctl/v3"},
 	"etcdutl":   {"tools/etcd/reference", "go.etcd.io/etcd/etcdutl/v3"},
-	"etcd-liar": {"tools/etcd", "-tags", "liar", "./internal/liar"},
+	"etcd-liar": {"tools/etcd", "-tags", "liar,pebblegozstd", "./internal/liar"},
 }
 
 // formerNames holds the other names that prebuilt programs may have.
