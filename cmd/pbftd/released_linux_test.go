@@ -56,16 +56,13 @@ func reserveStoreAddresses(t *testing.T) {
 }
 
 // finishSeal finishes the seal for which all replicas have voted. Each begins with the old file, as on its own host.
-func (l *lab) finishSeal() {
+func (l *lab) finishSeal(flags ...string) {
 	file := filepath.Join(l.dir, "pbft.yaml")
 	old := must(os.ReadFile(file))
 
 	for i := range 4 {
 		must(0, os.WriteFile(file, old, 0o600))
-		line := fmt.Sprintf("pbftd recover finish --index %d *.vote", i)
-		if out, err := l.command(line).CombinedOutput(); err != nil {
-			l.Fatalf("%s: %v\n%s", line, err, out)
-		}
+		l.output(fmt.Sprintf("pbftd recover finish --index %d %s *.vote", i, strings.Join(flags, " ")))
 	}
 }
 

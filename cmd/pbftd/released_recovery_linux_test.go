@@ -1,0 +1,61 @@
+package main
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+)
+
+// The README beside this archive describes its clusters.
+const releasedRecoveries = "../../server/replica/testdata/released/0.6-recovery.tgz"
+
+func TestTheRecoveriesOfAReleaseGoOn(t *testing.T) {
+	longtest.Slow(t)
+	programs := build(t)
+	reserveStoreAddresses(t)
+
+	dir := t.TempDir()
+	if out, err := exec.Command("tar", "-xzf", releasedRecoveries, "-C", dir).CombinedOutput(); err != nil {
+		t.Fatalf("tar: %v\n%s", err, out)
+	}
+
+	t.Run("votes with tails", func(t *testing.T) {
+		l := &lab{T: t, programs: programs, dir: filepath.Join(dir, "tails")}
+		l.finishSeal()
+		l.expectGreen()
+	})
+
+	t.Run("a halted survivor", func(t *testing.T) {
+		l := &lab{T: t, programs: programs, dir: filepath.Join(dir, "halted")}
+		l.output("pbftd recover seal --index 3 --accept-loss >3.vote")
+		for i := range 3 {
+			l.output(fmt.Sprintf("pbftd recover seal data/3 --borrowed --index %d --accept-loss >%[1]d.vote", i))
+		}
+		l.finishSeal("--accept-loss")
+		l.expectGreen()
+	})
+}
+
+// output runs a command that must succeed, and returns what it printed.
+func (l *lab) output(line string) string {
+	l.Helper()
+	out, err := l.command(line).CombinedOutput()
+	if err != nil {
+		l.Fatalf("%s: %v\n%s", line, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// expectGreen starts a recovered sample, and checks that it has kept its last write.
+func (l *lab) expectGreen() {
+	l.start("pbftd --all", "")
+	l.output("pbft status --wait --timeout 2m")
+
+	if got := l.output("pbft get colour --timeout 1m"); got != "green" {
+		l.Errorf("the colour is %q, want green", got)
+	}
+}
