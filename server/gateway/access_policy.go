@@ -67,7 +67,7 @@ var policies = map[string]policy{
 	pbftv1.TraceService_GetTrace_FullMethodName:         {right: request.RightRead},
 	pbftv1.ClusterService_ListActs_FullMethodName:       {right: request.RightRead},
 	pbftv1.ClusterService_GetProgram_FullMethodName:     {right: request.RightRead},
-	pbftv1.ClusterService_ListSpaces_FullMethodName:     {right: request.RightRead},
+	pbftv1.ClusterService_ListSpaces_FullMethodName:     {right: request.RightRead | request.RightSubmit},
 	pbftv1.ClusterService_ListEvidence_FullMethodName:   {right: request.RightRead},
 	pbftv1.ClusterService_ReadHistory_FullMethodName:    {right: request.RightHistory},
 	pbftv1.ClusterService_AttestHistory_FullMethodName:  {right: request.RightHistory},

@@ -2,14 +2,16 @@ package gateway
 
 import (
 	"context"
+	"slices"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// ListSpaces returns the spaces as this replica knows them.
+// ListSpaces returns the spaces as this replica knows them. A refused writer is advised to list them, so a caller that
+// may submit but not read gets those that it may write.
 func (a api) ListSpaces(ctx context.Context, in *pbftv1.ListSpacesRequest) (*pbftv1.ListSpacesResponse, error) {
-	if err := a.mayRead(ctx); err != nil {
+	if err := a.may(ctx, request.RightRead|request.RightSubmit); err != nil {
 		return nil, err
 	}
 
@@ -22,7 +24,19 @@ func (a api) ListSpaces(ctx context.Context, in *pbftv1.ListSpacesRequest) (*pbf
 	}
 
 	return answer(ctx, func(ctx context.Context) (*pbftv1.ListSpacesResponse, error) {
-		return a.backend.Spaces(ctx, firstPrefix)
+		all, err := a.backend.Spaces(ctx, firstPrefix)
+		if err != nil || a.mayNow(ctx, request.RightRead) == nil {
+			return all, err
+		}
+
+		name := a.caller(ctx).name
+		own := &pbftv1.ListSpacesResponse{}
+		for _, space := range all.GetSpaces() {
+			if slices.Contains(space.GetWriters(), name) {
+				own.Spaces = append(own.Spaces, space)
+			}
+		}
+		return own, nil
 	})
 }
 

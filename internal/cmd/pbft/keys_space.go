@@ -139,7 +139,8 @@ func (p *program) spaceListCommand() *cobra.Command {
 			return refusedIfDenied(err)
 		}
 		if *asJSON || len(all) == 0 {
-			return p.report(*asJSON, all, []byte("There are no spaces, so whoever may submit may change every key.\n"))
+			return p.report(*asJSON, all, []byte("Found no spaces. A key without the read right sees only those that it may "+
+				"write.\nIf the cluster has none, whoever may submit may change every key.\n"))
 		}
 		w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "PREFIX\tWRITERS\tUSED BYTES\tQUOTA\tFULL\tCOMPACT")

@@ -51,6 +51,22 @@ func TestSpacesAreRehearsedApprovedListedAndAudited(t *testing.T) {
 	})
 }
 
+func TestAKeyThatMayOnlySubmitListsOnlyItsOwnSpaces(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 3\nstate_machine: kv")
+		key := filepath.Join(t.TempDir(), "north.pem")
+		r.want(t, exitOK, "grant", "north", "--key-file", key, "--rights", "submit")
+		r.want(t, exitOK, "space", "set", "n/", "--write", "north", "--quota", "100")
+		r.want(t, exitOK, "space", "set", "s/", "--write", "south", "--quota", "100")
+
+		list := r.want(t, exitOK, "space", "list", "--key", key)
+		if !strings.Contains(list, `"n/"`) || strings.Contains(list, "south") {
+			t.Errorf("north got this list, want only its own space:\n%s", list)
+		}
+	})
+}
+
 func TestSpacesInEtcdLeaveRoomForHistoryAndGuardTheRevision(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
