@@ -19,7 +19,6 @@ var (
 	shellCommand = regexp.MustCompile(`(?m)^\S.*(\n( .*|done))*`)
 	// helpExample matches an example in a help text, with its continuation lines.
 	helpExample = regexp.MustCompile(`(?m)^  (pbftd?|curl|grpcurl|etcdctl) .*(\n      .*)*`)
-	synopsis    = regexp.MustCompile(`(?m)^Usage:\n(.+\n)*`)
 	demoDir     = regexp.MustCompile(`pbft -c (\S+)/pbft.yaml`)
 	// namedFile matches a block that the reader is to save, whose first line is a comment with the file's name.
 	namedFile = regexp.MustCompile("(?ms)^```\\w+\n(# (\\w+\\.\\w+)\n.*?)^```")
@@ -44,32 +43,37 @@ func TestTheExamplesRunAsPrinted(t *testing.T) {
 
 // follow runs all commands of a page. It calls enter at each heading, to do what the page asks for in prose.
 func (s *shell) follow(page string, enter func(heading string)) {
-	var output string
+	found := false
 	for _, part := range pagePart.FindAllStringSubmatch(read(s.t, page), -1) {
 		if part[1] != "" {
 			enter(part[1])
 		}
+
+		var output string
 		for _, command := range shellCommand.FindAllString(part[2], -1) {
 			if !strings.HasPrefix(command, "go test ") { // CI runs that as a step of its own.
-				output = s.run(command)
+				output += s.run(command)
+				found = true
 			}
 		}
 		s.expect(output, part[3])
 	}
-	if output == "" {
+	if !found {
 		s.t.Fatalf("found no commands in %s", page)
 	}
 }
 
+// followTheREADME uses zsh, which is the shell of most newcomers. The other pages use bash.
 func followTheREADME(t *testing.T) {
 	s := newClone(t)
+	s.zsh = true
 	s.follow("../README.md", func(heading string) {
 		switch heading {
 		case "With keys":
 			s.expectReplies(4)
 		case "With rules of your own":
 			s.repeatThroughTheProxy("../README.md")
-			s.run("pbft -c demo/pbft.yaml get colour # prints blue")
+			s.expect(s.run("pbft -c demo/pbft.yaml get colour"), "blue")
 		case "In place of etcd":
 			s.followTheDemoOfTheRegistry()
 		}
@@ -123,7 +127,7 @@ func (s *shell) repeatThroughTheProxy(page string) {
 		var output string
 		for _, command := range shellCommand.FindAllString(part[2], -1) {
 			if strings.Contains(command, ":30000") {
-				output = s.run(strings.ReplaceAll(command, ":30000", ":8080"))
+				output += s.run(strings.ReplaceAll(command, ":30000", ":8080"))
 			}
 		}
 		s.expect(output, part[3])
@@ -183,7 +187,7 @@ func followTheHelp(t *testing.T) {
 			s.run(example)
 		}
 	}
-	s.run("pbft get colour # prints green")
+	s.expect(s.run("pbft get colour"), "green")
 	s.interrupt()
 
 	s.dir = t.TempDir()
@@ -194,5 +198,5 @@ func followTheHelp(t *testing.T) {
 	s.expect(s.run("! pbft get colour"), `create another cluster with "pbftd init DIR --app kv"`)
 	s.interrupt()
 	s.run("pbftd demo --etcd")
-	s.run("etcdctl put colour green # prints OK")
+	s.expect(s.run("etcdctl put colour green"), "OK")
 }

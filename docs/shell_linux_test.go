@@ -16,11 +16,11 @@ import (
 
 var (
 	// longRunning matches the commands that run until they are interrupted.
-	longRunning = regexp.MustCompile(`^(go run \S+/)?pbftd (demo|etcd|--all|-i)|^pbft .*\b(ui|serve)( +#.*)?$|` +
+	longRunning = regexp.MustCompile(`^(go run .*/)?pbftd (demo|etcd|--all|-i)|^pbft .*\b(ui|serve)$|` +
 		`^go run ./examples/replies`)
 	// optional matches the programs whose examples are skipped on a machine that lacks them.
 	optional = regexp.MustCompile(`(?m)^ *(etcdctl|grpcurl) `)
-	promised = regexp.MustCompile(`#.* prints (\w+)$`)
+	oneWord  = regexp.MustCompile(`^\w+\n?$`)
 	// varying matches the parts of a page's output that differ from run to run: ports, temporary paths and omissions.
 	varying = regexp.MustCompile(`\d{4,}|/tmp/\S+|…`)
 )
@@ -39,7 +39,7 @@ func isolated(t *testing.T) bool {
 
 	// Nothing can be downloaded from inside, so fill the caches first.
 	outside := newClone(t)
-	outside.run("go list -deps ./cmd/... ./examples/...")
+	outside.run("go list -tags pebblegozstd -deps ./cmd/... ./examples/...")
 	outside.run("npm --prefix examples/stubs/typescript ci --prefer-offline --ignore-scripts")
 	t.Setenv("npm_config_offline", "true")
 
@@ -75,6 +75,7 @@ func enableLoopback(t *testing.T) {
 type shell struct {
 	t     *testing.T
 	dir   string
+	zsh   bool              // zsh selects an interactive zsh with its default options, instead of bash.
 	adapt *strings.Replacer // adapt replaces what the page tells the reader to replace.
 	jobs  []job             // jobs holds the commands that are still running.
 }
@@ -103,7 +104,7 @@ func newClone(t *testing.T) *shell {
 	return s
 }
 
-// run runs a command, which must succeed and print what its comment promises, and returns its output.
+// run runs a command, which must succeed, and returns its output.
 func (s *shell) run(command string) string {
 	command = s.adapt.Replace(strings.TrimSpace(command))
 	s.t.Log("$", command)
@@ -130,9 +131,7 @@ func (s *shell) run(command string) string {
 	if err := <-j.ended; err != nil {
 		s.t.Fatalf("%v:\n%s", err, j.output())
 	}
-	if want := promised.FindStringSubmatch(command); want != nil && strings.TrimSpace(j.output()) != want[1] {
-		s.t.Errorf("the command printed %q, want %q", j.output(), want[1])
-	}
+	checkSuggestions(s.t, command, j.output())
 	return j.output()
 }
 
@@ -150,6 +149,7 @@ func (s *shell) serve(command string) string {
 		}
 	}
 	s.jobs = append(s.jobs, j)
+	checkSuggestions(s.t, command, j.output())
 	return j.output()
 }
 
@@ -162,8 +162,14 @@ func (s *shell) start(command string) job {
 	// The go command works on the real source, curl fails if the server refuses, and Ctrl-C waits for background jobs.
 	prelude := fmt.Sprintf(`go() { command go -C %q "$@"; }; curl() { command curl -fsS "$@"; }; trap wait INT; `, source)
 	cmd := exec.Command("bash", "-e", "-o", "pipefail", "-c", prelude+command)
+	if s.zsh {
+		// zsh treats only its standard input as typed. +m turns job control off, which keeps the process group together.
+		cmd = exec.Command("zsh", "-f", "-i", "+m", "+o", "promptsp", "+o", "promptcr", "-e", "-o", "pipefail")
+		cmd.Stdin = strings.NewReader(prelude + command + "\n")
+		cmd.Env = append(os.Environ(), "PS1=", "PS2=")
+	}
 	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, out, out
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	check(s.t, cmd.Start())
 	j := job{cmd.Process.Pid, func() string { return read(s.t, out.Name()) }, make(chan error, 1)}
 	go func() { j.ended <- cmd.Wait() }()
@@ -183,11 +189,14 @@ func (s *shell) interrupt() {
 
 // expect checks that the output contains each line that a page shows.
 func (s *shell) expect(output, shown string) {
-	if output == skipped {
+	if strings.Contains(output, skipped) {
 		return
 	}
 	for line := range strings.Lines(shown) {
 		pattern := varying.ReplaceAllLiteralString(regexp.QuoteMeta(strings.TrimSpace(line)), `\S+`)
+		if oneWord.MatchString(line) { // A result such as OK must be a whole line.
+			pattern = "(?m)^" + pattern + "$"
+		}
 		if !regexp.MustCompile(pattern).MatchString(output) {
 			s.t.Errorf("the output lacks the line %q:\n%s", line, output)
 		}
