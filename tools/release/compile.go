@@ -15,7 +15,7 @@ import (
 // versionPackage is the package whose variables hold the version of a release build.
 const versionPackage = "github.com/pbft-go/pbft/internal/cmd/cli"
 
-// mainPackages returns the programs that exist for the target. The server does not run on Windows.
+// mainPackages returns the commands for the target. On Windows the server is only for trials, so a release omits it.
 func (t target) mainPackages() []string {
 	if t.os == "windows" {
 		return []string{"./cmd/pbft"}
