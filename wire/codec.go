@@ -55,10 +55,12 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	switch m := v.(type) {
 	case *Raw:
 		size := data.Len()
-		if !m.Reuse || size > cap(m.Data) || cap(m.Data) > maxReuse {
+		canReuse := m.Reuse && size <= cap(m.Data) && cap(m.Data) <= maxReuse
+		if !canReuse {
 			m.Data = data.Materialize()
 			return nil
 		}
+
 		m.Data = m.Data[:size]
 		data.CopyTo(m.Data)
 		return nil

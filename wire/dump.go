@@ -23,6 +23,7 @@ func AppendDumpEntry(b []byte, client string, number uint64, op []byte) []byte {
 	b = append(b, ", "...)
 	b = strconv.AppendUint(b, number, 10)
 	b = append(b, "], "...)
+
 	if utf8.Valid(op) {
 		b = appendASCII(b, string(op))
 	} else {
@@ -41,6 +42,8 @@ func appendASCII(b []byte, s string) []byte {
 			b = append(b, byte(r))
 			continue
 		}
+
+		// A JSON escape holds only 16 bits, so a higher code point becomes a surrogate pair.
 		for _, unit := range utf16.AppendRune(nil, r) {
 			b = fmt.Appendf(b, `\u%04x`, unit)
 		}

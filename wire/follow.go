@@ -12,7 +12,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
-	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
 // MaxPageMessage bounds the size of a pbft.v1.FollowResponse, in bytes. The last entry of a page may have an operation
@@ -40,8 +39,15 @@ func FollowResponse(p *feed.Page) *pbftv1.FollowResponse {
 	for i := range p.Entries {
 		e := &p.Entries[i]
 		m := &pbftv1.FeedEntry{
-			Position: positionMessage(e.Position), TimeUs: e.TimeUS, Client: e.Client, Number: e.Number, Op: e.Op,
-			Topic: e.Topic, Value: e.Value, NoResult: e.NoResult, OmittedSize: e.Size,
+			Position:    positionMessage(e.Position),
+			TimeUs:      e.TimeUS,
+			Client:      e.Client,
+			Number:      e.Number,
+			Op:          e.Op,
+			Topic:       e.Topic,
+			Value:       e.Value,
+			NoResult:    e.NoResult,
+			OmittedSize: e.Size,
 		}
 		if e.Size > 0 {
 			m.OmittedDigest = e.Digest[:]
@@ -54,30 +60,35 @@ func FollowResponse(p *feed.Page) *pbftv1.FollowResponse {
 // ParsePage decodes and checks a pbft.v1.FollowResponse that begins at the given position.
 func ParsePage(message []byte, from feed.Position) (feed.Page, error) {
 	// Count the entries first, because two bytes on the wire would become hundreds in memory.
-	entries := 0
-	for f := protobuf.Read(message); f.Next(); {
-		if f.Key == 1<<3|protobuf.Bytes {
-			entries++
-		}
-	}
+	entries, _ := countMessages(message, fieldPageEntries) // Unmarshal reports a malformed message.
 	if err := atMost("entries", entries, feed.MaxEntries); err != nil {
 		return feed.Page{}, err
 	}
+
 	var in pbftv1.FollowResponse
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(message, &in); err != nil {
 		return feed.Page{}, fmt.Errorf("decoding a page: %w", err)
 	}
+
 	p := feed.Page{From: from, Next: PositionOf(in.GetNext()), Gap: in.GetGap(), Entries: make([]feed.Entry, 0, entries)}
 	for _, m := range in.GetEntries() {
 		e := feed.Entry{
-			Position: PositionOf(m.GetPosition()), TimeUS: m.GetTimeUs(), Client: m.GetClient(), Number: m.GetNumber(),
-			Op: m.GetOp(), Topic: m.GetTopic(), Value: m.GetValue(), NoResult: m.GetNoResult(), Size: m.GetOmittedSize(),
+			Position: PositionOf(m.GetPosition()),
+			TimeUS:   m.GetTimeUs(),
+			Client:   m.GetClient(),
+			Number:   m.GetNumber(),
+			Op:       m.GetOp(),
+			Topic:    m.GetTopic(),
+			Value:    m.GetValue(),
+			NoResult: m.GetNoResult(),
+			Size:     m.GetOmittedSize(),
 		}
 		if digest := m.GetOmittedDigest(); len(digest) == len(e.Digest) {
 			e.Digest = crypto.Digest(digest)
 		}
 		p.Entries = append(p.Entries, e)
 	}
+
 	return p, p.Check()
 }
 
@@ -87,37 +98,54 @@ func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 	if p.Gap {
 		return fmt.Appendf(b, `{"gap":{"first":%d,"last":%d},"next":"%v"}`+"\n", p.From.Batch, p.Next.Batch-1, p.Next)
 	}
+
 	for i := range p.Entries {
-		e := &p.Entries[i]
-		name := "data"
-		b = fmt.Appendf(b, `{"position":"%v","next":"%v","time":"`, e.Position, e.Next())
-		b = time.UnixMicro(e.TimeUS).UTC().AppendFormat(b, "2006-01-02T15:04:05.000000Z")
-		if kind == feed.Events {
-			b = appendASCII(append(b, `","topic":`...), e.Topic)
-		} else {
-			b = appendASCII(append(b, `","client":`...), e.Client)
-			b = strconv.AppendUint(append(b, `,"number":`...), e.Number, 10)
-			b = appendBytesFields(b, "op", e.Op)
-			name = "result"
-		}
-		switch {
-		case e.NoResult:
-			b = append(b, `,"no_result":true`...)
-		case e.Size > 0:
-			b = fmt.Appendf(b, `,"omitted":{"size":%d,"digest":"%s"}`, e.Size, e.Digest.Hex())
-		default:
-			b = appendBytesFields(b, name, e.Value)
-		}
-		b = append(b, "}\n"...)
+		b = appendFeedLine(b, kind, &p.Entries[i])
 	}
 	return b
+}
+
+// feedTimeLayout is RFC 3339 in UTC, with microseconds.
+const feedTimeLayout = "2006-01-02T15:04:05.000000Z"
+
+func appendFeedLine(b []byte, kind feed.Kind, e *feed.Entry) []byte {
+	b = fmt.Appendf(b, `{"position":"%v","next":"%v","time":"`, e.Position, e.Next())
+	b = time.UnixMicro(e.TimeUS).UTC().AppendFormat(b, feedTimeLayout)
+	b = append(b, '"')
+
+	valueName := "result"
+	if kind == feed.Events {
+		valueName = "data"
+		b = append(b, `,"topic":`...)
+		b = appendASCII(b, e.Topic)
+	} else {
+		b = append(b, `,"client":`...)
+		b = appendASCII(b, e.Client)
+		b = append(b, `,"number":`...)
+		b = strconv.AppendUint(b, e.Number, 10)
+		b = appendBytesFields(b, "op", e.Op)
+	}
+
+	switch {
+	case e.NoResult:
+		b = append(b, `,"no_result":true`...)
+	case e.Size > 0:
+		b = fmt.Appendf(b, `,"omitted":{"size":%d,"digest":"%s"}`, e.Size, e.Digest.Hex())
+	default:
+		b = appendBytesFields(b, valueName, e.Value)
+	}
+	return append(b, "}\n"...)
 }
 
 // appendBytesFields appends data as up to two JSON fields. The field <name> holds it as text, and is omitted if data is
 // not UTF-8. The field <name>_base64 is always present.
 func appendBytesFields(b []byte, name string, data []byte) []byte {
 	if utf8.Valid(data) {
-		b = appendASCII(fmt.Appendf(b, `,"%s":`, name), string(data))
+		b = fmt.Appendf(b, `,"%s":`, name)
+		b = appendASCII(b, string(data))
 	}
-	return append(base64.StdEncoding.AppendEncode(fmt.Appendf(b, `,"%s_base64":"`, name), data), '"')
+
+	b = fmt.Appendf(b, `,"%s_base64":"`, name)
+	b = base64.StdEncoding.AppendEncode(b, data)
+	return append(b, '"')
 }

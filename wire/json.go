@@ -65,6 +65,7 @@ func (Marshaler) Unmarshal(b []byte, v any) error {
 	if !ok {
 		return fmt.Errorf("json: cannot decode into %T, which is not a protobuf message", v)
 	}
+
 	proto.Reset(m)
 	return newJSONReader(b).read(m.ProtoReflect())
 }
@@ -77,6 +78,7 @@ func (m Marshaler) NewDecoder(r io.Reader) runtime.Decoder {
 		if err != nil {
 			return err
 		}
+
 		err = m.Unmarshal(b, v)
 		if body, ok := r.(*Body); ok {
 			errors.As(err, &body.Err)

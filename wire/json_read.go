@@ -34,9 +34,10 @@ func newJSONReader(src []byte) *jsonReader {
 
 // read decodes the whole body.
 func (r *jsonReader) read(m protoreflect.Message) error {
-	if wrong := notText(r.src); wrong != "" {
-		return refuse("", "%s", wrong)
+	if problem := notText(r.src); problem != "" {
+		return refuse("", "%s", problem)
 	}
+
 	t, err := r.token("")
 	if err != nil {
 		return err
@@ -44,6 +45,7 @@ func (r *jsonReader) read(m protoreflect.Message) error {
 	if err := r.message("", t, m); err != nil {
 		return err
 	}
+
 	if _, err := r.dec.Token(); !errors.Is(err, io.EOF) {
 		return refuse("", "unexpected data after the JSON object")
 	}
@@ -64,44 +66,55 @@ func (r *jsonReader) token(path string) (json.Token, error) {
 	case err != nil:
 		return nil, refuse(path, "malformed JSON after byte %d", start)
 	}
-	if _, ok := t.(string); ok {
-		// The decoder silently replaces invalid Unicode with U+FFFD, so check the raw bytes.
-		if raw := r.src[start:r.dec.InputOffset()]; !utf8.Valid(raw) {
-			return nil, refuse(path, "invalid UTF-8")
-		} else if loneSurrogate(raw) {
-			return nil, refuse(path, "a \\u escape is an unpaired surrogate")
-		}
+	if _, isString := t.(string); !isString {
+		return t, nil
+	}
+
+	// The decoder silently replaces invalid Unicode with U+FFFD, so check the raw bytes.
+	raw := r.src[start:r.dec.InputOffset()]
+	if !utf8.Valid(raw) {
+		return nil, refuse(path, "invalid UTF-8")
+	}
+	if hasLoneSurrogate(raw) {
+		return nil, refuse(path, "a \\u escape is an unpaired surrogate")
 	}
 	return t, nil
 }
 
-// loneSurrogate reports whether a well-formed JSON string has a \u escape that is half
+// These are the lengths of a Unicode escape, and of the part that every escape has.
+const (
+	escapeLen       = len(`\u0000`)
+	escapePrefixLen = len(`\u`)
+)
+
+// hasLoneSurrogate reports whether a well-formed JSON string has a \u escape that is half
 // of a surrogate pair.
-func loneSurrogate(raw []byte) bool {
+func hasLoneSurrogate(raw []byte) bool {
 	for {
 		i := bytes.IndexByte(raw, '\\')
 		if i < 0 {
 			return false
 		}
+
 		raw = raw[i:]
-		first := escaped(raw)
+		first := escapedUnit(raw)
 		switch {
 		case !utf16.IsSurrogate(first):
-			raw = raw[2:] // Skip the escape's first two bytes; hex digits cannot start another escape.
-		case utf16.DecodeRune(first, escaped(raw[6:])) == utf8.RuneError:
+			raw = raw[escapePrefixLen:] // Any hex digits that follow cannot start another escape.
+		case utf16.DecodeRune(first, escapedUnit(raw[escapeLen:])) == utf8.RuneError:
 			return true
 		default:
-			raw = raw[12:]
+			raw = raw[2*escapeLen:]
 		}
 	}
 }
 
-// escaped returns the code unit of a \u escape at the start of raw, or 0.
-func escaped(raw []byte) rune {
-	if len(raw) < 6 || raw[0] != '\\' || raw[1] != 'u' {
+// escapedUnit returns the code unit of a \u escape at the start of raw, or 0.
+func escapedUnit(raw []byte) rune {
+	if len(raw) < escapeLen || raw[0] != '\\' || raw[1] != 'u' {
 		return 0
 	}
-	u, err := strconv.ParseUint(string(raw[2:6]), 16, 16)
+	u, err := strconv.ParseUint(string(raw[escapePrefixLen:escapeLen]), 16, 16)
 	if err != nil {
 		return 0
 	}
@@ -113,6 +126,7 @@ func (r *jsonReader) message(path string, t json.Token, m protoreflect.Message) 
 	if t != json.Delim('{') {
 		return refuse(path, "must be an object, got %s", describe(t))
 	}
+
 	seen := make(map[protoreflect.FieldNumber]bool)
 	for {
 		t, err := r.token(path)
@@ -122,16 +136,20 @@ func (r *jsonReader) message(path string, t json.Token, m protoreflect.Message) 
 		if t == json.Delim('}') {
 			return nil
 		}
+
 		name := t.(string) // The decoder returns only strings as keys.
 		fd := fieldNamed(m.Descriptor().Fields(), name)
-		at := join(path, clip(plainName(name)))
+		at := joinPath(path, clip(plainName(name)))
 		if fd == nil {
 			return refuse(at, "unknown field; the valid fields are %s", names(m.Descriptor().Fields()))
 		}
+
+		// Fields are compared by number, because each may be spelt in two ways.
 		if seen[fd.Number()] {
 			return refuse(at, "given twice")
 		}
 		seen[fd.Number()] = true
+
 		if err := r.field(at, fd, m); err != nil {
 			return err
 		}
@@ -147,8 +165,8 @@ func fieldNamed(fds protoreflect.FieldDescriptors, name string) protoreflect.Fie
 	return fds.ByJSONName(name)
 }
 
-// alone returns an error if fd belongs to a oneof that already has a member set.
-func alone(path string, fd protoreflect.FieldDescriptor, m protoreflect.Message) error {
+// checkOneof returns an error if fd belongs to a oneof that already has a member set.
+func checkOneof(path string, fd protoreflect.FieldDescriptor, m protoreflect.Message) error {
 	one := fd.ContainingOneof()
 	if one == nil {
 		return nil
@@ -165,19 +183,28 @@ func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m proto
 	if err != nil || t == nil {
 		return err
 	}
-	if err := alone(path, fd, m); err != nil {
+
+	if err := checkOneof(path, fd, m); err != nil {
 		return err
 	}
-	if !fd.IsList() {
-		v, err := r.value(path, t, fd, m.NewField(fd))
-		if err == nil {
-			m.Set(fd, v)
-		}
+	if fd.IsList() {
+		return r.list(path, t, fd, m)
+	}
+
+	v, err := r.value(path, t, fd, m.NewField(fd))
+	if err != nil {
 		return err
 	}
+	m.Set(fd, v)
+	return nil
+}
+
+// list decodes the list that starts with t into the field fd of m.
+func (r *jsonReader) list(path string, t json.Token, fd protoreflect.FieldDescriptor, m protoreflect.Message) error {
 	if t != json.Delim('[') {
 		return refuse(path, "must be a list, got %s", describe(t))
 	}
+
 	list := m.Mutable(fd).List()
 	for {
 		at := fmt.Sprintf("%s[%d]", path, list.Len())
@@ -188,6 +215,7 @@ func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m proto
 		if t == json.Delim(']') {
 			return nil
 		}
+
 		if most := maxElements(fd); list.Len() >= most {
 			return refuse(path, "the list must have at most %d elements", most)
 		}
@@ -208,8 +236,11 @@ func maxElements(fd protoreflect.FieldDescriptor) int {
 	case fd.Message() == nil:
 		return MaxItems
 	}
-	return 1 << 20 // The longest list is a page of the history, which replicas never decode.
+	return maxMessagesInList
 }
+
+// maxMessagesInList can be generous, because the longest list is a page of the history, which replicas never decode.
+const maxMessagesInList = 1 << 20
 
 // value decodes one value of fd from t and, if the value is an object, from the tokens that follow. blank is a new,
 // empty value of the field's type.
@@ -219,9 +250,10 @@ func (r *jsonReader) value(
 	if fd.Message() != nil {
 		return blank, r.message(path, t, blank.Message())
 	}
-	v, wrong := scalar(t, fd)
-	if wrong != "" {
-		return v, refuse(path, "%s", wrong)
+
+	v, problem := parseScalar(t, fd)
+	if problem != "" {
+		return v, refuse(path, "%s", problem)
 	}
 	return v, nil
 }
@@ -234,7 +266,7 @@ func plainName(name string) string {
 	return name
 }
 
-func join(path, name string) string {
+func joinPath(path, name string) string {
 	if path == "" {
 		return name
 	}
@@ -273,5 +305,8 @@ func describe(t json.Token) string {
 	return "a value"
 }
 
+// maxQuoted is the length to which input is shortened in an error.
+const maxQuoted = 64
+
 // clip shortens a piece of input that is quoted in an error.
-func clip(s string) string { return escape.Clip(s, 64) }
+func clip(s string) string { return escape.Clip(s, maxQuoted) }

@@ -13,8 +13,8 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// scalar converts t to the type of the field fd. If it cannot, wrong describes the problem.
-func scalar(t json.Token, fd protoreflect.FieldDescriptor) (v protoreflect.Value, wrong string) {
+// parseScalar converts t to the type of the field fd. If it cannot, problem says why.
+func parseScalar(t json.Token, fd protoreflect.FieldDescriptor) (v protoreflect.Value, problem string) {
 	switch fd.Kind() {
 	case protoreflect.BoolKind:
 		if b, ok := t.(bool); ok {
@@ -27,21 +27,21 @@ func scalar(t json.Token, fd protoreflect.FieldDescriptor) (v protoreflect.Value
 		}
 		return v, "must be a string, got " + describe(t)
 	case protoreflect.BytesKind:
-		return base64Bytes(t)
+		return parseBase64(t)
 	case protoreflect.EnumKind:
-		return enumValue(t, fd.Enum())
+		return parseEnum(t, fd.Enum())
 	case protoreflect.DoubleKind:
-		f, wrong := float(t)
-		return protoreflect.ValueOfFloat64(f), wrong
+		f, problem := parseFloat(t)
+		return protoreflect.ValueOfFloat64(f), problem
 	case protoreflect.Uint32Kind:
-		u, wrong := unsigned(t, 32)
-		return protoreflect.ValueOfUint32(uint32(u)), wrong
+		u, problem := parseUnsigned(t, 32)
+		return protoreflect.ValueOfUint32(uint32(u)), problem
 	case protoreflect.Int64Kind:
-		i, wrong := signed(t)
-		return protoreflect.ValueOfInt64(i), wrong
+		i, problem := parseSigned(t)
+		return protoreflect.ValueOfInt64(i), problem
 	default:
-		u, wrong := unsigned(t, 64)
-		return protoreflect.ValueOfUint64(u), wrong
+		u, problem := parseUnsigned(t, 64)
+		return protoreflect.ValueOfUint64(u), problem
 	}
 }
 
@@ -52,22 +52,34 @@ func numeral(t json.Token) string {
 	case json.Number:
 		return t.String()
 	case string:
-		const digits = "0123456789"
-		if t != "" && strings.ContainsAny(t[:1], "-"+digits) && strings.ContainsAny(t[len(t)-1:], digits) &&
-			json.Valid([]byte(t)) {
+		if isJSONNumber(t) {
 			return t
 		}
 	}
 	return ""
 }
 
-// unsigned parses an unsigned integer of the given size. It accepts forms such as 1.0 and 1e3, because some programs
-// have only floating-point numbers.
-func unsigned(t json.Token, bits int) (uint64, string) {
+// isJSONNumber reports whether s is a JSON number and nothing else.
+func isJSONNumber(s string) bool {
+	if s == "" {
+		return false
+	}
+
+	// json.Valid alone would also accept other kinds of value, and spaces around them.
+	const digits = "0123456789"
+	startsAsNumber := strings.ContainsAny(s[:1], "-"+digits)
+	endsAsNumber := strings.ContainsAny(s[len(s)-1:], digits)
+	return startsAsNumber && endsAsNumber && json.Valid([]byte(s))
+}
+
+// parseUnsigned parses an unsigned integer of the given size. It accepts forms such as 1.0 and 1e3, because some
+// languages have only floating-point numbers.
+func parseUnsigned(t json.Token, bits int) (uint64, string) {
 	n := numeral(t)
 	if v, err := strconv.ParseUint(n, 10, bits); err == nil {
 		return v, ""
 	}
+
 	most := uint64(math.MaxUint64) >> (64 - bits)
 	if f, ok := wholeFloat(n); ok && f >= 0 && uint64(f) <= most {
 		return uint64(f), ""
@@ -75,7 +87,7 @@ func unsigned(t json.Token, bits int) (uint64, string) {
 	return 0, fmt.Sprintf("must be a whole number from 0 to %d, got %s", most, describe(t))
 }
 
-func signed(t json.Token) (int64, string) {
+func parseSigned(t json.Token) (int64, string) {
 	n := numeral(t)
 	if v, err := strconv.ParseInt(n, 10, 64); err == nil {
 		return v, ""
@@ -91,25 +103,32 @@ func signed(t json.Token) (int64, string) {
 // float64 holds exactly.
 func wholeFloat(n string) (float64, bool) {
 	f, err := strconv.ParseFloat(n, 64)
+	if err != nil || math.Abs(f) > request.MaxNumber {
+		return 0, false
+	}
+
+	// The digits decide, because parsing rounds a number such as 0.99999999999999999999 to an integer.
 	mantissa, exponent, _ := strings.Cut(strings.ToLower(n), "e")
 	_, fraction, _ := strings.Cut(mantissa, ".")
+	decimals := len(strings.TrimRight(fraction, "0"))
 	shift, _ := strconv.Atoi(exponent) // The shift is 0 if there is no exponent.
-	return f, err == nil && len(strings.TrimRight(fraction, "0")) <= shift && math.Abs(f) <= request.MaxNumber
+	return f, decimals <= shift
 }
 
-func float(t json.Token) (float64, string) {
+func parseFloat(t json.Token) (float64, string) {
 	if v, err := strconv.ParseFloat(numeral(t), 64); err == nil {
 		return v, ""
 	}
 	return 0, fmt.Sprintf("must be a number from %g to %g, got %s", -math.MaxFloat64, math.MaxFloat64, describe(t))
 }
 
-// base64Bytes decodes base64 in either the standard or the URL alphabet. Padding and line breaks are optional.
-func base64Bytes(t json.Token) (protoreflect.Value, string) {
+// parseBase64 decodes base64 in either the standard or the URL alphabet. Padding and line breaks are optional.
+func parseBase64(t json.Token) (protoreflect.Value, string) {
 	s, ok := t.(string)
 	if !ok {
 		return protoreflect.Value{}, "must be a base64 string, got " + describe(t)
 	}
+
 	encoding := base64.RawStdEncoding
 	if strings.ContainsAny(s, "-_") {
 		encoding = base64.RawURLEncoding
@@ -118,6 +137,7 @@ func base64Bytes(t json.Token) (protoreflect.Value, string) {
 	if strings.Contains(s, "=") {
 		encoding = encoding.WithPadding(base64.StdPadding)
 	}
+
 	b, err := encoding.Strict().DecodeString(s)
 	if err != nil {
 		return protoreflect.Value{}, "must be base64, got " + describe(t)
@@ -125,8 +145,8 @@ func base64Bytes(t json.Token) (protoreflect.Value, string) {
 	return protoreflect.ValueOfBytes(b), ""
 }
 
-// enumValue decodes an enum value, given by name or by number.
-func enumValue(t json.Token, ed protoreflect.EnumDescriptor) (protoreflect.Value, string) {
+// parseEnum decodes an enum value, given by name or by number.
+func parseEnum(t json.Token, ed protoreflect.EnumDescriptor) (protoreflect.Value, string) {
 	var d protoreflect.EnumValueDescriptor
 	switch t := t.(type) {
 	case string:
@@ -136,8 +156,9 @@ func enumValue(t json.Token, ed protoreflect.EnumDescriptor) (protoreflect.Value
 			d = ed.Values().ByNumber(protoreflect.EnumNumber(n))
 		}
 	}
-	if d != nil {
-		return protoreflect.ValueOfEnum(d.Number()), ""
+
+	if d == nil {
+		return protoreflect.Value{}, "must be one of " + names(ed.Values()) + ", got " + describe(t)
 	}
-	return protoreflect.Value{}, "must be one of " + names(ed.Values()) + ", got " + describe(t)
+	return protoreflect.ValueOfEnum(d.Number()), ""
 }

@@ -34,6 +34,7 @@ func (w *jsonWriter) message(m protoreflect.Message) {
 		if fd.HasPresence() && !m.Has(fd) {
 			continue
 		}
+
 		w.add(comma, `"`, string(fd.Name()), `":`)
 		comma = ","
 		w.value(fd, m.Get(fd))
@@ -59,23 +60,33 @@ func (w *jsonWriter) value(fd protoreflect.FieldDescriptor, v protoreflect.Value
 	case []byte:
 		w.add(`"`, base64.StdEncoding.EncodeToString(x), `"`)
 	case protoreflect.List:
-		w.add("[")
-		for i := range x.Len() {
-			if i > 0 {
-				w.add(",")
-			}
-			w.value(fd, x.Get(i))
-		}
-		w.add("]")
+		w.list(fd, x)
 	case protoreflect.EnumNumber:
-		if d := fd.Enum().Values().ByNumber(x); d != nil {
-			w.add(`"`, string(d.Name()), `"`)
-		} else {
-			w.b = strconv.AppendInt(w.b, int64(x), 10)
-		}
+		w.enum(fd.Enum(), x)
 	default:
 		w.message(v.Message())
 	}
+}
+
+func (w *jsonWriter) list(fd protoreflect.FieldDescriptor, list protoreflect.List) {
+	w.add("[")
+	for i := range list.Len() {
+		if i > 0 {
+			w.add(",")
+		}
+		w.value(fd, list.Get(i))
+	}
+	w.add("]")
+}
+
+// enum appends the name of an enum value, or its number if this release knows no name for it.
+func (w *jsonWriter) enum(ed protoreflect.EnumDescriptor, number protoreflect.EnumNumber) {
+	value := ed.Values().ByNumber(number)
+	if value == nil {
+		w.b = strconv.AppendInt(w.b, int64(number), 10)
+		return
+	}
+	w.add(`"`, string(value.Name()), `"`)
 }
 
 func (w *jsonWriter) float(fd protoreflect.FieldDescriptor, f float64) {
@@ -88,8 +99,10 @@ func (w *jsonWriter) float(fd protoreflect.FieldDescriptor, f float64) {
 // AppendFloat appends a finite number to b in JSON syntax. It avoids an exponent wherever JavaScript does, so that
 // timestamps stay readable.
 func AppendFloat(b []byte, f float64) []byte {
+	const plainFrom, plainBelow = 1e-6, 1e21
+
 	format := byte('f')
-	if a := math.Abs(f); a != 0 && (a < 1e-6 || a >= 1e21) {
+	if a := math.Abs(f); a != 0 && (a < plainFrom || a >= plainBelow) {
 		format = 'e'
 	}
 	return strconv.AppendFloat(b, f, format, -1, 64)

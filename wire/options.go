@@ -138,15 +138,18 @@ func (l link) dial(maxMessageBytes int) []grpc.DialOption {
 			grpc.MaxCallSendMsgSize(maxMessageBytes),
 			grpc.WaitForReady(l.waitForReady),
 		),
+
 		grpc.WithStaticStreamWindowSize(l.replyWindow),
 		grpc.WithStaticConnWindowSize(l.connWindow),
 		grpc.WithReadBufferSize(l.bufferSize),
 		grpc.WithWriteBufferSize(l.bufferSize),
 		grpc.WithMaxHeaderListSize(maxHeaderBytes),
+
 		// Retries would keep every message of a stream in memory.
 		grpc.WithDisableRetry(),
 		// Do not take configuration from DNS records.
 		grpc.WithDisableServiceConfig(),
+
 		// Keep idle connections open: the next call should not have to wait for a new
 		// one.
 		grpc.WithIdleTimeout(0),
@@ -165,6 +168,7 @@ func (l link) dial(maxMessageBytes int) []grpc.DialOption {
 			MinConnectTimeout: handshakeTimeout,
 		}),
 	}
+
 	if !l.proxy {
 		options = append(options, grpc.WithNoProxy())
 	}

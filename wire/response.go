@@ -13,15 +13,24 @@ import (
 // maxIndex is the largest replica index, and the largest number of replicas, that the signed encoding can hold.
 const maxIndex = math.MaxUint16
 
+// blocksOfResults describes the blocks of a SessionResponse.
+var blocksOfResults = nesting{
+	listField:    fieldBlocks,
+	listName:     "blocks",
+	elementField: fieldBlockResults,
+	elementName:  "results",
+	maxElements:  math.MaxInt, // A block may answer many groups, so only MaxRequests limits it.
+}
+
 // responseInfo describes the field of a SessionResponse that precedes the blocks, and responseRest describes those
 // between the blocks and the reads. The blocks themselves have a hand-written codec, because they must be fast.
 
 func responseInfo(c *protobuf.Coder, m *SessionResponse) {
-	if c.Decoding() && c.Present(1) {
+	if c.Decoding() && c.Present(fieldInfo) {
 		m.Info = new(ServerInfo)
 	}
 	if m.Info != nil {
-		protobuf.Message(c, 1, "info", m.Info, infoFields)
+		protobuf.Message(c, fieldInfo, "info", m.Info, infoFields)
 	}
 }
 
@@ -38,10 +47,12 @@ func infoFields(c *protobuf.Coder, s *ServerInfo) {
 	if c.Found(5) {
 		c.Array(5, "cluster_id", s.Cluster[:])
 	}
+
 	protobuf.Int(c, 6, &s.ClientWindow)
 	protobuf.Int32(c, 7, &s.MaxGroup)
 	protobuf.Int32(c, 8, &s.MaxGroupBytes)
 	protobuf.Int32(c, 9, &s.MaxOperationBytes)
+
 	c.Bool(10, &s.Normal)
 	c.Bool(11, &s.Reads)
 	if protobuf.Has(c, 12, &s.Ticket) {
@@ -80,10 +91,10 @@ func TombstoneFields(c *protobuf.Coder, r *request.Result) {
 }
 
 func resultFields(c *protobuf.Coder, r *request.Result) {
-	protobuf.Int(c, 1, &r.N)
-	protobuf.Int(c, 2, &r.Number)
-	protobuf.Range(c, 3, "status", &r.Status, request.StatusOK, request.StatusNotExecuted)
-	protobuf.OneOf(c, 4, &r.Value, 5, "tombstone", r, &r.Tombstone, TombstoneFields)
+	protobuf.Int(c, fieldResultN, &r.N)
+	protobuf.Int(c, fieldResultNumber, &r.Number)
+	protobuf.Range(c, fieldResultStatus, "status", &r.Status, request.StatusOK, request.StatusNotExecuted)
+	protobuf.OneOf(c, fieldResultValue, &r.Value, fieldResultTombstone, "tombstone", r, &r.Tombstone, TombstoneFields)
 }
 
 func refusalFields(c *protobuf.Coder, r *Refusal) {
@@ -92,11 +103,13 @@ func refusalFields(c *protobuf.Coder, r *Refusal) {
 	protobuf.Int(c, 3, &r.Last)
 	protobuf.Int32(c, 4, &r.Reason)
 	c.String(5, "message", &r.Message)
+
 	// Round up, because 0 means that the client should not retry.
-	retry := uint32(min((max(r.RetryAfter, 0)+time.Millisecond-1)/time.Millisecond, math.MaxUint32))
-	protobuf.Int(c, 6, &retry)
+	roundedUp := max(r.RetryAfter, 0) + time.Millisecond - 1
+	retryMS := uint32(min(roundedUp.Milliseconds(), math.MaxUint32))
+	protobuf.Int(c, 6, &retryMS)
 	if c.Decoding() {
-		r.RetryAfter = time.Duration(retry) * time.Millisecond
+		r.RetryAfter = time.Duration(retryMS) * time.Millisecond
 	}
 }
 
@@ -109,10 +122,12 @@ func (m *SessionResponse) Append(b []byte) []byte {
 	for i := range m.Blocks {
 		b = m.Blocks[i].append(b)
 	}
+
 	if len(m.Singles)+len(m.Refusals) > 0 {
-		b = protobuf.Append(b, &SessionResponse{Singles: slices.Clone(m.Singles),
-			Refusals: slices.Clone(m.Refusals)}, responseRest)
+		rest := &SessionResponse{Singles: slices.Clone(m.Singles), Refusals: slices.Clone(m.Refusals)}
+		b = protobuf.Append(b, rest, responseRest)
 	}
+
 	for i := range m.Reads {
 		b = m.Reads[i].append(b)
 	}
@@ -123,12 +138,12 @@ func (m *SessionResponse) Append(b []byte) []byte {
 }
 
 func (k *Block) append(b []byte) []byte {
-	b, start := protobuf.Begin(b, 2)
-	b = protobuf.AppendVarint(b, 1, uint64(k.Handle))
-	b = protobuf.AppendVarint(b, 2, k.N)
-	b = protobuf.AppendVarint(b, 3, k.View)
+	b, start := protobuf.Begin(b, fieldBlocks)
+	b = protobuf.AppendVarint(b, fieldBlockHandle, uint64(k.Handle))
+	b = protobuf.AppendVarint(b, fieldBlockN, k.N)
+	b = protobuf.AppendVarint(b, fieldBlockView, k.View)
 	if !k.Digest.IsZero() {
-		b = protobuf.AppendBytes(b, 4, k.Digest[:])
+		b = protobuf.AppendBytes(b, fieldBlockDigest, k.Digest[:])
 	}
 	for i := range k.Results {
 		b = appendResult(b, &k.Results[i])
@@ -137,14 +152,20 @@ func (k *Block) append(b []byte) []byte {
 }
 
 func appendResult(b []byte, r *request.Result) []byte {
-	b, start := protobuf.Begin(b, 5)
+	b, start := protobuf.Begin(b, fieldBlockResults)
 	if r.Tombstone {
-		return protobuf.End(protobuf.Append(b, r, resultFields), start, 0)
+		b = protobuf.Append(b, r, resultFields)
+		return protobuf.End(b, start, 0)
 	}
-	b = protobuf.AppendVarint(b, 1, r.N)
-	b = protobuf.AppendVarint(b, 2, r.Number)
-	b = protobuf.AppendVarint(b, 3, uint64(r.Status))
-	return protobuf.End(append(protobuf.AppendLength(b, 4, len(r.Value)), r.Value...), start, 0)
+
+	b = protobuf.AppendVarint(b, fieldResultN, r.N)
+	b = protobuf.AppendVarint(b, fieldResultNumber, r.Number)
+	b = protobuf.AppendVarint(b, fieldResultStatus, uint64(r.Status))
+
+	// The value belongs to a oneof, so it is written even if it is empty.
+	b = protobuf.AppendLength(b, fieldResultValue, len(r.Value))
+	b = append(b, r.Value...)
+	return protobuf.End(b, start, 0)
 }
 
 // Reset empties m. It keeps the memory that Parse may reuse, but no references to the previous message.
@@ -156,30 +177,51 @@ func (m *SessionResponse) Reset() {
 // and m.Vouchers.
 func (m *SessionResponse) Parse(b []byte) error {
 	m.Reset()
-	n, err := count(b, "blocks", "results", 5, math.MaxInt)
-	if err == nil && n.others > 0 {
-		other := new(SessionResponse) // Decoding into m would make it escape to the heap.
-		err = protobuf.Decode(b, other, responseInfo)
-		if err == nil {
-			err = protobuf.Decode(b, other, responseRest)
-		}
-		m.Info = other.Info
-		m.Singles = other.Singles
-		m.Refusals = other.Refusals
-	}
-
-	if err == nil {
-		m.Reads, err = parseItems(m.Reads, b, fieldReads, "reads", n.reads, (*ReadAnswer).parse)
-	}
-	if err == nil {
-		m.Vouchers, err = parseItems(m.Vouchers, b, fieldVouchers, "vouchers", n.vouchers, (*Voucher).parse)
-	}
-	if err == nil {
-		m.Blocks, err = parseList(b, "blocks", n.lists, n.elements, (*Block).parse)
-	}
-	if err != nil {
+	if err := m.parse(b); err != nil {
 		return fmt.Errorf("session response: %w", err)
 	}
+	return nil
+}
+
+func (m *SessionResponse) parse(b []byte) error {
+	n, err := countFields(b, &blocksOfResults)
+	if err != nil {
+		return err
+	}
+
+	if n.others > 0 {
+		if err := m.parseRareFields(b); err != nil {
+			return err
+		}
+	}
+
+	m.Reads, err = parseItems(m.Reads, b, fieldReads, "reads", n.reads, (*ReadAnswer).parse)
+	if err != nil {
+		return err
+	}
+
+	m.Vouchers, err = parseItems(m.Vouchers, b, fieldVouchers, "vouchers", n.vouchers, (*Voucher).parse)
+	if err != nil {
+		return err
+	}
+
+	m.Blocks, err = parseNested(b, &blocksOfResults, n, (*Block).parse)
+	return err
+}
+
+// parseRareFields decodes the fields that have no hand-written codec.
+func (m *SessionResponse) parseRareFields(b []byte) error {
+	rare := new(SessionResponse) // Decoding into m would make it escape to the heap.
+	if err := protobuf.Decode(b, rare, responseInfo); err != nil {
+		return err
+	}
+	if err := protobuf.Decode(b, rare, responseRest); err != nil {
+		return err
+	}
+
+	m.Info = rare.Info
+	m.Singles = rare.Singles
+	m.Refusals = rare.Refusals
 	return nil
 }
 
@@ -191,27 +233,31 @@ func (k *Block) parse(b []byte, slab []request.Result) ([]request.Result, error)
 	var digest []byte
 	for f.Next() {
 		switch f.Key {
-		case 1<<3 | protobuf.Varint:
+		case fieldBlockHandle<<3 | protobuf.Varint:
 			k.Handle = uint32(f.Num)
-		case 2<<3 | protobuf.Varint:
+		case fieldBlockN<<3 | protobuf.Varint:
 			k.N = f.Num
-		case 3<<3 | protobuf.Varint:
+		case fieldBlockView<<3 | protobuf.Varint:
 			k.View = f.Num
-		case 4<<3 | protobuf.Bytes:
+		case fieldBlockDigest<<3 | protobuf.Bytes:
 			digest = f.Data()
-		case 5<<3 | protobuf.Bytes:
-			slab = slab[:len(slab)+1]
-			if err := parseResult(&slab[len(slab)-1], f.Data()); err != nil {
-				return slab, at("results", len(slab)-1-start, err)
+		case fieldBlockResults<<3 | protobuf.Bytes:
+			i := len(slab)
+			slab = slab[:i+1]
+			if err := parseResult(&slab[i], f.Data()); err != nil {
+				return slab, atIndex("results", i-start, err)
 			}
 		}
 	}
+
 	if len(digest) != 0 && len(digest) != len(k.Digest) {
 		f.Fail("digest has %d bytes, but must have 0 or %d", len(digest), len(k.Digest))
 	}
 	copy(k.Digest[:], digest)
+
+	// Without clipping, an append to these results would overwrite those of the next block.
 	if len(slab) > start {
-		k.Results = slab[start:len(slab):len(slab)]
+		k.Results = slices.Clip(slab[start:])
 	}
 	return slab, f.Err
 }
@@ -221,21 +267,22 @@ func parseResult(r *request.Result, b []byte) error {
 	f := protobuf.Read(b)
 	for f.Next() {
 		switch f.Key {
-		case 1<<3 | protobuf.Varint:
+		case fieldResultN<<3 | protobuf.Varint:
 			r.N = f.Num
-		case 2<<3 | protobuf.Varint:
+		case fieldResultNumber<<3 | protobuf.Varint:
 			r.Number = f.Num
-		case 3<<3 | protobuf.Varint:
+		case fieldResultStatus<<3 | protobuf.Varint:
 			status = int32(f.Num)
-		case 4<<3 | protobuf.Bytes:
+		case fieldResultValue<<3 | protobuf.Bytes:
 			r.Value = f.Data()
-		case 5<<3 | protobuf.Bytes: // Tombstones are rare, so they take the slower, general path.
+		case fieldResultTombstone<<3 | protobuf.Bytes: // Tombstones are rare, so they take the slower, general path.
 			*r = request.Result{}
 			return protobuf.Decode(b, r, resultFields)
 		}
 	}
+
 	if status < int32(request.StatusOK) || status > int32(request.StatusNotExecuted) {
-		f.Fail("status must be between 1 and 4, got %d", status)
+		f.Fail("status must be between %d and %d, got %d", request.StatusOK, request.StatusNotExecuted, status)
 	}
 	r.Status = request.Status(status)
 	return f.Err

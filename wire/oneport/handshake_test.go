@@ -16,7 +16,7 @@ func TestAHandshakeThatWaitsForItsTurnKeepsItsPlace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hello, waits, turn := []byte{handshake, 3, 1, 0}, make(chan struct{}), make(chan struct{})
+	hello, waits, turn := []byte{tlsFirstByte, 3, 1, 0}, make(chan struct{}), make(chan struct{})
 	m := New(ln, Options{MaxSource: 1, Timeout: time.Hour, Secure: func(c net.Conn) (net.Conn, error) {
 		_, _ = io.ReadFull(c, make([]byte, len(hello)))
 		close(waits)

@@ -118,9 +118,10 @@ const (
 // Serve accepts connections until the listener is closed. It returns nil if Close closed it, and the listener's error
 // otherwise. It does not return while any connection is still pending.
 func (m *Mux) Serve() error {
-	var sorters sync.WaitGroup
-	defer sorters.Wait()
+	var pending sync.WaitGroup
+	defer pending.Wait()
 	defer func() { _ = m.close() }()
+
 	retry := wait.Backoff{First: pauseFirst, Max: pauseMost}
 	for {
 		c, err := m.listener.Accept()
@@ -133,7 +134,7 @@ func (m *Mux) Serve() error {
 				c.Close()
 				continue
 			}
-			sorters.Go(func() { m.sort(c, e) })
+			pending.Go(func() { m.dispatch(c, e) })
 		case m.closed.Err() != nil:
 			return nil
 		case errors.Is(err, net.ErrClosed):
@@ -152,19 +153,22 @@ func (m *Mux) Serve() error {
 // Close stops accepting and closes pending connections. Accepted ones stay open.
 func (m *Mux) Close() error { return m.close() }
 
-// sort classifies raw and hands it to the listener for its protocol.
-func (m *Mux) sort(raw net.Conn, e *entry) {
+// dispatch classifies raw and hands it to the listener for its protocol.
+func (m *Mux) dispatch(raw net.Conn, e *entry) {
 	defer m.waiting.remove(e)
+
 	c, to, err := m.classify(raw, e)
 	if err != nil || !m.waiting.settle(e) {
 		raw.Close()
 		return
 	}
+
 	most := m.options.MaxOpen
 	if m.options.Owner != nil {
 		c.owner, most = m.options.Owner(c)
 	}
 	m.open.add(c, most)
+
 	select {
 	case to.conns <- c:
 	case <-to.closed.Done():
@@ -176,12 +180,13 @@ func (m *Mux) sort(raw net.Conn, e *entry) {
 // HTTP/1.1 method starts with it.
 var preface = []byte("PRI")
 
+// classify performs the handshake, if any, and chooses a listener by the first bytes that follow it.
 func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 	if err := raw.SetDeadline(time.Now().Add(m.options.Timeout)); err != nil {
 		return nil, nil, err
 	}
+
 	c := raw
-	first := make([]byte, len(preface))
 	if m.options.Secure != nil {
 		var err error
 		c, err = m.secure(raw, e)
@@ -189,20 +194,24 @@ func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 			return nil, nil, err
 		}
 	}
+
+	first := make([]byte, len(preface))
 	if _, err := io.ReadFull(c, first); err != nil {
 		return nil, nil, err
 	}
 	if err := raw.SetDeadline(time.Time{}); err != nil {
 		return nil, nil, err
 	}
-	if first[0] == handshake && m.options.Secure == nil {
+
+	if first[0] == tlsFirstByte && m.options.Secure == nil {
 		m.report.refused(raw, refusal.Protocol, errTLS) // The HTTP server's answer tells the caller of its mistake.
 	}
+
 	to := m.http
 	if bytes.Equal(first, preface) {
 		to = m.grpc
 	}
-	return &conn{Conn: &again{Conn: c, first: first}, raw: raw, source: e.source, open: &m.open}, to, nil
+	return &conn{Conn: &replaying{Conn: c, first: first}, raw: raw, source: e.source, open: &m.open}, to, nil
 }
 
 // half is the listener for one of the two protocols.

@@ -11,6 +11,9 @@ import (
 	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
+// anonymous is the owner of the connections that have no other.
+const anonymous = ""
+
 // open tracks the accepted connections and limits them, so that clients cannot use up
 // the process's file descriptors.
 type open struct {
@@ -44,38 +47,42 @@ func (o *open) add(c *conn, most int) {
 }
 
 func (o *open) addAndUnlock(c *conn, most int) {
-	var silent *conn
+	var victim *conn
 	switch {
 	case o.owners[c.owner] >= most:
-		silent = o.silent(c.owner)
+		victim = o.idlest(c.owner)
 	case len(o.conns) < o.max:
-	case c.owner == "" && o.owners[""] == 0:
-		silent = c // An anonymous connection may not displace one that has an owner.
+		// There is room.
+	case c.owner == anonymous && o.owners[anonymous] == 0:
+		victim = c // An anonymous connection may not displace one that has an owner.
 	default:
-		silent = o.silent(o.busiest())
+		victim = o.idlest(o.busiest())
 	}
-	if silent != nil {
-		o.forget(silent)
+
+	if victim != nil {
+		o.forget(victim)
 	}
-	if silent != c {
+	if victim != c {
 		o.conns[c] = struct{}{}
 		o.owners[c.owner]++
 	}
 	o.mu.Unlock()
-	if silent != nil {
+
+	if victim != nil {
 		// The connection's server notices and cleans up. Closing the TLS layer instead would first send an alert, which could
 		// block.
-		silent.raw.Close()
-		o.report.refused(silent.raw, refusal.Limit, errFull)
+		victim.raw.Close()
+		o.report.refused(victim.raw, refusal.Limit, errFull)
 	}
 }
 
 // busiest returns the owner that must give way: the anonymous owner if it has any connections, and otherwise the owner
 // with the most.
 func (o *open) busiest() (owner string) {
-	if o.owners[""] > 0 {
-		return ""
+	if o.owners[anonymous] > 0 {
+		return anonymous
 	}
+
 	for x, n := range o.owners {
 		if n > o.owners[owner] {
 			owner = x
@@ -84,9 +91,9 @@ func (o *open) busiest() (owner string) {
 	return owner
 }
 
-// silent picks the connection that owner must give up: the longest-idle one from the address that has the most of the
+// idlest picks the connection that owner must give up: the longest-idle one from the address that has the most of the
 // owner's connections.
-func (o *open) silent(owner string) *conn {
+func (o *open) idlest(owner string) *conn {
 	c, _ := evict.Choose(maps.Keys(o.conns), func(c *conn) evict.Claim[netip.Prefix] {
 		if c.owner != owner {
 			return evict.Claim[netip.Prefix]{}
@@ -104,6 +111,7 @@ func (c *conn) SetOwner(name string, most int) {
 		o.mu.Unlock()
 		return
 	}
+
 	o.forget(c)
 	c.owner = name
 	o.addAndUnlock(c, most)
@@ -114,6 +122,7 @@ func (o *open) forget(c *conn) {
 	if _, ok := o.conns[c]; !ok {
 		return
 	}
+
 	delete(o.conns, c)
 	o.owners[c.owner]--
 	if o.owners[c.owner] == 0 {

@@ -13,8 +13,8 @@ import (
 	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
-// handshake is the first byte of a TLS connection (RFC 8446, section 5.1). HTTP and gRPC never start with it.
-const handshake = 0x16
+// tlsFirstByte is the first byte of a TLS connection (RFC 8446, section 5.1). HTTP and gRPC never start with it.
+const tlsFirstByte = 0x16
 
 const tellsTLS = "this port speaks TLS"
 
@@ -30,11 +30,13 @@ func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {
 	if _, err := io.ReadFull(raw, first); err != nil {
 		return nil, err
 	}
-	if first[0] == handshake {
-		c, err := m.options.Secure(&handshaking{Conn: &again{Conn: raw, first: first}, entry: e})
+
+	if first[0] == tlsFirstByte {
+		c, err := m.options.Secure(&handshaking{Conn: &replaying{Conn: raw, first: first}, entry: e})
 		m.report.handshakeEnded(raw, err)
 		return c, err
 	}
+
 	m.report.refused(raw, refusal.Protocol, errPlaintext)
 	answer := []byte(useHTTPS)
 	if bytes.Equal(first, preface) {
@@ -47,6 +49,7 @@ func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {
 	if _, err := raw.Write(answer); err != nil {
 		return nil, err
 	}
+
 	// Closing a connection with unread data resets it, and the answer could be lost.
 	if half, ok := raw.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		_, _ = io.CopyN(io.Discard, raw, maxPlaintext)
@@ -78,28 +81,49 @@ func (c *handshaking) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
+// These are the parts of HTTP/2 that refuseHTTP2 needs.
+const (
+	wholePreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+
+	// A frame's header holds three bytes of length, and then the type, the flags and the stream.
+	frameHeaderSize = 9
+	frameTypeOffset = 3
+
+	frameHeaders  = 1
+	frameSettings = 4
+	frameGoAway   = 7
+)
+
+// connectionFrame returns a frame that belongs to no stream. The payload must be shorter than 256 bytes.
+func connectionFrame(frameType byte, payload string) []byte {
+	header := [frameHeaderSize]byte{0, 0, byte(len(payload)), frameType}
+	return append(header[:], payload...)
+}
+
 // refuseHTTP2 speaks HTTP/2 (RFC 9113) until the client's first call, and returns a frame that makes that call fail.
 // Only then does a gRPC client show the explanation to its user.
 func refuseHTTP2(raw net.Conn) (answer []byte, err error) {
-	const settings, headers, goAway = 4, 1, 7
-	if _, err := raw.Write([]byte{0, 0, 0, settings, 0, 0, 0, 0, 0}); err != nil {
+	if _, err := raw.Write(connectionFrame(frameSettings, "")); err != nil {
 		return nil, err
 	}
-	if _, err := io.CopyN(io.Discard, raw, int64(len("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")-len(preface))); err != nil {
+	if _, err := io.CopyN(io.Discard, raw, int64(len(wholePreface)-len(preface))); err != nil {
 		return nil, err
 	}
-	frame := make([]byte, 9)
-	for frame[3] != headers {
-		if _, err := io.ReadFull(raw, frame); err != nil {
+
+	// A call begins with a HEADERS frame.
+	header := make([]byte, frameHeaderSize)
+	for header[frameTypeOffset] != frameHeaders {
+		if _, err := io.ReadFull(raw, header); err != nil {
 			return nil, err
 		}
-		if _, err := io.CopyN(io.Discard, raw, int64(frame[0])<<16|int64(frame[1])<<8|int64(frame[2])); err != nil {
+		length := int64(header[0])<<16 | int64(header[1])<<8 | int64(header[2])
+		if _, err := io.CopyN(io.Discard, raw, length); err != nil {
 			return nil, err
 		}
 	}
+
 	const allStreams, inadequateSecurity = "\x7f\xff\xff\xff", "\x00\x00\x00\x0c"
-	return append([]byte{0, 0, 8 + byte(len(tellsTLS)), goAway, 0, 0, 0, 0, 0},
-		allStreams+inadequateSecurity+tellsTLS...), nil
+	return connectionFrame(frameGoAway, allStreams+inadequateSecurity+tellsTLS), nil
 }
 
 // maxPlaintext is the number of bytes of a plaintext request that are drained before the connection is closed.
@@ -107,7 +131,7 @@ const maxPlaintext = 1 << 20
 
 // PeerCertificates returns the certificates that the client presented, or nil if the connection does not use TLS.
 func (c *conn) PeerCertificates() []*x509.Certificate {
-	if secure, ok := c.Conn.(*again).Conn.(*tls.Conn); ok {
+	if secure, ok := c.Conn.(*replaying).Conn.(*tls.Conn); ok {
 		return secure.ConnectionState().PeerCertificates
 	}
 	return nil
@@ -115,20 +139,20 @@ func (c *conn) PeerCertificates() []*x509.Certificate {
 
 // UnderTLS returns the connection that Options.Secure has given to crypto/tls, or nil if there is no TLS.
 func (c *conn) UnderTLS() net.Conn {
-	if secure, ok := c.Conn.(*again).Conn.(*tls.Conn); ok {
+	if secure, ok := c.Conn.(*replaying).Conn.(*tls.Conn); ok {
 		return secure.NetConn()
 	}
 	return nil
 }
 
-// again is a connection that first replays the bytes that were read in order to classify it.
-type again struct {
+// replaying is a connection that first replays the bytes that were read in order to classify it.
+type replaying struct {
 	net.Conn
 	first []byte
 }
 
 // Read implements net.Conn.
-func (c *again) Read(p []byte) (int, error) {
+func (c *replaying) Read(p []byte) (int, error) {
 	if len(c.first) > 0 {
 		n := copy(p, c.first)
 		c.first = c.first[n:]

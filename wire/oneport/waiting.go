@@ -62,6 +62,7 @@ func (w *waiting) add(c net.Conn) *entry {
 		w.report.refused(c, refusal.Limit, errFull)
 		return nil
 	}
+
 	w.sources[e.source]++
 	w.order = append(w.order, e)
 	return e
@@ -75,9 +76,13 @@ func (w *waiting) makeRoom(source netip.Prefix) bool {
 	if !sourceFull && len(w.order) < w.max {
 		return true
 	}
+
 	var victim *entry
 	for _, e := range w.order {
-		if e.settled || (sourceFull && (e.source != source || !e.stalled())) {
+		if e.settled {
+			continue
+		}
+		if sourceFull && (e.source != source || !e.stalled()) {
 			continue
 		}
 		if victim == nil || w.sources[e.source] > w.sources[victim.source] {
@@ -87,6 +92,7 @@ func (w *waiting) makeRoom(source netip.Prefix) bool {
 	if victim == nil {
 		return false
 	}
+
 	victim.conn.Close()
 	w.report.refused(victim.conn, refusal.Limit, errFull)
 	w.drop(victim)
@@ -114,6 +120,7 @@ func (w *waiting) drop(e *entry) {
 	if i < 0 {
 		return
 	}
+
 	w.order = slices.Delete(w.order, i, i+1)
 	w.sources[e.source]--
 	if w.sources[e.source] == 0 {

@@ -36,10 +36,11 @@ var coders = sync.Pool{New: func() any { return new(Coder) }}
 func Append[M any](b []byte, m M, describe func(*Coder, M)) []byte {
 	c := coders.Get().(*Coder)
 	defer coders.Put(c)
+
 	*c = Coder{b: b}
 	describe(c, m)
 	b = c.b
-	c.b = nil
+	c.b = nil // The pool must not keep the buffer alive.
 	return b
 }
 
@@ -47,9 +48,10 @@ func Append[M any](b []byte, m M, describe func(*Coder, M)) []byte {
 func Decode[M any](b []byte, m M, describe func(*Coder, M)) error {
 	c := coders.Get().(*Coder)
 	defer coders.Put(c)
+
 	*c = Decoder(b)
 	describe(c, m)
-	c.b = nil
+	c.b = nil // The pool must not keep the buffer alive.
 	return c.err
 }
 
@@ -148,6 +150,8 @@ func Range[T ~int | ~int32 | ~uint8 | ~uint16](c *Coder, num int, name string, v
 	if !c.decoding {
 		return
 	}
+
+	// Like generated code, this ignores the upper bits of a 32-bit field.
 	n = uint64(uint32(n))
 	if n < uint64(least) || n > uint64(most) {
 		c.fail(fmt.Errorf("%s is %d, but must be between %d and %d", name, n, least, most))
@@ -207,10 +211,10 @@ func (c *Coder) Array(num int, name string, v []byte) {
 		return
 	}
 	_, data := c.last(num, Bytes)
-	c.copy(name, v, data)
+	c.copyExactly(name, v, data)
 }
 
-func (c *Coder) copy(name string, to, from []byte) {
+func (c *Coder) copyExactly(name string, to, from []byte) {
 	if len(from) != len(to) {
 		c.fail(fmt.Errorf("%s has %d bytes, but must have %d", name, len(from), len(to)))
 	}
@@ -221,7 +225,7 @@ func (c *Coder) copy(name string, to, from []byte) {
 func (c *Coder) Raw(name string, v []byte) {
 	if c.decoding {
 		c.err = nil // Decoder tried to parse the bytes as fields, which may have failed
-		c.copy(name, v, c.b)
+		c.copyExactly(name, v, c.b)
 	} else {
 		c.b = append(c.b, v...)
 	}
@@ -268,9 +272,10 @@ func Message[T any](c *Coder, num int, name string, m *T, describe func(*Coder, 
 		c.b = End(c.b, start, 0)
 		return
 	}
+
 	var all []byte
 	c.each(num, Bytes, func(_ uint64, data []byte) { all = c.merge(all, data) })
-	c.in(name, Decode(all, m, describe))
+	c.failIn(name, Decode(all, m, describe))
 }
 
 // merge appends another occurrence of an embedded message to the earlier ones. Decoding the concatenation
@@ -280,13 +285,15 @@ func (c *Coder) merge(all, data []byte) []byte {
 	for f.Next() { // each occurrence must be valid on its own
 	}
 	c.fail(f.Err)
+
 	if all == nil {
 		return data // data has no spare capacity, so a later append copies it
 	}
 	return append(all, data...)
 }
 
-func (c *Coder) in(name string, err error) {
+// failIn records the error, if any, from decoding the embedded message with the given name.
+func (c *Coder) failIn(name string, err error) {
 	if err != nil {
 		c.fail(fmt.Errorf("%s: %w", name, err))
 	}
@@ -301,12 +308,15 @@ func Messages[T any](c *Coder, num int, name string, list *[]T, most int, descri
 		}
 		return
 	}
+
+	// Counting first keeps a list that is too long from being allocated.
 	n := 0
 	c.each(num, Bytes, func(uint64, []byte) { n++ })
 	c.Limit(name, n, most)
 	if c.err != nil || n == 0 {
 		return
 	}
+
 	*list = make([]T, n)
 	i := 0
 	c.each(num, Bytes, func(_ uint64, data []byte) {
@@ -314,7 +324,7 @@ func Messages[T any](c *Coder, num int, name string, list *[]T, most int, descri
 			return
 		}
 		if err := Decode(data, &(*list)[i], describe); err != nil {
-			c.in(fmt.Sprintf("%s[%d]", name, i), err)
+			c.failIn(fmt.Sprintf("%s[%d]", name, i), err)
 		}
 		i++
 	})
@@ -330,7 +340,8 @@ func OneOf[T any](
 		Message(c, other, name, m, describe)
 		return
 	case !c.decoding:
-		c.b = append(AppendLength(c.b, num, len(*v)), *v...)
+		c.b = AppendLength(c.b, num, len(*v))
+		c.b = append(c.b, *v...)
 		return
 	}
 
@@ -351,41 +362,53 @@ func OneOf[T any](
 	c.fail(f.Err)
 
 	if *isMessage {
-		c.in(name, Decode(all, m, describe))
+		c.failIn(name, Decode(all, m, describe))
 	}
 }
 
 // Numbers describes a list of uint32 varints or fixed64 values, depending on wireType. Decoding fails if there
 // are more than most of them.
 func Numbers[T uint32 | uint64](c *Coder, num, wireType int, name string, list *[]T, most int) {
-	if c.decoding {
-		n := 0
-		f := Read(c.b)
-		for f.Next() {
-			if f.Key == num<<3|wireType || f.Key == num<<3|Bytes {
-				f.numbers(wireType, func(v uint64) {
-					n++
-					if n <= most {
-						*list = append(*list, T(v))
-					}
-				})
+	if !c.decoding {
+		c.b = appendPacked(c.b, num, wireType, *list)
+		return
+	}
+
+	n := 0
+	f := Read(c.b)
+	for f.Next() {
+		single := f.Key == num<<3|wireType
+		packed := f.Key == num<<3|Bytes
+		if !single && !packed {
+			continue
+		}
+
+		// Numbers beyond the limit are counted for the error, but take no memory.
+		f.numbers(wireType, func(v uint64) {
+			n++
+			if n <= most {
+				*list = append(*list, T(v))
 			}
-		}
-		c.fail(f.Err)
-		c.Limit(name, n, most)
-		return
+		})
 	}
-	if len(*list) == 0 {
-		return
+
+	c.fail(f.Err)
+	c.Limit(name, n, most)
+}
+
+// appendPacked appends a list of numbers as one field, unless the list is empty.
+func appendPacked[T uint32 | uint64](b []byte, num, wireType int, list []T) []byte {
+	if len(list) == 0 {
+		return b
 	}
-	var start int
-	c.b, start = Begin(c.b, num)
-	for _, v := range *list {
+
+	b, start := Begin(b, num)
+	for _, v := range list {
 		if wireType == Varint {
-			c.b = protowire.AppendVarint(c.b, uint64(v))
+			b = protowire.AppendVarint(b, uint64(v))
 		} else {
-			c.b = binary.LittleEndian.AppendUint64(c.b, uint64(v))
+			b = binary.LittleEndian.AppendUint64(b, uint64(v))
 		}
 	}
-	c.b = End(c.b, start, 0)
+	return End(b, start, 0)
 }

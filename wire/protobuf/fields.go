@@ -21,6 +21,15 @@ const (
 	Bytes   = 2
 )
 
+const (
+	// moreBytes is the bit that is set in every byte of a varint but the last. Smaller values take a single byte.
+	moreBytes = 0x80
+	// maxShortField is the highest field number whose key takes a single byte.
+	maxShortField = 15
+	fixed64Size   = 8
+	wireTypeMask  = 1<<3 - 1
+)
+
 // Fields iterates over the fields of one message, stopping at the first error. It stores offsets rather than
 // slices, to avoid write barriers.
 type Fields struct {
@@ -40,12 +49,15 @@ func (f *Fields) Next() bool {
 	if f.pos == len(f.b) || f.Err != nil {
 		return false
 	}
+
 	key, pos := readVarint(f.b, f.pos)
-	if pos < 0 || key>>3 < 1 || key>>3 > uint64(protowire.MaxValidNumber) {
+	number := key >> 3
+	if pos < 0 || number < 1 || number > uint64(protowire.MaxValidNumber) {
 		return f.malformed()
 	}
+
 	f.Key = int(key)
-	switch key & 7 {
+	switch key & wireTypeMask {
 	case Varint:
 		f.Num, pos = readVarint(f.b, pos)
 	case Bytes:
@@ -54,17 +66,19 @@ func (f *Fields) Next() bool {
 		pos = skip(f.b, pos, f.Num)
 	case Fixed64:
 		f.from = pos
-		pos = skip(f.b, pos, 8)
+		pos = skip(f.b, pos, fixed64Size)
 		if pos >= 0 {
 			f.Num = binary.LittleEndian.Uint64(f.b[f.from:])
 		}
 	default:
-		n := protowire.ConsumeFieldValue(protowire.Number(key>>3), protowire.Type(key&7), f.b[pos:])
+		// No known field has another wire type. An error is a negative length, which skip refuses as a huge one.
+		n := protowire.ConsumeFieldValue(protowire.Number(number), protowire.Type(key&wireTypeMask), f.b[pos:])
 		pos = skip(f.b, pos, uint64(n))
 	}
 	if pos < 0 {
 		return f.malformed()
 	}
+
 	f.pos = pos
 	return true
 }
@@ -75,10 +89,10 @@ func readVarint(b []byte, pos int) (v uint64, end int) {
 	for shift := 0; pos < len(b) && shift < 64; shift += 7 {
 		c := b[pos]
 		pos++
-		v |= uint64(c&0x7f) << shift
-		if c < 0x80 {
+		v |= uint64(c&^moreBytes) << shift
+		if c < moreBytes {
 			if shift == 63 && c > 1 {
-				break
+				break // The value needs more than 64 bits.
 			}
 			return v, pos
 		}
@@ -123,14 +137,16 @@ func (f *Fields) Text(name string) []byte {
 // numbers calls do for each number in the current field, which is either a single element of a list or a packed
 // run of them.
 func (f *Fields) numbers(wireType int, do func(uint64)) {
-	if f.Key&7 == wireType {
+	if f.Key&wireTypeMask == wireType {
 		do(f.Num)
 		return
 	}
+
 	consume := protowire.ConsumeVarint
 	if wireType == Fixed64 {
 		consume = protowire.ConsumeFixed64
 	}
+
 	for b := f.Data(); len(b) > 0; {
 		v, n := consume(b)
 		if n < 0 {
@@ -182,7 +198,7 @@ func AppendLength(b []byte, num, n int) []byte {
 }
 
 func appendKey(b []byte, num, wireType int) []byte {
-	if num < 16 {
+	if num <= maxShortField {
 		return append(b, byte(num<<3|wireType))
 	}
 	return protowire.AppendVarint(b, uint64(num<<3|wireType))
@@ -198,13 +214,14 @@ func Begin(b []byte, num int) (_ []byte, start int) {
 // that belong to the message but are not in b.
 func End(b []byte, start, absent int) []byte {
 	n := len(b) - start + absent
-	if n < 0x80 {
+	if n < moreBytes {
 		b[start-1] = byte(n)
 		return b
 	}
 	return insertLength(b, start, uint64(n))
 }
 
+// insertLength writes a length that needs more than the byte that Begin reserved, and moves the message to make room.
 func insertLength(b []byte, start int, n uint64) []byte {
 	more := protowire.SizeVarint(n) - 1
 	b = append(b, make([]byte, more)...)
