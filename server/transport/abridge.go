@@ -33,10 +33,17 @@ type abridged struct {
 // abridged, so that those that it forwards repair a loss in a single step.
 func (p *peer) abridge(whole message.Message, size int) (message.Message, int) {
 	m, ok := original(whole).(*message.ViewChange)
-	if !ok || m.Replica != p.t.self || m.H == 0 || size > sizeAbridged || !p.rebuilds.Load() {
+	if !ok || m.Replica != p.t.self {
 		return whole, size
 	}
+	hasCertificate := m.H > 0
+	if !hasCertificate || size > sizeAbridged || !p.rebuilds.Load() {
+		return whole, size
+	}
+
+	// The peer will ask for the whole message if it lacks any of the votes.
 	p.wholes[m.NewView%wholesKept].Store(&entry{msg: whole, size: size})
+
 	a := &abridged{ViewChange: *m, whole: m.Digest(p.t.o.Config.ClusterID)}
 	a.Certificate.Votes = nil
 	for _, v := range m.Certificate.Votes {
@@ -56,6 +63,7 @@ func (l *link) rebuild(a *abridged) message.Message {
 			return &a.ViewChange
 		}
 	}
+
 	l.connect.putUrgent(appendNonce(nil, kindFetchWhole, a.NewView))
 	return nil
 }
@@ -86,22 +94,37 @@ func (r *recentVotes) note(m message.Message) {
 	case *message.ViewChange:
 		votes = m.Certificate.Votes
 	}
+
 	for _, v := range votes {
-		r.mu.Lock()
-		if i, found := slices.BinarySearchFunc(r.by[v.Replica], v.N, compareN); !found {
-			kept := slices.Insert(r.by[v.Replica], i, v)
-			r.by[v.Replica] = kept[max(0, len(kept)-votesKept):]
-		}
-		r.mu.Unlock()
+		r.add(v)
 	}
+}
+
+// add remembers a vote, unless it already holds one from that voter for the same checkpoint.
+func (r *recentVotes) add(v message.Checkpoint) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	kept := r.by[v.Replica]
+	i, found := slices.BinarySearchFunc(kept, v.N, compareN)
+	if found {
+		return
+	}
+
+	kept = slices.Insert(kept, i, v)
+	excess := max(0, len(kept)-votesKept)
+	r.by[v.Replica] = kept[excess:]
 }
 
 // find returns the votes for checkpoint n that it holds from the replicas in a bitmap.
 func (r *recentVotes) find(n, voters uint64) (votes []message.Checkpoint) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
+	// Each round takes the lowest bit that is set, and then clears it.
 	for ; voters != 0; voters &= voters - 1 {
-		kept := r.by[message.ReplicaID(bits.TrailingZeros64(voters))]
+		voter := message.ReplicaID(bits.TrailingZeros64(voters))
+		kept := r.by[voter]
 		if i, found := slices.BinarySearchFunc(kept, n, compareN); found {
 			votes = append(votes, kept[i])
 		}

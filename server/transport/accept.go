@@ -39,8 +39,8 @@ func (s *service) Connect(call grpc.BidiStreamingServer[pbftv1.ConnectRequest, p
 		t.turnedAway(remote, p, err)
 		return err
 	}
-	t.conns.linked(remote, true)
-	defer t.conns.linked(remote, false)
+	t.conns.linkBegan(remote)
+	defer t.conns.linkEnded(remote)
 
 	l.start(call, func(s stream) error { return p.sayHello(s, e) })
 	<-l.closed // Returning earlier would end the stream.
@@ -58,10 +58,10 @@ func (s *service) Bulk(call grpc.BidiStreamingServer[pbftv1.BulkRequest, pbftv1.
 	}
 
 	l := p.held()
-	if l == nil || l.epoch != e || l.remote != remote || !l.claimBulk() {
-		err := status.Errorf(codes.FailedPrecondition, "replica %d must call Connect first, and then Bulk once on the same "+
-			"connection",
-			p.index)
+	followsConnect := l != nil && l.epoch == e && l.remote == remote
+	if !followsConnect || !l.claimBulk() {
+		err := status.Errorf(codes.FailedPrecondition,
+			"replica %d must call Connect first, and then Bulk once on the same connection", p.index)
 		t.turnedAway(remote, p, err)
 		return err
 	}
@@ -95,6 +95,7 @@ func (t *Transport) identify(s stream, e *epoch) (*peer, error) {
 			return nil, status.Error(codes.PermissionDenied, err.Error())
 		}
 	}
+
 	h, err := t.awaitHello(s)
 	if err != nil {
 		return nil, err
@@ -102,6 +103,8 @@ func (t *Transport) identify(s stream, e *epoch) (*peer, error) {
 	if err := t.refuseDeparted(s, e, h); err != nil {
 		return nil, err
 	}
+
+	// The hello only claims an index. Nothing is attributed to that peer until the connection's key has been checked.
 	p, err := t.checkCaller(h)
 	if err != nil {
 		return nil, err
@@ -109,15 +112,13 @@ func (t *Transport) identify(s stream, e *epoch) (*peer, error) {
 	if err := t.checkChannel(s.Context(), p.index); err != nil {
 		return nil, err
 	}
-	if wait := p.banned(); wait > 0 {
+
+	if wait := p.banLeft(); wait > 0 {
 		return p, status.Errorf(codes.ResourceExhausted, "replica %d sent too many invalid messages: try again in %s",
 			p.index, wait.Round(time.Millisecond))
 	}
-	err = t.checkEpoch(e, h, p.index)
-	if err == nil {
-		err = t.checkConfig(e, h, p.index)
-	}
-	if err != nil {
+
+	if err := t.checkAgreement(e, h, p.index); err != nil {
 		// Send our hello anyway: the caller may be the misconfigured one, or the one that is
 		// behind, and needs our values.
 		_ = p.sayHello(s, e)
@@ -136,6 +137,7 @@ func (t *Transport) awaitHello(s stream) (*pbftv1.Hello, error) {
 		h, err = readHello(s)
 		close(read)
 	})
+
 	select {
 	case <-read:
 		return h, err
@@ -149,7 +151,7 @@ func (t *Transport) awaitHello(s stream) (*pbftv1.Hello, error) {
 // turnedAway logs that a caller was refused, and records err as the last error of p. p is nil if the caller was not
 // identified.
 func (t *Transport) turnedAway(remote string, p *peer, err error) {
-	t.conns.known(remote)
+	t.conns.markKnown(remote)
 	switch {
 	case t.ctx.Err() != nil: // This transport has cut the caller off by stopping.
 	case p != nil:
@@ -171,8 +173,8 @@ func mayBeReplica(err error) bool {
 // refuseClients answers calls to unknown services with an error that names the port for clients.
 func (t *Transport) refuseClients(_ any, call grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(call)
-	err := status.Errorf(codes.Unimplemented, "%s is not served here: this port is for replicas, and clients must use "+
-		"port %d",
+	err := status.Errorf(codes.Unimplemented,
+		"%s is not served here: this port is for replicas, and clients must use port %d",
 		method, t.o.Config.Nodes[t.o.Index].Port)
 	t.turnedAway(remoteAddr(call.Context()), nil, err)
 	return err

@@ -40,8 +40,9 @@ func testDecoder() (*decoder, *[]error) {
 	return &decoder{
 		from: 3, cluster: testCluster, limits: testLimits, verifier: testVerifier(),
 		refuse: func(err error) error { refused = append(refused, err); return nil },
-		pinged: func(uint64) {}, ponged: func(uint64) {}, relays: &atomic.Int64{},
-		rebuild: func(*abridged) message.Message { return nil }, asked: func(uint64) {}, verified: func(message.Message) {},
+		pinged: func(uint64) {}, ponged: func(uint64) {}, relaysPaused: &atomic.Int64{},
+		rebuild:   func(*abridged) message.Message { return nil },
+		sendWhole: func(uint64) {}, verified: func(message.Message) {},
 	}, &refused
 }
 
@@ -68,11 +69,11 @@ func TestRelaysAreDroppedUnreadInAPause(t *testing.T) {
 	if n := count(); n != 2 {
 		t.Errorf("got %d messages before the pause, want 2", n)
 	}
-	d.relays.Store(time.Now().Add(time.Hour).UnixNano())
+	d.relaysPaused.Store(time.Now().Add(time.Hour).UnixNano())
 	if n := count(); n != 1 {
 		t.Errorf("got %d messages during the pause, want only the vote", n)
 	}
-	d.relays.Store(time.Now().Add(-time.Millisecond).UnixNano())
+	d.relaysPaused.Store(time.Now().Add(-time.Millisecond).UnixNano())
 	if n := count(); n != 2 {
 		t.Errorf("got %d messages after the pause, want 2", n)
 	}

@@ -52,10 +52,11 @@ func (l *listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if w := l.conns.add(c); w != nil {
+		if tracked := l.conns.add(c); tracked != nil {
 			limitUnsent(c)
-			return w, nil
+			return tracked, nil
 		}
+
 		t := l.conns.t
 		t.strangers.say(t.log, slog.LevelWarn, "too many connections on the peer port",
 			"remote", c.RemoteAddr().String(), "limit", l.conns.limit)
@@ -66,9 +67,9 @@ func (l *listener) Accept() (net.Conn, error) {
 // conn is one accepted connection.
 type conn struct {
 	net.Conn
-	conns *conns
-	timer *time.Timer // closes the connection unless it has a link
-	heard int         // bytes read before the first link; only Read uses it
+	conns     *conns
+	timer     *time.Timer // closes the connection unless it has a link
+	bytesRead int         // bytes read before the first link; only Read uses it
 
 	// introduced is set once the connection has carried a link. It stays set when the link ends, so that frames still in
 	// flight cannot get the connection closed before the peer has read why the link ended.
@@ -91,7 +92,8 @@ func (s *conns) init(t *Transport, replicas int) {
 // add starts tracking a new connection. If the limit has been reached, it closes a connection that has no link, so that
 // strangers cannot lock a replica out by occupying every slot. It returns nil if every connection has a link.
 func (s *conns) add(c net.Conn) *conn {
-	w := &conn{Conn: rawconn.Quiet(c), conns: s, source: evict.Source(c.RemoteAddr())}
+	tracked := &conn{Conn: rawconn.Quiet(c), conns: s, source: evict.Source(c.RemoteAddr())}
+
 	s.mu.Lock()
 	var victim *conn
 	if len(s.open) >= s.limit {
@@ -102,34 +104,43 @@ func (s *conns) add(c net.Conn) *conn {
 			return nil
 		}
 	}
+
 	s.arrivals++
-	w.arrival = s.arrivals
-	w.timer = time.AfterFunc(introduceTimeout, w.expire)
-	s.open[c.RemoteAddr().String()] = w
+	tracked.arrival = s.arrivals
+	tracked.timer = time.AfterFunc(introduceTimeout, tracked.expire)
+	s.open[c.RemoteAddr().String()] = tracked
 	s.mu.Unlock()
+
+	// Close takes the lock itself.
 	if victim != nil {
 		_ = victim.Close() // Nothing more can be done if this fails.
 	}
-	return w
+	return tracked
 }
 
-// A holder is the party that a connection is charged to: the member whose key it authenticated with, or otherwise its
+// A party is whoever a connection is charged to: the member whose key it authenticated with, or otherwise its
 // source address.
-type holder struct {
+type party struct {
 	key    string
 	source netip.Prefix
 }
 
+// With these weights, a stranger's only connection is evicted before any of a member that has at most connsPerPeer.
+const (
+	memberWeight   = 1
+	strangerWeight = connsPerPeer + 1
+)
+
 // claim ranks a connection for eviction. A connection with a link is never evicted, and a member's connections count
-// for less than a stranger's. A holder loses its oldest connection first. The caller must hold conns.mu.
-func (c *conn) claim() evict.Claim[holder] {
+// for less than a stranger's. A party loses its oldest connection first. The caller must hold conns.mu.
+func (c *conn) claim() evict.Claim[party] {
 	switch {
 	case c.links > 0:
-		return evict.Claim[holder]{}
+		return evict.Claim[party]{}
 	case c.member != nil:
-		return evict.Claim[holder]{Party: holder{key: string(c.member)}, Weight: 1, Rank: -c.arrival}
+		return evict.Claim[party]{Party: party{key: string(c.member)}, Weight: memberWeight, Rank: -c.arrival}
 	}
-	return evict.Claim[holder]{Party: holder{source: c.source}, Weight: connsPerPeer + 1, Rank: -c.arrival}
+	return evict.Claim[party]{Party: party{source: c.source}, Weight: strangerWeight, Rank: -c.arrival}
 }
 
 // proved records that the connection from remote has authenticated with a member's key.
@@ -141,24 +152,31 @@ func (s *conns) proved(remote string, key crypto.PublicKey) {
 	}
 }
 
-// linked records that a link on the connection from remote has begun (yes is true) or ended.
-func (s *conns) linked(remote string, yes bool) {
+// linkBegan records that the connection from remote carries a link, which exempts it from the limits on strangers.
+func (s *conns) linkBegan(remote string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.open[remote]; c != nil {
 		c.known = true
-		if yes {
-			c.links++
-			c.introduced.Store(true)
-		} else {
-			c.links--
-			c.timer.Reset(introduceTimeout)
-		}
+		c.links++
+		c.introduced.Store(true)
 	}
 }
 
-// known marks the connection from remote as accounted for, so that Close does not log it.
-func (s *conns) known(remote string) {
+// linkEnded records the end of a link on the connection from remote. The connection stays open for a while, because
+// the peer reuses it for the link of a new epoch.
+func (s *conns) linkEnded(remote string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.open[remote]; c != nil {
+		c.known = true
+		c.links--
+		c.timer.Reset(introduceTimeout)
+	}
+}
+
+// markKnown marks the connection from remote as accounted for, so that Close does not log it.
+func (s *conns) markKnown(remote string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.open[remote]; c != nil {
@@ -171,6 +189,7 @@ func (c *conn) expire() {
 	c.conns.mu.Lock()
 	linked := c.links > 0
 	c.conns.mu.Unlock()
+
 	if !linked {
 		_ = c.Close()
 	}
@@ -182,8 +201,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	if c.introduced.Load() {
 		return n, err
 	}
-	c.heard += n
-	if c.heard > maxIntroduction {
+
+	c.bytesRead += n
+	if c.bytesRead > maxIntroduction {
 		return 0, errTalkative
 	}
 	return n, err

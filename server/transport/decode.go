@@ -22,17 +22,17 @@ const slabSize = 32
 // decoder decodes the frames of one stream and performs every check that does not depend on the state of the consensus
 // core. It is not safe for concurrent use.
 type decoder struct {
-	from     message.ReplicaID
-	cluster  crypto.ClusterID
-	limits   message.Limits
-	verifier *message.Verifier
-	pinged   func(nonce uint64)
-	ponged   func(nonce uint64)
-	rebuild  func(*abridged) message.Message
-	asked    func(view uint64) // called when the peer asks for a whole view change
-	verified func(message.Message)
-	relays   *atomic.Int64 // points to peer.relaysPaused
-	auth     *auth.Auth
+	from         message.ReplicaID
+	cluster      crypto.ClusterID
+	limits       message.Limits
+	verifier     *message.Verifier
+	pinged       func(nonce uint64)
+	ponged       func(nonce uint64)
+	rebuild      func(*abridged) message.Message
+	sendWhole    func(view uint64) // called when the peer asks for a whole view change
+	verified     func(message.Message)
+	relaysPaused *atomic.Int64 // points to peer.relaysPaused
+	auth         *auth.Auth
 	// refuse is called for each message that fails a check. If it returns an error, the
 	// stream ends.
 	refuse func(error) error
@@ -44,12 +44,24 @@ type decoder struct {
 
 func newDecoder(l *link) *decoder {
 	t := l.p.t
+
+	// The epoch's verifier is shared, so the link's cache and rate limit go into a copy.
 	verifier := *l.epoch.verifier
 	verifier.Check = l.verify
+
 	return &decoder{
-		from: l.p.index, cluster: t.o.Config.ClusterID, limits: t.o.Limits, verifier: &verifier,
-		pinged: l.pinged, ponged: l.ponged, refuse: l.p.refuse, relays: &l.p.relaysPaused, auth: t.o.Auth,
-		rebuild: l.rebuild, asked: l.p.sendWhole, verified: t.votes.note,
+		from:         l.p.index,
+		cluster:      t.o.Config.ClusterID,
+		limits:       t.o.Limits,
+		verifier:     &verifier,
+		pinged:       l.pinged,
+		ponged:       l.ponged,
+		refuse:       l.p.refuse,
+		relaysPaused: &l.p.relaysPaused,
+		auth:         t.o.Auth,
+		rebuild:      l.rebuild,
+		sendWhole:    l.p.sendWhole,
+		verified:     t.votes.note,
 	}
 }
 
@@ -62,52 +74,64 @@ func (d *decoder) frame(b []byte) ([]message.Message, error) {
 	if err != nil {
 		return nil, d.broken(err)
 	}
+
 	var msgs []message.Message
 	epoch := uint64(0)
-	begun := false
+	sawMessage := false
 	f := protobuf.Read(inner)
 	for f.Next() {
 		switch {
 		case f.Key == fieldFrameMessages<<3|protobuf.Bytes:
-			begun = true
+			sawMessage = true
 			if epoch != d.verifier.Epoch {
 				return nil, d.refuse(reject(WrongEpoch, "the frame belongs to epoch %d, but this replica is in epoch %d",
 					epoch, d.verifier.Epoch))
 			}
-			m, err := d.message(f.Data())
-			if err != nil {
-				if ban := d.refuse(err); ban != nil {
-					return nil, ban
-				}
-				m = invalidProposal(m)
+
+			m, ban := d.deliverable(f.Data())
+			if ban != nil {
+				return nil, ban
 			}
 			if m == nil {
 				continue
 			}
+
 			if len(msgs) == maxMessages {
 				return nil, d.broken(reject(TooLarge, "the frame has more than %d messages", maxMessages))
 			}
 			msgs = append(msgs, m)
-		case f.Key == fieldFrameEpoch<<3|protobuf.Varint && !begun:
+
+		case f.Key == fieldFrameEpoch<<3|protobuf.Varint && !sawMessage:
 			epoch = f.Num
+
 		case f.Key>>3 == fieldFrameEpoch || f.Key>>3 == fieldFrameHello:
+			// A late epoch would override the one that was checked, and only a stream's first frame may hold a hello.
 			return nil, d.broken(reject(Malformed, "frame: field %d is out of place", f.Key>>3))
 		}
 	}
+
 	if f.Err != nil {
 		return nil, d.broken(f.Err)
 	}
 	return msgs, nil
 }
 
-// invalidProposal returns what the core receives in place of a refused message. For a pre-prepare, that is a
-// pre-prepare without a batch, from which the core learns that the proposal was invalid. For any other message it is
-// nil.
-func invalidProposal(m message.Message) message.Message {
-	if p, ok := m.(*message.PrePrepare); ok {
-		return &message.PrePrepare{View: p.View}
+// deliverable decodes one PeerMessage, and returns what the core should receive, if anything. An invalid message is
+// counted against the peer, but causes an error only if that leads to a ban.
+func (d *decoder) deliverable(b []byte) (message.Message, error) {
+	m, err := d.message(b)
+	if err == nil {
+		return m, nil
 	}
-	return nil
+	if ban := d.refuse(err); ban != nil {
+		return nil, ban
+	}
+
+	// A pre-prepare without a batch tells the core that the proposal was invalid.
+	if p, ok := m.(*message.PrePrepare); ok {
+		return &message.PrePrepare{View: p.View}, nil
+	}
+	return nil, nil
 }
 
 // broken counts a malformed frame against the peer, and returns the error that ends the stream.
@@ -129,10 +153,14 @@ func outerFrame(b []byte) (frame []byte, err error) {
 			found++
 		}
 	}
-	if f.Err == nil && found != 1 {
+	if f.Err != nil {
+		return nil, f.Err
+	}
+
+	if found != 1 {
 		return nil, reject(Malformed, "one gRPC message holds %d frames", found)
 	}
-	return frame, f.Err
+	return frame, nil
 }
 
 // message decodes one PeerMessage. It returns nil for those that the transport handles itself, and for relays while
@@ -145,6 +173,7 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 	if limit := maxSize(kind, d.limits); len(v) > limit {
 		return nil, reject(TooLarge, "a message of kind %d has %d bytes, which exceeds the limit of %d", kind, len(v), limit)
 	}
+
 	switch kind {
 	case kindPrePrepare:
 		view, batch, err := d.batch(v, prePrepareFields)
@@ -153,36 +182,47 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 		_, batch, err := d.batch(v, bodyFields)
 		return &message.Body{Batch: batch}, err
 	case kindPrepare:
-		if len(d.prepares) == 0 {
-			d.prepares = make([]message.Prepare, slabSize)
-		}
-		m := &d.prepares[0]
-		d.prepares = d.prepares[1:]
-		return m, vote(v, &m.View, &m.N, &m.Digest)
+		m := takeFromSlab(&d.prepares)
+		return m, decodeVote(v, &m.View, &m.N, &m.Digest)
 	case kindCommit:
-		if len(d.commits) == 0 {
-			d.commits = make([]message.Commit, slabSize)
-		}
-		m := &d.commits[0]
-		d.commits = d.commits[1:]
-		return m, vote(v, &m.View, &m.N, &m.Digest)
+		m := takeFromSlab(&d.commits)
+		return m, decodeVote(v, &m.View, &m.N, &m.Digest)
 	case kindVoucher: // A voucher retains no reference to v, so v need not be cloned.
 		m := new(message.Voucher)
 		return m, protobuf.Decode(v, m, voucher)
 	case kindPing, kindPong, kindFetchWhole:
-		return nil, d.nonce(kind, v)
+		return nil, d.handleNonce(kind, v)
 	case kindRelay:
-		if time.Now().UnixNano() < d.relays.Load() {
+		if time.Now().UnixNano() < d.relaysPaused.Load() {
 			return nil, nil
 		}
 	}
+	return d.described(kind, v)
+}
+
+// takeFromSlab returns the next unused element of a slab, and allocates a new slab if none is left.
+func takeFromSlab[T any](slab *[]T) *T {
+	if len(*slab) == 0 {
+		*slab = make([]T, slabSize)
+	}
+
+	next := &(*slab)[0]
+	*slab = (*slab)[1:]
+	return next
+}
+
+// described decodes and checks a message that has no hand-written codec.
+func (d *decoder) described(kind int, v []byte) (message.Message, error) {
 	if kind >= len(kinds) {
 		return nil, reject(NotSupported, "this release does not support messages of kind %d", kind)
 	}
+
+	// The decoded message aliases its input. Without the copy, it would keep the whole frame in memory.
 	m := kinds[kind].blank()
 	if err := protobuf.Decode(bytes.Clone(v), m, kinds[kind].describe); err != nil {
 		return nil, err
 	}
+
 	if a, ok := m.(*abridged); ok {
 		m = d.rebuild(a)
 	}
@@ -196,63 +236,81 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 func kindOf(b []byte) (kind int, v []byte, err error) {
 	f := protobuf.Read(b)
 	for f.Next() {
-		switch num := f.Key >> 3; {
-		case f.Key&7 != protobuf.Bytes || (num > kindLast && kind != 0):
-		case kind == 0 || kind > kindLast:
+		num := f.Key >> 3
+		if f.Key != num<<3|protobuf.Bytes {
+			continue
+		}
+
+		if isKnownKind(kind) && isKnownKind(num) {
+			return 0, nil, reject(Malformed, "a message has both kind %d and kind %d", kind, num)
+		}
+		if kind == 0 || isKnownKind(num) {
 			kind = num
 			v = f.Data()
-		default:
-			return 0, nil, reject(Malformed, "a message has both kind %d and kind %d", kind, num)
 		}
 	}
 
-	if f.Err == nil && kind == 0 {
+	if f.Err != nil {
+		return 0, nil, f.Err
+	}
+
+	if kind == 0 {
 		return 0, nil, reject(Malformed, "a message has no kind")
 	}
-	return kind, v, f.Err
+	return kind, v, nil
 }
 
-func (d *decoder) nonce(kind int, b []byte) error {
+func isKnownKind(num int) bool { return num > 0 && num <= kindLast }
+
+// handleNonce acts on a Ping, a Pong or a FetchWholeViewChange, none of which reaches the core.
+func (d *decoder) handleNonce(kind int, b []byte) error {
 	var nonce uint64
-	err := protobuf.Decode(b, &nonce, func(c *protobuf.Coder, n *uint64) { protobuf.Int(c, 1, n) })
-	switch {
-	case err != nil:
+	describe := func(c *protobuf.Coder, n *uint64) { protobuf.Int(c, fieldNonce, n) }
+	if err := protobuf.Decode(b, &nonce, describe); err != nil {
 		return err
-	case kind == kindPing:
+	}
+
+	switch kind {
+	case kindPing:
 		d.pinged(nonce)
-	case kind == kindFetchWhole:
-		d.asked(nonce)
-	default:
+	case kindPong:
 		d.ponged(nonce)
+	case kindFetchWhole:
+		d.sendWhole(nonce)
 	}
 	return nil
 }
 
-// vote decodes a Prepare or a Commit, which have the same fields.
-func vote(b []byte, view, n *uint64, digest *crypto.Digest) error {
+// decodeVote decodes a Prepare or a Commit, which have the same fields.
+func decodeVote(b []byte, view, n *uint64, digest *crypto.Digest) error {
 	var v []byte
 	f := protobuf.Read(b)
 	for f.Next() {
 		switch f.Key {
-		case 1<<3 | protobuf.Varint:
+		case fieldVoteView<<3 | protobuf.Varint:
 			*view = f.Num
-		case 2<<3 | protobuf.Varint:
+		case fieldVoteN<<3 | protobuf.Varint:
 			*n = f.Num
-		case 3<<3 | protobuf.Bytes:
+		case fieldVoteDigest<<3 | protobuf.Bytes:
 			v = f.Data()
 		}
 	}
-	if f.Err == nil && len(v) != len(digest) {
+	if f.Err != nil {
+		return f.Err
+	}
+
+	if len(v) != len(digest) {
 		return reject(Malformed, "a vote has a digest of %d bytes instead of %d", len(v), len(digest))
 	}
 	copy(digest[:], v)
-	return f.Err
+	return nil
 }
 
 // batch decodes a PrePrepare or a Body, and checks that header and body agree and that
 // every group is valid.
 func (d *decoder) batch(b []byte, num batchFields) (view uint64, _ *message.Batch, err error) {
 	var h message.Header
+	var headerErr error
 	var body []byte
 	headers := 0
 	f := protobuf.Read(b)
@@ -263,40 +321,53 @@ func (d *decoder) batch(b []byte, num batchFields) (view uint64, _ *message.Batc
 		case num.header<<3 | protobuf.Bytes:
 			c := protobuf.Decoder(f.Data())
 			header(&c, &h)
-			err = c.Err()
+			headerErr = c.Err()
 			headers++
 		case num.body<<3 | protobuf.Bytes:
 			body = f.Data()
 		}
 	}
+
 	switch {
 	case f.Err != nil:
 		return view, nil, f.Err
 	case headers != 1:
 		return view, nil, reject(Malformed, "a batch has %d headers instead of one", headers)
-	case err != nil:
-		return view, nil, err
+	case headerErr != nil:
+		return view, nil, headerErr
 	}
+
 	if 2*len(body) < d.received {
 		// Bodies are retained for a long time, so a small one must not keep a large frame in memory.
 		body = bytes.Clone(body)
 	}
-	limits := d.limits
-	// A body from an earlier epoch has already been executed, possibly under different limits. Its digest is enough to
-	// authenticate it.
-	if num == bodyFields && h.Epoch < d.verifier.Epoch {
-		limits.Past = true
-		limits.Signed = false
-		limits.MaxBatch = math.MaxInt
-	}
-	batch, err := message.ParseBatch(d.cluster, limits, h, body)
-	if err == nil && !limits.Past {
-		err = d.auth.Verify(batch.Groups)
-	}
+
+	past := num == bodyFields && h.Epoch < d.verifier.Epoch
+	batch, err := d.checkBatch(h, body, past)
 	if err != nil {
 		return view, nil, reject(BadBatch, "%w", err)
 	}
 	return view, batch, nil
+}
+
+// checkBatch parses a body, and verifies its clients' signatures. past is set for a body from an earlier epoch.
+func (d *decoder) checkBatch(h message.Header, body []byte, past bool) (*message.Batch, error) {
+	// Such a body has already been executed, possibly under different limits. Its digest is enough to authenticate it.
+	limits := d.limits
+	if past {
+		limits.Past = true
+		limits.Signed = false
+		limits.MaxBatch = math.MaxInt
+	}
+
+	batch, err := message.ParseBatch(d.cluster, limits, h, body)
+	if err != nil {
+		return nil, err
+	}
+	if limits.Past {
+		return batch, nil
+	}
+	return batch, d.auth.Verify(batch.Groups)
 }
 
 // check verifies the signatures in a message, and performs the other checks that depend on this replica or on the
@@ -322,40 +393,44 @@ func (d *decoder) check(m message.Message) error {
 	if err != nil {
 		return reject(BadSignature, "%w", err)
 	}
+
 	d.verified(m)
 	return nil
 }
 
-// relay parses and checks a group that another replica has forwarded. It checks the client's rights first, because that
-// is cheaper than verifying the signature. A peer that relays a group without the necessary rights is not considered
-// faulty, since it may have executed more or fewer batches than this replica.
+// relay parses and checks a group that another replica has forwarded.
 func (d *decoder) relay(m *message.Relay) error {
 	g, err := request.ParseGroup(m.Group.Raw)
-	if err == nil {
-		err = d.limits.CheckGroup(&g)
+	if err != nil {
+		return reject(BadGroup, "relay: %w", err)
 	}
+	if err := d.limits.CheckGroup(&g); err != nil {
+		return reject(BadGroup, "relay: %w", err)
+	}
+
 	// A request to rejoin is authorised by the replica's own key, not by a client's rights.
-	if r, ok := g.Rejoin(); ok && err == nil {
-		if r.Replica >= len(d.verifier.Members) || !g.SignedBy(d.cluster, d.verifier.Members[r.Replica].Key) {
+	if r, ok := g.Rejoin(); ok {
+		members := d.verifier.Members
+		if r.Replica >= len(members) || !g.SignedBy(d.cluster, members[r.Replica].Key) {
 			return reject(BadGroup, "relay: replica %d did not sign its request to rejoin", r.Replica)
 		}
 		m.Group = g
 		m.Known = math.MaxUint64
 		return nil
 	}
-	if err == nil {
-		known, may := d.auth.Admits(&g)
-		if may != nil {
-			return reject(NotAllowed, "relay: client %q lacks the right to submit this request, as of the last batch that "+
-				"this replica executed",
-				g.Client)
-		}
-		m.Group = g
-		m.Known = known
-		err = d.auth.Verify([]request.GroupView{g})
+
+	// The rights come first, because they are cheaper to check than the signature. Their absence does not make the peer
+	// faulty, since it may have executed more or fewer batches than this replica.
+	known, denied := d.auth.Admits(&g)
+	if denied != nil {
+		return reject(NotAllowed, "relay: client %q lacks the right to submit this request, "+
+			"as of the last batch that this replica executed", g.Client)
 	}
-	if err != nil {
+	if err := d.auth.Verify([]request.GroupView{g}); err != nil {
 		return reject(BadGroup, "relay: %w", err)
 	}
+
+	m.Group = g
+	m.Known = known
 	return nil
 }

@@ -25,9 +25,10 @@ type Departed struct {
 
 // hasDeparted reports whether a key belongs to a departed replica, and returns that replica's index.
 func (t *Transport) hasDeparted(key crypto.PublicKey) (index int, ok bool) {
-	if t.ownerOf(key) < len(t.peers) {
+	if t.ownerOf(key) != t.noOwner() {
 		return 0, false // In this transport's epoch the key belongs to a member, even if the keeper knows a later epoch.
 	}
+
 	for i := range t.o.Departed {
 		if d := &t.o.Departed[i]; key.Equal(d.Key) {
 			return d.Index, true
@@ -43,13 +44,15 @@ func (t *Transport) refuseDeparted(s stream, e *epoch, h *pbftv1.Hello) error {
 	if err != nil {
 		return nil //nolint:nilerr // checkChannel reports the error
 	}
+
 	i, ok := t.hasDeparted(key)
 	if !ok || h.GetIndex() != uint32(i) || i >= len(e.hellos) {
 		return nil
 	}
-	_ = sayHello(s, e, i)
+
+	_ = sayHello(s, e, i) // The caller is refused whether or not the hello reaches it.
 	return status.Errorf(codes.Unavailable, "replica %d was removed or got a new key in epoch %d or earlier",
-		i, number(e.start))
+		i, epochNumber(e.start))
 }
 
 // Leave closes all links when this replica has no part in the epoch that start begins, because it was removed, replaced
@@ -62,4 +65,4 @@ func (t *Transport) Leave(start *message.EpochStart) error {
 
 // HandedOver reports whether f+1 voters know about the epoch that was passed to Leave. At least one of them is correct,
 // and will inform the others.
-func (t *Transport) HandedOver() bool { return t.o.Cluster.Spread(number(t.epoch.Load().start)) }
+func (t *Transport) HandedOver() bool { return t.o.Cluster.Spread(epochNumber(t.epoch.Load().start)) }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"encoding/binary"
 	"reflect"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -16,25 +17,18 @@ const (
 	fieldFrameHello    = 2
 	fieldFrameMessages = 3
 
-	// These are fields of PeerMessage. The remaining ones are listed in kinds.
-	kindPrePrepare = 1
-	kindPrepare    = 2
-	kindCommit     = 3
-	kindRelay      = 8
-	kindBody       = 11
-	kindPing       = 24
-	kindPong       = 25
-	kindRead       = 27
-	kindVoucher    = 28
-	kindPace       = 29
-	kindLast       = kindPace
-	kindFetchWhole = 35
+	// A Prepare and a Commit have the same fields.
+	fieldVoteView   = 1
+	fieldVoteN      = 2
+	fieldVoteDigest = 3
+
+	fieldNonce = 1 // the only field of Ping, Pong and FetchWholeViewChange
 )
 
 const (
 	// frameRoom is the number of bytes reserved in front of the messages for the frame's own fields: two tags, two lengths
 	// and the epoch.
-	frameRoom = 2 + 2*5 + 10
+	frameRoom = 2 + 2*binary.MaxVarintLen32 + binary.MaxVarintLen64
 	// shareFrom is the size, in bytes, of the smallest body that is sent as a separate segment. Smaller bodies are cheaper
 	// to copy.
 	shareFrom = 1024
@@ -54,9 +48,9 @@ func encode(m message.Message) (_ message.Message, size int) {
 	case *message.Body:
 		return m, sizeFew + len(m.Batch.Body)
 	}
+
 	num := kindOfType[reflect.TypeOf(m)]
-	b, outer, inner := beginMessage(make([]byte, 0, sizeFew), num)
-	b = endMessage(protobuf.Append(b, m, kinds[num].describe), outer, inner, 0)
+	b := appendDescribed(make([]byte, 0, sizeFew), num, m, kinds[num].describe)
 	return &encoded{Message: m, field: b}, max(sizeFew, len(b))
 }
 
@@ -96,6 +90,7 @@ func encodeFrame(epoch uint64, urgent []byte, entries []entry) [][]byte {
 	for i := range entries {
 		room += entries[i].size - len(sharedBody(entries[i].msg))
 	}
+
 	e := &encoder{buf: make([]byte, frameRoom, room)}
 	e.buf = append(e.buf, urgent...)
 	e.size = len(urgent)
@@ -114,6 +109,7 @@ func sharedBody(m message.Message) []byte {
 	case *message.Body:
 		body = m.Batch.Body
 	}
+
 	if len(body) < shareFrom {
 		return nil
 	}
@@ -133,15 +129,14 @@ func (e *encoder) add(m message.Message) {
 	case *message.Body:
 		e.buf = appendBatch(e.buf, kindBody, bodyFields, 0, m.Batch)
 	case *message.Read:
-		b, outer, inner := beginMessage(e.buf, kindRead)
-		e.buf = endMessage(protobuf.Append(b, m, read), outer, inner, 0)
+		e.buf = appendDescribed(e.buf, kindRead, m, read)
 	case *message.Voucher:
-		b, outer, inner := beginMessage(e.buf, kindVoucher)
-		e.buf = endMessage(protobuf.Append(b, m, voucher), outer, inner, 0)
+		e.buf = appendDescribed(e.buf, kindVoucher, m, voucher)
 	case *encoded:
 		e.buf = append(e.buf, m.field...)
 	}
 	e.size += len(e.buf) - at
+
 	if body := sharedBody(m); body != nil {
 		e.cuts = append(e.cuts, cut{at: len(e.buf), body: body})
 		e.size += len(body)
@@ -154,6 +149,8 @@ func (e *encoder) parts(epoch uint64) [][]byte {
 	fields := protobuf.AppendVarint(scratch[:0], fieldFrameEpoch, epoch)
 	head := protobuf.AppendLength(make([]byte, 0, frameRoom), fieldOuterFrame, len(fields)+e.size)
 	head = append(head, fields...)
+
+	// The head must adjoin the messages, so any room that it does not need stays unused in front of it.
 	from := frameRoom - len(head)
 	copy(e.buf[from:], head)
 
@@ -179,20 +176,31 @@ func beginMessage(b []byte, kind int) (_ []byte, outer, inner int) {
 // endMessage closes the fields that beginMessage opened. absent is the number of bytes at the end of the message that
 // are not in b, because they follow as a separate segment.
 func endMessage(b []byte, outer, inner, absent int) []byte {
-	return protobuf.End(protobuf.End(b, inner, absent), outer, absent)
+	b = protobuf.End(b, inner, absent)
+	return protobuf.End(b, outer, absent)
+}
+
+// appendDescribed appends a message that has no hand-written codec.
+func appendDescribed[M any](b []byte, kind int, m M, describe func(*protobuf.Coder, M)) []byte {
+	b, outer, inner := beginMessage(b, kind)
+	b = protobuf.Append(b, m, describe)
+	return endMessage(b, outer, inner, 0)
 }
 
 // appendVote appends a Prepare or a Commit, which have the same fields.
 func appendVote(b []byte, kind int, view, n uint64, d *crypto.Digest) []byte {
-	start := len(b)
-	b = append(b, fieldFrameMessages<<3|protobuf.Bytes, 0, byte(kind<<3|protobuf.Bytes), 0)
-	b = protobuf.AppendVarint(b, 1, view)
-	b = protobuf.AppendVarint(b, 2, n)
-	b = protobuf.AppendBytes(b, 3, d[:])
+	// This is a shortcut for beginMessage and endMessage. A vote is short, so each key and each length is one byte.
+	b = append(b, fieldFrameMessages<<3|protobuf.Bytes, 0)
+	outer := len(b)
+	b = append(b, byte(kind<<3|protobuf.Bytes), 0)
+	inner := len(b)
 
-	// A vote is short, so each length is one byte.
-	b[start+1] = byte(len(b) - start - 2)
-	b[start+3] = byte(len(b) - start - 4)
+	b = protobuf.AppendVarint(b, fieldVoteView, view)
+	b = protobuf.AppendVarint(b, fieldVoteN, n)
+	b = protobuf.AppendBytes(b, fieldVoteDigest, d[:])
+
+	b[outer-1] = byte(len(b) - outer)
+	b[inner-1] = byte(len(b) - inner)
 	return b
 }
 
@@ -209,17 +217,22 @@ var (
 func appendBatch(b []byte, kind int, f batchFields, view uint64, batch *message.Batch) []byte {
 	b, outer, inner := beginMessage(b, kind)
 	b = protobuf.AppendVarint(b, f.view, view)
+
 	b, start := protobuf.Begin(b, f.header)
-	b = protobuf.End(protobuf.Append(b, &batch.Header, header), start, 0)
+	b = protobuf.Append(b, &batch.Header, header)
+	b = protobuf.End(b, start, 0)
+
 	b = protobuf.AppendLength(b, f.body, len(batch.Body))
 	if len(batch.Body) >= shareFrom {
 		return endMessage(b, outer, inner, len(batch.Body))
 	}
-	return endMessage(append(b, batch.Body...), outer, inner, 0)
+	b = append(b, batch.Body...)
+	return endMessage(b, outer, inner, 0)
 }
 
 // appendNonce appends a Ping, a Pong or a FetchWholeViewChange, each of which holds one number.
 func appendNonce(b []byte, kind int, nonce uint64) []byte {
 	b, outer, inner := beginMessage(b, kind)
-	return endMessage(protobuf.AppendVarint(b, 1, nonce), outer, inner, 0)
+	b = protobuf.AppendVarint(b, fieldNonce, nonce)
+	return endMessage(b, outer, inner, 0)
 }

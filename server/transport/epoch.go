@@ -23,17 +23,17 @@ import (
 
 // An epoch holds what the links of one epoch share. It is never modified.
 type epoch struct {
-	start    *message.EpochStart // start is nil if the epoch began with the configuration file.
-	verifier *message.Verifier
-	hellos   [][]byte // hellos holds the encoded hello for each peer.
-	weak     int      // weak is f+1 for the voters of the epoch.
+	start      *message.EpochStart // start is nil if the epoch began with the configuration file.
+	verifier   *message.Verifier
+	hellos     [][]byte // hellos holds the encoded hello for each peer.
+	weakQuorum int      // weakQuorum is f+1 for the voters of the epoch.
 }
 
-// votes reports whether a replica votes in the epoch.
-func (e *epoch) votes(i message.ReplicaID) bool { return !e.verifier.Members[i].Mute }
+// isVoter reports whether a replica votes in the epoch.
+func (e *epoch) isVoter(i message.ReplicaID) bool { return !e.verifier.Members[i].Mute }
 
-// number returns the number of the epoch that a proof begins, or 0 if there is no proof.
-func number(m *message.EpochStart) uint64 {
+// epochNumber returns the number of the epoch that a proof begins, or 0 if there is no proof.
+func epochNumber(m *message.EpochStart) uint64 {
 	if m == nil {
 		return 0
 	}
@@ -48,26 +48,30 @@ func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		// ErrUnknownSigners is no obstacle here, because this replica already trusts the proof.
 		e.verifier, err = t.o.Verifier.EpochStart(start)
 		if err != nil && !errors.Is(err, message.ErrUnknownSigners) {
 			return nil, err
 		}
 	}
-	members := 0
+
+	voters := 0
 	for i := range e.verifier.Members {
-		if e.votes(message.ReplicaID(i)) {
-			members++
+		if e.isVoter(message.ReplicaID(i)) {
+			voters++
 		}
 	}
-	e.weak = protocol.WeakQuorum(members)
+	e.weakQuorum = protocol.WeakQuorum(voters)
+
 	for i := range t.o.Config.Nodes {
 		h := newHello(&t.o, i)
 		h.Incarnation = e.verifier.Members[t.o.Index].Incarnation
-		h.Rebuilds = members >= abridgeFrom
+		h.Rebuilds = voters >= abridgeFrom
 		if start != nil {
 			h.EpochStart = start.Append(nil)
 		}
+
 		frame, err := helloFrame(h)
 		if err != nil {
 			return nil, err
@@ -86,6 +90,8 @@ func (t *Transport) SetEpoch(start *message.EpochStart) error {
 	if err != nil {
 		return err
 	}
+
+	// The epoch is stored first, so that a link that the loop misses will notice it in link.start.
 	t.epoch.Store(e)
 	for _, p := range t.peers {
 		if p != nil {
@@ -106,44 +112,61 @@ func sealedEpoch(h *pbftv1.Hello) uint64 {
 	return 0
 }
 
+// proofInHello returns the proof of a peer's epoch, which is not verified yet. The chain is empty if there is none.
+func proofInHello(h *pbftv1.Hello) (epochproof.Chain, error) {
+	if len(h.GetEpochStart()) == 0 {
+		return nil, nil
+	}
+	return epochproof.Parse([][]byte{h.GetEpochStart()})
+}
+
+// provenEpoch returns the latest epoch that the keeper knows. The transport may not have entered it yet.
+func (t *Transport) provenEpoch() uint64 { return t.o.Cluster.Cluster().Epoch() }
+
 // checkEpoch compares the epoch in a peer's hello with the link's epoch, and returns an error if they differ. If the
 // peer proves a later epoch, checkEpoch also notifies the handler, so that this replica follows.
 func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
-	var proofs epochproof.Chain
-	if b := h.GetEpochStart(); len(b) > 0 {
-		var err error
-		if proofs, err = epochproof.Parse([][]byte{b}); err != nil {
-			return status.Errorf(codes.InvalidArgument, "epoch_start of replica %d: %v", from, err)
-		}
+	proofs, err := proofInHello(h)
+	if err != nil {
+		return status.Errorf(codes.InvalidArgument, "epoch_start of replica %d: %v", from, err)
 	}
-	theirs := proofs.Latest()
-	t.peers[from].epoch.Store(number(theirs))
+
+	own := epochNumber(e.start)
+	theirs := epochNumber(proofs.Latest())
+	t.peers[from].epoch.Store(theirs)
+
 	// If only the sealed epochs differ, checkConfig reports that.
-	if sealed := sealedEpoch(h); sealed != t.o.Config.Epoch && number(theirs) != number(e.start) {
+	if sealed := sealedEpoch(h); sealed != t.o.Config.Epoch && theirs != own {
 		return status.Errorf(codes.FailedPrecondition,
 			"the data of replica %d begins with epoch %d, and that of replica %d with epoch %d: "+
 				"the cluster was sealed, and the one with the lower epoch must be stopped, and catch up with "+
 				"\"pbftd recover finish --fetch *.vote\" (see \"If you missed a recovery\" in docs/recovery.md)",
 			from, sealed, t.self, t.o.Config.Epoch)
 	}
-	t.hear(t.o.Verifier.Members[from].Key, number(theirs), proofs)
-	switch own := number(e.start); {
+
+	// The keeper hears the proof first, because that may be all it needs to verify the peer's epoch.
+	t.hear(t.o.Verifier.Members[from].Key, theirs, proofs)
+	unproven := theirs > t.provenEpoch()
+	joining := e.start == nil && t.o.Config.ClusterState == config.Existing
+
+	switch {
 	case t.leaving.Load():
 		return status.Errorf(codes.Unavailable, "replica %d has left the cluster", t.self)
-	case number(theirs) > t.o.Cluster.Cluster().Epoch() && e.start == nil && t.o.Config.ClusterState == config.Existing:
+	case unproven && joining:
 		// Every replica that joins a running cluster starts out this way, so use a code that is not logged as a warning.
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d is still fetching the proofs "+
-			"of the epochs before", from, number(theirs), t.self)
-	case number(theirs) > t.o.Cluster.Cluster().Epoch():
+			"of the epochs before", from, theirs, t.self)
+	case unproven:
 		return status.Errorf(codes.PermissionDenied, "replica %d claims to be in epoch %d, "+
-			"which replica %d cannot verify from epoch %d without the proofs in between", from, number(theirs), t.self, own)
-	case number(theirs) > own:
+			"which replica %d cannot verify from epoch %d without the proofs in between", from, theirs, t.self, own)
+	case theirs > own:
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d is catching up from epoch %d",
-			from, theirs.Number(), t.self, own)
-	case number(theirs) < own:
+			from, theirs, t.self, own)
+	case theirs < own:
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one is in epoch %d; if the former "+
-			"does not catch up, check that its release supports epochs", from, number(theirs), own)
+			"does not catch up, check that its release supports epochs", from, theirs, own)
 	}
+
 	if want := e.verifier.Members[from].Incarnation; h.GetIncarnation() != want {
 		return status.Errorf(codes.PermissionDenied, "replica %d has incarnation %d, but the epoch expects %d",
 			from, h.GetIncarnation(), want)

@@ -26,9 +26,18 @@ const (
 func newHello(o *Options, to int) *pbftv1.Hello {
 	digest := o.Config.Digest()
 	h := &pbftv1.Hello{
-		Version: message.Version, ClusterId: o.Config.ClusterID[:], Index: uint32(o.Index), To: uint32(to),
-		ConfigDigest: digest[:], Vouches: true, Refills: true, Signs: true,
+		Version:      message.Version,
+		ClusterId:    o.Config.ClusterID[:],
+		Index:        uint32(o.Index),
+		To:           uint32(to),
+		ConfigDigest: digest[:],
+
+		// A peer sends the corresponding messages only if these are set, because earlier releases do not know them.
+		Vouches: true,
+		Refills: true,
+		Signs:   true,
 	}
+
 	for _, v := range o.Config.Agreed() {
 		h.Values = append(h.Values, &pbftv1.ConfigValue{Name: v.Name, Value: v.Value})
 	}
@@ -39,11 +48,12 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 // streams.
 func helloFrame(h *pbftv1.Hello) ([]byte, error) {
 	b, err := proto.Marshal(&pbftv1.ConnectRequest{Frame: &pbftv1.PeerFrame{Hello: h}})
-	if err == nil && len(b) > maxHello {
-		err = fmt.Errorf("its size is %d bytes, which exceeds the limit of %d", len(b), maxHello)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("transport: encoding the hello: %w", err)
+	}
+	if len(b) > maxHello {
+		return nil, fmt.Errorf("transport: encoding the hello: its size is %d bytes, which exceeds the limit of %d",
+			len(b), maxHello)
 	}
 	return b, nil
 }
@@ -69,10 +79,12 @@ func parseHello(b []byte) (*pbftv1.Hello, error) {
 		return nil, status.Errorf(codes.InvalidArgument, "the first frame has %d bytes, but a hello has at most %d",
 			len(b), maxHello)
 	}
+
 	m := &pbftv1.ConnectRequest{}
 	if err := proto.Unmarshal(b, m); err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "first frame: %v", err)
 	}
+
 	h := m.GetFrame().GetHello()
 	if h == nil || len(m.GetFrame().GetMessages()) > 0 {
 		return nil, status.Error(codes.InvalidArgument, "the first frame must hold a hello and nothing else")
@@ -95,12 +107,11 @@ func (t *Transport) checkIdentity(h *pbftv1.Hello) error {
 	case h.GetTo() != uint32(t.self):
 		return status.Errorf(codes.PermissionDenied,
 			"the peer wants replica %d, but this is replica %d: their hosts or peer ports are mixed up", h.GetTo(), t.self)
-	case i < uint32(len(members)) && i != uint32(t.self) && t.peers[i] == nil:
-		return status.Errorf(codes.PermissionDenied, "replica %d was removed from the cluster: stop it", i)
 	case i >= uint32(len(members)) || i == uint32(t.self):
-		return status.Errorf(codes.PermissionDenied, "the peer claims index %d, but a peer of replica %d must have a "+
-			"different index below %d",
-			i, t.self, len(members))
+		return status.Errorf(codes.PermissionDenied,
+			"the peer claims index %d, but a peer of replica %d must have a different index below %d", i, t.self, len(members))
+	case t.peers[i] == nil:
+		return status.Errorf(codes.PermissionDenied, "replica %d was removed from the cluster: stop it", i)
 	}
 	return nil
 }
@@ -111,9 +122,8 @@ func (t *Transport) checkCaller(h *pbftv1.Hello) (*peer, error) {
 		return nil, err
 	}
 	if h.GetIndex() < uint32(t.self) {
-		return nil, status.Errorf(codes.PermissionDenied, "replica %d dialled replica %d, but the replica with the larger "+
-			"index must dial",
-			h.GetIndex(), t.self)
+		return nil, status.Errorf(codes.PermissionDenied,
+			"replica %d dialled replica %d, but the replica with the larger index must dial", h.GetIndex(), t.self)
 	}
 	return t.peers[h.GetIndex()], nil
 }
@@ -127,10 +137,16 @@ func (t *Transport) checkAnswer(e *epoch, h *pbftv1.Hello, want message.ReplicaI
 		return status.Errorf(codes.PermissionDenied,
 			"replica %d answered instead of replica %d: their hosts or peer ports are mixed up", h.GetIndex(), want)
 	}
-	if err := t.checkEpoch(e, h, want); err != nil {
+	return t.checkAgreement(e, h, want)
+}
+
+// checkAgreement checks that an identified peer has the same epoch and configuration. The epoch comes first, because
+// correct replicas in different epochs may have different settings.
+func (t *Transport) checkAgreement(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
+	if err := t.checkEpoch(e, h, from); err != nil {
 		return err
 	}
-	return t.checkConfig(e, h, want)
+	return t.checkConfig(e, h, from)
 }
 
 // checkConfig checks that the peer agrees on the configuration values that must be equal on all replicas.
@@ -139,21 +155,29 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 		return status.Errorf(codes.InvalidArgument, "config_digest has %d bytes instead of %d",
 			len(h.GetConfigDigest()), len(t.digest))
 	}
+
 	d := crypto.Digest(h.GetConfigDigest())
 	if d == t.digest {
 		t.mismatch.agrees(from)
-		t.peers[from].vouches.Store(h.GetVouches())
-		t.peers[from].refills.Store(h.GetRefills())
-		t.peers[from].signs.Store(h.GetSigns())
-		t.peers[from].rebuilds.Store(h.GetRebuilds())
+		t.peers[from].noteFeatures(h)
 		return nil
 	}
+
+	// Only voters count towards f+1, because any number of the other replicas may be faulty.
 	differing := differences(t.o.Config.Agreed(), h.GetValues())
-	if e.votes(from) {
-		t.mismatch.differs(from, d, differing, e.weak)
+	if e.isVoter(from) {
+		t.mismatch.differs(from, d, differing, e.weakQuorum)
 	}
 	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, but that of replica %d is %s: %v",
 		from, d, t.self, t.digest, differing)
+}
+
+// noteFeatures records which optional messages the peer accepts, according to a valid hello.
+func (p *peer) noteFeatures(h *pbftv1.Hello) {
+	p.vouches.Store(h.GetVouches())
+	p.refills.Store(h.GetRefills())
+	p.signs.Store(h.GetSigns())
+	p.rebuilds.Store(h.GetRebuilds())
 }
 
 // Signs is like Vouches, for FetchSignature messages.

@@ -18,25 +18,27 @@ const (
 
 // limiter is a token bucket for one kind of log line. The zero value is ready to use.
 type limiter struct {
-	mu     sync.Mutex
-	bucket *rate.Limiter
-	hidden int // hidden is the number of lines suppressed since the last one that was logged.
+	mu         sync.Mutex
+	bucket     *rate.Limiter
+	suppressed int // suppressed is the number of lines suppressed since the last one that was logged.
 }
 
 // allow reports whether a line may be logged, and how many were suppressed before it.
-func (l *limiter) allow(now time.Time) (hidden int, ok bool) {
+func (l *limiter) allow(now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.bucket == nil {
 		l.bucket = rate.NewLimiter(rate.Every(logEvery), logBurst)
 	}
 	if !l.bucket.AllowN(now, 1) {
-		l.hidden++
+		l.suppressed++
 		return 0, false
 	}
-	hidden = l.hidden
-	l.hidden = 0
-	return hidden, true
+
+	suppressed = l.suppressed
+	l.suppressed = 0
+	return suppressed, true
 }
 
 // A topic limits the log lines about one subject. Warnings have their own limit, so that harmless lines cannot crowd
@@ -54,12 +56,14 @@ func (t *topic) say(log *slog.Logger, level slog.Level, msg string, args ...any)
 	if level >= slog.LevelWarn {
 		l = &t.warnings
 	}
-	hidden, ok := l.allow(time.Now())
+
+	suppressed, ok := l.allow(time.Now())
 	if !ok {
 		return
 	}
-	if hidden > 0 {
-		args = append(args, "left_out", hidden)
+
+	if suppressed > 0 {
+		args = append(args, "left_out", suppressed)
 	}
 	log.Log(context.Background(), level, msg, args...)
 }
@@ -68,9 +72,10 @@ func (t *topic) say(log *slog.Logger, level slog.Level, msg string, args ...any)
 // moment. The line becomes a warning if such problems keep occurring.
 func (t *topic) warnIfLasting(log *slog.Logger, msg string, args ...any) {
 	t.mu.Lock()
-	lasted, over := t.grace.Note(time.Now())
+	lasted, graceOver := t.grace.Note(time.Now())
 	t.mu.Unlock()
-	if over {
+
+	if graceOver {
 		t.say(log, slog.LevelWarn, msg, append(args, "lasted", lasted)...)
 	} else {
 		t.say(log, slog.LevelInfo, msg, args...)

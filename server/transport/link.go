@@ -49,11 +49,19 @@ type link struct {
 
 func newLink(p *peer, remote string, e *epoch, cancel func()) *link {
 	return &link{
-		p: p, epoch: e, remote: remote, cancel: cancel,
+		p:      p,
+		epoch:  e,
+		remote: remote,
+		cancel: cancel,
 		router: router{connect: newOutbox(&p.dropped), bulk: newBulkOutbox(&p.dropped)},
-		pongs:  make(chan uint64, 1), closed: make(chan struct{}), ended: make(chan struct{}),
+		pongs:  make(chan uint64, 1),
+		closed: make(chan struct{}),
+		ended:  make(chan struct{}),
 	}
 }
+
+// dialled reports whether this replica dialled the link, rather than accepting it.
+func (l *link) dialled() bool { return l.cancel != nil }
 
 // close closes the link. Only the first reason is kept.
 func (l *link) close(why error) {
@@ -78,17 +86,21 @@ func (l *link) cause() error {
 func (l *link) start(connect stream, hello func(stream) error) {
 	p := l.p
 	p.links.say(p.t.log, slog.LevelInfo, "link to peer is up", "peer", int(p.index), "remote", l.remote)
+
 	p.link.Store(l) // This comes first, because the handler may send messages from Connected.
 	if p.t.epoch.Load() != l.epoch {
 		l.close(errNewEpoch) // SetEpoch may have run before this link became the holder, and missed it.
 	}
 	p.t.h.Connected(p.index, true)
+
+	// The peer opens its Bulk stream as soon as it has the hello, so claimBulk must succeed by then.
 	l.mu.Lock()
 	l.started = true
 	l.mu.Unlock()
 	if err := hello(connect); err != nil {
 		l.close(err)
 	}
+
 	l.run(connect, l.connect)
 	p.t.wg.Go(l.finish)
 }
@@ -99,14 +111,17 @@ func (l *link) finish() {
 	<-l.closed
 	p := l.p
 	p.link.CompareAndSwap(l, nil)
-	if l.cancel != nil {
+	if l.dialled() {
 		l.cancel()
 	}
 	l.wg.Wait()
+
+	// The readers have exited, so the handler receives no message after this notice.
 	p.failed(l.cause())
 	p.t.h.Connected(p.index, false)
 	p.links.say(p.t.log, slog.LevelInfo, "link to peer is down",
 		"peer", int(p.index), "remote", l.remote, "err", l.cause())
+
 	p.release(l)
 	close(l.ended)
 }
@@ -137,6 +152,7 @@ func (l *link) run(s stream, out *outbox) {
 	if l.err != nil {
 		return
 	}
+
 	l.wg.Go(func() {
 		// If the other end closed the stream, the reader gets the reason.
 		if err := l.write(s, out); !errors.Is(err, io.EOF) {
@@ -159,8 +175,9 @@ func (l *link) write(s stream, out *outbox) error {
 				return l.cause()
 			}
 		}
+
 		frame := wire.Segments{Parts: encodeFrame(l.epoch.verifier.Epoch, urgent, entries)}
-		clear(entries)
+		clear(entries) // The buffer is reused, and must not keep the messages alive.
 		buf = entries
 		if err := s.SendMsg(&frame); err != nil {
 			return err
@@ -172,10 +189,12 @@ func (l *link) write(s stream, out *outbox) error {
 func (l *link) read(s stream) error {
 	d := newDecoder(l)
 	for {
+		// Each frame gets a buffer of its own, because the messages may alias it.
 		var raw wire.Raw
 		if err := s.RecvMsg(&raw); err != nil {
 			return l.broken(err)
 		}
+
 		msgs, err := d.frame(raw.Data)
 		if err != nil {
 			return err
@@ -193,7 +212,7 @@ func (l *link) broken(err error) error {
 	switch {
 	case errors.Is(err, io.EOF):
 		return status.Error(codes.Unavailable, "the peer closed the stream")
-	case l.cancel == nil && status.Code(err) == codes.ResourceExhausted:
+	case !l.dialled() && status.Code(err) == codes.ResourceExhausted:
 		if ban := l.p.refuse(reject(TooLarge, "frame: %w", err)); ban != nil {
 			return ban
 		}
@@ -212,14 +231,14 @@ func (l *link) ponged(nonce uint64) {
 	}
 }
 
-// answers reports whether the other end answers a ping in time. It must not be called
-// concurrently.
-func (l *link) answers() bool {
+// answersPing reports whether the other end answers a ping in time. It must not be called concurrently.
+func (l *link) answersPing() bool {
 	nonce := rand.Uint64()
 	select {
 	case <-l.pongs: // Discard a stale or unsolicited pong.
 	default:
 	}
+
 	l.connect.putUrgent(appendNonce(nil, kindPing, nonce))
 	timeout := time.After(pingTimeout)
 	for {

@@ -13,9 +13,50 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
+// The kinds of message are the field numbers of PeerMessage.
+const (
+	kindPrePrepare       = 1
+	kindPrepare          = 2
+	kindCommit           = 3
+	kindCheckpoint       = 4
+	kindViewChange       = 5
+	kindNewView          = 6
+	kindStatus           = 7
+	kindRelay            = 8
+	kindReply            = 9
+	kindFetchBody        = 10
+	kindBody             = 11
+	kindFetchViewChange  = 12
+	kindFetchCommitted   = 13
+	kindCommitted        = 14
+	kindFetchCertificate = 15
+	kindCertificate      = 16
+	kindFetchReply       = 17
+	kindFetchManifest    = 18
+	kindManifest         = 19
+	kindFetchNodes       = 20
+	kindNodes            = 21
+	kindFetchPieces      = 22
+	kindPiece            = 23
+	kindPing             = 24
+	kindPong             = 25
+	kindSubscribe        = 26
+	kindRead             = 27
+	kindVoucher          = 28
+	kindPace             = 29
+	kindFetchHistory     = 30
+	kindHistoryAnswer    = 31
+	kindFetchSignature   = 32
+	kindSignature        = 33
+	kindAbridged         = 34
+	kindFetchWhole       = 35
+
+	kindLast = kindPace
+)
+
 // kind describes one kind of message.
 type kind struct {
-	most int // maximum encoded size in bytes; 0 means maxMessage
+	most int // maximum encoded size in bytes, or sizeConfigured
 
 	// blank returns an empty message, and describe encodes or decodes one. Both are nil for the kinds that have a
 	// hand-written codec.
@@ -26,41 +67,41 @@ type kind struct {
 // kinds lists the kinds of message, indexed by their field number in PeerMessage. The size limits are checked before
 // decoding, so that a few bytes cannot cause large allocations.
 var kinds = [...]kind{
-	kindPrePrepare: {},
-	kindPrepare:    {most: sizeFew},
-	kindCommit:     {most: sizeFew},
-	4:              described(sizeCheckpoint, checkpoint),
-	5:              described(sizeViewChange, viewChange),
-	6:              described(sizeFew+crypto.SignatureSize+protocol.MaxReplicas*48, newView),
-	7:              described(512+8*message.StatusSpan, replicaStatus),
-	kindRelay:      described(0, relay),
-	9:              described(0, reply),
-	10:             described(sizeFew+message.MaxFetch*sizeDigest, fetchBody),
-	kindBody:       {},
-	12:             described(sizeFew, fetchViewChange),
-	13:             described(sizeFew, fetchCommitted),
-	14:             described(sizeFew+message.MaxCommitted*56, committed),
-	15:             described(sizeFew, fetchCertificate),
-	16:             described(sizeFew+protocol.MaxReplicas*sizeCheckpoint, stableCertificate),
-	17:             described(sizeFew, fetchReply),
-	18:             described(sizeFew, fetchManifest),
-	19:             described(320, manifest),
-	20:             described(sizeFew+message.MaxIndexes*sizeIndex+2*message.MaxNodes, fetchNodes),
-	21:             described(sizeFew+message.MaxNodes*sizeDigest+message.MaxNodes/8+message.MaxIndexes*sizeIndex, nodes),
-	22:             described(sizeFew+message.MaxIndexes*sizeIndex+message.MaxPrints, fetchPieces),
-	23:             described(sizeFew+message.MaxFragment, piece),
-	kindPing:       {most: sizeFew},
-	kindPong:       {most: sizeFew},
-	26:             described(sizeFew, subscribe),
-	kindRead:       described(sizeFew+message.MaxReadBytes, read),
-	kindVoucher:    described(sizeFew, voucher),
-	kindPace:       described(sizeFew+message.MaxPadding, pace),
-	30:             described(sizeFew, fetchHistory),
-	31:             described(sizeFew+message.MaxHistory, historyAnswer),
-	32:             described(sizeFew+message.MaxReadBytes, fetchSignature),
-	33:             described(sizeFew, signature),
-	34:             described(sizeAbridged, abridgedViewChange),
-	kindFetchWhole: {most: sizeFew},
+	kindPrePrepare:       {most: sizeConfigured},
+	kindPrepare:          {most: sizeFew},
+	kindCommit:           {most: sizeFew},
+	kindCheckpoint:       described(sizeCheckpoint, checkpoint),
+	kindViewChange:       described(sizeViewChange, viewChange),
+	kindNewView:          described(sizeFew+crypto.SignatureSize+protocol.MaxReplicas*sizeViewChangeRef, newView),
+	kindStatus:           described(sizeStatus, replicaStatus),
+	kindRelay:            described(sizeConfigured, relay),
+	kindReply:            described(sizeConfigured, reply),
+	kindFetchBody:        described(sizeFew+message.MaxFetch*sizeDigest, fetchBody),
+	kindBody:             {most: sizeConfigured},
+	kindFetchViewChange:  described(sizeFew, fetchViewChange),
+	kindFetchCommitted:   described(sizeFew, fetchCommitted),
+	kindCommitted:        described(sizeFew+message.MaxCommitted*sizeCommittedEntry, committed),
+	kindFetchCertificate: described(sizeFew, fetchCertificate),
+	kindCertificate:      described(sizeFew+protocol.MaxReplicas*sizeCheckpoint, stableCertificate),
+	kindFetchReply:       described(sizeFew, fetchReply),
+	kindFetchManifest:    described(sizeFew, fetchManifest),
+	kindManifest:         described(sizeManifest, manifest),
+	kindFetchNodes:       described(sizeFew+sizeIndexes+sizeNodePrints, fetchNodes),
+	kindNodes:            described(sizeFew+message.MaxNodes*sizeDigest+sizeNodeBitmap+sizeIndexes, nodes),
+	kindFetchPieces:      described(sizeFew+sizeIndexes+message.MaxPrints, fetchPieces),
+	kindPiece:            described(sizeFew+message.MaxFragment, piece),
+	kindPing:             {most: sizeFew},
+	kindPong:             {most: sizeFew},
+	kindSubscribe:        described(sizeFew, subscribe),
+	kindRead:             described(sizeFew+message.MaxReadBytes, read),
+	kindVoucher:          described(sizeFew, voucher),
+	kindPace:             described(sizeFew+message.MaxPadding, pace),
+	kindFetchHistory:     described(sizeFew, fetchHistory),
+	kindHistoryAnswer:    described(sizeFew+message.MaxHistory, historyAnswer),
+	kindFetchSignature:   described(sizeFew+message.MaxReadBytes, fetchSignature),
+	kindSignature:        described(sizeFew, signature),
+	kindAbridged:         described(sizeAbridged, abridgedViewChange),
+	kindFetchWhole:       {most: sizeFew},
 }
 
 // kindOfType maps the type of each message that has a description to its field number in PeerMessage.
@@ -74,6 +115,7 @@ func init() {
 	}
 }
 
+// described returns a kind whose messages are encoded and decoded by describe, and have at most the given size.
 func described[T any, M interface {
 	*T
 	message.Message
@@ -134,6 +176,7 @@ func viewChange(c *protobuf.Coder, m *message.ViewChange) {
 	protobuf.Int(c, 4, &m.NewView)
 	protobuf.Int(c, 5, &m.H)
 	protobuf.Message(c, 6, "certificate", &m.Certificate, certificate)
+
 	// P and Q are bounded here only by the size of the message, because the number of entries allowed depends on the
 	// replica's configuration.
 	protobuf.Messages(c, 7, "p", &m.P, math.MaxInt, pq)
@@ -169,17 +212,20 @@ func replicaStatus(c *protobuf.Coder, m *message.Status) {
 	protobuf.Int(c, 4, &m.H)
 	protobuf.Int(c, 5, &m.LastExecuted)
 	protobuf.Int(c, 6, &m.LastCommitted)
+
 	c.Fixed64(7, &m.HasBody)
 	c.Fixed64(8, &m.Prepared)
 	c.Fixed64(9, &m.Committed)
 	protobuf.Numbers(c, 10, protobuf.Fixed64, "accepted", &m.Accepted, message.StatusSpan)
 	c.Fixed64(11, &m.ViewChanges)
 	c.Bool(12, &m.HasNewView)
+
 	c.Bool(13, &m.SeenYou)
 	if protobuf.HasMessage(c, 14, &m.HighestVote) {
 		protobuf.Message(c, 14, "highest_vote", &m.HighestVote, pq)
 	}
 	protobuf.Int(c, 15, &m.HighestViewChange)
+
 	c.Bool(16, &m.WantStatus)
 	c.Bool(17, &m.Probe)
 	c.Bool(18, &m.Rejoins)
@@ -210,8 +256,8 @@ func relay(c *protobuf.Coder, m *message.Relay) {
 	c.Bool(3, &m.Answer)
 }
 
-// requestID checks the client id and number of a request.
-func requestID(c *protobuf.Coder, client string, number uint64) {
+// checkRequestID checks the client id and number of a request.
+func checkRequestID(c *protobuf.Coder, client string, number uint64) {
 	err := request.CheckClient(client)
 	c.Check(err == nil, "%w", err)
 	c.Check(number <= request.MaxNumber, "request number %d of client %q exceeds the limit of %d",
@@ -225,10 +271,12 @@ func reply(c *protobuf.Coder, m *message.Reply) {
 	c.String(3, "client", &m.Client)
 	c.Fixed64(4, &m.Session)
 	protobuf.Int(c, 5, &r.Number)
-	requestID(c, m.Client, r.Number)
+	checkRequestID(c, m.Client, r.Number)
+
 	protobuf.Range(c, 6, "reply: status", &r.Status, request.StatusOK, request.StatusNotExecuted)
 	replica(c, 7, &m.Replica)
 	protobuf.OneOf(c, 8, &r.Value, 9, "tombstone", r, &r.Tombstone, wire.TombstoneFields)
+
 	var signature []byte // The signature is ignored, but a later version may use it.
 	c.Bytes(10, &signature)
 	c.Check(len(signature) == 0 || len(signature) == crypto.SignatureSize,
@@ -262,14 +310,14 @@ func fetchCertificate(c *protobuf.Coder, m *message.FetchCertificate) { protobuf
 func fetchReply(c *protobuf.Coder, m *message.FetchReply) {
 	c.String(1, "client", &m.Client)
 	protobuf.Int(c, 2, &m.Number)
-	requestID(c, m.Client, m.Number)
+	checkRequestID(c, m.Client, m.Number)
 	c.Fixed64(3, &m.Session)
 }
 
 func subscribe(c *protobuf.Coder, m *message.Subscribe) {
 	protobuf.Int(c, 1, &m.ID)
 	c.String(2, "client", &m.Client)
-	requestID(c, m.Client, 0)
+	checkRequestID(c, m.Client, 0)
 	c.Fixed64(3, &m.Session)
 	c.Array(4, "ticket", m.Ticket[:])
 }
@@ -281,7 +329,7 @@ func read(c *protobuf.Coder, m *message.Read) {
 	c.Array(4, "ticket", m.Ticket[:])
 	c.String(9, "owner", &m.Owner)
 	if m.Owner != "" {
-		requestID(c, m.Owner, 0)
+		checkRequestID(c, m.Owner, 0)
 	}
 }
 
@@ -302,7 +350,7 @@ func fetchSignature(c *protobuf.Coder, m *message.FetchSignature) {
 	c.Array(5, "nonce", m.Nonce[:])
 	c.String(6, "caller", &m.Caller)
 	if m.Caller != "" {
-		requestID(c, m.Caller, 0)
+		checkRequestID(c, m.Caller, 0)
 	}
 	protobuf.Int(c, 7, &m.Batch)
 	protobuf.Int(c, 8, &m.Index)

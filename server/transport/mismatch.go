@@ -21,38 +21,46 @@ type mismatch struct {
 	told bool
 }
 
+// agrees records that a peer has this replica's configuration.
 func (m *mismatch) agrees(from message.ReplicaID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.digests, from)
 }
 
+// differs records that a peer has the configuration d, and calls tell if need peers now have it.
 func (m *mismatch) differs(from message.ReplicaID, d crypto.Digest, differing []string, need int) {
 	m.mu.Lock()
 	m.digests[from] = d
-	equal := 0
+	witnesses := 0
 	for _, other := range m.digests {
 		if other == d {
-			equal++
+			witnesses++
 		}
 	}
-	tell := equal >= need && !m.told && m.tell != nil
-	m.told = m.told || tell
+
+	mustTell := witnesses >= need && !m.told && m.tell != nil
+	if mustTell {
+		m.told = true
+	}
 	m.mu.Unlock()
-	if tell {
+
+	if mustTell {
 		m.tell(d, differing)
 	}
 }
 
 // differences lists the values in which two configurations differ.
 func differences(ours []config.Value, theirs []*pbftv1.ConfigValue) (out []string) {
-	missing := make(map[string]string, len(theirs))
+	unmatched := make(map[string]string, len(theirs))
 	for _, v := range theirs {
-		missing[v.GetName()] = v.GetValue()
+		unmatched[v.GetName()] = v.GetValue()
 	}
+
+	// The peer's text is not trusted, so it is quoted and shortened.
 	for _, v := range ours {
-		other, ok := missing[v.Name]
-		delete(missing, v.Name)
+		other, ok := unmatched[v.Name]
+		delete(unmatched, v.Name)
 		switch {
 		case !ok:
 			out = append(out, fmt.Sprintf("%s is %s here and unknown there", v.Name, v.Value))
@@ -60,11 +68,13 @@ func differences(ours []config.Value, theirs []*pbftv1.ConfigValue) (out []strin
 			out = append(out, fmt.Sprintf("%s is %s here and %.40q there", v.Name, v.Value, other))
 		}
 	}
+
 	for _, v := range theirs {
-		if _, ok := missing[v.GetName()]; ok {
+		if _, ok := unmatched[v.GetName()]; ok {
 			out = append(out, fmt.Sprintf("%.40q is unknown here and %.40q there", v.GetName(), v.GetValue()))
 		}
 	}
+
 	if len(out) > maxNamed {
 		out = append(out[:maxNamed], "…")
 	}

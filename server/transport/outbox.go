@@ -24,7 +24,11 @@ const (
 // maxQueued is the maximum size of each class's queue in an outbox, in bytes. A full queue drops its oldest messages
 // and counts them: Status messages repair the loss, and newer messages are more likely to be useful.
 var maxQueued = [numClasses]int{
-	control: 8 << 20, proposals: 64 << 20, bodies: 64 << 20, vouchers: 8 << 20, relays: 16 << 20,
+	control:   8 << 20,
+	proposals: 64 << 20,
+	bodies:    64 << 20,
+	vouchers:  8 << 20,
+	relays:    16 << 20,
 }
 
 const (
@@ -67,13 +71,13 @@ type entry struct {
 // outbox is the send queue of one stream. Any goroutine may call put, which never blocks. Only the stream's sender
 // calls take.
 type outbox struct {
-	bell    wait.Bell      // signals a new message
-	dropped *atomic.Uint64 // counts the messages dropped on all of the peer's links
-	shared  bool           // if set, the classes take turns instead of being sent in order of arrival
+	bell       wait.Bell      // signals a new message
+	dropped    *atomic.Uint64 // counts the messages dropped on all of the peer's links
+	takesTurns bool           // if set, the classes take turns instead of being sent in order of arrival
 
 	mu     sync.Mutex
 	seq    uint64
-	turn   class // the class that was served last, if shared is set
+	turn   class // the class that was served last, if takesTurns is set
 	queues [numClasses]fifo
 	urgent []byte // the fields that putUrgent has queued
 }
@@ -86,7 +90,7 @@ func newOutbox(dropped *atomic.Uint64) *outbox {
 // proposals, or vice versa.
 func newBulkOutbox(dropped *atomic.Uint64) *outbox {
 	o := newOutbox(dropped)
-	o.shared = true
+	o.takesTurns = true
 	return o
 }
 
@@ -112,9 +116,10 @@ func (o *outbox) put(m message.Message, size int) { o.putAs(classOf(m), m, size)
 // putAs queues a message in class c, regardless of its type.
 func (o *outbox) putAs(c class, m message.Message, size int) {
 	var at time.Time
-	if o.shared {
+	if o.takesTurns {
 		at = time.Now()
 	}
+
 	o.mu.Lock()
 	o.seq++
 	q := &o.queues[c]
@@ -124,6 +129,7 @@ func (o *outbox) putAs(c class, m message.Message, size int) {
 		o.dropped.Add(1)
 	}
 	o.mu.Unlock()
+
 	o.bell.Ring()
 }
 
@@ -142,22 +148,24 @@ func (o *outbox) putUrgent(field []byte) {
 func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	urgent = o.urgent
 	o.urgent = nil
 	taken = buf[:0]
-	if o.shared {
+	if o.takesTurns {
 		return urgent, o.takeTurn(taken)
 	}
+
 	bytes := len(urgent)
-	for {
-		q := o.oldest()
-		if q == nil || (len(taken) > 0 && bytes+q.first().size > maxFrame) {
-			return urgent, taken
+	for q := o.oldest(); q != nil; q = o.oldest() {
+		// The first message is taken whatever its size, or a large one would never leave.
+		bytes += q.first().size
+		if bytes > maxFrame && len(taken) > 0 {
+			break
 		}
-		e := q.pop()
-		bytes += e.size
-		taken = append(taken, e)
+		taken = append(taken, q.pop())
 	}
+	return urgent, taken
 }
 
 // takeTurn appends up to one frame's worth of messages from the next class that has any. The caller must hold o.mu.
@@ -165,8 +173,13 @@ func (o *outbox) takeTurn(taken []entry) []entry {
 	for range numClasses {
 		o.turn = (o.turn + 1) % numClasses
 		q := &o.queues[o.turn]
-		for bytes := 0; !q.empty() && (bytes == 0 || bytes+q.first().size <= maxBulkFrame); {
+
+		bytes := 0
+		for !q.empty() {
 			bytes += q.first().size
+			if bytes > maxBulkFrame && len(taken) > 0 {
+				break
+			}
 			taken = append(taken, q.pop())
 		}
 		if len(taken) > 0 {
@@ -210,12 +223,15 @@ func (q *fifo) empty() bool { return q.head == len(q.entries) }
 func (q *fifo) first() *entry { return &q.entries[q.head] }
 
 func (q *fifo) push(e entry) {
-	if q.head > 0 && len(q.entries) == cap(q.entries) && q.head >= len(q.entries)/2 {
+	full := len(q.entries) == cap(q.entries)
+	halfIsGap := q.head > 0 && q.head >= len(q.entries)/2
+	if full && halfIsGap {
 		n := copy(q.entries, q.entries[q.head:])
 		clear(q.entries[n:])
 		q.entries = q.entries[:n]
 		q.head = 0
 	}
+
 	q.entries = append(q.entries, e)
 	q.bytes += e.size
 }
@@ -225,6 +241,7 @@ func (q *fifo) pop() entry {
 	q.entries[q.head] = entry{} // releases the message
 	q.head++
 	q.bytes -= e.size
+
 	if q.empty() {
 		q.entries = q.entries[:0]
 		q.head = 0

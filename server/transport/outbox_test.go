@@ -133,11 +133,11 @@ func TestALinkThatDoesNotAnswerAPingIsDetected(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		l := newLink(&peer{}, "", nil, nil)
 		l.ponged(1) // an unsolicited pong
-		if l.answers() {
-			t.Error("answers returned true, although the ping was never answered")
+		if l.answersPing() {
+			t.Error("answersPing returned true, although the ping was never answered")
 		}
 		go l.close(errStopping)
-		if l.answers() {
+		if l.answersPing() {
 			t.Error("a closed link answered")
 		}
 	})

@@ -53,8 +53,8 @@ type peer struct {
 	addrs []string
 	// route is the index of the address in use, modulo len(addrs).
 	route atomic.Uint32
-	// channel holds the credentials for dialling the peer.
-	channel credentials.TransportCredentials
+	// creds holds the credentials for dialling the peer.
+	creds credentials.TransportCredentials
 	// conn is the dialled connection, or nil. Only the redial goroutine uses it.
 	conn *grpc.ClientConn
 
@@ -73,15 +73,15 @@ type peer struct {
 	relaysPaused atomic.Int64
 
 	// mu guards the fields from holder to lastError.
-	mu        sync.Mutex
-	holder    *link // the only link that may speak for the peer; kept until it has ended completely
-	deciding  bool  // a ping is under way to decide whether holder is replaced
-	rejected  map[Reason]uint64
-	invalid   int // number of messages since windowAt that count towards a ban
-	windowAt  time.Time
-	penalty   time.Duration
-	bannedTil time.Time
-	lastError string
+	mu          sync.Mutex
+	holder      *link // the only link that may speak for the peer; kept until it has ended completely
+	deciding    bool  // a ping is under way to decide whether holder is replaced
+	rejected    map[Reason]uint64
+	invalid     int // number of messages since windowStart that count towards a ban
+	windowStart time.Time
+	penalty     time.Duration
+	bannedUntil time.Time
+	lastError   string
 
 	// links and refusals limit the log lines about links and about refused messages.
 	links, refusals topic
@@ -89,8 +89,12 @@ type peer struct {
 
 func newPeer(t *Transport, i message.ReplicaID, addrs []string) *peer {
 	return &peer{
-		t: t, index: i, addrs: addrs, channel: insecure.NewCredentials(), rejected: make(map[Reason]uint64),
-		work: newWork(t.o.Config.CheckpointInterval),
+		t:        t,
+		index:    i,
+		addrs:    addrs,
+		creds:    insecure.NewCredentials(),
+		rejected: make(map[Reason]uint64),
+		work:     newWork(t.o.Config.CheckpointInterval),
 	}
 }
 
@@ -125,12 +129,15 @@ func (p *peer) send(m message.Message, size int) {
 	if l == nil {
 		return
 	}
+
+	// The peer would refuse such a message, and hold it against this replica.
 	if limit := maxMessage(p.t.o.Limits); size > limit {
 		p.dropped.Add(1)
 		p.refusals.say(p.t.log, slog.LevelWarn, "message is too large to send", "peer", int(p.index),
 			"type", fmt.Sprintf("%T", original(m)), "bytes", size, "limit", limit)
 		return
 	}
+
 	l.put(m, size)
 }
 
@@ -144,16 +151,18 @@ func (p *peer) hold(ctx context.Context, l *link) error {
 		p.mu.Unlock()
 		return nil
 	}
+
 	if p.deciding {
 		p.mu.Unlock()
-		return status.Errorf(codes.Unavailable, "replica %d has a connection from %s, and another one is already waiting "+
-			"to replace it",
-			p.index, old.remote)
+		return status.Errorf(codes.Unavailable,
+			"replica %d has a connection from %s, and another one is already waiting to replace it", p.index, old.remote)
 	}
 	p.deciding = true
 	p.mu.Unlock()
 
+	// The lock is not held meanwhile, because the old link needs it in order to end.
 	err := p.displace(ctx, old)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.deciding = false
@@ -163,12 +172,13 @@ func (p *peer) hold(ctx context.Context, l *link) error {
 	return err
 }
 
+// displace closes the old link and waits for it to end, unless it answers a ping.
 func (p *peer) displace(ctx context.Context, old *link) error {
-	if old.answers() {
-		return status.Errorf(codes.AlreadyExists, "replica %d is already connected from %s, and that connection is still "+
-			"alive",
-			p.index, old.remote)
+	if old.answersPing() {
+		return status.Errorf(codes.AlreadyExists,
+			"replica %d is already connected from %s, and that connection is still alive", p.index, old.remote)
 	}
+
 	old.close(status.Errorf(codes.Aborted, "the connection from %s did not answer a ping, so a new one replaces it",
 		old.remote))
 	select {
@@ -212,6 +222,7 @@ func (p *peer) refuse(err error) error {
 		p.t.o.Forged(int(p.index))
 	}
 	ban := p.count(reason, err.Error(), time.Now())
+
 	const msg = "refused a message from a peer"
 	args := []any{"peer", int(p.index), "reason", reason.String(), "err", err}
 	if reason.faulty() {
@@ -219,6 +230,7 @@ func (p *peer) refuse(err error) error {
 	} else {
 		p.refusals.warnIfLasting(p.t.log, msg, args...)
 	}
+
 	if ban == 0 {
 		return nil
 	}
@@ -226,9 +238,8 @@ func (p *peer) refuse(err error) error {
 		p.t.o.Banned(p.index)
 	}
 	p.t.log.Warn("peer is temporarily banned because it sent too many invalid messages", "peer", int(p.index), "for", ban)
-	return status.Errorf(codes.ResourceExhausted, "replica %d sent too many invalid messages (most recently: %v): "+
-		"try again in %s",
-		p.index, err, ban)
+	return status.Errorf(codes.ResourceExhausted,
+		"replica %d sent too many invalid messages (most recently: %v): try again in %s", p.index, err, ban)
 }
 
 // count records a refused message. It returns the duration of the ban that the message triggers, or zero if there is
@@ -236,35 +247,41 @@ func (p *peer) refuse(err error) error {
 func (p *peer) count(reason Reason, text string, now time.Time) (ban time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.rejected[reason]++
 	p.lastError = text
 	if !reason.faulty() {
 		return 0
 	}
-	if now.Sub(p.windowAt) > invalidWindow {
-		p.windowAt = now
+
+	if now.Sub(p.windowStart) > invalidWindow {
+		p.windowStart = now
 		p.invalid = 0
 	}
 	p.invalid++
+
+	// A single message in another replica's name is enough for a ban.
 	if p.invalid <= maxInvalid && reason != WrongSender {
 		return 0
 	}
-	if now.Sub(p.bannedTil) > penaltyMemory {
+
+	if now.Sub(p.bannedUntil) > penaltyMemory {
 		p.penalty = 0
 	}
 	p.penalty = min(max(2*p.penalty, penaltyFirst), penaltyMost)
-	p.bannedTil = now.Add(p.penalty)
+	p.bannedUntil = now.Add(p.penalty)
 	p.invalid = 0
 	return p.penalty
 }
 
-// banned returns the remaining duration of the ban.
-func (p *peer) banned() time.Duration {
+// banLeft returns the remaining duration of the ban.
+func (p *peer) banLeft() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return max(time.Until(p.bannedTil), 0)
+	return max(time.Until(p.bannedUntil), 0)
 }
 
+// failed records why a link was refused or has ended, for PeerState.
 func (p *peer) failed(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -53,7 +52,10 @@ const gapWarning = "a peer's proofs of later epochs cannot be verified. " +
 
 // A party's next call waits restFactor times as long as its last one took, which limits it to a tenth of a core. The
 // wait is at most maxRest, because a call may also have been held up by the disk.
-const restFactor, maxRest = 9, time.Second
+const (
+	restFactor = 9
+	maxRest    = time.Second
+)
 
 // proofService implements ProofService on the peer port.
 type proofService struct {
@@ -66,10 +68,11 @@ type proofService struct {
 // serveProofs registers the ProofService. The generated handler would decode a request before its turn.
 func (t *Transport) serveProofs() {
 	s := &proofService{t: t}
-	desc := pbftv1.ProofService_ServiceDesc
 	for range len(t.peers) + 1 {
 		s.turns = append(s.turns, make(chan struct{}, 1))
 	}
+
+	desc := pbftv1.ProofService_ServiceDesc
 	desc.Methods = []grpc.MethodDesc{{
 		MethodName: "ExchangeProofs",
 		Handler: func(_ any, ctx context.Context, recv func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
@@ -86,6 +89,7 @@ func (s *proofService) ExchangeProofs(ctx context.Context, recv func(any) error)
 	if err != nil {
 		return nil, status.Errorf(codes.Unauthenticated, "proofs are exchanged only between replicas with keys: %v", err)
 	}
+
 	var raw wire.Raw
 	if err := recv(&raw); err != nil { // A caller that sends slowly must not hold the turn.
 		return nil, err
@@ -94,24 +98,36 @@ func (s *proofService) ExchangeProofs(ctx context.Context, recv func(any) error)
 		return nil, status.Errorf(codes.ResourceExhausted,
 			"the proofs have %d bytes, but the limit is %d: send them in pages", len(raw.Data), maxIntroduction)
 	}
+
 	turn := s.turns[s.t.ownerOf(key)]
 	select {
 	case turn <- struct{}{}:
 	case <-ctx.Done():
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
+
 	began := time.Now()
-	defer func() { time.AfterFunc(min(restFactor*time.Since(began), maxRest), func() { <-turn }) }()
+	defer func() {
+		rest := min(restFactor*time.Since(began), maxRest)
+		time.AfterFunc(rest, func() { <-turn })
+	}()
+	return s.answer(ctx, key, raw.Data)
+}
+
+// answer decodes and answers a request from the holder of key, whose turn it must be.
+func (s *proofService) answer(ctx context.Context, key crypto.PublicKey, request []byte) (any, error) {
 	var in pbftv1.ExchangeProofsRequest
-	if err := proto.Unmarshal(raw.Data, &in); err != nil {
+	if err := proto.Unmarshal(request, &in); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	proofs, err := epochproof.Parse(in.GetProofs())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	s.t.conns.known(remoteAddr(ctx))
+
+	s.t.conns.markKnown(remoteAddr(ctx))
 	s.t.hear(key, in.GetEpoch(), proofs)
+
 	c := s.t.o.Cluster.Cluster()
 	out := &pbftv1.ExchangeProofsResponse{Epoch: c.Epoch()}
 	if c.Knows(crypto.FormatPublicKey(key)) {
@@ -128,7 +144,8 @@ func (t *Transport) hear(from crypto.PublicKey, epoch uint64, proofs epochproof.
 
 // followKeeper notifies the handler if the keeper knows of an epoch later than the transport's.
 func (t *Transport) followKeeper() {
-	if latest := t.o.Cluster.Cluster().Chain().Latest(); number(latest) > number(t.epoch.Load().start) {
+	latest := t.o.Cluster.Cluster().Chain().Latest()
+	if epochNumber(latest) > epochNumber(t.epoch.Load().start) {
 		t.h.EpochBegan(latest)
 	}
 }
@@ -142,15 +159,19 @@ func (t *Transport) exchangeWith(index int) {
 			pause = exchangeFirst
 			continue
 		}
+
 		pause = min(2*pause, redialMost)
 		for _, addr := range t.o.contacts(index) {
 			err := t.exchange(addr, wantAll)
 			if err == nil || status.Code(err) == codes.Unimplemented { // Earlier releases do not keep a chain.
 				wantAll = false
 			}
+
+			// A gap is not reported during the first attempts, because more witnesses may yet answer.
+			lastingGap := errors.Is(err, errGap) && pause == redialMost
 			switch {
-			case errors.Is(err, errGap) && pause == redialMost && !t.linkedToQuorum(): // More witnesses may yet answer.
-				t.gaps.warnIfLasting(t.log, gapWarning, "peer", index, "addr", addr, "epoch", t.o.Cluster.Cluster().Epoch())
+			case lastingGap && !t.linkedToQuorum():
+				t.gaps.warnIfLasting(t.log, gapWarning, "peer", index, "addr", addr, "epoch", t.provenEpoch())
 			case err != nil && t.ctx.Err() == nil:
 				t.log.Debug("could not exchange proofs", "peer", index, "addr", addr, "err", err)
 			}
@@ -170,31 +191,33 @@ func (o *Options) contacts(i int) (addrs []string) {
 }
 
 func (t *Transport) linked(index int) bool {
-	return index < len(t.peers) && t.peers[index] != nil && t.peers[index].link.Load() != nil
+	p := t.peerAt(index)
+	return p != nil && p.link.Load() != nil
 }
 
 // linkedToQuorum reports whether a quorum works with this replica. If so, it is the peer with the strange proofs that
 // has been left behind, for example by a restore.
 func (t *Transport) linkedToQuorum() bool {
 	voters := t.o.Cluster.Cluster().Voters()
-	return voters.Decide(voters.Where(func(i int) bool { return i == int(t.self) || t.linked(i) }))
+	reachable := voters.Where(func(i int) bool { return i == int(t.self) || t.linked(i) })
+	return voters.Decide(reachable)
 }
 
 // exchange fetches the proofs that this replica lacks from whoever answers at an address, and
 // then delivers a page of those that the other end lacks.
 func (t *Transport) exchange(addr string, wantAll bool) error {
-	anyKey := keys.Config(func(crypto.PublicKey) error { return nil })
+	anyKey := keys.Config(admitAnyKey)
 	anyKey.ServerName = proofServerName
-	anyKey.Certificates = []tls.Certificate{t.own}
-	conn, err := grpc.NewClient(wire.Target(addr),
-		append(slices.Clip(t.dial), grpc.WithTransportCredentials(credentials.NewTLS(anyKey)))...)
+	anyKey.Certificates = []tls.Certificate{t.certificate}
+	conn, err := t.newClient(addr, credentials.NewTLS(anyKey))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+
 	ctx, cancel := context.WithTimeout(t.ctx, exchangeTimeout)
 	defer cancel()
-	x := &proofExchange{client: pbftv1.NewProofServiceClient(conn), ownEpoch: t.o.Cluster.Cluster().Epoch()}
+	x := &proofExchange{client: pbftv1.NewProofServiceClient(conn), ownEpoch: t.provenEpoch()}
 
 	after := x.ownEpoch
 	if wantAll {
@@ -207,8 +230,9 @@ func (t *Transport) exchange(addr string, wantAll bool) error {
 	if err != nil {
 		return err
 	}
+
 	t.hear(x.key, x.peerEpoch, proofs)
-	if number(proofs.Latest()) > t.o.Cluster.Cluster().Epoch() {
+	if epochNumber(proofs.Latest()) > t.provenEpoch() {
 		return errGap
 	}
 
@@ -232,6 +256,7 @@ type proofExchange struct {
 	peerEpoch uint64           // peerEpoch is the latest epoch that the other end claimed to know.
 }
 
+// call delivers some proofs, and asks for a page of those that follow the given epoch.
 func (x *proofExchange) call(
 	ctx context.Context, after uint64, deliver [][]byte,
 ) (*pbftv1.ExchangeProofsResponse, error) {

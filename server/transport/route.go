@@ -29,9 +29,9 @@ type router struct {
 	connect *outbox
 	bulk    *outbox
 
-	mu      sync.Mutex
-	run     int   // run is the number of proposals that must still take the Bulk stream.
-	newView entry // newView is the latest NewView message, until it has also been queued on the Bulk stream.
+	mu       sync.Mutex
+	bulkLeft int   // bulkLeft is the number of proposals that must still take the Bulk stream.
+	newView  entry // newView is the latest NewView message, until it has also been queued on the Bulk stream.
 }
 
 // put queues the output of encode.
@@ -50,22 +50,26 @@ func (r *router) put(m message.Message, size int) {
 	case control:
 		r.note(m, size)
 	case vouchers, numClasses:
+		// Vouchers always take the Connect stream.
 	}
 	out.put(m, size)
 }
 
+// putProposal queues a proposal on the Connect stream if it fits, and none has recently had to take the Bulk stream.
 func (r *router) putProposal(m message.Message, size int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	switch {
 	case !r.connect.hasRoom(proposals, size, maxInline):
-		r.run = bulkRun
-	case r.run > 0:
-		r.run--
+		r.bulkLeft = bulkRun
+	case r.bulkLeft > 0:
+		r.bulkLeft--
 	default:
 		r.connect.put(m, size)
 		return
 	}
+
 	// The peer would reject a proposal that overtook its NewView, so repeat the NewView on this stream.
 	if v := r.newView; v.msg != nil {
 		r.bulk.putAs(proposals, v.msg, v.size)
@@ -85,13 +89,21 @@ func (r *router) note(m message.Message, size int) {
 	case *message.Status:
 		// This Status will overtake the queued proposals, and lead the peer to a view or checkpoint at which it rejects the
 		// older ones. If they were kept, a peer on a slow link might receive nothing but obsolete proposals.
-		r.bulk.dropOldest(proposals, func(queued *entry) bool {
-			if p, ok := queued.msg.(*message.PrePrepare); ok {
-				n := p.Batch.Header.N
-				return p.View < x.View || n <= x.H || (n <= x.LastCommitted && time.Since(queued.at) > maxLag)
-			}
-			v, ok := original(queued.msg).(*message.NewView)
-			return ok && v.View < x.View
-		})
+		r.bulk.dropOldest(proposals, func(queued *entry) bool { return isObsolete(queued, x) })
 	}
+}
+
+// isObsolete reports whether a queued proposal or NewView is no longer worth sending after this replica's Status s.
+func isObsolete(queued *entry, s *message.Status) bool {
+	switch m := original(queued.msg).(type) {
+	case *message.PrePrepare:
+		n := m.Batch.Header.N
+		if m.View < s.View || n <= s.H {
+			return true
+		}
+		return n <= s.LastCommitted && time.Since(queued.at) > maxLag
+	case *message.NewView:
+		return m.View < s.View
+	}
+	return false
 }

@@ -27,39 +27,53 @@ import (
 // secure creates the credentials for the peer port and for each dialled link. They use mutual TLS with the configured
 // keys, or plaintext if the configuration has no keys.
 func (t *Transport) secure() error {
-	t.accepts = insecure.NewCredentials()
 	if !t.o.Config.Keyed() {
+		t.serverCreds = insecure.NewCredentials()
 		return nil
 	}
+
 	own, err := keys.Certificate(t.o.Key, t.o.Config.Nodes[t.o.Index].Host)
 	if err != nil {
 		return err
 	}
-	accept := keys.Config(t.admitKey)
-	accept.Certificates = []tls.Certificate{own}
-	accept.ClientAuth = tls.RequireAnyClientCert
-	anyKey := keys.Config(func(crypto.PublicKey) error { return nil })
-	anyKey.Certificates = accept.Certificates
-	anyKey.ClientAuth = accept.ClientAuth
-	anyKey.NextProtos = []string{"h2"}
-	accept.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
-		if h.ServerName == proofServerName && t.o.Config.Signed() {
-			return anyKey, nil
-		}
-		return nil, nil
-	}
+	t.certificate = own
+
 	throttle := keys.NewThrottle()
-	t.accepts = &channel{TransportCredentials: credentials.NewTLS(throttle.Config(accept)), t: t, throttle: throttle}
-	t.own = own
+	accept := throttle.Config(t.serverTLS())
+	t.serverCreds = &channel{TransportCredentials: credentials.NewTLS(accept), t: t, throttle: throttle}
+
 	for i, p := range t.peers {
 		if p != nil {
 			dial := keys.Pinned(t.o.Verifier.Members[i].Key)
 			dial.Certificates = []tls.Certificate{own}
-			p.channel = credentials.NewTLS(dial)
+			p.creds = credentials.NewTLS(dial)
 		}
 	}
 	return nil
 }
+
+// serverTLS returns the TLS configuration of the peer port.
+func (t *Transport) serverTLS() *tls.Config {
+	forLinks := keys.Config(t.admitKey)
+	forLinks.Certificates = []tls.Certificate{t.certificate}
+	forLinks.ClientAuth = tls.RequireAnyClientCert
+
+	// A caller that brings proofs may have a key that this replica can only learn from those proofs.
+	forProofs := keys.Config(admitAnyKey)
+	forProofs.Certificates = forLinks.Certificates
+	forProofs.ClientAuth = forLinks.ClientAuth
+	forProofs.NextProtos = []string{"h2"}
+
+	forLinks.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+		if h.ServerName == proofServerName && t.o.Config.Signed() {
+			return forProofs, nil
+		}
+		return nil, nil // The handshake continues with forLinks.
+	}
+	return forLinks
+}
+
+func admitAnyKey(crypto.PublicKey) error { return nil }
 
 var errUnknownKey = errors.New("does not belong to any replica in this replica's configuration")
 
@@ -68,8 +82,9 @@ func (t *Transport) admitKey(key crypto.PublicKey) error {
 	if _, ok := t.hasDeparted(key); ok {
 		return nil
 	}
-	switch i := t.ownerOf(key); i {
-	case len(t.peers):
+
+	switch t.ownerOf(key) {
+	case t.noOwner():
 		return fmt.Errorf("its key %s %w", crypto.FormatPublicKey(key), errUnknownKey)
 	case t.o.Index:
 		return errors.New("it has this replica's own key: either two processes are running as the same replica, or the key " +
@@ -78,22 +93,25 @@ func (t *Transport) admitKey(key crypto.PublicKey) error {
 	return nil
 }
 
-// ownerOf returns the index of the replica with that key, or the number of replicas if
-// there is none.
+// ownerOf returns the index of the replica with that key, or noOwner if there is none.
 func (t *Transport) ownerOf(key crypto.PublicKey) int {
 	for i, m := range t.o.Verifier.Members {
 		if m.Key != nil && key.Equal(m.Key) {
 			return i
 		}
 	}
-	return len(t.o.Verifier.Members)
+	return t.noOwner()
 }
+
+// noOwner returns the index that stands for all unknown keys, which is one above that of the last replica.
+func (t *Transport) noOwner() int { return len(t.o.Verifier.Members) }
 
 // checkChannel checks that a caller has authenticated with the key of the replica that it claims to be.
 func (t *Transport) checkChannel(ctx context.Context, i message.ReplicaID) error {
 	if !t.o.Config.Keyed() {
 		return nil
 	}
+
 	key, err := callerKey(ctx)
 	if err != nil {
 		return status.Errorf(codes.Unauthenticated, "replica %d: %v", i, err)
@@ -127,19 +145,24 @@ type channel struct {
 // ServerHandshake implements credentials.TransportCredentials.
 func (c *channel) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	open := &handshaking{Conn: raw}
-	waits := c.throttle.Conn(open)
-	conn, info, err := c.TransportCredentials.ServerHandshake(waits)
-	waits.End()
+	throttled := c.throttle.Conn(open)
+	conn, info, err := c.TransportCredentials.ServerHandshake(throttled)
+	throttled.End()
 	open.done.Store(true)
+
 	if err != nil {
 		c.t.turnedAway(raw.RemoteAddr().String(), nil, fmt.Errorf("TLS: %w", err))
+
 		// A caller that does not speak TLS, or that timed out, is not sent an alert, so there is nothing to wait for.
-		if !errors.As(err, new(tls.RecordHeaderError)) && !errors.Is(err, os.ErrDeadlineExceeded) {
+		alerted := !errors.As(err, new(tls.RecordHeaderError)) && !errors.Is(err, os.ErrDeadlineExceeded)
+		if alerted {
 			linger(raw)
 		}
 		_ = raw.Close()
 		return conn, info, err
 	}
+
+	// The key is checked again, because a handshake under proofServerName admits strangers too.
 	shown, _ := info.(credentials.TLSInfo)
 	if key, err := keys.KeyOf(shown.State.PeerCertificates); err == nil && c.t.admitKey(key) == nil {
 		c.t.conns.proved(raw.RemoteAddr().String(), key)
@@ -194,8 +217,9 @@ func (p *peer) explain(err error) error {
 	case strings.Contains(text, "first record does not look like a TLS handshake"):
 		return status.Errorf(codes.PermissionDenied, "replica %d does not use TLS, because its configuration has no keys",
 			p.index)
-	case strings.Contains(text, "authentication handshake failed: "):
-		_, why, _ := strings.Cut(text, "authentication handshake failed: ")
+	}
+
+	if _, why, found := strings.Cut(text, "authentication handshake failed: "); found {
 		return status.Errorf(codes.PermissionDenied, "refused the peer that answers as replica %d: %s",
 			p.index, strings.TrimSuffix(why, "\""))
 	}

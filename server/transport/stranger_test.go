@@ -391,8 +391,8 @@ func TestPeerIsNoStrangerAfterItsLinkEnded(t *testing.T) {
 	ours, theirs := net.Pipe()
 	c := n.conns.add(ours)
 	defer func() { _ = c.Close() }()
-	n.conns.linked(ours.RemoteAddr().String(), true)
-	n.conns.linked(ours.RemoteAddr().String(), false)
+	n.conns.linkBegan(ours.RemoteAddr().String())
+	n.conns.linkEnded(ours.RemoteAddr().String())
 	go func() { _, _ = theirs.Write(make([]byte, 2*maxIntroduction)) }()
 	if _, err := io.CopyN(io.Discard, c, 2*maxIntroduction); err != nil {
 		t.Error(err)

@@ -100,10 +100,11 @@ type Transport struct {
 	digest  crypto.Digest // digest of the configuration
 	epoch   atomic.Pointer[epoch]
 	leaving atomic.Bool // set by Leave
-	server  *grpc.Server
-	dial    []grpc.DialOption
-	accepts credentials.TransportCredentials // credentials of the peer port
-	own     tls.Certificate                  // this replica's certificate, if the cluster has keys
+
+	server      *grpc.Server
+	dialOptions []grpc.DialOption
+	serverCreds credentials.TransportCredentials // credentials of the peer port
+	certificate tls.Certificate                  // this replica's certificate, if the cluster has keys
 
 	ctx    context.Context // cancelled by Stop
 	cancel context.CancelFunc
@@ -121,29 +122,44 @@ type Transport struct {
 	votes     recentVotes
 }
 
-// New creates a transport. It does nothing until Serve and Start are called.
-func New(o Options, h Handler) (*Transport, error) {
+// complete checks the options, and fills in the defaults.
+func (o *Options) complete() error {
 	n := len(o.Config.Nodes)
 	if o.Index < 0 || o.Index >= n || n != len(o.Verifier.Members) {
-		return nil, fmt.Errorf("transport: index %d does not fit a cluster of %d replicas with %d members",
+		return fmt.Errorf("transport: index %d does not fit a cluster of %d replicas with %d members",
 			o.Index, n, len(o.Verifier.Members))
 	}
+
 	if o.Cluster == nil {
 		c, err := membership.FromFile(o.Config)
 		if err != nil {
-			return nil, fmt.Errorf("transport: %w", err)
+			return fmt.Errorf("transport: %w", err)
 		}
 		o.Cluster = membership.NewKeeper(c, o.Verifier.Config, nil)
 	}
+
 	if o.Addrs != nil && len(o.Addrs) != n {
-		return nil, fmt.Errorf("transport: there are %d addresses for %d replicas", len(o.Addrs), n)
+		return fmt.Errorf("transport: there are %d addresses for %d replicas", len(o.Addrs), n)
 	}
 	if o.Seed == 0 {
 		o.Seed = rand.Uint64()
 	}
+	return nil
+}
+
+// New creates a transport. It does nothing until Serve and Start are called.
+func New(o Options, h Handler) (*Transport, error) {
+	if err := o.complete(); err != nil {
+		return nil, err
+	}
+	n := len(o.Config.Nodes)
 
 	t := &Transport{
-		o: o, h: h, log: o.Logger, self: message.ReplicaID(o.Index), digest: o.Config.Digest(),
+		o:        o,
+		h:        h,
+		log:      o.Logger,
+		self:     message.ReplicaID(o.Index),
+		digest:   o.Config.Digest(),
 		loss:     rand.New(rand.NewPCG(o.Seed, uint64(o.Index))),
 		mismatch: mismatch{tell: o.ConfigMismatch, digests: make(map[message.ReplicaID]crypto.Digest)},
 		votes:    recentVotes{by: make(map[message.ReplicaID][]message.Checkpoint)},
@@ -169,17 +185,36 @@ func New(o Options, h Handler) (*Transport, error) {
 		return nil, err
 	}
 
-	t.dial = wire.PeerDialOptions(maxReceived(o.Limits))
-	serve := wire.PeerServerOptions(maxReceived(o.Limits))
-	if o.Config.Keyed() {
-		t.dial = append(t.dial, grpc.WithWriteBufferSize(tlsWriteBuffer))
-		serve = append(serve, grpc.WriteBufferSize(tlsWriteBuffer))
+	t.setUpGRPC()
+	return t, nil
+}
+
+// setUpGRPC prepares the options for dialling, and creates the server of the peer port.
+func (t *Transport) setUpGRPC() {
+	limit := maxReceived(t.o.Limits)
+	t.dialOptions = wire.PeerDialOptions(limit)
+	serverOptions := wire.PeerServerOptions(limit)
+	if t.o.Config.Keyed() {
+		t.dialOptions = append(t.dialOptions, grpc.WithWriteBufferSize(tlsWriteBuffer))
+		serverOptions = append(serverOptions, grpc.WriteBufferSize(tlsWriteBuffer))
 	}
-	t.server = grpc.NewServer(append(serve,
-		grpc.Creds(t.accepts), grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(t.refuseClients))...)
+
+	serverOptions = append(serverOptions,
+		grpc.Creds(t.serverCreds),
+		grpc.WaitForHandlers(true), // A handler must not start a goroutine once Stop is waiting for them.
+		grpc.UnknownServiceHandler(t.refuseClients),
+	)
+	t.server = grpc.NewServer(serverOptions...)
 	pbftv1.RegisterPeerServiceServer(t.server, &service{t: t})
 	t.serveProofs()
-	return t, nil
+}
+
+// peerAt returns the peer with the given index. It returns nil for this replica, a removed one or an unknown one.
+func (t *Transport) peerAt(index int) *peer {
+	if index >= len(t.peers) {
+		return nil
+	}
+	return t.peers[index]
 }
 
 // peerAddrs returns the addresses at which to dial a peer, in the order in which to try them.
@@ -209,7 +244,10 @@ func (t *Transport) Start() {
 			t.wg.Go(p.redial)
 		}
 	}
+
+	// The keeper outlives the transport, and may already know of a later epoch.
 	t.followKeeper()
+
 	if !t.o.Config.Signed() {
 		return // Without administrators the keys never change, so a hello carries everything that a peer needs.
 	}
@@ -228,6 +266,7 @@ func (t *Transport) Stop() {
 			p.disconnect(errStopping)
 		}
 	}
+
 	t.server.Stop()
 	t.wg.Wait()
 }
@@ -239,22 +278,20 @@ func (t *Transport) Send(to message.ReplicaID, msgs ...message.Message) {
 	if int(to) >= len(t.peers) {
 		return
 	}
+
+	p := t.peers[to]
 	for _, m := range msgs {
-		if _, ok := m.(*message.FetchHistory); ok && t.peers[to] != nil && !t.peers[to].refills.Load() {
+		_, isRefill := m.(*message.FetchHistory)
+		if isRefill && p != nil && !p.refills.Load() {
 			continue // An earlier release would treat the message as a sign of a faulty sender.
 		}
-		t.send(m, t.peers[to])
+		t.send(m, p)
 	}
 }
 
 // Vouches reports whether there is a link to the peer and the peer understands Subscribe, Read and Voucher messages. An
 // earlier release would treat them as a sign of a faulty sender.
-func (t *Transport) Vouches(peer int) bool {
-	if peer >= len(t.peers) || t.peers[peer] == nil {
-		return false
-	}
-	return t.peers[peer].link.Load() != nil && t.peers[peer].vouches.Load()
-}
+func (t *Transport) Vouches(peer int) bool { return t.linked(peer) && t.peers[peer].vouches.Load() }
 
 // Broadcast queues a message for every peer.
 func (t *Transport) Broadcast(m message.Message) { t.send(m, t.peers...) }
@@ -262,12 +299,14 @@ func (t *Transport) Broadcast(m message.Message) { t.send(m, t.peers...) }
 // send queues a message for each of the given peers that has a link, encoding it only once unless it is abridged.
 func (t *Transport) send(m message.Message, to ...*peer) {
 	t.votes.note(m)
+
 	var ready message.Message
 	var size int
 	for _, p := range to {
-		if p == nil || p.link.Load() == nil || t.loses() {
+		if p == nil || p.link.Load() == nil || t.simulatesLoss() {
 			continue
 		}
+
 		if ready == nil {
 			ready, size = encode(m)
 		}
@@ -277,17 +316,18 @@ func (t *Transport) send(m message.Message, to ...*peer) {
 
 // PauseRelays causes a peer's relays to be dropped unread for the duration d.
 func (t *Transport) PauseRelays(peer message.ReplicaID, d time.Duration) {
-	if int(peer) < len(t.peers) && t.peers[peer] != nil {
-		t.peers[peer].relaysPaused.Store(time.Now().Add(d).UnixNano())
+	if p := t.peerAt(int(peer)); p != nil {
+		p.relaysPaused.Store(time.Now().Add(d).UnixNano())
 	}
 }
 
-// loses decides whether the simulated network drops a message.
-func (t *Transport) loses() bool {
+// simulatesLoss decides whether the simulated network drops a message.
+func (t *Transport) simulatesLoss() bool {
 	percent := t.o.Config.LossPercent
 	if percent <= 0 {
 		return false
 	}
+
 	t.lossMu.Lock()
 	defer t.lossMu.Unlock()
 	return t.loss.Float64()*100 < percent

@@ -57,15 +57,19 @@ func (v *verified) has(d crypto.Digest) bool {
 func (v *verified) add(from message.ReplicaID, d crypto.Digest) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if _, ok := v.known[d]; ok {
 		return // Another reader has added it in the meantime.
 	}
 	v.known[d] = struct{}{}
+
 	r := &v.rings[from]
 	if len(r.digests) < maxVerified {
 		r.digests = append(r.digests, d)
 		return
 	}
+
+	// The ring is full, so the peer's oldest signature makes room.
 	delete(v.known, r.digests[r.next])
 	r.digests[r.next] = d
 	r.next = (r.next + 1) % maxVerified
@@ -90,10 +94,13 @@ func (l *link) verify(key crypto.PublicKey, c crypto.ClusterID, tag crypto.Tag, 
 	if p.t.verified.has(d) {
 		return nil
 	}
+
+	// The reader waits instead of dropping the message, so a correct peer loses nothing by exceeding its rate.
 	l.rest(p.work.Reserve().Delay())
 	if err := crypto.Verify(key, c, tag, signed, sig); err != nil {
 		return err
 	}
+
 	p.t.verified.add(p.index, d)
 	return nil
 }
