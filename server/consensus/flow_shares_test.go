@@ -9,7 +9,7 @@ import (
 
 // Section 7.2 allows 13T only for a client that is being served in bulk. Here the client has a single small request,
 // and the primary merely repeats another one that was executed long ago.
-func TestReview_RepeatedRequestsAreNoExcuse(t *testing.T) {
+func TestRepeatingOldRequestsIsNoExcuseForStarvingAClient(t *testing.T) {
 	l := newLab(t, 4, 1, func(c *Config) { c.Interval, c.Window, c.Limits.MaxBatch = 64, 128, 8192 })
 	old := makeGroup("victim", 1)
 	l.commit(1, l.batch(1, "victim", 1))
@@ -30,7 +30,7 @@ func TestReview_RepeatedRequestsAreNoExcuse(t *testing.T) {
 
 // An idle replica hears its peers only once per sync_interval. If it took those pauses for one endless outage, it would
 // accept a proposal of any age.
-func TestReview_AnIdleClusterIsNotAnOutage(t *testing.T) {
+func TestAnIdleClusterIsNotAnOutage(t *testing.T) {
 	for _, c := range []struct{ timeout, sync uint64 }{{200, 50}, {200, 150}, {90, 50}, {50, 50}} {
 		s := newSpread(t, 4, 1)
 		s.cluster = newCluster(t, 4, func(cfg *Config) { cfg.Timeout, cfg.SyncInterval = c.timeout, c.sync })
@@ -49,7 +49,7 @@ func TestReview_AnIdleClusterIsNotAnOutage(t *testing.T) {
 }
 
 // Section 4.1 admits a client that is using less than an equal share of the limit.
-func TestReview_TwoClientsMayEachUseHalfOfTheLimit(t *testing.T) {
+func TestTwoClientsMayEachUseHalfOfTheLimit(t *testing.T) {
 	const size = 4 << 10
 	l := newLab(t, 4, 0, func(c *Config) { roomy(c); c.ClientWindow = 1024 })
 	for x := range uint64(200) {
@@ -67,7 +67,7 @@ func TestReview_TwoClientsMayEachUseHalfOfTheLimit(t *testing.T) {
 }
 
 // Section 4.2 says that the round robin is weighted by bytes.
-func TestReview_TheRoundRobinIsFairInBytes(t *testing.T) {
+func TestTheRoundRobinIsFairInBytes(t *testing.T) {
 	for _, large := range []int{1 << 10, 16 << 10, 60 << 10, 200 << 10} {
 		l := newLab(t, 4, 0, func(c *Config) {
 			roomy(c)
@@ -94,7 +94,7 @@ func TestReview_TheRoundRobinIsFairInBytes(t *testing.T) {
 
 // A group that a faulty peer relays without asking anybody to watch it is never executed. It must not count as a
 // standing queue, or the backup refuses every burst from then on.
-func TestReview_AFaultyPeerCannotEndTheAdmissionOfBursts(t *testing.T) {
+func TestAFaultyPeerCannotEndTheAdmissionOfBursts(t *testing.T) {
 	admitted := func(planted bool) (count int) {
 		l := newLab(t, 4, 1, func(c *Config) { roomy(c); c.MaxPending = 20_000 })
 		if planted {

@@ -65,7 +65,7 @@ func prepareLargeRequest(c *client, at int64) request.GroupView {
 }
 
 // A correct primary must not be blamed for a relay that the budget held back.
-func TestReview_AClientCannotDeposeCorrectPrimaries(t *testing.T) {
+func TestAClientCannotDeposeCorrectPrimaries(t *testing.T) {
 	longtest.Slow(t)
 	for _, n := range []int{4, 7, 13} {
 		w := withDefaults(n, 25*millisecond, func(p *Plan) { p.Limits.Signed, p.Clients = true, []ClientPlan{manual} })
@@ -112,7 +112,7 @@ func shadow(w *world, liar *Liar, owner *client, id string, timed bool, backups 
 }
 
 // Section 7.2 says that fewer than f+1 replicas cannot make anybody change views.
-func TestReview_AFaultyBackupCannotDeposeCorrectPrimaries(t *testing.T) {
+func TestAFaultyBackupCannotDeposeCorrectPrimaries(t *testing.T) {
 	longtest.Slow(t)
 	const faulty = 3
 	w := withDefaults(4, 25*millisecond, func(p *Plan) {
@@ -144,7 +144,7 @@ func TestReview_AFaultyBackupCannotDeposeCorrectPrimaries(t *testing.T) {
 }
 
 // If a correct backup left the view alone, every quorum would need the faulty backup's votes from then on.
-func TestReview_AFaultyBackupCannotSlowACorrectPrimary(t *testing.T) {
+func TestAFaultyBackupCannotSlowACorrectPrimary(t *testing.T) {
 	longtest.Slow(t)
 	const faulty, stranded = 3, 2
 	for _, cause := range []string{"nothing", "an outage in one direction", "the faulty backup"} {

@@ -28,7 +28,7 @@ func putting(size, window int) ClientPlan {
 }
 
 // In these runs nobody is faulty and nothing is lost. One client puts large values, and another sends small requests.
-func TestReview_LoadAloneCausesNoViewChanges(t *testing.T) {
+func TestLoadAloneCausesNoViewChanges(t *testing.T) {
 	longtest.Slow(t)
 	equal := func(n int, rate int64) []int64 { return slices.Repeat([]int64{rate}, n) }
 	unequal := []int64{50, 50, 50, 50, 5, 5, 5}
