@@ -213,7 +213,7 @@ func takeFromSlab[T any](slab *[]T) *T {
 
 // described decodes and checks a message that has no hand-written codec.
 func (d *decoder) described(kind int, v []byte) (message.Message, error) {
-	if kind >= len(kinds) {
+	if !isKnownKind(kind) {
 		return nil, reject(NotSupported, "this release does not support messages of kind %d", kind)
 	}
 

@@ -50,8 +50,6 @@ const (
 	kindSignature        = 33
 	kindAbridged         = 34
 	kindFetchWhole       = 35
-
-	kindLast = kindPace
 )
 
 // kind describes one kind of message.
@@ -103,6 +101,9 @@ var kinds = [...]kind{
 	kindAbridged:         described(sizeAbridged, abridgedViewChange),
 	kindFetchWhole:       {most: sizeFew},
 }
+
+// kindLast is the highest kind that this release knows.
+const kindLast = len(kinds) - 1
 
 // kindOfType maps the type of each message that has a description to its field number in PeerMessage.
 var kindOfType = make(map[reflect.Type]int)

@@ -42,7 +42,7 @@ func maxReceived(lim message.Limits) int { return frameRoom + max(maxFrame, maxM
 // maxSize is the size limit for received messages of a kind.
 func maxSize(num int, lim message.Limits) int {
 	switch {
-	case num >= len(kinds):
+	case !isKnownKind(num):
 		return sizeFew
 	case kinds[num].most == sizeConfigured:
 		return maxMessage(lim)
