@@ -166,10 +166,17 @@ func (p *peer) hold(ctx context.Context, l *link) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.deciding = false
-	if err == nil {
-		p.holder = l
+	if err != nil {
+		return err
 	}
-	return err
+
+	// A third link may have found the peer free since the old one ended. If it were overwritten, it would keep running,
+	// and neither SetEpoch nor a later link could close it.
+	if p.holder != nil {
+		return status.Errorf(codes.Unavailable, "replica %d has meanwhile connected from %s", p.index, p.holder.remote)
+	}
+	p.holder = l
+	return nil
 }
 
 // displace closes the old link and waits for it to end, unless it answers a ping.
