@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
@@ -37,6 +39,18 @@ func TestAListAboveItsLimitIsRefusedAndNotHeld(t *testing.T) {
 			t.Errorf("%s: got error %v with %d and %d elements, want a LimitError and at most 3",
 				name, err, len(m.list), len(m.nums))
 		}
+	}
+}
+
+// The key of this field does not fit into a 32-bit int.
+func TestAnUnknownFieldWithTheHighestNumberIsSkipped(t *testing.T) {
+	b := protowire.AppendTag(nil, protowire.MaxValidNumber, protowire.BytesType)
+	b = protowire.AppendBytes(b, []byte("unknown"))
+	b = protobuf.AppendVarint(b, 1, 7)
+
+	var m inner
+	if err := protobuf.Decode(b, &m, innerFields); err != nil || m.n != 7 {
+		t.Errorf("got %+v, %v; want n = 7", m, err)
 	}
 }
 

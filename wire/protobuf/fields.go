@@ -8,6 +8,7 @@ package protobuf
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -56,7 +57,10 @@ func (f *Fields) Next() bool {
 		return f.malformed()
 	}
 
-	f.Key = int(key)
+	// Where an int has 32 bits, the highest keys would turn negative, and callers use field numbers as indexes. No such
+	// field is known, so the highest number that fits can stand in for them all.
+	f.Key = int(min(number, math.MaxInt>>3)<<3 | key&wireTypeMask)
+
 	switch key & wireTypeMask {
 	case Varint:
 		f.Num, pos = readVarint(f.b, pos)
