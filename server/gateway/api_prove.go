@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -142,6 +143,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 	}
 
 	wait := pageWait
+	var race readRace
 	for attempt := 1; ; attempt++ {
 		// Only the first attempt waits long for a page, or the waits could add up to more than the deadline.
 		if err := s.findPageEnd(ctx, &question, wait); err != nil {
@@ -156,22 +158,60 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 
 		patience := time.Duration(attempt) * readTimeout
 		draft, err := s.signing.gather(ctx, question, in.GetOwn(), patience+readTrips*s.backend.RoundTrip())
-		switch raced := errors.Is(err, errNoAgreement); {
+		raced := errors.Is(err, errNoAgreement)
+		if in.GetSubject() == pbftv1.Subject_SUBJECT_READ {
+			question.Batch = race.next(raced, draft)
+		}
+
+		switch {
 		case err == nil:
 			out := &pbftv1.ProveResponse{Answer: draft.Answer, Receipt: draft.Receipt}
 			signedanswer.SetChain(out, draft.Chain.After(in.GetProofsAfter()))
 			return out, nil
-		case attempt == proofAttempts && raced && in.GetSubject() == pbftv1.Subject_SUBJECT_READ:
-			return nil, status.Errorf(codes.FailedPrecondition, "no quorum signed the same answer in %d attempts, "+
-				"probably because the value is being written: submit the read instead", proofAttempts)
-		case attempt == proofAttempts, status.Code(err) != codes.Unknown, ctx.Err() != nil:
+		case status.Code(err) != codes.Unknown, ctx.Err() != nil:
 			// An error that already has a gRPC code is meant for the caller, and is not retried.
+			return nil, err
+		case attempt == proofAttempts && race.lost:
+			return nil, errKeepsRacing
+		case attempt == proofAttempts:
 			return nil, err
 		case !raced:
 			// A race with a write is retried at once, but replicas that are behind or changing epochs need some time.
 			time.Sleep(patience / 4)
 		}
 	}
+}
+
+// errKeepsRacing has the code on which the client libraries order a read.
+var errKeepsRacing = status.Errorf(codes.FailedPrecondition, "no quorum signed the same answer in %d attempts, "+
+	"%s: submit the read instead", proofAttempts, keepsRacing)
+
+const keepsRacing = "probably because the value is being written"
+
+// A readRace follows the attempts to have a read signed. If every batch changes the result, the signers rarely agree
+// by chance. They are then asked to wait for a batch that is still to come, so that all answer from the same state.
+type readRace struct {
+	lost bool   // lost is set once the signers have disagreed.
+	n    uint64 // n is the batch that this replica's answer reflected when they last did.
+}
+
+// next records an attempt, and returns the batch just before which the next one should be answered, or 0 for at once.
+func (r *readRace) next(raced bool, d *backend.Draft) uint64 {
+	if !raced {
+		return 0
+	}
+
+	previous := *r
+	*r = readRace{lost: true, n: d.N}
+
+	// Unless batches keep coming, the signers might wait in vain.
+	if !previous.lost || d.N <= previous.n {
+		return 0
+	}
+
+	// The cluster has moved on by about one step since this draft, and may take another before all signers are asked.
+	step := d.N - previous.n
+	return d.N + 2*step + 1
 }
 
 // findPageEnd waits for the page that q asks about, if any, and records its end in q, so that signers who are further

@@ -2,17 +2,24 @@ package gateway
 
 import (
 	"context"
+	cryptorand "crypto/rand"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -83,8 +90,7 @@ func (t *stream) readVouched(q *wire.ReadQuery, tickets []wire.Ticket) {
 	})
 }
 
-// Read answers a read-only operation. If it has to be ordered and needs no proof, the replica orders it under a
-// client id of its own, which is possible only if clients have no keys.
+// Read answers a read-only operation.
 func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
 	if err := a.may(ctx, request.RightQuery); err != nil {
 		return nil, err
@@ -93,6 +99,17 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 		return nil, err
 	}
 
+	waiting, cancel := withWait(ctx)
+	defer cancel()
+	out, err := a.read(waiting, in)
+	if err != nil {
+		return nil, a.explainRead(ctx, in.GetOp(), err)
+	}
+	return out, nil
+}
+
+// read answers a valid read in the cheapest way that works.
+func (a api) read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
 	if in.GetProve() {
 		proof, err := a.Prove(ctx, &pbftv1.ProveRequest{
 			Subject: pbftv1.Subject_SUBJECT_READ, Op: in.GetOp(), Nonce: in.GetNonce(), ProofsAfter: in.GetProofsAfter(),
@@ -100,46 +117,70 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 		return &pbftv1.ReadResponse{Result: proof.GetAnswer().GetResult(), Answer: proof.GetAnswer()}, err
 	}
 
-	ctx, cancel := withWait(ctx)
-	defer cancel()
-	raced := false
-	for range readAttempts {
-		result, err := a.readQuorum(ctx, in.GetOp())
-		raced = raced || errors.Is(err, errNoAgreement)
-		switch {
-		case err == nil:
-			return &pbftv1.ReadResponse{Result: result}, nil
-		case a.auth == nil:
-			return a.orderRead(ctx, in.GetOp())
-		case ctx.Err() != nil, errors.Is(err, errStopping):
-			return nil, errUnavailable(ctx, err)
-		}
+	switch result, err := a.readQuorum(ctx, in.GetOp()); {
+	case err == nil:
+		return &pbftv1.ReadResponse{Result: result}, nil
+	case !errors.Is(err, errNoAgreement):
+		return nil, errUnavailable(ctx, err)
+	case a.hostsKV() && kvop.IsWrite(in.GetOp()):
+		// Other applications do not say whether they refuse a read because it writes, or because it needs the time.
+		return nil, errNotARead
+	case a.auth == nil:
+		return a.orderRead(ctx, in.GetOp())
+	default:
+		return a.readAsCaller(ctx, in.GetOp())
 	}
-	return nil, errCannotOrder(raced)
 }
 
-// errCannotOrder returns the error for a read that would have to be ordered although clients have keys. raced reports
-// whether this replica had a result, which shows that the operation is a read.
-func errCannotOrder(raced bool) error {
-	if raced {
-		return status.Errorf(codes.FailedPrecondition, "no quorum gave the same answer in %d attempts, probably because "+
-			"the value is being written: a retry may work, and pbft serve orders such reads", readAttempts)
+// readAsCaller has a quorum sign the result, since a replica cannot order on behalf of a client that has a key. Unlike
+// readQuorum, this tells the application who is reading, and copes with a value that keeps changing.
+func (a api) readAsCaller(ctx context.Context, op []byte) (*pbftv1.ReadResponse, error) {
+	nonce := make([]byte, signedanswer.NonceSize)
+	_, _ = cryptorand.Read(nonce) // Read never fails.
+
+	proof, err := a.Prove(ctx, &pbftv1.ProveRequest{
+		Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: nonce, ProofsAfter: math.MaxUint64,
+	})
+	if err != nil {
+		return nil, err
 	}
-	return status.Error(codes.FailedPrecondition, "the operation is not a read, or this replica cannot answer reads now, "+
-		"and it cannot order on a client's behalf: sign and submit the operation, or read through pbft serve")
+	return &pbftv1.ReadResponse{Result: proof.GetAnswer().GetResult()}, nil
 }
 
-// readAttempts is how many times a read is tried if it cannot be ordered. An attempt can fail merely because it raced
-// with a write.
-const readAttempts = 8
+// explainRead words a failure for the caller of a read. That caller has chosen no request number and has no outcome to
+// worry about, so the remedy for every passing failure is to read again.
+func (s *Server) explainRead(ctx context.Context, op []byte, err error) error {
+	repeat := func(why string) error { return later(codes.Unavailable, time.Second, "%s: repeat the read", why) }
+
+	// A proxy knows only the version with which it started.
+	version := s.config().RulesVersion
+	lacksJSON := s.hasReplica && s.hostsKV() && version < rules.KVJSONSince
+
+	switch code := status.Code(err); {
+	case ctx.Err() != nil:
+		return errUnavailable(ctx, err)
+	case code == codes.FailedPrecondition && strings.Contains(err.Error(), keepsRacing): // A proxy adds to the text.
+		return repeat("no quorum gave the same answer, because the value keeps changing, or replicas are down or faulty")
+	case code == codes.DeadlineExceeded:
+		return repeat("too few replicas have answered in time")
+	case code == codes.AlreadyExists, code == codes.Aborted, code == codes.OutOfRange:
+		return repeat("the read had to be ordered, and has lost its turn to another one")
+	case code == codes.FailedPrecondition && lacksJSON && kvop.IsJSON(op):
+		return status.Errorf(code, "the JSON form of kv needs rules_version %d, but the cluster has %d: "+
+			"use the text form, or see docs/upgrade.md", rules.KVJSONSince, version)
+	}
+	return err
+}
+
+func (s *Server) hostsKV() bool { return s.config().StateMachine == "kv" }
 
 var (
 	errNoAgreement = errors.New("no quorum gives the same answer")
-	errNoResult    = errors.New("this replica cannot answer without ordering")
-	errFewAnswers  = errors.New("too few replicas have answered the read in time")
+	errNotARead    = status.Error(codes.FailedPrecondition,
+		"the operation is not a read, so it was not executed: send it to Submit (POST /v1/submit)")
 )
 
-// readQuorum returns the result that a quorum gives without ordering, if there is one.
+// readQuorum returns the result that a quorum gives without ordering and without knowing the caller, if there is one.
 func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	// The tickets are blank, and only name the peers to ask. This replica compares the answers itself, so they need no
 	// MACs for the client.
@@ -149,12 +190,9 @@ func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	}
 
 	agreed := make(chan []byte, 1)
-	failure := errNoAgreement
 	s.reads.begin(s.caller(ctx).name, op, 0, all, func(r *quorumRead, ok bool) {
 		if ok {
 			agreed <- r.result
-		} else if r.digest.IsZero() {
-			failure = errNoResult
 		}
 		close(agreed)
 	})
@@ -162,11 +200,11 @@ func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	select {
 	case result, ok := <-agreed:
 		if !ok {
-			return nil, failure
+			return nil, errNoAgreement
 		}
 		return result, nil
 	case <-ctx.Done():
-		return nil, errFewAnswers
+		return nil, ctx.Err()
 	case <-s.stopping:
 		return nil, errStopping
 	}

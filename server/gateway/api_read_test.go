@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -46,20 +45,6 @@ func TestJSONReads(t *testing.T) {
 			a := p.send(t, "POST", "/v1/read", strings.NewReader(`{"op":"`+op+`"}`))
 			if a.status != 200 || strings.TrimSpace(a.body) != want {
 				t.Errorf("%s: got %d %s, want %s", op, a.status, a.body, want)
-			}
-		}
-	})
-}
-
-func TestOnlyAReadThatFoundNoAgreementIsWorthARetry(t *testing.T) {
-	testport.Simulate(t, func(t *testing.T) {
-		s, _ := withPeers(t)
-		go s.reads.watch()                                                 // No peer answers, so watch ends the read.
-		for op, want := range map[string]bool{"x": true, "write": false} { //maporder: each for itself
-			_, err := s.readQuorum(t.Context(), []byte(op))
-			text := errCannotOrder(errors.Is(err, errNoAgreement)).Error()
-			if err == nil || strings.Contains(text, "a retry may work") != want {
-				t.Errorf("%s: the error %v becomes %q, want a retry to be suggested only for a read", op, err, text)
 			}
 		}
 	})

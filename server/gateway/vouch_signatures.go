@@ -143,7 +143,8 @@ func (g *signing) finish(p *poll, q *message.FetchSignature, d *backend.Draft) {
 }
 
 // gather makes one attempt to have this replica's answer signed by enough voters or, if own is set, by itself. The
-// peers work out their answers at the same time as this replica, so it takes a single round trip.
+// peers work out their answers at the same time as this replica, so it takes a single round trip. If too few of them
+// sign, it returns the draft together with the error.
 func (g *signing) gather(
 	ctx context.Context, q message.FetchSignature, own bool, patience time.Duration,
 ) (*backend.Draft, error) {
@@ -210,7 +211,7 @@ func (g *signing) gather(
 	}
 
 	if needed > 0 {
-		return nil, fmt.Errorf("%w; try another replica", failure)
+		return draft, fmt.Errorf("%w; try another replica", failure)
 	}
 	return draft, nil
 }

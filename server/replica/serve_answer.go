@@ -37,7 +37,7 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 		// The page must end inside this batch.
 		read.From.N = max(read.From.N, question.Batch)
 	case question.Batch > 0:
-		// The page must end just before this batch, which need not exist yet.
+		// The page must end, or the read be answered, just before this batch, which need not exist yet.
 		read.From.N = max(read.From.N, question.Batch-1)
 	}
 
@@ -76,6 +76,10 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 		}
 		return err
 	case pbftv1.Subject_SUBJECT_READ:
+		if !engine.CanAnswer() {
+			return errNotCurrent
+		}
+
 		// The answer names the caller only if the application needs to know it, so the first attempt is anonymous.
 		var caller string
 		result, ok := engine.Answer(question.Op)

@@ -53,7 +53,8 @@ func TestAProxyWhoseKeyMayNotWriteStillReads(t *testing.T) {
 		const get, put = `"op":"Z2V0IGE="}`, `"op":"cHV0IGEgYw=="}`
 		wantAll(t, post(t, c, url+"/v1/read", "{"+get), "Yg==")
 		wantAll(t, post(t, c, url+"/v1/submit", `{"client":"7","number":1,`+get), "Yg==")
-		wantAll(t, post(t, c, url+"/v1/read", "{"+put), "the submit right is missing")
+		wantAll(t, post(t, c, url+"/v1/read", "{"+put), "is not a read")
+		wantAll(t, post(t, c, url+"/v1/submit", `{"client":"7","number":2,`+put), "the submit right is missing")
 	})
 }
 
