@@ -21,7 +21,8 @@ func (p *program) putCommand() *cobra.Command {
 		Use:   "put KEY [VALUE]",
 		Short: "Store a value under a key",
 		Long: `put stores VALUE under KEY, byte for byte, and prints OK. If VALUE is missing, the
-value is all of standard input.` + storeWriteHelp,
+value is all of standard input, which must not be empty. To store an empty value, pass
+'' as VALUE.` + storeWriteHelp,
 		Args:    cli.Args(1, 2, "a key and a value, quoted if it has spaces"),
 		PreRunE: o.check,
 		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.put(ctx, c, &o, args) }),
@@ -40,10 +41,8 @@ func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []
 		return err
 	}
 
-	var value []byte
-	if len(args) == 2 {
-		value = []byte(args[1])
-	} else if value, err = p.readStdin(ctx); err != nil {
+	value, err := p.valueToPut(ctx, args)
+	if err != nil {
 		return err
 	}
 
@@ -51,6 +50,21 @@ func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []
 		return err
 	}
 	return p.report(*o.json, map[string]any{"status": "executed"}, []byte("OK\n"))
+}
+
+// valueToPut returns the second argument or, if there is none, standard input.
+func (p *program) valueToPut(ctx context.Context, args []string) ([]byte, error) {
+	if len(args) == 2 {
+		return []byte(args[1]), nil
+	}
+
+	// Empty input is more often an unset variable, or a failed command in a pipe, than a wish to erase the value.
+	value, err := p.readStdin(ctx)
+	if err == nil && len(value) == 0 {
+		return nil, cli.Misused(fmt.Errorf(`the value is missing, and standard input is empty; "%s" stores an empty value`,
+			p.line("put", "--", args[0], "")))
+	}
+	return value, err
 }
 
 func (p *program) deleteCommand() *cobra.Command {

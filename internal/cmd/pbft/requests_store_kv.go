@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
@@ -39,19 +40,8 @@ func (c *cluster) isError(op, result []byte) bool {
 // kvStore is the store of the application kv.
 type kvStore struct{ storeAccess }
 
-// checkWord refuses a key of which kv would take a part for the next argument.
-func checkWord(key string) error {
-	if strings.Contains(key, " ") {
-		return cli.Misused(fmt.Errorf("a key of the application kv must not contain a space, got %q", key))
-	}
-	return nil
-}
-
 // command returns the result of "VERB KEY", followed by any further arguments.
 func (s kvStore) command(ctx context.Context, verb, key string, args ...string) ([]byte, error) {
-	if err := checkWord(key); err != nil {
-		return nil, err
-	}
 	words := append([]string{verb, key}, args...)
 	return s.result(ctx, []byte(strings.Join(words, " ")))
 }
@@ -62,6 +52,11 @@ func kvFailure(result []byte) error {
 }
 
 func (s kvStore) get(ctx context.Context, key string) ([]byte, bool, error) {
+	if needsJSON(key) {
+		r, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Get, Key: []byte(key)})
+		return r.Value, r.Status == kvop.OK, err
+	}
+
 	// The proof of a plain get is easier to understand, so prefer it if it is unambiguous.
 	if s.o.proofFile != "" {
 		value, err := s.command(ctx, "get", key)
@@ -93,6 +88,11 @@ func (s kvStore) get(ctx context.Context, key string) ([]byte, bool, error) {
 }
 
 func (s kvStore) put(ctx context.Context, key string, value []byte) error {
+	if needsJSON(key) {
+		_, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Put, Key: []byte(key), Value: value})
+		return err
+	}
+
 	result, err := s.command(ctx, "put", key, string(value))
 	if err == nil && string(result) != kvOK {
 		return kvFailure(result)
@@ -104,6 +104,14 @@ func (s kvStore) delete(ctx context.Context, key string, isPrefix bool) (int64, 
 	if isPrefix {
 		return 0, cli.Misused(fmt.Errorf(`--prefix needs the application etcd, because kv deletes one key at a time; `+
 			`"%s" shows the keys`, s.p.line("list", "--", key)))
+	}
+
+	if needsJSON(key) {
+		r, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Delete, Key: []byte(key)})
+		if err != nil || r.Status == kvop.NotFound {
+			return 0, err
+		}
+		return 1, nil
 	}
 
 	switch result, err := s.command(ctx, "delete", key); {
@@ -119,6 +127,10 @@ func (s kvStore) delete(ctx context.Context, key string, isPrefix bool) (int64, 
 }
 
 func (s kvStore) list(ctx context.Context, prefix string, each func([][]byte) error) error {
+	if needsJSON(prefix) {
+		return s.listJSON(ctx, prefix, "", each)
+	}
+
 	for after := ""; ; {
 		result, err := s.command(ctx, "list", prefix, after)
 		if err != nil {
@@ -128,6 +140,8 @@ func (s kvStore) list(ctx context.Context, prefix string, each func([][]byte) er
 		words := bytes.Split(result, []byte(" "))
 		verdict := string(words[0])
 		switch {
+		case string(result) == kvop.ListNeedsJSON:
+			return s.listJSON(ctx, prefix, after, each)
 		case bytes.HasPrefix(result, []byte(kvTooMuch)):
 			return kvFailure(result)
 		case verdict != kvOK && verdict != kvMore:

@@ -9,6 +9,9 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/kv"
 )
 
 // inBothStores runs a test against kv and etcd.
@@ -63,9 +66,51 @@ func TestKeysAndValuesStayAsTheyWereWritten(t *testing.T) {
 	})
 }
 
+func TestKeysMayHaveSpacesOnceTheRulesAreRaised(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		newKV := func() statemachine.StateMachine { return new(kv.WithPast) }
+		settings := map[string]string{"rules_version": "5", "state_machine": "kv"}
+		r := withFiles(t, replicatest.StartApp(t, newKV, replicatest.Options{Keys: true, Settings: settings}))
+		reader := r.keyWith(t, "reader", "query")
+
+		r.want(t, exitOK, "put", "my", "own")
+		r.want(t, exitApplication, "submit", `{"op":"delete","key":"my"}`)
+		r.wants(t, exitUsage, "rules_version 6", reader, "get", "my key")
+		_, err := plainRead(t, r.Conn(1), `{"op":"list"}`)
+		wantAll(t, fmt.Sprint(err), "rules_version 6")
+
+		// The file keeps the earlier version.
+		r.want(t, exitOK, "member", "set", "rules_version=6")
+		r.want(t, exitOK, "put", "my key", "\xff \n")
+		r.RestartAll()
+
+		r.wants(t, exitOK, "\xff \n", reader, "get", "my key")
+		r.wants(t, exitOK, "my\nmy key\n", reader, "list")
+		r.wants(t, exitOK, "my key\n", reader, "list", "my ")
+		r.wants(t, exitApplication, "the limit is 1024", "put", strings.Repeat(" ", 1025), "x")
+		r.wants(t, exitOK, "1\n", "delete", "my key")
+		r.wants(t, exitOK, "0\n", "delete", "my key")
+		r.want(t, exitAbsent, reader, "get", "my key")
+		r.wants(t, exitOK, "own", reader, "get", "my")
+	})
+}
+
+func TestPutRefusesEmptyInput(t *testing.T) {
+	inBothStores(t, func(t *testing.T, application string) {
+		r := startCluster(t, "state_machine: "+application)
+		r.want(t, exitOK, "put", "colour")
+
+		empty := newTestbed("")
+		empty.want(t, exitUsage, "put", "colour", "-c", r.file)
+		wantAll(t, empty.stderr.String(), "put -- colour ''")
+		r.wants(t, exitOK, "from stdin", "get", "colour")
+	})
+}
+
 func TestListReadsAllPages(t *testing.T) {
 	inBothStores(t, func(t *testing.T, application string) {
-		r := startCluster(t, "rules_version: 4\nstate_machine: "+application)
+		r := startCluster(t, "rules_version: 6\nstate_machine: "+application)
 		client := r.Client("writer")
 
 		var want strings.Builder
@@ -85,6 +130,13 @@ func TestListReadsAllPages(t *testing.T) {
 
 		if got := r.want(t, exitOK, "list"); got != want.String() {
 			t.Errorf("the list has %d lines, want 2100 in order", strings.Count(got, "\n"))
+		}
+
+		// With kv, the list has to change to the JSON form on its second page.
+		before := fmt.Sprintf("%01000d", 1500)
+		r.want(t, exitOK, "put", before+" b", "x")
+		if got := r.want(t, exitOK, "list"); got != strings.Replace(want.String(), before, before+"\n"+before+" b", 1) {
+			t.Errorf("the list has %d lines, want 2101 in order", strings.Count(got, "\n"))
 		}
 	})
 }
