@@ -53,8 +53,8 @@ type App struct {
 	work       int
 	written    int // the number of records that the batch has added
 	keepAlives int
-	workOf     map[string]int // the work of each name, except for the current run of one client's operations
-	turnBegan  int            // the value of work when that run began
+	workOf     map[string]int // the work of each name, except for the current turn; see beginTurn
+	turnBegan  int            // the value of work when that turn began
 	simple     simpleWrites
 
 	// These fields describe the operation that is being executed.
@@ -87,36 +87,57 @@ func emptyApp() App {
 // then continues the sweep.
 func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	defer a.release()
+	a.beginBatch(b, st)
+	a.expire(st)
+
+	// The work of expiring leases counts towards the batch, but towards no name.
+	clear(a.workOf)
+	a.turnBegan = a.work
+
+	for i := range b.Ops {
+		clientChanges := i == 0 || b.Ops[i].Client != b.Ops[i-1].Client
+		if clientChanges && a.hasRulesV3() {
+			a.beginTurn(b.Ops[i].Caller())
+		}
+
+		a.serial++
+		result := a.execute(b.Ops[i].Data, st)
+
+		sizeBefore := r.Size()
+		r.Append(result.Append)
+		a.work += (r.Size() - sizeBefore) / bytesPerUnit
+	}
+
+	a.sweep(st)
+	a.saveMeta(st)
+	a.schedule(st)
+	a.past.add(b.N, a.snapshot(st))
+}
+
+// beginBatch resets the budgets, and brings the spaces and the lease clock up to date.
+func (a *App) beginBatch(b *statemachine.Batch, st statemachine.State) {
 	a.work = 0
 	a.written = 0
 	a.keepAlives = 0
 	a.simple = simpleWrites{}
 	a.leases.batch = b.N
+
+	// The first batch reserves room for the metadata before its operations can use it up.
 	if a.meta.timeUS == 0 {
-		a.saveMeta(st) // Reserve the space for this entry before the operations can use it up.
+		a.saveMeta(st)
 	}
+
 	a.loadSpaces(st)
 	a.meta.advanceClock(b.TimeUS)
-	a.expire(st)
-	clear(a.workOf)
+}
+
+// beginTurn begins a series of operations from one client, and charges the previous series to its caller.
+func (a *App) beginTurn(caller string) {
+	a.workOf[a.caller] += a.work - a.turnBegan
 	a.turnBegan = a.work
-	for i := range b.Ops {
-		if a.generation > 0 && (i == 0 || b.Ops[i].Client != b.Ops[i-1].Client) {
-			a.workOf[a.caller] += a.work - a.turnBegan
-			a.caller = b.Ops[i].Caller()
-			a.turnBegan = a.work
-			a.writer = a.writers[a.caller]
-		}
-		a.serial++
-		result := a.execute(b.Ops[i].Data, st)
-		before := r.Size()
-		r.Append(result.Append)
-		a.work += (r.Size() - before) / bytesPerUnit
-	}
-	a.sweep(st)
-	a.saveMeta(st)
-	a.schedule(st)
-	a.past.add(b.N, a.snapshot(st))
+
+	a.caller = caller
+	a.writer = a.writers[caller]
 }
 
 // release drops the references to the last operation and the state, which an application must not retain.
@@ -131,27 +152,32 @@ func (a *App) execute(data []byte, st statemachine.State) op.Result {
 	if len(data) == 0 {
 		return op.Result{Revision: a.meta.revision}
 	}
-	if kind := op.KindOf(data); !a.admit(kind) && !a.admitSimpleWrite(data) {
+
+	kind := op.KindOf(data)
+	if !a.admit(kind) && !a.admitSimpleWrite(data) {
 		return op.Result{Kind: kind, Error: op.ErrAgain, Revision: a.meta.revision}
 	}
+
 	a.work += visitCost + len(data)/bytesPerUnit
 	o := &a.op
-	err := a.decode(data, a.generation)
-	if err != op.OK {
+	if err := a.decode(data, a.hasRulesV3()); err != op.OK {
 		a.work += min(len(data), op.MaxTxnEntries) // The decoder may have allocated this many requests.
 		if o.Extended {
 			a.work += min(len(data), op.MaxExtendedEntries)
 		}
-		return op.Result{Kind: op.KindOf(data), Error: err, Revision: a.meta.revision}
+		return op.Result{Kind: kind, Error: err, Revision: a.meta.revision}
 	}
+
 	entries, depth := o.Request.Size()
 	a.work += entries * (getCost + depth)
+
 	if o.ReadOnly() {
 		rd := a.newReader(st, a.snapshot(st))
 		result := rd.answer(o)
 		a.work += rd.work
 		return result
 	}
+
 	result := op.Result{Kind: o.Kind, Error: o.Validate()}
 	if result.Error == op.OK {
 		result.Error = a.update(o, st, &result)
@@ -161,16 +187,21 @@ func (a *App) execute(data []byte, st statemachine.State) op.Result {
 	return result
 }
 
-// decode sets a.op. If generation is 0, it refuses what needs version 3 of the rules.
-func (a *App) decode(data []byte, generation uint64) op.Error {
-	if generation == 0 && op.KindOf(data)&op.ExtendedBit != 0 {
+// decode sets a.op. Below version 3 of the rules, it treats the encodings which that version added as malformed, as
+// the releases that do not know them would.
+func (a *App) decode(data []byte, rulesV3 bool) op.Error {
+	if rulesV3 {
+		return a.op.Decode(data)
+	}
+	if op.KindOf(data)&op.ExtendedBit != 0 {
 		return op.ErrMalformed
 	}
+
 	err := a.op.Decode(data)
-	if generation > 0 || (a.op.SentUS == 0 && !a.op.LookAhead) {
-		return err
+	if a.op.SentUS != 0 || a.op.LookAhead {
+		return op.ErrMalformed
 	}
-	return op.ErrMalformed
+	return err
 }
 
 // explain adds the details of the error, if any, with which o has failed.
@@ -191,13 +222,18 @@ func (a *App) admit(kind op.Kind) bool {
 		a.keepAlives++
 		return true
 	}
-	hasShare := a.mayExceedBudget() && a.work < maxBatchWork
-	return a.work < batchWork || (hasShare && a.workOf[a.caller]+a.work-a.turnBegan < nameWork)
+	if a.work < batchWork {
+		return true
+	}
+
+	// Without a share of its own, a quiet name could be shut out of every batch by a busy one.
+	callerWork := a.workOf[a.caller] + a.work - a.turnBegan
+	return a.mayExceedBudget() && a.work < maxBatchWork && callerWork < nameWork
 }
 
 // mayExceedBudget reports whether the caller is entitled to any work beyond batchWork.
 func (a *App) mayExceedBudget() bool {
-	return a.generation > 0 && (len(a.spaces) == 0 || a.writer != nil)
+	return a.hasRulesV3() && (len(a.spaces) == 0 || a.writer != nil)
 }
 
 // update executes a valid operation that changes the store or looks up leases.
@@ -205,6 +241,7 @@ func (a *App) update(o *op.Op, st statemachine.State, result *op.Result) op.Erro
 	if !a.permits(o) {
 		return op.ErrPermissionDenied
 	}
+
 	switch o.Kind {
 	case op.KindRequest:
 		return a.write(&o.Request, st, &result.Response)
@@ -222,7 +259,7 @@ func (a *App) update(o *op.Op, st statemachine.State, result *op.Result) op.Erro
 	case op.KindTimeToLive:
 		return a.describeLease(o.Lease, o.WithKeys, a.meta.clockUS, result)
 	case op.KindLeases:
-		a.listLeases(o.Lease, a.generation > 0, result)
+		a.listLeases(o.Lease, a.hasRulesV3(), result)
 	}
 	return op.OK
 }
@@ -238,12 +275,18 @@ func (a *App) ReadAt(n uint64, data []byte, st statemachine.View, b []byte) (res
 	if !ok {
 		return b, false
 	}
-	if _, limit := statemachine.Size(st); limit != then.limit && op.KindOf(data)&^op.ExtendedBit == op.KindStatus {
-		return b, false // The limit changes between calls of Apply, so its value at batch n is not known.
+
+	// The limit and the rules change between calls of Apply, so their values at batch n may not be known. The status
+	// reports the limit, and the rules determine the order in which leases are listed.
+	kind := op.KindOf(data) &^ op.ExtendedBit
+	_, limit := statemachine.Size(st)
+	if kind == op.KindStatus && limit != then.limit {
+		return b, false
 	}
-	if op.KindOf(data)&^op.ExtendedBit == op.KindLeases && !then.version3 {
-		return b, false // So do the rules, which determine the order of the list.
+	if kind == op.KindLeases && !then.rulesV3 {
+		return b, false
 	}
+
 	return a.read(data, st, n, then, b)
 }
 
@@ -262,31 +305,42 @@ const latest = math.MaxUint64
 // read answers as of the end of batch n, which at describes.
 func (a *App) read(data []byte, st statemachine.View, n uint64, at snapshot, b []byte) ([]byte, bool) {
 	defer a.release()
-	o := &a.op
-	switch _, generation := statemachine.SpacesOf(st); {
-	case a.decode(data, generation) != op.OK:
-		return b, false
-	case o.LooksUpLeases() && a.leases.unchangedSince(n, o):
-		result := a.lookUp(o, at, generation > 0)
-		return result.Append(b), true
-	case !o.ReadOnly():
+
+	// The rules may have been raised since the last batch, so the cached generation could be out of date.
+	_, generation := statemachine.SpacesOf(st)
+	rulesV3 := impliesRulesV3(generation)
+	if a.decode(data, rulesV3) != op.OK {
 		return b, false
 	}
+
+	o := &a.op
+	if o.LooksUpLeases() && a.leases.unchangedSince(n, o) {
+		result := a.lookUp(o, at, rulesV3)
+		return result.Append(b), true
+	}
+	if !o.ReadOnly() {
+		return b, false
+	}
+
 	rd := a.newReader(st, at)
 	allowed := rd.left.bytes
 	result := rd.answer(o)
-	if rd.unknown {
+	if rd.unanswerable {
 		return b, false
 	}
+
 	if o.Kind == op.KindPage { // Growing step by step would allocate five times as much.
 		b = slices.Grow(b, max(allowed-rd.left.bytes, 0))
 	}
 	return result.Append(b), true
 }
 
+// snapshot describes the store as it is now.
 func (a *App) snapshot(st statemachine.View) snapshot {
-	used, limit := statemachine.Size(st)
 	return snapshot{
-		marks: a.meta.marks, space: space{used: used, limit: limit}, clockUS: a.meta.clockUS, version3: a.generation > 0,
+		marks:     a.meta.marks,
+		occupancy: occupancyOf(st),
+		clockUS:   a.meta.clockUS,
+		rulesV3:   a.hasRulesV3(),
 	}
 }

@@ -31,26 +31,32 @@ func (m *meta) advanceClock(timeUS int64) {
 // deadlineUS returns when a lease expires if it is granted or renewed now. It counts from the later of the agreed time
 // and the sender's, because a faulty primary could hold the agreed time back and then let it catch up.
 func (m *meta) deadlineUS(ttl, sentUS int64) int64 {
-	return m.clockUS + ttl*secondUS + min(max(sentUS, m.timeUS)-m.timeUS, maxLagUS)
+	lagUS := max(sentUS, m.timeUS) - m.timeUS
+	return m.clockUS + ttl*secondUS + min(lagUS, maxLagUS)
 }
 
 // schedule sets the timer for the next batch that the application needs, in case no client causes one.
 func (a *App) schedule(st statemachine.State) {
 	next := a.leases.next()
 	aging := len(a.spaces) > 0 && a.meta.aged < a.meta.revision // Records count towards a share until they have aged.
-	if next == nil && !aging && a.meta.swept.Compare(a.sweepGoal(st)) >= 0 {
+	sweeping := a.meta.swept.Compare(a.sweepGoal(st)) < 0
+	if next == nil && !aging && !sweeping {
 		statemachine.CancelTimer(st, timerKey)
 		return
 	}
+
 	wait := int64(tickUS)
 	if next != nil {
-		if size, _ := a.revocationSize(next, st); !a.snapshot(st).exhausted(size) {
+		// If there is no room to revoke the lease, aiming at its deadline would trigger batches without a pause.
+		size, _ := a.revocationSize(next, st)
+		if !occupancyOf(st).exhausted(size) {
 			wait = min(wait, max(next.deadlineUS-a.meta.clockUS, 0))
 		}
 	}
 	if a.canSweep(st) {
 		wait = 0
 	}
+
 	// This fails only if the cluster's rules have no timers, in which case there are no leases, or if the limit of the
 	// state was lowered below its size. The work then goes on with the batches that clients cause.
 	_ = statemachine.SetTimer(st, timerKey, a.meta.timeUS+wait)

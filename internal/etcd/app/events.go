@@ -21,46 +21,68 @@ func (p *pageMemory) reset() {
 	p.pairs = p.pairs[:0]
 }
 
+// A spanCost holds the number and the total size of the spans by which a read filters events.
+type spanCost struct{ spans, bytes int }
+
+func newSpanCost(spans []op.Span) spanCost {
+	c := spanCost{spans: len(spans)}
+	for _, s := range spans {
+		c.bytes += len(s.Key) + len(s.End)
+	}
+	return c
+}
+
+// match returns the work of matching a key of the given length against all spans. Comparing it with either end of a
+// span reads no more than the shorter of the two.
+func (c spanCost) match(keyLen int) int {
+	return c.spans/4 + min(2*c.spans*keyLen, c.bytes)/(8*bytesPerUnit)
+}
+
 // events reads a page of events, which is valid until the next call.
 func (r *reader) events(o *op.Op, result *op.Result) {
-	oldest := r.at.oldestEvent()
-	switch {
-	case o.At.Compare(oldest) < 0:
+	if oldest := r.asOf.oldestEvent(); o.At.Compare(oldest) < 0 {
+		firstWhole := oldest.Revision
+		if oldest.Index > 0 { // A watch cannot start at a revision that has been swept in part.
+			firstWhole++
+		}
 		result.Error = op.ErrCompacted
-		result.Compacted = max(r.at.compacted, oldest.Revision+int64(min(oldest.Index, 1)))
-		return
-	case o.At.Compare(r.app.meta.swept) < 0:
-		r.unknown = true
+		result.Compacted = max(r.asOf.compacted, firstWhole)
 		return
 	}
-	spanBytes := 0
-	for _, s := range o.Spans {
-		spanBytes += len(s.Key) + len(s.End)
+
+	// The events still existed at the snapshot, so replicas that have not swept them yet would return them.
+	if o.At.Compare(r.app.meta.swept) < 0 {
+		r.unanswerable = true
+		return
 	}
-	// Matching a key against a span costs about as much as copying the shorter of the two.
-	matchCost := func(size int) int { return len(o.Spans)/4 + min(2*len(o.Spans)*size, spanBytes)/(8*bytesPerUnit) }
-	result.Compacted = r.at.compacted
+
+	cost := newSpanCost(o.Spans)
 	r.app.page.reset()
 	at := o.At
-	for at.Revision <= r.at.revision {
+	for at.Revision <= r.asOf.revision {
 		rec, ok := r.app.record(r.st, at)
 		if !ok || rec.kind == gapRecord {
 			at = op.After(at.Revision)
 			continue
 		}
+
 		// Other reads of the same name wait for this one, so leave the rest of a large deletion to bulk reads.
-		large := !o.Extended && at.Index > 0 && rec.kind == runRecord && r.app.page.events.Len() >= int(runKeys)
-		if large || r.left.work <= 0 || !r.takeEvents(o, &rec, at, matchCost) {
+		inLargeDeletion := at.Index > 0 && rec.kind == runRecord && r.app.page.events.Len() >= int(runKeys)
+		needsBulkRead := inLargeDeletion && !o.Extended
+		if needsBulkRead || r.left.work <= 0 || !r.takeEvents(o, &rec, at, cost) {
 			result.More = true
 			break
 		}
-		r.spend(getCost + matchCost(len(rec.Key)))
+
+		r.spend(getCost + cost.match(len(rec.Key)))
 		at.Index++
 	}
+
+	result.Compacted = r.asOf.compacted
 	result.Encoded = r.app.page.events
 	result.Next = at
 	if o.LookAhead && result.More && at.Revision == o.At.Revision {
-		result.Ahead = r.countAhead(o.Spans, at, getCost+2*matchCost(runBytes))
+		result.Ahead = r.countAhead(o.Spans, at, getCost+2*cost.match(runBytes))
 	}
 }
 
@@ -74,6 +96,7 @@ func (r *reader) countAhead(spans []op.Span, at op.Position, cost int) []int64 {
 			break
 		}
 		r.spend(cost)
+
 		run := r.app.runs[at]
 		for i, s := range spans {
 			if run != nil {
@@ -87,21 +110,28 @@ func (r *reader) countAhead(spans []op.Span, at op.Position, cost int) []int64 {
 }
 
 // takeEvents is like takeEvent, but also accepts a run. No cursor points into a run, so it may exceed the allowance.
-func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, matchCost func(int) int) bool {
+func (r *reader) takeEvents(o *op.Op, rec *record, at op.Position, cost spanCost) bool {
 	if rec.kind != runRecord {
 		return r.takeEvent(o, rec, at)
 	}
-	r.spend(8 * matchCost(runBytes))
-	keys := r.app.runs[at]
-	if r.left.bytes <= 0 || !slices.ContainsFunc(o.Spans, func(s op.Span) bool { return countWithin(keys, s) > 0 }) {
-		return r.left.bytes > 0
+
+	r.spend(8 * cost.match(runBytes))
+	if r.left.bytes <= 0 {
+		return false
 	}
+
+	keys := r.app.runs[at]
+	watched := slices.ContainsFunc(o.Spans, func(s op.Span) bool { return countWithin(keys, s) > 0 })
+	if !watched {
+		return true
+	}
+
 	page := &r.app.page
 	for _, key := range keys {
 		page.key = append(page.key[:0], key...)
-		r.returned = false
+		r.returned = false // Each event is treated as the first, which always fits.
 		r.takeEvent(o, &record{Pair: op.Pair{Key: page.key, Mod: at.Revision}}, at)
-		r.spend(visitCost + len(key)/bytesPerUnit + matchCost(len(key)))
+		r.spend(visitCost + len(key)/bytesPerUnit + cost.match(len(key)))
 	}
 	r.returned = true
 	return true
@@ -116,7 +146,8 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 
 	event := op.Event{Pair: rec.Pair}
 	size := pairSize(&rec.Pair)
-	if o.PrevKV && rec.Version != 1 {
+	createsKey := rec.Version == 1
+	if o.PrevKV && !createsKey {
 		r.spend(2 * getCost)
 		// An imported history may lack the previous version.
 		if previous := r.previous(r.app.index.find(rec.Key), at); previous.exists() {
@@ -140,10 +171,15 @@ func (r *reader) previous(it item, at op.Position) stamp {
 	if version < stampAt(start) {
 		return version
 	}
-	if r.at.swept.Compare(start) > 0 {
+
+	// The key has changed before in this revision, and sweeping that change removes the version that is wanted.
+	if r.asOf.swept.Compare(start) > 0 {
 		return 0
 	}
-	r.unknown = r.unknown || r.app.meta.swept.Compare(start) > 0
+	if r.app.meta.swept.Compare(start) > 0 {
+		r.unanswerable = true
+	}
+
 	version, _ = it.around(stampAt(start))
 	return version
 }

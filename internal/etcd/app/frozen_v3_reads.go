@@ -40,7 +40,7 @@ func inSample(q *op.Request, version stamp) bool {
 func (r *reader) collectAllOrNone(q op.Request, at op.Position, response *op.Response) (count int64) {
 	q.Limit = op.MaxRanked
 	count = r.collect(&q, at, response)
-	if response.Rest != nil || enough(&q, response) {
+	if response.Rest != nil || hasEnoughPairs(&q, response) {
 		response.Pairs = nil
 		response.Rest = &op.Rest{At: at}
 		return 0
@@ -122,12 +122,14 @@ func (r *reader) contrast(o *op.Op, response *op.Response) op.Error {
 		if n <= 0 || stamp(version) >= stampAt(o.At) {
 			return op.ErrMalformed
 		}
+
 		r.spend(getCost)
 		rec, ok := r.app.record(r.st, stamp(version).position())
 		if !ok || rec.kind != putRecord {
-			r.unknown = r.at.swept != r.app.meta.swept
+			r.unanswerable = r.sweptSinceSnapshot()
 			return op.ErrCompacted
 		}
+
 		rest = b[n:]
 		if isPivot {
 			pivot = rec.Value
@@ -146,6 +148,7 @@ func (r *reader) contrastOf(value, pivot []byte) []byte {
 		shared++
 	}
 	r.spend(int(shared) / bytesPerUnit)
+
 	switch bytes.Compare(value, pivot) {
 	case 0:
 		return []byte{op.SameValue}

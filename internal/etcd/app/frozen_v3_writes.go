@@ -27,6 +27,7 @@ func (a *App) admitSimpleWrite(data []byte) bool {
 	if !hasRoom || len(data) > simpleWriteBytes || op.KindOf(data)&op.ExtendedBit == 0 || !op.IsSimpleWrite(data) {
 		return false
 	}
+
 	if s.byName == nil {
 		s.byName = make(map[string]int)
 	}

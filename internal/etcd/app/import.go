@@ -23,43 +23,81 @@ type Imported struct {
 func Import(
 	st statemachine.State, compacted int64, ttls map[int64]int64, each func(func(op.Pair) error) error,
 ) (Imported, error) {
-	a := &App{meta: initialMeta}
-	at := op.Position{}
-	latest := make(map[string]op.Position)
-	a.meta.compacted = compacted
-	a.meta.swept.Revision = max(compacted, 1)
-	a.meta.revision = max(compacted, 1)
+	im := importer{app: &App{meta: initialMeta}, st: st, latest: make(map[string]op.Position)}
+	m := &im.app.meta
+	m.compacted = compacted
+	m.swept.Revision = max(compacted, 1)
+	m.revision = max(compacted, 1)
 
-	fits := true
-	err := each(func(p op.Pair) error {
-		if p.Mod != at.Revision {
-			at = op.Position{Revision: p.Mod}
-		}
-		a.meta.revision = max(a.meta.revision, p.Mod)
-		if p.Mod < 1 || a.meta.revision > op.MaxRaisedRevision || at.Index == math.MaxUint16 {
-			return fmt.Errorf("revision %d is not between 1 and 2^46, or holds more than 65535 keys; write them again", p.Mod)
-		}
+	err := each(im.addChange)
+	done := im.surveyKeys(ttls)
+	im.addLeases(ttls)
+	done.Leases = len(ttls)
 
-		if old, ok := latest[string(p.Key)]; ok && p.Mod < compacted {
-			st.Delete(a.key.at(old))
-		}
+	// The history counts towards no space's share.
+	m.aged = m.revision
+	m.aging = m.revision
+	im.app.saveMeta(st)
+	if err != nil {
+		return done, err
+	}
 
-		r := record{kind: putRecord, Pair: p}
-		if p.Version == 0 {
-			r.kind = deleteRecord
-		}
-		if len(p.Key) > 0 && (r.kind == putRecord || p.Mod >= compacted) {
-			fits = fits && st.Put(a.key.at(at), r.append(nil))
-			latest[string(p.Key)] = at
-			at.Index++
-		}
+	if store := occupancyOf(st); im.overflowed || store.crowded() {
+		return done, fmt.Errorf("the data exceeds 3/4 of max_state_bytes, which is %d; set it to twice the file's size",
+			store.limit)
+	}
+	return done, nil
+}
+
+// An importer writes the entries of the state directly. It builds no caches, since the replicas do that in Restored.
+type importer struct {
+	app *App
+	st  statemachine.State
+
+	next       op.Position            // next is the position for a further change in the current revision.
+	latest     map[string]op.Position // latest holds the position of the last record that was written for each key.
+	overflowed bool                   // overflowed is set once the state has refused an entry.
+}
+
+func (im *importer) addChange(p op.Pair) error {
+	a := im.app
+	if p.Mod != im.next.Revision {
+		im.next = op.Position{Revision: p.Mod}
+	}
+	a.meta.revision = max(a.meta.revision, p.Mod)
+	if p.Mod < 1 || a.meta.revision > op.MaxRaisedRevision || im.next.Index == math.MaxUint16 {
+		return fmt.Errorf("revision %d is not between 1 and 2^46, or holds more than 65535 keys; write them again", p.Mod)
+	}
+
+	r := record{kind: putRecord, Pair: p}
+	if p.Version == 0 {
+		r.kind = deleteRecord
+	}
+
+	// The sweep begins at the compacted revision, so it would never remove earlier deletions, or the versions that
+	// earlier changes have superseded.
+	compacted := p.Mod < a.meta.compacted
+	if old, ok := im.latest[string(p.Key)]; ok && compacted {
+		im.st.Delete(a.key.at(old))
+	}
+	if len(p.Key) == 0 || (compacted && r.kind == deleteRecord) {
 		return nil
-	})
+	}
 
-	done := Imported{Revision: a.meta.revision, Spanning: make(map[int64]bool)}
+	if !im.overflowed {
+		im.overflowed = !im.st.Put(a.key.at(im.next), r.append(nil))
+	}
+	im.latest[string(p.Key)] = im.next
+	im.next.Index++
+	return nil
+}
+
+// surveyKeys describes the imported keys, and adds any of their leases that are missing to ttls.
+func (im *importer) surveyKeys(ttls map[int64]int64) Imported {
+	done := Imported{Revision: im.app.meta.revision, Spanning: make(map[int64]bool)}
 	roots := make(map[int64]string)
-	for key, at := range latest {
-		r, _ := a.record(st, at)
+	for key, at := range im.latest {
+		r, _ := im.app.record(im.st, at)
 		if r.Version > 0 {
 			done.Keys++
 		}
@@ -69,25 +107,25 @@ func Import(
 
 		// In etcd, a key whose lease is missing never expires. Here, the lease of every key must exist.
 		ttls[r.Lease] = cmp.Or(ttls[r.Lease], op.MaxTTL)
+
 		root, _, _ := strings.Cut(strings.TrimPrefix(key, "/"), "/")
 		if other, ok := roots[r.Lease]; ok && other != root {
 			done.Spanning[r.Lease] = true
 		}
 		roots[r.Lease] = root
 	}
+	return done
+}
 
+// addLeases gives each lease its full TTL, counted from the first batch, which moves the lease clock to maxStepUS.
+func (im *importer) addLeases(ttls map[int64]int64) {
 	for id, ttl := range ttls {
-		ttl = min(max(ttl, op.MinTTL), op.MaxTTL)
-		fits = fits && a.saveLease(st, &lease{id: id, ttl: ttl, deadlineUS: maxStepUS + ttl*secondUS})
-	}
+		if im.overflowed {
+			return
+		}
 
-	// The history counts towards no space's share.
-	a.meta.aged = a.meta.revision
-	a.meta.aging = a.meta.revision
-	a.saveMeta(st)
-	if s := a.snapshot(st); err == nil && (!fits || s.crowded()) {
-		err = fmt.Errorf("the data exceeds 3/4 of max_state_bytes, which is %d; set it to twice the file's size", s.limit)
+		ttl = min(max(ttl, op.MinTTL), op.MaxTTL)
+		l := &lease{id: id, ttl: ttl, deadlineUS: maxStepUS + ttl*secondUS}
+		im.overflowed = !im.app.saveLease(im.st, l)
 	}
-	done.Leases = len(ttls)
-	return done, err
 }

@@ -78,6 +78,8 @@ func (n *node) route(key []byte) int {
 	return low - 1
 }
 
+func (n *node) isLeaf() bool { return len(n.children) == 0 }
+
 func (n *node) size() int { return len(n.slots) + len(n.children) }
 
 func (n *node) summarize() (s summary) {
@@ -88,6 +90,7 @@ func (n *node) summarize() (s summary) {
 			s.deleted = max(s.deleted, it.last)
 		}
 	}
+
 	for i := range n.children {
 		c := &n.children[i]
 		s.deleted = max(s.deleted, c.deleted)
@@ -98,12 +101,13 @@ func (n *node) summarize() (s summary) {
 	return s
 }
 
-// find returns the item of key. If there is none, the result has a nil slot.
+// find returns the item of key. Unless the key is known to be in the index, the caller must check item.found.
 func (x *index) find(key []byte) item {
 	n := &x.root
-	for len(n.children) > 0 {
+	for !n.isLeaf() {
 		n = n.children[n.route(key)].node
 	}
+
 	if i, found := n.search(key); found {
 		return n.item(i)
 	}
@@ -116,6 +120,8 @@ func (x *index) add(key []byte, s stamp, update func(item)) {
 		x.root.children = []child{{node: &node{}}}
 	}
 	x.root.add(key, s, update)
+
+	// Only a parent can split a node, so a full root first moves down a level.
 	if x.root.size() == fanout {
 		old := x.root
 		x.root = node{children: []child{{node: &old}}}
@@ -125,24 +131,14 @@ func (x *index) add(key []byte, s stamp, update func(item)) {
 
 // add returns the previous version of key.
 func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp) {
-	if len(n.children) == 0 {
-		i, found := n.search(key)
-		if !found {
-			n.insertItem(i, key)
-		}
-		it := n.item(i)
-		if found {
-			n.overflow(i).older = it.versions()
-		}
-		previous = it.last
-		it.last = s
-		it.ended = 0
-		update(it)
-		return previous
+	if n.isLeaf() {
+		return n.addToLeaf(key, s, update)
 	}
+
 	i := n.route(key)
 	c := &n.children[i]
 	previous = c.add(key, s, update)
+
 	switch {
 	case c.size() == fanout:
 		n.split(i)
@@ -153,6 +149,22 @@ func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp) {
 	default:
 		c.summary = c.summarize()
 	}
+	return previous
+}
+
+func (n *node) addToLeaf(key []byte, s stamp, update func(item)) (previous stamp) {
+	i, found := n.search(key)
+	if found {
+		n.overflow(i).older = n.item(i).versions()
+	} else {
+		n.insertItem(i, key)
+	}
+
+	it := n.item(i)
+	previous = it.last
+	it.last = s
+	it.ended = 0
+	update(it)
 	return previous
 }
 
@@ -179,17 +191,20 @@ func (n *node) split(i int) {
 // remove forgets key, which must be in the index and deleted.
 func (x *index) remove(key []byte) {
 	x.root.remove(key)
-	for len(x.root.children) == 1 && len(x.root.children[0].children) > 0 {
+
+	// An only child replaces the root, unless it is a leaf, which cannot be copied.
+	for len(x.root.children) == 1 && !x.root.children[0].isLeaf() {
 		x.root = *x.root.children[0].node
 	}
 }
 
 func (n *node) remove(key []byte) {
-	if len(n.children) == 0 {
+	if n.isLeaf() {
 		i, _ := n.search(key)
 		n.removeItem(i)
 		return
 	}
+
 	i := n.route(key)
 	c := &n.children[i]
 	c.remove(key)

@@ -15,10 +15,18 @@ type stamp uint64
 // never is later than all versions.
 const never stamp = math.MaxUint64
 
+// From its lowest bit up, a stamp holds the mark of a deletion, 16 bits of index, and the revision. Runs and results
+// contain stamps, so this layout is part of the rules.
+const (
+	deletedBit    = 1
+	indexShift    = 1
+	revisionShift = indexShift + 16
+)
+
 func newStamp(p op.Position, deleted bool) stamp {
-	s := stamp(p.Revision)<<17 | stamp(p.Index)<<1
+	s := stamp(p.Revision)<<revisionShift | stamp(p.Index)<<indexShift
 	if deleted {
-		s |= 1
+		s |= deletedBit
 	}
 	return s
 }
@@ -28,11 +36,11 @@ func newStamp(p op.Position, deleted bool) stamp {
 func stampAt(p op.Position) stamp { return newStamp(p, false) }
 
 func (s stamp) position() op.Position {
-	return op.Position{Revision: int64(s >> 17), Index: uint16(s >> 1)}
+	return op.Position{Revision: int64(s >> revisionShift), Index: uint16(s >> indexShift)}
 }
 
 // exists reports whether s is a version in which the key has a value.
-func (s stamp) exists() bool { return s != 0 && s&1 == 0 }
+func (s stamp) exists() bool { return s != 0 && s&deletedBit == 0 }
 
 // An item lists the versions of one key that have not been swept. It refers to a place in a leaf, so it is valid only
 // until a key is added to the index or removed from it.
@@ -61,6 +69,9 @@ type slot struct {
 	deletedIn uint64
 }
 
+// found reports whether the index has the key that was passed to index.find. That key may have been deleted.
+func (it item) found() bool { return it.slot != nil }
+
 func (it item) key() string { return it.leaf.key(it.i) }
 
 // older returns the versions before ended and last, oldest first.
@@ -80,6 +91,7 @@ func (it item) around(s stamp) (before, next stamp) {
 	if it.ended != 0 && it.ended < s {
 		return it.ended, it.last
 	}
+
 	older := it.older()
 	i, _ := slices.BinarySearch(older, s)
 	next = cmp.Or(it.ended, it.last)

@@ -40,10 +40,13 @@ func (n *node) insertItem(i int, key []byte) {
 	if n.overflows != nil {
 		n.overflows = slices.Insert(n.overflows, i, overflow{})
 	}
+
 	if len(key) > maxPackedKey {
 		n.overflow(i).key = string(key)
 		return
 	}
+
+	// Letting the buffer grow by itself would keep the keys of removed items.
 	if n.packed.Len()+len(key) > n.packed.Cap() {
 		n.repack(n.packed.String(), n.packedBytes()+len(key))
 	}
@@ -58,6 +61,7 @@ func (n *node) removeItem(i int) {
 	if n.overflows != nil {
 		n.overflows = slices.Delete(n.overflows, i, i+1)
 	}
+
 	if n.packed.Cap() > 4*maxPackedKey*len(n.slots) {
 		n.repack(n.packed.String(), 0)
 	}
@@ -72,6 +76,7 @@ func (n *node) moveItems(i int, right *node) {
 		n.overflows = slices.Clone(n.overflows[:i])
 	}
 
+	// The slots of both halves still refer to the buffer of n, so n must be repacked last.
 	for _, half := range []*node{right, n} {
 		half.repack(n.packed.String(), 0)
 		half.dropEmptyOverflows()

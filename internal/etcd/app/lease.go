@@ -12,34 +12,53 @@ import (
 // leasesPerPage is the maximum number of ids in one result.
 const leasesPerPage = 50_000
 
+// grant creates a lease. It belongs to the caller if a space lists that name.
 func (a *App) grant(id, ttl, sentUS int64, st statemachine.State) op.Error {
 	a.work += writeCost
 	if a.leases.get(id) != nil {
 		return op.ErrLeaseExists
 	}
+
 	owner := ""
 	if a.writer != nil {
 		owner = a.caller
 	}
-	store := a.snapshot(st).space
+
+	store := occupancyOf(st)
 	size := statemachine.EntryOverhead + leaseKeySize + leaseValueSize + len(owner)
-	if a.writer != nil && (a.leases.owned[owner]+1)*size > min(a.writer.quotas, store.limit/16/len(a.writers)) {
+	if a.exceedsLeaseShare(store, size) {
 		return op.ErrNoSpace
 	}
-	if !a.hasRoom(store, size) {
+	if !a.askForRoom(store, size) {
 		return op.ErrNoSpace
 	}
+
 	// Without timers, the lease would not expire in an idle cluster. schedule sets the timer properly later.
 	err := statemachine.SetTimer(st, timerKey, a.meta.timeUS)
 	if errors.Is(err, statemachine.ErrNoTimers) {
 		return op.ErrNoTimers
 	}
+	if err != nil {
+		return op.ErrNoSpace
+	}
+
 	l := &lease{id: id, ttl: ttl, deadlineUS: a.meta.deadlineUS(ttl, sentUS), owner: owner}
-	if err != nil || !a.saveLease(st, l) {
+	if !a.saveLease(st, l) {
 		return op.ErrNoSpace
 	}
 	a.leases.add(l)
 	return op.OK
+}
+
+// exceedsLeaseShare reports whether another lease of the given size would take the caller beyond its share of the room
+// for leases. Leases belong to no space, so no quota would keep a writer from filling the store with them.
+func (a *App) exceedsLeaseShare(store occupancy, size int) bool {
+	if a.writer == nil {
+		return false
+	}
+
+	share := min(a.writer.quotas, store.limit/16/len(a.writers))
+	return (a.leases.owned[a.caller]+1)*size > share
 }
 
 // keepAlive renews a lease and returns its TTL, or 0 if it does not exist.
@@ -48,6 +67,7 @@ func (a *App) keepAlive(id, sentUS int64, st statemachine.State) int64 {
 	if l == nil {
 		return 0
 	}
+
 	a.work += writeCost
 	a.leases.renew(l, a.meta.deadlineUS(l.ttl, sentUS))
 	a.saveLease(st, l)
@@ -59,16 +79,19 @@ func (a *App) revoke(l *lease, st statemachine.State) op.Error {
 	if l == nil {
 		return op.ErrLeaseNotFound
 	}
+
 	a.work += writeCost
 	size, inRuns := a.revocationSize(l, st)
-	if l.keys > 0 && a.snapshot(st).exhausted(size) {
+	if l.keys > 0 && occupancyOf(st).exhausted(size) {
 		return op.ErrNoSpace
 	}
+
 	for l.keys > 0 { // One revision holds enough runs for tens of millions of keys, or for 32 GiB.
 		if err := a.commit(a.planRevocation(l, inRuns), st); err != op.OK {
 			return err
 		}
 	}
+
 	st.Delete(leaseKey(l.id))
 	a.leases.remove(l)
 	return op.OK
@@ -78,12 +101,14 @@ func (a *App) revoke(l *lease, st statemachine.State) op.Error {
 // Finding runs takes a walk over the whole index, so that pays only for a large lease.
 func (a *App) revocationSize(l *lease, st statemachine.View) (size int, inRuns bool) {
 	size = deletionSize(l.keys, l.keyBytes)
-	if large := min(largeLease, a.snapshot(st).limit/16); size > large && a.generation > 0 {
+	large := min(largeLease, occupancyOf(st).limit/16)
+	if size > large && a.hasRulesV3() {
 		return large, true
 	}
 	return size, false
 }
 
+// planRevocation plans the deletion of the keys of l. It plans no more runs than one revision can hold.
 func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 	if !inRuns {
 		for _, key := range a.sortedKeys(l) {
@@ -91,7 +116,8 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 		}
 		return changes
 	}
-	a.index.walk(op.Span{End: []byte{0}}, never, func(it item) bool {
+
+	a.index.walk(keysFrom(nil), never, func(it item) bool {
 		a.work += visitCost
 		if it.lease == l.id {
 			changes = a.appendToRun(changes, 0, it, l.id)
@@ -106,12 +132,16 @@ func (a *App) planRevocation(l *lease, inRuns bool) (changes []change) {
 func (a *App) expire(st statemachine.State) {
 	for a.work < batchWork/2 {
 		l := a.leases.next()
-		if l == nil || l.deadlineUS > a.meta.clockUS || a.revoke(l, st) != op.OK {
+		if l == nil || l.deadlineUS > a.meta.clockUS {
+			return
+		}
+		if a.revoke(l, st) != op.OK {
 			return
 		}
 	}
 }
 
+// describeLease answers op.KindTimeToLive, as of the given time on the lease clock.
 func (a *App) describeLease(id int64, withKeys bool, clockUS int64, result *op.Result) op.Error {
 	a.work += getCost
 	l := a.leases.get(id)
@@ -122,8 +152,12 @@ func (a *App) describeLease(id int64, withKeys bool, clockUS int64, result *op.R
 	if withKeys && (l.keys > op.MaxLeaseKeys || l.keyBytes > op.MaxLeaseKeyBytes) {
 		return op.ErrLeaseFull
 	}
-	result.TTL = min(max(l.deadlineUS-clockUS, 0)/secondUS, l.ttl)
+
+	// The result is capped, because the sender's time may have put the deadline more than the TTL ahead.
+	remainingUS := max(l.deadlineUS-clockUS, 0)
+	result.TTL = min(remainingUS/secondUS, l.ttl)
 	result.GrantedTTL = l.ttl
+
 	if withKeys {
 		for _, key := range a.sortedKeys(l) {
 			result.Keys = append(result.Keys, []byte(key))
@@ -132,6 +166,7 @@ func (a *App) describeLease(id int64, withKeys bool, clockUS int64, result *op.R
 	return op.OK
 }
 
+// listLeases answers op.KindLeases with the page that begins at the id from.
 func (a *App) listLeases(from int64, byExpiry bool, result *op.Result) {
 	for id := range a.leases.byID.Ascend(btreemap.GE(uint64(from)), btreemap.Max[uint64]()) {
 		if len(result.Leases) == leasesPerPage {
@@ -140,11 +175,15 @@ func (a *App) listLeases(from int64, byExpiry bool, result *op.Result) {
 		}
 		result.Leases = append(result.Leases, int64(id))
 	}
-	if byExpiry && len(result.Leases) == a.leases.byID.Len() {
+
+	// A page is continued from its last id, so only a complete list can be in another order.
+	complete := len(result.Leases) == a.leases.byID.Len()
+	if byExpiry && complete {
 		result.Leases = result.Leases[:0]
 		for e := range a.leases.byExpiry.Ascend(btreemap.Min[expiry](), btreemap.Max[expiry]()) {
 			result.Leases = append(result.Leases, e.id)
 		}
 	}
+
 	a.work += getCost + len(result.Leases)*visitCost
 }

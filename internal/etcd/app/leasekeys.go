@@ -29,11 +29,13 @@ func (a *App) setLease(it item, id int64, space int) {
 	if it.lease == id {
 		return
 	}
+
 	if l := a.leases.get(it.lease); l != nil {
 		l.detach(it, space)
 		l.keysChangedIn = a.leases.batch
 		a.shrink(l)
 	}
+
 	it.lease = id
 	if l := a.leases.get(id); l != nil {
 		l.attach(it, space)
@@ -51,6 +53,7 @@ func (l *leaseKeys) attach(it item, space int) {
 		it.place = int32(len(l.list))
 		l.list = append(l.list, key)
 	}
+
 	l.keys++
 	l.keyBytes += len(key)
 	l.countInSpace(space, +1)
@@ -61,6 +64,7 @@ func (l *leaseKeys) detach(it item, space int) {
 		*l = leaseKeys{}
 		return
 	}
+
 	l.list[it.place] = ""
 	l.free = append(l.free, it.place)
 	l.keys--
@@ -73,6 +77,7 @@ func (l *leaseKeys) countInSpace(space, keys int) {
 	if !found {
 		l.spaces = slices.Insert(l.spaces, i, spaceCount{space: space})
 	}
+
 	l.spaces[i].keys += keys
 	if l.spaces[i].keys == 0 {
 		l.spaces = slices.Delete(l.spaces, i, i+1)
@@ -85,6 +90,7 @@ func (a *App) shrink(l *lease) {
 	if len(l.free) <= 16*l.keys {
 		return
 	}
+
 	l.list = l.attached()
 	l.free = nil
 	for i, key := range l.list {

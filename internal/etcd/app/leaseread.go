@@ -10,6 +10,7 @@ func (ls *leases) unchangedSince(n uint64, o *op.Op) bool {
 	if o.Kind == op.KindLeases {
 		return max(ls.renewedIn, ls.removedIn) <= n
 	}
+
 	l := ls.get(o.Lease)
 	if l == nil {
 		return ls.removedIn <= n
@@ -21,11 +22,13 @@ func (ls *leases) unchangedSince(n uint64, o *op.Op) bool {
 // would give, so a new lease has less than its full TTL left, as in etcd.
 func (a *App) lookUp(o *op.Op, at snapshot, byExpiry bool) op.Result {
 	result := op.Result{Kind: o.Kind, Error: o.Validate(), Revision: at.revision}
-	switch {
-	case result.Error != op.OK:
-	case o.Kind == op.KindLeases:
+	if result.Error != op.OK {
+		return result
+	}
+
+	if o.Kind == op.KindLeases {
 		a.listLeases(o.Lease, byExpiry, &result)
-	default:
+	} else {
 		result.Error = a.describeLease(o.Lease, o.WithKeys, at.clockUS+1, &result)
 	}
 	return result

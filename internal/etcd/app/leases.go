@@ -104,10 +104,13 @@ func (ls *leases) checkRoom(changes []change, limit int) op.Error {
 		if c.Lease == 0 || c.Lease == c.oldLease {
 			continue
 		}
-		l := ls.get(c.Lease)
+
 		s := added[c.Lease]
-		s = size{keys: s.keys + 1, keyBytes: s.keyBytes + len(c.Key)}
+		s.keys++
+		s.keyBytes += len(c.Key)
 		added[c.Lease] = s
+
+		l := ls.get(c.Lease)
 		keys := l.keys + s.keys
 		keyBytes := l.keyBytes + s.keyBytes
 		switch {

@@ -6,9 +6,9 @@ import "sort"
 // the records and the leases.
 type snapshot struct {
 	marks
-	space
-	clockUS  int64 // clockUS is the time on the lease clock.
-	version3 bool  // version3 is set if the rules are known to have reached that version.
+	occupancy
+	clockUS int64 // clockUS is the time on the lease clock.
+	rulesV3 bool  // rulesV3 is set if the rules are known to have reached version 3.
 }
 
 // pastBatches is the number of batches with changes for which reads can still be answered.
@@ -28,6 +28,7 @@ func (p *past) add(n uint64, s snapshot) {
 	if len(*p) > 0 && (*p)[len(*p)-1].snapshot == s {
 		return
 	}
+
 	if len(*p) == pastBatches {
 		*p = (*p)[1:]
 	}

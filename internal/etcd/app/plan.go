@@ -17,8 +17,10 @@ type change struct {
 	oldLease int64
 	// valueFrom is the version whose value is kept by a put with IgnoreValue, and is otherwise 0.
 	valueFrom stamp
-	// oldSize is what the previous version counted towards the quota, and space is the index of the key's space, or -1.
-	oldSize, space int
+	// oldSize is what the previous version counted towards the quota.
+	oldSize int
+	// space is the index of the key's space, or outsideSpaces.
+	space int
 	// keyBytes is the total length of the keys in a run, whose oldSize is a total too.
 	keyBytes int
 }
@@ -38,10 +40,10 @@ func (c *change) size() int {
 type plan struct {
 	*reader
 	changes    []change
-	overlap    int // the number of keys that deletions have found already deleted
-	kept       int // the size of the values that puts keep, and of the keys at which comparisons have stopped
-	rangeWork  int // the work that counts towards compareWork
-	unfinished bool
+	overlap    int  // the number of keys that deletions have found already deleted
+	keptBytes  int  // the size of the values that puts keep, and of the keys at which comparisons have stopped
+	rangeWork  int  // the work that counts towards compareWork
+	unfinished bool // set if a comparison has to be continued by another operation
 
 	puts    index // the keys of the puts in changes[:indexed]
 	indexed int
@@ -58,9 +60,14 @@ func (p *plan) prepare(q *op.Request, response *op.Response) op.Error {
 	case op.Delete:
 		before := len(p.changes)
 		response.Deleted = p.delete(q.Span)
-		p.records = append(p.records, uint16(len(p.changes)-before))
+		p.deletionRecords = append(p.deletionRecords, uint16(len(p.changes)-before))
 		return p.checkLimits()
 	}
+	return p.txn(q, response)
+}
+
+// txn evaluates the comparisons of a transaction, and plans the branch that they select.
+func (p *plan) txn(q *op.Request, response *op.Response) op.Error {
 	response.Succeeded = true
 	for i := 0; i < len(q.Compares) && response.Succeeded; i++ {
 		response.Succeeded = p.holds(&q.Compares[i])
@@ -68,6 +75,7 @@ func (p *plan) prepare(q *op.Request, response *op.Response) op.Error {
 			return err
 		}
 	}
+
 	branch := q.Branch(response.Succeeded)
 	response.Responses = make([]op.Response, len(branch))
 	for i := range branch {
@@ -78,31 +86,36 @@ func (p *plan) prepare(q *op.Request, response *op.Response) op.Error {
 	return op.OK
 }
 
+// checkRevision returns an error if a range cannot be read at the given revision.
 func (p *plan) checkRevision(revision int64) op.Error {
+	inExtendedTxn := p.app.op.Extended && p.app.op.Request.Kind == op.Txn
 	switch {
-	case revision > p.at.revision:
+	case revision > p.asOf.revision:
 		return op.ErrFutureRevision
-	case revision > 0 && revision < p.at.compacted:
+	case revision > 0 && revision < p.asOf.compacted:
 		return op.ErrCompacted
-	case revision < 0 && revision < cmp.Or(p.at.compacted, -1) && p.app.op.Extended && p.app.op.Request.Kind == op.Txn:
+	case inExtendedTxn && revision < 0 && revision < cmp.Or(p.asOf.compacted, -1):
 		return op.ErrCompacted // etcd's compacted revision starts at -1, and only transactions compare negative ones with it.
 	}
 	return op.OK
 }
 
+// checkLimits returns an error if the plan has exceeded a limit. The order of the cases decides which error is
+// reported, so it is part of the rules.
 func (p *plan) checkLimits() op.Error {
+	extended := p.app.op.Extended
 	switch {
-	case len(p.changes) > op.MaxExtendedEntries, p.overlap > op.MaxOverlap,
-		p.app.op.Extended && p.kept > op.MaxTouchedBytes:
+	case len(p.changes) > op.MaxExtendedEntries, p.overlap > op.MaxOverlap, extended && p.keptBytes > op.MaxTouchedBytes:
 		return op.ErrTooMuchWork
 	case p.unfinished:
 		return op.ErrUnfinished
-	case p.app.op.Extended: // Everything else is bounded by the size of the request.
-	case len(p.changes) > op.MaxDeletedKeys && p.app.generation == 0:
+	case extended:
+		return op.OK // Everything else is bounded by the size of the request.
+	case len(p.changes) > op.MaxDeletedKeys && !p.app.hasRulesV3():
 		return op.ErrTooManyDeletes
-	case p.compared > op.MaxComparedKeys:
+	case p.comparedKeys > op.MaxComparedKeys:
 		return op.ErrTooManyCompares
-	case p.touched > op.MaxTouchedBytes:
+	case p.touchedBytes > op.MaxTouchedBytes:
 		return op.ErrTooManyBytes
 	}
 	return op.OK
@@ -113,54 +126,87 @@ func (p *plan) checkLimits() op.Error {
 // It records its progress in c.Checked. A large comparison takes several extended operations,
 // and is still atomic, because each of them first examines the keys that have been put since the previous one.
 func (p *plan) holds(c *op.Compare) bool {
-	at := op.After(p.at.revision)
-	done := c.Checked
+	done := p.progress(c)
+	c.Checked = op.Checked{Revision: p.asOf.revision}
+
 	examined := 0
 	holds := true
-	if p.app.op.Extended && c.Target == op.TargetMod && c.Relation == op.Less && c.Number > 0 {
-		done = op.Checked{Revision: c.Number - 1} // It holds for all older versions.
-	}
-	c.Checked = op.Checked{Revision: p.at.revision}
-	examine := func(it item, version stamp) bool {
-		pair, cost := p.inspect(it, version, p.app.op.Extended && c.Target != op.TargetValue && c.Target != op.TargetLease)
-		size := min(len(pair.Value), len(c.Value))
-		holds = satisfies(&pair, c)
+	visit := func(it item, version stamp) bool {
+		holds = p.examine(c, it, version, examined == 0)
 		examined++
-		p.compared++
-		p.work += cost
-		p.touch(size)
-		// The first key is free, so that comparisons that have failed cannot keep later ones from making progress.
-		if p.app.op.Extended && examined > 1 {
-			p.rangeWork += cost + size/bytesPerUnit
-		}
-		p.unfinished = holds && examined > 1 && p.rangeWork > compareWork
 		if !holds || p.unfinished {
 			c.Checked.Below = []byte(it.key())
+			return false
 		}
-		return c.Checked.Below == nil && p.checkLimits() == op.OK
+		return p.checkLimits() == op.OK
 	}
+
+	// In the part that has been checked, only the keys that have been put since need another look. If nothing has been
+	// checked, that applies to every key.
 	checked := c.Span
-	partly := len(done.Below) > 0
-	if partly && bytes.Compare(done.Below, c.Key) > 0 && c.Contains(done.Below) {
+	hasRest := len(done.Below) > 0
+	if hasRest {
 		checked.End = done.Below
-	} else if partly {
-		done = op.Checked{}
-		partly = false
 	}
-	known := stampAt(op.After(min(max(done.Revision, 0), p.at.revision)))
-	skipped := p.each(checked, at, walker{known: known}, examine)
-	if partly && c.Checked.Below == nil {
-		p.each(op.Span{Key: done.Below, End: c.End}, at, walker{}, examine)
+	at := op.After(p.asOf.revision)
+	checkedAt := op.After(min(max(done.Revision, 0), p.asOf.revision))
+	skipped := p.each(checked, at, walker{known: stampAt(checkedAt)}, visit)
+
+	stopped := c.Checked.Below != nil
+	if hasRest && !stopped {
+		p.each(op.Span{Key: done.Below, End: c.End}, at, walker{}, visit)
 	}
-	p.kept += len(c.Checked.Below)
+	p.keptBytes += len(c.Checked.Below)
+
+	// As in etcd, a missing key fails every comparison of values, and all its numbers are 0.
 	if skipped+examined == 0 {
 		return c.Target != op.TargetValue && satisfies(&op.Pair{}, c)
 	}
 	return holds
 }
 
+// progress returns the part of a comparison that is already known to hold.
+func (p *plan) progress(c *op.Compare) op.Checked {
+	if p.app.op.Extended && c.Target == op.TargetMod && c.Relation == op.Less && c.Number > 0 {
+		return op.Checked{Revision: c.Number - 1} // It holds for all older versions.
+	}
+
+	below := c.Checked.Below
+	if len(below) == 0 {
+		return c.Checked
+	}
+
+	// The key comes from the caller, and is of use only if it divides the span in two.
+	if bytes.Compare(below, c.Key) <= 0 || !c.Contains(below) {
+		return op.Checked{}
+	}
+	return c.Checked
+}
+
+// examine reports whether c holds for a version of a key. It counts the work, and sets p.unfinished if no more keys
+// may be examined.
+func (p *plan) examine(c *op.Compare, it item, version stamp, isFirst bool) bool {
+	extended := p.app.op.Extended
+	numbersOnly := extended && c.Target != op.TargetValue && c.Target != op.TargetLease
+	pair, cost := p.inspect(it, version, numbersOnly)
+	holds := satisfies(&pair, c)
+
+	size := min(len(pair.Value), len(c.Value))
+	p.comparedKeys++
+	p.work += cost
+	p.touch(size)
+
+	// The first key is free, so that comparisons that have failed cannot keep later ones from making progress.
+	if extended && !isFirst {
+		p.rangeWork += cost + size/bytesPerUnit
+	}
+	p.unfinished = holds && !isFirst && p.rangeWork > compareWork
+	return holds
+}
+
+// touch counts size bytes that are compared or written.
 func (p *plan) touch(size int) {
-	p.touched += size
+	p.touchedBytes += size
 	p.work += size / bytesPerUnit
 }
 
@@ -178,6 +224,7 @@ func satisfies(pair *op.Pair, c *op.Compare) bool {
 	case op.TargetLease:
 		order = cmp.Compare(pair.Lease, c.Number)
 	}
+
 	switch c.Relation {
 	case op.Equal:
 		return order == 0
@@ -195,44 +242,54 @@ func (p *plan) put(q *op.Request) op.Error {
 	}
 
 	c := change{record: record{kind: putRecord}, space: p.app.spaces.Find(q.Key)}
-	c.Pair = op.Pair{Key: q.Key, Value: q.Value, Create: p.at.revision + 1, Version: 1, Lease: q.Lease}
+	c.Pair = op.Pair{Key: q.Key, Value: q.Value, Create: p.asOf.revision + 1, Version: 1, Lease: q.Lease}
 	p.work += getCost
 	p.touch(len(q.Key) + len(q.Value))
 
-	if it := p.app.index.find(q.Key); it.slot != nil && it.last.exists() && it.deletedIn != p.app.serial {
+	it := p.app.index.find(q.Key)
+	exists := it.found() && it.last.exists() && !p.hasDeleted(it)
+	if !exists && (q.IgnoreValue || q.IgnoreLease) {
+		return op.ErrKeyNotFound
+	}
+
+	if exists {
 		old := p.app.pair(p.st, it.last)
 		c.Create = old.Create
 		c.Version = old.Version + 1
 		c.oldLease = old.Lease
 		c.oldSize = charge(&old)
+
 		if q.IgnoreLease {
 			c.Lease = old.Lease
 		}
 		if q.IgnoreValue {
 			c.valueFrom = it.last
 			p.touch(len(old.Value))
-			p.kept += len(old.Value)
+			p.keptBytes += len(old.Value)
 		}
-	} else if q.IgnoreValue || q.IgnoreLease {
-		return op.ErrKeyNotFound
 	}
 
 	p.changes = append(p.changes, c)
 	return p.checkLimits()
 }
 
+// hasDeleted reports whether the plan already deletes the key.
+func (p *plan) hasDeleted(it item) bool { return it.deletedIn == p.app.serial }
+
 // delete plans a deletion, and returns the number of its keys. The result is meaningless if it exceeds a limit.
 func (p *plan) delete(span op.Span) (keys int64) {
 	a := p.app
 	first := len(p.changes)
-	inRuns := a.generation > 0 && !span.Single()
+	inRuns := a.hasRulesV3() && !span.Single()
 	p.work += getCost
+
 	visit := func(it item) bool {
-		again := it.deletedIn == a.serial
+		again := p.hasDeleted(it)
 		if !again {
 			it.deletedIn = a.serial
 			keys++
 		}
+
 		if inRuns {
 			p.work += visitCost
 			if again {
@@ -242,15 +299,17 @@ func (p *plan) delete(span op.Span) (keys int64) {
 			}
 			return true
 		}
+
 		p.work += getCost
 		p.touch(len(it.key()))
 		if again {
-			p.compared++ // This limits the work of deletions that overlap.
+			p.comparedKeys++ // This limits the work of deletions that overlap.
 		} else {
 			p.changes = append(p.changes, a.deletion(it.key(), int(it.size)))
 		}
 		return p.checkLimits() == op.OK
 	}
+
 	p.walkWithPuts(span, visit)
 	return keys
 }
@@ -258,14 +317,11 @@ func (p *plan) delete(span op.Span) (keys int64) {
 // walkWithPuts walks over the span of a deletion as if the planned puts had been made.
 func (p *plan) walkWithPuts(span op.Span, visit func(item) bool) {
 	a := p.app
-	for ; a.op.Extended && p.indexed < len(p.changes); p.indexed++ {
-		if c := &p.changes[p.indexed]; c.kind == putRecord {
-			at := op.Position{Revision: p.at.revision + 1, Index: uint16(p.indexed)}
-			p.puts.add(c.Key, stampAt(at), func(it item) { it.size = int32(c.size()) })
-			p.work += getCost
-		}
+	if a.op.Extended {
+		p.indexPuts()
 	}
 
+	// The two indexes are merged in the order of their keys, because a run stands for consecutive keys.
 	rest := span
 	puts := walker{since: never, deletes: true}
 	puts.visit = func(put item) bool {
@@ -273,7 +329,9 @@ func (p *plan) walkWithPuts(span op.Span, visit func(item) bool) {
 		if !bytes.Equal(rest.Key, key) {
 			a.index.walk(op.Span{Key: rest.Key, End: key}, never, visit)
 		}
-		if replaced := a.index.find(key); replaced.slot != nil {
+
+		// The key is deleted in its planned version, so its stored version must not be deleted as well.
+		if replaced := a.index.find(key); replaced.found() {
 			replaced.deletedIn = a.serial
 		}
 
@@ -288,6 +346,21 @@ func (p *plan) walkWithPuts(span op.Span, visit func(item) bool) {
 	a.index.walk(rest, never, visit)
 }
 
+// indexPuts brings p.puts up to date, with the stamps that the puts will have once they are committed.
+func (p *plan) indexPuts() {
+	for ; p.indexed < len(p.changes); p.indexed++ {
+		c := &p.changes[p.indexed]
+		if c.kind != putRecord {
+			continue
+		}
+
+		at := op.Position{Revision: p.asOf.revision + 1, Index: uint16(p.indexed)}
+		p.puts.add(c.Key, stampAt(at), func(it item) { it.size = int32(c.size()) })
+		p.work += getCost
+	}
+}
+
+// deletion returns the change that deletes a single key.
 func (a *App) deletion(key string, oldSize int) change {
 	r := record{kind: deleteRecord, Pair: op.Pair{Key: []byte(key)}}
 	return change{record: r, oldSize: oldSize, space: a.spaces.Find(r.Key)}

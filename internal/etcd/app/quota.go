@@ -14,14 +14,24 @@ import (
 // quotaOverhead is what a record counts on top of its key and value. No record's actual overhead is larger.
 const quotaOverhead = 48
 
+// outsideSpaces is the index that Spaces.Find returns for a key outside all spaces.
+const outsideSpaces = -1
+
 // tenancy is the cache of the spaces and their usage.
 type tenancy struct {
 	spaces     statemachine.Spaces
-	generation uint64
+	generation uint64  // changes whenever the spaces do
 	quotas     int     // the sum of all quotas
 	usage      []usage // one element for each space
 	writers    map[string]*writer
 }
+
+// hasRulesV3 reports whether the rules had reached version 3 when the spaces were last loaded.
+func (t *tenancy) hasRulesV3() bool { return impliesRulesV3(t.generation) }
+
+// impliesRulesV3 reports whether a generation from statemachine.SpacesOf belongs to version 3 of the rules or a later
+// one. That version introduced spaces, so the generation is 0 until then.
+func impliesRulesV3(generation uint64) bool { return generation > 0 }
 
 // A writer is a name that at least one space lists.
 type writer struct {
@@ -37,6 +47,7 @@ type usage struct {
 	aging     int // the other records after meta.aged
 }
 
+// charge returns what a version of a key counts towards the quota.
 func charge(p *op.Pair) int { return quotaOverhead + len(p.Key) + len(p.Value) }
 
 // add accounts for a change.
@@ -44,8 +55,8 @@ func (u *usage) add(c *change) {
 	size := c.size()
 	keys := 1
 	if c.kind == runRecord { // It counts as much as separate deletions would.
-		size = int(c.Version)*quotaOverhead + c.keyBytes
-		keys = int(c.Version)
+		keys = int(c.run.keys)
+		size = keys*quotaOverhead + c.keyBytes
 	}
 
 	u.young += size
@@ -65,11 +76,16 @@ func (a *App) loadSpaces(st statemachine.View) {
 	if generation == a.generation {
 		return
 	}
+
 	old := a.tenancy
 	a.tenancy = tenancy{spaces: spaces, generation: generation, writers: make(map[string]*writer)}
-	if !slices.EqualFunc(old.spaces, spaces, func(s, t statemachine.Space) bool { return s.Prefix == t.Prefix }) {
+
+	// Leases refer to the spaces by their indexes, which may have shifted.
+	samePrefix := func(s, t statemachine.Space) bool { return s.Prefix == t.Prefix }
+	if !slices.EqualFunc(old.spaces, spaces, samePrefix) {
 		a.recountLeases()
 	}
+
 	for _, s := range spaces {
 		if i := old.spaces.Find([]byte(s.Prefix)); i >= 0 && old.spaces[i].Prefix == s.Prefix {
 			a.usage = append(a.usage, old.usage[i])
@@ -77,22 +93,31 @@ func (a *App) loadSpaces(st statemachine.View) {
 			a.usage = append(a.usage, a.measure(st, s.Prefix))
 		}
 		a.quotas += s.Quota
-		for _, name := range s.Writers {
-			if a.writers[name] == nil {
-				a.writers[name] = &writer{}
-			}
-			w := a.writers[name]
-			w.quotas += s.Quota
-			w.compacts = w.compacts || s.Compact
-		}
+		a.addWriters(s)
 	}
 }
 
+// addWriters credits the writers of s with its quota and its right to compact.
+func (t *tenancy) addWriters(s statemachine.Space) {
+	for _, name := range s.Writers {
+		w := t.writers[name]
+		if w == nil {
+			w = &writer{}
+			t.writers[name] = w
+		}
+
+		w.quotas += s.Quota
+		w.compacts = w.compacts || s.Compact
+	}
+}
+
+// measure works out the usage of a space from its records. It visits deleted keys too, because their history counts.
 func (a *App) measure(st statemachine.View, prefix string) (u usage) {
-	a.index.walk(op.Span{Key: []byte(prefix), End: []byte{0}}, 0, func(it item) bool {
+	a.index.walk(keysFrom([]byte(prefix)), 0, func(it item) bool {
 		if !strings.HasPrefix(it.key(), prefix) {
 			return false
 		}
+
 		for _, s := range it.versions() {
 			if revision := s.position().Revision; revision > a.meta.aging {
 				u.young += quotaOverhead + len(it.key()) + len(a.pair(st, s).Value)
@@ -112,32 +137,49 @@ func (a *App) measure(st statemachine.View, prefix string) (u usage) {
 
 // checkQuotas returns an error if permitted changes would take a space beyond its quota or its share of the history.
 // Deletions are never refused, so puts must leave room for their records.
-func (a *App) checkQuotas(changes []change, store space) op.Error {
+func (a *App) checkQuotas(changes []change, store occupancy) op.Error {
 	if len(a.spaces) == 0 {
 		return op.OK
 	}
-	a.planned = append(a.planned, make([]usage, max(len(a.usage)-len(a.planned), 0))...)
+
+	// Only the spaces that change are copied, so that a write takes no longer if there are many others.
+	if missing := len(a.usage) - len(a.planned); missing > 0 {
+		a.planned = append(a.planned, make([]usage, missing)...)
+	}
 	for i := range changes {
 		a.planned[changes[i].space] = a.usage[changes[i].space]
 	}
 	for i := range changes {
 		a.planned[changes[i].space].add(&changes[i])
 	}
+
 	for i := range changes {
-		k := changes[i].space
-		u := &a.planned[k]
-		quota := a.spaces[k].Quota
-		recent := u.young + u.aging
-		share := quota * max(store.limit/8*3/max(a.quotas, 1), 1)
-		switch {
-		case changes[i].kind != putRecord:
-		case u.live > max(quota, a.usage[k].live), recent+min(u.deletions, quota) > share:
-			return op.ErrNoSpace
-		case store.tight() && recent > share/8: // The sweep is behind, so the busiest spaces have to wait for it.
+		if c := &changes[i]; c.kind == putRecord && !a.fitsPlannedUsage(c.space, store) {
 			return op.ErrNoSpace
 		}
 	}
 	return op.OK
+}
+
+// fitsPlannedUsage reports whether a space has room for its usage in a.planned.
+func (a *App) fitsPlannedUsage(space int, store occupancy) bool {
+	planned := &a.planned[space]
+	quota := a.spaces[space].Quota
+
+	// A space that is already above its quota still accepts puts that do not make it grow.
+	if planned.live > max(quota, a.usage[space].live) {
+		return false
+	}
+
+	allHistory := store.limit / 8 * 3
+	share := quota * max(allHistory/max(a.quotas, 1), 1)
+	recent := planned.young + planned.aging
+	if recent+min(planned.deletions, quota) > share {
+		return false
+	}
+
+	// In a tight store the sweep is behind, so the busiest spaces have to wait for it.
+	return !store.tight() || recent <= share/8
 }
 
 // SpaceUsage implements statemachine.SpaceMeter.
@@ -148,7 +190,7 @@ func (a *App) SpaceUsage(st statemachine.View, i int) int {
 
 // KeysOutside implements statemachine.SpaceMeter.
 func (a *App) KeysOutside(_ statemachine.View, prefix string) (n int) {
-	a.index.walk(op.Span{End: []byte{0}}, 0, func(it item) bool {
+	a.index.walk(keysFrom(nil), 0, func(it item) bool {
 		if it.last.exists() && !strings.HasPrefix(it.key(), prefix) {
 			n++
 		}

@@ -22,12 +22,19 @@ func (r *reader) rank(q *op.Request, c candidate) {
 	if q.Order.By == op.ByValue {
 		r.spend(len(c.Value) * bits.Len(uint(len(r.best))) / (8 * bytesPerUnit))
 	}
-	i := sort.Search(len(r.best), func(i int) bool { return q.Order.Compare(c.Pair, r.candidates[r.best[i]].Pair) < 0 })
-	if limit, _ := sampling(q); i < limit {
-		r.spend((len(r.best) - i) / movesPerUnit)
-		r.best = slices.Insert(r.best[:min(len(r.best), limit-1)], i, int32(len(r.candidates)))
-		r.candidates = append(r.candidates, new(c))
+
+	// Pairs that compare equal must stay in the order of their keys, so c goes after them.
+	precedes := func(i int) bool { return q.Order.Compare(c.Pair, r.candidates[r.best[i]].Pair) < 0 }
+	place := sort.Search(len(r.best), precedes)
+	limit, _ := sampling(q)
+	if place >= limit {
+		return
 	}
+
+	r.spend((len(r.best) - place) / movesPerUnit)
+	kept := r.best[:min(len(r.best), limit-1)]
+	r.best = slices.Insert(kept, place, int32(len(r.candidates)))
+	r.candidates = append(r.candidates, new(c))
 }
 
 // resumeRanking loads the candidates of the previous page, and reports whether they exist.
@@ -44,6 +51,7 @@ func (r *reader) loadCandidates(stamps []byte, at op.Position) bool {
 		if c == nil {
 			return false
 		}
+
 		r.best = append(r.best, int32(len(r.candidates)))
 		r.candidates = append(r.candidates, c)
 		stamps = rest
@@ -54,14 +62,17 @@ func (r *reader) loadCandidates(stamps []byte, at op.Position) bool {
 // nextCandidate loads the candidate with the first of the encoded stamps. It returns nil if there are too many, or if
 // the stamp is not that of a put before the given position.
 func (r *reader) nextCandidate(stamps []byte, at op.Position) (c *candidate, rest []byte) {
-	version, n := binary.Uvarint(stamps)
+	number, n := binary.Uvarint(stamps)
+	version := stamp(number)
 	r.work += getCost
-	rec, ok := r.app.record(r.st, stamp(version).position())
-	if n <= 0 || len(r.best) == op.MaxRanked || !ok || rec.kind != putRecord || stamp(version) >= stampAt(at) {
-		r.unknown = r.at.swept != r.app.meta.swept
+	rec, ok := r.app.record(r.st, version.position())
+
+	isEarlierPut := ok && rec.kind == putRecord && version < stampAt(at)
+	if n <= 0 || len(r.best) == op.MaxRanked || !isEarlierPut {
+		r.unanswerable = r.sweptSinceSnapshot() // The record may still have existed at the snapshot.
 		return nil, nil
 	}
-	return &candidate{Pair: rec.Pair, version: stamp(version)}, stamps[n:]
+	return &candidate{Pair: rec.Pair, version: version}, stamps[n:]
 }
 
 // endRanking returns as many candidates as fit, if all keys have been examined, and leaves the others to the next page.
@@ -70,6 +81,7 @@ func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response
 	if response.Rest == nil {
 		r.endSampling(q, at, response)
 	}
+
 	for _, i := range r.best {
 		c := r.candidates[i]
 		if response.Rest == nil && !r.add(q, r.app.pair(r.st, c.version), c.version, response) {
@@ -82,6 +94,8 @@ func (r *reader) endRanking(q *op.Request, at op.Position, response *op.Response
 	if r.cursor != nil {
 		r.passCursorOn(q, at, response)
 	}
+
+	// A transaction may have further ranges to sort.
 	r.best = nil
 	r.candidates = nil
 	r.cursor = nil

@@ -38,35 +38,37 @@ const (
 // Its answers must not depend on anything that happened after the snapshot. In particular, it charges only for work
 // that it would also have done at that time, so that all replicas end a page at the same key.
 type reader struct {
-	app *App
-	st  statemachine.View
-	at  snapshot
+	app  *App
+	st   statemachine.View
+	asOf snapshot
 
 	left allowance
 	// writes is set if the operation may write. A response that does not fit is then left out entirely.
 	writes bool
 	// returned is set once a pair has been returned. Until then, a read accepts a pair of any size.
 	returned bool
-	// records holds the number of records of each planned deletion that has no response yet.
-	records []uint16
+	// deletionRecords holds the number of records of each planned deletion that has no response yet.
+	deletionRecords []uint16
 	// best holds the leading pairs of the range that is being sorted, as indexes into candidates. Inserting into a slice
 	// of pointers would be many times slower while the garbage collector runs.
 	best       []int32
 	candidates []*candidate
 	cursor     *candidate // See frozen_v3_reads.go.
 
-	work      int
-	compared  int // the number of keys that comparisons have examined
-	touched   int // the size of the data that has been compared or is to be written, in bytes
-	laterKeys int
-	// unknown is set if the answer needs data that has been swept since the snapshot, or would take too long.
-	unknown bool
+	work         int
+	comparedKeys int // the number of keys that comparisons have examined
+	touchedBytes int // the size of the data that has been compared or is to be written
+	laterKeys    int // the number of keys that were skipped, and count towards maxLaterKeys
+	// unanswerable is set if the answer needs data that has been swept since the snapshot, or would take too long.
+	unanswerable bool
 }
 
 // newReader returns a reader that is valid until the next call.
 func (a *App) newReader(st statemachine.View, at snapshot) *reader {
-	a.reader = reader{app: a, st: st, at: at, left: pageAllowance, writes: !a.op.ReadOnly()}
-	switch entries, _ := a.op.Request.Size(); {
+	a.reader = reader{app: a, st: st, asOf: at, left: pageAllowance, writes: !a.op.ReadOnly()}
+
+	entries, _ := a.op.Request.Size()
+	switch {
 	case a.op.Extended && entries > largeTxn:
 		a.reader.left = allowance{bytes: 1<<20 + 128*entries, work: 100_000 + 2*getCost*entries}
 	case a.reader.writes:
@@ -77,9 +79,12 @@ func (a *App) newReader(st statemachine.View, at snapshot) *reader {
 	return &a.reader
 }
 
+// sweptSinceSnapshot reports whether records that existed at the snapshot may have been removed.
+func (r *reader) sweptSinceSnapshot() bool { return r.asOf.swept != r.app.meta.swept }
+
 // answer executes an operation that only reads.
 func (r *reader) answer(o *op.Op) op.Result {
-	result := op.Result{Kind: o.Kind, Revision: r.at.revision, Error: o.Validate()}
+	result := op.Result{Kind: o.Kind, Revision: r.asOf.revision, Error: o.Validate()}
 	if result.Error != op.OK {
 		return result
 	}
@@ -88,28 +93,29 @@ func (r *reader) answer(o *op.Op) op.Result {
 	case op.KindRequest:
 		if o.Long {
 			result.Error = r.advanceComparisons(&o.Request)
-			result.Revision = r.at.revision
+			result.Revision = r.asOf.revision
 			break
 		}
+
 		p := plan{reader: r}
 		result.Error = p.prepare(&o.Request, &result.Response)
 		if result.Error == op.OK {
-			r.respond(&o.Request, &result.Response, op.After(r.at.revision))
+			r.respond(&o.Request, &result.Response, op.After(r.asOf.revision))
 		}
 	case op.KindPage:
 		result.Error = r.page(o, &result.Response)
-		result.Revision = 0
+		result.Revision = 0 // The store's revision would make the replicas' answers differ while writes continue.
 	case op.KindEvents:
 		r.events(o, &result)
 		return result
 	case op.KindStatus:
-		result.Compacted = r.at.compacted
-		result.Full = r.at.alarmed()
-		result.Used = int64(r.at.used)
-		result.Limit = int64(r.at.limit)
+		result.Compacted = r.asOf.compacted
+		result.Full = r.asOf.alarmed()
+		result.Used = int64(r.asOf.used)
+		result.Limit = int64(r.asOf.limit)
 	}
 
-	explain(&result, o, r.at.compacted)
+	explain(&result, o, r.asOf.compacted)
 	return result
 }
 
@@ -120,26 +126,30 @@ func (r *reader) advanceComparisons(q *op.Request) op.Error {
 	for _, c := range q.RangeCompares() {
 		checked = max(checked, c.Checked.Revision)
 	}
-	r.at.revision = min(r.at.revision, checked)
-	err := (&plan{reader: r}).prepare(q, new(op.Response))
+	r.asOf.revision = min(r.asOf.revision, checked)
+
+	p := plan{reader: r}
+	err := p.prepare(q, new(op.Response))
 	r.work += r.laterKeys * visitCost
-	if r.unknown {
+	if r.unanswerable {
 		return op.ErrCompacted
 	}
 	return cmp.Or(err, op.ErrUnfinished)
 }
 
+// page reads a further page of a range. Its pairs are valid until the next page is read.
 func (r *reader) page(o *op.Op, response *op.Response) op.Error {
 	switch {
-	case o.At.Compare(op.After(r.at.revision)) > 0:
+	case o.At.Compare(op.After(r.asOf.revision)) > 0:
 		return op.ErrFutureRevision
-	case o.At.Compare(r.at.swept) < 0:
+	case o.At.Compare(r.asOf.swept) < 0:
 		return op.ErrCompacted
 	case asksForContrasts(o):
 		return r.contrast(o, response)
 	case !r.resumeRanking(o):
 		return op.ErrMalformed
 	}
+
 	r.app.page.reset()
 	response.Kind = op.Range
 	response.Pairs = r.app.page.pairs
@@ -161,17 +171,20 @@ func (r *reader) respond(q *op.Request, response *op.Response, at op.Position) o
 	case op.Put:
 		next.Index++
 	case op.Delete:
-		next.Index += r.records[0]
-		r.records = r.records[1:]
+		next.Index += r.deletionRecords[0]
+		r.deletionRecords = r.deletionRecords[1:]
 	case op.Txn:
 		branch := q.Branch(response.Succeeded)
 		for i := range branch {
 			next = r.respond(&branch[i], &response.Responses[i], next)
 		}
 	}
+
 	if q.PrevKV {
 		r.collect(&op.Request{Span: q.Span}, at, response)
 	}
+
+	// As in etcd, a response has the new revision only once the operation has changed something.
 	response.Revision = next.Revision
 	if next.Index == 0 {
 		response.Revision--
@@ -185,28 +198,43 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 	if q.Sampled() && r.app.op.Kind != op.KindPage {
 		return r.collectAllOrNone(*q, at, response)
 	}
+
 	began := false
-	r.each(q.Span, at, walker{backward: q.Order.Descending && q.Order.By == op.ByKey}, func(it item, version stamp) bool {
-		if r.app.op.Extended && r.left.work > 0 && enough(q, response) {
+	visit := func(it item, version stamp) bool {
+		hasTime := r.left.work > 0
+
+		// Once only the count is missing, the summaries in the index save visiting the remaining keys.
+		if r.app.op.Extended && hasTime && hasEnoughPairs(q, response) {
 			count = r.count(q.Span, at)
 			return false
 		}
-		if r.left.work > 0 && (!version.exists() || r.take(q, it, version, response)) {
-			r.spend(visitCost)
-			began = true
-			if version.exists() {
-				count++
+
+		covered := hasTime
+		if hasTime && version.exists() {
+			covered = r.take(q, it, version, response)
+		}
+		if !covered {
+			r.left.work = 0 // The later ranges of a transaction are left to further pages too.
+			response.Rest = &op.Rest{At: at}
+			if began {
+				response.Rest.From = []byte(it.key())
 			}
-			return true
+			return false
 		}
-		r.left.work = 0
-		response.Rest = &op.Rest{At: at}
-		if began {
-			response.Rest.From = []byte(it.key())
+
+		r.spend(visitCost)
+		began = true
+		if version.exists() {
+			count++
 		}
-		return false
-	})
+		return true
+	}
+
+	backward := q.Order.Descending && q.Order.By == op.ByKey
+	r.each(q.Span, at, walker{backward: backward}, visit)
 	r.endRanking(q, at, response)
+
+	// The caller has to read a page anyway, so the result of a write is kept as small as possible.
 	if r.writes && response.Rest != nil {
 		response.Pairs = nil
 		response.Rest = &op.Rest{At: at}
@@ -228,28 +256,37 @@ func (r *reader) count(span op.Span, at op.Position) (count int64) {
 	return count + int64(unchanged)
 }
 
-func enough(q *op.Request, response *op.Response) bool {
+func hasEnoughPairs(q *op.Request, response *op.Response) bool {
 	return q.CountOnly || (q.Limit > 0 && int64(len(response.Pairs)) >= q.Limit)
 }
 
 // take adds a version of a key to the pairs of response if q asks for it. It reports false if there is no room.
 func (r *reader) take(q *op.Request, it item, version stamp, response *op.Response) bool {
-	if enough(q, response) || !within(version.position().Revision, q.MinMod, q.MaxMod) || !inSample(q, version) {
+	if hasEnoughPairs(q, response) || !within(version.position().Revision, q.MinMod, q.MaxMod) || !inSample(q, version) {
 		return true
 	}
-	pair, cost := r.inspect(it, version, q.Order.By != op.ByKey && q.Order.By != op.ByValue && q.Lease == 0)
+
+	sortedByNumber := q.Order.By != op.ByKey && q.Order.By != op.ByValue
+	numbersOnly := sortedByNumber && q.Lease == 0
+	pair, cost := r.inspect(it, version, numbersOnly)
 	r.spend(cost)
-	if !within(pair.Create, q.MinCreate, q.MaxCreate) || (q.Lease != 0 && pair.Lease != q.Lease) {
+
+	hasOtherLease := q.Lease != 0 && pair.Lease != q.Lease
+	if hasOtherLease || !within(pair.Create, q.MinCreate, q.MaxCreate) {
 		return true
 	}
-	switch {
-	case q.Order.By == op.ByKey:
-	case r.isOutOfBounds(q, it.key(), pair):
-		return true
-	case q.Limit > 0:
-		r.rank(q, candidate{Pair: pair, version: version})
-		return true
-	case cost == numbersCost:
+
+	if q.Order.By != op.ByKey {
+		if r.isOutOfBounds(q, it.key(), pair) {
+			return true
+		}
+		if q.Limit > 0 {
+			r.rank(q, candidate{Pair: pair, version: version})
+			return true
+		}
+	}
+
+	if numbersOnly { // The response needs the whole pair.
 		r.spend(getCost)
 		pair = r.app.pair(r.st, version)
 	}
@@ -275,6 +312,7 @@ func (r *reader) add(q *op.Request, pair op.Pair, version stamp, response *op.Re
 	} else if q.Abridged {
 		pair.Value = abridge(pair.Value, version)
 	}
+
 	if !r.fits(pairSize(&pair)) {
 		return false
 	}
@@ -286,14 +324,18 @@ func pairSize(p *op.Pair) int { return pairOverhead + len(p.Key) + len(p.Value) 
 
 // fits reports whether the result has room for size more bytes, and if so uses them up.
 func (r *reader) fits(size int) bool {
-	if size > r.left.bytes && (r.returned || r.writes) {
+	// A read accepts its first pair regardless of size, because a pair larger than a page could otherwise never be read.
+	mayExceed := !r.returned && !r.writes
+	if size > r.left.bytes && !mayExceed {
 		return false
 	}
+
 	r.left.bytes -= size
 	r.returned = true
 	return true
 }
 
+// spend counts work towards both the batch and the allowance.
 func (r *reader) spend(work int) {
 	r.work += work
 	r.left.work -= work
@@ -311,26 +353,32 @@ func within(v, lowest, highest int64) bool {
 // Of the other keys, each skips those whose version is before w.known, and returns their number.
 func (r *reader) each(span op.Span, at op.Position, w walker, visit func(it item, version stamp) bool) (skipped int) {
 	r.work += getCost
-	if r.unknown || at.Compare(r.app.meta.swept) < 0 {
-		r.unknown = true
+	if r.unanswerable || at.Compare(r.app.meta.swept) < 0 {
+		r.unanswerable = true
 		return 0
 	}
+
 	since := stampAt(at)
-	horizon := stampAt(op.After(r.at.revision))
+	horizon := stampAt(op.After(r.asOf.revision))
 	known := w.known
 	w.since = since
 	w.visit = func(it item) bool {
 		version, next := it.around(since)
-		if (version.exists() && version >= known) || next < horizon {
+		wanted := version.exists() && version >= known
+		changedBeforeSnapshot := next < horizon
+		if wanted || changedBeforeSnapshot {
 			return visit(it, version)
 		}
+
+		// A walk at the time of the snapshot would not have stopped at this key, so it must not use up the allowance.
 		r.laterKeys++
 		if version.exists() {
 			skipped++
 		}
-		r.unknown = r.laterKeys > maxLaterKeys
-		return !r.unknown
+		r.unanswerable = r.laterKeys > maxLaterKeys
+		return !r.unanswerable
 	}
+
 	w.walk(&r.app.index, span)
 	return skipped + w.skipped
 }

@@ -14,6 +14,7 @@ var errForeignState = errors.New("the state was not written by the etcd applicat
 // records.
 func (a *App) Restored(n uint64, st statemachine.State) error {
 	*a = emptyApp()
+
 	saved, hasMeta := st.Get(metaKey)
 	if hasMeta {
 		m, err := parseMeta(saved)
@@ -22,6 +23,7 @@ func (a *App) Restored(n uint64, st statemachine.State) error {
 		}
 		a.meta = m
 	}
+
 	// The scan is in the order of the keys, so it yields the leases first, and then the records from old to new.
 	for key, value := range statemachine.Scan(st, nil) {
 		if !hasMeta {
@@ -31,6 +33,7 @@ func (a *App) Restored(n uint64, st statemachine.State) error {
 			return fmt.Errorf("the entry %.40q is not valid in the state of the etcd application", key)
 		}
 	}
+
 	a.loadSpaces(st)
 	a.past.add(n, a.snapshot(st))
 	return nil
@@ -42,7 +45,15 @@ func (a *App) restoreEntry(st statemachine.View, key, value []byte) bool {
 	case len(key) == len(recordKey{}) && key[0] == recordPrefix:
 		at := (*recordKey)(key).position()
 		r, ok := parseRecord(value, at.Revision)
-		return ok && (r.kind == gapRecord || a.indexChange(&change{record: r, space: -1}, at, st))
+		if !ok {
+			return false
+		}
+		if r.kind == gapRecord {
+			return true
+		}
+
+		// The spaces are loaded only after the scan, and their usage is measured then.
+		return a.indexChange(&change{record: r, space: outsideSpaces}, at, st)
 	case len(key) > 0 && key[0] == leasePrefix:
 		l, ok := parseLease(key, value)
 		if ok {

@@ -11,6 +11,7 @@ func (a *App) permits(o *op.Op) bool {
 	if len(a.spaces) == 0 {
 		return true
 	}
+
 	switch o.Kind {
 	case op.KindRequest:
 		return a.mayWrite(&o.Request)
@@ -34,6 +35,7 @@ func (a *App) mayWrite(q *op.Request) bool {
 	case q.Kind == op.Delete:
 		return a.spaces.Covers(a.caller, q.Key, q.End)
 	}
+
 	for _, branch := range [][]op.Request{q.Success, q.Failure} {
 		for i := range branch {
 			if !a.mayWrite(&branch[i]) {
@@ -49,23 +51,37 @@ func (a *App) mayWrite(q *op.Request) bool {
 // of a former writer. Even an owner needs it in order to renew or revoke, because it may have lost a space. If l is
 // nil, the operation fails later, with etcd's usual error.
 func (a *App) mayUse(l *lease, kind op.Kind) bool {
-	switch {
-	case l == nil, l.owner == a.caller && kind == op.KindRequest:
+	if l == nil {
 		return true
-	case l.owner == a.caller:
-	case l.owner != "" && (kind != op.KindRevoke || a.writers[l.owner] != nil):
+	}
+	if l.owner == a.caller {
+		attaches := kind == op.KindRequest
+		return attaches || a.mayWriteKeysOf(l, kind)
+	}
+
+	revokes := kind == op.KindRevoke
+	ownerIsWriter := a.writers[l.owner] != nil
+	switch {
+	case l.owner != "" && (!revokes || ownerIsWriter):
 		return false
-	case kind == op.KindRevoke && l.keys == 0: // No key shows whose lease this is.
+	case revokes && l.keys == 0: // No key shows whose lease this is.
 		return a.writer.compacts
 	case l.checkedIn == a.serial: // A transaction may name the lease thousands of times.
 		return true
 	}
+	return a.mayWriteKeysOf(l, kind)
+}
+
+// mayWriteKeysOf reports whether the caller may write all keys of l. It counts the work for an operation of the given
+// kind.
+func (a *App) mayWriteKeysOf(l *lease, kind op.Kind) bool {
 	a.work += len(l.spaces) * visitCost
 	if kind == op.KindKeepAlive {
 		a.keepAlives += len(l.spaces) // Only cheap keep-alives may be exempt from the budget.
 	}
+
 	for _, c := range l.spaces {
-		if c.space < 0 || !slices.Contains(a.spaces[c.space].Writers, a.caller) {
+		if c.space == outsideSpaces || !slices.Contains(a.spaces[c.space].Writers, a.caller) {
 			return false
 		}
 	}

@@ -20,6 +20,14 @@ var (
 	largeLease = 256 << 10
 )
 
+// A deletionRun describes the keys that a run deletes. It need not list them, because replaying the earlier records
+// shows which keys existed.
+type deletionRun struct {
+	first stamp // first is the version that the first key had.
+	keys  int64 // keys is the number of deleted keys.
+	lease int64 // If lease is not 0, the run skips the keys without that lease.
+}
+
 // runs maps the position of each run that has not been swept to its keys, in ascending order.
 type runs map[op.Position][]string
 
@@ -27,42 +35,50 @@ type runs map[op.Position][]string
 func (a *App) appendToRun(changes []change, first int, it item, lease int64) []change {
 	last := len(changes) - 1
 	space := a.spaces.Find([]byte(it.key()))
-	if last < first || changes[last].space != space || changes[last].Version >= runKeys ||
-		changes[last].oldSize >= runBytes {
-		run := record{kind: runRecord, Pair: op.Pair{Create: int64(it.last), Lease: lease}}
+	if last < first || !changes[last].hasRoomInRun(space) {
+		run := record{kind: runRecord, run: deletionRun{first: it.last, lease: lease}}
 		changes = append(changes, change{record: run, space: space})
 	}
 
 	c := &changes[len(changes)-1]
-	c.Version++
+	c.run.keys++
 	c.oldSize += int(it.size)
 	c.keyBytes += len(it.key())
 	return changes
 }
 
+// hasRoomInRun reports whether c, which must be a run, can take another key of the given space.
+func (c *change) hasRoomInRun(space int) bool {
+	return c.space == space && c.run.keys < runKeys && c.oldSize < runBytes
+}
+
 // indexRun adds the deletions of a run to the caches, and reports whether the run is valid.
-func (a *App) indexRun(run *change, at op.Position, st statemachine.View) bool {
-	first, ok := a.record(st, stamp(run.Create).position()) // This record stays until the run itself is swept.
-	if !ok || run.Version < 1 || run.Version > runKeys {
+func (a *App) indexRun(c *change, at op.Position, st statemachine.View) bool {
+	run := c.run
+	first, ok := a.record(st, run.first.position()) // This record stays until the run itself is swept.
+	if !ok || run.keys < 1 || run.keys > runKeys {
 		return false
 	}
 
-	keys := make([]string, 0, run.Version)
+	keys := make([]string, 0, run.keys)
 	w := walker{since: never, deletes: true}
 	w.visit = func(it item) bool {
-		if run.Lease == 0 || it.lease == run.Lease {
-			it.ended = it.last
-			it.last = newStamp(at, true)
-			it.size = 0
-			a.setLease(it, 0, run.space)
-			keys = append(keys, it.key())
+		if run.lease != 0 && it.lease != run.lease {
+			return true
 		}
-		return len(keys) < cap(keys)
+
+		it.ended = it.last
+		it.last = newStamp(at, true)
+		it.size = 0
+		a.setLease(it, 0, c.space)
+
+		keys = append(keys, it.key())
+		return len(keys) < int(run.keys)
 	}
-	w.walk(&a.index, op.Span{Key: first.Key, End: []byte{0}})
+	w.walk(&a.index, keysFrom(first.Key))
 
 	a.runs[at] = keys
-	return len(keys) == cap(keys)
+	return len(keys) == int(run.keys)
 }
 
 // countWithin returns how many of a run's keys are in s.

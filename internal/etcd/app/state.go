@@ -71,6 +71,7 @@ func parseMeta(b []byte) (m meta, err error) {
 		return m, fmt.Errorf("the state is not in format %d of the etcd application; "+
 			"check state_machine, or upgrade this program", stateFormat)
 	}
+
 	for i, v := range numbers {
 		*v = int64(binary.BigEndian.Uint64(b[1+8*i:]))
 	}
@@ -104,12 +105,14 @@ const (
 	runRecord
 )
 
-// A record is one change. A put uses all fields of the pair, and a deletion uses Key and Mod. A gap uses only Create,
-// which holds the revision after the gap. Mod is not stored, because it is part of the record's key. A run deletes
-// Version keys, beginning with the one that has the stamp Create. If Lease is not 0, it skips keys without that lease.
+// A record is one change. Its kind says which of the other fields are set.
 type record struct {
 	kind recordKind
+	// A put uses all fields of the pair, and a deletion uses Key and Mod. Mod is not stored, because it is part of the
+	// record's key.
 	op.Pair
+	run      deletionRun
+	raisedTo int64 // raisedTo is the revision after a gap.
 }
 
 // entryOverhead is the space that a record takes up in the state, in addition to its encoding.
@@ -118,20 +121,29 @@ const entryOverhead = statemachine.EntryOverhead + len(recordKey{})
 // deletionSize returns the space needed to delete the given number of keys, whose lengths add up to keyBytes.
 func deletionSize(keys, keyBytes int) int { return keys*(entryOverhead+1) + keyBytes }
 
+// append appends the encoding of r to b.
 func (r *record) append(b []byte) []byte {
 	b = append(b, byte(r.kind))
+
 	switch r.kind {
 	case deleteRecord:
 		return append(b, r.Key...)
 	case gapRecord:
-		return binary.AppendVarint(b, r.Create)
+		return appendVarints(b, r.raisedTo)
 	case runRecord:
-		return binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(b, r.Create), r.Version), r.Lease)
+		return appendVarints(b, int64(r.run.first), r.run.keys, r.run.lease)
+	default:
+		b = appendVarints(b, r.Create, r.Version, r.Lease, int64(len(r.Key)))
+		b = append(b, r.Key...)
+		return append(b, r.Value...)
 	}
-	for _, v := range [...]int64{r.Create, r.Version, r.Lease, int64(len(r.Key))} {
+}
+
+func appendVarints(b []byte, numbers ...int64) []byte {
+	for _, v := range numbers {
 		b = binary.AppendVarint(b, v)
 	}
-	return append(append(b, r.Key...), r.Value...)
+	return b
 }
 
 // parseRecord decodes a record, and reports false if b is malformed. The record aliases b.
@@ -156,21 +168,21 @@ func parseRecord(b []byte, revision int64) (r record, ok bool) {
 	case deleteRecord:
 		r.Key = b
 	case gapRecord:
-		r.Create = number()
+		r.raisedTo = number()
 	case runRecord:
-		r.Create = number()
-		r.Version = number()
-		r.Lease = number()
+		r.run.first = stamp(number())
+		r.run.keys = number()
+		r.run.lease = number()
 	case putRecord:
 		r.Create = number()
 		r.Version = number()
 		r.Lease = number()
-		n := number()
-		if n < 1 || n > int64(len(b)) {
+		keyLen := number()
+		if keyLen < 1 || keyLen > int64(len(b)) {
 			return r, false
 		}
-		r.Key = b[:n:n]
-		r.Value = b[n:]
+		r.Key = b[:keyLen:keyLen]
+		r.Value = b[keyLen:]
 	default:
 		ok = false
 	}
@@ -192,17 +204,23 @@ func (a *App) pair(st statemachine.View, s stamp) op.Pair {
 	return r.Pair
 }
 
-const leaseKeySize, leaseValueSize = 1 + 8, 8 + 8
+const (
+	leaseKeySize   = 1 + 8 // the prefix and the id
+	leaseValueSize = 8 + 8 // the TTL and the deadline, which are followed by the owner
+)
 
 func leaseKey(id int64) []byte {
-	return binary.BigEndian.AppendUint64(append(make([]byte, 0, leaseKeySize), leasePrefix), uint64(id))
+	key := make([]byte, 0, leaseKeySize)
+	key = append(key, leasePrefix)
+	return binary.BigEndian.AppendUint64(key, uint64(id))
 }
 
 // saveLease writes l to the state. It reports false if the state has no room for a new lease. Replacing one always
 // succeeds.
 func (a *App) saveLease(st statemachine.State, l *lease) bool {
 	a.buf = binary.BigEndian.AppendUint64(a.buf[:0], uint64(l.ttl))
-	a.buf = append(binary.BigEndian.AppendUint64(a.buf, uint64(l.deadlineUS)), l.owner...)
+	a.buf = binary.BigEndian.AppendUint64(a.buf, uint64(l.deadlineUS))
+	a.buf = append(a.buf, l.owner...)
 	return st.Put(leaseKey(l.id), a.buf)
 }
 
@@ -210,6 +228,7 @@ func parseLease(key, value []byte) (*lease, bool) {
 	if len(key) != leaseKeySize || len(value) < leaseValueSize {
 		return nil, false
 	}
+
 	number := func(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
 	owner := string(value[leaseValueSize:])
 	return &lease{id: number(key[1:]), ttl: number(value), deadlineUS: number(value[8:]), owner: owner}, true

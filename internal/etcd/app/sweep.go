@@ -16,6 +16,7 @@ const (
 	sweepWork = 1000 * writeCost
 )
 
+// compact makes the history before the given revision unreadable, and leaves its removal to the sweep.
 func (a *App) compact(revision int64) op.Error {
 	switch {
 	case revision == 0 && a.meta.compacted == 0: // etcd accepts this too.
@@ -24,6 +25,7 @@ func (a *App) compact(revision int64) op.Error {
 	case revision > a.meta.revision:
 		return op.ErrFutureRevision
 	}
+
 	a.meta.compacted = revision
 	return op.OK
 }
@@ -34,14 +36,19 @@ func (a *App) raise(by int64, st statemachine.State) op.Error {
 	if to > op.MaxRaisedRevision {
 		return op.ErrBadRaise
 	}
+
 	a.work += writeCost
-	gap := change{record: record{kind: gapRecord, Pair: op.Pair{Create: to}}}
+
 	// The sweep skips a single missing revision without a gap record, so raising the revision by 1 needs no space. This
 	// offers a way out if the state refuses the next revision's record because its bucket is full, which would otherwise
 	// block all writes.
-	if by > 1 && a.putRecords([]change{gap}, op.After(a.meta.revision), st) != op.OK {
-		return op.ErrNoSpace
+	if by > 1 {
+		gap := change{record: record{kind: gapRecord, raisedTo: to}}
+		if a.putRecords([]change{gap}, op.After(a.meta.revision), st) != op.OK {
+			return op.ErrNoSpace
+		}
 	}
+
 	a.meta.revision = to
 	a.meta.compacted = to
 	a.meta.raised = to
@@ -66,23 +73,35 @@ func (a *App) canSweep(st statemachine.View) bool {
 // sweep removes some of the records that can no longer be read. To keep up with the writes, it does more after a batch
 // that wrote a lot, unless that batch has already taken long.
 func (a *App) sweep(st statemachine.State) {
-	m := &a.meta
-	keep := int64(keepUS)
-	if a.snapshot(st).tight() {
-		keep = keepWhenTightUS
-	}
-	if m.clockUS-m.agingSinceUS >= keep {
-		m.aged = m.aging
-		m.aging = m.revision
-		m.agingSinceUS = m.clockUS
-		for i := range a.usage {
-			a.usage[i].aging = a.usage[i].young
-			a.usage[i].young = 0
-		}
-	}
-	work := sweepWork + min(2*a.written*writeCost, max(0, 2*batchWork-a.work), batchWork)
+	a.ageRecords(st)
+
+	keepingUp := 2 * a.written * writeCost
+	spare := max(0, 2*batchWork-a.work)
+	work := sweepWork + min(keepingUp, spare, batchWork)
 	for work > 0 && a.canSweep(st) {
 		work -= a.sweepRecord(st)
+	}
+}
+
+// ageRecords begins a new period once the current one is over. Records carry no time, so they age together: the young
+// ones begin to age, and those that have been ageing for the whole period may now be swept.
+func (a *App) ageRecords(st statemachine.View) {
+	periodUS := int64(keepUS)
+	if occupancyOf(st).tight() {
+		periodUS = keepWhenTightUS
+	}
+
+	m := &a.meta
+	if m.clockUS-m.agingSinceUS < periodUS {
+		return
+	}
+
+	m.aged = m.aging
+	m.aging = m.revision
+	m.agingSinceUS = m.clockUS
+	for i := range a.usage {
+		a.usage[i].aging = a.usage[i].young
+		a.usage[i].young = 0
 	}
 }
 
@@ -92,20 +111,24 @@ func (a *App) sweepRecord(st statemachine.State) (work int) {
 	at := a.meta.swept
 	r, ok := a.record(st, at)
 	switch {
-	case !ok:
+	case !ok: // The revision has no more records.
 		a.meta.swept = op.After(at.Revision)
 		return visitCost
 	case r.kind == gapRecord:
 		st.Delete(a.key.at(at))
-		a.meta.swept = op.Position{Revision: r.Create}
+		a.meta.swept = op.Position{Revision: r.raisedTo}
 		return writeCost
 	}
+
+	// A store that is short of room is swept beyond the compacted revision, which then has to follow.
 	a.meta.swept.Index++
 	a.meta.compacted = max(a.meta.compacted, at.Revision)
+
 	if r.kind != runRecord {
 		a.buf = append(a.buf[:0], r.Key...) // Deleting a record invalidates r.
 		return a.sweepKey(st, at, r.kind)
 	}
+
 	for _, key := range a.runs[at] {
 		a.buf = append(a.buf[:0], key...)
 		work += a.sweepKey(st, at, r.kind)
@@ -121,6 +144,7 @@ func (a *App) sweepKey(st statemachine.State, at op.Position, kind recordKind) (
 		st.Delete(a.key.at(previous.position()))
 		it.dropOldest()
 	}
+
 	if kind != putRecord {
 		st.Delete(a.key.at(at))
 		if !it.dropOldest() {

@@ -13,14 +13,19 @@ type walker struct {
 	deletes      bool // deletes allows visit to delete its key. No other change to the index is allowed.
 }
 
+// keysFrom returns the span of key and all greater keys. If key is nil, that is every key.
+func keysFrom(key []byte) op.Span { return op.Span{Key: key, End: []byte{0}} }
+
+// walk visits the keys in span that exist, or were deleted at or after since.
 func (x *index) walk(span op.Span, since stamp, visit func(item) bool) {
-	(&walker{since: since, visit: visit}).walk(x, span)
+	w := walker{since: since, visit: visit}
+	w.walk(x, span)
 }
 
 func (w *walker) walk(x *index, span op.Span) {
 	switch {
 	case span.Single():
-		if it := x.find(span.Key); it.slot != nil {
+		if it := x.find(span.Key); it.found() {
 			w.item(it)
 		}
 	case span.Unbounded():
@@ -30,56 +35,84 @@ func (w *walker) walk(x *index, span op.Span) {
 	}
 }
 
+// item visits or skips one item, and reports whether the walk goes on.
 func (w *walker) item(it item) bool {
 	if it.last.exists() && it.last < w.known {
 		w.skipped++
 		return true
 	}
-	return (!it.last.exists() && it.last < w.since) || w.visit(it)
+	if !it.last.exists() && it.last < w.since {
+		return true
+	}
+	return w.visit(it)
 }
 
 // subtree visits the keys from start up to end. A nil bound means that there is none within this subtree.
 func (w *walker) subtree(n *node, start, end []byte) bool {
-	from := 0
-	to := n.size() - 1
+	first, last := n.between(start, end)
 	more := true
-	if start != nil {
-		from, _ = n.search(start)
-		from += n.route(start) // A node has either items or children, so one of the two terms is 0.
-	}
-	if end != nil && len(n.children) > 0 {
-		to = n.route(end)
-	} else if end != nil {
-		to, _ = n.search(end)
-		to--
-	}
-	for k := from; k <= to && more; k++ {
+	for k := first; k <= last && more; k++ {
 		i := k
 		if w.backward {
-			i = from + to - k
+			i = first + last - k
 		}
-		if len(n.children) == 0 {
+
+		if n.isLeaf() {
 			more = w.item(n.item(i))
 			continue
 		}
-		c := &n.children[i]
-		start := start
-		end := end
-		if i > from {
-			start = nil
+
+		// Only the outermost children can have keys beyond the bounds.
+		var childStart, childEnd []byte
+		if i == first {
+			childStart = start
 		}
-		if i < to {
-			end = nil
+		if i == last {
+			childEnd = end
 		}
-		inside := start == nil && end == nil
-		if c.deleted < w.since && (c.live == 0 || (inside && c.put < w.known)) {
-			w.skipped += c.live
-			continue
-		}
-		more = w.subtree(c.node, start, end)
-		if w.deletes {
-			c.summary = c.summarize()
-		}
+		more = w.child(&n.children[i], childStart, childEnd)
 	}
 	return more
+}
+
+// child is like subtree, but skips c if its summary shows that none of its keys would be visited.
+func (w *walker) child(c *child, start, end []byte) bool {
+	// The summary counts all keys of the child, so it is no help in counting only some of them.
+	whollyInside := start == nil && end == nil
+	skipsLive := c.live == 0 || (whollyInside && c.put < w.known)
+	skipsDeleted := c.deleted < w.since
+	if skipsLive && skipsDeleted {
+		w.skipped += c.live
+		return true
+	}
+
+	more := w.subtree(c.node, start, end)
+	if w.deletes {
+		c.summary = c.summarize()
+	}
+	return more
+}
+
+// between returns the indexes of the first and the last item or child that may have keys from start up to end. Either
+// bound may be nil.
+func (n *node) between(start, end []byte) (first, last int) {
+	switch {
+	case start == nil:
+		first = 0
+	case n.isLeaf():
+		first, _ = n.search(start)
+	default:
+		first = n.route(start)
+	}
+
+	switch {
+	case end == nil:
+		last = n.size() - 1
+	case n.isLeaf():
+		beyond, _ := n.search(end)
+		last = beyond - 1
+	default:
+		last = n.route(end)
+	}
+	return first, last
 }
