@@ -38,20 +38,21 @@ func (p *proxy) decode(ctx context.Context, recv func(any) error, m any, held *r
 	if err != nil {
 		return err
 	}
+
 	size := len(data)
 	messages := 0
 	switch m := m.(type) {
 	case *pb.TxnRequest:
-		err = p.countMessages(data, m.ProtoReflect().Descriptor(), 0, &messages)
+		if err := p.countMessages(data, m.ProtoReflect().Descriptor(), 0, &messages); err != nil {
+			return err
+		}
 	case *pb.WatchRequest:
 		size *= 4 // A filter of one byte becomes an int32.
 	}
-	if err == nil {
-		err = held.resize(size + messages*messageCost)
-	}
-	if err != nil {
+	if err := held.resize(size + messages*messageCost); err != nil {
 		return err
 	}
+
 	if err := proto.Unmarshal(data, m.(proto.Message)); err != nil {
 		return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
 	}
@@ -60,28 +61,35 @@ func (p *proxy) decode(ctx context.Context, recv func(any) error, m any, held *r
 
 // countMessages adds the number of messages inside an encoded message of the given type to total.
 func (p *proxy) countMessages(data []byte, of protoreflect.MessageDescriptor, depth int, total *int) error {
-	for own := 0; len(data) > 0; {
+	children := 0
+	for len(data) > 0 {
 		number, kind, n := protowire.ConsumeField(data)
 		if n < 0 {
 			return nil // Unmarshal will stop here too, and report the error.
 		}
-		if f := of.Fields().ByNumber(number); f != nil && f.Message() != nil && kind == protowire.BytesType {
-			own++
-			*total++
-			if own > 3*p.o.txnOps() { // A transaction has three lists.
-				return rpctypes.ErrGRPCTooManyOps
-			}
-			if *total > p.o.messages() || depth > maxNesting {
-				return statusOf(op.ErrTxnTooLarge)
-			}
-
-			_, _, tag := protowire.ConsumeTag(data)
-			inner, _ := protowire.ConsumeBytes(data[tag:])
-			if err := p.countMessages(inner, f.Message(), depth+1, total); err != nil {
-				return err
-			}
-		}
+		encoded := data[:n]
 		data = data[n:]
+
+		field := of.Fields().ByNumber(number)
+		isMessage := field != nil && field.Message() != nil && kind == protowire.BytesType
+		if !isMessage {
+			continue
+		}
+
+		children++
+		*total++
+		if children > 3*p.o.txnOps() { // A transaction has three lists.
+			return rpctypes.ErrGRPCTooManyOps
+		}
+		if *total > p.o.messages() || depth > maxNesting {
+			return statusOf(op.ErrTxnTooLarge)
+		}
+
+		_, _, tagLen := protowire.ConsumeTag(encoded)
+		inner, _ := protowire.ConsumeBytes(encoded[tagLen:])
+		if err := p.countMessages(inner, field.Message(), depth+1, total); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -107,7 +115,10 @@ type body struct {
 
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if b.stream != nil && err == nil && b.size <= smallBytes && b.size+n > smallBytes {
+
+	// A stream may be idle for ever, but not in the middle of a message that takes up shared memory.
+	becomesLarge := b.size <= smallBytes && b.size+n > smallBytes
+	if b.stream != nil && err == nil && becomesLarge {
 		due := time.Now().Add(bodyTimeout)
 		b.due.Store(&due)
 		_ = b.stream.SetReadDeadline(due) // This fails only if the connection is closed.
@@ -116,6 +127,7 @@ func (b *body) Read(p []byte) (int, error) {
 	b.size += n
 	b.messages += bytes.Count(p[:n], []byte("{")) // Keys and values are in base64.
 	b.largest = max(b.largest, b.size+b.messages*messageCost)
+
 	refusal := b.held.resize(b.largest)
 	switch {
 	case b.messages > b.limits.messages():
@@ -135,12 +147,14 @@ func (b *body) Read(p []byte) (int, error) {
 
 // next prepares for the next message of a stream, for which there is no deadline yet.
 func (b *body) next() {
-	if b.stream != nil {
-		b.size = 0
-		b.messages = 0
-		b.due.Store(nil)
-		_ = b.stream.SetReadDeadline(time.Time{}) // This fails only if the connection is closed.
+	if b.stream == nil {
+		return
 	}
+
+	b.size = 0
+	b.messages = 0
+	b.due.Store(nil)
+	_ = b.stream.SetReadDeadline(time.Time{}) // This fails only if the connection is closed.
 }
 
 // bodyMarshaler tells a body where its messages begin.
@@ -170,16 +184,27 @@ func writeCallError(
 	ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error,
 ) {
 	b := r.Body.(*body)
-	if refusal := b.refusal.Load(); refusal != nil {
+	refusal := b.refusal.Load()
+	if refusal != nil {
 		err = *refusal
-		if c := http.NewResponseController(w); b.stream == nil && c.EnableFullDuplex() == nil {
+	}
+
+	// Many clients read no response before they have sent the whole request.
+	if refusal != nil && b.stream == nil {
+		c := http.NewResponseController(w)
+		if c.EnableFullDuplex() == nil {
 			w.Header().Set("Connection", "close")
-			defer func() { // Many clients read no response before they have sent the whole request.
-				_ = c.Flush()
-				_ = b.held.resize(0)
-				_, _ = io.Copy(io.Discard, b.ReadCloser)
-			}()
+			defer b.discardRest(c)
 		}
 	}
+
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
+}
+
+// discardRest sends the response to a refused request, frees the request's memory, and reads what is left of it.
+func (b *body) discardRest(c *http.ResponseController) {
+	// The call has already failed, so further errors do not matter.
+	_ = c.Flush()
+	_ = b.held.resize(0)
+	_, _ = io.Copy(io.Discard, b.ReadCloser)
 }

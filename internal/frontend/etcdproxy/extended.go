@@ -12,6 +12,7 @@ import (
 // rulesInterval is how often the proxy asks whether a cluster with older rules has raised them.
 const rulesInterval = 5 * time.Second
 
+// txnOps returns the limit on the length of each list in a transaction.
 func (o *Options) txnOps() int { return min(cmp.Or(o.MaxTxnOps, op.MaxTxnOps), op.MaxExtendedEntries) }
 
 // requestBytes returns the limit on a request. No cluster has batches of more than 64 MiB.
@@ -19,6 +20,7 @@ func (o *Options) requestBytes() int {
 	return min(cmp.Or(o.MaxRequestBytes, DefaultRequestBytes), 64<<20)
 }
 
+// messageBytes returns the limit on a gRPC message. Like maxMessageBytes, it leaves a margin for etcd's error.
 func (o *Options) messageBytes() int { return o.requestBytes() + maxMessageBytes - DefaultRequestBytes }
 
 // bodyBytes returns the limit on a JSON body. It leaves room for the largest request in base64.
@@ -31,7 +33,9 @@ func (o *Options) messages() int { return max(maxMessages, 4*min(3*o.txnOps(), o
 func (s *store) learnRules(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rulesInterval)
 	defer cancel()
-	_, ok, _ := s.client.TryRead(ctx, (&op.Op{Kind: op.KindStatus, Extended: true}).Encode()) // Errors mean "not yet".
+
+	probe := op.Op{Kind: op.KindStatus, Extended: true}
+	_, ok, _ := s.client.TryRead(ctx, probe.Encode()) // Errors mean "not yet".
 	s.extended.Store(ok)
 }
 
@@ -46,19 +50,21 @@ func (s *store) awaitRules(ctx context.Context) {
 // describeLease executes an operation of op.KindTimeToLive. It reads the keys of a large lease in pages.
 func (p *proxy) describeLease(ctx context.Context, o *op.Op) (*op.Result, error) {
 	r, err := p.store.do(ctx, o)
-	if r == nil || r.Error != op.ErrLeaseFull || !p.store.extended.Load() {
+	if !failedWith(r, op.ErrLeaseFull) || !p.store.extended.Load() {
 		return r, err
 	}
 
-	if r, err = p.store.do(ctx, &op.Op{Kind: o.Kind, Lease: o.Lease}); err != nil {
+	r, err = p.store.do(ctx, &op.Op{Kind: o.Kind, Lease: o.Lease})
+	if err != nil {
 		return nil, err
 	}
 
 	j := joiner{p: p}
-	keys := op.Response{Rest: &op.Rest{At: op.After(r.Revision)}}
 	defer j.release()
-	all := op.Span{Key: []byte{0}, End: []byte{0}}
-	err = j.complete(ctx, &op.Request{Kind: op.Range, Span: all, Lease: o.Lease, KeysOnly: true}, &keys)
+
+	// Completing an empty response reads all pages, as of the revision at which the lease was described.
+	keys := op.Response{Rest: &op.Rest{At: op.After(r.Revision)}}
+	err = j.complete(ctx, &op.Request{Kind: op.Range, Span: allKeys(), Lease: o.Lease, KeysOnly: true}, &keys)
 	for i := range keys.Pairs {
 		r.Keys = append(r.Keys, keys.Pairs[i].Key)
 	}

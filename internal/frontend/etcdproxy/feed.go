@@ -3,7 +3,6 @@ package etcdproxy
 import (
 	"context"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -73,10 +72,19 @@ func await(ctx context.Context, bell wait.Bell) bool {
 
 func newFeed(s *store, header func(int64) *pb.ResponseHeader) *feed {
 	return &feed{
-		store: s, header: header, due: wait.NewBell(), needed: wait.NewBell(),
-		memory: limit{max: maxWatchBytes}, attached: watchSet{}, joining: watchSet{}, index: index{adt.NewIntervalTree()},
-		asking: make(map[*watchStream]struct{}), bulk: newBulkEncodings(),
+		store:  s,
+		header: header,
+
+		due:        wait.NewBell(),
+		needed:     wait.NewBell(),
 		catchingUp: make(chan struct{}, maxCatchingUp),
+		bulk:       newBulkEncodings(),
+		memory:     limit{max: maxWatchBytes},
+
+		asking:   make(map[*watchStream]struct{}),
+		attached: watchSet{},
+		joining:  watchSet{},
+		index:    index{tree: adt.NewIntervalTree()},
 	}
 }
 
@@ -93,6 +101,7 @@ func (f *feed) trackHead(ctx context.Context) {
 			}
 			f.due.Ring()
 		}
+
 		f.head.Store(0) // The head would be out of date by the time the next watch is attached.
 	}
 }
@@ -110,7 +119,9 @@ func (f *feed) run(ctx context.Context) {
 	for await(ctx, f.due) {
 		joining, from := f.prepare()
 		head := f.head.Load()
-		if from == math.MaxInt64 || (head != 0 && head == batch && from > revision) { // There is nothing to fetch.
+		upToDate := head != 0 && head == batch && from > revision
+		if from == noneNeeded || upToDate {
+			// There is nothing to fetch, but an empty page still moves the joining watches to the index.
 			f.publish(joining, &page{from: from, next: from, revision: revision})
 			continue
 		}
@@ -125,6 +136,7 @@ func (f *feed) run(ctx context.Context) {
 			f.publish(joining, p)
 		}
 
+		// Watches that may still be behind must not wait for a new batch, which an idle cluster never executes.
 		if err != nil || p.more || p.compacted != 0 {
 			f.due.Ring()
 		}
@@ -139,12 +151,18 @@ func (f *feed) run(ctx context.Context) {
 // feed at one revision.
 func (f *feed) fetch(ctx context.Context, batch uint64, from int64, joining watchSet) (*page, error) {
 	aside := watchSet{}
-	for at := (op.Position{Revision: from}); ; {
-		p, err := f.store.fetch(ctx, batch, at, f.filter, partly, smallRead) // Only this goroutine changes the filter.
-		if err == nil && p.partial && f.setAside(p, joining, aside) == from {
-			at = p.rest // The remaining watches have no events before this position.
-			continue
+	at := op.Position{Revision: from}
+	for {
+		// Only this goroutine changes the filter, so it can read it without the mutex.
+		p, err := f.store.fetch(ctx, batch, at, f.filter, fetchOptions{first: smallRead, allowPartial: true})
+		if err == nil && p.partial {
+			stillNeeded := f.setAside(p, joining, aside)
+			if stillNeeded == from {
+				at = p.rest // The remaining watches have no events before this position.
+				continue
+			}
 		}
+
 		if len(aside) > 0 {
 			go f.serveAside(ctx, aside)
 		}
@@ -156,18 +174,28 @@ func (f *feed) fetch(ctx context.Context, batch uint64, from int64, joining watc
 func (f *feed) prepare() (joining watchSet, from int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.removed > len(f.attached)/16 { // This keeps the cost of a removal constant on average.
-		f.filter = filter{}
-		f.removed = 0
-		f.filter.add(f.attached)
+
+	// A filter can shrink only by being rebuilt. Waiting for many removals keeps the cost of each constant on average.
+	if f.removed > len(f.attached)/16 {
+		f.rebuildFilter(f.attached)
 	}
 	f.filter.add(f.joining)
-	return maps.Collect(maps.All(f.joining)), f.firstNeeded(f.joining) // Clone would also copy the unused capacity.
+
+	joining = maps.Collect(maps.All(f.joining)) // Clone would also copy the unused capacity.
+	return joining, f.firstNeeded(f.joining)
+}
+
+// rebuildFilter replaces the filter with one for the given watches. f.mu must be held.
+func (f *feed) rebuildFilter(watches watchSet) {
+	f.filter = filter{}
+	f.removed = 0
+	f.filter.add(watches)
 }
 
 // firstNeeded returns the first revision that the index or any of the given joining watches needs. f.mu must be held.
 func (f *feed) firstNeeded(joining watchSet) int64 {
-	if len(f.joining) == len(f.attached) {
+	indexIsEmpty := len(f.joining) == len(f.attached)
+	if indexIsEmpty {
 		return firstNeeded(joining)
 	}
 	return min(f.next, firstNeeded(joining))
@@ -177,13 +205,19 @@ func (f *feed) firstNeeded(joining watchSet) int64 {
 func (f *feed) publish(joining watchSet, p *page) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if p.compacted != 0 {
 		f.deliver(slices.Collect(maps.Keys(f.attached)), p)
 		f.next = max(f.next, p.compacted) // Every watch that needed an earlier revision has ended.
 		return
 	}
-	f.deliver(slices.AppendSeq(f.index.match(p.events), maps.Keys(joining)), p)
+
+	recipients := f.index.match(p.events)
+	recipients = slices.AppendSeq(recipients, maps.Keys(joining))
+	f.deliver(recipients, p)
 	f.next = max(f.next, min(p.next, p.revision+1)) // The page may start in the future.
+
+	// The index assumes that its watches have had all events before f.next, so a watch that lacks some keeps joining.
 	for w := range joining {
 		if w.attached && w.next >= f.next {
 			delete(f.joining, w)
@@ -191,6 +225,7 @@ func (f *feed) publish(joining watchSet, p *page) {
 			w.indexed = true
 		}
 	}
+
 	for s := range f.asking {
 		s.reportProgress()
 	}
@@ -206,6 +241,7 @@ func (f *feed) handleFailure(ctx context.Context, watches watchSet, err error) {
 		}
 		f.mu.Unlock()
 	}
+
 	wait.Sleep(ctx, retryPause)
 }
 
@@ -238,6 +274,7 @@ func (f *feed) advance(w *watch, p *page, responses []sizedResponse) {
 		f.detach(w)
 		return
 	}
+
 	w.next = max(w.next, p.next)
 	for i, r := range responses {
 		// Some clients resume a watch after the revision in the last header, so a header must not cover events that are still
@@ -249,6 +286,7 @@ func (f *feed) advance(w *watch, p *page, responses []sizedResponse) {
 		s.enqueue(r.WatchResponse, r.size)
 		w.quiet = false
 	}
+
 	if !p.more {
 		f.attach(w)
 	}
@@ -295,9 +333,11 @@ func (f *feed) forget(w *watch) {
 func (f *feed) setAside(p *page, joining, aside watchSet) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	remaining := watchSet{}
 	for w := range f.attached {
-		switch _, joins := joining[w]; {
+		_, joins := joining[w]
+		switch {
 		case !joins && !w.indexed: // The watch was attached after the page had been requested.
 		case !p.concerns(f.filter.widen(w.Span)):
 			remaining[w] = struct{}{}
@@ -307,13 +347,13 @@ func (f *feed) setAside(p *page, joining, aside watchSet) int64 {
 			aside[w] = struct{}{}
 		}
 	}
+
 	maps.DeleteFunc(joining, func(w *watch, _ struct{}) bool { return !w.attached })
-	f.filter = filter{}
-	f.removed = 0
-	f.filter.add(remaining)
+	f.rebuildFilter(remaining)
 	return f.firstNeeded(joining)
 }
 
+// serveAside serves watches that were set aside, until each has ended or is back with the feed or its own stream.
 func (f *feed) serveAside(ctx context.Context, aside watchSet) {
 	for len(aside) > 0 && ctx.Err() == nil {
 		f.servePage(ctx, f.head.Load(), aside, bulkRead)
@@ -328,39 +368,44 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 		behind := maps.Clone(s.behind)
 		full := s.isFull()
 		f.mu.Unlock()
-		if len(behind) > 0 && !full { // The writer rings again when it has emptied the queue.
-			if f.servePage(ctx, 0, behind, next) {
-				next = fullRead // The next page is probably full too.
-			} else {
-				next = smallRead
-			}
-			s.lagging.Ring()
+		if len(behind) == 0 || full { // The writer rings again when it has emptied the queue.
+			continue
 		}
+
+		if more := f.servePage(ctx, 0, behind, next); more {
+			next = fullRead // The next page is probably full too.
+		} else {
+			next = smallRead
+		}
+		s.lagging.Ring()
 	}
 }
 
 // servePage fetches the next page for watches that no other goroutine serves. It leaves only those in the set for which
 // neither the feed nor their stream is responsible afterwards. It returns true if it has fetched a page and further
-// ones follow. See store.fetch for the meaning of first.
+// ones follow. first is the kind of the page's first read.
 func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, first readKind) (more bool) {
 	ctx, cancel := f.whileNeeded(ctx, watches)
 	defer cancel()
 	if len(watches) == 0 {
 		return false
 	}
+
 	list := slices.Collect(maps.Keys(watches))
 	wanted := filter{}
-	minBytes := 0
 	wanted.add(watches)
+
+	options := fetchOptions{first: first}
 	f.mu.Lock()
 	if len(list) == 1 && list[0].fragment && f.queued < maxAllQueuedBytes {
-		minBytes = fragmentedBytes
+		options.minBytes = fragmentedBytes
 	}
 	f.mu.Unlock()
+
 	if wait.Send(ctx, f.catchingUp, struct{}{}) != nil {
 		return false
 	}
-	p, err := f.store.fetch(ctx, batch, op.Position{Revision: firstNeeded(watches)}, wanted, minBytes, first)
+	p, err := f.store.fetch(ctx, batch, op.Position{Revision: firstNeeded(watches)}, wanted, options)
 	<-f.catchingUp
 	if err != nil {
 		f.handleFailure(ctx, watches, err)
@@ -369,8 +414,10 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, fi
 		}
 		return false
 	}
+
 	for _, w := range list {
 		responses := p.responsesFor(w) // This can be slow, so do it outside the mutex.
+
 		f.mu.Lock()
 		w.onEnd = nil
 		f.advance(w, p, responses)
@@ -389,6 +436,7 @@ func (f *feed) whileNeeded(ctx context.Context, watches watchSet) (context.Conte
 	ctx, cancel := context.WithCancel(ctx)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	maps.DeleteFunc(watches, func(w *watch, _ struct{}) bool { return w.ended })
 	remaining := len(watches)
 	onEnd := func() {

@@ -51,20 +51,25 @@ func (r *gatherer) read(ctx context.Context, q *op.Request) (*op.Response, int64
 		r.leave(g)
 		return nil, 0, endedBy(ctx)
 	}
+
 	if g.err != nil {
 		return nil, 0, g.err
 	}
 	return &g.result.Response.Responses[i], g.result.Revision, nil
 }
 
+// join adds q to the open gathering, or to a new one. It returns the gathering, and the index of q in it.
 func (r *gatherer) join(q *op.Request) (g *gathering, index int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.open == nil || len(r.open.reads) == op.MaxTxnOps {
+		// The gathering has a context of its own, so that one caller who gives up does not fail the others.
 		ctx, cancel := context.WithTimeoutCause(context.Background(), r.store.timeout, rpctypes.ErrGRPCTimeout)
 		r.open = &gathering{cancel: cancel, done: make(chan struct{})}
 		go r.send(ctx, r.open)
 	}
+
 	g = r.open
 	g.reads = append(g.reads, *q)
 	g.waiting++
@@ -75,6 +80,7 @@ func (r *gatherer) join(q *op.Request) (g *gathering, index int) {
 func (r *gatherer) leave(g *gathering) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	g.waiting--
 	if g.waiting == 0 {
 		r.seal(g)
@@ -92,10 +98,12 @@ func (r *gatherer) seal(g *gathering) {
 func (r *gatherer) send(ctx context.Context, g *gathering) {
 	defer close(g.done)
 	defer g.cancel()
+
 	// The scheduler runs a new goroutine next, so without this, most gatherings would be sealed with a single read.
 	runtime.Gosched()
 	r.mu.Lock()
 	r.seal(g)
 	r.mu.Unlock()
+
 	g.result, g.err = r.store.do(ctx, &op.Op{Kind: op.KindRequest, Request: op.Request{Kind: op.Txn, Success: g.reads}})
 }

@@ -34,12 +34,16 @@ const (
 // newGRPCServer returns a server for the calls that the proxy supports. Any other call fails with an error that
 // suggests an alternative.
 func (p *proxy) newGRPCServer() *grpc.Server {
-	s := grpc.NewServer(append(grpclimit.ServerOptions(),
+	options := append(grpclimit.ServerOptions(),
 		grpc.ForceServerCodecV2(p.feed.bulk.codec(wire.Codec())),
-		grpc.MaxRecvMsgSize(p.o.messageBytes()), grpc.MaxSendMsgSize(maxResponseBytes),
-		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.MaxConcurrentStreams(maxConnectionCalls),
-		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
-		grpc.NumStreamWorkers(workers), grpc.WaitForHandlers(true),
+		grpc.MaxRecvMsgSize(p.o.messageBytes()),
+		grpc.MaxSendMsgSize(maxResponseBytes),
+		grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.MaxConcurrentStreams(maxConnectionCalls),
+		grpc.StaticStreamWindowSize(streamWindow),
+		grpc.StaticConnWindowSize(connectionWindow),
+		grpc.NumStreamWorkers(workers),
+		grpc.WaitForHandlers(true),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		grpc.UnaryInterceptor(p.calls.UnaryServerInterceptor()),
@@ -47,7 +51,9 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 			method, _ := grpc.MethodFromServerStream(stream)
 			return unsupported(strings.TrimPrefix(method, "/"), adviceFor(method))
 		}),
-	)...)
+	)
+	s := grpc.NewServer(options...)
+
 	p.register(s, p, pb.KV_ServiceDesc, "Range", "RangeStream", "Put", "DeleteRange", "Txn", "Compact")
 	p.register(s, p, pb.Watch_ServiceDesc, "Watch")
 	p.register(s, p, pb.Lease_ServiceDesc, "LeaseGrant", "LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive", "LeaseLeases")
@@ -56,6 +62,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 	p.register(s, p, pb.Auth_ServiceDesc, "AuthStatus", "Authenticate")
 	p.register(s, p.store.quorum.health, healthv1.Health_ServiceDesc, "Check", "List", "Watch")
 	p.registerLocks(s)
+
 	p.calls.InitializeMetrics(s)
 	return s
 }
@@ -66,32 +73,42 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 	some := all
 	some.Methods = nil
 	some.Streams = nil
+
 	for _, m := range all.Methods {
-		if slices.Contains(names, m.MethodName) {
-			if m.MethodName == "Lock" || m.MethodName == "Campaign" {
-				m.Handler = p.interruptible(m.Handler)
-			}
-			some.Methods = append(some.Methods, grpc.MethodDesc{MethodName: m.MethodName, Handler: p.admitCall(m.Handler)})
+		if !slices.Contains(names, m.MethodName) {
+			continue
 		}
+
+		waitsIndefinitely := m.MethodName == "Lock" || m.MethodName == "Campaign"
+		if waitsIndefinitely {
+			m.Handler = p.interruptible(m.Handler)
+		}
+		m.Handler = p.admitCall(m.Handler)
+		some.Methods = append(some.Methods, m)
 	}
+
 	for _, m := range all.Streams {
 		if slices.Contains(names, m.StreamName) {
 			m.Handler = p.countStream(all.ServiceName, m, p.admitStream(m.Handler))
 			some.Streams = append(some.Streams, m)
 		}
 	}
+
 	s.RegisterService(&some, service)
 }
 
+// admitCall wraps the handler of a unary method in the limits on its calls and on the memory of their requests.
 func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 	calls := limit{max: maxCalls}
 	return func(srv any, ctx context.Context, recv func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
 		p.countRequest(ctx, "unary")
 		p.noticeCredentials(ctx)
+
 		if !calls.take(1) {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		defer calls.release(1)
+
 		if srv != p.store.quorum.health { // A health check must answer at once.
 			if err := p.awaitCheck(ctx); err != nil {
 				return nil, err
@@ -100,12 +117,14 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 		if p.store.quorum.lost() && requiresLeader(ctx) {
 			return nil, rpctypes.ErrGRPCNoLeader
 		}
+
 		held := reservation{of: &p.decoded}
 		defer held.end()
 		return handle(srv, ctx, func(m any) error { return p.decode(ctx, recv, m, &held) }, i)
 	}
 }
 
+// admitStream is like admitCall, for a streaming method.
 func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 	streams := limit{max: maxCalls}
 	return func(srv any, stream grpc.ServerStream) error {
@@ -146,20 +165,26 @@ func (p *proxy) receive(ctx context.Context, recv func(any) error) ([]byte, erro
 func (p *proxy) whileServing(ctx context.Context, call func(context.Context) error) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	defer context.AfterFunc(p.stopping, func() { end(rpctypes.ErrGRPCStopped) })()
+	ignoreStop := context.AfterFunc(p.stopping, func() { end(rpctypes.ErrGRPCStopped) })
+	defer ignoreStop()
+
 	if requiresLeader(ctx) {
-		present := *p.store.quorum.present.Load()
+		present := p.store.quorum.whilePresent()
 		if present.Err() != nil {
 			return rpctypes.ErrGRPCNoLeader
 		}
-		defer context.AfterFunc(present, func() { end(rpctypes.ErrGRPCNoLeader) })()
+		ignoreLoss := context.AfterFunc(present, func() { end(rpctypes.ErrGRPCNoLeader) })
+		defer ignoreLoss()
 	}
-	if err := call(ctx); err == nil || ctx.Err() == nil {
-		return err
+
+	err := call(ctx)
+	if err != nil && ctx.Err() != nil {
+		return endedBy(ctx)
 	}
-	return endedBy(ctx)
+	return err
 }
 
+// An admittedStream reserves memory for each request that it receives, and has the context from whileServing.
 type admittedStream struct {
 	grpc.ServerStream
 	p    *proxy

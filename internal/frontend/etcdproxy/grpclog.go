@@ -14,7 +14,7 @@ import (
 // That log is global, and may be replaced only before gRPC is first used.
 func init() {
 	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
-		limited := &limitedStderr{rate.Sometimes{Interval: service.WarnInterval}}
+		limited := &limitedStderr{limit: rate.Sometimes{Interval: service.WarnInterval}}
 		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, limited))
 	}
 }

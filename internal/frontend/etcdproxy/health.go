@@ -26,11 +26,13 @@ func (p *proxy) newProbeMux() *http.ServeMux {
 		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
 	})
 	mux.HandleFunc("GET /health", p.serveHealth)
-	for path, checks := range map[string][]string{
+
+	checksOf := map[string][]string{
 		"GET /livez": {"serializable_read"},
 		// The linearizable read comes first, because it fails at once during an outage.
 		"GET /readyz": {"data_corruption", "linearizable_read", "serializable_read", "non_learner"},
-	} {
+	}
+	for path, checks := range checksOf {
 		mux.Handle(path, p.serveChecks(checks...))
 		for _, name := range checks {
 			mux.Handle(path+"/"+name, p.serveChecks(name))
@@ -44,6 +46,7 @@ func (p *proxy) checkHealth(ctx context.Context, serializable bool) (*op.Result,
 	if err := p.store.quorum.problem(); err != nil && !serializable {
 		return nil, err
 	}
+
 	// A serializable read first waits view_change_timeout for a quorum.
 	timeout := max(healthTimeout, 2*p.o.Config.ViewChangeTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, rpctypes.ErrGRPCTimeout)
@@ -81,12 +84,8 @@ func (p *proxy) serveChecks(names ...string) http.HandlerFunc {
 			if slices.Contains(query["exclude"], name) {
 				continue
 			}
-			// Only the reads apply to a proxy. If /livez failed, the proxy would be restarted, which does not help the cluster.
-			var err error
-			if strings.HasSuffix(name, "_read") && r.URL.Path != "/livez" {
-				_, err = p.checkHealth(r.Context(), name == "serializable_read")
-			}
-			if err != nil {
+
+			if err := p.runCheck(r, name); err != nil {
 				http.Error(w, report+"[-]"+name+" failed: "+status.Convert(err).Message(), http.StatusServiceUnavailable)
 				return
 			}
@@ -94,6 +93,18 @@ func (p *proxy) serveChecks(names ...string) http.HandlerFunc {
 				report += "[+]" + name + " ok\n"
 			}
 		}
+
 		fmt.Fprintln(w, report+"ok")
 	}
+}
+
+// runCheck runs one of etcd's named checks. Only the reads apply to a proxy, so the others always pass.
+func (p *proxy) runCheck(r *http.Request, name string) error {
+	// If /livez failed, the proxy would be restarted, which does not help the cluster.
+	if r.URL.Path == "/livez" || !strings.HasSuffix(name, "_read") {
+		return nil
+	}
+
+	_, err := p.checkHealth(r.Context(), name == "serializable_read")
+	return err
 }

@@ -36,22 +36,12 @@ const (
 // that is the only way in which the generated handlers support streams. It has no write timeout, since a watch never
 // ends. checkHost is false if the listener is a Unix socket, or proves its name with a certificate.
 func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkHost bool) (*http.Server, error) {
-	api := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, bodyMarshaler{&runtime.JSONPb{
-		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
-		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
-	}}), runtime.WithErrorHandler(writeCallError), runtime.WithStreamErrorHandler(streamError),
-		runtime.WithIncomingHeaderMatcher(runtime.LegacyHeaderMatcher))
-	err := errors.Join(
-		gw.RegisterKVHandler(ctx, api, conn), gw.RegisterWatchHandler(ctx, api, conn),
-		gw.RegisterLeaseHandler(ctx, api, conn), gw.RegisterClusterHandler(ctx, api, conn),
-		gw.RegisterMaintenanceHandler(ctx, api, conn), gw.RegisterAuthHandler(ctx, api, conn),
-		lockgw.RegisterLockHandler(ctx, api, conn), electiongw.RegisterElectionHandler(ctx, api, conn),
-	)
+	api, err := newAPIMux(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
+
 	mux := p.newProbeMux()
-	hosts := p.o.hosts()
 	for _, prefix := range []string{"/v3/", "/v3beta/", "/v3alpha/"} { // Older clients still use the last two.
 		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) {
 			r.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, prefix)
@@ -62,33 +52,83 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	mux.HandleFunc("/v2/", func(w http.ResponseWriter, _ *http.Request) {
 		writeError(w, unsupported("etcd's v2 API", "configure the client for the v3 API"))
 	})
-	guard := func(w http.ResponseWriter, r *http.Request) {
-		if _, origin, _ := strings.Cut(r.Header.Get("Origin"), "://"); origin == r.Host && strings.Contains(origin, ":") {
-			r.Header.Del("Origin") // WebSocket libraries send the proxy's own address, at which there is no page.
+
+	return &http.Server{
+		Handler:           p.refuseForgeries(mux, checkHost),
+		ReadHeaderTimeout: headerTimeout,
+		ReadTimeout:       bodyTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    maxHeaderBytes,
+	}, nil
+}
+
+// newAPIMux returns etcd's generated JSON handlers, which make their calls on conn.
+func newAPIMux(ctx context.Context, conn *grpc.ClientConn) (*runtime.ServeMux, error) {
+	marshaler := bodyMarshaler{JSONPb: &runtime.JSONPb{
+		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
+		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
+	}}
+	api := runtime.NewServeMux(
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, marshaler),
+		runtime.WithErrorHandler(writeCallError),
+		runtime.WithStreamErrorHandler(streamError),
+		runtime.WithIncomingHeaderMatcher(runtime.LegacyHeaderMatcher),
+	)
+
+	err := errors.Join(
+		gw.RegisterKVHandler(ctx, api, conn),
+		gw.RegisterWatchHandler(ctx, api, conn),
+		gw.RegisterLeaseHandler(ctx, api, conn),
+		gw.RegisterClusterHandler(ctx, api, conn),
+		gw.RegisterMaintenanceHandler(ctx, api, conn),
+		gw.RegisterAuthHandler(ctx, api, conn),
+		lockgw.RegisterLockHandler(ctx, api, conn),
+		electiongw.RegisterElectionHandler(ctx, api, conn),
+	)
+	return api, err
+}
+
+// refuseForgeries keeps the requests of web pages, and the replies that replicas post to URLs, away from next. Either
+// would let a stranger act with the proxy's key.
+func (p *proxy) refuseForgeries(next http.Handler, checkHost bool) http.HandlerFunc {
+	hosts := p.o.hosts()
+	check := func(r *http.Request) error {
+		if err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r)); err != nil {
+			return err
 		}
-		err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r))
-		if err == nil && checkHost {
-			err = localhttp.CheckHost(r, hosts)
+		if !checkHost {
+			return nil
 		}
-		if err != nil {
+		return localhttp.CheckHost(r, hosts)
+	}
+
+	return func(w http.ResponseWriter, r *http.Request) {
+		// WebSocket libraries send the proxy's own address, at which there is no page.
+		_, origin, _ := strings.Cut(r.Header.Get("Origin"), "://")
+		if origin == r.Host && strings.Contains(origin, ":") {
+			r.Header.Del("Origin")
+		}
+
+		if err := check(r); err != nil {
 			writeError(w, status.Errorf(codes.PermissionDenied, "pbft: %v", err))
-		} else if r.Method != http.MethodOptions {
-			mux.ServeHTTP(w, r)
+			return
+		}
+		if r.Method != http.MethodOptions {
+			next.ServeHTTP(w, r)
 		}
 	}
-	return &http.Server{
-		Handler: http.HandlerFunc(guard), ReadHeaderTimeout: headerTimeout, ReadTimeout: bodyTimeout,
-		IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
-	}, nil
 }
 
 // serveAPI serves a request for a path that begins with /v3/.
 func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
+
 	b := &body{
-		ReadCloser: http.MaxBytesReader(nil, r.Body, p.o.bodyBytes()), held: reservation{of: &p.json},
-		cancel: cancel, limits: &p.o,
+		ReadCloser: http.MaxBytesReader(nil, r.Body, p.o.bodyBytes()),
+		limits:     &p.o,
+		held:       reservation{of: &p.json},
+		cancel:     cancel,
 	}
 	defer b.held.end()
 	r = r.WithContext(context.WithValue(ctx, bodyKey{}, b))
@@ -101,6 +141,7 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 			return // The caller has been told why.
 		}
 		defer s.close()
+
 		w = s
 		r.Method = http.MethodPost
 		b.ReadCloser = s.requests

@@ -1,7 +1,6 @@
 package etcdproxy
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -20,6 +19,7 @@ func (p *proxy) execute(ctx context.Context, q op.Request) (*op.Response, *pb.Re
 	if j.wrote && p.o.ReadOnly {
 		return nil, nil, errReadOnly
 	}
+
 	r, revision, err := p.firstPage(ctx, &o)
 	if err != nil {
 		return nil, nil, err
@@ -32,26 +32,41 @@ func (p *proxy) execute(ctx context.Context, q op.Request) (*op.Response, *pb.Re
 
 // firstPage executes a key-value request. It returns the response, which may be incomplete, and the store's revision.
 func (p *proxy) firstPage(ctx context.Context, o *op.Op) (*op.Response, int64, error) {
-	if canGather(&o.Request) && ctx.Value(oldestAllowed{}) == nil { // A gathering needs a quorum.
-		return p.reads.read(ctx, &o.Request)
+	q := &o.Request
+	_, serializable := oldestRevision(ctx)
+	if canGather(q) && !serializable { // A gathering needs a quorum.
+		return p.reads.read(ctx, q)
 	}
-	if q := o.Request; q.Kind == op.Range && q.Revision > 0 && !q.Single() {
-		if r, revision, err := p.readPast(ctx, q); r != nil || err != nil {
+
+	if q.Kind == op.Range && q.Revision > 0 && !q.Single() {
+		if r, revision, err := p.readPast(ctx, *q); r != nil || err != nil {
 			return r, revision, err
 		}
 	}
-	r, err := p.store.do(ctx, o)
-	for first := true; r != nil && r.Error == op.ErrUnfinished; first = false {
-		o.Resume(r)
-		if first { // If too many keys change during one long read, the same would happen during the next.
-			o.Resume(cmp.Or(p.store.readLong(ctx, op.Op{Kind: o.Kind, Request: o.Request.Comparisons()}), r))
-		}
-		r, err = p.store.do(notBefore(ctx, r.Revision), o) // What has been checked may not hold in an earlier state.
-	}
+
+	r, err := p.doUntilFinished(ctx, o)
 	if err != nil {
 		return nil, 0, err
 	}
 	return &r.Response, r.Revision, nil
+}
+
+// doUntilFinished is like store.do, but resumes a transaction for as long as its comparisons need more time.
+func (p *proxy) doUntilFinished(ctx context.Context, o *op.Op) (*op.Result, error) {
+	r, err := p.store.do(ctx, o)
+	for first := true; failedWith(r, op.ErrUnfinished); first = false {
+		o.Resume(r)
+
+		if first { // If too many keys change during one long read, the same would happen during the next.
+			comparisons := op.Op{Kind: o.Kind, Request: o.Request.Comparisons()}
+			if advanced := p.store.readLong(ctx, comparisons); advanced != nil {
+				o.Resume(advanced)
+			}
+		}
+
+		r, err = p.store.do(notBefore(ctx, r.Revision), o) // What has been checked may not hold in an earlier state.
+	}
+	return r, err
 }
 
 // readPast reads a range that names its revision. It reads the store's revision separately, because that would make the
@@ -59,17 +74,24 @@ func (p *proxy) firstPage(ctx context.Context, o *op.Op) (*op.Response, int64, e
 // nor an error if only an ordinary read can tell what is wrong.
 func (p *proxy) readPast(ctx context.Context, q op.Request) (*op.Response, int64, error) {
 	page := &op.Op{Kind: op.KindPage, Request: q, At: op.After(q.Revision)}
-	answer := make(chan *op.Result, 1)
 	page.Request.Revision = 0
+
+	answer := make(chan *op.Result, 1)
 	go func() {
 		r, _ := p.store.do(ctx, page)
 		answer <- r
 	}()
 	now, err := p.store.status(ctx)
-	if r := <-answer; err == nil && r != nil && r.Error == op.OK && now.Compacted <= q.Revision {
-		return &r.Response, max(now.Revision, q.Revision), nil
+	r := <-answer
+	if err != nil {
+		return nil, 0, err
 	}
-	return nil, 0, err
+
+	// A page can be read until it is swept, whereas a range must fail as soon as its revision is compacted.
+	if r == nil || r.Error != op.OK || q.Revision < now.Compacted {
+		return nil, 0, nil
+	}
+	return &r.Response, max(now.Revision, q.Revision), nil
 }
 
 // change executes an operation that is not a key-value request, and that may change the store.
@@ -86,10 +108,12 @@ func (p *proxy) Range(ctx context.Context, in *pb.RangeRequest) (*pb.RangeRespon
 	if err != nil {
 		return nil, err
 	}
+
 	r, h, err := p.execute(p.store.staleIf(ctx, in.GetSerializable()), q)
 	if err != nil {
 		return nil, err
 	}
+
 	p.omitLeases(in, r)
 	return rangeResponse(in, r, h), nil
 }
@@ -115,19 +139,21 @@ func (p *proxy) DeleteRange(ctx context.Context, in *pb.DeleteRangeRequest) (*pb
 // Txn implements pb.KVServer.
 func (p *proxy) Txn(ctx context.Context, in *pb.TxnRequest) (*pb.TxnResponse, error) {
 	q, err := p.txnRequest(in, new(int))
-	if err == nil {
-		err = statusOf(q.CheckFields(p.o.txnOps()))
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := statusOf(q.CheckFields(p.o.txnOps())); err != nil {
 		return nil, err
 	}
 	if !p.o.Strict {
 		clearNegativeRevisions(&q)
 	}
+
 	r, h, err := p.execute(p.store.staleIf(ctx, p.isSerializable(in)), q)
 	if err != nil {
 		return nil, err
 	}
+
 	p.omitTxnLeases(in, r)
 	return txnResponse(in, r, h), nil
 }
@@ -135,11 +161,14 @@ func (p *proxy) Txn(ctx context.Context, in *pb.TxnRequest) (*pb.TxnResponse, er
 // Compact implements pb.KVServer.
 func (p *proxy) Compact(ctx context.Context, in *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	r, err := p.change(ctx, &op.Op{Kind: op.KindCompact, Revision: in.GetRevision()})
-	if err == nil && p.o.Strict && in.GetPhysical() && in.GetRevision() > 1 {
-		err = p.awaitSweep(ctx, in.GetRevision())
-	}
 	if err != nil {
 		return nil, err
+	}
+
+	if p.o.Strict && in.GetPhysical() && in.GetRevision() > 1 {
+		if err := p.awaitSweep(ctx, in.GetRevision()); err != nil {
+			return nil, err
+		}
 	}
 	return &pb.CompactionResponse{Header: p.header(r.Revision)}, nil
 }
@@ -163,7 +192,8 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 	const lastChunk = 10 // As in etcd, more pairs than this take at least two messages.
 	last := new(pb.RangeResponse)
 	sent := int64(0)
-	for page := (&op.Op{Kind: op.KindRequest, Request: q}); page != nil; {
+	page := &op.Op{Kind: op.KindRequest, Request: q}
+	for page != nil {
 		r, err := p.store.do(p.store.staleIf(stream.Context(), in.GetSerializable()), page)
 		if err != nil {
 			return err
@@ -189,10 +219,11 @@ func (p *proxy) RangeStream(in *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 			pairs = pairs[:early]
 		}
 
-		if len(pairs) > 0 {
-			err = stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: keyValues(pairs)}})
+		if len(pairs) == 0 {
+			continue
 		}
-		if err != nil {
+		chunk := &pb.RangeResponse{Kvs: keyValues(pairs)}
+		if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: chunk}); err != nil {
 			return err
 		}
 	}

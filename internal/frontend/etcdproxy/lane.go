@@ -19,6 +19,9 @@ const (
 	mediumWrite = 32 << 10
 	// minWindow is the number of bytes that a lane may always have in flight.
 	minWindow = 64 << 10
+	// maxGrowth limits the factor by which a window grows at once, because a link may let a short burst through at any
+	// speed.
+	maxGrowth = 1.5
 	// writeOverhead is roughly what framing and signing add to a write.
 	writeOverhead = 64
 )
@@ -46,8 +49,12 @@ type lane struct {
 // answers come in bursts and the window overshoots. The client would take a long silence for a loss, and send copies.
 func newLane(maxDelay time.Duration) *lane {
 	return &lane{
-		delay: maxDelay / 2, front: make(chan struct{}, 1), room: wait.NewBell(), stalled: make(chan struct{}),
-		turnstiles: make(map[net.Addr]chan struct{}), waiters: make(map[net.Addr]int),
+		delay:      maxDelay / 2,
+		front:      make(chan struct{}, 1),
+		room:       wait.NewBell(),
+		turnstiles: make(map[net.Addr]chan struct{}),
+		waiters:    make(map[net.Addr]int),
+		stalled:    make(chan struct{}),
 	}
 }
 
@@ -58,6 +65,8 @@ func (l *lane) enter(ctx context.Context, size int) (load int, err error) {
 	if load > 0 {
 		return load, nil
 	}
+
+	// block waits for whichever of its arguments is not nil.
 	block := func(turnstile chan<- struct{}, room wait.Bell) error {
 		select {
 		case turnstile <- struct{}{}:
@@ -69,28 +78,36 @@ func (l *lane) enter(ctx context.Context, size int) (load int, err error) {
 		}
 		return nil
 	}
+
 	from, _ := peer.FromContext(ctx)
 	connection := cmp.Or(from, new(peer.Peer)).Addr
+	own := l.addWaiters(connection, 1)
 	defer l.addWaiters(connection, -1)
-	for _, turnstile := range []chan struct{}{l.addWaiters(connection, 1), l.front} {
+
+	for _, turnstile := range []chan struct{}{own, l.front} {
 		if err := block(turnstile, nil); err != nil {
 			return 0, err
 		}
 		defer func() { <-turnstile }()
 	}
-	for ; err == nil; err = block(nil, l.room) {
+
+	for {
 		if load, _ := l.take(size, true); load > 0 {
 			return load, nil
 		}
+		if err := block(nil, l.room); err != nil {
+			return 0, err
+		}
 	}
-	return 0, err
 }
 
 // addWaiters changes the number of a connection's waiters, and returns their turnstile.
 func (l *lane) addWaiters(connection net.Addr, n int) chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.waiters[connection] += n; l.waiters[connection] == 0 {
+
+	l.waiters[connection] += n
+	if l.waiters[connection] == 0 {
 		delete(l.waiters, connection)
 		delete(l.turnstiles, connection)
 	} else if l.turnstiles[connection] == nil {
@@ -103,9 +120,15 @@ func (l *lane) addWaiters(connection net.Addr, n int) chan struct{} {
 func (l *lane) take(size int, atFront bool) (load int, stalled <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if (!atFront && len(l.front) > 0) || (l.inFlight > 0 && l.inFlight+size > max(l.window, minWindow)) {
+
+	// An empty lane takes an operation of any size, since one that is larger than the window could never be sent
+	// otherwise.
+	fits := l.inFlight <= 0 || l.inFlight+size <= max(l.window, minWindow)
+	overtakes := !atFront && len(l.front) > 0
+	if overtakes || !fits {
 		return 0, l.stalled
 	}
+
 	l.inFlight += size
 	return l.inFlight, nil
 }
@@ -114,8 +137,10 @@ func (l *lane) take(size int, atFront bool) (load int, stalled <-chan struct{}) 
 func (l *lane) leave(size, load int, took time.Duration, answered, timedOut bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.inFlight -= size
 	defer l.room.Ring()
+
 	if timedOut {
 		close(l.stalled)
 		l.stalled = make(chan struct{})
@@ -123,9 +148,14 @@ func (l *lane) leave(size, load int, took time.Duration, answered, timedOut bool
 	if answered {
 		l.fastest = min(cmp.Or(l.fastest, took), took)
 	}
-	// Growth is limited, because a link may let a short burst through at any speed.
-	factor := min(float64(l.fastest+l.delay)/float64(took+1), 1.5)
-	if fits := int(factor * float64(load)); factor < 1 || (answered && fits > l.window) {
+
+	// A slow operation resets the window even if it has failed. A quick failure says nothing about the link, and neither
+	// does a quick answer under a light load.
+	target := l.fastest + l.delay
+	factor := min(float64(target)/float64(took+1), maxGrowth)
+	fits := int(factor * float64(load))
+	tooSlow := factor < 1
+	if tooSlow || (answered && fits > l.window) {
 		l.window = fits
 	}
 }

@@ -16,18 +16,21 @@ import (
 
 // LeaseGrant implements pb.LeaseServer. If the caller leaves the id to the server, the proxy picks a random one.
 func (p *proxy) LeaseGrant(ctx context.Context, in *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+	pickID := in.GetID() == 0
 	for {
 		id := in.GetID()
-		if id == 0 {
+		if pickID {
 			id = 1 + rand.Int64N(math.MaxInt64)
 		}
+
 		r, err := p.changeLease(ctx, &op.Op{Kind: op.KindGrant, Lease: id, TTL: in.GetTTL()})
-		switch {
-		case err == nil:
-			return &pb.LeaseGrantResponse{Header: p.header(r.Revision), ID: id, TTL: r.TTL}, nil
-		case in.GetID() != 0 || !errors.Is(err, rpctypes.ErrGRPCLeaseExist):
+		if pickID && errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+		return &pb.LeaseGrantResponse{Header: p.header(r.Revision), ID: id, TTL: r.TTL}, nil
 	}
 }
 
@@ -56,11 +59,13 @@ func (p *proxy) LeaseTimeToLive(
 // LeaseLeases implements pb.LeaseServer. A long list is read in pages, so it is not a snapshot.
 func (p *proxy) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
 	out := new(pb.LeaseLeasesResponse)
-	for from := int64(0); ; {
+	from := int64(0)
+	for {
 		r, err := p.store.do(ctx, &op.Op{Kind: op.KindLeases, Lease: from})
 		if err != nil {
 			return nil, err
 		}
+
 		for _, id := range r.Leases {
 			out.Leases = append(out.Leases, &pb.LeaseStatus{ID: id})
 			from = id + 1
@@ -85,6 +90,7 @@ func (p *proxy) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	ctx := stream.Context()
 	renewals := make(chan *renewal, maxKeepAlives)
 	go p.startRenewals(stream, renewals) // The goroutine exits no later than the stream ends.
+
 	for {
 		var r *renewal
 		select {
@@ -92,6 +98,7 @@ func (p *proxy) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 		case <-ctx.Done():
 			return endedBy(ctx)
 		}
+
 		<-r.done // The renewal uses ctx too, so this wait ends when ctx does.
 		if errors.Is(r.err, io.EOF) {
 			return nil
@@ -99,6 +106,7 @@ func (p *proxy) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 		if r.err != nil {
 			return r.err
 		}
+
 		if err := stream.Send(r.response); err != nil {
 			return err
 		}
@@ -111,6 +119,8 @@ func (p *proxy) startRenewals(stream pb.Lease_LeaseKeepAliveServer, renewals cha
 	ctx := stream.Context()
 	for {
 		in, err := stream.Recv()
+
+		// The renewal is queued before it starts, so that the queue's capacity limits the goroutines.
 		r := &renewal{done: make(chan struct{}), err: err}
 		if wait.Send(ctx, renewals, r) != nil {
 			return
@@ -119,6 +129,7 @@ func (p *proxy) startRenewals(stream pb.Lease_LeaseKeepAliveServer, renewals cha
 			close(r.done)
 			return
 		}
+
 		go func() {
 			defer close(r.done)
 			r.response, r.err = p.renew(ctx, in.GetID())

@@ -14,13 +14,18 @@ const undatedPeriod = time.Minute
 // back cannot shorten the lease.
 func (p *proxy) changeLease(ctx context.Context, o *op.Op) (*op.Result, error) {
 	now := time.Now()
-	if until := p.store.undatedUntil.Load(); until == nil || now.After(*until) {
-		o.SentUS = now.UnixMicro()
-		if r, err := p.change(ctx, o); r == nil || r.Error != op.ErrMalformed {
-			return r, err
-		}
-		o.SentUS = 0
-		p.store.undatedUntil.Store(new(now.Add(undatedPeriod)))
+	if until := p.store.undatedUntil.Load(); until != nil && !now.After(*until) {
+		return p.change(ctx, o)
 	}
+
+	o.SentUS = now.UnixMicro()
+	r, err := p.change(ctx, o)
+	if !failedWith(r, op.ErrMalformed) {
+		return r, err
+	}
+
+	// Rules below version 3 refuse the time. The operation has had no effect, so it can be sent again without it.
+	o.SentUS = 0
+	p.store.undatedUntil.Store(new(now.Add(undatedPeriod)))
 	return p.change(ctx, o)
 }

@@ -91,15 +91,21 @@ type reservation struct {
 func (r *reservation) resize(n int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n = max(n-smallBytes, 0)
-	if r.ended || (n > r.taken && !r.of.take(n-r.taken)) {
+	if r.ended {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
-	r.of.release(max(r.taken-n, 0))
-	r.taken = n
+
+	counted := max(n-smallBytes, 0)
+	if counted <= r.taken {
+		r.of.release(r.taken - counted)
+	} else if !r.of.take(counted - r.taken) {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	r.taken = counted
 	return nil
 }
 
+// end releases the reservation for good, so that a reader that outlives its call cannot leak any of the limit.
 func (r *reservation) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

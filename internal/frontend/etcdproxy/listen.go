@@ -31,6 +31,7 @@ func ParseAddress(text string, certified bool) (Address, error) {
 		return Address{}, err
 	}
 	a.Secure = certified && !strings.HasPrefix(text, "http:")
+
 	host, port, _ := net.SplitHostPort(a.Addr)
 	if a.Network == "tcp" && !a.Secure && !config.IsLoopback(strings.ToLower(host)) {
 		return Address{}, fmt.Errorf("other machines could reach %s, and change all data with this proxy's key: "+
@@ -47,6 +48,7 @@ func ParseProbeAddress(text string, certified bool) (Address, error) {
 	if secure && !certified {
 		return Address{}, fmt.Errorf("%q asks for TLS, which needs %s", text, tlsFlags)
 	}
+
 	switch scheme {
 	case "unix", "unixs":
 		if rest == "" || rest[0] == '@' { // An abstract socket has no permissions to protect it.
@@ -56,6 +58,7 @@ func ParseProbeAddress(text string, certified bool) (Address, error) {
 	case "http", "https":
 		text = strings.TrimSuffix(rest, "/")
 	}
+
 	_, port, err := net.SplitHostPort(text)
 	if err != nil {
 		return Address{}, fmt.Errorf("the address must be HOST:PORT or unix:PATH, such as 127.0.0.1:2379, got %q", text)
@@ -72,11 +75,13 @@ func (a Address) Listen(listen func(network, addr string) (net.Listener, error))
 	if a.Network != "unix" {
 		return listen(a.Network, a.Addr)
 	}
+
 	if isAbandonedSocket(a.Addr) {
 		if err := os.Remove(a.Addr); err != nil {
 			return nil, err
 		}
 	}
+
 	ln, err := listen(a.Network, a.Addr)
 	if err != nil {
 		return nil, err
@@ -93,6 +98,7 @@ func isAbandonedSocket(path string) bool {
 	if err != nil || info.Mode().Type() != fs.ModeSocket {
 		return false
 	}
+
 	conn, err := net.Dial("unix", path)
 	if err == nil {
 		conn.Close()

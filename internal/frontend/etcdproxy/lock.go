@@ -19,10 +19,11 @@ func (p *proxy) registerLocks(s *grpc.Server) {
 	c := clientv3.NewCtxClient(p.store.life)
 	c.KV = clientv3.NewKVFromKVClient(adapter.KvServerToKvClient(p), c)
 	c.Watcher = clientv3.NewWatchFromWatchClient(adapter.WatchServerToWatchClient(p), c)
-	c.Lease = unrenewed{clientv3.NewLeaseFromLeaseClient(adapter.LeaseServerToLeaseClient(p), c, 0)}
+	c.Lease = unrenewed{Lease: clientv3.NewLeaseFromLeaseClient(adapter.LeaseServerToLeaseClient(p), c, 0)}
 	context.AfterFunc(p.store.life, func() { _ = c.Close() }) // The error only says that the context has ended.
+
 	p.register(s, v3lock.NewLockServer(c), v3lockpb.Lock_ServiceDesc, "Lock", "Unlock")
-	p.register(s, elections{v3election.NewElectionServer(c)}, v3electionpb.Election_ServiceDesc,
+	p.register(s, elections{ElectionServer: v3election.NewElectionServer(c)}, v3electionpb.Election_ServiceDesc,
 		"Campaign", "Proclaim", "Leader", "Observe", "Resign")
 }
 
@@ -50,6 +51,7 @@ func (p *proxy) interruptible(handle grpc.MethodHandler) grpc.MethodHandler {
 // maxObserverLag is how far the caller of Observe may fall behind. etcd's service would queue its events without limit.
 const maxObserverLag = 5 * time.Second
 
+// elections is etcd's Election service, with a limit on the lag of its observers.
 type elections struct{ v3electionpb.ElectionServer }
 
 func (e elections) Observe(q *v3electionpb.LeaderRequest, s v3electionpb.Election_ObserveServer) error {
@@ -72,7 +74,9 @@ func (o *observer) Context() context.Context { return o.ctx }
 func (o *observer) Send(m *v3electionpb.LeaderResponse) error {
 	began := time.Now()
 	lag := max(o.lag-time.Since(o.sent), 0)
-	defer time.AfterFunc(maxObserverLag-lag, o.cancel).Stop()
+	deadline := time.AfterFunc(maxObserverLag-lag, o.cancel)
+	defer deadline.Stop()
+
 	err := o.Election_ObserveServer.Send(m)
 	o.lag = lag + time.Since(began)
 	o.sent = time.Now()

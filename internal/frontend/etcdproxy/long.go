@@ -22,19 +22,26 @@ func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
 	o.Extended = true
 	o.Long = true
 	encoded := o.Encode()
-	if ctx.Err() != nil || !s.extended.Load() || s.quorum.lost() || len(encoded) > maxLongBytes || !s.long.take(1) {
+	possible := s.extended.Load() && !s.quorum.lost() && len(encoded) <= maxLongBytes
+	if ctx.Err() != nil || !possible {
 		return nil
 	}
+	if !s.long.take(1) {
+		return nil
+	}
+
 	answer := make(chan *op.Result, 1)
 	go func() { // The replicas go on working even if the caller gives up, so the read must keep its place.
 		attempt, cancel := context.WithTimeout(s.life, request.LongReadTime)
 		defer cancel()
+
 		// After a failure, there is nothing to decode.
 		got, _, _ := private.Of(s.client).TryRead(attempt, encoded, private.LongRead)
 		s.long.release(1)
 		r, _ := decode(got.Value)
 		answer <- r
 	}()
+
 	select {
 	case r := <-answer:
 		return r
@@ -46,7 +53,8 @@ func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
 // readPage reads a further page. It uses a long read if the page may examine many more keys than it returns.
 func (j *joiner) readPage(ctx context.Context, page *op.Op) (*op.Result, error) {
 	q := &page.Request
-	sparse := q.Order.By != op.ByKey || q.MinMod|q.MaxMod|q.MinCreate|q.MaxCreate|q.Lease != 0
+	filtered := q.MinMod != 0 || q.MaxMod != 0 || q.MinCreate != 0 || q.MaxCreate != 0 || q.Lease != 0
+	sparse := filtered || q.Order.By != op.ByKey
 	if sparse && !j.stepwise {
 		if r := j.p.store.readLong(ctx, *page); r != nil {
 			return r, statusOf(r.Error)

@@ -19,10 +19,19 @@ func (p *proxy) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResp
 	if err != nil {
 		return nil, err
 	}
+
 	out := &pb.StatusResponse{
-		Header: p.header(s.Revision), Version: version, StorageVersion: version, Leader: p.memberID,
-		DbSize: s.Used, DbSizeInUse: s.Used, DbSizeQuota: s.Limit, DowngradeInfo: new(pb.DowngradeInfo),
-		RaftTerm: 1, RaftIndex: uint64(s.Revision), RaftAppliedIndex: uint64(s.Revision),
+		Header:           p.header(s.Revision),
+		Version:          version,
+		StorageVersion:   version,
+		Leader:           p.memberID,
+		DbSize:           s.Used,
+		DbSizeInUse:      s.Used,
+		DbSizeQuota:      s.Limit,
+		DowngradeInfo:    new(pb.DowngradeInfo),
+		RaftTerm:         1,
+		RaftIndex:        uint64(s.Revision),
+		RaftAppliedIndex: uint64(s.Revision),
 	}
 	for _, alarm := range p.alarms(s) {
 		out.Errors = append(out.Errors, fmt.Sprintf("memberID:%d alarm:%v", alarm.GetMemberID(), alarm.GetAlarm()))
@@ -42,10 +51,12 @@ func (p *proxy) Alarm(ctx context.Context, in *pb.AlarmRequest) (*pb.AlarmRespon
 	if in.GetAction() != pb.AlarmRequest_GET && in.GetAction() != pb.AlarmRequest_DEACTIVATE {
 		return nil, unsupported("raising an alarm", "to stop writes, restart the proxies with --read-only")
 	}
+
 	s, err := p.store.status(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	out := &pb.AlarmResponse{Header: p.header(s.Revision)}
 	if in.GetAction() == pb.AlarmRequest_GET && in.GetAlarm() != pb.AlarmType_CORRUPT {
 		out.Alarms = p.alarms(s)
@@ -64,33 +75,46 @@ func (p *proxy) HashKV(ctx context.Context, in *pb.HashKVRequest) (*pb.HashKVRes
 	if err != nil {
 		return nil, err
 	}
-	hash := fnv.New32a()
-	revision := cmp.Or(max(in.GetRevision(), 0), now.Revision)
+
+	revision := in.GetRevision()
+	if revision <= 0 {
+		revision = now.Revision
+	}
 	switch {
 	case revision > now.Revision:
 		return nil, rpctypes.ErrGRPCFutureRev
 	case revision < now.Compacted:
 		return nil, rpctypes.ErrGRPCCompacted
 	}
-	add := func(pairs []op.Pair) error {
-		for _, kv := range pairs {
-			fmt.Fprintf(hash, "%x %x %d %d %d %d\n", kv.Key, kv.Value, kv.Create, kv.Mod, kv.Version, kv.Lease)
-		}
-		return nil
-	}
-	err = p.history(ctx, now.Compacted+1, revision, add)
+
+	compacted := now.Compacted
+	hash, err := p.hashHistory(ctx, compacted, revision)
 	if errors.Is(err, rpctypes.ErrGRPCCompacted) { // A crowded store never stops discarding its history.
-		hash = fnv.New32a()
-		now.Compacted = revision
-		err = p.history(ctx, revision+1, revision, add)
+		compacted = revision
+		hash, err = p.hashHistory(ctx, compacted, revision)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	return &pb.HashKVResponse{
-		Header: p.header(now.Revision), Hash: hash.Sum32(), HashRevision: revision,
-		CompactRevision: cmp.Or(now.Compacted, -1), // etcd reports -1 until the first compaction.
+		Header:          p.header(now.Revision),
+		Hash:            hash,
+		HashRevision:    revision,
+		CompactRevision: cmp.Or(compacted, -1), // etcd reports -1 until the first compaction.
 	}, nil
+}
+
+// hashHistory hashes the pairs at the revision compacted, and the later changes up to the revision last.
+func (p *proxy) hashHistory(ctx context.Context, compacted, last int64) (uint32, error) {
+	hash := fnv.New32a()
+	err := p.history(ctx, compacted+1, last, func(pairs []op.Pair) error {
+		for _, kv := range pairs {
+			fmt.Fprintf(hash, "%x %x %d %d %d %d\n", kv.Key, kv.Value, kv.Create, kv.Mod, kv.Version, kv.Lease)
+		}
+		return nil
+	})
+	return hash.Sum32(), err
 }
 
 // Hash implements pb.MaintenanceServer.

@@ -47,6 +47,7 @@ func (p *proxy) MemberList(ctx context.Context, in *pb.MemberListRequest) (*pb.M
 			return nil, err
 		}
 	}
+
 	out := &pb.MemberListResponse{Header: p.header(0)} // etcd also omits the revision here.
 	for _, endpoint := range p.o.advertised() {
 		m := &pb.Member{ID: memberID(endpoint), Name: "pbft", PeerURLs: []string{endpoint}, ClientURLs: []string{endpoint}}

@@ -23,19 +23,27 @@ func (p *proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	gauge := func(name, help string, value int64) {
 		promauto.With(all).NewGauge(prometheus.GaugeOpts{Name: name, Help: help}).Set(float64(value))
 	}
-	leader := map[bool]int64{true: 1}[p.store.quorum.problem() == nil]
+
+	leader := int64(0)
+	if p.store.quorum.problem() == nil {
+		leader = 1
+	}
 	gauge("etcd_server_has_leader", "Whether the cluster answers.", leader)
 	gauge("etcd_server_is_leader", "Whether the cluster answers.", leader)
 	gauge("etcd_debugging_mvcc_watcher_total", "The number of watches.", p.feed.watches.Load())
 	gauge("etcd_debugging_mvcc_watch_stream_total", "The number of watch streams.", p.feed.streams.Load())
+
 	s := cmp.Or(p.store.probed.Load(), new(op.Result))
 	gauge("etcd_mvcc_db_total_size_in_bytes", "The size of the store.", s.Used)
 	gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The size of the store.", s.Used)
 	gauge("etcd_server_quota_backend_bytes", "The limit on the size of the store.", s.Limit)
 	gauge("etcd_debugging_mvcc_current_revision", "The store's revision.", max(s.Revision, p.store.reported.Load()))
 	gauge("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction.", s.Compacted)
-	promauto.With(all).NewGaugeVec(prometheus.GaugeOpts{Name: "etcd_server_version", Help: "The version of etcd's API."},
-		[]string{"server_version"}).WithLabelValues(version).Set(1)
+
+	versionOpts := prometheus.GaugeOpts{Name: "etcd_server_version", Help: "The version of etcd's API."}
+	versions := promauto.With(all).NewGaugeVec(versionOpts, []string{"server_version"})
+	versions.WithLabelValues(version).Set(1)
+
 	promhttp.HandlerFor(all, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 }
 

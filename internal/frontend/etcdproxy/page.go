@@ -18,8 +18,6 @@ import (
 const (
 	// fragmentedBytes is how much of the past a watch that accepts fragments gets as one response.
 	fragmentedBytes = 16 << 20
-	// partly takes the place of a size for fetch, and makes it return a partial page if a revision is large.
-	partly = -1
 	// responseBytes is the size above which the events of several revisions are split across several responses. It is far
 	// below the 4 MiB that many gRPC clients accept by default.
 	responseBytes = 1 << 20
@@ -53,26 +51,34 @@ const (
 	bulkRead                  // It may fill a page, and the replicas treat it as a bulk read.
 )
 
-// fetch reads the page of events that starts at the given position. See store.readAt for the meaning of batch. If
-// there are enough events, they add up to at least minBytes. The position may lie inside a revision only if the
-// caller's watches have no earlier events in that revision.
-//
-// first is the kind of the first read. Further reads are bulk reads, except if minBytes == partly: all attached
-// watches wait for such a page, so it must not queue behind the bulk reads of other callers.
-func (s *store) fetch(
-	ctx context.Context, batch uint64, at op.Position, f filter, minBytes int, first readKind,
-) (*page, error) {
+// fetchOptions say how store.fetch reads a page.
+type fetchOptions struct {
+	// first is the kind of the first read. Further reads are bulk reads, unless allowPartial is set.
+	first readKind
+	// minBytes is the size that the page reaches if there are enough events.
+	minBytes int
+	// allowPartial makes fetch return a partial page if the first revision is large. All attached watches wait for such a
+	// page, so it must not queue behind the bulk reads of other callers.
+	allowPartial bool
+}
+
+// fetch reads the page of events that starts at the given position. See store.readAt for the meaning of batch. The
+// position may lie inside a revision only if the caller's watches have no earlier events in that revision.
+func (s *store) fetch(ctx context.Context, batch uint64, at op.Position, f filter, o fetchOptions) (*page, error) {
+	read := op.Op{Kind: op.KindEvents, At: at, Spans: f.spans, PrevKV: f.prevKV}
+	read.LookAhead = o.allowPartial && s.extended.Load()
+	bulk := o.first == bulkRead
+	hint := private.Ordinary
+
 	p := &page{from: at.Revision}
 	size := 0
-	read := op.Op{Kind: op.KindEvents, At: at, Spans: f.spans, PrevKV: f.prevKV}
-	read.LookAhead = minBytes == partly && s.extended.Load()
-	hint := private.Ordinary
-	for bulk := first == bulkRead; ; bulk = minBytes != partly {
+	for {
 		read.Extended = bulk && s.extended.Load()
-		if bulk || first == fullRead {
+		if bulk || o.first == fullRead {
 			// Otherwise a slow link or a pause would make the client repeat a read of the latest state.
 			hint = private.LargeResult
 		}
+
 		r, err := s.readAt(ctx, &batch, &read, hint)
 		switch {
 		case err != nil:
@@ -82,39 +88,52 @@ func (s *store) fetch(
 		case r.Error != op.OK:
 			return nil, statusOf(r.Error)
 		}
+
 		size += p.add(r.Events...)
-		read.At = r.Next
 		p.partial = r.More && r.Next.Revision == p.from
+
 		isLarge := size >= responseBytes || len(p.events) >= op.RunKeys
-		if (r.More && size < minBytes) || (p.partial && (minBytes != partly || !isLarge)) {
-			// Reads at a fixed batch miss the revisions that are added meanwhile. Setting more keeps the watches from being
-			// attached before they have caught up, which would make all others wait while the feed read those again.
-			p.more = batch != 0
-			continue
+		mayEndHere := !p.partial || (o.allowPartial && isLarge)
+		tooSmall := r.More && size < o.minBytes
+		if mayEndHere && !tooSmall {
+			p.finish(r, f.spans)
+			return p, nil
 		}
-		if !p.partial { // If the last revision is incomplete, the next page reads it again.
-			whole := sort.Search(len(p.events), func(i int) bool { return p.events[i].Kv.ModRevision >= r.Next.Revision })
-			p.events = slices.Delete(p.events, whole, len(p.events))
-		}
-		p.next = r.Next.Revision
-		p.rest = r.Next
-		p.more = p.more || r.More
-		p.revision = r.Revision
-		p.dense = denseSpans(f.spans, r.Ahead)
-		p.index()
-		return p, nil
+
+		// Reads at a fixed batch miss the revisions that are added meanwhile. Setting more keeps the watches from being
+		// attached before they have caught up, which would make all others wait while the feed read those again.
+		p.more = batch != 0
+
+		read.At = r.Next
+		bulk = !o.allowPartial
 	}
+}
+
+// finish completes a page. last is the result of its last read, which asked for the given spans.
+func (p *page) finish(last *op.Result, spans []op.Span) {
+	p.next = last.Next.Revision
+	p.rest = last.Next
+	p.more = p.more || last.More
+	p.revision = last.Revision
+	p.dense = denseSpans(spans, last.Ahead)
+
+	if !p.partial { // If the last revision is incomplete, the next page reads it again.
+		whole := sort.Search(len(p.events), func(i int) bool { return p.events[i].Kv.ModRevision >= p.next })
+		p.events = slices.Delete(p.events, whole, len(p.events))
+	}
+	p.index()
 }
 
 // denseSpans returns the spans with the highest counts of events, so that the others have fewer than op.RunKeys in
 // total.
 func denseSpans(spans []op.Span, counts []int64) (dense []op.Span) {
 	order := make([]int, min(len(spans), len(counts)))
-	total := int64(0)
 	for i := range order {
 		order[i] = i
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(counts[a], counts[b]) })
+
+	total := int64(0)
 	for _, i := range order {
 		total += counts[i]
 		if total >= op.RunKeys {
@@ -127,15 +146,19 @@ func denseSpans(spans []op.Span, counts []int64) (dense []op.Span) {
 // concerns reports whether a span of the filter has events in a partial page, or many in the rest of its revision.
 func (p *page) concerns(s op.Span) bool { return len(p.within(s)) > 0 || hasSpan(p.dense, s) }
 
+// noneNeeded is what firstNeeded returns if there are no watches.
+const noneNeeded int64 = math.MaxInt64
+
 // firstNeeded returns the earliest revision that any of the watches still needs.
 func firstNeeded(watches watchSet) int64 {
-	first := int64(math.MaxInt64)
+	first := noneNeeded
 	for w := range watches {
 		first = min(first, w.next)
 	}
 	return first
 }
 
+// index prepares the page for look-ups by key, so that no watch has to examine all its events.
 func (p *page) index() {
 	p.byKey = make([]int, len(p.events))
 	p.bare = make([]*mvccpb.Event, len(p.events))
@@ -153,32 +176,40 @@ func (p *page) within(s op.Span) []int {
 		return bytes.Compare(p.events[i].Kv.Key, key)
 	})
 	rest := p.byKey[start:]
-	return rest[:sort.Search(len(rest), func(i int) bool { return !s.Contains(p.events[rest[i]].Kv.Key) })]
+	end := sort.Search(len(rest), func(i int) bool { return !s.Contains(p.events[rest[i]].Kv.Key) })
+	return rest[:end]
 }
 
 // eventsFor returns the events that have not yet been sent to w, in the order in which they happened.
 func (p *page) eventsFor(w *watch) []*mvccpb.Event {
 	chosen := slices.Clone(p.within(w.Span))
 	slices.Sort(chosen)
+
 	events := make([]*mvccpb.Event, 0, len(chosen))
 	for _, i := range chosen {
 		e := p.events[i]
-		if deleted := e.Type == mvccpb.Event_DELETE; e.Kv.ModRevision < w.next || (deleted && w.noDelete) ||
-			(!deleted && w.noPut) {
+		if !w.wants(e) {
 			continue
 		}
 		if e.Kv.ModRevision == w.compacted && w.stream.p.o.Strict && p.superseded(i) {
 			continue
 		}
-		if e.PrevKv != nil && (!w.prevKV || e.Kv.ModRevision <= w.compacted) {
-			if p.bare[i] == nil {
-				p.bare[i] = &mvccpb.Event{Type: e.Type, Kv: e.Kv}
-			}
-			e = p.bare[i]
+
+		wantsPrev := w.prevKV && e.Kv.ModRevision > w.compacted
+		if e.PrevKv != nil && !wantsPrev {
+			e = p.bareEvent(i)
 		}
 		events = append(events, e)
 	}
 	return events
+}
+
+// bareEvent returns event i without its previous pair. It is a copy, because other watches share the original.
+func (p *page) bareEvent(i int) *mvccpb.Event {
+	if p.bare[i] == nil {
+		p.bare[i] = &mvccpb.Event{Type: p.events[i].Type, Kv: p.events[i].Kv}
+	}
+	return p.bare[i]
 }
 
 // superseded reports whether event i is a put whose revision changes the key again. etcd's compaction removes those.
@@ -200,6 +231,7 @@ func (p *page) add(events ...op.Event) (size int) {
 		if e.Prev != nil {
 			m.PrevKv = copyOf(e.Prev)
 		}
+
 		p.events = append(p.events, m)
 		size += eventSize(m)
 	}

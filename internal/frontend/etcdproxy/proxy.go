@@ -110,27 +110,34 @@ type proxy struct {
 // the health paths.
 func Serve(ctx context.Context, ports []service.Port, o Options) error {
 	defer service.Close(slices.Concat(ports, o.Probes))
+
 	s := newStore(o)
 	defer s.close()
 	ctx, stop := context.WithCancel(ctx)
 	p := newProxy(ctx, s, o)
+
 	var background sync.WaitGroup
 	var refused error
 	background.Go(func() {
 		defer stop()
-		if refused = s.connect(ctx, o.ReadOnly); refused != nil || ctx.Err() != nil {
+
+		refused = s.connect(ctx, o.ReadOnly)
+		if refused != nil || ctx.Err() != nil {
 			return
 		}
+
 		p.checkRequestLimit(ctx)
 		if o.Ready != nil {
 			o.Ready()
 		}
+
 		background.Go(func() { s.awaitRules(ctx) })
 		s.monitor(ctx)
 	})
 	background.Go(func() { p.feed.run(ctx) })
 	background.Go(func() { p.feed.trackHead(ctx) })
 	background.Go(func() { p.monitor.ServeProbes(ctx, o.Probes, p.newProbeMux()) })
+
 	err := p.serve(ctx, ports, stop)
 	stop()
 	background.Wait()
@@ -139,12 +146,22 @@ func Serve(ctx context.Context, ports []service.Port, o Options) error {
 
 func newProxy(stopping context.Context, s *store, o Options) *proxy {
 	p := &proxy{
-		o: o, store: s, reads: &gatherer{store: s}, requests: newRequestCounter(), stopping: stopping,
-		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: memberID(o.URL),
-		calls: grpcprom.NewServerMetrics(grpcprom.WithServerHandlingTimeHistogram()), joined: limit{max: maxJoinedBytes},
-		decoded: limit{max: maxDecodedBytes}, json: limit{max: maxJSONBytes},
-		guard: grpclimit.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
+		o:        o,
+		store:    s,
+		reads:    &gatherer{store: s},
+		calls:    grpcprom.NewServerMetrics(grpcprom.WithServerHandlingTimeHistogram()),
+		requests: newRequestCounter(),
+
+		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]),
+		memberID:  memberID(o.URL),
+		stopping:  stopping,
+
+		decoded: limit{max: maxDecodedBytes},
+		json:    limit{max: maxJSONBytes},
+		joined:  limit{max: maxJoinedBytes},
+		guard:   grpclimit.NewGuard(o.Logger, maxUnfinishedBytes, maxUnreadBytes),
 	}
+
 	p.passwordWarning.Interval = passwordInterval
 	p.feed = newFeed(s, p.header)
 	p.monitor = service.NewMonitor(o.Client, s.quorum.problem, o.Logger)
@@ -154,44 +171,54 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 // serve runs the gRPC and HTTP servers until ctx ends or one of them fails, in which case it calls stop.
 func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) error {
 	pipe := bufconn.Listen(pipeBytes)
-	conn, err := grpc.NewClient("passthrough:///json", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return pipe.DialContext(ctx) }),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)), grpc.WithDisableRetry(),
-		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connectionWindow))
+	conn, err := dialPipe(pipe)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	// The pipe has a guard of its own, so that gRPC callers cannot get it closed.
+
 	rpc := p.newGRPCServer()
-	pipeGuard := grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes)
 	defer rpc.Stop()
+
+	// The pipe has a guard of its own, so that gRPC callers cannot get it closed.
+	pipeGuard := grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes)
 	servers := []func() error{func() error { return rpc.Serve(pipeGuard.Listener(pipe)) }}
+
 	webs := make([]*http.Server, len(ports))
 	for i, port := range ports {
-		if webs[i], err = p.newHTTPServer(ctx, conn, port.TLS == nil && port.Addr().Network() != "unix"); err != nil {
+		checkHost := port.TLS == nil && port.Addr().Network() != "unix"
+		webs[i], err = p.newHTTPServer(ctx, conn, checkHost)
+		if err != nil {
 			return err
 		}
+
 		split := p.monitor.Split(port, maxConnections)
 		servers = append(servers, split.Serve,
 			func() error { return rpc.Serve(p.guard.Listener(split.GRPC)) },
 			func() error { return webs[i].Serve(split.HTTP) })
 	}
+
 	errs := make([]error, len(servers))
 	var running sync.WaitGroup
 	for i, run := range servers {
 		running.Go(func() {
 			defer stop()
 			err := run()
-			if ctx.Err() == nil {
+			if ctx.Err() == nil { // A later error only says that the server has been stopped.
 				errs[i] = err
 			}
 		})
 	}
+
 	<-ctx.Done()
 	service.Close(ports)
-	defer time.AfterFunc(stopTimeout, p.store.close).Stop()
-	defer context.AfterFunc(p.store.life, rpc.Stop)()
+
+	// Calls get stopTimeout to finish. Closing the store then cuts off those that remain, on all servers.
+	deadline := time.AfterFunc(stopTimeout, p.store.close)
+	defer deadline.Stop()
+	unregister := context.AfterFunc(p.store.life, rpc.Stop)
+	defer unregister()
+
 	for _, web := range webs {
 		if web.Shutdown(p.store.life) != nil {
 			_ = web.Close() // Nothing can be done about an error.
@@ -202,10 +229,20 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 	return errors.Join(errs...)
 }
 
-// header returns the header of a response that reflects the given revision.
+// dialPipe returns the connection on which the JSON handlers call the proxy's own gRPC server.
+func dialPipe(pipe *bufconn.Listener) (*grpc.ClientConn, error) {
+	return grpc.NewClient("passthrough:///json",
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return pipe.DialContext(ctx) }),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
+		grpc.WithDisableRetry(),
+		grpc.WithStaticStreamWindowSize(streamWindow),
+		grpc.WithStaticConnWindowSize(connectionWindow),
+	)
+}
+
+// header returns the header of a response that reflects the given revision, which from then on counts as reported.
 func (p *proxy) header(revision int64) *pb.ResponseHeader {
-	for seen := p.store.reported.Load(); revision > seen && !p.store.reported.CompareAndSwap(seen, revision); {
-		seen = p.store.reported.Load()
-	}
+	p.store.noteReported(revision)
 	return &pb.ResponseHeader{ClusterId: p.clusterID, MemberId: p.memberID, Revision: revision, RaftTerm: 1}
 }

@@ -55,6 +55,7 @@ func (p *proxy) awaitCheck(ctx context.Context) error {
 	if p.store.quorum.latest.Load() != nil {
 		return nil
 	}
+
 	select {
 	case <-p.store.quorum.checked:
 		return nil
@@ -65,7 +66,10 @@ func (p *proxy) awaitCheck(ctx context.Context) error {
 	}
 }
 
-func (q *quorum) lost() bool { return (*q.present.Load()).Err() != nil }
+// whilePresent returns a context that ends when the quorum is lost, or has ended if it is lost now.
+func (q *quorum) whilePresent() context.Context { return *q.present.Load() }
+
+func (q *quorum) lost() bool { return q.whilePresent().Err() != nil }
 
 func (q *quorum) regain() {
 	present, lose := context.WithCancel(context.Background())
@@ -98,7 +102,7 @@ func isRejection(err error) bool {
 // record publishes the outcome of a check, and logs any change. It must not be called concurrently.
 func (s *store) record(ctx context.Context, r *op.Result, err error) {
 	q := s.quorum
-	wasLost := s.quorum.lost()
+	wasLost := q.lost()
 
 	serving := healthv1.HealthCheckResponse_NOT_SERVING
 	problem := rpctypes.ErrGRPCNoLeader
@@ -124,12 +128,14 @@ func (s *store) record(ctx context.Context, r *op.Result, err error) {
 		close(q.checked)
 	}
 
-	switch failed := before != nil && *before != nil; {
+	wasFailing := before != nil && *before != nil
+	wasRejected := wasFailing && !wasLost
+	switch {
 	case lost && !wasLost:
 		s.log.Warn("the cluster does not answer", "err", err)
-	case isRejection(err) && (wasLost || !failed):
+	case isRejection(err) && !wasRejected:
 		s.log.Warn("the cluster does not accept this proxy", "err", err)
-	case err == nil && failed:
+	case err == nil && wasFailing:
 		s.log.Info("the cluster answers again")
 	}
 }

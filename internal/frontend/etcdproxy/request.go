@@ -12,10 +12,18 @@ import (
 // This file converts etcd's requests to the application's. Any checks that are not made here are left to
 // op.Op.Validate.
 
+// allKeys returns the span of every key, in etcd's notation.
+func allKeys() op.Span { return op.Span{Key: []byte{0}, End: []byte{0}} }
+
 func putRequest(q *pb.PutRequest) op.Request {
 	return op.Request{
-		Kind: op.Put, Span: op.Span{Key: q.GetKey()}, Value: q.GetValue(), Lease: q.GetLease(),
-		IgnoreValue: q.GetIgnoreValue(), IgnoreLease: q.GetIgnoreLease(), PrevKV: q.GetPrevKv(),
+		Kind:        op.Put,
+		Span:        op.Span{Key: q.GetKey()},
+		Value:       q.GetValue(),
+		Lease:       q.GetLease(),
+		IgnoreValue: q.GetIgnoreValue(),
+		IgnoreLease: q.GetIgnoreLease(),
+		PrevKV:      q.GetPrevKv(),
 	}
 }
 
@@ -33,24 +41,41 @@ func (p *proxy) rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 	}
 
 	r := op.Request{
-		Kind: op.Range, Span: op.Span{Key: q.GetKey(), End: q.GetRangeEnd()}, Revision: q.GetRevision(),
-		MinMod: q.GetMinModRevision(), MaxMod: q.GetMaxModRevision(),
-		MinCreate: q.GetMinCreateRevision(), MaxCreate: q.GetMaxCreateRevision(),
-		KeysOnly: q.GetKeysOnly() && q.GetSortTarget() != pb.RangeRequest_VALUE, CountOnly: q.GetCountOnly(),
+		Kind:      op.Range,
+		Span:      op.Span{Key: q.GetKey(), End: q.GetRangeEnd()},
+		Revision:  q.GetRevision(),
+		MinMod:    q.GetMinModRevision(),
+		MaxMod:    q.GetMaxModRevision(),
+		MinCreate: q.GetMinCreateRevision(),
+		MaxCreate: q.GetMaxCreateRevision(),
+		KeysOnly:  !needsValues(q),
+		CountOnly: q.GetCountOnly(),
 	}
 
-	switch limit := q.GetLimit(); {
-	case limit <= 0 || limit == math.MaxInt64:
+	limit := q.GetLimit()
+	if limit <= 0 || limit == math.MaxInt64 {
+		return r, nil
+	}
+
 	// If a request has a sort target but no order and no filter, etcd applies the limit before it sorts.
-	case inKeyOrder(q), q.GetSortOrder() == pb.RangeRequest_NONE && !hasFilters(q):
-		r.Limit = limit + 1 // The extra pair shows whether there are more.
+	limitsBeforeSorting := q.GetSortOrder() == pb.RangeRequest_NONE && !hasFilters(q)
 	// The replicas can walk the keys backwards for any limit, but they rank only so many by another field.
-	case p.store.extended.Load() && (q.GetSortTarget() == pb.RangeRequest_KEY || limit < op.MaxRanked):
+	replicasCanSort := p.store.extended.Load() && (q.GetSortTarget() == pb.RangeRequest_KEY || limit < op.MaxRanked)
+
+	switch {
+	case inKeyOrder(q), limitsBeforeSorting:
+		r.Limit = limit + 1 // The extra pair shows whether there are more.
+	case replicasCanSort:
 		r.Limit = limit + 1
 		r.Order = orderOf(q)
 		r.KeysOnly = q.GetKeysOnly()
 	}
 	return r, nil
+}
+
+// needsValues reports whether q returns the values, or sorts by them.
+func needsValues(q *pb.RangeRequest) bool {
+	return !q.GetKeysOnly() || q.GetSortTarget() == pb.RangeRequest_VALUE
 }
 
 func orderOf(q *pb.RangeRequest) op.Order {
@@ -60,7 +85,8 @@ func orderOf(q *pb.RangeRequest) op.Order {
 func inKeyOrder(q *pb.RangeRequest) bool { return orderOf(q) == op.Order{} }
 
 func hasFilters(q *pb.RangeRequest) bool {
-	return q.GetMinModRevision()|q.GetMaxModRevision()|q.GetMinCreateRevision()|q.GetMaxCreateRevision() != 0
+	return q.GetMinModRevision() != 0 || q.GetMaxModRevision() != 0 ||
+		q.GetMinCreateRevision() != 0 || q.GetMaxCreateRevision() != 0
 }
 
 // txnRequest converts a transaction. entries counts its comparisons and requests, so that the conversion of an
@@ -73,10 +99,12 @@ func (p *proxy) txnRequest(q *pb.TxnRequest, entries *int) (r op.Request, err er
 	if *entries > op.MaxExtendedEntries {
 		return r, statusOf(op.ErrTxnTooLarge)
 	}
+
 	r = op.Request{Kind: op.Txn, Compares: make([]op.Compare, len(q.GetCompare()))}
 	for i, c := range q.GetCompare() {
 		r.Compares[i] = comparison(c)
 	}
+
 	r.Success, err = p.branch(q.GetSuccess(), entries)
 	if err != nil {
 		return r, err
@@ -112,6 +140,7 @@ func comparison(c *pb.Compare) op.Compare {
 		Span:   op.Span{Key: c.GetKey(), End: c.GetRangeEnd()},
 		Target: op.Target(c.GetTarget()), Relation: op.Relation(c.GetResult()),
 	}
+
 	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known {
 		out.Target = op.TargetVersion
 		out.Relation = op.Greater
@@ -120,6 +149,7 @@ func comparison(c *pb.Compare) op.Compare {
 		}
 		return out
 	}
+
 	switch c.GetTarget() {
 	case pb.Compare_VERSION:
 		out.Number = c.GetVersion()

@@ -32,6 +32,7 @@ func (j *joiner) complete(ctx context.Context, q *op.Request, r *op.Response) er
 			return err
 		}
 	}
+
 	for page := r.NextPage(q); page != nil; {
 		result, err := j.readPage(ctx, page)
 		if err != nil && j.wrote { // Any other error would tell the caller that nothing has changed.
@@ -40,10 +41,12 @@ func (j *joiner) complete(ctx context.Context, q *op.Request, r *op.Response) er
 		if err != nil {
 			return err
 		}
+
 		more := &result.Response
 		if err := j.reserve(more.Pairs); err != nil {
 			return err
 		}
+
 		r.Pairs = append(r.Pairs, more.Pairs...)
 		r.Count += more.Count
 		r.Rest = more.Rest
@@ -52,11 +55,13 @@ func (j *joiner) complete(ctx context.Context, q *op.Request, r *op.Response) er
 	return nil
 }
 
+// reserve counts the pairs towards maxJoinedBytes until release is called.
 func (j *joiner) reserve(pairs []op.Pair) error {
 	size := 0
 	for i := range pairs {
 		size += pairOverhead + len(pairs[i].Key) + len(pairs[i].Value)
 	}
+
 	switch {
 	case j.p.joined.take(size):
 		j.taken += size
@@ -83,6 +88,7 @@ func deleteResponse(r *op.Response, h *pb.ResponseHeader) *pb.DeleteRangeRespons
 
 func rangeResponse(q *pb.RangeRequest, r *op.Response, h *pb.ResponseHeader) *pb.RangeResponse {
 	out := &pb.RangeResponse{Header: h, Count: r.Count}
+
 	pairs := r.Pairs
 	if !inKeyOrder(q) {
 		slices.SortStableFunc(pairs, orderOf(q).Compare)
@@ -91,6 +97,7 @@ func rangeResponse(q *pb.RangeRequest, r *op.Response, h *pb.ResponseHeader) *pb
 		pairs = pairs[:limit]
 		out.More = true
 	}
+
 	out.Kvs = keyValues(pairs)
 	if q.GetKeysOnly() { // The values are present if the pairs were sorted by them.
 		for _, kv := range out.Kvs {
@@ -100,16 +107,22 @@ func rangeResponse(q *pb.RangeRequest, r *op.Response, h *pb.ResponseHeader) *pb
 	return out
 }
 
-func txnResponse(q *pb.TxnRequest, r *op.Response, h *pb.ResponseHeader) *pb.TxnResponse {
-	steps := q.GetFailure()
+// executedSteps returns the branch of q that r answers.
+func executedSteps(q *pb.TxnRequest, r *op.Response) []*pb.RequestOp {
 	if r.Succeeded {
-		steps = q.GetSuccess()
+		return q.GetSuccess()
 	}
+	return q.GetFailure()
+}
+
+func txnResponse(q *pb.TxnRequest, r *op.Response, h *pb.ResponseHeader) *pb.TxnResponse {
+	steps := executedSteps(q, r)
 	out := &pb.TxnResponse{Header: h, Succeeded: r.Succeeded, Responses: make([]*pb.ResponseOp, len(r.Responses))}
 	for i := range r.Responses {
 		inner := &r.Responses[i]
 		step := new(pb.ResponseOp)
 		h := &pb.ResponseHeader{Revision: inner.Revision}
+
 		switch inner.Kind {
 		case op.Range:
 			step.Response = &pb.ResponseOp_ResponseRange{ResponseRange: rangeResponse(steps[i].GetRequestRange(), inner, h)}

@@ -14,6 +14,12 @@ import (
 // context because, like a deadline, it applies to every read that the call makes.
 type oldestAllowed struct{}
 
+// oldestRevision reports whether the reads of a call are serializable, and if so returns their minimum revision.
+func oldestRevision(ctx context.Context) (oldest int64, serializable bool) {
+	oldest, serializable = ctx.Value(oldestAllowed{}).(int64)
+	return oldest, serializable
+}
+
 // staleIf returns a context in which reads are serializable if allowed is true, and otherwise returns ctx. As in etcd,
 // a serializable read may be stale, but it never returns older data than a previous read did.
 func (s *store) staleIf(ctx context.Context, allowed bool) context.Context {
@@ -25,20 +31,23 @@ func (s *store) staleIf(ctx context.Context, allowed bool) context.Context {
 
 // readLatest is like try, but settles for a serializable read as soon as the quorum is known to be lost.
 func (s *store) readLatest(ctx context.Context, o *op.Op, hint private.Hint) (*op.Result, error) {
-	if present := *s.quorum.present.Load(); present.Err() == nil {
+	if present := s.quorum.whilePresent(); present.Err() == nil {
 		attempt, cancel := context.WithCancel(ctx)
 		defer cancel()
-		defer context.AfterFunc(present, cancel)()
+		ignoreLoss := context.AfterFunc(present, cancel)
+		defer ignoreLoss()
+
 		if r, err := s.try(attempt, o, hint); err == nil || present.Err() == nil {
 			return r, err
 		}
 	}
+
 	return s.try(s.staleIf(ctx, true), o, hint)
 }
 
 // notBefore returns a context in which reads, if they are serializable, reflect at least the given revision.
 func notBefore(ctx context.Context, revision int64) context.Context {
-	if oldest, ok := ctx.Value(oldestAllowed{}).(int64); ok && oldest < revision {
+	if oldest, serializable := oldestRevision(ctx); serializable && oldest < revision {
 		return context.WithValue(ctx, oldestAllowed{}, revision)
 	}
 	return ctx
@@ -47,17 +56,22 @@ func notBefore(ctx context.Context, revision int64) context.Context {
 // isSerializable reports whether a transaction consists of serializable ranges. In etcd, so does one without requests.
 func (p *proxy) isSerializable(q *pb.TxnRequest) bool {
 	steps := slices.Concat(q.GetSuccess(), q.GetFailure())
-	return (len(steps) > 0 || p.o.Strict) &&
-		!slices.ContainsFunc(steps, func(s *pb.RequestOp) bool { return !s.GetRequestRange().GetSerializable() })
+	if len(steps) == 0 {
+		return p.o.Strict
+	}
+
+	needsQuorum := func(s *pb.RequestOp) bool { return !s.GetRequestRange().GetSerializable() }
+	return !slices.ContainsFunc(steps, needsQuorum)
 }
 
 // readSerializable asks a quorum or, failing that, reads the latest state that f+1 replicas confirm. It returns nil if
 // that fails too, or if the call is not a serializable read.
 func (s *store) readSerializable(ctx context.Context, encoded []byte, hint private.Hint) *op.Result {
-	oldest, ok := ctx.Value(oldestAllowed{}).(int64)
-	if !ok {
+	oldest, serializable := oldestRevision(ctx)
+	if !serializable {
 		return nil
 	}
+
 	got := private.Result{}
 	confirmed := false
 	if !s.quorum.lost() {
@@ -66,6 +80,7 @@ func (s *store) readSerializable(ctx context.Context, encoded []byte, hint priva
 		// The caller's linearizable read reports any lasting error.
 		got, confirmed, _ = private.Of(s.client).TryRead(attempt, encoded, hint)
 	}
+
 	if !confirmed {
 		head, err := s.client.AwaitBatch(ctx, 0)
 		if err != nil {
@@ -74,9 +89,16 @@ func (s *store) readSerializable(ctx context.Context, encoded []byte, hint priva
 		snapshot, _ := s.client.ReadAt(ctx, head, encoded) // After an error, there is nothing to decode.
 		got.Value = snapshot.Value
 	}
-	// The later pages of a range have no revision, because they name their own. They fail if the state is too old.
-	if r, err := decode(got.Value); err == nil && (r.Revision >= max(oldest, 1) || (r.Revision == 0 && r.Error == op.OK)) {
-		return r
+
+	r, err := decode(got.Value)
+	if err != nil {
+		return nil
 	}
-	return nil
+
+	// The later pages of a range have no revision, because they name their own. They fail if the state is too old.
+	isPage := r.Revision == 0 && r.Error == op.OK
+	if !isPage && r.Revision < max(oldest, 1) {
+		return nil
+	}
+	return r
 }

@@ -37,21 +37,24 @@ func (s *sessions) get(ctx context.Context) (session *pbftclient.Session, err er
 	if session = s.current.Load(); session != nil {
 		return session, nil
 	}
+
 	select {
 	case s.claiming <- struct{}{}:
 		defer func() { <-s.claiming }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	var release func()
-	switch session = s.current.Load(); {
-	case session != nil: // Another goroutine has just succeeded.
+	if session = s.current.Load(); session != nil { // Another goroutine has just succeeded.
 		return session, nil
-	case s.name == "":
+	}
+
+	var release func()
+	if s.name == "" {
 		session, err = s.client.Session(s.client.ID())
-	default:
+	} else {
 		session, release, err = s.client.Claim(ctx, s.name+idSuffix)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.current.Store(session)
@@ -64,7 +67,12 @@ func (s *sessions) get(ctx context.Context) (session *pbftclient.Session, err er
 func (s *sessions) giveUp(session *pbftclient.Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.release != nil && s.current.CompareAndSwap(session, nil) {
+	if s.release == nil { // Only a claimed id can be exchanged for another.
+		return
+	}
+
+	// Many calls may fail at once, and only the first must release the id.
+	if s.current.CompareAndSwap(session, nil) {
 		s.log.Warn("another program uses this proxy's client id, so the proxy claims a new one", "client", session.ID())
 		time.AfterFunc(s.linger, s.release) // Other calls may still be using the session.
 	}

@@ -63,13 +63,42 @@ func newStore(o Options) *store {
 	timeout := max(minTimeout, callTimeouts*o.Config.ViewChangeTimeout)
 	delay := min(o.Config.ViewChangeTimeout/4, time.Second)
 	life, end := context.WithCancel(context.Background())
+	session := &sessions{
+		client:   o.Client,
+		name:     o.Name,
+		log:      o.Logger,
+		linger:   2 * timeout,
+		claiming: make(chan struct{}, 1),
+	}
+
 	return &store{
-		life: life, close: end, small: newLane(delay), medium: newLane(delay), large: newLane(delay),
-		session: &sessions{
-			client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout, claiming: make(chan struct{}, 1),
-		},
-		client: o.Client, config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
-		maxBytes: o.requestBytes(), quorum: newQuorum(), long: limit{max: maxLongReads},
+		client:  o.Client,
+		session: session,
+		quorum:  newQuorum(),
+		config:  o.Config,
+		log:     o.Logger,
+		timeout: timeout,
+		pending: limit{max: maxPendingBytes},
+		long:    limit{max: maxLongReads},
+
+		small:  newLane(delay),
+		medium: newLane(delay),
+		large:  newLane(delay),
+
+		life:     life,
+		close:    end,
+		maxBytes: o.requestBytes(),
+	}
+}
+
+// noteReported raises s.reported to the given revision, so that no later serializable read or new watch goes back
+// before what a caller has seen.
+func (s *store) noteReported(revision int64) {
+	for {
+		seen := s.reported.Load()
+		if revision <= seen || s.reported.CompareAndSwap(seen, revision) {
+			return
+		}
 	}
 }
 
@@ -93,6 +122,7 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 			r, err = s.exchange(attempt, statusOp, true, private.Ordinary)
 		}
 		cancel()
+
 		switch {
 		case errors.Is(err, errOtherApplication), isRejection(err):
 			return err
@@ -109,18 +139,23 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 }
 
 // do executes o, without ordering it if it changes nothing. The error is a gRPC status. If the application rejects the
-// operation, that is returned as an error too.
+// operation, that is returned as an error too, together with the result.
 func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
-	o.Extended = (o.Kind == op.KindRequest || o.Kind == op.KindPage || o.Kind == op.KindEvents) && s.extended.Load()
+	extensible := o.Kind == op.KindRequest || o.Kind == op.KindPage || o.Kind == op.KindEvents
+	o.Extended = extensible && s.extended.Load()
 	if e := o.Validate(); e != op.OK {
 		return nil, statusOf(e)
 	}
+
 	r, err := s.try(ctx, o, hintFor(o))
 	if err != nil {
 		return nil, err
 	}
 	return r, statusOf(r.Error)
 }
+
+// failedWith reports whether the application has rejected an operation with e. r is nil if there was no answer.
+func failedWith(r *op.Result, e op.Error) bool { return r != nil && r.Error == e }
 
 // hintFor tells the client whether the result of o may be large.
 func hintFor(o *op.Op) private.Hint {
@@ -138,21 +173,17 @@ func (s *store) try(ctx context.Context, o *op.Op, hint private.Hint) (*op.Resul
 	if len(encoded) > s.maxBytes {
 		return nil, rpctypes.ErrGRPCRequestTooLarge
 	}
-	var l *lane
-	switch {
-	case len(encoded) > mediumWrite:
-		l = s.large
-	case isRepeatable(o): // Reads and keep-alives never wait.
-		if !s.pending.take(pendingOverhead + len(encoded)) {
+
+	l := s.laneFor(o, len(encoded))
+	if l == nil {
+		size := pendingOverhead + len(encoded)
+		if !s.pending.take(size) {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
-		defer s.pending.release(pendingOverhead + len(encoded))
+		defer s.pending.release(size)
 		return s.send(ctx, o, encoded, hint)
-	case len(encoded) > smallWrite:
-		l = s.medium
-	default:
-		l = s.small
 	}
+
 	size := writeOverhead + len(encoded)
 	load, err := l.enter(ctx, size)
 	if err != nil {
@@ -161,16 +192,35 @@ func (s *store) try(ctx context.Context, o *op.Op, hint private.Hint) (*op.Resul
 	if l == s.large {
 		ctx = s.life // The bytes occupy the uplink even if the caller gives up.
 	}
+
 	began := time.Now()
 	r, err := s.send(ctx, o, encoded, hint)
 	took := time.Since(began)
-	l.leave(size, load, took, err == nil, err != nil && took >= s.timeout)
+	answered := err == nil
+	timedOut := !answered && took >= s.timeout
+	l.leave(size, load, took, answered, timedOut)
+
+	// Even a compaction without an answer may have been executed.
 	if o.Kind == op.KindCompact {
 		s.compactions.Add(1)
 	}
 	return r, err
 }
 
+// laneFor returns the lane for an operation of the given size, or nil if it need not wait.
+func (s *store) laneFor(o *op.Op, size int) *lane {
+	switch {
+	case size > mediumWrite:
+		return s.large
+	case isRepeatable(o): // Ordinary reads and keep-alives never wait.
+		return nil
+	case size > smallWrite:
+		return s.medium
+	}
+	return s.small
+}
+
+// isRepeatable reports whether executing o twice does no harm.
 func isRepeatable(o *op.Op) bool {
 	return o.ReadOnly() || o.LooksUpLeases() || o.Kind == op.KindKeepAlive
 }
@@ -182,20 +232,27 @@ func (s *store) send(ctx context.Context, o *op.Op, encoded []byte, hint private
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)
 		defer cancel()
 	}
+
 	if r := s.readSerializable(ctx, encoded, hint); r != nil {
 		return r, nil
 	}
+
 	for {
 		r, err := s.exchange(ctx, encoded, o.ReadOnly() || o.LooksUpLeases(), hint)
-		switch {
-		case err == nil && r.Error != op.ErrAgain:
+		if err == nil && r.Error != op.ErrAgain {
 			return r, nil
-		case err == nil, errors.Is(err, pbftclient.ErrNumberReused): // The operation had no effect.
-		case isRepeatable(o) && (errors.Is(err, errResultGone) || errors.Is(err, pbftclient.ErrExpired)):
-		default:
+		}
+		if err != nil && !mayResend(o, err) {
 			return nil, explain(ctx, err)
 		}
 	}
+}
+
+// mayResend reports whether o should be sent as a new request after an exchange has failed with err.
+func mayResend(o *op.Op, err error) bool {
+	hadNoEffect := errors.Is(err, pbftclient.ErrNumberReused)
+	outcomeLost := errors.Is(err, errResultGone) || errors.Is(err, pbftclient.ErrExpired)
+	return hadNoEffect || (outcomeLost && isRepeatable(o))
 }
 
 // exchange sends an encoded operation to the cluster once, and decodes its result.
@@ -204,6 +261,7 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool, hin
 	if err != nil {
 		return nil, err
 	}
+
 	var r private.Result
 	if readOnly {
 		r, err = private.Of(session).Read(ctx, encoded, hint)
@@ -218,6 +276,7 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool, hin
 		}
 		return nil, err
 	}
+
 	if r.Gone {
 		return nil, errResultGone
 	}

@@ -13,7 +13,7 @@ import (
 
 // omitLeases removes the leases from r if the proxy is strict, and etcd would answer q from its index, which has none.
 func (p *proxy) omitLeases(q *pb.RangeRequest, r *op.Response) {
-	if p.o.Strict && q.GetKeysOnly() && q.GetSortTarget() != pb.RangeRequest_VALUE {
+	if p.o.Strict && !needsValues(q) {
 		for i := range r.Pairs {
 			r.Pairs[i].Lease = 0
 		}
@@ -21,10 +21,7 @@ func (p *proxy) omitLeases(q *pb.RangeRequest, r *op.Response) {
 }
 
 func (p *proxy) omitTxnLeases(q *pb.TxnRequest, r *op.Response) {
-	steps := q.GetFailure()
-	if r.Succeeded {
-		steps = q.GetSuccess()
-	}
+	steps := executedSteps(q, r)
 	for i := range r.Responses {
 		p.omitLeases(steps[i].GetRequestRange(), &r.Responses[i])
 		p.omitTxnLeases(steps[i].GetRequestTxn(), &r.Responses[i])
@@ -44,7 +41,9 @@ func clearNegativeRevisions(q *op.Request) {
 // awaitSweep waits until the history before the given revision has been freed, which is when its pages start to fail.
 func (p *proxy) awaitSweep(ctx context.Context, revision int64) error {
 	q := op.Request{Kind: op.Range, Span: op.Span{Key: []byte{0}}, CountOnly: true}
-	page := &op.Op{Kind: op.KindPage, Request: q, At: op.Position{Revision: revision - 1, Index: math.MaxUint16}}
+	justBefore := op.Position{Revision: revision - 1, Index: math.MaxUint16}
+	page := &op.Op{Kind: op.KindPage, Request: q, At: justBefore}
+
 	for wait.Sleep(ctx, retryPause) {
 		if r, err := p.store.try(ctx, page, private.Ordinary); err != nil || r.Error == op.ErrCompacted {
 			return err

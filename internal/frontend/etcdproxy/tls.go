@@ -35,18 +35,22 @@ func (c *Certificates) Load(log *slog.Logger) (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var mu sync.Mutex
 	warning := rate.Sometimes{Interval: time.Minute}
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	reload := func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if renewed, err := c.read(); err != nil {
+
+		renewed, err := c.read()
+		if err != nil {
 			warning.Do(func() { log.Warn("the previous certificates remain in use", "err", err) })
-		} else {
-			valid = renewed
+			return valid, nil
 		}
+		valid = renewed
 		return valid, nil
-	}}, nil
+	}
+	return &tls.Config{GetConfigForClient: reload}, nil
 }
 
 func (c *Certificates) read() (*tls.Config, error) {
@@ -54,6 +58,7 @@ func (c *Certificates) read() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the certificate %s with the key %s: %w", c.CertFile, c.KeyFile, err)
 	}
+
 	text, err := os.ReadFile(c.CAFile)
 	if err != nil {
 		return nil, err
@@ -62,12 +67,14 @@ func (c *Certificates) read() (*tls.Config, error) {
 	if !authorities.AppendCertsFromPEM(text) {
 		return nil, fmt.Errorf("%s contains no certificate in PEM format", c.CAFile)
 	}
+
 	revoked := map[string]bool{}
 	if c.CRLFile != "" {
 		if err := readRevoked(c.CRLFile, revoked); err != nil {
 			return nil, err
 		}
 	}
+
 	return &tls.Config{
 		Certificates: []tls.Certificate{own},
 		ClientAuth:   tls.RequireAndVerifyClientCert,
@@ -94,11 +101,13 @@ func readRevoked(file string, revoked map[string]bool) error {
 	if err != nil {
 		return err
 	}
+
 	block, rest := pem.Decode(text)
 	if block == nil {
 		block = &pem.Block{Bytes: text}
 		rest = nil
 	}
+
 	for ; block != nil; block, rest = pem.Decode(rest) {
 		list, err := x509.ParseRevocationList(block.Bytes)
 		if err != nil {
@@ -118,6 +127,7 @@ func (c *Certificates) checkCaller(chain []*x509.Certificate, revoked map[string
 			return fmt.Errorf("%s has revoked the serial number %x", c.CRLFile, certificate.SerialNumber)
 		}
 	}
+
 	validFor := func(host string) bool { return chain[0].VerifyHostname(host) == nil }
 	if len(c.Hostnames) > 0 && !slices.ContainsFunc(c.Hostnames, validFor) {
 		return fmt.Errorf("it is valid for none of the hosts %q", c.Hostnames)

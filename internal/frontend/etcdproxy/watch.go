@@ -11,6 +11,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
@@ -61,6 +62,20 @@ type watch struct {
 
 func (w *watch) size() int { return watchOverhead + len(w.Key) + len(w.End) }
 
+// hasBegun reports whether w is past the revision at which it starts. The feed's mutex must be held.
+func (w *watch) hasBegun() bool { return w.start < w.next }
+
+// wants reports whether an event for one of the keys of w is new to it, and passes its filters.
+func (w *watch) wants(e *mvccpb.Event) bool {
+	if e.Kv.ModRevision < w.next {
+		return false
+	}
+	if e.Type == mvccpb.Event_DELETE {
+		return !w.noDelete
+	}
+	return !w.noPut
+}
+
 // sync moves w.next past the pages that had nothing for w. The feed's mutex must be held.
 func (w *watch) sync() {
 	if w.indexed {
@@ -102,11 +117,18 @@ func (p *proxy) Watch(stream pb.Watch_WatchServer) error {
 	ctx, end := context.WithCancelCause(stream.Context())
 	defer end(nil)
 	s := &watchStream{
-		p: p, feed: p.feed, end: end, ready: wait.NewBell(), drained: wait.NewBell(), lagging: wait.NewBell(),
-		watches: make(map[int64]*watch), behind: watchSet{},
+		p:       p,
+		feed:    p.feed,
+		end:     end,
+		ready:   wait.NewBell(),
+		drained: wait.NewBell(),
+		lagging: wait.NewBell(),
+		watches: make(map[int64]*watch),
+		behind:  watchSet{},
 	}
 	p.feed.streams.Add(1)
 	defer s.close()
+
 	go p.feed.catchUp(ctx, s)
 	go func() {
 		// A caller that has closed its side of the stream keeps its watches. Most JSON callers close it.
@@ -114,6 +136,7 @@ func (p *proxy) Watch(stream pb.Watch_WatchServer) error {
 			end(err)
 		}
 	}()
+
 	notifications := time.NewTicker(cmp.Or(p.o.NotifyInterval, NotifyInterval))
 	defer notifications.Stop()
 	for {
@@ -136,6 +159,7 @@ func (s *watchStream) readRequests(ctx context.Context, stream pb.Watch_WatchSer
 		if err != nil {
 			return err
 		}
+
 		switch q := in.GetRequestUnion().(type) {
 		case *pb.WatchRequest_CreateRequest:
 			err = s.create(ctx, q.CreateRequest)
@@ -160,6 +184,7 @@ func (s *watchStream) awaitRoom(ctx context.Context) bool {
 		if !full {
 			return true
 		}
+
 		if !await(ctx, s.drained) {
 			return false
 		}
@@ -185,45 +210,69 @@ func (s *watchStream) startingPoint(ctx context.Context) (*op.Result, error) {
 	compactions := s.p.store.compactions.Load()
 	s.feed.mu.Unlock()
 
-	if few || compactions != s.groupCompactions || time.Now().After(s.groupUntil) {
-		now, err := s.status(ctx)
-		if err != nil {
-			return nil, err
-		}
-		s.groupStatus = now
-		s.groupUntil = time.Now().Add(groupPeriod)
-		s.groupCompactions = compactions
-	} else {
+	// After a compaction, the group's status would let a watch start at a revision that must be refused.
+	groupIsCurrent := compactions == s.groupCompactions && !time.Now().After(s.groupUntil)
+	if !few && groupIsCurrent {
 		s.groupStatus.Revision = max(s.groupStatus.Revision, s.p.store.reported.Load())
+		return s.groupStatus, nil
 	}
-	return s.groupStatus, nil
+
+	now, err := s.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	s.groupStatus = now
+	s.groupUntil = time.Now().Add(groupPeriod)
+	s.groupCompactions = compactions
+	return now, nil
 }
 
-func (s *watchStream) create(ctx context.Context, q *pb.WatchCreateRequest) error {
-	now, err := s.startingPoint(ctx)
-	if err != nil {
-		return err
-	}
+// newWatch returns the watch that q asks for. now is the status of the store.
+func (s *watchStream) newWatch(q *pb.WatchCreateRequest, now *op.Result) *watch {
 	w := &watch{
-		Span: op.Span{Key: q.GetKey(), End: q.GetRangeEnd()}, stream: s, id: q.GetWatchId(),
-		start: q.GetStartRevision(), next: q.GetStartRevision(), quiet: true, compacted: now.Compacted,
+		Span:      op.Span{Key: q.GetKey(), End: q.GetRangeEnd()},
+		stream:    s,
+		id:        q.GetWatchId(),
+		start:     q.GetStartRevision(),
+		compacted: now.Compacted,
+
 		noPut:    slices.Contains(q.GetFilters(), pb.WatchCreateRequest_NOPUT),
 		noDelete: slices.Contains(q.GetFilters(), pb.WatchCreateRequest_NODELETE),
-		prevKV:   q.GetPrevKv(), fragment: q.GetFragment(), notify: q.GetProgressNotify(),
+		prevKV:   q.GetPrevKv(),
+		fragment: q.GetFragment(),
+		notify:   q.GetProgressNotify(),
+
+		next:  q.GetStartRevision(),
+		quiet: true,
 	}
+
 	if len(w.Key) == 0 {
 		w.Key = []byte{0} // the smallest key
 	}
 	if w.start == 0 {
 		w.next = now.Revision + 1
 	}
+	return w
+}
+
+// create adds a watch. A refusal is a response rather than an error, so that the stream keeps its other watches.
+func (s *watchStream) create(ctx context.Context, q *pb.WatchCreateRequest) error {
+	now, err := s.startingPoint(ctx)
+	if err != nil {
+		return err
+	}
+	w := s.newWatch(q, now)
+
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()
 	if s.closed {
 		return nil
 	}
-	created := &pb.WatchResponse{Header: s.p.header(now.Revision), Created: true, CancelReason: s.admit(w)}
-	if created.CancelReason != "" {
+
+	created := &pb.WatchResponse{Header: s.p.header(now.Revision), Created: true}
+	if reason := s.admit(w); reason != "" {
+		created.CancelReason = reason
 		created.WatchId = noWatch
 		created.Canceled = true
 		s.enqueue(created, controlSize)
@@ -231,10 +280,11 @@ func (s *watchStream) create(ctx context.Context, q *pb.WatchCreateRequest) erro
 	}
 	created.WatchId = w.id
 	s.enqueue(created, controlSize)
+
 	switch {
 	case w.next < now.Compacted:
 		s.cancelCompacted(w, now.Compacted)
-	case w.next <= now.Revision:
+	case w.next <= now.Revision: // If the feed read the past for this watch, all others would have to wait.
 		s.feed.detach(w)
 	default:
 		s.feed.attach(w)
@@ -255,6 +305,7 @@ func (s *watchStream) admit(w *watch) (reason string) {
 	case !s.feed.memory.take(w.size()):
 		return reasonTooMany
 	}
+
 	if w.id == 0 {
 		for s.watches[s.nextID] != nil {
 			s.nextID++
@@ -262,6 +313,7 @@ func (s *watchStream) admit(w *watch) (reason string) {
 		w.id = s.nextID
 		s.nextID++
 	}
+
 	s.watches[w.id] = w
 	s.feed.watches.Add(1)
 	return ""
@@ -272,6 +324,7 @@ func (s *watchStream) remove(w *watch) {
 	if w.onEnd != nil {
 		w.onEnd()
 	}
+
 	s.feed.forget(w)
 	delete(s.behind, w)
 	delete(s.watches, w.id)
@@ -289,11 +342,18 @@ func (s *watchStream) cancelCompacted(w *watch, compacted int64) {
 func (s *watchStream) cancel(id int64) {
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()
-	if w := s.watches[id]; w != nil {
-		s.remove(w)
-		s.enqueue(&pb.WatchResponse{Header: s.p.header(s.p.store.reported.Load()), WatchId: id, Canceled: true}, controlSize)
-		s.reportProgress()
+
+	w := s.watches[id]
+	if w == nil {
+		return
 	}
+
+	s.remove(w)
+	header := s.p.header(s.p.store.reported.Load())
+	s.enqueue(&pb.WatchResponse{Header: header, WatchId: id, Canceled: true}, controlSize)
+
+	// This watch may have been the only one that held up a report.
+	s.reportProgress()
 }
 
 // requestProgress arranges for the caller to be told a revision up to which it has all events. The revision covers
@@ -338,7 +398,9 @@ func (s *watchStream) reportProgress() {
 	next := int64(0)
 	for _, w := range s.watches {
 		w.sync()
-		if w.start >= w.next || w.next <= s.progressWanted || (next != 0 && w.next != next) {
+		reached := w.hasBegun() && w.next > s.progressWanted
+		inStep := next == 0 || w.next == next
+		if !reached || !inStep {
 			return
 		}
 		next = w.next
@@ -351,6 +413,8 @@ func (s *watchStream) reportProgress() {
 	}
 
 	s.enqueue(&pb.WatchResponse{Header: s.p.header(next - 1), WatchId: noWatch}, controlSize)
+
+	// A later request needs a report of its own if this one does not cover it.
 	if next <= s.progressLatest {
 		s.progressWanted = s.progressLatest
 		s.feed.asking[s] = struct{}{}
@@ -362,9 +426,10 @@ func (s *watchStream) reportProgress() {
 func (s *watchStream) notifyQuiet() {
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()
+
 	for _, w := range s.watches {
 		w.sync()
-		if w.notify && w.quiet && w.attached && w.start < w.next && !s.isFull() {
+		if w.notify && w.quiet && w.attached && w.hasBegun() && !s.isFull() {
 			s.enqueue(&pb.WatchResponse{Header: s.p.header(w.next - 1), WatchId: w.id}, controlSize)
 		}
 		w.quiet = true
@@ -390,11 +455,14 @@ func (s *watchStream) flush(stream pb.Watch_WatchServer) error {
 	size := s.queued
 	s.queue = nil
 	s.feed.mu.Unlock()
+
+	// Send waits for a slow caller, so it must not hold the mutex that all streams share.
 	for _, r := range responses {
 		if err := stream.Send(r); err != nil {
 			return err
 		}
 	}
+
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()
 	s.queued -= size
@@ -409,12 +477,14 @@ func (s *watchStream) flush(stream pb.Watch_WatchServer) error {
 func (s *watchStream) close() {
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()
+
 	for _, w := range s.watches {
 		s.remove(w)
 	}
 	delete(s.feed.asking, s)
 	s.feed.streams.Add(-1)
 	s.feed.queued -= s.queued
+
 	s.closed = true
 	s.queue = nil
 	s.queued = 0

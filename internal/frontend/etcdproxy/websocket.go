@@ -19,22 +19,34 @@ type socket struct {
 // upgrade opens a WebSocket, and arranges for gone to be called when it is closed. Unless duplex is set, the body ends
 // with the first message.
 func upgrade(w http.ResponseWriter, r *http.Request, duplex bool, gone func()) (*socket, error) {
-	conn, err := (&websocket.Upgrader{Subprotocols: []string{"Bearer"}}).Upgrade(w, r, nil)
+	upgrader := websocket.Upgrader{Subprotocols: []string{"Bearer"}}
+	conn, err := upgrader.Upgrade(w, r, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	requests, body := io.Pipe()
 	go func() {
 		defer gone()
-		_, message, err := conn.NextReader()
-		for ; err == nil; _, message, err = conn.NextReader() {
-			if _, err := io.Copy(body, message); err != nil || !duplex {
-				body.CloseWithError(err)
-			}
-		}
-		body.CloseWithError(io.EOF)
+		copyMessages(body, conn, duplex)
 	}()
 	return &socket{conn: conn, requests: requests}, nil
+}
+
+// copyMessages copies the messages of a WebSocket to a request's body. It goes on reading after the body has ended,
+// because only a read shows that the caller has closed the socket.
+func copyMessages(body *io.PipeWriter, conn *websocket.Conn, duplex bool) {
+	for {
+		_, message, err := conn.NextReader()
+		if err != nil {
+			body.CloseWithError(io.EOF)
+			return
+		}
+
+		if _, err := io.Copy(body, message); err != nil || !duplex {
+			body.CloseWithError(err)
+		}
+	}
 }
 
 func (*socket) Header() http.Header { return http.Header{} }
