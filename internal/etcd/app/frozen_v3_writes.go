@@ -6,8 +6,8 @@ import "github.com/pbft-go/pbft/internal/etcd/op"
 // would make old logs replay to a different state. No other part of the package requires you to read it.
 
 // A batch that has reached its limits on work admits up to batchSimpleWrites extended simple writes, and at most
-// nameSimpleWrites per name. Each is limited to simpleWriteBytes. The programs behind a proxy share a name, so a put
-// that follows another program's large deletion would otherwise have to be ordered again.
+// nameSimpleWrites per name. Each is limited to simpleWriteBytes. The callers behind a proxy share a name, so a put
+// that follows another caller's large deletion would otherwise have to be ordered again.
 const (
 	nameSimpleWrites  = 128
 	batchSimpleWrites = 1024

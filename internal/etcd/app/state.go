@@ -69,7 +69,7 @@ func parseMeta(b []byte) (m meta, err error) {
 	numbers := m.numbers()
 	if len(b) != 1+8*len(numbers)+2 || b[0] != stateFormat {
 		return m, fmt.Errorf("the state is not in format %d of the etcd application; "+
-			"check state_machine, or upgrade this program", stateFormat)
+			"check state_machine, or upgrade the server", stateFormat)
 	}
 
 	for i, v := range numbers {

@@ -10,7 +10,7 @@
 // json.go. The events of all watches are fetched in feed.go.
 //
 // This is the only package that imports etcd's API module. That module registers protobuf files whose names could
-// collide with those of a user's program, so no importable package may depend on this one.
+// collide with those in a user's own code, so no importable package may depend on this one.
 package etcdproxy
 
 import (
@@ -66,7 +66,7 @@ type Options struct {
 	Probes []service.Port
 	// ReadOnly makes the proxy refuse every call that could change the store.
 	ReadOnly bool
-	// Strict makes the proxy follow etcd 3.7 even where programs that already use the proxy may rely on a difference.
+	// Strict makes the proxy follow etcd 3.7 even where callers that already use the proxy may rely on a difference.
 	Strict bool
 	// MaxTxnOps and MaxRequestBytes replace etcd's default limits on a request, unless they are 0.
 	MaxTxnOps, MaxRequestBytes int

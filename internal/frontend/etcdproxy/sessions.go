@@ -15,7 +15,7 @@ const idSuffix = "/etcd-"
 
 // sessions provides the session in which a proxy orders operations. It is safe for concurrent use.
 //
-// Programs that run at the same time need different client ids, but a grant allows only a few. The proxy therefore
+// Clients that run at the same time need different client ids, but a grant allows only a few. The proxy therefore
 // claims the first id that no other proxy is using, which lets it reuse the id of a proxy that has stopped. In a
 // cluster without keys, ids are plentiful, so the proxy uses the client's random id.
 type sessions struct {
@@ -62,8 +62,8 @@ func (s *sessions) get(ctx context.Context) (session *pbftclient.Session, err er
 	return session, err
 }
 
-// giveUp stops using a session whose request numbers have been used by another program. That can happen if the other
-// program has claimed the id while this proxy was cut off from the cluster.
+// giveUp stops using a session whose request numbers have been used by another process. That can happen if the other
+// process has claimed the id while this proxy was cut off from the cluster.
 func (s *sessions) giveUp(session *pbftclient.Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -73,7 +73,7 @@ func (s *sessions) giveUp(session *pbftclient.Session) {
 
 	// Many calls may fail at once, and only the first must release the id.
 	if s.current.CompareAndSwap(session, nil) {
-		s.log.Warn("another program uses this proxy's client id, so the proxy claims a new one", "client", session.ID())
+		s.log.Warn("another process uses this proxy's client id, so the proxy claims a new one", "client", session.ID())
 		time.AfterFunc(s.linger, s.release) // Other calls may still be using the session.
 	}
 }
