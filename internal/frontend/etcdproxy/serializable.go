@@ -29,6 +29,15 @@ func (s *store) staleIf(ctx context.Context, allowed bool) context.Context {
 	return context.WithValue(ctx, oldestAllowed{}, s.reported.Load())
 }
 
+// outlast returns a context that ends with the store instead of ctx. Its reads are serializable if those of ctx are.
+func (s *store) outlast(ctx context.Context) context.Context {
+	oldest, serializable := oldestRevision(ctx)
+	if !serializable {
+		return s.life
+	}
+	return context.WithValue(s.life, oldestAllowed{}, oldest)
+}
+
 // readLatest is like try, but settles for a serializable read as soon as the quorum is known to be lost.
 func (s *store) readLatest(ctx context.Context, o *op.Op, hint private.Hint) (*op.Result, error) {
 	if present := s.quorum.whilePresent(); present.Err() == nil {

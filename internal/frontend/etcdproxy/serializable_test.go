@@ -60,3 +60,25 @@ func TestAWatchThatIsCreatedAsTheQuorumIsLostStartsOnceThatIsNoticed(t *testing.
 		wantRevisions(t, p.watch(ctx, &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 1}), 2, 2)
 	})
 }
+
+func TestALargeSerializableRequestNeedsNoQuorum(t *testing.T) {
+	withKeys(t, 2, func(t *testing.T, l *lab) {
+		p := l.start()
+		p.put("k", "v")
+		l.StopReplica(2)
+		l.StopReplica(3)
+
+		for _, size := range []int{1, 2 * mediumWrite} {
+			q := reading(&pb.RangeRequest{Key: []byte("k"), Serializable: true})
+			q.Compare = []*pb.Compare{{
+				Key:         []byte("k"),
+				Target:      pb.Compare_VALUE,
+				Result:      pb.Compare_NOT_EQUAL,
+				TargetUnion: &pb.Compare_Value{Value: make([]byte, size)},
+			}}
+			if r, err := p.Txn(t.Context(), q); err != nil || !r.Succeeded {
+				t.Errorf("a comparison with %d bytes returned %v and the error %v, want success", size, r, err)
+			}
+		}
+	})
+}

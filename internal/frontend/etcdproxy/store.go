@@ -190,7 +190,7 @@ func (s *store) try(ctx context.Context, o *op.Op, hint private.Hint) (*op.Resul
 		return nil, err
 	}
 	if l == s.large {
-		ctx = s.life // The bytes occupy the uplink even if the caller gives up.
+		ctx = s.outlast(ctx) // The bytes occupy the uplink even if the caller gives up.
 	}
 
 	began := time.Now()
