@@ -1,7 +1,6 @@
 package etcdproxy
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"net"
@@ -11,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // An Address is a place where the proxy can listen.
@@ -103,7 +103,7 @@ func isAbandonedSocket(path string) bool {
 	if err == nil {
 		conn.Close()
 	}
-	return errors.Is(err, syscall.ECONNREFUSED)
+	return platform.IsErrno(err, syscall.ECONNREFUSED)
 }
 
 // URL returns the endpoint by which clients reach a listener that was opened at this address.
