@@ -39,6 +39,7 @@ type disk struct {
 	present  func() error // present fails once dir no longer leads to the open data.
 
 	unsavedWork time.Duration // unsavedWork is how long batches have taken since the last save. The executor owns it.
+	lag         saveLag
 
 	opened  atomic.Bool           // opened is set once the replica has begun to rely on this data.
 	failure atomic.Pointer[error] // failure is the latest error that the state's database reported, or nil.
@@ -206,7 +207,7 @@ func (d *disk) startWriting(log *wal.Log, saved uint64, at consensus.Position) (
 			d.noteDurable(k)
 			r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDurable, K: k}})
 		},
-		Failed: r.diskFailed, Synced: r.syncs.observe, Working: r.writing.run,
+		Failed: r.diskFailed, Synced: d.synced, Working: r.writing.run,
 	})
 	return nil
 }

@@ -146,6 +146,10 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 		past.answers.Add(&storage.Answers{N: e.N, View: e.View, Batch: e.Digest, Blocks: past.blocks})
 	}
 
+	if e.Batch != nil {
+		d.lag.executed(e.N, len(e.Batch.Body))
+	}
+
 	// The memory for effects is limited, and it takes a saved state to release them.
 	if past.app.Fresh() >= r.saveBytes() {
 		past.app.ResetFresh()
@@ -206,6 +210,8 @@ func (d *disk) save(s *execution.PendingSave) {
 
 // saved forgets the effects and answers of the batches up to n, which the state on disk now contains.
 func (d *disk) saved(n uint64) {
+	d.lag.saved(n)
+
 	p := &d.past
 	p.app.Release(n)
 	err := p.answers.Release(n)
