@@ -7,6 +7,7 @@ import (
 	"time"
 	"weak"
 
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/execution"
@@ -24,6 +25,8 @@ const (
 
 // feeds holds the state that a replica's followers share. The zero value is ready for use.
 type feeds struct {
+	audience audience
+
 	mu    sync.Mutex
 	head  uint64        // head is the last batch that has been executed. Only the executor changes it.
 	moved chan struct{} // moved is closed when head changes. It is nil while nobody waits.
@@ -37,9 +40,10 @@ type sharedPage struct {
 	asked time.Time
 	names map[string]bool // names holds the names that have asked for it. It is guarded by feeds.mu.
 	once  sync.Once
-	done  chan struct{} // done is closed once page and ok are set.
+	done  chan struct{} // done is closed once the fields below are set.
 	page  feed.Page
 	ok    bool
+	last  bool // last is set if the page reached the end of the feed when it was read.
 }
 
 // advance publishes the last executed batch. The executor calls it after every task.
@@ -103,6 +107,11 @@ func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position) *s
 
 // Follow passes the pages of a feed to send, until send fails or ctx ends.
 func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
+	name := backend.Caller(ctx)
+	audience := &b.exec.feeds.audience
+	audience.add(name, 1)
+	defer audience.add(name, -1)
+
 	for {
 		head, moved := b.exec.feeds.reached(from.Batch)
 		if moved != nil {
@@ -112,7 +121,7 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 			continue
 		}
 
-		page, err := b.page(ctx, kind, from, head)
+		shared, err := b.page(ctx, kind, from, head)
 		if err != nil {
 			return err
 		}
@@ -121,17 +130,24 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 		if err := b.withheld(); err != nil {
 			return err
 		}
-		if err := send(page); err != nil {
+		if err := send(&shared.page); err != nil {
 			return err
 		}
-		from = page.Next
+		from = shared.page.Next
+
+		// A follower that is catching up gets full pages, so there is nothing to gain by making it wait.
+		pause := time.Until(audience.nextTurn(name, shared.asked))
+		if shared.last && pause > 0 && !wait.Sleep(ctx, pause) {
+			return ctx.Err()
+		}
 	}
 }
 
 // page returns the page that starts at from. That position must not be beyond head, the last executed batch.
-func (b served) page(ctx context.Context, kind feed.Kind, from feed.Position, head uint64) (*feed.Page, error) {
+func (b served) page(ctx context.Context, kind feed.Kind, from feed.Position, head uint64) (*sharedPage, error) {
 	if kind == feed.Heads {
-		return &feed.Page{From: from, Next: feed.Position{Batch: head + 1}}, nil
+		page := feed.Page{From: from, Next: feed.Position{Batch: head + 1}}
+		return &sharedPage{page: page, asked: time.Now(), last: true}, nil
 	}
 
 	p := b.exec.sharePage(backend.Caller(ctx), kind, from)
@@ -145,7 +161,7 @@ func (b served) page(ctx context.Context, kind feed.Kind, from feed.Position, he
 	if !p.ok {
 		return nil, errStopping
 	}
-	return &p.page, nil
+	return p, nil
 }
 
 // fill reads the page from the history, unless p is nil or has been filled in. It runs on the executor.
@@ -154,6 +170,7 @@ func (p *sharedPage) fill(e *execution.Engine) {
 		p.once.Do(func() {
 			defer close(p.done)
 			p.page, p.ok = e.Page(p.kind, p.from)
+			p.last = p.page.Next.Batch > e.LastExecuted()
 		})
 	}
 }
