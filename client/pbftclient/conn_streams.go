@@ -80,6 +80,9 @@ type streams struct {
 }
 
 // chooseStreams moves to the next phase if it is time to. oldest is when the oldest call in flight began.
+//
+// A slow answer is no reason to leave the single stream: in a crowded cluster all answers are slow, and the clients'
+// handshakes would make them slower still. The client leaves it when a call counts as lost; see retry and checkReads.
 func (c *Client) chooseStreams(now, oldest int64) {
 	state := &c.streams
 	load := c.outstanding + len(c.reads)
@@ -100,8 +103,6 @@ func (c *Client) chooseStreams(now, oldest int64) {
 			state.through = nil
 			state.tickets = nil
 		}
-	case late:
-		c.useAllStreams("an answer is late")
 	case c.o.Streams == AutoStreams && load > heavyLoad, len(c.sessions) > maxVouchedSessions:
 		c.useAllStreams("the load is heavy")
 	case c.o.Streams == AutoStreams && state.through.trips.isDistant():
@@ -124,6 +125,11 @@ func (c *Client) wantsOneStream(load int) bool {
 		return false
 	}
 
+	// While answers take nearly as long as the client will ever wait, it would soon have to connect again.
+	if patience := c.patience(); c.pace.clientWait.timeout(patience) == maxStretch*patience {
+		return false
+	}
+
 	target, isPrimary := c.target()
 	if !c.settled || !isPrimary || !target.vouches() || c.questions > 0 || len(c.sessions) > maxVouchedSessions {
 		return false
@@ -138,7 +144,7 @@ func (c *Client) wantsOneStream(load int) bool {
 	return c.o.Streams == OneStream || (c.o.Streams == AutoStreams && complete && light && c.isNear(target))
 }
 
-// lateAfter returns how long a call may take before the client stops relying on one stream.
+// lateAfter returns how long a call may take in a cluster that is not busy.
 func (c *Client) lateAfter() time.Duration { return c.o.Retry/2 + 4*c.roundTrip() }
 
 // vouches reports whether the replica can vouch for results: it has issued a ticket, takes part in ordering,
@@ -180,7 +186,7 @@ func (c *Client) reopen(k *conn) {
 // total is too long. A call with a short deadline would never count as late on its own.
 func (c *Client) countLost(begun int64) {
 	c.streams.lost += time.Duration(c.now() - begun)
-	if c.streams.lost > c.lateAfter() {
+	if c.streams.lost > c.pace.clientWait.timeout(c.lateAfter()) {
 		c.useAllStreams("callers have given up")
 	}
 }

@@ -3,6 +3,7 @@ package pbftclient
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
@@ -48,6 +49,7 @@ type query struct {
 	first  uint64 // first is the serial of its first question; see owedAnswers.
 	votes  votes
 	due    int64         // due is when the query is next sent.
+	pause  time.Duration // pause is the time from its last transmission until due.
 	done   chan struct{} // done is closed once answer and err are final.
 	answer Outcome
 	err    error
@@ -136,7 +138,9 @@ func (s *Session) checkQueries(now int64) {
 
 	for _, q := range s.queries {
 		if now >= q.due {
-			q.due = now + int64(s.c.patience())
+			patience := s.c.patience()
+			q.pause = min(max(2*q.pause, patience), maxStretch*patience)
+			q.due = now + int64(q.pause)
 			for _, k := range s.c.conns {
 				s.askOutcome(k, q.number)
 			}

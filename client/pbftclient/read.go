@@ -52,6 +52,7 @@ type reading struct {
 	pinning *pinning // nil unless the answers are being counted by batch
 
 	transferWait time.Duration // see Client.allowForTransfers
+	queued       time.Duration // how long the read has been seen to wait without any answer
 }
 
 // readings is a pool of empty *reading values.
@@ -329,6 +330,7 @@ func (c *Client) onRead(k *conn, reply *wire.ReadAnswer, ended []*Call) []*Call 
 		answer.digest = c.cluster.ValueDigest(answer.result)
 	}
 
+	c.pace.readWait.current = max(c.pace.readWait.current, read.queued)
 	read.answers = append(read.answers, answer)
 	most, full := read.agreed()
 	switch need := c.quorum(); {
@@ -453,11 +455,16 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 			continue
 		}
 
+		if len(read.answers) == 0 && c.unanswered(read) > 0 {
+			read.queued = age
+		}
+		hedgeAfter, lateAfter := c.readTimeouts(read)
+
 		beforeHedging, beforeOrdering := c.extraWaits(read)
-		if age >= c.hedgeAfter() && !read.hedged {
+		if age >= hedgeAfter && !read.hedged {
 			// The penalty grows with the extra wait, so a replica that abuses that wait is rarely asked again.
 			c.markSlow(read, now+int64(slowFor*min(age, beforeHedging)))
-			if age >= c.hedgeAfter()+beforeHedging {
+			if age >= hedgeAfter+beforeHedging {
 				c.askOthers(read)
 			}
 		}
@@ -465,13 +472,31 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 		if busy && read.through == nil {
 			c.allowForTransfers(read)
 		}
-		late := age > c.lateAfter()+read.goal.slack+read.transferWait+beforeOrdering
+		if read.through != nil && age > lateAfter {
+			c.useAllStreams("a read is late")
+		}
+
+		late := age > lateAfter+read.goal.slack+read.transferWait+beforeOrdering
 		cutOff := read.through != nil && !read.through.up
 		if late || cutOff {
 			ended = c.order(read, ended)
 		}
 	}
 	return ended
+}
+
+// readTimeouts returns the ages at which an ordinary read goes to the remaining replicas, and at which it is ordered.
+//
+// Both steps help against a few replicas that are slower than the rest. If all are slow, they only add to the load, so
+// the timeouts grow with the wait for the first answer, which no faulty replica can prolong. A single stream offers no
+// such comparison, so there the client goes by its recent reads.
+func (c *Client) readTimeouts(r *reading) (hedge, late time.Duration) {
+	if r.through != nil {
+		return c.hedgeAfter(), c.pace.readWait.timeout(c.lateAfter())
+	}
+
+	stretched := min(3*r.queued, maxStretch*c.patience())
+	return max(c.hedgeAfter(), stretched/2), max(c.lateAfter(), stretched)
 }
 
 func (r *reading) isLong() bool { return r.goal.hint == private.LongRead }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -54,6 +55,7 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 	}
 
 	var failure error
+	pauses := wait.Backoff{First: receiptPause, Max: maxBackoff * receiptPause}
 	for began := time.Now(); ; {
 		view, err := s.c.votersView()
 		if err != nil {
@@ -75,7 +77,7 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 		}
 
 		// Some replicas may not have executed the request yet, or may be in the next epoch already.
-		if err := s.c.pause(ctx, receiptPause); err != nil {
+		if err := s.c.pause(ctx, pauses.Next()); err != nil {
 			return nil, fmt.Errorf("pbftclient: no receipt (%w): %w", err, failure)
 		}
 	}

@@ -39,6 +39,9 @@ type pacing struct {
 	// sessionWait is the same, but considers only the answers to the request's own session.
 	clientWait, sessionWait peak
 
+	// readWait is the longest time that a read has recently waited for its first answer.
+	readWait peak
+
 	// view and epoch identify the primary under which the waits were measured. primaryAt is when the client
 	// noticed that primary.
 	view, epoch uint64
@@ -92,6 +95,20 @@ func (c *Client) refreshWaits(now int64) {
 	period := maxAge * c.patience()
 	p.clientWait.advance(now, period)
 	p.sessionWait.advance(now, period)
+	p.readWait.advance(now, period)
+}
+
+// queuedSince returns the time since which a request that has just been answered is taken to have queued.
+//
+// If a retry was answered promptly, the request had been lost or ignored, and the time before the retry must not
+// stretch the timeout. If the retry made no such difference, the cluster is slow. The whole wait counts then, or the
+// client would never learn of a wait beyond its timeout, and would send every request to all replicas.
+func (c *Client) queuedSince(req *slot, now int64) int64 {
+	prompt := c.patience()/8 + 4*c.roundTrip()
+	if req.sentToAll() && req.begun >= c.pace.primaryAt && time.Duration(now-req.sentAt) > prompt {
+		return req.begun
+	}
+	return req.sentAt
 }
 
 // observe updates the client's measurements when a request ends with err. Only answers that f+1 replicas agree
@@ -112,11 +129,9 @@ func (s *Session) observe(req *slot, err error) {
 	if s.progress.answeredAt != now {
 		c.refreshWaits(now)
 
-		// A wait is counted from the last transmission. Otherwise a primary that orders only what
-		// the backups relay would stretch the timeout with each request.
-		if req.sentAt >= pace.primaryAt {
-			clientWait := time.Duration(now - max(req.sentAt, pace.answeredAt))
-			sessionWait := time.Duration(now - max(req.sentAt, s.progress.answeredAt))
+		if since := c.queuedSince(req, now); since >= pace.primaryAt {
+			clientWait := time.Duration(now - max(since, pace.answeredAt))
+			sessionWait := time.Duration(now - max(since, s.progress.answeredAt))
 			pace.clientWait.current = max(pace.clientWait.current, clientWait)
 			pace.sessionWait.current = max(pace.sessionWait.current, sessionWait)
 		}

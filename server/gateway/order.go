@@ -27,6 +27,9 @@ const (
 	maxRetry = 8 * time.Second
 	// takenRetry is how long the other replicas get to execute a batch that has taken a caller's number here.
 	takenRetry = 5 * time.Millisecond
+	// maxPostponements is how often the first query to all replicas may be put off by another firstRetry, so that busy
+	// callers cannot keep the backups from learning that the primary ignores somebody else.
+	maxPostponements = 3
 )
 
 // minOverloadPause is the shortest time that a caller is asked to wait after a refusal for overload.
@@ -235,8 +238,8 @@ func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
 }
 
 // collect calls begin and then waits for f+1 matching outcomes of a request. If they have not arrived after firstRetry,
-// it calls ask, and repeats that with exponential backoff. Session 0 denotes a query, for which any session matches and
-// NOT_EXECUTED counts as an answer.
+// it calls ask as soon as the collector allows, and repeats that with exponential backoff. Session 0 denotes a query,
+// for which any session matches and NOT_EXECUTED counts as an answer.
 func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 	begin func() error, ask func()) (agreement, error) {
 	// The waiter is registered before begin, so that no fast reply is missed.
@@ -256,6 +259,8 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 	retry := time.NewTimer(delay)
 	pauses := wait.Backoff{First: 2 * delay, Max: maxRetry}
 	defer retry.Stop()
+
+	postponements := maxPostponements
 	for {
 		select {
 		case a := <-waiter.done:
@@ -264,8 +269,16 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 			// Another session has used the number, so no replica will reply unless it is asked. There is no point in
 			// waiting any longer than the others need to execute that batch.
 			pauses = wait.Backoff{First: takenRetry + s.backend.RoundTrip(), Max: maxRetry}
+			postponements = 0
 			retry.Reset(takenRetry)
 		case <-retry.C:
+			if postponements > 0 && !s.collector.mayAskAll(waiter) {
+				postponements--
+				retry.Reset(delay)
+				continue
+			}
+
+			postponements = 0
 			ask()
 			retry.Reset(pauses.Next())
 		case <-ctx.Done():

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 
+	"golang.org/x/time/rate"
+
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -21,6 +23,8 @@ const (
 	// are kept, and the answer is a tombstone. Each replica is guaranteed an equal share even then, so that one replica
 	// cannot use up the others' space.
 	maxWaitingValues = 64 << 20
+	// blindAsks is the number of callers per second for whom all replicas are asked without any sign of loss.
+	blindAsks = 16
 )
 
 // collector counts the replies of distinct replicas on behalf of waiting callers. It is safe for concurrent use.
@@ -28,6 +32,8 @@ type collector struct {
 	cluster  crypto.ClusterID
 	replicas int
 	voters   int // voters is the number of replicas whose replies are delivered.
+
+	asks *rate.Limiter // asks enforces blindAsks.
 
 	mu      sync.Mutex
 	waiters map[waitKey][]*waiter
@@ -50,6 +56,7 @@ type waiter struct {
 	session uint64 // session is the session that replies must have, or 0 for any.
 	query   bool   // query is set if NOT_EXECUTED counts as an answer.
 	votes   []vote // votes holds at most one vote per replica.
+	reset   bool   // reset is set if an epoch has begun during the wait.
 	done    chan agreement
 	taken   wait.Bell // taken rings when this replica has executed the number under another session.
 }
@@ -70,7 +77,7 @@ type agreement struct {
 }
 
 func newCollector(c crypto.ClusterID, replicas, voters int) *collector {
-	return &collector{cluster: c, replicas: replicas, voters: voters,
+	return &collector{cluster: c, replicas: replicas, voters: voters, asks: rate.NewLimiter(blindAsks, blindAsks),
 		waiters: map[waitKey][]*waiter{}, clients: map[string]int{}, held: make([]int, replicas)}
 }
 
@@ -83,6 +90,7 @@ func (c *collector) resize(replicas, voters int) {
 	for _, all := range c.waiters { //maporder: each by itself
 		for _, w := range all {
 			w.votes = nil
+			w.reset = true
 		}
 	}
 
@@ -113,6 +121,17 @@ func (c *collector) wait(client string, session, number uint64, query bool) (*wa
 	c.clients[client]++
 	c.waiters[w.key] = append(c.waiters[w.key], w)
 	return w, true
+}
+
+// mayAskAll reports whether all replicas should be asked now for a caller whose answer is late.
+//
+// If some replicas have replied, or the links have been replaced, replies may be lost, and only asking brings them
+// back. Otherwise the request is probably in a queue. When many are, asking for each would lengthen that queue, and a
+// few are enough to make the backups watch the primary.
+func (c *collector) mayAskAll(w *waiter) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(w.votes) > 0 || w.reset || c.asks.Allow()
 }
 
 // leave removes a caller. Calling it again has no effect.

@@ -14,6 +14,15 @@ PATIENCE = 120  # This timeout only turns a hang into a failure.
 RESPONSE = b'HTTP/1.1 200 OK\r\nContent-Length: 15\r\n\r\n{"alive": true}'
 
 
+class HedgeTest(unittest.TestCase):
+    def test_patience_grows_only_while_all_answers_are_slow(self) -> None:
+        hedges = HedgeBudget()
+        self.assertEqual(hedges.stretch(1), 1)
+        for took, patience in [(0.1, 1), (1.5, 1), (9, 1), (9, 3), (9, 4), (0.1, 1)]:
+            hedges.served(took)
+            self.assertEqual(hedges.stretch(1), patience)
+
+
 class FailoverTest(unittest.IsolatedAsyncioTestCase):
     def refusing(self) -> Endpoint:
         bound = self.enterContext(socket.socket())

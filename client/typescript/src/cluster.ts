@@ -116,7 +116,7 @@ export class Cluster {
         const start = policy.after ? ranked.indexOf(policy.after) + 1 : 0;
         return [...ranked.slice(start), ...ranked.slice(0, start)];
       },
-      patience: policy.patience ?? PATIENCE,
+      patience: policy.patience ?? this.#hedges.stretch(PATIENCE),
       hedges: this.#hedges,
       witnesses,
       ranking: this.#ranking,
@@ -132,7 +132,11 @@ export class Cluster {
         const [began, scale] = [performance.now(), (policy.cost ?? 0) * Math.max(1, this.#calls / PARALLEL)];
         try {
           const value = await attempt(endpoint, signal);
-          if (policy.cost) this.#ranking.served(endpoint, (performance.now() - began) / scale);
+          if (policy.cost) {
+            const took = performance.now() - began;
+            this.#ranking.served(endpoint, took / scale);
+            this.#hedges.served(took);
+          }
           return value;
         } catch (error) {
           if (!signal.aborted) this.options.onFailure?.(endpoint.url, error);

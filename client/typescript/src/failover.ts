@@ -15,10 +15,24 @@ const OUTDATED_AFTER = 10_000;
 const WARNING_INTERVAL = 30_000;
 /** An endpoint that is serving other calls gets this much more time. */
 const BUSY_PATIENCE = 3000;
+/** The cluster counts as slow once this many calls in a row have been slow. */
+const RECENT_CALLS = 3;
 
 /** Limits how often a client duplicates attempts that are merely slow, since that makes an overload worse. */
 export class HedgeBudget {
+  readonly #recent: number[] = [];
   #next = 0;
+
+  /** Records how long a successful attempt took. */
+  served(duration: number): void {
+    if (this.#recent.push(duration) > RECENT_CALLS) this.#recent.shift();
+  }
+
+  /** Extends a call's patience while even the quickest answers are slow, because no other endpoint would do better. */
+  stretch(patience: number): number {
+    const quickest = this.#recent.length > 0 ? Math.min(...this.#recent) : 0;
+    return Math.max(patience, Math.min(2 * quickest, patience + BUSY_PATIENCE));
+  }
 
   take(now: number): boolean {
     if (now < this.#next) return false;

@@ -36,6 +36,17 @@ async function serve(t: TestContext, scheme: string, behave: Behaviour): Promise
   return { url: `${scheme}://127.0.0.1:${(server.address() as AddressInfo).port}` };
 }
 
+await test("patience grows only while all answers are slow", () => {
+  const hedges = new HedgeBudget();
+  assert.equal(hedges.stretch(1000), 1000);
+
+  const patiences = [100, 1500, 9000, 9000, 9000, 100].map((took) => {
+    hedges.served(took);
+    return hedges.stretch(1000);
+  });
+  assert.deepEqual(patiences, [1000, 1000, 1000, 3000, 4000, 1000]);
+});
+
 for (const [scheme, transport] of Object.entries({ http: fetchTransport, https: new PinnedTransport() })) {
   await test(
     `${scheme}: a refused or broken connection is replaced without a timer`,

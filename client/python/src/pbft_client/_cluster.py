@@ -90,7 +90,7 @@ class Cluster:
         attempt: Attempt[T],
         *,
         cost: int = 0,
-        patience: float = PATIENCE,
+        patience: float | None = None,
         can_order: bool = False,
         after: Endpoint | None = None,
     ) -> T:
@@ -125,11 +125,14 @@ class Cluster:
                 await self._ask_for_members(endpoint)
                 raise
             if cost:
-                self._ranking.served(endpoint, (time.monotonic() - began) / scale)
+                took = time.monotonic() - began
+                self._ranking.served(endpoint, took / scale)
+                self._hedges.served(took)
             return value
 
         if self.direct:
             self._survey(0)
+        patience = patience or self._hedges.stretch(PATIENCE)
         plan = Plan(
             endpoints, observed, refusals_needed, witnesses, patience, self._hedges, self._ranking, lambda: self.closed
         )

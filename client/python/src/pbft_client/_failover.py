@@ -4,6 +4,7 @@ import asyncio
 import logging
 import math
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
@@ -23,6 +24,7 @@ _HEDGE_INTERVAL = 0.25
 _OUTDATED_AFTER = 10
 _WARNING_INTERVAL = 30
 _BUSY_PATIENCE = 3  # An endpoint that is serving other calls gets this much more time.
+_RECENT_CALLS = 3  # The cluster counts as slow once this many calls in a row have been slow.
 
 log = logging.getLogger("pbft_client")
 T = TypeVar("T")
@@ -34,6 +36,16 @@ class HedgeBudget:
 
     def __init__(self) -> None:
         self._next = 0.0
+        self._recent: deque[float] = deque(maxlen=_RECENT_CALLS)
+
+    def served(self, duration: float) -> None:
+        """Record how long a successful attempt took."""
+        self._recent.append(duration)
+
+    def stretch(self, patience: float) -> float:
+        """Extend a call's patience while even the quickest answers are slow, since no endpoint would do better."""
+        quickest = min(self._recent, default=0)
+        return max(patience, min(2 * quickest, patience + _BUSY_PATIENCE))
 
     def take(self, now: float) -> bool:
         if now < self._next:
