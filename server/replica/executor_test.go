@@ -3,6 +3,7 @@ package replica
 import (
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/history/feed"
@@ -70,9 +71,9 @@ func TestAFollowerDoesNotWaitForAnotherNamesBacklog(t *testing.T) {
 	x.keyed, x.r.exec = true, x
 	for i := range uint64(100) {
 		(*env)(x.r).Resend(&consensus.Resend{Peer: 0, Group: request.GroupView{Client: []byte("mallory/1")}})
-		x.sharePage("mallory", feed.Events, feed.Position{Batch: 100 - i})
+		x.sharePage("mallory", feed.Events, feed.Position{Batch: 100 - i}, time.Time{})
 	}
-	p := x.sharePage("alice", feed.Events, feed.Position{Batch: 1}) // Mallory has asked for this page last.
+	p := x.sharePage("alice", feed.Events, feed.Position{Batch: 1}, time.Time{}) // Mallory asked for it last.
 	x.queue.Next()
 	second, _ := x.queue.Next()
 	second.Do()

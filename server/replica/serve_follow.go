@@ -79,14 +79,19 @@ func (f *feeds) reached(n uint64) (head uint64, moved <-chan struct{}) {
 
 // sharePage returns the shared page at a position, or nil if the name's queue is full. Each name asks for the page in
 // its own queue, and the first to get a turn fills it in, so that none waits for another's backlog.
-func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position) *sharedPage {
+//
+// Pages from before the follower's turn are not reused. After a pause, it would otherwise get all the small pages that
+// prompt followers have left behind.
+func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position, turn time.Time) *sharedPage {
 	f := &x.feeds
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	now := time.Now()
 	f.pages = slices.DeleteFunc(f.pages, func(p *sharedPage) bool { return now.Sub(p.asked) > sharePagesFor })
-	i := slices.IndexFunc(f.pages, func(p *sharedPage) bool { return p.kind == kind && p.from == from })
+	i := slices.IndexFunc(f.pages, func(p *sharedPage) bool {
+		return p.kind == kind && p.from == from && !p.asked.Before(turn)
+	})
 	if i < 0 {
 		p := &sharedPage{kind: kind, from: from, asked: now, names: map[string]bool{}, done: make(chan struct{})}
 		excess := max(len(f.pages)+1-maxSharedPages, 0)
@@ -112,6 +117,7 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 	audience.add(name, 1)
 	defer audience.add(name, -1)
 
+	var turn time.Time
 	for {
 		head, moved := b.exec.feeds.reached(from.Batch)
 		if moved != nil {
@@ -121,7 +127,7 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 			continue
 		}
 
-		shared, err := b.page(ctx, kind, from, head)
+		shared, err := b.page(ctx, kind, from, head, turn)
 		if err != nil {
 			return err
 		}
@@ -136,21 +142,26 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 		from = shared.page.Next
 
 		// A follower that is catching up gets full pages, so there is nothing to gain by making it wait.
-		pause := time.Until(audience.nextTurn(name, shared.asked))
-		if shared.last && pause > 0 && !wait.Sleep(ctx, pause) {
+		if !shared.last {
+			continue
+		}
+		turn = audience.nextTurn(name, shared.asked)
+		if pause := time.Until(turn); pause > 0 && !wait.Sleep(ctx, pause) {
 			return ctx.Err()
 		}
 	}
 }
 
 // page returns the page that starts at from. That position must not be beyond head, the last executed batch.
-func (b served) page(ctx context.Context, kind feed.Kind, from feed.Position, head uint64) (*sharedPage, error) {
+func (b served) page(
+	ctx context.Context, kind feed.Kind, from feed.Position, head uint64, turn time.Time,
+) (*sharedPage, error) {
 	if kind == feed.Heads {
 		page := feed.Page{From: from, Next: feed.Position{Batch: head + 1}}
 		return &sharedPage{page: page, asked: time.Now(), last: true}, nil
 	}
 
-	p := b.exec.sharePage(backend.Caller(ctx), kind, from)
+	p := b.exec.sharePage(backend.Caller(ctx), kind, from, turn)
 	if p == nil {
 		return nil, errStopping
 	}
