@@ -32,6 +32,8 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
             return None if (value := client.get(argument)) is None else value.decode()
         case "put":
             return plain(client.put(*argument))
+        case "cas":
+            return client.cas(*argument)
         case "position":
             return client.position()
         case "keys":

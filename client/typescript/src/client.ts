@@ -14,7 +14,7 @@ import {
   toLogEntry,
 } from "./feed.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
-import { checkResult, command, firstWord, getValue, listKeys } from "./kv.js";
+import { checkResult, deleteKey, getValue, listKeys, putValue, swapValue } from "./kv.js";
 import type { CallOptions, ClientOptions, FollowOptions, SendOptions, SubmitOptions } from "./options.js";
 import { fullestReceipt, isLostNumber } from "./outcome.js";
 import { clientOf } from "./request.js";
@@ -107,16 +107,26 @@ export class Client {
   }
 
   /** Stores a value in the kv application, and throws an ApplicationError if it refuses. */
-  async put(key: string | Uint8Array, value: string | Uint8Array, options: CallOptions = {}): Promise<Receipt> {
-    const receipt = await this.submit(command("put", key, value), { ...options, check: true });
-    firstWord(receipt, "OK");
-    return receipt;
+  put(key: string | Uint8Array, value: string | Uint8Array, options: CallOptions = {}): Promise<Receipt> {
+    return putValue((op, check) => this.submit(op, { ...options, check }), key, value);
   }
 
   /** Deletes a key of the kv application, and reports whether it existed. */
-  async delete(key: string | Uint8Array, options: CallOptions = {}): Promise<boolean> {
-    const receipt = await this.submit(command("delete", key), { ...options, check: true });
-    return firstWord(receipt, "OK", "NOT_FOUND") === "OK";
+  delete(key: string | Uint8Array, options: CallOptions = {}): Promise<boolean> {
+    return deleteKey((op, check) => this.submit(op, { ...options, check }), key);
+  }
+
+  /**
+   * Stores a value in the kv application only if the key's value is `old`, and reports whether it was. If `old` is
+   * undefined or null, the key must not exist.
+   */
+  cas(
+    key: string | Uint8Array,
+    old: string | Uint8Array | null | undefined,
+    value: string | Uint8Array,
+    options: CallOptions = {},
+  ): Promise<boolean> {
+    return swapValue((op, check) => this.submit(op, { ...options, check }), key, old ?? null, value);
   }
 
   /** Returns the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read. */

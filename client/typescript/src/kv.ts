@@ -1,6 +1,6 @@
 // The commands and the results of the kv application, and the convention for an application's errors.
 
-import { concat, equal, printable, toBytes, toText, u8 } from "./encoding.js";
+import { concat, equal, fromBase64, printable, toBase64, toBytes, toText, u8 } from "./encoding.js";
 import { ApplicationError, ConfigError } from "./errors.js";
 import type { Answer, Receipt } from "./results.js";
 
@@ -11,8 +11,23 @@ const ETCD_IGNORES = "this cluster runs the application etcd, which ignores such
 const SPACE = 0x20;
 /** As in Python, a byte of a key that is not UTF-8 appears in text as this surrogate plus the byte. */
 const ESCAPE = 0xdc00;
+/** A list in the text form gives this result if it cannot show a key. */
+const LIST_NEEDS_JSON = "ERROR a key in this list contains a space";
+/** Only earlier rules, which take the JSON form for a malformed text command, give it these results. */
+const LACKS_JSON = /^ERROR (the command needs a key: put|unknown command: put|the key has )/;
 
 type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
+type Submit = (op: Uint8Array, check: boolean) => Promise<Receipt>;
+
+/** A key or a value in the JSON form of docs/kv.md. */
+type Data = string | { base64: string };
+
+interface JsonResult {
+  status: string;
+  value?: Data;
+  keys?: Data[];
+  more?: boolean;
+}
 
 /** Refuses an operation that the application would ignore. Once it is signed, a refusal would prove nothing. */
 export function checkOperation(application: string | undefined, op: Uint8Array): void {
@@ -71,40 +86,142 @@ function decodeKeys(bytes: Uint8Array): string {
   return text;
 }
 
-export function command(name: string, key: string | Uint8Array, ...rest: (string | Uint8Array)[]): Uint8Array {
-  const [bytes, least] = [encodeKey(key), name === "list" ? 0 : 1];
+function checkedKey(key: string | Uint8Array, least = 1): Uint8Array {
+  const bytes = encodeKey(key);
   if (bytes.length < least || bytes.length > MAX_KEY) {
     throw new ConfigError(`a key must have between ${least} and ${MAX_KEY} bytes, got ${bytes.length}`);
   }
-  if (bytes.includes(SPACE)) throw new ConfigError(`a key must not contain a space, got "${printable(toText(bytes))}"`);
-  rest.forEach(checkUnicode);
-  return concat([name, " ", bytes, ...rest.flatMap((word) => [" ", word])].map(toBytes));
+  return bytes;
+}
+
+function checkedValue(value: string | Uint8Array): Uint8Array {
+  checkUnicode(value);
+  return toBytes(value);
+}
+
+/** Reports whether the text form cannot express a key. That form is preferred, because every cluster has it. */
+function needsJson(key: Uint8Array): boolean {
+  return key.includes(SPACE);
+}
+
+function textCommand(op: string, ...words: (string | Uint8Array)[]): Uint8Array {
+  return concat([op, ...words.flatMap((word) => [" ", word])].map(toBytes));
 }
 
 /** Returns the first word of a result, which must be one of those expected. */
-export function firstWord(outcome: Receipt | Answer, ...expected: string[]): string {
-  const text = outcome.text ?? "";
-  const [word = ""] = text.split(" ", 1);
+function firstWord(outcome: Receipt | Answer, ...expected: string[]): string {
+  const [word = ""] = (outcome.text ?? "").split(" ", 1);
   if (expected.includes(word)) return word;
-  throw new ApplicationError(`this call needs the kv application, but the result was "${printable(text)}"`, outcome);
+  throw notKv(outcome);
 }
 
-export async function getValue(read: Read, key: string | Uint8Array): Promise<Uint8Array | undefined> {
-  const { result, text } = await read(command("get", key), false);
+function notKv(outcome: Receipt | Answer): ApplicationError {
+  const shown = printable(outcome.text ?? "");
+  return new ApplicationError(`this call needs the kv application, but the result was "${shown}"`, outcome);
+}
+
+function jsonCommand(op: string, fields: Record<string, Uint8Array | null>): Uint8Array {
+  const command: Record<string, Data | null> = { op };
+  for (const [name, bytes] of Object.entries(fields)) command[name] = bytes && encodeData(bytes);
+  return toBytes(JSON.stringify(command));
+}
+
+function encodeData(bytes: Uint8Array): Data {
+  // Bytes that are not UTF-8 have become U+FFFD, and control characters would grow sixfold in a string.
+  const text = toText(bytes);
+  return /[^\t\n\r -\ufffc]/.test(text) ? { base64: toBase64(bytes) } : text;
+}
+
+function decodeData(data: Data): Uint8Array {
+  return typeof data === "string" ? toBytes(data) : fromBase64(data.base64);
+}
+
+/** Returns the result of an operation in the JSON form, or throws an error if it was refused. */
+function jsonResult(outcome: Receipt | Answer): JsonResult {
+  if (outcome.text === undefined) {
+    throw new ApplicationError("the operation was executed, but the replicas have not kept its result", outcome);
+  }
+  if (LACKS_JSON.test(outcome.text)) {
+    throw new ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md");
+  }
+  checkTextResult("kv", outcome);
+
+  let result;
+  try {
+    result = JSON.parse(outcome.text) as JsonResult | null;
+  } catch {
+    throw notKv(outcome);
+  }
+  if (!result || !["OK", "NOT_FOUND", "MISMATCH"].includes(result.status)) throw notKv(outcome);
+  return result;
+}
+
+export async function getValue(read: Read, name: string | Uint8Array): Promise<Uint8Array | undefined> {
+  const key = checkedKey(name);
+  if (needsJson(key)) {
+    const { value } = jsonResult(await read(jsonCommand("get", { key }), false));
+    return value === undefined ? undefined : decodeData(value);
+  }
+
+  const { result, text } = await read(textCommand("get", key), false);
   if (text !== "NOT_FOUND" && !text.startsWith("ERROR ")) return result;
   // That text may be the stored value. This command changes nothing, and its result is never ambiguous.
-  const answer = await read(command("cas", key, "NOT_FOUND", "NOT_FOUND"), true);
+  const answer = await read(textCommand("cas", key, "NOT_FOUND", "NOT_FOUND"), true);
   const word = firstWord(answer, "MISMATCH", "OK", "NOT_FOUND");
   if (word === "MISMATCH") return answer.result.slice(word.length + 1);
   return word === "OK" ? toBytes("NOT_FOUND") : undefined;
 }
 
-export async function listKeys(read: Read, prefix: string | Uint8Array): Promise<string[]> {
-  const keys: string[] = [];
-  for (let op = command("list", prefix); ;) {
-    const page = await read(op, true);
-    keys.push(...decodeKeys(page.result).split(" ").slice(1));
-    if (firstWord(page, "OK", "MORE") === "OK") return keys;
-    op = command("list", prefix, page.result.subarray(page.result.lastIndexOf(SPACE) + 1));
+export async function putValue(submit: Submit, name: string | Uint8Array, data: string | Uint8Array): Promise<Receipt> {
+  const key = checkedKey(name);
+  const value = checkedValue(data);
+  if (needsJson(key)) {
+    const receipt = await submit(jsonCommand("put", { key, value }), false);
+    jsonResult(receipt);
+    return receipt;
   }
+
+  const receipt = await submit(textCommand("put", key, value), true);
+  firstWord(receipt, "OK");
+  return receipt;
+}
+
+export async function deleteKey(submit: Submit, name: string | Uint8Array): Promise<boolean> {
+  const key = checkedKey(name);
+  if (needsJson(key)) return jsonResult(await submit(jsonCommand("delete", { key }), false)).status === "OK";
+  return firstWord(await submit(textCommand("delete", key), true), "OK", "NOT_FOUND") === "OK";
+}
+
+export async function swapValue(
+  submit: Submit,
+  key: string | Uint8Array,
+  old: string | Uint8Array | null,
+  value: string | Uint8Array,
+): Promise<boolean> {
+  const fields = { key: checkedKey(key), old: old === null ? null : checkedValue(old), new: checkedValue(value) };
+  return jsonResult(await submit(jsonCommand("cas", fields), false)).status === "OK";
+}
+
+export async function listKeys(read: Read, prefix: string | Uint8Array): Promise<string[]> {
+  const start = checkedKey(prefix, 0);
+  const keys: string[] = [];
+  for (;;) {
+    const page = await keysAfter(read, start, encodeKey(keys.at(-1) ?? ""));
+    keys.push(...page.keys);
+    if (!page.more) return keys;
+  }
+}
+
+/** Returns a page of keys, and whether more follow. */
+async function keysAfter(read: Read, prefix: Uint8Array, after: Uint8Array) {
+  if (!needsJson(prefix) && !needsJson(after)) {
+    const page = await read(textCommand("list", prefix, after), false);
+    if (!page.text.startsWith(LIST_NEEDS_JSON)) {
+      checkTextResult("kv", page);
+      return { keys: decodeKeys(page.result).split(" ").slice(1), more: firstWord(page, "OK", "MORE") === "MORE" };
+    }
+  }
+
+  const { keys = [], more } = jsonResult(await read(jsonCommand("list", { prefix, after }), false));
+  return { keys: keys.map((key) => decodeKeys(decodeData(key))), more };
 }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import type { Answer } from "../src/index.js";
-import { checkResult } from "../src/kv.js";
+import { checkResult, getValue } from "../src/kv.js";
 
 await test("a failed get of a program is not a stored value", () => {
   const answer = { op: new TextEncoder().encode("get x"), text: "ERROR no such name" } as unknown as Answer;
@@ -12,4 +12,10 @@ await test("a failed get of a program is not a stored value", () => {
 
   assert.doesNotThrow(checkAs("kv"));
   assert.throws(checkAs("program"), { name: "ApplicationError" });
+});
+
+await test("a cluster without the JSON form is named as the cause", async () => {
+  const answer = { text: "ERROR unknown command: put K V, get K, delete K, cas K OLD NEW" } as Answer;
+  const read = () => Promise.resolve(answer);
+  await assert.rejects(getValue(read, "a b"), { name: "ConfigError", message: /rules_version 6/ });
 });

@@ -6,11 +6,20 @@ from dataclasses import replace
 
 from ._answer import Question, Subject
 from ._cluster import PATIENCE, Cluster
-from ._encoding import printable
+from ._encoding import printable, to_bytes
 from ._errors import ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
 from ._feed import Gap, Page, PageState, parse_page
 from ._gate import MAX_IN_FLIGHT, Gate
-from ._kv import check_result, encode_key, split_result
+from ._kv import (
+    LIST_NEEDS_JSON,
+    check_result,
+    decode_data,
+    encode_key,
+    json_command,
+    json_result,
+    needs_json,
+    split_result,
+)
 from ._outcome import fullest_receipt, is_lost_number
 from ._results import Answer, Receipt
 from ._transport import Endpoint
@@ -88,31 +97,66 @@ class Calls:
             raise
 
     async def get(self, key: str | bytes, deadline: float) -> bytes | None:
-        answer = await self.read(b"get " + encode_key(key), False, deadline)
+        key = encode_key(key)
+        if needs_json(key):
+            result = json_result(await self.read(json_command("get", key=key), False, deadline))
+            return decode_data(result["value"]) if "value" in result else None
+
+        answer = await self.read(b"get " + key, False, deadline)
         if answer.result != b"NOT_FOUND" and not answer.result.startswith(b"ERROR "):
             return answer.result
         # That text may be the stored value. This command changes nothing, and its result is never ambiguous.
-        answer = await self.read(b"cas %s NOT_FOUND NOT_FOUND" % encode_key(key), True, deadline)
+        answer = await self.read(b"cas %s NOT_FOUND NOT_FOUND" % key, True, deadline)
         word, value = split_result(answer, b"MISMATCH", b"OK", b"NOT_FOUND")
         return {b"MISMATCH": value, b"OK": b"NOT_FOUND"}.get(word)
 
     async def put(self, key: str | bytes, value: bytes, deadline: float) -> Receipt:
-        receipt = await self.writer().submit(b"put %s %s" % (encode_key(key), value), None, True, deadline)
-        split_result(receipt, b"OK")
+        key = encode_key(key)
+        if needs_json(key):
+            receipt = await self.writer().submit(json_command("put", key=key, value=value), None, False, deadline)
+            json_result(receipt)
+        else:
+            receipt = await self.writer().submit(b"put %s %s" % (key, value), None, True, deadline)
+            split_result(receipt, b"OK")
         return receipt
 
     async def delete(self, key: str | bytes, deadline: float) -> bool:
-        receipt = await self.writer().submit(b"delete " + encode_key(key), None, True, deadline)
+        key = encode_key(key)
+        if needs_json(key):
+            return await self._succeeds(json_command("delete", key=key), deadline)
+
+        receipt = await self.writer().submit(b"delete " + key, None, True, deadline)
         return split_result(receipt, b"OK", b"NOT_FOUND")[0] == b"OK"
 
+    async def cas(self, key: str | bytes, old: str | bytes | None, new: str | bytes, deadline: float) -> bool:
+        expected = None if old is None else to_bytes(old)
+        return await self._succeeds(json_command("cas", key=encode_key(key), old=expected, new=to_bytes(new)), deadline)
+
     async def keys(self, prefix: str | bytes, deadline: float) -> list[str]:
+        prefix = encode_key(prefix, least=0)
         keys: list[bytes] = []
-        while True:
-            op = b" ".join([b"list", encode_key(prefix, least=0), *keys[-1:]])
-            word, page = split_result(await self.read(op, True, deadline), b"OK", b"MORE")
-            keys += filter(None, page.split(b" "))
-            if word == b"OK":
-                return [key.decode(errors="surrogateescape") for key in keys]
+        more = True
+        while more:
+            page, more = await self._keys_after(prefix, keys[-1] if keys else b"", deadline)
+            keys += page
+        return [key.decode(errors="surrogateescape") for key in keys]
+
+    async def _keys_after(self, prefix: bytes, after: bytes, deadline: float) -> tuple[list[bytes], bool]:
+        """Return a page of keys, and whether more follow."""
+        if not needs_json(prefix + after):
+            answer = await self.read(b"list %s %s" % (prefix, after), False, deadline)
+            if not answer.result.startswith(LIST_NEEDS_JSON):
+                check_result("kv", answer, True)
+                word, page = split_result(answer, b"OK", b"MORE")
+                return page.split(b" ") if page else [], word == b"MORE"
+
+        result = json_result(await self.read(json_command("list", prefix=prefix, after=after), False, deadline))
+        return [decode_data(key) for key in result["keys"]], result["more"]
+
+    async def _succeeds(self, op: bytes, deadline: float) -> bool:
+        """Submit an operation in the JSON form, and report whether its status is OK."""
+        receipt = await self.writer().submit(op, None, False, deadline)
+        return bool(json_result(receipt)["status"] == "OK")
 
     async def _order_read(self, op: bytes, deadline: float) -> Answer:
         # A read must not close numbers that the caller chooses or has stored, so it may need an id of its own.

@@ -179,6 +179,13 @@ class Client(_Base):
         """Delete a key of the kv application, and report whether it existed."""
         return _block(self._calls.delete(key, self._deadline(timeout)))
 
+    def cas(self, key: str | bytes, old: str | bytes | None, new: str | bytes, *, timeout: float | None = None) -> bool:
+        """Store `new` in the kv application only if the key's value is `old`, and report whether it was.
+
+        If `old` is None, the key must not exist.
+        """
+        return _block(self._calls.cas(key, old, new, self._deadline(timeout)))
+
     def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
         """Return the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read."""
         return _block(self._calls.keys(prefix, self._deadline(timeout)))
@@ -263,6 +270,12 @@ class AsyncClient(_Base):
     async def delete(self, key: str | bytes, *, timeout: float | None = None) -> bool:
         """See `Client.delete`."""
         return await _schedule(self._calls.delete(key, self._deadline(timeout)))
+
+    async def cas(
+        self, key: str | bytes, old: str | bytes | None, new: str | bytes, *, timeout: float | None = None
+    ) -> bool:
+        """See `Client.cas`."""
+        return await _schedule(self._calls.cas(key, old, new, self._deadline(timeout)))
 
     async def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
         """See `Client.list`."""

@@ -1,6 +1,9 @@
 """The commands and the results of the kv application, and the convention for an application's errors."""
 
+import base64
+import json
 import re
+from typing import Any
 
 from ._encoding import printable, to_bytes
 from ._errors import ApplicationError, ConfigError
@@ -9,6 +12,11 @@ from ._results import Answer, Receipt
 _MAX_KEY = 1024
 _ETCD_MALFORMED = 65  # This is ErrMalformed in internal/etcd/op.
 _ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd"
+
+# A list in the text form gives this result if it cannot show a key.
+LIST_NEEDS_JSON = b"ERROR a key in this list contains a space"
+# Only earlier rules, which take the JSON form for a malformed text command, give it these results.
+_LACKS_JSON = (b"ERROR the command needs a key: put", b"ERROR unknown command: put", b"ERROR the key has ")
 
 
 def check_operation(application: str, op: bytes) -> None:
@@ -47,8 +55,6 @@ def encode_key(key: str | bytes, least: int = 1) -> bytes:
     encoded = to_bytes(key, "surrogateescape")
     if not least <= len(encoded) <= _MAX_KEY:
         raise ConfigError(f"a key must have between {least} and {_MAX_KEY} bytes, got {len(encoded)}")
-    if b" " in encoded:
-        raise ConfigError(f"a key must not contain a space, got {printable(repr(key))}")
     return encoded
 
 
@@ -56,6 +62,49 @@ def split_result(outcome: Receipt | Answer, *expected: bytes) -> tuple[bytes, by
     """Return the first word of a result, which must be one of those expected, and the rest."""
     word, _, rest = (outcome.result or b"").partition(b" ")
     if word not in expected:
-        problem = f'this call needs the kv application, but the result was "{printable(outcome.text or "")}"'
-        raise ApplicationError(problem, outcome)
+        raise _not_kv(outcome)
     return word, rest
+
+
+def _not_kv(outcome: Receipt | Answer) -> ApplicationError:
+    problem = f'this call needs the kv application, but the result was "{printable(outcome.text or "")}"'
+    return ApplicationError(problem, outcome)
+
+
+def needs_json(key: bytes) -> bool:
+    """Report whether the text form cannot express a key. That form is preferred, because every cluster has it."""
+    return b" " in key
+
+
+def json_command(op: str, **fields: bytes | None) -> bytes:
+    """Return an operation in the JSON form of docs/kv.md."""
+    return json.dumps({"op": op, **fields}, default=_encode_data, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def _encode_data(data: bytes) -> object:
+    text = data.decode(errors="surrogateescape")
+    if re.search(r"[^\t\n\r -\ud7ff\ue000-\U0010ffff]", text):  # It has a control character, or is not UTF-8.
+        return {"base64": base64.b64encode(data).decode()}
+    return text
+
+
+def decode_data(data: str | dict[str, str]) -> bytes:
+    """Return the bytes of a key or a value in a result."""
+    return data.encode() if isinstance(data, str) else base64.b64decode(data["base64"])
+
+
+def json_result(outcome: Receipt | Answer) -> dict[str, Any]:
+    """Return the result of an operation in the JSON form, or raise an error if it was refused."""
+    if outcome.result is None:
+        raise ApplicationError("the operation was executed, but the replicas have not kept its result", outcome)
+    if outcome.result.startswith(_LACKS_JSON):
+        raise ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md")
+    _check_text_result("kv", outcome)
+
+    try:
+        result = json.loads(outcome.result)
+    except ValueError:
+        raise _not_kv(outcome) from None
+    if not isinstance(result, dict) or result.get("status") not in ("OK", "NOT_FOUND", "MISMATCH"):
+        raise _not_kv(outcome)
+    return result

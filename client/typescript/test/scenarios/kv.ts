@@ -9,22 +9,40 @@ import type { Scenarios } from "../support/scenario.js";
 
 export const kv: Scenarios = {
   async "every value comes back as it was stored"(open) {
-    const [program, key] = [await open(), unique()];
-    for (const value of ["", " grün \n", "NOT_FOUND", "ERROR no", "MISMATCH x", "x".repeat(100_000)]) {
-      await program.put([key, value]);
-      assert.equal(await program.get(key), value);
+    const program = await open();
+    for (const key of [unique(), `${unique()} "two"\nwords`]) {
+      for (const value of ["", " grün \n", "\0", "NOT_FOUND", "ERROR no", "MISMATCH x", "x".repeat(100_000)]) {
+        await program.put([key, value]);
+        assert.equal(await program.get(key), value);
+      }
+      assert.deepEqual([await program.delete(key), await program.delete(key)], [true, false]);
+      assert.ifError(await program.get(key));
     }
-    assert.deepEqual([await program.delete(key), await program.delete(key)], [true, false]);
-    assert.ifError(await program.get(key));
-    await assert.rejects(program.put(["two words", "x"]), { name: "ConfigError" });
   },
 
   async "a key that is not UTF-8 can be listed and then used"(open) {
     const [program, prefix] = [await open(), `${unique()}/`];
-    const key = `${prefix}ü\udcff\ufffd💀\udcc3`;
-    await program.put([key, "x"]);
-    assert.deepEqual(await program.list(prefix), [key]);
-    assert.equal(await program.delete(key), true);
+    for (const key of [`${prefix}ü\udcff\ufffd💀\udcc3`, `${prefix}💀 \udcff`]) {
+      await program.put([key, "x"]);
+      assert.deepEqual(await program.list(prefix), [key]);
+      assert.deepEqual(await program.list(key), [key]);
+      assert.equal(await program.delete(key), true);
+    }
+  },
+
+  async "cas stores a value only if the key is as expected"(open) {
+    const [program, key] = [await open(), unique()];
+    const document = `{"text": "${"x".repeat(100_000)}"}`;
+    assert.equal(await program.cas([key, "", "x"]), false);
+
+    const created = await Promise.all([1, 2, 3].map(() => program.cas([key, undefined, ""])));
+    assert.equal(created.filter(Boolean).length, 1);
+
+    assert.equal(await program.cas([key, "", document]), true);
+    assert.equal(await program.cas([key, '{"text":', "x"]), false);
+    assert.equal(await program.cas([key, document, "Bob Ray"]), true);
+    assert.equal(await program.get(key), "Bob Ray");
+    await program.delete(key);
   },
 
   async "mistakes are named, and send nothing"(open, cluster) {
@@ -47,6 +65,8 @@ export const kv: Scenarios = {
   async "a write that the application refuses is an error"(open) {
     const program = await open();
     await assert.rejects(program.put(["web/a", "x"]), { name: "ApplicationError" });
+    await assert.rejects(program.put(["web/a b", "x"]), { name: "ApplicationError", message: /permission denied/ });
+    await assert.rejects(program.cas(["web/a", undefined, "x"]), { name: "ApplicationError" });
     await assert.rejects(program.delete("web/a"), { name: "ApplicationError" });
     await assert.rejects(program.submit("put web/a x", { check: true }), { name: "ApplicationError" });
     assert.match((await program.submit("put web/a x")).text ?? "", /^ERROR /);
@@ -97,5 +117,11 @@ export const kv: Scenarios = {
     assert.deepEqual(await program.list("north/list/"), keys);
     assert.deepEqual(await program.list(""), keys);
     assert.deepEqual(await program.list("none/"), []);
+
+    // In a full run, this key ends the first page.
+    const spaced = "north/list/1998 b";
+    await program.put([spaced, ""]);
+    assert.deepEqual(await program.list("north/list/"), [...keys, spaced].sort());
+    await program.delete(spaced);
   },
 };
