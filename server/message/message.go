@@ -164,6 +164,8 @@ type Status struct {
 	Rejoins bool
 	// Patient is set if the sender expects to commit early, so that the receiver may briefly hold its Commits back.
 	Patient bool
+	// Stopping is set if the sender is about to stop, and SeenStopping if the receiver's last Status said the same.
+	Stopping, SeenStopping bool
 
 	// Stamp is the sender's current tick plus one. Earlier releases, which do not understand Pace either, send 0.
 	Stamp uint64

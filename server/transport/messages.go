@@ -234,6 +234,8 @@ func replicaStatus(c *protobuf.Coder, m *message.Status) {
 	protobuf.Int(c, 20, &m.Echo)
 	protobuf.Int(c, 21, &m.WallUS)
 	c.Bool(22, &m.Patient)
+	c.Bool(23, &m.Stopping)
+	c.Bool(24, &m.SeenStopping)
 }
 
 func pace(c *protobuf.Coder, m *message.Pace) {
