@@ -198,6 +198,7 @@ type Replica struct {
 
 	runner     deployment.Runner // runner is the application if it runs programs, and otherwise nil.
 	backups    backupService
+	firstBreak firstBreak
 	complaints atomic.Uint64
 	skipped    atomic.Uint64 // skipped counts ordered groups whose clients lacked the right to submit them.
 }

@@ -58,10 +58,15 @@ func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSigna
 	}
 
 	query := signedanswer.ParseOutcomeQuery(q.Op)
+	since, err := b.safeSince(ctx, query.Since)
+	if err != nil {
+		return fmt.Errorf("it has not finished reading its audit trail: %w", err)
+	}
+
 	found, err := b.exec.finder.Search(ctx, caller, receiptsearch.Query{
 		Client: query.Client,
 		Number: query.Number,
-		In:     archive.Span(min(query.Since, d.N)+1, d.N),
+		In:     archive.Span(min(since, d.N)+1, d.N),
 		Window: uint64(b.cfg.ClientWindow),
 	})
 	switch {
