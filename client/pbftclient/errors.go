@@ -43,7 +43,7 @@ var (
 type UnknownError struct {
 	Client string // Client is the request's client id.
 	Number uint64 // Number is the request's number.
-	Cause  error  // Cause is the context's error, ErrClosed, or an error that describes the loss of rights.
+	Cause  error  // Cause is the context's error, ErrClosed, or another reason, such as a loss of rights.
 
 	Session uint64 // Session is the request's session; see RequestID.
 	Since   uint64 // Since is a batch that precedes the request; see RequestID.

@@ -25,6 +25,8 @@ import (
 // outcomeAttempts is how often the client asks for the outcome of a closed number while it is unavailable.
 const outcomeAttempts = 5
 
+var errNoOutcome = errors.New("the search of the history was given up")
+
 // A numberUse is what has become of a number, whichever request has used it.
 type numberUse struct {
 	Outcome
@@ -77,7 +79,7 @@ func (s *Session) checkSame(ctx context.Context, id RequestID, op []byte, use *n
 
 	// A session identifies the request by itself. Comparing the operations then only catches a caller's mistake.
 	err := s.checkOperation(ctx, id.Number, use.N, op)
-	if errors.Is(err, ErrExpired) && id.Session != 0 {
+	if id.Session != 0 && (errors.Is(err, ErrExpired) || errors.Is(err, errNoOutcome)) {
 		return nil
 	}
 	return err
@@ -101,13 +103,16 @@ func (s *Session) findClosedUse(ctx context.Context, id RequestID) (numberUse, e
 
 	// Before rules version 4 there are no signed outcomes, but a receipt is enough for a request without a session.
 	var session uint64
-	if answer := s.provenOutcome(ctx, id); answer != nil {
+	switch answer, err := s.provenOutcome(ctx, id); {
+	case err == nil:
 		var executed bool
 		session, executed = signedanswer.ParseOutcome(answer.GetResult())
 		if !executed || !identity.Belongs(session, id.Session) {
 			return numberUse{Outcome: lostOutcome()}, nil
 		}
-	} else if id.Session != 0 {
+	case mayPass(err) && ctx.Err() == nil && s.c.ctx.Err() == nil:
+		return numberUse{}, s.unknown(id.Number, errNoOutcome)
+	case id.Session != 0:
 		return s.cannotTell(ctx, id)
 	}
 
@@ -131,9 +136,9 @@ func (s *Session) cannotTell(ctx context.Context, id RequestID) (numberUse, erro
 	}
 }
 
-// provenOutcome returns the verified outcome of a closed number, or nil if the replicas do not sign one.
-func (s *Session) provenOutcome(ctx context.Context, id RequestID) *pbftv1.Answer {
-	for i := range outcomeAttempts {
+// provenOutcome returns the verified outcome of a closed number. Its error is a gRPC status.
+func (s *Session) provenOutcome(ctx context.Context, id RequestID) (*pbftv1.Answer, error) {
+	for i := 0; ; i++ {
 		proof, err := s.c.relay(ctx, request.NameOf(s.id), &pbftv1.ProveRequest{
 			Subject:     pbftv1.Subject_SUBJECT_OUTCOME,
 			Op:          signedanswer.OutcomeQuery{Client: s.id, Number: id.Number, Since: id.Since}.Op(),
@@ -141,12 +146,20 @@ func (s *Session) provenOutcome(ctx context.Context, id RequestID) *pbftv1.Answe
 			ProofsAfter: math.MaxUint64,
 		}, nil)
 
-		temporary := status.Code(err) == codes.Unavailable || status.Code(err) == codes.NotFound
-		if !temporary || s.c.pause(ctx, receiptPause<<i) != nil {
-			return proof.GetAnswer()
+		if !mayPass(err) || i+1 == outcomeAttempts || s.c.pause(ctx, receiptPause<<i) != nil {
+			return proof.GetAnswer(), err
 		}
 	}
-	return nil
+}
+
+// mayPass reports whether a question has failed only because replicas are down, busy or behind.
+func mayPass(err error) bool {
+	switch status.Code(err) {
+	case codes.Unavailable, codes.ResourceExhausted, codes.NotFound, codes.DeadlineExceeded:
+		return true
+	default:
+		return false
+	}
 }
 
 // checkOperation returns nil if f+1 replicas say that batch n executed op under this number, and
@@ -157,9 +170,6 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 		return s.fetchOperation(ctx, g, number, n)
 	}
 	isOp := func(executed []byte) bool { return bytes.Equal(executed, op) }
-	isTemporary := func(err error) bool {
-		return status.Code(err) == codes.ResourceExhausted || status.Code(err) == codes.NotFound
-	}
 
 	for began := time.Now(); ; {
 		view, err := s.c.votersView()
@@ -176,12 +186,17 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 			return ErrNumberReused
 		}
 
-		// Asking again is worthwhile only if some replica was too busy, or had not reached the batch yet.
 		if err := s.c.pause(ctx, redialFirst); err != nil {
 			return s.unknown(number, err)
 		}
-		if disagreement.Failed(isTemporary) == 0 || time.Since(began) > view.Timeout() {
+
+		// Asking again is worthwhile as long as f+1 replicas may have the batch.
+		lacking := disagreement.Failed(func(err error) bool { return !mayPass(err) })
+		switch {
+		case disagreement.Failed(mayPass) == 0, view.Voters().Decide(lacking):
 			return ErrExpired
+		case time.Since(began) > view.Timeout():
+			return s.unknown(number, errNoOutcome)
 		}
 	}
 }

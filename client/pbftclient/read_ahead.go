@@ -30,7 +30,7 @@ func (s *Session) readAhead(ctx context.Context, op []byte, hint private.Hint) (
 	defer cancel()
 
 	unanswered := 0
-	for attempt := 0; unanswered < maxUnanswered; attempt++ {
+	for attempt := 0; unanswered < maxUnanswered && !s.c.lacksReads(); attempt++ {
 		pause := min(firstReadPause<<min(attempt/2, leadSteps), maxReadPause)
 		goal := readGoal{
 			kind:  latestBatch,
@@ -57,6 +57,13 @@ func (s *Session) readAhead(ctx context.Context, op []byte, hint private.Hint) (
 		}
 	}
 	return r, false, nil
+}
+
+// lacksReads reports whether f+1 replicas say that their application answers no reads at all.
+func (c *Client) lacksReads() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.voters.Vouch(c.voters.Where(func(i int) bool { return c.conns[i].up && !c.conns[i].info.Reads }))
 }
 
 // probeRead finds out why a read had no result, and returns errOrder if the cause is temporary. It uses a pinned read,

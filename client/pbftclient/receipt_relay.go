@@ -179,7 +179,8 @@ func firstProof(
 			case codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied, codes.AlreadyExists,
 				codes.FailedPrecondition:
 				return nil, status.Error(c, quorum.Explain(&reasons, view.Voters()))
-			case codes.NotFound, codes.OutOfRange: // Other replicas may be further ahead, or have more history.
+			case codes.NotFound, codes.OutOfRange, codes.Unimplemented:
+				// Other replicas may be further ahead, have more history, or run a later release.
 				code = c
 			default:
 			}
