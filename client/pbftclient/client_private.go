@@ -32,6 +32,13 @@ func (p privateClient) OpenView(ctx context.Context) (context.Context, *clusterv
 	return p.c.openView(ctx)
 }
 
+func (p privateClient) Survey(ctx context.Context, id string) (private.Survey, error) {
+	found, err := p.c.survey(ctx, id, unreserved)
+	return private.Survey{
+		Next: found.next, Executed: p.c.executed.Load(), SpareIDs: found.spareIDs, ReadOnly: found.readOnly,
+	}, err
+}
+
 func (p privateClient) Feeds() *feed.Hub { return p.c.feeds }
 
 func (p privateClient) Relay(

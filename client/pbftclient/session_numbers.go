@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strconv"
 	"time"
@@ -127,6 +128,8 @@ type idSurvey struct {
 	next     uint64
 	reserved uint64 // reserved is a number that a replica has reserved for this query, or 0.
 	busy     bool   // busy is set if f+1 replicas have single calls of the id waiting.
+	spareIDs uint64 // spareIDs is how many more ids the key may use.
+	readOnly bool   // readOnly is set if f+1 replicas say that the key may not submit under the id.
 }
 
 // survey asks the replicas about the numbers of a client id.
@@ -165,7 +168,11 @@ func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose
 				last, _ := voters.Reached(numbers.executed.Of)
 				c.executed.Store(last)
 				reserved, _ := voters.Reached(numbers.reserved.Of)
-				return idSurvey{next: next, reserved: reserved, busy: voters.Vouch(numbers.busy)}, nil
+				spareIDs, _ := voters.Reached(numbers.spareIDs.Of)
+				return idSurvey{
+					next: next, reserved: reserved, spareIDs: spareIDs,
+					busy: voters.Vouch(numbers.busy), readOnly: voters.Vouch(numbers.readOnly),
+				}, nil
 			}
 			doubts++
 		}
@@ -239,13 +246,31 @@ type idReports struct {
 	next     quorum.Tally[uint64]
 	executed quorum.Tally[uint64] // executed holds each replica's last batch.
 	reserved quorum.Tally[uint64]
+	spareIDs quorum.Tally[uint64]
 	busy     quorum.Set
+	readOnly quorum.Set
+}
+
+func (all *idReports) add(replica int, r idReport) {
+	all.next.Add(replica, r.GetNext())
+	all.executed.Add(replica, r.GetLastExecuted())
+	all.reserved.Add(replica, r.reserved)
+	all.spareIDs.Add(replica, r.spareIDs)
+
+	if r.GetBusy() {
+		all.busy = all.busy.With(replica)
+	}
+	if r.readOnly {
+		all.readOnly = all.readOnly.With(replica)
+	}
 }
 
 // An idReport is one replica's answer about a client id.
 type idReport struct {
 	*pbftv1.GetClientInfoResponse
 	reserved uint64
+	spareIDs uint64
+	readOnly bool
 }
 
 // askAboutID asks one replica about a client id.
@@ -254,13 +279,22 @@ func askAboutID(ctx context.Context, g grpc.ClientConnInterface, id string) (idR
 	in := &pbftv1.GetClientInfoRequest{Client: id}
 	info, err := pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, in, grpc.Trailer(&trailer))
 
-	report := idReport{GetClientInfoResponse: info}
-	for _, text := range trailer.Get(identity.ReservedTrailer) {
+	return idReport{
+		GetClientInfoResponse: info,
+		reserved:              numberIn(trailer, identity.ReservedTrailer, 0),
+		spareIDs:              numberIn(trailer, identity.SpareIDsTrailer, math.MaxUint64),
+		readOnly:              len(trailer.Get(identity.ReadOnlyTrailer)) > 0,
+	}, err
+}
+
+// numberIn returns the number under a key of a trailer, or absent if there is none.
+func numberIn(trailer metadata.MD, key string, absent uint64) uint64 {
+	for _, text := range trailer.Get(key) {
 		if number, err := strconv.ParseUint(text, 10, 64); err == nil {
-			report.reserved = number
+			return number
 		}
 	}
-	return report, err
+	return absent
 }
 
 // askNext asks the voters once for a client's next number, and returns as soon as a quorum has answered.
@@ -275,12 +309,7 @@ func (c *Client) askNext(ctx context.Context, id string) (*idReports, quorum.Vot
 	var denials quorum.Tally[string]
 	for a := range clusterview.Poll(ctx, view, ask) {
 		if a.Err == nil {
-			numbers.next.Add(a.Replica, a.Value.GetNext())
-			numbers.executed.Add(a.Replica, a.Value.GetLastExecuted())
-			numbers.reserved.Add(a.Replica, a.Value.reserved)
-			if a.Value.GetBusy() {
-				numbers.busy = numbers.busy.With(a.Replica)
-			}
+			numbers.add(a.Replica, a.Value)
 		} else if clusterview.Denied(a.Err) {
 			denials.Add(a.Replica, a.Err.Error())
 		}

@@ -140,20 +140,32 @@ func (a *Auth) Full(id string) (most int, full bool) {
 		return 0, false
 	}
 
+	used, most := a.quota(id)
+	return most, used >= most
+}
+
+// SpareIDs returns how many more client ids the owner of id may start using.
+func (a *Auth) SpareIDs(id string) int {
+	used, most := a.quota(id)
+	return max(most-used, 0)
+}
+
+// quota returns how many client ids the owner of id has, and how many it may have.
+func (a *Auth) quota(id string) (used, most int) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 
 	name := request.NameOf(id)
 	if name == request.AdminClient && id != name && a.adminRules.Separate() {
 		quota := a.adminQuotas[request.OwnerOf(id)]
-		return quota.Most, quota.Used >= quota.Most
+		return quota.Used, quota.Most
 	}
 
 	most = int(a.grants[name].IDs)
 	if name == request.AdminClient {
 		most = a.adminIDs
 	}
-	return most, a.ids[name] >= most
+	return a.ids[name], most
 }
 
 // take applies changed grants, and records that the maps reflect batch n. The caller must hold a.mu.

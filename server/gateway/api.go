@@ -3,8 +3,6 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -32,27 +30,39 @@ type api struct {
 	json bool // json is set on the instance that serves JSON callers.
 }
 
+var submitFields = fieldNames{number: "number", op: "op", replyURL: "reply_url", clientTime: "client_time"}
+
 // Submit orders one request and waits until f+1 replicas agree on its outcome. The code of an error says what became of
 // the request:
-//   - It was not executed after INVALID_ARGUMENT, PERMISSION_DENIED (the reply host is not allowed), ALREADY_EXISTS
-//     (another request used or closed the number), RESOURCE_EXHAUSTED or UNAVAILABLE. The last two carry RetryInfo.
-//   - It may have been executed after OUT_OF_RANGE (the number is closed, and the replicas cannot tell).
-//   - It may have been executed, or may still be, after DEADLINE_EXCEEDED (the outcome is unknown).
+//   - After ALREADY_EXISTS, it was not executed and never will be: another request has used or closed the number.
+//   - After OUT_OF_RANGE, it may have been executed: the number is closed, and the replicas cannot tell.
+//   - After DEADLINE_EXCEEDED, it may have been executed, or may still be.
+//   - Any other code means that this call has not passed it on, though an earlier one may have. A caller cannot rely on
+//     that for UNAVAILABLE, which its own library also reports for a broken connection.
 func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
-	if in.GetProve() {
-		return a.submitProved(ctx, in)
+	if in.GetClient() == "" && len(in.GetOp()) == 0 { // An empty message is a mistake, and must not be executed.
+		return nil, invalid("client", "%v; it may be left out only if op is given", request.CheckClient(""))
 	}
-	return a.submitPlain(ctx, in)
+
+	submit := a.submitPlain
+	if in.GetProve() {
+		submit = a.submitProved
+	}
+
+	var out *pbftv1.SubmitResponse
+	send := func(ctx context.Context) (n uint64, await func() (uint64, error), err error) {
+		out, err = submit(ctx, in)
+		return out.GetN(), nil, err
+	}
+	if err := a.withIdentity(ctx, in, submitFields, send); err != nil {
+		return nil, a.adviseRetry(ctx, err, in, in)
+	}
+	return out, nil
 }
 
-// submitPlain is like Submit, but never adds a receipt.
+// submitPlain orders a request that has an identity, and adds no receipt.
 func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
-	order, err := a.newOrder(ctx, in, fieldNames{
-		number:     "number",
-		op:         "op",
-		replyURL:   "reply_url",
-		clientTime: "client_time",
-	})
+	order, err := a.newOrder(ctx, in, submitFields)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +80,7 @@ func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1
 	}
 
 	out := &pbftv1.SubmitResponse{
-		Client: order.client, Session: cmp.Or(order.named, identity.Short(order.group.Session)), Number: order.number,
+		Client: order.client, Session: cmp.Or(order.named, identity.Short(agreed.session)), Number: order.number,
 		Status: pbftv1.ReplyStatus(agreed.result.Status), N: agreed.result.N,
 		View: a.backend.Info().View, Replicas: a.witnesses(&agreed),
 	}
@@ -114,6 +124,7 @@ func (a api) GetClientInfo(ctx context.Context,
 	}
 
 	a.reserveNumber(ctx, in.GetClient(), next)
+	a.reportAllowance(ctx, in.GetClient())
 	return out, nil
 }
 
@@ -128,9 +139,13 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	agreed, err := a.outcome(ctx, in.GetClient(), in.GetSession(), in.GetNumber())
+	q := inquiry{
+		client: in.GetClient(), number: in.GetNumber(), named: in.GetSession(), since: in.GetSince(),
+		op: in.GetOp(), hasOp: in.Op != nil,
+	}
+	found, err := a.decide(ctx, &q, request.StatusNotExecuted)
 	if err != nil {
-		return nil, err
+		return nil, errUndecided(ctx, err)
 	}
 
 	// The key may have been revoked during the wait.
@@ -138,11 +153,18 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 		return nil, err
 	}
 
-	out := &pbftv1.GetOutcomeResponse{
-		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), identity.Short(agreed.session)), Number: in.GetNumber(),
-		Status: pbftv1.ReplyStatus(agreed.result.Status), N: agreed.result.N, Replicas: a.witnesses(&agreed),
+	// NOT_EXECUTED leaves a request's fate open, so one that has missed its number is reported as rejected.
+	numberOnly := q.named == 0 && !q.hasOp
+	if found.result.Status == request.StatusNotExecuted && found.closed && !numberOnly {
+		found.result.Status = request.StatusRejected
 	}
-	out.Result, out.Tombstone = outcomeOf(&agreed.result)
+
+	out := &pbftv1.GetOutcomeResponse{
+		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), identity.Short(found.session)), Number: in.GetNumber(),
+		Status: pbftv1.ReplyStatus(found.result.Status), N: found.result.N, Replicas: a.witnesses(&found.agreement),
+		Final: new(found.isFinal()), NumberOnly: &numberOnly,
+	}
+	out.Result, out.Tombstone = outcomeOf(&found.result)
 	return out, nil
 }
 
@@ -283,103 +305,4 @@ func answer[T any](ctx context.Context, ask func(context.Context) (*T, error)) (
 		return nil, errUnavailable(ctx, err)
 	}
 	return out, nil
-}
-
-// Order orders one request. Its errors map to HTTP statuses as follows:
-//   - INVALID_ARGUMENT is 400.
-//   - PERMISSION_DENIED (the reply host is not allowed) is 403.
-//   - ALREADY_EXISTS (another request used the number) is 409.
-//   - OUT_OF_RANGE (the number is closed) is 410.
-//   - RESOURCE_EXHAUSTED is 429 and UNAVAILABLE is 503, both with Retry-After.
-//   - DEADLINE_EXCEEDED (the outcome is unknown) is 504.
-func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderResponse, error) {
-	o, err := a.order(ctx, in)
-	if err != nil {
-		return nil, err
-	}
-	if in.GetClientUrl() != "" {
-		return a.accept(ctx, in, o)
-	}
-
-	agreed, err := a.submit(ctx, o)
-	if err != nil {
-		return nil, err
-	}
-
-	out := &pbftv1.OrderResponse{
-		Id: in.GetId(), Status: agreed.result.Status.String(),
-		Seq: proto.Uint64(agreed.result.N), View: proto.Uint64(a.backend.Info().View),
-	}
-	if !agreed.result.Tombstone { // A tombstone means that the result is no longer kept.
-		var binary []byte
-		out.Result, binary = textOrBytes(agreed.result.Value)
-		if binary != nil {
-			out.ResultBase64 = proto.String(base64.StdEncoding.EncodeToString(binary))
-		}
-	}
-	return out, nil
-}
-
-// accept responds as soon as the request is admitted; the replicas POST their replies.
-// If this replica knows that the number is closed or used, accept returns the error at
-// once, because no replica would call the URL.
-func (a api) accept(ctx context.Context, in *pbftv1.OrderRequest, o *order) (*pbftv1.OrderResponse, error) {
-	ctx, cancel := withWait(ctx)
-	defer cancel()
-	_, _, result, err := a.backend.Lookup(ctx, o.client, o.group.Session, o.number)
-	if err != nil {
-		return nil, errUnavailable(ctx, err)
-	}
-
-	// The client table has forgotten an expired number. If the history shows that it was never used, the caller gets a
-	// definite refusal instead of "may have been executed".
-	if result.Status == request.StatusExpired {
-		if found, _ := a.closedOutcome(ctx, o.client, o.number, o.since); found.result.Status == request.StatusNotExecuted {
-			return nil, a.outcomeError(ctx, &found.result, o.client)
-		}
-	}
-	if result.Status == request.StatusRejected || result.Status == request.StatusExpired {
-		return nil, a.outcomeError(ctx, &result, o.client)
-	}
-
-	if err := a.admit(ctx, o); err != nil {
-		return nil, err
-	}
-	return &pbftv1.OrderResponse{Id: in.GetId(), Status: "ACCEPTED", Index: proto.Uint32(uint32(a.index))}, nil
-}
-
-// order validates a request and builds its group.
-func (a api) order(ctx context.Context, in *pbftv1.OrderRequest) (*order, error) {
-	if n := len(in.GetId()); n != 2 {
-		return nil, invalid("id", "has %d numbers, but must have exactly two: [client, number]", n)
-	}
-	if err := checkNumber("id[0]", in.GetId()[0]); err != nil {
-		return nil, err
-	}
-	if in.Data == nil {
-		return nil, invalid("data", "is missing; it must be a string that holds the operation")
-	}
-	if in.ClientUrl != nil && in.GetClientUrl() == "" {
-		return nil, invalid("client_url", "is empty; leave it out, or give a URL such as http://localhost:20001/reply")
-	}
-
-	return a.newOrder(ctx, &pbftv1.SubmitRequest{
-		Client: strconv.FormatUint(in.GetId()[0], 10), Number: in.GetId()[1], Op: []byte(in.GetData()),
-		ClientTime: in.Timestamp, ReplyUrl: in.GetClientUrl(),
-	}, fieldNames{number: "id[1]", op: "data", replyURL: "client_url", clientTime: "timestamp"})
-}
-
-// RequestViewChange passes a client's complaint about the primary on to the core.
-func (a api) RequestViewChange(ctx context.Context,
-	in *pbftv1.RequestViewChangeRequest) (*pbftv1.RequestViewChangeResponse, error) {
-	const action = "view change"
-	if in.GetAction() != action {
-		return nil, invalid("action", "is %q, but must be %q", in.GetAction(), action)
-	}
-	if err := a.may(ctx, request.RightSubmit); err != nil {
-		return nil, err
-	}
-
-	a.backend.Complain()
-	return &pbftv1.RequestViewChangeResponse{Status: "ACCEPTED", View: a.backend.Info().View}, nil
 }

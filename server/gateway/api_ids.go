@@ -2,8 +2,13 @@ package gateway
 
 import (
 	"context"
+	"strconv"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 )
 
 // maxListedIDs is the maximum number of client ids in one response.
@@ -29,4 +34,18 @@ func (a api) listIDs(ctx context.Context, in *pbftv1.GetClientInfoRequest, out *
 	out.Ids = ids
 	out.RulesVersion = &version
 	return nil
+}
+
+// reportAllowance tells a gRPC caller of GetClientInfo whether it may submit under a client id, and if so, how many
+// more ids it may begin to use.
+func (a api) reportAllowance(ctx context.Context, client string) {
+	if a.auth == nil || a.json {
+		return
+	}
+
+	trailer := metadata.Pairs(identity.ReadOnlyTrailer, "true")
+	if _, err := a.auth.Speaks(callerOf(ctx), client); err == nil {
+		trailer = metadata.Pairs(identity.SpareIDsTrailer, strconv.Itoa(a.auth.SpareIDs(client)))
+	}
+	_ = grpc.SetTrailer(ctx, trailer) // Without it, the caller finds out by submitting.
 }

@@ -19,7 +19,7 @@
 //	server.go, server_*.go     starting and stopping, TLS, health checks and metrics
 //	backend.go, backend_*.go   what the gateway needs from its replica
 //	api.go, api_*.go           the methods of the services
-//	order.go, order_*.go       ordering a single request, and counting its replies
+//	order.go, order_*.go       numbering and ordering a single request, and deciding its outcome
 //	stream.go, stream_*.go     session streams, their sessions and their queues of replies
 //	vouch.go, vouch_*.go       vouchers for clients with one connection
 //	http.go, http_*.go         JSON routes, allowed hosts and webhooks

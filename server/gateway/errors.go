@@ -22,10 +22,11 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/wire"
 )
 
 // withDetails builds a status error. WithDetails fails only for details that cannot be
-// encoded, which does not happen with the two types used here.
+// encoded, which does not happen with the types used here.
 func withDetails(code codes.Code, text string, details ...protoadapt.MessageV1) error {
 	s := status.New(code, text)
 	if d, err := s.WithDetails(details...); err == nil {
@@ -56,6 +57,16 @@ func violation(code codes.Code, field, text string) error {
 // later returns a temporary error: the caller should retry after d.
 func later(code codes.Code, d time.Duration, format string, args ...any) error {
 	return withDetails(code, fmt.Sprintf(format, args...), &errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
+}
+
+// retryDelay returns how long a temporary error asks the caller to wait, or 0.
+func retryDelay(s *status.Status) time.Duration {
+	for _, d := range s.Details() {
+		if info, ok := d.(*errdetails.RetryInfo); ok {
+			return info.GetRetryDelay().AsDuration()
+		}
+	}
+	return 0
 }
 
 // coreRefusal describes why the core refused a request. Unary and JSON callers get the code, and session streams get
@@ -176,21 +187,32 @@ func errUnavailable(ctx context.Context, err error) error {
 	return later(codes.Unavailable, time.Second, "the replica cannot answer now: %v", err)
 }
 
-// errUnknown returns the error for a request whose outcome is unknown. Its code is never UNAVAILABLE, which would mean
-// that the request was not ordered.
+// errUndecided returns the error for a look-up that has reached no verdict.
+func errUndecided(ctx context.Context, err error) error {
+	if status.Code(err) == codes.NotFound { // That would pass for a verdict.
+		err = errBehind
+	}
+	return errUnavailable(ctx, err)
+}
+
+// sendAgain is the only advice for an unknown outcome. A look-up cannot settle a request that is still on its way.
+const sendAgain = "send the same request again"
+
+// errUnknown returns the error for a request whose outcome is unknown. Its code is never UNAVAILABLE, on which callers'
+// libraries repeat a call by themselves.
 func errUnknown(cause error, client string, number uint64) error {
 	code := codes.DeadlineExceeded
-	what := "the deadline passed"
+	what := clip(status.Convert(cause).Message(), maxErrorText)
 	switch {
-	case errors.Is(cause, errStopping):
-		what = errStopping.Error()
+	case errors.Is(cause, context.DeadlineExceeded):
+		what = "the deadline passed"
 	case errors.Is(cause, context.Canceled):
 		code = codes.Canceled
 		what = "the caller cancelled the call"
 	}
 
-	return status.Errorf(code, "request %d of client %q: %s, so the outcome is unknown; call GetOutcome (GET "+
-		"/v1/clients/CLIENT/outcomes/NUMBER) or send the same request again", number, client, what)
+	return status.Errorf(code, "request %d of client %q: %s, so the outcome is unknown; %s",
+		number, client, what, sendAgain)
 }
 
 var errStopping = errors.New("the server is stopping")
@@ -214,6 +236,8 @@ type errorBody struct {
 	Details []json.RawMessage `json:"details,omitempty"`
 	// Example is a valid body for the route. Unlike one in the message, it can be copied without unescaping its quotes.
 	Example json.RawMessage `json:"example,omitempty"`
+	// Retry is the body that repeats a request whose identity the server has chosen.
+	Retry json.RawMessage `json:"retry,omitempty"`
 }
 
 // writeError responds with the error of a service.
@@ -223,24 +247,30 @@ func writeError(w http.ResponseWriter, err error) {
 	if s.Code() == codes.OutOfRange { // The number is closed, so no retry can succeed.
 		httpCode = http.StatusGone
 	}
-	refuse(w, httpCode, s)
+
+	var body errorBody
+	if unknown, ok := errors.AsType[retryError](err); ok {
+		body.Retry, _ = wire.Marshaler{}.Marshal(unknown.retry) // The message was read from JSON.
+	}
+	refuseWith(w, httpCode, s, body)
 }
 
 // refuse responds with an error and the given HTTP status.
 func refuse(w http.ResponseWriter, httpCode int, s *status.Status) {
-	refuseWithExample(w, httpCode, s, nil)
+	refuseWith(w, httpCode, s, errorBody{})
 }
 
-// refuseWithExample is like refuse, and also shows a valid body unless example is nil.
-func refuseWithExample(w http.ResponseWriter, httpCode int, s *status.Status, example json.RawMessage) {
-	for _, d := range s.Details() {
-		if info, ok := d.(*errdetails.RetryInfo); ok { // Temporary errors carry this detail.
-			seconds := math.Ceil(info.GetRetryDelay().AsDuration().Seconds())
-			w.Header().Set("Retry-After", strconv.Itoa(int(seconds)))
-		}
+// refuseWith is like refuse, for a body that already has some of its optional fields.
+func refuseWith(w http.ResponseWriter, httpCode int, s *status.Status, body errorBody) {
+	if delay := retryDelay(s); delay > 0 {
+		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(delay.Seconds()))))
+	}
+	if httpCode == http.StatusUnauthorized { // HTTP requires a challenge, and some clients hide a response without one.
+		w.Header().Set("WWW-Authenticate", `Bearer realm="pbft"`)
 	}
 
-	body := errorBody{Code: rpccode.Code(s.Code()).String(), Message: s.Message(), Example: example}
+	body.Code = rpccode.Code(s.Code()).String()
+	body.Message = s.Message()
 	for _, d := range s.Proto().GetDetails() {
 		j, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(d)
 		if err == nil { // Details of unknown types are left out.

@@ -82,8 +82,9 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 		"/v1/proposals":        get(map[string]uint64{"enacted": anyText, "spaces": anyText, "programs": anyText}),
 		"/v1/program":          get(map[string]uint64{"sha256": anyText}),
 		"/v1/clients/{client}": get(map[string]uint64{"client": anyText, "session": math.MaxUint64}),
-		"/v1/clients/{client}/outcomes/{number}": get(
-			map[string]uint64{"client": anyText, "number": request.MaxNumber, "session": math.MaxUint64}),
+		"/v1/clients/{client}/outcomes/{number}": get(map[string]uint64{
+			"client": anyText, "number": request.MaxNumber, "session": math.MaxUint64, "since": math.MaxUint64, "op": anyText,
+		}),
 		"/v1/clients/{client}/receipts/{number}": get(map[string]uint64{"client": anyText, "number": request.MaxNumber}),
 
 		"/":             plain(s.serveIndex),
@@ -290,7 +291,7 @@ type quiet struct {
 	query bool
 }
 
-// Write implements io.Writer. The generated code writes a response in one piece, and errors are small.
+// Write implements io.Writer. The generated code writes a response in one piece, and so does writeError.
 func (q *quiet) Write(b []byte) (int, error) {
 	if len(b) > smallBody {
 		if err := q.load.add(len(b)); err != nil && q.query {
@@ -319,7 +320,7 @@ func (s *Server) writeCallError(_ context.Context, _ *runtime.ServeMux, _ runtim
 	}
 
 	if failure := status.Convert(err); failure.Code() == codes.InvalidArgument {
-		refuseWithExample(w, http.StatusBadRequest, failure, s.validBody(r.URL.Path))
+		refuseWith(w, http.StatusBadRequest, failure, errorBody{Example: s.validBody(r.URL.Path)})
 		return
 	}
 	writeError(w, err)
@@ -374,7 +375,7 @@ func (s *Server) wrongMethod(w http.ResponseWriter, r *http.Request, method stri
 
 	failure := status.Newf(codes.Unimplemented, "method %q is not allowed at %s; use %s",
 		clip(r.Method, 64), r.URL.Path, allowed)
-	refuseWithExample(w, http.StatusMethodNotAllowed, failure, s.validBody(r.URL.Path))
+	refuseWith(w, http.StatusMethodNotAllowed, failure, errorBody{Example: s.validBody(r.URL.Path)})
 }
 
 // isJSON reports whether a body of this type may be JSON: curl --data declares a form,

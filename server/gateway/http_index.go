@@ -12,9 +12,9 @@ import (
 // validBodies holds a valid body for each route that takes one. The index and the errors show them, so that a first,
 // wrong call teaches the right one.
 var validBodies = map[string]string{
-	"/request":             `{"id":[7,0],"data":"hello"}`,
+	"/request":             `{"data":"hello"}`,
 	"/view_change_request": `{"action":"view change"}`,
-	"/v1/submit":           `{"client":"me","number":1,"op":"aGVsbG8="}`,
+	"/v1/submit":           `{"op":"aGVsbG8="}`,
 	"/v1/read":             `{"op":"Z2V0IGNvbG91cg=="}`,
 	"/v1/prove":            `{"subject":"SUBJECT_READ","op":"Z2V0IGNvbG91cg==","nonce":"c2l4dGVlbiBieXRlcy4uLg=="}`,
 }
@@ -66,7 +66,7 @@ func (s *Server) mainRoutes() []indexEntry {
 	}
 
 	if s.auth == nil {
-		add("POST", "/request", "execute the text in data; id is [client, number], and client_url may name a /reply URL")
+		add("POST", "/request", "execute the text in data; id may be [client, number], and client_url may name a /reply URL")
 	}
 	add("POST", "/v1/submit", "execute op, which is in base64")
 	add("POST", "/v1/read", "answer a read-only op")

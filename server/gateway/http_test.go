@@ -105,7 +105,6 @@ func TestBadRequestsAreRefusedByFieldAndTheServerSurvives(t *testing.T) {
 		{"string", `"x"`, 400, "INVALID_ARGUMENT", []string{"must be an object"}},
 		{"null", `null`, 400, "INVALID_ARGUMENT", []string{"null", "must be an object"}},
 		{"trailing", `{"id":[1,2],"data":"x"} {}`, 400, "INVALID_ARGUMENT", []string{"after the JSON object"}},
-		{"no id", `{"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id", "two"}},
 		{"no data", `{"id":[1,2]}`, 400, "INVALID_ARGUMENT", []string{"data", "missing"}},
 		{"one number", `{"id":[1],"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id", "1 numbers", "two"}},
 		{"three numbers", `{"id":[1,2,3],"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id", "3 numbers", "two"}},

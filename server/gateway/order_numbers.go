@@ -60,14 +60,22 @@ func (s *Server) outcomeError(ctx context.Context, r *request.Result, client str
 		return status.Errorf(codes.AlreadyExists, "request %d of client %q was not executed, and never will be: "+
 			"later requests have closed the number; %s", r.Number, client, s.freeNumbers(ctx, client, r.Number))
 	default: // StatusExpired
+		reason := "the number is below the client's window"
+		if r.N != 0 {
+			reason = fmt.Sprintf("the number was used at sequence number %d, and this replica no longer has the operation", r.N)
+		}
 		return status.Errorf(codes.OutOfRange, "request %d of client %q was not executed now, but may have been executed "+
-			"before: the number is below the client's window; %s",
-			r.Number, client, s.freeNumbers(ctx, client, r.Number))
+			"before: %s; check the application's state before you repeat the operation; for a new request, %s",
+			r.Number, client, reason, s.freeNumbers(ctx, client, r.Number))
 	}
 }
 
 // freeNumbers describes the numbers that a client can use instead of a used one.
 func (s *Server) freeNumbers(ctx context.Context, client string, used uint64) string {
+	if identity.IsAutomatic(client) {
+		return "send only the operation, and the server will choose another number"
+	}
+
 	low, next, _, err := s.backend.ClientInfo(ctx, client)
 	switch {
 	case err != nil || next <= used: // This replica is lagging.

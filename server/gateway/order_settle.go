@@ -2,7 +2,9 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"math"
 
 	"google.golang.org/grpc/codes"
@@ -14,8 +16,81 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// This file settles the outcome of a single call whose number is used or closed. The client table knows the numbers in
+// This file decides what has become of a request, for writes and look-ups alike. The client table knows the numbers in
 // a client's window. For older ones, the replicas search their histories and sign what they find.
+
+// An inquiry describes a request. Without a session and an operation, it stands for any request with its number.
+type inquiry struct {
+	client string
+	number uint64
+	named  uint64 // named is the session that the caller named, or 0.
+	since  uint64 // since is a batch that precedes the request. It counts only together with a session.
+	op     []byte
+	hasOp  bool
+
+	skipHistory bool // skipHistory is set if the caller will ask about a closed number itself.
+}
+
+// A verdict answers an inquiry. Its status is OK if this very request was executed, REJECTED if another has used the
+// number, NOT_EXECUTED if none has, and EXPIRED if the replicas no longer have what it would take to tell.
+type verdict struct {
+	agreement
+	closed  bool            // closed is set if the number is below the client's window.
+	receipt *pbftv1.Receipt // receipt is set if the execution was found in the history.
+}
+
+// isFinal reports whether the request is known to have been executed, or known never to be.
+func (v *verdict) isFinal() bool {
+	if v.result.Status == request.StatusNotExecuted {
+		return v.closed
+	}
+	return v.result.Status != request.StatusExpired
+}
+
+// decide returns the verdict on a request. seen is the status with which the replicas have just answered it, if that is
+// known. An error says nothing about the request, and asking again may succeed.
+func (s *Server) decide(ctx context.Context, q *inquiry, seen request.Status) (v verdict, err error) {
+	v.result = request.Result{Number: q.number, Status: seen}
+	if seen != request.StatusExpired {
+		if v.agreement, err = s.anyOutcome(ctx, q.client, q.number); err != nil {
+			return verdict{}, err
+		}
+	}
+
+	if v.result.Status == request.StatusExpired && !q.skipHistory {
+		found, err := s.closedOutcome(ctx, q)
+		if err == nil {
+			v = found
+		} else if !isUnknowable(err) {
+			return verdict{}, err
+		}
+	}
+	if v.result.Status != request.StatusOK {
+		return v, nil
+	}
+
+	// Some request was executed under this number. Its result is the caller's only if it was the same request.
+	switch same, err := s.isSame(ctx, q, &v); {
+	case isUnknowable(err):
+		v.result = request.Result{N: v.result.N, Number: q.number, Status: request.StatusExpired}
+	case err != nil:
+		return verdict{}, err
+	case !same:
+		v.result = request.Result{N: v.result.N, Number: q.number, Status: request.StatusRejected}
+	}
+	return v, nil
+}
+
+// isUnknowable reports whether a question about the past has failed for good, because the history lacks the answer or
+// the cluster does not answer such questions.
+func isUnknowable(err error) bool {
+	switch status.Code(err) {
+	case codes.OutOfRange, codes.InvalidArgument, codes.FailedPrecondition, codes.Unimplemented:
+		return true
+	default:
+		return false
+	}
+}
 
 // settle returns the outcome of a request that the replicas have answered with REJECTED or EXPIRED. An earlier attempt
 // may have executed it all the same.
@@ -28,94 +103,75 @@ func (s *Server) settle(ctx context.Context, o *order, refusal *request.Result) 
 		ctx = withKey(ctx, o.group.Signer())
 	}
 
-	// A rejection does not say which session has used the number, so the replicas are asked for that. This is
-	// unnecessary at a proxy if the request has no session, because the proxy's client has already compared the
-	// operations.
-	used := agreement{result: *refusal}
-	comparedByProxy := s.standIn != nil && o.named == 0
-	if refusal.Status == request.StatusRejected && !comparedByProxy {
-		var err error
-		if used, err = s.anyOutcome(ctx, o.client, o.number); err != nil {
-			return agreement{}, err
-		}
+	// If the request has no session, a proxy's client has compared the operations already.
+	if refusal.Status == request.StatusRejected && s.standIn != nil && o.named == 0 {
+		return agreement{}, s.outcomeError(ctx, refusal, o.client)
 	}
 
-	var receipt *pbftv1.Receipt
-	if used.result.Status == request.StatusExpired && !o.settlesItself {
-		used, receipt = s.closedOutcome(ctx, o.client, o.number, o.since)
+	q := inquiry{
+		client: o.client, number: o.number, named: o.named, since: o.since,
+		op: o.op, hasOp: true, skipHistory: o.settlesItself,
 	}
-	if used.result.Status != request.StatusOK {
-		return agreement{}, s.outcomeError(ctx, &used.result, o.client)
+	v, err := s.decide(ctx, &q, refusal.Status)
+	switch {
+	case err != nil: // It is the question that has failed. Its code could suggest that the request was not executed.
+		return agreement{}, errUnknown(cmp.Or(ctx.Err(), err), o.client, o.number)
+	case v.result.Status == request.StatusNotExecuted && !v.closed:
+		return agreement{}, errUnknown(errBehind, o.client, o.number)
 	}
-
-	// Some request was executed under this number. Its result is the caller's only if it was the same request.
-	same, err := s.isRetry(ctx, o, &used, receipt)
-	if err != nil {
-		return agreement{}, err
-	}
-	if !same {
-		used.result.Status = request.StatusRejected
-		return agreement{}, s.outcomeError(ctx, &used.result, o.client)
-	}
-	return used, nil
+	return v.agreement, s.outcomeError(ctx, &v.result, o.client)
 }
 
-// isRetry reports whether o repeats the request that has used its number. That request's receipt may be nil.
-func (s *Server) isRetry(ctx context.Context, o *order, used *agreement, receipt *pbftv1.Receipt) (bool, error) {
-	match := identity.Compare(s.cluster, s.config().FormerIDs, used.session, o.named, o.op)
+var errBehind = errors.New("some replicas have not yet executed the batch that used the number")
+
+// isSame reports whether q describes the request that has used its number.
+func (s *Server) isSame(ctx context.Context, q *inquiry, used *verdict) (bool, error) {
+	if !q.hasOp {
+		return identity.Belongs(used.session, q.named), nil
+	}
+
+	match := identity.Compare(s.cluster, s.config().FormerIDs, used.session, q.named, q.op)
 	if match != identity.SameIfOp {
 		return match == identity.Same, nil
 	}
 
-	// The sessions leave the question open, so the operations decide. The executed one is in the receipt or in the log.
-	if receipt != nil {
-		return bytes.Equal(receipt.GetOp(), o.op), nil
+	// The sessions leave the question open, so the operations decide.
+	executed, err := s.operationOf(ctx, q, used)
+	return bytes.Equal(executed, q.op), err
+}
+
+// operationOf returns the operation that was executed under a number.
+func (s *Server) operationOf(ctx context.Context, q *inquiry, used *verdict) ([]byte, error) {
+	if used.receipt != nil {
+		return used.receipt.GetOp(), nil
+	}
+
+	// A proxy's key may lack the right to read the log, but can always get the receipts of its own requests.
+	if s.standIn != nil {
+		receipt, err := s.provenReceipt(ctx, q)
+		return receipt.GetOp(), err
 	}
 
 	batch, err := s.backend.Log(ctx, used.result.N, 1)
 	if err != nil {
-		return false, errUnavailable(ctx, err)
+		return nil, err
 	}
-
-	logged := s.idInCluster(o.client)
 	for _, entry := range batch.GetEntries() {
 		if entry.GetHeader().GetN() != used.result.N {
 			continue
 		}
 		for _, r := range entry.GetRequests() {
-			if r.GetExecuted() && r.GetClient() == logged && r.GetNumber() == o.number {
-				return bytes.Equal(r.GetOp(), o.op), nil
+			if r.GetExecuted() && r.GetClient() == q.client && r.GetNumber() == q.number {
+				return r.GetOp(), nil
 			}
 		}
 	}
 
-	return false, status.Errorf(codes.OutOfRange, "request %d of client %q may have been executed: the number was "+
-		"used at sequence number %d, and this replica no longer has the operation; GetOutcome (GET "+
-		"/v1/clients/CLIENT/outcomes/NUMBER) returns its result",
-		o.number, o.client, used.result.N)
-}
-
-// outcome returns what has become of a number. If the caller names a session, and the number can no longer execute a
-// request of that session, the outcome is REJECTED.
-func (s *Server) outcome(ctx context.Context, client string, named, number uint64) (agreement, error) {
-	agreed, err := s.anyOutcome(ctx, client, number)
-	if err != nil {
-		return agreement{}, err
+	// The f+1 replicas that have reported the execution need not include this one.
+	if len(batch.GetEntries()) == 0 && used.result.N >= batch.GetFirst() {
+		return nil, errBehind
 	}
-
-	closed := agreed.result.Status == request.StatusExpired
-	if closed {
-		if found, _ := s.closedOutcome(ctx, client, number, 0); found.result.Status != request.StatusExpired {
-			agreed = found
-		}
-	}
-
-	taken := agreed.result.Status == request.StatusOK && !identity.Belongs(agreed.session, named)
-	missed := agreed.result.Status == request.StatusNotExecuted && closed && named != 0
-	if taken || missed {
-		agreed.result = request.Result{N: agreed.result.N, Number: number, Status: request.StatusRejected}
-	}
-	return agreed, nil
+	return nil, status.Errorf(codes.OutOfRange, "batch %d is not in this replica's history", used.result.N)
 }
 
 // anyOutcome queries the client tables of all replicas for a number under any session, until enough of them agree.
@@ -134,43 +190,58 @@ func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (
 		ask()
 		return nil
 	}
-	return s.collect(ctx, waitKey{client: client, number: number}, 0, begin, ask)
+	agreed, err := s.collect(ctx, waitKey{client: client, number: number}, 0, begin, ask)
+
+	// The error for a wait that was cut short gives advice about a write.
+	if code := status.Code(err); code == codes.DeadlineExceeded || code == codes.Canceled {
+		err = cmp.Or(ctx.Err(), errStopping)
+	}
+	return agreed, err
 }
 
-// closedOutcome returns the signed outcome of a closed number. Its status is OK, in which case there is a receipt too,
-// NOT_EXECUTED if the number was not used after batch since, or EXPIRED if the replicas cannot tell.
-func (s *Server) closedOutcome(ctx context.Context, client string, number, since uint64) (agreement, *pbftv1.Receipt) {
-	agreed := agreement{result: request.Result{Number: number, Status: request.StatusExpired}}
-	client = s.idInCluster(client)
-	ask := func(q *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
-		q.Nonce = make([]byte, signedanswer.NonceSize) // An outcome never changes, so any nonce will do.
-		q.ProofsAfter = math.MaxUint64
-		return api{Server: s}.Prove(ctx, q)
+// closedOutcome returns the signed outcome of a closed number, whichever request has used it.
+func (s *Server) closedOutcome(ctx context.Context, q *inquiry) (verdict, error) {
+	query := signedanswer.OutcomeQuery{Client: s.idInCluster(q.client), Number: q.number}
+	if q.named != 0 { // Without a session, an earlier caller may have sent the same request at any time.
+		query.Since = q.since
 	}
-
-	query := signedanswer.OutcomeQuery{Client: client, Number: number, Since: since}
-	outcome, err := ask(&pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_OUTCOME, Op: query.Op()})
+	outcome, err := s.proveFact(ctx, &pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_OUTCOME, Op: query.Op()})
 	if err != nil {
-		return agreed, nil
+		return verdict{}, err
 	}
 
+	v := verdict{closed: true}
 	for _, signature := range outcome.GetAnswer().GetSignatures() {
-		agreed.replicas = append(agreed.replicas, signature.GetReplica())
+		v.replicas = append(v.replicas, signature.GetReplica())
 	}
 	session, executed := signedanswer.ParseOutcome(outcome.GetAnswer().GetResult())
 	if !executed {
-		agreed.result.Status = request.StatusNotExecuted
-		return agreed, nil
+		v.result = request.Result{Number: q.number, Status: request.StatusNotExecuted}
+		return v, nil
 	}
 
 	// The signed outcome names only the session. The result is in the receipt.
-	proof, err := ask(&pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(client), Number: number})
-	if err != nil {
-		return agreed, nil
+	if v.receipt, err = s.provenReceipt(ctx, q); err != nil {
+		return verdict{}, err
 	}
-	agreed.session = session
-	agreed.result = signedanswer.ResultIn(proof.GetReceipt())
-	return agreed, proof.GetReceipt()
+	v.session = session
+	v.result = signedanswer.ResultIn(v.receipt)
+	return v, nil
+}
+
+// provenReceipt returns the receipt of the request that has used a number.
+func (s *Server) provenReceipt(ctx context.Context, q *inquiry) (*pbftv1.Receipt, error) {
+	proof, err := s.proveFact(ctx, &pbftv1.ProveRequest{
+		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(s.idInCluster(q.client)), Number: q.number,
+	})
+	return proof.GetReceipt(), err
+}
+
+// proveFact asks a question whose answer never changes, so that any nonce will do.
+func (s *Server) proveFact(ctx context.Context, q *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
+	q.Nonce = make([]byte, signedanswer.NonceSize)
+	q.ProofsAfter = math.MaxUint64
+	return api{Server: s}.Prove(ctx, q)
 }
 
 // witnesses returns the replicas that have agreed on an outcome. A proxy lists none, because it would only name itself.

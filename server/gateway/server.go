@@ -51,6 +51,7 @@ const messageBytes = 4 << 20
 //   - outbox.mu guards one stream's queue of replies.
 //   - collector.mu guards the waiting callers and the replies counted for them.
 //   - subscriptions.mu, quorumReads.mu and vouching.mu guard the vouchers that are being collected or issued.
+//   - dispenser.mu guards the numbers for callers that bring none.
 //   - grpcConn.mu guards the owner of one gRPC connection.
 //   - lobby.mu guards strangers' large requests, passes.mu the streams' passes, and poster.mu the webhook queues.
 //
@@ -101,6 +102,7 @@ type Server struct {
 	following     *followService
 	readNumbers   readNumbers
 	reservations  reservations
+	dispenser     *dispenser
 
 	memory // The limits on memory are embedded, because most of the package charges something to them.
 
@@ -110,7 +112,7 @@ type Server struct {
 	scrapes   atomic.Int32   // scrapes is the number of scrapes in progress.
 	crossSite atomic.Uint64  // crossSite counts the cross-site requests that were refused.
 	changed   wait.Bell      // changed signals that the replica's view or readiness may have changed.
-	streams   sync.WaitGroup // streams tracks the goroutines that streaming calls start.
+	streams   sync.WaitGroup // streams tracks the goroutines that calls start.
 	stopping  chan struct{}
 	stopOnce  sync.Once
 }
@@ -142,6 +144,7 @@ func New(o Options, b Backend) (*Server, error) {
 	s.reads = newQuorumReads(s)
 	s.following = &followService{s: s}
 	s.signing = newSigning(s)
+	s.dispenser = s.newDispenser()
 
 	// Starting from the clock keeps these numbers above those that the replica used before a restart.
 	s.readNumbers.last.Store(uint64(time.Now().UnixMicro()))

@@ -75,7 +75,7 @@ func (b served) Accuse(ctx context.Context, in *pbftv1.AccuseRequest) (*pbftv1.A
 	case info.Primary == b.o.Index:
 		return nil, status.Error(codes.FailedPrecondition, `it is the primary itself; use "pbft handover" instead`)
 	case info.Status != message.Normal:
-		return nil, status.Errorf(codes.FailedPrecondition, "its status is %q; try again once it votes", info.Status)
+		return nil, status.Errorf(codes.Unavailable, "its status is %q; try again once it votes", info.Status)
 	}
 
 	if !b.inbox.put(driver.Item{From: driver.FromSelf, Input: order}) {

@@ -9,19 +9,21 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"math/rand/v2"
 	"os"
+	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 )
 
-const clientID = "go-stub"
+const maxAttempts = 3
 
 func main() {
 	log.SetFlags(0)
@@ -42,25 +44,33 @@ func main() {
 	fmt.Printf("%s\n", result)
 }
 
-// submit has an operation executed under the client's next free number.
+// submit has an operation executed once. The request needs nothing else, because the server chooses its identity.
 func submit(stub pbftv1.ClientServiceClient, op []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
+	request := &pbftv1.SubmitRequest{Op: op}
+	for attempt := 1; ; attempt++ {
+		var trailer metadata.MD
+		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		response, err := stub.Submit(ctx, request, grpc.Trailer(&trailer))
+		cancel()
 
-	info, err := stub.GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: clientID})
-	if err != nil {
-		return nil, err
-	}
-
-	// Another run may pick the same number for the same operation. The random session tells the two requests apart.
-	request := &pbftv1.SubmitRequest{Client: clientID, Session: rand.Uint64(), Number: info.GetNext(), Op: op}
-	for {
-		response, err := stub.Submit(ctx, request)
-		if status.Code(err) != codes.AlreadyExists {
-			return response.GetResult(), err
+		// After a timeout, the trailer holds that identity. A retry without it would be a second write.
+		if client := trailer.Get("pbft-client"); len(client) > 0 {
+			request.Client = client[0]
+			request.Number = numberIn(trailer, "pbft-number")
+			request.Session = numberIn(trailer, "pbft-session")
+			request.Since = new(numberIn(trailer, "pbft-since"))
 		}
 
-		// Only this error makes a new number safe. After any other, a retry must send the request unchanged.
-		request.Number++
+		if status.Code(err) != codes.DeadlineExceeded || request.GetClient() == "" || attempt == maxAttempts {
+			return response.GetResult(), err
+		}
 	}
+}
+
+func numberIn(trailer metadata.MD, key string) uint64 {
+	number, err := strconv.ParseUint(strings.Join(trailer.Get(key), ""), 10, 64)
+	if err != nil {
+		log.Fatalf("the trailer %s is invalid: %v", key, err)
+	}
+	return number
 }

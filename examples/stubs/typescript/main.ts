@@ -1,13 +1,9 @@
 // Makes each call that an application needs, through the stubs that ts-proto generates. The argument is the address of
 // a key-value store: either a replica without keys, or the proxy "pbft serve". See docs/api.md.
-import { randomInt } from "node:crypto";
-
-import { credentials, type ServiceError, status } from "@grpc/grpc-js";
+import { credentials, type ServiceError } from "@grpc/grpc-js";
 
 import {
   ClientServiceClient,
-  GetClientInfoRequest,
-  type GetClientInfoResponse,
   GetOutcomeRequest,
   type GetOutcomeResponse,
   SubmitRequest,
@@ -16,7 +12,7 @@ import {
 import { FollowRequest, type FollowResponse, FollowServiceClient } from "./gen/pbft/v1/follow";
 import { ReadRequest, type ReadResponse, ReadServiceClient } from "./gen/pbft/v1/read";
 
-const client = "ts-stub";
+const maxAttempts = 3;
 const address = process.argv[2] ?? "localhost:30000";
 const requests = new ClientServiceClient(address, credentials.createInsecure());
 const reads = new ReadServiceClient(address, credentials.createInsecure());
@@ -26,7 +22,7 @@ async function main(): Promise<void> {
   const written = await submit("put colour green");
   console.log("Submit:", text(written.result));
 
-  const query = GetOutcomeRequest.create({ client, number: written.number });
+  const query = GetOutcomeRequest.create({ client: written.client, number: written.number, session: written.session });
   const outcome = await call<GetOutcomeResponse>((done) => requests.getOutcome(query, done));
   console.log("GetOutcome:", text(outcome.result));
 
@@ -43,23 +39,23 @@ async function main(): Promise<void> {
   }
 }
 
-/** Has an operation executed under the client's next free number. */
+/** Has an operation executed once. The request needs nothing else, because the server chooses its identity. */
 async function submit(op: string): Promise<SubmitResponse> {
-  const query = GetClientInfoRequest.create({ client });
-  const info = await call<GetClientInfoResponse>((done) => requests.getClientInfo(query, done));
-
-  // Another run may pick the same number for the same operation. The random session tells the two requests apart.
-  const session = randomInt(1, 2 ** 48);
-  const request = SubmitRequest.create({ client, session, number: info.next, op: Buffer.from(op) });
-  for (;;) {
+  const request = SubmitRequest.create({ op: Buffer.from(op) });
+  for (let attempt = 1; ; attempt++) {
     try {
       return await call<SubmitResponse>((done) => requests.submit(request, done));
     } catch (error) {
-      // Only this error makes a new number safe. After any other, a retry must send the request unchanged.
-      if ((error as ServiceError).code !== status.ALREADY_EXISTS) {
+      // After a timeout, the trailer holds that identity. A retry without it would be a second write.
+      const trailer = (error as ServiceError).metadata.getMap();
+      if (!("pbft-client" in trailer) || attempt === maxAttempts) {
         throw error;
       }
-      request.number++;
+
+      request.client = String(trailer["pbft-client"]);
+      request.number = Number(trailer["pbft-number"]);
+      request.session = Number(trailer["pbft-session"]);
+      request.since = Number(trailer["pbft-since"]);
     }
   }
 }

@@ -150,13 +150,15 @@ func (RefusalReason) EnumDescriptor() ([]byte, []int) {
 // SubmitRequest is one request.
 type SubmitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Client id, 1 to 64 bytes of UTF-8.
+	// Client id, up to 64 bytes of UTF-8. If it is empty, the server chooses the client id, the
+	// session, the number and since, none of which may then be set.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	// A random id for the client program's session, or 0 for none. Sending the same operation again
 	// with the same number and session returns the stored outcome. Sending a different operation is
 	// refused.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	// The number of the request. It must be below 2^53, and a client may use each number only once.
+	// A request that names a client but no number has the number 0.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
 	// Kind of the request.
 	Kind RequestKind `protobuf:"varint,4,opt,name=kind,proto3,enum=pbft.v1.RequestKind" json:"kind,omitempty"`
@@ -292,7 +294,7 @@ type SubmitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// The session that the request named or, if it named none, a derived one below 2^53.
+	// The session that the request named or the server chose, or else a derived one below 2^53.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
@@ -2056,7 +2058,12 @@ type GetOutcomeRequest struct {
 	// Number of the request.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The session of the request, or 0 to match any session.
-	Session       uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
+	Session uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
+	// The operation of the request. If it is set, another operation under the same number does not
+	// match.
+	Op []byte `protobuf:"bytes,4,opt,name=op,proto3,oneof" json:"op,omitempty"`
+	// As in SubmitRequest.
+	Since         *uint64 `protobuf:"varint,5,opt,name=since,proto3,oneof" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2112,6 +2119,20 @@ func (x *GetOutcomeRequest) GetSession() uint64 {
 	return 0
 }
 
+func (x *GetOutcomeRequest) GetOp() []byte {
+	if x != nil {
+		return x.Op
+	}
+	return nil
+}
+
+func (x *GetOutcomeRequest) GetSince() uint64 {
+	if x != nil && x.Since != nil {
+		return *x.Since
+	}
+	return 0
+}
+
 // GetOutcomeResponse is the outcome that f+1 replicas agree on.
 type GetOutcomeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2126,7 +2147,8 @@ type GetOutcomeResponse struct {
 	// Number of the request.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
 	// The outcome of the request. EXPIRED means that it may have been executed. NOT_EXECUTED means
-	// that it has not been executed so far, but still may be if it was sent.
+	// that it has not been executed so far, but still may be, unless final is true. REJECTED means
+	// that it never will be, because other requests have used or closed its number.
 	Status ReplyStatus `protobuf:"varint,4,opt,name=status,proto3,enum=pbft.v1.ReplyStatus" json:"status,omitempty"`
 	// The sequence number at which the request was executed.
 	N uint64 `protobuf:"varint,5,opt,name=n,proto3" json:"n,omitempty"`
@@ -2135,7 +2157,12 @@ type GetOutcomeResponse struct {
 	// Set instead of result if the replicas no longer keep the result.
 	Tombstone *Tombstone `protobuf:"bytes,7,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
 	// The indexes of the replicas that agreed. A proxy leaves this empty.
-	Replicas      []uint32 `protobuf:"varint,8,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
+	Replicas []uint32 `protobuf:"varint,8,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
+	// True if the request is known to have been executed, or known never to be.
+	Final *bool `protobuf:"varint,9,opt,name=final,proto3,oneof" json:"final,omitempty"`
+	// True if the query named neither a session nor an operation. The response then describes
+	// whichever request has used the number, which may be another caller's.
+	NumberOnly    *bool `protobuf:"varint,10,opt,name=number_only,json=numberOnly,proto3,oneof" json:"number_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2224,6 +2251,20 @@ func (x *GetOutcomeResponse) GetReplicas() []uint32 {
 		return x.Replicas
 	}
 	return nil
+}
+
+func (x *GetOutcomeResponse) GetFinal() bool {
+	if x != nil && x.Final != nil {
+		return *x.Final
+	}
+	return false
+}
+
+func (x *GetOutcomeResponse) GetNumberOnly() bool {
+	if x != nil && x.NumberOnly != nil {
+		return *x.NumberOnly
+	}
+	return false
 }
 
 var File_pbft_v1_client_proto protoreflect.FileDescriptor
@@ -2401,11 +2442,15 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\r_session_openB\x0e\n" +
 	"\f_others_openB\x10\n" +
 	"\x0e_rules_versionB\a\n" +
-	"\x05_busy\"]\n" +
+	"\x05_busy\"\x9e\x01\n" +
 	"\x11GetOutcomeRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
-	"\asession\x18\x03 \x01(\x06R\asession\"\x80\x02\n" +
+	"\asession\x18\x03 \x01(\x06R\asession\x12\x13\n" +
+	"\x02op\x18\x04 \x01(\fH\x00R\x02op\x88\x01\x01\x12\x19\n" +
+	"\x05since\x18\x05 \x01(\x04H\x01R\x05since\x88\x01\x01B\x05\n" +
+	"\x03_opB\b\n" +
+	"\x06_since\"\xdb\x02\n" +
 	"\x12GetOutcomeResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2414,7 +2459,13 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x01n\x18\x05 \x01(\x04R\x01n\x12\x16\n" +
 	"\x06result\x18\x06 \x01(\fR\x06result\x120\n" +
 	"\ttombstone\x18\a \x01(\v2\x12.pbft.v1.TombstoneR\ttombstone\x12\x1a\n" +
-	"\breplicas\x18\b \x03(\rR\breplicas*W\n" +
+	"\breplicas\x18\b \x03(\rR\breplicas\x12\x19\n" +
+	"\x05final\x18\t \x01(\bH\x00R\x05final\x88\x01\x01\x12$\n" +
+	"\vnumber_only\x18\n" +
+	" \x01(\bH\x01R\n" +
+	"numberOnly\x88\x01\x01B\b\n" +
+	"\x06_finalB\x0e\n" +
+	"\f_number_only*W\n" +
 	"\tReplyForm\x12\x1a\n" +
 	"\x16REPLY_FORM_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12REPLY_FORM_RESULTS\x10\x01\x12\x16\n" +
@@ -2537,6 +2588,8 @@ func file_pbft_v1_client_proto_init() {
 		(*Result_Tombstone)(nil),
 	}
 	file_pbft_v1_client_proto_msgTypes[18].OneofWrappers = []any{}
+	file_pbft_v1_client_proto_msgTypes[19].OneofWrappers = []any{}
+	file_pbft_v1_client_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -36,6 +36,13 @@ type ClientServiceClient interface {
 	// Submit orders one request, and returns the result once f+1 replicas agree on it. The client has
 	// to trust this replica to report the others' results correctly. To avoid trusting any single
 	// replica, set prove, or use Session on all of them.
+	//
+	// At a proxy, or if clients have no keys, a request needs only op. Each such call is a new write.
+	// If it fails with DEADLINE_EXCEEDED, the trailers pbft-client, pbft-number, pbft-session and
+	// pbft-since hold the fields with which to retry it, and so does the error's ErrorInfo.
+	//
+	// Only ALREADY_EXISTS says that a request was not executed and never will be. In particular, a
+	// request may have been executed after UNAVAILABLE, which also stands for a broken connection.
 	Submit(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*SubmitResponse, error)
 	// Session carries any number of requests, for any number of client ids. The client opens one
 	// stream to every replica and compares the replies.
@@ -43,7 +50,7 @@ type ClientServiceClient interface {
 	// GetClientInfo reports which request numbers a client can use, as far as this replica knows.
 	GetClientInfo(ctx context.Context, in *GetClientInfoRequest, opts ...grpc.CallOption) (*GetClientInfoResponse, error)
 	// GetOutcome returns the outcome of an earlier request once f+1 replicas agree on
-	// it. It orders nothing.
+	// it. It orders nothing, so it cannot settle a request that timed out. Send that request again.
 	GetOutcome(ctx context.Context, in *GetOutcomeRequest, opts ...grpc.CallOption) (*GetOutcomeResponse, error)
 }
 
@@ -107,6 +114,13 @@ type ClientServiceServer interface {
 	// Submit orders one request, and returns the result once f+1 replicas agree on it. The client has
 	// to trust this replica to report the others' results correctly. To avoid trusting any single
 	// replica, set prove, or use Session on all of them.
+	//
+	// At a proxy, or if clients have no keys, a request needs only op. Each such call is a new write.
+	// If it fails with DEADLINE_EXCEEDED, the trailers pbft-client, pbft-number, pbft-session and
+	// pbft-since hold the fields with which to retry it, and so does the error's ErrorInfo.
+	//
+	// Only ALREADY_EXISTS says that a request was not executed and never will be. In particular, a
+	// request may have been executed after UNAVAILABLE, which also stands for a broken connection.
 	Submit(context.Context, *SubmitRequest) (*SubmitResponse, error)
 	// Session carries any number of requests, for any number of client ids. The client opens one
 	// stream to every replica and compares the replies.
@@ -114,7 +128,7 @@ type ClientServiceServer interface {
 	// GetClientInfo reports which request numbers a client can use, as far as this replica knows.
 	GetClientInfo(context.Context, *GetClientInfoRequest) (*GetClientInfoResponse, error)
 	// GetOutcome returns the outcome of an earlier request once f+1 replicas agree on
-	// it. It orders nothing.
+	// it. It orders nothing, so it cannot settle a request that timed out. Send that request again.
 	GetOutcome(context.Context, *GetOutcomeRequest) (*GetOutcomeResponse, error)
 	mustEmbedUnimplementedClientServiceServer()
 }

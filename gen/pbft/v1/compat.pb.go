@@ -26,14 +26,19 @@ const (
 // OrderRequest is the body of POST /request.
 type OrderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The client id and the request number, both below 2^53. Required.
+	// The client id and the request number, both below 2^53. If they are left out, the server chooses
+	// them, and each call is a new write.
 	Id []uint64 `protobuf:"varint,1,rep,packed,name=id,proto3" json:"id,omitempty"`
 	// The URL to which the replicas POST their replies.
 	ClientUrl *string `protobuf:"bytes,2,opt,name=client_url,json=clientUrl,proto3,oneof" json:"client_url,omitempty"`
 	// The client's clock, returned unchanged in replies.
 	Timestamp *float64 `protobuf:"fixed64,3,opt,name=timestamp,proto3,oneof" json:"timestamp,omitempty"`
 	// The operation. Required.
-	Data          *string `protobuf:"bytes,4,opt,name=data,proto3,oneof" json:"data,omitempty"`
+	Data *string `protobuf:"bytes,4,opt,name=data,proto3,oneof" json:"data,omitempty"`
+	// As in SubmitRequest. It is needed to retry a request whose id the server has chosen.
+	Session *uint64 `protobuf:"varint,5,opt,name=session,proto3,oneof" json:"session,omitempty"`
+	// As in SubmitRequest.
+	Since         *uint64 `protobuf:"varint,6,opt,name=since,proto3,oneof" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -96,12 +101,26 @@ func (x *OrderRequest) GetData() string {
 	return ""
 }
 
+func (x *OrderRequest) GetSession() uint64 {
+	if x != nil && x.Session != nil {
+		return *x.Session
+	}
+	return 0
+}
+
+func (x *OrderRequest) GetSince() uint64 {
+	if x != nil && x.Since != nil {
+		return *x.Since
+	}
+	return 0
+}
+
 // OrderResponse answers POST /request.
 type OrderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The client id and the request number.
 	Id []uint64 `protobuf:"varint,1,rep,packed,name=id,proto3" json:"id,omitempty"`
-	// ACCEPTED if the request had a client_url, and OK otherwise.
+	// ACCEPTED if the result will be posted to client_url, and OK otherwise.
 	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
 	// The index of the answering replica. It is set if the status is ACCEPTED.
 	Index *uint32 `protobuf:"varint,3,opt,name=index,proto3,oneof" json:"index,omitempty"`
@@ -112,7 +131,11 @@ type OrderResponse struct {
 	// The result. It is set if the status is OK and the result is valid UTF-8.
 	Result *string `protobuf:"bytes,6,opt,name=result,proto3,oneof" json:"result,omitempty"`
 	// The result in base64. It is set if the status is OK and the result is not valid UTF-8.
-	ResultBase64  *string `protobuf:"bytes,7,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
+	ResultBase64 *string `protobuf:"bytes,7,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
+	// The request's session, if it has one and the status is ACCEPTED. A retry must repeat it.
+	Session *uint64 `protobuf:"varint,8,opt,name=session,proto3,oneof" json:"session,omitempty"`
+	// The request's since, on the same conditions.
+	Since         *uint64 `protobuf:"varint,9,opt,name=since,proto3,oneof" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -194,6 +217,20 @@ func (x *OrderResponse) GetResultBase64() string {
 		return *x.ResultBase64
 	}
 	return ""
+}
+
+func (x *OrderResponse) GetSession() uint64 {
+	if x != nil && x.Session != nil {
+		return *x.Session
+	}
+	return 0
+}
+
+func (x *OrderResponse) GetSince() uint64 {
+	if x != nil && x.Since != nil {
+		return *x.Since
+	}
+	return 0
 }
 
 // RequestViewChangeRequest is the body of POST /view_change_request.
@@ -520,17 +557,22 @@ var File_pbft_v1_compat_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\n" +
-	"\x14pbft/v1/compat.proto\x12\apbft.v1\"\xa4\x01\n" +
+	"\x14pbft/v1/compat.proto\x12\apbft.v1\"\xf4\x01\n" +
 	"\fOrderRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x03(\x04R\x02id\x12\"\n" +
 	"\n" +
 	"client_url\x18\x02 \x01(\tH\x00R\tclientUrl\x88\x01\x01\x12!\n" +
 	"\ttimestamp\x18\x03 \x01(\x01H\x01R\ttimestamp\x88\x01\x01\x12\x17\n" +
-	"\x04data\x18\x04 \x01(\tH\x02R\x04data\x88\x01\x01B\r\n" +
+	"\x04data\x18\x04 \x01(\tH\x02R\x04data\x88\x01\x01\x12\x1d\n" +
+	"\asession\x18\x05 \x01(\x04H\x03R\asession\x88\x01\x01\x12\x19\n" +
+	"\x05since\x18\x06 \x01(\x04H\x04R\x05since\x88\x01\x01B\r\n" +
 	"\v_client_urlB\f\n" +
 	"\n" +
 	"_timestampB\a\n" +
-	"\x05_data\"\x81\x02\n" +
+	"\x05_dataB\n" +
+	"\n" +
+	"\b_sessionB\b\n" +
+	"\x06_since\"\xd1\x02\n" +
 	"\rOrderResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x03(\x04R\x02id\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12\x19\n" +
@@ -538,12 +580,17 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\x03seq\x18\x04 \x01(\x04H\x01R\x03seq\x88\x01\x01\x12\x17\n" +
 	"\x04view\x18\x05 \x01(\x04H\x02R\x04view\x88\x01\x01\x12\x1b\n" +
 	"\x06result\x18\x06 \x01(\tH\x03R\x06result\x88\x01\x01\x12(\n" +
-	"\rresult_base64\x18\a \x01(\tH\x04R\fresultBase64\x88\x01\x01B\b\n" +
+	"\rresult_base64\x18\a \x01(\tH\x04R\fresultBase64\x88\x01\x01\x12\x1d\n" +
+	"\asession\x18\b \x01(\x04H\x05R\asession\x88\x01\x01\x12\x19\n" +
+	"\x05since\x18\t \x01(\x04H\x06R\x05since\x88\x01\x01B\b\n" +
 	"\x06_indexB\x06\n" +
 	"\x04_seqB\a\n" +
 	"\x05_viewB\t\n" +
 	"\a_resultB\x10\n" +
-	"\x0e_result_base64\"2\n" +
+	"\x0e_result_base64B\n" +
+	"\n" +
+	"\b_sessionB\b\n" +
+	"\x06_since\"2\n" +
 	"\x18RequestViewChangeRequest\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\"G\n" +
 	"\x19RequestViewChangeResponse\x12\x16\n" +

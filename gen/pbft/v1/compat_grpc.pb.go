@@ -34,7 +34,8 @@ type CompatServiceClient interface {
 	// Order orders one request. If client_url is set, it returns as soon as the request has been
 	// accepted, and every replica POSTs its reply to that URL. Otherwise, it returns once f+1
 	// replicas agree on the result. The proxy "pbft serve" POSTs only one reply, which f+1 replicas
-	// have confirmed.
+	// have confirmed. If no replies can be expected, as for a late retry, the call returns the
+	// outcome itself. It has the errors of ClientService.Submit.
 	Order(ctx context.Context, in *OrderRequest, opts ...grpc.CallOption) (*OrderResponse, error)
 	// RequestViewChange complains about the primary. This replica then relays its waiting requests to
 	// all other replicas, which replace the primary if it does not order those requests. If no
@@ -80,7 +81,8 @@ type CompatServiceServer interface {
 	// Order orders one request. If client_url is set, it returns as soon as the request has been
 	// accepted, and every replica POSTs its reply to that URL. Otherwise, it returns once f+1
 	// replicas agree on the result. The proxy "pbft serve" POSTs only one reply, which f+1 replicas
-	// have confirmed.
+	// have confirmed. If no replies can be expected, as for a late retry, the call returns the
+	// outcome itself. It has the errors of ClientService.Submit.
 	Order(context.Context, *OrderRequest) (*OrderResponse, error)
 	// RequestViewChange complains about the primary. This replica then relays its waiting requests to
 	// all other replicas, which replace the primary if it does not order those requests. If no

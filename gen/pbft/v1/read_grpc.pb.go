@@ -37,7 +37,9 @@ type ReadServiceClient interface {
 	// If the application cannot answer without ordering, and clients have no keys, the replica orders
 	// the operation under a client id of its own. An operation that changes the state would then be
 	// executed, and a retry would execute it again, so send only reads. If clients have keys, the
-	// call fails with FAILED_PRECONDITION instead.
+	// call fails with FAILED_PRECONDITION instead, as it always does for a write of the application kv.
+	//
+	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 }
 
@@ -72,7 +74,9 @@ type ReadServiceServer interface {
 	// If the application cannot answer without ordering, and clients have no keys, the replica orders
 	// the operation under a client id of its own. An operation that changes the state would then be
 	// executed, and a retry would execute it again, so send only reads. If clients have keys, the
-	// call fails with FAILED_PRECONDITION instead.
+	// call fails with FAILED_PRECONDITION instead, as it always does for a write of the application kv.
+	//
+	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated.
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	mustEmbedUnimplementedReadServiceServer()
 }

@@ -61,6 +61,9 @@ type Client interface {
 	// and needs no right.
 	CheckOrdering(ctx context.Context) error
 
+	// Survey asks a quorum about a client id. It has the errors of Session.NextNumber.
+	Survey(ctx context.Context, id string) (Survey, error)
+
 	// Feeds returns the hub that serves the client's followers, for callers that pass on whole pages.
 	Feeds() *feed.Hub
 
@@ -68,4 +71,12 @@ type Client interface {
 	// not nil, it is sent instead of q, which must ask for its receipt. Relay modifies both, and its error is a gRPC
 	// status.
 	Relay(ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest) (*pbftv1.ProveResponse, error)
+}
+
+// A Survey is what the replicas know about a client id.
+type Survey struct {
+	Next     uint64 // Next is one more than the highest number that has been executed, or 0.
+	Executed uint64 // Executed is a batch that has been executed.
+	SpareIDs uint64 // SpareIDs is how many more ids the key may use. It is very large if the replicas do not say.
+	ReadOnly bool   // ReadOnly is set if the key may not submit under the id.
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/late"
@@ -35,6 +36,7 @@ func (p *program) serveCommand() *cobra.Command {
 		Long: `serve runs a proxy that offers the JSON and gRPC API of a replica, and signs requests
 with this client's key. It passes on only results that f+1 replicas agree on. A
 caller with client id 7 appears in the cluster as NAME/7, where NAME is the key's name.
+For a write without a client id, the proxy chooses the id and the request number.
 A caller that asks for signed answers need not trust the proxy; see docs/receipts.md.
 
 Anyone who can reach the proxy acts with this key, without TLS or a password, so keep
@@ -101,6 +103,7 @@ func (p *program) serve(
 	o := c.clientOptions()
 	o.Logger = log
 	o.ClientID = name
+	o.Streams = pbftclient.AllStreams
 	client, err := c.client(o)
 	if err != nil {
 		return err

@@ -10,9 +10,6 @@ import (
 	"github.com/pbft-go/pbft/internal/client/private"
 )
 
-// ClientID implements backend.StandIn.
-func (d *proxy) ClientID(client string) string { return d.o.Name + "/" + client }
-
 // Relay implements backend.StandIn.
 func (d *proxy) Relay(
 	ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
@@ -21,9 +18,14 @@ func (d *proxy) Relay(
 		return nil, d.Unserved("a replica's own signature")
 	}
 	out, err := private.Of(d.o.Client).Relay(ctx, q, submit)
-	if submit != nil && status.Code(err) == codes.Unavailable { // That code would mean that it was not executed.
-		return nil, status.Errorf(codes.DeadlineExceeded, "the outcome is unknown, so send the same request again: %s",
-			status.Convert(err).Message())
+	if status.Code(err) != codes.Unavailable {
+		return out, err
 	}
-	return out, err
+
+	reason := status.Convert(err).Message()
+	if submit != nil { // A replica may have passed the request on before it failed.
+		return nil, status.Errorf(codes.DeadlineExceeded,
+			"the outcome is unknown, so send the same request again: %s", reason)
+	}
+	return nil, unavailable(reason)
 }

@@ -16,8 +16,10 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
@@ -55,7 +57,8 @@ const (
 
 // Options configure a proxy.
 type Options struct {
-	// Client is the client of the cluster, which holds the proxy's key.
+	// Client is the client of the cluster, which holds the proxy's key. It should use pbftclient.AllStreams, without which
+	// the proxy cannot claim a client id.
 	Client *pbftclient.Client
 	// Name is the name to which the key was granted. A caller's client id 7 becomes NAME/7 in the cluster.
 	Name string
@@ -196,15 +199,22 @@ func (d *proxy) checkKey(ctx context.Context) error {
 // borrow returns the cluster session for a caller's client id. Callers may use any number of ids, so a session lasts
 // only while it is in use. The error is a gRPC status.
 func (d *proxy) borrow(client string) (s *pbftclient.Session, release func(), err error) {
-	id := d.ClientID(client)
-	if err := request.CheckClient(id); err != nil {
-		return nil, nil, status.Errorf(codes.InvalidArgument, "client %q is %q in the cluster: %v", client, id, err)
+	if err := d.checkClient(client); err != nil {
+		return nil, nil, err
 	}
-	s, release, err = d.o.Client.Borrow(id)
+
+	s, release, err = d.o.Client.Borrow(d.ClientID(client))
 	if err != nil {
-		return nil, nil, status.Error(codes.Unavailable, err.Error())
+		return nil, nil, unavailable(err.Error())
 	}
 	return s, release, nil
+}
+
+// unavailable returns the status for a failure that will pass.
+func unavailable(text string) error {
+	delay := &errdetails.RetryInfo{RetryDelay: durationpb.New(time.Second)}
+	s, _ := status.New(codes.Unavailable, text).WithDetails(delay) // This type can always be encoded.
+	return s.Err()
 }
 
 // explain converts a refusal by the cluster to a gRPC status that gives the reason. It returns other errors unchanged.
@@ -329,6 +339,8 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 		if read, ok, _ := s.TryRead(ctx, r.Op); ok {
 			got = read
 			err = nil
+		} else if lost := d.connected(); lost != nil {
+			return unavailable(lost.Error())
 		}
 	}
 	result := request.Result{
@@ -353,7 +365,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 		})
 		return explain(err)
 	case errors.Is(err, pbftclient.ErrNotSent):
-		return status.Error(codes.Unavailable, err.Error())
+		return unavailable(err.Error())
 	default:
 		return nil // The outcome is unknown, so the caller is left to time out.
 	}

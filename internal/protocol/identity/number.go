@@ -12,6 +12,15 @@ const (
 	ReservedTrailer = "pbft-reserved"
 )
 
+// The response of GetClientInfo also has one of these trailers, by which a proxy foresees a refusal. Replicas up to
+// release 0.6 send neither.
+const (
+	// SpareIDsTrailer holds the number of further client ids that the caller may use, in decimal.
+	SpareIDsTrailer = "pbft-spare-ids"
+	// ReadOnlyTrailer is present if the caller may not submit under the client id.
+	ReadOnlyTrailer = "pbft-read-only"
+)
+
 // A Purpose says what a number is reserved for.
 type Purpose string
 

@@ -64,7 +64,9 @@ func Compare(cluster crypto.ClusterID, former []crypto.ClusterID, executed, name
 	switch {
 	case signedIn(cluster), slices.ContainsFunc(former, signedIn):
 		return Same
-	case named == 0, named == executed: // The session of a stream says nothing about the operation.
+	case named == 0, named == Short(Signed(cluster, 0, op)): // The latter is how a response shows the former.
+		return SameIfOp
+	case named == executed, named == Short(executed): // The session of a stream says nothing about the operation.
 		return SameIfOp
 	default:
 		return Other

@@ -88,6 +88,11 @@ type StandIn interface {
 	Unserved(what string) error
 	// ClientID returns the id under which the cluster knows a client of the stand-in.
 	ClientID(client string) string
+	// OpenSeries returns a client id for the requests of callers that name none.
+	OpenSeries(ctx context.Context) (Series, error)
+	// Prospects returns a client's next number, and whether the cluster is likely to refuse its requests. It returns
+	// zero values if the replicas do not answer promptly.
+	Prospects(ctx context.Context, client string) (next uint64, refused bool)
 	// Relay returns the cluster's proof for a question, or a gRPC status. If submit is not nil, it is a signed request to
 	// pass on, and q asks for its receipt.
 	Relay(ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest) (*pbftv1.ProveResponse, error)

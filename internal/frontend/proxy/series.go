@@ -1,0 +1,133 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
+)
+
+// Each running proxy claims a client id for the callers that name none, and a restarted proxy gets the same one again.
+// Proxies leave about half of their name's ids to other callers. The remaining proxies share the id that is the name
+// itself, which needs no quota, but costs them a query for each number.
+
+const (
+	// sharers is the number of proxies that can share an id at full load without closing each other's numbers.
+	sharers = 4
+
+	// prospectsTime bounds the query that precedes the acceptance of a request with a reply URL.
+	prospectsTime = time.Second
+)
+
+// stem returns the start of the proxy's automatic client ids. On its own, it stands for the shared id.
+func (d *proxy) stem() string { return identity.ProxyStem(d.o.Name) }
+
+// ClientID implements backend.StandIn.
+func (d *proxy) ClientID(client string) string {
+	if client == d.stem() {
+		return d.o.Name
+	}
+	return d.o.Name + "/" + client
+}
+
+// checkClient returns a gRPC status unless the proxy can act for a caller's client id.
+func (d *proxy) checkClient(client string) error {
+	if identity.IsAutomatic(client) && !strings.HasPrefix(client, d.stem()) {
+		return status.Errorf(codes.InvalidArgument, "client %s was not chosen by a proxy with the name %q, so its request "+
+			"would be a new one here: retry it at a proxy with the same name as the first", client, d.o.Name)
+	}
+
+	id := d.ClientID(client)
+	if err := request.CheckClient(id); err != nil {
+		return status.Errorf(codes.InvalidArgument, "client %q is %q in the cluster: %v", client, id, err)
+	}
+	return nil
+}
+
+// OpenSeries implements backend.StandIn.
+func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
+	prefix := d.o.Name + "/" + d.stem()
+	claimed, release, err := d.o.Client.Claim(ctx, prefix)
+	switch {
+	case errors.Is(err, pbftclient.ErrNotSent), errors.As(err, new(*pbftclient.RefusedError)):
+		return backend.Series{}, explain(err)
+	case err != nil: // The name is too long for such an id, or the replicas are too old for claims.
+		return d.sharedSeries(ctx)
+	}
+
+	// The quota must be checked in advance. A request that was refused for it could not be sent again under another id,
+	// because a faulty replica might keep it until the quota has room.
+	found, err := private.Of(d.o.Client).Survey(ctx, claimed.ID())
+	if err != nil {
+		release()
+		return backend.Series{}, explain(err)
+	}
+
+	// The proxies with lower ranks may be about to use their ids for the first time too.
+	suffix := strings.TrimPrefix(claimed.ID(), prefix)
+	rank, _ := strconv.ParseUint(suffix, 10, 64) // Claim has appended this number.
+	affordable := found.Next > 0 || found.SpareIDs > rank+1
+	if !affordable || rank >= identity.MaxAutomaticIDs {
+		release()
+		return d.sharedSeries(ctx)
+	}
+
+	return backend.Series{
+		Client:  d.stem() + suffix,
+		Next:    found.Next,
+		Since:   found.Executed,
+		Span:    uint64(d.o.Config.ClientWindow / 2),
+		Release: release,
+	}, nil
+}
+
+// sharedSeries returns the series whose numbers the replicas reserve.
+func (d *proxy) sharedSeries(ctx context.Context) (backend.Series, error) {
+	found, err := private.Of(d.o.Client).Survey(ctx, d.o.Name)
+	if err != nil {
+		return backend.Series{}, explain(err)
+	}
+
+	reserve := func(ctx context.Context) (uint64, error) {
+		s, release, err := d.borrow(d.stem())
+		if err != nil {
+			return 0, err
+		}
+		defer release()
+
+		id, err := s.Prepare(ctx)
+		return id.Number, explain(err)
+	}
+
+	// Every voter offers a number of its own, so each reservation uses up that many.
+	span := max(d.o.Config.ClientWindow/(sharers*d.voters().Len()), 1)
+	return backend.Series{Client: d.stem(), Since: found.Executed, Span: uint64(span), Reserve: reserve}, nil
+}
+
+// Prospects implements backend.StandIn.
+func (d *proxy) Prospects(ctx context.Context, client string) (next uint64, refused bool) {
+	if d.checkClient(client) != nil {
+		return 0, true
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, prospectsTime)
+	defer cancel()
+	id := d.ClientID(client)
+	found, err := private.Of(d.o.Client).Survey(ctx, id)
+	if err != nil {
+		return 0, errors.As(err, new(*pbftclient.RefusedError))
+	}
+
+	needsID := found.Next == 0 && id != request.OwnerOf(id)
+	return found.Next, found.ReadOnly || (needsID && found.SpareIDs == 0)
+}

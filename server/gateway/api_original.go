@@ -1,0 +1,206 @@
+package gateway
+
+import (
+	"context"
+	"encoding/base64"
+	"strconv"
+
+	"google.golang.org/protobuf/proto"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/server/consensus"
+)
+
+// This file implements the original API: POST /request and POST /view_change_request.
+
+var orderFields = fieldNames{number: "id[1]", op: "data", replyURL: "client_url", clientTime: "timestamp"}
+
+// Order orders one request. It has the errors of Submit.
+func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderResponse, error) {
+	submit, err := asSubmit(in)
+	if err != nil {
+		return nil, err
+	}
+	automatic := submit.GetClient() == ""
+
+	var out *pbftv1.OrderResponse
+	send := func(ctx context.Context) (n uint64, await func() (uint64, error), err error) {
+		out, await, err = a.orderOnce(ctx, submit, automatic)
+		return out.GetSeq(), await, err
+	}
+	err = a.withIdentity(ctx, submit, orderFields, send)
+
+	if automatic {
+		client, _ := strconv.ParseUint(submit.GetClient(), 10, 64) // It is empty if the request was never sent.
+		in.Id = []uint64{client, submit.GetNumber()}
+		in.Session = &submit.Session
+		in.Since = submit.Since
+	}
+	if err != nil {
+		return nil, a.adviseRetry(ctx, err, submit, in)
+	}
+
+	// A caller that has no result yet needs the whole identity, in case no reply arrives.
+	out.Id = in.GetId()
+	if out.Seq == nil {
+		out.Session = in.Session
+		out.Since = in.Since
+	}
+	return out, nil
+}
+
+// asSubmit validates the fields that only the original API has, and translates the request.
+func asSubmit(in *pbftv1.OrderRequest) (*pbftv1.SubmitRequest, error) {
+	out := &pbftv1.SubmitRequest{
+		Session: in.GetSession(), Since: in.Since,
+		Op: []byte(in.GetData()), ClientTime: in.Timestamp, ReplyUrl: in.GetClientUrl(),
+	}
+
+	switch id := in.GetId(); {
+	case len(id) == 2:
+		if err := checkNumber("id[0]", id[0]); err != nil {
+			return nil, err
+		}
+		out.Client = strconv.FormatUint(id[0], 10)
+		out.Number = id[1]
+	case len(id) > 0:
+		return nil, invalid("id", "has %d numbers, but must have exactly two: [client, number]", len(id))
+	case in.Session != nil, in.Since != nil:
+		return nil, invalid("id", "is missing, but session and since need one; to let the server choose, leave them out too")
+	}
+
+	if in.Data == nil {
+		return nil, invalid("data", "is missing; it must be a string that holds the operation")
+	}
+	if in.ClientUrl != nil && in.GetClientUrl() == "" {
+		return nil, invalid("client_url", "is empty; leave it out, or give a URL such as http://localhost:20001/reply")
+	}
+	return out, nil
+}
+
+// orderOnce sends a request that has an identity. If it merely accepts the request and follow is set, it also returns a
+// function that waits for the outcome.
+func (a api) orderOnce(
+	ctx context.Context, in *pbftv1.SubmitRequest, follow bool,
+) (out *pbftv1.OrderResponse, await func() (uint64, error), err error) {
+	o, err := a.newOrder(ctx, in, orderFields)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	if in.GetReplyUrl() != "" && a.expectsReplies(ctx, o) {
+		if follow {
+			await, err = a.acceptAndFollow(ctx, o)
+		} else {
+			err = a.accept(ctx, o)
+		}
+		return &pbftv1.OrderResponse{Status: "ACCEPTED", Index: proto.Uint32(uint32(a.index))}, await, err
+	}
+
+	agreed, err := a.submit(ctx, o)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	out = &pbftv1.OrderResponse{
+		Status: agreed.result.Status.String(), Seq: proto.Uint64(agreed.result.N), View: proto.Uint64(a.backend.Info().View),
+	}
+	if !agreed.result.Tombstone { // A tombstone means that the result is no longer kept.
+		var binary []byte
+		out.Result, binary = textOrBytes(agreed.result.Value)
+		if binary != nil {
+			out.ResultBase64 = proto.String(base64.StdEncoding.EncodeToString(binary))
+		}
+	}
+	return out, nil, nil
+}
+
+// expectsReplies reports whether a request can be expected to cause replies to its URL. That is no verdict on it: if
+// there is any doubt, the caller simply waits for the outcome, as if it had named no URL.
+func (s *Server) expectsReplies(ctx context.Context, o *order) bool {
+	ctx, cancel := withWait(ctx)
+	defer cancel()
+
+	if s.standIn != nil {
+		next, refused := s.standIn.Prospects(ctx, o.client)
+		if refused || o.number >= next {
+			return !refused
+		}
+	}
+
+	_, _, result, err := s.backend.Lookup(ctx, o.client, o.group.Session, o.number)
+	return err == nil && (result.Status == request.StatusOK || result.Status == request.StatusNotExecuted)
+}
+
+// accept passes a request on, without waiting for its execution.
+func (s *Server) accept(ctx context.Context, o *order) error {
+	ctx, cancel := withWait(ctx)
+	defer cancel()
+	if s.standIn == nil {
+		return s.admit(ctx, o)
+	}
+
+	// A stand-in learns that the cluster has admitted a request only from its result.
+	if err := s.checkLeap(ctx, o.client, o.number, o.op); err != nil {
+		return err
+	}
+	if reason := s.standIn.Forward(o.group, func(error) {}); reason != consensus.OK {
+		return s.refusalFor(reason).err()
+	}
+	return nil
+}
+
+// acceptAndFollow is like accept, but also returns a function that waits for the outcome. The dispenser needs that, or
+// it would let later requests close this one's number.
+func (s *Server) acceptAndFollow(ctx context.Context, o *order) (await func() (uint64, error), err error) {
+	var agreed agreement
+	var failure error
+	accepted := make(chan struct{})
+	ended := make(chan struct{})
+
+	begin := func() error {
+		err := s.accept(ctx, o)
+		if err == nil {
+			accepted <- struct{}{}
+		}
+		return err
+	}
+	ask := func() { s.backend.FetchReplies(o.client, o.group.Session, o.number) }
+
+	s.streams.Go(func() {
+		defer close(ended)
+		following, cancel := context.WithTimeout(context.Background(), maxWait)
+		defer cancel()
+
+		agreed, failure = s.collect(following, waitKey{client: o.client, number: o.number}, o.group.Session, begin, ask)
+		if failure == nil {
+			failure = s.outcomeError(following, &agreed.result, o.client)
+		}
+	})
+
+	select {
+	case <-ended:
+		return nil, failure
+	case <-accepted:
+	}
+	return func() (uint64, error) {
+		<-ended
+		return agreed.result.N, failure
+	}, nil
+}
+
+// RequestViewChange passes a client's complaint about the primary on to the core.
+func (a api) RequestViewChange(ctx context.Context,
+	in *pbftv1.RequestViewChangeRequest) (*pbftv1.RequestViewChangeResponse, error) {
+	const action = "view change"
+	if in.GetAction() != action {
+		return nil, invalid("action", "is %q, but must be %q", in.GetAction(), action)
+	}
+	if err := a.may(ctx, request.RightSubmit); err != nil {
+		return nil, err
+	}
+
+	a.backend.Complain()
+	return &pbftv1.RequestViewChangeResponse{Status: "ACCEPTED", View: a.backend.Info().View}, nil
+}
