@@ -2,14 +2,11 @@ package gateway
 
 import (
 	"context"
-	cryptorand "crypto/rand"
+	"crypto/rand"
 	"errors"
-	"fmt"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -136,7 +133,7 @@ func (a api) read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 // readQuorum, this tells the application who is reading, and copes with a value that keeps changing.
 func (a api) readAsCaller(ctx context.Context, op []byte) (*pbftv1.ReadResponse, error) {
 	nonce := make([]byte, signedanswer.NonceSize)
-	_, _ = cryptorand.Read(nonce) // Read never fails.
+	_, _ = rand.Read(nonce) // Read never fails.
 
 	proof, err := a.Prove(ctx, &pbftv1.ProveRequest{
 		Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: nonce, ProofsAfter: math.MaxUint64,
@@ -210,43 +207,21 @@ func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	}
 }
 
-// orderRead orders an operation under a client id of this replica.
-func (s *Server) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse, error) {
-	client := fmt.Sprintf("reads/%d", s.index)
-	_, free, _, err := s.backend.ClientInfo(ctx, client)
-	if err != nil {
-		return nil, errUnavailable(ctx, err)
+// orderRead orders an operation like a write without a number.
+func (a api) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse, error) {
+	in := &pbftv1.SubmitRequest{Op: op}
+	var out *pbftv1.SubmitResponse
+	send := func(ctx context.Context) (n uint64, await func() (uint64, error), err error) {
+		out, err = a.submitPlain(ctx, in)
+		return out.GetN(), nil, err
 	}
-
-	// A fresh session ensures that the read is never answered with the stored result of an earlier one.
-	in := &pbftv1.SubmitRequest{Client: client, Session: rand.Uint64() | 1, Number: s.readNumbers.next(free), Op: op}
-	o, err := s.newOrder(ctx, in, fieldNames{number: "number", op: "op"})
-	if err != nil {
+	if err := a.withIdentity(ctx, in, submitFields, send); err != nil {
 		return nil, err
 	}
 
-	agreed, err := s.submit(ctx, o)
-	if err != nil {
-		return nil, err
+	if gone := out.GetTombstone(); gone != nil {
+		return nil, later(codes.Unavailable, aBatch, "the result of %d bytes is no longer stored; repeat the read",
+			gone.GetSize())
 	}
-	if agreed.result.Tombstone {
-		return nil, status.Errorf(codes.Unavailable, "the result of %d bytes is no longer stored; repeat the read",
-			agreed.result.Size)
-	}
-	return &pbftv1.ReadResponse{Result: agreed.result.Value}, nil
-}
-
-// readNumbers assigns the request numbers of the reads that this replica orders. It is safe for concurrent use.
-type readNumbers struct{ last atomic.Uint64 }
-
-// next returns a number that is at least free. The numbers are otherwise consecutive, because a gap could close the
-// numbers of reads that are still in flight.
-func (r *readNumbers) next(free uint64) uint64 {
-	for {
-		last := r.last.Load()
-		next := max(last+1, free)
-		if r.last.CompareAndSwap(last, next) {
-			return next
-		}
-	}
+	return &pbftv1.ReadResponse{Result: out.GetResult()}, nil
 }

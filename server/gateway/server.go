@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
@@ -100,7 +99,6 @@ type Server struct {
 	reads         *quorumReads
 	signing       *signing
 	following     *followService
-	readNumbers   readNumbers
 	reservations  reservations
 	dispenser     *dispenser
 
@@ -145,9 +143,6 @@ func New(o Options, b Backend) (*Server, error) {
 	s.following = &followService{s: s}
 	s.signing = newSigning(s)
 	s.dispenser = s.newDispenser()
-
-	// Starting from the clock keeps these numbers above those that the replica used before a restart.
-	s.readNumbers.last.Store(uint64(time.Now().UnixMicro()))
 
 	if err := s.newGRPC(); err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
