@@ -20,8 +20,32 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
-// proofHedge is how long a replica may take for a proof before the next one is asked too.
-const proofHedge = 250 * time.Millisecond
+// minProofHedge is the least value of Client.proofHedge.
+const minProofHedge = 250 * time.Millisecond
+
+// proofHedge returns how long a replica may take for a proof before the next one is asked too. If even the quickest of
+// the recent proofs was slow, the whole cluster is busy, and asking more replicas would multiply its work.
+func (c *Client) proofHedge() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(minProofHedge, min(3*c.pace.proofs.least, maxStretch*c.patience()))
+}
+
+// timeProofs returns a query like ask that records how long each proof takes.
+func (c *Client) timeProofs(ask clusterview.Query[*pbftv1.ProveResponse]) clusterview.Query[*pbftv1.ProveResponse] {
+	return func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
+		began := time.Now()
+		proof, err := ask(ctx, g)
+		if err != nil {
+			return nil, err
+		}
+
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.pace.proofs.add(time.Since(began))
+		return proof, nil
+	}
+}
 
 // relay returns a verified proof for q, which name asks unless q has a token. If submit is not nil, it is sent instead
 // of q, which must ask for its receipt, and the proof may also have the outcome as its answer. relay modifies both
@@ -72,7 +96,12 @@ func (c *Client) relay(
 		offered.Answer = outcomeIn(view.Known.Anchor(), out)
 		return offered, nil
 	}
-	proof, err := firstProof(ctx, view, ask)
+
+	// The wait for a feed's next page says nothing about the cluster's speed.
+	if _, isPage := signedanswer.Feeds[q.GetSubject()]; !isPage {
+		ask = c.timeProofs(ask)
+	}
+	proof, err := firstProof(ctx, view, c.proofHedge(), ask)
 	if err != nil {
 		return nil, err
 	}
@@ -129,15 +158,15 @@ func checkProof(trusted epochproof.Anchor, name string, q *pbftv1.ProveRequest, 
 	return err
 }
 
-// firstProof asks a random voter, and one more whenever a call has failed or proofHedge has passed. It stops at the
+// firstProof asks a random voter, and one more whenever a call has failed or patience has passed. It stops at the
 // first proof, or at a refusal that f+1 of them give.
 func firstProof(
-	ctx context.Context, view *clusterview.View, ask clusterview.Query[*pbftv1.ProveResponse],
+	ctx context.Context, view *clusterview.View, patience time.Duration, ask clusterview.Query[*pbftv1.ProveResponse],
 ) (last *pbftv1.ProveResponse, err error) {
 	voters := view.Known.Anchor().Voters
 	first := voters[rand.N(len(voters))]
 	turn := make(chan struct{}, len(voters))
-	hedge := time.NewTicker(proofHedge)
+	hedge := time.NewTicker(patience)
 	defer hedge.Stop()
 
 	// Poll starts all calls at once, so all but the first wait here. Each tick or failure releases one of them.

@@ -42,6 +42,9 @@ type pacing struct {
 	// readWait is the longest time that a read has recently waited for its first answer.
 	readWait peak
 
+	// proofs holds the times that the latest proofs took; see Client.proofHedge.
+	proofs roundTrips
+
 	// view and epoch identify the primary under which the waits were measured. primaryAt is when the client
 	// noticed that primary.
 	view, epoch uint64
