@@ -1357,7 +1357,12 @@ type Status struct {
 	WallUs int64 `protobuf:"varint,21,opt,name=wall_us,json=wallUs,proto3" json:"wall_us,omitempty"`
 	// Set if the sender expects to commit batches on the Prepares of all voters. While all voters say
 	// so, the receiver may hold its Commits back for up to 20 ms, to share a sync with the next batch.
-	Patient       bool `protobuf:"varint,22,opt,name=patient,proto3" json:"patient,omitempty"`
+	Patient bool `protobuf:"varint,22,opt,name=patient,proto3" json:"patient,omitempty"`
+	// Set if the sender is about to stop. A primary proposes nothing while the replicas that have said
+	// so leave no quorum.
+	Stopping bool `protobuf:"varint,23,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	// Set if the receiver's last status said that it is about to stop.
+	SeenStopping  bool `protobuf:"varint,24,opt,name=seen_stopping,json=seenStopping,proto3" json:"seen_stopping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1542,6 +1547,20 @@ func (x *Status) GetWallUs() int64 {
 func (x *Status) GetPatient() bool {
 	if x != nil {
 		return x.Patient
+	}
+	return false
+}
+
+func (x *Status) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
+func (x *Status) GetSeenStopping() bool {
+	if x != nil {
+		return x.SeenStopping
 	}
 	return false
 }
@@ -3609,7 +3628,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tsignature\x18! \x01(\v2\x16.pbft.v1.PeerSignatureH\x00R\tsignature\x12O\n" +
 	"\x14abridged_view_change\x18\" \x01(\v2\x1b.pbft.v1.AbridgedViewChangeH\x00R\x12abridgedViewChange\x12V\n" +
 	"\x17fetch_whole_view_change\x18# \x01(\v2\x1d.pbft.v1.FetchWholeViewChangeH\x00R\x14fetchWholeViewChangeB\t\n" +
-	"\amessage\"\xa3\x05\n" +
+	"\amessage\"\xe4\x05\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x16.pbft.v1.ReplicaStatusR\x06status\x12\x17\n" +
@@ -3635,7 +3654,9 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x05stamp\x18\x13 \x01(\x04R\x05stamp\x12\x12\n" +
 	"\x04echo\x18\x14 \x01(\x04R\x04echo\x12\x17\n" +
 	"\awall_us\x18\x15 \x01(\x03R\x06wallUs\x12\x18\n" +
-	"\apatient\x18\x16 \x01(\bR\apatient\"\xd0\x01\n" +
+	"\apatient\x18\x16 \x01(\bR\apatient\x12\x1a\n" +
+	"\bstopping\x18\x17 \x01(\bR\bstopping\x12#\n" +
+	"\rseen_stopping\x18\x18 \x01(\bR\fseenStopping\"\xd0\x01\n" +
 	"\x04Pace\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\x12\x14\n" +
