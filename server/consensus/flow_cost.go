@@ -1,6 +1,8 @@
 package consensus
 
 import (
+	"slices"
+
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/cputime"
 )
@@ -8,14 +10,15 @@ import (
 // This file shares execution time among owners, if clients have keys (flow-control.md).
 //
 // Committed batches are executed in order, so the only way to share their time is for the primary to choose what it
-// proposes (takeTurn). Every replica measures what each owner's requests cost (chargeCosts), so that the backups can
-// tell a justified delay from starvation (excuseCostly).
+// proposes (takeTurn). It keeps the work that is ahead of a newcomer short, and otherwise gives the time to whoever has
+// work. An owner rests only after a turn that could not be kept short. Every replica measures what each owner's
+// requests cost (chargeCosts), so that the backups can tell a justified delay from starvation (excuseCostly).
 
 const (
 	// An owner floods if it has more than flood requests pending, and floodFactor times as many as all others.
 	flood       = 512
 	floodFactor = 4
-	// A light name restrains a flood if it was active no more than rivalTicks before the last executed batch.
+	// A light name restrains the others if it was active no more than rivalTicks before the last executed batch.
 	rivalTicks = 25
 	// unproven is the number of requests that an owner may have in flight before their cost is known.
 	unproven = 32
@@ -27,6 +30,12 @@ const (
 	maxOvertaken = 2 * usualWindow
 	// sliceTicks bounds the expected work that an owner has in flight, since nothing can overtake a proposal.
 	sliceTicks = 5
+	// sharedTicks bounds that of all owners together while a light name is active.
+	sharedTicks = 3
+	// turnTicks is the longest turn that causes no rest. It exceeds a slice, because a signed group cannot be split.
+	turnTicks = 2 * sliceTicks
+	// leastBatches is the number of batches in flight that keep the executor busy: one runs while the next is ordered.
+	leastBatches = 2
 	// adminUS is the least that an administrative request is expected to take.
 	adminUS = 1000
 	// restFactor is the number of timeouts for which a group may wait for its owner's rests.
@@ -40,6 +49,10 @@ const (
 // nowUS returns the monotonic clock in microseconds, the unit of package cputime.
 func (r *Replica) nowUS() int64 { return int64(r.tick) * TickUS }
 
+// flightUS converts a limit on the work in flight to microseconds. Proposals also spend time on the network, so the
+// limit grows with the distance.
+func (r *Replica) flightUS(ticks uint64) int64 { return int64(ticks+2*r.ticksToQuorum()) * TickUS }
+
 // isCostly reports whether this replica has lately found the owner's requests to be far slower than ordinary ones.
 func (r *Replica) isCostly(o *owner) bool { return r.nowUS() < o.gauge.CostlyUntil() }
 
@@ -50,7 +63,7 @@ func (r *Replica) isFlood(o *owner, g *group) bool {
 }
 
 // takeTurn reports whether g may be proposed now, and if so charges its owner. Two rules can hold the group back: one
-// makes up for the time that the owner has already used, and the other bounds the time that it is about to use.
+// makes up for a turn of the owner that was too long, and the other bounds the time that it is about to use.
 func (r *Replica) takeTurn(o *owner, g *group) bool {
 	floods := r.isFlood(o, g)
 	if r.mustRest(o) || r.hasTooMuchInFlight(o, g, floods) {
@@ -62,7 +75,7 @@ func (r *Replica) takeTurn(o *owner, g *group) bool {
 	return true
 }
 
-// mustRest reports whether an owner is pausing because it has exceeded its share of the time. The rest is suspended
+// mustRest reports whether an owner is pausing because its last turn held up a light name. The rest is suspended
 // while one of its groups is late (see reviewHeld).
 func (r *Replica) mustRest(o *owner) bool {
 	return r.nowUS() < o.account.RestsUntil() && r.tick >= o.lateUntil
@@ -71,31 +84,51 @@ func (r *Replica) mustRest(o *owner) bool {
 // hasTooMuchInFlight reports whether g has to wait until more of its owner's proposed requests have been executed.
 // Nothing can overtake a proposal, so whatever one owner has in flight delays the next request of every other.
 func (r *Replica) hasTooMuchInFlight(o *owner, g *group, floods bool) bool {
-	// Holding the group back could cost this primary its view if the backups do not know the excuse, or if the excuse
-	// has run out.
+	// Even the cheapest requests take time to order.
+	contended := r.hasLightRival(o)
+	restrained := floods && contended
+	if restrained && cputime.Nominal(o.flying.requests, o.flying.bytes, o.flying.groups) >= r.flightUS(sharedTicks) {
+		return true
+	}
+
+	// Holding any other group back could cost this primary its view if the backups do not know the excuse, or if the
+	// excuse has run out.
 	if r.c.RulesVersion < costRules || r.tick < o.dueUntil {
 		return false
 	}
 
-	// Work whose cost is known is limited to one slice of time. Proposals also spend time on the network, so the
-	// slice grows with the distance.
-	sliceUS := int64(sliceTicks+2*r.ticksToQuorum()) * TickUS
-	if r.workInFlightUS(o, g) >= sliceUS {
+	// Work whose cost is known is limited to one slice of time.
+	work := r.workInFlightUS(o, g)
+	if work >= r.flightUS(sliceTicks) || (contended && r.fillsSharedSlice(work)) {
 		return true
 	}
 
 	// Any request may turn out to be expensive, so the number and the size of the requests are limited too.
-	harmless := !floods || !r.hasLightRival(o)
-	window := r.ownerWindow(harmless)
-	tooMany := o.flying.requests >= r.trustedWindow(o, window)
+	window := r.ownerWindow(restrained)
+	tooMany := o.flying.requests >= r.trustedWindow(o) || o.flying.requests+g.view.Count > window
 	tooBulky := len(g.view.Raw) > usualBytes*g.view.Count && o.flying.bytes >= usualBytes*window
 	if !tooMany && !tooBulky {
 		return false
 	}
 
 	// Operations that the application declares to be cheap are the exception, since they cannot turn expensive.
-	exempt := harmless && r.c.Cheap != nil && g.view.All(r.c.Cheap)
+	exempt := r.c.Cheap != nil && g.view.All(r.c.Cheap)
 	return !exempt
+}
+
+// fillsSharedSlice reports whether an owner with the given work in flight has used up its part of the slice that the
+// costly owners share. That is so if the slice would be full once each of them had as much in flight, or all that it
+// has pending. What one does not need thus goes to the others, and an owner with nothing in flight never waits.
+func (r *Replica) fillsSharedSlice(work int64) bool {
+	if work == 0 {
+		return false
+	}
+
+	var total int64
+	for _, o := range r.pend.costly {
+		total += min(work, o.gauge.Expect(r.nowUS(), o.requests))
+	}
+	return total >= r.flightUS(sharedTicks)
 }
 
 // workInFlightUS returns how long the requests that an owner has in flight are expected to take, or 0 if there is no
@@ -120,29 +153,32 @@ func (r *Replica) hasLightRival(o *owner) bool {
 }
 
 // ownerWindow returns how many requests an owner may have in flight once they have proved to be cheap. An owner is
-// harmless unless it floods while a light name is active.
-func (r *Replica) ownerWindow(harmless bool) int {
+// restrained if it floods while a light name is active.
+func (r *Replica) ownerWindow(restrained bool) int {
 	// Even a flood gets the rate that the backups expect: a full group for each tick that a batch is in flight. It
 	// raises the mean latency, which must not raise its own limit, so the mean is capped by the latency without load.
 	latency := min(1+r.timers.latency/8, r.flight.Unloaded)
-	ticksInFlight := max(1, 2*r.ticksToQuorum(), latency)
+	ticksInFlight := max(leastBatches, 2*r.ticksToQuorum(), latency)
 	window := request.MaxGroup * int(ticksInFlight)
 
-	if harmless {
-		return max(window, usualWindow, r.c.ClientWindow)
+	if restrained {
+		return window
 	}
-	return window
+
+	// An application whose requests can be very expensive has small batches, and more of them would only queue.
+	usual := min(max(usualWindow, r.c.ClientWindow), leastBatches*r.c.Limits.MaxBatch)
+	return max(window, usual)
 }
 
 // trustedWindow returns how much of its window an owner may use now. As in TCP's slow start, the owner begins with a
 // few requests, and earns another for each one that is executed.
-func (r *Replica) trustedWindow(o *owner, window int) int {
+func (r *Replica) trustedWindow(o *owner) int {
 	// If execution is stuck on a batch, somebody's requests have become expensive. Whose they are is known only once
 	// the batch ends, so until then no owner is trusted.
 	if r.execSent > r.lastExec && r.tick >= r.timers.executed+sliceTicks {
 		return unproven
 	}
-	return min(window, unproven+max(o.proven, 0))
+	return unproven + max(o.proven, 0)
 }
 
 // showProgressWhileHolding schedules an empty batch if nothing has been executed for a while. The backups must see
@@ -157,7 +193,7 @@ func (r *Replica) showProgressWhileHolding() {
 // chargeTurn charges an owner for a group that is about to be proposed.
 func (r *Replica) chargeTurn(o *owner, g *group, floods bool) {
 	// Expensive requests are paid for once they have been measured (chargeCosts). A flood of cheap ones would never
-	// show up there, so it pays their nominal cost in advance.
+	// show up there, and would pass for a light name, so it pays their nominal cost in advance.
 	var cost int64
 	if floods {
 		cost = cputime.Nominal(g.view.Count, len(g.view.Raw), 1)
@@ -167,7 +203,7 @@ func (r *Replica) chargeTurn(o *owner, g *group, floods bool) {
 	// it awaits its answer, so the name stays active for a little over twice the mean latency.
 	pacer := &r.pend.pacer
 	pacer.Linger = int64(2+r.timers.latency/4) * TickUS
-	pacer.Charge(o.name, &o.account, r.nowUS(), cost)
+	pacer.Charge(o.name, &o.account, r.nowUS(), cost, 0)
 }
 
 // mayOvertake reports whether g is exempt from its owner's rests. The programs behind a proxy share an owner, and one
@@ -205,26 +241,31 @@ func (r *Replica) chargeCosts(costs []cputime.Cost) {
 	}
 
 	now := r.nowUS()
+	r.pend.costly = slices.DeleteFunc(r.pend.costly, func(o *owner) bool { return !r.isCostly(o) })
 	for _, cost := range costs {
 		// A single expensive request, such as a large deletion, may be forgiven. A sustained load may not.
 		o := r.pend.owner(cost.Owner)
 		occasional := o.requests <= flood && (!o.account.Heavy(now) || o.gauge.StandsOut(now, &cost))
 		excess := o.gauge.Add(now, &cost, occasional)
+		overrun := o.work.Add(cost.Requests, o.flying.requests, excess, r.flightUS(turnTicks))
 
 		// The backups excuse the rests of costly owners only, so a measurement must not make any other owner rest.
 		if !r.isCostly(o) {
 			continue
+		}
+		if !slices.Contains(r.pend.costly, o) {
+			r.pend.costly = append(r.pend.costly, o)
 		}
 
 		// Reads do not pass through the core, so this is how the pacer learns that a reader wants the time.
 		if cost.Rival != "" {
 			r.pend.pacer.Notice(cost.Rival, now)
 		}
-		r.pend.pacer.Charge(o.name, &o.account, now, excess)
+		r.pend.pacer.Charge(o.name, &o.account, now, excess, overrun)
 
 		// After a long batch, the owner has to earn its window again. The requests that are already in flight prove
 		// nothing, so the count reaches zero only when they have been executed.
-		if cost.Excess() > sliceTicks*TickUS {
+		if cost.Excess() > r.flightUS(sliceTicks) {
 			o.proven = -o.flying.requests
 		}
 	}
@@ -273,7 +314,7 @@ func (r *Replica) isDroppableExcess(g *group) bool {
 // hasWorkFor reports whether a costly owner's pending requests would take longer than the given number of ticks plus
 // two round trips.
 func (r *Replica) hasWorkFor(o *owner, ticks uint64) bool {
-	return r.isCostly(o) && o.gauge.Expect(r.nowUS(), o.requests) > int64(ticks+2*r.ticksToQuorum())*TickUS
+	return r.isCostly(o) && o.gauge.Expect(r.nowUS(), o.requests) > r.flightUS(ticks)
 }
 
 // excuseCostly restarts the timers of costly owners' groups, up to a limit, and keeps those groups from hiding a

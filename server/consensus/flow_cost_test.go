@@ -32,32 +32,47 @@ func gathered(l *lab) map[string]int {
 	return count
 }
 
-// However often another client has a request ordered, the flood gets no more than its rate.
-func TestSection4_2_AFloodIsOrderedAtARateWhileOthersWait(t *testing.T) {
+func TestSection4_2_AFloodIsOrderedInShortTurnsWithoutPauses(t *testing.T) {
 	l := flooded(t)
-	const ticks, each = 50, 4
-	alice, mallory := 0, 0
-	for k := range uint64(ticks * each) {
-		l.tick = 100 + k/each
+	const slice = 188 // Ordering this many signed requests takes 30 ms.
+	for k := range uint64(7) {
+		l.pend.pacer.Notice("alice", l.nowUS())
 		l.pend.addGroup(l.pend.client([]byte("alice")), signedBy(1, "alice", k, "x"), []uint64{k}, -1)
-		for range 2 { // The second batch would contain only the flood.
-			batch := gathered(l)
-			alice += batch["alice"]
-			mallory += batch["mallory"]
+		if batch := gathered(l); batch["alice"] != 1 || batch["mallory"] < slice*9/10 || batch["mallory"] > slice {
+			t.Errorf("batch %d holds %v, want alice's request and nearly %d of the flood", k, batch, slice)
 		}
 	}
-	if least := ticks * 770 / 100; alice != ticks*each || mallory < least/2 || mallory > 2*least {
-		t.Errorf("%d of alice's requests were ordered, want all; %d of the flood's, want about %d", alice, mallory, least)
+}
+
+func TestCostlyNamesShareOneSliceBesideALightName(t *testing.T) {
+	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Limits.MaxBatch = true, 5000 })
+	l.Replica.c.RulesVersion = costRules
+	names := []string{"north", "south", "west"}
+	for _, name := range names {
+		for range 10 {
+			l.chargeCosts([]cputime.Cost{{Owner: name, Requests: 5, Took: 10_000}})
+		}
+		for k := range uint64(100) {
+			l.pend.addGroup(l.pend.client([]byte(name)), signedBy(9, name, k, "x"), []uint64{k}, -1)
+		}
 	}
-	if len(l.pend.held) == 0 {
-		t.Error("the flood was not held back")
+
+	l.pend.pacer.Notice("alice", l.nowUS())
+	if batch := gathered(l); batch["north"] != 5 || batch["south"] != 5 || batch["west"] != 5 {
+		t.Errorf("the batch holds %v, want 10 ms of work for each name", batch)
 	}
-	for range 10 { // Alice has stopped sending.
-		l.tick++
-		mallory += gathered(l)["mallory"]
-	}
-	if mallory != 2000 {
-		t.Errorf("%d requests of the flood were ordered once nobody else waited, want all", mallory)
+}
+
+func TestALongTurnCausesARestEvenIfItsBatchesAreShort(t *testing.T) {
+	l := flooded(t)
+	l.Replica.c.RulesVersion = costRules
+	l.selectGroups()
+	for k := range uint64(4) {
+		l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 1, Took: 40_000, Rival: "alice"}})
+		l.removePending(l.pend.client([]byte("mallory")), k)
+		if rests := l.mustRest(l.pend.owner("mallory")); rests != (k >= 2) {
+			t.Errorf("after %d ms of one turn, rests=%t", 40*(k+1), rests)
+		}
 	}
 }
 
@@ -115,23 +130,6 @@ func TestSection4_2_AllRequestsToRejoinOfOneReplicaShareATurn(t *testing.T) {
 	}
 }
 
-func TestSection4_2_AFloodKeepsItsRateIfBatchesAreRare(t *testing.T) {
-	const batches, latency = 12, 8
-	l, mallory := flooded(t), 0
-	l.timers.latency = 8 * latency
-	for k := range uint64(batches + 1) {
-		if k == 1 {
-			mallory = 0 // The first batch includes a burst.
-		}
-		l.tick += latency
-		l.pend.addGroup(l.pend.client([]byte("alice")), signedBy(1, "alice", k, "x"), []uint64{k}, -1)
-		mallory += gathered(l)["mallory"]
-	}
-	if rate := mallory * 100 / (batches * latency); rate < 770 || rate > 900 {
-		t.Errorf("the flood got %d requests per second, want a little over 770", rate)
-	}
-}
-
 func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 	for name, c := range map[string]struct {
 		client  string
@@ -145,7 +143,10 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 			l.pend.owner("mallory").proven = 1000
 			l.pend.pacer.Notice("alice", l.nowUS())
 			l.tick, l.timers.latency = l.tick+10, 800 // The flood has raised the mean latency.
-		}, request.MaxGroup},
+		}, 184}, // Their signatures fill the slice.
+		"cheap so far, with small batches": {"mallory", func(l *lab) {
+			l.pend.owner("mallory").proven, l.Replica.c.Limits.MaxBatch = 5000, request.MaxGroup
+		}, 2 * request.MaxGroup},
 		"cheap so far, and alone": {"mallory", func(l *lab) { l.pend.owner("mallory").proven = 5000 }, usualWindow},
 		"cheap so far, but execution has stalled": {"mallory", func(l *lab) {
 			l.pend.owner("mallory").proven, l.execSent, l.tick = 1000, 1, l.tick+sliceTicks
@@ -179,7 +180,7 @@ func TestLittleWorkOfOneNameIsInFlight(t *testing.T) {
 			}
 			l.pend.addGroup(l.pend.client([]byte(id)), g, []uint64{k}, -1)
 		}
-		if got := len(l.selectGroups()) + len(l.selectGroups()); got != c.want {
+		if got := len(l.selectGroups()) + len(l.selectGroups()) + len(l.selectGroups()); got != c.want {
 			t.Errorf("%s: %d requests are in flight, want %d", name, got, c.want)
 		}
 	}
@@ -246,7 +247,7 @@ func TestAnExpensiveBurstIsDroppedUnlessABackupAwaitsIt(t *testing.T) {
 	l := flooded(t)
 	l.Replica.c.RulesVersion = costRules
 	l.hear(1, &message.Relay{Group: signedBy(9, "mallory", 1999, "x")})
-	l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 1, Took: 100_000, Rival: "alice"}})
+	l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 1, Took: 200_000, Rival: "alice"}})
 	l.selectGroups()
 	l.reviewHeld()
 	if left := &l.pend.clients["mallory"].pending; left.count != unproven+1 || left.get(1999) == nil {
@@ -260,9 +261,9 @@ func TestABurstThatBackupsAwaitIsReleasedInSlicesFirst(t *testing.T) {
 	for e := l.pend.all.Front(); e != nil; e = e.Next() {
 		e.Value.(*group).shared = true
 	}
-	for _, c := range []struct{ timeouts, least, most int }{{4, 0, 0}, {5, 5, 5}, {8, 5, 5}, {9, 100, 2000}} {
+	for _, c := range []struct{ timeouts, least, most int }{{4, 0, 0}, {5, 3, 3}, {8, 3, 3}, {9, 100, 2000}} {
 		l.tick = uint64(c.timeouts) * l.timeout()
-		l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 10, Took: 100_000, Rival: "alice"}})
+		l.chargeCosts([]cputime.Cost{{Owner: "mallory", Requests: 20, Took: 200_000, Rival: "alice"}})
 		gathered(l)
 		l.reviewHeld()
 		if got := gathered(l)["mallory"]; got < c.least || got > c.most {
@@ -295,8 +296,8 @@ func TestOnlyRepeatedExpensiveRequestsHoldBackTheirOwner(t *testing.T) {
 }
 
 func TestALargeDeletionDirectlyAfterABulkLoadCausesNoPause(t *testing.T) {
-	load := cputime.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 50_000}
-	deletion := cputime.Cost{Owner: "proxy", Requests: 17, Bytes: 2000, Took: 50_000}
+	load := cputime.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 150_000}
+	deletion := cputime.Cost{Owner: "proxy", Requests: 17, Bytes: 2000, Took: 150_000}
 	for name, c := range map[string]struct {
 		earlier, last cputime.Cost
 		wantPaused    bool
@@ -324,7 +325,7 @@ func TestALargeDeletionDirectlyAfterABulkLoadCausesNoPause(t *testing.T) {
 func TestANewPrimaryDoesNotEnforceTheRestsThatItComputedAsABackup(t *testing.T) {
 	l := newLab(t, 4, 1, func(c *Config) { c.Limits.Signed = true })
 	l.Replica.c.RulesVersion = costRules
-	load := cputime.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 50_000, Rival: "alice"}
+	load := cputime.Cost{Owner: "proxy", Requests: 16, Bytes: 200_000, Took: 150_000, Rival: "alice"}
 	for range 200 {
 		l.chargeCosts([]cputime.Cost{load})
 		l.tick += uint64(load.Took / TickUS)

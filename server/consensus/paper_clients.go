@@ -37,14 +37,15 @@ type owner struct {
 	credit  int           // credit is its balance in the round robin, in bytes.
 	bytes   int           // bytes is the size of its pending groups that were submitted to this replica.
 
-	requests  int    // requests is the number of its pending requests.
-	flying    load   // flying covers its pending groups that this replica has proposed.
-	proven    int    // proven counts the proposed requests that were executed since its last long batch.
-	lateUntil uint64 // lateUntil is the tick until which it must not rest.
-	dueUntil  uint64 // dueUntil is the tick until which it must not be held back.
-	passAt    int64  // passAt is the time, in microseconds, from which another of its groups may overtake.
+	requests  int       // requests is the number of its pending requests.
+	flying    proposals // flying covers its pending groups that this replica has proposed.
+	proven    int       // proven counts the proposed requests that were executed since its last long batch.
+	lateUntil uint64    // lateUntil is the tick until which it must not rest.
+	dueUntil  uint64    // dueUntil is the tick until which it must not be held back.
+	passAt    int64     // passAt is the time, in microseconds, from which another of its groups may overtake.
 	account   cputime.Account
 	gauge     cputime.Gauge
+	work      cputime.Turn
 
 	selectedAt  uint64        // selectedAt is the tick at which one of its groups was last selected for a batch.
 	served      uint64        // served is the total size of its executed groups, in bytes (see countService).

@@ -33,6 +33,7 @@ type pending struct {
 	active      list.List     // active holds each *owner with queued groups, in round-robin order.
 	ready       load          // ready covers the queued groups, which are those not yet proposed.
 	held        []*owner      // held holds the owners that had to sit out the last batch.
+	costly      []*owner      // costly holds the owners that were costly when the last batch was executed.
 	pacer       cputime.Pacer
 	relays      relayBudget
 }
@@ -44,6 +45,17 @@ type load struct{ requests, bytes int }
 func (l *load) add(g *group, sign int) {
 	l.requests += sign * g.view.Count
 	l.bytes += sign * len(g.view.Raw)
+}
+
+// proposals is a load that also counts its groups, each of which has a signature to verify.
+type proposals struct {
+	load
+	groups int
+}
+
+func (p *proposals) add(g *group, sign int) {
+	p.load.add(g, sign)
+	p.groups += sign
 }
 
 // group is a pending group of requests from one client.

@@ -123,7 +123,7 @@ func TestAnOverdrawnLaneRestsOnlyWhileAnotherLightNameIsActive(t *testing.T) {
 }
 
 // These are the floods of BenchmarkBesideAFlood and BenchmarkBesideAnEtcdFlood, as the executor sees them. The primary
-// gives a costly name's requests an eighth of the time, in slices of 50 ms; package pbftd tests that too.
+// makes a name whose turns are too long rest for most of the time; package pbftd tests that too.
 func TestALightClientKeepsHalfOfItsRateAtTheExecutor(t *testing.T) {
 	ordered := load{name: "heavy", writes: true, cost: 50 * ms, pause: 350 * ms}
 	through := func(from int) load { return load{name: "heavy", from: from, calls: 500, cost: 9 * ms} }

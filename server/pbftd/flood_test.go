@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -66,7 +67,7 @@ var floods = []flood{
 	{name: "cheap-first", op: "1ms", ids: 8, each: 512, cheapFirst: true},
 }
 
-func TestALightClientKeepsHalfOfItsRateBesideAFlood(t *testing.T) {
+func TestALightClientWaitsBrieflyBesideAFlood(t *testing.T) {
 	longtest.Slow(t)
 	for _, f := range floods {
 		t.Run(f.name, func(t *testing.T) {
@@ -78,6 +79,52 @@ func TestALightClientKeepsHalfOfItsRateBesideAFlood(t *testing.T) {
 					must(c.AdminClient().Grant(t.Context(), pbftclient.Grant{Name: "heavy"}))
 				})
 			})
+		})
+	}
+}
+
+func TestABusyNameKeepsItsRateBesideALightOne(t *testing.T) {
+	longtest.Slow(t)
+	for _, cost := range []string{"100us", "270us"} {
+		testport.Simulate(t, func(t *testing.T) {
+			c := startSleepers(t, map[string]string{"max_batch": "256"})
+			c.Spread(time.Millisecond)
+			busy, light := c.Client("busy"), c.Client("light")
+			must(light.Submit(t.Context(), []byte(cost)))
+
+			ctx, stop := context.WithCancel(t.Context())
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			defer stop()
+			var done atomic.Int64
+			for range 1000 {
+				wg.Go(func() {
+					for ctx.Err() == nil {
+						if _, err := busy.Submit(ctx, []byte(cost)); err == nil {
+							done.Add(1)
+						}
+					}
+				})
+			}
+
+			time.Sleep(time.Second / 2)
+			done.Store(0)
+			time.Sleep(time.Second)
+			alone := float64(done.Swap(0))
+
+			const calls, pause = 20, 50 * time.Millisecond
+			began := time.Now()
+			for range calls {
+				must(light.Submit(ctx, []byte(cost)))
+				time.Sleep(pause)
+			}
+			kept := float64(done.Load()) / time.Since(began).Seconds() / alone
+			wait := time.Since(began)/calls - pause
+
+			t.Logf("at %s, the busy name kept %.2f of %.0f/s, and the light one waited %v", cost, kept, alone, wait)
+			if kept < 0.8 || wait > 100*time.Millisecond {
+				t.Error("want at least 0.8, and at most 100ms")
+			}
 		})
 	}
 }
@@ -122,7 +169,7 @@ func TestALongOperationCausesNoViewChange(t *testing.T) {
 }
 
 // BenchmarkBesideAFlood runs four replicas with keys as processes. It fails unless a client with one request at a time
-// keeps half of its rate, a revocation takes at most 2 s, and the primary stays. Run it with -benchtime 1x.
+// is delayed by at most 60 ms on average, a revocation takes at most 2 s, and the primary stays. Use -benchtime 1x.
 func BenchmarkBesideAFlood(b *testing.B) {
 	for _, f := range append(floods, flood{name: "proposals"}) {
 		b.Run(f.name, f.measure)
@@ -185,26 +232,32 @@ func (f flood) judge(t testing.TB, light, heavy *pbftclient.Client, revoke func(
 	if f.lightReads {
 		call = light.Read
 	}
-	rate := func(d time.Duration) float64 {
+	meanWait := func(d time.Duration) time.Duration {
 		count, began := 0, time.Now()
 		for ; time.Since(began) < d; count++ {
 			must(call(ctx, []byte(cmp.Or(f.lightOp, "0"))))
 		}
-		return float64(count) / time.Since(began).Seconds()
+		return time.Since(began) / time.Duration(count)
 	}
-	alone := rate(time.Second)
+	alone := meanWait(time.Second)
 	if f.op == "" {
 		propose(ctx, t, &wg)
 	} else {
 		f.send(ctx, heavy, &wg)
 	}
-	kept := rate(6*time.Second) / alone
+	delay := meanWait(6*time.Second) - alone
 	began := time.Now()
 	revoke()
 	took, changes := time.Since(began), must(light.Submit(ctx, []byte("0"))).View-view
-	t.Logf("the light client kept %.2f of %.0f/s, and the revocation took %s; %d view changes", kept, alone, took, changes)
-	if kept < 0.5 || took > 2*time.Second || changes > 0 {
-		t.Error("want at least 0.5, at most 2s, and no view change")
+	t.Logf("the light client waited %v plus %v, and the revocation took %v; %d view changes", alone, delay, took, changes)
+
+	// Reads can be made to wait for the light client, but nothing overtakes a request that has been ordered.
+	most := 60 * time.Millisecond
+	if f.reads {
+		most = alone
+	}
+	if delay > most || took > 2*time.Second || changes > 0 {
+		t.Errorf("want a delay of at most %v, at most 2s, and no view change", most)
 	}
 }
 

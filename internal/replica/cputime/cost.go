@@ -33,7 +33,7 @@ const (
 // tolerance returns the time that the requests may take without counting towards making their owner costly.
 func (c *Cost) tolerance() int64 { return 2 * Nominal(c.Requests, c.Bytes, 0) }
 
-// Excess returns the part of the time for which a costly owner has to rest.
+// Excess returns the part of the time that is charged to a costly owner.
 func (c *Cost) Excess() int64 { return max(c.Took-2*c.tolerance(), 0) }
 
 // maxConcentratedBytes is the largest mean size of requests whose work can be concentrated. Time alone is not enough to
@@ -68,7 +68,7 @@ func (g *Gauge) hasAllowance(now int64, c *Cost) bool {
 	return g.waived < now+maxRest/4
 }
 
-// Add records a measurement, and returns the excess for which the owner has to rest if it is costly.
+// Add records a measurement, and returns the excess that is charged to the owner if it is costly.
 //
 // If occasional is set and enough allowance is left, a large excess is waived, up to a limit. Without waivers, all
 // programs behind a proxy would wait eight times as long as one large deletion took. Waived work still counts towards

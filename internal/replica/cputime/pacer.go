@@ -23,11 +23,31 @@ func (a *Account) RestsUntil() int64 { return a.rest }
 // Heavy reports whether the name has recently exceeded its share.
 func (a *Account) Heavy(now int64) bool { return now < a.heavy }
 
+// A Turn adds up the work that a name had in flight at one time, all of which a newcomer had to wait for.
+type Turn struct {
+	left int // left is the number of the turn's requests that have not been measured yet.
+	took int64
+}
+
+// Add records the time of some requests, and returns the part of it that took their turn beyond limit. inFlight is the
+// number of the name's requests that are in flight, including these.
+func (t *Turn) Add(requests, inFlight int, took, limit int64) (overrun int64) {
+	if t.left <= 0 {
+		*t = Turn{left: inFlight}
+	}
+
+	// Duplicates and skipped requests are never measured, and must not make the turn outlast its batches.
+	t.left = min(t.left, inFlight) - requests
+	t.took += took
+	return min(max(t.took-limit, 0), took)
+}
+
 // A Pacer decides when the primary holds back the requests of heavy names.
 type Pacer struct{ Activity }
 
-// Charge adds work that has just ended to a name's account. A negative cost makes up for earlier work.
-func (p *Pacer) Charge(name string, a *Account, now, cost int64) {
+// Charge adds work that has just ended to a name's account. All of it counts towards making the name heavy, but the
+// name rests only for overrun, the part by which its turn was too long.
+func (p *Pacer) Charge(name string, a *Account, now, cost, overrun int64) {
 	const ahead = burst * share
 
 	// Unused time is not saved up, and time that nobody else wanted leaves no lasting debt: only a burst and the
@@ -42,7 +62,7 @@ func (p *Pacer) Charge(name string, a *Account, now, cost int64) {
 
 		// A light name may be silent only because it is waiting for slower replicas to finish this work.
 		if a.rest > now || p.Rival(name, now-cost*share) != "" {
-			a.rest = a.paid - ahead
+			a.rest = min(a.paid-ahead, max(a.rest, now)+overrun*share)
 		}
 	} else if !a.Heavy(now) {
 		p.Notice(name, now)
