@@ -68,10 +68,11 @@ type quorumRead struct {
 	tickets []wire.Ticket
 	members *[]int // members lists the voters of the epoch in which the read began.
 	began   time.Time
-	asked   uint64 // asked is the set of peers that have been asked.
-	open    uint64 // open is the set of asked peers that may still answer.
-	answers int    // answers counts the peers' answers, whether or not they agree.
-	probes  bool   // probes is set if all peers were asked from the start.
+	asked   uint64        // asked is the set of peers that have been asked.
+	open    uint64        // open is the set of asked peers that may still answer.
+	answers int           // answers counts the peers' answers, whether or not they agree.
+	probes  bool          // probes is set if all peers were asked from the start.
+	queued  time.Duration // queued is how long the read has been seen to wait without any answer.
 	// done is called once when the read ends, and must not block. If ok is false, the read must be ordered.
 	done func(r *quorumRead, ok bool)
 
@@ -272,13 +273,20 @@ func (q *quorumReads) expire(now time.Time) bool {
 	}
 
 	for _, r := range q.byID {
-		switch age := now.Sub(r.began); {
-		case age > timeout:
+		// If not even the first answer comes in time, all replicas are busy, and more work would not help them.
+		age := now.Sub(r.began)
+		if r.answers == 0 && r.digest.IsZero() {
+			r.queued = age
+		}
+		stretched := min(3*r.queued, maxReadTimeout)
+
+		switch {
+		case age > max(timeout, stretched):
 			if r.answers < r.needs() {
 				q.measured = false // The peers may be further away than they used to be.
 			}
 			q.end(r, false)
-		case age >= readHedge+q.roundTrip*3/2:
+		case age >= max(readHedge+q.roundTrip*3/2, stretched/2):
 			q.ask(r, allPeers)
 		}
 	}
