@@ -64,8 +64,8 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 		url = "--cacert " + file + " https://"
 		plain = "-cacert " + file
 	}
-	fmt.Fprintf(w, "  curl --data '{\"id\":[7,0],\"data\":\"%s\"}' %s%s/request\n", write, url, addr)
-	fmt.Fprintf(w, "  grpcurl %s -d '{\"client\":\"me\",\"number\":0,\"op\":\"%s\"}' %s pbft.v1.ClientService/Submit\n",
+	fmt.Fprintf(w, "  curl --data '{\"data\":\"%s\"}' %s%s/request\n", write, url, addr)
+	fmt.Fprintf(w, "  grpcurl %s -d '{\"op\":\"%s\"}' %s pbft.v1.ClientService/Submit\n",
 		plain, base64.StdEncoding.EncodeToString([]byte(read)), addr)
 	switch {
 	case cfg.StateMachine == "kv":

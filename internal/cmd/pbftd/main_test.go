@@ -198,7 +198,7 @@ func TestAllRunsEveryReplicaAndSaysWhatToType(t *testing.T) {
 			}
 		}
 		for _, want := range []string{
-			`curl --data '{"id":[7,0],"data":"hello"}' http://localhost:30000/request`,
+			`curl --data '{"data":"hello"}' http://localhost:30000/request`,
 			"grpcurl -plaintext -d '{",
 			"}' localhost:30000 pbft.v1.ClientService/Submit",
 			"go run ./client -c testdata/pbft.yaml -id 0 -nm 5",
