@@ -92,6 +92,7 @@
 //	The application's timers             ext_wake.go
 //	Clocks that were set back            ext_correction.go
 //	Checkpoints on demand                ext_fill.go
+//	Stopping on a common batch           ext_stop.go
 //
 // The prefix "flow" marks flow control.
 //

@@ -56,6 +56,9 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		Probe:      wantsBatch && to == r.primary() && r.normal(),
 		WallUS:     max(r.wallUS, 0),
 		Patient:    r.isPatient() && r.takesPart(),
+
+		Stopping:     r.stopping,
+		SeenStopping: r.peers[to].status.Stopping,
 	}
 
 	for i := range r.views.held {
@@ -103,6 +106,7 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 	}
 
 	sender := &r.peers[from]
+	beginsToStop := m.Stopping && !sender.status.Stopping
 	sender.status = *m
 	r.measureRoundTrip(sender, m)
 
@@ -129,7 +133,8 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 	}
 
 	// The answer does not ask for a Status in turn, or the exchange would go on for ever.
-	if m.WantStatus && sender.statuses.Allow(r.tick, r.timers.poll/2) {
+	confirmsStop := beginsToStop && sender.stops.Allow(r.tick, r.timers.second)
+	if confirmsStop || (m.WantStatus && sender.statuses.Allow(r.tick, r.timers.poll/2)) {
 		r.sendStatusTo(int(from), false)
 	}
 	if m.Probe && m.View == r.view && r.normal() && r.isPrimary() {

@@ -19,6 +19,8 @@ const (
 	handOverTimeout = time.Second
 	// answerTimeout bounds how long a stopping replica keeps working for callers that are waiting.
 	answerTimeout = time.Second
+	// settleTimeout bounds how long a stopping replica keeps voting on the batches that are under way.
+	settleTimeout = time.Second
 	// pollInterval is the time between two checks of a polled condition.
 	pollInterval = 5 * time.Millisecond
 )
@@ -46,6 +48,16 @@ func (r *Replica) handOver() {
 	}
 }
 
+// settle tells the peers that this replica stops. If that leaves no quorum, it waits for the batches under way, so that
+// the last quorum's logs end alike and a seal needs only one exchange of votes.
+func (r *Replica) settle() {
+	poll(settleTimeout, func() bool {
+		r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InStop}})
+		p := r.loopState.Load()
+		return p == nil || p.info.MayStop || r.hasHalted() || r.connected() < r.quorum()
+	})
+}
+
 // poll calls done repeatedly until it returns true, but for no longer than most. It reports whether done returned true.
 func poll(most time.Duration, done func() bool) (ok bool) {
 	for began := time.Now(); !done(); time.Sleep(pollInterval) {
@@ -70,6 +82,8 @@ func (r *Replica) stop() {
 	if err := r.gateway.Stop(ctx); err != nil {
 		r.log.Warn("some calls were still in progress, and were cut off", "err", err)
 	}
+
+	r.settle()
 
 	_ = r.peerPort.Close() // it may have failed already
 	r.transport.Load().Stop()
