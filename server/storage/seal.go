@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage/file"
 	"github.com/pbft-go/pbft/server/storage/wal"
@@ -30,14 +31,18 @@ func Copy(from, to string) error {
 		}
 
 		target := filepath.Join(to, inside)
+		clutter := name != from && platform.IsClutter(e.Name()) // It may be unreadable, like lost+found.
 		switch {
+		case clutter && e.IsDir():
+			return fs.SkipDir
 		case e.IsDir():
 			dirs = append(dirs, target)
 			return os.MkdirAll(target, 0o700)
-		case e.Name() == lockName:
+		case clutter, e.Name() == lockName:
 			return nil
-		case filepath.Ext(name) == ".sst":
-			// Pebble never modifies these files, so the two directories can share them.
+		case filepath.Ext(name) == ".sst" && !platform.Windows:
+			// Pebble never modifies these files, so the two directories can share them. On Windows, a file that is open
+			// under one name could not be removed under the other.
 			if os.Link(name, target) == nil {
 				return nil
 			}

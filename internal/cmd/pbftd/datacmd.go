@@ -15,6 +15,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -136,9 +137,10 @@ describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
 func defineSealFlags(cmd *cobra.Command, o *offline.SealOptions) {
 	cmd.Flags().BoolVar(&o.Replay, "replay", false,
 		"execute the batches after the last stable checkpoint again, even if a graceful stop saved them")
-	cmd.Flags().BoolVar(&o.Borrowed, "borrowed", false, "the data comes from another replica, which you trust")
+	cmd.Flags().BoolVar(&o.Borrowed, "borrowed", false,
+		"the data comes from another replica, and can be verified only in part")
 
-	const upTo = "drop the batches after `BATCH`, unless they are known to be committed"
+	const upTo = "end the state with `BATCH`, unless later batches are known to be committed"
 	cmd.Flags().Func("up-to", upTo, func(arg string) error {
 		n, err := strconv.ParseUint(strings.TrimSpace(arg), 10, 64)
 		if err != nil {
@@ -161,6 +163,9 @@ func sealSource(dir string, borrowed bool) (string, error) {
 		return target, nil
 	}
 	return target, filepath.WalkDir(target, func(name string, e os.DirEntry, err error) error {
+		if err == nil && name != target && e.IsDir() && platform.IsClutter(e.Name()) {
+			return filepath.SkipDir // It may be unreadable, and is not copied.
+		}
 		if err == nil && !e.IsDir() && !e.Type().IsRegular() {
 			return fmt.Errorf("%q is a link or a special file, which no replica writes: ask for another copy", name)
 		}

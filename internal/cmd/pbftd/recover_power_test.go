@@ -24,9 +24,9 @@ import (
 	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
-// editLog rewrites a stopped replica's log with the records for which keep returns true. It also deletes the files
-// that a replica does not sync before it answers.
-func (j *joint) editLog(i int, keep func(*consensus.Record) bool) {
+// editLog rewrites a stopped replica's log with the records for which keep returns true, and any added ones. It
+// also deletes the files that a replica does not sync before it answers.
+func (j *joint) editLog(i int, keep func(*consensus.Record) bool, added ...consensus.Record) {
 	j.t.Helper()
 	options := wal.Options{
 		FS:           file.OS(),
@@ -49,7 +49,7 @@ func (j *joint) editLog(i int, keep func(*consensus.Record) bool) {
 
 	log, err = wal.Open(options, take)
 	j.ok(err)
-	j.ok(log.Append(records), log.Close())
+	j.ok(log.Append(append(records, added...)), log.Close())
 }
 
 // cutPower leaves nothing of the batches after last but the records of their acceptance, which is all that a replica
@@ -101,21 +101,32 @@ func (j *joint) finishAll(flags ...string) {
 	}
 }
 
-// advised returns the arguments of the command with the given flag that a failing finish recommends to host i.
-func (j *joint) advised(i int, flag string) []string {
+// refusal returns the report of a finish that must fail.
+func (j *joint) refusal(i int) string {
 	j.t.Helper()
 	votes, _ := filepath.Glob(filepath.Join(j.dir, "*", "vote"))
 	b := newTestbed(0, untilEnd)
 	code := b.main(append([]string{"recover", "finish", "-c", j.path(i, defaultConfig)}, votes...))
-
-	report := b.stderr.String()
-	command := regexp.MustCompile(`recover (seal.*` + flag + `.*) >NAME.vote`).FindStringSubmatch(report)
-	source := regexp.MustCompile(`data directory of replica (\d)`).FindStringSubmatch(report)
-	if code != exitFailed || command == nil || source == nil {
-		j.t.Fatalf("exit code %d, want a refusal that recommends %s:\n%s", code, flag, report)
+	if code != exitFailed {
+		j.t.Fatalf("exit code %d, want a refusal:\n%s", code, b.stderr.String())
 	}
-	return strings.Fields(strings.NewReplacer("COPY", filepath.Join(j.Config.DataDir, source[1]), "'", "").
-		Replace(command[1]))
+	return b.stderr.String()
+}
+
+// advised returns the arguments of the command with the given flag that a failing finish recommends to host i.
+func (j *joint) advised(i int, flag string) []string {
+	j.t.Helper()
+	report := j.refusal(i)
+	match := regexp.MustCompile(`recover (seal.*` + flag + `.*) >NAME.vote`).FindStringSubmatch(report)
+	if match == nil {
+		j.t.Fatalf("want a refusal that recommends %s:\n%s", flag, report)
+	}
+
+	command := strings.ReplaceAll(match[1], "'", "")
+	if source := regexp.MustCompile(`data directory of replica (\d)`).FindStringSubmatch(report); source != nil {
+		command = strings.Replace(command, "COPY", filepath.Join(j.Config.DataDir, source[1]), 1)
+	}
+	return strings.Fields(command)
 }
 
 func TestASealKeepsAnsweredWritesAfterAPowerCut(t *testing.T) {
@@ -165,19 +176,25 @@ func TestEachRemedyForAnEvenSplitWorks(t *testing.T) {
 	for _, test := range []struct {
 		flag    string
 		restart bool
+		refuted bool // refuted is set if nobody has prepared the last batch.
 		hosts   []int
 		finish  []string
 		want    string
 	}{
-		{flag: "--again", restart: true, hosts: []int{0, 1, 2, 3}},
+		{flag: "--up-to", refuted: true, hosts: []int{1, 2}, want: "1"},
+		{flag: "--again --set", restart: true, hosts: []int{0, 1, 2, 3}},
 		{flag: "--borrowed", hosts: []int{0, 3}, want: "2"},
-		{flag: "--up-to", hosts: []int{1, 2}, finish: []string{"--accept-loss"}, want: "1"},
+		{flag: "--accept-loss", hosts: []int{1, 2}, finish: []string{"--accept-loss"}, want: "1"},
 	} {
 		t.Run(test.flag, func(t *testing.T) {
 			withJoint(t, func(_ *testing.T, j *joint) {
 				before := j.crashAfter("put k 1", "put k 2")
 				for i, missed := range [][]uint64{{before + 2}, nil, nil, {before + 2}} {
-					j.cutPower(i, before, missed...)
+					if missed != nil || test.refuted {
+						j.cutPower(i, before, missed...)
+					} else {
+						j.editLog(i, func(r *consensus.Record) bool { return r.N <= before || r.Kind != consensus.RecCommitted })
+					}
 					j.vote(i, "", "seal", "--set", "ckpt_interval=4")
 				}
 

@@ -1,10 +1,10 @@
 package pbftd
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/pbft-go/pbft/internal/protocol"
 )
@@ -22,7 +22,7 @@ func (r *recovery) adviseSplit(all []*ballot, mine *ballot) string {
 		return ask + ". Everybody needs the same backup and flags; to replace a vote, add --again"
 	}
 
-	seals := r.sealsIn(all, mine)
+	seals := r.survey(all, mine).latest
 	hasOtherData := func(b *ballot) bool {
 		return !b.matches(mine) && (b.plan == mine.plan || b.reach.executed != mine.reach.executed)
 	}
@@ -30,122 +30,194 @@ func (r *recovery) adviseSplit(all []*ballot, mine *ballot) string {
 		return ask + ". Everybody needs the same flags; to replace a vote, add --again"
 	}
 
-	quorum := protocol.Quorum(mine.next.NumReplicas())
 	for _, b := range seals {
-		if _, ahead := mine.exceeds(b.kept()); !ahead && len(votersOf(seals, b)) >= quorum {
-			return "A quorum agrees on a state that has all of this host's batches. To follow it, add --fetch"
+		if len(votersOf(seals, b)) < protocol.Quorum(mine.next.NumReplicas()) {
+			continue
 		}
+		if v := r.judge(all, b, mine); len(v.losses) > 0 {
+			return "A quorum agrees on another state, but " + v.describeLosses() + "\n" + r.adviseKeeping(all, b, mine)
+		}
+		return "A quorum agrees on another state, and no vote shows that it lacks an answered request. " +
+			"To follow it, add --fetch"
 	}
-
-	advice := "The replicas stopped at different batches. " + r.adviseKeeping(all, mine, mine)
-	if n, ok := commonBatch(seals, quorum); ok {
-		advice += fmt.Sprintf("\nTo drop the requests after batch %d instead, those that have more run this, and everybody "+
-			"finishes with --accept-loss:\n  %s", n, r.sealAgain(fmt.Sprintf(" --up-to %d --accept-loss", n), mine))
-	}
-	return advice + "\nSee \"If the votes differ\" in docs/recovery.md"
+	return "The replicas stopped at different batches. " + r.adviseKeeping(all, mine, mine)
 }
 
-// adviseKeeping says how to seal a state with all the requests that the voters hold. mine may be nil.
-func (r *recovery) adviseKeeping(all []*ballot, won, mine *ballot) string {
-	advice := "If a quorum still has its latest data, and nobody has finished, start the replicas without clients, " +
-		"let them catch up, and stop them. Everybody then runs:\n  " + r.sealAgain("", mine)
+// An adviser writes the steps that lead to a seal.
+type adviser struct {
+	*survey
+	quorum  int    // quorum is the number of votes that the new epoch needs.
+	self    string // self is the name of the command.
+	changes string // changes repeats the flags of this host's vote.
+	lines   []string
+}
 
-	seals := r.sealsIn(all, won)
-	source := "the survivor that got furthest"
-	if best := furthest(seals); best != nil && (!best.matches(won) || len(votersOf(seals, won)) < len(seals)) {
-		source = fmt.Sprintf("replica %d, which claims to have got furthest", best.replica)
+func (a *adviser) say(format string, args ...any) {
+	a.lines = append(a.lines, fmt.Sprintf(format, args...))
+}
+
+// sealAgain adds the command that replaces a vote.
+func (a *adviser) sealAgain(arguments string) {
+	a.say("  %s recover seal --again%s%s >NAME.vote", a.self, arguments, a.changes)
+}
+
+// adviseKeeping says how to seal a state that satisfies the rule. about is the quorum's ballot if there is one, and
+// otherwise mine, which may be nil.
+func (r *recovery) adviseKeeping(all []*ballot, about, mine *ballot) string {
+	a := &adviser{survey: r.survey(all, about), quorum: protocol.Quorum(about.next.NumReplicas()), self: r.names.Self}
+	if mine != nil {
+		a.changes = mine.words
 	}
-	advice += fmt.Sprintf("\nOtherwise, copy the data directory of %s. Those with another state then run:\n  %s",
-		source, r.sealAgain(" COPY --borrowed", mine))
+	a.askForVotes(about)
 
-	for _, b := range seals {
+	targets := a.targets()
+	best := firstTarget(targets, a.isCredible)
+	switch {
+	case best != nil && len(ownersOf(best.holders)) <= a.f() && a.isIntact() && len(a.missing()) > 0:
+		a.say("The missing votes are needed to check the claims of %s. A host without data votes for any survivor's copy.",
+			nameReplicas(ownersOf(best.holders), "and"))
+		a.restart()
+	case best != nil && len(best.objectors) > 0:
+		a.dispute(best, r.Index)
+	case best != nil && (len(best.agreed) < a.quorum || len(best.misled) > 0):
+		a.converge(best)
+	default:
+		a.say("These votes do not lead to a state with all of the requests.")
+		a.restart()
+		a.say(`Otherwise see "Too many lost disks" and "Two histories" in docs/recovery.md.`)
+	}
+
+	// Nobody should be tempted to accept a loss if it is enough to vote again.
+	votingSuffices := best != nil && len(best.objectors) == 0 &&
+		len(best.agreed) < a.quorum && len(ownersOf(best.holders)) >= a.quorum
+	if !votingSuffices {
+		a.drop(targets, len(votersOf(all, about)) >= a.quorum, mine != nil && mine.matches(about))
+	}
+	if r.here != "" {
+		a.say("On this host, each command also needs%s", r.here)
+	}
+	a.say(`See "If the votes differ" in docs/recovery.md`)
+	return strings.Join(a.lines, "\n")
+}
+
+// askForVotes names the votes that could settle the matter without any further step.
+func (a *adviser) askForVotes(about *ballot) {
+	if missing := a.missing(); len(missing) > 0 {
+		a.say("There is no vote from %s. Go on only if you cannot get a credible one from a replica's own data.",
+			nameReplicas(missing, "or"))
+	}
+
+	for _, b := range a.latest {
+		if b.plan != about.plan && b.reach.executed == about.reach.executed {
+			a.say("Replica %d has voted for other changes. Everybody needs the same flags.", b.replica)
+		}
 		if b.tail == nil && b.reach.accepted > b.reach.committed {
-			advice += fmt.Sprintf("\nReplica %d has voted with release 0.5, which drops accepted batches. "+
+			a.say("Replica %d has voted with release 0.5, which drops accepted batches. "+
 				"It may be enough to repeat its vote with this release and --again.", b.replica)
 		}
 	}
-
-	if r.here != "" {
-		advice += "\nOn this host, each command also needs" + r.here
-	}
-	return advice
 }
 
-// sealAgain returns the command that replaces a vote, with the changes of mine.
-func (r *recovery) sealAgain(arguments string, mine *ballot) string {
-	changes := ""
-	if mine != nil {
-		changes = mine.words
+// converge says how to get a quorum of votes for a target that satisfies all claims.
+func (a *adviser) converge(t *target) {
+	limit := fmt.Sprintf(" --up-to %d", t.last)
+	if len(t.misled) == 0 {
+		a.say("No vote shows an answered request after batch %d.", t.last)
+	} else {
+		a.say("The data borrowed by %s has batches that no survivor's vote claims, and the steps below drop them. "+
+			"Unless you distrust its supplier, get that member's vote first.", nameReplicas(t.misled, "and"))
 	}
-	return fmt.Sprintf("%s recover seal --again%s%s >NAME.vote", r.names.Self, arguments, changes)
+
+	ready := ownersOf(t.pending())
+	if len(ready) > 0 {
+		a.say("On %s, run:", nameReplicas(ready, "and"))
+		a.sealAgain(limit)
+	}
+	for _, b := range t.agreed {
+		ready = append(ready, b.replica)
+	}
+
+	if len(ready) < a.quorum || len(t.misled) > 0 {
+		slices.Sort(ready)
+		a.borrow(t, ready, limit)
+	}
+	a.say("Then exchange the new votes, and finish. If a member does not do its part, leave its vote out.")
 }
 
-// sealsIn returns each member's last ballot for a seal of the same outage as won, in the order of their indexes.
-func (r *recovery) sealsIn(all []*ballot, won *ballot) []*ballot {
-	latest := map[int]*ballot{}
-	for _, b := range all {
-		if r.concerns(b, won) && !b.plan.restores() {
-			latest[b.replica] = b
-		}
+// borrow tells the replicas that are not ready to vote for a copy, and says whom they would be trusting.
+func (a *adviser) borrow(t *target, ready []int, limit string) {
+	owners := ownersOf(t.holders)
+	a.say("On every host except %s, get a copy of the data directory of %s, and run:",
+		nameReplicas(ready, "and"), nameReplicas(owners, "or"))
+	a.sealAgain(" COPY --borrowed" + limit)
+
+	if len(owners) > a.f() {
+		a.say("Send that vote only if %d of those replicas vote for the same state, so that you trust none of them "+
+			"alone. Otherwise try another copy.", a.f()+1)
+	} else {
+		a.say("This means trusting %s with whatever the command cannot verify, which it reports before you send the vote.",
+			nameReplicas(owners, "and"))
 	}
-	return slices.SortedFunc(maps.Values(latest), func(a, b *ballot) int { return cmp.Compare(a.replica, b.replica) })
+	if a.isIntact() {
+		a.restart()
+	}
 }
 
-// furthest returns the survivor whose state is the best to continue with, or nil if none has voted. A longer log is not
-// always the better one, because a later view may have replaced its end.
-func furthest(seals []*ballot) *ballot {
-	var best *ballot
-	for _, b := range seals {
-		if b.reach.origin != ownData {
-			continue
-		}
-		if best == nil {
-			best = b
-			continue
-		}
+// dispute explains claims that no eligible state satisfies. Votes cannot show who is right, but the operators can.
+func (a *adviser) dispute(t *target, self int) {
+	objectors := nameReplicas(t.objectors, "and")
+	others := slices.DeleteFunc(ownersOf(t.holders), func(i int) bool { return slices.Contains(t.objectors, i) })
+	a.say("Too few members can confirm and supply the batches of %s.", objectors)
+	a.say(`If replicas have begun again, or were reset to snapshots, see "Two histories" in docs/recovery.md.`)
 
-		_, gains := b.exceeds(best.kept())
-		_, loses := best.exceeds(b.kept())
-		rank := cmp.Or(
-			cmp.Compare(b.kept().Committed, best.kept().Committed),
-			cmp.Compare(b.reach.executed, best.reach.executed),
-		)
-		if gains && (!loses || rank > 0) {
-			best = b
-		}
+	if slices.Contains(t.objectors, self) {
+		a.say("Tell the other operators that this host's data has requests which theirs lacks.")
+	} else if len(others) > 0 {
+		a.say("If you trust the data of %s to be genuine and the latest, leave out the vote of %s, and finish.",
+			nameReplicas(others, "and"), objectors)
 	}
-	return best
+	if a.isIntact() {
+		a.restart()
+	}
 }
 
-// commonBatch returns the last batch at which a quorum would have the same state, without dropping a committed batch.
-func commonBatch(seals []*ballot, quorum int) (last uint64, found bool) {
-	var committed uint64
-	for _, b := range seals {
-		committed = max(committed, b.committed())
-	}
-
-	for _, model := range seals {
-		for _, n := range []uint64{committed, model.reach.executed} {
-			if n >= committed && n <= model.reach.executed && countSameUpTo(seals, model, n) >= quorum {
-				last = max(last, n)
-				found = true
-			}
-		}
-	}
-
-	drops := slices.ContainsFunc(seals, func(b *ballot) bool { return b.reach.executed > last })
-	return last, found && drops
+// restart recommends the one remedy that needs no trust at all, because running replicas verify what they fetch.
+func (a *adviser) restart() {
+	a.say("If a quorum has its data, no replica has begun again or been reset, and nobody has finished, you can " +
+		"instead start the replicas, let them catch up, and stop them. Everybody then runs:")
+	a.sealAgain("")
 }
 
-// countSameUpTo counts the ballots that have the same batches as model up to n.
-func countSameUpTo(seals []*ballot, model *ballot, n uint64) int {
-	count := 0
-	want := model.log().UpTo(n)
-	for _, b := range seals {
-		have := b.log().UpTo(n)
-		if b.reach.executed >= n && len(want.Lacks(have)) == 0 && len(have.Lacks(want)) == 0 {
-			count++
-		}
+// drop names the last resort.
+func (a *adviser) drop(targets []*target, hasQuorum, agrees bool) {
+	const lastResort = "To drop the requests instead, although they may have been answered, "
+	t := firstTarget(targets, func(t *target) bool { return len(t.holders) >= a.quorum && len(t.objectors) > 0 })
+	switch {
+	case hasQuorum && agrees:
+		a.say(lastResort + "add --accept-loss.")
+	case hasQuorum:
+		a.say(lastResort + "add --fetch --accept-loss.")
+	case t != nil:
+		a.say(lastResort+"those that have more than %d batches run this, and everybody finishes with --accept-loss:", t.last)
+		a.sealAgain(fmt.Sprintf(" --up-to %d --accept-loss", t.last))
 	}
-	return count
+}
+
+// nameReplicas returns a phrase such as "replica 0, 1 or 3", or "replicas 0 and 1". There must be at least one.
+func nameReplicas(replicas []int, conjunction string) string {
+	var names []string
+	for _, i := range replicas {
+		names = append(names, strconv.Itoa(i))
+	}
+
+	last := len(names) - 1
+	if last == 0 {
+		return "replica " + names[0]
+	}
+
+	noun := "replica"
+	if conjunction == "and" {
+		noun = "replicas"
+	}
+	return fmt.Sprintf("%s %s %s %s", noun, strings.Join(names[:last], ", "), conjunction, names[last])
 }

@@ -32,9 +32,9 @@ type recovery struct {
 	here         string         // here repeats, for a shell, the flags that have located the replica.
 	acceptLoss   bool
 
-	held     offline.Examination // held describes the live directory, as far as it is readable.
-	heldTail *offline.Tail       // heldTail is the end of its log, or nil.
-	damaged  error               // damaged is nil if that directory exists and is intact.
+	held    offline.Examination // held describes the live directory, as far as it is readable.
+	heldLog *offline.Testimony  // heldLog is what its log says, or nil.
+	damaged error               // damaged is nil if that directory exists and is intact.
 }
 
 func (p *program) recoverCommand() *cobra.Command {
@@ -92,7 +92,7 @@ func (r *recovery) locate(flags *pflag.FlagSet) (err error) {
 
 	r.live, _ = r.own.LocateData(r.Index) // loadConfig has checked the path.
 	r.staged = filepath.Join(filepath.Dir(r.live), "recovering", filepath.Base(r.live))
-	r.held, r.heldTail, r.damaged = offline.ExamineWithTail(r.live)
+	r.held, r.heldLog, r.damaged = offline.Testify(r.live)
 	if errors.Is(r.damaged, file.ErrLocked) {
 		return fmt.Errorf("the replica must be stopped first: %w", r.damaged)
 	}

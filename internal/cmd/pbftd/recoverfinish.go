@@ -11,11 +11,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
@@ -233,12 +235,14 @@ func (r *recovery) install(next *config.Config, useStaged bool) error {
 		}
 	}
 
+	unlock := func() {}
 	if exists(r.live) {
 		lock, err := file.Lock(filepath.Join(r.live, "LOCK"))
 		if err != nil {
 			return fmt.Errorf("the replica must be stopped first: %w", err)
 		}
-		defer lock.Close()
+		unlock = sync.OnceFunc(func() { _ = lock.Close() })
+		defer unlock()
 	}
 
 	changed, err := configfile.ChangedKeys(r.own, next)
@@ -267,6 +271,11 @@ func (r *recovery) install(next *config.Config, useStaged bool) error {
 			"and link to it again", r.live, disk)
 	}
 	if exists(r.live) {
+		// Windows cannot rename a directory with an open file in it, which also keeps a running replica's data in place.
+		if platform.Windows {
+			unlock()
+		}
+
 		_, kept := configfile.Former(r.live)
 		if err := os.Rename(r.live, kept); err != nil {
 			return fmt.Errorf("%w; if it is a mount point, move its contents away, put those of %s in their place, "+

@@ -28,9 +28,11 @@ for the other organisations. The replica's data and configuration stay as they a
 "recover finish", so the disk needs room for a second copy of the data.
 
 The state includes the batches that the replica has only accepted, because they may have
-been answered. If it cannot, seal names their requests, and needs --accept-loss.
+been answered. If it cannot, seal names their requests, and needs --accept-loss. With
+--up-to, that decision is left to finish, which can compare the votes.
 
-A host that has lost its data names a copy of a survivor's as DIR, and adds --borrowed.`,
+A host that has lost its data names a copy of a survivor's as DIR, and adds --borrowed.
+seal verifies the copy as far as it can, and says what you still have to trust.`,
 		Args: cli.Args(0, 1, "at most one directory"),
 	}
 	defineSealFlags(cmd, &o)
@@ -82,7 +84,10 @@ func (r *recovery) seal(o offline.SealOptions) error {
 
 	limit := ""
 	if o.UpTo != nil {
-		limit = fmt.Sprintf(" --up-to %d --accept-loss", *o.UpTo)
+		limit = fmt.Sprintf(" --up-to %d", *o.UpTo)
+		if r.acceptLoss {
+			limit += " --accept-loss"
+		}
 	}
 	commands := []string{"recover seal" + limit, "recover seal COPY --borrowed" + limit}
 	if s.Fetched {
@@ -92,9 +97,19 @@ func (r *recovery) seal(o offline.SealOptions) error {
 		commands = commands[1:]
 	}
 
-	dropsOwn := r.compareWithHeld(b, s)
+	dropsCommitted, dropsAccepted, err := r.compareWithHeld(b, s)
+	if err != nil {
+		return err
+	}
+	if !dropsCommitted { // A log from a history that the operator gives up says nothing about this one.
+		b.testimony = r.ownTestimony(b.plan)
+	}
 	r.reportSeal(s)
-	if (dropsBatches(s) || dropsOwn) && !r.acceptLoss {
+
+	// Only the votes can show that the batches after --up-to were never answered, so finish judges those.
+	undecided := s.Undecided > 0 || dropsAccepted
+	b.provisional = undecided && !r.acceptLoss && o.UpTo != nil
+	if !r.acceptLoss && (s.Lacks > 0 || dropsCommitted || (undecided && !b.provisional)) {
 		return refuseLoss(s)
 	}
 
@@ -109,32 +124,40 @@ func (r *recovery) seal(o offline.SealOptions) error {
 	return r.emitSealed(s, false)
 }
 
-// compareWithHeld reports whether this host's own data has batches that the sealed log lacks. If so, it adds them to
-// the report s and to the reach of b.
-func (r *recovery) compareWithHeld(b *ballot, s *offline.Sealed) (drops bool) {
+// compareWithHeld reports whether this host's own data has committed or accepted batches that may have been answered,
+// and that the sealed log lacks. It adds them to the report s, and any later commit to the reach of b.
+func (r *recovery) compareWithHeld(b *ballot, s *offline.Sealed) (committed, accepted bool, err error) {
 	if r.held.Cluster != b.plan.Of {
-		return false
+		return false, false, nil
 	}
 
 	if r.held.Committed > b.reach.committed {
 		b.reach.committed = r.held.Committed
 		s.Warnings += fmt.Sprintf("warning: this host's own data goes on to batch %d, and those requests would be lost; "+
 			"seal that data instead, unless the cluster has two histories (docs/recovery.md)\n", r.held.Committed)
-		return true
+		return true, false, nil
 	}
-	if r.heldTail == nil {
-		return false
+	if r.heldLog == nil {
+		return false, false, nil
 	}
 
-	lacking := b.tail.Lacks(r.heldTail)
-	for _, batch := range lacking {
-		b.reach.accepted = max(b.reach.accepted, batch.N)
+	held := r.heldLog.Log.Trimmed(0)
+	kept, err := b.kept().Extended(s.Dir, held)
+	if err != nil {
+		return false, false, err
 	}
-	lines := offline.NameRequests(lacking)
-	for _, line := range lines {
+	if n, found := kept.Diverges(held); found {
+		s.Warnings += fmt.Sprintf("warning: this host has committed another batch %d than the copy, so its own requests "+
+			"would be lost; either the copy has been altered, or the cluster has two histories (docs/recovery.md)\n", n)
+		return true, false, nil
+	}
+
+	for _, line := range offline.NameRequests(b.tail.Omits(held)) {
 		s.Warnings += "warning: the copy lacks this host's own " + line + "\n"
 	}
-	return len(lines) > 0
+	lacking := b.tail.Lacks(held)
+	committed = len(lacking) > 0 && lacking[0].N <= held.Committed
+	return committed, len(offline.NameRequests(lacking)) > 0, nil
 }
 
 // dropsBatches reports whether a sealed state lacks batches that may have been answered.
@@ -147,6 +170,7 @@ func defineAcceptLoss(cmd *cobra.Command, accept *bool) {
 // refuseLoss deletes a sealed state that lacks batches, and returns the error for it.
 func refuseLoss(s *offline.Sealed) error {
 	refusal := fmt.Errorf("this host has not voted, because requests that may have been answered would be lost. Only "+
-		"--accept-loss drops them. To keep them, start the replica and let it catch up; if it cannot, %s", offline.BorrowData)
+		`--accept-loss drops them. If a quorum can vote without this host, follow it with "recover finish --fetch". `+
+		"Otherwise start the replica and let it catch up; if it cannot, %s", offline.BorrowData)
 	return errors.Join(refusal, os.RemoveAll(s.Dir))
 }

@@ -34,6 +34,8 @@ type ballot struct {
 	vote  string // vote is the line for "sealed" in the configuration.
 	reach reach
 	tail  *offline.Tail // tail is nil unless the vote is for a seal, and from a release after 0.5.
+	// testimony is nil unless the voter also has an intact log of its own, and a release after 0.6.
+	testimony *offline.Testimony
 
 	// The remaining fields are not sent.
 	next    *config.Config
@@ -43,8 +45,9 @@ type ballot struct {
 	state   offline.Sealed
 
 	// These repeat the fields of pending, and are set only in this host's own ballot.
-	heldTail []byte
-	words    string
+	heldTail    []byte
+	words       string
+	provisional bool
 }
 
 // pending is what a host remembers between its vote and the end of the recovery.
@@ -58,6 +61,10 @@ type pending struct {
 	Tail     []byte
 	HeldTail []byte // HeldTail is the encoded tail that the replica's own log had when it voted.
 	Words    string // Words repeats, for a shell, the flags with the changes.
+
+	// Release 0.6 does not write these either.
+	Testimony   []byte
+	Provisional bool // Provisional is set if --up-to has left batches out, but the operator has not accepted any loss.
 }
 
 // pendingVote returns the vote with which this host has yet to finish. The ballot is nil if there is none.
@@ -67,6 +74,8 @@ func (r *recovery) pendingVote() (_ *ballot, voted pending) {
 	if mine, err := readBallot(voted.Ballot, r.own); err == nil && exists(r.staged) {
 		_ = mine.readReach(voted.Reach) // Without it, the reach stays unknown.
 		_ = mine.readTail(voted.Tail)
+		_ = mine.readTestimony(voted.Testimony)
+		mine.provisional = voted.Provisional
 		mine.heldTail = voted.HeldTail
 		mine.words = voted.Words
 		return mine, voted
@@ -83,30 +92,43 @@ func (p pending) text() string {
 	if p.Tail != nil {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: tailType, Bytes: p.Tail})...)
 	}
+	if p.Testimony != nil {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: testimonyType, Bytes: p.Testimony})...)
+	}
 	return string(text)
 }
 
-// readVote decodes the ballot in the first block, and its reach and tail if the next blocks have them.
+// readVote decodes the ballot in the first block, and whichever of its other parts follow.
 func readVote(blocks []keys.Block, own *config.Config) (*ballot, error) {
 	data, err := blocks[0].Bytes()
 	if err != nil {
 		return nil, err
 	}
 	b, err := readBallot(data, own)
-	if err != nil || len(blocks) == 1 || blocks[1].Type != reachType {
-		return b, err
-	}
-	if data, err = blocks[1].Bytes(); err != nil {
+	if err != nil {
 		return nil, err
-	}
-	if err := b.readReach(data); err != nil || len(blocks) == 2 || blocks[2].Type != tailType {
-		return b, err
 	}
 
-	if data, err = blocks[2].Bytes(); err != nil {
-		return nil, err
+	parts := []struct {
+		blockType string
+		read      func([]byte) error
+	}{
+		{blockType: reachType, read: b.readReach},
+		{blockType: tailType, read: b.readTail},
+		{blockType: testimonyType, read: b.readTestimony},
 	}
-	return b, b.readTail(data)
+	for i, block := range blocks[1:] {
+		if i == len(parts) || block.Type != parts[i].blockType {
+			break
+		}
+		if data, err = block.Bytes(); err != nil {
+			return nil, err
+		}
+		if err := parts[i].read(data); err != nil {
+			return nil, err
+		}
+	}
+	return b, nil
 }
 
 // isFromMemberOf reports whether c has the key that signed the ballot, at the same index.
@@ -183,17 +205,23 @@ func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, co
 	}
 	r.compareWithFile(next, s)
 
+	b.vote = s.Vote
 	voted := pending{
-		Ballot:    p.sign(signer, s.Vote),
-		Reach:     b.reach.sign(signer, p.Cluster, s.Vote),
-		Nodes:     next.Nodes,
-		Committed: r.held.Committed,
-		Tail:      b.signTail(signer, s.Vote),
-		Words:     r.words,
+		Ballot:      p.sign(signer, s.Vote),
+		Reach:       b.reach.sign(signer, p.Cluster, s.Vote),
+		Nodes:       next.Nodes,
+		Committed:   r.held.Committed,
+		Provisional: b.provisional,
+		Words:       r.words,
 	}
-	if r.heldTail != nil && b.tail != nil {
-		voted.HeldTail = r.heldTail.Append(nil)
+	if b.tail != nil {
+		voted.Tail = b.signBlock(signer, tagTail, b.tail.Append(nil))
+		voted.HeldTail = r.encodeHeldTail()
 	}
+	if b.testimony != nil {
+		voted.Testimony = b.signBlock(signer, tagTestimony, b.testimony.Append(nil))
+	}
+
 	text, _ := json.Marshal(voted) // These types can always be encoded.
 	if err := file.WriteFileAtomic(r.staged+pendingSuffix, text); err != nil {
 		return err
@@ -209,7 +237,7 @@ If you agree with all of the above, send the vote on standard output to every ot
 	}
 	fmt.Fprintf(r.stderr, "Once you have their votes, run:     %s recover finish%s *.vote\n", r.names.Self, r.here)
 	if b.tail != nil {
-		fmt.Fprintln(r.stderr, "COPY is a copy of the data directory of the survivor that got furthest.")
+		fmt.Fprintln(r.stderr, `COPY is a copy of a survivor's data directory. If their states differ, "finish" says whose.`)
 	}
 	s.Vote = voted.text()
 	_, err := io.WriteString(r.stdout, s.Vote)

@@ -35,16 +35,19 @@ func Examine(dir string, out io.Writer) (Examination, error) {
 	return found.Examination, err
 }
 
-// ExamineWithTail is like Examine, but prints nothing, and also returns the tail of the log. That is nil if there is no
-// readable log.
-func ExamineWithTail(dir string) (Examination, *Tail, error) {
+// Testify is like Examine, but prints nothing, and also returns what the log says about the replica's votes. That is
+// nil if there is no readable log.
+func Testify(dir string) (Examination, *Testimony, error) {
 	found, err := examine(dir, io.Discard)
-	return found.Examination, found.tail, err
+	if found.testimony != nil {
+		found.testimony.Voters = found.Voters
+	}
+	return found.Examination, found.testimony, err
 }
 
 type findings struct {
 	Examination
-	tail *Tail
+	testimony *Testimony
 }
 
 func examine(dir string, out io.Writer) (found findings, err error) {
@@ -174,10 +177,11 @@ func checkContent(
 
 	answers, _ := i.ReadAnswers() // A replica can do without them.
 	y.takeAnswers(answers)
-	found.tail = y.tail()
+	found.testimony = y.testimony(dir)
 
 	start = y.Replica().EpochStart()
 	p := y.Position()
+	found.testimony.Lost = hasLostVotes(p, i.Config.NumReplicas())
 	found.View = p.View
 	found.Committed = max(p.LastCommitted, sum.N, lastAnswered(i))
 	fmt.Fprintf(out, "position: view %d, asked for view %d, low watermark %d, committed up to %d, accepted up to %d\n",

@@ -34,8 +34,8 @@ type SealOptions struct {
 
 	// Replay executes the batches after the last stable checkpoint again, even if a graceful stop has saved their effects.
 	Replay bool
-	// Borrowed allows Dir to hold the data of another replica, which the caller then trusts. That includes whatever a
-	// replica has fetched after losing its own data.
+	// Borrowed allows Dir to hold the data of another replica, or what a replica has fetched after losing its own. Seal
+	// verifies that data as far as it can, and its warnings say what the caller has to trust.
 	Borrowed bool
 	// UpTo, if it is not nil, drops the batches after this one, unless they are known to be committed.
 	UpTo *uint64
@@ -69,7 +69,7 @@ type Sealed struct {
 }
 
 // BorrowData is the advice for a host that has no data of its own to seal.
-const BorrowData = `get a copy of the data directory of the survivor that got furthest, and run ` +
+const BorrowData = `get a copy of the data directory of a survivor, and run ` +
 	`"pbftd recover seal COPY --borrowed" (see "Too many lost disks" in docs/recovery.md)`
 
 // Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
@@ -112,7 +112,7 @@ func (f *finisher) seal() (s *Sealed, err error) {
 	}
 	work := dir + ".new"
 	// A failed attempt may have left the working directory behind.
-	if err := errors.Join(os.RemoveAll(work), storage.Copy(o.Dir, work)); err != nil {
+	if err := errors.Join(os.RemoveAll(work), storage.Copy(o.Dir, work), forgetHalt(work)); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
 	s = &Sealed{Dir: dir}

@@ -37,11 +37,22 @@ type finisher struct {
 	tail    *Tail
 	epoch   uint64 // epoch is the epoch in which the log ends.
 	timeUS  int64  // timeUS is the agreed time of the last batch that the engine has executed.
+	halted  bool   // halted is set if the replica has halted, and has committed nothing since.
+
+	// If proven is set, the state after batch provenUpTo does not rest on the word of whoever has supplied the data.
+	proven     bool
+	provenUpTo uint64
+	// believesEffects is set if saved effects take the place of batches that no certificate covers.
+	believesEffects bool
 }
 
 // run executes the batches in the data directory's log, followed by null batches up to the next checkpoint, and saves
 // the result as a state of the next epoch.
 func (f *finisher) run(dir string) (err error) {
+	if err := f.checkCopiedSettings(); err != nil {
+		return err
+	}
+
 	first := f.old.Config
 	sm := f.o.StateMachine
 	var failed error
@@ -72,13 +83,24 @@ func (f *finisher) run(dir string) (err error) {
 	f.timeUS = loaded.LastTimeUS
 	f.report.Executed = loaded.N
 	f.tail = &Tail{Epoch: first.Epoch, Committed: loaded.N}
+	f.proven = loaded.N == 0 && first.Epoch == 0 && f.o.Current != nil && f.o.Current.Digest() == first.Digest()
+
 	sealed, err := store.Sealed()
-	if err == nil && !sealed { // A directory that has not been started since its last seal has no log.
+	if err != nil {
+		return err
+	}
+	if sealed { // A directory that has not been started since its last seal has no log.
+		err = f.checkFirstState(loaded.State)
+	} else {
 		err = f.catchUp(dir, store, app, loaded)
 	}
 	if err != nil {
 		return err
 	}
+
+	f.tail = f.tail.withHistory(f.engine, landmarks(min(f.tail.Committed, f.report.Executed)))
+	f.reportTrust()
+
 	if err := f.prepare(f.epoch+1, statemachine.MaxVersion(sm)); err != nil {
 		return err
 	}
@@ -106,11 +128,19 @@ func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recor
 		return err
 	}
 
-	f.tail = y.tail()
+	log := y.tail()
+	if y.invalid != nil {
+		f.report.Warnings += fmt.Sprintf("warning: the log of replica %d has been altered, and its end is left out: %v\n",
+			f.old.Replica, y.invalid)
+	}
+
+	f.halted = endsInHalt(f.o.Dir, log.Committed)
+	f.tail = log.Trimmed(0)
 	last := f.tail.Last()
 	if f.o.UpTo != nil {
 		last = *f.o.UpTo
-	} else if last > f.tail.Committed && endsInHalt(f.o.Dir, f.tail.Committed) {
+		f.tail = log.Trimmed(last)
+	} else if last > f.tail.Committed && f.halted {
 		f.report.Warnings += fmt.Sprintf("warning: this replica has halted, so the batches that it had only accepted may "+
 			"belong to another history, and are left out; to execute them anyway, add --up-to %d\n", last)
 		last = f.tail.Committed
@@ -121,18 +151,30 @@ func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recor
 
 	core := y.Replica()
 	at := y.Position()
-	alone := f.old.Config.NumReplicas() == 1 && at.Epoch == 0 // Such a replica never records that it has joined.
-	f.report.Fetched = at.Lost || (!at.Joined && !alone)
+	f.report.Fetched = hasLostVotes(at, f.old.Config.NumReplicas())
 	if f.report.Fetched && !f.o.Borrowed {
 		return fmt.Errorf("replica %d has lost its data or has never voted, so %s may lack answered requests, "+
 			"and cannot vote for its own state. Instead, %s", f.old.Replica, f.o.Dir, BorrowData)
 	}
+	if err := f.checkCertified(loaded.State, core.Certificate(), core.EpochStart()); err != nil {
+		return err
+	}
+
 	effects, _ := store.ReadEffects() // If the file is damaged, the missing batches are executed again and compared.
 	app.Load(effects, loaded.N)
-	if f.o.Replay {
+
+	// Borrowed effects could contain any write, so those above the certificate are used only if they may be needed.
+	if f.o.Replay || (f.o.Borrowed && f.runsBuiltin()) {
 		app.Load(app.UpTo(at.LowWatermark), loaded.N)
 	}
-	f.replay(core)
+	f.believesEffects = len(app.Effects()) > len(app.UpTo(at.LowWatermark))
+	if at.LowWatermark > loaded.N {
+		f.proven = false // The replay has yet to reach the certificate.
+	}
+	if err := f.replay(core); err != nil {
+		return err
+	}
+
 	f.epoch = at.Epoch
 	f.reportDropped()
 	return nil
@@ -177,13 +219,19 @@ func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution
 
 // replay executes the batches in the log that lie above the loaded state, and records the first difference from the
 // earlier run in the report.
-func (f *finisher) replay(core *consensus.Replica) {
+func (f *finisher) replay(core *consensus.Replica) error {
 	batches := loggedBatches(core)
 	e := f.engine
 	proof := core.Certificate()
 
 	for i := range batches {
 		x := &batches[i]
+		if f.o.Borrowed {
+			if err := checkBatch(f.old.Cluster, f.old.Config.Signed(), x.N, x.Batch); err != nil {
+				return f.refuseCopy(fmt.Errorf("batch %d is invalid: %w", x.N, err))
+			}
+		}
+
 		x.Checkpoint = x.N == proof.N()
 		blocks := e.Execute(x).Blocks
 		if earlier, ok := f.earlier[x.N]; ok && earlier.Batch == x.Digest {
@@ -197,9 +245,16 @@ func (f *finisher) replay(core *consensus.Replica) {
 			f.noteChange(x.N, fmt.Sprintf("the state after batch %d is not the one that a quorum certified", x.N))
 		}
 
+		if x.Checkpoint {
+			if err := f.checkCertified(e.CheckpointState(x.N), proof, core.EpochStart()); err != nil {
+				return err
+			}
+		}
+
 		f.report.Executed = x.N
 		f.timeUS = x.TimeUS
 	}
+	return nil
 }
 
 func (f *finisher) noteChange(n uint64, what string) {

@@ -16,7 +16,7 @@ import (
 type Tail struct {
 	Epoch, View uint64
 	Committed   uint64 // Committed is the batch up to which all are known to be committed.
-	// Batches lists the last few committed batches and all later ones, in ascending order. There may be gaps.
+	// Batches lists some of the committed batches and all later ones, in ascending order. There may be gaps.
 	Batches []TailBatch
 }
 
@@ -58,7 +58,54 @@ func (t *Tail) UpTo(n uint64) *Tail {
 	return &Tail{Epoch: t.Epoch, View: t.View, Committed: min(t.Committed, n), Batches: t.Batches[:kept]}
 }
 
-// Lacks returns the batches of another log that may have been answered, and that t cannot be shown to contain.
+// Trimmed returns t without the idle batches at its end, except for those up to batch n. Replicas without a quorum
+// still propose empty batches and requests to rejoin. These have answered no client, and would only split the votes.
+func (t *Tail) Trimmed(n uint64) *Tail {
+	trimmed := *t
+	for trimmed.Last() > max(t.Committed, n) && trimmed.Batches[len(trimmed.Batches)-1].isIdle() {
+		trimmed.Batches = trimmed.Batches[:len(trimmed.Batches)-1]
+	}
+	return &trimmed
+}
+
+// Continued returns t followed by the later batches of a longer version of the same log.
+func (t *Tail) Continued(longer *Tail) *Tail {
+	continued := *t
+	continued.Batches = slices.Concat(t.Batches, longer.after(t.Last()))
+	return &continued
+}
+
+// CanEndAt reports whether the log leads to batch n without a gap, and has committed no later one.
+func (t *Tail) CanEndAt(n uint64) bool {
+	return n >= t.Committed && uint64(len(t.UpTo(n).after(t.Committed))) == n-t.Committed
+}
+
+// has reports whether t lists a batch.
+func (t *Tail) has(b TailBatch) bool {
+	i, listed := t.find(b.N)
+	return listed && t.Batches[i].Digest == b.Digest
+}
+
+// excludes reports whether the log certainly does not have a batch. It may have a committed one that t does not list.
+func (t *Tail) excludes(b TailBatch) bool {
+	if i, listed := t.find(b.N); listed {
+		return t.Batches[i].Digest != b.Digest
+	}
+	return b.N > t.Committed
+}
+
+// Agrees reports whether two logs have the same batches, as far as their tails show.
+func (t *Tail) Agrees(other *Tail) bool {
+	return !slices.ContainsFunc(t.Batches, other.excludes) && !slices.ContainsFunc(other.Batches, t.excludes)
+}
+
+// Omits returns the batches of another log that t certainly does not have, whether or not they were answered.
+func (t *Tail) Omits(other *Tail) []TailBatch {
+	return slices.DeleteFunc(slices.Clone(other.Batches), func(b TailBatch) bool { return !t.excludes(b) })
+}
+
+// Lacks returns the batches of another log that may have been answered, and that t cannot be shown to contain. It
+// assumes that both belong to one history, which Diverges checks.
 func (t *Tail) Lacks(other *Tail) []TailBatch {
 	var lacking []TailBatch
 
@@ -75,7 +122,7 @@ func (t *Tail) Lacks(other *Tail) []TailBatch {
 		if superseded && b.N > other.Committed {
 			break
 		}
-		if i, listed := t.find(b.N); !listed || t.Batches[i].Digest != b.Digest {
+		if !t.has(b) {
 			lacking = append(lacking, b)
 		}
 	}

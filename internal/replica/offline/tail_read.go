@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -19,6 +20,9 @@ type logReader struct {
 	cluster   crypto.ClusterID
 	saved     uint64                   // saved is the last batch in the saved state.
 	committed map[uint64]crypto.Digest // committed includes the batches that the core has already discarded.
+	prepared  uint64                   // prepared is the highest batch that is prepared or committed.
+	signed    bool                     // signed is set if clients have keys.
+	invalid   error                    // invalid describes the accepted batch at which tail has cut the log short, if any.
 }
 
 func newLogReader(c consensus.Config, at consensus.Restored) (*logReader, error) {
@@ -26,13 +30,22 @@ func newLogReader(c consensus.Config, at consensus.Restored) (*logReader, error)
 	if err != nil {
 		return nil, err
 	}
-	return &logReader{Recovery: recovery, cluster: c.Cluster, saved: at.N, committed: map[uint64]crypto.Digest{}}, nil
+	return &logReader{
+		Recovery:  recovery,
+		cluster:   c.Cluster,
+		saved:     at.N,
+		committed: map[uint64]crypto.Digest{},
+		signed:    c.Limits.Signed,
+	}, nil
 }
 
 // Take applies the next record.
 func (l *logReader) Take(record *consensus.Record) error {
 	if record.Kind == consensus.RecCommitted {
 		l.committed[record.N] = record.Digest
+	}
+	if record.Kind == consensus.RecCommitted || record.Kind == consensus.RecPrepared {
+		l.prepared = max(l.prepared, record.N)
 	}
 	return l.Recovery.Take(record)
 }
@@ -73,6 +86,14 @@ func (l *logReader) tail() *Tail {
 			t.Committed++
 		}
 
+		// No correct replica votes for an invalid batch, so neither it nor any that follows it was answered.
+		if !committed {
+			if err := checkBatch(l.cluster, l.signed, record.N, record.Batch); err != nil {
+				l.invalid = fmt.Errorf("batch %d is invalid: %w", record.N, err)
+				break
+			}
+		}
+
 		null := record.Digest == l.cluster.NullDigest(at.Epoch, record.N)
 		batches[record.N] = TailBatch{N: record.N, Digest: record.Digest, body: record.Batch, null: null}
 	}
@@ -82,13 +103,33 @@ func (l *logReader) tail() *Tail {
 			t.Batches = append(t.Batches, batches[n])
 		}
 	}
-
-	// Replicas without a quorum still propose empty batches and requests to rejoin. At the end of a log, these have
-	// answered no client, and would only make the survivors' states differ.
-	for t.Last() > t.Committed && t.Batches[len(t.Batches)-1].isIdle() {
-		t.Batches = t.Batches[:len(t.Batches)-1]
-	}
 	return t
+}
+
+// testimony returns what the log of the replica in dir says, apart from the voters. Call it before Replica.
+func (l *logReader) testimony(dir string) *Testimony {
+	log := l.tail()
+	w := &Testimony{
+		Log:        log,
+		Claimed:    log.Trimmed(0).Last(),
+		Prepared:   max(l.prepared, log.Committed),
+		Executable: log.Committed,
+		Halted:     endsInHalt(dir, log.Committed),
+	}
+
+	for _, b := range log.after(log.Committed) {
+		if b.N != w.Executable+1 || b.isMissing() {
+			break
+		}
+		w.Executable++
+	}
+	return w
+}
+
+// hasLostVotes reports whether a replica has lost its data or has never voted. replicas is the size of its cluster.
+func hasLostVotes(at consensus.Position, replicas int) bool {
+	alone := replicas == 1 && at.Epoch == 0 // Such a replica never records that it has joined.
+	return at.Lost || (!at.Joined && !alone)
 }
 
 // keepAccepted makes the core execute the accepted batches of t, up to batch last. Like any execution, that stops at
