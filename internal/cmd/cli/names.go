@@ -4,11 +4,15 @@ package cli
 
 import (
 	"fmt"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // Names holds the names of a program and its counterpart in the form that the user typed, so that the commands
@@ -22,10 +26,13 @@ type Names struct {
 // As derives the names from arg0, the first word of the command line. self and other are the source directories
 // of the two programs, as they would be passed to "go run".
 func As(arg0, self, other string) Names {
+	if platform.Windows && !isGoRun(arg0) {
+		arg0 = shorten(arg0)
+	}
+
 	dir, file := filepath.Split(arg0)
 	n := Names{Short: strings.TrimSuffix(file, ".exe"), Self: arg0, Other: dir + filepath.Base(other)}
-	// The go command runs programs from a temporary directory.
-	if strings.Contains(dir, string(filepath.Separator)+"go-build") {
+	if isGoRun(arg0) {
 		n.Self = GoRun("./" + self)
 		n.Other = GoRun("./" + other)
 	}
@@ -43,6 +50,27 @@ func GoRun(pkg string) string {
 		}
 	}
 	return "go run " + pkg
+}
+
+// isGoRun reports whether path is in one of the temporary directories from which the go command runs binaries.
+func isGoRun(path string) bool {
+	return strings.Contains(filepath.Dir(path), string(filepath.Separator)+"go-build")
+}
+
+// shorten returns a command's bare name if that finds it, and otherwise its path from the working directory if it is
+// inside. PowerShell replaces what the user typed with the full path, which often contains a space, and no way of
+// quoting a command's name works in both of Windows' shells.
+func shorten(path string) string {
+	name := filepath.Base(path)
+	if found, err := exec.LookPath(name); err == nil && strings.EqualFold(found, path) {
+		return name
+	}
+
+	here, _ := os.Getwd() // On failure, a full path stays as it is.
+	if inside, err := filepath.Rel(here, path); err == nil && filepath.IsLocal(inside) {
+		return "." + string(filepath.Separator) + inside
+	}
+	return path
 }
 
 // Root sets up the parts of a root command that both programs share.
