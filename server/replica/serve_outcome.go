@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/internal/replica/receiptsearch"
+	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -77,11 +78,30 @@ func (b served) searchOutcome(asker int, d *backend.Draft, q *message.FetchSigna
 	case len(found.Missing) > 0:
 		// A client that is told that its number went unused may send the operation again under another one. If a
 		// missing batch holds the request, the operation would then be executed twice.
+		if err := b.exec.checkRefilled(ctx, found.Missing); err != nil {
+			return err
+		}
 		return status.Errorf(codes.OutOfRange, "this replica cannot tell whether request %d of client %q was executed, "+
 			"because batch %d is not in its history (see docs/disks.md)",
 			query.Number, query.Client, found.Missing[0].First)
 	default:
 		b.setAnswer(d, q, "", signedanswer.ClosedUnused())
+	}
+	return nil
+}
+
+// checkRefilled returns an error if the replica is about to fetch any of the given batches from its peers. OUT_OF_RANGE
+// is final, so it must not be the answer while the history is only incomplete for the moment.
+func (x *executor) checkRefilled(ctx context.Context, batches archive.Ranges) error {
+	// A search may use up its time and still reach a finding.
+	h, err := askExecutor(context.WithoutCancel(ctx), x, (*execution.Engine).HistoryStatus)
+	if err != nil || h == nil {
+		return err
+	}
+
+	coming := batches.Intersect(h.Missing).Minus(h.Held[archive.Batch]).Minus(h.Unconfirmed)
+	if len(coming) > 0 {
+		return fmt.Errorf("it is still fetching batch %d of its history; try again, or ask another replica", coming[0].First)
 	}
 	return nil
 }

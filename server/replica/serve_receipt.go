@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/receiptsearch"
 	"github.com/pbft-go/pbft/server/execution"
@@ -44,6 +45,9 @@ func (x *executor) findReceipt(ctx context.Context, caller, client string, numbe
 		return found, err
 	}
 	if n == 0 {
+		if err := x.checkRefilled(ctx, archive.Span(1, archive.MaxBatch)); err != nil {
+			return found, err
+		}
 		return found, status.Errorf(codes.OutOfRange, "request %d of client %q is not in this replica's history: "+
 			"either it was never executed, or the replica lacks its batch (see docs/disks.md)", number, client)
 	}

@@ -7,8 +7,8 @@ import (
 )
 
 // A server chooses an automatic client id for a caller that names none. Such an id is a number below 2^53, because the
-// original API has no other ids. It consists of eight fixed digits that a caller is unlikely to pick, six that stand for
-// the server, and up to two that count the server's ids. The first fourteen digits are its stem.
+// original API has no other ids. It consists of eight fixed digits that a caller is unlikely to pick, six that stand
+// for the server, and up to two that count the server's ids. The first fourteen digits are its stem.
 const automaticMark = "72380000"
 
 // MaxAutomaticIDs is the number of ids that can be made by appending a number to a stem.
