@@ -4,8 +4,12 @@ package contract
 
 import (
 	"flag"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // A tree is a directory that the script run has prepared. It holds the programs and libraries of one version.
@@ -18,39 +22,31 @@ var (
 )
 
 // A mix says where the two sides come from. The proxy counts as a client.
-type mix struct {
-	replicas, clients string
-	// ownIDs gives every job a client id of its own. Otherwise, the jobs of an entrance share one.
-	ownIDs bool
-	// lacks names the situations that the older side is known not to settle.
-	lacks []string
-}
+type mix struct{ replicas, clients string }
 
 func TestEveryEntranceTellsTheTruth(t *testing.T) {
 	mix{replicas: *headTree, clients: *headTree}.test(t)
 }
 
 func TestCurrentClientsWorkWithReleasedReplicas(t *testing.T) {
-	mix{replicas: *releaseTree, clients: *headTree, lacks: []string{"closed-numbers"}}.test(t)
+	mix{replicas: *releaseTree, clients: *headTree}.test(t)
 }
 
-// The clients of 0.5 mistake equal operations under one id for each other, whichever replicas they talk to.
 func TestReleasedClientsWorkWithCurrentReplicas(t *testing.T) {
-	mix{
-		replicas: *headTree,
-		clients:  *releaseTree,
-		ownIDs:   true,
-		lacks:    []string{"closed-numbers", "changed-key"},
-	}.test(t)
+	mix{replicas: *headTree, clients: *releaseTree}.test(t)
 }
 
-func (m mix) test(t *testing.T) {
+func (m mix) skipUnlessBuilt(t *testing.T) {
 	if m.replicas == "" || m.clients == "" {
 		t.Skip(`this test needs the programs that "bash .ci/run all contract" builds`)
 	}
+}
+
+func (m mix) test(t *testing.T) {
+	m.skipUnlessBuilt(t)
 
 	for _, s := range situations {
-		if slices.Contains(m.lacks, s.name) || (s.slow && (!*full || m.isMixed())) {
+		if s.slow && (!*full || m.isMixed()) {
 			continue
 		}
 		t.Run(s.name, func(t *testing.T) {
@@ -66,9 +62,10 @@ func (m mix) isMixed() bool { return m.replicas != m.clients }
 
 // testSituation takes all entrances through a situation together, so that they share the cluster and its outages.
 func (m mix) testSituation(t *testing.T, s situation, noKeys bool) {
-	l := newLab(t, m, noKeys, s.settings)
+	l := newLab(t, m, cluster.Options{NoKeys: noKeys, Settings: []string{s.settings}})
 	for _, e := range entrances {
-		if e.noKeys == noKeys {
+		offered := !e.unreleased || m.clients == *headTree
+		if e.noKeys == noKeys && offered {
 			l.addJobs(e, max(*jobCount, s.jobs, 2))
 		}
 	}
@@ -84,23 +81,32 @@ func (m mix) testSituation(t *testing.T, s situation, noKeys bool) {
 
 // compare checks the jobs of one entrance. The application answers each operation with its position in the log, so a
 // false confirmation shows as a result that two jobs share. A false denial, or a retry that is executed again, shows as
-// a result that nobody was told.
+// a result that nobody was told. Only a call without a number whose answer was lost may leave such a result, and only
+// one.
 func compare(t *testing.T, jobs []*job, logged []string) {
-	var told []string
+	var problems []string
+	untold := slices.Clone(logged)
+	untraceable := 0
 	for _, j := range jobs {
-		told = append(told, j.results...)
+		untraceable += j.untraceable
 		if j.problem != "" {
-			t.Errorf("job %d %s", j.index, j.problem)
+			problems = append(problems, fmt.Sprintf("job %d %s", j.index, j.problem))
+		}
+
+		for _, result := range j.results {
+			if i := slices.Index(untold, result); i >= 0 {
+				untold = slices.Delete(untold, i, i+1)
+			} else {
+				problems = append(problems, fmt.Sprintf("job %d was wrongly told the result %s", j.index, result))
+			}
 		}
 	}
-
-	slices.Sort(told)
-	slices.Sort(logged)
-	if !slices.Equal(told, logged) {
-		t.Errorf("the jobs were told the results %v, but the log holds %v", told, logged)
+	if len(untold) > untraceable {
+		problems = append(problems, fmt.Sprintf("nobody was told the results %v", untold))
 	}
 
-	if t.Failed() {
+	if len(problems) > 0 {
+		t.Errorf("the log holds %v, and:\n%s", logged, strings.Join(problems, "\n"))
 		for _, j := range jobs {
 			t.Logf("job %d:\n%s", j.index, &j.diary)
 		}

@@ -11,12 +11,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -28,6 +30,20 @@ type endpoint struct {
 	addr    string
 	tls     *tls.Config
 	timeout time.Duration
+
+	witnesses int // witnesses is the number of equal replies to a URL that confirm a result.
+}
+
+// A responseBody holds the fields of all JSON responses that matter here.
+type responseBody struct {
+	Status, Result string
+	ID             []uint64
+	Final          bool
+	Retry          json.RawMessage
+}
+
+func (j *job) proxy() endpoint {
+	return endpoint{addr: j.lab.Endpoint(proxyHost), timeout: j.timeout, witnesses: 1}
 }
 
 // replica picks a different replica for each call, so that a retry cannot rely on what one gateway remembers.
@@ -37,11 +53,21 @@ func (j *job) replica() endpoint {
 	if i == l.avoided {
 		i = (i + 1) % l.Replicas
 	}
-	return endpoint{addr: l.Endpoint(i), tls: l.tls, timeout: j.timeout}
+	return endpoint{addr: l.Endpoint(i), tls: l.tls, timeout: j.timeout, witnesses: 2}
 }
 
-func postOriginal(ctx context.Context, to endpoint, s submission) answer {
-	return to.post(ctx, "/request", fmt.Appendf(nil, `{"id":[%s,%d],"data":%q}`, s.Client, s.Number, s.Op))
+// lookUpFirst sends a request only if a look-up leaves its outcome open.
+func lookUpFirst(ctx context.Context, to endpoint, s submission) answer {
+	a := to.call(ctx, fmt.Sprintf("/v1/clients/%s/outcomes/%d?session=%d", s.Client, s.Number, s.Session), nil)
+	switch {
+	case a.Verdict == failed:
+		return a
+	case a.body.Status == "REPLY_STATUS_OK":
+		return a.decoded()
+	case a.body.Final:
+		return answer{Verdict: never, Message: a.Message}
+	}
+	return postJSON(ctx, to, s)
 }
 
 func postJSON(ctx context.Context, to endpoint, s submission) answer {
@@ -53,7 +79,11 @@ func postJSON(ctx context.Context, to endpoint, s submission) answer {
 }
 
 func (e endpoint) submit(ctx context.Context, body []byte) answer {
-	a := e.post(ctx, "/v1/submit", body)
+	return e.call(ctx, "/v1/submit", body).decoded()
+}
+
+// decoded returns the answer of a route whose results are in base64.
+func (a answer) decoded() answer {
 	result, err := base64.StdEncoding.DecodeString(a.Result)
 	if err != nil {
 		return failure(err)
@@ -62,13 +92,19 @@ func (e endpoint) submit(ctx context.Context, body []byte) answer {
 	return a
 }
 
-// post returns an answer whose message begins with the HTTP status, if there is one.
-func (e endpoint) post(ctx context.Context, path string, body []byte) answer {
+// call makes a POST, or a GET if body is nil. The answer's message begins with the HTTP status, if there is one, and
+// its request holds whatever the server has supplied for a retry.
+func (e endpoint) call(ctx context.Context, path string, body []byte) answer {
 	url := "http://" + e.addr + path
 	if e.tls != nil {
 		url = "https://" + e.addr + path
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	method := http.MethodPost
+	if body == nil {
+		method = http.MethodGet
+	}
+
+	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
 		return failure(err)
 	}
@@ -78,37 +114,46 @@ func (e endpoint) post(ctx context.Context, path string, body []byte) answer {
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: e.tls, DisableKeepAlives: true}}
 	response, err := client.Do(request)
 	if err != nil {
-		return answer{Verdict: unknown, Message: err.Error()}
+		return answer{Verdict: unknown, Message: err.Error(), broken: true}
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
-		return answer{Verdict: unknown, Message: err.Error()}
+		return answer{Verdict: unknown, Message: err.Error(), broken: true}
 	}
 
 	a := answer{Verdict: failed, Message: fmt.Sprintf("%s: %s", response.Status, bytes.TrimSpace(text))}
+	if err := json.Unmarshal(text, &a.body); err != nil {
+		return failure(err)
+	}
+
 	switch response.StatusCode {
 	case http.StatusOK:
-		var reply struct{ Result string }
-		if err := json.Unmarshal(text, &reply); err != nil {
-			return failure(err)
-		}
 		a.Verdict = executed
-		a.Result = reply.Result
+		a.Result = a.body.Result
+		if a.body.Status == "ACCEPTED" {
+			a.Verdict = unknown
+			a.Request = string(text)
+		}
 	case http.StatusConflict:
 		a.Verdict = never
 	case http.StatusGatewayTimeout, http.StatusServiceUnavailable, http.StatusTooManyRequests:
 		a.Verdict = unknown
+		a.Request = string(a.body.Retry)
 	}
 	return a
 }
 
-func callGRPC(ctx context.Context, to endpoint, s submission) answer {
+func (e endpoint) dial() (*grpc.ClientConn, error) {
 	security := insecure.NewCredentials()
-	if to.tls != nil {
-		security = credentials.NewTLS(to.tls)
+	if e.tls != nil {
+		security = credentials.NewTLS(e.tls)
 	}
-	conn, err := grpc.NewClient(to.addr, grpc.WithTransportCredentials(security), grpc.WithNoProxy())
+	return grpc.NewClient(e.addr, grpc.WithTransportCredentials(security), grpc.WithNoProxy())
+}
+
+func callGRPC(ctx context.Context, to endpoint, s submission) answer {
+	conn, err := to.dial()
 	if err != nil {
 		return failure(err)
 	}
@@ -116,13 +161,15 @@ func callGRPC(ctx context.Context, to endpoint, s submission) answer {
 
 	ctx, cancel := context.WithTimeout(ctx, to.timeout)
 	defer cancel()
+	var trailer metadata.MD
 	reply, err := pbftv1.NewClientServiceClient(conn).Submit(ctx, &pbftv1.SubmitRequest{
 		Client:    s.Client,
 		Number:    s.Number,
 		Session:   s.Session,
 		Op:        s.Op,
 		Signature: s.Signature,
-	})
+		Since:     &s.Since,
+	}, grpc.Trailer(&trailer))
 
 	switch status.Code(err) {
 	case codes.OK:
@@ -130,8 +177,23 @@ func callGRPC(ctx context.Context, to endpoint, s submission) answer {
 	case codes.AlreadyExists:
 		return answer{Verdict: never, Message: err.Error()}
 	case codes.DeadlineExceeded, codes.Unavailable, codes.ResourceExhausted:
-		return answer{Verdict: unknown, Message: err.Error()}
+		// Only an error from the server has details.
+		broken := len(status.Convert(err).Details()) == 0
+		return answer{Verdict: unknown, Request: retryIn(trailer, s), Message: err.Error(), broken: broken}
 	default:
 		return failure(err)
 	}
+}
+
+// retryIn returns the submission with the identity from a trailer, or "" if the trailer has none.
+func retryIn(trailer metadata.MD, s submission) string {
+	var values []string
+	for _, name := range []string{"client", "number", "session", "since"} {
+		values = append(values, trailer.Get("pbft-"+name)...)
+	}
+
+	if _, err := fmt.Sscan(strings.Join(values, " "), &s.Client, &s.Number, &s.Session, &s.Since); err != nil {
+		return ""
+	}
+	return s.stored()
 }

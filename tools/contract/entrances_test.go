@@ -21,6 +21,20 @@ var entrances = []entrance{
 	{name: "go", caller: library("go")},
 	{name: "python", caller: library("python")},
 	{name: "typescript", caller: library("typescript")},
+
+	{name: "client-url", caller: plain{post: postWithURL}, noKeys: true},
+	{name: "proxy-client-url", caller: plain{post: postWithURL, proxied: true}},
+	{name: "look-up", caller: plain{post: lookUpFirst, sessions: true}, noKeys: true},
+	{name: "proxy-look-up", caller: plain{post: lookUpFirst, proxied: true, sessions: true}, unreleased: true},
+
+	{name: "automatic-request", caller: automatic{post: postOriginal}, noKeys: true},
+	{name: "automatic-v1-submit", caller: automatic{post: postJSON}, noKeys: true},
+	{name: "automatic-grpc", caller: automatic{post: callGRPC}, noKeys: true},
+	{name: "automatic-client-url", caller: automatic{post: postWithURL}, noKeys: true},
+	{name: "proxy-automatic-request", caller: automatic{post: postOriginal, proxied: true}, unreleased: true},
+	{name: "proxy-automatic-v1-submit", caller: automatic{post: postJSON, proxied: true}, unreleased: true},
+	{name: "proxy-automatic-grpc", caller: automatic{post: callGRPC, proxied: true}, unreleased: true},
+	{name: "proxy-automatic-client-url", caller: automatic{post: postWithURL, proxied: true}, unreleased: true},
 }
 
 // An entrance is a way of sending a request.
@@ -28,6 +42,8 @@ type entrance struct {
 	name   string
 	caller caller
 	noKeys bool
+
+	unreleased bool // unreleased is set if the proxy of the latest release lacks the entrance.
 }
 
 // A caller uses an entrance as the manual and the error messages say. It keeps nothing between calls, and crashes as
@@ -55,6 +71,10 @@ type answer struct {
 	Result  string
 	Request string // Request holds all that a retry needs, in a form that only the caller understands.
 	Message string
+
+	body   responseBody // body is the response to a JSON call.
+	broken bool         // broken is set if the connection gave no answer from the server.
+	traced bool         // traced is set if the answer accounts for a call without a number.
 }
 
 func failure(err error) answer { return answer{Verdict: failed, Message: err.Error()} }

@@ -29,6 +29,9 @@ type job struct {
 	calls    int
 	numbered bool // numbered is true once the job has chosen a number itself.
 
+	// untraceable counts the calls without a number whose answers the job has not seen. Each may have been executed.
+	untraceable int
+
 	done    bool
 	results []string
 	problem string
@@ -54,6 +57,10 @@ func (j *job) call(ctx context.Context) answer {
 }
 
 func (j *job) believe(a answer) {
+	if a.traced {
+		j.untraceable--
+	}
+
 	switch a.Verdict {
 	case executed:
 		j.results = append(j.results, a.Result)

@@ -49,42 +49,76 @@ type lab struct {
 	suspended cluster.Status // suspended describes the cluster just before its primary was suspended.
 }
 
-func newLab(t *testing.T, m mix, noKeys bool, settings string) *lab {
+func newLab(t *testing.T, m mix, o cluster.Options) *lab {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	l := &lab{mix: m, t: t, ctx: ctx, avoided: noReplica}
 	l.lastNumber.Store(contestedNumber)
 
+	o.Dir = t.TempDir()
+	o.Settings = append(o.Settings, "allow_reply_hosts: [127.0.0.1]")
+	o.StartLimit = patience
+	o.Env = []string{"PYTHONFAULTHANDLER=1", "PYTHONPATH=" + filepath.Join(m.clients, "client/python/src")}
+	o.Programs = cluster.Programs{
+		"pbftd":      filepath.Join(m.replicas, "bin/pbftd"),
+		"pbft":       filepath.Join(m.clients, "bin/pbft"),
+		"go":         filepath.Join(m.clients, "bin/caller"),
+		"python":     *python,
+		"typescript": "node",
+	}
+
 	var err error
-	l.Cluster, err = cluster.New(ctx, cluster.Options{
-		Dir:        t.TempDir(),
-		NoKeys:     noKeys,
-		Settings:   []string{settings},
-		StartLimit: patience,
-		Env:        []string{"PYTHONFAULTHANDLER=1", "PYTHONPATH=" + filepath.Join(m.clients, "client/python/src")},
-		Programs: cluster.Programs{
-			"pbftd":      filepath.Join(m.replicas, "bin/pbftd"),
-			"pbft":       filepath.Join(m.clients, "bin/pbft"),
-			"go":         filepath.Join(m.clients, "bin/caller"),
-			"python":     *python,
-			"typescript": "node",
-		},
-	})
+	l.Cluster, err = cluster.New(ctx, o)
 	l.must(err)
 	t.Cleanup(l.close)
 	l.must(l.Start(ctx))
-	if noKeys {
+	if o.NoKeys {
 		return l
 	}
 
+	l.trustReplicas()
+	l.grantNewKey()
+	l.startProxy()
+	return l
+}
+
+func (l *lab) trustReplicas() {
 	certificates, err := os.ReadFile(l.Path("cluster.crt"))
 	l.must(err)
 	l.tls = &tls.Config{RootCAs: x509.NewCertPool()}
 	l.tls.RootCAs.AppendCertsFromPEM(certificates)
+}
 
-	l.grantNewKey()
+func (l *lab) killReplicas() {
+	for _, replica := range l.Procs {
+		replica.Kill()
+	}
+}
+
+func (l *lab) startReplicas() {
+	for i := range l.Procs {
+		l.must(l.StartReplica(i))
+	}
+	l.must(l.AwaitReady(l.ctx))
+}
+
+// restore replaces the cluster with one that begins with a backup, at the same addresses.
+func (l *lab) restore(backup string) {
+	l.killProxy()
+	l.killReplicas()
+
+	var hosts []string
+	for i := range l.Procs {
+		hosts = append(hosts, l.Endpoint(i))
+	}
+	_, err := l.Run(l.ctx, "pbftd", "recover", "restore", backup, "restored", "--hosts", strings.Join(hosts, ","))
+	l.must(err)
+	l.must(os.Rename(l.Path(keyFile), l.Path("restored", keyFile)))
+	l.Dir = l.Path("restored")
+
+	l.startReplicas()
+	l.trustReplicas()
 	l.startProxy()
-	return l
 }
 
 func (l *lab) close() {
@@ -128,12 +162,9 @@ func (l *lab) run(ctx context.Context, program string, args ...string) (*cluster
 
 func (l *lab) addJobs(e entrance, count int) {
 	jobs := make([]*job, count)
+	id := uint64(len(l.jobs))
 	for i := range jobs {
-		id := len(l.jobs) * count
-		if l.ownIDs {
-			id += i
-		}
-		jobs[i] = &job{lab: l, entrance: e, index: i, id: uint64(id), op: "deposit " + e.name, timeout: callTimeout}
+		jobs[i] = &job{lab: l, entrance: e, index: i, id: id, op: "deposit " + e.name, timeout: callTimeout}
 	}
 	l.jobs = append(l.jobs, jobs)
 }

@@ -11,7 +11,7 @@ import (
 
 // A library is the language of one of the programs in the directory caller. Each call runs in a new process:
 //
-//	caller prepare|send CLIENT OP MILLISECONDS STORED
+//	caller prepare|send|read CLIENT OP MILLISECONDS STORED
 //
 // The program prints its answer as JSON. Any error that comes without advice ends it with an exit code other than 0.
 type library string
@@ -35,10 +35,7 @@ func (l library) run(ctx context.Context, j *job, action string) (a answer) {
 	if err != nil {
 		return failure(err)
 	}
-
-	// The Python library of 0.5 occasionally crashes at exit, after it has answered.
-	excused := l == "python" && j.lab.clients == *releaseTree && p.Stdout.Len() > 0
-	if p.Err != nil && !excused {
+	if p.Err != nil {
 		return failure(fmt.Errorf("%w: %s", p.Err, &p.Stderr))
 	}
 

@@ -28,9 +28,10 @@ type plain struct {
 
 // A submission is the body of POST /v1/submit.
 type submission struct {
-	Client    string `json:"client"`
-	Number    uint64 `json:"number"`
+	Client    string `json:"client,omitempty"`
+	Number    uint64 `json:"number,omitempty"`
 	Session   uint64 `json:"session,omitempty"`
+	Since     uint64 `json:"since,omitempty"`
 	Op        []byte `json:"op"`
 	Signature []byte `json:"signature,omitempty"`
 }
@@ -61,7 +62,7 @@ func (p plain) send(ctx context.Context, j *job) answer {
 
 	to := j.replica()
 	if p.proxied {
-		to = endpoint{addr: j.lab.Endpoint(proxyHost), timeout: j.timeout}
+		to = j.proxy()
 	} else if !j.lab.NoKeys {
 		s.Client = j.client()
 		if err := s.sign(j.lab); err != nil {

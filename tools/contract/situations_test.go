@@ -4,7 +4,9 @@ package contract
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -13,6 +15,9 @@ import (
 
 // keepPrimary lets an outage of the primary last until the situation ends it.
 const keepPrimary = "view_change_timeout: 60"
+
+// shortCheckpoints also makes a restored cluster resume soon after the batch at which its backup ends.
+const shortCheckpoints = keepPrimary + "\nckpt_interval: 16"
 
 var situations = []situation{
 	{name: "equal-operations", run: equalOperations},
@@ -23,6 +28,7 @@ var situations = []situation{
 
 	// Only clusters with keys can prove what became of a closed number.
 	{name: "closed-numbers", run: closedNumbers, needsKeys: true, slow: true},
+	{name: "restored-cluster", run: restoredCluster, settings: shortCheckpoints, needsKeys: true, slow: true},
 	{name: "restarted-cluster", run: restartedCluster, slow: true},
 	{name: "killed-under-load", run: killedUnderLoad, slow: true},
 	// Among this many jobs, some pick the same number even if they pick at random.
@@ -140,24 +146,70 @@ func changedKey(l *lab) {
 func closedNumbers(l *lab) {
 	l.each((*job).prepare)
 	l.each(loseAnswer)
+	l.closeNumbers()
+}
+
+func (l *lab) closeNumbers() {
+	clients := map[string]bool{}
+	for _, j := range slices.Concat(l.jobs...) {
+		var s submission
+		if _, ok := j.entrance.caller.(automatic); !ok {
+			clients[j.client()] = true
+		} else if json.Unmarshal([]byte(j.stored), &s) == nil {
+			clients[keyName+"/"+s.Client] = true
+		}
+	}
 
 	// Automatic numbers may come from the clock.
 	l.lastNumber.Store(uint64(time.Now().Add(time.Hour).UnixMicro()))
 	number := fmt.Sprint(l.lastNumber.Load())
-	for _, jobs := range l.jobs {
-		l.pbft("--key", keyFile, "submit", "--client", jobs[0].client(), "--number", number, "--timeout=1m", "leap")
+	for client := range clients {
+		l.pbft("--key", keyFile, "submit", "--client", client, "--number", number, "--timeout=1m", "leap")
 	}
+}
+
+// restoredCluster loses the cluster, and restores a much older backup. Some jobs' requests are in that backup. The
+// others time out as the cluster is lost, and some of those are then executed in batches with lower numbers than
+// their callers have already seen. Finally, all their request numbers are closed.
+func restoredCluster(l *lab) {
+	const early = 0
+	l.each(func(j *job) {
+		if j.index == early {
+			j.prepare()
+			j.call(l.ctx)
+		}
+	})
+	l.pbft("backup", "--history", "state.pbft")
+
+	filler := &job{lab: l, timeout: callTimeout}
+	for range 100 {
+		if a := postJSON(l.ctx, filler.proxy(), submission{Op: []byte("filler")}); a.Verdict != executed {
+			l.t.Fatal(a.Message)
+		}
+	}
+
+	// On a slow machine, the backups may replace the primary, and confirm writes that the restore then drops.
+	l.suspendPrimary()
+	l.each(func(j *job) {
+		if j.index != early {
+			j.timeOut()
+			j.results = nil
+		}
+	})
+
+	l.restore("state.pbft")
+	l.each(func(j *job) {
+		if !j.done {
+			loseAnswer(j)
+		}
+	})
+	l.closeNumbers()
 }
 
 func restartedCluster(l *lab) {
 	l.each((*job).prepare)
 	l.each(loseAnswer)
 
-	for _, replica := range l.Procs {
-		replica.Kill()
-	}
-	for i := range l.Procs {
-		l.must(l.StartReplica(i))
-	}
-	l.must(l.AwaitReady(l.ctx))
+	l.killReplicas()
+	l.startReplicas()
 }

@@ -19,6 +19,8 @@ def send(client: Client, request: SignedRequest) -> Receipt:
 def call(client: Client, action: str, op: str, stored: str) -> dict[str, str | None]:
     if action == "prepare":
         return {"verdict": "unknown", "request": json.dumps(client.sign(op))}
+    if action == "read":
+        return {"verdict": "executed", "result": client.read(op).text}
 
     try:
         receipt = send(client, json.loads(stored)) if stored else client.submit(op)

@@ -18,6 +18,7 @@ async function send(request: SignedRequest): Promise<Receipt> {
 
 async function call(): Promise<Record<string, string | undefined>> {
   if (action === "prepare") return { verdict: "unknown", request: JSON.stringify(await client.sign(op)) };
+  if (action === "read") return { verdict: "executed", result: (await client.read(op)).text };
 
   try {
     const receipt = stored ? await send(JSON.parse(stored) as SignedRequest) : await client.submit(op);

@@ -17,7 +17,7 @@ type answer struct{ Verdict, Result, Request string }
 
 func main() {
 	if len(os.Args) != 6 {
-		log.Fatal("usage: caller prepare|send CLIENT OP MILLISECONDS STORED")
+		log.Fatal("usage: caller prepare|send|read CLIENT OP MILLISECONDS STORED")
 	}
 	timeout, err := time.ParseDuration(os.Args[4] + "ms")
 	check(err)
@@ -44,21 +44,23 @@ func main() {
 func call(ctx context.Context, session *pbftclient.Session, action string, op []byte, stored string) answer {
 	switch {
 	case action == "prepare":
-		id, err := prepare(session, ctx)
+		id, err := session.Prepare(ctx)
 		check(err)
 		return unsettled(id)
+	case action == "read":
+		return answerOf(session.Read(ctx, op))
 	case stored == "":
 		return answerOf(session.Submit(ctx, op))
 	default:
-		var id requestID
+		var id pbftclient.RequestID
 		check(json.Unmarshal([]byte(stored), &id))
-		return answerOf(send(session, ctx, id, op))
+		return answerOf(session.Send(ctx, id, op))
 	}
 }
 
 func answerOf(result pbftclient.Result, err error) answer {
 	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok {
-		return unsettled(idOf(unknown))
+		return unsettled(unknown.ID())
 	}
 	if errors.Is(err, pbftclient.ErrNumberReused) {
 		return answer{Verdict: "never"}
@@ -68,7 +70,7 @@ func answerOf(result pbftclient.Result, err error) answer {
 	return answer{Verdict: "executed", Result: string(result.Value)}
 }
 
-func unsettled(id requestID) answer {
+func unsettled(id pbftclient.RequestID) answer {
 	stored, err := json.Marshal(id)
 	check(err)
 	return answer{Verdict: "unknown", Request: string(stored)}
