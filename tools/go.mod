@@ -13,7 +13,6 @@ tool (
 require (
 	github.com/anishathalye/porcupine v1.3.1
 	golang.org/x/sys v0.51.0
-	golang.org/x/vulndb v0.0.0-20261105234957-e22db6528018
 	google.golang.org/protobuf v1.36.13-0.20261016172727-e9ee2a76ab8e
 )
 
