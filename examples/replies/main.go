@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"io"
 	"log"
@@ -12,17 +13,17 @@ import (
 	"time"
 )
 
-const (
-	address  = "localhost:20001"
-	maxReply = 16 << 20
-)
+const maxReply = 16 << 20
 
 func main() {
-	listener, err := net.Listen("tcp", address)
+	address := flag.String("listen", "localhost:20001", "the `address` to listen on")
+	flag.Parse()
+
+	listener, err := net.Listen("tcp", *address)
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Printf("Waiting for replies at http://%s/reply. Press Ctrl-C to stop.\n", address)
+	fmt.Printf("Waiting for replies at http://%s/reply. Press Ctrl-C to stop.\n", *address)
 
 	http.HandleFunc("POST /reply", printReply)
 	server := &http.Server{ReadTimeout: time.Minute}

@@ -41,7 +41,7 @@ var submitFields = fieldNames{number: "number", op: "op", replyURL: "reply_url",
 //     that for UNAVAILABLE, which its own library also reports for a broken connection.
 func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
 	if in.GetClient() == "" && len(in.GetOp()) == 0 { // An empty message is a mistake, and must not be executed.
-		return nil, invalid("client", "%v; it may be left out only if op is given", request.CheckClient(""))
+		return nil, invalid("op", "is missing: give the operation to execute")
 	}
 
 	submit := a.submitPlain

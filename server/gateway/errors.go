@@ -168,7 +168,7 @@ func errNotReady(why error) error {
 	if errors.As(why, new(permanentError)) {
 		return status.Errorf(codes.Unavailable, "the replica no longer orders requests, so ask another one: %v", why)
 	}
-	return later(codes.Unavailable, time.Second, "the replica cannot order requests now: %v", why)
+	return later(codes.Unavailable, time.Second, "this server cannot order requests now: %v", why)
 }
 
 // errUnavailable returns the error for a query that the backend could not answer. If the backend returned a gRPC status

@@ -285,7 +285,7 @@ func TestSubmitRefusesBadFields(t *testing.T) {
 		want  string
 		in    *pbftv1.SubmitRequest
 	}{
-		{"client", codes.InvalidArgument, "0 bytes", &pbftv1.SubmitRequest{}},
+		{"op", codes.InvalidArgument, "is missing", &pbftv1.SubmitRequest{}},
 		{"client", codes.InvalidArgument, "65 bytes", &pbftv1.SubmitRequest{Client: strings.Repeat("c", 65)}},
 		{"client", codes.InvalidArgument, "reserved", &pbftv1.SubmitRequest{Client: "admin"}},
 		{"client", codes.InvalidArgument, "reserved", &pbftv1.SubmitRequest{Client: "member/2"}},

@@ -38,7 +38,7 @@ func (r *Replica) distrust() string {
 	switch {
 	case published == nil:
 	case published.info.Diverged:
-		return "its state is not the one that a quorum certified: its memory is faulty, it runs a different server, or " +
+		return "its state is not the one that a quorum certified: its memory is faulty, it runs a different build, or " +
 			"the application is not deterministic. It fetches the certified state from the others. If none of them has it, " +
 			"start the previous server, or " +
 			sealRemedy
