@@ -100,7 +100,7 @@ func TestAQuorumWithItsOwnDataIsNeverSentToTheOneWhoClaimsMost(t *testing.T) {
 		for i := range 4 {
 			j.vote(i, "", "seal")
 		}
-		j.finish(0, exitOK, "that batch was never answered")
+		j.finish(0, exitOK, "none of it was answered")
 
 		j.invent(3, invention{unsigned: true, committed: true})
 		j.vote(3, "", "seal", "--again")
@@ -181,6 +181,7 @@ func TestALongerHistoryDoesNotContainAShorterOne(t *testing.T) {
 		j.halt()
 
 		j.refuses(0, "two histories", "seal", j.DataDir(1), "--borrowed")
+		j.refuses(0, "repeat with --accept-loss", "seal", j.DataDir(1), "--borrowed")
 		for i := range 4 {
 			j.vote(i, "", "seal")
 		}
@@ -189,6 +190,7 @@ func TestALongerHistoryDoesNotContainAShorterOne(t *testing.T) {
 		held, _, err := offline.Testify(j.DataDir(0))
 		j.ok(err, offline.NoteHalt(j.DataDir(0), held.Committed))
 		j.finish(0, exitFailed, "two histories", "--fetch")
+		j.finish(0, exitFailed, "prints all committed requests", "--fetch")
 
 		j.vote(0, "", "seal", "--again")
 		for i := 1; i < 4; i++ {

@@ -133,6 +133,9 @@ func (a *adviser) converge(t *target) {
 		a.say("On %s, run:", nameReplicas(ready, "and"))
 		a.sealAgain(limit)
 	}
+	if slices.ContainsFunc(t.pending(), func(b *ballot) bool { return b.reach.origin == ownData && b.testimony == nil }) {
+		a.say("A host with release 0.6 or earlier must upgrade first, or it may refuse that command.")
+	}
 	for _, b := range t.agreed {
 		ready = append(ready, b.replica)
 	}
@@ -173,7 +176,8 @@ func (a *adviser) dispute(t *target, self int) {
 	if slices.Contains(t.objectors, self) {
 		a.say("Tell the other operators that this host's data has requests which theirs lacks.")
 	} else if len(others) > 0 {
-		a.say("If you trust the data of %s to be genuine and the latest, leave out the vote of %s, and finish.",
+		a.say("Only if you trust %s never to have lost their data or been reset, leave out the vote of %s, and finish. "+
+			"That discards those batches without another warning.",
 			nameReplicas(others, "and"), objectors)
 	}
 	if a.isIntact() {

@@ -86,8 +86,8 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot) (v verdict) {
 		} else if !measurable && mayBeLater {
 			v.lose("replica %d has another state, and the votes do not tell which is the later one", c.replica)
 		} else if left := omitted(c, accounts); len(left) > 0 {
-			v.warn("the state lacks batch %d of replica %d; if the other votes are true and from the latest data, "+
-				"that batch was never answered", left[0].N, c.replica)
+			v.warn("the state lacks what replica %d has accepted from batch %d on; if the other votes are true and from the "+
+				"latest data, none of it was answered", c.replica, left[0].N)
 		}
 	}
 
@@ -98,7 +98,7 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot) (v verdict) {
 		v.judgeHeld(held, objection(held), accounts)
 
 		confirmed := slices.ContainsFunc(accounts, func(kept *offline.Tail) bool { return kept.Confirms(held.open) })
-		if own == nil && !confirmed && !won.plan.restores() {
+		if own == nil && !confirmed && len(v.losses) == 0 && !won.plan.restores() {
 			v.warn("you are trusting the quorum that its state continues this host's history, which ends with batch %d; "+
 				"the votes do not list that batch", held.committed())
 		}
@@ -158,6 +158,8 @@ func (r *recovery) heldAsBallot(v *verdict, accounts []*offline.Tail) *ballot {
 func (v *verdict) judgeHeld(held *claim, objection string, accounts []*offline.Tail) {
 	requests := offline.NameRequests(omitted(held, accounts))
 	if objection != "" {
+		// A tail lists only a sample of the committed batches.
+		requests = append(requests, `More may be lost than is named here; the command "dump" prints all committed requests.`)
 		v.lose("this host's own data goes on to batch %d, and shows that %s",
 			max(held.committed(), held.log().Last()), strings.Join(append([]string{objection}, requests...), "\n    "))
 		return

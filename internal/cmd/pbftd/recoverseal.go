@@ -109,7 +109,10 @@ func (r *recovery) seal(o offline.SealOptions) error {
 	// Only the votes can show that the batches after --up-to were never answered, so finish judges those.
 	undecided := s.Undecided > 0 || dropsAccepted
 	b.provisional = undecided && !r.acceptLoss && o.UpTo != nil
-	if !r.acceptLoss && (s.Lacks > 0 || dropsCommitted || (undecided && !b.provisional)) {
+	if !r.acceptLoss && dropsCommitted {
+		return errors.Join(errDropsOwnHistory, os.RemoveAll(s.Dir))
+	}
+	if !r.acceptLoss && (s.Lacks > 0 || (undecided && !b.provisional)) {
 		return refuseLoss(s)
 	}
 
@@ -166,6 +169,9 @@ func dropsBatches(s *offline.Sealed) bool { return s.Lacks > 0 || s.Undecided > 
 func defineAcceptLoss(cmd *cobra.Command, accept *bool) {
 	cmd.Flags().BoolVar(accept, "accept-loss", false, "continue even if answered requests would be lost")
 }
+
+var errDropsOwnHistory = errors.New("this host has not voted, because requests that it has committed would be lost. " +
+	"To keep them, seal this host's own data. To give them up for the copy's history, repeat with --accept-loss")
 
 // refuseLoss deletes a sealed state that lacks batches, and returns the error for it.
 func refuseLoss(s *offline.Sealed) error {
