@@ -28,13 +28,14 @@ func manifest(c *protobuf.Coder, m *message.Manifest) {
 	c.Bool(10, &m.Differences)
 }
 
-func component(c *protobuf.Coder, num int, m *message.Component) {
-	protobuf.Range(c, num, "component", m, message.Application, message.Configuration)
+// component describes the field that has the number 2 in every message about a part of the state.
+func component(c *protobuf.Coder, m *message.Component) {
+	protobuf.Range(c, 2, "component", m, message.Application, message.Configuration)
 }
 
 func fetchNodes(c *protobuf.Coder, m *message.FetchNodes) {
 	protobuf.Int(c, 1, &m.N)
-	component(c, 2, &m.Component)
+	component(c, &m.Component)
 	protobuf.Int(c, 3, &m.Level)
 	indexes(c, 4, &m.Indexes)
 	c.Bytes(5, &m.Prints)
@@ -48,7 +49,7 @@ func indexes(c *protobuf.Coder, num int, list *[]uint32) {
 
 func nodes(c *protobuf.Coder, m *message.Nodes) {
 	protobuf.Int(c, 1, &m.N)
-	component(c, 2, &m.Component)
+	component(c, &m.Component)
 	protobuf.Int(c, 3, &m.Level)
 	protobuf.Messages(c, 4, "digests", &m.Digests, message.MaxNodes, digest)
 	protobuf.Int(c, 5, &m.First)
@@ -59,7 +60,7 @@ func nodes(c *protobuf.Coder, m *message.Nodes) {
 
 func fetchPieces(c *protobuf.Coder, m *message.FetchPieces) {
 	protobuf.Int(c, 1, &m.N)
-	component(c, 2, &m.Component)
+	component(c, &m.Component)
 	indexes(c, 3, &m.Indexes)
 	protobuf.Int(c, 4, &m.Offset)
 	c.Bytes(5, &m.Prints)
@@ -69,7 +70,7 @@ func fetchPieces(c *protobuf.Coder, m *message.FetchPieces) {
 
 func piece(c *protobuf.Coder, m *message.Piece) {
 	protobuf.Int(c, 1, &m.N)
-	component(c, 2, &m.Component)
+	component(c, &m.Component)
 	protobuf.Int(c, 3, &m.Index)
 	protobuf.Int(c, 4, &m.Offset)
 	protobuf.Int(c, 5, &m.Size)
