@@ -171,7 +171,7 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		{order, "{\"\xff\":1}", "body: invalid UTF-8"},
 		{reply, `{"proposal":{"id":[1,"x"]}}`, "proposal.id[1]: " + u64 + `string "x"`},
 		{reply, `{"proposal":{"foo":1}}`,
-			"proposal.foo: unknown field; the valid fields are id, client_url, timestamp, data, session, since"},
+			"proposal.foo: unknown field; the valid fields are id, client_url, timestamp, data"},
 		{reply, `{"proposal":[]}`, "proposal: must be an object, got a list"},
 		// numbers
 		{order, `{"id":1}`, "id: must be a list, got number 1"},
