@@ -136,7 +136,7 @@ func newConn(c *Client, e membership.Endpoint) (*conn, error) {
 }
 
 func (c *Client) dialer() membership.Dialer {
-	options := append(wire.DialOptions(maxMessage), grpc.WithIdleTimeout(idleTimeout))
+	options := wire.DialOptions(maxMessage)
 	name := request.NameOf(c.o.ClientID)
 	return membership.Dialer{Key: c.o.Signer, Name: name, Options: options, Pool: c.o.shared().Pool}
 }

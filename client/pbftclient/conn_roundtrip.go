@@ -205,7 +205,8 @@ func (k *conn) probe() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	trips.pause = min(max(2*trips.pause, firstProbe), lastProbe)
+	// A probe that took longer than the network explains has met a busy host, which more probes would only slow down.
+	trips.pause = min(max(2*trips.pause, firstProbe, 4*(took-trips.hop)), lastProbe)
 	trips.probing = false
 	trips.nextProbe = c.now() + int64(trips.pause)
 

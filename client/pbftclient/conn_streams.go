@@ -10,9 +10,10 @@ import (
 
 // A client starts with a stream to every replica, and receives a ticket on each. It may then keep only its
 // stream to the primary, which forwards the other replicas' vouchers (extensions.md 4.10). Anything unusual
-// makes the client reopen all streams, so there is only one way of handling faults.
+// makes the client reopen all streams, so there is only one way of handling faults. The connections beneath the streams
+// stay open, or else the failure of a primary would make all its clients start their handshakes at the same moment.
 
-// Streams determines how many replicas a client stays connected to. A single stream is cheaper for a cluster with many
+// Streams determines how many replicas a client keeps a stream to. A single stream is cheaper for a cluster with many
 // clients. The other replicas then vouch for each result through that stream, so the client does not trust any single
 // replica in either case. Whatever the setting, the client must be able to reach all replicas.
 type Streams int
@@ -47,9 +48,6 @@ const (
 	firstHold = 250 * time.Millisecond
 	longHold  = 10 * time.Second
 	maxHold   = time.Minute
-
-	// idleTimeout is how long a connection stays open without a stream.
-	idleTimeout = time.Second
 )
 
 // A phase is a stage in the switch from all streams to one stream and back.
@@ -81,8 +79,8 @@ type streams struct {
 
 // chooseStreams moves to the next phase if it is time to. oldest is when the oldest call in flight began.
 //
-// A slow answer is no reason to leave the single stream: in a crowded cluster all answers are slow, and the clients'
-// handshakes would make them slower still. The client leaves it when a call counts as lost; see retry and checkReads.
+// A slow answer is no reason to leave the single stream: in a crowded cluster all answers are slow, and more
+// streams would make them slower still. The client leaves it when a call counts as lost; see retry and checkReads.
 func (c *Client) chooseStreams(now, oldest int64) {
 	state := &c.streams
 	load := c.outstanding + len(c.reads)
@@ -122,11 +120,6 @@ func (c *Client) chooseStreams(now, oldest int64) {
 // wantsOneStream reports whether the client should switch to one stream. load is the number of calls in flight.
 func (c *Client) wantsOneStream(load int) bool {
 	if c.streams.needsAll {
-		return false
-	}
-
-	// While answers take nearly as long as the client will ever wait, it would soon have to connect again.
-	if patience := c.patience(); c.pace.clientWait.timeout(patience) == maxStretch*patience {
 		return false
 	}
 

@@ -62,6 +62,19 @@ func (c *Client) interval() time.Duration {
 	return max(time.Millisecond, min(checkInterval, c.o.Retry/4))
 }
 
+// longInterval returns the time between two checks that only look for late answers. The slower a crowded cluster
+// answers, the less often its clients check.
+func (c *Client) longInterval() time.Duration {
+	var interval time.Duration
+	if target, _ := c.target(); target != nil && target.info != nil && target.info.ManyClients {
+		interval = min(c.pace.clientWait.longest(), c.o.Retry) / 4
+	}
+	if c.streams.phase == vouched {
+		interval = max(interval, min(longCheckInterval, c.o.Retry/10))
+	}
+	return interval
+}
+
 // runRetryLoop calls checkDeadlines periodically while any call is pending, and otherwise sleeps until it is woken.
 // It returns when the client is closed.
 func (c *Client) runRetryLoop() {
@@ -106,8 +119,9 @@ func (c *Client) checkDeadlines() (ended []*Call, next time.Duration) {
 	// The checks of the sessions and the reads lower this, and chooseStreams uses the result.
 	c.oldest = now
 
-	// The loop can wait longer if it has only late answers on a single stream to look for.
-	c.retryLoop.longWait = c.streams.phase == vouched && c.questions == 0 && !c.retryLoop.contexts.Load()
+	// The loop can wait longer if it has only late answers to look for.
+	leisure := c.longInterval()
+	c.retryLoop.longWait = leisure > c.interval() && c.questions == 0 && !c.retryLoop.contexts.Load()
 
 	// All sessions share the budget for retries, so their lost requests are collected before any is sent.
 	timing := c.timeouts(now)
@@ -133,7 +147,7 @@ func (c *Client) checkDeadlines() (ended []*Call, next time.Duration) {
 	case c.outstanding+c.questions+len(c.reads) == 0:
 		return ended, 0
 	case c.retryLoop.longWait:
-		return ended, max(c.interval(), min(longCheckInterval, c.o.Retry/10))
+		return ended, leisure
 	}
 	return ended, c.interval()
 }

@@ -39,6 +39,10 @@ type pacing struct {
 	// sessionWait is the same, but considers only the answers to the request's own session.
 	clientWait, sessionWait peak
 
+	// futileWait is the longest recent wait of a request that a retry did not speed up. The backups have seen that
+	// request and have kept the primary, so the cluster is overloaded. It is added to the timeouts.
+	futileWait peak
+
 	// readWait is the longest time that a read has recently waited for its first answer.
 	readWait peak
 
@@ -79,9 +83,11 @@ func (p *peak) advance(now int64, period time.Duration) {
 	}
 }
 
+func (p *peak) longest() time.Duration { return max(p.current, p.previous) }
+
 // timeout returns the time after which a wait counts as unusually long.
 func (p *peak) timeout(patience time.Duration) time.Duration {
-	return min(max(patience, max(p.current, p.previous)*3/2), maxStretch*patience)
+	return min(max(patience, p.longest()*3), maxStretch*patience)
 }
 
 // refreshWaits drops the waits that are old, or were measured under another primary.
@@ -93,12 +99,14 @@ func (c *Client) refreshWaits(now int64) {
 		p.primaryAt = now
 		p.clientWait = peak{}
 		p.sessionWait = peak{}
+		p.futileWait = peak{}
 	}
 
 	period := maxAge * c.patience()
 	p.clientWait.advance(now, period)
 	p.sessionWait.advance(now, period)
 	p.readWait.advance(now, period)
+	p.futileWait.advance(now, 2*period)
 }
 
 // queuedSince returns the time since which a request that has just been answered is taken to have queued.
@@ -137,6 +145,9 @@ func (s *Session) observe(req *slot, err error) {
 			sessionWait := time.Duration(now - max(since, s.progress.answeredAt))
 			pace.clientWait.current = max(pace.clientWait.current, clientWait)
 			pace.sessionWait.current = max(pace.sessionWait.current, sessionWait)
+			if since < req.sentAt {
+				pace.futileWait.current = max(pace.futileWait.current, clientWait)
+			}
 		}
 
 		pace.answeredAt = now
@@ -181,11 +192,12 @@ func (c *Client) timeouts(now int64) timeouts {
 
 	pace := &c.pace
 	patience := c.patience()
+	overload := min(pace.futileWait.longest(), (maxAge-maxStretch)*patience)
 	t := timeouts{
 		now:        now,
 		patience:   int64(patience),
-		client:     int64(pace.clientWait.timeout(patience)),
-		session:    int64(pace.sessionWait.timeout(patience)),
+		client:     int64(pace.clientWait.timeout(patience) + overload),
+		session:    int64(pace.sessionWait.timeout(patience) + overload),
 		quietSince: max(pace.answeredAt, pace.throttle.pausedUntil),
 	}
 	t.ignored = c.gaveUp != 0 && now-c.gaveUp >= t.client

@@ -68,7 +68,7 @@ func connections(c *replicatest.Cluster) (total int) {
 func TestACrowdThatSuddenlyOverloadsTheClusterQueues(t *testing.T) {
 	longtest.Slow(t)
 	const size = 20
-	for latency, reconnections := range map[time.Duration]int{800 * time.Millisecond: 0, 1600 * time.Millisecond: 1} {
+	for _, latency := range []time.Duration{800 * time.Millisecond, 1600 * time.Millisecond, 5 * time.Second} {
 		testport.Simulate(t, func(t *testing.T) {
 			c := startSleepers(t, nil)
 			all := gather(t, c, size)
@@ -79,8 +79,15 @@ func TestACrowdThatSuddenlyOverloadsTheClusterQueues(t *testing.T) {
 			view := c.Status(1).GetView()
 
 			t.Logf("at %v: %d connections, %.2f of the capacity, view %d", latency, opened, useful, view)
-			if most := 3 * size * reconnections; opened > most || useful < 0.9 || view > 0 {
-				t.Errorf("want at most %d connections, at least 0.9, and view 0", most)
+			if opened > 0 || useful < 0.9 || view > 0 {
+				t.Error("want no new connections, at least 0.9, and view 0")
+			}
+
+			// By now, the clients have no reason to send the backups more than their pings.
+			before = c.ClientTraffic()[2].In
+			all.run(t, (*pbftclient.Client).Submit, latency/size, 10)
+			if perCall := (c.ClientTraffic()[2].In - before) / (10 * size); perCall > 100 {
+				t.Errorf("at %v: a backup received %d bytes from clients per call, want at most 100", latency, perCall)
 			}
 		})
 	}
@@ -100,8 +107,8 @@ func TestAnOverloadingCrowdMovesToTheNextPrimaryOnce(t *testing.T) {
 		view := c.Status(1).GetView()
 
 		t.Logf("%d connections to a backup, %.2f of the capacity, view %d", opened, useful, view)
-		if opened > size || useful < 0.8 || view != 1 {
-			t.Errorf("want at most %d connections, at least 0.8, and view 1", size)
+		if opened > 0 || useful < 0.8 || view != 1 {
+			t.Error("want no new connections, at least 0.8, and view 1")
 		}
 	})
 }

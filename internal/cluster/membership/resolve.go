@@ -200,6 +200,9 @@ func (s *search) askAll(ctx context.Context) {
 		if src.last.unreachable() {
 			pause = min(pause, redialPause)
 		}
+		if src.heard { // Repeating questions faster than anybody answers them would only add to an overload.
+			pause = max(pause, min(s.quickest, longestPause))
+		}
 
 		s.wg.Go(func() {
 			if !wait.Sleep(ctx, pause) {
