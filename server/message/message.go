@@ -166,6 +166,8 @@ type Status struct {
 	Patient bool
 	// Stopping is set if the sender is about to stop, and SeenStopping if the receiver's last Status said the same.
 	Stopping, SeenStopping bool
+	// LowDisk is set if the sender is low on disk space, or is a primary that suspends timers because others are.
+	LowDisk bool
 
 	// Stamp is the sender's current tick plus one. Earlier releases, which do not understand Pace either, send 0.
 	Stamp uint64

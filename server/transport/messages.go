@@ -236,6 +236,7 @@ func replicaStatus(c *protobuf.Coder, m *message.Status) {
 	c.Bool(22, &m.Patient)
 	c.Bool(23, &m.Stopping)
 	c.Bool(24, &m.SeenStopping)
+	c.Bool(28, &m.LowDisk)
 }
 
 func pace(c *protobuf.Coder, m *message.Pace) {

@@ -185,7 +185,9 @@ type GetStatusResponse struct {
 	// Why the configuration file on the replica's host is too old for a start without data, or empty if it is not.
 	StaleFile string `protobuf:"bytes,90,opt,name=stale_file,json=staleFile,proto3" json:"stale_file,omitempty"`
 	// The active program. It is absent unless the administrators have deployed one.
-	Program       *ProgramInfo `protobuf:"bytes,91,opt,name=program,proto3" json:"program,omitempty"`
+	Program *ProgramInfo `protobuf:"bytes,91,opt,name=program,proto3" json:"program,omitempty"`
+	// How the application's timers are doing. It is absent if there are none.
+	Timers        *TimerStatus `protobuf:"bytes,95,opt,name=timers,proto3" json:"timers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -647,6 +649,86 @@ func (x *GetStatusResponse) GetProgram() *ProgramInfo {
 	return nil
 }
 
+func (x *GetStatusResponse) GetTimers() *TimerStatus {
+	if x != nil {
+		return x.Timers
+	}
+	return nil
+}
+
+// TimerStatus describes the application's timers, as one replica sees them.
+type TimerStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of timers that are set.
+	Pending uint64 `protobuf:"varint,1,opt,name=pending,proto3" json:"pending,omitempty"`
+	// The number of seconds for which timers have been due without a break, or 0 if they keep up.
+	DueForS uint64 `protobuf:"varint,2,opt,name=due_for_s,json=dueForS,proto3" json:"due_for_s,omitempty"`
+	// The number of calls of the active program's timers that have failed in the last two minutes.
+	RecentFaults uint64 `protobuf:"varint,3,opt,name=recent_faults,json=recentFaults,proto3" json:"recent_faults,omitempty"`
+	// Whether timers are suspended, because the replicas that have enough disk space are not a quorum.
+	Suspended     bool `protobuf:"varint,4,opt,name=suspended,proto3" json:"suspended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimerStatus) Reset() {
+	*x = TimerStatus{}
+	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimerStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimerStatus) ProtoMessage() {}
+
+func (x *TimerStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimerStatus.ProtoReflect.Descriptor instead.
+func (*TimerStatus) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TimerStatus) GetPending() uint64 {
+	if x != nil {
+		return x.Pending
+	}
+	return 0
+}
+
+func (x *TimerStatus) GetDueForS() uint64 {
+	if x != nil {
+		return x.DueForS
+	}
+	return 0
+}
+
+func (x *TimerStatus) GetRecentFaults() uint64 {
+	if x != nil {
+		return x.RecentFaults
+	}
+	return 0
+}
+
+func (x *TimerStatus) GetSuspended() bool {
+	if x != nil {
+		return x.Suspended
+	}
+	return false
+}
+
 // HistoryStatus says which executed batches a replica holds. Each list is in ascending order and has
 // at most 256 ranges; beyond that, the oldest gaps are not shown.
 type HistoryStatus struct {
@@ -674,7 +756,7 @@ type HistoryStatus struct {
 
 func (x *HistoryStatus) Reset() {
 	*x = HistoryStatus{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +768,7 @@ func (x *HistoryStatus) String() string {
 func (*HistoryStatus) ProtoMessage() {}
 
 func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +781,7 @@ func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStatus.ProtoReflect.Descriptor instead.
 func (*HistoryStatus) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *HistoryStatus) GetWanted() []*BatchRange {
@@ -773,7 +855,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -785,7 +867,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -798,7 +880,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Usage) GetName() string {
@@ -835,7 +917,7 @@ type BatchRange struct {
 
 func (x *BatchRange) Reset() {
 	*x = BatchRange{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +929,7 @@ func (x *BatchRange) String() string {
 func (*BatchRange) ProtoMessage() {}
 
 func (x *BatchRange) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +942,7 @@ func (x *BatchRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRange.ProtoReflect.Descriptor instead.
 func (*BatchRange) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BatchRange) GetFirst() uint64 {
@@ -894,7 +976,7 @@ type StateTransfer struct {
 
 func (x *StateTransfer) Reset() {
 	*x = StateTransfer{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +988,7 @@ func (x *StateTransfer) String() string {
 func (*StateTransfer) ProtoMessage() {}
 
 func (x *StateTransfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1001,7 @@ func (x *StateTransfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTransfer.ProtoReflect.Descriptor instead.
 func (*StateTransfer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StateTransfer) GetPieces() uint64 {
@@ -964,7 +1046,7 @@ type Durations struct {
 
 func (x *Durations) Reset() {
 	*x = Durations{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1058,7 @@ func (x *Durations) String() string {
 func (*Durations) ProtoMessage() {}
 
 func (x *Durations) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1071,7 @@ func (x *Durations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durations.ProtoReflect.Descriptor instead.
 func (*Durations) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Durations) GetCounts() []uint64 {
@@ -1027,7 +1109,7 @@ type CheckpointInfo struct {
 
 func (x *CheckpointInfo) Reset() {
 	*x = CheckpointInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1121,7 @@ func (x *CheckpointInfo) String() string {
 func (*CheckpointInfo) ProtoMessage() {}
 
 func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1134,7 @@ func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointInfo.ProtoReflect.Descriptor instead.
 func (*CheckpointInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CheckpointInfo) GetN() uint64 {
@@ -1137,7 +1219,7 @@ type PeerInfo struct {
 
 func (x *PeerInfo) Reset() {
 	*x = PeerInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1231,7 @@ func (x *PeerInfo) String() string {
 func (*PeerInfo) ProtoMessage() {}
 
 func (x *PeerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1244,7 @@ func (x *PeerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerInfo.ProtoReflect.Descriptor instead.
 func (*PeerInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PeerInfo) GetIndex() uint32 {
@@ -1283,7 +1365,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1377,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1390,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Counter) GetName() string {
@@ -1338,7 +1420,7 @@ type ListLogRequest struct {
 
 func (x *ListLogRequest) Reset() {
 	*x = ListLogRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1350,7 +1432,7 @@ func (x *ListLogRequest) String() string {
 func (*ListLogRequest) ProtoMessage() {}
 
 func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1363,7 +1445,7 @@ func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogRequest.ProtoReflect.Descriptor instead.
 func (*ListLogRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListLogRequest) GetFrom() uint64 {
@@ -1393,7 +1475,7 @@ type ListLogResponse struct {
 
 func (x *ListLogResponse) Reset() {
 	*x = ListLogResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1487,7 @@ func (x *ListLogResponse) String() string {
 func (*ListLogResponse) ProtoMessage() {}
 
 func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1500,7 @@ func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogResponse.ProtoReflect.Descriptor instead.
 func (*ListLogResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListLogResponse) GetFirst() uint64 {
@@ -1454,7 +1536,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1466,7 +1548,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1479,7 +1561,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LogEntry) GetHeader() *Header {
@@ -1542,7 +1624,7 @@ type LoggedRequest struct {
 
 func (x *LoggedRequest) Reset() {
 	*x = LoggedRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1636,7 @@ func (x *LoggedRequest) String() string {
 func (*LoggedRequest) ProtoMessage() {}
 
 func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1649,7 @@ func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedRequest.ProtoReflect.Descriptor instead.
 func (*LoggedRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LoggedRequest) GetClient() string {
@@ -1640,7 +1722,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[14]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1734,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[14]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1747,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DumpRequest) GetFrom() uint64 {
@@ -1703,7 +1785,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[15]
+	mi := &file_pbft_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1797,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[15]
+	mi := &file_pbft_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1810,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DumpResponse) GetFirst() uint64 {
@@ -1783,7 +1865,7 @@ type DumpEntry struct {
 
 func (x *DumpEntry) Reset() {
 	*x = DumpEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[16]
+	mi := &file_pbft_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1877,7 @@ func (x *DumpEntry) String() string {
 func (*DumpEntry) ProtoMessage() {}
 
 func (x *DumpEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[16]
+	mi := &file_pbft_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1890,7 @@ func (x *DumpEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpEntry.ProtoReflect.Descriptor instead.
 func (*DumpEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DumpEntry) GetClient() string {
@@ -1844,7 +1926,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x15pbft/v1/program.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xc6\x11\n" +
+	"\x10GetStatusRequest\"\xf4\x11\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -1923,7 +2005,13 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\x12nearly_full_spaces\x18P \x03(\tR\x10nearlyFullSpaces\x12\x1d\n" +
 	"\n" +
 	"stale_file\x18Z \x01(\tR\tstaleFile\x12.\n" +
-	"\aprogram\x18[ \x01(\v2\x14.pbft.v1.ProgramInfoR\aprogram\"\xea\x02\n" +
+	"\aprogram\x18[ \x01(\v2\x14.pbft.v1.ProgramInfoR\aprogram\x12,\n" +
+	"\x06timers\x18_ \x01(\v2\x14.pbft.v1.TimerStatusR\x06timers\"\x86\x01\n" +
+	"\vTimerStatus\x12\x18\n" +
+	"\apending\x18\x01 \x01(\x04R\apending\x12\x1a\n" +
+	"\tdue_for_s\x18\x02 \x01(\x04R\adueForS\x12#\n" +
+	"\rrecent_faults\x18\x03 \x01(\x04R\frecentFaults\x12\x1c\n" +
+	"\tsuspended\x18\x04 \x01(\bR\tsuspended\"\xea\x02\n" +
 	"\rHistoryStatus\x12+\n" +
 	"\x06wanted\x18\x01 \x03(\v2\x13.pbft.v1.BatchRangeR\x06wanted\x12-\n" +
 	"\abatches\x18\x02 \x03(\v2\x13.pbft.v1.BatchRangeR\abatches\x12-\n" +
@@ -2034,71 +2122,73 @@ func file_pbft_v1_admin_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_admin_proto_rawDescData
 }
 
-var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_pbft_v1_admin_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),  // 0: pbft.v1.GetStatusRequest
 	(*GetStatusResponse)(nil), // 1: pbft.v1.GetStatusResponse
-	(*HistoryStatus)(nil),     // 2: pbft.v1.HistoryStatus
-	(*Usage)(nil),             // 3: pbft.v1.Usage
-	(*BatchRange)(nil),        // 4: pbft.v1.BatchRange
-	(*StateTransfer)(nil),     // 5: pbft.v1.StateTransfer
-	(*Durations)(nil),         // 6: pbft.v1.Durations
-	(*CheckpointInfo)(nil),    // 7: pbft.v1.CheckpointInfo
-	(*PeerInfo)(nil),          // 8: pbft.v1.PeerInfo
-	(*Counter)(nil),           // 9: pbft.v1.Counter
-	(*ListLogRequest)(nil),    // 10: pbft.v1.ListLogRequest
-	(*ListLogResponse)(nil),   // 11: pbft.v1.ListLogResponse
-	(*LogEntry)(nil),          // 12: pbft.v1.LogEntry
-	(*LoggedRequest)(nil),     // 13: pbft.v1.LoggedRequest
-	(*DumpRequest)(nil),       // 14: pbft.v1.DumpRequest
-	(*DumpResponse)(nil),      // 15: pbft.v1.DumpResponse
-	(*DumpEntry)(nil),         // 16: pbft.v1.DumpEntry
-	(ReplicaStatus)(0),        // 17: pbft.v1.ReplicaStatus
-	(*ProgramInfo)(nil),       // 18: pbft.v1.ProgramInfo
-	(*Exhibit)(nil),           // 19: pbft.v1.Exhibit
-	(*Header)(nil),            // 20: pbft.v1.Header
-	(RequestKind)(0),          // 21: pbft.v1.RequestKind
-	(ReplyStatus)(0),          // 22: pbft.v1.ReplyStatus
+	(*TimerStatus)(nil),       // 2: pbft.v1.TimerStatus
+	(*HistoryStatus)(nil),     // 3: pbft.v1.HistoryStatus
+	(*Usage)(nil),             // 4: pbft.v1.Usage
+	(*BatchRange)(nil),        // 5: pbft.v1.BatchRange
+	(*StateTransfer)(nil),     // 6: pbft.v1.StateTransfer
+	(*Durations)(nil),         // 7: pbft.v1.Durations
+	(*CheckpointInfo)(nil),    // 8: pbft.v1.CheckpointInfo
+	(*PeerInfo)(nil),          // 9: pbft.v1.PeerInfo
+	(*Counter)(nil),           // 10: pbft.v1.Counter
+	(*ListLogRequest)(nil),    // 11: pbft.v1.ListLogRequest
+	(*ListLogResponse)(nil),   // 12: pbft.v1.ListLogResponse
+	(*LogEntry)(nil),          // 13: pbft.v1.LogEntry
+	(*LoggedRequest)(nil),     // 14: pbft.v1.LoggedRequest
+	(*DumpRequest)(nil),       // 15: pbft.v1.DumpRequest
+	(*DumpResponse)(nil),      // 16: pbft.v1.DumpResponse
+	(*DumpEntry)(nil),         // 17: pbft.v1.DumpEntry
+	(ReplicaStatus)(0),        // 18: pbft.v1.ReplicaStatus
+	(*ProgramInfo)(nil),       // 19: pbft.v1.ProgramInfo
+	(*Exhibit)(nil),           // 20: pbft.v1.Exhibit
+	(*Header)(nil),            // 21: pbft.v1.Header
+	(RequestKind)(0),          // 22: pbft.v1.RequestKind
+	(ReplyStatus)(0),          // 23: pbft.v1.ReplyStatus
 }
 var file_pbft_v1_admin_proto_depIdxs = []int32{
-	17, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
-	7,  // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
-	8,  // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
-	9,  // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
-	6,  // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
-	6,  // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
-	5,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
-	3,  // 7: pbft.v1.GetStatusResponse.state_usage:type_name -> pbft.v1.Usage
-	3,  // 8: pbft.v1.GetStatusResponse.client_usage:type_name -> pbft.v1.Usage
-	3,  // 9: pbft.v1.GetStatusResponse.id_usage:type_name -> pbft.v1.Usage
-	2,  // 10: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
-	18, // 11: pbft.v1.GetStatusResponse.program:type_name -> pbft.v1.ProgramInfo
-	4,  // 12: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
-	4,  // 13: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
-	4,  // 14: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
-	4,  // 15: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
-	4,  // 16: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
-	4,  // 17: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
-	17, // 18: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
-	9,  // 19: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
-	19, // 20: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
-	12, // 21: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
-	20, // 22: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
-	13, // 23: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
-	21, // 24: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
-	22, // 25: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
-	16, // 26: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
-	0,  // 27: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
-	10, // 28: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
-	14, // 29: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
-	1,  // 30: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
-	11, // 31: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
-	15, // 32: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
-	30, // [30:33] is the sub-list for method output_type
-	27, // [27:30] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	18, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
+	8,  // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
+	9,  // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
+	10, // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
+	7,  // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
+	7,  // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
+	6,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
+	4,  // 7: pbft.v1.GetStatusResponse.state_usage:type_name -> pbft.v1.Usage
+	4,  // 8: pbft.v1.GetStatusResponse.client_usage:type_name -> pbft.v1.Usage
+	4,  // 9: pbft.v1.GetStatusResponse.id_usage:type_name -> pbft.v1.Usage
+	3,  // 10: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
+	19, // 11: pbft.v1.GetStatusResponse.program:type_name -> pbft.v1.ProgramInfo
+	2,  // 12: pbft.v1.GetStatusResponse.timers:type_name -> pbft.v1.TimerStatus
+	5,  // 13: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
+	5,  // 14: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
+	5,  // 15: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
+	5,  // 16: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
+	5,  // 17: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
+	5,  // 18: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
+	18, // 19: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
+	10, // 20: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
+	20, // 21: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
+	13, // 22: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
+	21, // 23: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
+	14, // 24: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
+	22, // 25: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
+	23, // 26: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
+	17, // 27: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
+	0,  // 28: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
+	11, // 29: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
+	15, // 30: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
+	1,  // 31: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
+	12, // 32: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
+	16, // 33: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
+	31, // [31:34] is the sub-list for method output_type
+	28, // [28:31] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_admin_proto_init() }
@@ -2116,7 +2206,7 @@ func file_pbft_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_admin_proto_rawDesc), len(file_pbft_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -144,9 +144,13 @@ type FollowRequest struct {
 	// The first position of interest. If it is not set, the feed starts at the beginning.
 	From *FeedPosition `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// If this is not 0, the stream ends with status OK once about this many bytes have been sent.
-	LimitBytes    uint32 `protobuf:"varint,3,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LimitBytes uint32 `protobuf:"varint,3,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
+	// If this is not 0, the server also sends an empty response at this interval, which keeps a load
+	// balancer from closing an idle stream. Its "next" field repeats the position that the stream has
+	// reached. The limit is 3600. Releases before 0.7 ignore this field.
+	HeartbeatSeconds uint32 `protobuf:"varint,4,opt,name=heartbeat_seconds,json=heartbeatSeconds,proto3" json:"heartbeat_seconds,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *FollowRequest) Reset() {
@@ -196,6 +200,13 @@ func (x *FollowRequest) GetFrom() *FeedPosition {
 func (x *FollowRequest) GetLimitBytes() uint32 {
 	if x != nil {
 		return x.LimitBytes
+	}
+	return 0
+}
+
+func (x *FollowRequest) GetHeartbeatSeconds() uint32 {
+	if x != nil {
+		return x.HeartbeatSeconds
 	}
 	return 0
 }
@@ -400,12 +411,13 @@ const file_pbft_v1_follow_proto_rawDesc = "" +
 	"\x14pbft/v1/follow.proto\x12\apbft.v1\":\n" +
 	"\fFeedPosition\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\rR\x05index\"~\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\"\xab\x01\n" +
 	"\rFollowRequest\x12!\n" +
 	"\x04feed\x18\x01 \x01(\x0e2\r.pbft.v1.FeedR\x04feed\x12)\n" +
 	"\x04from\x18\x02 \x01(\v2\x15.pbft.v1.FeedPositionR\x04from\x12\x1f\n" +
 	"\vlimit_bytes\x18\x03 \x01(\rR\n" +
-	"limitBytes\"{\n" +
+	"limitBytes\x12+\n" +
+	"\x11heartbeat_seconds\x18\x04 \x01(\rR\x10heartbeatSeconds\"{\n" +
 	"\x0eFollowResponse\x12,\n" +
 	"\aentries\x18\x01 \x03(\v2\x12.pbft.v1.FeedEntryR\aentries\x12)\n" +
 	"\x04next\x18\x02 \x01(\v2\x15.pbft.v1.FeedPositionR\x04next\x12\x10\n" +

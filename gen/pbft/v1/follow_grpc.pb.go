@@ -34,6 +34,7 @@ type FollowServiceClient interface {
 	// A replica sends its own version of the feed, which the client must either trust or compare with
 	// the versions of other replicas. "pbft serve" sends only what f+1 replicas confirm. To resume
 	// after an error, call Follow again from the position in the last response's "next" field.
+	// An idle stream ends with UNAVAILABLE once its server has not been ready for ten seconds.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
 }
 
@@ -74,6 +75,7 @@ type FollowServiceServer interface {
 	// A replica sends its own version of the feed, which the client must either trust or compare with
 	// the versions of other replicas. "pbft serve" sends only what f+1 replicas confirm. To resume
 	// after an error, call Follow again from the position in the last response's "next" field.
+	// An idle stream ends with UNAVAILABLE once its server has not been ready for ten seconds.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
 	mustEmbedUnimplementedFollowServiceServer()
 }

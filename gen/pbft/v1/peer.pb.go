@@ -1362,7 +1362,10 @@ type Status struct {
 	// so leave no quorum.
 	Stopping bool `protobuf:"varint,23,opt,name=stopping,proto3" json:"stopping,omitempty"`
 	// Set if the receiver's last status said that it is about to stop.
-	SeenStopping  bool `protobuf:"varint,24,opt,name=seen_stopping,json=seenStopping,proto3" json:"seen_stopping,omitempty"`
+	SeenStopping bool `protobuf:"varint,24,opt,name=seen_stopping,json=seenStopping,proto3" json:"seen_stopping,omitempty"`
+	// Set if the sender's disk is low, or if it is the primary and has suspended the application's
+	// timers because of the others' disks.
+	LowDisk       bool `protobuf:"varint,28,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1561,6 +1564,13 @@ func (x *Status) GetStopping() bool {
 func (x *Status) GetSeenStopping() bool {
 	if x != nil {
 		return x.SeenStopping
+	}
+	return false
+}
+
+func (x *Status) GetLowDisk() bool {
+	if x != nil {
+		return x.LowDisk
 	}
 	return false
 }
@@ -3628,7 +3638,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tsignature\x18! \x01(\v2\x16.pbft.v1.PeerSignatureH\x00R\tsignature\x12O\n" +
 	"\x14abridged_view_change\x18\" \x01(\v2\x1b.pbft.v1.AbridgedViewChangeH\x00R\x12abridgedViewChange\x12V\n" +
 	"\x17fetch_whole_view_change\x18# \x01(\v2\x1d.pbft.v1.FetchWholeViewChangeH\x00R\x14fetchWholeViewChangeB\t\n" +
-	"\amessage\"\xe4\x05\n" +
+	"\amessage\"\xff\x05\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x16.pbft.v1.ReplicaStatusR\x06status\x12\x17\n" +
@@ -3656,7 +3666,8 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\awall_us\x18\x15 \x01(\x03R\x06wallUs\x12\x18\n" +
 	"\apatient\x18\x16 \x01(\bR\apatient\x12\x1a\n" +
 	"\bstopping\x18\x17 \x01(\bR\bstopping\x12#\n" +
-	"\rseen_stopping\x18\x18 \x01(\bR\fseenStopping\"\xd0\x01\n" +
+	"\rseen_stopping\x18\x18 \x01(\bR\fseenStopping\x12\x19\n" +
+	"\blow_disk\x18\x1c \x01(\bR\alowDisk\"\xd0\x01\n" +
 	"\x04Pace\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\x12\x14\n" +

@@ -161,6 +161,8 @@ type Header struct {
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
 	// The proposer's wall clock in microseconds since 1970. A negative value is a correction after the clocks were set
 	// back: it is that clock minus the agreed time.
+	// From rules version 6, bits 58 to 61 of a positive value may hold a limit on the batch's timers.
+	// To learn when a batch was executed, use its time_us.
 	WallUs int64 `protobuf:"varint,3,opt,name=wall_us,json=wallUs,proto3" json:"wall_us,omitempty"`
 	// The number of requests in the body.
 	Count uint32 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
