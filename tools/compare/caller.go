@@ -10,7 +10,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -31,8 +33,10 @@ func (l *targetLoad) dial(ctx context.Context) (callers []caller, err error) {
 	callers = make([]caller, l.Connections)
 	for i := range callers {
 		switch {
+		case l.Dir != "" && l.Plain != "":
+			callers[i], err = l.dialPlainReplica(callerName(i))
 		case l.Dir != "":
-			callers[i], err = l.dialReplicas(ctx, callerName(i))
+			callers[i], err = l.dialReplicas(callerName(i))
 		case l.Comet:
 			callers[i] = func(ctx context.Context, key, value string) error { return validator.put(ctx, i, key, value) }
 		case l.Plain != "":
@@ -44,7 +48,24 @@ func (l *targetLoad) dial(ctx context.Context) (callers []caller, err error) {
 			return nil, fmt.Errorf("connection %d: %w", i, err)
 		}
 	}
-	return callers, nil
+	if validator != nil {
+		return callers, nil
+	}
+
+	// The other clients connect on first use, and their handshakes should be over before the warm-up begins.
+	return callers, prepareAll(len(callers), func(i int) error {
+		return callers[i](ctx, key(i), strings.Repeat("v", valueBytes))
+	})
+}
+
+// prepareAll calls f with every number from 0 to n-1, several at a time, and returns the first error.
+func prepareAll(n int, f func(i int) error) error {
+	var calls errgroup.Group
+	calls.SetLimit(32)
+	for i := range n {
+		calls.Go(func() error { return f(i) })
+	}
+	return calls.Wait()
 }
 
 // dialGRPC returns a connection that uses TLS unless secure is nil.

@@ -32,9 +32,9 @@ type member struct {
 	number  uint64             // number is that of the latest plain call.
 }
 
-// dialReplicas returns a caller for the client with the given name.
-func (l *targetLoad) dialReplicas(ctx context.Context, name string) (caller, error) {
-	cfg, err := config.Load(filepath.Join(l.Dir, "pbft.yaml"))
+// loadMember reads the configuration and the key of the client with the given name from dir.
+func loadMember(dir, name string) (*member, error) {
+	cfg, err := config.Load(filepath.Join(dir, "pbft.yaml"))
 	if err != nil {
 		return nil, err
 	}
@@ -42,23 +42,27 @@ func (l *targetLoad) dialReplicas(ctx context.Context, name string) (caller, err
 	// Numbers that start at the current time are above those of all earlier loads.
 	m := &member{cluster: cfg, name: name, number: uint64(time.Now().UnixMicro())}
 	if cfg.Signed() {
-		if m.key, _, err = pbftclient.ReadKey(filepath.Join(l.Dir, name+".pem")); err != nil {
-			return nil, err
-		}
+		m.key, _, err = pbftclient.ReadKey(filepath.Join(dir, name+".pem"))
 	}
-
-	if l.Plain != "" {
-		return m.dialPlain(&l.load)
-	}
-	return m.dial(ctx, l.Reads)
+	return m, err
 }
 
-// dial returns a caller that uses the Go client.
-func (m *member) dial(ctx context.Context, reads bool) (caller, error) {
+// connectMember returns a Go client with the given name, whose files are in dir.
+func connectMember(dir, name string) (*pbftclient.Client, error) {
+	m, err := loadMember(dir, name)
+	if err != nil {
+		return nil, err
+	}
+
 	o := pbftclient.FromConfig(m.cluster)
 	o.Key = m.key
 	o.ClientID = m.name
-	client, err := pbftclient.New(o)
+	return pbftclient.New(o)
+}
+
+// dialReplicas returns a caller that uses the Go client.
+func (l *targetLoad) dialReplicas(name string) (caller, error) {
+	client, err := connectMember(l.Dir, name)
 	if err != nil {
 		return nil, err
 	}
@@ -72,19 +76,20 @@ func (m *member) dial(ctx context.Context, reads bool) (caller, error) {
 		return err
 	}
 
-	// The client connects on first use, and its handshakes should be over before the warm-up begins.
-	if err := get(ctx, key(0), ""); err != nil {
-		return nil, err
-	}
-	if reads {
+	if l.Reads {
 		return get, nil
 	}
 	return put, nil
 }
 
-// dialPlain returns a caller that sends JSON or unary gRPC to replica 0, which is the first primary.
-func (m *member) dialPlain(l *load) (caller, error) {
-	primary := m.cluster.Nodes[0]
+// dialPlainReplica returns a caller that sends JSON or unary gRPC to the primary.
+func (l *targetLoad) dialPlainReplica(name string) (caller, error) {
+	m, err := loadMember(l.Dir, name)
+	if err != nil {
+		return nil, err
+	}
+
+	primary := m.cluster.Nodes[l.Primary]
 	scheme := "http://"
 	var secure *tls.Config
 	if m.key != nil {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/cluster/keys"
@@ -113,5 +114,6 @@ func (c *etcd) measure(ctx context.Context, l *load) (f *figures, err error) {
 		return nil, err
 	}
 	c.HTTP = c.http[c.Endpoint]
+	c.Primary = slices.Index(c.endpoints, c.Endpoint)
 	return c.target.measure(ctx, l)
 }

@@ -61,43 +61,75 @@ func (l *targetLoad) run() (*figures, error) {
 		return nil, err
 	}
 
-	var measured atomic.Bool
-	var running sync.WaitGroup
 	workers := make([]*worker, l.InFlight)
 	for i := range workers {
-		w := &worker{
-			call:   callers[i%len(callers)],
-			random: rand.New(rand.NewPCG(uint64(l.Seed), uint64(i))),
-			errors: map[string]int{},
-		}
-		w.value = w.letters(valueBytes)
-		workers[i] = w
-		running.Go(func() { w.run(ctx, &measured) })
+		workers[i] = newWorker(callers[i%len(callers)], l.Seed, i)
 	}
 
-	time.Sleep(l.Warmup)
-	before, err1 := cpuTime(l.Processes)
-	measured.Store(true)
-	since := time.Now()
-	time.Sleep(l.Duration)
-	measured.Store(false)
-	took := time.Since(since)
-	after, err2 := cpuTime(l.Processes)
-
-	cancel()
-	running.Wait()
-	return summarize(workers, took, after-before), errors.Join(err1, err2)
+	used, err := l.drive(ctx, workers)
+	return summarize(workers, used), err
 }
 
-// cpuTime returns the CPU time that this process and the given ones have used so far.
-func cpuTime(pids []int) (time.Duration, error) {
+// usage is the time that a load has taken.
+type usage struct {
+	elapsed time.Duration
+	total   time.Duration // total is the CPU time of the system's processes and the load generator.
+	primary time.Duration // primary is the CPU time of the primary, or of etcd's leader.
+}
+
+// drive runs the workers through the warm-up and the load, and returns the usage of the latter.
+func (l *targetLoad) drive(ctx context.Context, workers []*worker) (usage, error) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	var measured atomic.Bool
+	for _, w := range workers {
+		running.Go(func() { w.run(ctx, &measured) })
+	}
+	if err := cluster.Sleep(ctx, l.Warmup); err != nil {
+		return usage{}, err
+	}
+
+	measured.Store(true)
+	defer measured.Store(false)
+	return l.usageDuring(func() error { return cluster.Sleep(ctx, l.Duration) })
+}
+
+// usageDuring returns the time that this process and those of the target take while f runs.
+func (t *target) usageDuring(f func() error) (usage, error) {
+	before, err := t.cpuTime()
+	if err != nil {
+		return usage{}, err
+	}
+
+	since := time.Now()
+	if err := f(); err != nil {
+		return usage{}, err
+	}
+
+	after, err := t.cpuTime()
+	return usage{
+		elapsed: time.Since(since),
+		total:   after.total - before.total,
+		primary: after.primary - before.primary,
+	}, err
+}
+
+// cpuTime returns the CPU time that this process and those of the target have used so far.
+func (t *target) cpuTime() (usage, error) {
 	var own syscall.Rusage
 	errs := syscall.Getrusage(syscall.RUSAGE_SELF, &own)
-	sum := time.Duration(own.Utime.Nano() + own.Stime.Nano())
-	for _, pid := range pids {
+	sum := usage{total: time.Duration(own.Utime.Nano() + own.Stime.Nano())}
+
+	for i, pid := range t.Processes {
 		used, _, err := cluster.Usage(pid)
-		sum += used
 		errs = errors.Join(errs, err)
+		sum.total += used
+		if i == t.Primary {
+			sum.primary = used
+		}
 	}
 	return sum, errs
 }
@@ -105,10 +137,17 @@ func cpuTime(pids []int) (time.Duration, error) {
 // A worker keeps one request in flight.
 type worker struct {
 	call      caller
+	pause     time.Duration // pause is the time between an answer and the next request.
 	random    *rand.Rand
 	value     string
 	latencies []time.Duration
 	errors    map[string]int
+}
+
+func newWorker(call caller, seed, index int) *worker {
+	w := &worker{call: call, random: rand.New(rand.NewPCG(uint64(seed), uint64(index))), errors: map[string]int{}}
+	w.value = w.letters(valueBytes)
+	return w
 }
 
 func (w *worker) letters(n int) string {
@@ -135,11 +174,12 @@ func (w *worker) run(ctx context.Context, measured *atomic.Bool) {
 		if err != nil && ctx.Err() == nil {
 			time.Sleep(errorPause)
 		}
+		time.Sleep(w.pause)
 	}
 }
 
 // summarize adds up the workers' measurements.
-func summarize(workers []*worker, took, used time.Duration) *figures {
+func summarize(workers []*worker, used usage) *figures {
 	f := &figures{ErrorTexts: map[string]int{}}
 	var all []time.Duration
 	for _, w := range workers {
@@ -154,10 +194,11 @@ func summarize(workers []*worker, took, used time.Duration) *figures {
 		return f
 	}
 	slices.Sort(all)
-	f.Throughput = float64(len(all)) / took.Seconds()
+	f.Throughput = float64(len(all)) / used.elapsed.Seconds()
 	f.Latency.P50 = quantile(all, 0.5)
 	f.Latency.P99 = quantile(all, 0.99)
-	f.CPU.Total = microseconds(used) / float64(len(all))
+	f.CPU.Total = microseconds(used.total) / float64(len(all))
+	f.CPU.Primary = microseconds(used.primary) / float64(len(all))
 	return f
 }
 

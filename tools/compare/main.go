@@ -7,6 +7,7 @@
 //	go -C tools/compare run . --only plain --tls=false     only JSON and unary gRPC, without keys
 //	go -C tools/compare run . --only clientv3              only the loads through etcd's API
 //	go -C tools/compare run . --only CometBFT              only the comparison with CometBFT
+//	go -C tools/compare run . --only consortium            only the banks that share the ledger program
 //	go -C tools/compare run . --only failover              only the pause after the leader is killed or frozen
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
 //	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
@@ -28,6 +29,9 @@
 //
 // The last set compares kv with four validators of CometBFT, which tools/cometbft pins and cometbft.toml tunes. Their
 // job is easier: their store is not hashed, and their client neither signs nor uses TLS, and believes one validator.
+//
+// The consortium has no counterpart in the other systems. Up to four banks with unequal loads make transfers in
+// examples/programs/ledger.star, which shows what they cost each other.
 //
 // On a machine with fewer than four CPUs, all processes of both systems run with GOMAXPROCS=1 and a timer slack of 1
 // ms. The flag --tune=false leaves those settings alone.
@@ -84,6 +88,8 @@ func (o *options) define(fs *flag.FlagSet) {
 }
 
 func (o *options) check(args []string) error {
+	unplotted := len(mixesNamed(o.only)) + len(failoversNamed(o.only))
+
 	switch {
 	case len(args) > 0:
 		return fmt.Errorf("unexpected argument %q; -h lists the flags", args[0])
@@ -94,9 +100,9 @@ func (o *options) check(args []string) error {
 			o.duration)
 	case o.warmup < 0:
 		return fmt.Errorf("--warmup must not be negative, got %v", o.warmup)
-	case len(shapesNamed(o.only)) == 0 && len(failoversNamed(o.only)) > 0 && o.plot != "":
-		return fmt.Errorf("--plot draws throughput, which --only %q does not measure; omit one of them", o.only)
-	case len(shapesNamed(o.only))+len(failoversNamed(o.only)) == 0:
+	case len(shapesNamed(o.only)) == 0 && unplotted > 0 && o.plot != "":
+		return fmt.Errorf("--plot compares two systems' throughput, which --only %q does not; omit one of them", o.only)
+	case len(shapesNamed(o.only))+unplotted == 0:
 		return fmt.Errorf("--only must be part of a load's name, such as %q; got %q", shapes[0].Name, o.only)
 	}
 	return nil

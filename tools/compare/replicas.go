@@ -8,6 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
@@ -66,12 +69,45 @@ func (c *pbft) fill(ctx context.Context) error {
 	return nil
 }
 
-// measure puts a load on the replicas.
-func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
-	if l.Connections > 1 || l.Plain != "" {
-		return c.measureCallers(ctx, l)
+// replicasTarget describes running replicas, with their current primary.
+func replicasTarget(ctx context.Context, c *cluster.Cluster) (*target, error) {
+	t := &target{Dir: c.Dir}
+	for _, p := range c.Procs {
+		t.Processes = append(t.Processes, p.Cmd.Process.Pid)
 	}
 
+	var status cluster.Status
+	if err := c.Get(ctx, 0, "/v1/status", &status); err != nil {
+		return nil, err
+	}
+	if status.View > 0 {
+		progress("warning: an earlier load has made the replicas replace their primary; they are in view %d", status.View)
+	}
+	t.Primary = status.Primary
+	return t, nil
+}
+
+// measure puts a load on the replicas.
+func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
+	t, err := replicasTarget(ctx, c.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	if l.Connections == 1 && l.Plain == "" {
+		return c.bench(ctx, t, l)
+	}
+
+	// Each connection gets a key of its own. "pbft bench" has only one key, and would flatter the replicas, which verify
+	// the signatures of a few busy keys faster than those of many.
+	if err := c.grantCallers(ctx, l.Connections); err != nil {
+		return nil, err
+	}
+	l.Warmup += l.Settle
+	return t.measure(ctx, l)
+}
+
+// bench puts a load on the replicas with "pbft bench".
+func (c *pbft) bench(ctx context.Context, t *target, l *load) (*figures, error) {
 	workload := fmt.Sprint("kv-put --size ", operationBytes)
 	if l.Reads {
 		workload = "kv-get"
@@ -81,22 +117,43 @@ func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	return p.Report(ctx, l.limit())
+
+	var f *figures
+	used, err := t.usageDuring(func() (err error) {
+		f, err = p.Report(ctx, l.limit())
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	// The report has only the sum of all replicas, so the primary's share of it is taken from the whole run.
+	f.CPU.Primary = f.CPU.Replicas * used.primary.Seconds() / used.total.Seconds()
+	return f, nil
 }
 
-// measureCallers gives each connection a key of its own. "pbft bench" has only one key, and would flatter the replicas,
-// which verify the signatures of a few busy keys faster than those of many.
-func (c *pbft) measureCallers(ctx context.Context, l *load) (*figures, error) {
-	for ; !c.NoKeys && c.granted < l.Connections; c.granted++ {
-		name := callerName(c.granted)
-		if _, err := c.Run(ctx, "pbft", "grant", name, "--key-file", name+".pem"); err != nil {
-			return nil, err
-		}
+// grantCallers makes sure that the first n connections have keys.
+func (c *pbft) grantCallers(ctx context.Context, n int) error {
+	if c.NoKeys || n <= c.granted {
+		return nil
 	}
+	admin, err := connectMember(c.Dir, "admin")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = admin.Close() }()
 
-	t := target{Dir: c.Dir}
-	for _, p := range c.Procs {
-		t.Processes = append(t.Processes, p.Cmd.Process.Pid)
-	}
-	return t.measure(ctx, l)
+	first := c.granted
+	c.granted = n
+	return prepareAll(n-first, func(i int) error {
+		name := callerName(first + i)
+		key, err := keys.MakeClient(c.Path(name+".pem"), name)
+		if err != nil {
+			return err
+		}
+
+		const rights = pbftclient.RightSubmit | pbftclient.RightQuery
+		_, err = admin.Grant(ctx, pbftclient.Grant{Name: name, Key: request.Key(keys.Public(key)), Rights: rights, IDs: 1})
+		return err
+	})
 }

@@ -28,6 +28,7 @@ type medians struct {
 	P50        float64 `json:"p50_us"`
 	P99        float64 `json:"p99_us"`
 	CPU        float64 `json:"cpu_us_per_request"`
+	Primary    float64 `json:"primary_cpu_us_per_request"`
 }
 
 func mediansOf(rounds []*figures) medians {
@@ -40,8 +41,9 @@ func mediansOf(rounds []*figures) medians {
 	}
 	return medians{
 		Throughput: of(throughput), P50: of(p50),
-		P99: of(func(f *figures) float64 { return f.Latency.P99 }),
-		CPU: of(func(f *figures) float64 { return f.CPU.Total }),
+		P99:     of(func(f *figures) float64 { return f.Latency.P99 }),
+		CPU:     of(func(f *figures) float64 { return f.CPU.Total }),
+		Primary: of(func(f *figures) float64 { return f.CPU.Primary }),
 	}
 }
 
@@ -70,16 +72,19 @@ func spreadOf(values []float64) ratio {
 func (r ratio) String() string { return fmt.Sprintf("%.2f (%.2f-%.2f)", r.Median, r.Least, r.Greatest) }
 
 // write prints the table, and writes the files that were asked for.
-func write(o *options, results []*result, failovers []failover) error {
+func write(o *options, results []*result, mixes []*mix, failovers []failover) error {
 	if len(results) > 0 {
 		if _, err := os.Stdout.Write(table(o, results)); err != nil {
 			return err
 		}
 	}
+	if err := printMixes(os.Stdout, mixes); err != nil {
+		return err
+	}
 	printFailovers(os.Stdout, failovers)
 
 	if o.json != "" {
-		text, err := report(o, results, failovers...)
+		text, err := report(o, results, mixes, failovers)
 		if err != nil {
 			return err
 		}
@@ -134,7 +139,7 @@ func writeFile(name string, text []byte) error {
 }
 
 // report returns all figures as JSON.
-func report(o *options, results []*result, failovers ...failover) ([]byte, error) {
+func report(o *options, results []*result, mixes []*mix, failovers []failover) ([]byte, error) {
 	type system struct {
 		Medians medians    `json:"medians"`
 		Rounds  []*figures `json:"rounds"`
@@ -154,6 +159,7 @@ func report(o *options, results []*result, failovers ...failover) ([]byte, error
 		TLS       bool       `json:"tls"`
 		Tuned     bool       `json:"one_thread_each"`
 		Shapes    []row      `json:"loads"`
+		Mixes     []*mix     `json:"consortium,omitempty"`
 		Failovers []failover `json:"failovers,omitempty"`
 	}{
 		Etcd:      version.Version,
@@ -163,6 +169,7 @@ func report(o *options, results []*result, failovers ...failover) ([]byte, error
 		Keys:      keyCount,
 		TLS:       o.tls,
 		Tuned:     o.tune,
+		Mixes:     mixes,
 		Failovers: failovers,
 	}
 

@@ -56,11 +56,15 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 		all = append(all, results...)
 	}
 
+	mixes, err := o.measureConsortium(ctx, dir)
+	if err != nil {
+		return err
+	}
 	failovers, err := o.measureFailovers(ctx, dir)
 	if err != nil {
 		return err
 	}
-	return write(o, all, failovers)
+	return write(o, all, mixes, failovers)
 }
 
 func (o *options) newCluster(ctx context.Context, dir, app string) (*cluster.Cluster, error) {

@@ -35,6 +35,8 @@ type shape struct {
 	Plain protocol `json:"plain,omitempty"`
 	// Reconnects makes each call with JSON open a new connection, as curl does.
 	Reconnects bool `json:"reconnects,omitempty"`
+	// Settle is added to the replicas' warm-up. A crowd of Go clients needs it to switch to one stream each.
+	Settle time.Duration `json:"settle_ns,omitempty"`
 }
 
 // A protocol is a way of calling a system without its client library.
@@ -61,6 +63,7 @@ func (s shape) sameSystems(t shape) bool {
 var shapes = []shape{
 	{Name: "1 put", InFlight: 1, Connections: 1},
 	{Name: "200 puts, 200 connections", InFlight: 200, Connections: 200},
+	{Name: "2,000 puts, 2,000 connections", InFlight: 2000, Connections: 2000, Settle: 20 * time.Second},
 	{Name: "1,000 puts, 1 connection", InFlight: 1000, Connections: 1},
 	{Name: "1 put, after that burst", InFlight: 1, Connections: 1},
 	{Name: "1 read", InFlight: 1, Connections: 1, Reads: true},
@@ -71,6 +74,7 @@ var shapes = []shape{
 	{Name: "plain JSON, 32 reconnecting", InFlight: 32, Connections: 32, Plain: plainJSON, Reconnects: true},
 	{Name: "plain gRPC, 1 connection", InFlight: 1, Connections: 1, Plain: plainGRPC},
 	{Name: "plain gRPC, 200 connections", InFlight: 200, Connections: 200, Plain: plainGRPC},
+	{Name: "plain gRPC, 2,000 connections", InFlight: 2000, Connections: 2000, Plain: plainGRPC},
 
 	{Name: "clientv3, 1 put", InFlight: 1, Connections: 1, Proxied: true},
 	{Name: "clientv3, 200 puts", InFlight: 200, Connections: 1, Proxied: true},
@@ -97,7 +101,7 @@ type load struct {
 }
 
 // limit returns how long a load generator may run. It includes time to connect and to wait for the last answers.
-func (l *load) limit() time.Duration { return l.Warmup + l.Duration + 30*time.Second }
+func (l *load) limit() time.Duration { return l.Warmup + l.Duration + time.Minute }
 
 // figures holds the measurements of one load.
 type figures = cluster.Report

@@ -34,6 +34,7 @@ type target struct {
 	Dir         string // Dir holds pbft.yaml and the clients' keys. It is set only for a load on the replicas.
 	Certificate string // Certificate names the file for TLS, and is empty without TLS.
 	Processes   []int  // Processes holds the IDs of the system's processes, for measuring their CPU time.
+	Primary     int    // Primary is the index in Processes of the primary, or of etcd's leader.
 }
 
 // fill stores a value under every key.

@@ -24,7 +24,9 @@ type Report struct {
 		Max float64 `json:"max,omitempty"`
 	} `json:"latency_us"`
 	CPU struct {
-		Total float64 `json:"total"` // Total covers all processes, including the load generator.
+		Total    float64 `json:"total"` // Total covers all processes, including the load generator.
+		Replicas float64 `json:"replicas,omitempty"`
+		Primary  float64 `json:"primary,omitempty"` // Primary is filled in by tools/compare.
 	} `json:"cpu_us_per_request"`
 }
 
