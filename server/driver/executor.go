@@ -70,6 +70,7 @@ type Executor struct {
 
 	reads  []*Read        // reads holds the reads that are waiting for their batch, oldest first.
 	parked map[string]int // parked counts those reads by Owner.
+	idle   uint64         // idle counts the calls of Tick since the last batch.
 	served [protocol.MaxReplicas]served
 }
 

@@ -12,6 +12,9 @@ import (
 // ordered like writes.
 const maxReads = 10_000
 
+// extraIntervals is how many more calls of Tick a read may wait for if its wait is likely to end.
+const extraIntervals = 20
+
 // Read is an operation that a client wants answered without ordering (extensions.md section 10).
 type Read struct {
 	From consensus.ReadFloor // From is the read floor at the time when the read arrived.
@@ -20,7 +23,8 @@ type Read struct {
 	Caller string
 	// Pinned asks for the result as of the end of batch At. Such a result never changes, so the floor does not apply.
 	Pinned bool
-	At     uint64
+	// At is a batch that must have been executed. Unless Pinned is set, that is in addition to the floor.
+	At uint64
 	// Answer is called exactly once. The result is valid only during the call. If ok is false, the read was refused, and
 	// the operation has to be ordered instead.
 	Answer func(result []byte, ok bool)
@@ -39,12 +43,12 @@ type Read struct {
 func (x *Executor) Read(r *Read) {
 	// A pinned read waits for its own batch in place of the floor.
 	if r.Pinned {
-		r.From.N = r.At
+		r.From.N = 0
 		r.From.OK = true
 	}
 
 	switch {
-	case r.From.OK && r.From.N <= x.Engine.LastExecuted():
+	case r.From.OK && x.isReady(r):
 		x.answerRead(r)
 	case r.From.OK && cputime.Fits(x.parked[r.Owner], len(x.reads), maxReads) && len(r.Op) <= message.MaxReadBytes:
 		// A waiting read holds memory, so only small ones may wait, and no single name can take all the places.
@@ -57,6 +61,9 @@ func (x *Executor) Read(r *Read) {
 		r.Answer(nil, false)
 	}
 }
+
+// isReady reports whether the state is recent enough for a read.
+func (x *Executor) isReady(r *Read) bool { return max(r.From.N, r.At) <= x.Engine.LastExecuted() }
 
 // answerRead answers from the current state, unless the engine is in a different epoch than the read's floor. The
 // next epoch may already have moved past the state at the boundary without this replica knowing.
@@ -81,8 +88,9 @@ func (x *Executor) answerRead(r *Read) {
 
 // answerReads answers the waiting reads whose batch has been executed.
 func (x *Executor) answerReads() {
+	x.idle = 0
 	x.removeReads(func(r *Read) bool {
-		if r.From.N > x.Engine.LastExecuted() {
+		if !x.isReady(r) {
 			return false
 		}
 
@@ -99,13 +107,22 @@ func (x *Executor) answerReads() {
 // one full interval between calls of Tick, plus an allowance for the distance to the other replicas.
 func (x *Executor) refuseLateReads() {
 	x.removeReads(func(r *Read) bool {
-		if r.ticks > r.From.Wait/StateTicks {
+		usual := r.From.Wait / StateTicks
+		limit := usual
+
+		// Whoever names a future batch can only guess how soon it will come. As long as batches keep coming, it will.
+		if !r.Pinned && r.At > x.Engine.LastExecuted() && x.idle <= usual {
+			limit = usual + extraIntervals
+		}
+
+		if r.ticks > limit {
 			r.Answer(nil, false)
 			return true
 		}
 		r.ticks++
 		return false
 	})
+	x.idle++
 }
 
 // removeReads removes the waiting reads for which done returns true.

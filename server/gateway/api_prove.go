@@ -14,7 +14,6 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -160,7 +159,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 		draft, err := s.signing.gather(ctx, question, in.GetOwn(), patience+readTrips*s.backend.RoundTrip())
 		raced := errors.Is(err, errNoAgreement)
 		if in.GetSubject() == pbftv1.Subject_SUBJECT_READ {
-			question.Batch = race.next(raced, draft)
+			question.Batch = race.next(ctx, s.backend, raced, draft)
 		}
 
 		switch {
@@ -187,32 +186,6 @@ var errKeepsRacing = status.Errorf(codes.FailedPrecondition, "no quorum signed t
 	"%s: submit the read instead", proofAttempts, keepsRacing)
 
 const keepsRacing = "probably because the value is being written"
-
-// A readRace follows the attempts to have a read signed. If every batch changes the result, the signers rarely agree
-// by chance. They are then asked to wait for a batch that is still to come, so that all answer from the same state.
-type readRace struct {
-	lost bool   // lost is set once the signers have disagreed.
-	n    uint64 // n is the batch that this replica's answer reflected when they last did.
-}
-
-// next records an attempt, and returns the batch just before which the next one should be answered, or 0 for at once.
-func (r *readRace) next(raced bool, d *backend.Draft) uint64 {
-	if !raced {
-		return 0
-	}
-
-	previous := *r
-	*r = readRace{lost: true, n: d.N}
-
-	// Unless batches keep coming, the signers might wait in vain.
-	if !previous.lost || d.N <= previous.n {
-		return 0
-	}
-
-	// The cluster has moved on by about one step since this draft, and may take another before all signers are asked.
-	step := d.N - previous.n
-	return d.N + 2*step + 1
-}
 
 // findPageEnd waits for the page that q asks about, if any, and records its end in q, so that signers who are further
 // ahead sign the same page. If no page comes, the signers are left to say that there is nothing new.

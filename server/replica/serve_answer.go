@@ -32,13 +32,14 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 	case subject == pbftv1.Subject_SUBJECT_RECEIPT, subject == pbftv1.Subject_SUBJECT_PROGRESS,
 		subject == pbftv1.Subject_SUBJECT_OUTCOME && question.Batch > 0:
 		// These statements stay true, so they need no floor.
-		read.From.N = question.Batch
+		read.From.N = 0
+		read.At = question.Batch
 	case question.Index > 0:
 		// The page must end inside this batch.
-		read.From.N = max(read.From.N, question.Batch)
+		read.At = question.Batch
 	case question.Batch > 0:
 		// The page must end, or the read be answered, just before this batch, which need not exist yet.
-		read.From.N = max(read.From.N, question.Batch-1)
+		read.At = question.Batch - 1
 	}
 
 	read.Answer = func(_ []byte, reached bool) {

@@ -97,36 +97,44 @@ func TestReadDoesNotExecuteAWriteOfTheStore(t *testing.T) {
 func TestAPlainReadCopesWithAValueThatEveryBatchChanges(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
-	testport.Simulate(t, func(t *testing.T) {
-		r := startSigned(t, "state_machine: kv", "rules_version: 6")
-		r.Spread(10 * time.Millisecond)
-		r.StopReplica(3)
-		writer := r.Client("alice")
-		sure(writer.Submit(t.Context(), []byte("put k 000000")))
-
-		ctx, stop := context.WithCancel(t.Context())
-		var writes sync.WaitGroup
-		defer writes.Wait()
-		defer stop()
-
-		var answered atomic.Int64
-		writes.Go(func() {
-			for i := int64(1); ctx.Err() == nil; i++ {
-				writes.Go(func() {
-					if _, err := writer.Submit(ctx, fmt.Appendf(nil, "put k %06d", i)); err == nil {
-						answered.Store(i)
-					}
-				})
-				time.Sleep(3 * time.Millisecond)
-			}
+	const ms = time.Millisecond
+	for _, test := range []struct{ delay, pause time.Duration }{{ms, ms}, {10 * ms, 3 * ms}, {40 * ms, 25 * ms}} {
+		t.Run(test.delay.String(), func(t *testing.T) {
+			testport.Simulate(t, func(t *testing.T) { readBesideWrites(t, test.delay, test.pause) })
 		})
+	}
+}
 
-		conn := r.Conn(1)
-		for range 20 {
-			least := fmt.Sprintf("%06d", answered.Load())
-			if got, err := plainRead(t, conn, "get k"); err != nil || got < least {
-				t.Errorf("got %q and %v, want at least %s", got, err, least)
-			}
+// readBesideWrites reads a value that is written after every pause, while every quorum needs all running replicas.
+func readBesideWrites(t *testing.T, delay, pause time.Duration) {
+	r := startSigned(t, "state_machine: kv", "rules_version: 6")
+	r.Spread(delay)
+	r.StopReplica(3)
+	writer := r.Client("alice")
+	sure(writer.Submit(t.Context(), []byte("put k 000000")))
+
+	ctx, stop := context.WithCancel(t.Context())
+	var writes sync.WaitGroup
+	defer writes.Wait()
+	defer stop()
+
+	var answered atomic.Int64
+	writes.Go(func() {
+		for i := int64(1); ctx.Err() == nil; i++ {
+			writes.Go(func() {
+				if _, err := writer.Submit(ctx, fmt.Appendf(nil, "put k %06d", i)); err == nil {
+					answered.Store(i)
+				}
+			})
+			time.Sleep(pause)
 		}
 	})
+
+	conn := r.Conn(1)
+	for range 20 {
+		least := fmt.Sprintf("%06d", answered.Load())
+		if got, err := plainRead(t, conn, "get k"); err != nil || got < least {
+			t.Errorf("got %q and %v, want at least %s", got, err, least)
+		}
+	}
 }
