@@ -20,8 +20,6 @@ const CONFIRMATION_LIFETIME = 5000;
 export const PATIENCE = 1000;
 const REFRESH_INTERVAL = 2000;
 const PROBE_TIMEOUT = 5000;
-/** This many calls at once should take no longer than one. */
-const PARALLEL = 4;
 
 /** The codes that asking again will not change. */
 export const FINAL = [
@@ -128,15 +126,14 @@ export class Cluster {
         return FINAL.includes(code) ? this.#relays || quorum(this.members.voters) : Infinity;
       },
       attempt: async (endpoint, signal) => {
-        // Calls also wait for each other, which is not the endpoint's fault.
-        const [began, scale] = [performance.now(), (policy.cost ?? 0) * Math.max(1, this.#calls / PARALLEL)];
         try {
-          const value = await attempt(endpoint, signal);
-          if (policy.cost) {
-            const took = performance.now() - began;
-            this.#ranking.served(endpoint, took / scale);
-            this.#hedges.served(took);
-          }
+          if (!policy.cost) return await attempt(endpoint, signal);
+
+          const began = performance.now();
+          const value = await this.#ranking.observe(endpoint, policy.cost, this.#calls, () =>
+            attempt(endpoint, signal),
+          );
+          this.#hedges.served(performance.now() - began);
           return value;
         } catch (error) {
           if (!signal.aborted) this.options.onFailure?.(endpoint.url, error);

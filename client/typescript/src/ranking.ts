@@ -6,31 +6,67 @@ import { type Endpoint, idOf } from "./transport.js";
 const NEAR_FACTOR = 1.5;
 const NEAR_MARGIN = 5;
 const PROBES = 3;
-/** An endpoint is judged by the median of this many calls. */
-const CALLS = 5;
-/** Slow calls are forgiven after this time. */
+// An endpoint is judged by its recent calls of each kind, as soon as there are enough of them.
+const RECENT_CALLS = 64;
+const ENOUGH_CALLS = 3;
+// Slow calls are forgiven after a time between these two.
 const MEMORY = 60_000;
+const LONGEST_MEMORY = 600_000;
+/** This many calls at once should take no longer than one. */
+const PARALLEL = 4;
 const FIRST_PENALTY = 5000;
 const LONGEST_PENALTY = 300_000;
 
 class Standing {
-  /** The lot decides among equals. */
+  /** The lot decides among equals that have never been left. */
   readonly lot = Math.random();
+  /** When the endpoint was last found to be slow or failing, or -1. */
+  leftAt = -1;
   probes: number[] = [];
-  calls: number[] = [];
+  /** The durations of calls, by cost. Quick reads must not make up for writes that are held back. */
+  readonly calls = new Map<number, number[]>();
+  /** The costs of the calls that are being timed. */
+  readonly timing = new Set<number>();
+  /** How long the slower kind of call takes, scaled to a probe, or 0 if that is not known. */
+  usual = 0;
   lastCall = -Infinity;
   penalty = FIRST_PENALTY;
   avoidUntil = -Infinity;
 
   /** Real calls count too, because a faulty replica could answer probes at once and hold everything else. */
-  delay(now: number): number {
-    if (now - this.lastCall > MEMORY) this.calls = [];
-    const usual = this.calls.length === CALLS ? this.calls.toSorted((a, b) => a - b)[CALLS >> 1] : 0;
-    return Math.max(Math.min(Number.MAX_SAFE_INTEGER, ...this.probes), usual ?? 0);
+  get delay(): number {
+    return Math.max(Math.min(Number.MAX_SAFE_INTEGER, ...this.probes), this.usual);
+  }
+
+  add(cost: number, duration: number): void {
+    const calls = this.calls.get(cost) ?? [];
+    this.calls.set(cost, calls);
+    if (calls.push(duration) > RECENT_CALLS) calls.shift();
+    this.usual = Math.max(...Array.from(this.calls.values(), usualOf));
+  }
+
+  /** Forgets old calls. The slower they were than those of the endpoint in use, the longer they are remembered. */
+  forgive(now: number, inUse: Standing): void {
+    if (!inUse.usual) return;
+
+    const memory = Math.min(MEMORY * Math.max(1, this.usual / inUse.usual), LONGEST_MEMORY);
+    if (now - this.lastCall > memory) {
+      this.calls.clear();
+      this.usual = 0;
+    }
   }
 }
 
-/** Prefers the nearest replicas that work, and picks one of them at random. Relays keep their given order. */
+/** Excuses one pause, such as a view change, and averages the rest. A median would excuse nearly half of the calls. */
+function usualOf(calls: number[]): number {
+  if (calls.length < ENOUGH_CALLS) return 0;
+  return (calls.reduce((sum, took) => sum + took) - Math.max(...calls)) / (calls.length - 1);
+}
+
+/**
+ * Prefers the quickest replicas that work, and picks one of them at random. A replica that has been left goes behind
+ * its equals, so the client stays with its successor. Relays keep their given order.
+ */
 export class Ranking {
   readonly #standings = new Map<string, Standing>();
 
@@ -38,13 +74,19 @@ export class Ranking {
     const now = performance.now();
     const all = endpoints.map((endpoint) => {
       const standing = this.#of(endpoint);
-      return { endpoint, delay: standing.delay(now), lot: standing.lot, from: Math.max(standing.avoidUntil, now) };
+      return { endpoint, standing, delay: standing.delay, from: Math.max(standing.avoidUntil, now) };
     });
+
     const near =
       Math.min(...all.filter(({ from }) => from === now).map(({ delay }) => delay)) * NEAR_FACTOR + NEAR_MARGIN;
+    for (const { standing } of all) {
+      if (standing.usual > near) standing.leftAt = now;
+    }
+
     all.sort((a, b) => {
       if (a.from > now || b.from > now || !a.endpoint.key) return a.from - b.from;
-      return Math.max(a.delay, near) - Math.max(b.delay, near) || a.lot - b.lot;
+      const slower = Math.max(a.delay, near) - Math.max(b.delay, near);
+      return slower || a.standing.leftAt - b.standing.leftAt || a.standing.lot - b.standing.lot;
     });
     return all.map(({ endpoint }) => endpoint);
   }
@@ -54,11 +96,25 @@ export class Ranking {
     if (probes.push(duration) > PROBES) probes.shift();
   }
 
-  /** Records a successful call, with its duration scaled to that of a probe. */
-  served(endpoint: Endpoint, duration: number): void {
+  /** Makes an attempt that should take as long as `cost` probes, and judges the endpoint by it if it succeeds. */
+  async observe<T>(endpoint: Endpoint, cost: number, inFlight: number, attempt: () => Promise<T>): Promise<T> {
     const standing = this.#of(endpoint);
-    if (standing.calls.push(duration) > CALLS) standing.calls.shift();
-    standing.lastCall = performance.now();
+    const began = performance.now();
+
+    // One call of each kind is timed at a time, so that a pause counts once, however many calls it holds up.
+    const timed = !standing.timing.has(cost);
+    standing.timing.add(cost);
+    const value = await attempt().finally(() => timed && standing.timing.delete(cost));
+
+    const now = performance.now();
+    standing.lastCall = now;
+    if (timed) {
+      // Calls also wait for each other, but less than in proportion to their number, because they share batches.
+      const crowding = Math.sqrt(Math.max(1, inFlight / PARALLEL));
+      standing.add(cost, (now - began) / (cost * crowding));
+      for (const other of this.#standings.values()) other.forgive(now, standing);
+    }
+    return value;
   }
 
   /** Returns the time since an endpoint last served a call. */
@@ -73,6 +129,7 @@ export class Ranking {
     const again = now - standing.avoidUntil < MEMORY;
     standing.penalty = again ? Math.min(2 * standing.penalty, LONGEST_PENALTY) : FIRST_PENALTY;
     standing.avoidUntil = now + standing.penalty;
+    standing.leftAt = now;
   }
 
   #of(endpoint: Endpoint): Standing {

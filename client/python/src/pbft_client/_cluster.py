@@ -28,7 +28,6 @@ PATIENCE = 1.0
 _CONFIRMATION_LIFETIME = 5  # For how many seconds a quorum's answer counts as confirming the members.
 _REFRESH_INTERVAL = 2
 _PROBE_TIMEOUT = 5
-_PARALLEL = 4  # This many calls at once should take no longer than one.
 
 # The codes that asking again will not change.
 FINAL = {
@@ -114,20 +113,20 @@ class Cluster:
             return (len(self._relays) or quorum(len(self.members.voters))) if code in FINAL else math.inf
 
         async def observed(endpoint: Endpoint) -> T:
-            # Calls also wait for each other, which is not the endpoint's fault.
-            began, scale = time.monotonic(), cost * max(1, self._calls / _PARALLEL)
+            began = time.monotonic()
             try:
-                value = await attempt(endpoint)
+                if not cost:
+                    return await attempt(endpoint)
+                with self._ranking.observe(endpoint, cost, self._calls):
+                    value = await attempt(endpoint)
             except UnexpectedKeyError as error:
                 await self._meet_stranger(endpoint, error)
                 raise
             except UnknownSignersError:
                 await self._ask_for_members(endpoint)
                 raise
-            if cost:
-                took = time.monotonic() - began
-                self._ranking.served(endpoint, took / scale)
-                self._hedges.served(took)
+
+            self._hedges.served(time.monotonic() - began)
             return value
 
         if self.direct:

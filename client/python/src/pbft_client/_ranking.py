@@ -4,6 +4,8 @@ import math
 import secrets
 import time
 from collections import defaultdict, deque
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from ._transport import Endpoint
@@ -11,55 +13,107 @@ from ._transport import Endpoint
 # An endpoint counts as equally near if it is slower than the best by no more than this factor and this margin.
 _NEAR_FACTOR = 1.5
 _NEAR_MARGIN = 0.005
-_CALLS = 5  # An endpoint is judged by the median of this many calls.
-_MEMORY = 60  # Slow calls are forgiven after this time.
+# An endpoint is judged by its recent calls of each kind, as soon as there are enough of them.
+_RECENT_CALLS = 64
+_ENOUGH_CALLS = 3
+# Slow calls are forgiven after a time between these two.
+_MEMORY = 60
+_LONGEST_MEMORY = 600
+_PARALLEL = 4  # This many calls at once should take no longer than one.
 _FIRST_PENALTY = 5
 _LONGEST_PENALTY = 300
 
 
 @dataclass
 class _Record:
-    lot: int = field(default_factory=lambda: secrets.randbits(32))  # It decides among equals.
+    lot: int = field(default_factory=lambda: secrets.randbits(32))  # It decides among equals that were never left.
+    left_at: float = -math.inf  # When the endpoint was last found to be slow or failing.
     probes: deque[float] = field(default_factory=lambda: deque(maxlen=3))
-    calls: deque[float] = field(default_factory=lambda: deque(maxlen=_CALLS))
+    # The durations of calls, by cost. Quick reads must not make up for writes that are held back.
+    calls: dict[int, deque[float]] = field(default_factory=dict)
+    timing: set[int] = field(default_factory=set)  # The costs of the calls that are being timed.
+    usual: float = 0  # How long the slower kind of call takes, scaled to a probe, or 0 if that is not known.
     last_call: float = -math.inf
     penalty: float = _FIRST_PENALTY
     avoid_until: float = -math.inf
 
-    def delay(self, now: float) -> float:
+    def delay(self) -> float:
         """Real calls count too, because a faulty replica could answer probes at once and hold everything else."""
-        if now - self.last_call > _MEMORY:
+        return max(min(self.probes, default=math.inf), self.usual)
+
+    def add(self, cost: int, duration: float) -> None:
+        self.calls.setdefault(cost, deque(maxlen=_RECENT_CALLS)).append(duration)
+        self.usual = max(map(_usual_of, self.calls.values()))
+
+    def forgive(self, now: float, in_use: "_Record") -> None:
+        """Forget old calls. The slower they were than those of the endpoint in use, the longer they are remembered."""
+        if not in_use.usual:
+            return
+
+        memory = min(_MEMORY * max(1, self.usual / in_use.usual), _LONGEST_MEMORY)
+        if now - self.last_call > memory:
             self.calls.clear()
-        usual = sorted(self.calls)[_CALLS // 2] if len(self.calls) == _CALLS else 0
-        return max(min(self.probes, default=math.inf), usual)
+            self.usual = 0
+
+
+def _usual_of(calls: deque[float]) -> float:
+    """Excuse one pause, such as a view change, and average the rest. A median would excuse nearly half of the calls."""
+    if len(calls) < _ENOUGH_CALLS:
+        return 0
+    return (sum(calls) - max(calls)) / (len(calls) - 1)
 
 
 class Ranking:
-    """Prefers the nearest replicas that work, and picks one of them at random. Relays keep their given order."""
+    """Prefers the quickest replicas that work, and picks one of them at random. Relays keep their given order.
+
+    A replica that has been left goes behind its equals, so the client stays with its successor.
+    """
 
     def __init__(self) -> None:
         self._records: defaultdict[Endpoint, _Record] = defaultdict(_Record)
 
     def order(self, endpoints: list[Endpoint]) -> list[Endpoint]:
         now, records = time.monotonic(), self._records
-        delays = {e: records[e].delay(now) for e in endpoints if records[e].avoid_until <= now}
+        delays = {e: records[e].delay() for e in endpoints if records[e].avoid_until <= now}
         near = min(delays.values(), default=0) * _NEAR_FACTOR + _NEAR_MARGIN
 
-        def rank(e: Endpoint) -> tuple[bool, float, int]:
+        for endpoint in endpoints:
+            if records[endpoint].usual > near:
+                records[endpoint].left_at = now
+
+        def rank(e: Endpoint) -> tuple[float, ...]:
             if e not in delays:
-                return True, records[e].avoid_until, 0
-            return (False, max(delays[e], near), records[e].lot) if e.key else (False, 0, 0)
+                return True, records[e].avoid_until
+            return (False, max(delays[e], near), records[e].left_at, records[e].lot) if e.key else (False, 0)
 
         return sorted(endpoints, key=rank)
 
     def probed(self, endpoint: Endpoint, duration: float) -> None:
         self._records[endpoint].probes.append(duration)
 
-    def served(self, endpoint: Endpoint, duration: float) -> None:
-        """Record a successful call, with its duration scaled to that of a probe."""
+    @contextmanager
+    def observe(self, endpoint: Endpoint, cost: int, in_flight: int) -> Iterator[None]:
+        """Surround an attempt that should take as long as `cost` probes, and judge the endpoint if it succeeds."""
         record = self._records[endpoint]
-        record.calls.append(duration)
-        record.last_call = time.monotonic()
+        began = time.monotonic()
+
+        # One call of each kind is timed at a time, so that a pause counts once, however many calls it holds up.
+        timed = cost not in record.timing
+        record.timing.add(cost)
+        try:
+            yield
+        finally:
+            if timed:
+                record.timing.remove(cost)
+
+        now = time.monotonic()
+        record.last_call = now
+        if timed:
+            # Calls also wait for each other, but less than in proportion to their number, because they share batches.
+            crowding = math.sqrt(max(1, in_flight / _PARALLEL))
+            record.add(cost, (now - began) / (cost * crowding))
+            for other in self._records.values():
+                other.forgive(now, record)
 
     def silence(self, endpoint: Endpoint) -> float:
         """Return the time since an endpoint last served a call."""
@@ -72,3 +126,4 @@ class Ranking:
             again = now - record.avoid_until < _MEMORY
             record.penalty = min(2 * record.penalty, _LONGEST_PENALTY) if again else _FIRST_PENALTY
             record.avoid_until = now + record.penalty
+            record.left_at = now
