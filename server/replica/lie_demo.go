@@ -19,6 +19,7 @@ type demoLiar struct {
 	// twins maps the vote for each batch that was proposed in two versions to the digest of the second version. Only the
 	// event loop uses it, and empties it when it reaches maxTwins.
 	twins map[message.Prepare]crypto.Digest
+	held  heldRequests
 }
 
 const maxTwins = 1 << 10

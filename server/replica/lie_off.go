@@ -2,7 +2,10 @@
 
 package replica
 
-import "github.com/pbft-go/pbft/server/consensus"
+import (
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/driver"
+)
 
 // lying is true only in the test build with the tag liar, whose replicas can misbehave in any cluster (lie_on.go). No
 // other build contains that code.
@@ -10,7 +13,7 @@ const lying = false
 
 type liar struct{ demoLiar }
 
-func testLie() string                       { return "" }
-func (*Replica) postLies(consensus.Send)    {}
-func (l *liar) init(r *Replica)             { l.replica = r }
-func (*liar) ignores(*consensus.Input) bool { return false }
+func testLie() string                    { return "" }
+func (*Replica) postLies(consensus.Send) {}
+func (l *liar) init(r *Replica)          { l.replica = r }
+func (*liar) corrupt(*driver.Loop)       {}

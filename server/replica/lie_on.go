@@ -5,10 +5,12 @@ package replica
 import (
 	"fmt"
 	"os"
+	"sync/atomic"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -28,11 +30,17 @@ import (
 //	            proposals (lie_views.go)
 //	far         proposes once, at the end of the window, to a single other replica
 //	questions   sends the others as many queries as it can
+//	hold        as primary, holds each request back for a second (lie_hold.go)
+//	shy         acts like hold, but serves at once whatever the other replicas have seen
+//	reads       answers no reads and, as primary, keeps one backup from answering (lie_reads.go)
+//
+// If PBFT_LIE_CUE is set, the replica behaves well until a file exists whose name is that value followed by its index.
 //
 // The simulator has a counterpart of each of these (server/sim/liar.go).
 type liar struct {
 	demoLiar
 	flooded uint64 // flooded counts the requests that "flood" has sent.
+	raised  uint64 // raised is the last read floor that "reads" has given its victim.
 	bait    bait
 	asked   []message.Message // asked holds the fixed queries that "questions" sends.
 	self, n int
@@ -69,7 +77,29 @@ func (r *Replica) postLies(s consensus.Send) {
 	}
 }
 
-func testLie() string { return os.Getenv("PBFT_LIE") }
+// cued is set once the file of PBFT_LIE_CUE has appeared.
+var cued atomic.Bool
+
+func awaitsCue() bool { return !cued.Load() && os.Getenv("PBFT_LIE_CUE") != "" }
+
+func testLie() string {
+	if awaitsCue() {
+		return ""
+	}
+	return os.Getenv("PBFT_LIE")
+}
+
+// corrupt puts the liar between the core and the rest of the replica.
+func (l *liar) corrupt(loop *driver.Loop) {
+	loop.Env = lyingEnv{Env: loop.Env}
+	loop.Filter = func(in *consensus.Input) bool {
+		if in.Kind == consensus.InTick && awaitsCue() {
+			_, err := os.Stat(fmt.Sprint(os.Getenv("PBFT_LIE_CUE"), l.self))
+			cued.Store(err == nil)
+		}
+		return !l.ignores(in)
+	}
+}
 
 // send returns the message that the recipient gets instead of m, or nil to drop it. It reports false if m is to be sent
 // unchanged.
@@ -148,6 +178,10 @@ func (l *liar) ignores(in *consensus.Input) bool {
 	case "questions":
 		if in.Kind == consensus.InTick {
 			l.question()
+		}
+	case lieReads:
+		if in.Kind == consensus.InTick {
+			l.blockReads()
 		}
 	case "starve":
 		return isVictims(in)
