@@ -26,6 +26,8 @@ var subnet = []byte{10, 88, 0}
 type links struct {
 	sites    []site
 	inFlight []*packet // inFlight is sorted by the time at which the packets are due.
+
+	firewalls map[pair]*firewall // firewalls has an entry for each pair of hosts that has a firewall between them.
 }
 
 // A site is one host's connection to the network.
@@ -65,7 +67,7 @@ type packet struct {
 }
 
 func newLinks(hosts int) *links {
-	l := &links{sites: make([]site, hosts)}
+	l := &links{sites: make([]site, hosts), firewalls: map[pair]*firewall{}}
 	for i := range l.sites {
 		l.sites[i] = site{delay: make([]time.Duration, hosts), lastArrival: make([]time.Duration, hosts)}
 	}
@@ -80,6 +82,10 @@ func (l *links) send(now time.Duration, from int, b []byte) {
 	ip := b[virtioHeader:]
 	to := int(ip[19]) - 1
 	if ip[0]>>4 != 4 || !bytes.HasPrefix(ip[16:], subnet) || to < 0 || to >= len(l.sites) {
+		return
+	}
+
+	if f := l.firewalls[pairOf(from, to)]; f != nil && !f.passes(ip) {
 		return
 	}
 
