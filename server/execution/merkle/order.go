@@ -12,7 +12,7 @@ import (
 // keyIndex keeps the application's keys under some prefixes in order. It is not part of the replicated state.
 //
 // A tree with an item for each key would triple the cost of adding one. So the tree only divides the keys into runs, a
-// write appends its key to a run, and a run is sorted when it is read or split.
+// write appends its key to a run, and the key gets its place in the order when the run is next read or split.
 type keyIndex struct {
 	prefixes []string
 	wanted   func(key []byte) bool            // selects the keys; nil if there is no index
@@ -26,6 +26,9 @@ type keyIndex struct {
 type run struct {
 	list         []byte
 	listed, live int // the numbers of keys in the list, and of keys that exist
+
+	order  []int // the offsets of the keys that exist according to list[:sorted], in the order of the keys
+	sorted int
 }
 
 // maxRun is the number of keys at which a run is split in half.
@@ -52,21 +55,57 @@ func (r *run) add(key []byte, by int) {
 	r.live += by
 }
 
+// sort brings the order up to date. Each listed key is placed only once, however often the run is read.
+func (r *run) sort() {
+	if r.sorted == len(r.list) {
+		return
+	}
+
+	// An earlier copy of this run may share the old order.
+	r.order = append(make([]int, 0, max(r.live, len(r.order))), r.order...)
+	for key := range listedKeys(r.list[r.sorted:]) {
+		if i, exists := r.search(key); exists {
+			r.order = slices.Delete(r.order, i, i+1)
+		} else {
+			r.order = slices.Insert(r.order, i, r.sorted)
+		}
+		r.sorted += 4 + len(key)
+	}
+}
+
+// search returns the position that key has in the order, or would have.
+func (r *run) search(key []byte) (i int, exists bool) {
+	compare := func(offset int, key []byte) int { return bytes.Compare(r.keyAt(offset), key) }
+
+	// A new run lists its keys in order, so most keys belong at the end.
+	if n := len(r.order); n == 0 || compare(r.order[n-1], key) < 0 {
+		return n, false
+	}
+	return slices.BinarySearchFunc(r.order, key, compare)
+}
+
+func (r *run) keyAt(offset int) []byte { return entryKey(r.list[offset:]) }
+
+// between returns the offsets of the keys from start up to, but not including, end. A nil end means no bound.
+func (r *run) between(start, end []byte) []int {
+	r.sort()
+	from, _ := r.search(start)
+	if end == nil {
+		return r.order[from:]
+	}
+
+	to, _ := r.search(end)
+	return r.order[from:max(from, to)]
+}
+
 // keys returns the keys that exist, in order.
 func (r *run) keys() [][]byte {
-	all := slices.AppendSeq(make([][]byte, 0, r.listed), listedKeys(r.list))
-	slices.SortFunc(all, bytes.Compare)
-
-	// Sorting has brought the occurrences of each key together, where they cancel out in pairs.
-	live := all[:0]
-	for _, key := range all {
-		if last := len(live) - 1; last >= 0 && bytes.Equal(live[last], key) {
-			live = live[:last]
-		} else {
-			live = append(live, key)
-		}
+	r.sort()
+	keys := make([][]byte, len(r.order))
+	for i, offset := range r.order {
+		keys[i] = r.keyAt(offset)
 	}
-	return live
+	return keys
 }
 
 // SetOrdered indexes the keys of s that have one of the given prefixes, from now on.

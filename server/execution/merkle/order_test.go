@@ -11,7 +11,6 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
-	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // A listing applies random writes to a store and to a map, and compares their ranges.
@@ -21,6 +20,8 @@ type listing struct {
 	rnd     *rand.Rand
 	model   map[string]string
 	deletes int // the number of writes in ten that delete a key
+
+	backwards bool
 }
 
 func (l *listing) key() []byte {
@@ -44,7 +45,14 @@ func (l *listing) compare(start, end []byte, body func()) {
 	want := slices.DeleteFunc(slices.Sorted(maps.Keys(l.model)), func(key string) bool {
 		return key < string(start) || end != nil && key >= string(end)
 	})
-	for key, value := range statemachine.Range(l, start, end) {
+	keys := l.KeysIn(start, end)
+	if l.backwards {
+		keys = KeysDescending(l.Store, start, end)
+		slices.Reverse(want)
+	}
+
+	for key := range keys {
+		value, _ := l.Get(key)
 		if len(want) == 0 || string(key) != want[0] || string(value) != l.model[want[0]] {
 			l.t.Fatalf("from %q to %q: got %q = %q, want the first of %q", start, end, key, value, want)
 		}
@@ -66,6 +74,7 @@ func TestRangesDoNotDependOnTheIndex(t *testing.T) {
 		SetOrdered(l.Store, prefixes)
 		for round := range longtest.Pick(8, 200) {
 			l.deletes = []int{1, 5, 10, 10}[round%4]
+			l.backwards = round%8 >= 4
 			l.write(6000)
 			l.ForceMark(l.key(), nil)
 			if err := l.SetTimer(l.key(), 1); err != nil {
@@ -100,5 +109,23 @@ func TestAnIndexedRangeLooksAtNoBucket(t *testing.T) {
 	got := fmt.Sprintf("%s", slices.Collect(s.KeysIn([]byte("queue/"), []byte("queue0"))))
 	if !strings.HasPrefix(got, "[queue/19000 ") || s.order.runs.Len() > 10 {
 		t.Fatalf("got %.30s from %d runs, want the last 1000 keys, and no runs for the others", got, s.order.runs.Len())
+	}
+}
+
+func TestARunIsNotSortedAgainForEachScan(t *testing.T) {
+	s := New(crypto.ClusterID{})
+	SetOrdered(s, []string{""})
+	for _, key := range []string{"b", "a", "c"} {
+		s.Put([]byte(key), nil)
+	}
+	list := func() string { return fmt.Sprintf("%s", slices.Collect(s.KeysIn(nil, nil))) }
+	list()
+
+	// Sorting again would repair this damage.
+	_, r := s.order.find(nil)
+	slices.Reverse(r.order[:2])
+	s.Put([]byte("d"), nil)
+	if got := list(); got != "[b a c d]" {
+		t.Errorf("got %s, want only the new key to be placed", got)
 	}
 }

@@ -18,6 +18,21 @@ func (s *Store) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
 // KeysIn implements statemachine.Ranger. With or without the index, it considers the keys that exist when the loop
 // begins, so that writes during the loop cannot make the result depend on how this replica stores them.
 func (s *Store) KeysIn(start, end []byte) iter.Seq[[]byte] {
+	return s.walk(start, end, (*keyIndex).ascend)
+}
+
+// KeysDescending is like Store.KeysIn, but begins with the last key of the range.
+func KeysDescending(s *Store, start, end []byte) iter.Seq[[]byte] {
+	return s.walk(start, end, (*keyIndex).descend)
+}
+
+// A direction passes the indexed keys in a range to visit, until that returns false.
+//
+// It works on a clone of the tree, which shares its runs with the index. While there are readers, a write replaces a
+// run instead of modifying it, so the clone is unaffected.
+type direction func(x *keyIndex, start, end []byte, visit func(key []byte) bool)
+
+func (s *Store) walk(start, end []byte, traverse direction) iter.Seq[[]byte] {
 	// The bounds may alias values that the loop changes.
 	start = bytes.Clone(start)
 	end = bytes.Clone(end)
@@ -39,25 +54,48 @@ func (s *Store) KeysIn(start, end []byte) iter.Seq[[]byte] {
 			index.build(s, 1) // One request must not occupy every core.
 		}
 
-		// stops yields a key if appropriate, and reports whether the caller has ended the loop. The loop's body may
-		// have deleted the key, so it is looked up again if any entry has appeared or disappeared.
-		stops := func(key []byte) bool {
-			exists := within(key)
-			if exists && s.order.changes != changesAtStart {
-				_, exists = s.Get(key)
-			}
-			return exists && !yield(bytes.Clone(key))
-		}
-
-		// The clone of the tree shares its runs with the index. While there are readers, a write replaces a run instead
-		// of modifying it, so the clone is unaffected.
 		index.readers++
 		defer func() { index.readers-- }()
-		first, _ := index.find(start)
-		for low, r := range index.runs.Clone().Ascend(btreemap.GE(first), btreemap.Max[[]byte]()) {
-			if beyond(low) || slices.ContainsFunc(r.keys(), stops) {
+
+		traverse(index, start, end, func(key []byte) bool {
+			// The loop's body may have deleted the key, so it is looked up again if any entry has appeared or disappeared.
+			exists := true
+			if s.order.changes != changesAtStart {
+				_, exists = s.Get(key)
+			}
+			return !exists || yield(bytes.Clone(key))
+		})
+	}
+}
+
+func (x *keyIndex) ascend(start, end []byte, visit func(key []byte) bool) {
+	first, _ := x.find(start)
+	for low, r := range x.runs.Clone().Ascend(btreemap.GE(first), btreemap.Max[[]byte]()) {
+		if end != nil && bytes.Compare(low, end) >= 0 {
+			return
+		}
+		for _, offset := range r.between(start, end) {
+			if !visit(r.keyAt(offset)) {
 				return
 			}
+		}
+	}
+}
+
+func (x *keyIndex) descend(start, end []byte, visit func(key []byte) bool) {
+	last := btreemap.Max[[]byte]()
+	if end != nil {
+		last = btreemap.LE(end)
+	}
+
+	for low, r := range x.runs.Clone().Descend(last, btreemap.Min[[]byte]()) {
+		for _, offset := range slices.Backward(r.between(start, end)) {
+			if !visit(r.keyAt(offset)) {
+				return
+			}
+		}
+		if bytes.Compare(low, start) <= 0 {
+			return
 		}
 	}
 }
