@@ -3,16 +3,17 @@ package replica
 import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 )
 
 // A replica never runs under versions that its server does not support. The engine refuses to open such a state, and
 // adoptEpoch refuses such an epoch, whether the replica reached it by itself or learned of it from a peer. The replica
 // does vote for the checkpoint that ends the preceding epoch, because that state was computed under the old versions.
 
-// maxAppVersion returns the newest version of the application that this replica supports. The
-// built-in applications have only version 0.
-func (r *Replica) maxAppVersion() uint64 { return statemachine.MaxVersion(r.o.StateMachine) }
+// maxAppVersion returns the newest version of the application that this replica supports.
+func (r *Replica) maxAppVersion() uint64 {
+	return apps.MaxVersion(r.o.StateMachine, r.o.Config.StateMachine)
+}
 
 // checkSupport returns an error unless this replica supports the versions of a configuration.
 func (r *Replica) checkSupport(c *config.Config) error {

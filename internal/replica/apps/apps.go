@@ -105,3 +105,11 @@ func list(words []string) string {
 	}
 	return strings.Join(words[:last], ", ") + " and " + words[last]
 }
+
+// MaxVersion returns the newest version of the application that Choose returns, or 0 if there is none.
+func MaxVersion(own statemachine.StateMachine, name string) uint64 {
+	if own == nil {
+		own, _ = Choose(nil, name) // Whoever starts the application reports an unknown name.
+	}
+	return statemachine.MaxVersion(own)
+}

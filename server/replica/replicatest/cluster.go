@@ -40,6 +40,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -191,7 +192,7 @@ func (c *Cluster) run(i int, newApp func() statemachine.StateMachine, public, pe
 	check(c.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &node{newApp: newApp, stop: cancel, done: make(chan struct{})}
-	n.maxVersion = statemachine.MaxVersion(o.StateMachine)
+	n.maxVersion = apps.MaxVersion(o.StateMachine, c.Config.StateMachine)
 	go func() {
 		defer close(n.done)
 		n.err = r.Run(ctx)
