@@ -249,6 +249,15 @@ func (a *Auth) Listens(k crypto.PublicKey, id string) error {
 	return err
 }
 
+// readersHint is for a client that may have been trying to read. Every client submits a read that has to be ordered,
+// and a replica cannot tell that from any other request.
+func readersHint(granted request.Rights) string {
+	if !request.Allows(granted, request.RightQuery) {
+		return ""
+	}
+	return "; even a read must be submitted if it asks for the time or a seed, or writes"
+}
+
 // mayUse returns nil if a client id belongs to a key. An id under a granted name also needs one of the given rights.
 func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (known uint64, err error) {
 	if a == nil {
@@ -273,8 +282,8 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 	case hasName && ownName == name && request.Allows(grant.Rights, needed):
 		return a.known, nil
 	case hasName && ownName == name:
-		return a.known, fmt.Errorf("%s: client %q may not submit requests: its rights are %s",
-			request.Missing(needed), id, grant.Rights)
+		return a.known, fmt.Errorf("%s: client %q may not submit requests: its rights are %s%s",
+			request.Missing(needed), id, grant.Rights, readersHint(grant.Rights))
 	case hasName:
 		return a.known, fmt.Errorf("client %q is not yours: your key may use only the client id %q, and ids that begin "+
 			"with it followed by a slash", id, ownName)
