@@ -72,6 +72,7 @@ type Plan struct {
 	note          request.Note // note precedes op in the request.
 	removesCaller bool
 	premise       *premise // premise is nil unless the plan updates a grant or a space.
+	refusal       error    // refusal says why the request must not be sent, although the plan can be reviewed.
 
 	op    []byte // op is the encoded operation.
 	epoch uint64 // epoch is the latest epoch that had been ordered when a change was planned.
@@ -285,6 +286,8 @@ func (adm *admin) checkPlan(p *Plan) (done bool, err error) {
 		return true, errNoKey
 	case p == nil, p.op == nil && !p.Unneeded:
 		return true, errNoPlan
+	case p.refusal != nil:
+		return true, p.refusal
 	}
 	return p.op == nil, nil
 }

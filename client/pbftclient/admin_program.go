@@ -78,26 +78,32 @@ func withPrograms[T any](
 	})
 }
 
-func (adm *admin) planProgram(ctx context.Context, source string) (*Plan, error) {
+// planProgram chooses the language itself if that is nil.
+func (adm *admin) planProgram(ctx context.Context, source string, language *uint64) (*Plan, error) {
 	if err := request.CheckProgramSize(len(source)); err != nil {
 		return nil, markedError{error: err, mark: ErrInvalid}
 	}
 
 	plan := func(ctx context.Context, _ *clusterview.View, m *members) (*Plan, error) {
-		active, err := adm.lastActivated(ctx, math.MaxUint64)
+		history, err := adm.programsUpTo(ctx, math.MaxUint64)
 		if err != nil {
 			return nil, err
 		}
 
-		op := &request.Program{Language: m.Config.AppVersion, Source: source}
-		if active != "" {
+		op := &request.Program{Source: source}
+		op.Language = history.LanguageFor(op.Digest().Hex(), m.Config.AppVersion)
+		if language != nil {
+			op.Language = *language
+		}
+		if active := history.Active().Name; active != "" {
 			if op.From, err = parseProgramName(active); err != nil {
 				return nil, err
 			}
 		}
 
 		deployment := deploymentOf(op)
-		return &Plan{Changes: deployment.describe(), Program: deployment, Replica: -1, op: op.AppendOp(nil)}, nil
+		changes := append(deployment.describe(), deployment.warnings()...)
+		return &Plan{Changes: changes, Program: deployment, Replica: -1, op: op.AppendOp(nil)}, nil
 	}
 	return patiently(ctx, func() (*Plan, error) { return withPrograms(ctx, adm.cluster, plan) })
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -43,17 +44,40 @@ func activationOutcome(act *Act) (text string, ok bool) {
 	return text + `; to see the line, use "pbftd program run FILE --state BACKUP"`, false
 }
 
-// lastActivated returns the name of the last program that became active in batch n or earlier, or "".
-func (adm *admin) lastActivated(ctx context.Context, n uint64) (name string, _ error) {
+// programsUpTo returns the programs that became active in batch n or earlier.
+func (adm *admin) programsUpTo(ctx context.Context, n uint64) (history deployment.History, _ error) {
 	for act, err := range adm.audit(ctx, 0) {
 		if err != nil {
-			return "", err
+			return deployment.History{}, err
 		}
-		if act.Kind == request.ActActivation && act.Batch <= n {
-			name = act.valueAfter(request.ChangeProgram)
+		if act.Batch > n {
+			continue
 		}
+
+		changes := make([]request.Difference, len(act.Changes))
+		for i, change := range act.Changes {
+			changes[i] = request.Difference(change)
+		}
+		history.Add(act.Kind, changes)
 	}
-	return name, nil
+	return history, nil
+}
+
+// lastActivated returns the name of the last program that became active in batch n or earlier, or "".
+func (adm *admin) lastActivated(ctx context.Context, n uint64) (string, error) {
+	history, err := adm.programsUpTo(ctx, n)
+	return history.Active().Name, err
+}
+
+func (adm *admin) programLanguage(ctx context.Context, name string, n uint64) (language uint64, ok bool, _ error) {
+	digest, err := parseProgramName(name)
+	if err != nil {
+		return 0, false, err
+	}
+
+	history, err := adm.programsUpTo(ctx, n)
+	language, ok = history.LanguageOf(digest.Hex())
+	return language, ok, err
 }
 
 // awaitActivation returns the outcome of the first activation after the given act. Unless proposal is empty, it skips

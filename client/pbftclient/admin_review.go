@@ -109,6 +109,9 @@ func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 		switch {
 		case proposal.Program != nil:
 			review.Changes = proposal.Program.describe()
+			if proposal.State == ProposalOpen {
+				review.Changes = append(review.Changes, proposal.Program.warnings()...)
+			}
 		case proposal.Space != nil:
 			review.Changes = a.describeSpace(ctx, proposal.Space, proposal.State == ProposalOpen)
 		case proposal.Change != nil:
@@ -188,6 +191,23 @@ func (adm *admin) planApproval(ctx context.Context, id ProposalID, force bool) (
 	})
 }
 
+// approve submits an approval that passes the checks of planApproval. It returns their refusal in the same form as the
+// cluster's.
+func (adm *admin) approve(ctx context.Context, id ProposalID) (Result, error) {
+	plan, err := adm.planApproval(ctx, id, false)
+	if err == nil {
+		err = plan.refusal
+	}
+	if rejected, ok := errors.AsType[*RejectedError](err); ok {
+		return Result{Value: []byte("ERROR " + rejected.Reason)}, nil
+	}
+	if err != nil {
+		return Result{}, err
+	}
+
+	return adm.submit(ctx, (&request.Vote{Proposal: id}).AppendOp(nil), request.KindConfig)
+}
+
 func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*Plan, error) {
 	i := slices.IndexFunc(a.proposals, func(x Proposal) bool { return x.ID == id })
 	if i < 0 {
@@ -209,6 +229,11 @@ func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*
 
 	plan.Changes = review.Changes
 	plan.op = (&request.Vote{Proposal: id}).AppendOp(nil)
+
+	// The proposal may be closed only by this machine's clock, so its state is no reason to skip the check.
+	if review.Program != nil {
+		plan.refusal = review.Program.checkApproval(force)
+	}
 	if review.Change == nil || review.State != ProposalOpen {
 		return plan, nil
 	}

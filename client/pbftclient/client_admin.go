@@ -122,7 +122,8 @@ func (c *Client) PlanSpace(ctx context.Context, s Space) (*Plan, error) {
 // no such proposal, the error is a [*RejectedError].
 //
 // PlanApproval repeats the checks of [Client.PlanEdit], because they depend on the state of the replicas, and because
-// the author may have skipped them.
+// the author may have skipped them. It also compiles a proposed program. If that fails, the plan has a warning, and
+// [Client.Apply] and [Client.DryRun] reject it. Without force, they do the same if the indentation is ambiguous.
 func (c *Client) PlanApproval(ctx context.Context, id ProposalID, force bool) (*Plan, error) {
 	return c.admin.planApproval(ctx, id, force)
 }
@@ -183,8 +184,10 @@ func (c *Client) Reconfigure(ctx context.Context, change Change) (Result, error)
 // the last approval that is needed, the result is that of the grant or the change. Otherwise the result's Value
 // begins with "ERROR", and [Result.Waiting] distinguishes an approval that was counted from one that was
 // refused.
+//
+// Like "pbft approve", Approve first makes the checks of [Client.PlanApproval], and sends nothing if they fail.
 func (c *Client) Approve(ctx context.Context, id ProposalID) (Result, error) {
-	return c.admin.submit(ctx, (&request.Vote{Proposal: id}).AppendOp(nil), request.KindConfig)
+	return c.admin.approve(ctx, id)
 }
 
 // Withdraw withdraws a proposal that was made with this client's key. If the cluster refuses, the result's

@@ -8,10 +8,19 @@ import "context"
 // can apply the plan. The cluster rejects it if that source is already active, or if another program is activated
 // first.
 //
-// Neither PlanProgram nor [Client.PlanApproval] compiles the source, so check it with "pbftd program run" first. A
-// source that does not compile fails to become active, and the old program stays.
+// A source that has been active before keeps the version of the language in which it last ran. Any other gets the
+// cluster's app_version.
+//
+// If the source does not compile, or its indentation is ambiguous, [Plan.Changes] has a warning, and the other
+// administrators' clients refuse to approve it. A source that does not compile never becomes active.
 func (c *Client) PlanProgram(ctx context.Context, source string) (*Plan, error) {
-	return c.admin.planProgram(ctx, source)
+	return c.admin.planProgram(ctx, source, nil)
+}
+
+// PlanProgramIn is like [Client.PlanProgram], but takes the version of the language. The cluster rejects the plan if
+// that exceeds its app_version.
+func (c *Client) PlanProgramIn(ctx context.Context, source string, language uint64) (*Plan, error) {
+	return c.admin.planProgram(ctx, source, &language)
 }
 
 // AwaitActivation waits until the replicas have tried the program of an enacted proposal. If it has failed to become
@@ -33,6 +42,13 @@ func (c *Client) ActiveProgram(ctx context.Context) (string, error) {
 // receipt. Unless a quorum has executed that batch, the error matches [ErrNotExecuted].
 func (c *Client) ProgramAt(ctx context.Context, n uint64) (string, error) {
 	return c.admin.programAt(ctx, n)
+}
+
+// ProgramLanguage returns the version of the language in which the program with the given SHA-256 last became active,
+// in batch n or earlier. It reports false if that never happened. Pass [math.MaxUint64] to search the whole audit
+// trail. The client's key needs [RightRead].
+func (c *Client) ProgramLanguage(ctx context.Context, sha256 string, n uint64) (language uint64, ok bool, err error) {
+	return c.admin.programLanguage(ctx, sha256, n)
 }
 
 // ProgramSource returns the source that has the given SHA-256, which it checks. The replicas keep the active program,

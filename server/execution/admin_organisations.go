@@ -1,7 +1,6 @@
 package execution
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,28 +15,17 @@ import (
 
 // The settings say which organisation each replica and administrator belongs to. For a client, a mark says so.
 
-func ownerKey(name string) []byte { return append([]byte{'o'}, name...) }
-
 func (e *Engine) owners() rules.Owners { return rules.OwnersOf(e.latestSettings()) }
-
-// maxDelegations bounds the search along a name's chain of managers. A name at the end of a longer chain still has an
-// organisation, because a holder's grant copies the holder's organisation to the name.
-const maxDelegations = 8
 
 // OrganisationOf returns the organisation of a client's name, or "" if it has none. A managed name follows its manager.
 func OrganisationOf(e *Engine, name string) (owner string) {
-	for i := 0; i < maxDelegations && name != ""; i++ {
-		mark, _ := e.store.Mark(ownerKey(name))
-		owner = cmp.Or(string(mark), owner)
-		name = e.clients.Register().Managers[name]
-	}
-	return owner
+	return e.clients.Register().OrganisationOf(name, e.store.Mark)
 }
 
 // setOwner gives a client's name to an organisation. It does nothing if owner is empty.
 func (e *Engine) setOwner(name, owner string) {
 	if owner != "" {
-		e.store.ForceMark(ownerKey(name), []byte(owner))
+		e.store.ForceMark(register.OwnerKey(name), []byte(owner))
 	}
 }
 

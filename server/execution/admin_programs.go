@@ -60,7 +60,7 @@ func (e *Engine) wantProgram(p *request.Program) (string, error) {
 func programEffect(p *request.Program) []request.Difference {
 	return []request.Difference{
 		{Name: request.ChangeProgram, Before: programName(p.From), After: programName(p.Digest())},
-		{Name: "language", After: strconv.FormatUint(p.Language, 10)},
+		{Name: request.ChangeLanguage, After: strconv.FormatUint(p.Language, 10)},
 		{Name: "bytes", After: strconv.Itoa(len(p.Source))},
 	}
 }

@@ -71,6 +71,23 @@ func TestAnIdleClusterWakesOnceToActivateAProgram(t *testing.T) {
 	}
 }
 
+func TestAGrantEndsTheBatchesForWhichAProgramCanAnswer(t *testing.T) {
+	l, c := programCouncil(t)
+	c.enactProgram(l.Engine, "first")
+	l.exec()
+	before := l.lastN
+	l.exec()
+	if _, answered := l.AnswerAt(before, "", nil); !answered {
+		t.Fatal("a read was refused although nothing has changed")
+	}
+
+	grant := grantFor("shop", 6, request.RightSubmit, 1)
+	c.approve(1, c.ask(0, grant.AppendOp(nil)))
+	if _, answered := l.AnswerAt(before, "shop", nil); answered {
+		t.Error("a read of an earlier batch was answered with today's organisations")
+	}
+}
+
 func TestAFullStateDoesNotPreventAReplacement(t *testing.T) {
 	l, c := programCouncil(t)
 	l.store.Put([]byte("key"), []byte(text(100)))

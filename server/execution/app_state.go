@@ -30,6 +30,7 @@ var _ interface {
 	statemachine.Emitter
 	statemachine.SpaceView
 	deployment.State
+	deployment.Hosted
 } = (*appState)(nil)
 
 // appState is the state as the application sees it during one call.

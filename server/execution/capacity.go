@@ -15,7 +15,7 @@ type Capacity struct {
 // Capacity returns the current use of the limits.
 func (e *Engine) Capacity() Capacity {
 	capacity := Capacity{
-		State:   request.Quota{Used: e.StateBytes(), Most: e.cfg.MaxStateBytes},
+		State:   request.Quota{Used: e.chargedBytes(), Most: e.cfg.MaxStateBytes},
 		Clients: request.Quota{Used: e.Clients(), Most: e.cfg.MaxClients},
 		IDs:     make(map[string]request.Quota),
 	}

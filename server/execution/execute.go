@@ -117,6 +117,7 @@ type batchRun struct {
 	requests []batchRequest
 	batch    statemachine.Batch
 	state    appState
+	host     programHost
 	results  statemachine.Results
 	events   eventBuffer
 	outcomes []request.Result // the outcomes of all requests, arranged block by block
@@ -135,7 +136,7 @@ type batchRequest struct {
 	operation bool                // whether the application executes the request
 	retires   bool                // whether the request retires its client id
 	config    *request.ConfigOp   // the administrative operation to execute, or nil
-	signer    *publicKey          // the key that signed config
+	signer    *publicKey          // the key that signed config, or a program's operation
 	original  int                 // the index of an earlier copy of the request in this batch, or -1
 }
 
@@ -290,6 +291,9 @@ func (e *Engine) admitRequests(batch *message.Batch, n uint64, out *Output) {
 				item.retires = true
 			case fresh && req.Kind == request.KindOperation:
 				item.operation = true
+				if e.cfg.Limits.Programs && e.cfg.Limits.Signed {
+					item.signer = (*publicKey)(group.Signer())
+				}
 				run.batch.Ops = append(run.batch.Ops, statemachine.Op{Client: client.Name(), Number: req.Number, Data: req.Op})
 			case fresh && req.Kind == request.KindConfig && e.cfg.Limits.Signed:
 				op, err := request.ParseConfigOp(req.Op)

@@ -90,7 +90,11 @@ func appendOutput(b []byte, cluster *crypto.ClusterID, value []byte) []byte {
 func (e *Engine) recordOutputs(entry *LogEntry, out *Output) {
 	results := &e.run.results
 	events := &e.run.events
-	e.unchanged.extend(entry.Header.N, e.Epoch(), results.Len() > 0 || len(out.Fired) > 0 || e.run.deploys)
+
+	// A program's answers can also depend on what the administrators change, such as the reader's organisation.
+	applied := results.Len() > 0 || len(out.Fired) > 0 || e.run.deploys
+	administered := e.cfg.Limits.Programs && len(out.Acts) > 0
+	e.unchanged.extend(entry.Header.N, e.Epoch(), applied || administered)
 	if entry.batch == nil {
 		return
 	}

@@ -22,8 +22,9 @@ The approval that completes admin_quorum puts the proposal into effect. It is re
 if the change would stop the cluster, or if a voter does not support it.
 
 For a program, approve shows the source and its difference from the active program, and
-refuses a source that does not compile. The last approval waits until the replicas have
-tried to activate the program, and prints the outcome.
+refuses a source that does not compile. It also refuses ambiguous indentation, which
+--force accepts in language 0. The last approval waits until the replicas have tried to
+activate the program, and prints the outcome.
 
 Exit codes: 0 the approval was counted; 3 the cluster refuses this key; 8 the cluster
 refuses the approval, there is no such open proposal, or its program has failed.`,
@@ -68,14 +69,6 @@ func (p *program) approve(ctx context.Context, c *cluster, id pbftclient.Proposa
 	}
 	if !*o.json {
 		fmt.Fprint(p.stdout, shown.text(c.publicKey()), p.programText(shown, true))
-	}
-
-	// The proposal may be closed only by this machine's clock, so its state is no reason to skip the check.
-	if plan.Program != nil && !plan.Unneeded {
-		if err := checkDeployment(plan.Program); err != nil {
-			err = fmt.Errorf("nothing was approved, because the program is not valid:\n%w", err)
-			return coded{error: err, code: exitApplication}
-		}
 	}
 
 	text := func(e pbftclient.Effect) string {

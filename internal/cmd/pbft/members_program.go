@@ -42,6 +42,9 @@ function upgrade, if it has one. If that fails, the old program and its data sta
 The command that gives the last approval waits for this outcome, and prints it.
 --dry-run shows the difference from the active program, but does not run upgrade.
 
+Without --language, a file that has been active before keeps its version of the
+language, and any other file gets the cluster's app_version.
+
 Exit codes: 0 the program is active; 2 FILE is not a valid program; 4 the outcome is
 unknown; 8 the cluster refuses the program, runs it already, or failed to activate it;
 10 the proposal, whose id is printed, is waiting for other administrators.`,
@@ -49,14 +52,17 @@ unknown; 8 the cluster refuses the program, runs it already, or failed to activa
 	}
 
 	o := defineChange(cmd).withReason(cmd)
+	language := cli.LanguageFlag(cmd)
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait for the other approvals, and for the outcome")
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-		return refusedIfDenied(p.proposeProgram(ctx, c, args[0], o))
+		return refusedIfDenied(p.proposeProgram(ctx, c, args[0], language(), o))
 	})
 	return cmd
 }
 
-func (p *program) proposeProgram(ctx context.Context, c *cluster, file string, o *changeOptions) error {
+func (p *program) proposeProgram(
+	ctx context.Context, c *cluster, file string, language *uint64, o *changeOptions,
+) error {
 	source, err := p.readProgram(ctx, file)
 	if err != nil {
 		return cli.BadConfig(err)
@@ -68,12 +74,19 @@ func (p *program) proposeProgram(ctx context.Context, c *cluster, file string, o
 
 	planning, cancel := c.withTimeout(ctx, changeTimeout)
 	defer cancel()
-	plan, err := client.PlanProgram(planning, source)
+	plan, err := planProgram(planning, client, source, language)
 	if err != nil {
 		return err
 	}
-	if err := checkLanguage(plan.Program); err != nil {
+	if err := app.CheckLanguage(plan.Program.Language); err != nil {
 		return err
+	}
+	if err := app.CheckFile(inputName(file), source, plan.Program.Language); err != nil {
+		return cli.BadConfig(invalidProgram(file, err))
+	}
+	if language == nil && plan.Program.Language < app.Language && !*o.json {
+		p.names.Notef(p.stderr, "the program is proposed in language %d; to move to %d, "+
+			"see docs/programs.md#versions-of-the-language", plan.Program.Language, app.Language)
 	}
 
 	deployment := &change{
@@ -87,6 +100,13 @@ func (p *program) proposeProgram(ctx context.Context, c *cluster, file string, o
 	}
 	plan.Changes = append(plan.Changes, deployment.program.warnings...)
 	return p.carryOut(ctx, c, deployment)
+}
+
+func planProgram(ctx context.Context, c *pbftclient.Client, source string, language *uint64) (*pbftclient.Plan, error) {
+	if language == nil {
+		return c.PlanProgram(ctx, source)
+	}
+	return c.PlanProgramIn(ctx, source, *language)
 }
 
 // programAdmin is like keyedAdmin, but its advice leads to a cluster that runs programs.
@@ -106,9 +126,7 @@ func (p *program) readProgram(ctx context.Context, file string) (string, error) 
 		return "", err
 	}
 
-	if file == "-" {
-		file = "standard input"
-	}
+	file = inputName(file)
 	switch {
 	case isUTF16(source):
 		return "", fmt.Errorf("%s is encoded as UTF-16: save it as UTF-8", file)
@@ -117,8 +135,8 @@ func (p *program) readProgram(ctx context.Context, file string) (string, error) 
 			"application in Go (see docs/application.md)", file, request.MaxProgram)
 	}
 
-	if err := app.CheckFile(file, string(source)); err != nil {
-		return "", fmt.Errorf("%s is not a valid program:\n%w", file, err)
+	if err := app.CheckFileEarly(file, string(source)); err != nil {
+		return "", invalidProgram(file, err)
 	}
 	return string(source), nil
 }
@@ -129,22 +147,15 @@ func isUTF16(text []byte) bool {
 	return string(first) == "\xff\xfe" || string(first) == "\xfe\xff" || bytes.Count(first, []byte{0}) == 1
 }
 
-// checkLanguage refuses a program that is too new for app.Check to judge.
-func checkLanguage(d *pbftclient.Deployment) error {
-	if d.Language > app.Language {
-		return fmt.Errorf("the program is for app_version %d, but this release of pbft knows only up to %d: upgrade it",
-			d.Language, app.Language)
+func inputName(file string) string {
+	if file == "-" {
+		return "standard input"
 	}
-	return nil
+	return file
 }
 
-// checkDeployment compiles a proposed program, because its author may not have. The replicas must never be asked to
-// try a source that only some releases of the parser accept.
-func checkDeployment(d *pbftclient.Deployment) error {
-	if err := checkLanguage(d); err != nil {
-		return err
-	}
-	return app.Check(d.Source)
+func invalidProgram(file string, reasons error) error {
+	return fmt.Errorf("%s is not a valid program:\n%w", inputName(file), reasons)
 }
 
 // awaitActivation returns the outcome of a deployment to which somebody else has given the last approval.

@@ -1,9 +1,11 @@
 package pbft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -31,7 +33,8 @@ id PROPOSAL. With --receipt or --batch, it prints the program that was active th
 for as long as a replica has that batch in its history.
 
 A file or a pipe gets the exact bytes. On a terminal, the lines are numbered, and every
-character outside printable ASCII is shown as an escape.
+character outside printable ASCII is shown as an escape. A terminal and --json also get
+the version of the program's language.
 
 No single replica can falsify the source. The command needs the read right.
 
@@ -49,7 +52,7 @@ application; 9 no program had been deployed.`,
 
 	cmd.PreRunE = choice.parse
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, _ []string) error {
-		name, source, err := p.findProgram(ctx, c, &choice)
+		shown, err := p.findProgram(ctx, c, &choice, *asJSON || cli.IsTerminal(p.stdout))
 		if errors.Is(err, pbftclient.ErrNotExecuted) {
 			return coded{error: err, code: exitNotExecuted}
 		}
@@ -57,13 +60,20 @@ application; 9 no program had been deployed.`,
 			return refusedIfDenied(err)
 		}
 
-		text := source
+		text := shown.Source
 		if cli.IsTerminal(p.stdout) {
-			text = "program " + name + "\n" + numberedSource(source, p.width())
+			text = []byte(shown.heading() + numberedSource(string(text), p.width()))
 		}
-		return p.report(*asJSON, showSource(name, source), []byte(text))
+		return p.report(*asJSON, shown, text)
 	})
 	return cmd
+}
+
+func (s *shownProgram) heading() string {
+	if s.Language == nil {
+		return fmt.Sprintf("program %s\n", s.SHA256)
+	}
+	return fmt.Sprintf("program %s, in language %d\n", s.SHA256, *s.Language)
 }
 
 // parse checks the flags, and reads the argument.
@@ -96,29 +106,37 @@ func (choice *programChoice) parse(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// findProgram returns the SHA-256 and the source of the chosen program.
-func (p *program) findProgram(ctx context.Context, c *cluster, choice *programChoice) (name, source string, err error) {
+// findProgram returns the chosen program.
+func (p *program) findProgram(
+	ctx context.Context, c *cluster, choice *programChoice, withLanguage bool,
+) (*shownProgram, error) {
 	client, err := c.programAdmin()
 	if err != nil {
-		return "", "", err
+		return nil, err
 	}
 	ctx, cancel := c.withTimeout(ctx, changeTimeout)
 	defer cancel()
 
+	batch := choice.batch
+	if choice.receipt != "" {
+		if batch, err = p.batchOfReceipt(ctx, c, choice.receipt); err != nil {
+			return nil, err
+		}
+	}
+
+	var name string
 	switch {
 	case choice.proposal != nil:
 		return p.proposedProgram(ctx, client, *choice.proposal)
 	case choice.sha256 != "":
 		name = strings.ToLower(choice.sha256)
-	case choice.receipt != "":
-		name, err = p.programOfReceipt(ctx, c, choice.receipt)
-	case choice.batch != 0:
-		name, err = client.ProgramAt(ctx, choice.batch)
+	case batch != 0:
+		name, err = client.ProgramAt(ctx, batch)
 	default:
 		name, err = client.ActiveProgram(ctx)
 	}
 	if err != nil {
-		return "", "", err
+		return nil, err
 	}
 
 	if name == "" {
@@ -126,53 +144,69 @@ func (p *program) findProgram(ctx context.Context, c *cluster, choice *programCh
 		if *choice == (programChoice{}) {
 			why = noProgramYet
 		}
-		return "", "", coded{error: errors.New(why), code: exitAbsent}
+		return nil, coded{error: errors.New(why), code: exitAbsent}
 	}
 
-	source, err = client.ProgramSource(ctx, name)
-	return name, source, err
+	source, err := client.ProgramSource(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+
+	// One replica's word is enough for the source, but the language needs several, which may be down.
+	shown := showSource(name, source)
+	if !withLanguage {
+		return shown, nil
+	}
+	if language, ok, err := client.ProgramLanguage(ctx, name, cmp.Or(batch, math.MaxUint64)); ok && err == nil {
+		shown.Language = &language
+	}
+	return shown, nil
 }
 
 const noProgramYet = `no program has been deployed yet; an administrator deploys one with "pbft program propose FILE"`
 
 func (p *program) proposedProgram(
 	ctx context.Context, client *pbftclient.Client, id pbftclient.ProposalID,
-) (name, source string, err error) {
+) (*shownProgram, error) {
 	all, err := client.Proposals(ctx, true)
 	if err != nil {
-		return "", "", err
+		return nil, err
 	}
 
 	i := slices.IndexFunc(all, func(x pbftclient.Proposal) bool { return x.ID == id && x.Program != nil })
 	if i < 0 {
 		err := fmt.Errorf("there is no proposal %s for a program; \"%s\" lists the proposals, "+
 			"and --sha256 finds a program by its own digest", id, p.line("proposals", "--all"))
-		return "", "", coded{error: err, code: exitApplication}
+		return nil, coded{error: err, code: exitApplication}
 	}
-	return all[i].Program.SHA256, all[i].Program.Source, nil
+
+	proposed := all[i].Program
+	shown := showSource(proposed.SHA256, proposed.Source)
+	shown.Language = &proposed.Language
+	return shown, nil
 }
 
-// programOfReceipt returns the SHA-256 of the program that executed a receipt's request. It verifies the receipt, since
+// batchOfReceipt returns the number of the batch that executed a receipt's request. It verifies the receipt, since
 // a forged batch number, or one from another cluster, would lead to the wrong program.
-func (p *program) programOfReceipt(ctx context.Context, c *cluster, file string) (string, error) {
+func (p *program) batchOfReceipt(ctx context.Context, c *cluster, file string) (uint64, error) {
 	text, err := unlessStopped(ctx, func() ([]byte, error) { return cli.ReadInput(file, p.stdin, pbftclient.MaxReceipt) })
 	if err != nil {
-		return "", cli.BadConfig(err)
+		return 0, cli.BadConfig(err)
 	}
 	receipt, err := pbftclient.ParseReceipt(text)
 	if err != nil {
-		return "", cli.BadConfig(fmt.Errorf("%s: %w", file, err))
+		return 0, cli.BadConfig(fmt.Errorf("%s: %w", file, err))
 	}
 
 	if _, err := pbftclient.VerifyReceipt(c.file, receipt); err != nil {
-		return "", fmt.Errorf("%s is not valid under %s: %w\nif it predates a seal, a restore or a change of keys, "+
+		return 0, fmt.Errorf("%s is not valid under %s: %w\nif it predates a seal, a restore or a change of keys, "+
 			"\"%s\" prints a new receipt", file, p.options.config, err,
 			printable(p.line("receipt", receipt.GetClient(), receipt.GetNumber())))
 	}
 	if receipt.GetKind() == pbftv1.RequestKind_REQUEST_KIND_CONFIG {
-		return "", cli.BadConfig(fmt.Errorf("%s is the receipt of an administrative request, which no program executes",
+		return 0, cli.BadConfig(fmt.Errorf("%s is the receipt of an administrative request, which no program executes",
 			file))
 	}
 
-	return c.adminClient.ProgramAt(ctx, receipt.GetN())
+	return receipt.GetN(), nil
 }

@@ -3,6 +3,7 @@ package pbft
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -33,6 +34,7 @@ const (
 // A shownProgram is a program prepared for display. It also defines the format of --json.
 type shownProgram struct {
 	SHA256     string  `json:"sha256"`
+	Language   *uint64 `json:"language,omitempty"` // Language is nil if it is unknown.
 	Text       *string `json:"source,omitempty"`
 	Source     []byte  `json:"source_base64"`
 	Replaces   string  `json:"replaces,omitempty"`
@@ -49,6 +51,7 @@ func showSource(name, source string) *shownProgram {
 // program, so no replica can choose what it is compared with.
 func compareProgram(ctx context.Context, client *pbftclient.Client, d *pbftclient.Deployment) (*shownProgram, error) {
 	shown := showSource(d.SHA256, d.Source)
+	shown.Language = &d.Language
 	if d.Replaces == "" {
 		return shown, nil
 	}
@@ -57,13 +60,22 @@ func compareProgram(ctx context.Context, client *pbftclient.Client, d *pbftclien
 	if err != nil {
 		return nil, err
 	}
+	language, _, err := client.ProgramLanguage(ctx, d.Replaces, math.MaxUint64)
+	if err != nil {
+		return nil, err
+	}
 
 	shown.Replaces = d.Replaces
 	shown.Difference = sourceDifference(active, d.Source)
 
 	// This is no reason to refuse, because a program's timers must never prevent its replacement.
-	if app.HandlesTimers(active) && !app.HandlesTimers(d.Source) && app.Check(d.Source) == nil {
+	dropsTimer := app.HandlesTimers(active, language) && !app.HandlesTimers(d.Source, d.Language)
+	if dropsTimer && app.Check(d.Source, d.Language) == nil {
 		shown.warnings = []string{"warning: the new program drops the function timer, so any pending timers will fail"}
+	}
+	if d.Language != language {
+		shown.warnings = append(shown.warnings, fmt.Sprintf("warning: the language changes from %d to %d, so even "+
+			"unchanged lines may behave differently (see docs/programs.md#versions-of-the-language)", language, d.Language))
 	}
 	return shown, nil
 }

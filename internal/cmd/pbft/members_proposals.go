@@ -125,11 +125,6 @@ func (s *shownProposal) reviewProgram(ctx context.Context, client *pbftclient.Cl
 		return nil
 	}
 
-	if err := checkDeployment(x.Program); err != nil { // The error may contain words that the author has chosen.
-		warning := fmt.Sprintf("warning: the program is not valid: %.200q", err.Error())
-		s.Changes = append(slices.Clip(s.Changes), warning)
-	}
-
 	var err error
 	s.Program, err = compareProgram(ctx, client, x.Program)
 	if err != nil {

@@ -117,6 +117,27 @@ def timer(key):
 	runs(t, exitOK, "still due after 100 calls", "program", "run", "count.star", "steps")
 }
 
+func TestARunKeepsEachProgramsLanguage(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeText(t, "old.star", "def apply(op): return json.decode(op, 'refused')")
+	writeText(t, "new.star", "def apply(op): return pbft.organisation()")
+	writeText(t, "steps", `
+		org north anna
+		upgrade new.star
+		anna: who
+		  = north
+		upgrade old.star
+		anna: 4.5
+		  = refused
+		upgrade old.star --language 1
+		anna: 4.5
+		  = 4.5`)
+
+	runs(t, exitOK, "passed", "program", "run", "old.star", "steps", "--language", "0")
+	runs(t, exitUsage, "valid in language 1", "program", "run", "new.star", "steps", "--language", "0")
+	runs(t, exitUsage, "knows only up to", "program", "run", "old.star", "steps", "--language", "99")
+}
+
 func TestARunWarnsOfTimersThatNothingHandles(t *testing.T) {
 	writePrograms(t)
 	writeText(t, "plain.star", "def apply(op): pass")

@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/transcript"
+	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/sandbox"
@@ -20,11 +21,11 @@ import (
 // runsPrograms reports whether the named application is the one that runs programs. A user's own application may have
 // the same name.
 func (p *program) runsPrograms(name string) bool {
-	app, err := p.apps.Find(name)
+	found, err := p.apps.Find(name)
 	if err != nil {
 		return false
 	}
-	_, runs := app.New().(deployment.Runner)
+	_, runs := found.New().(deployment.Runner)
 	return runs
 }
 
@@ -69,22 +70,27 @@ A transcript with expectations is a test, in which every failure must be expecte
 expectation that ends in ... accepts any rest of the line. The output is a transcript
 too, so you can save it as a test. Nothing else is written.
 
+Without --language, FILE runs in the newest language or, with --state, in the one that
+it would get in the backup's cluster.
+
 Exit codes: 0 all went as expected; 1 an expectation was not met, or a migration
 failed; 2 a file or the command line is invalid.`,
 		Args: cli.Args(1, 2, "a program and at most one transcript"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			steps := "-"
-			if len(args) == 2 {
-				steps = args[1]
-			}
-			return p.runProgram(args[0], steps, backup)
-		},
+	}
+
+	language := cli.LanguageFlag(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		steps := "-"
+		if len(args) == 2 {
+			steps = args[1]
+		}
+		return p.runProgram(args[0], steps, backup, language())
 	}
 	cmd.Flags().StringVar(&backup, "state", "", "begin with the data in this `BACKUP`, and rehearse the upgrade to FILE")
 	return cmd
 }
 
-func (p *program) runProgram(file, steps, backup string) error {
+func (p *program) runProgram(file, steps, backup string, chosen *uint64) error {
 	source, err := transcript.ReadProgram(file)
 	if err != nil {
 		return cli.BadConfig(err)
@@ -108,7 +114,15 @@ func (p *program) runProgram(file, steps, backup string) error {
 	if player.Sandbox, err = openSandbox(backup); err != nil {
 		return cli.BadConfig(err)
 	}
-	if err := player.Start(file, source); err != nil {
+	language, err := player.LanguageFor(file, source, chosen)
+	if err != nil {
+		return cli.BadConfig(err)
+	}
+	if language != app.Language {
+		fmt.Fprintf(p.stdout, "# the program runs in language %d\n", language)
+	}
+
+	if err := player.Start(file, source, language); err != nil {
 		return err
 	}
 	if player.Interactive {

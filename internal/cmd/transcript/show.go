@@ -56,6 +56,11 @@ func (p *Player) showCall(call sandbox.Call, file string) {
 		p.record(eventMark, event.Topic+" "+event.Data)
 	}
 
+	if call.Warning != "" && !p.warned {
+		p.warned = true
+		p.remark("warning: %s", call.Warning)
+	}
+
 	// Endless recursion would otherwise fill the screen with one line.
 	for _, frame := range slices.Compact(slices.Clone(call.Trace)) {
 		p.remark("at %s:%d, in %s", file, frame.Line, frame.Function)

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// ReadProgram returns the source in a file, if it passes the same checks as a proposal.
+// ReadProgram returns the source in a file, if it passes the checks of a proposal in any language.
 func ReadProgram(file string) (string, error) {
 	source, err := cli.ReadInput(file, os.Stdin, request.MaxProgram)
 	if err != nil {
@@ -19,8 +19,18 @@ func ReadProgram(file string) (string, error) {
 		return "", fmt.Errorf("%s has more than %d bytes, which is the limit for a program", file, request.MaxProgram)
 	}
 
-	if err := app.CheckFile(file, string(source)); err != nil {
+	if err := app.CheckFileEarly(file, string(source)); err != nil {
 		return "", err
 	}
 	return string(source), nil
+}
+
+// LanguageFor returns the language in which to deploy a source: the chosen one or, if that is nil, the one that a
+// cluster would use. It fails unless the source is valid in that language.
+func (p *Player) LanguageFor(file, source string, chosen *uint64) (uint64, error) {
+	language := p.Sandbox.LanguageFor(source)
+	if chosen != nil {
+		language = *chosen
+	}
+	return language, app.CheckFile(file, source, language)
 }

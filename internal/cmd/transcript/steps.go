@@ -20,7 +20,8 @@ var operationLine = regexp.MustCompile(`^(read\s+)?([^\s:]+):\s*(.*)$`)
 // perform carries out a step, which is not empty.
 func (p *Player) perform(line string) error {
 	if parts := operationLine.FindStringSubmatch(line); parts != nil {
-		op := statemachine.Op{Client: parts[2], Data: []byte(unquote(parts[3]))}
+		p.number++
+		op := statemachine.Op{Client: parts[2], Number: p.number, Data: []byte(unquote(parts[3]))}
 		if parts[1] == "" {
 			p.showCalls(p.Sandbox.Submit(op))
 		} else {
@@ -40,6 +41,8 @@ func (p *Player) perform(line string) error {
 		return nil
 	case "space":
 		return p.setSpace(words[1:])
+	case "org":
+		return p.setOrganisation(words[1:])
 	case "upgrade":
 		return p.upgrade(rest)
 	}
@@ -70,7 +73,7 @@ func respell(line string) string {
 	}
 
 	words := strings.Fields(line)
-	if words[0] == "space" && len(words) > 1 {
+	if (words[0] == "space" || words[0] == "org") && len(words) > 1 {
 		words[1] = quoteInvisible(words[1])
 		return strings.Join(words, " ")
 	}
@@ -90,7 +93,11 @@ func quoteInvisible(argument string) string {
 func (p *Player) read(op statemachine.Op) {
 	calls, ordered := p.Sandbox.Read(op)
 	if ordered {
-		p.remark("this read has to be ordered, because it writes, or uses the time or the seed")
+		causes := "the time, the seed, the request's id or an administrator's identity"
+		if p.language == 0 {
+			causes = "the time or the seed"
+		}
+		p.remark("this read has to be ordered, because it writes, or uses %s", causes)
 	}
 	p.showCalls(calls)
 }
@@ -179,7 +186,31 @@ func (p *Player) setSpace(args []string) error {
 	})
 }
 
-func (p *Player) upgrade(file string) error {
+func (p *Player) setOrganisation(args []string) error {
+	if len(args) == 0 {
+		return errors.New(`org needs a name, and may list clients, as in "org north anna,nils"`)
+	}
+
+	clients := strings.Fields(strings.ReplaceAll(strings.Join(args[1:], " "), ",", " "))
+	return p.Sandbox.SetOrganisation(args[0], clients)
+}
+
+// languageOption captures a file's name and the language that follows it.
+var languageOption = regexp.MustCompile(`^(.*\S)\s+--language[\s=]+(\d{1,9})$`)
+
+// cutLanguage splits the arguments of the step "upgrade". The language is nil if they name none.
+func cutLanguage(args string) (file string, language *uint64) {
+	parts := languageOption.FindStringSubmatch(args)
+	if parts == nil {
+		return args, nil
+	}
+
+	n, _ := strconv.ParseUint(parts[2], 10, 64) // The pattern admits only valid numbers.
+	return unquote(parts[1]), &n
+}
+
+func (p *Player) upgrade(args string) error {
+	file, chosen := cutLanguage(args)
 	if file == "" {
 		return errors.New("upgrade needs the name of a file")
 	}
@@ -190,17 +221,25 @@ func (p *Player) upgrade(file string) error {
 	if err != nil {
 		return err
 	}
-	if p.Sandbox.Runs(source) {
+	language, err := p.LanguageFor(file, source, chosen)
+	if err != nil {
+		return err
+	}
+	if p.Sandbox.Runs(source, language) {
 		return fmt.Errorf("%s is already active, so a cluster would refuse to deploy it", file)
 	}
 
-	calls := p.Sandbox.Deploy(source)
+	calls := p.Sandbox.DeployIn(source, language)
 	migration := calls[0]
 	p.showCall(migration, file)
 	if migration.Failed {
 		p.remark("%s stays active", p.program)
 	} else {
+		if language != p.language {
+			p.remark("the language changes from %d to %d", p.language, language)
+		}
 		p.program = file
+		p.language = language
 		p.checkTimers(source)
 	}
 	p.showCalls(calls[1:])
@@ -210,7 +249,7 @@ func (p *Player) upgrade(file string) error {
 
 // checkTimers warns if the program that has just been deployed cannot handle the timers that it has inherited.
 func (p *Player) checkTimers(source string) {
-	if _, pending := p.Sandbox.Store.NextTimer(); pending && !app.HandlesTimers(source) {
+	if _, pending := p.Sandbox.Store.NextTimer(); pending && !app.HandlesTimers(source, p.language) {
 		p.remark("warning: timers are pending, but %s has no function timer, so they will fail", p.program)
 	}
 }

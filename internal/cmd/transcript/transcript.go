@@ -25,7 +25,9 @@ const Syntax = `  CLIENT: OPERATION           submit an operation; in double quo
   wait DURATION               let time pass, such as 90s, 12h or 30d, and fire the timers
   state [PREFIX]              list entries and timers
   space PREFIX WRITERS QUOTA  set a space, as in: space north/ anna,nils 4096
-  upgrade FILE                deploy another program, and keep the data
+  org NAME [CLIENTS]          create an organisation, as in: org north anna,nils
+                              its administrator is the client admin/NAME
+  upgrade FILE [--language N] deploy another program, and keep the data
   = TEXT                      expect this line in the result of the step above
   ! TOPIC DATA                expect this event from the step above
   # TEXT                      a comment`
@@ -48,21 +50,25 @@ type Player struct {
 	// Interactive makes the player prompt for each line, and carry on after one that it does not understand.
 	Interactive bool
 
-	program string // the file of the active program
-	step    *step  // the latest step, for which expectations may still follow
-	verdict Verdict
+	program  string // the file of the active program
+	language uint64 // its language
+	number   uint64 // the number of the latest request
+	warned   bool   // whether the latest step has shown the warning of a call
+	step     *step  // the latest step, for which expectations may still follow
+	verdict  Verdict
 }
 
 // Start deploys the first program. If the sandbox has data, that is a rehearsal of an upgrade.
-func (p *Player) Start(file, source string) error {
+func (p *Player) Start(file, source string, language uint64) error {
 	p.program = file
-	if p.Sandbox.Runs(source) {
+	p.language = language
+	if p.Sandbox.Runs(source, language) {
 		p.remark("%s is already active, so there is nothing to migrate", file)
 		return nil
 	}
 
 	// No step has caused these calls, so everything about them is shown in comments.
-	calls := p.Sandbox.Deploy(source)
+	calls := p.Sandbox.DeployIn(source, language)
 	migration := calls[0]
 	if migration.Failed {
 		p.showCall(migration, file)
@@ -134,6 +140,7 @@ func (p *Player) playLine(number int, line string) error {
 
 	p.endStep()
 	p.step = newStep(number, line)
+	p.warned = false
 	if !p.Interactive {
 		fmt.Fprintln(p.Out, escape.Printable(respell(line)))
 	}

@@ -13,7 +13,7 @@ func play(t *testing.T, steps string) (output string) {
 
 	var out strings.Builder
 	p := &Player{Sandbox: sandbox.New(), Out: &out}
-	if err := p.Start("hex.star", source); err != nil {
+	if err := p.Start("hex.star", source, p.Sandbox.AppVersion); err != nil {
 		t.Fatal(err)
 	}
 

@@ -7,6 +7,7 @@
 //
 //	app.go         batches, reads, timers and migrations
 //	load.go        checking, compiling and caching a source
+//	language.go    what differs between the versions of the language
 //	call.go        one call of the program, and its result
 //	limits.go      fuel, prices and sizes
 //	module*.go     the functions that a program can call
@@ -25,9 +26,6 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// Language is the newest version of the language, the module and their prices. It is the application's app_version.
-const Language = 0
-
 // App is the application. The zero value is ready to use. It reserves no keys for itself.
 type App struct {
 	// Observe, if it is not nil, is told about each call once that has been kept or undone.
@@ -38,7 +36,7 @@ type App struct {
 	log      *slog.Logger
 	logLimit *rate.Limiter
 
-	calls, faults, fuel atomic.Uint64
+	calls, faults, timerFaults, fuel atomic.Uint64
 }
 
 var _ deployment.Runner = (*App)(nil)
@@ -68,9 +66,9 @@ func (a *App) Apply(agreed *statemachine.Batch, st statemachine.State, results *
 	active := a.active(st)
 	a.fireTimers(b, active)
 
-	for _, op := range b.Ops {
+	for i, op := range b.Ops {
 		c := a.newCall(active, Apply, string(op.Data))
-		c.caller = op.Caller()
+		c.op = &b.Ops[i]
 		c.runIn(b)
 		a.report(c)
 		results.AddString(c.Result)
@@ -100,7 +98,7 @@ func (a *App) migrate(b *batch, wanted deployment.Program) {
 	st := b.state.(deployment.State)
 
 	c := a.newCall(nil, Upgrade, "")
-	next, err := load(st.Source(wanted.Digest), c.onPrint)
+	next, err := load(st.Source(wanted.Digest), wanted.Language, c.onPrint)
 	if errors.As(err, new(script.Problems)) {
 		err = errInvalid
 	}

@@ -23,7 +23,7 @@ func op(text string) statemachine.Op { return statemachine.Op{Client: "north/2",
 func deploy(t *testing.T, box *sandbox.Sandbox, source string) *sandbox.Sandbox {
 	t.Helper()
 	if migration := box.Deploy(source)[0]; migration.Failed {
-		t.Fatalf("%s (%v):\n%s", migration.Result, app.Check(source), source)
+		t.Fatalf("%s (%v):\n%s", migration.Result, app.Check(source, box.AppVersion), source)
 	}
 	return box
 }
@@ -69,7 +69,7 @@ func TestCheckRefusesWhatCouldNotRun(t *testing.T) {
 		valid + "# hidden\rx = 1":            "line 2",
 		valid + "# \xff":                     "UTF-8",
 	} {
-		if got := fmt.Sprint(app.Check(source)); !strings.Contains(got, want) {
+		if got := fmt.Sprint(app.Check(source, app.Language)); !strings.Contains(got, want) {
 			t.Errorf("%.60q: got %s, want %s", source, got, want)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/program/script"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -16,9 +17,10 @@ var errNoProgram = errors.New(`no program is active yet; an administrator deploy
 // A call is an operation, a read, a timer, a migration, or a run of the top level.
 type call struct {
 	Report
-	program *program
-	caller  string
-	onPrint func(text string) // nil if nobody listens
+	program  *program
+	language uint64
+	op       *statemachine.Op  // nil unless the call is for an ordered operation
+	onPrint  func(text string) // nil if nobody listens
 
 	view  statemachine.View // nil at the top level
 	batch *batch            // nil at the top level and in a read
@@ -43,14 +45,34 @@ func (c *call) runIn(b *batch) {
 	c.batch = b
 	err := statemachine.Atomically(b.state, func(st statemachine.State) error {
 		c.view = st
+		before, _ := c.chargedSize()
 
 		// The engine leaves due timers in the state, so that only a call that succeeds uses one up.
 		if c.Function == Timer {
 			statemachine.CancelTimer(st, []byte(c.Argument))
 		}
-		return c.run()
+		if err := c.run(); err != nil {
+			return err
+		}
+
+		// A state that is already too large must not stop the calls that leave it no larger.
+		if after, limit := c.chargedSize(); after > max(limit, before) {
+			return statemachine.ErrFull
+		}
+		return nil
 	})
 	c.finish(err)
+}
+
+// chargedSize returns the size of the state with the index of its timers, which the store does not count, and the limit
+// for that size. It returns zeros unless the program's language charges for the index.
+func (c *call) chargedSize() (used, limit int) {
+	if c.program == nil || c.program.language < deployment.ChargedTimersSince {
+		return 0, 0
+	}
+
+	used, limit = statemachine.Size(c.view)
+	return used + c.host().TimerIndexBytes(), limit
 }
 
 // run calls the program's function, and sets the result if that succeeds.
@@ -68,7 +90,8 @@ func (c *call) run() (err error) {
 		return missing(c.Function)
 	}
 
-	c.Fuel, err = script.Run(c.options(), func(t *script.Thread) {
+	c.language = c.program.language
+	c.Fuel, err = c.program.Run(c.options(), func(t *script.Thread) {
 		if c.Function == Upgrade {
 			c.Result = resultOf(t, t.Call(function))
 		} else {

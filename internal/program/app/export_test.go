@@ -6,4 +6,4 @@ import (
 )
 
 // Signatures returns the name and the parameters of each function of the module pbft.
-func Signatures() []string { return slices.Sorted(maps.Keys(members)) }
+func Signatures(language uint64) []string { return slices.Sorted(maps.Keys(membersIn(language))) }

@@ -18,20 +18,25 @@ import (
 //	play     play the input as a transcript
 //	eval     for each line of the input, call a program that returns that expression
 //	full     leave no room in the state
+//
+// A file begins in language 0. The argument language changes that for the programs that follow.
 func TestResultsAndFuelAreFrozen(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, file string) {
 		box := sandbox.New()
+		box.AppVersion = 0
 		var out strings.Builder
 		fresh := transcript.Player{Sandbox: box, Out: &out}
 		started := fresh
 
 		datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
 			out.Reset()
+			d.MaybeScanArgs(t, "language", &box.AppVersion)
+
 			var err error
 			switch d.Cmd {
 			case "deploy":
 				started = fresh
-				err = started.Start("test.star", d.Input)
+				err = started.Start("test.star", d.Input, box.AppVersion)
 			case "play":
 				_, err = started.Play(strings.NewReader(d.Input))
 			case "eval":

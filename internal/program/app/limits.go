@@ -13,12 +13,11 @@ const (
 	timerFuelPerOp = CallFuel / 16
 )
 
-// These are the prices of the module's functions.
+// These are the prices of the module's functions in every language. A tariff holds the others.
 const (
 	basePrice   = 100
 	readPrice   = 1000
 	writePrice  = 5000
-	scanPrice   = 40_000 // The index has to sort a whole run of keys before it can return the first.
 	keyPrice    = 30_000 // This is for checking a public key.
 	verifyPrice = 120_000
 )
@@ -41,6 +40,8 @@ const (
 const (
 	// retryUS is the time after which a timer that has failed is tried again.
 	retryUS = 60_000_000
+	// year2000US separates times from durations, and from times in seconds or milliseconds.
+	year2000US = 946_684_800_000_000
 	// minTimeUS is the beginning of the year 1.
 	minTimeUS = -62_135_596_800_000_000
 	// maxTimeUS is the end of the year 9999, after which RFC 3339 has no dates.

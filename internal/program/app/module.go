@@ -3,6 +3,8 @@ package app
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -10,19 +12,39 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// members holds the functions of the module pbft, by signature. Like the evaluator, each pays before it works.
-var members = map[string]func(c *call, args script.Args) script.Value{
+// members holds functions of the module pbft, by signature. Like the evaluator, each pays before it works.
+type members map[string]func(c *call, args script.Args) script.Value
+
+// membersIn returns all functions of a language.
+func membersIn(language uint64) members {
+	all := maps.Clone(commonMembers)
+	maps.Copy(all, ownMembers[language])
+	return all
+}
+
+var ownMembers = [Language + 1]members{
+	0: {"scan(prefix?, limit?, after?)": (*call).scanForwards},
+	1: {
+		"scan(prefix?, limit?, after?, reverse?)": (*call).scanEitherWay,
+		"parse_decimal(number, places, default?)": (*call).parseDecimal,
+
+		"organisation()":  (*call).organisation,
+		"administrator()": (*call).administrator,
+		"request_id()":    (*call).requestID,
+	},
+}
+
+var commonMembers = members{
 	"caller()":                   (*call).callerName,
 	"time_us()":                  (*call).timeUS,
 	"format_time(us)":            (*call).formatTime,
 	"parse_time(text, default?)": (*call).parseTime,
 	"seed()":                     (*call).seed,
 
-	"get(key, default?)":            (*call).get,
-	"put(key, value)":               (*call).put,
-	"delete(key)":                   (*call).delete,
-	"scan(prefix?, limit?, after?)": (*call).scan,
-	"check_space(key, value?)":      (*call).checkSpace,
+	"get(key, default?)":       (*call).get,
+	"put(key, value)":          (*call).put,
+	"delete(key)":              (*call).delete,
+	"check_space(key, value?)": (*call).checkSpace,
 
 	"emit(topic, data)":     (*call).emit,
 	"set_timer(key, at_us)": (*call).setTimer,
@@ -34,16 +56,23 @@ var members = map[string]func(c *call, args script.Args) script.Value{
 	"verify(key, message, signature)": (*call).verify,
 }
 
-func (c *call) callerName(script.Args) script.Value { return c.who() }
+// maxPlaces is the largest power of ten that an int can hold.
+const maxPlaces = 18
 
-// who returns the caller's name. A read asks for it only when the program does, because a replica that does not know
-// the reader then has to have the read ordered.
-func (c *call) who() string {
-	view := c.reading()
-	if c.batch == nil {
-		return statemachine.CallerOf(view)
+// parseDecimal converts a number to a smaller unit, such as cents. It never rounds, so that no amount changes silently.
+func (c *call) parseDecimal(args script.Args) script.Value {
+	places := args.Int(1)
+	if places < 0 || places > maxPlaces {
+		c.fail("places must be between 0 and %d, got %d", maxPlaces, places)
 	}
-	return c.caller
+
+	if n, ok := c.thread.Scale(args.Value(0), uint8(places)); ok {
+		return n
+	}
+	if args.Value(2) == nil {
+		c.fail("%s is not a number with at most %d decimal places, or is too large", c.thread.Describe(args.Value(0)), places)
+	}
+	return args.Value(2)
 }
 
 // seed returns another value each time, so that neither two draws nor two operations of a batch share one.
@@ -69,7 +98,7 @@ func (c *call) emit(args script.Args) script.Value {
 	}
 	data := c.bytes("the data", c.content("data", args.Value(1)), maxValue, keptPrice)
 
-	statemachine.Emit(c.writing(), topic, data)
+	statemachine.Emit(c.changing(c.tariff().event), topic, data)
 	return script.None
 }
 
@@ -84,10 +113,26 @@ func (c *call) setTimer(args script.Args) script.Value {
 	if c.program.Function(string(Timer)) == nil {
 		c.fail("%v", missing(Timer))
 	}
+	c.checkNotDuration(atUS)
 
 	// Timers fire in the order of their times, so one that is always set to the past would keep the others waiting.
 	c.check(statemachine.SetTimer(st, key, max(atUS, c.batch.TimeUS)))
 	return script.None
+}
+
+// checkNotDuration catches a duration in place of a time, with which a repeating timer would fire in every batch. Zero
+// and less mean "at once" either way.
+func (c *call) checkNotDuration(atUS int64) {
+	if atUS <= 0 || atUS >= min(year2000US, c.batch.TimeUS) {
+		return
+	}
+
+	const mistake = "%d is a time before the year 2000; at_us counts microseconds since 1970, " +
+		"so add pbft.time_us() to a duration"
+	if c.language >= timesCheckedSince {
+		c.fail(mistake, atUS)
+	}
+	c.Warning = fmt.Sprintf("the timer fires at once, because "+mistake, atUS)
 }
 
 func (c *call) getTimer(args script.Args) script.Value {

@@ -4,17 +4,16 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/program/script"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // This file connects the module's functions with the evaluator, and decides what each kind of call may touch.
 
-var module = newModule()
-
-func newModule() *script.Module {
+func newModule(language uint64) *script.Module {
 	functions := script.Functions{}
-	for signature, body := range members {
+	for signature, body := range membersIn(language) {
 		name, _, _ := strings.Cut(signature, "(")
 		functions[signature] = func(t *script.Thread, args script.Args) script.Value {
 			t.Pay(1, basePrice)
@@ -74,6 +73,8 @@ func (c *call) reading() statemachine.View {
 	return c.view
 }
 
+func (c *call) host() deployment.Host { return c.reading().(deployment.Hosted).Host() }
+
 // ordered returns the batch. A read has none, so it ends here, and its client has it ordered.
 func (c *call) ordered() *batch {
 	c.reading()
@@ -85,8 +86,11 @@ func (c *call) ordered() *batch {
 }
 
 // writing pays for one change, and returns the state in which to make it.
-func (c *call) writing() statemachine.State {
+func (c *call) writing() statemachine.State { return c.changing(writePrice) }
+
+// changing is like writing, but takes the price.
+func (c *call) changing(price int) statemachine.State {
 	c.ordered()
-	c.thread.Pay(1, writePrice)
+	c.thread.Pay(1, price)
 	return c.view.(statemachine.State)
 }

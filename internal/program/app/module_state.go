@@ -2,6 +2,7 @@ package app
 
 import (
 	"bytes"
+	"iter"
 	"math"
 
 	"github.com/pbft-go/pbft/internal/program/script"
@@ -53,7 +54,13 @@ func (c *call) overwriting(key []byte) statemachine.State {
 	return st
 }
 
-func (c *call) scan(args script.Args) script.Value {
+func (c *call) scanForwards(args script.Args) script.Value { return c.scan(args, false) }
+
+func (c *call) scanEitherWay(args script.Args) script.Value {
+	return c.scan(args, args.Given(3) && args.Bool(3))
+}
+
+func (c *call) scan(args script.Args, reverse bool) script.Value {
 	var start []byte
 	if args.Given(0) {
 		start = c.bytes("the prefix", args.String(0), maxKey, keptPrice)
@@ -69,25 +76,40 @@ func (c *call) scan(args script.Args) script.Value {
 	}
 
 	if args.Given(2) {
-		// Appending a zero gives the smallest key that follows.
-		next := append(c.bytes("after", args.String(2), maxKey, keptPrice), 0)
-		if bytes.Compare(next, start) > 0 {
-			start = next
-		}
+		start, end = narrow(start, end, c.bytes("after", args.String(2), maxKey, keptPrice), reverse)
 	}
 
-	c.thread.Pay(1, scanPrice)
+	prices := c.tariff()
+	c.thread.Pay(1, prices.scan)
 	var pairs []script.Value
-	for key := range statemachine.Keys(c.reading(), start, end) {
+	for key := range c.keys(start, end, reverse) {
 		if int64(len(pairs)) == limit {
 			break
 		}
 
-		c.thread.Pay(len(key), parsePrice)
+		c.thread.Pay(len(key), prices.scannedByte)
 		value, _ := c.lookUp(key)
 		pairs = append(pairs, c.thread.Tuple(string(key), value))
 	}
 	return c.thread.List(pairs...)
+}
+
+// narrow returns the part of a range that a scan reaches after the given key, which must not be nil.
+func narrow(start, end, after []byte, reverse bool) (from, to []byte) {
+	switch {
+	case !reverse && bytes.Compare(after, start) >= 0:
+		return append(after, 0), end // Appending a zero gives the smallest key that follows.
+	case reverse && (end == nil || bytes.Compare(after, end) < 0):
+		return start, after
+	}
+	return start, end
+}
+
+func (c *call) keys(start, end []byte, reverse bool) iter.Seq[[]byte] {
+	if reverse {
+		return c.host().KeysDescending(start, end)
+	}
+	return statemachine.Keys(c.reading(), start, end)
 }
 
 // checkSpace fails unless the spaces let the caller store a value under a key or, without a value, delete the key.

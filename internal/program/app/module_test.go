@@ -35,10 +35,20 @@ def apply(op):
 const operands = 11
 
 // eachCombination calls f for every function of the module and every list of operands.
-func eachCombination(t *testing.T, f func(box *sandbox.Sandbox, name, indexes string)) {
-	for _, signature := range app.Signatures() {
+func eachCombination(t *testing.T, language uint64, f func(box *sandbox.Sandbox, name, indexes string)) {
+	for _, signature := range app.Signatures(language) {
 		words := strings.Fields(strings.NewReplacer("(", " ", ")", "").Replace(signature))
-		box := deploy(t, sandbox.New(), strings.ReplaceAll(awkward, "NAME", words[0]))
+		source := strings.ReplaceAll(awkward, "NAME", words[0])
+
+		// No operand is a boolean. The other direction of a scan is covered by language 0.
+		if last := len(words) - 1; words[last] == "reverse?" {
+			words = words[:last]
+			source = strings.ReplaceAll(source, "*args", "reverse = True, *args")
+		}
+
+		box := sandbox.New()
+		box.AppVersion = language
+		deploy(t, box, source)
 		for i := range 100 {
 			box.Store.Put(fmt.Append(nil, "big/", i), make([]byte, 100<<10))
 		}
@@ -57,10 +67,21 @@ func eachCombination(t *testing.T, f func(box *sandbox.Sandbox, name, indexes st
 	}
 }
 
-// The digest pins replicated behaviour. If it changes, the change needs a new version of the language.
+// The digests pin replicated behaviour. If one changes, the change needs a new version of the language.
 func TestAwkwardOperandsGiveFrozenResultsWhetherReadOrOrdered(t *testing.T) {
+	for language, want := range [app.Language + 1]string{
+		"bbad6398795c4f297b4e12ba5a3f8d3a1d755f597a0e789bcd3a61784ce536d0",
+		"4439557f90d5c2a473389365311053617b283fb35a2a49f3ceb2bc4158bc5b03",
+	} {
+		if got := digestOfAwkwardCalls(t, uint64(language)); got != want {
+			t.Errorf("the digest of language %d is %s, want %s", language, got, want)
+		}
+	}
+}
+
+func digestOfAwkwardCalls(t *testing.T, language uint64) string {
 	digest := sha256.New()
-	eachCombination(t, func(box *sandbox.Sandbox, name, indexes string) {
+	eachCombination(t, language, func(box *sandbox.Sandbox, name, indexes string) {
 		calls, ordered := box.Read(op("once" + indexes))
 		got := calls[len(calls)-1]
 		fmt.Fprintln(digest, name, indexes, ordered, got.Fuel, got.Result)
@@ -78,10 +99,7 @@ func TestAwkwardOperandsGiveFrozenResultsWhetherReadOrOrdered(t *testing.T) {
 		}
 	})
 
-	const want = "bbad6398795c4f297b4e12ba5a3f8d3a1d755f597a0e789bcd3a61784ce536d0"
-	if got := hex.EncodeToString(digest.Sum(nil)); got != want {
-		t.Errorf("the digest is %s, want %s", got, want)
-	}
+	return hex.EncodeToString(digest.Sum(nil))
 }
 
 // allocatedBy returns the number of bytes that an operation allocates.
@@ -95,11 +113,13 @@ func allocatedBy(box *sandbox.Sandbox, text string) uint64 {
 
 func TestFuelBoundsWhatTheModuleAllocates(t *testing.T) {
 	longtest.Slow(t)
-	eachCombination(t, func(box *sandbox.Sandbox, name, indexes string) {
-		if bytes := allocatedBy(box, "loop"+indexes); bytes > 2*app.CallFuel {
-			t.Errorf("%s%s has allocated %d bytes", name, indexes, bytes)
-		}
-	})
+	for language := range uint64(app.Language + 1) {
+		eachCombination(t, language, func(box *sandbox.Sandbox, name, indexes string) {
+			if bytes := allocatedBy(box, "loop"+indexes); bytes > 2*app.CallFuel {
+				t.Errorf("%s%s has allocated %d bytes", name, indexes, bytes)
+			}
+		})
+	}
 }
 
 func TestDeletingPaysForWhatHasToBeUndone(t *testing.T) {
@@ -162,31 +182,57 @@ def apply(op):
 
 func TestOneCallCanDoWhatTheManualSays(t *testing.T) {
 	box := sandbox.New()
-	for i := range 2000 {
-		box.Store.Put(fmt.Appendf(nil, "bid/%08d", i), make([]byte, 100))
+	const record = `{"id":"LOT-00001234","product":"Paracetamol 500 mg tablets","owner":"north","status":"good",` +
+		`"units":12000,"expires":"2031-01-31T12:00:00Z","version":1}`
+	for i := range 2500 {
+		box.Store.Put(fmt.Appendf(nil, "bid/%08d", i), []byte(record))
 	}
 
+	_, lots, _ := strings.Cut(manual(t), "# lots.star\n")
+	lots, _, _ = strings.Cut(lots, "```")
+	if err := deploy(t, box, lots).SetOrganisation("north", []string{"north"}); err != nil {
+		t.Fatal(err)
+	}
+	words := []string{"create"}
+	for i := range 90 {
+		words = append(words, fmt.Sprintf("LOT-%08d", i))
+	}
+	create := op(strings.Join(words, " "))
+	create.Number = 1 << 50 // Most clients take their numbers from the clock.
+	checkNearlyAllFuel(t, "lots.star", box.Submit(create)[0])
+
 	for _, work := range []string{
-		`len([pbft.put("key/%d" % i, json.encode({"owner": "anna", "amount": i})) for i in range(400)])`,
+		`len([pbft.put(k, json.encode(json.decode(pbft.get(k)))) for k in ["bid/%08d" % i for i in range(150)]])`,
+		`[json.decode(v) for _, v in pbft.scan("bid/", limit = 250)]`,
 		`len(pbft.scan("bid/"))`,
 		`[pbft.verify("58" + "66" * 31, "message", "00" * 64) for i in range(20)]`,
 		`pbft.put("large", "x" * 102400)`,
 		`pbft.get("large")`,
 	} {
-		if call := deploy(t, box, "def apply(op): return "+work).Submit(op(""))[0]; call.Failed {
-			t.Errorf("%s: %s", work, call.Result)
-		}
+		checkNearlyAllFuel(t, work, deploy(t, box, "def apply(op): return "+work).Submit(op(""))[0])
 	}
 }
 
-func TestTheManualListsEveryFunctionWithItsParameters(t *testing.T) {
+// checkNearlyAllFuel keeps the manual's figures from being either too high or much too low.
+func checkNearlyAllFuel(t *testing.T, work string, call sandbox.Call) {
+	t.Helper()
+	if call.Failed || call.Fuel < app.CallFuel*3/4 {
+		t.Errorf("%s gives %.80s for %d units", work, call.Result, call.Fuel)
+	}
+}
+
+func manual(t *testing.T) string {
+	t.Helper()
 	page, err := os.ReadFile("../../../docs/programs.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	return string(page)
+}
 
-	listed := strings.NewReplacer("=None", "?", `=""`, "?", "default)", "default?)").Replace(string(page))
-	for _, signature := range app.Signatures() {
+func TestTheManualListsEveryFunctionWithItsParameters(t *testing.T) {
+	listed := strings.NewReplacer("=None", "?", "=False", "?", `=""`, "?", "default)", "default?)").Replace(manual(t))
+	for _, signature := range app.Signatures(app.Language) {
 		if !strings.Contains(listed, "| `pbft."+signature+"` |") {
 			t.Errorf("the table lacks pbft.%s", signature)
 		}

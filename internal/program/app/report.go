@@ -21,6 +21,7 @@ type Report struct {
 	Failed   bool
 	Fuel     int64
 	Printed  []string
+	Warning  string            // Warning describes a mistake that the program's language tolerates.
 	Trace    []script.Location // Trace holds the functions that were active when the call failed, outermost first.
 }
 
@@ -39,7 +40,9 @@ func (a *App) SetLogger(log *slog.Logger) {
 
 // Usage implements deployment.Runner.
 func (a *App) Usage() deployment.Usage {
-	return deployment.Usage{Calls: a.calls.Load(), Faults: a.faults.Load(), Fuel: a.fuel.Load()}
+	return deployment.Usage{
+		Calls: a.calls.Load(), Faults: a.faults.Load(), TimerFaults: a.timerFaults.Load(), Fuel: a.fuel.Load(),
+	}
 }
 
 func (a *App) logs() bool {
@@ -52,6 +55,9 @@ func (a *App) report(c *call) {
 	a.fuel.Add(uint64(c.Fuel))
 	if c.Failed {
 		a.faults.Add(1)
+	}
+	if c.Failed && c.Function == Timer {
+		a.timerFaults.Add(1)
 	}
 
 	if a.Observe != nil {

@@ -14,7 +14,7 @@ import (
 // A Program identifies an approved program. The zero value means that there is none.
 type Program struct {
 	Digest   crypto.Digest // Digest is the SHA-256 of the source.
-	Language uint64        // Language is the app_version under which the program was approved.
+	Language uint64        // Language is the version of the language in which the program runs.
 	Act      uint64        // Act is the serial number of the approval in the audit trail.
 	Since    uint64        // Since is the first batch that the program executed, or 0 while it is only wanted.
 }
@@ -52,4 +52,6 @@ type Usage struct {
 	Calls  uint64 // Calls counts the operations, reads, timers and migrations.
 	Faults uint64 // Faults counts the calls that failed.
 	Fuel   uint64
+
+	TimerFaults uint64 // TimerFaults is the part of Faults that timers have caused.
 }

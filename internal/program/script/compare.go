@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// equal reports whether x == y. Values of different types are never equal, so True differs from 1.
+// equal reports whether x == y. Only numbers can be equal to a value of another type, so True differs from 1.
 func (t *Thread) equal(x, y Value) bool {
 	t.Pay(1, stepPrice)
 
@@ -29,6 +29,10 @@ func (t *Thread) equal(x, y Value) bool {
 	case *stringView:
 		other, ok := y.(*stringView)
 		return ok && x.method == other.method && t.equal(x.text, other.text)
+	}
+
+	if order, ok := t.compareDecimals(x, y); ok {
+		return order == 0
 	}
 	return x == y
 }
@@ -65,7 +69,7 @@ func (t *Thread) equalDicts(x, y *dict) bool {
 	return true
 }
 
-// compare returns -1, 0 or +1, according to the order of two values of the same type.
+// compare returns -1, 0 or +1, according to the order of two numbers, or of two values of the same type.
 func (t *Thread) compare(x, y Value) int {
 	t.Pay(1, stepPrice)
 
@@ -91,6 +95,10 @@ func (t *Thread) compare(x, y Value) int {
 		if y, ok := y.(tuple); ok {
 			return t.compareItems(x, y)
 		}
+	}
+
+	if order, ok := t.compareDecimals(x, y); ok {
+		return order
 	}
 	panic(failf("there is no order between %s and %s", aType(x), aType(y)))
 }

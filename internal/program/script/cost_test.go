@@ -45,6 +45,7 @@ pairs, table, gaps = [(i << 32, i) for i in numbers], {str(i): i for i in number
 shared, deep = grow(lambda x: (x, x), (), 60), grow(lambda x: [x], [], 5000)
 endless, view, cycle = range(1 << 62), vast.codepoints(), []
 cycle.append(cycle)
+fractions, precise = "[" + "1.5," * 1000 + "1]", json.decode("0." + "7" * 30000)
 `
 
 func allocatedBy(work func()) uint64 {
@@ -100,10 +101,11 @@ func (y *yardstick) check(t *testing.T, name string, maxBytes uint64, work func(
 // endlessLoop returns a function that repeats a statement until it fails or runs out of fuel.
 func endlessLoop(t *testing.T, statement string) func(args ...Value) {
 	source := "def main(a=0, b=0, c=0, d=0, e=0):\n l, m, s, i = [1], {}, 'a', 2\n while True:\n  " + statement
-	main := load(t, source).Function("main")
+	program := loadIn(t, newest, source)
+	main := program.Function("main")
 
 	return func(args ...Value) {
-		_, err := Run(Options{Fuel: sweepFuel}, func(t *Thread) { t.Call(main, args...) })
+		_, err := program.Run(Options{Fuel: sweepFuel}, func(t *Thread) { t.Call(main, args...) })
 		if err == nil || errors.Is(err, ErrInternal) {
 			t.Fatalf("%.80s gave %#v", statement, err)
 		}
@@ -144,7 +146,7 @@ func sweepCosts(t *testing.T, casesPerForm int) {
 	// Reading the statistics of memory stops all processors, which is quickest if there is only one.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 
-	operands := load(t, awkwardSource)
+	operands := loadIn(t, newest, awkwardSource)
 	ordinary := endlessLoop(t, "l = [str(i), i + 1000]")
 	y := yardstick{reference: func() { ordinary() }}
 
@@ -176,7 +178,7 @@ func TestOurLimitOnNestingIsMetBeforeTheParsers(t *testing.T) {
 			if _, err := new(syntax.FileOptions).Parse("", source, 0); err != nil {
 				t.Fatalf("the parser refuses %s at depth %d: %v", shape, depth, err)
 			}
-			if _, err := Compile(source); err != nil {
+			if _, err := Compile(source, newest); err != nil {
 				firstRefused = append(firstRefused, depth)
 				break
 			}
@@ -215,7 +217,7 @@ func TestCompilingIsBounded(t *testing.T) {
 			t.Fatalf("%.40q is too long to reach the parser", source)
 		}
 		y.check(t, source, 64<<20, func() {
-			_, err := Compile(source)
+			_, err := Compile(source, newest)
 			if text := fmt.Sprint(err); len(text) > 8<<10 || strings.Contains(text, ErrInternal.Error()) {
 				t.Fatalf("%.40q gave %.200s", source, text)
 			}

@@ -1,7 +1,7 @@
 // Package script runs a subset of Starlark in bounded time and memory.
 //
 // A host describes its functions with [NewModule], checks a source with [Compile], and runs its top level with
-// [Code.Load]. It then makes each call inside [Run].
+// [Code.Load]. It then makes each call inside [Program.Run].
 //
 // The module go.starlark.net only parses the source and resolves its names. Every value, price and error text is
 // defined here. They are replicated behaviour, so read docs/internals/language.md before you change any of them. The
@@ -19,6 +19,7 @@
 // From the source to Go closures:
 //
 //   - parse.go: the parser, and the checks around it
+//   - indentation.go: refusing a source whose blocks may not be what they seem
 //   - problems.go: how a source is refused
 //   - advice.go: what to write instead
 //   - habits.go: finding Python in a source that does not parse
@@ -28,7 +29,7 @@
 // Values and operators:
 //
 //   - value.go: types, truth and ownership
-//   - int.go, list.go, dict.go, range.go and function.go: one type each
+//   - int.go, decimal.go, list.go, dict.go, range.go and function.go: one type each
 //   - string.go, string_split.go and string_case.go: the methods of strings
 //   - unicode.go and unicode_tables.go: letters, digits and cases
 //   - signature.go: matching arguments to parameters

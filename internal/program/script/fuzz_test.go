@@ -21,7 +21,7 @@ func FuzzProgram(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, source string) {
-		code, err := Compile(source)
+		code, err := Compile(source, newest)
 		if err != nil {
 			if strings.Contains(err.Error(), ": "+ErrInternal.Error()) {
 				t.Fatal(err)
@@ -43,14 +43,16 @@ func FuzzProgram(f *testing.F) {
 
 func FuzzJSON(f *testing.F) {
 	f.Add(`{"b": [1, -20, null, true], "a": {"\ud83d\ude00\n\u0001\/": "é"}}`)
+	f.Add(`[4.50, -0.0, 1E+2, 1e999, 18446744073709551616]`)
 	f.Add(`[1.5, 01, "\ud83d", {"a": 1, "a": 2},]`)
 
-	main := load(f, "main = json.decode").Function("main")
-	stricter := regexp.MustCompile(`^json.decode: [a-z ]*(64 bits|repeated|Unicode|nesting)`)
+	program := loadIn(f, newest, "main = json.decode")
+	main := program.Function("main")
+	stricter := regexp.MustCompile(`^json.decode: [a-z, ]*(exponent|repeated|Unicode|nesting)`)
 
 	f.Fuzz(func(t *testing.T, text string) {
 		var encoded string
-		_, err := Run(Options{Fuel: MaxFuel}, func(t *Thread) { encoded = t.JSON(t.Call(main, text)) })
+		_, err := program.Run(Options{Fuel: MaxFuel}, func(t *Thread) { encoded = t.JSON(t.Call(main, text)) })
 		if err != nil {
 			if errors.Is(err, ErrInternal) || (json.Valid([]byte(text)) && !stricter.MatchString(err.Error())) {
 				t.Fatal(err)
@@ -58,12 +60,16 @@ func FuzzJSON(f *testing.F) {
 			return
 		}
 
-		var want, got any
-		if err := json.Unmarshal([]byte(text), &want); err != nil {
-			t.Fatalf("invalid JSON was accepted: %v", err)
+		if !json.Valid([]byte(text)) {
+			t.Fatal("invalid JSON was accepted")
 		}
-		if err := json.Unmarshal([]byte(encoded), &got); err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("the text became %s (%v)", encoded, err)
+
+		// For valid JSON, the only error is a number beyond the range of a float64, which Go skips.
+		var want, got any
+		_ = json.Unmarshal([]byte(text), &want)
+		_ = json.Unmarshal([]byte(encoded), &got)
+		if !json.Valid([]byte(encoded)) || !reflect.DeepEqual(got, want) {
+			t.Fatalf("the text became %s", encoded)
 		}
 	})
 }

@@ -175,6 +175,8 @@ func builtinInt(t *Thread, args Args) Value {
 		if !args.present(1) {
 			return boolToInt(x)
 		}
+	case *decimal:
+		return args.defaultOrFail(2, x.text, "is a decimal; convert it with pbft.parse_decimal")
 	}
 
 	if !args.present(2) {

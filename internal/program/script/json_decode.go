@@ -8,8 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// A jsonDecoder reads strict JSON. It also refuses what parsers disagree about: repeated keys, invalid Unicode, and
-// numbers that are not integers of 64 bits.
+// A jsonDecoder reads strict JSON. It also refuses what parsers disagree about: repeated keys and invalid Unicode.
 //
 // Malformed input need not end the call, so the methods do not panic. They record a complaint and return nil.
 type jsonDecoder struct {
@@ -139,9 +138,7 @@ func (d *jsonDecoder) object(depth int) Value {
 }
 
 func (d *jsonDecoder) number() Value {
-	unsigned := strings.TrimPrefix(d.rest, "-")
-	rest := trimLeft(unsigned, isASCIIDigit)
-	digits := unsigned[:len(unsigned)-len(rest)]
+	digits, rest := cutDigits(strings.TrimPrefix(d.rest, "-"))
 	if digits == "" || (len(digits) > 1 && digits[0] == '0') {
 		return d.refuse("expected a value")
 	}
@@ -149,11 +146,25 @@ func (d *jsonDecoder) number() Value {
 	n, err := strconv.ParseInt(d.rest[:len(d.rest)-len(rest)], 10, 64)
 	fraction, _ := cutOneOf(rest, ".eE")
 	if err != nil || fraction != 0 {
-		return d.refuse("a number is not an integer of at most 64 bits")
+		return d.decimal()
 	}
 
 	d.rest = rest
 	return n
+}
+
+// decimal reads a number that is not an int.
+func (d *jsonDecoder) decimal() Value {
+	if !d.has(decimalsSince) {
+		return d.refuse("a number is not an integer of at most 64 bits")
+	}
+
+	number := d.readDecimal(d.rest)
+	if number == nil {
+		return d.refuse(fmt.Sprintf("a number is malformed, or its exponent has more than %d digits", maxExponentDigits))
+	}
+	d.rest = d.rest[len(number.text):]
+	return number
 }
 
 // string reads what follows an opening quote.

@@ -33,6 +33,8 @@ func (p *printer) jsonValue(v Value) {
 		p.write(strconv.FormatBool(v))
 	case int64:
 		p.write(strconv.FormatInt(v, 10))
+	case *decimal:
+		p.write(v.text)
 	case string:
 		p.jsonString(v)
 	case *dict:

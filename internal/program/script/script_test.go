@@ -32,7 +32,14 @@ var testModule = NewModule("host", Functions{
 
 func load(t testing.TB, source string) *Program {
 	t.Helper()
-	code, err := Compile(source, testModule)
+	return loadIn(t, 0, source)
+}
+
+const newest Language = 1
+
+func loadIn(t testing.TB, language Language, source string) *Program {
+	t.Helper()
+	code, err := Compile(source, language, testModule)
 	if err != nil {
 		t.Fatalf("%.200s\n%v", source, err)
 	}
@@ -46,7 +53,7 @@ func load(t testing.TB, source string) *Program {
 
 // callMain returns the repr of what the function main returns.
 func callMain(program *Program, args ...Value) (text string, used int64, err error) {
-	used, err = Run(Options{Fuel: testFuel}, func(t *Thread) {
+	used, err = program.Run(Options{Fuel: testFuel}, func(t *Thread) {
 		text = t.repr(t.Call(program.Function("main"), args...))
 	})
 	return text, used, err
@@ -131,7 +138,7 @@ func TestLineEndingsAndEncodings(t *testing.T) {
 	}
 
 	for _, source := range []string{"# \x00\nx = 1", "# \rx = 1", "x = '\xe9'", strings.Repeat("#", MaxSourceBytes+1)} {
-		if _, err := Compile(source); err == nil {
+		if _, err := Compile(source, 0); err == nil {
 			t.Errorf("%.20q was accepted", source)
 		}
 	}

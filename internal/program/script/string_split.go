@@ -135,14 +135,33 @@ func stringSplitLines(t *Thread, args Args) Value {
 	keepEnds := args.present(0) && args.Bool(0)
 	t.Pay(len(args.text()), scanPrice)
 
+	breaks := "\n"
+	if t.has(lineEndsSince) {
+		breaks = "\r\n"
+	}
+
 	lines := t.newList(nil)
-	for line := range strings.Lines(args.text()) {
-		if !keepEnds {
-			line = strings.TrimSuffix(line, "\n")
+	for text := args.text(); text != ""; {
+		line, rest := cutLine(text, breaks)
+		if keepEnds {
+			line = text[:len(text)-len(rest)]
 		}
 		lines.append(t, line)
+		text = rest
 	}
 	return lines
+}
+
+// cutLine splits a text at the first of the given bytes. If that begins a CRLF, it drops both bytes.
+func cutLine(text, breaks string) (line, rest string) {
+	switch i := strings.IndexAny(text, breaks); {
+	case i < 0:
+		return text, ""
+	case strings.HasPrefix(text[i:], "\r\n"):
+		return text[:i], text[i+2:]
+	default:
+		return text[:i], text[i+1:]
+	}
 }
 
 func stringPartition(t *Thread, args Args) Value {

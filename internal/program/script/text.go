@@ -73,6 +73,8 @@ func (p *printer) value(v Value) {
 		}
 	case int64:
 		p.write(strconv.FormatInt(v, 10))
+	case *decimal:
+		p.write(v.text)
 	case string:
 		p.quote(v)
 	case *list:

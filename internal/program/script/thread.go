@@ -27,6 +27,8 @@ type Options struct {
 	Host any
 	// Print receives the text of each print, without a final newline. It may be nil, which saves no fuel.
 	Print func(text string)
+
+	language Language // Program.Run sets this.
 }
 
 // A Thread is one call in progress. It can change only the lists and dicts that it has created, so no call affects
@@ -63,6 +65,11 @@ func Run(options Options, body func(t *Thread)) (used int64, err error) {
 
 	body(t)
 	return used, nil
+}
+
+// has reports whether the running program's language includes what the given version has introduced.
+func (t *Thread) has(since Language) bool {
+	return t.options.language >= since
 }
 
 // Host returns Options.Host.

@@ -2,7 +2,7 @@ package script
 
 import "fmt"
 
-// A Value is [None], a bool, an int64, a string, a [*Function], or one of this package's collections. Note that an int
+// A Value is [None], a bool, an int64, a string, a [*Function], or one of this package's own types. Note that an int
 // is not a Value. A nil Value stands for an unassigned variable or an omitted argument, and programs never see it.
 type Value = any
 
@@ -20,6 +20,8 @@ func TypeOf(v Value) string {
 		return "bool"
 	case int64:
 		return "int"
+	case *decimal:
+		return "decimal"
 	case string:
 		return "string"
 	case *list:
@@ -65,6 +67,8 @@ func truth(v Value) bool {
 		return false
 	case int64:
 		return v != 0
+	case *decimal:
+		return v.sign != 0
 	case *Function, *stringView:
 		return true
 	}

@@ -18,9 +18,10 @@ const (
 	ActProgram    = "program"    // the administrators have approved a program
 	ActActivation = "activation" // the replicas have tried to activate it
 
-	ChangeProgram = "program" // the SHA-256 of the source
-	ChangeOutcome = "outcome" // OutcomeActivated or OutcomeFailed
-	ChangeError   = "error"   // why an activation has failed
+	ChangeProgram  = "program"  // the SHA-256 of the source
+	ChangeLanguage = "language" // the version of the language in which it is to run
+	ChangeOutcome  = "outcome"  // OutcomeActivated or OutcomeFailed
+	ChangeError    = "error"    // why an activation has failed
 
 	OutcomeActivated = "activated"
 	OutcomeFailed    = "failed"

@@ -3,6 +3,7 @@ package clienttable
 import (
 	"fmt"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/register"
 )
@@ -28,6 +29,20 @@ func loadRegister(c *Client) register.Register {
 		panic(fmt.Sprintf("execution: cannot decode the register of proposals: %v (a bug: please report it)", err))
 	}
 	return r
+}
+
+// RegisterIn returns the register if a piece of a client table holds it, and otherwise nil.
+func (t *Table) RegisterIn(piece []byte) (*register.Register, error) {
+	if r := crypto.NewReader(piece); string(r.Bytes()) != registerID {
+		return nil, nil
+	}
+
+	c, err := t.parseClient(piece)
+	if err != nil || !c.executed(c.low) {
+		return nil, err
+	}
+	r, err := register.Decode(c.outcome(c.low, 0).Value)
+	return &r, err
 }
 
 // saveRegister writes the register to the client table if batch n has changed it. Each version is stored under the

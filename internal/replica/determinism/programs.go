@@ -34,6 +34,9 @@ func (w *watcher) Source(digest crypto.Digest) string {
 	return w.State.(deployment.View).Source(digest)
 }
 
+// Host implements deployment.Hosted.
+func (w *watcher) Host() deployment.Host { return w.State.(deployment.Hosted).Host() }
+
 // release passes on an event that has been held back.
 func (e event) release(st statemachine.State) {
 	if e.concludes {

@@ -17,6 +17,7 @@ var _ interface {
 	statemachine.Scheduler
 	statemachine.SpaceView
 	deployment.State
+	deployment.Hosted
 } = (*recordingState)(nil)
 
 func (s *recordingState) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
@@ -102,6 +103,8 @@ func (s *recordingState) Programs() (active, wanted deployment.Program) {
 func (s *recordingState) Source(digest crypto.Digest) string {
 	return s.State.(deployment.View).Source(digest)
 }
+
+func (s *recordingState) Host() deployment.Host { return s.State.(deployment.Hosted).Host() }
 
 // Conclude records only the outcome, from which the engine derives the rest of a deployment again.
 func (s *recordingState) Conclude(failure string) {

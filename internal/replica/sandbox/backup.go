@@ -6,14 +6,17 @@ import (
 	"io"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// FromBackup returns a sandbox with the entries, timers, spaces, program, time and size limit of a backup.
+// FromBackup returns a sandbox with a backup's entries, timers, spaces, organisations, program, time and size limit.
 //
 // It refuses a damaged backup, but does not ask who signed it. That would need the cluster's configuration, and nothing
 // that happens in a sandbox reaches a cluster.
@@ -37,12 +40,17 @@ func FromBackup(file io.Reader) (*Sandbox, error) {
 	}
 
 	// The limit is set afterwards, because the cluster may have lowered it below the size of its state.
-	if err := fill(s.Store, in); err != nil {
+	if err := s.fill(in, cfg.ClientWindow); err != nil {
 		return nil, err
 	}
 	s.Store.SetLimit(cfg.MaxStateBytes)
 	s.state.n = in.Header.State.N
 	s.timeUS = in.Header.State.LastTimeUS
+	s.AppVersion = cfg.AppVersion
+	s.loadHistory()
+	if err := s.state.adopt(rules.ParseOwners(cfg.Organisations), cfg.Admins); err != nil {
+		return nil, err
+	}
 	if err := s.loadSpaces(); err != nil {
 		return nil, err
 	}
@@ -54,12 +62,26 @@ func FromBackup(file io.Reader) (*Sandbox, error) {
 	return s, nil
 }
 
-// fill copies the application's part of a backup into an empty store.
-func fill(store *merkle.Store, in *backup.Reader) error {
-	// What fits into a ration depends on the order of the writes.
-	merkle.SetRationing(store, false)
-	defer merkle.SetRationing(store, true)
+// loadHistory finds the earlier programs in the audit trail. Its acts are in marks, whose keys are fixed by the rules.
+func (s *Sandbox) loadHistory() {
+	for serial := uint64(1); ; serial++ {
+		mark, exists := s.Store.Mark(crypto.AppendU64([]byte{'a'}, serial))
+		if !exists {
+			return
+		}
 
+		act := request.ReadAct(serial, mark)
+		s.state.history.Add(act.Kind, act.Changes)
+	}
+}
+
+// fill copies the application's part of a backup into an empty sandbox, and the record of who manages which client.
+func (s *Sandbox) fill(in *backup.Reader, window int) error {
+	// What fits into a ration depends on the order of the writes.
+	merkle.SetRationing(s.Store, false)
+	defer merkle.SetRationing(s.Store, true)
+
+	clients := clienttable.New(clienttable.Config{Params: &message.Params{ClientWindow: window}})
 	for {
 		piece, err := in.Next()
 		switch {
@@ -67,14 +89,23 @@ func fill(store *merkle.Store, in *backup.Reader) error {
 			return nil
 		case err != nil:
 			return err
-		case piece.Component != message.Application:
-			continue
+		case piece.Component == message.Application:
+			err = fillBucket(s.Store, int(piece.Index), piece.Data)
+		case piece.Component == message.Clients:
+			err = s.loadRegister(clients, piece.Data)
 		}
-
-		if err := fillBucket(store, int(piece.Index), piece.Data); err != nil {
+		if err != nil {
 			return err
 		}
 	}
+}
+
+func (s *Sandbox) loadRegister(clients *clienttable.Table, piece []byte) error {
+	found, err := clients.RegisterIn(piece)
+	if found != nil {
+		s.state.register = *found
+	}
+	return err
 }
 
 // fillBucket copies bucket i. The marks go last, because only they may exceed the limit of a bucket.

@@ -29,6 +29,8 @@ type Event struct{ Topic, Data string }
 // A Sandbox is a state and the application that works on it. Its methods return the calls that they cause.
 type Sandbox struct {
 	Store *merkle.Store
+	// AppVersion is the language of the programs that have not been active before.
+	AppVersion uint64
 
 	app    *app.App
 	state  *state
@@ -40,9 +42,10 @@ type Sandbox struct {
 func New() *Sandbox {
 	store := merkle.New(crypto.ClusterID{})
 	s := &Sandbox{
-		Store:  store,
-		state:  &state{Store: store, Slots: deployment.Slots{Marks: store}},
-		timeUS: start.UnixMicro(),
+		Store:      store,
+		AppVersion: app.Language,
+		state:      &state{Store: store, Slots: deployment.Slots{Marks: store}, callers: newCallers(store)},
+		timeUS:     start.UnixMicro(),
 	}
 	s.Restart()
 	merkle.SetOrdered(store, s.app.OrderedPrefixes())
@@ -57,15 +60,24 @@ func (s *Sandbox) observe(report app.Report) {
 	s.state.events = nil
 }
 
-// Runs reports whether source is the active program.
-func (s *Sandbox) Runs(source string) bool {
+// Runs reports whether source is the active program, in the given language.
+func (s *Sandbox) Runs(source string, language uint64) bool {
 	active, _ := s.state.Programs()
-	return active.Digest == sha256.Sum256([]byte(source))
+	return active.Digest == sha256.Sum256([]byte(source)) && active.Language == language
+}
+
+// LanguageFor returns the language that "pbft program propose" would choose for a source.
+func (s *Sandbox) LanguageFor(source string) uint64 {
+	digest := crypto.Digest(sha256.Sum256([]byte(source)))
+	return s.state.history.LanguageFor(digest.Hex(), s.AppVersion)
 }
 
 // Deploy tries to replace the program, as the last approval of a proposal does. The first call is the migration.
-func (s *Sandbox) Deploy(source string) []Call {
-	s.state.Want(source, statemachine.MaxVersion(s.app), 0)
+func (s *Sandbox) Deploy(source string) []Call { return s.DeployIn(source, s.LanguageFor(source)) }
+
+// DeployIn is like Deploy, but takes the language.
+func (s *Sandbox) DeployIn(source string, language uint64) []Call {
+	s.state.Want(source, language, 0)
 	return s.Submit()
 }
 

@@ -1,6 +1,8 @@
 package sandbox
 
 import (
+	"iter"
+
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
@@ -9,14 +11,27 @@ import (
 type state struct {
 	*merkle.Store
 	deployment.Slots
+	*callers
 
-	n      uint64  // the sequence number of the latest batch
-	reader string  // the caller of the latest read
-	events []Event // the events of the call in progress
+	history deployment.History
+	n       uint64  // the sequence number of the latest batch
+	reader  string  // the caller of the latest read
+	events  []Event // the events of the call in progress
 }
 
 // Caller implements statemachine.CallerView.
 func (s *state) Caller() string { return s.reader }
+
+// Host implements deployment.Hosted.
+func (s *state) Host() deployment.Host { return s }
+
+// KeysDescending implements deployment.Host.
+func (s *state) KeysDescending(start, end []byte) iter.Seq[[]byte] {
+	return merkle.KeysDescending(s.Store, start, end)
+}
+
+// TimerIndexBytes implements deployment.Host.
+func (s *state) TimerIndexBytes() int { return merkle.TimerIndexBytes(s.Store) }
 
 // Emit implements statemachine.Emitter.
 func (s *state) Emit(topic string, data []byte) {
@@ -36,6 +51,8 @@ func (s *state) Atomically(f func() error) error {
 // Conclude implements deployment.State.
 func (s *state) Conclude(failure string) {
 	if failure == "" {
+		_, wanted := s.Programs()
+		s.history.Activate(deployment.Activation{Name: wanted.Digest.Hex(), Language: wanted.Language})
 		s.Activate(s.n)
 	} else {
 		s.Discard()

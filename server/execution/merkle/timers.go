@@ -115,7 +115,16 @@ func (s *Store) indexTimer(i int, key []byte) {
 type timerIndex struct {
 	byKey  map[string]*timer
 	byTime timerHeap
+	bytes  int // see TimerIndexBytes
 }
+
+// timerIndexOverhead is what the index needs for a timer, besides a copy of its key. Programs are charged for it, so it
+// must never change.
+const timerIndexOverhead = 96
+
+// TimerIndexBytes returns the memory that the timers of s need beyond their part of Store.Size. It depends only on the
+// timers, and so is the same on every replica.
+func TimerIndexBytes(s *Store) int { return s.timers.bytes }
 
 type timer struct {
 	key      string
@@ -132,6 +141,7 @@ func (x *timerIndex) add(t *timer) {
 		x.byKey = make(map[string]*timer)
 	}
 	x.byKey[t.key] = t
+	x.bytes += timerIndexOverhead + len(t.key)
 	heap.Push(&x.byTime, t)
 }
 
@@ -139,6 +149,7 @@ func (x *timerIndex) add(t *timer) {
 func (x *timerIndex) remove(t *timer) {
 	if t != nil {
 		delete(x.byKey, t.key)
+		x.bytes -= timerIndexOverhead + len(t.key)
 		heap.Remove(&x.byTime, t.position)
 	}
 }

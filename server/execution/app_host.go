@@ -1,0 +1,84 @@
+package execution
+
+import (
+	"bytes"
+	"fmt"
+	"iter"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/execution/merkle"
+)
+
+// programHost implements deployment.Host.
+type programHost struct {
+	engine *Engine
+
+	// Parsing the settings takes far longer than a program pays for, so the result is kept until they change.
+	settings      []byte
+	owners        rules.Owners
+	organisations map[string]bool
+}
+
+// Host implements deployment.Hosted.
+func (s *appState) Host() deployment.Host {
+	host := &s.engine.run.host
+	host.engine = s.engine
+	return host
+}
+
+func (h *programHost) readSettings() {
+	settings := h.engine.latestSettings()
+	if bytes.Equal(settings, h.settings) {
+		return
+	}
+
+	h.settings = settings
+	h.owners = rules.OwnersOf(settings)
+	h.organisations = map[string]bool{}
+	for _, name := range h.owners.Names() {
+		h.organisations[name] = true
+	}
+}
+
+// OrganisationOf names only present organisations. A client's mark may also hold rules.Nobody, or a name that is gone.
+func (h *programHost) OrganisationOf(name string) string {
+	h.readSettings()
+	if owner := OrganisationOf(h.engine, name); h.organisations[owner] {
+		return owner
+	}
+	return ""
+}
+
+// Signer tells administrators apart by their keys, because they share some client ids. Holders of the admin right may
+// use the same name, but not for operations.
+func (h *programHost) Signer(client string, number uint64) deployment.Identity {
+	if name := request.NameOf(client); name != request.AdminClient {
+		return deployment.Identity{Organisation: h.OrganisationOf(name)}
+	}
+
+	h.readSettings()
+	for _, item := range h.engine.run.requests {
+		if item.operation && item.result.Number == number && item.client.Name() == client {
+			key := crypto.FormatPublicKey(item.signer[:])
+			return deployment.Identity{Organisation: h.owners[key], Administrator: key}
+		}
+	}
+	panic(fmt.Sprintf("execution: the batch has no operation %d of %q (a bug: please report it)", number, client))
+}
+
+func (h *programHost) KeysDescending(start, end []byte) iter.Seq[[]byte] {
+	return merkle.KeysDescending(h.engine.store, start, end)
+}
+
+func (h *programHost) TimerIndexBytes() int { return merkle.TimerIndexBytes(h.engine.store) }
+
+// chargedBytes returns the size that counts towards max_state_bytes.
+func (e *Engine) chargedBytes() int {
+	if e.Program().Language >= deployment.ChargedTimersSince {
+		return e.store.Size() + merkle.TimerIndexBytes(e.store)
+	}
+	return e.store.Size()
+}
