@@ -13,6 +13,7 @@
 //	engine.go               Engine and its configuration
 //	execute.go              the steps of executing one batch
 //	app_state.go            the state as the application sees it
+//	app_host.go             what only programs can ask, such as the caller's organisation
 //	timers.go               firing the application's timers
 //	clock.go                keeping the agreed time running after the clocks have been set back
 //	checkpoint.go           checkpoints, which are digested incrementally
