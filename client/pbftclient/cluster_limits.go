@@ -65,6 +65,7 @@ func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
 	k.info = info
 	c.noticeEpoch()
 	c.noticeOutdated()
+	c.noticeCrowd()
 
 	limits, err := k.limitsOf(info)
 	if err == nil && c.settled && limits != (clusterLimits{}) && limits.cluster != c.cluster {

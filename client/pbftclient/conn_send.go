@@ -196,6 +196,8 @@ func (k *conn) fill(f *frame) (more, some bool) {
 		more = len(c.waiting) > 0 && !c.pace.throttle.blocked
 	}
 
+	more = k.gatherCopies(f) || more
+
 	// Closing sessions is not usually worth a message of its own.
 	if !f.empty() || k.closeNow {
 		n := min(len(k.closes), wire.MaxItems)
@@ -253,22 +255,27 @@ func (k *conn) gatherOpens(f *frame) {
 
 func (k *conn) gatherResends(f *frame) {
 	f.begin(false, true)
+	k.resend = f.addAgain(k.resend)
+}
 
-	n := 0
-	for _, q := range k.resend {
-		if r := q.s.out.at(q.number); r != nil {
-			if !f.add(q.s, r) {
-				break
-			}
-			r.sent = true
+// addAgain adds further copies of requests to a message, and returns those that did not fit.
+func (f *frame) addAgain(requests []outstanding) (rest []outstanding) {
+	for i, q := range requests {
+		r := q.s.out.at(q.number)
+		if r == nil {
+			continue
 		}
-		n++
-	}
+		if !f.add(q.s, r) {
+			return requests[i:]
+		}
 
-	k.resend = k.resend[n:]
-	if len(k.resend) == 0 {
-		k.resend = nil
+		// The throttle may still be holding the original back.
+		if !r.sent {
+			r.sent = true
+			r.sentAt = f.now
+		}
 	}
+	return nil
 }
 
 // gatherQueues adds queued requests to a message, session by session. If a session's queue does not fit, that

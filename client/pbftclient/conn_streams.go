@@ -119,7 +119,7 @@ func (c *Client) chooseStreams(now, oldest int64) {
 
 // wantsOneStream reports whether the client should switch to one stream. load is the number of calls in flight.
 func (c *Client) wantsOneStream(load int) bool {
-	if c.streams.needsAll {
+	if c.streams.needsAll || c.pace.witnessing.witness != nil {
 		return false
 	}
 
@@ -130,11 +130,29 @@ func (c *Client) wantsOneStream(load int) bool {
 
 	// Wait for missing replicas, because adding one later means reconnecting to all of them.
 	complete := c.upMembers() == c.n || time.Duration(c.now()-c.streams.since) > longHold
-	light := target.info.ManyClients && load <= lightLoad
+	light := c.isCrowded(target) && load <= lightLoad
 
 	// Over a long distance, routing vouchers through the primary would add one network delay to a write, and two
 	// to a read.
 	return c.o.Streams == OneStream || (c.o.Streams == AutoStreams && complete && light && c.isNear(target))
+}
+
+// noticeCrowd records whether f+1 replicas report many clients. The backups stop doing so once those clients have
+// switched to one stream, so the observation is kept.
+func (c *Client) noticeCrowd() {
+	reports := 0
+	for _, i := range c.members {
+		if k := c.conns[i]; k.info != nil && k.info.ManyClients {
+			reports++
+		}
+	}
+	c.pace.sawCrowd = c.pace.sawCrowd || reports >= c.voters.Witnesses()
+}
+
+// isCrowded reports whether the cluster has many clients. The primary's word is not enough, because a client in a crowd
+// gives up its other streams, and with them its witnesses.
+func (c *Client) isCrowded(primary *conn) bool {
+	return c.pace.sawCrowd && primary.info != nil && primary.info.ManyClients
 }
 
 // lateAfter returns how long a call may take in a cluster that is not busy.

@@ -66,7 +66,7 @@ func (c *Client) interval() time.Duration {
 // answers, the less often its clients check.
 func (c *Client) longInterval() time.Duration {
 	var interval time.Duration
-	if target, _ := c.target(); target != nil && target.info != nil && target.info.ManyClients {
+	if target, _ := c.target(); target != nil && c.isCrowded(target) && !c.mayBringWitness() {
 		interval = min(c.pace.clientWait.longest(), c.o.Retry) / 4
 	}
 	if c.streams.phase == vouched {
@@ -128,6 +128,7 @@ func (c *Client) checkDeadlines() (ended []*Call, next time.Duration) {
 	c.renewBudget(now)
 	c.each(func(s *Session) { ended = s.checkDeadlines(&timing, ended) })
 	c.retryLost(&timing)
+	c.checkPace(&timing)
 	c.probe(now)
 
 	// A pause of the throttle has no timer of its own. It is this loop that wakes the sender afterwards.
@@ -173,6 +174,7 @@ func (s *Session) checkDeadlines(timing *timeouts, ended []*Call) []*Call {
 			return
 		}
 		c.oldest = min(c.oldest, req.begun)
+		timing.backlog.add(req)
 		if c.inTransit(req, timing, target) {
 			return
 		}

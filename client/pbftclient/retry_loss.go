@@ -54,6 +54,9 @@ type pacing struct {
 	view, epoch uint64
 	primaryAt   int64
 
+	witnessing witnessing
+	sawCrowd   bool // sawCrowd is set once f+1 replicas have reported many clients at the same time.
+
 	budget   budget
 	throttle throttle
 	lost     []outstanding // lost is a scratch buffer for Client.checkDeadlines.
@@ -100,6 +103,7 @@ func (c *Client) refreshWaits(now int64) {
 		p.clientWait = peak{}
 		p.sessionWait = peak{}
 		p.futileWait = peak{}
+		p.witnessing = witnessing{}
 	}
 
 	period := maxAge * c.patience()
@@ -163,13 +167,18 @@ func (s *Session) observe(req *slot, err error) {
 	}
 
 	// A request that went to all replicas may have been ordered only because the backups relayed it. It does not show
-	// that the primary serves this client, or that it has skipped earlier requests.
+	// that the primary serves this client, or that it has skipped earlier requests. Nor does one that had a witness.
 	if req.sentToAll() {
+		if req.begun >= pace.primaryAt && time.Duration(now-req.sentAt) <= c.patience()/16+4*c.roundTrip() {
+			pace.witnessing.ignored = true
+		}
 		pace.budget.rescued += req.size()
 		return
 	}
-	pace.servedAt = now
-	s.progress.overtaker = max(s.progress.overtaker, req.serial)
+	if !req.shown {
+		pace.servedAt = now
+		s.progress.overtaker = max(s.progress.overtaker, req.serial)
+	}
 	pace.throttle.served(size)
 }
 
@@ -185,6 +194,8 @@ type timeouts struct {
 	// ignored is set if a caller has given up, and nothing has been answered for a whole timeout since then. Calls with
 	// short deadlines end before they are due for a retry, but the backups must still see one of their requests.
 	ignored bool
+
+	backlog backlog // backlog is filled in during the check.
 }
 
 func (c *Client) timeouts(now int64) timeouts {

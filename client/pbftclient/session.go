@@ -258,6 +258,7 @@ func (s *Session) enqueue(r *slot) {
 		return
 	}
 	r.queued = true
+	s.show(r)
 
 	if len(s.queue) > 2*s.out.count+minSlots {
 		// Nothing drains the queue while no replica is connected, so drop the requests that have ended.

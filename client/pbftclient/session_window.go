@@ -40,6 +40,7 @@ type slot struct {
 
 	queued bool   // set while it is in the session's queue
 	sent   bool   // set once it has been sent to any replica
+	shown  bool   // set once a copy has been queued for a witness
 	to     int    // the replica to which it was last sent individually
 	votes  *votes // the individual replies and refusals; nil until Session.ask is called
 }

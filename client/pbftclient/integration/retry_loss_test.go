@@ -59,6 +59,13 @@ func timed(f func()) time.Duration {
 
 func (f *fake) received() int { return testport.TrafficOf(f.c.t, f.addr).In }
 
+// goesToAll submits a request, and reports whether it was sent to more backups than a single witness.
+func (c *fakes) goesToAll(k *pbftclient.Client) bool {
+	first, second := c.replicas[1].received(), c.replicas[2].received()
+	flood(c.t, k, 1, kib)()
+	return c.replicas[1].received() > first+kib && c.replicas[2].received() > second+kib
+}
+
 // overloaded returns a refusal for lack of room.
 func overloaded(hint time.Duration) *wire.Refusal {
 	return &wire.Refusal{Reason: pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED, RetryAfter: hint}
@@ -178,9 +185,7 @@ func TestTheTimeoutAdaptsToASlowClusterUpToALimit(t *testing.T) {
 		// retriesAt submits a request with the given latency, and reports whether it went to the backups.
 		retriesAt := func(latency time.Duration) bool {
 			testport.Shape(t, c.replicas[0].addr, testport.Link{Delay: latency})
-			before := c.replicas[1].received()
-			flood(t, k, 1, kib)()
-			return c.replicas[1].received()-before > kib
+			return c.goesToAll(k)
 		}
 		for latency := 800 * time.Millisecond; latency < 3*time.Second; latency += latency / 4 {
 			if retriesAt(latency) {

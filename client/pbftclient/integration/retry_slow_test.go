@@ -19,9 +19,7 @@ func TestARetryThatDidNotHelpStretchesTheTimeout(t *testing.T) {
 		testport.Shape(t, c.replicas[0].addr, testport.Link{Delay: 1500 * time.Millisecond})
 
 		for i, want := range []bool{true, false, false} {
-			before := c.replicas[1].received()
-			flood(t, k, 1, kib)()
-			if retried := c.replicas[1].received()-before > kib; retried != want {
+			if retried := c.goesToAll(k); retried != want {
 				t.Errorf("request %d went to all replicas: %t, want %t", i, retried, want)
 			}
 		}

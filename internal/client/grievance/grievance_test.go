@@ -1,0 +1,67 @@
+package grievance
+
+import (
+	"testing"
+	"time"
+)
+
+const ms = time.Millisecond
+
+// observe checks every 20 ms for ten minutes. It returns for how long the client showed its requests, and how often it
+// began to. wait returns the age of the oldest request.
+func observe(bytes int, wait func(*Grievance, time.Duration) time.Duration) (shown time.Duration, begun int) {
+	var g Grievance
+	c := Check{Interval: 20 * ms, Patience: time.Second, Bytes: bytes}
+	for ; c.Now < 10*time.Minute; c.Now += c.Interval {
+		c.Wait = wait(&g, c.Now)
+		if g.Update(c) {
+			begun++
+		}
+		if g.Shows(c.Now) {
+			shown += c.Interval
+		}
+	}
+	return shown, begun
+}
+
+func lateIf(late bool) time.Duration {
+	if late {
+		return 500 * ms
+	}
+	return 4 * ms
+}
+
+func TestAWitnessThatHelpsIsKept(t *testing.T) {
+	shown, begun := observe(100, func(g *Grievance, now time.Duration) time.Duration {
+		return lateIf(!g.Shows(now) || g.Witness(7) == 1) // The first witness is an accomplice.
+	})
+	if shown < 595*time.Second || begun > 5 {
+		t.Errorf("requests were shown for %v after %d pauses, want nearly ten minutes and at most 5", shown, begun)
+	}
+}
+
+func TestABusyClusterIsSeldomSentCopies(t *testing.T) {
+	always := func(*Grievance, time.Duration) time.Duration { return lateIf(true) }
+	if shown, _ := observe(100, always); shown == 0 || shown > 36*time.Second {
+		t.Errorf("requests were shown for %v of ten minutes, want some, and at most 36s", shown)
+	}
+	if shown, _ := observe(100<<10, always); shown > 0 {
+		t.Errorf("a client with a backlog of its own showed its requests for %v", shown)
+	}
+}
+
+func TestOccasionalStallsAreSoonForgotten(t *testing.T) {
+	shown, begun := observe(100, func(_ *Grievance, now time.Duration) time.Duration {
+		return lateIf(now%time.Minute < 150*ms)
+	})
+	if begun != 10 || shown > 20*time.Second {
+		t.Errorf("ten stalls caused %d terms that lasted %v in all, want 10 and 20s", begun, shown)
+	}
+}
+
+func TestAClientThatWasSuspendedDoesNotBlameThePrimary(t *testing.T) {
+	var g Grievance
+	if g.Update(Check{Now: time.Minute, Interval: 20 * ms, Patience: time.Second, Wait: time.Minute}) {
+		t.Error("one late check brought a witness")
+	}
+}
