@@ -61,6 +61,9 @@ func TestSection8_2_ASlowPrimaryCannotPoseAsAnEarlierRelease(t *testing.T) {
 			plain.Stamp, plain.Echo, e.msg = 0, 0, &plain
 		}
 	}
-	s.run(1200, true)
+	for number := range uint64(24) {
+		s.request(2, Source{Alone: true}, "alice", number)
+		s.run(50, false)
+	}
 	s.wantView(1)
 }

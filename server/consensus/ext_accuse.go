@@ -117,7 +117,7 @@ func (r *Replica) causeOfJoining() Cause {
 	// The backups do not reach the debt limit at the same moment. One that is close to it assumes that the others have
 	// found the primary too slow.
 	why := Joined
-	if r.normal() && r.pace.debt >= r.debtLimit()*3/4 {
+	if r.normal() && r.isFallingShort() {
 		why = TooSlow
 	}
 
@@ -161,11 +161,13 @@ func (r *Replica) isShunned() bool {
 
 // inheritPace carries the measurements of the peers over from the previous epoch, and notes which peers rejoined.
 func (r *Replica) inheritPace(old *Replica) {
+	r.pace.stall = old.pace.stall
+	r.pace.syncs = old.pace.syncs
 	r.pace.trials = old.pace.trials
 	r.pace.deposed = old.pace.deposed
 	r.pace.sawStart = true
 
-	// The links are the same as before, but outstanding probes and opinions about the primary end with their epoch.
+	// The links are the same as before, but opinions about the primary end with their epoch.
 	for i := range r.peers {
 		p := &r.peers[i]
 		if i < len(old.peers) {
@@ -173,7 +175,6 @@ func (r *Replica) inheritPace(old *Replica) {
 			p.trip = was.trip
 			p.originUS = was.originUS
 			p.pace = peerPace{
-				answers:   was.pace.answers,
 				trial:     was.pace.trial,
 				padding:   was.pace.padding,
 				shunnedAt: was.pace.shunnedAt,

@@ -8,29 +8,23 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file computes the allowance: how long a primary may take to answer (flow-control.md section 8.2). It is
-// based only on measurements between backups, so a primary cannot raise its allowance by slowing down gradually.
+// This file computes the allowance: how long a request may take (flow-control.md section 8.2). It is based only on
+// what the backups measure among themselves, so a primary cannot raise its allowance by slowing down gradually.
 // Durations are in fine steps (see flow.Fine) unless they are described as ticks.
 
 const (
 	// unknown stands for a duration that has not been measured. It is longer than any real duration.
 	unknown = 1 << 40
 
-	// slack is the number of extra ticks that any answer may take.
-	slack = 2
-	// leastAllowance is the minimum allowance, in ticks. On a busy machine, the scheduler can delay one process for
-	// that long without delaying the others.
-	leastAllowance = 8
-	// A slow or silent backup can raise the allowance to at most outlierFactor times that of the other backups, or to
+	// Any request may take 1/slackShare of the initial timeout, and at least slack ticks.
+	slack      = 2
+	slackShare = 100
+	// A slow or lying backup can raise the reach to at most outlierFactor times that of the other backups, or to
 	// farthest ticks if that is more. The latter is enough for a round trip between any two continents.
 	outlierFactor = 3
 	farthest      = 30
-
-	// These are the rates that a slow processor is assumed to reach. A primary that orders this much is busy rather
-	// than slow.
-	groupsPerTick   = 24
-	requestsPerTick = 1024
-	bytesPerTick    = 256 << 10
+	// stallFactor is how many times longer than this replica the primary may be held up, since it has more to do.
+	stallFactor = 8
 
 	// linkFactor is how many times slower the primary's link may be than the links of the backups.
 	linkFactor = 2
@@ -38,44 +32,92 @@ const (
 	trialEvery = 10
 )
 
-// allowance returns how long the primary may take to answer a probe, or unknown.
+// allowance returns the number of ticks that a request may take before it is overdue. Relaying and ordering it takes
+// two exchanges. A backup's reach is the time that it allows for one.
 func (r *Replica) allowance() uint64 {
-	own, limit := r.measuredAllowance()
-	if limit >= unknown {
-		return unknown
-	}
+	own, limit := r.measuredReach()
 
-	// Two other backups may be further from each other than either is from this one.
+	// The quorum may need a backup that has a slower host than this one, or is further from the others.
 	reported, _ := r.rankBackups(func(p *peer) uint64 {
-		if p.pace.gen != r.gen() {
+		if r.tick > p.pace.reachAt+3*r.timers.second {
 			return 0
 		}
 		return p.pace.reach
 	})
 
-	// A faulty backup can inflate both values, by answering late or by lying, and could thus keep a slow primary in
-	// place. It cannot raise the limit beyond what some correct backup's delay justifies.
-	return max(min(max(own, reported), limit), leastAllowance*fine)
+	// A faulty backup can inflate its report, and could thus keep a slow primary in place.
+	return 2 * max(own, min(reported, limit)) / fine
 }
 
-// measuredAllowance returns the allowance that follows from this replica's own probes, and the limit up to which
-// outliers can raise it.
-func (r *Replica) measuredAllowance() (own, limit uint64) {
-	own, typical := r.rankBackups(func(p *peer) uint64 {
-		answers := &p.pace.answers
-		if !answers.Known {
-			return unknown
-		}
-
-		// A probe that is still unanswered shows a sudden delay before the mean does.
-		mean := answers.Mean
-		if p.pace.probe.Nonce != 0 {
-			mean = max(mean, (r.tick-p.pace.probe.SentAt)*fine)
-		}
-		return mean*3/2 + 4*answers.Deviation + slack*fine
+// measuredReach returns the reach that follows from this replica's own measurements, and the limit up to which other
+// backups can raise it.
+func (r *Replica) measuredReach() (own, limit uint64) {
+	high, typical := r.rankBackups(func(p *peer) uint64 {
+		// Round trips are measured in whole ticks, so even a steady one deviates by up to half a tick.
+		jitter := p.trip.Deviation - min(p.trip.Deviation, fine/2)
+		return p.trip.Mean*3/2 + 4*jitter
 	})
 
-	return own, max(outlierFactor*typical, farthest*fine)
+	local := r.leastReach() + r.pace.syncs.Mean*3/2 + r.recentStall()*fine
+	limit = max(outlierFactor*(local+typical), farthest*fine)
+	return min(local+high, limit), limit
+}
+
+// leastReach returns the reach of a backup that measures no delay at all.
+func (r *Replica) leastReach() uint64 { return max(slack, r.c.Timeout/slackShare) * fine / 2 }
+
+// shareReach tells the others this replica's reach while the cluster is active, unless it is negligible. It does so
+// once a second, and sooner if the reach has risen sharply.
+func (r *Replica) shareReach() {
+	if !r.isActive() {
+		return
+	}
+
+	p := &r.pace
+	own, _ := r.measuredReach()
+	due := r.tick >= p.toldAt+r.timers.second || own > 2*p.told
+	if due && own > r.leastReach()+fine {
+		p.told = own
+		p.toldAt = r.tick
+		r.broadcastPace(message.Pace{})
+	}
+}
+
+// measureStall notes whether this replica's event loop or disk is being held up. Whatever starves one replica may be
+// starving the primary too, and a replica that is late itself cannot tell how late the primary is.
+func (r *Replica) measureStall() {
+	held := r.timers.elapsed
+	if len(r.deferred) > 0 {
+		held = max(held, r.tick-r.deferred[0].at)
+	}
+	if held > slack {
+		r.noteStall(held - slack)
+	}
+}
+
+func (r *Replica) noteStall(ticks uint64) {
+	r.pace.stall.Add(r.tick, r.c.Timeout, min(ticks, r.timeout()/2))
+}
+
+// recentStall returns the number of ticks for which this replica has lately been held up. It halves with each timeout.
+func (r *Replica) recentStall() uint64 { return r.pace.stall.Value(r.tick, r.c.Timeout) }
+
+// measureVotes learns about the disk and the network from a batch that has been executed. A Commit without its Prepare
+// shows that a message was lost. If that happens with f+1 peers, the network is to blame, and repairs need their time.
+func (r *Replica) measureVotes(s *slot) {
+	r.pace.syncs.Add(min(r.lastSync, r.recentStall()+slack))
+
+	lossy := func(p *peer) bool { return p.pace.lossAt != 0 && r.tick <= p.pace.lossAt+trialEvery*r.c.Timeout }
+	for _, i := range r.members {
+		if s.commits[i].gen != r.gen() || s.prepares[i].gen == r.gen() {
+			continue
+		}
+
+		r.peers[i].pace.lossAt = r.tick
+		if r.countPeers(lossy) > r.f {
+			r.noteStall(2 * r.retryAfter())
+		}
+	}
 }
 
 // rankBackups returns the f-th and the (f+1)-th highest value among the other backups. If the primary is faulty, at
@@ -96,14 +138,6 @@ func (r *Replica) rankBackups(value func(*peer) uint64) (high, typical uint64) {
 
 	slices.Sort(values)
 	return values[len(values)-r.f], values[len(values)-r.f-1]
-}
-
-// processingTime returns the time that a slow processor needs for b.
-func processingTime(b *message.Batch) uint64 {
-	forGroups := len(b.Groups) * fine / groupsPerTick
-	forRequests := int(b.Header.Count) * fine / requestsPerTick
-	forBytes := len(b.Body) / (bytesPerTick / fine)
-	return uint64(forGroups + forRequests + forBytes)
 }
 
 // A primary whose link is saturated answers late, but so would any other replica in its place, unless that replica

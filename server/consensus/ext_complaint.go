@@ -3,8 +3,7 @@ package consensus
 import "github.com/pbft-go/pbft/internal/replica/flow"
 
 // A probe tests whether the primary is working by asking it for an empty batch. A client's complaint starts a probe
-// if this replica is not waiting for anything else, and so does the replacement of a primary that is gone. These probes
-// are unrelated to those of the pace check.
+// if this replica is not waiting for anything else, and so does the replacement of a primary that is gone.
 type probe struct {
 	open       bool          // open reports whether this replica is waiting for any batch to be executed.
 	due        bool          // due reports whether this replica, as the primary, must propose a batch, even an empty one.

@@ -1,359 +1,222 @@
 package consensus
 
-import (
-	"cmp"
+import "github.com/pbft-go/pbft/internal/replica/flow"
 
-	"github.com/pbft-go/pbft/internal/replica/flow"
-	"github.com/pbft-go/pbft/server/message"
+// This file implements the pace check, in which a backup times the requests that it is waiting for (flow-control.md
+// section 8.2). The time for which a request is overdue is the primary's debt. Only useful work pays it off quickly
+// (ext_pace_work.go). A small debt makes the backup bring witnesses (ext_pace_witness.go), and a large one makes it
+// accuse the primary.
+
+const (
+	// forgiveness is the number of punctual ticks that pay off one tick of debt.
+	forgiveness = 16
+
+	// Each of these limits is a share of the timeout, and is given as the divisor (see Replica.paceLimit).
+	waryShare  = 64 // At this debt, a backup brings witnesses.
+	pauseShare = 8  // At this debt, it accuses the primary if a single request has been overdue for that long.
+	debtShare  = 2  // At this debt, it accuses the primary in any case.
 )
 
-// This file implements the pace check, in which the backups time the primary (flow-control.md section 8.2). While
-// the cluster has work, each backup sends probes to the primary and to the other backups. The backups' answers
-// determine how long the primary may take (ext_allowance.go).
-//
-// The time from one probe to the next is a lap. A late lap adds to the primary's debt in proportion to its length, and
-// any other lap pays the debt off. The debt thus grows if the primary is late for more than a third of the time.
-//
-// The check finds a primary that is slow by accident. A malicious one can answer probes promptly and still let requests
-// wait, up to the deadlines in ext_suspicion.go.
-
-// lateWeight is how many ticks of debt each tick of a late lap adds. A tick of any other lap pays off one.
-const lateWeight = 2
-
-// pace is what a backup knows about the pace of the current primary.
+// pace is what a backup knows about the pace of the primary.
 type pace struct {
-	gen         uint64 // gen is the value of Replica.gen in the view that the other fields describe.
-	activeUntil uint64 // activeUntil is the tick until which probes are sent.
-	executed    uint64 // executed is the value of lastExec at the last tick.
-
-	arrived   uint64 // arrived is the number up to which all proposals have arrived.
-	delivered work   // delivered is what has arrived since the outstanding probe was sent to the primary.
-	answered  bool   // answered reports whether the primary has answered that probe.
-	awaits    uint64 // awaits is the last number that the primary had proposed when it answered.
-
-	debt       uint64        // debt is the primary's debt, in ticks.
-	doubt      uint64        // doubt adds up the ticks of the laps that only a slow link could excuse.
-	turnaround flow.Estimate // turnaround estimates how long the primary takes to answer a probe.
+	conduct
 
 	// These fields are kept across views.
+	stall    flow.Peak     // stall is the longest time for which this replica has lately been held up itself.
+	syncs    flow.Estimate // syncs estimates how long its records take to become durable.
+	told     uint64        // told is the reach that it last shared with the other backups.
+	toldAt   uint64        // toldAt is the tick at which it did so.
 	trials   flow.Throttle // trials limits how often a trial of the links starts.
 	deposed  flow.Failures // deposed counts the primaries that were replaced for being too slow.
 	sawStart bool          // sawStart reports whether the current epoch began while this replica was running.
 }
 
-// peerPace is what a replica knows about a peer's pace.
-type peerPace struct {
-	probe     flow.Lap
-	nextAt    uint64        // nextAt is the tick at which to send the next probe, or to resend the outstanding one.
-	answers   flow.Estimate // answers estimates how long the peer takes to answer a probe while it is a backup.
-	trial     flow.Trial
-	padding   flow.Budget // padding limits what the peer is sent for its own trials.
-	gen       uint64      // gen is the view of the peer's last Pace, plus one. reach refers to that view.
-	reach     uint64      // reach is the allowance that the peer has measured, in fine steps.
-	shunnedAt uint64      // shunnedAt is roughly the tick at which the peer last rejoined or was deposed, or 0.
+// conduct is the record of one primary.
+type conduct struct {
+	gen        uint64        // gen is the value of Replica.gen in its view.
+	allowed    uint64        // allowed is the allowance as of the last tick, including any leniency.
+	debt       uint64        // debt is in fine steps.
+	turnaround flow.Estimate // turnaround estimates how long the timed groups wait.
+
+	lateAt  uint64        // lateAt is the last tick at which the primary would have been late without leniency.
+	reviews flow.Throttle // reviews limits how often the need for leniency is reviewed.
+
+	work      work
+	witnesses witnesses
+	lag       lag
 }
 
-// work holds the size of a set of batches, and the time, in fine steps, that they may take on top of their transfer.
-type work struct{ bytes, time uint64 }
+// peerPace is what a replica knows about a peer's pace.
+type peerPace struct {
+	trial     flow.Trial
+	padding   flow.Budget // padding limits what the peer is sent for its own trials.
+	reach     uint64      // reach is what the peer has reported as its reach, in fine steps.
+	reachAt   uint64      // reachAt is the tick of that report.
+	lossAt    uint64      // lossAt is the tick at which one of its votes was last found to be lost, or 0.
+	shunnedAt uint64      // shunnedAt is roughly the tick at which the peer last rejoined or was deposed, or 0.
+}
 
 // PaceInfo is a backup's assessment of the primary's pace. Durations are in ticks, and are zero until they have
 // been measured.
 type PaceInfo struct {
-	Turnaround float64 // Turnaround is the moving mean of the time that the primary takes to answer a probe.
-	Allowed    float64 // Allowed is how long it may take, not counting the time to send its proposals.
+	Turnaround float64 // Turnaround is the moving mean of the time for which the backup waits for a request.
+	Allowed    float64 // Allowed is how long a small request may take, unless the cluster is saturated.
 	Accused    bool    // Accused reports whether this replica wants the primary replaced.
 }
 
 // Pace returns this replica's assessment of the primary's pace.
 func (r *Replica) Pace() PaceInfo {
-	if !r.normal() || r.pace.gen != r.gen() {
+	p := &r.pace
+	if !r.normal() || p.gen != r.gen() {
 		return PaceInfo{}
 	}
-
-	info := PaceInfo{Turnaround: float64(r.pace.turnaround.Mean) / fine, Accused: r.accuses()}
-	if allowed := r.allowance(); allowed < unknown && !r.isPrimary() {
-		info.Allowed = float64(allowed) / fine
-	}
-	return info
+	return PaceInfo{Turnaround: float64(p.turnaround.Mean) / fine, Allowed: float64(p.allowed), Accused: r.accuses()}
 }
 
-// checkPace times the primary and sends the probes that are due. It is called on every tick.
+// checkPace times the primary. It is called on every tick.
 func (r *Replica) checkPace() {
+	r.measureStall()
 	if !r.normal() || r.f == 0 {
 		return
 	}
-	r.startPace()
 
-	// Probing stops one timeout after the last work, so that an idle cluster stays quiet.
 	p := &r.pace
-	if r.isAwaiting() || r.lastExec != p.executed {
-		p.activeUntil = r.tick + r.c.Timeout
-		p.executed = r.lastExec
+	if p.gen != r.gen() {
+		p.conduct = conduct{gen: r.gen()}
+		p.deposed = p.deposed.NextParty()
+		r.startAfresh()
 	}
-
-	stalled := r.timers.elapsed > max(r.c.RetryFirst, leastAllowance)
-	switch {
-	case r.isShunned():
+	if r.isShunned() {
 		r.grounds.timer = PassedOver
-	case r.isPrimary() || r.tick > p.activeUntil || stalled || !r.heardQuorumWithin(r.timeout()/2):
-		r.dropProbes() // A replica that was itself stalled, or is cut off, cannot judge the others.
-	default:
-		r.timePrimary()
-		r.sendProbes()
-		if p.debt >= r.debtLimit() {
-			r.grounds.timer = TooSlow
-		}
+		return
 	}
+	if r.isPrimary() {
+		return
+	}
+
+	r.shareReach()
+	p.allowed = r.allowance() << r.leniency()
+	if r.canJudge() {
+		r.timeRequests()
+		r.timeMessages()
+		r.reviewLeniency()
+	} else {
+		r.startAfresh()
+	}
+	r.spendCredit()
 }
 
-// startPace resets the measurements when the view changes, so that each primary starts without debt.
-func (r *Replica) startPace() {
-	if p := &r.pace; p.gen != r.gen() {
-		*p = pace{
-			gen:      r.gen(),
-			executed: r.lastExec,
-			arrived:  r.lastCommitted,
-			trials:   p.trials,
-			deposed:  p.deposed.NextParty(),
-			sawStart: p.sawStart,
-		}
-		r.dropProbes()
-	}
+// startAfresh cancels the primary's debt, and gives it time for the backlog of an outage or a view change.
+func (r *Replica) startAfresh() {
+	r.pace.debt = 0
+	r.pace.work.credit = max(r.pace.work.credit, r.timeout()*fine/4)
 }
 
-// dropProbes abandons all outstanding probes. A trial that is under way continues.
-func (r *Replica) dropProbes() {
-	for i := range r.peers {
-		r.peers[i].pace.probe = flow.Lap{}
-	}
-	r.pace.answered = false
+// canJudge reports whether this replica is in touch with the others, and knows how far away they are.
+func (r *Replica) canJudge() bool {
+	_, measured := r.QuorumRoundTrip()
+	return measured && r.timers.cutOff != r.tick && !r.isBehind() && !r.ckpt.diverged && !r.stopping
 }
 
-// countProposals adds up the proposals that have arrived, in order.
-func (r *Replica) countProposals() {
-	p := &r.pace
-	p.arrived = max(p.arrived, r.h)
-
-	for s := r.peek(p.arrived + 1); s != nil && (s.accepted || s.committed); s = r.peek(p.arrived + 1) {
-		p.arrived++
-		if b := cmp.Or(s.body(s.committedDigest), s.body(s.digest)); b != nil {
-			p.delivered.bytes += uint64(len(b.Body))
-			p.delivered.time += processingTime(b)
-		} else {
-			p.delivered.bytes += uint64(r.bodySize) // Only the digest is known, so the size is an estimate.
-		}
-	}
-}
-
-// waitsForCheckpoint reports whether a full window may be holding proposals up. It allows for the primary's low
-// watermark differing from this replica's by one checkpoint interval.
+// waitsForCheckpoint reports whether a full window, or the end of the epoch, may be holding proposals up. It allows for
+// the primary's low watermark differing from this replica's by one checkpoint interval.
 func (r *Replica) waitsForCheckpoint() bool {
-	return r.lastExec < r.h || r.pace.arrived+r.c.Interval >= r.h+r.c.Window
+	epochOver := r.epoch.boundary != 0 && r.lastCommitted >= r.epoch.boundary
+	return epochOver || r.lastCommitted+r.c.Interval >= r.h+r.c.Window
 }
 
-// understandsPace reports whether replica i is a voting peer that runs a release with Pace messages. Such a peer
-// stamps its Status messages. Earlier releases know only version 0 of the rules, so above that version every voter
-// qualifies. Otherwise a faulty primary could escape all probes by omitting the stamp.
-func (r *Replica) understandsPace(i int) bool {
-	return i != int(r.c.Self) && r.peers[i].votes && (r.peers[i].trip.Stamps() || r.c.RulesVersion > 0)
+// paceLimit returns a share of the timeout, extended for the distance and for this replica's own stalls. A timeout
+// below the default does not shorten it, because even a healthy host pauses now and then.
+func (r *Replica) paceLimit(share uint64) uint64 {
+	base := max(r.timeout(), 2*r.timers.second) / share
+	return base<<r.leniency() + r.pace.allowed + stallFactor*r.recentStall()
 }
 
-// sendProbes sends the probes that are due. It repeats outstanding ones, so that a lost message costs little time.
-func (r *Replica) sendProbes() {
-	for _, i := range r.members {
-		if !r.understandsPace(i) {
-			continue
-		}
-
-		p := &r.peers[i].pace
-		outstanding := p.probe.Nonce != 0
-		due := r.tick >= p.nextAt || (!outstanding && r.isDueInDoubt(i))
-		if !due {
-			continue
-		}
-
-		// A repeated probe keeps its nonce and its starting time, so the primary gains nothing by ignoring one.
-		if !outstanding {
-			p.probe = flow.NewLap(r.c.Nonce, r.tick, i, 0)
-			if i == r.primary() {
-				r.pace.delivered = work{}
-			}
-		}
-
-		p.nextAt = r.tick + r.timers.poll
-		r.sendPace(i, message.Pace{Ask: p.probe.Nonce})
-	}
-}
-
-// isDueInDoubt reports whether backup i should be probed ahead of its usual once-a-second schedule. Backups are
-// probed more often while the primary is in doubt, since whatever slows it down may be affecting all replicas.
-func (r *Replica) isDueInDoubt(i int) bool {
-	return r.pace.debt > 0 && i != r.primary() && r.tick >= r.peers[i].pace.probe.SentAt+r.timers.poll
-}
-
-// sendPace adds this replica's current opinion of the primary to m, and sends it.
-func (r *Replica) sendPace(to int, m message.Pace) {
-	m.View = r.views.asked
-	m.Slow = r.takesPart() && r.accuses()
-
-	// The primary says which proposals the receiver should have by now. A backup shares its allowance instead, since
-	// the receiver cannot measure the distances between other backups.
-	if r.normal() && r.isPrimary() {
-		m.Proposed = r.lastProposed
-	} else if own, limit := r.measuredAllowance(); r.normal() && limit < unknown {
-		m.Reach = min(own, limit)
-	}
-
-	r.send(to, &m)
-}
-
-// broadcastPace sends m to every voting peer that understands it.
-func (r *Replica) broadcastPace(m message.Pace) {
-	for _, i := range r.members {
-		if r.understandsPace(i) {
-			r.sendPace(i, m)
-		}
-	}
-}
-
-// onPace handles a Pace, which may carry a probe to answer, an answer to this replica's probe, and the peer's
-// opinion of the primary.
-func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
-	sender := int(from)
-	peer := &r.peers[from].pace
-
-	// A probe is answered whatever view its sender is in.
-	switch {
-	case m.Ask == 0 || !r.hasVote(r.c.Self):
-	case m.Trial > 0:
-		r.answerTrial(sender, m)
-	default:
-		r.sendPace(sender, message.Pace{Echo: m.Ask})
-	}
-
-	// Each Pace replaces the peer's previous opinion, so one without an accusation is a withdrawal. An answer with
-	// padding is the exception, because a newer opinion may have overtaken it.
-	if len(m.Padding) == 0 {
-		peer.gen = m.View + 1
-		peer.reach = min(m.Reach, unknown)
-		r.peers[sender].accusation.stands = false
-		if m.Slow {
-			r.peers[sender].accusation = accusation{gen: m.View + 1, at: r.tick, stands: true}
-			r.weighAccusations()
-		}
-	}
-
-	if !r.normal() || r.f == 0 {
-		return
-	}
-	r.startPace()
-
-	// The primary announces a large proposal so that it is not taken for lost while it is in transit. The claim extends
-	// deadlines, so it is believed only up to the size of a valid batch.
-	if sender == r.primary() {
-		r.bodySize = max(r.bodySize, int(min(m.Sending, uint32(r.c.Limits.MaxBatchBytes))))
-	}
-
-	switch {
-	case m.Echo == 0 || (m.Echo != peer.trial.Nonce && m.Echo != peer.probe.Nonce):
-		// The message answers nothing that is outstanding.
-	case m.Echo == peer.trial.Nonce:
-		r.onTrialAnswer(sender, m)
-	case sender != r.primary():
-		// A trial's own traffic delays the backups' answers, which must not raise the primary's allowance.
-		if !peer.answers.Known || r.tick > peer.trial.SentAt+r.c.Timeout/4 {
-			peer.answers.Add(r.tick - peer.probe.SentAt)
-		}
-		peer.probe.Nonce = 0
-		peer.nextAt = r.tick + r.timers.second
-	case !r.pace.answered:
-		// The answer counts only once everything that the primary had proposed before it has arrived. Otherwise the
-		// primary could answer promptly while holding back some or all of its proposals.
-		r.pace.answered = true
-		r.pace.awaits = max(r.awaited, m.Proposed)
-		r.timePrimary()
-	}
-}
-
-// timePrimary closes the probe to the primary if it is complete or far overdue, and charges its lap.
-func (r *Replica) timePrimary() {
-	r.countProposals()
-
+// timeRequests charges the primary for the last tick if a request was overdue, and acts on its debt.
+func (r *Replica) timeRequests() {
 	p := &r.pace
-	primary := &r.peers[r.primary()].pace
-	if primary.probe.Nonce == 0 {
-		return
+	g, wait := r.longestWait()
+	overdue := wait - min(wait, p.allowed)
+	if wait > p.allowed>>r.leniency() {
+		p.lateAt = r.tick
 	}
 
-	// An incomplete probe has to end at some point, or a primary could stay out of debt by never answering.
-	took := r.tick - primary.probe.SentAt
-	allowed := r.allowance()
-	complete := p.answered && p.arrived >= p.awaits
-	if !complete && took < r.c.Timeout+min(flow.WholeTicks(allowed), r.c.MaxTimeout)+r.grace(r.bytesUnderWay()) {
+	switch {
+	case overdue == 0:
+		p.debt -= min(p.debt, r.timers.elapsed*fine/forgiveness)
+	case r.isSaturated():
+		r.doubtLinks()
 		return
+	case r.isOccupied() || r.waitsForCheckpoint():
+		return
+	default:
+		p.debt += fine // If ticks were skipped, this replica was late itself, so they count as one.
+		r.pursue(g)
 	}
 
-	// The missing proposals may lie beyond this replica's window, which is not the primary's fault. Such a lap ends
-	// without a verdict, as does one for which there is no allowance yet.
-	blocked := p.answered && !complete && r.waitsForCheckpoint()
-	primary.probe.Nonce = 0
-	primary.nextAt = r.tick + min(flow.WholeTicks(allowed), r.timers.second)
-	p.answered = false
-	p.turnaround.Add(took)
-	if allowed >= unknown || blocked {
-		return
-	}
-
-	// Half of the allowance is for the distance, and half for what the processor and the link add. A busy primary may
-	// claim the work that it has delivered in place of the second half.
-	excuse := p.delivered
-	excuse.time = allowed/2 + min(excuse.time, r.c.Timeout*fine/4)
-	allowed += allowed/8 + fine // Probes are timed in whole ticks.
-
-	// Leniency is withdrawn once the primary no longer needs it, so this verdict ignores it.
-	punctual := took*fine <= max(allowed, excuse.time+r.deliveryTime(excuse.bytes))
-	p.deposed.Answer(r.tick, leniencyFor*r.timers.second, punctual)
-
-	// The lap is late only if neither the allowance nor the work explains it.
-	length := primary.nextAt - primary.probe.SentAt
-	late := took*fine > allowed<<r.leniency() && r.isLate(took, excuse, length)
-	r.charge(length, late)
+	r.weighDebt(overdue)
 }
 
-// isLate reports whether took is more ticks than w explains. Until the links have had a trial, even a few bytes explain
-// almost any delay, so it starts one if laps keep needing that excuse. length is the length of the lap.
-// A primary that has fallen silent is not worth a trial, whose traffic would only delay the view change.
-func (r *Replica) isLate(took uint64, w work, length uint64) bool {
-	steps := (took * fine) >> r.leniency()
-
-	// The rate of the links matters only if the delay is too long for the fastest link, but not for the slowest.
-	slowestDelivery := linkFactor * w.bytes * fine / flow.UntriedRate
-	if steps > w.time && steps <= w.time+slowestDelivery {
-		r.pace.doubt += length
+// weighDebt accuses the primary if its debt is too large. The oldest request is overdue by the given number of ticks.
+func (r *Replica) weighDebt(overdue uint64) {
+	p := &r.pace
+	debt := p.debt / fine
+	pause := r.paceLimit(pauseShare)
+	if debt < pause {
+		return
 	}
 
-	if r.pace.doubt >= r.c.Timeout/4 && r.tick <= r.peers[r.primary()].heardAt+r.c.Timeout/8 {
-		r.pace.doubt = 0
+	// The others have been asked for their Status. If too few have answered, no primary could have made progress.
+	answered := func(p *peer) bool { return p.takesPart() && r.tick < p.heardAt+pause }
+	if overdue >= pause && 1+r.countPeers(answered) < r.q {
+		r.startAfresh()
+		return
+	}
+
+	// A large batch pays for its time only once it has been executed. The grace merely defers the debt, so a primary
+	// gains no more than one pause by feigning such a batch.
+	grace := r.grace(r.bytesUnderWay() + r.bodySize)
+	if grace > pause/4 && r.heardPrimaryWithin(pause) {
 		r.startTrial()
 	}
 
-	return steps > w.time+r.deliveryTime(w.bytes)
+	most := r.paceLimit(debtShare) + grace
+	if debt >= most || min(debt, overdue) >= pause+grace {
+		r.grounds.timer = TooSlow
+	}
+
+	// The debt may exceed the limit a little, so that an accusation outlasts a few punctual ticks.
+	p.debt = min(p.debt, most*fine*9/8)
 }
 
-// charge raises the debt for a late lap of the given length, and lowers it for any other. A single lap is never enough
-// for an accusation.
-func (r *Replica) charge(ticks uint64, late bool) {
-	p := &r.pace
-	limit := r.debtLimit()
+// isFallingShort reports whether the primary is at least halfway to being accused of slowness.
+func (r *Replica) isFallingShort() bool {
+	return r.pace.debt >= r.paceLimit(pauseShare)*fine/2 || r.pace.lag.score >= r.lagLimit()/2
+}
 
-	// The debt may exceed the limit, so that an accusation outlasts a few punctual laps. It is capped, so that a
-	// primary that has recovered can soon pay it off.
-	if late {
-		p.debt = min(p.debt+min(lateWeight*ticks, limit*2/3), limit*3/2)
-	} else {
-		p.debt -= min(p.debt, ticks)
+// reviewLeniency notes, for each second with work, whether the primary could have done without leniency.
+func (r *Replica) reviewLeniency() {
+	p := &r.pace
+	second := r.timers.second
+	if r.isActive() && p.reviews.Allow(r.tick, second) {
+		p.deposed.Answer(r.tick, leniencyFor*second, r.tick > p.lateAt+second)
 	}
 }
 
-// debtLimit returns the debt at which the primary is accused. It corresponds to two timeouts of unbroken lateness.
-func (r *Replica) debtLimit() uint64 { return 2 * lateWeight * r.c.Timeout }
+// isActive reports whether the cluster has had work within the last timeout.
+func (r *Replica) isActive() bool {
+	return r.isAwaiting() || (r.timers.executed > 0 && r.tick <= r.timers.executed+r.c.Timeout)
+}
+
+// isSuccessorMissing reports whether the successor of a slow primary has failed to join the view change in good time.
+// Waiting a whole timeout for it would turn a short stall into a long pause.
+func (r *Replica) isSuccessorMissing() bool {
+	if r.views.asked != r.view+1 || r.pace.debt == 0 {
+		return false
+	}
+
+	successor := r.primaryOf(r.views.asked)
+	held := r.views.held[successor].m
+	joined := successor == int(r.c.Self) || (held != nil && held.NewView >= r.views.asked)
+	return !joined && r.tick+r.timeout() >= r.timers.newView+r.paceLimit(pauseShare)
+}

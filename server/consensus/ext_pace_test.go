@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"testing"
@@ -109,17 +110,41 @@ func TestSection8_2_AnEchoFromTheFutureIsIgnored(t *testing.T) {
 	}
 }
 
-func TestSection8_2_AnIdleClusterSendsNoProbes(t *testing.T) {
+func TestSection8_2_AnIdleClusterSendsNoPaceAndWritesNothing(t *testing.T) {
 	s := newSpread(t, 4, 2)
 	s.run(300, true)
-	if s.paces == 0 {
-		t.Fatal("a busy cluster sends no probes")
-	}
 	s.run(250, false)
 	s.paces = 0
-	s.run(1000, false)
-	if s.paces > 0 {
-		t.Errorf("an idle cluster sent %d Pace messages, want none", s.paces)
+	before := s.nodes[1].recorded
+
+	s.run(3000, false)
+	if written := s.nodes[1].recorded - before; s.paces > 0 || written > 0 {
+		t.Errorf("an idle cluster sent %d Pace messages and wrote %d times, want neither", s.paces, written)
+	}
+}
+
+// Earlier releases time the answers to their queries and the proposals that those name, and rely on the backups' reach.
+func TestSection8_2_TheProbesOfEarlierReleasesAreAnsweredInFull(t *testing.T) {
+	s := newSpread(t, 4, 5)
+	s.run(320, true)
+
+	answers := map[int]message.Pace{}
+	s.rewrite = func(e *envelope) {
+		if m, ok := e.msg.(*message.Pace); ok && m.Echo == 7 {
+			answers[e.from] = *m
+		}
+	}
+	for _, n := range s.nodes[:2] {
+		n.step(Input{Kind: InMessage, From: 3, Msg: &message.Pace{Ask: 7}})
+		n.flush()
+	}
+	s.run(1, false)
+
+	if got, want := answers[0].Proposed, s.nodes[0].lastProposed; got != want {
+		t.Errorf("the primary names proposal %d, want %d", got, want)
+	}
+	if got := answers[1].Reach / fine; got < 15 || got > 17 {
+		t.Errorf("the backup reports a reach of %d ticks, want about one and a half round trips of 10", got)
 	}
 }
 
@@ -167,7 +192,7 @@ func TestSection8_2_ALiarCannotStrandAnAccuser(t *testing.T) {
 	s.wantView(0)
 }
 
-func TestSection8_2_ReplicasOfAnEarlierReleaseAreNeitherProbedNorDeposed(t *testing.T) {
+func TestSection8_2_ReplicasOfAnEarlierReleaseGetNoPaceAndAreNotDeposed(t *testing.T) {
 	for _, old := range [][]int{{0}, {0, 1}, {2}, {2, 3}, {1, 2, 3}} {
 		s := newSpread(t, 4, 2)
 		s.rewrite = func(e *envelope) {
@@ -201,7 +226,7 @@ func TestSection8_2_ViewChangesStopEvenIfEveryPrimaryIsSlow(t *testing.T) {
 
 	// The leniency ends with its cause, so the next slow primary is judged strictly.
 	s.slowFrom(func(envelope) bool { return false })
-	s.run(2000, true)
+	s.run(4000, true)
 	slow := s.nodes[0].primary()
 	s.slowFrom(func(e envelope) bool { return e.from == slow })
 	s.run(1000, true)
@@ -319,14 +344,39 @@ func TestSection8_2_OnlySteadyLatenessIsPunishedEarly(t *testing.T) {
 }
 
 func TestSection8_2_TheLinksAreTriedOnlyIfTheirRateMatters(t *testing.T) {
-	for bytes, want := range map[uint64]bool{200: false, 200_000: true} {
+	for bytes, want := range map[int]bool{20: false, 200_000: true} {
 		nd := newCluster(t, 4, nil).nodes[2]
 		nd.do(func(r *Replica) {
 			r.peers[0].heardAt = r.tick
-			r.isLate(50, work{bytes: bytes, time: 4 * fine}, r.c.Timeout)
+			r.creditWork(proposals{load: load{requests: 1, bytes: bytes}, groups: 1}, false)
+			for range r.c.Timeout {
+				r.doubtLinks()
+			}
 		})
 		if tried := nd.pace.trials != (flow.Throttle{}); tried != want {
-			t.Errorf("after %d bytes took half a second, a trial was held: %t, want %t", bytes, tried, want)
+			t.Errorf("after a late batch of %d bytes, a trial was held: %t, want %t", bytes, tried, want)
 		}
+	}
+}
+
+func TestSection8_2_ABackupShowsOnlySoManyRequests(t *testing.T) {
+	s := newSpread(t, 4, 1)
+	s.run(300, true)
+
+	shown := 0
+	s.rewrite = func(e *envelope) {
+		if m, ok := e.msg.(*message.Relay); ok && m.Watch && e.to == 1 {
+			shown++
+		}
+	}
+	backup := s.nodes[2]
+	backup.pace.witnesses.waryUntil = s.tick + 100
+	for i := range 200 {
+		s.request(2, Source{Alone: true}, fmt.Sprint("caller", i), 1)
+	}
+	s.run(1, false)
+
+	if want := showsPerTick * int(backup.timers.poll); shown != want {
+		t.Errorf("the backup showed %d requests at once, want %d", shown, want)
 	}
 }

@@ -20,7 +20,7 @@ func (r *Replica) checkPrimary() {
 	lagging := r.lastExec < r.h
 	epochOver := r.epoch.boundary != 0 && r.lastExec >= r.epoch.boundary
 	switch {
-	case r.status == message.Changing && r.timers.newView != 0 && r.tick >= r.timers.newView:
+	case r.status == message.Changing && r.timers.newView != 0 && (r.tick >= r.timers.newView || r.isSuccessorMissing()):
 		r.expire(NewViewLate)
 	case !r.normal(): // The remaining deadlines apply only to an acting primary.
 	case windowFull, lagging, epochOver:

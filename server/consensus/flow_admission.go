@@ -108,10 +108,12 @@ func (r *Replica) countService(e *Executed) {
 	r.chargeCosts(e.Costs)
 
 	s := r.peek(e.N)
-	if r.pend.requests == 0 || s == nil || s.body(s.committedDigest) == nil {
+	if s == nil || s.body(s.committedDigest) == nil {
+		r.creditWork(proposals{}, false)
 		return
 	}
 
+	var useful proposals
 	groups := s.body(s.committedDigest).Groups
 	for i := range groups {
 		g := &groups[i]
@@ -119,13 +121,27 @@ func (r *Replica) countService(e *Executed) {
 
 		// A group that execution skipped is no service either, since a faulty primary may have forged it.
 		_, skipped := slices.BinarySearch(e.Skipped, i)
-		if !skipped && c.owner.requests > 0 && c.advances(g, e.N) {
+		fresh := !skipped && c.advances(g, e.N)
+		if fresh && c.owner.requests > 0 {
 			c.owner.servedAt = r.tick
 			c.owner.served += uint64(len(g.Raw))
 		}
 
+		// Any replica can sign requests to rejoin, so they do not show that the cluster is busy.
+		if _, rejoins := g.Rejoin(); rejoins || skipped {
+			r.countFutile(c.owner, g)
+		} else if fresh {
+			useful.groups++
+			useful.requests += g.Count
+			useful.bytes += len(g.Raw)
+			c.owner.ordered += uint64(g.Count)
+		}
+
 		r.pend.removeIdle(c) // The lookup may have created the entry.
 	}
+
+	r.creditWork(useful, e.Fired)
+	r.measureVotes(s)
 }
 
 // excuseBacklog restarts the fairness timers of old groups whose owners are being served in bulk. A burst is

@@ -68,7 +68,7 @@ func (r *Replica) proposeBatches() {
 func (r *Replica) waitsForFullBatch(inFlight int) bool {
 	// Every batch carries a share of a checkpoint's hashing, so many small ones would build a queue for execution.
 	executionLags := r.execSent > r.lastExec+1
-	if executionLags && r.tick < r.flight.proposedAt+leastAllowance/2 {
+	if executionLags && r.tick < r.flight.proposedAt+leastLag/2 {
 		return true
 	}
 

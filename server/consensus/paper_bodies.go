@@ -93,7 +93,7 @@ func (r *Replica) isProposalOnItsWay(s *slot) bool {
 
 	// A second copy of a small body costs less than waiting does. Nor is it worth waiting for a primary that is
 	// halfway to being accused of slowness.
-	if r.bodySize <= smallBytes || r.pace.debt >= r.debtLimit()/2 {
+	if r.bodySize <= smallBytes || r.pace.lag.score >= r.lagLimit()/2 {
 		return false
 	}
 

@@ -29,6 +29,7 @@ type pending struct {
 
 	all         list.List     // all holds every *group, oldest first unless excuseCostly has moved it.
 	watched     list.List     // watched holds each *group whose execution this replica awaits, oldest first.
+	timed       list.List     // timed holds each watched *group that the pace check times, oldest first.
 	nextForward *list.Element // nextForward is the next element of watched to forward to the primary, or nil.
 	active      list.List     // active holds each *owner with queued groups, in round-robin order.
 	ready       load          // ready covers the queued groups, which are those not yet proposed.
@@ -77,6 +78,10 @@ type group struct {
 	shared      bool   // shared reports whether a peer has relayed it while it was pending.
 	proposed    uint64 // proposed is the batch in which this replica proposed it in this view, or 0.
 	from        int    // from is the peer that relayed it, or -1 if it came from a client of this replica.
+
+	timed        *list.Element // timed is its element in pending.timed, or nil.
+	timedSince   uint64        // timedSince is the serviceTime at which the pace check's clock last started.
+	ownerOrdered uint64        // ownerOrdered is the value of owner.ordered at that time.
 
 	age   *list.Element // age is its element in pending.all.
 	watch *list.Element // watch is its element in pending.watched, or nil if it is not watched.
@@ -246,6 +251,7 @@ func (r *Replica) removePending(client *client, number uint64) {
 	}
 
 	r.releaseWatchQuota(g)
+	r.stopTiming(g)
 	if g.watch != nil {
 		// A removed element has no successor, so forwardWatched would miss the rest of the list.
 		if pend.nextForward == g.watch {

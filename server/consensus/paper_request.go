@@ -75,7 +75,13 @@ func (r *Replica) passOn(g *group, src Source) {
 	}
 	if src.Retry {
 		r.makeUrgent(g)
+		return
 	}
+
+	if r.isWary() {
+		r.show(g)
+	}
+	r.bypassDeadLink(g)
 }
 
 // fitsBatch reports whether a group may go into a batch. A primary that queued any other group from a faulty peer
@@ -199,6 +205,7 @@ func (r *Replica) watch(g *group) {
 	g.ownerServed = g.client.owner.served
 	if !r.isPrimary() {
 		g.arrived = g.since // The primary may not have had it before.
+		r.startTiming(g)
 	}
 }
 

@@ -3,8 +3,8 @@ package message
 // MaxPadding is the largest number of bytes in Pace.Padding.
 const MaxPadding = 256 << 10
 
-// Pace is the message that backups use to time the primary and each other (flow-control.md 8.2). Earlier releases
-// do not understand it, so under version 0 of the rules it is sent only to peers whose Status has a Stamp.
+// Pace carries accusations, and what the backups measure among themselves (flow-control.md 8.2). Earlier releases do
+// not understand it, so under version 0 of the rules it is sent only to peers whose Status has a Stamp.
 type Pace struct {
 	View uint64 // View is the view that the sender is in or has asked for.
 	Slow bool   // Slow reports that the sender wants the primary of View replaced.

@@ -49,7 +49,7 @@ func (r *Replica) collectPace(ctx context.Context, to scrape) {
 	}
 
 	gauge(to, "pbft_primary_turnaround_seconds",
-		"Mean time that the primary takes to answer a probe and deliver its proposals, or 0 if it has not been measured.",
+		"Mean time for which this backup waits for a request to be executed, or 0 if it has not been measured.",
 		pace.Turnaround*tick.Seconds())
 	gauge(to, "pbft_primary_allowance_seconds",
 		"Longest turnaround of the primary that the delays between the backups can explain, or 0 if it is unknown.",

@@ -25,6 +25,8 @@ type client struct {
 	answered    int
 	gateway     int // gateway is the replica that receives the client's calls.
 
+	witnessing witnessing
+
 	lastValue string // lastValue is the last short result, which the next cas operation expects.
 
 	views  []uint64         // views holds the highest view that each replica has reported.
@@ -63,6 +65,9 @@ func (c *client) start() {
 	}
 	c.w.after(c.w.randomDelay(c.plan.Pause), c.issueLoop)
 	c.w.after(c.w.plan.Retry/4, c.retryLate)
+	if c.bringsWitnesses() {
+		c.w.after(checkEvery, c.checkPace)
+	}
 }
 
 // idle reports whether all requests are answered.
@@ -118,6 +123,7 @@ func (c *client) issue() {
 	}
 	if c.plan.Mode == ModeStream {
 		c.sendGroup(c.primary(), v, consensus.Source{})
+		c.show(v)
 	} else {
 		c.call(v)
 	}

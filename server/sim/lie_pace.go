@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	dawdles  = "B51 delays proposals, and answers probes"
+	dawdles  = "B51 delays only its proposals"
 	slanders = "B48 accuses every primary"
 	shields  = "B49 pretends to be far away"
 	wildPace = "B50 false probes"
@@ -21,7 +21,7 @@ var paceRegistry = []registered{
 	{wildPace, func() layers { return layers{&falsePace{}} }},
 }
 
-// dawdling is the primary in a race. It answers probes immediately, but delays its proposals. (B51)
+// dawdling is the primary in a race. It votes promptly, but delays its proposals. (B51)
 type dawdling struct{ Honest }
 
 func (dawdling) Send(l *Liar, to int, m message.Message) []Outgoing {
@@ -47,7 +47,7 @@ func (slandering) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return []Outgoing{{to, m}}
 }
 
-// shielding accuses no primary, answers probes late, and reports that the backups are far apart. (B49)
+// shielding accuses no primary, answers trials late, and reports that the backups are far apart. (B49)
 type shielding struct{ Honest }
 
 func (shielding) Send(l *Liar, to int, m message.Message) []Outgoing {
@@ -63,7 +63,7 @@ func (shielding) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return nil
 }
 
-// falsePace puts extreme values into its probes and stamps, and asks for trials all the time. (B50)
+// falsePace puts extreme values into its Pace messages and stamps, and asks for trials all the time. (B50)
 type falsePace struct{ Honest }
 
 func (falsePace) Send(l *Liar, to int, m message.Message) []Outgoing {

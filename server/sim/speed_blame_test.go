@@ -11,7 +11,7 @@ import (
 )
 
 // holdRequests makes the faulty primary 0 keep every request from its core until the given time has passed since the
-// request first arrived. It answers probes and votes like a correct replica.
+// request first arrived. It votes like a correct replica.
 func holdRequests(w *world, from, hold int64) {
 	h := w.hosts[0]
 	type key struct {

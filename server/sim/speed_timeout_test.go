@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -35,6 +36,17 @@ func TestALiarCannotKeepTheTimeoutDoubled(t *testing.T) {
 	const healed = 30 * oneSecond
 	w := linked(4, 500, true, LiarPlan{Replica: 0})
 	w.clients[0].plan.Pause = oneSecond
+	w.at(1, func() { // Without round trips there is no pace check, so only the deadlines bind, as under saturation.
+		for _, h := range w.hosts {
+			check := h.loop.Filter
+			h.loop.Filter = func(in *consensus.Input) bool {
+				if m, ok := in.Msg.(*message.Status); ok {
+					m.Echo = 0
+				}
+				return check(in)
+			}
+		}
+	})
 	w.cutOffFourPrimaries(3 * oneSecond)
 	holdRequests(w, healed, 10*oneSecond)
 

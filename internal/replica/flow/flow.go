@@ -30,6 +30,19 @@ func (e *Estimate) Add(ticks uint64) {
 	e.Mean = (7*e.Mean + sample) / 8
 }
 
+// A Peak is a maximum that fades: it halves with each half-life.
+type Peak struct{ value, at uint64 }
+
+// Add adds a sample.
+func (p *Peak) Add(now, halfLife, sample uint64) {
+	if sample >= p.Value(now, halfLife) {
+		*p = Peak{value: sample, at: now}
+	}
+}
+
+// Value returns what is left of the maximum.
+func (p *Peak) Value(now, halfLife uint64) uint64 { return p.value >> ((now - p.at) / halfLife) }
+
 // A Meter measures a rate. It counts only the ticks in which there was work, so it reflects the capacity rather than
 // the load. It keeps its value while nothing completes.
 type Meter struct {

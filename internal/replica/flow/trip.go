@@ -5,6 +5,7 @@ package flow
 // and event loops at both ends. A faulty peer can give its own link any value.
 type Trip struct {
 	Estimate
+	Last    uint64    // Last is the latest sample.
 	least   [2]uint64 // least holds the shortest round trips of this span and of the one before.
 	spanAt  uint64    // spanAt is the tick at which this span began.
 	stamp   uint64    // stamp is the stamp in the peer's last message, or 0.
@@ -44,6 +45,7 @@ func (t *Trip) Receive(now, stamp, echo, longest, span uint64) {
 	default:
 		t.least[0] = min(t.least[0], sample)
 	}
+	t.Last = sample
 	t.Add(sample)
 }
 
