@@ -169,6 +169,11 @@ func (c *Client) settlePinned(read *reading, ended []*Call) []*Call {
 	case agreed:
 		c.fetchResult(read, n)
 	case known && (!p.pinned || floor+read.goal.lead < p.at):
+		// Equal answers from different batches suggest that nothing is being written, so a later batch may never come.
+		// That is the case after a barrier, which the read itself has caused.
+		if equal, _ := read.agreed(); read.goal.lead > 0 && equal >= c.quorum() {
+			c.pin(read, floor)
+		}
 		c.pin(read, floor+read.goal.lead)
 	}
 

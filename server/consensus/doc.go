@@ -40,9 +40,10 @@
 //
 // # Reads
 //
-// Unordered reads do not pass through the core (section 10). The core only provides a [ReadFloor]: the batch that
+// Unordered reads do not pass through the core (section 10). The core provides a [ReadFloor]: the batch that
 // the replica must have executed before it answers. The floor guarantees that matching answers from a quorum
-// reflect every write that was acknowledged before the read began.
+// reflect every write that was acknowledged before the read began. If a faulty primary puts the floor out of reach, the
+// core has a barrier ordered, which gives the same guarantee.
 //
 // # Flow control
 //
@@ -91,6 +92,7 @@
 //	The pace check                       ext_pace.go, ext_allowance.go
 //	The application's timers             ext_wake.go
 //	Clocks that were set back            ext_correction.go
+//	Barriers for reads                   ext_barrier.go
 //	Checkpoints on demand                ext_fill.go
 //	Stopping on a common batch           ext_stop.go
 //

@@ -147,6 +147,8 @@ type Exec struct {
 	Answer         bool           // Answer reports whether to reply to the clients.
 	// Stable is the last stable checkpoint. The host keeps that state, and newer ones, for other replicas to fetch.
 	Stable uint64
+	// Barrier is the number of this replica's barrier that the batch contains, or 0 (see ReadFloor).
+	Barrier uint64
 }
 
 // Resend asks the host to send a stored result again.

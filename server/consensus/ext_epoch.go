@@ -287,6 +287,10 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	}
 	r.inheritPace(&old)
 
+	// The executor remembers which barriers have passed, so their numbers must not be used again.
+	r.barriers = old.barriers
+	r.dropBarriers()
+
 	r.adoptStart(m)
 
 	// A primary must not escape the operator's accusation by beginning an epoch that it leads again.

@@ -54,6 +54,7 @@ func (r *Replica) sendToExecution(s *slot, epoch uint64) {
 		Checkpoint: s.n%r.c.Interval == 0,
 		Stable:     r.h,
 		Answer:     r.repliesToClients(s.n),
+		Barrier:    r.passBarrier(batch),
 	})
 }
 

@@ -10,6 +10,10 @@ type ReadFloor struct {
 
 	// Wait is the number of extra ticks that N may take to commit because of the distance to the other replicas.
 	Wait uint64
+
+	// Barrier is the number of the first barrier that this replica has yet to send, or 0 if it would send none. A batch
+	// whose Exec.Barrier is at least this high may take the place of N.
+	Barrier uint64
 }
 
 // ReadFloor returns the current read floor. If a client has received an answer from some batch, then every quorum
@@ -26,6 +30,8 @@ func (r *Replica) ReadFloor() ReadFloor {
 		N:     max(r.h, r.ckpt.highestVote, r.maxS, r.votedUpTo()),
 		OK:    ok,
 		Wait:  2 * trip.Mean,
+
+		Barrier: r.nextBarrier(),
 	}
 }
 

@@ -72,6 +72,8 @@ type Executor struct {
 	parked map[string]int // parked counts those reads by Owner.
 	idle   uint64         // idle counts the calls of Tick since the last batch.
 	served [protocol.MaxReplicas]served
+
+	barriers barriers
 }
 
 // served counts the bytes of history that a peer has been sent in one of the core's budget intervals.
@@ -86,7 +88,10 @@ func (x *Executor) Execute(e *consensus.Exec) {
 	if x.Engine.Discarded() {
 		panic("driver: a batch arrived for execution after the state was discarded (a bug: please report it)")
 	}
+
+	x.noteBarrier(e)
 	if e.N <= x.Engine.LastExecuted() {
+		x.answerReads()
 		return
 	}
 

@@ -57,13 +57,19 @@ func (x *Executor) Read(r *Read) {
 		}
 		x.parked[r.Owner]++
 		x.reads = append(x.reads, r)
+
+		if x.needsBarrier(r) && x.isInVain(r) {
+			x.askForBarrier(r)
+		}
 	default:
 		r.Answer(nil, false)
 	}
 }
 
 // isReady reports whether the state is recent enough for a read.
-func (x *Executor) isReady(r *Read) bool { return max(r.From.N, r.At) <= x.Engine.LastExecuted() }
+func (x *Executor) isReady(r *Read) bool {
+	return max(x.barriers.floorOf(r), r.At) <= x.Engine.LastExecuted()
+}
 
 // answerRead answers from the current state, unless the engine is in a different epoch than the read's floor. The
 // next epoch may already have moved past the state at the boundary without this replica knowing.
@@ -106,12 +112,19 @@ func (x *Executor) answerReads() {
 // refuseLateReads refuses the reads that have waited too long, since their batch may never come. A read may wait for
 // one full interval between calls of Tick, plus an allowance for the distance to the other replicas.
 func (x *Executor) refuseLateReads() {
+	x.barriers.asked = 0 // The core drops its barrier with an epoch or a state, so it is asked again.
 	x.removeReads(func(r *Read) bool {
 		usual := r.From.Wait / StateTicks
 		limit := usual
 
 		// Whoever names a future batch can only guess how soon it will come. As long as batches keep coming, it will.
 		if !r.Pinned && r.At > x.Engine.LastExecuted() && x.idle <= usual {
+			limit = usual + extraIntervals
+		}
+
+		// A barrier is only for a read that would otherwise be refused, so a healthy cluster needs none.
+		if r.ticks > usual && x.needsBarrier(r) {
+			x.askForBarrier(r)
 			limit = usual + extraIntervals
 		}
 

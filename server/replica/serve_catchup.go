@@ -53,7 +53,7 @@ func (b served) CatchUp(ctx context.Context) error {
 			return err
 		}
 
-		// The executor holds a read for only a tick or two, and refuses it if too many are waiting, so try again.
+		// The executor holds a read only briefly, and refuses it if too many are waiting, so try again.
 		wait.Sleep(ctx, 10*time.Millisecond)
 	}
 }

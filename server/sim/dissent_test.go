@@ -54,7 +54,7 @@ var (
 var unprovable = []string{
 	// Messages may have been lost or delayed.
 	"B04", "B05", "B06", "B11", "B12", "B17", "B18", "B19", "B29", "B31 state that never ends", "B35", "B41", "B42", "B43",
-	"B44", "B49", "B51", "B60", "B72",
+	"B44", "B49", "B51", "B60", "B72", "B80",
 	// Only the sender knows its clock, its measurements and its suspicions.
 	"B13", "B26 abdicates", "B26 asks for each", "B48", "B50",
 	// The requests may have come from a client.
@@ -65,7 +65,7 @@ var unprovable = []string{
 
 func TestEveryBehaviourIsEitherNamedOrUnprovable(t *testing.T) {
 	tested := slices.Concat(namedForOrder, namedForOtherLies, namedForState, namedForAmnesia)
-	for _, r := range slices.Concat(registry, paceRegistry, timerRegistry, earlyRegistry) {
+	for _, r := range slices.Concat(registry, paceRegistry, timerRegistry, earlyRegistry, readRegistry) {
 		isTested := slices.ContainsFunc(tested, func(l lieTest) bool { return l.name == r.name })
 		if isTested == slices.ContainsFunc(unprovable, func(s string) bool { return strings.HasPrefix(r.name, s) }) {
 			t.Errorf("%q must be in exactly one of the lists in this file", r.name)

@@ -75,7 +75,7 @@ func newLiar(w *world, h *host, names []string) *Liar {
 		Rand: rand.New(rand.NewPCG(p.Seed, liarStream<<8|uint64(h.id))), pauses: map[Behaviour]int64{},
 	}
 	for _, name := range names {
-		all := slices.Concat(registry, paceRegistry, timerRegistry, earlyRegistry)
+		all := slices.Concat(registry, paceRegistry, timerRegistry, earlyRegistry, readRegistry)
 		i := slices.IndexFunc(all, func(r registered) bool { return r.name == name })
 		l.behaviours = append(l.behaviours, all[i].make()...)
 	}
@@ -189,7 +189,7 @@ const (
 	isTwice        = "B38 twins"
 )
 
-// registry lists the behaviours by name, apart from those in paceRegistry, timerRegistry and earlyRegistry. Each name
+// registry lists the behaviours by name, apart from those that have a registry and a draw of their own. Each name
 // begins with the behaviour's number.
 var registry = []registered{
 	{"B01 equivocating primary", func() layers { return layers{&equivocating{}} }},

@@ -33,6 +33,12 @@ type readAnswer struct {
 	value string
 }
 
+// These are the coverage counts for barriers.
+const (
+	barriersSent    = "barriers sent"
+	readsBelowFloor = "reads served by a barrier"
+)
+
 // readers is the number of readers in a run.
 const readers = 2
 
@@ -119,8 +125,10 @@ func (h *host) read(r *reader, id int, op []byte) {
 		return
 	}
 	from := h.readFrom
+	committed := uint64(len(h.w.check.history.entries))
 	h.exec.Read(&driver.Read{From: from, Op: op, Answer: func(result []byte, ok bool) {
 		if ok {
+			h.w.check.checkBarrier(h, from, committed)
 			answer(from.Epoch, string(result))
 		} else {
 			h.w.cover.add("reads refused")
@@ -150,7 +158,12 @@ func (w *world) furthestBehind() (last *host) {
 }
 
 // ReadFrom records the floor that later reads must wait for.
-func (h loopEnv) ReadFrom(p consensus.ReadFloor) { h.readFrom = p }
+func (h loopEnv) ReadFrom(p consensus.ReadFloor) {
+	if h.readFrom.Barrier != 0 && p.Barrier > h.readFrom.Barrier {
+		h.w.cover.add(barriersSent)
+	}
+	h.readFrom = p
+}
 
 // receive records an answer, and accepts its value once a quorum of one epoch agrees on it.
 func (r *reader) receive(id int, a readAnswer) {
@@ -218,6 +231,21 @@ func (k *checker) read(key, value string, after uint64) {
 	}
 	k.fail("I18", "a read of %s returned %q, a value that it never had after batch %d: %v",
 		key, value, after>>20, all[max(0, len(all)-8):])
+}
+
+// checkBarrier checks a replica that is answering a read. If it has not reached the floor, it must have executed more
+// than the batches that any correct replica had executed when the read arrived.
+func (k *checker) checkBarrier(h *host, floor consensus.ReadFloor, committed uint64) {
+	executed := h.engine.LastExecuted()
+	if executed >= floor.N || !h.correct() {
+		return
+	}
+
+	k.w.cover.add(readsBelowFloor)
+	if executed <= committed {
+		k.fail("I18", "replica %d answered a read after batch %d instead of %d, although batch %d preceded the read",
+			h.id, executed, floor.N, committed)
+	}
 }
 
 // checkFloor checks that a backup's reads wait for a batch by the time that its Prepare leaves, because that vote may

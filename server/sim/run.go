@@ -52,6 +52,7 @@ func Run(seed uint64, o Options) *Report {
 	} else {
 		drawRace(p) // An edit would break the conditions of a race.
 		drawEarlyCommit(p)
+		drawFloors(p)
 	}
 	return newWorld(p, &o).runAndReport(seed)
 }
