@@ -98,7 +98,7 @@
 //
 // The prefix "flow" marks flow control.
 //
-//	Admitting and relaying requests      flow_admission.go, flow_relay.go
+//	Admitting and relaying requests      flow_admission.go, flow_relay.go, flow_members.go
 //	Limiting the primary's batches       flow_cost.go, flow_flight.go
 //	Measurements                         flow_measure.go, flow_roundtrip.go; internal/replica/flow has the estimators
 //
