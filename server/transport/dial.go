@@ -57,7 +57,8 @@ func (p *peer) redial() {
 		case errors.Is(err, errNewEpoch):
 			pause = redialNewEpoch
 			retry.Reset()
-		case p.epoch.Load() == epochNumber(e.start):
+		case p.epoch.Load() == epochNumber(e.start), status.Code(err) == codes.DeadlineExceeded:
+			// A connection on which no hello arrives may have been forgotten between two links.
 			p.hangUp()
 		}
 
@@ -136,7 +137,7 @@ func (p *peer) hangUp() {
 func (p *peer) dial(e *epoch) (*link, error) {
 	if !p.hasConnection() {
 		p.hangUp()
-		conn, err := p.t.newClient(p.addr(), shortQueue{TransportCredentials: p.creds})
+		conn, err := p.t.newClient(p.addr(), shortQueue{TransportCredentials: p.creds, meter: &p.meter})
 		if err != nil {
 			return nil, fmt.Errorf("dialling %s: %w", p.addr(), err)
 		}
@@ -173,6 +174,7 @@ func (p *peer) establish(ctx context.Context, l *link) error {
 
 	l.start(connect, func(stream) error { return nil }) // The hellos have already been exchanged.
 	l.run(bulk, l.bulk)
+	p.t.wg.Go(func() { l.watch(ctx, &p.meter) })
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -38,6 +39,8 @@ type link struct {
 	pongs  chan uint64
 	closed chan struct{} // closed when the link starts to close
 	ended  chan struct{} // closed when all its goroutines have ended
+
+	delivering atomic.Int32 // number of readers that are in a call of Handler.Receive
 
 	mu sync.Mutex // guards the fields below, and the closing of the closed channel
 	// err is the reason why the link was closed, or nil while it is open.
@@ -200,7 +203,9 @@ func (l *link) read(s stream) error {
 			return err
 		}
 		if len(msgs) > 0 {
+			l.delivering.Add(1)
 			l.p.t.h.Receive(l.p.index, l.epoch.verifier.Epoch, msgs, len(raw.Data))
+			l.delivering.Add(-1)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/internal/base/silence"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -57,6 +58,8 @@ type peer struct {
 	creds credentials.TransportCredentials
 	// conn is the dialled connection, or nil. Only the redial goroutine uses it.
 	conn *grpc.ClientConn
+	// meter counts the bytes of the dialled connections.
+	meter silence.Meter
 
 	link    atomic.Pointer[link] // the link on which messages are sent, or nil
 	epoch   atomic.Uint64        // the epoch in the peer's latest hello

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/pbft-go/pbft/internal/base/rawconn"
+	"github.com/pbft-go/pbft/internal/base/silence"
 )
 
 // The two streams of a link ultimately share one queue, made up of gRPC's write buffer and the kernel's send buffer,
@@ -21,10 +22,11 @@ const (
 	tlsWriteBuffer = 32 << 10
 )
 
-// shortQueue wraps the credentials of a dialled link in order to call limitUnsent. The credentials are the only hook
-// through which the socket is available.
+// shortQueue wraps the credentials of a dialled link in order to call limitUnsent, and to meter the socket. The
+// credentials are the only hook through which the socket is available.
 type shortQueue struct {
 	credentials.TransportCredentials
+	meter *silence.Meter
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
@@ -32,10 +34,10 @@ func (s shortQueue) ClientHandshake(
 	ctx context.Context, authority string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	limitUnsent(raw)
-	return s.TransportCredentials.ClientHandshake(ctx, authority, rawconn.Quiet(raw))
+	return s.TransportCredentials.ClientHandshake(ctx, authority, s.meter.Wrap(rawconn.Quiet(raw)))
 }
 
 // Clone implements credentials.TransportCredentials.
 func (s shortQueue) Clone() credentials.TransportCredentials {
-	return shortQueue{s.TransportCredentials.Clone()}
+	return shortQueue{TransportCredentials: s.TransportCredentials.Clone(), meter: s.meter}
 }

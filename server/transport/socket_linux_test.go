@@ -6,6 +6,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/pbft-go/pbft/internal/base/silence"
 )
 
 func TestTheKernelQueuesLittleOfADialledLink(t *testing.T) {
@@ -19,7 +21,8 @@ func TestTheKernelQueuesLittleOfADialledLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if _, _, err := (shortQueue{insecure.NewCredentials()}).Clone().ClientHandshake(t.Context(), "", c); err != nil {
+	creds := shortQueue{insecure.NewCredentials(), new(silence.Meter)}
+	if _, _, err := creds.Clone().ClientHandshake(t.Context(), "", c); err != nil {
 		t.Fatal(err)
 	}
 	raw, err := c.(*net.TCPConn).SyscallConn()

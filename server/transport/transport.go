@@ -76,8 +76,8 @@ type Options struct {
 // when it is created. Its methods are safe for concurrent use, but Serve and Start must each be called only once.
 //
 // Each link has a sender and a reader for each of its two streams, and one goroutine that cleans up when it closes. In
-// addition, there is one goroutine for each peer that this replica dials and, in a cluster with administrators, one for
-// each replica with which it may exchange proofs. Stop waits for all of them.
+// addition, there are two goroutines for each peer that this replica dials and, in a cluster with administrators, one
+// for each replica with which it may exchange proofs. Stop waits for all of them.
 //
 // There is no global lock. Send and Broadcast find a peer's link through an atomic pointer, and then briefly lock its
 // router and outbox, so they never wait for the network. peer.mu guards which link holds a peer, and the peer's

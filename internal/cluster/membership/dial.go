@@ -2,6 +2,7 @@ package membership
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -75,7 +76,7 @@ func (l *Link) RoundTrip() time.Duration { return time.Duration(l.channel.handsh
 func (l *Link) Hop() time.Duration { return time.Duration(l.channel.hop.Load()) }
 
 // Received returns the number of bytes that have arrived so far, including those for links that share the connection.
-func (l *Link) Received() int64 { return l.channel.received.Load() }
+func (l *Link) Received() int64 { return l.channel.meter.Received() }
 
 // TLS returns the TLS configuration for a connection that only accepts the holder of the given public key.
 func (d Dialer) TLS(key string) (*tls.Config, error) {
@@ -124,7 +125,7 @@ func (d Dialer) dialAnybody(addrs []string) (*Link, error) {
 func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 	ch := &channel{resolver: manual.NewBuilderWithScheme("replica")}
 	ch.resolve(addrs)
-	options := slices.Clone(d.Options)
+	options := slices.Concat(d.Options, ch.watchdog.options())
 	transport := insecure.NewCredentials()
 	if secure != nil {
 		transport = credentials.NewTLS(secure)
@@ -140,6 +141,11 @@ func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	w := &ch.watchdog
+	w.channel = ch
+	w.ctx, w.stop = context.WithCancel(context.Background())
+	w.redial = func() (*channel, error) { return d.dial(*ch.addrs.Load(), secure) }
 	return ch, nil
 }
 
@@ -155,6 +161,8 @@ func (l *Link) SetAddrs(addrs []string) {
 }
 
 func (ch *channel) resolve(addrs []string) {
+	ch.addrs.Store(&addrs)
+
 	var state resolver.State
 	for _, addr := range addrs {
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: addr, ServerName: withoutZone(addr)})

@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"net"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -24,7 +23,7 @@ func (m measuring) ClientHandshake(
 ) (net.Conn, credentials.AuthInfo, error) {
 	m.channel.hop.Store(int64(hopOf(raw)))
 	began := time.Now()
-	counted := countingConn{Conn: rawconn.Quiet(raw), total: &m.channel.received}
+	counted := m.channel.meter.Wrap(rawconn.Quiet(raw))
 	// For any other server name, a replica may present the certificate that it keeps for browsers.
 	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, keys.ServerName, counted)
 	if _, secure := info.(credentials.TLSInfo); err != nil || !secure {
@@ -36,18 +35,6 @@ func (m measuring) ClientHandshake(
 
 func (m measuring) Clone() credentials.TransportCredentials {
 	return measuring{TransportCredentials: m.TransportCredentials.Clone(), channel: m.channel}
-}
-
-// A countingConn adds the bytes that it reads to a total.
-type countingConn struct {
-	net.Conn
-	total *atomic.Int64
-}
-
-func (c countingConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	c.total.Add(int64(n))
-	return n, err
 }
 
 // emptySettings is an HTTP/2 SETTINGS frame that changes nothing.

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/resolver/manual"
+
+	"github.com/pbft-go/pbft/internal/base/silence"
 )
 
 // A Pool lets the parts of a program share their connections to the replicas, because each new connection costs
@@ -29,7 +31,9 @@ type channel struct {
 	resolver  *manual.Resolver
 	handshake atomic.Int64 // handshake is the duration of the last TLS handshake, in nanoseconds.
 	hop       atomic.Int64 // hop is the kernel's round-trip estimate for the last connection, in nanoseconds.
-	received  atomic.Int64 // received is the number of bytes that were read from all connections.
+	meter     silence.Meter
+	watchdog  watchdog
+	addrs     atomic.Pointer[[]string] // addrs holds the addresses that the resolver was last given.
 
 	// The other fields are guarded by the pool's mutex.
 	to    Endpoint
@@ -81,6 +85,11 @@ func (p *Pool) release(ch *channel) error {
 	if !last {
 		return nil
 	}
+	return ch.close()
+}
+
+func (ch *channel) close() error {
+	ch.watchdog.stop()
 	return ch.conn.Close()
 }
 

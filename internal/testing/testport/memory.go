@@ -88,6 +88,7 @@ func (l *listener) Addr() net.Addr { return loopback(l.port) }
 type pipe struct {
 	path *path
 	lane *lane
+	born int64 // born is the value of path.restarts when the connection was opened.
 
 	mu          sync.Mutex
 	changed     sync.Cond
@@ -105,7 +106,7 @@ type segment struct {
 }
 
 func newPipe(via *path, l *lane) *pipe {
-	p := &pipe{path: via, lane: l}
+	p := &pipe{path: via, lane: l, born: via.restarts.Load()}
 	p.changed.L = &p.mu
 	return p
 }
@@ -126,6 +127,10 @@ func (p *pipe) send(data []byte) (err error) {
 			return
 		}
 		p.writeClosed = data == nil
+		if p.born != p.path.restarts.Load() {
+			return
+		}
+
 		now := time.Now()
 		if !p.readClosed {
 			p.queue = append(p.queue, segment{data: data, arrives: p.path.carry(p.lane, len(data))})

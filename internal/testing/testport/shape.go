@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -55,6 +56,13 @@ func Shape(t testing.TB, addr string, l Link) {
 	p.link = l
 }
 
+// Forget makes the open connections to an in-memory port lose everything that is sent from now on, without telling
+// either end, as a firewall does that has restarted. New connections work.
+func Forget(t testing.TB, addr string) {
+	t.Helper()
+	pathOf(t, addr).restarts.Add(1)
+}
+
 // TrafficOf returns the traffic of an in-memory port.
 func TrafficOf(t testing.TB, addr string) Traffic {
 	t.Helper()
@@ -77,6 +85,8 @@ func pathOf(t testing.TB, addr string) *path {
 
 // A path leads to one port. It outlives the port's listeners.
 type path struct {
+	restarts atomic.Int64 // restarts counts the calls of Forget.
+
 	mu          sync.Mutex
 	link        Link
 	connections int
