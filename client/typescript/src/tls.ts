@@ -11,12 +11,19 @@ import { type Endpoint, readResponse, type Transport, UnexpectedKeyError } from 
 const MAX_DIALING = 4;
 /** An abandoned call gets this many milliseconds to finish. A broken connection adds a handshake to an overload. */
 const LINGER = 10_000;
+/**
+ * If a replica was silent for this many milliseconds before a call was abandoned, a firewall may have forgotten its
+ * connections. The idle ones are then closed, since each of them would cost another attempt.
+ */
+const SUSPICIOUS_SILENCE = 500;
 
 /** Calls replicas directly, and recognises them by their keys, so it needs no certificates when members change. */
 export class PinnedTransport implements Transport {
   #closed = false;
   readonly #keys = new WeakMap<TLSSocket, string | undefined>();
   readonly #dialing = new Map<string, Gate>();
+  readonly #urls = new WeakMap<object, string>(); // Where each socket leads.
+  readonly #heard = new Map<string, number>(); // When each URL last responded.
   readonly #agent = new Agent({
     keepAlive: true,
     minVersion: "TLSv1.3",
@@ -62,14 +69,18 @@ export class PinnedTransport implements Transport {
     signal.throwIfAborted();
     if (this.#closed) throw new Error("the client is closed");
     const call = request(endpoint.url, { ...options, agent: this.#agent });
+    const began = performance.now();
     let linger: NodeJS.Timeout | undefined;
     const abort = () => {
       call.socket?.unref();
       linger = setTimeout(() => call.destroy(), LINGER).unref();
+      const silentSince = Math.max(began, this.#heard.get(endpoint.url) ?? began);
+      if (performance.now() - silentSince >= SUSPICIOUS_SILENCE) this.#discardIdle(endpoint);
     };
     signal.addEventListener("abort", abort);
     call.on("error", () => undefined); // Errors are reported through the response.
     call.once("socket", (socket: TLSSocket) => {
+      this.#urls.set(socket, endpoint.url);
       const send = () => {
         connected();
         if (endpoint.key === undefined || endpoint.key === this.#keyOf(socket)) call.end(body);
@@ -80,6 +91,7 @@ export class PinnedTransport implements Transport {
     });
     try {
       const [response] = (await once(call, "response")) as [IncomingMessage];
+      this.#heard.set(endpoint.url, performance.now());
       return await readResponse(response.statusCode ?? 0, response);
     } finally {
       clearTimeout(linger);
@@ -90,6 +102,12 @@ export class PinnedTransport implements Transport {
   close(): void {
     this.#closed = true;
     this.#agent.destroy();
+  }
+
+  #discardIdle(endpoint: Endpoint): void {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) {
+      if (socket && this.#urls.get(socket) === endpoint.url) socket.destroy();
+    }
   }
 
   #keyOf(socket: TLSSocket): string | undefined {

@@ -79,3 +79,28 @@ for (const [scheme, transport] of Object.entries({ http: fetchTransport, https: 
     },
   );
 }
+
+await test("forgotten connections cost only one attempt", { timeout: PATIENCE }, async (t) => {
+  const known = new Set<unknown>();
+  const attempt = new AbortController();
+  let forgotten = false;
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const endpoint = await serve(t, "https", (response) => {
+    if (forgotten && known.has(response.socket)) {
+      now += 10_000;
+      attempt.abort();
+    } else {
+      known.add(response.socket);
+      response.end('{"alive": true}');
+    }
+  });
+  const transport = new PinnedTransport();
+  t.after(() => transport.close());
+  const call = (signal: AbortSignal) => transport.post(endpoint, "/", "{}", signal);
+
+  await Promise.all([call(t.signal), call(t.signal), call(t.signal)]);
+  forgotten = true;
+  await assert.rejects(call(attempt.signal));
+  assert.ok((await call(t.signal)).flag("alive"));
+});

@@ -4,6 +4,7 @@ import asyncio
 import functools
 import socket
 import ssl
+import time
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
@@ -25,6 +26,9 @@ _CONNECT_TIMEOUT = 10
 _MAX_DIALING = 4  # A handshake costs more than a call, so a burst of calls mostly waits for connections to be free.
 # An abandoned call gets this many seconds to finish. Breaking its connection would add a handshake to an overload.
 _LINGER = 10
+# If an endpoint was silent for this many seconds before a call was abandoned, a firewall may have forgotten its
+# connections. The idle ones are then closed, since each of them would cost another attempt.
+_SUSPICIOUS_SILENCE = 0.5
 _TOO_LARGE = 413
 _DENIALS = {401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED"}
 
@@ -53,6 +57,7 @@ class Transport:
         self._direct = direct
         self._idle: dict[Endpoint, list[_Connection]] = {}
         self._dialing: dict[Endpoint, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_DIALING))
+        self._heard: dict[Endpoint, float] = {}  # When each endpoint last responded.
         self._exchanges: set[asyncio.Task[Response]] = set()
         self._closed = False
 
@@ -70,6 +75,7 @@ class Transport:
 
     async def _exchange(self, endpoint: Endpoint, call: bytes) -> Message:
         """Return the message in the response, or raise the error in it."""
+        began = time.monotonic()
         abandoned = asyncio.Event()
         exchange = asyncio.create_task(self._send(endpoint, call, abandoned))
         self._exchanges.add(exchange)
@@ -79,6 +85,8 @@ class Transport:
         except asyncio.CancelledError:
             abandoned.set()
             asyncio.get_running_loop().call_later(_LINGER, exchange.cancel)
+            if time.monotonic() - max(began, self._heard.get(endpoint, began)) >= _SUSPICIOUS_SILENCE:
+                self._discard(endpoint)
             raise
         status, data, _ = exchange.result()
         if status == 200:
@@ -107,6 +115,7 @@ class Transport:
             if isinstance(error, EOFError):
                 raise ConnectionError("it has closed the connection") from None
             raise
+        self._heard[endpoint] = time.monotonic()
         idle = self._idle.setdefault(endpoint, [])
         if response.reusable and len(idle) < MAX_IN_FLIGHT:
             idle.append(connection)
