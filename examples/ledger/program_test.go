@@ -49,6 +49,16 @@ func asProgram(tb testing.TB) *contender {
 	return c
 }
 
+// timerHost implements the only part of deployment.Host that the ledger needs.
+type timerHost struct {
+	deployment.Host
+	store *merkle.Store
+}
+
+func (h timerHost) TimerIndexBytes() int { return merkle.TimerIndexBytes(h.store) }
+
+func (c *contender) Host() deployment.Host { return timerHost{store: c.Store} }
+
 func (c *contender) Emit(topic string, data []byte) {
 	c.events = append(c.events, topic+" "+string(data))
 }
