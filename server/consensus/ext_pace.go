@@ -109,6 +109,7 @@ func (r *Replica) checkPace() {
 // startAfresh cancels the primary's debt, and gives it time for the backlog of an outage or a view change.
 func (r *Replica) startAfresh() {
 	r.pace.debt = 0
+	r.pace.lag = lag{quietSince: r.tick}
 	r.pace.work.credit = max(r.pace.work.credit, r.timeout()*fine/4)
 }
 

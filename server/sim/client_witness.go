@@ -38,7 +38,7 @@ func (c *client) checkPace() {
 	check := grievance.Check{
 		Now:       duration(w.now),
 		Interval:  duration(checkEvery),
-		Patience:  duration(max(w.plan.Retry, 4*roundTrip, oneSecond)),
+		Patience:  max(duration(w.plan.Retry), duration(4*roundTrip), time.Second),
 		RoundTrip: duration(roundTrip),
 	}
 	for _, r := range c.outstanding {
