@@ -188,7 +188,7 @@ func (p *Player) setSpace(args []string) error {
 
 func (p *Player) setOrganisation(args []string) error {
 	if len(args) == 0 {
-		return errors.New(`org needs a name, and may list clients, as in "org north anna,nils"`)
+		return errors.New(`org needs a name, and may list clients, such as "north anna,nils"`)
 	}
 
 	clients := strings.Fields(strings.ReplaceAll(strings.Join(args[1:], " "), ",", " "))
