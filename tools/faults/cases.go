@@ -96,6 +96,22 @@ var faults = []fault{
 	{name: "lie-flood", what: flood, lie: "flood", liars: []int{0, 3}, banned: []int{0, 3}},
 	{name: "lie-flood-keyless", what: flood + ", without keys", lie: "flood", liars: []int{0, 3}, noKeys: true},
 
+	// A caller that gets a liar replaced rescues all the others, so each kind also has to meet the liar alone.
+	holding.against("hold", allWriters...),
+	holding.against("hold-go", goWriter),
+	holding.against("hold-json", jsonWriter),
+	holding.against("hold-keyless", keylessWriter),
+	shy.against("shy", allWriters...),
+	shy.against("shy-go", goWriter),
+	shy.against("shy-json", jsonWriter),
+	shy.against("shy-keyless", keylessWriter),
+	blockedReads.against("block-reads", goWriter, goReader, jsonReader),
+	blockedReads.against("block-reads-go", goReader),
+	blockedReads.against("block-reads-json", jsonReader),
+	frozen.against("frozen", allWriters...),
+	deadLink.against("dead-link", allWriters...),
+	forgotten.against("forgotten", allWriters...),
+
 	// The following cases test what replicas keep, or lose, when they stop.
 	{
 		name: "kill-memory", what: "a backup without a disk is killed, and rejoins",

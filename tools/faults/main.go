@@ -3,7 +3,7 @@
 // Command faults starts clusters of replica processes, puts them under load, injects faults, and reports whether the
 // service survived. A cluster has four replicas, one of which may be Byzantine, or seven replicas, two of which are:
 //
-//	go -C tools run ./faults                    all cases except the long ones, about 20 minutes
+//	go -C tools run ./faults                    all cases except the long ones, about 25 minutes
 //	go -C tools run ./faults kill loss          only these two cases
 //	go -C tools run ./faults crash --rounds 5   kill replicas at random, sometimes all at once
 //	go -C tools run ./faults liar-victim        one Byzantine replica out of four, for five minutes
@@ -16,10 +16,13 @@
 //   - the running replicas differ from each other; or
 //   - a replica that was away does not catch up in time.
 //
+// The cases in delay.go have limits of their own, which follow from each caller's times on the healthy cluster.
+//
 // The exit code is 0 if every case passed, 1 if one failed, 2 for an invalid command line, and 130 after a signal.
 //
-// Every cluster but one has keys, TLS and signed requests. The cases that disconnect a replica need the ip command and
-// network namespaces, and therefore root; an ordinary user can run them under "unshare -rn" if the kernel allows that.
+// Unless its name says "keyless", a case has keys, TLS and signed requests. The cases that break links need the ip
+// command and network namespaces, and therefore root; an ordinary user can run them under "unshare -rn" if the kernel
+// allows that.
 //
 // To add a case, start with the table in cases.go and the actions in steps.go. run.go runs a case and judges it.
 package main
@@ -58,7 +61,7 @@ func (o *options) define(fs *flag.FlagSet) {
 	fs.StringVar(&o.bin, "bin", "", "`DIR` with pbftd, pbft and, for cases with liars, liar (default: build them)")
 	fs.BoolVar(&o.keep, "keep", false, "keep the configurations, logs and data, and print their location")
 	fs.DurationVar(&o.duration, "duration", 0, fmt.Sprintf("duration of each case's load, at least 10s; some cases take "+
-		"several times as long (default %v, or %v for cases with one liar)", usualDuration, liarDuration))
+		"several times as long (default: about %v, or %v for the cases liar-NAME)", usualDuration, liarDuration))
 	fs.Float64Var(&o.rate, "rate", 1000, "requests per second, in addition to the probe's 150; the case terminate has "+
 		"its own rate")
 	fs.Func("set", "a `LINE` for pbft.yaml, such as 'ckpt_interval: 10'; may be repeated", func(line string) error {

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"syscall"
@@ -40,12 +41,21 @@ func runTrial(ctx context.Context, o *options, f *fault, r *result) error {
 	if err != nil {
 		return err
 	}
+
+	// A lie without liars is for whichever replica is the primary when the time comes, so each must be able to tell it.
+	programs := maps.Clone(o.programs)
+	env := []string{"PBFT_LIE=" + f.lie, "PBFT_VICTIM=" + probeClient(f.client(), 0)}
+	if f.lie != "" && f.liars == nil {
+		programs["pbftd"] = programs["liar"]
+		env = append(env, "PBFT_LIE_CUE="+cuePrefix)
+	}
+
 	c := &trial{o: o, f: f, result: r, stopped: map[int]bool{}, forgot: map[int]bool{}}
 	c.Cluster, err = cluster.New(ctx, cluster.Options{
-		Dir: dir, Programs: o.programs, Replicas: max(replicas, 3*len(f.liars)+1), StartLimit: startTimeout,
+		Dir: dir, Programs: programs, Replicas: max(replicas, 3*len(f.liars)+1), StartLimit: startTimeout,
 		Settings: slices.Concat([]string{fmt.Sprint("loss%: ", f.loss), completeHistory}, f.settings, o.settings),
 		NoKeys:   f.noKeys, Emulated: f.network,
-		Liars: f.liars, Banned: f.banned, Env: []string{"PBFT_LIE=" + f.lie, "PBFT_VICTIM=" + probeClient(f.client(), 0)},
+		Liars: f.liars, Banned: f.banned, Env: env,
 	})
 	if err != nil {
 		return err
