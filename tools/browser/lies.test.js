@@ -11,6 +11,26 @@ const { page, faults } = await open(browser, demo.url);
 afterEach(() => assert.deepEqual(faults.splice(0), []));
 after(() => Promise.all([browser.close(), demo.stop()]));
 
+test("a primary that holds requests back is timed by the others, and replaced", async () => {
+  const liar = await healthy(page);
+  const backup = (liar + 2) % 4;
+  assert.ok(await page.getByRole("button", { name: `Hold back as replica ${backup}` }).isDisabled());
+
+  await press(page, `Hold back as replica ${liar}`);
+  await see(page, "#journal", `You told replica ${liar} to hold requests back`);
+  await see(page, "#journal li", new RegExp(`in place of replica ${liar}.*kept requests waiting`));
+  await see(page, "#change .phases", /Witnesses.*time it themselves.*Accusation.*New view/);
+  await submit(page, "put patience rewarded");
+  await see(page, "#outcome", "The result is OK");
+
+  // A delay proves no lie, but the replica still counts as the demo's one liar.
+  assert.equal(await page.locator(".badge", { hasText: "caught lying" }).count(), 0);
+  await press(page, `Hold back as replica ${await healthy(page)}`);
+  await see(page, "#action-error", `Tell replica ${liar} to stop lying first`);
+  await press(page, `Stop lying as replica ${liar}`);
+  await see(page, "#journal", `You told replica ${liar} to stop lying`);
+});
+
 test("a wrong result is outvoted, and only the liar is named", async () => {
   const liar = await healthy(page);
   await press(page, `Lie as replica ${liar}`);

@@ -139,7 +139,12 @@ func (p *process) condition() string {
 }
 
 // lies holds the order that each action gives.
-var lies = map[ui.Action]string{ui.Lie: demofault.Replies, ui.Equivocate: demofault.Split, ui.Behave: demofault.None}
+var lies = map[ui.Action]string{
+	ui.Lie:        demofault.Replies,
+	ui.Equivocate: demofault.Split,
+	ui.Hold:       demofault.Hold,
+	ui.Behave:     demofault.None,
+}
 
 func (p *process) do(a ui.Action) (err error) {
 	p.mu.Lock()
@@ -150,7 +155,7 @@ func (p *process) do(a ui.Action) (err error) {
 	switch a {
 	case ui.Stop:
 		p.kill()
-	case ui.Slow, ui.Restore, ui.Lie, ui.Equivocate, ui.Behave:
+	case ui.Slow, ui.Restore, ui.Lie, ui.Equivocate, ui.Hold, ui.Behave:
 		if p.condition() == ui.Stopped {
 			return errors.New("the replica is stopped; restart it first")
 		}

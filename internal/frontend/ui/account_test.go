@@ -89,6 +89,28 @@ func TestOneReplicaCanNeitherInventACarriedBatchNorBrandThePrimary(t *testing.T)
 	}
 }
 
+func TestThePageExplainsADelayThatEnoughReplicasHaveTimed(t *testing.T) {
+	joined := part(1, causeJoined)
+	untraced := part(1, causeTooSlow)
+	timed := part(1, causeTooSlow)
+	timed.Events = append(timed.Events, &pbftv1.TraceEvent{Kind: kindRequest, TimeUs: epochStart + 750_000, Peer: -1})
+
+	d := findChange(remembering(t, 2, joined, timed, joined, timed), false).draw()
+	if p := d.Phases[0]; p.End-p.Start != 250_000 || !strings.Contains(p.Text, "Replicas 1 and 3 see neither") {
+		t.Errorf("the first phase is %+v, want the 250 ms that replicas 1 and 3 have timed", p)
+	}
+
+	d = findChange(remembering(t, 2, joined, untraced, joined, untraced), false).draw()
+	if p := d.Phases[0]; p.Name != "Witnesses" || p.End != p.Start {
+		t.Errorf("without a request in the traces, the first phase is %+v, want witnesses and no duration", p)
+	}
+
+	d = findChange(remembering(t, 2, joined, timed, joined, joined), false).draw()
+	if d.Phases[0].Name == "Witnesses" {
+		t.Errorf("the page takes one replica's word for the delay: %+v", d.Phases)
+	}
+}
+
 func TestThePageExplainsWhyAnIdleClusterReplacedItsPrimary(t *testing.T) {
 	gone := part(1, "gone")
 	lastHeard := &pbftv1.TraceEvent{Kind: kindLastHeard, TimeUs: epochStart + 750_000, View: 4}

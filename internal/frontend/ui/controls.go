@@ -43,8 +43,11 @@ const (
 
 	Lie        Action = "lie"        // Lie makes the replica send wrong results.
 	Equivocate Action = "equivocate" // Equivocate makes it propose different batches to different backups.
-	Behave     Action = "behave"     // Behave ends both lies, as does a restart.
+	Hold       Action = "hold"       // Hold makes it keep every request waiting while it is the primary.
+	Behave     Action = "behave"     // Behave ends any lie, as does a restart.
 )
+
+func (a Action) isLie() bool { return a == Lie || a == Equivocate || a == Hold }
 
 // deeds holds the journal's entry for each action.
 var deeds = map[Action]string{
@@ -57,6 +60,8 @@ var deeds = map[Action]string{
 	Lie: "You told replica %d to lie. It still votes correctly, but sends a wrong result for every request.",
 	Equivocate: "You told replica %d to equivocate. As the primary, it sends one backup a different version of the " +
 		"next batch, votes for both versions, and withholds its commit.",
+	Hold: "You told replica %d to hold requests back. As the primary, it keeps each one waiting for a second, which " +
+		"is too short for the view change timeout. The others can notice this only when a client sends a request.",
 	Behave: "You told replica %d to stop lying. Those who have caught it will remember.",
 }
 
@@ -69,7 +74,7 @@ func (s *Server) postAction(r *http.Request) (any, error) {
 	}
 	s.acting.Lock()
 	defer s.acting.Unlock()
-	if liar := s.o.Controls.Liar(); (action == Lie || action == Equivocate) && liar >= 0 && liar != index {
+	if liar := s.o.Controls.Liar(); action.isLie() && liar >= 0 && liar != index {
 		return nil, failure{
 			status: http.StatusConflict,
 			text: fmt.Sprintf("Tell replica %d to stop lying first. Four replicas tolerate "+

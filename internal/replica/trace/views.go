@@ -122,7 +122,7 @@ func (v *views) asked(e event, next *slot) {
 		if v.lastHeard != 0 {
 			c.add(event{at: v.lastHeard, kind: kindLastHeard, peer: int16(c.from.Primary), view: c.from.View})
 		}
-		if v.waiting != 0 && e.cause == consensus.NoProgress {
+		if v.waiting != 0 && (e.cause == consensus.NoProgress || e.cause == consensus.TooSlow) {
 			c.add(event{at: v.waiting, kind: kindRequest, peer: nobody, view: c.from.View})
 		}
 	}

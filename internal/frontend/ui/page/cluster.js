@@ -105,10 +105,12 @@ class Card {
     this.wipe = this.button(() => "wipe");
     this.lie = this.button(() => (this.lying ? "behave" : "lie"));
     this.equivocate = this.button(() => "equivocate");
+    this.hold = this.button(() => "hold");
     this.lie.title = "A liar sends wrong results to clients";
     this.equivocate.title = "The primary proposes different batches to different backups";
+    this.hold.title = "The primary keeps every request waiting for a second";
     const row = (/** @type {Node[]} */ ...buttons) => html("div", { class: "buttons" }, ...buttons);
-    this.buttons = html("div", {}, row(this.power, this.speed, this.wipe), row(this.lie, this.equivocate));
+    this.buttons = html("div", {}, row(this.power, this.speed, this.wipe), row(this.lie, this.equivocate, this.hold));
     this.version = html("p", { class: "hint version" });
     const top = html("div", { class: "top" }, html("h3", {}, `Replica ${index}`), this.role);
     this.element = html("li", {}, top, this.address, this.badge, this.facts, this.version);
@@ -156,14 +158,15 @@ class Card {
       [this.wipe, "Wipe"],
       [this.lie, this.lying ? "Stop lying" : "Lie"],
       [this.equivocate, "Equivocate"],
+      [this.hold, "Hold back"],
     ];
     for (const [button, label] of labels) {
       setText(button, label);
-      const lies = button === this.lie || button === this.equivocate;
+      const lies = [this.lie, this.equivocate, this.hold].includes(button);
       button.ariaLabel = `${label}${lies ? " as" : ""} replica ${this.index}`;
     }
     this.speed.disabled = this.lie.disabled = this.process === "stopped";
-    this.equivocate.disabled = this.lie.disabled || !primary;
+    this.equivocate.disabled = this.hold.disabled = this.lie.disabled || !primary;
     if (!this.buttons.isConnected) this.element.append(this.buttons);
   }
 }

@@ -105,7 +105,7 @@ async function update() {
   if (requestsShown === 0 && o.latest !== null) void showRequest();
   else if (requestsShown === 0) request.show(null, unknown ?? noRequest);
   const hint = o.demo
-    ? "To cause one, stop the primary or make it equivocate."
+    ? "To cause one, stop the primary, or make it equivocate or hold requests back."
     : "“pbft handover” causes a harmless one.";
   const diagram = /** @type {Diagram | null} */ (await get("view-change"));
   change.show(diagram, unknown ?? `The replicas remember no view change. ${hint}`);
