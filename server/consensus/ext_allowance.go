@@ -96,11 +96,11 @@ func (r *Replica) measureStall() {
 }
 
 func (r *Replica) noteStall(ticks uint64) {
-	r.pace.stall.Add(r.tick, r.c.Timeout, min(ticks, r.timeout()/2))
+	r.pace.stall.Add(r.tick, leastPaceTimeout, min(ticks, r.paceTimeout()/2))
 }
 
-// recentStall returns the number of ticks for which this replica has lately been held up. It halves with each timeout.
-func (r *Replica) recentStall() uint64 { return r.pace.stall.Value(r.tick, r.c.Timeout) }
+// recentStall returns the number of ticks for which this replica has lately been held up. It halves every 2 s.
+func (r *Replica) recentStall() uint64 { return r.pace.stall.Value(r.tick, leastPaceTimeout) }
 
 // measureVotes learns about the disk and the network from a batch that has been executed. A Commit without its Prepare
 // shows that a message was lost. If that happens with f+1 peers, the network is to blame, and repairs need their time.

@@ -11,6 +11,10 @@ const (
 	// forgiveness is the number of punctual ticks that pay off one tick of debt.
 	forgiveness = 16
 
+	// leastPaceTimeout is the default timeout. A shorter one does not tighten the limits, because even a healthy host
+	// pauses now and then.
+	leastPaceTimeout = 2_000_000 / TickUS
+
 	// Each of these limits is a share of the timeout, and is given as the divisor (see Replica.paceLimit).
 	waryShare  = 64 // At this debt, a backup brings witnesses.
 	pauseShare = 8  // At this debt, it accuses the primary if a single request has been overdue for that long.
@@ -110,7 +114,7 @@ func (r *Replica) checkPace() {
 func (r *Replica) startAfresh() {
 	r.pace.debt = 0
 	r.pace.lag = lag{quietSince: r.tick}
-	r.pace.work.credit = max(r.pace.work.credit, r.timeout()*fine/4)
+	r.pace.work.credit = max(r.pace.work.credit, r.paceTimeout()*fine/4)
 }
 
 // canJudge reports whether this replica is in touch with the others, and knows how far away they are.
@@ -126,10 +130,12 @@ func (r *Replica) waitsForCheckpoint() bool {
 	return epochOver || r.lastCommitted+r.c.Interval >= r.h+r.c.Window
 }
 
-// paceLimit returns a share of the timeout, extended for the distance and for this replica's own stalls. A timeout
-// below the default does not shorten it, because even a healthy host pauses now and then.
+// paceTimeout returns the timeout from which the limits of the pace check are derived.
+func (r *Replica) paceTimeout() uint64 { return max(r.timeout(), leastPaceTimeout) }
+
+// paceLimit returns a share of the timeout, extended for the distance and for this replica's own stalls.
 func (r *Replica) paceLimit(share uint64) uint64 {
-	base := max(r.timeout(), 2*r.timers.second) / share
+	base := r.paceTimeout() / share
 	return base<<r.leniency() + r.pace.allowed + stallFactor*r.recentStall()
 }
 

@@ -26,7 +26,7 @@ type lag struct {
 }
 
 // lagLimit returns the score at which the primary is accused. It corresponds to two timeouts of unbroken lateness.
-func (r *Replica) lagLimit() uint64 { return 2 * lagWeight * max(r.c.Timeout, 2*r.timers.second) }
+func (r *Replica) lagLimit() uint64 { return 2 * lagWeight * max(r.c.Timeout, leastPaceTimeout) }
 
 // timeMessages scores the last tick, and accuses a primary whose messages keep being late.
 func (r *Replica) timeMessages() {

@@ -59,10 +59,15 @@ func (r *Replica) creditWork(useful proposals, firedTimers bool) {
 	value := (processing + transfer) << r.leniency()
 	p.work.bulky = transfer > processing
 
+	// If the settings keep batches small, requests queue for them long before any processor or link is busy.
+	if 2*useful.requests > r.c.Limits.MaxBatch {
+		value = max(value, p.allowed*fine)
+	}
+
 	repaid := min(p.debt, value)
 	p.debt -= repaid
 
-	most := min(creditBatches*value, r.c.Timeout*fine)
+	most := min(creditBatches*value, r.paceTimeout()*fine)
 	p.work.credit = max(p.work.credit, min(p.work.credit+value-repaid, most))
 }
 

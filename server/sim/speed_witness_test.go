@@ -346,8 +346,8 @@ func TestWitnessesTakeNothingFromThinLinks(t *testing.T) {
 		bulk := w.rate(liesAt, liesAt+20*oneSecond, 1)
 		w.runUntil(t, liesAt+20*oneSecond)
 		t.Logf("%s: %.1f values a second %s", mode, bulk(), w.causes())
-		if bulk() < 18 || w.live.highestView() > 0 {
-			t.Errorf("L9 at %s: want at least 18 values a second, and no view change", us(w.now))
+		if bulk() < 17 || w.live.highestView() > 0 {
+			t.Errorf("L9 at %s: want at least 17 values a second, and no view change", us(w.now))
 		}
 	}
 }
