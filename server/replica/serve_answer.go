@@ -43,6 +43,14 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 	}
 
 	read.Answer = func(_ []byte, reached bool) {
+		// A read names a batch only so that the signers agree. If the writes have paused, they will agree without it.
+		if !reached && subject == pbftv1.Subject_SUBJECT_READ && read.At > 0 {
+			now := &driver.Read{From: read.From, Op: read.Op, WaitOnly: true, Answer: read.Answer}
+			read.At = 0
+			b.exec.queueReads(asker, question.Caller, func(int) { now.Answer(nil, false) }, now)
+			return
+		}
+
 		// An answer names an epoch and its voters, so the floor, the state and the proofs must all be of one epoch.
 		engine := b.exec.Engine
 		known := b.known.Cluster()

@@ -48,6 +48,11 @@ func (l *epochLab) entrancesOfReader() map[string]entrance {
 	check(err)
 	l.t.Cleanup(func() { _ = c.Close() })
 
+	// TryRead may give up on a changing value, unless the client has learnt that it could not order the read instead.
+	if _, err := c.Submit(l.t.Context(), []byte("put k x")); !request.Lacks(err, request.RightSubmit) {
+		l.t.Fatalf("the reader's write ended with %v, want a refusal", err)
+	}
+
 	all := map[string]entrance{
 		"Read": func(ctx context.Context, op []byte) ([]byte, error) {
 			r, err := c.Read(ctx, op)
@@ -134,5 +139,9 @@ func TestAKeyThatMayOnlyQueryReadsBesideALyingPrimary(t *testing.T) {
 
 func TestAKeyThatMayOnlyQueryReadsAChangingValueBesideALyingPrimary(t *testing.T) {
 	longtest.Slow(t)
-	simulate(t, func(t *testing.T) { readBesideLiar(t, 4, 20*time.Millisecond) })
+	for _, pause := range []time.Duration{20 * time.Millisecond, 130 * time.Millisecond} {
+		t.Run(pause.String(), func(t *testing.T) {
+			simulate(t, func(t *testing.T) { readBesideLiar(t, 4, pause) })
+		})
+	}
 }
