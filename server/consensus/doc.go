@@ -55,8 +55,8 @@
 // # Judging the primary
 //
 // A replica whose timer expires only accuses the primary, and keeps voting until a quorum does so too (section 7.2).
-// Timeouts alone would let a faulty primary take almost a whole timeout for every batch, so the backups also time it,
-// and compare it with the delays among themselves (section 8.2).
+// Timeouts alone would let a faulty primary take almost a whole timeout for every batch, so the backups also time the
+// requests that they are waiting for (section 8.2).
 //
 // # Files
 //
@@ -89,7 +89,8 @@
 //	Detecting a wrong state              ext_audit.go, ext_survivor.go
 //	Epochs and members                   ext_epoch.go, ext_members.go
 //	Suspecting and accusing the primary  ext_suspicion.go, ext_presence.go, ext_accuse.go, ext_complaint.go
-//	The pace check                       ext_pace.go, ext_allowance.go
+//	The pace check                       ext_pace.go, ext_pace_work.go, ext_pace_lag.go, ext_allowance.go
+//	Its witnesses and its message        ext_pace_witness.go, ext_pace_message.go
 //	The application's timers             ext_wake.go
 //	Clocks that were set back            ext_correction.go
 //	Barriers for reads                   ext_barrier.go
