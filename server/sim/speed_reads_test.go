@@ -41,7 +41,7 @@ func TestReadsBesideWritesDoNotWaitForTheDisk(t *testing.T) {
 	t.Parallel()
 	for _, sync := range []int64{5 * millisecond, 100 * millisecond} {
 		w := oneWriter(250, sync, func(p *Plan) { p.Clients = append(p.Clients, steady(ModeStream), steady(ModeStream)) })
-		end := oneSecond + 40*sync
+		end := oneSecond + max(40*sync, 2*oneSecond) // The wait depends on how the disks drift against each other.
 		reads := w.sampleReads(oneSecond, end, sync*37/100)
 		w.runUntil(t, end+3*sync)
 
