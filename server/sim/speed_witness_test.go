@@ -240,7 +240,7 @@ func TestL12InASaturatedClusterALiarIsBoundByTheDeadline(t *testing.T) {
 			w.runUntil(t, liesAt+14*oneSecond)
 			t.Logf("mean %s before; longest %s %s", us(before()), us(*longest), w.causes())
 			if *longest > 13*oneSecond {
-				t.Error("L12: want at most 13 s")
+				t.Errorf("L12 at %s: want at most 13 s", us(w.now))
 			}
 		})
 	}
@@ -318,6 +318,9 @@ func TestABackupWorksAroundADeadLinkToThePrimary(t *testing.T) {
 		w.at(2*oneSecond, func() { w.breakLink(0, 2, 100*oneSecond, noticed) })
 		mean := w.meanWait(3*oneSecond, 8*oneSecond)
 		w.runUntil(t, 8*oneSecond)
+		if status := w.hosts[2].core.Info().Status; status != message.Normal {
+			t.Errorf("L9 at %s: the backup is %s, want it to keep voting", us(w.now), status)
+		}
 		if mean() > 12*millisecond || w.live.highestView() > 0 {
 			t.Errorf("noticed %t: a write takes %s, want at most 12 ms and no view change %s", noticed, us(mean()), w.causes())
 		}
