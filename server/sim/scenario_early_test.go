@@ -80,6 +80,7 @@ func TestAReadAfterARestartSeesAWriteThatWasOnlyAccepted(t *testing.T) {
 	t.Parallel()
 	w := acceptedOnly(func(p *Plan) {
 		onDisks(p)
+		p.Timeout = 3000 // A new view would raise the floor, so the stuck write must not depose the primary.
 		p.End = 4 * oneSecond
 		p.Faults = []Fault{{Kind: Reboot, Nodes: []int{1, 2}, At: 2500 * millisecond, Until: 2600 * millisecond}}
 	})
