@@ -35,6 +35,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
@@ -68,6 +69,8 @@ type Options struct {
 	ReadOnly bool
 	// Strict makes the proxy follow etcd 3.7 even where callers that already use the proxy may rely on a difference.
 	Strict bool
+	// Users, if it is not nil, holds the users whose passwords the proxy requires. The caller must bind and run it.
+	Users *users.Registry
 	// MaxTxnOps and MaxRequestBytes replace etcd's default limits on a request, unless they are 0.
 	MaxTxnOps, MaxRequestBytes int
 	// NotifyInterval, if it is not 0, replaces the constant of the same name.
