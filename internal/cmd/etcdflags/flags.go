@@ -42,6 +42,7 @@ type Flags struct {
 	set                               *pflag.FlagSet
 	options                           etcdproxy.Options
 	certificates                      etcdproxy.Certificates
+	passwords                         passwordFlags
 	listenHTTP, listenProbes, ciphers []string
 	minVersion, maxVersion            string
 	clientAuth                        bool
@@ -78,6 +79,8 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 	fs.StringVar(&f.minVersion, "tls-min-version", "TLS1.2", "the oldest `VERSION` of TLS: TLS1.2 or TLS1.3")
 	fs.StringVar(&f.maxVersion, "tls-max-version", "TLS1.3", "the newest `VERSION` of TLS")
 	fs.StringSliceVar(&f.ciphers, "cipher-suites", nil, "allow only these `SUITES` in TLS 1.2")
+
+	f.passwords.define(fs)
 
 	fs.String("metrics", "", "ignored, because the `LEVEL` of detail is always etcd's extensive")
 	fs.BoolVar(&o.ReadOnly, "read-only", false, "refuse all calls that could change the store")
@@ -121,7 +124,7 @@ func (f *Flags) WarnOfIgnoredEnv(log *slog.Logger) {
 	for _, flag := range []string{
 		ListenFlag, "cert-file", "trusted-ca-file", "config-file", "initial-cluster", "quota-backend-bytes",
 		"auto-compaction-retention", "client-cert-auth", "client-crl-file", "client-cert-allowed-hostname", "auto-tls",
-		"tls-min-version", "cipher-suites", "auth-token", "host-whitelist", "read-only",
+		"tls-min-version", "cipher-suites", "auth-token", "host-whitelist", "read-only", UsersFlag, "root-password",
 	} {
 		if os.Getenv(variable(flag)) != "" && !f.set.Changed(flag) {
 			ignored = append(ignored, variable(flag))
@@ -155,12 +158,15 @@ func (f *Flags) CheckUnused() (err error) {
 	return nil
 }
 
-// Check validates the flags without contacting the cluster, and loads the certificates. Problems with a later renewal
-// of the certificates go to log.
+// Check validates the flags without contacting the cluster, and loads the certificates and the users. Problems with a
+// later renewal of the certificates go to log.
 func (f *Flags) Check(log *slog.Logger) (err error) {
 	f.WarnOfIgnoredEnv(log)
 
 	if err := f.checkLimits(); err != nil {
+		return cli.Misused(err)
+	}
+	if err := f.passwords.check(f.set); err != nil {
 		return cli.Misused(err)
 	}
 	if err := f.checkTLS(); err != nil {
@@ -176,8 +182,12 @@ func (f *Flags) Check(log *slog.Logger) (err error) {
 		}
 	}
 
+	if f.options.Users, err = f.passwords.load(); err != nil {
+		return cli.BadConfig(err)
+	}
+
 	for _, a := range f.api {
-		if f.isOpenSocket(a) {
+		if f.isOpenSocket(a) && f.certificates.CAFile != "" {
 			log.Warn("as in etcd, the callers of a unix:// socket need no certificate; write unixs:// to require one",
 				"socket", a.Addr)
 		}
@@ -206,11 +216,23 @@ func (f *Flags) checkLimits() error {
 
 func (f *Flags) checkTLS() (err error) {
 	c := &f.certificates
-	wanted := f.clientAuth || len(c.Hostnames) > 0 || cmp.Or(c.CertFile, c.KeyFile, c.CAFile, c.CRLFile) != ""
-	if wanted && (c.CertFile == "" || c.KeyFile == "" || c.CAFile == "") {
+	checksCallers := f.clientAuth || len(c.Hostnames) > 0 || cmp.Or(c.CAFile, c.CRLFile) != ""
+	wanted := checksCallers || cmp.Or(c.CertFile, c.KeyFile) != ""
+	hasOwn := c.CertFile != "" && c.KeyFile != ""
+	switch {
+	case !wanted, hasOwn && c.CAFile != "":
+	case f.passwords.file == "":
 		return errors.New("--cert-file, --key-file and --trusted-ca-file must be given together, " +
-			"because the proxy always authenticates the callers that use TLS; the key with which it signs goes in --key")
+			"because the proxy always authenticates the callers that use TLS; the key with which it signs goes in --key; " +
+			"to check passwords instead of client certificates, replace --trusted-ca-file with --" + UsersFlag)
+	case checksCallers:
+		return errors.New("to check client certificates, --cert-file, --key-file and --trusted-ca-file must be given " +
+			"together; for passwords alone, remove the flags that concern client certificates")
+	case !hasOwn:
+		return errors.New("--cert-file and --key-file must be given together; the key with which the proxy signs goes " +
+			"in --key")
 	}
+
 	oldest, badMin := tlsutil.GetTLSVersion(f.minVersion)
 	newest, badMax := tlsutil.GetTLSVersion(f.maxVersion)
 	if badMin != nil || badMax != nil || (newest != 0 && newest < oldest) {

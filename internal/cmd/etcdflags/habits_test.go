@@ -46,7 +46,7 @@ func TestASocketIsPlainOnlyInAListThatIsWrittenForEtcd(t *testing.T) {
 		"unix:s,https://127.0.0.1:1":    true,
 		"unix://s":                      true,
 	} {
-		if all, err := parseAPI(strings.Split(list, ","), true); err != nil || all[0].Secure != secure {
+		if all, err := new(Flags).parseAPI(strings.Split(list, ","), true); err != nil || all[0].Secure != secure {
 			t.Errorf("%s: got %v and the error %v", list, all, err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 )
@@ -42,14 +43,14 @@ func isRepeated(a etcdproxy.Address, others []etcdproxy.Address) bool {
 
 // parseAPI parses the addresses of etcd's API. Certificates normally apply to sockets too. But if some URL asks for TLS
 // by its scheme, then the list is written as for etcd, where unix:// means plaintext.
-func parseAPI(texts []string, certified bool) ([]etcdproxy.Address, error) {
+func (f *Flags) parseAPI(texts []string, certified bool) ([]etcdproxy.Address, error) {
 	explicit := slices.ContainsFunc(texts, func(text string) bool {
 		scheme, _, _ := strings.Cut(strings.TrimSpace(text), ":")
 		return scheme == "https" || scheme == "unixs"
 	})
 	return parseAll(texts, certified, func(text string, certified bool) (etcdproxy.Address, error) {
 		plain := explicit && strings.HasPrefix(text, "unix://")
-		return etcdproxy.ParseAddress(text, certified && !plain)
+		return f.passwords.parseAddress(text, certified && !plain)
 	})
 }
 
@@ -60,7 +61,7 @@ func (f *Flags) isOpenSocket(a etcdproxy.Address) bool {
 
 func (f *Flags) checkAddresses() (err error) {
 	certified := f.certificates.CertFile != ""
-	f.api, err = parseAPI(slices.Concat(f.Listen, f.listenHTTP), certified)
+	f.api, err = f.parseAPI(slices.Concat(f.Listen, f.listenHTTP), certified)
 	switch {
 	case err != nil:
 		return err
@@ -105,6 +106,8 @@ type Proxy struct {
 	etcdproxy.Options
 	// Endpoints holds the URLs of the ports for etcd's API.
 	Endpoints []string
+	// Key is the key of the proxy's client, or nil if clients have no keys.
+	Key keys.Signer
 
 	ports   []service.Port
 	guessed bool // guessed is set if the member list may name an address that callers cannot use.
@@ -183,6 +186,19 @@ func (p *Proxy) Serve(ctx context.Context) error {
 		p.Logger.Warn("the advertised address is a guess or a wildcard, and clients that discover endpoints may fail "+
 			"to reach it; list the URLs that they use with --advertise-client-urls", "url", p.URL)
 	}
+
+	if p.Users != nil {
+		if err := p.Users.Bind(ctx, p.Config.ClusterID, p.Key, p.Logger); err != nil {
+			p.Close()
+			return err
+		}
+
+		// The proxy still serves for a while after ctx has ended.
+		serving, stop := context.WithCancel(context.WithoutCancel(ctx))
+		defer stop()
+		go p.Users.Run(serving)
+	}
+
 	defer runtime.KeepAlive(make([]byte, ballastBytes))
 	return etcdproxy.Serve(ctx, p.ports, p.Options)
 }

@@ -90,6 +90,7 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 		return fmt.Errorf("%w (choose another address)", err)
 	}
 	proxy.Client = client
+	proxy.Key = c.key
 	proxy.Name = name
 	proxy.Logger = log
 	proxy.Config = cmp.Or(c.cfg, &config.Config{ViewChangeTimeout: usualViewChangeTimeout})

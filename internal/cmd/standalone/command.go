@@ -20,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/cmd/pbftd"
+	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 )
 
@@ -95,6 +96,13 @@ func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdfla
 		return fmt.Errorf("%w (choose another address with --%s)", err, etcdflags.ListenFlag)
 	}
 	defer proxy.Close()
+
+	imported := filepath.Join(local.Dir, users.ImportedFile)
+	if _, err := os.Stat(imported); err == nil && proxy.Users == nil {
+		log.Warn("the directory has a file of users, but no passwords are checked; pass it to --"+etcdflags.UsersFlag+
+			", or delete it", "file", imported)
+	}
+
 	proxy.Ready = func() {
 		fmt.Fprintf(cmd.OutOrStdout(), "Serving etcd's API at %s, from the cluster in %s.\nPress Ctrl-C to stop.\n",
 			strings.Join(proxy.Endpoints, " and "), escape.ShellWord(local.Dir))
@@ -123,6 +131,7 @@ func serve(ctx context.Context, proxy *etcdflags.Proxy, dir string) (err error) 
 		}
 		o.ClientID = proxyName
 		proxy.Name = proxyName
+		proxy.Key = o.Signer
 	}
 	if proxy.Client, err = pbftclient.New(o); err != nil {
 		return err

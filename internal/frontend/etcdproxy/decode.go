@@ -104,6 +104,7 @@ type body struct {
 	io.ReadCloser
 	limits  *Options
 	held    reservation
+	caller  identity
 	stream  *http.ResponseController // stream is nil unless the body may have any number of messages.
 	cancel  func()                   // cancel ends the call. The generated handlers of streams ignore errors.
 	refusal atomic.Pointer[error]
@@ -130,6 +131,8 @@ func (b *body) Read(p []byte) (int, error) {
 
 	refusal := b.held.resize(b.largest)
 	switch {
+	case refusal != nil && b.caller.isStranger():
+		refusal = b.caller.refusal
 	case b.messages > b.limits.messages():
 		refusal = rpctypes.ErrGRPCTooManyOps
 	case errors.As(err, new(*http.MaxBytesError)), int64(b.size) > b.limits.bodyBytes():
@@ -198,6 +201,10 @@ func writeCallError(
 		}
 	}
 
+	if isAuthError(err) && !b.limits.Strict {
+		writeAuthError(w, err)
+		return
+	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
 }
 

@@ -48,6 +48,10 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		grpc.UnaryInterceptor(p.calls.UnaryServerInterceptor()),
 		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+			if id := p.identify(tokenOf(stream.Context())); id.refusal != nil {
+				return id.refusal
+			}
+
 			method, _ := grpc.MethodFromServerStream(stream)
 			return unsupported(strings.TrimPrefix(method, "/"), adviceFor(method))
 		}),
@@ -97,13 +101,20 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 	s.RegisterService(&some, service)
 }
 
-// admitCall wraps the handler of a unary method in the limits on its calls and on the memory of their requests.
+// admitCall wraps the handler of a unary method in the check of the caller's token, and in the limits on its calls and
+// on the memory of their requests.
 func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
-	calls := limit{max: maxCalls}
+	limits := newCallLimits()
 	return func(srv any, ctx context.Context, recv func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
 		p.countRequest(ctx, "unary")
-		p.noticeCredentials(ctx)
 
+		id := p.identify(tokenOf(ctx))
+		ctx, refusal := p.authorise(ctx, id)
+		if refusal != nil {
+			return nil, refusal
+		}
+
+		calls := limits.of(id)
 		if !calls.take(1) {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
@@ -118,7 +129,7 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 			return nil, rpctypes.ErrGRPCNoLeader
 		}
 
-		held := reservation{of: &p.decoded}
+		held := reservation{of: id.memory(&p.decoded)}
 		defer held.end()
 		return handle(srv, ctx, func(m any) error { return p.decode(ctx, recv, m, &held) }, i)
 	}
@@ -126,24 +137,31 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 
 // admitStream is like admitCall, for a streaming method.
 func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
-	streams := limit{max: maxCalls}
+	limits := newCallLimits()
 	return func(srv any, stream grpc.ServerStream) error {
 		p.countRequest(stream.Context(), "stream")
-		p.noticeCredentials(stream.Context())
 
+		id := p.identify(tokenOf(stream.Context()))
+		ctx, refusal := p.authorise(stream.Context(), id)
+		serve := handle
+		if refusal != nil {
+			serve = p.refuseStream(refusal)
+		}
+
+		streams := limits.of(id)
 		if !streams.take(1) {
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		defer streams.release(1)
 
-		if err := p.awaitCheck(stream.Context()); err != nil {
+		if err := p.awaitCheck(ctx); err != nil {
 			return err
 		}
 
-		return p.whileServing(stream.Context(), func(ctx context.Context) error {
-			s := &admittedStream{ServerStream: stream, p: p, held: reservation{of: &p.decoded}, ctx: ctx}
+		return p.whileServing(ctx, func(ctx context.Context) error {
+			s := &admittedStream{ServerStream: stream, p: p, held: reservation{of: id.memory(&p.decoded)}, ctx: ctx}
 			defer s.held.end()
-			if err := handle(srv, s); err != nil {
+			if err := serve(srv, s); err != nil {
 				return err
 			}
 			return ctx.Err() // Observe may return nil when it is interrupted.
@@ -160,8 +178,8 @@ func (p *proxy) receive(ctx context.Context, recv func(any) error) ([]byte, erro
 	return p.guard.Open(ctx, raw.Data, p.o.messageBytes(), rpctypes.ErrGRPCRequestTooManyRequests)
 }
 
-// whileServing runs a call, and cancels its context when the proxy stops or, if the caller requires a leader, when the
-// cluster loses its quorum. The context's cause then becomes the call's error.
+// whileServing runs a call, and cancels its context when the proxy stops, when the call's user is removed or, if the
+// caller requires a leader, when the cluster loses its quorum. The context's cause then becomes the call's error.
 func (p *proxy) whileServing(ctx context.Context, call func(context.Context) error) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -176,6 +194,9 @@ func (p *proxy) whileServing(ctx context.Context, call func(context.Context) err
 		ignoreLoss := context.AfterFunc(present, func() { end(rpctypes.ErrGRPCNoLeader) })
 		defer ignoreLoss()
 	}
+
+	ignoreRemoval := context.AfterFunc(whileListed(ctx), func() { end(rpctypes.ErrGRPCInvalidAuthToken) })
+	defer ignoreRemoval()
 
 	err := call(ctx)
 	if err != nil && ctx.Err() != nil {
@@ -199,6 +220,14 @@ func (s *admittedStream) RecvMsg(m any) error {
 	return s.p.decode(s.ctx, s.ServerStream.RecvMsg, m, &s.held)
 }
 
+// SendMsg sends nothing to a user that has been removed, even if the handler already has the data, as for a snapshot.
+func (s *admittedStream) SendMsg(m any) error {
+	if whileListed(s.ctx).Err() != nil {
+		return rpctypes.ErrGRPCInvalidAuthToken
+	}
+	return s.ServerStream.SendMsg(m)
+}
+
 // requiresLeader reports whether a caller prefers an error to waiting while the cluster is unavailable.
 func requiresLeader(ctx context.Context) bool {
 	values := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
@@ -210,7 +239,8 @@ func adviceFor(method string) string {
 	service, name := path.Split(method)
 	switch {
 	case service == "/etcdserverpb.Auth/":
-		return `there are no users or roles; give each proxy a key with "pbft grant", as in docs/etcd-migration.md`
+		return `list the users in the proxy's --users-file; in place of roles, give each proxy a key with "pbft grant", ` +
+			"as in docs/etcd-migration.md"
 	case service == "/etcdserverpb.Cluster/":
 		return `change the replicas with "pbft member"`
 	case name == "MoveLeader":

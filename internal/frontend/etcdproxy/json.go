@@ -73,6 +73,7 @@ func newAPIMux(ctx context.Context, conn *grpc.ClientConn) (*runtime.ServeMux, e
 		runtime.WithErrorHandler(writeCallError),
 		runtime.WithStreamErrorHandler(streamError),
 		runtime.WithIncomingHeaderMatcher(runtime.LegacyHeaderMatcher),
+		runtime.WithMetadata(describeCaller),
 	)
 
 	err := errors.Join(
@@ -96,7 +97,7 @@ func (p *proxy) refuseForgeries(next http.Handler, checkHost bool) http.HandlerF
 		if err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r)); err != nil {
 			return err
 		}
-		if !checkHost {
+		if !checkHost || p.o.Users != nil { // A page that points its own name at the proxy still has no token.
 			return nil
 		}
 		return localhttp.CheckHost(r, hosts)
@@ -124,10 +125,12 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 
+	id := p.identify(tokenOfRequest(r))
 	b := &body{
 		ReadCloser: http.MaxBytesReader(nil, r.Body, p.o.bodyBytes()),
 		limits:     &p.o,
-		held:       reservation{of: &p.json},
+		held:       reservation{of: id.memory(&p.json)},
+		caller:     id,
 		cancel:     cancel,
 	}
 	defer b.held.end()

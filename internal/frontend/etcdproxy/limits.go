@@ -77,6 +77,21 @@ func (l *limit) take(n int) bool {
 
 func (l *limit) release(n int) { l.used.Add(-int64(n)) }
 
+// callLimits count the calls of one method.
+type callLimits struct{ known, strangers limit }
+
+func newCallLimits() *callLimits {
+	return &callLimits{known: limit{max: maxCalls}, strangers: limit{max: maxCalls}}
+}
+
+// of returns the limit that applies to a caller.
+func (c *callLimits) of(id identity) *limit {
+	if id.isStranger() {
+		return &c.strangers
+	}
+	return &c.known
+}
+
 // A reservation is the part of a limit that one call holds. It is safe for concurrent use, because the reader of a
 // stream may outlive its handler.
 type reservation struct {

@@ -17,7 +17,7 @@ import (
 type Address struct {
 	Network string // Network is "tcp" or "unix".
 	Addr    string // Addr is HOST:PORT, or the path of the socket.
-	Secure  bool   // Secure is set if callers must use TLS, and present a certificate.
+	Secure  bool   // Secure is set if callers must use TLS.
 }
 
 const tlsFlags = "--cert-file, --key-file and --trusted-ca-file"
@@ -26,18 +26,34 @@ const tlsFlags = "--cert-file, --key-file and --trusted-ca-file"
 // endpoints. If the proxy has certificates, every address but an http URL is secure. Any other address must not be
 // reachable from other machines.
 func ParseAddress(text string, certified bool) (Address, error) {
+	a, err := ParseAnyAddress(text, certified)
+	if err != nil {
+		return Address{}, err
+	}
+
+	if a.IsExposed() {
+		_, port, _ := net.SplitHostPort(a.Addr)
+		return Address{}, fmt.Errorf("other machines could reach %s, and change all data with this proxy's key: "+
+			"use 127.0.0.1:%s, or use https and require client certificates with %s, or passwords as in "+
+			"docs/etcd.md#passwords", text, port, tlsFlags)
+	}
+	return a, nil
+}
+
+// ParseAnyAddress is like ParseAddress, but also allows an exposed address.
+func ParseAnyAddress(text string, certified bool) (Address, error) {
 	a, err := ParseProbeAddress(text, certified)
 	if err != nil {
 		return Address{}, err
 	}
 	a.Secure = certified && !strings.HasPrefix(text, "http:")
-
-	host, port, _ := net.SplitHostPort(a.Addr)
-	if a.Network == "tcp" && !a.Secure && !config.IsLoopback(strings.ToLower(host)) {
-		return Address{}, fmt.Errorf("other machines could reach %s, and change all data with this proxy's key: "+
-			"use 127.0.0.1:%s, or use https and require client certificates with %s", text, port, tlsFlags)
-	}
 	return a, nil
+}
+
+// IsExposed reports whether other machines could reach the address without TLS.
+func (a Address) IsExposed() bool {
+	host, _, _ := net.SplitHostPort(a.Addr)
+	return a.Network == "tcp" && !a.Secure && !config.IsLoopback(strings.ToLower(host))
 }
 
 // ParseProbeAddress is like ParseAddress, but allows any host. The address is secure only if its scheme says so.
@@ -46,7 +62,8 @@ func ParseProbeAddress(text string, certified bool) (Address, error) {
 	rest = strings.TrimPrefix(rest, "//")
 	secure := scheme == "https" || scheme == "unixs"
 	if secure && !certified {
-		return Address{}, fmt.Errorf("%q asks for TLS, which needs %s", text, tlsFlags)
+		return Address{}, fmt.Errorf("%q asks for TLS, which needs %s (or --users-file in place of the last)",
+			text, tlsFlags)
 	}
 
 	switch scheme {

@@ -122,15 +122,3 @@ func (p *proxy) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, 
 	r, err := p.HashKV(ctx, nil)
 	return &pb.HashResponse{Header: r.GetHeader(), Hash: r.GetHash()}, err
 }
-
-// AuthStatus implements pb.AuthServer.
-func (p *proxy) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	return &pb.AuthStatusResponse{Header: p.header(p.store.reported.Load()), AuthRevision: 1}, nil
-}
-
-// Authenticate implements pb.AuthServer. Clients that have a password take this error to mean that they can continue
-// without authenticating.
-func (p *proxy) Authenticate(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	p.warnOfPassword()
-	return nil, rpctypes.ErrGRPCAuthNotEnabled
-}

@@ -17,6 +17,7 @@ import (
 // Certificates describes the TLS of a proxy.
 type Certificates struct {
 	// CertFile and KeyFile hold the proxy's certificate, and CAFile the authorities that issue those of its callers.
+	// If CAFile is empty, callers need no certificate, so the proxy must check their passwords.
 	CertFile, KeyFile, CAFile string
 	// CRLFile, if it is not empty, holds revocation lists. As in etcd, only their serial numbers matter.
 	CRLFile string
@@ -59,40 +60,51 @@ func (c *Certificates) read() (*tls.Config, error) {
 		return nil, fmt.Errorf("cannot load the certificate %s with the key %s: %w", c.CertFile, c.KeyFile, err)
 	}
 
-	text, err := os.ReadFile(c.CAFile)
-	if err != nil {
-		return nil, err
-	}
-	authorities := x509.NewCertPool()
-	if !authorities.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%s contains no certificate in PEM format", c.CAFile)
-	}
-
-	revoked := map[string]bool{}
-	if c.CRLFile != "" {
-		if err := readRevoked(c.CRLFile, revoked); err != nil {
-			return nil, err
-		}
-	}
-
-	return &tls.Config{
+	config := &tls.Config{
 		Certificates: []tls.Certificate{own},
-		ClientAuth:   tls.RequireAndVerifyClientCert,
-		ClientCAs:    authorities,
 		MinVersion:   max(c.MinVersion, tls.VersionTLS12),
 		MaxVersion:   c.MaxVersion,
 		CipherSuites: c.CipherSuites,
 		// JSON is served over HTTP/1.1 only, so that must be the preferred protocol for a client that offers both. gRPC
 		// clients offer only h2.
 		NextProtos: []string{"http/1.1", "h2"},
-		// Unlike VerifyPeerCertificate, this also checks resumed sessions.
-		VerifyConnection: func(s tls.ConnectionState) error {
-			if err := c.checkCaller(s.PeerCertificates, revoked); err != nil {
-				return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
-			}
-			return nil
-		},
-	}, nil
+	}
+	if c.CAFile != "" {
+		if err := c.requireOfCallers(config); err != nil {
+			return nil, err
+		}
+	}
+	return config, nil
+}
+
+// requireOfCallers makes a configuration require client certificates.
+func (c *Certificates) requireOfCallers(config *tls.Config) error {
+	text, err := os.ReadFile(c.CAFile)
+	if err != nil {
+		return err
+	}
+	authorities := x509.NewCertPool()
+	if !authorities.AppendCertsFromPEM(text) {
+		return fmt.Errorf("%s contains no certificate in PEM format", c.CAFile)
+	}
+
+	revoked := map[string]bool{}
+	if c.CRLFile != "" {
+		if err := readRevoked(c.CRLFile, revoked); err != nil {
+			return err
+		}
+	}
+
+	config.ClientAuth = tls.RequireAndVerifyClientCert
+	config.ClientCAs = authorities
+	// Unlike VerifyPeerCertificate, this also checks resumed sessions.
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		if err := c.checkCaller(s.PeerCertificates, revoked); err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
+		}
+		return nil
+	}
+	return nil
 }
 
 // readRevoked adds the serial numbers from a file, which holds one list in DER or any number in PEM, to revoked.

@@ -3,9 +3,6 @@ package etcdproxy
 import (
 	"context"
 	"time"
-
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/metadata"
 )
 
 // This file warns of settings that were kept from etcd, and that seem to work although they have no effect.
@@ -18,17 +15,8 @@ const passwordInterval = 10 * time.Minute
 func (p *proxy) warnOfPassword() {
 	p.passwordWarning.Do(func() {
 		p.o.Logger.Warn("a caller has offered a password or a token, but the proxy checks neither: every caller that " +
-			"reaches it has the same access; see docs/etcd-migration.md#users-and-roles")
+			"reaches it has the same access; add --users-file, as in docs/etcd.md#passwords")
 	})
-}
-
-// noticeCredentials warns if a call carries a token from etcd, or HTTP's Authorization header.
-func (p *proxy) noticeCredentials(ctx context.Context) {
-	for _, name := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
-		if values := metadata.ValueFromIncomingContext(ctx, name); len(values) > 0 && values[0] != "" {
-			p.warnOfPassword()
-		}
-	}
 }
 
 // checkRequestLimit warns if the operator has allowed larger requests than the cluster accepts.

@@ -19,7 +19,7 @@ type socket struct {
 // upgrade opens a WebSocket, and arranges for gone to be called when it is closed. Unless duplex is set, the body ends
 // with the first message.
 func upgrade(w http.ResponseWriter, r *http.Request, duplex bool, gone func()) (*socket, error) {
-	upgrader := websocket.Upgrader{Subprotocols: []string{"Bearer"}}
+	upgrader := websocket.Upgrader{Subprotocols: []string{bearer}}
 	conn, err := upgrader.Upgrade(w, r, nil)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,77 @@
+package etcdflags
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
+)
+
+const (
+	// UsersFlag is the name of the flag that makes a proxy check passwords.
+	UsersFlag     = "users-file"
+	plaintextFlag = "allow-plaintext-passwords"
+
+	// defaultTokenSeconds is etcd's default.
+	defaultTokenSeconds = 300
+)
+
+// passwordFlags holds the values of the flags that concern passwords.
+type passwordFlags struct {
+	file         string
+	tokenSeconds uint32
+	plaintext    bool
+}
+
+func (p *passwordFlags) define(fs *pflag.FlagSet) {
+	fs.StringVar(&p.file, UsersFlag, "", "require the password of a user in this `FILE`, which htpasswd -B writes")
+	fs.Uint32Var(&p.tokenSeconds, "auth-token-ttl", defaultTokenSeconds, "let an unused token expire after `SECONDS`")
+	fs.BoolVar(&p.plaintext, plaintextFlag, false, "with --"+UsersFlag+", serve other machines without TLS")
+}
+
+func (p *passwordFlags) check(fs *pflag.FlagSet) error {
+	switch {
+	case p.file != "":
+		return nil
+	case fs.Changed(UsersFlag): // An unset variable in a script must not leave the proxy open.
+		return fmt.Errorf("--%s needs the name of a file; to check no passwords, omit the flag", UsersFlag)
+	case p.plaintext:
+		return fmt.Errorf("--%s works only together with --%s", plaintextFlag, UsersFlag)
+	}
+	return nil
+}
+
+// parseAddress parses an address of etcd's API, and checks that it is safe to serve.
+func (p *passwordFlags) parseAddress(text string, certified bool) (etcdproxy.Address, error) {
+	if p.file == "" {
+		return etcdproxy.ParseAddress(text, certified)
+	}
+
+	a, err := etcdproxy.ParseAnyAddress(text, certified)
+	if err == nil && a.IsExposed() && !p.plaintext {
+		err = fmt.Errorf("passwords and tokens would cross the network to %s unencrypted: use https with --cert-file "+
+			"and --key-file or, if you trust that network, add --%s", text, plaintextFlag)
+	}
+	return a, err
+}
+
+// load returns the users, or nil if the proxy checks no passwords.
+func (p *passwordFlags) load() (*users.Registry, error) {
+	if p.file == "" {
+		return nil, nil
+	}
+
+	seconds := p.tokenSeconds
+	if seconds == 0 { // As in etcd, 0 stands for the default.
+		seconds = defaultTokenSeconds
+	}
+
+	registry, err := users.Load(p.file, time.Duration(seconds)*time.Second)
+	if err != nil {
+		return nil, fmt.Errorf("--%s: %w", UsersFlag, err)
+	}
+	return registry, nil
+}
