@@ -5,26 +5,36 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"go.etcd.io/bbolt"
 )
 
-// snapshotWith writes a snapshot of etcd that holds only the given entry.
-func snapshotWith(t *testing.T, bucket, key, value string) string {
+// snapshotWith writes a snapshot of etcd that holds only the given entries, each a bucket, a key and a value.
+func snapshotWith(t *testing.T, entries ...string) string {
 	path := filepath.Join(t.TempDir(), "etcd.db")
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = db.Update(func(tx *bbolt.Tx) error {
-		for _, name := range []string{"meta", "lease", "key", bucket} {
+		for _, name := range []string{"meta", "lease", "key"} {
 			if _, err := tx.CreateBucket([]byte(name)); err != nil {
 				return err
 			}
 		}
-		return tx.Bucket([]byte(bucket)).Put([]byte(key), []byte(value))
+		for entry := range slices.Chunk(entries, 3) {
+			bucket, err := tx.CreateBucketIfNotExists([]byte(entry[0]))
+			if err != nil {
+				return err
+			}
+			if err := bucket.Put([]byte(entry[1]), []byte(entry[2])); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	if err := errors.Join(err, db.Close()); err != nil {
 		t.Fatal(err)
@@ -61,5 +71,46 @@ func TestOnlyAClearYesAcceptsAnOpenStore(t *testing.T) {
 		if err := b.confirmOpenStore(); (err == nil) != accepts {
 			t.Errorf("%q gives %v", answer, err)
 		}
+	}
+}
+
+var someHash = "$2a$10$" + strings.Repeat("a", 53)
+
+func snapshotWithUsers(t *testing.T) string {
+	const root, reader, noPassword = "\x1a\x04root", "\x1a\x06viewer", "\x22\x02\x08\x01"
+	hash := "\x12\x3c" + someHash
+	return snapshotWith(t,
+		"auth", "authEnabled", "\x01",
+		"authUsers", "root", "\x0a\x04root"+hash+root,
+		"authUsers", "ops", "\x0a\x03ops"+hash+root+reader,
+		"authUsers", "web", "\x0a\x03web"+hash+reader,
+		"authUsers", "cert", "\x0a\x04cert"+hash+root+noPassword,
+	)
+}
+
+func TestAnImportKeepsOnlyThePasswordsOfUsersWithAllRights(t *testing.T) {
+	b, dir := newTestbed(0, untilEnd), filepath.Join(t.TempDir(), "store")
+	if code := b.main([]string{"import", snapshotWithUsers(t), dir}); code != exitOK {
+		t.Fatalf("got code %d and %q", code, b.stderr.String())
+	}
+
+	got, err := os.ReadFile(filepath.Join(dir, "users.htpasswd"))
+	if want := "ops:" + someHash + "\nroot:" + someHash + "\n"; string(got) != want {
+		t.Errorf("got the file %q and %v, want %q", got, err, want)
+	}
+
+	said := b.stderr.String() + b.stdout.String()
+	for _, want := range []string{`gain rights: "web"`, `cannot hold: "cert"`, "etcdctl --user root put"} {
+		if !strings.Contains(said, want) {
+			t.Errorf("the import printed %q, want %q", said, want)
+		}
+	}
+}
+
+func TestAJointImportAdvisesNewPasswords(t *testing.T) {
+	b := newTestbed(0, untilEnd)
+	text, err := b.planAccess(snapshotWithUsers(t), true, true)
+	if said := b.stderr.String(); text != "" || err != nil || !strings.Contains(said, "choose new passwords") {
+		t.Errorf("got the file %q, the error %v and the advice %q", text, err, said)
 	}
 }

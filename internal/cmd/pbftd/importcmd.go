@@ -11,8 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/etcd/snapshot"
+	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -27,8 +29,9 @@ from "etcdctl snapshot save". With --hosts, also copy DIR/data/INDEX to each hos
 key may leave its host, found the cluster first, and omit DIR: import then prepares this
 host's replica, and prints a vote for "recover finish" (docs/etcd-migration.md).
 
-etcd's users and roles are not imported. If it had authentication enabled, import warns
-that the store will be open to every caller, and on a terminal asks whether to go on.`,
+If etcd had authentication enabled, the users with the role root keep their passwords in
+DIR/users.htpasswd, for a proxy's --users-file. Other users and roles are not imported,
+nor are any without DIR. import says so, and on a terminal asks whether to go on.`,
 		Args: cli.Args(1, 2, "a snapshot, and a directory for the new cluster"),
 	}
 
@@ -53,7 +56,8 @@ that the store will be open to every caller, and on a terminal asks whether to g
 			return cli.Misused(errors.New("--hosts and --set need DIR; -c, -i, --key, --data-dir and --again exclude it"))
 		}
 
-		if err := p.acceptOpenStore(args[0], *yes); err != nil {
+		usersFile, err := p.planAccess(args[0], oneReplica, *yes)
+		if err != nil {
 			return err
 		}
 
@@ -61,12 +65,12 @@ that the store will be open to every caller, and on a terminal asks whether to g
 		if oneReplica {
 			return p.importHere(cmd.Flags(), b, *again)
 		}
-		return p.importCluster(b, args[1], app, *set)
+		return p.importCluster(b, args[1], app, *set, usersFile)
 	}
 	return cmd
 }
 
-func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []string) (err error) {
+func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []string, usersFile string) (err error) {
 	for _, setting := range set {
 		switch key, _, _ := strings.Cut(setting, "="); key {
 		case "epoch", "state_machine", "durability", "rules_version":
@@ -85,6 +89,13 @@ func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []s
 	if _, err := b.args.createCluster(b, dir, next); err != nil {
 		return err
 	}
+
+	if usersFile != "" {
+		if err := keys.WriteNew(filepath.Join(dir, users.ImportedFile), []byte(usersFile), 0o600); err != nil {
+			return fmt.Errorf("the data was imported, but the passwords were not: %w; import into a new directory", err)
+		}
+	}
+
 	p.printMade(dir, nodes, soleAdmin, b.args.hosts != nil, app.Name)
 	if b.args.hosts != nil {
 		p.warnAll([]string{fmt.Sprintf("each replica also needs its imported state: copy %s/INDEX to %s/INDEX under the "+

@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
@@ -211,9 +212,19 @@ func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts
 		line(adminKey, "private key of "+admin)
 	}
 	line(certificates, "certificates of the replicas, for curl --cacert and similar tools")
+
+	// Whoever follows the advice after an import must not end up with an open store.
+	var proxyFlags, etcdctlFlags string
+	usersFile := filepath.Join(dir, users.ImportedFile)
+	if _, err := os.Stat(usersFile); err == nil {
+		line(users.ImportedFile, "hashes of etcd's passwords, for the --users-file of your proxies")
+		proxyFlags = " --users-file " + escape.ShellWord(usersFile)
+		etcdctlFlags = " --user root"
+	}
+
 	if !hosts && app == "etcd" {
-		fmt.Fprintf(p.stdout, "\nStart it: %s etcd %s\nUse it:   etcdctl put colour green\n",
-			p.names.Self, escape.ShellWord(dir))
+		fmt.Fprintf(p.stdout, "\nStart it: %s etcd %s%s\nUse it:   etcdctl%s put colour green\n",
+			p.names.Self, escape.ShellWord(dir), proxyFlags, etcdctlFlags)
 		return
 	}
 	if !hosts {

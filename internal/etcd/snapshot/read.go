@@ -32,21 +32,6 @@ func Read(path string, st statemachine.State, warn func([]string)) (app.Imported
 	return done, err
 }
 
-// HasAuthentication reports whether the etcd of a snapshot required its callers to authenticate. Read drops that
-// protection, so its caller must tell the user first.
-func HasAuthentication(path string) (enabled bool, err error) {
-	err = view(path, func(tx *bbolt.Tx) error {
-		enabled = hasAuthentication(tx)
-		return nil
-	})
-	return enabled, err
-}
-
-func hasAuthentication(tx *bbolt.Tx) bool {
-	auth := tx.Bucket([]byte("auth"))
-	return auth != nil && bytes.Equal(auth.Get([]byte("authEnabled")), []byte{1})
-}
-
 // isCorrupt reports whether etcd had raised its alarm CORRUPT. Each key of the bucket is an AlarmMember.
 func isCorrupt(tx *bbolt.Tx) bool {
 	const typeField, corrupt = 2, 2
