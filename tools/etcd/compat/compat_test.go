@@ -90,8 +90,14 @@ func TestPython(t *testing.T) {
 	runScript(t, need(t, "PYTHON", "/usr/bin/python3", "Debian's python3-etcd3 and python3-etcd3gw"), "client.py")
 }
 
-func TestNode(t *testing.T) {
+// needNode installs the etcd3 package. It returns the path of Node.js, and the variable that lets it find the package.
+func needNode(t *testing.T) (node, modules string) {
 	node, npm, dir := need(t, "NODE", "node", "Node.js"), need(t, "NPM", "npm", "npm"), t.TempDir()
 	cluster.Output(t, exec.Command(npm, "install", "--prefix", dir, "--ignore-scripts", "--no-audit", "etcd3@1.1.2"))
-	runScript(t, node, "client.js", "NODE_PATH="+filepath.Join(dir, "node_modules"))
+	return node, "NODE_PATH=" + filepath.Join(dir, "node_modules")
+}
+
+func TestNode(t *testing.T) {
+	node, modules := needNode(t)
+	runScript(t, node, "client.js", modules)
 }

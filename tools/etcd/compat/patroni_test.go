@@ -51,7 +51,7 @@ type patroniNode struct {
 	api, addr string
 }
 
-func startPatroni(t *testing.T, patroni, bin, scope, name, endpoint string) *patroniNode {
+func startPatroni(t *testing.T, patroni, bin, scope, name, endpoint string, env ...string) *patroniNode {
 	dir, err := os.MkdirTemp("", "patroni-") // The parent of t.TempDir is closed to other users.
 	check(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
@@ -60,7 +60,7 @@ func startPatroni(t *testing.T, patroni, bin, scope, name, endpoint string) *pat
 	file := filepath.Join(dir, "patroni.yml")
 	check(t, os.WriteFile(file, fmt.Appendf(nil, patroniConfig, name, endpoint, n.api, n.addr, dir, bin, scope), 0o644))
 	cmd := exec.Command(patroni, file)
-	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "no_proxy=*"}
+	cmd.Dir, cmd.Env = dir, append(env, "HOME="+dir, "no_proxy=*")
 	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root.
 		nobody, err := user.Lookup("nobody")
 		check(t, err)
