@@ -45,7 +45,8 @@ it on a loopback address. serve prints a warning for any other address.
 With --etcd or --listen-client-urls, the proxy offers etcd's v3 API instead, for etcdctl
 and etcd's client libraries. The cluster must run the application etcd, with or without
 keys. An address must be on loopback or a Unix socket, unless --cert-file, --key-file
-and --trusted-ca-file make the proxy require client certificates.
+and --trusted-ca-file make the proxy require client certificates, or --users-file
+makes it require passwords.
 
 The flags below --listen-client-urls apply only to etcd's API. If that flag is given,
 etcd's environment variables can set them too. See docs/etcd.md.`,
