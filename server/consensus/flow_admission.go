@@ -127,10 +127,12 @@ func (r *Replica) countService(e *Executed) {
 			c.owner.served += uint64(len(g.Raw))
 		}
 
-		// Any replica can sign requests to rejoin, so they do not show that the cluster is busy.
-		if _, rejoins := g.Rejoin(); rejoins || skipped {
+		// Any replica can sign requests to rejoin, so they do not show that the cluster is busy. Groups beyond a name's
+		// quota of ids do, because a client can keep a correct primary busy with them.
+		_, overQuota := slices.BinarySearch(e.OverQuota, i)
+		if _, rejoins := g.Rejoin(); rejoins {
 			r.countFutile(c.owner, g)
-		} else if fresh {
+		} else if fresh || overQuota {
 			useful.groups++
 			useful.requests += g.Count
 			useful.bytes += len(g.Raw)

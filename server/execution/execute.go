@@ -199,6 +199,7 @@ func (e *Engine) executeBatch(exec *consensus.Exec, out *Output, entry *LogEntry
 	if e.cfg.Limits.Signed {
 		// This also skips the requests to rejoin, because no grant covers them.
 		out.Executed.Skipped = e.clients.Authorize(exec.Batch, e.latestParams())
+		out.Executed.OverQuota = e.clients.OverQuota(exec.Batch, out.Executed.Skipped, e.latestParams())
 	}
 
 	// The application gets all its operations in one call, so every request is admitted before the first one runs.

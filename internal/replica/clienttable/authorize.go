@@ -46,6 +46,11 @@ func (t *Table) Authorize(b *message.Batch, latest *message.Params) (skipped []i
 	return skipped
 }
 
+// OverQuota returns those of the skipped groups whose signers had the right to submit them, but no client id to spare.
+func (t *Table) OverQuota(b *message.Batch, skipped []int, latest *message.Params) []int {
+	return slices.DeleteFunc(slices.Clone(skipped), func(i int) bool { return !t.authorize(&b.Groups[i], latest) })
+}
+
 // authorize reports whether a group's signer may submit it under its client id.
 func (t *Table) authorize(g *request.GroupView, latest *message.Params) bool {
 	name := request.NameOf(g.Client)
