@@ -97,7 +97,8 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 			result, ok = engine.AnswerFor(question.Caller, question.Op)
 		}
 		if !ok {
-			return status.Error(codes.FailedPrecondition, "the operation cannot be answered without ordering: submit it")
+			return status.Error(codes.FailedPrecondition, "the operation cannot be answered without ordering: submit it, "+
+				"as you must any read that asks for the time or a seed, or writes")
 		}
 		b.setAnswer(draft, question, caller, bytes.Clone(result))
 	case pbftv1.Subject_SUBJECT_NUMBERS:
