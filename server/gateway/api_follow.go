@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -24,6 +25,9 @@ const (
 
 	// recheckFollowers is how often the rights of a follower are checked while it receives nothing.
 	recheckFollowers = time.Second
+
+	// maxHeartbeatSeconds is the longest interval between heartbeats that a follower may ask for.
+	maxHeartbeatSeconds = 3600
 )
 
 var (
@@ -50,6 +54,12 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 		return invalid("feed", "must be FEED_LOG, FEED_EVENTS or FEED_HEADS, got %d", kind)
 	}
 
+	seconds := in.GetHeartbeatSeconds()
+	if seconds > maxHeartbeatSeconds {
+		return invalid("heartbeat_seconds", "is %d, but must be between 0 and %d", seconds, maxHeartbeatSeconds)
+	}
+	q := feedQuery{kind: kind, from: wire.PositionOf(in.GetFrom()), heartbeat: time.Duration(seconds) * time.Second}
+
 	if err := f.s.may(out.Context(), rightToFollow(kind)); err != nil {
 		return err
 	}
@@ -57,10 +67,14 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 	sent := 0
 	limit := int(in.GetLimitBytes())
 	// There is no way to interrupt Send, except by returning from this method.
-	err := f.serve(out.Context(), kind, wire.PositionOf(in.GetFrom()), nil, func(p *feed.Page) error {
+	err := f.serve(out.Context(), q, nil, func(p *feed.Page) error {
 		if err := out.Send(wire.FollowResponse(p)); err != nil {
 			return err
 		}
+		if isHeartbeat(p) {
+			return nil
+		}
+
 		sent += p.Bytes()
 		if limit > 0 && sent >= limit {
 			return errEnoughSent
@@ -85,32 +99,32 @@ func rightToFollow(kind feed.Kind) request.Rights {
 	}
 }
 
-// serve sends a feed until sending fails, the caller goes away or loses its right, or the server stops. It calls send
-// on another goroutine. If interrupt is not nil, it must make send return, and serve then waits for that goroutine.
+// serve sends a feed until sending fails, the caller goes away or loses its right, or the server stops or loses the
+// cluster. It calls send on other goroutines, one call at a time. If interrupt is not nil, it must make send return,
+// and serve then waits for those goroutines.
 func (f *followService) serve(
-	caller context.Context, kind feed.Kind, from feed.Position, interrupt func(), send func(*feed.Page) error,
+	caller context.Context, q feedQuery, interrupt func(), send func(*feed.Page) error,
 ) error {
 	s := f.s
-	right := rightToFollow(kind)
+	right := rightToFollow(q.kind)
 	account := s.accounts.of(s.caller(caller))
 	ctx, cancel := context.WithCancel(caller)
 	defer cancel()
 
 	// Heads may start at batch 0, so that one is sent even before anything is executed.
-	if kind != feed.Heads {
-		from = from.Start()
+	if q.kind != feed.Heads {
+		q.from = q.from.Start()
 	}
 
+	follower := &follower{feedQuery: q, send: func(p *feed.Page) error {
+		// The page may come from the very batch that revoked the right.
+		if err := s.mayNow(ctx, right); err != nil {
+			return err
+		}
+		return f.sendCounted(account, p, send)
+	}}
 	ended := make(chan error, 1)
-	s.streams.Go(func() {
-		ended <- s.backend.Follow(ctx, kind, from, func(p *feed.Page) error {
-			// The page may come from the very batch that revoked the right.
-			if err := s.mayNow(ctx, right); err != nil {
-				return err
-			}
-			return f.sendCounted(account, p, send)
-		})
-	})
+	s.streams.Go(func() { ended <- follower.run(ctx, s.backend) })
 
 	// The sender checks the right only when it has a page. Without the ticker, a revoked follower would keep its call
 	// for as long as the feed is idle, or it does not read.
@@ -125,8 +139,8 @@ func (f *followService) serve(
 			}
 			return errUnavailable(caller, err)
 		case <-recheck.C:
-			err = s.mayNow(ctx, right)
-		case <-s.stopping:
+			err = cmp.Or(s.mayNow(ctx, right), follower.checkOutage(s.outage.Load()))
+		case <-s.leaving.Done():
 			err = status.Error(codes.Unavailable, errStopping.Error())
 		}
 	}

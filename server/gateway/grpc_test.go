@@ -143,7 +143,7 @@ func TestAStopEndsABackup(t *testing.T) {
 	if part, err := s.Recv(); err != nil || len(part.GetData()) == 0 {
 		t.Fatalf("the first part has %d bytes, want some data; error: %v", len(part.GetData()), err)
 	}
-	p.server.beginStop()
+	p.server.endCalls()
 	if _, err := s.Recv(); status.Code(err) != codes.Unavailable {
 		t.Errorf("got %v, want an error that the replica cannot answer now", err)
 	}

@@ -169,6 +169,11 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	h.s.admitOrigin(w, r)
 
+	// If the connection were closed while it is idle, the caller's next request might already be on its way.
+	if h.s.standIn != nil && h.s.standIn.Stopping() {
+		w.Header().Set("Connection", "close")
+	}
+
 	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
 		refuse(w, http.StatusHTTPVersionNotSupported, status.New(codes.Unimplemented,
 			"gRPC needs HTTP/2, but this connection uses HTTP/1.1: offer only h2 in TLS (ALPN), as gRPC's libraries do"))

@@ -2,8 +2,10 @@ package gateway
 
 import (
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -25,7 +27,7 @@ const (
 
 // route returns the HTTP route that streams a feed.
 func (f *followService) route(kind feed.Kind) route {
-	params := map[string]uint64{"from": anyText}
+	params := map[string]uint64{"from": anyText, "heartbeat_seconds": maxHeartbeatSeconds}
 	if kind == feed.Events {
 		params["topic"] = anyText
 	}
@@ -47,6 +49,9 @@ func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind 
 		}
 	}
 
+	seconds, _ := strconv.Atoi(query.Get("heartbeat_seconds")) // The route has checked it, unless it is absent.
+	q := feedQuery{kind: kind, from: from, heartbeat: time.Duration(seconds) * time.Second}
+
 	if err := f.s.may(r.Context(), rightToFollow(kind)); err != nil {
 		writeError(w, err)
 		return
@@ -54,6 +59,7 @@ func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind 
 	f.s.claimConn(r.Context().Value(connKey{}).(net.Conn), f.s.caller(r.Context()))
 
 	w.Header().Set("Content-Type", "application/x-ndjson")
+	w.Header().Set("X-Accel-Buffering", "no") // nginx would otherwise hold the lines back until its buffer is full.
 	if r.Method == http.MethodHead {
 		return
 	}
@@ -63,7 +69,10 @@ func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind 
 	defer header.Stop()
 
 	prefix := query.Get("topic")
-	cause := f.serve(r.Context(), kind, from, out.interrupt, func(p *feed.Page) error {
+	cause := f.serve(r.Context(), q, out.interrupt, func(p *feed.Page) error {
+		if isHeartbeat(p) {
+			return out.write(fmt.Appendf(nil, `{"heartbeat":true,"next":"%v"}`+"\n", p.Next))
+		}
 		return out.write(wire.AppendFeedLines(nil, kind, withTopic(p, prefix)))
 	})
 	out.end(cause)

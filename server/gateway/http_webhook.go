@@ -292,6 +292,13 @@ func (p *poster) counts() (sent, failed, dropped uint64) {
 	return p.sent, p.failed, p.dropped
 }
 
+// idle reports whether no POST is queued or running.
+func (p *poster) idle() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.hosts) == 0
+}
+
 // stop drops the queue, cancels running POSTs and waits for all workers.
 func (p *poster) stop() {
 	p.mu.Lock()

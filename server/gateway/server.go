@@ -111,8 +111,13 @@ type Server struct {
 	crossSite atomic.Uint64  // crossSite counts the cross-site requests that were refused.
 	changed   wait.Bell      // changed signals that the replica's view or readiness may have changed.
 	streams   sync.WaitGroup // streams tracks the goroutines that calls start.
-	stopping  chan struct{}
-	stopOnce  sync.Once
+
+	outage atomic.Pointer[outage] // outage is nil while the backend is ready.
+
+	leaving  context.Context // leaving ends when the server stops taking calls, and endless streams must end.
+	leave    context.CancelFunc
+	stopping chan struct{} // stopping is closed when the remaining calls must give up.
+	stopOnce sync.Once
 }
 
 // New creates a server; Serve starts it. New does not call the backend.
@@ -133,6 +138,7 @@ func New(o Options, b Backend) (*Server, error) {
 		catchUps:  catchUpLimit{peerRounds: rate.NewLimiter(maxPeerRounds, maxPeerRounds)},
 		receipts:  newCallRate(maxReceipts),
 	}
+	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.setBackend(b)
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})
@@ -253,53 +259,18 @@ func (s *Server) Serve(ln net.Listener) error {
 	var err error
 	select {
 	case err = <-failed:
-	case <-s.stopping:
+	case <-s.leaving.Done():
 	}
 
 	// If a server has failed, nobody has called Stop yet, and the watchers would never return.
-	s.beginStop()
+	if s.leaving.Err() == nil {
+		s.endCalls()
+	}
 	_ = mux.Close() // The first error is the one to report.
 	wg.Wait()
 	if errors.Is(err, http.ErrServerClosed) || errors.Is(err, grpc.ErrServerStopped) {
 		return nil // Stop was called before Serve had started.
 	}
-	return err
-}
-
-// beginStop ends session streams and waiting calls.
-func (s *Server) beginStop() {
-	s.stopOnce.Do(func() {
-		s.health.Shutdown()
-		close(s.stopping)
-	})
-}
-
-// Stop shuts the port down gracefully. Calls that wait for an outcome end with an
-// error. When ctx ends, Stop closes the remaining connections and returns ctx's error.
-func (s *Server) Stop(ctx context.Context) error {
-	// This comes first, because both servers wait for their calls, and a stream would not end by itself.
-	s.beginStop()
-
-	// GracefulStop has no deadline, so it runs in the background, where grpc.Stop can cut it short.
-	graceful := make(chan struct{})
-	go func() {
-		s.grpc.GracefulStop()
-		close(graceful)
-	}()
-	err := s.http.Shutdown(ctx)
-	if err != nil {
-		_ = s.http.Close()
-	}
-	select {
-	case <-graceful:
-	case <-ctx.Done():
-		err = ctx.Err()
-		s.grpc.Stop()
-		<-graceful
-	}
-
-	s.streams.Wait()
-	s.poster.stop()
 	return err
 }
 

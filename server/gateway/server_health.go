@@ -1,13 +1,16 @@
 package gateway
 
 import (
+	"context"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	_ "google.golang.org/grpc/encoding/gzip" // registers gzip for requests and responses
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	reflectionv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
+	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/wire/descriptor"
@@ -20,7 +23,7 @@ const watchInterval = 200 * time.Millisecond
 // registerGeneric adds the health service, and both versions of the reflection service,
 // which also return the comments of the proto files.
 func (s *Server) registerGeneric() error {
-	healthv1.RegisterHealthServer(s.grpc, s.health)
+	healthv1.RegisterHealthServer(s.grpc, healthService{HealthServer: s.health, s: s})
 
 	resolver, err := descriptor.Resolver()
 	if err != nil {
@@ -37,6 +40,37 @@ func (s *Server) registerGeneric() error {
 	return nil
 }
 
+// healthService is gRPC's health service, with watches that do not keep the server from stopping.
+type healthService struct {
+	healthv1.HealthServer
+	s *Server
+}
+
+// Watch implements healthv1.HealthServer.
+func (h healthService) Watch(in *healthv1.HealthCheckRequest, out healthv1.Health_WatchServer) error {
+	ctx, cancel := context.WithCancel(out.Context())
+	defer cancel()
+	unregister := context.AfterFunc(h.s.leaving, cancel)
+	defer unregister()
+
+	err := h.HealthServer.Watch(in, healthWatch{Health_WatchServer: out, ctx: ctx})
+	if h.s.leaving.Err() == nil {
+		return err
+	}
+
+	// The cancellation may have overtaken the last update. The stream ends whether or not this one arrives.
+	_ = out.Send(&healthv1.HealthCheckResponse{Status: healthv1.HealthCheckResponse_NOT_SERVING})
+	return status.Error(codes.Unavailable, errStopping.Error())
+}
+
+// A healthWatch is a stream with a context of its own.
+type healthWatch struct {
+	healthv1.Health_WatchServer
+	ctx context.Context
+}
+
+func (w healthWatch) Context() context.Context { return w.ctx }
+
 // setReady sets the health of the server as a whole and of the services that order
 // requests. The other services are healthy as long as the process runs. The health service
 // notifies its watchers only of changes.
@@ -52,6 +86,28 @@ func (s *Server) setReady(ready bool) {
 	}
 }
 
+// An outage is a period in which the backend is not ready.
+type outage struct {
+	since  time.Time
+	reason error // reason is the latest one.
+}
+
+// checkReady passes the backend's readiness on to the health service and the followers.
+func (s *Server) checkReady() {
+	reason := s.backend.Ready()
+	s.setReady(reason == nil)
+	if reason == nil {
+		s.outage.Store(nil)
+		return
+	}
+
+	current := &outage{since: time.Now(), reason: reason}
+	if earlier := s.outage.Load(); earlier != nil {
+		current.since = earlier.since
+	}
+	s.outage.Store(current)
+}
+
 // Changed reports that the replica's view or readiness may have changed. It never
 // blocks.
 func (s *Server) Changed() { s.changed.Ring() }
@@ -64,7 +120,7 @@ func (s *Server) watch() {
 
 	last := s.backend.Info()
 	for {
-		s.setReady(s.backend.Ready() == nil)
+		s.checkReady()
 		select {
 		case <-t.C:
 		case <-s.changed:

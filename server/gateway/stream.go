@@ -75,7 +75,8 @@ func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.Se
 	case <-t.out.over:
 	case <-g.Context().Done():
 		t.out.fail(status.FromContextError(g.Context().Err()).Err())
-	case <-s.stopping:
+	case <-s.leaving.Done():
+		s.finishOrders(g.Context(), t.out.idle)
 		t.out.fail(status.Error(codes.Unavailable, errStopping.Error()))
 	}
 	return t.out.cause()
@@ -264,6 +265,12 @@ func (t *stream) check(in *wire.Group) {
 		refusal.Reason = reason
 		refusal.Message = err.Error()
 		t.out.addRefusal(refusal)
+	}
+
+	// A busy stream would otherwise never be finished.
+	if t.s.leaving.Err() != nil {
+		refuse(pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, errStopping)
+		return
 	}
 
 	if reason, err := t.authorize(func() error { return t.reopen(in.Handle) }); err != nil {

@@ -215,6 +215,13 @@ func (o *outbox) ended(err error) {
 	o.hold(-o.bytes)
 }
 
+// idle reports whether nothing remains to be sent.
+func (o *outbox) idle() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.bytes == 0
+}
+
 // cause returns the reason why the stream must end.
 func (o *outbox) cause() error {
 	o.mu.Lock()

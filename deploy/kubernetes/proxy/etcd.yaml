@@ -67,6 +67,8 @@ spec:
             - --listen-client-urls=https://0.0.0.0:2379
             - --advertise-client-urls=https://pbft-etcd.$(NAMESPACE).svc:2379
             - --listen-metrics-urls=http://0.0.0.0:2381
+            # The nodes go on sending connections to a stopping pod until they have heard of it.
+            - --stop-delay=10s
             - --cert-file=/etc/pbft-tls/tls.crt
             - --key-file=/etc/pbft-tls/tls.key
             - --trusted-ca-file=/etc/pbft-tls/ca.crt
@@ -107,6 +109,7 @@ spec:
             name: pbft-config
         - name: key
           secret:
+            # All pods share this key, and so its name and its rights.
             secretName: pbft-proxy-key
             # The proxy refuses a key that other users can read. fsGroup gives it access to this file.
             defaultMode: 0440

@@ -43,6 +43,8 @@ spec:
           args:
             - --listen=127.0.0.1:8080
             - --listen-metrics-urls=http://0.0.0.0:8081
+            # Both containers are told to stop at once, so allow as long as your service needs to finish.
+            - --stop-delay=10s
           env:
             - {name: PBFT_KEY, value: /etc/pbft-key/proxy.pem}
           ports:
@@ -76,6 +78,7 @@ spec:
             name: pbft-config
         - name: key
           secret:
+            # All pods share this key, and so its name. A retry under another name would be a new write.
             secretName: pbft-proxy-key
             # The proxy refuses a key that other users can read. fsGroup gives it access to this file.
             defaultMode: 0440

@@ -59,7 +59,7 @@ func CheckHost(r *http.Request, names []string) error {
 		return nil
 	}
 	return fmt.Errorf("the Host header must be an IP address, localhost, this machine's name, or a name under "+
-		"public_hosts in the configuration, got %.100q", r.Host)
+		"public_hosts in the configuration, got %.100q; a load balancer must pass on its caller's header", r.Host)
 }
 
 // maxConns limits the connections of a port that only a few people use. Half of them are reserved for connections

@@ -64,7 +64,9 @@ func (o *etcdOptions) check(cmd *cobra.Command, _ []string) error {
 	return o.Check(log)
 }
 
-func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, name string) error {
+func (p *program) serveEtcd(
+	ctx context.Context, c *cluster, o *etcdOptions, name string, stopDelay time.Duration,
+) error {
 	if c.key == nil && name != "" {
 		return cli.Misused(errors.New("--client names the holder of a key, but clients have no keys in this cluster"))
 	}
@@ -92,6 +94,7 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	proxy.Client = client
 	proxy.Key = c.key
 	proxy.Name = name
+	proxy.StopDelay = stopDelay
 	proxy.Logger = log
 	proxy.Config = cmp.Or(c.cfg, &config.Config{ViewChangeTimeout: usualViewChangeTimeout})
 	proxy.Ready = func() {

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -26,9 +27,18 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
+// maxStopDelay keeps a mistaken unit from making a proxy that seems never to stop.
+const maxStopDelay = 2 * time.Minute
+
+// serveOptions are the flags of serve, apart from etcd's.
+type serveOptions struct {
+	listen, name string
+	origins      []string
+	stopDelay    time.Duration
+}
+
 func (p *program) serveCommand() *cobra.Command {
-	var listen, name string
-	var origins []string
+	var o serveOptions
 	var etcd etcdOptions
 	cmd := &cobra.Command{
 		Use:   "serve",
@@ -38,6 +48,9 @@ with this client's key. It passes on only results that f+1 replicas agree on. A
 caller with client id 7 appears in the cluster as NAME/7, where NAME is the key's name.
 For a write without a client id, the proxy chooses the id and the request number.
 A caller that asks for signed answers need not trust the proxy; see docs/receipts.md.
+
+Proxies behind one load balancer must have the same name, because a retry under another
+name is a new write. A stopping proxy finishes the calls that it has accepted.
 
 Anyone who can reach the proxy acts with this key, without TLS or a password, so keep
 it on a loopback address. serve prints a warning for any other address.
@@ -53,23 +66,29 @@ etcd's environment variables can set them too. See docs/etcd.md.`,
 		Args:    cli.Args(0, 0, "no arguments"),
 		PreRunE: etcd.check,
 		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
-			if etcd.given && origins != nil {
+			if o.stopDelay < 0 || o.stopDelay > maxStopDelay {
+				return cli.Misused(fmt.Errorf("--stop-delay must be between 0s and %v, got %v", maxStopDelay, o.stopDelay))
+			}
+			if etcd.given && o.origins != nil {
 				return cli.Misused(errors.New("--origin does not apply to --etcd"))
 			}
 			if etcd.given {
-				return p.serveEtcd(ctx, c, &etcd, name)
+				return p.serveEtcd(ctx, c, &etcd, o.name, o.stopDelay)
 			}
 			probes, err := etcd.OpenProbes(p.patientListen(ctx))
 			if err != nil {
 				return fmt.Errorf("%w (choose another address with --listen-metrics-urls)", err)
 			}
 			defer service.Close(probes)
-			return p.serve(ctx, c, listen, name, origins, probes)
+			return p.serve(ctx, c, &o, probes)
 		}),
 	}
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on")
-	cmd.Flags().StringVar(&name, "client", "", "the `NAME` that was granted to the key (default: the one in the key file)")
-	cmd.Flags().StringSliceVar(&origins, "origin", nil, "let web pages from this `ORIGIN` use the proxy and its key")
+	cmd.Flags().StringVar(&o.listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on")
+	cmd.Flags().StringVar(&o.name, "client", "",
+		"the `NAME` that was granted to the key (default: the one in the key file)")
+	cmd.Flags().StringSliceVar(&o.origins, "origin", nil, "let web pages from this `ORIGIN` use the proxy and its key")
+	cmd.Flags().DurationVar(&o.stopDelay, "stop-delay", service.StopDelay,
+		"when told to stop, fail /readyz but take calls for this `DURATION`")
 	etcd.define(cmd.Flags())
 	cmd.SetFlagErrorFunc(etcdflags.FlagError)
 	return cmd
@@ -82,10 +101,8 @@ func (p *program) patientListen(ctx context.Context) late.ListenFunc {
 
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
 
-func (p *program) serve(
-	ctx context.Context, c *cluster, listen, name string, origins []string, probes []service.Port,
-) error {
-	for _, origin := range origins {
+func (p *program) serve(ctx context.Context, c *cluster, flags *serveOptions, probes []service.Port) error {
+	for _, origin := range flags.origins {
 		if !webOrigin.MatchString(origin) {
 			return cli.Misused(fmt.Errorf("--origin must be a scheme, a host and perhaps a port, in lower case and "+
 				"without a path, such as https://app.example.com; got %q", origin))
@@ -96,7 +113,7 @@ func (p *program) serve(
 			"and need no proxy; to serve etcd's API, add --etcd"))
 	}
 	c.preferOwnID() // The cluster may have a higher admin_quorum than the file.
-	name, err := c.id(name)
+	name, err := c.id(flags.name)
 	if err != nil {
 		return err
 	}
@@ -109,19 +126,20 @@ func (p *program) serve(
 	if err != nil {
 		return err
 	}
-	p.warnIfPublic(listen, name)
-	ln, err := p.patientListen(ctx)("tcp", listen)
+	p.warnIfPublic(flags.listen, name)
+	ln, err := p.patientListen(ctx)("tcp", flags.listen)
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
 	fmt.Fprintf(p.stdout, "Callers without keys can use the API at http://%s, as client %q.\nPress Ctrl-C to stop.\n",
 		ln.Addr(), name)
-	host, _, _ := net.SplitHostPort(listen) // Listening has succeeded.
+	host, _, _ := net.SplitHostPort(flags.listen) // Listening has succeeded.
 	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)
 	replicas := &proxiedCluster{c: c}
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
-		Log: replicas.log, Complain: replicas.complain, Origins: origins, Probes: probes,
+		Log: replicas.log, Complain: replicas.complain, Origins: flags.origins, Probes: probes,
+		StopDelay: flags.stopDelay,
 	})
 }
 

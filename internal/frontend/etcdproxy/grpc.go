@@ -183,7 +183,7 @@ func (p *proxy) receive(ctx context.Context, recv func(any) error) ([]byte, erro
 func (p *proxy) whileServing(ctx context.Context, call func(context.Context) error) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	ignoreStop := context.AfterFunc(p.stopping, func() { end(rpctypes.ErrGRPCStopped) })
+	ignoreStop := p.interruptOnStop(ctx, func() { end(rpctypes.ErrGRPCStopped) })
 	defer ignoreStop()
 
 	if requiresLeader(ctx) {

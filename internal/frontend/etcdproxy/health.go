@@ -43,7 +43,7 @@ func (p *proxy) newProbeMux() *http.ServeMux {
 
 // checkHealth returns the store's status if the cluster answers a read of the given kind.
 func (p *proxy) checkHealth(ctx context.Context, serializable bool) (*op.Result, error) {
-	if err := p.store.quorum.problem(); err != nil && !serializable {
+	if err := p.problem(); err != nil && !serializable {
 		return nil, err
 	}
 

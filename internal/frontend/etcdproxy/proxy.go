@@ -22,6 +22,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
@@ -44,8 +45,6 @@ const (
 	Application = "etcd"
 	// version is the release of etcd that the proxy reports. Clients use it to decide which features they may use.
 	version = "3.7.0"
-	// stopTimeout is how long calls may take to finish once the proxy is stopping.
-	stopTimeout = 5 * time.Second
 	// pipeBytes is the size of the buffer between the JSON handlers and the gRPC server.
 	pipeBytes = 256 << 10
 )
@@ -65,6 +64,8 @@ type Options struct {
 	Advertised []string
 	// Probes lists further ports, which serve only the health paths and metrics.
 	Probes []service.Port
+	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
+	StopDelay time.Duration
 	// ReadOnly makes the proxy refuse every call that could change the store.
 	ReadOnly bool
 	// Strict makes the proxy follow etcd 3.7 even where callers that already use the proxy may rely on a difference.
@@ -101,7 +102,10 @@ type proxy struct {
 	passwordWarning rate.Sometimes
 
 	clusterID, memberID uint64
-	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
+
+	leaving    atomic.Bool        // leaving is set once the proxy has been told to stop.
+	stopping   context.Context    //nolint:containedctx // it ends the streams, which have contexts of their own
+	endStreams context.CancelFunc // endStreams ends stopping.
 
 	guard         *grpclimit.Guard
 	decoded, json limit // These count the bytes of the requests in progress.
@@ -117,7 +121,7 @@ func Serve(ctx context.Context, ports []service.Port, o Options) error {
 	s := newStore(o)
 	defer s.close()
 	ctx, stop := context.WithCancel(ctx)
-	p := newProxy(ctx, s, o)
+	p := newProxy(s.life, s, o)
 
 	var background sync.WaitGroup
 	var refused error
@@ -137,17 +141,18 @@ func Serve(ctx context.Context, ports []service.Port, o Options) error {
 		background.Go(func() { s.awaitRules(ctx) })
 		s.monitor(ctx)
 	})
-	background.Go(func() { p.feed.run(ctx) })
-	background.Go(func() { p.feed.trackHead(ctx) })
-	background.Go(func() { p.monitor.ServeProbes(ctx, o.Probes, p.newProbeMux()) })
+	background.Go(func() { p.feed.run(s.life) })
+	background.Go(func() { p.feed.trackHead(s.life) })
+	background.Go(func() { p.monitor.ServeProbes(s.life, o.Probes, p.newProbeMux()) })
 
 	err := p.serve(ctx, ports, stop)
 	stop()
+	s.close()
 	background.Wait()
 	return errors.Join(refused, err)
 }
 
-func newProxy(stopping context.Context, s *store, o Options) *proxy {
+func newProxy(life context.Context, s *store, o Options) *proxy {
 	p := &proxy{
 		o:        o,
 		store:    s,
@@ -157,7 +162,6 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 
 		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]),
 		memberID:  memberID(o.URL),
-		stopping:  stopping,
 
 		decoded: limit{max: maxDecodedBytes},
 		json:    limit{max: maxJSONBytes},
@@ -166,8 +170,9 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 	}
 
 	p.passwordWarning.Interval = passwordInterval
+	p.stopping, p.endStreams = context.WithCancel(life)
 	p.feed = newFeed(s, p.header)
-	p.monitor = service.NewMonitor(o.Client, s.quorum.problem, o.Logger)
+	p.monitor = service.NewMonitor(o.Client, p.problem, o.Logger)
 	return p
 }
 
@@ -188,13 +193,17 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 	servers := []func() error{func() error { return rpc.Serve(pipeGuard.Listener(pipe)) }}
 
 	webs := make([]*http.Server, len(ports))
+	listeners := make([]*service.Drainable, len(ports))
 	for i, port := range ports {
 		checkHost := port.TLS == nil && port.Addr().Network() != "unix"
 		webs[i], err = p.newHTTPServer(ctx, conn, checkHost)
 		if err != nil {
 			return err
 		}
+		webs[i].Handler = p.adviseBalancers(webs[i].Handler)
 
+		listeners[i] = service.NewDrainable(port.Listener)
+		port.Listener = listeners[i]
 		split := p.monitor.Split(port, maxConnections)
 		servers = append(servers, split.Serve,
 			func() error { return rpc.Serve(p.guard.Listener(split.GRPC)) },
@@ -214,20 +223,8 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 	}
 
 	<-ctx.Done()
-	service.Close(ports)
-
-	// Calls get stopTimeout to finish. Closing the store then cuts off those that remain, on all servers.
-	deadline := time.AfterFunc(stopTimeout, p.store.close)
-	defer deadline.Stop()
-	unregister := context.AfterFunc(p.store.life, rpc.Stop)
-	defer unregister()
-
-	for _, web := range webs {
-		if web.Shutdown(p.store.life) != nil {
-			_ = web.Close() // Nothing can be done about an error.
-		}
-	}
-	rpc.GracefulStop()
+	p.leave(listeners)
+	p.finish(webs, rpc)
 	running.Wait()
 	return errors.Join(errs...)
 }

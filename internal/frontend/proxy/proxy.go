@@ -43,8 +43,6 @@ const (
 	maxOrderBytes, requestCost = 128 << 20, 4 << 10
 	// orderTimeout is how long the proxy keeps trying a request. Callers give up sooner.
 	orderTimeout = 2 * time.Minute
-	// stopTimeout bounds a graceful stop.
-	stopTimeout = 5 * time.Second
 	// connectTime is the period after start-up during which requests wait for the replicas to be connected.
 	connectTime = 10 * time.Second
 	// reconnectTime is how long they wait later on. A change of the voters can end all streams at once.
@@ -70,6 +68,8 @@ type Options struct {
 	Origins []string
 	// Probes lists further ports, which serve only the health paths and metrics.
 	Probes []service.Port
+	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
+	StopDelay time.Duration
 
 	// Log returns log entries that f+1 replicas confirm.
 	Log func(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error)
@@ -77,9 +77,12 @@ type Options struct {
 	Complain func(ctx context.Context)
 }
 
-// Serve runs a proxy on ln until ctx ends.
+// Serve runs a proxy on ln until ctx ends, and then finishes the requests that it has accepted.
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
-	d := &proxy{o: o, ctx: ctx, began: time.Now(), places: make(chan struct{}, maxOrders)}
+	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+
+	d := &proxy{o: o, ctx: life, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
 	monitor := service.NewMonitor(o.Client, d.Ready, o.Logger)
@@ -90,23 +93,29 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 		return err
 	}
 	d.server = server
-	watching, stopWatching := context.WithCancel(ctx)
-	defer stopWatching()
-	d.orders.Go(func() { d.watchKey(watching) })
-	d.orders.Go(func() { d.watchOrdering(watching) })
-	d.orders.Go(func() { monitor.ServeProbes(watching, o.Probes, d.probeHandler(monitor)) })
+
+	d.orders.Go(func() { d.watchKey(life) })
+	d.orders.Go(func() { d.watchOrdering(life) })
+	d.orders.Go(func() { monitor.ServeProbes(life, o.Probes, d.probeHandler(monitor)) })
 	// Even without callers, the proxy must know when an outage began.
-	d.orders.Go(func() { wait.Every(watching, reconnectTime/10, func() { _ = d.Accepts() }) })
+	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.Accepts() }) })
+
+	port := service.NewDrainable(ln)
 	served := make(chan error, 1)
-	go func() { served <- d.server.Serve(monitor.Watch(ln)) }()
+	go func() { served <- d.server.Serve(monitor.Watch(port)) }()
 	select {
 	case err = <-served:
 	case <-ctx.Done():
+		d.stopping.Store(true)
+		d.server.Changed()
+		service.Drain(o.StopDelay, port)
 	}
-	stopWatching()
-	late, cancel := context.WithTimeout(context.Background(), stopTimeout)
+
+	late, cancel := context.WithTimeout(life, service.StopTimeout)
 	defer cancel()
 	stopped := d.server.Stop(late)
+
+	end()
 	d.orders.Wait()
 	if err == nil {
 		err = errors.Join(<-served, stopped)
@@ -143,6 +152,7 @@ type proxy struct {
 	began  time.Time
 
 	accepted     atomic.Int64  // accepted is how long after began Accepts last succeeded.
+	stopping     atomic.Bool   // stopping is set once the proxy has been told to stop.
 	complaining  atomic.Bool   // complaining is set while a complaint is being passed on.
 	lastExecuted atomic.Uint64 // lastExecuted is the latest batch that has answered a request.
 	view         atomic.Uint64 // view is the cluster's view as of the latest answer.
@@ -240,7 +250,16 @@ func (d *proxy) Info() wire.ServerInfo {
 	}
 }
 
+// Stopping implements backend.StandIn.
+func (d *proxy) Stopping() bool { return d.stopping.Load() }
+
+// Busy implements backend.StandIn.
+func (d *proxy) Busy() bool { return d.bytes.Load() > 0 && d.Accepts() == nil }
+
 func (d *proxy) Ready() error {
+	if d.Stopping() {
+		return service.ErrStopping
+	}
 	if err := private.Of(d.o.Client).Unusable(); err != nil {
 		return err
 	}

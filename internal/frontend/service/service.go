@@ -1,5 +1,5 @@
 // Package service holds what both proxies need in order to run unattended: ports that report the connections that they
-// refuse, the metrics on which the alerts rely, and separate ports for probes and Prometheus.
+// refuse, the metrics on which the alerts rely, separate ports for probes and Prometheus, and a graceful stop.
 package service
 
 import (

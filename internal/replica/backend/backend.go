@@ -84,6 +84,10 @@ type StandIn interface {
 
 	// AwaitReplicas waits briefly for connections that have only just been lost, or until ctx ends.
 	AwaitReplicas(ctx context.Context)
+	// Stopping reports whether the stand-in has been told to stop. It goes on serving for a while.
+	Stopping() bool
+	// Busy reports whether any forwarded request is in progress, and may still get its outcome.
+	Busy() bool
 	// Unserved returns the gRPC status for something that only a replica can provide.
 	Unserved(what string) error
 	// ClientID returns the id under which the cluster knows a client of the stand-in.

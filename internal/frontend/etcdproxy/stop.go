@@ -1,0 +1,100 @@
+package etcdproxy
+
+import (
+	"context"
+	"net/http"
+	"path"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/frontend/service"
+)
+
+// This file stops the proxy, in the steps that package service describes.
+
+const (
+	// webStopTimeout is the part of service.StopTimeout that JSON calls get. They need the gRPC server, which therefore
+	// takes new calls until they have ended, and must have time left to finish those.
+	webStopTimeout = service.StopTimeout * 2 / 3
+	// briefCall is the age below which a stream, or a call that waits for a lock, is expected to end by itself.
+	briefCall = 2 * time.Second
+)
+
+// problem returns the reason why the proxy is not ready, or nil.
+func (p *proxy) problem() error {
+	if p.leaving.Load() {
+		return service.ErrStopping
+	}
+	return p.store.quorum.problem()
+}
+
+// adviseBalancers adds the headers that a load balancer needs.
+func (p *proxy) adviseBalancers(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		switch path.Base(r.URL.Path) {
+		case "watch", "observe", "keepalive": // nginx would hold these streams back until its buffer is full.
+			w.Header().Set("X-Accel-Buffering", "no")
+		}
+
+		// If the connection were closed while it is idle, the caller's next request might already be on its way.
+		if p.leaving.Load() {
+			w.Header().Set("Connection", "close")
+		}
+		next.ServeHTTP(w, r)
+	}
+}
+
+// leave sends the callers to other proxies, and closes the listeners.
+func (p *proxy) leave(listeners []*service.Drainable) {
+	p.leaving.Store(true)
+	p.store.quorum.health.Shutdown()
+
+	if p.store.probed.Load() != nil { // A proxy that has never been ready has no callers to send away.
+		service.Drain(p.o.StopDelay, listeners...)
+	}
+	for _, ln := range listeners {
+		_ = ln.Close() // Nothing can be done about an error.
+	}
+}
+
+// finish ends the streams, and stops the servers once their calls have ended.
+func (p *proxy) finish(webs []*http.Server, rpc *grpc.Server) {
+	p.endStreams()
+
+	// Closing the store cuts off the calls that remain.
+	deadline := time.AfterFunc(service.StopTimeout, p.store.close)
+	defer deadline.Stop()
+	unregister := context.AfterFunc(p.store.life, rpc.Stop)
+	defer unregister()
+
+	ctx, cancel := context.WithTimeout(p.store.life, webStopTimeout)
+	defer cancel()
+	for _, web := range webs {
+		if web.Shutdown(ctx) != nil {
+			_ = web.Close() // Nothing can be done about an error.
+		}
+	}
+	rpc.GracefulStop()
+}
+
+// interruptOnStop arranges for interrupt to be called if a call would keep the proxy from stopping. Many calls that
+// could last for ever do not, such as one for a free lock, or a stream that renews a lease once.
+func (p *proxy) interruptOnStop(call context.Context, interrupt func()) (unregister func() bool) {
+	began := time.Now()
+	return context.AfterFunc(p.stopping, func() {
+		patience := briefCall - time.Since(began)
+		method, _ := grpc.Method(call)
+		switch path.Base(method) {
+		case "Watch", "Observe":
+			patience = 0
+		case "RangeStream", "Snapshot":
+			patience = service.StopTimeout
+		}
+
+		if wait.Sleep(call, patience) {
+			interrupt()
+		}
+	})
+}
