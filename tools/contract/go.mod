@@ -6,11 +6,13 @@ go 1.26.0
 require (
 	github.com/pbft-go/pbft v0.0.0
 	github.com/pbft-go/pbft/tools/internal/cluster v0.0.0
+	go.etcd.io/etcd/api/v3 v3.7.4
 	google.golang.org/grpc v1.85.0
 )
 
 require (
 	filippo.io/edwards25519 v1.2.0 // indirect
+	github.com/golang/protobuf v1.5.4 // indirect
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.33.0 // indirect
 	github.com/hdevalence/ed25519consensus v0.2.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.5 // indirect

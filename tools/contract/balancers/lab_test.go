@@ -1,0 +1,163 @@
+//go:build linux
+
+package balancers
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
+)
+
+var (
+	bin  = flag.String("bin", "", "the directory of pbft and pbftd")
+	root = flag.String("root", "/", "the directory into which the balancers' packages were unpacked")
+)
+
+// patience only turns a hang into a failure.
+const patience = 3 * time.Minute
+
+// These are the ports in the configurations.
+const (
+	jsonPort = 8000
+	grpcPort = 8001
+	etcdPort = 2300
+)
+
+// A lab is a cluster with keys, two proxies that share a name, and a balancer.
+type lab struct {
+	*cluster.Cluster
+	t   *testing.T
+	ctx context.Context
+
+	balancer string
+	proxies  [2]*cluster.Process
+}
+
+// behindEach runs a test behind each balancer.
+func behindEach(t *testing.T, app string, test func(*lab)) {
+	if *bin == "" {
+		t.Skip("run this test with: bash .ci/run balancers")
+	}
+	for _, balancer := range []string{"nginx", "haproxy"} {
+		t.Run(balancer, func(t *testing.T) { test(newLab(t, app, balancer)) })
+	}
+}
+
+func newLab(t *testing.T, app, balancer string) *lab {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	t.Cleanup(cancel)
+	l := &lab{t: t, ctx: ctx, balancer: balancer}
+
+	var err error
+	l.Cluster, err = cluster.New(ctx, cluster.Options{
+		Dir: t.TempDir(), App: app, StartLimit: patience,
+		Programs: cluster.Programs{
+			"pbft":   filepath.Join(*bin, "pbft"),
+			"pbftd":  filepath.Join(*bin, "pbftd"),
+			balancer: filepath.Join(*root, "usr/sbin", balancer),
+		},
+	})
+	l.must(err)
+	t.Cleanup(l.Close)
+	l.must(l.Start(ctx))
+	l.must(l.Await(ctx, func() error { return l.Grant(ctx, "web") }))
+
+	for i := range l.proxies {
+		l.startProxy(i)
+	}
+	l.startBalancer()
+	return l
+}
+
+func (l *lab) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// at returns the address that stands for a port of 127.0.0.1 in the configurations.
+func (l *lab) at(port int) string { return fmt.Sprint(l.Address(l.Replicas), ":", port) }
+
+// call makes a JSON call, which is a GET if body is nil.
+func (l *lab) call(port int, path string, body []byte, answer any) error {
+	return l.Call(l.ctx, cluster.Caller{Endpoint: l.at(port)}, path, body, answer)
+}
+
+// start runs a server, and waits until it is ready at the given port.
+func (l *lab) start(port int, command string, args ...string) *cluster.Process {
+	p, err := l.Spawn(cluster.Clients, fmt.Sprint(command, port), l.Command(command, args...))
+	l.must(err)
+	l.t.Cleanup(func() {
+		if l.t.Failed() {
+			l.t.Logf("the log of %s ends with:\n%s", p, cluster.Tail(p.Log()))
+		}
+	})
+
+	l.must(l.Await(l.ctx, func() error {
+		l.must(p.Check())
+		return l.call(port, "/readyz", nil, new(string))
+	}))
+	return p
+}
+
+func (l *lab) startProxy(i int) {
+	port := 8080 + 10*i
+	flags := []string{"--listen", l.at(port)}
+	if l.App == "etcd" {
+		port = 2379 + 100*i
+		flags = []string{"--etcd", l.at(port), "--listen-metrics-urls", "http://" + l.at(port+2)}
+	}
+	l.proxies[i] = l.start(port, "pbft", append([]string{"serve", "--key", "web.pem"}, flags...)...)
+}
+
+func (l *lab) restartProxy(i int) {
+	l.must(l.proxies[i].Signal(syscall.SIGTERM))
+	l.must(l.proxies[i].Wait(l.ctx, patience))
+	l.startProxy(i)
+}
+
+func (l *lab) startBalancer() {
+	port := jsonPort
+	if l.App == "etcd" {
+		port = etcdPort
+	}
+
+	if l.balancer == "haproxy" {
+		l.start(port, "haproxy", "-db", "-f", l.configure("haproxy/haproxy.cfg", "user haproxy", ""))
+		return
+	}
+
+	temporary := ""
+	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
+		temporary += fmt.Sprintf("%s_temp_path %s;", kind, l.Path(kind))
+	}
+	module := filepath.Join(*root, "usr/lib/nginx/modules/ngx_stream_module.so")
+	file := l.configure("nginx/nginx.conf",
+		"include /etc/nginx/modules-enabled/*.conf", "load_module "+module,
+		"user www-data;", "daemon off; master_process off;",
+		"/run/nginx.pid", l.Path("nginx.pid"),
+		"/var/log/nginx/error.log", "stderr",
+		"http {", "http {"+temporary)
+	l.start(port, "nginx", "-e", "stderr", "-c", file)
+}
+
+// configure copies a configuration. It moves it to the lab's address, and makes the replacements that let the balancer
+// run without being installed.
+func (l *lab) configure(name string, replacements ...string) (path string) {
+	text, err := os.ReadFile(filepath.Join("../../../deploy", name))
+	l.must(err)
+
+	replacer := strings.NewReplacer(append(replacements, "127.0.0.1", l.Address(l.Replicas))...)
+	path = l.Path(filepath.Base(name))
+	l.must(os.WriteFile(path, []byte(replacer.Replace(string(text))), 0o600))
+	return path
+}
