@@ -304,6 +304,48 @@ groups:
           description: >-
             "pbft status" lists them. See "Running out of client ids" in docs/clients.md.
 
+      - alert: PBFTTimersFailing
+        expr: |
+          topk by (job, instance) (1, pbft_timers_recent_faults > 0)
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (pbft_timers_recent_faults > 0))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports that the program's timers keep failing."
+          description: The events with the topic program/fault give the reasons. See docs/time.md.
+
+      - alert: PBFTTimersAlwaysDue
+        expr: |
+          topk by (job, instance) (1, pbft_timers_due_seconds > 0)
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (pbft_timers_due_seconds > 0))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports that timers are always due."
+          description: A timer may keep setting itself to the past. The log names a key. See docs/time.md.
+
+      - alert: PBFTTimersSuspended
+        expr: |
+          topk by (job, instance) (1, pbft_timers_suspended > 0)
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (pbft_timers_suspended > 0))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports that timers and leases are suspended."
+          description: Too many disks are low. Free some space, as docs/disks.md describes.
+
       - alert: PBFTQuotaNearlyFull
         expr: |
           topk by (job, instance, prefix) (1, pbft_space_used_bytes > 0.8 * pbft_space_quota_bytes)

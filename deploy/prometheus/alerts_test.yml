@@ -320,6 +320,36 @@ tests:
         eval_time: 3m
         exp_samples: [{labels: '{instance="a"}', value: 1}]
 
+  - name: PBFTTimersFailing
+    interval: 1m
+    input_series:
+      - {series: 'pbft_timers_recent_faults{job="pbft", instance="a"}', values: '1x10'}
+      - {series: 'pbft_timers_recent_faults{job="pbft", instance="b"}', values: '0x5 1 0x3'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTTimersFailing", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTTimersAlwaysDue
+    interval: 1m
+    input_series:
+      - {series: 'pbft_timers_due_seconds{job="pbft", instance="a"}', values: '1x10'}
+      - {series: 'pbft_timers_due_seconds{job="pbft", instance="b"}', values: '0x5 1 0x3'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTTimersAlwaysDue", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTTimersSuspended
+    interval: 1m
+    input_series:
+      - {series: 'pbft_timers_suspended{job="pbft", instance="a"}', values: '1x10'}
+      - {series: 'pbft_timers_suspended{job="pbft", instance="b"}', values: '0x5 1 0x3'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTTimersSuspended", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
   - name: PBFTSlowDisk
     interval: 1m
     input_series:

@@ -25,9 +25,6 @@ func read(t *testing.T, name string) string {
 func TestTheManualQuotesThisCode(t *testing.T) {
 	files, _ := filepath.Glob("*.go") // The pattern is valid.
 
-	// The ledger has no slow timers, so the manual takes their remedy from the test that shows it to work.
-	files = append(files, "../../server/replica/timers_slow_test.go")
-
 	var source strings.Builder
 	for _, name := range files {
 		source.WriteString(read(t, name))

@@ -255,7 +255,8 @@ func (n *node) execute(x Exec) {
 	if x.N <= uint64(len(n.executed)) {
 		return // An installed state already covers this batch.
 	}
-	e := &Executed{N: x.N, WakeUS: n.appTimers.WakeUS, Fired: n.appTimers.Fired}
+	e := &Executed{N: x.N, WakeUS: n.appTimers.WakeUS, Timers: n.appTimers.Timers}
+	e.Fired = n.appTimers.Fired && firesTimers(x.Batch)
 	for _, name := range n.apply(x) {
 		e.Windows = append(e.Windows, Window{Client: name, Low: n.low[name].low, Bits: n.low[name].bits})
 	}

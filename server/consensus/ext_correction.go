@@ -50,7 +50,7 @@ func (r *Replica) watchClock() (overdue bool) {
 	return r.isSetBack(r.neededUS() + r.c.MaxDriftUS)
 }
 
-// stamp returns Header.WallUS for batch lastProposed, which this replica is about to propose.
+// stamp returns the time or the correction for batch lastProposed, which this replica is about to propose.
 func (r *Replica) stamp() int64 {
 	c := &r.wake.correction
 	c.after = min(c.after, r.lastProposed-1) // A view change may have discarded batches.

@@ -52,7 +52,10 @@ func (r *Replica) proposeBatches() {
 		r.recentClients = max(r.pend.active.Len(), r.recentClients*7/8)
 
 		// Even with requests in the queue, nothing is selected if all their owners are held back.
-		groups := r.selectGroups()
+		var groups []request.GroupView
+		if !r.timersGoFirst() {
+			groups = r.selectGroups()
+		}
 		if len(groups) == 0 && !r.needsEmptyBatch() {
 			return
 		}
@@ -187,7 +190,7 @@ func (r *Replica) proposeBatch(groups []request.GroupView) {
 	r.lastProposed++
 	r.probe.due = false
 
-	header := message.Header{Epoch: r.c.Epoch, N: r.lastProposed, WallUS: r.stamp()}
+	header := message.Header{Epoch: r.c.Epoch, N: r.lastProposed, WallUS: r.stampWithLimit(len(groups) > 0)}
 	batch := message.NewBatch(r.c.Cluster, header, groups)
 	clear(groups) // The batch has its own copy of the groups.
 

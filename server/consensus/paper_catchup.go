@@ -303,6 +303,8 @@ func (r *Replica) onStateInstalled(state *message.State, executed *Executed) {
 	r.reachedBoundary(state)
 	r.replaceWindows(executed.Windows)
 	r.wake.clock = executed.Clock
+	r.wake.mayWait = false
+	r.wake.behind = false
 	r.setWake(executed.WakeUS, true)
 
 	// There is no telling who lost rights in those batches, so no earlier check of a client's rights still counts.

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -70,7 +71,7 @@ func (r *Replica) repliesToClients(n uint64) bool {
 // clocks have been set back.
 func (r *Replica) agreedTime(b *message.Batch) int64 {
 	if b != nil && b.Header.Count > 0 {
-		r.lastTimeUS = max(r.lastTimeUS+1, b.Header.WallUS)
+		r.lastTimeUS = max(r.lastTimeUS+1, rules.ClockOf(b.Header.WallUS))
 	}
 	return r.lastTimeUS
 }
@@ -114,7 +115,7 @@ func (r *Replica) onExecuted(executed *Executed) {
 	r.lastExec = executed.N
 	r.probe.open = false // Any batch answers a probe.
 	r.wake.clock = executed.Clock
-	r.setWake(executed.WakeUS, executed.Fired)
+	r.chargeTimers(executed)
 	r.timers.progressed(r.tick)
 	r.decreaseTimeout()
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -117,7 +118,7 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 
 		// If the others' votes overtook an old proposal, it was delayed in transit, and its age says nothing about clocks.
 		overtaken := s.missingBody == m.Batch.Digest || s.committed
-		if why == ClockSkew && (!overtaken || m.Batch.Header.WallUS > r.wallUS) {
+		if why == ClockSkew && (!overtaken || rules.ClockOf(m.Batch.Header.WallUS) > r.wallUS) {
 			r.event(Event{Kind: EvClockSkew, Replica: from, N: n})
 		}
 

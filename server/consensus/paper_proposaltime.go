@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -47,6 +48,11 @@ func (r *Replica) acceptsTime(us int64) bool {
 		return r.acceptsCorrection(us)
 	}
 
+	// Under older rules, a stamp with a limit on the timers is refused as a time in the distant future.
+	if r.canLimitTimers() {
+		us = rules.ClockOf(us)
+	}
+
 	age := r.wallUS - us
 	oldest := r.c.MaxDriftUS + int64(r.timeout())*TickUS
 	if r.tick < r.outage.over {
@@ -60,7 +66,7 @@ func (r *Replica) acceptsTime(us int64) bool {
 // correct replica.
 func (r *Replica) isPremature(b *message.Batch) bool {
 	// Among f+1 Prepares, one is from a correct replica, so the time has come by some correct clock.
-	return b.Header.WallUS > r.wallUS+clockErrorUS &&
+	return rules.ClockOf(b.Header.WallUS) > r.wallUS+clockErrorUS &&
 		countEqual(r.slot(b.Header.N).prepares, vote{gen: r.gen(), digest: b.Digest}) <= r.f
 }
 

@@ -36,7 +36,8 @@ func (r *Replica) sendStatus(want bool) {
 // sendStatusTo tells a peer what this replica has, so that the peer can resend the rest. If want is set, it asks for
 // the peer's Status in return.
 func (r *Replica) sendStatusTo(to int, want bool) {
-	wantsBatch := r.probe.open || r.wake.overdue
+	// A batch that is being executed may be firing the timers, and asking for another would leave no time for a rest.
+	wantsBatch := r.probe.open || (r.wake.overdue && !r.isBusy())
 	status := &message.Status{
 		View:          r.view,
 		Status:        r.status,
@@ -56,6 +57,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		Probe:      wantsBatch && to == r.primary() && r.normal(),
 		WallUS:     max(r.wallUS, 0),
 		Patient:    r.isPatient() && r.takesPart(),
+		LowDisk:    r.reportsLowDisk(),
 
 		Stopping:     r.stopping,
 		SeenStopping: r.peers[to].status.Stopping,

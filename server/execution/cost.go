@@ -13,17 +13,25 @@ type stopwatch struct {
 	clock     func() int64 // clock is nil if costs are not measured.
 	began     int64
 	ops, size int // These are the number and the size of the results that have been accounted for.
+
+	onResult func() // onResult is nil unless the owners are charged.
+	timers   timerMeter
 }
 
-// MeasureCosts makes the engine report Executed.Costs, using a monotonic clock in microseconds. Costs affect neither
-// results nor the state.
+// MeasureCosts makes the engine report Executed.Costs and the time that timers take, using a monotonic clock in
+// microseconds. Costs affect neither results nor the state.
 func (e *Engine) MeasureCosts(clock func() int64) {
 	e.watch.clock = clock
-	e.run.results.Notify(e.timeOperations)
+
+	// Without keys, names mean nothing.
+	if e.cfg.Limits.Signed {
+		e.watch.onResult = e.timeOperations
+		e.run.results.Notify(e.watch.onResult)
+	}
 }
 
 func (w *stopwatch) start() {
-	if w.clock != nil {
+	if w.onResult != nil {
 		w.began = w.clock()
 		w.ops = 0
 		w.size = 0
@@ -61,7 +69,7 @@ func (e *Engine) timeOperations() {
 func (e *Engine) charge(client string, requests, bytes int) {
 	watch := &e.watch
 	costs := &e.out.Executed.Costs
-	if watch.clock == nil {
+	if watch.onResult == nil {
 		return
 	}
 

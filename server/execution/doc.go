@@ -15,6 +15,7 @@
 //	app_state.go            the state as the application sees it
 //	app_host.go             what only programs can ask, such as the caller's organisation
 //	timers.go               firing the application's timers
+//	timers_cost.go          measuring what they use
 //	clock.go                keeping the agreed time running after the clocks have been set back
 //	checkpoint.go           checkpoints, which are digested incrementally
 //	history.go              the executed batches, for logs, dumps and lagging peers

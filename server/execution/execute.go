@@ -102,6 +102,7 @@ func (e *Engine) Execute(exec *consensus.Exec) *Output {
 	out.Executed.WakeUS = e.wakeUS()
 	out.Executed.Fired = len(out.Fired) > 0
 	out.Executed.Clock = e.clock()
+	e.describeTimers(&out.Executed.Timers)
 
 	// The saver may hold the checkpoint back until the disk could restore it, or release one that it has held back.
 	if e.saver != nil {
@@ -328,7 +329,7 @@ func (e *Engine) admitRequests(batch *message.Batch, n uint64, out *Output) {
 // applyOperations passes the due timers and all operations of the batch to the application in one call.
 func (e *Engine) applyOperations(exec *consensus.Exec, out *Output) {
 	run := &e.run
-	out.Fired = e.takeDueTimers(exec.TimeUS, len(run.batch.Ops))
+	out.Fired = e.takeDueTimers(exec, len(run.batch.Ops))
 	run.deploys = e.wantsProgram()
 	if len(run.batch.Ops) == 0 && len(out.Fired) == 0 && !run.deploys {
 		return
@@ -345,8 +346,7 @@ func (e *Engine) applyOperations(exec *consensus.Exec, out *Output) {
 	st.events = &run.events
 	run.events.cluster = e.cfg.Cluster
 
-	e.watch.start()
-	e.sm.Apply(&run.batch, st, &run.results)
+	e.applyMeasured(st)
 
 	// A program that stayed wanted would keep an idle cluster ordering batches for ever.
 	if run.deploys && e.wantsProgram() {

@@ -20,7 +20,7 @@ import (
 func (e *Engine) settleTime(exec *consensus.Exec) (advances bool) {
 	hasRequests := exec.Batch != nil && exec.Batch.Header.Count > 0
 	if exec.Batch != nil {
-		e.run.wallUS = e.readClock(exec.Batch.Header.WallUS)
+		e.run.wallUS = e.readClock(rules.ClockOf(exec.Batch.Header.WallUS))
 	}
 	if e.cfg.RulesVersion < rules.TimersSince {
 		return hasRequests
@@ -59,18 +59,28 @@ func (e *Engine) wakeUS() int64 {
 	return atUS
 }
 
-// takeDueTimers removes the timers that fire in a batch with the given time and number of operations. The limit grows
-// with the batch, so that the timers keep up with a load in which every operation sets one.
-func (e *Engine) takeDueTimers(timeUS int64, operations int) []statemachine.Timer {
+// takeDueTimers removes the timers that fire in a batch with the given number of operations. Unless the primary has
+// set a limit, their number grows with the batch, so that they keep up with a load in which every operation sets one.
+func (e *Engine) takeDueTimers(exec *consensus.Exec, operations int) (due []statemachine.Timer) {
 	if e.cfg.RulesVersion < rules.TimersSince {
 		return nil
 	}
 
+	_, allowed := rules.SplitStamp(exec.Batch.Header.WallUS)
+	limit := min(allowed, max(statemachine.MaxTimersPerBatch, operations))
+	timeUS := exec.TimeUS
+
 	// A program's timer is used up only by a call that succeeds. It stays in the state until then, because a full state
 	// might not take it back.
-	limit := max(statemachine.MaxTimersPerBatch, operations)
 	if e.cfg.Limits.Programs {
-		return merkle.DueTimers(e.store, timeUS, limit)
+		due = merkle.DueTimers(e.store, timeUS, limit)
+	} else {
+		due = e.store.TakeTimers(timeUS, limit)
 	}
-	return e.store.TakeTimers(timeUS, limit)
+
+	e.out.Executed.Timers.Cut = len(due) == allowed
+	return due
 }
+
+// Timers returns the number of timers that the application has set.
+func (e *Engine) Timers() int { return merkle.CountTimers(e.store) }

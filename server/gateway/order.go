@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -99,7 +100,7 @@ func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names f
 	if s.standIn != nil {
 		s.standIn.AwaitReplicas(ctx)
 	}
-	if err := s.backend.Accepts(); err != nil {
+	if err := s.backend.Accepts(); backend.Refuses(err, &view) {
 		return nil, errNotReady(err)
 	}
 

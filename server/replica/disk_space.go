@@ -3,10 +3,12 @@ package replica
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -15,7 +17,7 @@ import (
 
 // A full disk halts its replica, and identical replicas fill their disks at the same time. Each replica therefore
 // watches its own free space, and refuses new requests while there is still room for everything that it must write
-// anyway.
+// anyway. It also tells its core, which suspends the timers if too many disks are low.
 
 // spaceCheck is the result of one check of the free space.
 type spaceCheck struct {
@@ -64,6 +66,8 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 		space, err := r.disk.store.Space(toWrite)
 		if err == nil {
 			r.updateSpace(space)
+			report := consensus.Input{Kind: consensus.InDiskSpace, LowDisk: r.checkSpace() != nil}
+			r.inbox.put(driver.Item{From: driver.FromSelf, Input: report})
 		}
 
 		if r.shouldStepDown(time.Now()) {
@@ -90,10 +94,11 @@ func (r *Replica) updateSpace(space storage.Space) {
 
 	check := &spaceCheck{Space: space}
 	if space.Free < space.Required {
-		check.low = fmt.Errorf("the disk of replica %d is low: the file system of %s has %d MiB free, "+
+		reason := fmt.Sprintf("the disk of replica %d is low: the file system of %s has %d MiB free, "+
 			"but the replica needs %d MiB before it accepts new requests; "+
 			"free some space there, or restart it with a smaller history_keep",
 			r.o.Index, r.disk.dir, space.Free>>20, (space.Required+1<<20-1)>>20)
+		check.low = backend.LowDisk{Reason: reason}
 	}
 	r.space.last.Store(check)
 
@@ -142,8 +147,8 @@ func (r *Replica) shouldStepDown(now time.Time) bool {
 		space.rose = now
 	}
 
-	// If all disks are low, the batches stop by themselves, and another primary would not help.
-	leadsWhileLow := r.checkSpace() != nil && r.leads()
+	// If all disks are low, only the administrators cause batches, and another primary would not help.
+	leadsWhileLow := r.checkSpace() != nil && r.leads() && r.somePeerHasRoom(&published.info)
 	since(&space.busy, now, leadsWhileLow && now.Sub(space.rose) <= maxPause)
 	if !progressed || space.busy.IsZero() || now.Sub(space.busy) < stepDownAfter {
 		return false
@@ -151,4 +156,9 @@ func (r *Replica) shouldStepDown(now time.Time) bool {
 
 	space.busy = time.Time{}
 	return true
+}
+
+// somePeerHasRoom reports whether any other member has not reported a low disk.
+func (r *Replica) somePeerHasRoom(info *consensus.Info) bool {
+	return slices.ContainsFunc(r.members(), func(i int) bool { return i != r.o.Index && !lastStatus(info, i).LowDisk })
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,6 +73,26 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 	}
 }
 
+func TestOnlyAdministrationIsAcceptedWhileTheDiskIsLow(t *testing.T) {
+	r, _ := low(t)
+	r.updateSpace(storage.Space{Free: 1, Required: 2})
+
+	revocation := request.Request{Number: 1, Kind: request.KindConfig, Op: (&request.Grant{Name: "eve"}).AppendOp(nil)}
+	operation := request.Request{Number: 2, Kind: request.KindOperation}
+	for want, requests := range map[consensus.Reason][]request.Request{
+		consensus.OK:       {revocation},
+		consensus.NotReady: {revocation, operation},
+	} {
+		g, err := request.ParseGroup((&request.Group{Client: request.AdminClient, Requests: requests}).Append(nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := (served{r}).Submit(g, consensus.Source{}, nil); got != want {
+			t.Errorf("a group of %d requests got %v, want %v", g.Count, got, want)
+		}
+	}
+}
+
 // A primary whose disk is low gives up its view if, and only if, requests from the other replicas keep arriving.
 func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 	for name, tt := range map[string]struct {
@@ -79,6 +100,7 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 		view  uint64
 		looks string // one character per check; c means that a batch was committed since the previous one
 		want  bool
+		peers []message.Status
 	}{
 		"a primary that is low on space":             {free: 1, looks: "cccccc", want: true},
 		"a nearly idle primary that is low on space": {free: 1, looks: "c---c--c--c", want: true},
@@ -86,6 +108,9 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 		"a backup that is low on space":              {free: 1, view: 1, looks: "cccccccccccc"},
 		"all replicas are low on space":              {free: 1, looks: "ccccc----------"},
 		"a batch now and then":                       {free: 1, looks: "c-----c-----c-----c-----c"},
+		"votes while all are low on space": {
+			free: 1, looks: "cccccccccccc", peers: slices.Repeat([]message.Status{{LowDisk: true}}, 4),
+		},
 	} {
 		r, _ := low(t)
 		r.view.Store(tt.view)
@@ -95,7 +120,7 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 			if look == 'c' {
 				committed++
 			}
-			r.publish(now, &consensus.Info{Status: message.Normal, LastCommitted: committed})
+			r.publish(now, &consensus.Info{Status: message.Normal, LastCommitted: committed, Peers: tt.peers})
 			if r.shouldStepDown(now) {
 				yields++
 			}

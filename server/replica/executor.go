@@ -27,7 +27,7 @@ type executor struct {
 	r *Replica
 
 	began time.Time // began is the origin of clock.
-	keyed bool      // keyed reports whether clients have keys. Otherwise names mean nothing, and costs are not measured.
+	keyed bool      // keyed reports whether clients have keys. Otherwise names mean nothing.
 
 	mu     sync.Mutex
 	queue  *driver.Queue
@@ -42,6 +42,7 @@ type executor struct {
 	feeds feeds // feeds tells followers how far execution has come.
 
 	acts        actLog
+	timers      timerWatch
 	timeIsAhead bool // timeIsAhead is what watchTime has last logged.
 
 	finder  *receiptsearch.Finder // finder searches the history for old requests.
@@ -77,9 +78,7 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(),
 		MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
 
-	if x.keyed {
-		e.MeasureCosts(x.clock)
-	}
+	e.MeasureCosts(x.clock)
 	x.finder = receiptsearch.NewFinder(x.useHistory, x.busyUntil)
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))
@@ -326,6 +325,7 @@ func (x *executor) tick(now uint64) {
 
 		x.Tick(now)
 		x.watchTime()
+		x.watchTimers()
 
 		// Old batches must not use up the space that the replica needs in order to keep running.
 		if x.r.checkSpace() == nil {
@@ -413,7 +413,7 @@ func (o *outlet) Callback(c *driver.Callback) {
 
 func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 	o.r.trace.Executed(e.N)
-	(*executor)(o).restAfterTimers(out)
+	(*executor)(o).noteTimers(out)
 
 	o.mu.Lock()
 	o.queue.Executed(out.Executed.Costs)

@@ -295,11 +295,12 @@ func (m *metrics) collectExecutor(to scrape) bool {
 
 	type answer struct {
 		requests, first, saved, received uint64
-		clients, bytes                   int
+		clients                          int
 		sizes                            *dto.Histogram
 		history                          *execution.HistoryStatus
 		ahead                            time.Duration
 		capacity                         execution.Capacity
+		timers                           *pbftv1.TimerStatus
 	}
 
 	x := m.r.exec
@@ -310,11 +311,11 @@ func (m *metrics) collectExecutor(to scrape) bool {
 			saved:    e.SavedN(),
 			received: e.Received(),
 			clients:  e.Clients(),
-			bytes:    e.StateBytes(),
 			sizes:    snapshot(x.sizes),
 			history:  e.HistoryStatus(),
 			ahead:    m.r.timeAhead(e),
 			capacity: e.Capacity(),
+			timers:   x.timerStatus(),
 		}
 	})
 	if err != nil {
@@ -336,8 +337,10 @@ func (m *metrics) collectExecutor(to scrape) bool {
 	m.r.collectProposals(ctx, to)
 	m.r.collectHistory(to, got.history)
 	collectCapacity(to, got.capacity)
+	collectTimers(to, got.timers)
 
-	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", got.bytes)
+	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.",
+		got.capacity.State.Used)
 	counter(to, "pbft_state_transfer_bytes_total", "Number of bytes received in state transfers.", got.received)
 	gauge(to, "pbft_persisted_checkpoint", "Sequence number of the newest state on disk, or 0 if durability is memory.",
 		got.saved)

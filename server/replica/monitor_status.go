@@ -118,6 +118,7 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 		addCapacity(s, e.Capacity())
 		s.NearlyFullSpaces = nearlyFullSpaces(e)
 		s.Program = programOf(e)
+		s.Timers = r.exec.timerStatus()
 		s.TimeAheadS = uint64(r.timeAhead(e).Seconds())
 
 		if p := e.Progress(); p != nil {

@@ -118,9 +118,9 @@ func (r *Replica) connected() int {
 	return up
 }
 
-// Submit queues a client's group for the core, unless the replica's state is in doubt or it is low on disk space.
+// Submit queues a client's group for the core, unless the replica's state is in doubt or it has no disk space for it.
 func (b served) Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
-	if b.checkSpace() != nil || b.withheld() != nil {
+	if backend.Refuses(b.checkSpace(), &g) || b.withheld() != nil {
 		b.events.refuse(consensus.NotReady)
 		return consensus.NotReady
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -17,25 +18,14 @@ const (
 	slowTimerCost  = 10 * time.Millisecond
 )
 
-// slowTimers starts its timers with the operation "start". Each of them is slow, and sets itself again at once. The
-// application handles perBatch of them in a batch, and puts the others back as docs/application.md recommends.
-type slowTimers struct {
-	perBatch int
-	handled  *[slowTimerCount]atomic.Bool
-}
+// slowTimers starts its timers with the operation "start". Each of them is slow, and sets itself again at once.
+type slowTimers struct{ handled *[slowTimerCount]atomic.Bool }
 
 func (slowTimers) MaxVersion() uint64 { return 1 }
 
 func (a slowTimers) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
-	var now []statemachine.Timer
+	time.Sleep(time.Duration(len(b.Timers)) * slowTimerCost)
 	for _, timer := range b.Timers {
-		if len(now) < a.perBatch || statemachine.SetTimer(st, timer.Key, timer.AtUS) != nil {
-			now = append(now, timer) // A timer that cannot be put back must be handled too.
-		}
-	}
-
-	time.Sleep(time.Duration(len(now)) * slowTimerCost)
-	for _, timer := range now {
 		var i int
 		_, _ = fmt.Sscan(string(timer.Key), &i)
 		a.handled[i].Store(true)
@@ -51,9 +41,9 @@ func (a slowTimers) Apply(b *statemachine.Batch, st statemachine.State, r *state
 }
 
 // measureSlowTimers returns how long a client waits for an answer, and an administrator for a new app_version.
-func measureSlowTimers(t *testing.T, perBatch int) (answer, change time.Duration) {
-	app := slowTimers{perBatch: perBatch, handled: new([slowTimerCount]atomic.Bool)}
-	l := newEpochLab(t, "ckpt_interval: 2\nrules_version: 5\n")
+func measureSlowTimers(t *testing.T, rulesVersion int) (answer, change time.Duration) {
+	app := slowTimers{handled: new([slowTimerCount]atomic.Bool)}
+	l := newEpochLab(t, fmt.Sprintf("ckpt_interval: 2\nrules_version: %d\n", rulesVersion))
 	l.app = func(int) statemachine.StateMachine { return app }
 	l.start(0, 1, 2, 3)
 	l.wantAnswer("start")
@@ -79,22 +69,23 @@ func measureSlowTimers(t *testing.T, perBatch int) (answer, change time.Duration
 	return answer, change
 }
 
-// The engine cannot know what a Go application's timer costs, so every batch waits for all that are due. Without
-// restAfterTimers, the client would run out of patience.
+// Under older rules, every batch waits for all timers that are due. Without their rests, the client would run out of
+// patience.
 func TestSlowTimersDelayButDoNotLockOutClientsAndAdministrators(t *testing.T) {
 	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
 		const batch = statemachine.MaxTimersPerBatch * slowTimerCost
-		if answer, change := measureSlowTimers(t, statemachine.MaxTimersPerBatch); answer < batch || change < 8*batch {
-			t.Error("the delays that docs/application.md warns of are gone")
+		if answer, change := measureSlowTimers(t, rules.TimerLimitsSince-1); answer < batch || change < 8*batch {
+			t.Error("the batches have fired fewer timers than the older rules require")
 		}
 	})
 }
 
-func TestAnApplicationThatRationsItsTimersStaysResponsive(t *testing.T) {
+func TestSlowTimersTakeTurnsWithClientsAndAdministrators(t *testing.T) {
 	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
-		if answer, change := measureSlowTimers(t, 4); answer > 250*time.Millisecond || change > 2*time.Second {
+		answer, change := measureSlowTimers(t, rules.TimerLimitsSince)
+		if answer > 250*time.Millisecond || change > 2*time.Second {
 			t.Error("want a request to take at most 250ms, and a change 2s")
 		}
 	})
@@ -104,14 +95,14 @@ func TestAnApplicationThatRationsItsTimersStaysResponsive(t *testing.T) {
 func TestSlowBatchesAreSavedHoweverSmallTheyAre(t *testing.T) {
 	longtest.Slow(t)
 	simulate(t, func(t *testing.T) {
-		app := slowTimers{perBatch: 100, handled: new([slowTimerCount]atomic.Bool)}
+		app := slowTimers{handled: new([slowTimerCount]atomic.Bool)}
 		c := replicatest.StartApp(t, func() statemachine.StateMachine { return app },
 			replicatest.Options{Replicas: 1, Settings: map[string]string{"ckpt_interval": "2"}})
 		if _, err := c.Client("alice").Submit(t.Context(), []byte("start")); err != nil {
 			t.Fatal(err)
 		}
 
-		time.Sleep(time.Minute)
+		time.Sleep(2 * time.Minute) // The timers get half of the time.
 		if !within(5*time.Second, func() bool { return c.Status(0).GetSaved() > 0 }) {
 			t.Error("nothing was saved in a minute of slow batches")
 		}

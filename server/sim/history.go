@@ -190,7 +190,7 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 	for _, req := range changes {
 		h.rights.apply(req, h.answers[req.key])
 	}
-	h.fire(&batch)
+	h.fire(&batch, x.Batch.Header.WallUS)
 	if len(ran)+len(batch.Timers) > 0 {
 		h.results.Reset()
 		h.app.Apply(&batch, h.state, &h.results)

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -147,9 +148,10 @@ func (s modelState) due(timeUS int64) (list []statemachine.Timer) {
 }
 
 // fire removes the timers that must fire in b from the model, and adds them to b.
-func (h *history) fire(b *statemachine.Batch) {
+func (h *history) fire(b *statemachine.Batch, stamp int64) {
+	_, allowed := rules.SplitStamp(stamp)
 	due := h.state.due(b.TimeUS)
-	b.Timers = due[:min(len(due), max(statemachine.MaxTimersPerBatch, len(b.Ops)))]
+	b.Timers = due[:min(len(due), allowed, max(statemachine.MaxTimersPerBatch, len(b.Ops)))]
 	for _, t := range b.Timers {
 		h.state.CancelTimer(t.Key)
 	}
@@ -161,7 +163,7 @@ func (h *history) advancesTime(x *consensus.Exec) bool {
 	if x.Batch == nil {
 		return false
 	}
-	return x.Batch.Header.Count > 0 || len(h.state.due(max(h.lastUS+1, x.Batch.Header.WallUS))) > 0
+	return x.Batch.Header.Count > 0 || len(h.state.due(max(h.lastUS+1, rules.ClockOf(x.Batch.Header.WallUS)))) > 0
 }
 
 // checkTimers checks the timers that a replica has fired in batch x. No timer may fire early (I40). The timers must

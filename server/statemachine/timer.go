@@ -6,8 +6,9 @@ import "errors"
 //
 // Timers are part of the replicated state. A timer fires exactly once: the replica removes it, and passes it to Apply
 // in Batch.Timers. It fires in the first batch whose time is at least AtUS, but never in the batch that set it. It
-// may be delayed if more than [MaxTimersPerBatch] timers are due. In an idle cluster, the primary proposes a batch
-// just to fire it. A timer is never early in agreed time, but it is late if the cluster is unable to order batches.
+// may be delayed if more than [MaxTimersPerBatch] timers are due, if the timers have used up their budget, or while
+// disks are low (docs/time.md). In an idle cluster, the primary proposes a batch just to fire it. A timer is never
+// early in agreed time, but it is late if the cluster is unable to order batches.
 type Timer struct {
 	// Key identifies the timer. The keys of timers are separate from the keys of entries.
 	Key []byte
@@ -19,8 +20,8 @@ const (
 	// MaxTimerKey is the maximum length of a timer's key, in bytes.
 	MaxTimerKey = 256
 	// MaxTimersPerBatch is the maximum number of timers that fire in one batch. A batch with more operations than that
-	// may fire one timer per operation. If more timers are due, the earliest ones fire, and further batches follow at
-	// once. An operation that must not succeed after a deadline should therefore compare the deadline with Batch.TimeUS,
+	// may fire one timer per operation. If more timers are due, the earliest ones fire, and further batches follow.
+	// An operation that must not succeed after a deadline should therefore compare the deadline with Batch.TimeUS,
 	// rather than rely on the timer having fired.
 	MaxTimersPerBatch = 256
 )
@@ -40,7 +41,7 @@ type Scheduler interface {
 }
 
 // SetTimer sets the [Timer] with the given key to fire at the agreed time atUS, replacing any timer with that key.
-// If the time has already passed, the timer fires in the next batch. Only Apply may set timers.
+// If the time has already passed, the timer is due in the next batch. Only Apply may set timers.
 //
 // If SetTimer returns an error, it has changed nothing. The error is [ErrFull], [ErrTimerKey] or [ErrNoTimers], and it
 // is the same on every replica. The texts of these errors never change, so they may be used in results.

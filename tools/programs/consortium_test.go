@@ -40,6 +40,13 @@ type consortium struct {
 }
 
 func newConsortium(t *testing.T) *consortium {
+	c := prepareConsortium(t)
+	c.open()
+	return c
+}
+
+// prepareConsortium creates a cluster with the given additional settings, but does not start it.
+func prepareConsortium(t *testing.T, settings ...string) *consortium {
 	c := &consortium{t: t}
 	programs, err := cluster.Source{Prebuilt: os.Getenv("PBFT_BIN")}.Programs(t.Context(), t.TempDir(), "pbft", "pbftd")
 	c.must(err)
@@ -53,16 +60,20 @@ func newConsortium(t *testing.T) *consortium {
 		c.checkLogs()
 	})
 
-	c.configure()
+	c.configure(settings)
+	return c
+}
+
+// open starts the replicas, and grants the clients their rights.
+func (c *consortium) open() {
 	c.startAll()
 	for _, name := range []string{honest, rogue} {
 		c.decide(exitOK, "grant", name, "--key-file", name+".pem")
 	}
-	return c
 }
 
 // configure creates the files of a cluster in which both administrators must approve each change.
-func (c *consortium) configure() {
+func (c *consortium) configure(settings []string) {
 	var hosts []string
 	for i := range c.Replicas {
 		hosts = append(hosts, c.Endpoint(i))
@@ -73,7 +84,8 @@ func (c *consortium) configure() {
 	second, err := c.NewKey(c.t.Context(), "pbft", secondKey)
 	c.must(err)
 
-	file, err := cluster.ReadConfig(c.Path("pbft.yaml"), "admin_quorum: 2", "max_state_bytes: 1 MiB", "ckpt_interval: 8")
+	settings = append(settings, "admin_quorum: 2", "max_state_bytes: 1 MiB", "ckpt_interval: 8")
+	file, err := cluster.ReadConfig(c.Path("pbft.yaml"), settings...)
 	c.must(err)
 	file["admins"] = append(cluster.ListOf[string](file["admins"]), second)
 	c.must(file.Write(c.Path("pbft.yaml")))

@@ -3,6 +3,6 @@
 //
 //	go -C tools test -count=1 -v ./programs
 //
-// The test needs Linux. It builds pbft and pbftd, unless PBFT_BIN holds the absolute path of a directory with both.
-// The flag -artifacts keeps the logs and the data.
+// The tests need Linux, and the one with small disks needs "unshare -rm". They build pbft and pbftd, unless PBFT_BIN
+// holds the absolute path of a directory with both. The flag -artifacts keeps the logs and the data.
 package programs

@@ -18,6 +18,7 @@ var (
 		noQuorum, unconfirmed, noPrimary,
 		stateLimit, clientLimit, idLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
 		quotaNearlyFull, mixedHistoryKeep, unsharedHistory, mixedAddresses,
+		timersFailing, timersDue, timersSuspended,
 	}
 	replicaConditions = []func(*Cluster, *Replica) Problem{
 		unfit, diverged, equivocated, dissented, accuses, clockBehind, staleFile,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 const mib = 1 << 20
@@ -77,7 +78,25 @@ func (l memoryLimit) fit(cfg *config.Config, replicas int, log *slog.Logger) {
 			"raise the limit, or lower max_state_bytes (docs/memory.md)",
 			"max_state_mib", cfg.MaxStateBytes/mib, "state_that_fits_mib", (each-base)*mib/stateMemory(mib)/mib,
 			"needed_mib", needed)
+	case each < base+timerMemory(cfg):
+		log.Warn("a state that is full of timers does not fit into the memory limit; if the program sets many, "+
+			"move it to version 1 of the language, raise the limit, or lower max_state_bytes (docs/memory.md)",
+			"max_state_mib", cfg.MaxStateBytes/mib, "state_that_fits_mib", (each-base)/timerFactor/mib,
+			"needed_mib", int64(replicas)*(base+timerMemory(cfg))/mib)
 	}
+}
+
+// timerFactor is the memory for each byte that timers count towards max_state_bytes, if their index is not counted. A
+// timer with a short key counts 24 bytes, but holds 129, to which stateMemory would add half.
+const timerFactor = 8
+
+// timerMemory returns the memory that a state full of timers takes, or 0 if there is no reason to expect more than
+// stateMemory. Later versions of the language count the index, and no other built-in application has many timers.
+func timerMemory(cfg *config.Config) int64 {
+	if !rules.RunsPrograms(cfg.StateMachine, cfg.RulesVersion) || cfg.AppVersion > 0 {
+		return 0
+	}
+	return timerFactor * int64(cfg.MaxStateBytes)
 }
 
 // stateMemory returns the memory that a state of the given size takes, with its checkpoints and garbage.

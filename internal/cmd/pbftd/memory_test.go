@@ -128,6 +128,18 @@ func TestALimitLowersTheDefaultCachesOrLeadsToAWarning(t *testing.T) {
 	}
 }
 
+func TestTheEstimateCountsTimersUnlessTheLanguageDoes(t *testing.T) {
+	for language, warns := range []bool{true, false} {
+		cfg := &config.Config{StateMachine: "program", RulesVersion: 5, AppVersion: uint64(language), MaxStateBytes: 1 << 30}
+
+		var out strings.Builder
+		memoryLimit{3072 * mib, "a file"}.fit(cfg, 1, slog.New(slog.NewTextHandler(&out, nil)))
+		if strings.Contains(out.String(), "full of timers") != warns {
+			t.Errorf("with language %d, the log has a missing or unexpected warning:\n%s", language, &out)
+		}
+	}
+}
+
 func TestGarbageDoesNotGrowWithTheState(t *testing.T) {
 	p := &pacer{replicas: 1, maxPercent: gcPercentOnDisk}
 	for _, tt := range []struct{ live, scanned, want int64 }{

@@ -88,7 +88,9 @@ func emptyApp() App {
 func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	defer a.release()
 	a.beginBatch(b, st)
-	a.expire(st)
+	if !isPostponed(b, st) {
+		a.expire(st)
+	}
 
 	// The work of expiring leases counts towards the batch, but towards no name.
 	clear(a.workOf)

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -33,6 +34,13 @@ func (m *meta) advanceClock(timeUS int64) {
 func (m *meta) deadlineUS(ttl, sentUS int64) int64 {
 	lagUS := max(sentUS, m.timeUS) - m.timeUS
 	return m.clockUS + ttl*secondUS + min(lagUS, maxLagUS)
+}
+
+// isPostponed reports whether the primary has kept the timer out of this batch although it is due. Leases then expire
+// in the timers' next turn, so that the clients of this batch neither wait nor pay for them.
+func isPostponed(b *statemachine.Batch, st statemachine.View) bool {
+	atUS, exists := statemachine.TimerAt(st, timerKey)
+	return exists && atUS <= b.TimeUS && statemachine.RulesVersionOf(st) >= rules.TimerLimitsSince
 }
 
 // schedule sets the timer for the next batch that the application needs, in case no client causes one.

@@ -21,7 +21,9 @@ import (
 const root = "../../.."
 
 // deterministic lists the packages in which the same inputs must produce the same effects, byte for byte.
-var deterministic = []string{"internal/replica/flow", "server/consensus", "server/message"}
+var deterministic = []string{
+	"internal/replica/flow", "internal/replica/timerload", "server/consensus", "server/message",
+}
 
 func TestTheCoreIsDeterministic(t *testing.T) {
 	t.Chdir(root)

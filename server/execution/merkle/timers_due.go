@@ -21,3 +21,6 @@ func DueTimers(s *Store, timeUS int64, limit int) (due []statemachine.Timer) {
 	}
 	return due
 }
+
+// CountTimers returns the number of timers in the store.
+func CountTimers(s *Store) int { return len(s.timers.byTime) }

@@ -4,6 +4,7 @@
 MAX_STATE_BYTES = 1 << 20
 ENTRY_OVERHEAD = 8
 TIMER_BYTES = 8
+INDEX_BYTES = 96  # The index of timers also holds a second copy of each key.
 
 def upgrade():
     for _ in range(20):
@@ -13,7 +14,7 @@ def upgrade():
     for i, kind in enumerate(["renew", "spin", "renew", "fail"] * 150):
         key = "%03d %s" % (i, kind)
         pbft.set_timer(key, 0)
-        room -= ENTRY_OVERHEAD + len(key) + TIMER_BYTES
+        room -= ENTRY_OVERHEAD + 2 * len(key) + TIMER_BYTES + INDEX_BYTES
 
     increment("ticks")
     fillers = ["fill/%d" % i for i in range(11)]
