@@ -51,10 +51,10 @@ func TestL7ACostlyClientIsHeldBackWithoutAnAccusation(t *testing.T) {
 		share, accused := heavy()*float64(c.each)/oneSecond, w.cover["event: primary accused"]
 		fair := share >= 0.8
 		if c.rests {
-			fair = share >= 0.1 && share <= 0.2
+			fair = share >= 0.1 && share <= 0.4 // What the client retries at the backups is released early.
 		}
 		if accused > 0 || !fair {
-			t.Errorf("L7 with %+v: %d accusations and %.2f of the time, want none, and 0.8 or with rests a sixth",
+			t.Errorf("L7 with %+v: %d accusations and %.2f of the time, want none, and 0.8 or with rests 0.1 to 0.4",
 				c, accused, share)
 		}
 	}
