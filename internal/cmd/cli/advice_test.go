@@ -63,7 +63,7 @@ var (
 	loneFlag  = regexp.MustCompile(`[\s("](--[a-z][a-z0-9_-]*)`)
 	// otherProgram matches the command lines of other programs, and the parts from which some of them are built.
 	otherProgram = regexp.MustCompile(`\b(curl|grpcurl|etcdctl|etcdutl|docker run) (\\\n|[^\n|$"])*|` +
-		`--endpoints|watch --prefix|--cacert`)
+		`--endpoints|watch --prefix|--cacert|--user root`)
 	// formerName matches the remark with which the help of a flag gives its alias.
 	formerName = regexp.MustCompile(`\(also --[\w-]+\)`)
 	// pageName captures the title of a section, the path of its page, and an anchor.
