@@ -18,7 +18,7 @@ func TestTheRecommendedTTLsOutlastTheDeadlinesOfAPrimary(t *testing.T) {
 		t.Fatal(err)
 	}
 	page, _ := os.ReadFile("../../docs/etcd.md")
-	_, advice, _ := strings.Cut(strings.Join(strings.Fields(string(page)), " "), "so choose at least ")
+	_, advice, _ := strings.Cut(strings.Join(strings.Fields(string(page)), " "), "survive that, choose at least ")
 	var quiet, busy time.Duration
 	_, err = fmt.Sscanf(advice, "%d seconds for a proxy whose key sends little else, and %d", &quiet, &busy)
 	if err != nil {

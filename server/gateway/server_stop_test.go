@@ -35,7 +35,9 @@ func TestAStoppingProxyPostsTheRepliesThatItOwes(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.NetworkTimeout = maxWait
-	s, err := New(Options{Config: c}, newFake(c))
+	backend := newFake(c)
+	defer close(backend.tasks)
+	s, err := New(Options{Config: c}, backend)
 	if err != nil {
 		t.Fatal(err)
 	}
