@@ -143,6 +143,7 @@ func (r *Replica) paceLimit(share uint64) uint64 {
 func (r *Replica) timeRequests() {
 	p := &r.pace
 	g, wait := r.longestWait()
+	wait -= min(wait, r.queueingTime())
 	overdue := wait - min(wait, p.allowed)
 	if wait > p.allowed>>r.leniency() {
 		p.lateAt = r.tick
@@ -162,6 +163,15 @@ func (r *Replica) timeRequests() {
 	}
 
 	r.weighDebt(overdue)
+}
+
+// queueingTime returns the number of ticks for which the settings may keep a request from being proposed. If they fix
+// the number of batches in flight, it has to wait until one of those has been committed.
+func (r *Replica) queueingTime() uint64 {
+	if r.c.AutoDepth {
+		return 0
+	}
+	return r.pace.allowed / (2 * uint64(r.c.Depth))
 }
 
 // weighDebt accuses the primary if its debt is too large. The oldest request is overdue by the given number of ticks.
