@@ -162,6 +162,24 @@ func TestSection8_2_ASlowPrimaryIsReplacedWhileABackupIsDown(t *testing.T) {
 	s.wantView(1)
 }
 
+func TestSection8_2_TheQueueBehindAFixedDepthIsNotThePrimarysFault(t *testing.T) {
+	s := newSpread(t, 4, 20)
+	s.cluster = newCluster(t, 4, func(c *Config) { c.Interval, c.Window, c.Depth = 8, 64, 1 })
+	s.run(300, false)
+	s.nodes[3].stopped = true // Every batch now needs all three phases.
+
+	for range 600 {
+		s.request(2, Source{Alone: true}, "alice", s.next)
+		s.next++
+		s.run(5, false)
+
+		if s.nodes[2].Pace().Accused {
+			t.Fatalf("a backup accuses the correct primary at tick %d", s.tick)
+		}
+	}
+	s.wantView(0)
+}
+
 func TestSection8_2_ASingleAccuserKeepsVoting(t *testing.T) {
 	s := newSpread(t, 4, 2)
 	s.slowFrom(func(e envelope) bool { return e.from == 0 && e.to == 2 })
