@@ -25,7 +25,8 @@ func (p *program) benchCommand() *cobra.Command {
 		Short: "Measure throughput, latency and CPU per request",
 		Long: `bench submits operations for a while, and prints the throughput, the latency and
 the CPU time that a request costs in this process and in the replicas. The
-replicas report their own CPU time, and each process is counted once.
+replicas report their own CPU time, and each process is counted once. In a
+cluster with keys, bench needs the rights submit and metrics.
 
 By default, bench keeps a fixed number of requests in flight (a closed loop),
 which measures capacity. With --rate, it sends at a fixed rate (an open loop),
