@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,15 +30,34 @@ right can get the receipts of any client.
 
 Exit codes: 0 signed by at least f+1 replicas; 3 refused; 5 expired, and not in the
 history; 7 not executed so far. "` + p.names.Self + ` --help" lists the others.`,
-		Args: cli.Args(2, 2, "a client id and a number"),
+		Args: requestIDArgs,
 	}
 	p.runWithTimeout(cmd, time.Minute, "the replicas", p.receipt)
 	cli.AlwaysJSON(cmd)
 	return cmd
 }
 
-// parseRequestID parses a client id and a number.
+// requestIDArgs checks that a command has been given a client id and a number.
+func requestIDArgs(cmd *cobra.Command, args []string) error {
+	return cli.Args(2, 2, "a client id and a number")(cmd, splitRequestID(args))
+}
+
+// splitRequestID splits a lone argument such as "anna/2 17", which is how programs record a request's id.
+func splitRequestID(args []string) []string {
+	if len(args) != 1 {
+		return args
+	}
+
+	space := strings.LastIndexByte(args[0], ' ')
+	if space < 0 {
+		return args
+	}
+	return []string{args[0][:space], args[0][space+1:]}
+}
+
+// parseRequestID parses the arguments that requestIDArgs has accepted.
 func parseRequestID(args []string) (client string, number uint64, err error) {
+	args = splitRequestID(args)
 	if err := request.CheckClient(args[0]); err != nil {
 		return "", 0, cli.Misused(err)
 	}

@@ -94,6 +94,8 @@ def apply(op):
 
 		id := strings.Fields(r.want(t, exitOK, "submit", "id", "--key", key("erp")))
 		r.want(t, exitOK, "receipt", id[0], id[1])
+		r.want(t, exitOK, "receipt", id[0]+" "+id[1])
+		r.want(t, exitOK, "outcome", id[0]+" "+id[1])
 
 		decide("grant", "guest", "--key-file", key("guest"), "--rights", "query", "--org", "none")
 		r.wants(t, exitOK, "<|>", "submit", "--read", "who", "--key", key("guest"))

@@ -33,7 +33,7 @@ Exit codes: 0 executed; 3 refused; 4 too few replicas agree within the timeout;
 5 expired, so the replicas no longer know whether it was executed; 6 the request
 with that --session will never be executed; 7 not executed.
 "` + p.names.Self + ` --help" lists the others.`,
-		Args: cli.Args(2, 2, "a client id and a number"),
+		Args: requestIDArgs,
 	}
 	var id pbftclient.RequestID
 	defineRetryFlags(cmd.Flags(), &id.Session, &id.Since)
