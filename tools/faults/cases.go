@@ -94,7 +94,11 @@ var faults = []fault{
 	// With keys, the invented requests lack a signature, so the others ban their senders. Only a cluster without keys
 	// has to order them.
 	{name: "lie-flood", what: flood, lie: "flood", liars: []int{0, 3}, banned: []int{0, 3}},
-	{name: "lie-flood-keyless", what: flood + ", without keys", lie: "flood", liars: []int{0, 3}, noKeys: true},
+	{
+		name: "lie-flood-keyless", what: flood + ", without keys", lie: "flood", liars: []int{0, 3}, noKeys: true,
+		// Without keys, a retry is executed at most once only while the cluster remembers its client.
+		settings: []string{"max_clients: 500000"},
+	},
 
 	// A caller that gets a liar replaced rescues all the others, so each kind also has to meet the liar alone.
 	holding.against("hold", allWriters...),

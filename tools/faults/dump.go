@@ -150,11 +150,11 @@ func difference(a, b []entry) string {
 // checkDump looks for repeated and missing operations.
 func checkDump(d []entry, probed []operation, benched uint64) (problems []string) {
 	ops := make(map[string]string, len(d))
-	var twice, others uint64
+	var twice findings
+	var others uint64
 	for _, e := range d {
-		// A flood invents more clients than the cluster remembers, and a forgotten client without a key is a new one.
-		if _, known := ops[e.id]; known && !strings.HasPrefix(e.id, `"invented `) {
-			twice++
+		if _, known := ops[e.id]; known {
+			twice.add("[%s] %.40s", e.id, e.op)
 			continue
 		}
 		ops[e.id] = e.op
@@ -162,9 +162,8 @@ func checkDump(d []entry, probed []operation, benched uint64) (problems []string
 			others++
 		}
 	}
-	if twice > 0 {
-		problems = append(problems, fmt.Sprintf("%d operations were executed twice", twice))
-	}
+	problems = twice.appendTo(problems, "operations were executed twice")
+
 	missing := 0
 	for _, a := range probed {
 		if a.Known && ops[idOf(a)] != strconv.Quote(a.Op) {

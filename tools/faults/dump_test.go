@@ -55,11 +55,8 @@ func TestFaultsInDumpsAreDetected(t *testing.T) {
 			`replica 2 differs from replica 1: operation 1 is ["bench-a-0", 5] "y" here, ["bench-a-0", 5] "x" there`,
 		}},
 		{"executed twice", map[int][]entry{0: append(slices.Clone(good), good[0])}, acks, 2, []string{
-			"replica 0: 1 operations were executed twice",
+			`replica 0: 1 operations were executed twice; the first is: ["app/7", 0] "probe 0 of 7"`,
 		}},
-		{"invented twice", map[int][]entry{
-			0: append(slices.Clone(good), entry{id: `"invented 0/1", 1`}, entry{id: `"invented 0/1", 1`}),
-		}, acks, 2, nil},
 		{"lost", map[int][]entry{0: good, 1: good}, []operation{{Client: "app/7", Number: 1, Known: true}}, 3, []string{
 			"replica 0: 1 acknowledged operations of the probe are missing or differ",
 			"replica 0: the dump has 2 operations from pbft bench, which received 3 replies",
