@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/pbft-go/pbft/internal/base/dialing"
 	"github.com/pbft-go/pbft/internal/base/testhook"
 )
 
@@ -22,19 +22,12 @@ const (
 	// pingAfter, because two pings may arrive closer together than they were sent.
 	minPingInterval = 5 * time.Second
 
-	// handshakeTimeout bounds the handshake of an accepted connection, and one attempt
-	// to dial.
+	// handshakeTimeout bounds the handshake of an accepted connection.
 	handshakeTimeout = 10 * time.Second
 
 	// maxHeaderBytes bounds a call's metadata. This project uses metadata only for tokens, but proxies add some of their
 	// own.
 	maxHeaderBytes = 16 << 10
-
-	// reconnectFirst and reconnectMost bound the exponential backoff between attempts
-	// to dial. gRPC's default maximum, two minutes, would isolate a restarted replica
-	// for that long.
-	reconnectFirst = 100 * time.Millisecond
-	reconnectMost  = 2 * time.Second
 )
 
 // link holds the settings for both ends of one kind of connection.
@@ -158,15 +151,7 @@ func (l link) dial(maxMessageBytes int) []grpc.DialOption {
 			Timeout:             pingTimeout,
 			PermitWithoutStream: true,
 		}),
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{
-				BaseDelay:  reconnectFirst,
-				Multiplier: 1.6,
-				Jitter:     0.2,
-				MaxDelay:   reconnectMost,
-			},
-			MinConnectTimeout: handshakeTimeout,
-		}),
+		dialing.Backoff(),
 	}
 
 	if !l.proxy {

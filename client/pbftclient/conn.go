@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/dialing"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -184,21 +184,8 @@ func (k *conn) run() {
 			backoff.Reset()
 		}
 		pause := backoff.Next()
-		k.backOff(pause/2 + rand.N(pause/2+1))
+		dialing.Pause(k.ctx, k.grpc, pause/2+rand.N(pause/2+1))
 	}
-}
-
-// backOff pauses before the next stream is opened. While the replica is unreachable, gRPC keeps redialling on
-// its own, and the pause ends as soon as it succeeds.
-func (k *conn) backOff(pause time.Duration) {
-	ctx, cancel := context.WithTimeout(k.ctx, pause)
-	defer cancel()
-	if k.grpc.GetState() == connectivity.TransientFailure {
-		k.grpc.WaitForStateChange(ctx, connectivity.TransientFailure)
-		return
-	}
-
-	<-ctx.Done()
 }
 
 // stream opens a stream and serves it until it fails.

@@ -101,7 +101,10 @@ type load struct {
 }
 
 // limit returns how long a load generator may run. It includes time to connect and to wait for the last answers.
-func (l *load) limit() time.Duration { return l.Warmup + l.Duration + time.Minute }
+func (l *load) limit() time.Duration {
+	connecting := time.Duration(l.Connections) * 50 * time.Millisecond
+	return connecting + l.Warmup + l.Duration + time.Minute
+}
 
 // figures holds the measurements of one load.
 type figures = cluster.Report

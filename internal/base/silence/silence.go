@@ -7,6 +7,7 @@ package silence
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"time"
 
@@ -68,6 +69,10 @@ func (c Check) staysSilent(ctx context.Context, d time.Duration) bool {
 		if !wait.Sleep(ctx, min(d, step)) || c.Alive() {
 			return false
 		}
+
+		// A goroutine that a timer wakes runs ahead of the others. In a busy process, the steps would otherwise run out
+		// while the connection's reader and writer are still waiting for a CPU.
+		runtime.Gosched()
 	}
 	return true
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/dialing"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
@@ -125,7 +126,7 @@ func (d Dialer) dialAnybody(addrs []string) (*Link, error) {
 func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 	ch := &channel{resolver: manual.NewBuilderWithScheme("replica")}
 	ch.resolve(addrs)
-	options := slices.Concat(d.Options, ch.watchdog.options())
+	options := slices.Concat(d.Options, dialing.InTurn(), ch.watchdog.options())
 	transport := insecure.NewCredentials()
 	if secure != nil {
 		transport = credentials.NewTLS(secure)

@@ -192,11 +192,6 @@ func (r *report) denied() bool {
 // unchanging reports whether the replica runs a release whose members cannot change.
 func (r *report) unchanging() bool { return status.Code(r.err) == codes.Unimplemented }
 
-// unreachable reports whether no connection to the replica could be opened.
-func (r *report) unreachable() bool {
-	return status.Code(r.err) == codes.Unavailable && strings.Contains(r.err.Error(), "Error while dialing")
-}
-
 // HasOtherKey reports whether a call failed in the TLS handshake, which may mean that the endpoint has an unexpected
 // key.
 func HasOtherKey(err error) bool {

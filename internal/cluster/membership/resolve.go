@@ -12,17 +12,13 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/base/dialing"
 )
 
 const (
 	// A replica is asked again after a pause that doubles from firstPause to longestPause.
 	firstPause   = 25 * time.Millisecond
 	longestPause = time.Second
-
-	// redialPause is the longest pause after a question that failed for lack of a connection. Repeating such a
-	// question costs nothing, because gRPC paces its own attempts to connect.
-	redialPause = 100 * time.Millisecond
 
 	// askTimeout is the timeout for one question, after which it is assumed to be lost and is repeated.
 	askTimeout = 30 * time.Second
@@ -197,15 +193,12 @@ func (s *search) askAll(ctx context.Context) {
 		src.busy = true
 		pause := src.pause
 		src.pause = min(max(2*pause, firstPause), longestPause)
-		if src.last.unreachable() {
-			pause = min(pause, redialPause)
-		}
 		if src.heard { // Repeating questions faster than anybody answers them would only add to an overload.
 			pause = max(pause, min(s.quickest, longestPause))
 		}
 
 		s.wg.Go(func() {
-			if !wait.Sleep(ctx, pause) {
+			if !dialing.Pause(ctx, src.conn, pause) {
 				return
 			}
 			select {
