@@ -7,10 +7,13 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"syscall"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -41,6 +44,18 @@ func TestRestartingTheProxiesFailsNoCall(t *testing.T) {
 				return l.post(jsonPort, "/v1/read", &pbftv1.ReadRequest{Op: []byte(text)})
 			},
 		}, l.loggedOperations)
+
+		for _, proxy := range l.proxies {
+			l.must(proxy.Signal(syscall.SIGTERM))
+			l.must(proxy.Wait(l.ctx, patience))
+		}
+		late := &pbftv1.SubmitRequest{Op: []byte("late")}
+		if err := overJSON(late); err == nil || !strings.Contains(err.Error(), "no proxy is ready") {
+			l.t.Errorf("without proxies, a JSON call got the error %v", err)
+		}
+		if err := overGRPC(late); status.Code(err) != codes.Unavailable {
+			l.t.Errorf("without proxies, a gRPC call got the error %v, want UNAVAILABLE", err)
+		}
 	})
 }
 
