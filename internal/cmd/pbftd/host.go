@@ -47,7 +47,8 @@ func (h *hostOptions) define(fs *pflag.FlagSet) {
 }
 
 func (h *hostOptions) defineDataDir(fs *pflag.FlagSet) {
-	fs.StringVar(&h.dataDir, "data-dir", "", "keep the data in `DIR`/INDEX (default: data_dir in the configuration)")
+	fs.StringVar(&h.dataDir, "data-dir", "",
+		"keep the data in `DIR`/INDEX (default: data_dir in the configuration, or ./data)")
 }
 
 // readEnv sets the root command's flags from the environment, unless the command line has set them. It also
