@@ -42,6 +42,7 @@ func TestCommandsConnectOnceAndWorkAtAnyDistance(t *testing.T) {
 		alice := r.grantAlice(t)
 		for _, d := range []time.Duration{50 * time.Millisecond, 1100 * time.Millisecond} {
 			r.Spread(d)
+			time.Sleep(5 * time.Second) // The replicas finish their earlier work, and measure the new distance.
 			r.wantWithin(t, d, 11.5, alice, "submit", "put a b")
 			r.wantWithin(t, d, 8.5, alice, "get", "a")
 			r.wantWithin(t, d, 8.5, "status")
