@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/version"
@@ -105,7 +106,8 @@ func draw(o *options, results []*result) []byte {
 	for _, r := range results {
 		if r.sameSystems(results[0].shape) {
 			values := [2]float64{mediansOf(r.Rounds[0]).Throughput, mediansOf(r.Rounds[1]).Throughput}
-			groups = append(groups, plot.Group{Label: r.Name, Values: values})
+			label := strings.Replace(r.Name, "connection", "client", 1) // The longer word does not fit.
+			groups = append(groups, plot.Group{Label: label, Values: values})
 		}
 	}
 	return plot.Bars("Requests per second, by requests in flight", about(o, results[0].shape), results[0].names(), groups)

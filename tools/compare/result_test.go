@@ -88,7 +88,7 @@ func TestPlotIsXML(t *testing.T) {
 			t.Fatalf("%v in\n%s", err, text)
 		}
 	}
-	for _, part := range []string{">500<", ">5,000<", ">200 puts<", ">200 connections<", "</svg>"} {
+	for _, part := range []string{">500<", ">5,000<", ">200 puts<", ">200 clients<", "</svg>"} {
 		if !bytes.Contains(text, []byte(part)) {
 			t.Errorf("the plot lacks %s:\n%s", part, text)
 		}
