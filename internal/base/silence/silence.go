@@ -66,13 +66,16 @@ func (c Check) Forgotten(ctx context.Context) bool {
 
 func (c Check) staysSilent(ctx context.Context, d time.Duration) bool {
 	for ; d > 0; d -= step {
-		if !wait.Sleep(ctx, min(d, step)) || c.Alive() {
+		if !wait.Sleep(ctx, min(d, step)) {
 			return false
 		}
 
 		// A goroutine that a timer wakes runs ahead of the others. In a busy process, the steps would otherwise run out
 		// while the connection's reader and writer are still waiting for a CPU.
 		runtime.Gosched()
+		if c.Alive() {
+			return false
+		}
 	}
 	return true
 }
