@@ -1,0 +1,164 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// This file answers the gateway's queries, and converts the cluster's errors for callers.
+
+// borrow returns the cluster session for a caller's client id. Callers may use any number of ids, so a session lasts
+// only while it is in use. The error is a gRPC status.
+func (d *proxy) borrow(client string) (s *pbftclient.Session, release func(), err error) {
+	if err := d.checkClient(client); err != nil {
+		return nil, nil, err
+	}
+
+	s, release, err = d.o.Client.Borrow(d.ClientID(client))
+	if err != nil {
+		return nil, nil, unavailable(err.Error())
+	}
+	return s, release, nil
+}
+
+// unavailable returns the status for a failure that will pass.
+func unavailable(text string) error {
+	delay := &errdetails.RetryInfo{RetryDelay: durationpb.New(time.Second)}
+	s, _ := status.New(codes.Unavailable, text).WithDetails(delay) // This type can always be encoded.
+	return s.Err()
+}
+
+// explain converts a refusal by the cluster to a gRPC status that gives the reason. It returns other errors unchanged.
+func explain(err error) error {
+	refused, ok := errors.AsType[*pbftclient.RefusedError](err)
+	if !ok {
+		return err
+	}
+	code := codes.InvalidArgument
+	if refused.Reason == "UNAUTHENTICATED" {
+		code = codes.Unauthenticated
+	}
+	return status.Error(code, "the cluster refuses this proxy's request: "+refused.Message)
+}
+
+func (d *proxy) Info() wire.ServerInfo {
+	c := d.o.Config
+	return wire.ServerInfo{
+		Replicas: 1, Cluster: c.ClusterID, ClientWindow: uint64(c.ClientWindow),
+		MaxGroup: request.MaxGroup, MaxGroupBytes: request.MaxGroupBytes,
+		MaxOperationBytes: c.MaxOperationBytes(), Normal: true, Reads: true,
+		View: d.view.Load(),
+	}
+}
+
+// FetchReplies implements gateway.Backend. The gateway asks a proxy for outcomes through Lookup.
+func (d *proxy) FetchReplies(string, uint64, uint64) {}
+
+func (d *proxy) Lookup(ctx context.Context, client string,
+	session, number uint64) (view, real uint64, r request.Result, err error) {
+	s, release, err := d.borrow(client)
+	if err != nil {
+		return 0, 0, r, err
+	}
+	defer release()
+	o, err := s.Outcome(ctx, number)
+	switch {
+	case errors.Is(err, pbftclient.ErrExpired), o.Lost:
+		return 0, session, request.Result{Number: number, Status: request.StatusExpired}, nil
+	case err != nil:
+		return 0, 0, r, explain(err)
+	case !o.Executed:
+		return 0, session, request.Result{Number: number, Status: request.StatusNotExecuted}, nil
+	case session != 0 && o.Session != session:
+		return 0, session, request.Result{N: o.N, Number: number, Status: request.StatusRejected}, nil
+	}
+	return 0, o.Session, request.Result{
+		N: o.N, Number: number, Status: request.StatusOK, Value: o.Value, Tombstone: o.Gone, Digest: o.Digest, Size: o.Size,
+	}, nil
+}
+
+// Configuration implements gateway.Backend. Clients of a proxy need not follow configuration changes, because the proxy
+// does that for them.
+func (d *proxy) Configuration(context.Context) (*pbftv1.GetConfigurationResponse, error) {
+	return nil, d.Unserved("the configuration")
+}
+
+// AnswerReads implements gateway.Backend. To its clients, the proxy is a cluster of one replica.
+func (d *proxy) AnswerReads(_ int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
+	for i, op := range ops {
+		select {
+		case d.places <- struct{}{}:
+		default:
+			answer(i, 0, nil, false)
+			continue
+		}
+		d.orders.Go(func() {
+			// If the read fails, the caller submits it as an ordered request instead, which reports any error.
+			r, ok, _ := d.o.Client.TryRead(d.ctx, op)
+			answer(i, 0, r.Value, ok)
+			<-d.places
+		})
+	}
+}
+
+// Receipt implements gateway.Backend.
+func (d *proxy) Receipt(context.Context, string, uint64) (*pbftv1.Receipt, request.Result, error) {
+	return nil, request.Result{}, d.Unserved("receipts")
+}
+
+func (d *proxy) ClientInfo(ctx context.Context, client string) (low, next, last uint64, err error) {
+	s, release, err := d.borrow(client)
+	if err != nil {
+		return 0, 0, 0, err
+	}
+	defer release()
+	next, err = s.NextNumber(ctx)
+	return next - min(next, uint64(d.o.Config.ClientWindow)), next, d.lastExecuted.Load(), explain(err)
+}
+
+// Unserved returns the error for something that only a replica can provide. Retrying does not help.
+func (d *proxy) Unserved(what string) error {
+	return status.Errorf(codes.Unimplemented, "this is a proxy (pbft serve), which does not serve %s: ask a replica, "+
+		"or use the pbft command; there, client 7 of this proxy is %q", what, d.o.Name+"/7")
+}
+
+func (d *proxy) Status(context.Context) (*pbftv1.GetStatusResponse, error) {
+	return nil, d.Unserved("the status")
+}
+
+func (d *proxy) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
+	return d.o.Log(ctx, from, limit)
+}
+
+func (d *proxy) Dump(context.Context, uint64, int) (*pbftv1.DumpResponse, error) {
+	return nil, d.Unserved("the history")
+}
+
+func (d *proxy) PrepareBackup(context.Context, uint64) (*pbftv1.PrepareBackupResponse, error) {
+	return nil, d.Unserved("backups")
+}
+
+func (d *proxy) ReadBackup(context.Context, uint64, func([]byte) error) error {
+	return d.Unserved("backups")
+}
+
+// Complain implements gateway.Backend. Complaints that arrive while one is being passed on are merged into it.
+func (d *proxy) Complain() {
+	if d.complaining.CompareAndSwap(false, true) {
+		d.orders.Go(func() {
+			defer d.complaining.Store(false)
+			d.o.Complain(d.ctx)
+		})
+	}
+}

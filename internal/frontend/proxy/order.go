@@ -1,0 +1,126 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/gateway"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// This file submits the callers' requests to the cluster.
+
+const (
+	// maxOrders is the maximum number of groups and reads in progress.
+	maxOrders = 8192
+	// maxOrderBytes limits the memory of the groups in progress, at requestCost for each request plus their size.
+	maxOrderBytes, requestCost = 128 << 20, 4 << 10
+	// orderTimeout is how long the proxy keeps trying a request. Callers give up sooner.
+	orderTimeout = 2 * time.Minute
+)
+
+// Submit implements gateway.Backend. The gateway calls Forward instead.
+func (d *proxy) Submit(request.GroupView, consensus.Source, func(consensus.Reason)) consensus.Reason {
+	return consensus.NotSupported
+}
+
+// Forward submits each request of a group separately. As soon as one of them has finished, it calls decided with the
+// cluster's refusal, or with nil.
+func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consensus.Reason {
+	if d.bytes.Load() > maxOrderBytes {
+		return consensus.Overloaded
+	}
+	select {
+	case d.places <- struct{}{}:
+	default:
+		return consensus.Overloaded
+	}
+	size := int64(len(g.Raw) + requestCost*g.Count)
+	d.bytes.Add(size)
+	d.orders.Go(func() {
+		defer d.bytes.Add(-size)
+		defer func() { <-d.places }()
+		s, release, err := d.borrow(string(g.Client))
+		if err != nil {
+			decided(err)
+			return
+		}
+		defer release()
+		var first sync.Once
+		var all sync.WaitGroup
+		var r request.Request
+		for cur := g.Cursor(); cur.Next(&r); {
+			one := r
+			all.Go(func() {
+				refusal := d.order(s, &g, one)
+				first.Do(func() { decided(refusal) })
+			})
+		}
+		all.Wait()
+	})
+	return consensus.OK
+}
+
+// order submits a request and delivers its outcome. It returns a gRPC status if the request was refused.
+func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Request) error {
+	ctx, cancel := context.WithTimeout(d.ctx, orderTimeout)
+	defer cancel()
+	got, err := s.SubmitUnder(ctx, r.Number, g.Session, r.Op)
+	if request.Lacks(err, request.RightSubmit) { // The operation may be a read that has raced with a write.
+		if read, ok, _ := s.TryRead(ctx, r.Op); ok {
+			got = read
+			err = nil
+		} else if lost := d.connected(); lost != nil {
+			return unavailable(lost.Error())
+		}
+	}
+	result := request.Result{
+		N: got.N, Number: r.Number, Status: request.StatusOK, Value: got.Value,
+		Tombstone: got.Gone, Digest: got.Digest, Size: got.Size,
+	}
+	switch {
+	case err == nil:
+		d.executed(got.N)
+		d.view.Store(got.View)
+	case errors.Is(err, pbftclient.ErrNumberReused):
+		used, _ := s.Outcome(ctx, r.Number) // The session does not matter, since only the batch number is needed.
+		result = request.Result{N: used.N, Number: r.Number, Status: request.StatusRejected}
+		if used.Lost { // A reply has no other way to say that a number is closed.
+			result.Status = request.StatusExpired
+		}
+	case errors.Is(err, pbftclient.ErrExpired):
+		result = request.Result{Number: r.Number, Status: request.StatusExpired}
+	case errors.As(err, new(*pbftclient.RefusedError)):
+		d.warnings.Do(func() {
+			d.o.Logger.Warn("the cluster refused a request", "client", s.ID(), "number", r.Number, "err", err)
+		})
+		return explain(err)
+	case errors.Is(err, pbftclient.ErrNotSent):
+		return unavailable(err.Error())
+	default:
+		return nil // The outcome is unknown, so the caller is left to time out.
+	}
+	d.server.DeliverReply(&message.Reply{View: got.View, Client: string(g.Client), Session: g.Session, Result: result})
+	if len(r.ReplyURL) > 0 && result.Status == request.StatusOK {
+		d.server.PostReply(gateway.Posting{
+			View: got.View, Client: string(g.Client), Number: r.Number, N: result.N,
+			URL: r.ReplyURL, ClientTime: r.ClientTime, Op: r.Op, Result: result,
+		})
+	}
+	return nil
+}
+
+// executed records that the cluster has executed batch n.
+func (d *proxy) executed(n uint64) {
+	for last := d.lastExecuted.Load(); n > last && !d.lastExecuted.CompareAndSwap(last, n); {
+		last = d.lastExecuted.Load()
+	}
+}
+
+// RelayAll implements gateway.Backend. The client library retries by itself.
+func (d *proxy) RelayAll(request.GroupView) {}

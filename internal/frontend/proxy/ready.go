@@ -1,0 +1,128 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+)
+
+// This file decides whether the proxy is ready, and whether it accepts requests.
+
+const (
+	// connectTime is the period after start-up during which requests wait for the replicas to be connected.
+	connectTime = 10 * time.Second
+	// reconnectTime is how long they wait later on. A change of the voters can end all streams at once.
+	reconnectTime = 2 * time.Second
+	// keyInterval is the time between two checks that the cluster still accepts the proxy's key.
+	keyInterval = 5 * time.Second
+	// readyInterval is the time between two checks that the cluster can order requests.
+	readyInterval = time.Second
+)
+
+// watchKey keeps d.refusal current until ctx ends. It polls the cluster instead of relying on callers' requests: a load
+// balancer sends none to a proxy that is not ready, so the proxy would never learn that its key was granted again.
+func (d *proxy) watchKey(ctx context.Context) {
+	for {
+		err := d.checkKey(ctx)
+		if refused, ok := errors.AsType[*pbftclient.RefusedError](err); ok || err == nil {
+			d.refusal.Store(refused)
+		}
+		if !wait.Sleep(ctx, keyInterval) {
+			return
+		}
+	}
+}
+
+// watchOrdering keeps d.ordering current until ctx ends. Connections alone say little, because a connected replica may
+// hang or have no vote.
+func (d *proxy) watchOrdering(ctx context.Context) {
+	for {
+		err := private.Of(d.o.Client).CheckOrdering(ctx)
+		d.ordering.Store(&err)
+
+		pause := readyInterval
+		if err != nil { // Callers are waiting for the proxy to become ready.
+			pause /= 5
+		}
+		if !wait.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+// checkKey tests the proxy's key with a query that needs a grant but orders nothing.
+func (d *proxy) checkKey(ctx context.Context) error {
+	s, release, err := d.o.Client.Borrow(d.o.Name)
+	if err != nil {
+		return err
+	}
+	defer release()
+	ctx, cancel := context.WithTimeout(ctx, connectTime)
+	defer cancel()
+	_, err = s.NextNumber(ctx)
+	return err
+}
+
+// Stopping implements backend.StandIn.
+func (d *proxy) Stopping() bool { return d.stopping.Load() }
+
+// Busy implements backend.StandIn.
+func (d *proxy) Busy() bool { return d.bytes.Load() > 0 && d.Accepts() == nil }
+
+func (d *proxy) Ready() error {
+	if d.Stopping() {
+		return service.ErrStopping
+	}
+	if err := private.Of(d.o.Client).Unusable(); err != nil {
+		return err
+	}
+	if refused := d.refusal.Load(); refused != nil {
+		return fmt.Errorf("the cluster refuses this proxy's key: %s", refused.Message)
+	}
+	if err := d.connected(); err != nil {
+		return err
+	}
+	if checked := d.ordering.Load(); checked != nil {
+		return *checked
+	}
+	return errors.New("the replicas have not said yet whether they are ready")
+}
+
+// voters has the size of the cluster, from which the thresholds follow. The indexes of its members may differ.
+func (d *proxy) voters() quorum.Voters { return quorum.Everybody(d.o.Client.Members()) }
+
+// connected returns nil if a quorum of the replicas is connected.
+func (d *proxy) connected() error {
+	voters := d.voters()
+	if up := d.o.Client.Connected(); up < voters.Quorum() {
+		return fmt.Errorf("%d of %d replicas are connected, but %d are needed", up, voters.Len(), voters.Quorum())
+	}
+	return nil
+}
+
+// Accepts implements gateway.Backend. It fails while fewer than f+1 replicas are connected, except just after start-up,
+// so that callers do not wait for an answer that cannot come.
+func (d *proxy) Accepts() error {
+	if err := private.Of(d.o.Client).Unusable(); err != nil {
+		return err
+	}
+	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= d.voters().Witnesses() {
+		d.accepted.Store(int64(time.Since(d.began)))
+		return nil
+	}
+	return d.connected()
+}
+
+// AwaitReplicas implements backend.StandIn.
+func (d *proxy) AwaitReplicas(ctx context.Context) {
+	for ctx.Err() == nil && d.Accepts() != nil && time.Since(d.began) < time.Duration(d.accepted.Load())+reconnectTime {
+		wait.Sleep(ctx, reconnectTime/100)
+	}
+}
