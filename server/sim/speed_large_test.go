@@ -9,9 +9,9 @@ import (
 )
 
 // lightlyLoaded returns a world of n replicas, whose only client sends about ten requests per second.
-func lightlyLoaded(n int, faults ...Fault) *world {
+func lightlyLoaded(n int) *world {
 	return withDefaults(n, 10*millisecond, func(p *Plan) {
-		p.Clients, p.Faults = []ClientPlan{steady(ModeStream)}, faults
+		p.Clients = []ClientPlan{steady(ModeStream)}
 		p.Clients[0].Pause = 100 * millisecond
 		p.Interval, p.Window = 16, 64 // Even a short run passes a checkpoint.
 	})
@@ -48,12 +48,25 @@ func (seen trafficMeter) size(from, to int, m message.Message) int {
 // failoverBytes returns the number of bytes that n replicas exchange between the death of their primary and the first
 // answer in the next view. The primary dies after a checkpoint.
 func failoverBytes(t *testing.T, n int) (total int) {
-	const death = 3 * oneSecond
-	w, answered := lightlyLoaded(n, Fault{Kind: Stop, At: death, Nodes: []int{0}}), 1<<30
-	w.at(death+oneSecond, func() { answered = w.clients[0].answered })
+	// A view change repeats the votes for every batch since the checkpoint, so all runs must have equally many of those.
+	// The client pauses at random, which rules out a fixed time of death.
+	const answered = 20
+	w := lightlyLoaded(n)
+	var death int64
+	var killWhenDue func()
+	killWhenDue = func() {
+		if w.clients[0].answered < answered {
+			w.at(w.now+millisecond, killWhenDue)
+			return
+		}
+		death = w.now
+		w.beginFault(&Fault{Kind: Stop, Nodes: []int{0}})
+	}
+	killWhenDue()
+
 	meter, certified, votes := trafficMeter{}, false, 0
 	w.net.drop = func(from, to int, m message.Message) bool {
-		if size := meter.size(from, to, m); w.now > death && to != 0 {
+		if size := meter.size(from, to, m); death != 0 && to != 0 {
 			total += size
 			if v, ok := m.(*message.ViewChange); ok && v.H > 0 {
 				certified = true
@@ -65,8 +78,9 @@ func failoverBytes(t *testing.T, n int) (total int) {
 		w.done = w.done || w.clients[0].answered > answered
 		return false
 	}
-	w.runUntil(t, death+4*oneSecond)
-	if w.clients[0].answered <= answered {
+	w.runUntil(t, 10*oneSecond)
+
+	if w.clients[0].answered <= answered || w.now > death+4*oneSecond {
 		t.Errorf("%d replicas did not replace their dead primary within 4 s", n)
 	}
 	if !certified {
@@ -86,7 +100,7 @@ func TestTheTrafficOfAFailoverGrowsAtMostQuadratically(t *testing.T) {
 	t.Logf("%d replicas sent %d bytes, and %d sent %d", few, small, many, large)
 	links := func(n int) int { return (n - 1) * (n - 2) } // These are the links between the survivors.
 
-	// The two runs can differ by one batch in their logs, and by one round of relays. Cubic growth would add 138 %.
+	// The two runs can differ by one round of relays. Cubic growth would add 138 %.
 	const marginPercent = 10
 	if limit := small * links(many) / links(few) * (100 + marginPercent) / 100; large > limit {
 		t.Errorf("%d replicas sent %d bytes, want at most %d", many, large, limit)
