@@ -85,6 +85,9 @@ func TestPlannedChangesAreQuiet(t *testing.T) {
 		l.startWith(l.present, 1)
 		l.awaitVotes(1, 0, 1, 2, 3)
 
+		// Like an operator who runs "pbft status --wait", stop the next replica only once all links are up. Otherwise the
+		// primary may really be left without a quorum.
+		l.await("replica 1 has all its links", func() bool { return l.replicas[1].Connected() == 4 })
 		l.stop(3)
 		l.rotateKey(2)
 		l.awaitVotes(2, 0, 1, 2)
