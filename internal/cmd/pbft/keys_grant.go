@@ -50,7 +50,7 @@ If admin_quorum is above 1, an administrator's grant is a proposal: the command 
 its id, and exits with code 10. A holder of the admin right needs no approval, but can
 only grant the other rights to new names, and change the names that it has granted.
 The holder's own --ids, which defaults to 256, limits the total number of client ids
-that it may hand out.`,
+that it may hand out. Only administrators can use --org.`,
 		Args: o.checkArgs,
 	}
 
