@@ -37,20 +37,20 @@ administrator's key, or the admin right.
 
 To change an existing client, add --update, and name only what is to change: its key,
 --rights, --ids or --org. Without --update, a key is required, and the grant replaces
-the whole of the old one, so --rights and --ids return to their defaults.
+the old one: --rights and --ids return to their defaults, but the organisation stays.
 
 For a client of your own, such as a proxy, --key-file creates the key and grants it in
-one step. It keeps a file that exists, so the command can be repeated.
+one step. If FILE exists, its key is used, so the command can be repeated.
 
-The rights are submit (order operations), read (see everything) and admin (grant and
+The rights are submit (write and query), read (see everything) and admin (grant and
 revoke). These parts of read can also be granted alone: query (read from the
 application), events, history (all requests and results), metrics and backup.
 
 If admin_quorum is above 1, an administrator's grant is a proposal: the command prints
-its id, and exits with code 10. A holder of the admin right needs no approval, but can
-only grant the other rights to new names, and change the names that it has granted.
-The holder's own --ids, which defaults to 256, limits the total number of client ids
-that it may hand out. Only administrators can use --org.`,
+its id, and exits with code 10. A client with the admin right needs no approval, but
+cannot pass that right on, and can only add new names or change those that it has
+granted. Its own --ids limits the total number of client ids that it may hand out, and
+defaults to 256 instead of 16. Only administrators can use --org.`,
 		Args: o.checkArgs,
 	}
 
