@@ -53,16 +53,12 @@ func failoverBytes(t *testing.T, n int) (total int) {
 	const answered = 20
 	w := lightlyLoaded(n)
 	var death int64
-	var killWhenDue func()
-	killWhenDue = func() {
-		if w.clients[0].answered < answered {
-			w.at(w.now+millisecond, killWhenDue)
-			return
+	w.every(0, millisecond, func() {
+		if death == 0 && w.clients[0].answered >= answered {
+			death = w.now
+			w.beginFault(&Fault{Kind: Stop, Nodes: []int{0}})
 		}
-		death = w.now
-		w.beginFault(&Fault{Kind: Stop, Nodes: []int{0}})
-	}
-	killWhenDue()
+	})
 
 	meter, certified, votes := trafficMeter{}, false, 0
 	w.net.drop = func(from, to int, m message.Message) bool {
