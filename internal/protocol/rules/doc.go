@@ -11,7 +11,7 @@
 // reason, this package shares no validation code with packages config and crypto, which are free to change. Nor
 // does it rely on library behaviour that could differ between releases of Go.
 //
-// Versions 2 to 6 only add to version 1, so the code here is what a cluster under the newest rules runs. Two frozen
+// Versions 2 to 7 only add to version 1, so the code here is what a cluster under the newest rules runs. Two frozen
 // packages hold what a reader can skip: v0 validates settings under version 0, and unicode15 pins the Unicode tables.
 //
 // Execution depends on this package in two main ways: [ReadChange] validates the settings of a change, and every
@@ -47,4 +47,5 @@
 //	grants.go    stricter rules for grants
 //	programs.go  programs that the administrators deploy (since version 5)
 //	version6.go  the JSON form of the application kv (since version 6)
+//	version7.go  reads that are ordered as reads (since version 7)
 package rules
