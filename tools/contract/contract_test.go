@@ -64,8 +64,7 @@ func (m mix) isMixed() bool { return m.replicas != m.clients }
 func (m mix) testSituation(t *testing.T, s situation, noKeys bool) {
 	l := newLab(t, m, cluster.Options{NoKeys: noKeys, Settings: []string{s.settings}})
 	for _, e := range entrances {
-		offered := !e.unreleased || m.clients == *headTree
-		if e.noKeys == noKeys && offered {
+		if e.noKeys == noKeys {
 			l.addJobs(e, max(*jobCount, s.jobs, 2))
 		}
 	}

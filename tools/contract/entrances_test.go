@@ -25,16 +25,16 @@ var entrances = []entrance{
 	{name: "client-url", caller: plain{post: postWithURL}, noKeys: true},
 	{name: "proxy-client-url", caller: plain{post: postWithURL, proxied: true}},
 	{name: "look-up", caller: plain{post: lookUpFirst, sessions: true}, noKeys: true},
-	{name: "proxy-look-up", caller: plain{post: lookUpFirst, proxied: true, sessions: true}, unreleased: true},
+	{name: "proxy-look-up", caller: plain{post: lookUpFirst, proxied: true, sessions: true}},
 
 	{name: "automatic-request", caller: automatic{post: postOriginal}, noKeys: true},
 	{name: "automatic-v1-submit", caller: automatic{post: postJSON}, noKeys: true},
 	{name: "automatic-grpc", caller: automatic{post: callGRPC}, noKeys: true},
 	{name: "automatic-client-url", caller: automatic{post: postWithURL}, noKeys: true},
-	{name: "proxy-automatic-request", caller: automatic{post: postOriginal, proxied: true}, unreleased: true},
-	{name: "proxy-automatic-v1-submit", caller: automatic{post: postJSON, proxied: true}, unreleased: true},
-	{name: "proxy-automatic-grpc", caller: automatic{post: callGRPC, proxied: true}, unreleased: true},
-	{name: "proxy-automatic-client-url", caller: automatic{post: postWithURL, proxied: true}, unreleased: true},
+	{name: "proxy-automatic-request", caller: automatic{post: postOriginal, proxied: true}},
+	{name: "proxy-automatic-v1-submit", caller: automatic{post: postJSON, proxied: true}},
+	{name: "proxy-automatic-grpc", caller: automatic{post: callGRPC, proxied: true}},
+	{name: "proxy-automatic-client-url", caller: automatic{post: postWithURL, proxied: true}},
 }
 
 // An entrance is a way of sending a request.
@@ -42,8 +42,6 @@ type entrance struct {
 	name   string
 	caller caller
 	noKeys bool
-
-	unreleased bool // unreleased is set if the proxy of the latest release lacks the entrance.
 }
 
 // A caller uses an entrance as the manual and the error messages say. It keeps nothing between calls, and crashes as
