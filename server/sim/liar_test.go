@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"bytes"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
@@ -57,4 +59,20 @@ func TestLiarsHaveTheirOwnKeysOnly(t *testing.T) {
 		}
 	}()
 	w.liars.ViewChange(1, 1)
+}
+
+func TestALiarCanForgeAGroupWithTheHighestNumber(t *testing.T) {
+	t.Parallel()
+	p := draw(1)
+	plain(p)
+	p.Limits.Signed = true
+	p.Liars = []LiarPlan{{Replica: 2}}
+	l := newWorld(p, &Options{}).liars.Liars[0]
+
+	genuine := l.SignGroup(1, newRequest(request.MaxNumber, []byte("put k1 last")))
+	for range 100 {
+		if forged := forgeGroup(l, &genuine); bytes.Equal(forged.Raw, genuine.Raw) {
+			t.Fatal("the forged group is the genuine one")
+		}
+	}
 }

@@ -85,7 +85,11 @@ func forgeGroup(l *Liar, genuine *request.GroupView) request.GroupView {
 	case 0: // Change the content.
 		last.Op = []byte("put k2 forged")
 	case 1: // Change the request number.
-		last.Number++
+		if last.Number < request.MaxNumber {
+			last.Number++
+		} else { // No higher number can be encoded.
+			last.Op = []byte("put k2 forged")
+		}
 	case 2: // Use another client's name.
 		g.Client = fmt.Sprint("c", (int(g.Client[len(g.Client)-1]-'0')+1)%len(l.Plan.Clients))
 	case 3: // Change the content, and sign it as the puppet.

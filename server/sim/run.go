@@ -39,8 +39,15 @@ type Report struct {
 }
 
 // Run simulates a seed in the calling goroutine, until the run ends or has violated a few invariants. The
-// result depends only on the seed and the options.
-func Run(seed uint64, o Options) *Report {
+// result depends only on the seed and the options. A panic ends the run, and is reported as a violation.
+func Run(seed uint64, o Options) (r *Report) {
+	var w *world
+	defer func() {
+		if cause := recover(); cause != nil {
+			r = panicReport(seed, w, cause)
+		}
+	}()
+
 	p := draw(seed)
 	if o.Edit != nil {
 		p.Timers = TimersPlan{} // An edit sets up a particular situation, so it gets timers only if it asks for them.
@@ -54,7 +61,23 @@ func Run(seed uint64, o Options) *Report {
 		drawEarlyCommit(p)
 		drawFloors(p)
 	}
-	return newWorld(p, &o).runAndReport(seed)
+
+	w = newWorld(p, &o)
+	return w.runAndReport(seed)
+}
+
+// panicReport describes a run that a panic outside the replicas has ended (I0). w is nil if the run had not begun.
+func panicReport(seed uint64, w *world, cause any) *Report {
+	r := &Report{Seed: seed, Plan: &Plan{Seed: seed}}
+	v := Violation{Invariant: "I0", Text: fmt.Sprintf("the simulator panics: %v\n%s", cause, stack())}
+	if w != nil {
+		r.Plan = w.plan
+		r.Violations = w.check.violations
+		v.At = w.now
+	}
+
+	r.Violations = append(r.Violations, v)
+	return r
 }
 
 func (w *world) runAndReport(seed uint64) *Report {

@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
@@ -84,6 +85,7 @@ func (withoutCheckpoints) Send(_ *Liar, to int, m message.Message) []Outgoing {
 
 // TestL2FindsEndlessViewChanges has every replica give up its view again and again.
 func TestL2FindsEndlessViewChanges(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	p := draw(3)
 	plain(p)
@@ -158,3 +160,29 @@ func TestPlansAreReadable(t *testing.T) {
 // forgedReads lists the violations to ignore in runs with more than f liars. That many liars can forge a read
 // immediately, which would end the run before it gets to the violation that the test is looking for.
 var forgedReads = []string{"I18"}
+
+// A brokenTrace panics once a run has begun.
+type brokenTrace struct{ lines int }
+
+func (b *brokenTrace) Write(line []byte) (int, error) {
+	b.lines++
+	if b.lines > 2 {
+		panic("out of ink")
+	}
+	return len(line), nil
+}
+
+func TestAPanicIsAFailureOfItsSeed(t *testing.T) {
+	t.Parallel()
+	for when, o := range map[string]Options{
+		"while drawing the plan": {Edit: func(*Plan) { panic("out of ink") }},
+		"during the run":         {Trace: &brokenTrace{}},
+	} {
+		report := Run(17, o).String()
+		for _, want := range []string{"seed 17: I0 broken", "panics: out of ink", "run_test.go", Replay(17)} {
+			if !strings.Contains(report, want) {
+				t.Errorf("the report of a panic %s lacks %q:\n%s", when, want, report)
+			}
+		}
+	}
+}
