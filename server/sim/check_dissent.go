@@ -9,7 +9,7 @@ import (
 // blame checks that a replica reports only faulty peers, and that a third party would accept its exhibits (I60). Losing
 // data is no excuse for blaming a peer, unless the peer failed to notice the loss and voted again.
 func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
-	if h.liar != nil || (h.votedAfterLoss && kind == evidence.Votes) { // It may have forgotten what it proposed.
+	if h.liar != nil || (kind == evidence.Votes && h.mayHaveForgottenAProposal()) {
 		return
 	}
 	w := h.w
@@ -33,4 +33,11 @@ func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
 		w.check.fail("I60", "replica %d has an invalid exhibit against replica %d: %v", h.id, peer, err)
 	}
 	w.cover.add("exhibit: " + x.GetSubject())
+}
+
+// mayHaveForgottenAProposal reports whether a replica may propose a second batch for a number, because its disk has lost
+// the first. It is then one of the f faulty replicas, and cannot tell the Prepares for the first batch from false ones.
+// It blames their senders as soon as it records the second batch, which is before it has sent any vote.
+func (h *host) mayHaveForgottenAProposal() bool {
+	return h.votedAfterLoss || (h.lostPart && h.core.Info().Primary == h.id)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
@@ -106,4 +107,27 @@ func TestFalseVotesOfBackupsAreNotHeldAgainstThePrimary(t *testing.T) {
 	longtest.Slow(t)
 	runLies(t, []lieTest{{"B14 votes for what nobody proposed", []string{named}}}, 4,
 		func(p *Plan, n int, name string) { planLiars(p, n, 2, name) })
+}
+
+func TestOnlyAPrimaryThatHasLostDataMayBlameCorrectVotes(t *testing.T) {
+	for _, test := range []struct {
+		name          string
+		replica       int
+		kind          string
+		lost, allowed bool
+	}{
+		{name: "a primary that has lost data", replica: 0, kind: evidence.Votes, lost: true, allowed: true},
+		{name: "the same, for another kind of lie", replica: 0, kind: evidence.Results, lost: true},
+		{name: "an intact primary", replica: 0, kind: evidence.Votes},
+		{name: "a backup that has lost data", replica: 2, kind: evidence.Votes, lost: true},
+	} {
+		l := newLab()
+		h := l.hosts[test.replica]
+		h.lostPart = test.lost
+
+		h.blame(1, test.kind, nil)
+		if allowed := len(l.k.violations) == 0; allowed != test.allowed {
+			t.Errorf("%s: the violations are %v", test.name, l.k.violations)
+		}
+	}
 }
