@@ -35,6 +35,9 @@ func (Ledger) Read(op []byte, st statemachine.View, b []byte) ([]byte, bool) {
 	return append(b, answer(query(st, statemachine.CallerOf(st), verb, args))...), true
 }
 
+// StrictReadsSince declares that Read has always answered every read, so nothing that is sent as one reaches Apply.
+func (Ledger) StrictReadsSince() uint64 { return 0 }
+
 // MaxVersion returns the newest version of the rules that this server supports.
 func (Ledger) MaxVersion() uint64 { return 1 }
 

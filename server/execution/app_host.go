@@ -61,7 +61,7 @@ func (h *programHost) Signer(client string, number uint64) deployment.Identity {
 
 	h.readSettings()
 	for _, item := range h.engine.run.requests {
-		if item.operation && item.result.Number == number && item.client.Name() == client {
+		if (item.operation || item.read) && item.result.Number == number && item.client.Name() == client {
 			key := crypto.FormatPublicKey(item.signer[:])
 			return deployment.Identity{Organisation: h.owners[key], Administrator: key}
 		}

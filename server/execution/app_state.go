@@ -4,6 +4,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/orderedread"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -31,6 +32,7 @@ var _ interface {
 	statemachine.SpaceView
 	deployment.State
 	deployment.Hosted
+	orderedread.State
 } = (*appState)(nil)
 
 // appState is the state as the application sees it during one call.
@@ -68,6 +70,19 @@ func (s *appState) Caller() string {
 	s.asked = true
 	return s.caller
 }
+
+// OrderedReads implements orderedread.State.
+func (s *appState) OrderedReads() orderedread.Tail {
+	if !s.applying {
+		return orderedread.Tail{}
+	}
+
+	run := &s.engine.run
+	return orderedread.Tail{Reads: len(run.reads), Alone: !run.applies()}
+}
+
+// LastTimeUS returns the agreed time of the last batch.
+func (s *appState) LastTimeUS() int64 { return s.engine.lastTimeUS }
 
 // AppVersion returns the agreed version of the application, for statemachine.VersionOf.
 func (s *appState) AppVersion() uint64 { return s.versions.App }

@@ -117,6 +117,7 @@ func (e *Engine) Execute(exec *consensus.Exec) *Output {
 type batchRun struct {
 	requests []batchRequest
 	batch    statemachine.Batch
+	reads    []statemachine.Op // the ordered reads, which applyOperations appends to batch.Ops
 	state    appState
 	host     programHost
 	results  statemachine.Results
@@ -135,6 +136,7 @@ type batchRequest struct {
 	client    *clienttable.Client // nil if the request's group is skipped
 	result    *request.Result     // the request's outcome, which is part of a block
 	operation bool                // whether the application executes the request
+	read      bool                // whether the request is a read that is answered now
 	retires   bool                // whether the request retires its client id
 	config    *request.ConfigOp   // the administrative operation to execute, or nil
 	signer    *publicKey          // the key that signed config, or a program's operation
@@ -156,12 +158,20 @@ func (r *batchRun) reset() {
 	r.requests = emptied(r.requests)
 	r.groups = emptied(r.groups)
 	r.batch.Ops = emptied(r.batch.Ops)
+	r.batch.Timers = nil
+	r.reads = emptied(r.reads)
 	r.outcomes = emptied(r.outcomes)
 	r.counts = r.counts[:0]
 	clear(r.blocks)
 	r.results.Reset()
 	r.deploys = false
 }
+
+// writes returns the number of operations in r.batch, without the reads that follow them.
+func (r *batchRun) writes() int { return len(r.batch.Ops) - len(r.reads) }
+
+// applies reports whether r.batch calls the application's Apply, and so may change its state.
+func (r *batchRun) applies() bool { return r.writes() > 0 || len(r.batch.Timers) > 0 || r.deploys }
 
 // emptied returns list truncated to length zero. It clears the elements, so that they can be garbage collected.
 func emptied[T any](list []T) []T {
@@ -293,10 +303,10 @@ func (e *Engine) admitRequests(batch *message.Batch, n uint64, out *Output) {
 				item.retires = true
 			case fresh && req.Kind == request.KindOperation:
 				item.operation = true
-				if e.cfg.Limits.Programs && e.cfg.Limits.Signed {
-					item.signer = (*publicKey)(group.Signer())
-				}
-				run.batch.Ops = append(run.batch.Ops, statemachine.Op{Client: client.Name(), Number: req.Number, Data: req.Op})
+				run.batch.Ops = append(run.batch.Ops, e.operationOf(item, group, &req))
+			case fresh && req.Kind == request.KindRead && e.cfg.RulesVersion >= rules.OrderedReadsSince:
+				item.read = true
+				run.reads = append(run.reads, e.operationOf(item, group, &req))
 			case fresh && req.Kind == request.KindConfig && e.cfg.Limits.Signed:
 				op, err := request.ParseConfigOp(req.Op)
 				if err != nil {
@@ -319,17 +329,27 @@ func (e *Engine) admitRequests(batch *message.Batch, n uint64, out *Output) {
 			if group.Origin != 0 || len(req.ReplyURL) > 0 {
 				block.Singles = append(block.Singles, Single{
 					Result: len(block.Results) - 1, Origin: group.Origin,
-					URL: req.ReplyURL, Op: req.Op, ClientTime: req.ClientTime, Executed: item.operation,
+					URL: req.ReplyURL, Op: req.Op, ClientTime: req.ClientTime, Executed: item.operation || item.read,
 				})
 			}
 		}
 	}
 }
 
-// applyOperations passes the due timers and all operations of the batch to the application in one call.
+// operationOf returns a request as the application sees it, and notes its signer if a program may ask for that.
+func (e *Engine) operationOf(item *batchRequest, group *request.GroupView, req *request.Request) statemachine.Op {
+	if e.cfg.Limits.Programs && e.cfg.Limits.Signed {
+		item.signer = (*publicKey)(group.Signer())
+	}
+	return statemachine.Op{Client: item.client.Name(), Number: req.Number, Data: req.Op}
+}
+
+// applyOperations passes the due timers and all operations of the batch to the application in one call, and then has
+// the reads answered.
 func (e *Engine) applyOperations(exec *consensus.Exec, out *Output) {
 	run := &e.run
 	out.Fired = e.takeDueTimers(exec, len(run.batch.Ops))
+	run.batch.Ops = append(run.batch.Ops, run.reads...)
 	run.deploys = e.wantsProgram()
 	if len(run.batch.Ops) == 0 && len(out.Fired) == 0 && !run.deploys {
 		return
@@ -365,6 +385,7 @@ func (e *Engine) storeResults(exec *consensus.Exec, entry *LogEntry, out *Output
 	entry.outcomes = make([]byte, len(run.requests))
 
 	operations := 0
+	reads := 0
 	for i := range run.requests {
 		item := &run.requests[i]
 		switch {
@@ -374,6 +395,9 @@ func (e *Engine) storeResults(exec *consensus.Exec, entry *LogEntry, out *Output
 		case item.operation:
 			item.result.Value = run.results.Get(operations)
 			operations++
+		case item.read:
+			item.result.Value = run.results.Get(run.writes() + reads)
+			reads++
 		case item.config != nil:
 			e.watch.start()
 			item.result.Value = []byte(e.administer(item.config, *item.signer, exec, out))
@@ -386,7 +410,7 @@ func (e *Engine) storeResults(exec *consensus.Exec, entry *LogEntry, out *Output
 
 		// The history does not list a retirement as executed, because its readers would mistake it for an operation that
 		// the application has seen.
-		executed := item.operation || item.config != nil
+		executed := item.operation || item.read || item.config != nil
 		if executed || item.retires {
 			e.clients.StoreResult(item.client, item.result.Number, item.result.Value)
 		}

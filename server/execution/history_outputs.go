@@ -91,23 +91,29 @@ func (e *Engine) recordOutputs(entry *LogEntry, out *Output) {
 	results := &e.run.results
 	events := &e.run.events
 
+	// The answers to ordered reads are not kept. They follow the other results.
+	kept := e.run.writes()
+	keptBytes := results.Size()
+	for i := kept; i < results.Len(); i++ {
+		keptBytes -= len(results.Get(i))
+	}
+
 	// A program's answers can also depend on what the administrators change, such as the reader's organisation.
-	applied := results.Len() > 0 || len(out.Fired) > 0 || e.run.deploys
 	administered := e.cfg.Limits.Programs && len(out.Acts) > 0
-	e.unchanged.extend(entry.Header.N, e.Epoch(), applied || administered)
+	e.unchanged.extend(entry.Header.N, e.Epoch(), e.run.applies() || administered)
 	if entry.batch == nil {
 		return
 	}
 
 	// The entry keeps this buffer, so its size is estimated in advance to avoid both copying and waste.
 	size := checksumBytes + 1 + binary.MaxVarintLen32 + len(events.data)
-	if results.Size() <= statemachine.MaxFollowed { // Otherwise some results may be omitted, and need no room.
-		size += results.Size() + results.Len() + results.Size()/oneByteLength
+	if keptBytes <= statemachine.MaxFollowed { // Otherwise some results may be omitted, and need no room.
+		size += keptBytes + kept + keptBytes/oneByteLength
 	}
 
 	b := append(make([]byte, checksumBytes, size), outputsFormat)
 	b = append(binary.AppendUvarint(b, uint64(len(events.data))), events.data...)
-	for i := range results.Len() {
+	for i := range kept {
 		if result := results.Get(i); len(result) < oneByteLength { // This fast path saves a function call.
 			b = append(append(b, byte(len(result))), result...)
 		} else {

@@ -1,6 +1,7 @@
 package execution
 
 import (
+	"github.com/pbft-go/pbft/internal/replica/orderedread"
 	"github.com/pbft-go/pbft/internal/replica/timerload"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
@@ -38,13 +39,13 @@ func (e *Engine) applyMeasured(st *appState) {
 
 	// The timers do not pay for a migration.
 	if len(run.batch.Timers) == 0 || run.deploys {
-		e.sm.Apply(&run.batch, st, &run.results)
+		orderedread.Apply(e.sm, &run.batch, st, &run.results)
 		return
 	}
 
 	*meter = timerMeter{began: e.readMeter()}
 	run.results.Notify(e.meterResult)
-	e.sm.Apply(&run.batch, st, &run.results)
+	orderedread.Apply(e.sm, &run.batch, st, &run.results)
 	run.results.Notify(e.watch.onResult)
 	meter.pause(e.readMeter())
 

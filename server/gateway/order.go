@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -130,9 +131,13 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 
 	if s.auth != nil && in.GetKind() == pbftv1.RequestKind_REQUEST_KIND_CONFIG {
 		r.Kind = request.KindConfig
-	} else if err := checkKind("kind", in.GetKind()); err != nil {
+	} else if err := s.checkKind("kind", in.GetKind()); err != nil {
 		return r, err
 	}
+	if in.GetKind() == pbftv1.RequestKind_REQUEST_KIND_READ {
+		r.Kind = request.KindRead
+	}
+
 	if err := s.checkOp(names.op, len(r.Op)); err != nil {
 		return r, err
 	}
@@ -160,15 +165,24 @@ func checkNumber(field string, n uint64) error {
 	return nil
 }
 
-func checkKind(field string, k pbftv1.RequestKind) error {
+func (s *Server) checkKind(field string, k pbftv1.RequestKind) error {
 	switch k {
 	case pbftv1.RequestKind_REQUEST_KIND_UNSPECIFIED, pbftv1.RequestKind_REQUEST_KIND_OPERATION:
 		return nil
-	case pbftv1.RequestKind_REQUEST_KIND_READ, pbftv1.RequestKind_REQUEST_KIND_CONFIG,
-		pbftv1.RequestKind_REQUEST_KIND_REJOIN:
+	case pbftv1.RequestKind_REQUEST_KIND_READ:
+		if !s.ordersReads() {
+			return violation(codes.Unimplemented, field, rules.ErrNoOrderedReads.Error())
+		}
+		return nil
+	case pbftv1.RequestKind_REQUEST_KIND_CONFIG, pbftv1.RequestKind_REQUEST_KIND_REJOIN:
 		return violation(codes.Unimplemented, field, k.String()+" is not supported; use REQUEST_KIND_OPERATION")
 	}
 	return invalid(field, "%d is unknown; use REQUEST_KIND_OPERATION", int32(k))
+}
+
+// ordersReads reports whether the rules in force let a request be ordered as a read.
+func (s *Server) ordersReads() bool {
+	return s.standIn == nil && s.config().RulesVersion >= rules.OrderedReadsSince
 }
 
 func (s *Server) checkOp(field string, size int) error {
@@ -181,7 +195,8 @@ func (s *Server) checkOp(field string, size int) error {
 // checkEncoding refuses text in a cluster that runs etcd. That application would ignore it, and say so only in a binary
 // result, which the sender would take for success.
 func (s *Server) checkEncoding(field string, r *request.Request) error {
-	if s.config().StateMachine != "etcd" || r.Kind != request.KindOperation || r.Retires() || op.KindOf(r.Op) != 0 {
+	forApplication := r.Kind == request.KindOperation || r.Kind == request.KindRead
+	if s.config().StateMachine != "etcd" || !forApplication || r.Retires() || op.KindOf(r.Op) != 0 {
 		return nil
 	}
 	return invalid(field, `is not an operation of the application etcd, which this cluster runs; `+

@@ -392,7 +392,7 @@ const (
 
 func (t *stream) checkRequest(r *request.Request, signed bool) error {
 	if r.Kind != request.KindOperation && !signed {
-		if err := checkKind("kind", pbftv1.RequestKind(r.Kind)); err != nil {
+		if err := t.s.checkKind("kind", pbftv1.RequestKind(r.Kind)); err != nil {
 			return err
 		}
 	}

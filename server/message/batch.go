@@ -68,6 +68,8 @@ type Limits struct {
 	Past bool
 	// Programs is set if the administrators can deploy programs.
 	Programs bool
+	// OrderedReads is set if requests can be ordered as reads.
+	OrderedReads bool
 }
 
 // MaxSignedGroups is the maximum number of groups in a batch when clients sign them. Verifying that many signatures

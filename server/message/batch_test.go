@@ -99,7 +99,8 @@ func TestParseBatchRefuses(t *testing.T) {
 			"a length beyond the end", nil, testLimits, func(b *Batch) { binary.BigEndian.PutUint32(b.Body[4:], 1<<31) },
 			"batch 9",
 		},
-		{"a kind that is not served", requests(request.KindRead, "c"), testLimits, nil, "of kind 2"},
+		{"a kind that is not served", requests(request.KindRejoin, "c"), testLimits, nil, "of kind 4"},
+		{"a read under earlier rules", requests(request.KindRead, "c"), testLimits, nil, "needs rules_version 7"},
 		{"the administrator's name", requests(request.KindOperation, request.AdminClient), testLimits, nil, "reserved"},
 		{"a member's name", requests(request.KindOperation, "member/1"), testLimits, nil, "reserved"},
 	}

@@ -46,7 +46,7 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 	var r request.Request
 	for cur := g.Cursor(); cur.Next(&r); {
 		switch {
-		case r.Kind == request.KindOperation:
+		case r.Kind == request.KindOperation, r.Kind == request.KindRead:
 		case r.Kind == request.KindConfig && admin:
 			if _, err := request.ParseConfigOp(r.Op); err != nil {
 				return fmt.Errorf("request %d of client %q: %w", r.Number, g.Client, err)
@@ -55,21 +55,23 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 			return fmt.Errorf("request %d of client %q changes the configuration, which only client %q may do",
 				r.Number, g.Client, request.AdminClient)
 		default:
-			return fmt.Errorf("request %d of client %q is of kind %d, but only kind %d is supported",
-				r.Number, g.Client, r.Kind, request.KindOperation)
+			return fmt.Errorf("request %d of client %q is of kind %d, which clients may not send", r.Number, g.Client, r.Kind)
 		}
 	}
 	return nil
 }
 
-// CheckGroup is like the function [CheckGroup], but also refuses a program unless the cluster runs programs. Releases
-// that predate programs cannot parse one, so any cluster that might include them must find it just as invalid.
+// CheckGroup is like the function [CheckGroup], but also refuses programs and reads unless the cluster has them. Earlier
+// releases do not accept these, so any cluster that might include such a release must find them just as invalid.
 func (l Limits) CheckGroup(g *request.GroupView) error {
 	if err := CheckGroup(g, l.Signed); err != nil {
 		return err
 	}
 	if !l.Programs && request.HasProgram(g) {
 		return rules.NoPrograms.Err()
+	}
+	if !l.OrderedReads && request.HasRead(g) {
+		return rules.ErrNoOrderedReads
 	}
 	return nil
 }

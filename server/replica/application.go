@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/orderedread"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -41,6 +42,7 @@ type hosted interface {
 	statemachine.PastReader
 	statemachine.Versioned
 	statemachine.Ordered
+	orderedread.Wrapper
 
 	// CurrentApp lets the engine find the application's statemachine.SpaceMeter.
 	CurrentApp() statemachine.StateMachine

@@ -190,7 +190,9 @@ func CheckContinuity(dir string, recovery *consensus.Recovery) error {
 func (s *Storage) logOptions() wal.Options {
 	// An epoch may have raised the batch limits, so none are applied here. The batches in the log were checked
 	// when they arrived.
-	limits := message.Limits{MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Signed: s.o.Limits.Signed, Programs: true}
+	limits := message.Limits{
+		MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Signed: s.o.Limits.Signed, Programs: true, OrderedReads: true,
+	}
 
 	// Segments grow with the batch limit, because a frame that does not fit needs an oversized one, which is never
 	// reused.

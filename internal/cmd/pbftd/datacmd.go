@@ -237,6 +237,9 @@ func (s standIn) Apply(*statemachine.Batch, statemachine.State, *statemachine.Re
 	panic(s.missing)
 }
 
+// TakesOrderedReads implements orderedread.Wrapper, because only the application could answer them.
+func (standIn) TakesOrderedReads() {}
+
 // MaxVersion implements statemachine.Versioned.
 func (standIn) MaxVersion() uint64 { return rules.MaxVersion }
 

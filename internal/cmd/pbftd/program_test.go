@@ -68,13 +68,13 @@ func TestATranscriptDecidesTheExitCode(t *testing.T) {
 			"a: fail":                   "# at echo.star:4, in apply",
 			"a: \"x\\n y\"\n= x\n=  y":  "passed",
 			"a: \x1b[2J":                "a: \"\\x1b[2J\"\n  # print: \\x1b[2J\n  = \\x1b[2J\n",
-			"read a: remind x":          "has to be ordered",
 			"a: remind fail\nwait 1d1h": "retries that failed in the same way: 1440",
 
-			"a: remind x\nwait 59m\n!\nwait 1m\n! reminder x":                   "# timer x at 2030-01-01T01:00:00Z",
-			"space anna/ a 99\na/2: remind x\nb: remind x\n= ERROR permis...":   "passed",
-			"a: remind x\nupgrade next.star\nstate c\n= copy remind x":          "passed",
-			"a: remind x\nupgrade bad.star\n= ERROR not yet\nstate a\n= ann...": "echo.star stays active",
+			"read a: remind x\n= ERROR the operation would write...\nwait 2h\n!": "passed",
+			"a: remind x\nwait 59m\n!\nwait 1m\n! reminder x":                    "# timer x at 2030-01-01T01:00:00Z",
+			"space anna/ a 99\na/2: remind x\nb: remind x\n= ERROR permis...":    "passed",
+			"a: remind x\nupgrade next.star\nstate c\n= copy remind x":           "passed",
+			"a: remind x\nupgrade bad.star\n= ERROR not yet\nstate a\n= ann...":  "echo.star stays active",
 		},
 		exitFailed: {
 			"\na: x\n= y":                   "steps:2: a: x\n  want = y\n  got  = x\n",

@@ -97,7 +97,7 @@ func (p *Player) read(op statemachine.Op) {
 		if p.language == 0 {
 			causes = "the time or the seed"
 		}
-		p.remark("this read has to be ordered, because it writes, or uses %s", causes)
+		p.remark("this read has to be ordered, because it uses %s", causes)
 	}
 	p.showCalls(calls)
 }

@@ -21,7 +21,7 @@ import (
 
 // Syntax describes the lines of a transcript.
 const Syntax = `  CLIENT: OPERATION           submit an operation; in double quotes, it may have escapes
-  read CLIENT: OPERATION      try it as a read first
+  read CLIENT: OPERATION      send it as a read
   wait DURATION               let time pass, such as 90s, 12h or 30d, and fire the timers
   state [PREFIX]              list entries and timers
   space PREFIX WRITERS QUOTA  set a space, as in: space north/ anna,nils 4096

@@ -56,6 +56,7 @@ type App struct {
 	workOf     map[string]int // the work of each name, except for the current turn; see beginTurn
 	turnBegan  int            // the value of work when that turn began
 	simple     simpleWrites
+	readBudget readBudget
 
 	// These fields describe the operation that is being executed.
 	serial uint64  // distinguishes it from the other operations of this instance

@@ -23,6 +23,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/program/script"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -78,8 +79,7 @@ func (a *App) Apply(agreed *statemachine.Batch, st statemachine.State, results *
 // Read implements statemachine.Reader. It tries the operation, and gives up as soon as the program needs a batch.
 func (a *App) Read(op []byte, st statemachine.View, b []byte) ([]byte, bool) {
 	c := a.newCall(a.active(st), Apply, string(op))
-	c.view = st
-	c.finish(c.run())
+	c.readIn(nil, st)
 
 	if c.needsBatch {
 		a.fuel.Add(uint64(c.Fuel))
@@ -88,6 +88,33 @@ func (a *App) Read(op []byte, st statemachine.View, b []byte) ([]byte, bool) {
 
 	a.report(c)
 	return append(b, c.Result...), true
+}
+
+// AnswerRead implements orderedread.Answerer. The program can use whatever the batch offers, but is stopped at its
+// first change, so there is nothing to undo.
+func (a *App) AnswerRead(reads *statemachine.Batch, i int, st statemachine.View, b []byte) ([]byte, request.Verdict) {
+	c := a.newCall(a.active(st), Apply, string(reads.Ops[i].Data))
+	c.op = &reads.Ops[i]
+
+	// Each read counts its seeds from a start of its own, or it would draw those of the batch's operations again.
+	c.readIn(&batch{Batch: reads, seeds: uint64(i+1) << 32}, st)
+
+	if c.writes {
+		a.fuel.Add(uint64(c.Fuel))
+		return b, request.Writes
+	}
+
+	a.report(c)
+	return append(b, c.Result...), request.Answered
+}
+
+// Writes implements orderedread.Answerer.
+func (a *App) Writes(op []byte, st statemachine.View, timeUS int64) bool {
+	c := a.newCall(a.active(st), Apply, string(op))
+	c.readIn(&batch{Batch: &statemachine.Batch{TimeUS: timeUS}}, st)
+
+	a.fuel.Add(uint64(c.Fuel))
+	return c.writes
 }
 
 // errInvalid replaces the compiler's advice, which may change between releases, and so must stay out of the state.

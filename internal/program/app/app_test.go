@@ -51,6 +51,44 @@ func activate(source string) activated {
 	return st
 }
 
+func TestAnOrderedReadGetsTheBatchButChangesNothing(t *testing.T) {
+	box := deploy(t, sandbox.New(), `
+def timer(key): pass
+def apply(op):
+    now = pbft.time_us()
+    if op == "put": pbft.put("k", "v")
+    if op == "delete": pbft.delete("k")
+    if op == "emit": pbft.emit("topic", "data")
+    if op == "set": pbft.set_timer("t", now + 1)
+    if op == "cancel": pbft.cancel_timer("t")
+    return "%s %s %d %d" % (pbft.request_id(), pbft.format_time(now), len(pbft.seed()), len(pbft.scan()))
+`)
+	size := box.Store.Size()
+	for _, change := range []string{"put", "delete", "emit", "set", "cancel"} {
+		calls, _ := box.Read(op(change))
+		if len(calls) != 1 || !strings.Contains(calls[0].Result, "would write") || len(calls[0].Events) > 0 {
+			t.Errorf("%s: got %+v, want a refusal", change, calls)
+		}
+	}
+
+	const want = "north/2 0 2030-01-01T00:00:00Z 64 0"
+	if calls, ordered := box.Read(op("look")); !ordered || calls[0].Result != want || box.Store.Size() != size {
+		t.Errorf("got %+v, want %q from an unchanged state", calls, want)
+	}
+}
+
+func TestAWriteIsKnownEvenIfItFirstAsksForTheTime(t *testing.T) {
+	st := activate(`
+def apply(op):
+    now = pbft.time_us()
+    if op == "pay": pbft.put("paid", str(now))
+`)
+	var runner app.App
+	if !runner.Writes([]byte("pay"), st, 1) || runner.Writes([]byte("look"), st, 1) {
+		t.Error("only pay writes")
+	}
+}
+
 func TestCheckRefusesWhatCouldNotRun(t *testing.T) {
 	const valid = "def apply(op): pass\n"
 	for source, want := range map[string]string{

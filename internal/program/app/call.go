@@ -23,11 +23,13 @@ type call struct {
 	onPrint  func(text string) // nil if nobody listens
 
 	view  statemachine.View // nil at the top level
-	batch *batch            // nil at the top level and in a read
+	batch *batch            // nil at the top level, and in a read that is not ordered
 
 	thread *script.Thread
 	member string // the function of the module that is running
 
+	isRead     bool   // whether the call must not change anything
+	writes     bool   // whether a read has ended because it was about to
 	needsBatch bool   // whether a read has ended because it must be ordered
 	bug        string // Go's panic and stack, if the evaluator has failed
 }
@@ -62,6 +64,14 @@ func (c *call) runIn(b *batch) {
 		return nil
 	})
 	c.finish(err)
+}
+
+// readIn makes the call as a read. b is nil unless the read is ordered.
+func (c *call) readIn(b *batch, st statemachine.View) {
+	c.isRead = true
+	c.batch = b
+	c.view = st
+	c.finish(c.run())
 }
 
 // chargedSize returns the size of the state with the index of its timers, which the store does not count, and the limit

@@ -75,7 +75,7 @@ func (c *call) reading() statemachine.View {
 
 func (c *call) host() deployment.Host { return c.reading().(deployment.Hosted).Host() }
 
-// ordered returns the batch. A read has none, so it ends here, and its client has it ordered.
+// ordered returns the batch. A read that has none ends here, and its client has it ordered.
 func (c *call) ordered() *batch {
 	c.reading()
 	if c.batch == nil {
@@ -91,6 +91,11 @@ func (c *call) writing() statemachine.State { return c.changing(writePrice) }
 // changing is like writing, but takes the price.
 func (c *call) changing(price int) statemachine.State {
 	c.ordered()
+	if c.isRead {
+		c.writes = true
+		c.fail("a read cannot change anything")
+	}
+
 	c.thread.Pay(1, price)
 	return c.view.(statemachine.State)
 }

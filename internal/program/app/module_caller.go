@@ -19,12 +19,12 @@ func (c *call) administrator(script.Args) script.Value { return c.identity().Adm
 // the reader then has to have the read ordered.
 func (c *call) who() string {
 	switch view := c.reading(); {
-	case c.batch == nil:
+	case c.op != nil:
+		return c.op.Caller()
+	case c.isRead:
 		return statemachine.CallerOf(view)
-	case c.op == nil:
-		return ""
 	}
-	return c.op.Caller()
+	return ""
 }
 
 func (c *call) identity() deployment.Identity {

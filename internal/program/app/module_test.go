@@ -82,7 +82,12 @@ func TestAwkwardOperandsGiveFrozenResultsWhetherReadOrOrdered(t *testing.T) {
 func digestOfAwkwardCalls(t *testing.T, language uint64) string {
 	digest := sha256.New()
 	eachCombination(t, language, func(box *sandbox.Sandbox, name, indexes string) {
-		calls, ordered := box.Read(op("once" + indexes))
+		calls, answered := box.TryRead(op("once" + indexes))
+		ordered := !answered
+		if ordered {
+			calls = box.Submit(op("once" + indexes))
+		}
+
 		got := calls[len(calls)-1]
 		fmt.Fprintln(digest, name, indexes, ordered, got.Fuel, got.Result)
 		if strings.Contains(got.Result, "a bug") {

@@ -5,6 +5,17 @@ import "bytes"
 // A request of KindRead changes nothing, and has the status OK whether or not the application answers it. A refusal is
 // therefore part of the result, where replies and receipts authenticate it like any value (docs/encoding.md).
 
+// HasRead reports whether a group has a request of KindRead.
+func HasRead(g *GroupView) bool {
+	var r Request
+	for cur := g.Cursor(); cur.Next(&r); {
+		if r.Kind == KindRead {
+			return true
+		}
+	}
+	return false
+}
+
 // A Verdict says what has become of an ordered read.
 type Verdict uint8
 

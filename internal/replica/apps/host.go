@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/orderedread"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -12,6 +14,7 @@ import (
 // and adds the source position to any panic in Apply.
 type Host struct {
 	app      statemachine.StateMachine
+	strict   statemachine.StateMachine // strict is the result of Strict for app.
 	applying func(bool)
 }
 
@@ -21,7 +24,7 @@ func NewHost(app statemachine.StateMachine, applying func(bool)) Host {
 	if applying == nil {
 		applying = func(bool) {}
 	}
-	return Host{app: app, applying: applying}
+	return Host{app: app, strict: Strict(app), applying: applying}
 }
 
 // Apply implements statemachine.StateMachine.
@@ -34,8 +37,11 @@ func (h Host) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 				origin(), b.N, len(b.Ops), r.Len(), v))
 		}
 	}()
-	h.app.Apply(b, st, r)
+	orderedread.Apply(h.strict, b, st, r)
 }
+
+// TakesOrderedReads implements orderedread.Wrapper.
+func (Host) TakesOrderedReads() {}
 
 // MaxVersion implements statemachine.Versioned.
 func (h Host) MaxVersion() uint64 { return statemachine.MaxVersion(h.app) }
@@ -56,17 +62,36 @@ func (h Host) Restored(n uint64, st statemachine.State) error {
 	return nil
 }
 
-// Read implements statemachine.Reader. It refuses the read if the application is not a Reader.
+// Read implements statemachine.Reader. It refuses the read if the application is not a Reader. It also answers
+// request.AskIfWrites, which the application never sees.
 func (h Host) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	if asked, isQuestion := request.AskedAbout(op); isQuestion {
+		return h.answerIfWrites(asked, st, b), true
+	}
+
 	if r, reads := h.app.(statemachine.Reader); reads {
 		return r.Read(op, st, b)
 	}
 	return b, false
 }
 
+// answerIfWrites tries an operation at the earliest time that the next batch can have, on which all replicas agree.
+func (h Host) answerIfWrites(op []byte, st statemachine.View, b []byte) []byte {
+	var timeUS int64
+	if clock, ok := st.(interface{ LastTimeUS() int64 }); ok {
+		timeUS = clock.LastTimeUS() + 1
+	}
+
+	if orderedread.Writes(h.strict, op, st, timeUS) {
+		return request.AppendReadResult(b, nil, request.Writes)
+	}
+	return b
+}
+
 // ReadAt implements statemachine.PastReader. It refuses the read if the application is not a PastReader.
 func (h Host) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
-	if r, readsPast := h.app.(statemachine.PastReader); readsPast {
+	_, isQuestion := request.AskedAbout(op)
+	if r, readsPast := h.app.(statemachine.PastReader); readsPast && !isQuestion {
 		return r.ReadAt(n, op, st, b)
 	}
 	return b, false

@@ -11,6 +11,7 @@ import (
 
 // optional has all the methods that a replica looks for in an application.
 type optional interface {
+	statemachine.StrictReader
 	statemachine.PastReader
 	statemachine.Restorer
 	statemachine.Versioned

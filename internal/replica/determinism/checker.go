@@ -12,6 +12,8 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/orderedread"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -150,6 +152,9 @@ func (c *Checker) Apply(b *statemachine.Batch, st statemachine.State, r *statema
 	}
 }
 
+// TakesOrderedReads implements orderedread.Wrapper.
+func (*Checker) TakesOrderedReads() {}
+
 // check executes a batch with every record and every instance, and compares the outcomes. It keeps the changes and
 // results of the first instance or, if there are no instances, of the last record.
 func (c *Checker) check(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) error {
@@ -213,6 +218,6 @@ func (c *Checker) run(b *statemachine.Batch, st statemachine.State) []*outcome {
 }
 
 func (i instance) apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) bool {
-	i.app.Apply(b, st, r)
+	orderedread.Apply(apps.Strict(i.app), b, st, r)
 	return true
 }

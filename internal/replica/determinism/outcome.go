@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/replica/orderedread"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -233,6 +234,8 @@ func (w *watcher) Limit() int {
 	_, limit := statemachine.Size(w.State)
 	return limit
 }
+
+func (w *watcher) OrderedReads() orderedread.Tail { return orderedread.TailOf(w.State) }
 
 func (w *watcher) AppVersion() uint64 { return statemachine.VersionOf(w.State) }
 

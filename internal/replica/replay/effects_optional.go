@@ -6,6 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/replica/orderedread"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -18,6 +19,7 @@ var _ interface {
 	statemachine.SpaceView
 	deployment.State
 	deployment.Hosted
+	orderedread.State
 } = (*recordingState)(nil)
 
 func (s *recordingState) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
@@ -103,6 +105,8 @@ func (s *recordingState) Programs() (active, wanted deployment.Program) {
 func (s *recordingState) Source(digest crypto.Digest) string {
 	return s.State.(deployment.View).Source(digest)
 }
+
+func (s *recordingState) OrderedReads() orderedread.Tail { return orderedread.TailOf(s.State) }
 
 func (s *recordingState) Host() deployment.Host { return s.State.(deployment.Hosted).Host() }
 

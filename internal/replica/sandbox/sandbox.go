@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/program/deployment"
@@ -83,6 +84,11 @@ func (s *Sandbox) DeployIn(source string, language uint64) []Call {
 
 // Submit executes one batch, a microsecond after the previous one. Timers that are due run before the operations.
 func (s *Sandbox) Submit(ops ...statemachine.Op) []Call {
+	s.apply(ops)
+	return s.calls
+}
+
+func (s *Sandbox) apply(ops []statemachine.Op) *statemachine.Batch {
 	s.timeUS++
 	s.state.n++
 	batch := &statemachine.Batch{
@@ -95,17 +101,34 @@ func (s *Sandbox) Submit(ops ...statemachine.Op) []Call {
 
 	s.calls = nil
 	s.app.Apply(batch, s.state, new(statemachine.Results))
-	return s.calls
+	return batch
 }
 
-// Read tries an operation as a read. Like a client, it has the operation ordered if that is necessary.
-func (s *Sandbox) Read(op statemachine.Op) (calls []Call, ordered bool) {
+// TryRead has a read answered without a batch, if that is possible.
+func (s *Sandbox) TryRead(op statemachine.Op) (calls []Call, answered bool) {
 	s.calls = nil
 	s.state.reader = op.Caller()
-	if _, answered := s.app.Read(op.Data, s.state, nil); answered {
+	_, answered = s.app.Read(op.Data, s.state, nil)
+	return s.calls, answered
+}
+
+// notARead is the result of a read that would write.
+const notARead = "ERROR the operation would write, so it is not a read"
+
+// Read tries an operation as a read. Like a client, it has the read ordered if that is necessary. A read that
+// would write fails.
+func (s *Sandbox) Read(op statemachine.Op) (calls []Call, ordered bool) {
+	if calls, answered := s.TryRead(op); answered {
+		return calls, false
+	}
+
+	batch := s.apply(nil)
+	batch.Ops = []statemachine.Op{op}
+	if _, verdict := s.app.AnswerRead(batch, 0, s.state, nil); verdict == request.Writes {
+		s.observe(app.Report{Function: app.Apply, Argument: string(op.Data), Result: notARead, Failed: true})
 		return s.calls, false
 	}
-	return s.Submit(op), true
+	return s.calls, true
 }
 
 // A timer that keeps setting itself could run a million times in each second of a wait. These limits end that.

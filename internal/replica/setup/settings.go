@@ -29,6 +29,7 @@ func settledParams(fixed rules.Fixed, s *rules.Settings) message.Params {
 		MaxBatchBytes: s.MaxBatchBytes,
 		Signed:        s.Signed(),
 		Programs:      rules.RunsPrograms(s.StateMachine, s.Versions.Rules),
+		OrderedReads:  s.Versions.Rules >= rules.OrderedReadsSince,
 	}
 
 	p := message.Params{

@@ -81,6 +81,7 @@ func Limits(c *config.Config) message.Limits {
 		MaxBatchBytes: c.MaxBatchBytes,
 		Signed:        c.Signed(),
 		Programs:      rules.RunsPrograms(c.StateMachine, c.RulesVersion),
+		OrderedReads:  c.RulesVersion >= rules.OrderedReadsSince,
 	}
 }
 

@@ -13,7 +13,8 @@
 // Words are separated by a single space. V and NEW extend to the end of the operation, and may contain any bytes. A
 // command that is malformed, or for which the state has no room, changes nothing and returns ERROR followed by the
 // reason. Once the results of a batch have reached MaxResults bytes, any further command that would return a value
-// gets an ERROR too. Otherwise a few bytes of commands could ask for gigabytes.
+// gets an ERROR too. Otherwise a few bytes of commands could ask for gigabytes. This does not concern commands that
+// are sent as reads.
 //
 // The JSON form needs version 6 of the rules. It takes any bytes as keys and values, and its results are never
 // ambiguous. docs/kv.md defines it. This command creates a key only if it is absent:
@@ -99,7 +100,15 @@ func (kv *KV) apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
 	c.parse(op, hasJSON(st))
-	return c.read(st, b)
+	if result, ok = c.read(st, b); ok {
+		return result, true
+	}
+
+	// An application that embeds a KV may know more commands, so a mistake is reported only if Apply cannot follow.
+	if _, ordered := statemachine.TimeOf(st); ordered && !kvop.IsWrite(op) {
+		return append(b, c.mistake()...), true
+	}
+	return b, false
 }
 
 func (c *command) read(st statemachine.View, b []byte) (result []byte, ok bool) {
@@ -112,7 +121,6 @@ func (c *command) read(st statemachine.View, b []byte) (result []byte, ok bool) 
 		return c.list(st, b), true
 	}
 
-	// A malformed command is left to Apply, which says what is wrong with it.
 	if len(c.key) == 0 || len(c.key) > MaxKey {
 		return b, false
 	}
@@ -170,29 +178,46 @@ func (c *command) run(by *author, st statemachine.State, r *statemachine.Results
 		c.json.run(by, st, r)
 	case c.lists(st):
 		give(r, func(b []byte) []byte { return c.list(st, b) })
-	case len(c.key) == 0:
-		r.AddString("ERROR the command needs a key: put K V, get K, delete K, cas K OLD NEW")
-	case len(c.key) > MaxKey:
-		r.AddString("ERROR the key has " + strconv.Itoa(len(c.key)) + " bytes, the most allowed is " + strconv.Itoa(MaxKey))
-	case string(c.name) == "put" && !c.more:
-		r.AddString("ERROR put needs a value: put K V")
+	case c.mistake() != "":
+		r.AddString(c.mistake())
 	case string(c.name) == "put":
 		put(by, st, r, c.key, c.rest, okText)
-	case string(c.name) == "get", string(c.name) == "delete":
-		c.getOrDelete(by, st, r)
 	case string(c.name) == "cas":
 		c.compareAndSwap(by, st, r)
 	default:
-		r.AddString("ERROR unknown command: put K V, get K, delete K, cas K OLD NEW")
+		c.getOrDelete(by, st, r)
 	}
 }
 
-func (c *command) getOrDelete(by *author, st statemachine.State, r *statemachine.Results) {
-	if c.more {
-		r.AddString("ERROR " + string(c.name) + " takes a key and nothing else; a key holds no space")
-		return
+// mistake returns the result of a text command other than list if it is malformed, and "" otherwise.
+func (c *command) mistake() string {
+	switch {
+	case len(c.key) == 0:
+		return "ERROR the command needs a key: put K V, get K, delete K, cas K OLD NEW"
+	case len(c.key) > MaxKey:
+		return "ERROR the key has " + strconv.Itoa(len(c.key)) + " bytes, the most allowed is " + strconv.Itoa(MaxKey)
 	}
 
+	switch string(c.name) {
+	case "put":
+		if !c.more {
+			return "ERROR put needs a value: put K V"
+		}
+	case "get", "delete":
+		if c.more {
+			return "ERROR " + string(c.name) + " takes a key and nothing else; a key holds no space"
+		}
+	case "cas":
+		if !bytes.Contains(c.rest, space) {
+			return "ERROR cas needs the old and the new value: cas K OLD NEW"
+		}
+	default:
+		return "ERROR unknown command: put K V, get K, delete K, cas K OLD NEW"
+	}
+	return ""
+}
+
+func (c *command) getOrDelete(by *author, st statemachine.State, r *statemachine.Results) {
 	value, found := st.Get(c.key)
 	switch {
 	case c.name[0] == 'd' && !by.spaces.Allows(by.name, c.key):
@@ -208,11 +233,7 @@ func (c *command) getOrDelete(by *author, st statemachine.State, r *statemachine
 }
 
 func (c *command) compareAndSwap(by *author, st statemachine.State, r *statemachine.Results) {
-	before, after, complete := bytes.Cut(c.rest, space)
-	if !complete {
-		r.AddString("ERROR cas needs the old and the new value: cas K OLD NEW")
-		return
-	}
+	before, after, _ := bytes.Cut(c.rest, space)
 
 	// A cas whose two values are equal changes nothing. Read answers it for everybody, so Apply must do the same.
 	reads := bytes.Equal(before, after)

@@ -1,0 +1,34 @@
+package apps
+
+import (
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/kv"
+	"github.com/pbft-go/pbft/server/statemachine/log"
+)
+
+// Strict returns the application to pass to package orderedread in place of sm.
+//
+// The applications log and kv cannot have the method of statemachine.StrictReader themselves. Whatever embeds them
+// would inherit it, and have the reads refused that it has added to Apply.
+func Strict(sm statemachine.StateMachine) statemachine.StateMachine {
+	switch sm := sm.(type) {
+	case log.Log:
+		return strictLog{sm}
+	case *kv.KV:
+		return strictKV{StateMachine: sm, Reader: sm}
+	case *kv.WithPast:
+		return strictKV{StateMachine: sm, Reader: sm}
+	}
+	return sm
+}
+
+type strictLog struct{ log.Log }
+
+func (strictLog) StrictReadsSince() uint64 { return 0 }
+
+type strictKV struct {
+	statemachine.StateMachine
+	statemachine.Reader
+}
+
+func (strictKV) StrictReadsSince() uint64 { return 0 }
