@@ -136,12 +136,10 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 	t.peers[from].epoch.Store(theirs)
 
 	// If only the sealed epochs differ, checkConfig reports that.
-	if sealed := sealedEpoch(h); sealed != t.o.Config.Epoch && theirs != own {
-		return status.Errorf(codes.FailedPrecondition,
-			"the data of replica %d begins with epoch %d, and that of replica %d with epoch %d: "+
-				"the cluster was sealed, and the one with the lower epoch must be stopped, and catch up with "+
-				"\"pbftd recover finish --fetch *.vote\" (see \"If you missed a recovery\" in docs/recovery.md)",
-			from, sealed, t.self, t.o.Config.Epoch)
+	sealed := sealedEpoch(h)
+	voters := t.seals.note(e, from, sealed)
+	if sealed != t.o.Config.Epoch && theirs != own {
+		return t.sealedElsewhere(e, from, sealed, voters)
 	}
 
 	// The keeper hears the proof first, because that may be all it needs to verify the peer's epoch.

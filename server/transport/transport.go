@@ -81,7 +81,7 @@ type Options struct {
 //
 // There is no global lock. Send and Broadcast find a peer's link through an atomic pointer, and then briefly lock its
 // router and outbox, so they never wait for the network. peer.mu guards which link holds a peer, and the peer's
-// refusals and ban. link.mu guards a link's life cycle. conns, mismatch, verified, votes and the topics each have
+// refusals and ban. link.mu guards a link's life cycle. conns, mismatch, seals, verified, votes and the topics have
 // their own lock. None of these locks is held while the Handler is called.
 //
 // The following invariants hold:
@@ -115,6 +115,7 @@ type Transport struct {
 
 	conns    conns
 	mismatch mismatch
+	seals    sealClaims
 	// strangers limits the log lines about callers that were not identified.
 	strangers topic
 	gaps      topic // gaps limits the warnings about proofs that cannot be verified.
