@@ -47,6 +47,14 @@ func file(t testing.TB, c *config.Config, signers []crypto.Signer) []byte {
 
 // fileIn is like file, but for a state in an epoch that began while the cluster was running.
 func fileIn(t testing.TB, c *config.Config, signers []crypto.Signer, epoch *message.Epoch) []byte {
+	b, _ := fileOf(t, c, signers, epoch, 0)
+	return b
+}
+
+// fileOf is like fileIn, for any format. It also returns the engine that has the state.
+func fileOf(
+	t testing.TB, c *config.Config, signers []crypto.Signer, epoch *message.Epoch, format uint32,
+) ([]byte, *execution.Engine) {
 	t.Helper()
 	e, err := execution.New(execution.Config{Params: message.Params{
 		Cluster: c.ClusterID, ClientWindow: c.ClientWindow, MaxCachedResult: c.MaxCachedResult, ReplyBytes: c.ReplyBytes,
@@ -71,7 +79,7 @@ func fileIn(t testing.TB, c *config.Config, signers []crypto.Signer, epoch *mess
 		e.Advance()
 	}
 	r := e.OpenSnapshot(1)
-	h := &Header{Cluster: c.ClusterID, Agreed: c.Agreed(), State: *r.State(), Epoch: epoch}
+	h := &Header{Format: format, Cluster: c.ClusterID, Agreed: c.Agreed(), State: *r.State(), Epoch: epoch}
 	if epoch != nil {
 		h.State.Epoch, h.State.ConfigDigest = epoch.Number, epoch.ConfigDigest(c.ClusterID, c.Digest())
 	}
@@ -95,7 +103,7 @@ func fileIn(t testing.TB, c *config.Config, signers []crypto.Signer, epoch *mess
 			out = AppendPiece(out, &list[i])
 		}
 	}
-	return AppendEnd(out)
+	return AppendEnd(out), e
 }
 
 // read reads a whole backup, and returns its pieces.

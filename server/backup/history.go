@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -18,7 +19,8 @@ import (
 
 // In format 3, the history follows the state. Each batch comes after the attestations that confirm it, so it can be
 // verified as soon as it has been read. Gaps are not recorded, but derived from the batches that are there, so nobody
-// can edit a file to make it claim more than it holds.
+// can edit a file to make it claim more than it holds. f+1 replicas may have taken their history from one source, so it
+// must also agree with the state's history tree, wherever its links lead there.
 
 // The kinds of the records of the history, which ends with another record of kindEnd.
 const (
@@ -34,6 +36,28 @@ type section struct {
 	previous *archive.Attestation // previous is the last of them.
 	records  uint32
 	sum      hash.Hash
+	audit    archive.Audit
+}
+
+// add counts a batch as part of the history, unless its link contradicts the batch or the earlier ones.
+func (s *section) add(r *archive.Record) error {
+	s.history.add(r)
+	s.audit.Add(r)
+	return s.altered()
+}
+
+// finish compares the history with the tree of the certified state.
+func (s *section) finish(tree *crypto.Frontier) error {
+	s.audit.Finish(tree)
+	return s.altered()
+}
+
+func (s *section) altered() error {
+	if len(s.audit.Altered) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the history contradicts the certified history tree at batch %v, so the replicas that attest it "+
+		"hold an altered copy: have their operators run \"pbftd check\"", s.audit.Altered)
 }
 
 func newSection(h *Header) section {
@@ -100,12 +124,15 @@ func (w *HistoryWriter) Attest(a *archive.Attestation) {
 // Add writes the next batch, which the latest attestations must confirm.
 func (w *HistoryWriter) Add(r *archive.Record) error {
 	w.write(kindBatch, r.Append(nil, w.panel.Cluster))
-	w.history.add(r)
-	return w.err
+	return cmp.Or(w.err, w.add(r))
 }
 
 // Close completes the file.
 func (w *HistoryWriter) Close() error {
+	if err := w.finish(&w.state.tree); err != nil {
+		return err
+	}
+
 	w.history.id = crypto.Digest(w.sum.Sum(nil))
 	w.state.History = w.history
 
@@ -114,7 +141,8 @@ func (w *HistoryWriter) Close() error {
 }
 
 // ReadHistory reads the rest of the file once Next has returned io.EOF, and sets r.History if the backup has a history.
-// It passes each batch to use, in ascending order, after verifying it.
+// It passes each batch to use, in ascending order, after verifying its attestations. The history tree may still refute
+// a batch later, so none must be trusted unless ReadHistory succeeds.
 func (r *Reader) ReadHistory(use func(*archive.Record) error) error {
 	if r.Header.Format < HistoryFormat {
 		return nil
@@ -137,11 +165,17 @@ func (r *Reader) ReadHistory(use func(*archive.Record) error) error {
 		if err := r.checkWitnesses(record, &found); err != nil {
 			return err
 		}
-		s.history.add(record)
+		if err := s.add(record); err != nil {
+			return r.fail(err)
+		}
 		if err := use(record); err != nil {
 			return err
 		}
 	}
+	if err := s.finish(&r.tree); err != nil {
+		return r.fail(err)
+	}
+
 	r.History = s.history
 	return r.checkEnd()
 }

@@ -32,6 +32,7 @@ type Reader struct {
 	size   int64 // the number of bytes read so far
 	record bytes.Buffer
 	check  *execution.PieceChecker
+	tree   crypto.Frontier // the peaks of the state's history tree
 
 	keys, clients uint64 // the numbers of keys and clients in the pieces read so far
 }
@@ -129,8 +130,20 @@ func (r *Reader) Next() (*execution.Piece, error) {
 		r.keys += p.Keys()
 	case message.Clients:
 		r.clients++
+	case message.History:
+		r.tree = readTree(data)
 	}
 	return p, nil
+}
+
+// readTree decodes the piece with the history tree, which has been verified.
+func readTree(piece []byte) crypto.Frontier {
+	in := crypto.NewReader(piece)
+	tree := crypto.Frontier{Size: in.U64()}
+	for in.Len() > 0 && in.Err() == nil {
+		tree.Peaks = append(tree.Peaks, in.Digest())
+	}
+	return tree
 }
 
 // checkEnd checks that the whole file has been read.

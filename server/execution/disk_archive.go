@@ -84,6 +84,12 @@ func damagedHistory(format string, args ...any) error {
 	return fmt.Errorf("execution: history: %w: %w", fmt.Errorf(format, args...), ErrHistory)
 }
 
+// alteredHistory returns the error for batches that an audit has found fault with.
+func alteredHistory(batches archive.Ranges) error {
+	return damagedHistory("it contradicts the certified history tree at batch %v, although its checksums are valid, so it "+
+		"has been altered", batches)
+}
+
 var (
 	errTrimmed = errors.New("execution: trimmed") // a save deleted a batch after the scan began
 	errStop    = errors.New("execution: stop")    // ends a scan
@@ -95,6 +101,9 @@ var (
 func (s *saver) scan(from, to uint64, bodies bool, f func(x *LogEntry) bool) error {
 	err := s.db.Scan(keyOf(nil, tableHistory, from), keyOf(nil, tableHistory, to), func(key, value []byte) error {
 		entry, err := parseEntry(&s.e.cfg, key, value)
+		if s.refuted.Contains(entry.Header.N) {
+			return nil
+		}
 		if err == nil && bodies && !entry.null {
 			err = s.addBody(entry)
 		}
@@ -215,6 +224,8 @@ func (s *saver) keepLogSegments() {
 
 // CopyBodies copies the bodies that exist only in the log into the history on disk, so that the log can be deleted.
 // It must not be called while a save is in progress.
+//
+// A batch whose body the log has lost keeps its entry and its link, which the proofs of older batches need.
 func (e *Engine) CopyBodies() error {
 	s := e.saver
 	for from := uint64(0); len(s.disk.segments) > 0; {
@@ -226,7 +237,7 @@ func (e *Engine) CopyBodies() error {
 		var failed error
 		bytes := 0
 		next := uint64(0)
-		err = s.scan(from, s.disk.state.N+1, true, func(entry *LogEntry) bool {
+		err = s.scan(from, s.disk.state.N+1, false, func(entry *LogEntry) bool {
 			if bytes > copySaveBytes {
 				next = entry.Header.N
 				return false
@@ -235,11 +246,8 @@ func (e *Engine) CopyBodies() error {
 				return true
 			}
 
-			bytes += len(entry.batch.Body)
-			failed = out.Put(keyOf(nil, tableHistory, entry.Header.N), appendEntry(nil, entry, logPlace{}))
-			if failed == nil {
-				failed = out.Put(keyOf(nil, tableBodies, entry.Header.N), entry.batch.Body)
-			}
+			bytes += int(entry.Header.Bytes)
+			failed = s.copyBody(out, entry)
 			return failed == nil
 		})
 		err = cmp.Or(err, failed)
@@ -247,7 +255,7 @@ func (e *Engine) CopyBodies() error {
 		// Only the last save gives up the segments, so the log still has the remaining bodies after an interruption.
 		if err == nil && next == 0 {
 			s.disk.segments = nil
-			err = s.disk.put(out, &e.cfg)
+			err = s.putPosition(&PendingSave{disk: s.disk, save: out})
 		}
 		if err != nil {
 			out.Abort()
@@ -259,4 +267,19 @@ func (e *Engine) CopyBodies() error {
 		from = next
 	}
 	return nil
+}
+
+// copyBody makes an entry independent of the log.
+func (s *saver) copyBody(out Save, entry *LogEntry) error {
+	n := entry.Header.N
+	if err := out.Put(keyOf(nil, tableHistory, n), appendEntry(nil, entry, logPlace{})); err != nil {
+		return err
+	}
+
+	if err := s.addBody(entry); err != nil {
+		s.lost(entry.place.segment, err)
+		s.noteDamage(n, archive.Batch)
+		return nil
+	}
+	return out.Put(keyOf(nil, tableBodies, n), entry.batch.Body)
 }

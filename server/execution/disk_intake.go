@@ -104,9 +104,20 @@ func (s *saver) saveOld(p *PendingSave, entry *LogEntry, body []byte) error {
 		return err
 	}
 
+	// Nothing may remain of a refuted batch, even where the new record has less.
+	for table, value := range map[byte][]byte{tableOutputs: entry.outputs, tableLinks: entry.link} {
+		if value != nil || !s.refuted.Contains(n) {
+			continue
+		}
+		if err := p.save.Delete(keyOf(nil, table, n)); err != nil {
+			return err
+		}
+	}
+
 	if s.disk.counted.Contains(n) {
 		for own := range s.e.batchesIn(n, n, false) {
-			if s.held[archive.Batch].Contains(n) && own.TimeUS == entry.TimeUS && slices.Equal(own.outcomes, entry.outcomes) {
+			same := own.Digest == entry.Digest && own.TimeUS == entry.TimeUS && slices.Equal(own.outcomes, entry.outcomes)
+			if same && s.held[archive.Batch].Contains(n) {
 				return nil
 			}
 			entry.View = own.View // The view is not agreed data, so only the replica's own entry has it.

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/internal/replica/refill"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -39,14 +40,19 @@ func (l *Loaded) Restored() consensus.Restored {
 // call TakeSave after each call to Execute or Advance.
 func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Loaded, error) {
 	e, err := load(c, sm, db)
-	if err == nil {
-		err = e.CheckVersions()
-	}
 	if err != nil {
 		return nil, nil, err
 	}
+	return e.resume()
+}
 
-	loaded := &Loaded{}
+// resume prepares an engine that has been loaded for its next batch.
+func (e *Engine) resume() (_ *Engine, loaded *Loaded, err error) {
+	if err := e.CheckVersions(); err != nil {
+		return nil, nil, err
+	}
+
+	loaded = &Loaded{}
 	if e.lastN > 0 {
 		loaded = &Loaded{
 			N: e.lastN, LastTimeUS: e.lastTimeUS, State: e.checkpoints[0].state,
@@ -54,7 +60,7 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 		}
 	}
 
-	if db != nil {
+	if e.saver != nil {
 		if loaded.Fetched, err = e.saver.loadFetched(); err != nil {
 			return nil, nil, err
 		}
@@ -66,7 +72,7 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 		e.history.unsavedFrom = e.lastN + 1
 	}
 
-	if app, ok := sm.(statemachine.Ordered); ok && len(app.OrderedPrefixes()) > 0 {
+	if app, ok := e.sm.(statemachine.Ordered); ok && len(app.OrderedPrefixes()) > 0 {
 		merkle.SetOrdered(e.store, app.OrderedPrefixes())
 	}
 	if err := e.notifyRestored(); err != nil {
@@ -75,9 +81,8 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 	return e, loaded, nil
 }
 
-// load creates an engine and, if db is not nil and holds a state, loads and verifies that state. The history is
-// read only on demand, so that its size does not affect the time that startup takes.
-func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error) {
+// emptyEngine returns an engine that has no state and no disk.
+func emptyEngine(c Config, sm statemachine.StateMachine) (*Engine, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
@@ -91,18 +96,29 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	e.history = history{limit: c.HistoryBytes, unsavedFrom: math.MaxUint64}
 	e.history.clear()
 	e.refiller = &refill.Refiller{Cluster: c.Cluster, Self: int(c.Self), Store: historyStore{e}}
-	if db == nil {
-		return e, nil
-	}
+	return e, nil
+}
 
-	s := &saver{e: e, db: db, large: map[int][]crypto.Digest{}, headStart: int(c.Self % saveTurns)}
-	s.lost = func(_ uint64, err error) {
-		if c.Lost != nil {
-			c.Lost(err)
+// useDisk makes the engine keep its state in db, of which it assumes for now that it is empty.
+func (e *Engine) useDisk(db StateStore) *saver {
+	e.saver = &saver{e: e, db: db, large: map[int][]crypto.Digest{}, headStart: int(e.cfg.Self % saveTurns)}
+	e.saver.lost = func(_ uint64, err error) {
+		if e.cfg.Lost != nil {
+			e.cfg.Lost(err)
 		}
 	}
-	e.saver = s
+	return e.saver
+}
 
+// load creates an engine and, if db is not nil and holds a state, loads and verifies that state. The history is
+// read only on demand, so that its size does not affect the time that startup takes.
+func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error) {
+	e, err := emptyEngine(c, sm)
+	if db == nil || err != nil {
+		return e, err
+	}
+
+	s := e.useDisk(db)
 	pos, err := readPosition(&e.cfg, db)
 	if pos == nil || err != nil {
 		return e, err
@@ -232,13 +248,15 @@ type Summary struct {
 	History        []Range // the batches in the history; gaps are due to state transfers
 	HistoryBatches int
 	HistoryBytes   int64 // the total size of the batches' bodies
+	Unproved       int   // the number of batches whose links do not lead to the state's history tree
 }
 
 // Range is the range of batches from First to Last, inclusive.
 type Range struct{ First, Last uint64 }
 
-// Inspect verifies the state in db as Open does, and also verifies every batch of the history. If it returns no
-// error, everything is intact. The data directory must not be in use by a replica.
+// Inspect verifies the state in db as Open does, and also verifies every batch of the history, both by its checksums
+// and against the state's history tree. If it returns no error, everything is intact. The data directory must not be in
+// use by a replica.
 func Inspect(c Config, db StateStore) (summary Summary, err error) {
 	e, err := load(c, nil, db)
 	if err != nil || e.lastN == 0 {
@@ -260,19 +278,25 @@ func Inspect(c Config, db StateStore) (summary Summary, err error) {
 		}
 	}
 
+	var audit archive.Audit
 	err = e.saver.scan(0, e.lastN+1, true, func(x *LogEntry) bool {
 		if k := len(summary.History) - 1; k >= 0 && summary.History[k].Last+1 == x.Header.N {
 			summary.History[k].Last++
 		} else {
 			summary.History = append(summary.History, Range{First: x.Header.N, Last: x.Header.N})
 		}
-		e.record(x) // This call reports any damage to the outputs and the link.
+		audit.Add(e.record(x)) // Making the record reports any damage to the outputs and the link.
 		summary.HistoryBatches++
 		summary.HistoryBytes += int64(x.Header.Bytes)
 		return true
 	})
 	if err != nil {
 		return summary, err
+	}
+
+	summary.Unproved = summary.HistoryBatches - int(audit.Finish(&e.frontier).Count())
+	if len(audit.Altered) > 0 {
+		damage = append(damage, alteredHistory(audit.Altered))
 	}
 
 	// A lookup reads only the newest file that has its key, so damage to an older one would go unnoticed. Nor does

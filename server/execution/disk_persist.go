@@ -82,6 +82,7 @@ type saver struct {
 	lost func(segment uint64, err error)
 
 	held     archive.Holdings // the parts of the history that are intact on disk, as far as is known
+	refuted  archive.Ranges   // the batches on disk that contradict the history tree, and are therefore never read
 	scrub    scrub
 	intake   intake
 	refilled archive.Ranges // the batches that have been fetched but not reported yet
@@ -185,6 +186,7 @@ func (e *Engine) Saved(p *PendingSave) {
 	s.held = s.heldAfter(p)
 	if p.aside {
 		s.refilled = s.refilled.Union(p.gained[archive.Batch])
+		s.reinstate(p.gained[archive.Batch])
 	}
 
 	// The batches up to the saved state no longer have to stay in memory.

@@ -4,17 +4,21 @@ import (
 	"bytes"
 	"cmp"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
 )
 
 // A scrub reads the whole history on disk in small steps, and corrects the inventory. Without it, damage to batches
 // that nobody reads would accumulate until no copy was left. It runs after each start, whenever damage has been found,
-// and otherwise once a day.
+// and otherwise once a day. It also compares the history with its tree, because checksums reveal only accidents.
 type scrub struct {
 	next, last uint64 // These are the batches that are still to be read. next is 0 between scrubs.
 	dueAt      uint64 // dueAt is the tick at which the next scrub begins.
 	suspect    bool   // suspect is set from the discovery of damage until its extent is known.
 	reading    bool   // reading is set during a step.
+
+	audit archive.Audit
+	tree  crypto.Frontier // tree is the history tree after batch last.
 
 	guesser *archive.Guesser // guesser is nil unless the scrub has batches without links to read.
 }
@@ -59,6 +63,7 @@ func (s *saver) scrubStep(busy bool) {
 	if pass.next == 0 && e.tick >= pass.dueAt && !s.savesLinks() {
 		pass.next = 1
 		pass.last = s.disk.state.N
+		pass.tree = s.disk.frontier
 		pass.dueAt = e.tick + scrubTicks
 		if s.lacksLinks() {
 			pass.guesser = &archive.Guesser{Lookup: e.Lookup, MaxCached: e.cfg.MaxCachedResult}
@@ -80,6 +85,9 @@ func (s *saver) scrubStep(busy bool) {
 		}
 	}
 
+	pass.audit.Finish(&pass.tree)
+	s.refute()
+
 	// If another scrub has been asked for in the meantime, the damage may lie in a part that this one had already read.
 	*pass = scrub{dueAt: pass.dueAt, suspect: pass.suspect && pass.dueAt == 0}
 }
@@ -99,6 +107,7 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 	err := s.scan(first, last+1, true, func(x *LogEntry) bool {
 		r := s.e.record(x)
 		found.Add(x.Header.N, r.Parts)
+		s.scrub.audit.Add(r)
 		if s.scrub.guesser != nil {
 			entries = append(entries, x)
 			records = append(records, r)
@@ -113,11 +122,34 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 	s.scrub.reading = false
 	s.readErr = cmp.Or(s.readErr, err)
 	s.held = s.held.Without(archive.Span(first, last)).Union(found)
+	s.refute()
 
 	if len(records) > 0 {
 		s.relink(entries, records)
 	}
 	return last
+}
+
+// refute withdraws the batches that the scrub's audit has found fault with, so that the replica fetches them instead of
+// vouching for them. They stay on the disk until then, because they could be all that is left of another history.
+func (s *saver) refute() {
+	altered := s.scrub.audit.Altered
+	if len(altered) == 0 {
+		return
+	}
+
+	s.scrub.audit.Altered = nil
+	s.refuted = s.refuted.Union(altered)
+	s.held = s.held.Without(altered)
+	s.lost(0, alteredHistory(altered))
+}
+
+// reinstate notes that some batches have been fetched. If one was refuted, its true link may refute others.
+func (s *saver) reinstate(fetched archive.Ranges) {
+	if len(s.refuted.Intersect(fetched)) > 0 {
+		s.refuted = s.refuted.Minus(fetched)
+		s.e.CheckHistory()
+	}
 }
 
 // relink reconstructs the missing links of some consecutive batches. A guess can be checked only once the later batches

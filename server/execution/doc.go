@@ -53,6 +53,7 @@
 //	disk_layout.go          the format on disk
 //	disk_rows.go            the application's state as a circular log
 //	disk_load.go            starting from the saved state
+//	disk_copy.go            starting from a state that somebody else has saved
 //	disk_loadrows.go        reading the circular log on several cores
 //	disk_mergerows.go       combining the rows of a bucket
 //	disk_archive.go         the history on disk

@@ -50,6 +50,9 @@ func (s Step) node() crypto.Digest {
 	return node
 }
 
+// child returns the number of the node that is element i of Merged.
+func (s Step) child(i int) uint64 { return s.N - 1<<(len(s.Merged)-1-i) }
+
 // A Prover checks records against the history tree. It holds the nodes that are known to be in the tree, by number.
 type Prover map[uint64]crypto.Digest
 
@@ -67,7 +70,7 @@ func NewProver(f *crypto.Frontier, steps []Step) Prover {
 	for _, s := range steps {
 		if p.holds(s) {
 			for i, peak := range s.Merged {
-				p[s.N-1<<(len(s.Merged)-1-i)] = peak
+				p[s.child(i)] = peak
 			}
 		}
 	}
@@ -82,16 +85,27 @@ func (p Prover) holds(s Step) bool {
 // Prove returns the parts of r that the tree covers. b is the result of r.Parse. If the record's link was a guess and
 // turns out to be right, the parts include Proof.
 func (p Prover) Prove(r *Record, b *message.Batch) Parts {
-	switch l := r.Link; {
-	case l == nil || !p.holds(r.Step()):
-	case !l.Outputs.IsZero():
-		if l.Outputs == OutputsDigest(r.Cluster, r.Outcomes, r.Results, r.Events, l.Answers) {
-			return Whole
-		}
-	default:
-		if root, ok := r.resultsRoot(b, l.Answers); ok && root == l.ResultsRoot {
+	if r.Link == nil || !p.holds(r.Step()) {
+		return 0
+	}
+	return r.Covered(b)
+}
+
+// Refutes reports whether the tree shows that a record is false, however many replicas vouch for it.
+func (p Prover) Refutes(r *Record) bool {
+	_, known := p[r.Header.N]
+	return known && r.Parts.Has(Proof) && (!p.holds(r.Step()) || r.contradictsLink())
+}
+
+// Covered returns the parts of r that are right if its link is. b is the result of r.Parse.
+func (r *Record) Covered(b *message.Batch) Parts {
+	link := r.Link
+	if link.Outputs.IsZero() {
+		if root, ok := r.resultsRoot(b, link.Answers); ok && root == link.ResultsRoot {
 			return Whole &^ (1 << Events)
 		}
+	} else if link.Outputs == OutputsDigest(r.Cluster, r.Outcomes, r.Results, r.Events, link.Answers) {
+		return Whole
 	}
 	return 0
 }

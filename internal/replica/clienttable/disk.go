@@ -44,6 +44,15 @@ func (t *Table) TakeUnsaved(all bool) (list []Unsaved) {
 	return list
 }
 
+// ForgetDisk makes the table forget where its clients are stored, so that it can be saved to an empty disk.
+func (t *Table) ForgetDisk() {
+	t.nextID = 0
+	for _, c := range t.sortedClients() {
+		c.id = 0
+		c.onDisk = 0
+	}
+}
+
 // LastID returns the highest on-disk id that has been assigned.
 func (t *Table) LastID() uint64 { return t.nextID }
 

@@ -35,6 +35,7 @@ type candidate struct {
 	*archive.Record
 	batch    *message.Batch
 	verified archive.Parts
+	refuted  bool // refuted is set if the history tree contradicts the record, so that no witness can confirm it.
 	marks    archive.Marks
 	votes    [archive.NumParts]int
 }
@@ -113,6 +114,7 @@ func (r *Refiller) receiveRecords(page *page, answer *message.HistoryAnswer, pos
 	for i := range page.candidates {
 		c := &page.candidates[i]
 		c.verified = prover.Prove(c.Record, c.batch)
+		c.refuted = c.verified == 0 && prover.Refutes(c.Record)
 	}
 	if slices.ContainsFunc(page.candidates, func(c candidate) bool { return c.Parts&^c.verified != 0 }) {
 		r.callWitnesses(page, post)
@@ -205,7 +207,7 @@ func (r *Refiller) count(page *page, marks []byte) {
 	for i := range page.candidates {
 		c := &page.candidates[i]
 		for part := range archive.NumParts {
-			if in.Digest() == c.marks[part] && c.Parts.Has(part) {
+			if in.Digest() == c.marks[part] && c.Parts.Has(part) && !c.refuted {
 				c.votes[part]++
 				if c.votes[part] >= r.enough() {
 					c.verified = c.verified.With(part)

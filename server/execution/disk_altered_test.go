@@ -1,0 +1,114 @@
+package execution
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// forgeries lists the ways to alter a record that leave its checksums valid.
+var forgeries = map[string]func(r *archive.Record){
+	"operation": func(r *archive.Record) {
+		r.Body = bytes.Replace(r.Body, []byte("op"), []byte("no"), 1)
+		r.Header = reheaded(r)
+	},
+	"time":   func(r *archive.Record) { r.TimeUS++ },
+	"result": func(r *archive.Record) { r.Results[len(r.Results)-1]++ },
+	"link":   func(r *archive.Record) { r.Link.ResultsRoot[0]++ },
+}
+
+// reheaded returns the header that matches a record's body, which has one group.
+func reheaded(r *archive.Record) message.Header {
+	in := crypto.NewReader(r.Body)
+	in.U32()
+	group, err := request.ParseGroup(in.Bytes())
+	if err != nil {
+		panic(err)
+	}
+	return message.NewBatch(r.Cluster, r.Header, []request.GroupView{group}).Header
+}
+
+// alter changes batch n on the disk of a replica, and restarts it. With relink, it also recomputes the links above.
+func (l *refillLab) alter(i int, n uint64, edit func(*archive.Record), relink bool) {
+	h := l.hosts[i]
+	h.crash()
+
+	r := historyStore{h.Engine}.Record(n, true)
+	edit(r)
+	changed := []*archive.Record{r}
+	for relink && archive.Parent(r.Header.N) <= h.lastN {
+		step := r.Step()
+		node := step.Leaf
+		for _, peak := range slices.Backward(step.Merged) {
+			node = testCluster.Node(peak, node)
+		}
+
+		r = historyStore{h.Engine}.Record(archive.Parent(step.N), true)
+		r.Link.Merged[len(r.Link.Merged)-1-archive.Height(step.N)] = node
+		changed = append(changed, r)
+	}
+
+	if err := h.ImportHistory(changed); err != nil {
+		l.t.Fatal(err)
+	}
+	h.crash()
+}
+
+func TestAnAlteredBatchIsDetectedAndReplaced(t *testing.T) {
+	for _, version := range []uint64{2, rules.Latest} {
+		l := newRefillLab(t, version, 100)
+		for name, edit := range forgeries {
+			for _, n := range []uint64{9, 12, 32, labBatches} {
+				for _, relink := range []bool{false, true} {
+					l.alter(0, n, edit, relink)
+					_, err := Inspect(l.hosts[0].cfg, l.hosts[0].db)
+					if !errors.Is(err, ErrHistory) || (!relink && !strings.Contains(err.Error(), fmt.Sprint("at batch ", n))) {
+						t.Fatalf("rules %d, the %s of batch %d, relinked %v: got %v", version, name, n, relink, err)
+					}
+
+					l.pass(60)
+					l.wantAll(0, append(readable, archive.Proof)...)
+				}
+			}
+		}
+	}
+}
+
+// Two replicas may have taken their history from one copy, so f+1 of them prove less than the tree does.
+func TestNoNumberOfCopiesOutweighsTheHistoryTree(t *testing.T) {
+	l := newRefillLab(t, rules.Latest, 100)
+	l.erase(0, 9, 9, "hirl")
+	for i := 1; i < 4; i++ {
+		l.alter(i, 9, forgeries["operation"], false)
+		l.hosts[i].saver.scrub.dueAt = math.MaxUint64 // They go on vouching for it.
+	}
+
+	l.pass(60)
+	if held := l.held(0)[archive.Batch]; held.Contains(9) || held.Count() != labBatches-1 {
+		t.Errorf("the replica holds the batches %v, want all but 9", held)
+	}
+}
+
+func TestAReplicaStopsVouchingForAnAlteredBatchThatNobodyCanReplace(t *testing.T) {
+	l := newRefillLab(t, rules.Latest, 100)
+	l.alter(0, 9, forgeries["operation"], false)
+	for i := 1; i < 4; i++ {
+		l.erase(i, 9, 9, "hirl")
+	}
+
+	l.pass(60)
+	h := l.hosts[0]
+	if page := h.Dump(9, 1<<20); page.Begin != 10 || h.Holdings()[archive.Batch].Contains(9) {
+		t.Errorf("its dump begins with batch %d, and it lists %v, want a gap at 9", page.Begin, h.Holdings()[archive.Batch])
+	}
+}
