@@ -98,3 +98,6 @@ func (i *Inspection) Replay(f func(*consensus.Record) error) (wal.Stats, error) 
 	stats := l.Stats()
 	return stats, l.Close()
 }
+
+// Salvage calls f for every record that a damaged log still has, in order. See wal.Salvage.
+func (i *Inspection) Salvage(f func(*consensus.Record)) error { return wal.Salvage(i.logOptions(), f) }

@@ -62,6 +62,17 @@ func Copy(from, to string) error {
 	return nil
 }
 
+// CopyState is like Copy, but copies only the marker and the state. That is all that a seal keeps of a directory.
+func CopyState(from, to string) error {
+	if err := Copy(filepath.Join(from, stateName), filepath.Join(to, stateName)); err != nil {
+		return err
+	}
+	if err := copyFile(filepath.Join(from, markerName), filepath.Join(to, markerName)); err != nil {
+		return fmt.Errorf("copy of the data directory: %w", err)
+	}
+	return file.OS().SyncDir(to)
+}
+
 func copyFile(from, to string) error {
 	in, err := os.Open(from)
 	if err != nil {

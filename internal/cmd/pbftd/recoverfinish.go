@@ -24,6 +24,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/offline"
+	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -230,7 +231,7 @@ func (b *ballot) against(mine *ballot) string {
 // useStaged is set, the replica is left without data. An interrupted call can be repeated.
 func (r *recovery) install(next *config.Config, useStaged bool) error {
 	if useStaged { // Days may have passed since the vote.
-		if _, err := offline.Examine(r.staged, io.Discard); err != nil {
+		if _, err := offline.Examine(r.staged, io.Discard); err != nil && !errors.Is(err, execution.ErrHistory) {
 			return fmt.Errorf("the state that this host has prepared no longer opens, so vote with --again: %w", err)
 		}
 	}

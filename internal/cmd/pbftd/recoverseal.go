@@ -43,7 +43,7 @@ seal verifies the copy as far as it can, and says what you still have to trust.`
 			return fmt.Errorf("there is no data in %s; check the working directory and --data-dir. If this replica has "+
 				"lost its data, %s", o.Dir, offline.BorrowData)
 		}
-		if o.Dir, err = sealSource(o.Dir, o.Borrowed); err != nil {
+		if o.Dir, err = sealSource(o.Dir, o.Borrowed || !offline.SameDirectory(o.Dir, r.live)); err != nil {
 			return err
 		}
 		if r.own.ClusterID, err = storage.SameCluster(o.Dir, r.own); err != nil {
@@ -73,7 +73,7 @@ func (r *recovery) seal(o offline.SealOptions) error {
 		return b.next, r.of(b.next, r.Index).KeyFile, nil
 	})
 
-	s, tail, err := offline.SealWithTail(o)
+	s, tail, err := offline.Attempt{SealOptions: o, Live: r.live, AcceptLoss: r.acceptLoss}.Seal()
 	if err != nil {
 		return err
 	}

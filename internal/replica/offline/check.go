@@ -28,17 +28,17 @@ type Examination struct {
 }
 
 // Examine verifies the data directory of a stopped replica, prints a summary of its contents, and returns the main
-// figures. It does not modify the directory. If anything is damaged, the error says what, and the figures may be
-// incomplete.
+// figures. It does not modify the directory. If anything is damaged or has been altered, the error says what, and the
+// figures may be incomplete. The error wraps execution.ErrHistory if old batches are affected.
 func Examine(dir string, out io.Writer) (Examination, error) {
-	found, err := examine(dir, out)
+	found, err := examine(dir, out, true)
 	return found.Examination, err
 }
 
 // Testify is like Examine, but prints nothing, and also returns what the log says about the replica's votes. That is
 // nil if there is no readable log.
 func Testify(dir string) (Examination, *Testimony, error) {
-	found, err := examine(dir, io.Discard)
+	found, err := examine(dir, io.Discard, false)
 	if found.testimony != nil {
 		found.testimony.Voters = found.Voters
 	}
@@ -50,7 +50,8 @@ type findings struct {
 	testimony *Testimony
 }
 
-func examine(dir string, out io.Writer) (found findings, err error) {
+// examine verifies a directory. Only if signatures is set does that include the signatures in it, which takes a while.
+func examine(dir string, out io.Writer, signatures bool) (found findings, err error) {
 	i, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
 		return found, err
@@ -58,7 +59,7 @@ func examine(dir string, out io.Writer) (found findings, err error) {
 	defer func() { err = errors.Join(err, i.Close()) }()
 
 	var details bytes.Buffer // printed after the line about the members, which needs the log to be read first
-	start, err := checkContent(dir, i, &details, &found)
+	start, err := checkContent(dir, i, &details, signatures, &found)
 
 	var now *message.Epoch
 	epoch := i.Config.Epoch
@@ -124,7 +125,7 @@ func checkEffects(i *storage.Inspection, out io.Writer) error {
 // checkContent verifies the state and the log. It returns the proof of the epoch in which the log ends, or nil if that
 // is the epoch that the data began with.
 func checkContent(
-	dir string, i *storage.Inspection, out io.Writer, found *findings,
+	dir string, i *storage.Inspection, out io.Writer, signatures bool, found *findings,
 ) (start *message.EpochStart, err error) {
 	c := setup.Engine(i.Config, i.Replica)
 	c.Bodies = i.Bodies
@@ -146,40 +147,31 @@ func checkContent(
 		}
 		fmt.Fprintf(out, "%d bytes\n", sum.HistoryBytes)
 	}
+	if sum.Unproved > 0 {
+		fmt.Fprintf(out, "unproved: the state's history tree does not confirm %d of these %d batches\n",
+			sum.Unproved, sum.HistoryBatches)
+	}
 
 	if sealed, err := i.Sealed(); sealed || err != nil {
 		fmt.Fprintf(out, "log: none yet, epoch %d begins with this state\n", i.Config.Epoch)
 		return nil, errors.Join(err, historyErr)
 	}
 
-	y, err := newLogReader(setup.Core(i.Config, i.Replica), consensus.Restored{N: sum.N})
-	if err != nil {
-		return nil, err
-	}
 	records := 0
-	stats, err := i.Replay(func(r *consensus.Record) error {
+	proof := certified{state: sum.State}
+	y, err := readWholeLog(dir, i, consensus.Restored{N: sum.N}, func(r *consensus.Record) {
 		records++
-		return y.Take(r)
+		proof.observe(r)
 	})
 	if err != nil {
 		return nil, err
 	}
+	describeLog(y, records, out)
 
-	clean := "it ends with a crash"
-	if stats.Clean {
-		clean = "it ends with an orderly stop"
-	}
-	if err := storage.CheckContinuity(dir, y.Recovery); err != nil {
-		return nil, err
-	}
-	fmt.Fprintf(out, "log: %s, %d bytes, %d records in frames %d to %d; %s\n",
-		countSegments(stats.Segments), stats.Bytes, records, stats.First, stats.Last, clean)
-
-	answers, _ := i.ReadAnswers() // A replica can do without them.
-	y.takeAnswers(answers)
 	found.testimony = y.testimony(dir)
 
-	start = y.Replica().EpochStart()
+	core := y.Replica()
+	start = core.EpochStart()
 	p := y.Position()
 	found.testimony.Lost = hasLostVotes(p, i.Config.NumReplicas())
 	found.View = p.View
@@ -191,15 +183,39 @@ func checkContent(
 	}
 
 	switch {
+	case y.damage != nil:
+		return start, y.damage
 	case p.Lost:
 		fmt.Fprintln(out, "this replica has lost votes that it sent: it will vote again once it has rejoined")
 	case !p.Joined && i.Config.NumReplicas() > 1:
 		fmt.Fprintln(out, "this replica has never taken part, or has lost its data since")
 	}
+
+	if signatures {
+		if err := errors.Join(proof.check(i, start, out), checkLoggedBatches(i, core)); err != nil {
+			return start, err
+		}
+	}
 	if i.Lost != nil { // this error names the files
 		historyErr = fmt.Errorf("%w: %w", i.Lost, execution.ErrHistory)
 	}
 	return start, historyErr
+}
+
+// describeLog prints the line about a log with the given number of records.
+func describeLog(log *readLog, records int, out io.Writer) {
+	if log.damage != nil {
+		fmt.Fprintln(out, "log: damaged, so the position is that of its readable part")
+		return
+	}
+
+	stats := log.stats
+	clean := "it ends with a crash"
+	if stats.Clean {
+		clean = "it ends with an orderly stop"
+	}
+	fmt.Fprintf(out, "log: %s, %d bytes, %d records in frames %d to %d; %s\n",
+		countSegments(stats.Segments), stats.Bytes, records, stats.First, stats.Last, clean)
 }
 
 // lastAnswered returns the last batch in the answer log. After a crash, the log may not record it as committed.

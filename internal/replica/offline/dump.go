@@ -9,6 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -61,11 +62,18 @@ func Dump(dir string, out io.Writer) (missing []execution.Range, err error) {
 // openHistory returns an engine with a directory's whole history, and the range of batches at its end that the disk has
 // lost. Batches that are only in the log are executed again, as when a replica starts. The application is left out,
 // because it has no influence on which requests are executed.
-func openHistory(i *storage.Inspection) (e *execution.Engine, lost execution.Range, err error) {
+func openHistory(i *storage.Inspection) (*execution.Engine, execution.Range, error) {
+	return replayHistory(i, noApplication{})
+}
+
+// replayHistory is like openHistory, but takes the results of the batches in the log from an application.
+func replayHistory(
+	i *storage.Inspection, app statemachine.StateMachine,
+) (e *execution.Engine, lost execution.Range, err error) {
 	c := setup.Engine(i.Config, i.Replica)
 	c.SaveBytes = math.MaxInt
 	c.Bodies = i.Bodies
-	e, loaded, err := execution.Open(c, noApplication{}, i.State)
+	e, loaded, err := execution.Open(c, app, i.State)
 	if err != nil {
 		return nil, lost, err
 	}

@@ -32,6 +32,3 @@ func endsInHalt(dir string, committed uint64) bool {
 	_, unreadable := fmt.Sscanf(string(text), haltNote, &haltedAfter)
 	return unreadable != nil || committed <= haltedAfter
 }
-
-// forgetHalt removes the note from the copy that becomes the next epoch's directory.
-func forgetHalt(dir string) error { return os.RemoveAll(filepath.Join(dir, haltFile)) }

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// importBytes is the size of the records that a restore stores with one sync.
+// importBytes is the size of the records that an importer stores with one sync.
 const importBytes = 8 << 20
 
 // recordOverhead is the memory that a record takes besides its content, in bytes.
@@ -37,6 +37,12 @@ func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (w
 	if err := in.History.CheckBases(bases); err != nil {
 		return nil, backup.NameBase(err, o.Bases)
 	}
+	if len(bases) > 0 {
+		if err := checkSeries(e); err != nil {
+			return nil, err
+		}
+	}
+
 	warnings = in.History.Warnings()
 	if in.History == nil && o.Config.StateMachine == "log" {
 		warnings = append(warnings, "the backup has no history, so the new cluster cannot list the entries of the old log")
@@ -73,26 +79,59 @@ func importBase(e *execution.Engine, name string, from *config.Config, newest *b
 }
 
 func importHistory(e *execution.Engine, in *backup.Reader) error {
-	var records []*archive.Record
-	size := 0
-	held := e.Holdings()
-	err := in.ReadHistory(func(r *archive.Record) (err error) {
-		if held[archive.Events].Contains(r.Header.N) { // Results without events would replace the outputs from another file.
-			r.Keep(archive.Whole &^ (1<<archive.Results | 1<<archive.Events))
-		}
-
-		records = append(records, r)
-		size += recordOverhead + r.Size()
-		if size >= importBytes {
-			err = e.ImportHistory(records)
-			records = nil
-			size = 0
-		}
-		return err
-	})
-	if err != nil || len(records) == 0 {
+	to := newImporter(e)
+	if err := in.ReadHistory(to.add); err != nil {
 		return err
 	}
+	return to.flush()
+}
 
-	return e.ImportHistory(records)
+// checkSeries compares the restored history with the tree of the newest backup. Each file has been compared with its own
+// tree, but an increment may have filled a gap whose links are in a base.
+func checkSeries(e *execution.Engine) error {
+	var audit archive.Audit
+	for r := range e.Records(1, archive.MaxBatch, false) {
+		audit.Add(r)
+	}
+	audit.Finish(new(e.HistoryTree()))
+
+	if len(audit.Altered) > 0 {
+		return fmt.Errorf("the series contradicts the certified history tree at batch %v: one of its backups has been "+
+			"altered, or is from another history", audit.Altered)
+	}
+	return nil
+}
+
+// An importer adds verified records to an engine's history, many at a time.
+type importer struct {
+	engine  *execution.Engine
+	held    archive.Holdings // held is what the engine had at first.
+	waiting []*archive.Record
+	bytes   int
+}
+
+func newImporter(e *execution.Engine) *importer { return &importer{engine: e, held: e.Holdings()} }
+
+func (in *importer) add(r *archive.Record) error {
+	if in.held[archive.Events].Contains(r.Header.N) { // Results without events would replace the outputs that are held.
+		r.Keep(archive.Whole &^ (1<<archive.Results | 1<<archive.Events))
+	}
+
+	in.waiting = append(in.waiting, r)
+	in.bytes += recordOverhead + r.Size()
+	if in.bytes < importBytes {
+		return nil
+	}
+	return in.flush()
+}
+
+func (in *importer) flush() error {
+	if len(in.waiting) == 0 {
+		return nil
+	}
+
+	err := in.engine.ImportHistory(in.waiting)
+	in.waiting = nil
+	in.bytes = 0
+	return err
 }

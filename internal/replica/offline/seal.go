@@ -5,16 +5,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
-	"github.com/pbft-go/pbft/server/storage/file"
 )
 
 // Sealing is the offline way to begin a new epoch, for changes that a running cluster cannot make and for recovery when
@@ -35,7 +32,8 @@ type SealOptions struct {
 	// Replay executes the batches after the last stable checkpoint again, even if a graceful stop has saved their effects.
 	Replay bool
 	// Borrowed allows Dir to hold the data of another replica, or what a replica has fetched after losing its own. Seal
-	// verifies that data as far as it can, and its warnings say what the caller has to trust.
+	// verifies that data as far as it can, and its warnings say what the caller has to trust. Of the history, it keeps
+	// only what the state proves.
 	Borrowed bool
 	// UpTo, if it is not nil, drops the batches after this one, unless they are known to be committed.
 	UpTo *uint64
@@ -79,59 +77,8 @@ const BorrowData = `get a copy of the data directory of a survivor, and run ` +
 // even if this program gives different answers from the previous one, or if batches are missing. The result reports
 // both cases.
 func Seal(o SealOptions) (*Sealed, error) {
-	s, _, err := SealWithTail(o)
+	s, _, err := Attempt{SealOptions: o}.Seal()
 	return s, err
-}
-
-// SealWithTail is like Seal, but also returns the tail of the log, including any batches that the state lacks.
-func SealWithTail(o SealOptions) (*Sealed, *Tail, error) {
-	f := &finisher{o: &o}
-	s, err := f.seal()
-	return s, f.tail, err
-}
-
-func (f *finisher) seal() (s *Sealed, err error) {
-	o := f.o
-	old, err := storage.Inspect(o.Dir, execution.Expendable)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, old.Close()) }()
-	if err := checkNextEpoch(old, o); err != nil {
-		return nil, err
-	}
-	if o.StateMachine, err = apps.Choose(o.StateMachine, old.Config.StateMachine); err != nil {
-		return nil, err
-	}
-	dir, err := o.Config.LocateData(o.Index)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkAbsent(dir); err != nil {
-		return nil, err
-	}
-	work := dir + ".new"
-	// A failed attempt may have left the working directory behind.
-	if err := errors.Join(os.RemoveAll(work), storage.Copy(o.Dir, work), forgetHalt(work)); err != nil {
-		return nil, errors.Join(err, os.RemoveAll(work))
-	}
-	s = &Sealed{Dir: dir}
-	f.old = old
-	f.report = s
-	if err := f.run(work); err != nil {
-		return nil, errors.Join(err, os.RemoveAll(work))
-	}
-
-	// The vote loads the state again, and there may be no room for two copies.
-	f.engine = nil
-	if err := f.founder.voteFor(work, o.StateMachine, s); err != nil {
-		return nil, errors.Join(err, os.RemoveAll(work))
-	}
-
-	if err := os.Rename(work, dir); err != nil {
-		return s, err
-	}
-	return s, file.OS().SyncDir(filepath.Dir(work))
 }
 
 // checkAbsent returns an error if the data directory for the next epoch exists already.

@@ -21,14 +21,16 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// A finisher brings a copy of a data directory to the end of its epoch, on behalf of Seal. It replays the log as a
+// A finisher brings the state in a data directory to the end of its epoch, on behalf of Seal. It replays the log as a
 // starting replica would: under the configuration and versions that applied to each batch, and using the effects that a
 // graceful stop saved. Unlike a starting replica, it continues if an answer changes.
 type finisher struct {
-	o      *SealOptions
-	old    *storage.Inspection
+	o      *Attempt
+	old    *storage.Inspection // old is o.Dir, which is only ever read.
+	copied bool                // copied is set if that is a copy.
 	report *Sealed
 
 	engine  *execution.Engine
@@ -38,78 +40,111 @@ type finisher struct {
 	epoch   uint64 // epoch is the epoch in which the log ends.
 	timeUS  int64  // timeUS is the agreed time of the last batch that the engine has executed.
 	halted  bool   // halted is set if the replica has halted, and has committed nothing since.
+	damaged bool   // damaged is set if the log has been salvaged.
 
 	// If proven is set, the state after batch provenUpTo does not rest on the word of whoever has supplied the data.
 	proven     bool
 	provenUpTo uint64
 	// believesEffects is set if saved effects take the place of batches that no certificate covers.
 	believesEffects bool
+	// ignoresEffects is set if batches are executed again although their effects were saved.
+	ignoresEffects bool
 }
 
-// run executes the batches in the data directory's log, followed by null batches up to the next checkpoint, and saves
-// the result as a state of the next epoch.
+// run executes the batches in the log, followed by null batches up to the next checkpoint, and saves the result in dir
+// as a state of the next epoch.
 func (f *finisher) run(dir string) (err error) {
 	if err := f.checkCopiedSettings(); err != nil {
 		return err
 	}
 
+	own, release := f.openOwnHistory()
+	defer func() { err = errors.Join(err, release()) }()
+
 	first := f.old.Config
-	sm := f.o.StateMachine
 	var failed error
 	store, err := storage.Open(storage.Options{
-		Dir: dir, Identity: *setup.Identity(f.old.Cluster, f.old.Replica, first), Limits: setup.Limits(first),
-		Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { failed = err }, Expendable: execution.Expendable,
+		Dir: dir, Identity: *setup.Identity(f.old.Cluster, f.old.Replica, first), Nodes: f.o.Config.Nodes,
+		Limits: setup.Limits(first), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { failed = err },
+		Expendable: execution.Expendable,
 	})
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if v := recover(); v != nil { // the application has panicked, or does not support a version
-			err = fmt.Errorf("cannot replay the log: %v%s", v, f.adviseUpTo())
+			err = fmt.Errorf("cannot replay the log: %v%s", v, cmp.Or(f.adviseEffects(), f.adviseUpTo()))
 		}
 		err = errors.Join(err, store.Close(), failed)
 	}()
-	c := setup.Engine(first, f.old.Replica)
-	c.Bodies = store.Bodies
-	c.SaveBytes = math.MaxInt
-	c.Remembers = storage.Remembers(dir, first.Digest())
-	app := replay.NewRecorder(apps.NewHost(sm, nil), 0)
-	var loaded *execution.Loaded
-	f.engine, loaded, err = execution.Open(c, app, blockingDB{store.State})
+
+	app := replay.NewRecorder(apps.NewHost(f.o.StateMachine, nil), 0)
+	loaded, err := f.load(app, blockingDB{store.State})
 	if err != nil {
 		return err
 	}
-	f.epoch = first.Epoch
-	f.timeUS = loaded.LastTimeUS
-	f.report.Executed = loaded.N
-	f.tail = &Tail{Epoch: first.Epoch, Committed: loaded.N}
-	f.proven = loaded.N == 0 && first.Epoch == 0 && f.o.Current != nil && f.o.Current.Digest() == first.Digest()
+	had := f.engine.Holdings()
 
-	sealed, err := store.Sealed()
+	sealed, err := f.old.Sealed()
 	if err != nil {
 		return err
 	}
 	if sealed { // A directory that has not been started since its last seal has no log.
 		err = f.checkFirstState(loaded.State)
 	} else {
-		err = f.catchUp(dir, store, app, loaded)
+		err = f.catchUp(app, loaded)
 	}
 	if err != nil {
 		return err
 	}
-
-	f.tail = f.tail.withHistory(f.engine, landmarks(min(f.tail.Committed, f.report.Executed)))
-	f.reportTrust()
-
-	if err := f.prepare(f.epoch+1, statemachine.MaxVersion(sm)); err != nil {
+	if err := f.checkTrust(); err != nil {
 		return err
 	}
-	if f.engine.Remembers() {
-		if err := storage.MarkRemembers(dir, f.o.Config.Digest()); err != nil {
-			return err
-		}
+
+	if err := f.prepare(max(f.epoch+1, f.o.MinEpoch), statemachine.MaxVersion(f.o.StateMachine)); err != nil {
+		return err
 	}
-	return f.endEpoch()
+	if err := f.endEpoch(dir); err != nil {
+		return err
+	}
+
+	if f.copied {
+		err = f.gatherHistory(own, loaded.N)
+	} else {
+		err = f.checkOwnHistory(had)
+	}
+	f.tail = f.tail.withHistory(f.engine, landmarks(min(f.tail.Committed, f.report.Executed)))
+	return err
+}
+
+// load loads the saved state into an engine that saves to db.
+func (f *finisher) load(app *replay.Recorder, db blockingDB) (loaded *execution.Loaded, err error) {
+	first := f.old.Config
+	c := setup.Engine(first, f.old.Replica)
+	c.Bodies = f.old.Bodies
+	c.SaveBytes = math.MaxInt
+	c.HistoryKeep = int64(f.o.Config.HistoryKeep)
+
+	if f.copied {
+		c.Remembers = f.o.Live != "" && !SameDirectory(f.o.Dir, f.o.Live) && storage.Remembers(f.o.Live, first.Digest())
+		f.engine, loaded, err = execution.OpenCopy(c, app, f.old.State, db)
+	} else {
+		c.Remembers = storage.Remembers(f.o.Dir, first.Digest())
+		f.engine, loaded, err = execution.Open(c, app, db)
+	}
+	if f.copied && errors.Is(err, execution.ErrDamaged) {
+		return nil, f.refuseCopy(err)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	f.epoch = first.Epoch
+	f.timeUS = loaded.LastTimeUS
+	f.report.Executed = loaded.N
+	f.tail = &Tail{Epoch: first.Epoch, Committed: loaded.N}
+	f.proven = loaded.N == 0 && first.Epoch == 0 && f.o.Current != nil && f.o.Current.Digest() == first.Digest()
+	return loaded, save(f.engine, loaded.N)
 }
 
 // adviseUpTo returns the way around a batch that cannot be executed, if that batch was only accepted.
@@ -122,8 +157,8 @@ func (f *finisher) adviseUpTo() string {
 }
 
 // catchUp executes the committed and the accepted batches in the log, and reports how far they reach.
-func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recorder, loaded *execution.Loaded) error {
-	y, err := f.readLog(dir, store, loaded)
+func (f *finisher) catchUp(app *replay.Recorder, loaded *execution.Loaded) error {
+	y, err := f.readLog(loaded)
 	if err != nil {
 		return err
 	}
@@ -151,6 +186,7 @@ func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recor
 
 	core := y.Replica()
 	at := y.Position()
+	at.Joined = at.Joined || f.damaged // The record of that may be among the lost ones.
 	f.report.Fetched = hasLostVotes(at, f.old.Config.NumReplicas())
 	if f.report.Fetched && !f.o.Borrowed {
 		return fmt.Errorf("replica %d has lost its data or has never voted, so %s may lack answered requests, "+
@@ -160,14 +196,7 @@ func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recor
 		return err
 	}
 
-	effects, _ := store.ReadEffects() // If the file is damaged, the missing batches are executed again and compared.
-	app.Load(effects, loaded.N)
-
-	// Borrowed effects could contain any write, so those above the certificate are used only if they may be needed.
-	if f.o.Replay || (f.o.Borrowed && f.runsBuiltin()) {
-		app.Load(app.UpTo(at.LowWatermark), loaded.N)
-	}
-	f.believesEffects = len(app.Effects()) > len(app.UpTo(at.LowWatermark))
+	f.loadEffects(app, loaded.N, at.LowWatermark)
 	if at.LowWatermark > loaded.N {
 		f.proven = false // The replay has yet to reach the certificate.
 	}
@@ -176,6 +205,9 @@ func (f *finisher) catchUp(dir string, store *storage.Storage, app *replay.Recor
 	}
 
 	f.epoch = at.Epoch
+	if f.damaged { // The log may have lost the proof of an epoch that has begun.
+		f.epoch = max(f.epoch, f.engine.Epoch())
+	}
 	f.reportDropped()
 	return nil
 }
@@ -195,26 +227,31 @@ func (f *finisher) reportDropped() {
 	}
 }
 
-// readLog reads the log and the answer log.
-func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution.Loaded) (*logReader, error) {
-	y, err := newLogReader(setup.Core(f.old.Config, f.old.Replica), loaded.Restored())
+// readLog reads the log and the answer log. With AcceptLoss, it settles for what is left of them.
+func (f *finisher) readLog(loaded *execution.Loaded) (*logReader, error) {
+	log, err := readWholeLog(f.o.Dir, f.old, loaded.Restored(), nil)
 	if err != nil {
 		return nil, err
 	}
-	log, err := store.Replay(y.Take)
-	if err != nil {
-		return nil, err
+	f.earlier = log.answers
+	if log.damage == nil {
+		return log.logReader, nil
 	}
-	if err := errors.Join(storage.CheckContinuity(dir, y.Recovery), log.Close()); err != nil {
-		return nil, err
+
+	// The text of a DamageError ends with advice for a replica whose peers are running, which does not apply here.
+	what := log.damage.Error()
+	if damage, ok := errors.AsType[*file.DamageError](log.damage); ok {
+		what = fmt.Sprintf("%s is damaged: %v", damage.Path, damage.Found)
 	}
-	answers, earlier, err := store.OpenAnswers()
-	if err != nil {
-		return nil, err
+	if !f.o.AcceptLoss {
+		return nil, fmt.Errorf("%s. Use the data of another replica if you can. Otherwise \"pbftd recover seal\" with "+
+			"--accept-loss seals the readable part of this log, and names what is known to be lost", what)
 	}
-	f.earlier = earlier
-	y.takeAnswers(earlier)
-	return y, answers.Close()
+
+	f.damaged = true
+	f.warn("only the readable part of the log is sealed, so answered requests may be lost, even beyond any that are "+
+		"named here: %s", what)
+	return log.logReader, nil
 }
 
 // replay executes the batches in the log that lie above the loaded state, and records the first difference from the
@@ -227,7 +264,7 @@ func (f *finisher) replay(core *consensus.Replica) error {
 	for i := range batches {
 		x := &batches[i]
 		if f.o.Borrowed {
-			if err := checkBatch(f.old.Cluster, f.old.Config.Signed(), x.N, x.Batch); err != nil {
+			if err := f.checkLentBatch(x); err != nil {
 				return f.refuseCopy(fmt.Errorf("batch %d is invalid: %w", x.N, err))
 			}
 		}
@@ -290,7 +327,7 @@ func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
 			next.Epoch, epoch-1, o.Dir, epoch)
 	}
 
-	if err := checkNextEpoch(f.old, o); err != nil {
+	if err := checkNextEpoch(f.old, &o.SealOptions); err != nil {
 		return err
 	}
 	if err := checkSealedVersions(f.engine, next); err != nil {
@@ -333,12 +370,18 @@ func (f *finisher) describe(settings []byte) error {
 	return nil
 }
 
-// endEpoch executes null batches up to a checkpoint of the next epoch, and saves the resulting state.
-func (f *finisher) endEpoch() error {
+// endEpoch executes null batches up to a checkpoint of the next epoch, and saves the resulting state in dir.
+func (f *finisher) endEpoch(dir string) error {
 	e := f.engine
 	next := f.o.Config
+	if e.Remembers() {
+		if err := storage.MarkRemembers(dir, next.Digest()); err != nil {
+			return err
+		}
+	}
+
 	e.RecordSeal(config.EncodeValues(next.Agreed()))
 	e.LeaveEpochs(next.Epoch, next.Digest())
 	err := f.founder.executeNull(e, next.Epoch-1, f.report.Executed, f.timeUS)
-	return errors.Join(err, e.CopyBodies()) // the bodies are copied because the log is about to be deleted
+	return errors.Join(err, e.CopyBodies()) // the bodies are copied because the new directory has no log
 }

@@ -10,8 +10,11 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/replay"
 	"github.com/pbft-go/pbft/internal/replica/setup"
+	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/storage"
 )
@@ -23,6 +26,47 @@ import (
 func (f *finisher) runsBuiltin() bool {
 	builtin, err := apps.Builtin.Find(f.old.Config.StateMachine)
 	return err == nil && reflect.TypeOf(builtin.New()) == reflect.TypeOf(f.o.StateMachine)
+}
+
+// mayTrust reports whether the seal may take a copy's word for what it cannot verify. Without Live, the caller is older
+// than that choice, and is only warned.
+func (f *finisher) mayTrust() bool { return !f.copied || f.o.Live == "" || f.o.AcceptLoss }
+
+// loadEffects gives the application those saved effects that may take the place of batches. saved is the last batch in
+// the saved state, and certified is the last one that a certificate covers.
+func (f *finisher) loadEffects(app *replay.Recorder, saved, certified uint64) {
+	effects, _ := f.old.ReadEffects() // If the file is damaged, the missing batches are executed again and compared.
+	app.Load(effects, saved)
+	all := len(app.Effects())
+
+	// Borrowed effects could contain any write, so those above the certificate are used only if they may be needed. Under
+	// the first rules, a certificate does not even cover their events.
+	rulesVersion, _ := f.engine.Versions()
+	switch distrusted := f.o.Borrowed && (f.runsBuiltin() || !f.mayTrust()); {
+	case distrusted && rulesVersion < rules.OutputsSince:
+		app.Load(nil, saved)
+	case distrusted || f.o.Replay:
+		app.Load(app.UpTo(certified), saved)
+	}
+
+	f.believesEffects = len(app.Effects()) > len(app.UpTo(certified))
+	f.ignoresEffects = len(app.Effects()) < all
+}
+
+// adviseEffects returns the way around a batch that cannot be executed, if the copy has its effects.
+func (f *finisher) adviseEffects() string {
+	if !f.ignoresEffects || f.mayTrust() || f.runsBuiltin() || f.o.Replay {
+		return ""
+	}
+	return "; use a server that has the application, or add --accept-loss to trust the effects that the copy has saved"
+}
+
+// checkLentBatch is like checkBatch, for the next batch of borrowed data.
+func (f *finisher) checkLentBatch(x *consensus.Exec) error {
+	if epoch := f.engine.Epoch(); x.Batch != nil && x.Batch.Header.Epoch != epoch {
+		return fmt.Errorf("it was proposed in epoch %d, but the state before it is in epoch %d", x.Batch.Header.Epoch, epoch)
+	}
+	return checkBatch(f.old.Cluster, f.old.Config.Signed(), x.N, x.Batch)
 }
 
 // checkBatch returns an error unless a correct replica could have accepted a batch at number n. Reading the log has
@@ -55,7 +99,7 @@ func (f *finisher) refuseCopy(why error) error {
 // checkCopiedSettings keeps a copy from switching the verification of signatures off.
 func (f *finisher) checkCopiedSettings() error {
 	own := f.o.Current
-	if f.o.Borrowed && own != nil && own.Epoch <= f.old.Config.Epoch && own.Signed() && !f.old.Config.Signed() {
+	if f.o.Borrowed && own != nil && own.Signed() && !f.old.Config.Signed() {
 		return f.refuseCopy(errors.New("its clients need no signatures, although this host's configuration requires them"))
 	}
 	return nil
@@ -86,15 +130,8 @@ func (f *finisher) checkCertified(state *message.State, c *message.Certificate, 
 }
 
 // checkSignatures refuses a certificate that is invalid even under the keys that the copy itself lists.
-func (f *finisher) checkSignatures(c *message.Certificate, start *message.EpochStart) (err error) {
-	verifier := message.NewVerifier(new(setup.Params(f.old.Config)))
-	if start != nil {
-		verifier, err = verifier.EpochStart(start)
-	}
-	if verifier != nil { // The keys may have changed more than once, so the proof's signers need not be known.
-		err = verifier.Certificate(c)
-	}
-	if err != nil {
+func (f *finisher) checkSignatures(c *message.Certificate, start *message.EpochStart) error {
+	if err := verifyCertificate(f.old.Config, c, start); err != nil {
 		return f.refuseCopy(err)
 	}
 	return nil
@@ -138,10 +175,19 @@ func (f *finisher) knowsSigners(c *message.Certificate, start *message.EpochStar
 	return len(signers) >= protocol.WeakQuorum(len(anchor.Voters))
 }
 
-// reportTrust says whom the operator trusts by voting for borrowed data, and with what.
-func (f *finisher) reportTrust() {
+// checkTrust refuses a copy whose state is unproven, although the cluster has the keys to prove it. Otherwise a lender
+// could supply any state by leaving its certificate out. If the seal may go on, checkTrust says whom the operator trusts
+// by voting for borrowed data, and with what.
+func (f *finisher) checkTrust() error {
 	if !f.o.Borrowed {
-		return
+		return nil
+	}
+
+	// With Replay, the operators have set out to replace a certified state.
+	if !f.proven && !f.mayTrust() && !f.o.Replay && cmp.Or(f.o.Current, f.o.Config).Keyed() {
+		return fmt.Errorf("no certificate that this host can verify covers the state in %s, so it may have been altered. "+
+			"If this host's configuration lacks the replicas' current keys, get the current file. Otherwise use the data "+
+			"of another replica, or add --accept-loss to trust the supplier of this copy with the whole state", f.o.Dir)
 	}
 
 	var what string
@@ -157,6 +203,6 @@ func (f *finisher) reportTrust() {
 		what = fmt.Sprintf("the choice, the order and the times of the requests after batch %d; "+
 			"their clients have signed them, and the state before them is verified", f.provenUpTo)
 	}
-	f.report.Warnings += fmt.Sprintf("warning: you are trusting the supplier of replica %d's data with %s\n",
-		f.old.Replica, what)
+	f.warn("you are trusting the supplier of replica %d's data with %s", f.old.Replica, what)
+	return nil
 }

@@ -39,6 +39,7 @@
 //	log.go      Log, its options, and Append
 //	open.go     Open, which finds the segments and prepares the log for appending
 //	scan.go     reading and verifying the log, and finding its end
+//	salvage.go  reading what is left of a damaged log
 //	segment.go  starting, preallocating, releasing and recycling segments
 //	frame.go    the frame format
 //	record.go   the record format and its consistency checks

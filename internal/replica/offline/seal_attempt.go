@@ -1,0 +1,98 @@
+package offline
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/storage/file"
+)
+
+// An Attempt is a seal, together with what "pbftd recover" knows about its host. Unlike SealOptions, it is not public.
+type Attempt struct {
+	SealOptions
+
+	// Live is the host's live data directory, which need not exist. Any other Dir is a copy, whatever owner it claims. If
+	// Live is empty, Borrowed says whether Dir is a copy.
+	Live string
+	// MinEpoch is the lowest epoch that the seal may begin.
+	MinEpoch uint64
+	// AcceptLoss allows a log that is damaged, and a copy whose state cannot be verified.
+	AcceptLoss bool
+}
+
+// Seal is like the function Seal, but also returns the tail of the log, including any batches that the state lacks.
+func (a Attempt) Seal() (*Sealed, *Tail, error) {
+	f := &finisher{o: &a}
+	s, err := f.seal()
+	return s, f.tail, err
+}
+
+// isCopy reports whether Dir, which claims to belong to the given replica, has come from somebody else.
+func (a *Attempt) isCopy(owner int) bool {
+	if a.Live == "" {
+		return a.Borrowed
+	}
+	return !SameDirectory(a.Dir, a.Live) || (a.Borrowed && owner != a.Index)
+}
+
+func (f *finisher) seal() (s *Sealed, err error) {
+	o := f.o
+	f.old, err = storage.Inspect(o.Dir, execution.Expendable)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, f.old.Close()) }()
+
+	f.copied = o.isCopy(f.old.Replica)
+	o.Borrowed = o.Borrowed || f.copied
+	if err := checkNextEpoch(f.old, &o.SealOptions); err != nil {
+		return nil, err
+	}
+	if o.StateMachine, err = apps.Choose(o.StateMachine, f.old.Config.StateMachine); err != nil {
+		return nil, err
+	}
+
+	dir, err := o.Config.LocateData(o.Index)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkAbsent(dir); err != nil {
+		return nil, err
+	}
+
+	work := dir + ".new"
+	f.report = &Sealed{Dir: dir}
+	if err := f.build(work); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(work))
+	}
+
+	if err := os.Rename(work, dir); err != nil {
+		return f.report, err
+	}
+	return f.report, file.OS().SyncDir(filepath.Dir(work))
+}
+
+// build creates the next epoch's data in a working directory, and votes for it.
+func (f *finisher) build(work string) error {
+	if err := os.RemoveAll(work); err != nil { // A failed attempt may have left it behind.
+		return err
+	}
+
+	// No file of a copy ever reaches the new directory.
+	if !f.copied {
+		if err := storage.CopyState(f.o.Dir, work); err != nil {
+			return err
+		}
+	}
+	if err := f.run(work); err != nil {
+		return err
+	}
+
+	// The vote loads the state again, and there may be no room for two copies.
+	f.engine = nil
+	return f.founder.voteFor(work, f.o.StateMachine, f.report)
+}
