@@ -71,6 +71,7 @@ const (
 	fieldAnswerPinned  = 8
 	fieldAnswerUnknown = 9
 	fieldAnswerDenied  = 10
+	fieldAnswerBusy    = 11
 )
 
 // These are the fields of a Voucher.

@@ -105,7 +105,7 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 	for _, a := range m.Reads {
 		answer := &pbftv1.ReadAnswer{
 			Handle: a.Handle, Id: a.ID, Epoch: a.Epoch, Result: a.Result, Order: a.Order,
-			N: a.N, Pinned: a.Pinned, Unknown: a.Unknown, Denied: a.Denied,
+			N: a.N, Pinned: a.Pinned, Unknown: a.Unknown, Denied: a.Denied, Busy: a.Busy,
 		}
 		if !a.Digest.IsZero() {
 			answer.Digest = append([]byte(nil), a.Digest[:]...)

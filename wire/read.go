@@ -56,6 +56,7 @@ func (a *ReadAnswer) append(b []byte) []byte {
 	b = protobuf.AppendBool(b, fieldAnswerPinned, a.Pinned)
 	b = protobuf.AppendBool(b, fieldAnswerUnknown, a.Unknown)
 	b = protobuf.AppendBool(b, fieldAnswerDenied, a.Denied)
+	b = protobuf.AppendBool(b, fieldAnswerBusy, a.Busy)
 	return protobuf.End(b, start, 0)
 }
 
@@ -84,6 +85,8 @@ func (a *ReadAnswer) parse(b []byte) error {
 			a.Unknown = f.Num != 0
 		case fieldAnswerDenied<<3 | protobuf.Varint:
 			a.Denied = f.Num != 0
+		case fieldAnswerBusy<<3 | protobuf.Varint:
+			a.Busy = f.Num != 0
 		}
 	}
 

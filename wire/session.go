@@ -107,6 +107,9 @@ type ReadAnswer struct {
 	Pinned  bool   // Pinned is set if the query was pinned.
 	Unknown bool   // Unknown is set if the application cannot answer the pinned query.
 	Denied  bool   // Denied is set if the client lacks the right to make the pinned query.
+
+	// Busy is set together with Order if the replica only lacks room or time, so that asking again is better.
+	Busy bool
 }
 
 // ServerInfo describes the replica and its limits.

@@ -186,7 +186,7 @@ func (s source) response() *SessionResponse {
 	}
 	for range s.IntN(4) {
 		m.Reads = append(m.Reads, ReadAnswer{
-			s.u32(), s.u64(), s.u64(), s.digest(), s.bytes(), s.flag(), s.u64(), s.flag(), s.flag(), s.flag(),
+			s.u32(), s.u64(), s.u64(), s.digest(), s.bytes(), s.flag(), s.u64(), s.flag(), s.flag(), s.flag(), s.flag(),
 		})
 		m.Vouchers = append(m.Vouchers, Voucher{s.u32(), s.IntN(65536), s.u64(), s.u64(), s.u64(), s.digest(), s.half()})
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,73 +18,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/wire"
 )
-
-// smallResult is the size, in bytes, up to which a pinned read gets the full result even if it asks for the digest.
-// This costs little, and saves the client from waiting for one particular replica.
-const smallResult = 4 << 10
-
-// read answers a read from a client that compares the replicas' answers itself. It blocks only to catch up before it
-// denies a pinned read.
-func (t *stream) read(q *wire.ReadQuery) {
-	refusal := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true, N: q.At, Pinned: q.Pinned}
-	h := t.handles[q.Handle]
-	if h == nil || t.s.checkOp("op", len(q.Op)) != nil {
-		t.out.addRead(refusal) // The client learns the reason when it submits the operation for ordering.
-		return
-	}
-
-	// Check the right for each read, because no later execution would notice that it has been revoked.
-	err := t.mayQuery(h.key.client)
-	if err != nil && q.Pinned {
-		// A pinned read is never ordered, so this is the client's only explanation.
-		var reason pbftv1.RefusalReason
-		reason, err = t.authorize(func() error { return t.mayQuery(h.key.client) })
-		refusal.Denied = err != nil && reason == pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
-	}
-
-	// The read may be answered after the stream has reused the buffer that holds the operation.
-	query := *q
-	query.Op = slices.Clone(q.Op)
-	switch {
-	case err != nil, q.Pinned && q.Vouched:
-		t.out.addRead(refusal)
-	case q.Vouched:
-		t.readVouched(&query, h.tickets)
-	default:
-		digestOnly := q.Digest
-		t.s.backend.AnswerQuery(request.NameOf(h.key.client), query, func(a wire.ReadAnswer) { t.sendRead(a, digestOnly) })
-	}
-}
-
-// sendRead queues the answer to a read, with the digest in place of the result if that is all the client needs.
-func (t *stream) sendRead(answer wire.ReadAnswer, digestOnly bool) {
-	smallAndPinned := answer.Pinned && len(answer.Result) <= smallResult
-	if digestOnly && !answer.Order && !smallAndPinned {
-		answer.Digest = t.s.cluster.ValueDigest(answer.Result)
-		answer.Result = nil
-	}
-	t.out.addRead(answer)
-}
-
-// readVouched answers a read together with the vouchers of the other replicas. It retains q.Op.
-func (t *stream) readVouched(q *wire.ReadQuery, tickets []wire.Ticket) {
-	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
-	t.s.reads.begin(t.s.holderOf(t.key).name, q.Op, q.ID, tickets, func(r *quorumRead, ok bool) {
-		if !ok {
-			t.out.addRead(out)
-			return
-		}
-
-		out.Epoch = r.epoch
-		out.Result = r.result
-		out.Order = false
-		for i := range r.vouchers {
-			r.vouchers[i].Handle = out.Handle
-			r.vouchers[i].Read = out.ID
-		}
-		t.out.addRead(out, r.vouchers...)
-	})
-}
 
 // Read answers a read-only operation.
 func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {

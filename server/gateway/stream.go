@@ -131,6 +131,9 @@ func (t *stream) send() error {
 				return err
 			}
 			t.out.release(m)
+			for _, r := range t.out.dueReads() {
+				r.ask()
+			}
 		}
 	}
 }

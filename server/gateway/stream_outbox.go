@@ -53,6 +53,7 @@ type outbox struct {
 	usual   int   // usual is the size of the previous response, and the expected size of the next.
 	bytes   int   // bytes counts what is queued, or taken but not yet sent.
 	err     error // err is the reason why the stream must end, or nil.
+	line    readLine
 }
 
 // response is a partly built SessionResponse.
@@ -157,10 +158,7 @@ func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 
 	// A client may hold no more than remains free, on all of its streams together. Waiting for room is not an option,
 	// because it would let a client that does not read hold up the replica.
-	quota := &o.quota
-	onOtherStreams := int(quota.client.Load()) - o.bytes
-	free := quota.most - int(quota.all.Load())
-	if most := min(quota.mostEach, free-onOtherStreams); o.bytes+size > most {
+	if most := min(o.quota.mostEach, o.share()); o.bytes+size > most {
 		o.end(status.Errorf(codes.ResourceExhausted, "more than %d bytes of replies are queued because the client is not "+
 			"reading them; open another stream and ask again", max(most, 0)))
 		return
@@ -173,6 +171,13 @@ func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 	r.items += items
 	r.results += results
 	o.hold(len(r.data) - before)
+}
+
+// share returns how many bytes the stream may hold, in view of what all others hold.
+func (o *outbox) share() int {
+	onOtherStreams := int(o.quota.client.Load()) - o.bytes
+	free := o.quota.most - int(o.quota.all.Load())
+	return free - onOtherStreams
 }
 
 // hold adds n, which may be negative, to the queued bytes.
@@ -234,6 +239,7 @@ func (o *outbox) end(err error) {
 	close(o.over)
 	o.info = nil
 	o.waiting = nil
+	o.line = readLine{}
 	o.wake.Ring()
 }
 

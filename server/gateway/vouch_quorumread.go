@@ -18,7 +18,7 @@ import (
 )
 
 // These constants bound the number of reads that are waiting for other replicas, and the total size of their results in
-// bytes. Further reads must be ordered.
+// bytes. Further reads fail as busy.
 const (
 	maxQuorumReads = 8192
 	maxReadResults = 64 << 20
@@ -73,8 +73,10 @@ type quorumRead struct {
 	answers int           // answers counts the peers' answers, whether or not they agree.
 	probes  bool          // probes is set if all peers were asked from the start.
 	queued  time.Duration // queued is how long the read has been seen to wait without any answer.
-	// done is called once when the read ends, and must not block. If ok is false, the read must be ordered.
+	// done is called once when the read ends, and must not block. If ok is false, there is no result.
 	done func(r *quorumRead, ok bool)
+	// busy is set if the read has failed for lack of room or time, and not because the replicas refuse it or disagree.
+	busy bool
 
 	epoch    uint64 // epoch is the epoch of this replica's answer.
 	result   []byte
@@ -100,6 +102,7 @@ func (q *quorumReads) begin(
 		members: q.s.members.Load(), began: time.Now(), done: done}
 	r.vouchers = make([]wire.Voucher, 0, r.needs())
 	if !q.admit(r) {
+		r.busy = true
 		done(r, false)
 		return
 	}
@@ -111,6 +114,7 @@ func (q *quorumReads) begin(
 		case q.byID[r.query.ID] == nil:
 			// The read has already timed out.
 		case !ok || q.bytes+len(result) > maxReadResults:
+			r.busy = ok
 			q.end(r, false)
 		default:
 			q.bytes += len(result)
@@ -285,6 +289,7 @@ func (q *quorumReads) expire(now time.Time) bool {
 			if r.answers < r.needs() {
 				q.measured = false // The peers may be further away than they used to be.
 			}
+			r.busy = r.answers < r.needs() || r.digest.IsZero()
 			q.end(r, false)
 		case age >= max(readHedge+q.roundTrip*3/2, stretched/2):
 			q.ask(r, allPeers)

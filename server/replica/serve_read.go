@@ -21,7 +21,7 @@ func (e *env) ReadFrom(p consensus.ReadFloor) { e.readFrom.Store(&p) }
 // readCost is the memory that a waiting read takes in addition to its operation, in bytes.
 const readCost = 256
 
-// maxReadTicks is how long a read may wait for its turn. By then most clients have had it ordered, or given up.
+// maxReadTicks is how long a read may wait for its turn. Its client is then told to ask again.
 const maxReadTicks = 200
 
 // queueReads queues reads of one owner as a single query. It calls refuse for those that find no room or no time.
@@ -154,7 +154,12 @@ func (b served) AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.Re
 		answer(b.withResult(out, result, ok))
 	}
 
-	b.exec.queueReads(b.o.Index, caller, func(int) { answer(refusal) }, read)
+	refuse := func(int) {
+		out := refusal
+		out.Busy = true
+		answer(out)
+	}
+	b.exec.queueReads(b.o.Index, caller, refuse, read)
 }
 
 // withResult turns a refusal into an answer, if there is a result that may be told.

@@ -1219,7 +1219,10 @@ type ReadAnswer struct {
 	// will not help.
 	Unknown bool `protobuf:"varint,9,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	// Set together with "order" if the client lacks the right to make a pinned query.
-	Denied        bool `protobuf:"varint,10,opt,name=denied,proto3" json:"denied,omitempty"`
+	Denied bool `protobuf:"varint,10,opt,name=denied,proto3" json:"denied,omitempty"`
+	// Set together with "order" if the replica only lacks the room or the time for the read. Ordering
+	// it would add to the load, so the client should ask again.
+	Busy          bool `protobuf:"varint,11,opt,name=busy,proto3" json:"busy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1320,6 +1323,13 @@ func (x *ReadAnswer) GetUnknown() bool {
 func (x *ReadAnswer) GetDenied() bool {
 	if x != nil {
 		return x.Denied
+	}
+	return false
+}
+
+func (x *ReadAnswer) GetBusy() bool {
+	if x != nil {
+		return x.Busy
 	}
 	return false
 }
@@ -2361,7 +2371,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x04read\x18\x04 \x01(\x04R\x04read\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12\x10\n" +
-	"\x03mac\x18\a \x01(\fR\x03mac\"\xe8\x01\n" +
+	"\x03mac\x18\a \x01(\fR\x03mac\"\xfc\x01\n" +
 	"\n" +
 	"ReadAnswer\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x0e\n" +
@@ -2374,7 +2384,8 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x06pinned\x18\b \x01(\bR\x06pinned\x12\x18\n" +
 	"\aunknown\x18\t \x01(\bR\aunknown\x12\x16\n" +
 	"\x06denied\x18\n" +
-	" \x01(\bR\x06denied\"\xe5\x03\n" +
+	" \x01(\bR\x06denied\x12\x12\n" +
+	"\x04busy\x18\v \x01(\bR\x04busy\"\xe5\x03\n" +
 	"\n" +
 	"ServerInfo\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1a\n" +
