@@ -188,6 +188,7 @@ type Client struct {
 	questions   int                 // the number of pending outcome queries in all sessions
 	reads       map[uint64]*reading // the pending reads, by id
 	streams     streams
+	readRules   readRules
 	dissent     dissenters
 	pace        pacing
 }
@@ -236,7 +237,7 @@ func New(o Options) (*Client, error) {
 
 	c.first = c.session(o.ClientID)
 	c.first.drawn = drawn
-	private.Set[private.Client](c, privateClient{privateSession: privateSession{c.first}, c: c})
+	private.Set[private.Client](c, privateClient{c})
 
 	// The goroutines start last, which is why nothing above needs the mutex.
 	for _, k := range c.conns {

@@ -7,6 +7,7 @@ import (
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -16,17 +17,14 @@ import (
 type (
 	optionsPart = private.Part[private.Shared]
 	clientPart  = private.Part[private.Client]
-	sessionPart = private.Part[private.Reader]
+	sessionPart = private.Part[private.Session]
 )
 
 // shared returns what the client shares with the command that has created it.
 func (o *Options) shared() private.Shared { return private.Of(o) }
 
 // privateClient implements private.Client.
-type privateClient struct {
-	privateSession
-	c *Client
-}
+type privateClient struct{ c *Client }
 
 func (p privateClient) OpenView(ctx context.Context) (context.Context, *clusterview.View, func(), error) {
 	return p.c.openView(ctx)
@@ -47,20 +45,30 @@ func (p privateClient) Relay(
 	return p.c.relay(ctx, request.NameOf(p.c.ID()), q, submit)
 }
 
-// privateSession implements private.Reader.
+func (p privateClient) Rules() (version, epoch uint64) {
+	p.c.mu.Lock()
+	defer p.c.mu.Unlock()
+	return p.c.confirm.standing.version, p.c.epoch
+}
+
+func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, ok bool) {
+	r, err := p.c.first.askRead(ctx, op, readGoal{kind: orFail, long: true})
+	return r.Value, err == nil
+}
+
+// privateSession implements private.Session.
 type privateSession struct{ s *Session }
 
-func (p privateSession) Read(ctx context.Context, op []byte, hint private.Hint) (private.Result, error) {
-	r, err := p.s.read(ctx, op, hint)
-	return private.Result{Value: r.Value, Gone: r.Gone}, err
-}
+func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op []byte) (private.Result, error) {
+	place, err := p.s.reserve(ctx, number)
+	if err != nil {
+		return private.Result{}, err
+	}
+	defer p.s.free(place)
 
-func (p privateSession) ReadAt(ctx context.Context, n uint64, op []byte, hint private.Hint) (private.Result, error) {
-	r, err := p.s.readAt(ctx, n, op, hint)
-	return private.Result{Value: r.Value}, err
-}
-
-func (p privateSession) TryRead(ctx context.Context, op []byte, hint private.Hint) (private.Result, bool, error) {
-	r, ok, err := p.s.readUnordered(ctx, op, hint)
-	return private.Result{Value: r.Value, Gone: r.Gone}, ok, err
+	if signed == 0 {
+		signed = identity.Signed(p.s.c.clusterID(), 0, op)
+	}
+	r, err := p.s.submitAlone(ctx, number, op, signed, request.KindRead)
+	return private.Result{N: r.N, View: r.View, Value: r.Value, Gone: r.Gone, Digest: r.Digest, Size: r.Size}, err
 }

@@ -23,6 +23,7 @@ func (c *Client) standing() standing {
 
 // noteAdmins updates the client's standing. found must have been confirmed by a quorum.
 func (c *Client) noteAdmins(found membership.Resolution) {
+	c.noteReadRules(found)
 	if c.o.Signer == nil {
 		return
 	}

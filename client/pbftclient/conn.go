@@ -53,7 +53,7 @@ type conn struct {
 	ctx   context.Context  //nolint:containedctx // it ends the goroutines when the conn is replaced
 	end   context.CancelFunc
 
-	transfer transfer
+	reading readProgress
 
 	// These fields are guarded by the client's mutex.
 	up     bool                // set while the stream is open and in use
@@ -244,7 +244,7 @@ func (k *conn) read(stream grpc.ClientStream) (*wire.SessionResponse, error) {
 		return nil, err
 	}
 
-	k.transfer.start.Store(k.grpc.Received())
+	k.reading.start.Store(k.grpc.Received())
 	return &k.in, k.in.Parse(k.raw.Data)
 }
 
@@ -345,7 +345,7 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	}
 
 	// What was queued belongs to the old stream. On the next one, admit opens the sessions and queues the queries and
-	// retransmissions afresh. A read that misses an answer is left to checkReads.
+	// retransmissions afresh.
 	k.opens = nil
 	k.closes = nil
 	k.asks = nil
@@ -367,6 +367,7 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 		c.confirmSoon()
 	}
 
+	c.excuseReads(k)
 	wasUp := k.up
 	k.up = false
 	k.err = err

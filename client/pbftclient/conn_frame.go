@@ -74,8 +74,12 @@ func (f *frame) add(s *Session, req *slot) bool {
 		f.size += 16 + request.GroupSignatureSize
 	}
 
+	kind := s.kind
+	if req.call.Read {
+		kind = request.KindRead
+	}
 	f.requests = append(f.requests, request.Request{
-		Number: req.number, Kind: s.kind, Op: req.call.Op, ClientTime: request.NoClientTime,
+		Number: req.number, Kind: kind, Op: req.call.Op, ClientTime: request.NoClientTime,
 	})
 
 	// If an external signer fails, the caller can be promised ErrNotSent only while this is the sole copy.

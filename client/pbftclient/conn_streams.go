@@ -69,8 +69,8 @@ type streams struct {
 	hold    time.Duration // the minimum time to stay in the direct phase
 	lost    time.Duration // the total time that callers have waited before giving up
 
-	// needsAll is set once the client has made a read that one stream cannot answer; see preparePinned.
-	needsAll bool
+	// keptUntil is when the client may next give up streams, after a read that needed them; see preparePinned.
+	keptUntil int64
 
 	// served is set once the forwarding replica has sent a valid voucher, which shows that it has read the tickets and
 	// everything that was sent before them.
@@ -119,7 +119,7 @@ func (c *Client) chooseStreams(now, oldest int64) {
 
 // wantsOneStream reports whether the client should switch to one stream. load is the number of calls in flight.
 func (c *Client) wantsOneStream(load int) bool {
-	if c.streams.needsAll || c.pace.witnessing.witness != nil {
+	if c.now() < c.streams.keptUntil || c.pace.witnessing.witness != nil {
 		return false
 	}
 

@@ -32,6 +32,10 @@ var (
 	// window past it. The request was not executed, and never will be.
 	ErrNumberReused = errors.New("pbftclient: number was closed or used by another request")
 
+	// ErrNotARead means that an operation was sent as a read, but would change the state. It was not executed. The error
+	// is a *RefusedError.
+	ErrNotARead error = invalid("the operation is not a read, so it was not executed: send it with Submit")
+
 	// errUnsent is the error for a request that had not been sent when the client was closed.
 	errUnsent = fmt.Errorf("%w: %w", ErrClosed, ErrNotSent)
 )

@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,13 +11,14 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
-// An operation that does not change the state is answered without being ordered if a quorum gives the same
-// answer. That takes one round trip and no disk sync. Otherwise the operation is ordered (extensions.md
-// section 10).
+// A read is answered without being ordered if a quorum gives the same answer. That takes one round trip and no disk
+// sync (extensions.md section 10). This file makes such an attempt, and client.md lists what follows if it fails.
 
 // A reading is a read that is waiting for answers.
 type reading struct {
@@ -27,15 +29,16 @@ type reading struct {
 	call    *Call
 	ctx     context.Context //nolint:containedctx // the read outlives the function that starts it
 	op      []byte
-	asked   uint64 // a bitmap of the replicas that were asked
+	asked   quorum.Set
+	excused quorum.Set // the replicas that were too busy to answer, or whose streams have failed
 	answers []readAnswer
 	begun   int64
 	hedged  bool // set once all available replicas have been asked
 	goal    readGoal
 	pinning *pinning // nil unless the answers are being counted by batch
 
-	transferWait time.Duration // see Client.allowForTransfers
-	queued       time.Duration // how long the read has been seen to wait without any answer
+	// waited is the age up to which the read was waiting for a correct replica, or had not asked all that it has now.
+	waited time.Duration
 }
 
 // readings is a pool of empty *reading values.
@@ -62,62 +65,106 @@ type readAnswer struct {
 // like [Session.Submit]: the result reflects every operation that was answered, to any client, before Read was
 // called.
 //
-// Read normally does not order the operation. It falls back on ordering if no quorum of replicas gives the same answer,
-// and the application cannot answer as of a given batch either. Result.N is then the batch that executed the operation.
-// A key with only [RightQuery] waits for a later batch instead. Read returns the same errors as Submit.
+// Read refuses an operation that would write with [ErrNotARead]. It orders the operation only as a last resort, if
+// the application needs the time or the replicas keep answering from different states. Result.N is then the batch
+// that answered it. A key with only [RightQuery] waits for a later batch instead.
+//
+// Read returns the same errors as Submit. If the error matches [ErrNotSent], the read may be repeated. An
+// [*UnknownError] is possible only before rules version 7, or if the application is no statemachine.StrictReader. The
+// operation has then been submitted like a write, because the cluster could not say whether it is one.
 func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
-	return s.read(ctx, op, private.Ordinary)
-}
-
-func (s *Session) read(ctx context.Context, op []byte, hint private.Hint) (Result, error) {
-	w := s.c.newWaiter()
-	w.Op = op
-	w.Read = true
-	w.Result = Result{}
-	w.Err = nil
-
-	finished(s.start(ctx, []*Call{&w.Call}, hint))
+	w := s.c.newReadWaiter(op)
+	finished(s.start(ctx, []*Call{&w.Call}))
 	return s.await(ctx, w)
 }
 
-// errOrder ends a call of TryRead whose operation would have to be ordered.
-var errOrder = errors.New("pbftclient: the replicas do not agree without ordering")
+func (c *Client) newReadWaiter(op []byte) *waiter {
+	w := c.newWaiter()
+	w.Op = op
+	w.Read = true
+	return w
+}
+
+// These errors end an attempt at a read.
+var (
+	errOrder = errors.New("pbftclient: the replicas do not agree without ordering")
+	errAgain = errors.New("pbftclient: the read has met a passing obstacle")
+)
 
 // TryRead is like [Session.Read], but never orders the operation. If the operation would have to be ordered,
 // TryRead returns false and a nil error. It uses no request number, so several programs may call it with the
 // same client id.
 func (s *Session) TryRead(ctx context.Context, op []byte) (r Result, ok bool, err error) {
-	return s.readUnordered(ctx, op, private.Ordinary)
+	r, err = s.askRead(ctx, op, readGoal{kind: orFail})
+	switch {
+	case !errors.Is(err, errOrder):
+		return r, err == nil, err
+	case s.c.standing().readOnly: // The caller could not fall back on ordering.
+		return s.readAhead(ctx, op)
+	}
+	return r, false, nil
 }
 
-func (s *Session) readUnordered(ctx context.Context, op []byte, hint private.Hint) (r Result, ok bool, err error) {
-	c := s.c
-	if c.standing().readOnly { // The caller could not fall back on ordering.
-		return s.readAhead(ctx, op, hint)
+// persist calls attempt until it ends with something other than errAgain.
+func (c *Client) persist(ctx context.Context, attempt func() (Result, error)) (Result, error) {
+	backoff := wait.Backoff{First: firstReadPause, Max: maxReadPause}
+	for {
+		r, err := attempt()
+		if !errors.Is(err, errAgain) {
+			return r, err
+		}
+
+		if err := c.pause(ctx, backoff.Next()); err != nil {
+			return r, fmt.Errorf("%w: the replicas have had no room for the read: %w", ErrNotSent, err)
+		}
 	}
+}
+
+// askRead reads without ordering.
+func (s *Session) askRead(ctx context.Context, op []byte, goal readGoal) (Result, error) {
+	return s.c.persist(ctx, func() (Result, error) {
+		r, err := s.attemptRead(ctx, op, goal)
+		goal.repeated = true
+		return r, err
+	})
+}
+
+// attemptRead makes one attempt at a read, and waits for its end.
+func (s *Session) attemptRead(ctx context.Context, op []byte, goal readGoal) (Result, error) {
+	c := s.c
 	c.awaitReplicas(ctx)
 
-	w := c.newWaiter()
-	w.Op = op
-	w.Read = true
-	w.Result = Result{}
-	w.Err = nil
-
 	c.mu.Lock()
-	c.clock = c.now()
+	if err := c.prepareRead(ctx, op, &goal); err != nil {
+		c.mu.Unlock()
+		return Result{}, err
+	}
 
 	// A read that cannot start still ends through await, which returns the waiter to the pool.
-	if !s.tryRead(ctx, &w.Call, readGoal{kind: orFail, hint: hint}) {
-		w.Err = errOrder
+	w := c.newReadWaiter(op)
+	c.clock = c.now()
+	if w.Err = s.beginRead(ctx, &w.Call, goal); w.Err != nil {
 		w.done <- struct{}{}
 	}
 	c.sendAndUnlock()
+	return s.await(ctx, w)
+}
 
-	r, err = s.await(ctx, w)
-	if errors.Is(err, errOrder) {
-		return r, false, nil
+// prepareRead reopens the streams to all replicas if a read needs them, and waits briefly for them. It returns an error
+// if the read cannot succeed.
+func (c *Client) prepareRead(ctx context.Context, op []byte, goal *readGoal) error {
+	if goal.repeated || (goal.namesBatch() && c.streams.phase != direct) {
+		c.useAllStreams("a read needs them")
+		reopening, cancel := context.WithTimeout(ctx, c.patience())
+		defer cancel()
+		for c.upMembers() < c.quorum() && c.awaitNews(reopening) {
+		}
 	}
-	return r, err == nil, err
+
+	if goal.namesBatch() {
+		return c.preparePinned(ctx, op)
+	}
+	return nil
 }
 
 // TryRead reads in the default session without ordering the operation. See [Session.TryRead].
@@ -168,12 +215,11 @@ func (c *Client) announce() {
 	c.arrived = make(chan struct{})
 }
 
-// tryRead starts a read, preferring the nearest replicas that have not been late recently. It returns false if
-// the read cannot be started, for example because too few replicas are available.
-func (s *Session) tryRead(ctx context.Context, call *Call, goal readGoal) bool {
+// beginRead starts an attempt at a read. If it cannot, it returns the error with which the attempt ends.
+func (s *Session) beginRead(ctx context.Context, call *Call, goal readGoal) error {
 	c := s.c
 	if !c.settled || c.closed || len(call.Op) > c.limits.operation {
-		return false
+		return errOrder
 	}
 
 	// The operation is copied, because a query may still be queued for a slow replica after the call has ended and its
@@ -192,108 +238,126 @@ func (s *Session) tryRead(ctx context.Context, call *Call, goal readGoal) bool {
 	call.Err = nil
 	call.Number = 0
 
+	// A voucher does not say which batch it reflects, and a read that is repeated may have failed because of vouchers.
+	mayVouch := !goal.namesBatch() && !goal.repeated
+
 	var asked bool
-	switch goal.kind {
-	case givenBatch:
+	if goal.kind == givenBatch {
 		// The batch is known already, so the round of first answers is skipped.
 		read.hedged = true
 		read.pinning = new(pinning)
 		asked = c.pin(read, goal.at)
-	case latestBatch:
-		// A voucher does not say which batch it reflects, so the replicas must be asked directly.
-		asked = c.askReplicas(read, c.quorum())
-	default:
-		asked = c.askThrough(read) || c.askReplicas(read, c.quorum())
+	} else {
+		asked = (mayVouch && c.askThrough(read)) || c.askQuorum(read)
 	}
 
-	if asked {
+	switch {
+	case asked:
 		c.reads[read.id] = read
+		return nil
+	case mayVouch && c.streams.phase == returning:
+		return errAgain
 	}
-	return asked
+	return errOrder
 }
 
 // askThrough sends a read to the replica that forwards vouchers. It returns false if there is no such replica,
 // or if it does not answer reads.
 func (c *Client) askThrough(r *reading) bool {
 	k := c.streams.through
-	if k == nil || !k.up || !k.info.Reads {
+	if k == nil || !k.up || !r.isServedBy(k) {
 		return false
 	}
 
 	// Vouchers pass through onRead, which accepts answers only from the replicas that count as asked.
 	r.through = k
 	r.hedged = true
-	r.asked = 1 << k.index
+	r.asked = quorum.SetOf(k.index)
 	for _, t := range c.streams.tickets {
-		r.asked |= 1 << t.Replica
+		r.asked = r.asked.With(t.Replica)
 	}
 	k.reads = append(k.reads, wire.ReadQuery{Handle: r.s.handle, ID: r.id, Op: r.op, Vouched: true})
 	return true
 }
 
-// askReplicas sends a read to count more replicas. If fewer are available, it asks none of them and returns
-// false. The first replica is asked for the result and the others for its digest, but a hedged read asks all
-// for the result.
-func (c *Client) askReplicas(r *reading, count int) bool {
-	var list []*conn
-	for rank := 0; rank <= slowRank && len(list) < count; rank++ {
-		for i := 0; i < len(c.members) && len(list) < count; i++ {
-			k := c.conns[c.members[(int(c.spread%64)+i)%len(c.members)]]
-			available := k.up && k.normal && k.info.Reads && r.asked&(1<<k.index) == 0
-			if available && k.rank() == rank {
-				list = append(list, k)
-			}
-		}
-	}
-	if len(list) < count {
+// askQuorum asks one replica for a read's result, and the rest of a quorum for its digest. If too few replicas are
+// available, it asks none of them and returns false.
+func (c *Client) askQuorum(r *reading) bool {
+	list := c.ranked(r.mayAsk)
+	if len(list) < c.quorum() {
 		return false
 	}
 
-	for i, k := range list {
-		r.asked |= 1 << k.index
-		k.reads = append(k.reads, wire.ReadQuery{Handle: r.s.handle, ID: r.id, Op: r.op, Digest: i > 0 && !r.hedged})
-		k.wakeUp()
+	for i, k := range list[:c.quorum()] {
+		r.ask(k, i > 0)
 	}
 	return true
 }
 
-// Replicas are asked in order of rank. Within a rank, different clients start at different replicas.
-const (
-	nearRank = iota
-	farRank
-	slowRank
-)
-
-func (k *conn) rank() int {
-	switch {
-	case k.slowUntil > k.c.clock:
-		return slowRank
-	case k.isFar():
-		return farRank
-	}
-	return nearRank
-}
-
-// askOthers sends a read to all available replicas that have not been asked yet.
+// askOthers sends a read to all available replicas that have not been asked yet. Unless f+1 replicas have confirmed a
+// result that has arrived, it asks them for theirs.
 func (c *Client) askOthers(r *reading) {
 	r.hedged = true
-	for c.askReplicas(r, 1) {
+	r.waited = time.Duration(c.clock - r.begun)
+
+	most, full := r.agreed()
+	for _, k := range c.ranked(r.mayAsk) {
+		r.ask(k, full != nil && most >= c.voters.Witnesses())
 	}
+}
+
+func (r *reading) mayAsk(k *conn) bool { return k.normal && r.isServedBy(k) && !r.asked.Has(k.index) }
+
+// isServedBy reports whether a replica may have an answer. It can know that an operation writes even if its application
+// answers no reads.
+func (r *reading) isServedBy(k *conn) bool {
+	_, isQuestion := request.AskedAbout(r.op)
+	return k.info.Reads || (isQuestion && k.info.ReadsAt)
+}
+
+func (r *reading) ask(k *conn, digestOnly bool) {
+	r.asked = r.asked.With(k.index)
+	k.reads = append(k.reads, wire.ReadQuery{Handle: r.s.handle, ID: r.id, Op: r.op, Digest: digestOnly})
+	k.wakeUp()
+}
+
+// ranked returns the connected voters that are suitable, in the order in which reads ask them: the near ones, the far
+// ones, and then those that have been late. Among equals, different clients start at different replicas.
+func (c *Client) ranked(suitable func(*conn) bool) []*conn {
+	list := make([]*conn, 0, len(c.members))
+	for i := range c.members {
+		if k := c.conns[c.members[(int(c.spread%64)+i)%len(c.members)]]; k.up && suitable(k) {
+			list = append(list, k)
+		}
+	}
+
+	slices.SortStableFunc(list, func(a, b *conn) int { return cmp.Compare(a.rank(), b.rank()) })
+	return list
+}
+
+func (k *conn) rank() int64 {
+	switch {
+	case k.slowUntil > k.c.clock:
+		return k.slowUntil
+	case k.isFar():
+		return 0
+	}
+	return -1
 }
 
 // onRead counts a replica's answer.
 func (c *Client) onRead(k *conn, reply *wire.ReadAnswer, ended []*Call) []*Call {
+	k.reading.owedSince = 0
 	read := c.reads[reply.ID]
 	switch {
 	case read == nil, reply.Pinned && read.pinning == nil:
 		return ended
-	case !reply.Pinned && (read.asked&(1<<k.index) == 0 || read.answered(k.index)):
+	case !reply.Pinned && (!read.asked.Has(k.index) || read.answered(k.index)):
 		// Each replica may answer only once, or a faulty one could form a quorum by repeating itself.
 		return ended
 	case read.epoch != c.epoch:
 		// The answers so far are from the voters of an earlier epoch, whose quorums the client no longer knows.
-		read.pinning = nil
-		return c.order(read, ended)
+		return c.failRead(read, errAgain, ended)
 	case reply.Pinned:
 		return c.onPinned(k, read, reply, ended)
 	}
@@ -313,7 +377,10 @@ func (c *Client) onRead(k *conn, reply *wire.ReadAnswer, ended []*Call) []*Call 
 		answer.digest = c.cluster.ValueDigest(answer.result)
 	}
 
-	c.pace.readWait.current = max(c.pace.readWait.current, read.queued)
+	if len(read.answers) == 0 {
+		c.pace.readWait.current = max(c.pace.readWait.current, time.Duration(c.clock-read.begun))
+	}
+	read.noteAnswer(k, reply)
 	read.answers = append(read.answers, answer)
 	most, full := read.agreed()
 	switch need := c.quorum(); {
@@ -321,12 +388,12 @@ func (c *Client) onRead(k *conn, reply *wire.ReadAnswer, ended []*Call) []*Call 
 		// Unlike a write, a read needs a quorum. Only that is sure to include a correct replica that has seen any given
 		// earlier write.
 		return c.finishRead(read, 0, full.result, ended)
+	case read.through == k && reply.Order && !reply.Busy:
+		return c.failRead(read, errOrder, ended)
 	case read.through == k:
 		// This replica sends its own answer last, so no more vouchers will arrive.
-		if !reply.Order {
-			c.useAllStreams("a read lacks vouchers")
-		}
-		return c.order(read, ended)
+		c.useAllStreams("a read lacks vouchers")
+		return c.failRead(read, errAgain, ended)
 	case read.through != nil, len(read.answers) < need:
 		// It is too early to tell.
 	case read.pinning != nil, c.canPin(read):
@@ -336,11 +403,11 @@ func (c *Client) onRead(k *conn, reply *wire.ReadAnswer, ended []*Call) []*Call 
 		fallthrough
 	default:
 		// There is no point in waiting for a timeout if the missing answers cannot complete the read.
-		unanswered := c.unanswered(read)
+		unanswered := c.unanswered(read).Len()
 		quorumImpossible := most+unanswered < need
 		resultWithheld := full == nil && unanswered == 0
 		if quorumImpossible || resultWithheld {
-			ended = c.order(read, ended)
+			ended = c.failRead(read, c.failure(read), ended)
 		}
 	}
 	return ended
@@ -388,32 +455,49 @@ func (r *reading) agreed() (most int, full *readAnswer) {
 	return most, full
 }
 
-// unanswered returns the number of replicas that were asked and may still answer.
-func (c *Client) unanswered(r *reading) (count int) {
-	for _, i := range c.members {
-		if r.asked&(1<<i) != 0 && c.conns[i].up && !r.answered(i) {
-			count++
+// noteAnswer records that a replica has answered a query, and whether it was too busy for it.
+func (r *reading) noteAnswer(k *conn, reply *wire.ReadAnswer) {
+	k.reading.answeredAt = k.c.clock
+	if len(reply.Result) >= mediumResult {
+		k.reading.sendingUntil = max(k.reading.sendingUntil, k.c.clock+int64(readHedge))
+	}
+	if reply.Order && reply.Busy {
+		r.excused = r.excused.With(k.index)
+	}
+}
+
+// unanswered returns the replicas that were asked for a first answer, and may still give it.
+func (c *Client) unanswered(r *reading) quorum.Set {
+	return c.voters.Where(func(i int) bool { return c.conns[i].up && !r.answered(i) }) & r.asked &^ r.excused
+}
+
+// owing returns the replicas that may still answer a read, or the read's latest pinned query.
+func (c *Client) owing(r *reading) quorum.Set {
+	if r.pinning == nil {
+		return c.unanswered(r)
+	}
+	return c.unanswered(r) | c.awaited(r, false)
+}
+
+// excuseReads stops the pending reads from waiting for a replica whose stream is failing.
+func (c *Client) excuseReads(k *conn) {
+	k.reading.owedSince = 0
+	for _, r := range c.reads {
+		if c.owing(r).Has(k.index) {
+			r.excused = r.excused.With(k.index)
 		}
 	}
-	return count
 }
 
-// isOwedAnswer reports whether a connected replica has yet to answer a read, or the read's latest pinned query.
-func (c *Client) isOwedAnswer(r *reading) bool {
-	return c.unanswered(r) > 0 || (r.pinning != nil && c.awaited(r.pinning, false) != 0)
-}
-
-// order falls back on ordering a read, or ends it if its goal forbids that. Ordering happens on a new goroutine,
-// because it may have to wait for room in the window.
-func (c *Client) order(r *reading, ended []*Call) []*Call {
+// failRead ends an attempt that has found no result.
+func (c *Client) failRead(r *reading, err error, ended []*Call) []*Call {
 	delete(c.reads, r.id)
-	if r.goal.kind != orOrder {
-		r.call.Err = c.failure(r)
-		return append(ended, r.call)
+	if r.goal.kind == orOrder {
+		return r.s.rescueLater(r.ctx, r.call, err, ended)
 	}
 
-	c.wg.Go(func() { finished(r.s.orderReads(r.ctx, []*Call{r.call}, r.goal.hint)) })
-	return ended
+	r.call.Err = err
+	return append(ended, r.call)
 }
 
 // giveUpRead ends a read whose context has ended. The next read's deadline may be just as short, so the
@@ -421,7 +505,7 @@ func (c *Client) order(r *reading, ended []*Call) []*Call {
 func (c *Client) giveUpRead(r *reading, cause error) *Call {
 	delete(c.reads, r.id)
 	if !r.hedged {
-		c.markSlow(r, c.now())
+		c.markSlow(c.unanswered(r), 0)
 	}
 
 	c.countLost(r.begun)

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/pbft-go/pbft/internal/client/private"
 )
 
 // A key without RightSubmit cannot order a read that races with writes. It pins the read to a batch that is still to
@@ -25,7 +23,7 @@ const (
 var errNoResult = errors.New("pbftclient: the replicas have no result for this read")
 
 // readAhead is like TryRead, but keeps trying for as long as the operation appears to be a read.
-func (s *Session) readAhead(ctx context.Context, op []byte, hint private.Hint) (r Result, ok bool, err error) {
+func (s *Session) readAhead(ctx context.Context, op []byte) (r Result, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maxReadSlack)
 	defer cancel()
 
@@ -34,13 +32,12 @@ func (s *Session) readAhead(ctx context.Context, op []byte, hint private.Hint) (
 		pause := min(firstReadPause<<min(attempt/2, leadSteps), maxReadPause)
 		goal := readGoal{
 			kind:  latestBatch,
-			hint:  hint,
 			lead:  1 << (attempt % leadSteps),
 			slack: time.Duration(attempt) * maxReadPause,
 		}
 		got, err := s.readOnce(ctx, op, goal)
 		if errors.Is(err, errNoResult) {
-			err = s.probeRead(ctx, op, hint)
+			err = s.probeRead(ctx, op)
 		}
 
 		switch {
@@ -68,10 +65,10 @@ func (c *Client) lacksReads() bool {
 
 // probeRead finds out why a read had no result, and returns errOrder if the cause is temporary. It uses a pinned read,
 // because the replicas answer those during a view change, and say why they refuse one.
-func (s *Session) probeRead(ctx context.Context, op []byte, hint private.Hint) error {
+func (s *Session) probeRead(ctx context.Context, op []byte) error {
 	head, err := s.c.AwaitBatch(ctx, 0)
 	if err == nil {
-		_, err = s.readAt(ctx, head, op, hint)
+		_, err = s.ReadAt(ctx, head, op)
 	}
 	return cmp.Or(err, errOrder)
 }

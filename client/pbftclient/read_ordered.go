@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -23,63 +21,55 @@ const (
 	leastFromClock = 1 << 49
 )
 
-// orderReads is like order, for calls that may include reads.
-func (s *Session) orderReads(ctx context.Context, calls []*Call, hint private.Hint) (ended []*Call) {
-	return s.order(ctx, nil, s.setReadsAside(ctx, calls, hint))
+// rescueLater completes a read whose first attempt has ended with failure. The remaining steps wait for the replicas,
+// so they run on a goroutine of their own. The caller must hold the client's mutex.
+func (s *Session) rescueLater(ctx context.Context, call *Call, failure error, ended []*Call) []*Call {
+	if s.c.closed {
+		call.Err = errUnsent
+		return append(ended, call)
+	}
+
+	s.c.wg.Go(func() {
+		r, err := s.c.persist(ctx, func() (Result, error) {
+			if errors.Is(failure, errAgain) {
+				r, err := s.askRead(ctx, call.Op, readGoal{kind: orFail, repeated: true})
+				if !errors.Is(err, errOrder) {
+					return r, err
+				}
+			}
+
+			failure = errAgain // If the batch has no room for the read, the replicas may agree by then.
+			return s.lastResort(ctx, call.Op)
+		})
+
+		s.c.mu.Lock() // A caller that gives up looks at the number.
+		call.Number = r.Number
+		s.c.mu.Unlock()
+		call.Result = r
+		call.Err = err
+		call.Done(call)
+	})
+	return ended
 }
 
-// setReadsAside starts ordering the reads among calls under another client id, if the caller may be choosing
-// the session's numbers. It returns the calls that are left for the session itself.
-func (s *Session) setReadsAside(ctx context.Context, calls []*Call, hint private.Hint) []*Call {
-	isRead := func(call *Call) bool { return call.Read }
-	if !slices.ContainsFunc(calls, isRead) {
-		return calls
-	}
-
-	c := s.c
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	// The reads can stay if this package numbers the session's requests, or is about to. They also stay if the client
-	// is closed, because no goroutine may start then, and order fails them.
-	writes := slices.DeleteFunc(slices.Clone(calls), isRead)
-	automaticNumbers := !s.chosen && (s.counted || len(writes) > 0)
-	if c.closed || (automaticNumbers && !c.confirm.standing.readOnly) {
-		return calls
-	}
-
-	for _, call := range calls {
-		if call.Read {
-			c.wg.Go(func() {
-				r, err := s.readAside(ctx, call.Op, hint)
-				r.Number = 0 // the number belongs to another client id
-				call.Result = r
-				call.Err = err
-				call.Done(call)
-			})
-		}
-	}
-	return writes
-}
-
-// readAside orders a read or, if the key may not submit, reads ahead instead.
-func (s *Session) readAside(ctx context.Context, op []byte, hint private.Hint) (Result, error) {
+// lastResort orders a read or, if the key may not submit, reads ahead instead.
+func (s *Session) lastResort(ctx context.Context, op []byte) (Result, error) {
 	readOnly := s.c.standing().readOnly
 	if readOnly {
-		if r, ok, err := s.readAhead(ctx, op, hint); ok || err != nil {
+		if r, ok, err := s.readAhead(ctx, op); ok || err != nil {
 			return r, err
 		}
 	}
 
 	// The client's idea of its rights may be out of date in either direction, so the replicas have the last word.
-	r, err := s.orderAside(ctx, op)
+	r, err := s.orderRead(ctx, op, func(kind request.Kind) (Result, error) { return s.submitRead(ctx, op, kind) })
 	switch {
 	case readOnly && err == nil: // The key has been granted the right since.
 		s.c.mu.Lock()
 		s.c.confirm.standing.readOnly = false
 		s.c.mu.Unlock()
 	case !readOnly && request.Lacks(err, request.RightSubmit):
-		if r, ok, err := s.readAhead(ctx, op, hint); ok || err != nil {
+		if r, ok, err := s.readAhead(ctx, op); ok || err != nil {
 			return r, err
 		}
 	}
@@ -91,18 +81,62 @@ func (c *Client) noteRefusal(err error) {
 	c.confirm.standing.readOnly = request.Lacks(err, request.RightSubmit)
 }
 
-// orderAside orders a read under a client id that only reads use.
-func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
+// submitRead submits a read as a request of the given kind, under a client id whose numbers this package chooses.
+func (s *Session) submitRead(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
 	c := s.c
-	if c.o.Signer == nil {
-		return c.readSession().Submit(ctx, op)
+	c.mu.Lock()
+	hasNumbers := s.counted && !s.chosen && !c.confirm.standing.readOnly
+	c.mu.Unlock()
+	if hasNumbers {
+		return s.submitNextRead(ctx, op, kind)
 	}
-	return s.underReadersID(ctx, func(under *Session) (Result, error) { return under.SubmitShared(ctx, op) })
+
+	return s.underReadersID(ctx, func(under *Session) (Result, error) {
+		if under.drawn {
+			return under.submitNextRead(ctx, op, kind)
+		}
+		return under.submitSharedRead(ctx, op, kind)
+	})
 }
 
-// underReadersID calls order with the session in which a client that has a key orders a read.
-func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Result, error)) (Result, error) {
+// submitNextRead is like Submit, for a read.
+func (s *Session) submitNextRead(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
+	if kind == request.KindOperation {
+		return s.Submit(ctx, op)
+	}
+
+	w := s.c.newReadWaiter(op)
+	finished(s.order(ctx, nil, []*Call{&w.Call}))
+	r, err := s.await(ctx, w)
+	if s.mustRenumber(err) {
+		_ = s.catchUp(ctx, 0) // If this fails, so does the next attempt.
+		return r, errAgain
+	}
+	return r, err
+}
+
+// submitSharedRead is like SubmitShared, for a read.
+func (s *Session) submitSharedRead(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
+	number, err := s.c.freeNumber(ctx, s.id, minSpread)
+	if err != nil {
+		return Result{}, err
+	}
+
+	r, err := s.submitFrom(ctx, number, op, kind)
+	if kind == request.KindRead && lostNumber(err) {
+		return r, errAgain
+	}
+	return r, err
+}
+
+// underReadersID calls order with a session that only reads use, if there can be one.
+func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Result, error)) (r Result, err error) {
+	defer func() { r.Number = 0 }() // The number may belong to another client id.
+
 	c := s.c
+	if c.o.Signer == nil {
+		return order(c.readSession())
+	}
 
 	// All programs with this name share the id, so that it counts only once against their quota.
 	owner := request.NameOf(s.id)
@@ -112,7 +146,6 @@ func (s *Session) underReadersID(ctx context.Context, order func(*Session) (Resu
 
 	shared, err := c.Session(owner + readsSuffix)
 	if err == nil {
-		var r Result
 		r, err = order(shared)
 
 		// Only a refusal of the id is worth working around. A key that may not submit would fare no better under

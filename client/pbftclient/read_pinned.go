@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
@@ -19,10 +18,12 @@ import (
 // A readGoal specifies which result a read must return, and what happens if the replicas do not agree on it.
 type readGoal struct {
 	kind  readKind
-	hint  private.Hint
 	at    uint64        // the batch, if kind is givenBatch
 	lead  uint64        // how many batches ahead to pin the read; see Session.readAhead
 	slack time.Duration // how much longer than usual the read may take
+
+	long     bool // set if the replicas may work on the read until its context ends
+	repeated bool // set if an earlier attempt has ended with errAgain
 }
 
 type readKind uint8
@@ -78,13 +79,8 @@ func (c *Client) pin(r *reading, n uint64) bool {
 
 	before := len(p.pending)
 	answered := p.count.Answered(n)
-	for rank := range slowRank + 1 {
-		for i := range c.members {
-			k := c.conns[c.members[(int(c.spread%64)+i)%len(c.members)]]
-			if !answered.Has(k.index) && k.rank() == rank {
-				c.askPinned(r, k, n, !c.voters.Vouch(p.inFull))
-			}
-		}
+	for _, k := range c.ranked(func(k *conn) bool { return !answered.Has(k.index) }) {
+		c.askPinned(r, k, n, !c.voters.Vouch(p.inFull))
 	}
 	return len(p.pending) > before
 }
@@ -95,6 +91,7 @@ func (c *Client) askPinned(r *reading, k *conn, n uint64, inFull bool) {
 		return
 	}
 
+	r.waited = time.Duration(c.clock - r.begun)
 	p := r.pinning
 	p.pending = append(p.pending, pinnedQuery{replica: k.index, at: n, inFull: inFull})
 	if inFull {
@@ -114,6 +111,7 @@ func (c *Client) onPinned(k *conn, read *reading, reply *wire.ReadAnswer, ended 
 		return ended
 	}
 	p.pending = slices.Delete(p.pending, i, i+1)
+	read.noteAnswer(k, reply)
 
 	switch {
 	case reply.Order && reply.Denied:
@@ -178,7 +176,7 @@ func (c *Client) settlePinned(read *reading, ended []*Call) []*Call {
 	}
 
 	if !c.mayStillSettle(read, agreed) {
-		return c.order(read, ended)
+		return c.failRead(read, c.failure(read), ended)
 	}
 	return ended
 }
@@ -208,28 +206,28 @@ func (c *Client) fetchResult(r *reading, n uint64) {
 	// The replicas that have answered as of n are known to have a result. Any f+1 of them include one that will send
 	// it.
 	for i := range (p.count.Answered(n) &^ p.inFull).All() {
-		if !c.voters.Vouch(c.awaited(p, true)) {
+		if !c.voters.Vouch(c.awaited(r, true)) {
 			c.askPinned(r, c.conns[i], n, true)
 		}
 	}
 }
 
-// awaited returns the connected replicas that have yet to answer a query as of p.at. If inFull is set, it considers
-// only queries for the full result.
-func (c *Client) awaited(p *pinning, inFull bool) (s quorum.Set) {
-	for _, q := range p.pending {
-		if q.at == p.at && c.conns[q.replica].up && (q.inFull || !inFull) {
+// awaited returns the replicas that may still answer a read's latest pinned query. If inFull is set, it considers only
+// queries for the full result.
+func (c *Client) awaited(r *reading, inFull bool) (s quorum.Set) {
+	for _, q := range r.pinning.pending {
+		if q.at == r.pinning.at && c.conns[q.replica].up && (q.inFull || !inFull) {
 			s = s.With(q.replica)
 		}
 	}
-	return s
+	return s &^ r.excused
 }
 
 // mayStillSettle reports whether a read should wait for more answers. agreed is set if the replicas agree on the
 // digest, and only the result itself is missing.
 func (c *Client) mayStillSettle(r *reading, agreed bool) bool {
 	p := r.pinning
-	unanswered := c.unanswered(r)
+	unanswered := c.unanswered(r).Len()
 	most, _ := r.agreed()
 
 	switch {
@@ -242,13 +240,15 @@ func (c *Client) mayStillSettle(r *reading, agreed bool) bool {
 	case !agreed && r.goal.kind != givenBatch && c.voters.Vouch(p.unknown):
 		return false // The read has other ways to succeed, so it need not wait for a replica that may be faulty.
 	}
-	return c.isOwedAnswer(r)
+	return c.owing(r) != 0
 }
 
-// failure returns the error for a read that must not be ordered, and has found no result.
+// failure returns the error for an attempt that has asked the replicas directly, and has found no result.
 func (c *Client) failure(r *reading) error {
 	p := r.pinning
 	switch {
+	case c.voters.Vouch(r.excused): // Faulty replicas alone cannot keep a read from being ordered.
+		return errAgain
 	case p == nil || !r.goal.namesBatch():
 	case c.voters.Decide(p.denied):
 		return &RefusedError{Reason: "UNAUTHENTICATED",

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/private"
 )
 
 // A Snapshot is the result of a read as of the end of one batch.
@@ -50,13 +49,7 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 
 	// Ordering yields a batch that is recent enough. Its result cannot be used, however, because it may reflect the
 	// state in the middle of that batch, whereas a snapshot reflects the state at its end.
-	w := s.c.newWaiter()
-	w.Op = op
-	w.Read = true
-	w.Result = Result{}
-	w.Err = nil
-	finished(s.orderReads(ctx, []*Call{&w.Call}, private.Ordinary))
-	ordered, err := s.await(ctx, w)
+	ordered, err := s.c.persist(ctx, func() (Result, error) { return s.lastResort(ctx, op) })
 	if err != nil {
 		return Snapshot{}, err
 	}
@@ -67,11 +60,7 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 // waits until that batch has been executed, and never orders the operation. If the application no longer knows the
 // answer, the error matches [ErrNoAnswer].
 func (s *Session) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, error) {
-	return s.readAt(ctx, n, op, private.Ordinary)
-}
-
-func (s *Session) readAt(ctx context.Context, n uint64, op []byte, hint private.Hint) (Snapshot, error) {
-	goal := readGoal{kind: givenBatch, hint: hint, at: n}
+	goal := readGoal{kind: givenBatch, at: n}
 	backoff := wait.Backoff{First: firstReadPause, Max: maxReadPause}
 	for {
 		began := time.Now()
@@ -133,48 +122,18 @@ func (c *Client) Follow(ctx context.Context, after uint64, query func() []byte) 
 // readOnce makes one attempt at a read whose result is tied to a batch. It returns errOrder if another attempt may
 // succeed.
 func (s *Session) readOnce(ctx context.Context, op []byte, goal readGoal) (Snapshot, error) {
-	c := s.c
-	if err := c.awaitLimits(ctx); err != nil {
-		return Snapshot{}, err
-	}
-	c.awaitReplicas(ctx)
-
-	c.mu.Lock()
-	if err := c.preparePinned(ctx, op); err != nil {
-		c.mu.Unlock()
+	if err := s.c.awaitLimits(ctx); err != nil {
 		return Snapshot{}, err
 	}
 
-	w := c.newWaiter()
-	w.Op = op
-	w.Read = true
-	w.Result = Result{}
-	w.Err = nil
-
-	c.clock = c.now()
-	if !s.tryRead(ctx, &w.Call, goal) {
-		w.Err = errOrder
-		w.done <- struct{}{}
-	}
-	c.sendAndUnlock()
-
-	got, err := s.await(ctx, w)
+	got, err := s.askRead(ctx, op, goal)
 	return Snapshot{N: got.N, Value: got.Value}, err
 }
 
-// preparePinned returns an error if a read whose result is tied to a batch cannot succeed. Vouchers for reads do not
-// include the batch, so preparePinned also makes the client keep a stream to every replica from now on, and waits
-// briefly for the streams that are reopening.
+// preparePinned returns an error if a read whose result is tied to a batch cannot succeed. Such reads cannot use
+// vouchers, and often come in series, so the client keeps its streams to all replicas for a while.
 func (c *Client) preparePinned(ctx context.Context, op []byte) error {
-	c.streams.needsAll = true
-	if c.streams.phase != direct {
-		c.useAllStreams("a read is tied to a batch")
-		reopening, cancel := context.WithTimeout(ctx, c.patience())
-		defer cancel()
-		for c.upMembers() < c.quorum() && c.awaitNews(reopening) {
-		}
-	}
-
+	c.streams.keptUntil = c.now() + int64(longHold)
 	if err := c.checkRefusal(ctx); err != nil {
 		return err
 	}

@@ -50,20 +50,17 @@ func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *p
 
 	// Ordering also works with replicas of earlier releases, and explains any refusal.
 	var receipt *pbftv1.Receipt
-	order := func(under *Session) (r Result, err error) {
-		r, receipt, err = under.withReceipt(ctx, op, under.SubmitShared)
-		return r, err
+	order := func(kind request.Kind) (Result, error) {
+		return s.underReadersID(ctx, func(under *Session) (r Result, err error) {
+			submit := func(ctx context.Context, op []byte) (Result, error) { return under.submitSharedRead(ctx, op, kind) }
+			r, receipt, err = under.withReceipt(ctx, op, submit)
+			return r, err
+		})
 	}
-	if s.c.o.Signer == nil {
-		r, err = order(s.c.readSession())
-	} else {
-		r, err = s.underReadersID(ctx, order)
-	}
+	r, err = s.c.persist(ctx, func() (Result, error) { return s.orderRead(ctx, op, order) })
 	if err != nil {
 		return Result{}, nil, err
 	}
-
-	r.Number = 0 // The number may belong to another client id.
 	return r, &pbftv1.ProveResponse{Receipt: receipt}, nil
 }
 

@@ -62,16 +62,16 @@ func newSession(c *Client, id string, handle uint32) *Session {
 		opening: make([]bool, len(c.conns)),
 		first:   make(chan struct{}),
 	}
-	private.Set[private.Reader](s, privateSession{s})
+	private.Set[private.Session](s, privateSession{s})
 	return s
 }
 
 // ID returns the session's client id.
 func (s *Session) ID() string { return s.id }
 
-// start sends the reads among calls to the replicas, and orders the other calls, along with any reads that
-// cannot be sent. It returns the calls that ended immediately.
-func (s *Session) start(ctx context.Context, calls []*Call, hint private.Hint) (ended []*Call) {
+// start sends the reads among calls to the replicas, and orders the other calls. It returns the calls that ended
+// immediately.
+func (s *Session) start(ctx context.Context, calls []*Call) (ended []*Call) {
 	if !slices.ContainsFunc(calls, func(call *Call) bool { return call.Read }) {
 		return s.order(ctx, nil, calls)
 	}
@@ -81,15 +81,18 @@ func (s *Session) start(ctx context.Context, calls []*Call, hint private.Hint) (
 
 	c.mu.Lock()
 	c.clock = c.now()
-	var rest []*Call
+	var writes []*Call
 	for _, call := range calls {
-		if !call.Read || !s.tryRead(ctx, call, readGoal{kind: orOrder, hint: hint}) {
-			rest = append(rest, call)
+		if !call.Read {
+			writes = append(writes, call)
+			s.counted = true
+		} else if err := s.beginRead(ctx, call, readGoal{kind: orOrder}); err != nil {
+			ended = s.rescueLater(ctx, call, err, ended)
 		}
 	}
 	c.sendAndUnlock()
 
-	return s.orderReads(ctx, rest, hint)
+	return append(ended, s.order(ctx, nil, writes)...)
 }
 
 // order adds calls to the window, one after the other, and has them sent. If number is nil, they get the

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -111,7 +110,7 @@ func (s *Session) Start(ctx context.Context, calls ...*Call) {
 	if ctx.Done() != nil {
 		s.c.watchContexts()
 	}
-	finished(s.start(ctx, calls, private.Ordinary))
+	finished(s.start(ctx, calls))
 }
 
 // A waiter is a Call whose Done function signals a channel, so that a caller can block on it.

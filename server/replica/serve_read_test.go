@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -61,8 +62,8 @@ func TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered(t *testing.T) {
 		if unordered < rounds/2 {
 			t.Errorf("only %d of %d reads were answered without ordering", unordered, rounds)
 		}
-		if n, err := reader.Read(t.Context(), []byte("put k x")); err != nil || n.N == 0 {
-			t.Errorf("a write passed to Read gave batch %d and error %v, want it to be ordered", n.N, err)
+		if n, err := reader.Read(t.Context(), []byte("put k x")); !errors.Is(err, pbftclient.ErrNotARead) {
+			t.Errorf("a write passed to Read gave batch %d and error %v, want ErrNotARead", n.N, err)
 		}
 	})
 }

@@ -11,26 +11,33 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-func TestALargeResultIsAwaitedButAReplicaThatWithholdsItIsAvoided(t *testing.T) {
+func TestAReplicaThatIsSendingIsAwaitedOnceButAvoidedIfItWithholdsTheResult(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c, liar := startFakes(t, 4), -1
 		k := c.client(nil)
+		time.Sleep(time.Second)
 		for i, f := range c.replicas {
+			testport.Shape(t, f.addr, testport.Link{BytesPerSecond: 600 << 10})
 			c.do(func() {
 				f.read = func(a *wire.ReadAnswer) bool {
 					if liar < 0 && a.Digest.IsZero() {
 						liar = i
 					}
-					return i != liar
+					if i == liar {
+						a.ID++
+						a.Result = make([]byte, 3<<20)
+					}
+					return true
 				}
 			})
 		}
-		for i := range 3 {
+
+		for i, want := range []time.Duration{2 * time.Second, 0, 0} {
 			began := time.Now()
-			r, err := private.Of(k).Read(deadline(t), []byte("x"), private.LargeResult)
-			if took := time.Since(began); err != nil || string(r.Value) != "read x" || took > time.Second != (i == 0) {
-				t.Errorf("read %d returned %q and %v after %v; only the first should wait", i, r.Value, err, took)
+			r, err := k.Read(deadline(t), []byte("x"))
+			if took := time.Since(began); string(r.Value) != "read x" || took < want || took > want+100*time.Millisecond {
+				t.Errorf("read %d returned %q and %v after %v, want the result after %v", i, r.Value, err, took, want)
 			}
 			time.Sleep(5 * time.Second)
 		}
@@ -57,9 +64,8 @@ func TestALongReadIsAwaitedEvenIfOneReplicaStaysSilent(t *testing.T) {
 				}
 			})
 		}
-		r, ok, err := private.Of(k).TryRead(deadline(t), []byte("x"), private.LongRead)
-		if !ok || string(r.Value) != "read x" {
-			t.Errorf("got %q, %t and %v", r.Value, ok, err)
+		if value, ok := private.Of(k).ReadLong(deadline(t), []byte("x")); !ok || string(value) != "read x" {
+			t.Errorf("got %q and %t", value, ok)
 		}
 	})
 }
@@ -81,7 +87,7 @@ func TestALargeResultIsNotOrderedWhileItsDigestsArePaused(t *testing.T) {
 					}
 				})
 			}
-			_, ok, err := private.Of(k).TryRead(deadline(t), []byte("x"), private.LargeResult)
+			_, ok, err := k.TryRead(deadline(t), []byte("x"))
 			if ok != wantAnswer || err != nil {
 				t.Errorf("with a pause of %v, TryRead returned %t and %v, want %t", pause, ok, err, wantAnswer)
 			}
@@ -107,7 +113,7 @@ func TestALargeResultIsNotAwaitedFromAReplicaThatHasCrashed(t *testing.T) {
 			})
 		}
 		began := time.Now()
-		r, err := private.Of(k).Read(deadline(t), []byte("x"), private.LargeResult)
+		r, err := k.Read(deadline(t), []byte("x"))
 		if took := time.Since(began); err != nil || string(r.Value) != "read x" || took > time.Second {
 			t.Errorf("Read returned %q and %v after %v, want the result within a second", r.Value, err, took)
 		}
@@ -128,7 +134,7 @@ func TestASilentReplicaDoesNotDelayTheNewsThatALargeResultIsForgotten(t *testing
 			})
 		}
 		began := time.Now()
-		_, err := private.Of(c.client(nil)).ReadAt(deadline(t), 1, []byte("x"), private.LargeResult)
+		_, err := c.client(nil).ReadAt(deadline(t), 1, []byte("x"))
 		if took := time.Since(began); !errors.Is(err, pbftclient.ErrNoAnswer) || took > time.Second {
 			t.Errorf("ReadAt returned %v after %v, want ErrNoAnswer within a second", err, took)
 		}
@@ -155,14 +161,14 @@ func TestALargeResultIsNotOrderedWhileItsPinnedQueriesArePaused(t *testing.T) {
 				}
 			})
 		}
-		r, ok, err := private.Of(c.client(nil)).TryRead(deadline(t), []byte("x"), private.LargeResult)
+		r, ok, err := c.client(nil).TryRead(deadline(t), []byte("x"))
 		if !ok || string(r.Value) != "read x" {
 			t.Errorf("TryRead returned %q, %t and %v, want the result of the pinned queries", r.Value, ok, err)
 		}
 	})
 }
 
-func TestALargeResultIsGivenUpIfOneReplicaRefusesAndAnotherIsSilent(t *testing.T) {
+func TestAReadIsGivenUpIfOneReplicaRefusesAndAnotherIsSilent(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
@@ -175,9 +181,49 @@ func TestALargeResultIsGivenUpIfOneReplicaRefusesAndAnotherIsSilent(t *testing.T
 			})
 		}
 		began := time.Now()
-		_, ok, err := private.Of(c.client(nil)).TryRead(deadline(t), []byte("x"), private.LargeResult)
-		if took := time.Since(began); ok || err != nil || took < 4*time.Second || took > 5*time.Second {
-			t.Errorf("TryRead returned %t and %v after %v, want it to give up after 4 to 5 s", ok, err, took)
+		_, ok, err := c.client(nil).TryRead(deadline(t), []byte("x"))
+		if took := time.Since(began); ok || err != nil || took > time.Second {
+			t.Errorf("TryRead returned %t and %v after %v, want it to give up within a second", ok, err, took)
+		}
+	})
+}
+
+func TestAReadIsRepeatedIfACorrectReplicaIsBusyAndOrderedIfOnlyALiarSaysSo(t *testing.T) {
+	t.Parallel()
+	for busy, want := range map[int]string{2: "read x", 1: "done x"} {
+		testport.Simulate(t, func(t *testing.T) {
+			c, until := startFakes(t, 4), time.Now().Add(20*time.Second)
+			for i, f := range c.replicas {
+				c.do(func() {
+					f.read = func(a *wire.ReadAnswer) bool {
+						a.Order = i < 2 && time.Now().Before(until)
+						a.Busy = i < busy
+						return true
+					}
+				})
+			}
+			if r, err := c.client(nil).Read(deadline(t), []byte("x")); string(r.Value) != want {
+				t.Errorf("with %d busy replicas, got %q and %v, want %q", busy, r.Value, err, want)
+			}
+		})
+	}
+}
+
+// A firewall may drop the client's packets to some replicas, which ordering does not need.
+func TestOnlyTheFirstReadWaitsLongForReplicasThatHaveFallenSilent(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		k := c.client(func(o *pbftclient.Options) { o.Retry = time.Second })
+		c.connected()
+		c.do(func() { c.replicas[2].read, c.replicas[3].read = noAnswer, noAnswer })
+
+		for i, most := range []time.Duration{6 * time.Second, time.Second, time.Second} {
+			began := time.Now()
+			r, err := k.Read(deadline(t), []byte("x"))
+			if took := time.Since(began); string(r.Value) != "done x" || took > most {
+				t.Errorf("read %d returned %q and %v after %v, want it ordered within %v", i, r.Value, err, took, most)
+			}
 		}
 	})
 }

@@ -36,7 +36,7 @@ func TestAnEndlessTransferProlongsAReadOnlyIfACorrectReplicaIsLateToo(t *testing
 	}
 }
 
-func TestABusyDownlinkProlongsAReadByAtMostAMinute(t *testing.T) {
+func TestADownlinkThatBringsNoAnswersProlongsAReadByAtMostAMinute(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
@@ -46,12 +46,12 @@ func TestABusyDownlinkProlongsAReadByAtMostAMinute(t *testing.T) {
 			testport.Shape(t, r.addr, testport.Link{BytesPerSecond: 200 << 10})
 			c.do(func() {
 				r.read = func(a *wire.ReadAnswer) bool {
-					*a = wire.ReadAnswer{Handle: a.Handle, ID: a.ID, Result: make([]byte, 3<<20)}
+					*a = wire.ReadAnswer{Handle: a.Handle, ID: a.ID + 1, Result: make([]byte, 3<<20)}
 					return true
 				}
 			})
 		}
-		for range 5 { // The answers to these reads occupy the links for 75 s.
+		for range 5 { // These reads occupy the links for 75 s, with answers that belong to none of them.
 			go func() { _, _, _ = k.TryRead(t.Context(), []byte("earlier")) }()
 		}
 		time.Sleep(time.Second)

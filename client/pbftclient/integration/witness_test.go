@@ -204,11 +204,10 @@ func TestARetryWaitsForTheSameNumberInFlight(t *testing.T) {
 	})
 }
 
-// The log application cannot answer reads without ordering them.
 func TestAnOrderedReadClosesNoNumberOfItsCaller(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		s := session(t, dial(t, replicatest.Start(t, 4, "")), "till")
+		s := session(t, dial(t, startTill(t, 0, 7, false)), "till")
 		for number := range uint64(3) {
 			if r, err := s.Read(deadline(t), []byte("look")); err != nil || r.N == 0 {
 				t.Fatalf("the read was not ordered: %+v, %v", r, err)
@@ -224,7 +223,7 @@ func TestAnOrderedReadClosesNoNumberOfItsCaller(t *testing.T) {
 func TestAnOrderedReadTakesNoNumberAfterACallersOwn(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		cluster := replicatest.StartSigned(t, 4, "")
+		cluster := startTill(t, 0, 7, true)
 		admin, shop := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "shop", nil)
 		g := request.Grant{Name: "shop", Rights: request.RightSubmit, IDs: 1}
 		copy(g.Key[:], shop.key.Public().(ed25519.PublicKey))

@@ -27,7 +27,7 @@ func (p *Part[T]) part() *T { return &p.value }
 type Holder[T any] interface{ part() *T }
 
 // Of returns the private part of h. That of a *pbftclient.Client is a [Client], and that of a
-// *pbftclient.Session is a [Reader].
+// *pbftclient.Session is a [Session].
 func Of[T any](h Holder[T]) T { return *h.part() }
 
 // Set sets the private part of h. That of a *pbftclient.Options is a [Shared].
@@ -48,7 +48,12 @@ type Shared struct {
 
 // Client is the private part of a pbftclient.Client.
 type Client interface {
-	Reader // Reader reads in the default session.
+	// Rules returns the latest version of the rules that the replicas have confirmed, or 0 if the client has no key, and
+	// the client's epoch.
+	Rules() (version, epoch uint64)
+
+	// ReadLong is like TryRead, for a read on which the replicas may work until the context ends.
+	ReadLong(ctx context.Context, op []byte) (value []byte, ok bool)
 
 	// OpenView returns a view of the cluster, and a context that also ends when the client is closed. The caller must
 	// call done when it has finished with both.

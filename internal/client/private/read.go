@@ -1,31 +1,23 @@
 package private
 
-import "context"
+import (
+	"context"
 
-// A Hint tells the client what to expect of a read, and thus how long to wait before it regards a replica as late.
-type Hint uint8
-
-const (
-	// Ordinary is for a read that the replicas answer at once.
-	Ordinary Hint = iota
-
-	// LargeResult is for a read whose result may take a while to arrive, because of its size or because replicas pause
-	// expensive reads.
-	LargeResult
-
-	// LongRead is for a read on which the replicas may work until the context ends.
-	LongRead
+	"github.com/pbft-go/pbft/crypto"
 )
 
-// A Reader is the private part of a pbftclient.Session. Its methods are like the session's own, but take a hint.
-type Reader interface {
-	Read(ctx context.Context, op []byte, hint Hint) (Result, error)
-	ReadAt(ctx context.Context, n uint64, op []byte, hint Hint) (Result, error)
-	TryRead(ctx context.Context, op []byte, hint Hint) (r Result, ok bool, err error)
+// A Session is the private part of a pbftclient.Session.
+type Session interface {
+	// OrderRead is like SubmitUnder, but sends a request of request.KindRead. It leaves the result for
+	// request.ParseReadResult, and does not find out what has become of a number that is used or closed.
+	OrderRead(ctx context.Context, number, session uint64, op []byte) (Result, error)
 }
 
 // A Result holds the fields of a pbftclient.Result that matter for a read.
 type Result struct {
-	Value []byte
-	Gone  bool
+	N, View uint64
+	Value   []byte
+	Gone    bool
+	Digest  crypto.Digest
+	Size    uint64
 }

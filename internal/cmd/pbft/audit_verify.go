@@ -158,6 +158,9 @@ func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
 	if r.GetKind() == pbftv1.RequestKind_REQUEST_KIND_CONFIG {
 		fmt.Fprintln(&b, "kind:", administrativeKind(r))
 	}
+	if r.GetKind() == pbftv1.RequestKind_REQUEST_KIND_READ { // Otherwise it could pass for the receipt of a write.
+		fmt.Fprintln(&b, "kind: a read, which has changed nothing")
+	}
 	describeBytes(&b, "operation", r.GetOp())
 	switch {
 	case request.LacksResult(r.GetTombstone().GetDigest()):

@@ -69,8 +69,7 @@ have been executed; 6 never executed, because its number is used or closed;
 	o.define(cmd.Flags())
 	cmd.Flags().StringVar(&o.proofFile, "proof", "", proofUsage)
 	o.json = cli.JSONFlag(cmd)
-	cmd.Flags().BoolVar(&o.read, "read", false, "treat OP as a read, which is answered without being ordered if the "+
-		"replicas agree")
+	cmd.Flags().BoolVar(&o.read, "read", false, "treat OP as a read, which is faster, and is refused if it would write")
 	return cmd
 }
 
@@ -114,12 +113,20 @@ func checkTimeout(d time.Duration) error {
 	return nil
 }
 
+var errNotARead = coded{
+	error: errors.New("the operation is not a read, so it was not executed: submit it without --read"),
+	code:  exitRefused,
+}
+
 func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
 	client, r, err := o.order(ctx, c, op)
 	if *o.json {
 		if err := p.printSubmitted(client, o.read, &r, err); err != nil {
 			return err
 		}
+	}
+	if errors.Is(err, pbftclient.ErrNotARead) {
+		return errNotARead
 	}
 	if errors.As(err, new(*pbftclient.RefusedError)) && c.key != nil && request.NameOf(client) != request.AdminClient &&
 		slices.Contains(c.cfg.Admins, c.publicKey()) {

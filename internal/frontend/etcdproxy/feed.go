@@ -154,7 +154,7 @@ func (f *feed) fetch(ctx context.Context, batch uint64, from int64, joining watc
 	at := op.Position{Revision: from}
 	for {
 		// Only this goroutine changes the filter, so it can read it without the mutex.
-		p, err := f.store.fetch(ctx, batch, at, f.filter, fetchOptions{first: smallRead, allowPartial: true})
+		p, err := f.store.fetch(ctx, batch, at, f.filter, fetchOptions{allowPartial: true})
 		if err == nil && p.partial {
 			stillNeeded := f.setAside(p, joining, aside)
 			if stillNeeded == from {
@@ -356,13 +356,12 @@ func (f *feed) setAside(p *page, joining, aside watchSet) int64 {
 // serveAside serves watches that were set aside, until each has ended or is back with the feed or its own stream.
 func (f *feed) serveAside(ctx context.Context, aside watchSet) {
 	for len(aside) > 0 && ctx.Err() == nil {
-		f.servePage(ctx, f.head.Load(), aside, bulkRead)
+		f.servePage(ctx, f.head.Load(), aside, fetchOptions{bulk: true})
 	}
 }
 
 // catchUp serves the detached watches of a stream until ctx ends.
 func (f *feed) catchUp(ctx context.Context, s *watchStream) {
-	next := smallRead
 	for await(ctx, s.lagging) {
 		f.mu.Lock()
 		behind := maps.Clone(s.behind)
@@ -372,30 +371,24 @@ func (f *feed) catchUp(ctx context.Context, s *watchStream) {
 			continue
 		}
 
-		if more := f.servePage(ctx, 0, behind, next); more {
-			next = fullRead // The next page is probably full too.
-		} else {
-			next = smallRead
-		}
+		f.servePage(ctx, 0, behind, fetchOptions{})
 		s.lagging.Ring()
 	}
 }
 
 // servePage fetches the next page for watches that no other goroutine serves. It leaves only those in the set for which
-// neither the feed nor their stream is responsible afterwards. It returns true if it has fetched a page and further
-// ones follow. first is the kind of the page's first read.
-func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, first readKind) (more bool) {
+// neither the feed nor their stream is responsible afterwards.
+func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, options fetchOptions) {
 	ctx, cancel := f.whileNeeded(ctx, watches)
 	defer cancel()
 	if len(watches) == 0 {
-		return false
+		return
 	}
 
 	list := slices.Collect(maps.Keys(watches))
 	wanted := filter{}
 	wanted.add(watches)
 
-	options := fetchOptions{first: first}
 	f.mu.Lock()
 	if len(list) == 1 && list[0].fragment && f.queued < maxAllQueuedBytes {
 		options.minBytes = fragmentedBytes
@@ -403,7 +396,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, fi
 	f.mu.Unlock()
 
 	if wait.Send(ctx, f.catchingUp, struct{}{}) != nil {
-		return false
+		return
 	}
 	p, err := f.store.fetch(ctx, batch, op.Position{Revision: firstNeeded(watches)}, wanted, options)
 	<-f.catchingUp
@@ -412,7 +405,7 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, fi
 		if !isTemporary(err) {
 			clear(watches)
 		}
-		return false
+		return
 	}
 
 	for _, w := range list {
@@ -427,7 +420,6 @@ func (f *feed) servePage(ctx context.Context, batch uint64, watches watchSet, fi
 		}
 		f.mu.Unlock()
 	}
-	return p.more
 }
 
 // whileNeeded removes the watches that have ended from the set, and returns a context that ends with the last of the

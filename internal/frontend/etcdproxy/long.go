@@ -36,9 +36,9 @@ func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
 		defer cancel()
 
 		// After a failure, there is nothing to decode.
-		got, _, _ := private.Of(s.client).TryRead(attempt, encoded, private.LongRead)
+		value, _ := private.Of(s.client).ReadLong(attempt, encoded)
 		s.long.release(1)
-		r, _ := decode(got.Value)
+		r, _ := decode(value)
 		answer <- r
 	}()
 

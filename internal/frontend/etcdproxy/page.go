@@ -11,7 +11,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
@@ -42,19 +41,10 @@ type page struct {
 	byKey  []int           // byKey lists the indexes of the events in the order of their keys, oldest first.
 }
 
-// A readKind says what is expected of a read of events.
-type readKind uint8
-
-const (
-	smallRead readKind = iota // It will probably find few events.
-	fullRead                  // It will probably fill a page.
-	bulkRead                  // It may fill a page, and the replicas treat it as a bulk read.
-)
-
 // fetchOptions say how store.fetch reads a page.
 type fetchOptions struct {
-	// first is the kind of the first read. Further reads are bulk reads, unless allowPartial is set.
-	first readKind
+	// bulk makes the first read a bulk read. Further reads always are, unless allowPartial is set.
+	bulk bool
 	// minBytes is the size that the page reaches if there are enough events.
 	minBytes int
 	// allowPartial makes fetch return a partial page if the first revision is large. All attached watches wait for such a
@@ -67,19 +57,13 @@ type fetchOptions struct {
 func (s *store) fetch(ctx context.Context, batch uint64, at op.Position, f filter, o fetchOptions) (*page, error) {
 	read := op.Op{Kind: op.KindEvents, At: at, Spans: f.spans, PrevKV: f.prevKV}
 	read.LookAhead = o.allowPartial && s.extended.Load()
-	bulk := o.first == bulkRead
-	hint := private.Ordinary
+	bulk := o.bulk
 
 	p := &page{from: at.Revision}
 	size := 0
 	for {
 		read.Extended = bulk && s.extended.Load()
-		if bulk || o.first == fullRead {
-			// Otherwise a slow link or a pause would make the client repeat a read of the latest state.
-			hint = private.LargeResult
-		}
-
-		r, err := s.readAt(ctx, &batch, &read, hint)
+		r, err := s.readAt(ctx, &batch, &read)
 		switch {
 		case err != nil:
 			return nil, err

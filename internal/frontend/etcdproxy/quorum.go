@@ -81,7 +81,7 @@ func (q *quorum) regain() {
 func (s *store) monitor(ctx context.Context) {
 	for wait.Sleep(ctx, probeInterval) {
 		probe, cancel := context.WithTimeout(ctx, probeTimeouts*s.config.ViewChangeTimeout)
-		r, err := s.exchange(probe, statusOp, true, private.Ordinary)
+		r, err := s.exchange(probe, statusOp, true)
 		cancel()
 		if ctx.Err() != nil {
 			return

@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
@@ -39,19 +39,19 @@ func (s *store) outlast(ctx context.Context) context.Context {
 }
 
 // readLatest is like try, but settles for a serializable read as soon as the quorum is known to be lost.
-func (s *store) readLatest(ctx context.Context, o *op.Op, hint private.Hint) (*op.Result, error) {
+func (s *store) readLatest(ctx context.Context, o *op.Op) (*op.Result, error) {
 	if present := s.quorum.whilePresent(); present.Err() == nil {
 		attempt, cancel := context.WithCancel(ctx)
 		defer cancel()
 		ignoreLoss := context.AfterFunc(present, cancel)
 		defer ignoreLoss()
 
-		if r, err := s.try(attempt, o, hint); err == nil || present.Err() == nil {
+		if r, err := s.try(attempt, o); err == nil || present.Err() == nil {
 			return r, err
 		}
 	}
 
-	return s.try(s.staleIf(ctx, true), o, hint)
+	return s.try(s.staleIf(ctx, true), o)
 }
 
 // notBefore returns a context in which reads, if they are serializable, reflect at least the given revision.
@@ -75,19 +75,19 @@ func (p *proxy) isSerializable(q *pb.TxnRequest) bool {
 
 // readSerializable asks a quorum or, failing that, reads the latest state that f+1 replicas confirm. It returns nil if
 // that fails too, or if the call is not a serializable read.
-func (s *store) readSerializable(ctx context.Context, encoded []byte, hint private.Hint) *op.Result {
+func (s *store) readSerializable(ctx context.Context, encoded []byte) *op.Result {
 	oldest, serializable := oldestRevision(ctx)
 	if !serializable {
 		return nil
 	}
 
-	got := private.Result{}
+	var got pbftclient.Result
 	confirmed := false
 	if !s.quorum.lost() {
 		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
 		defer cancel()
 		// The caller's linearizable read reports any lasting error.
-		got, confirmed, _ = private.Of(s.client).TryRead(attempt, encoded, hint)
+		got, confirmed, _ = s.client.TryRead(attempt, encoded)
 	}
 
 	if !confirmed {

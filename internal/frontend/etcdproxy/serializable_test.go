@@ -7,7 +7,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -39,11 +38,11 @@ func TestALaterStepOfASerializableReadRefusesAnEarlierState(t *testing.T) {
 		revision, s := l.start().put("k", "v"), l.store()
 		for oldest, want := range map[int64]bool{revision: true, revision + 1: false} {
 			ctx := notBefore(s.staleIf(t.Context(), true), oldest)
-			if r := s.readSerializable(ctx, statusOp, private.Ordinary); (r != nil) != want {
+			if r := s.readSerializable(ctx, statusOp); (r != nil) != want {
 				t.Errorf("a read from revision %d on returned %v", oldest, r)
 			}
 		}
-		if s.readSerializable(notBefore(t.Context(), revision), statusOp, private.Ordinary) != nil {
+		if s.readSerializable(notBefore(t.Context(), revision), statusOp) != nil {
 			t.Error("a linearizable read became serializable")
 		}
 	})

@@ -13,7 +13,6 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -117,9 +116,9 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 		attempt, cancel := context.WithTimeout(ctx, connectInterval)
 		// Only an ordered request shows whether the grant has a client id to spare. It also lets any later read that has to
 		// be ordered use this id, instead of taking up another one.
-		r, err := s.exchange(attempt, statusOp, false, private.Ordinary)
+		r, err := s.exchange(attempt, statusOp, false)
 		if readOnly && request.Lacks(err, request.RightSubmit) {
-			r, err = s.exchange(attempt, statusOp, true, private.Ordinary)
+			r, err = s.exchange(attempt, statusOp, true)
 		}
 		cancel()
 
@@ -147,7 +146,7 @@ func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
 		return nil, statusOf(e)
 	}
 
-	r, err := s.try(ctx, o, hintFor(o))
+	r, err := s.try(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -157,18 +156,8 @@ func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
 // failedWith reports whether the application has rejected an operation with e. r is nil if there was no answer.
 func failedWith(r *op.Result, e op.Error) bool { return r != nil && r.Error == e }
 
-// hintFor tells the client whether the result of o may be large.
-func hintFor(o *op.Op) private.Hint {
-	const fewPairs = 16 // This is the highest limit of a range for which a small result is expected.
-	if o.Kind == op.KindPage || o.Kind == op.KindEvents || o.Request.Limit > fewPairs {
-		return private.LargeResult
-	}
-	return private.Ordinary
-}
-
-// try is like do, but leaves an error from the application in the result instead of returning it. The hint matters only
-// if o is a read.
-func (s *store) try(ctx context.Context, o *op.Op, hint private.Hint) (*op.Result, error) {
+// try is like do, but leaves an error from the application in the result instead of returning it.
+func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 	encoded := o.Encode()
 	if len(encoded) > s.maxBytes {
 		return nil, rpctypes.ErrGRPCRequestTooLarge
@@ -181,7 +170,7 @@ func (s *store) try(ctx context.Context, o *op.Op, hint private.Hint) (*op.Resul
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		defer s.pending.release(size)
-		return s.send(ctx, o, encoded, hint)
+		return s.send(ctx, o, encoded)
 	}
 
 	size := writeOverhead + len(encoded)
@@ -194,7 +183,7 @@ func (s *store) try(ctx context.Context, o *op.Op, hint private.Hint) (*op.Resul
 	}
 
 	began := time.Now()
-	r, err := s.send(ctx, o, encoded, hint)
+	r, err := s.send(ctx, o, encoded)
 	took := time.Since(began)
 	answered := err == nil
 	timedOut := !answered && took >= s.timeout
@@ -226,19 +215,19 @@ func isRepeatable(o *op.Op) bool {
 }
 
 // send sends an operation until it has a result, or until another attempt would be unsafe or too late.
-func (s *store) send(ctx context.Context, o *op.Op, encoded []byte, hint private.Hint) (*op.Result, error) {
+func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result, error) {
 	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > s.timeout {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)
 		defer cancel()
 	}
 
-	if r := s.readSerializable(ctx, encoded, hint); r != nil {
+	if r := s.readSerializable(ctx, encoded); r != nil {
 		return r, nil
 	}
 
 	for {
-		r, err := s.exchange(ctx, encoded, o.ReadOnly() || o.LooksUpLeases(), hint)
+		r, err := s.exchange(ctx, encoded, o.ReadOnly() || o.LooksUpLeases())
 		if err == nil && r.Error != op.ErrAgain {
 			return r, nil
 		}
@@ -256,20 +245,17 @@ func mayResend(o *op.Op, err error) bool {
 }
 
 // exchange sends an encoded operation to the cluster once, and decodes its result.
-func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool, hint private.Hint) (*op.Result, error) {
+func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*op.Result, error) {
 	session, err := s.session.get(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	var r private.Result
+	call := session.Submit
 	if readOnly {
-		r, err = private.Of(session).Read(ctx, encoded, hint)
-	} else {
-		var ordered pbftclient.Result
-		ordered, err = session.Submit(ctx, encoded)
-		r = private.Result{Value: ordered.Value, Gone: ordered.Gone}
+		call = session.Read
 	}
+	r, err := call(ctx, encoded)
 	if err != nil {
 		if errors.Is(err, pbftclient.ErrExpired) || errors.Is(err, pbftclient.ErrNumberReused) {
 			s.session.giveUp(session)
@@ -300,7 +286,7 @@ func (s *store) status(ctx context.Context) (*op.Result, error) {
 // do not answer for that batch in time, for example because they have restarted since, it reads the latest state
 // instead. It then sets *batch to 0 for the caller's further reads, because on a slow link each abandoned attempt
 // would delay the next one.
-func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op, hint private.Hint) (*op.Result, error) {
+func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op) (*op.Result, error) {
 	if *batch > 0 {
 		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
 		defer cancel()
@@ -309,5 +295,5 @@ func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op, hint privat
 		}
 		*batch = 0
 	}
-	return s.readLatest(ctx, o, hint)
+	return s.readLatest(ctx, o)
 }

@@ -7,7 +7,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
@@ -45,7 +44,7 @@ func (p *proxy) awaitSweep(ctx context.Context, revision int64) error {
 	page := &op.Op{Kind: op.KindPage, Request: q, At: justBefore}
 
 	for wait.Sleep(ctx, retryPause) {
-		if r, err := p.store.try(ctx, page, private.Ordinary); err != nil || r.Error == op.ErrCompacted {
+		if r, err := p.store.try(ctx, page); err != nil || r.Error == op.ErrCompacted {
 			return err
 		}
 	}

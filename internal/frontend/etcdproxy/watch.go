@@ -15,7 +15,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
@@ -194,7 +193,7 @@ func (s *watchStream) awaitRoom(ctx context.Context) bool {
 // status reads the state of the store. A watch outlasts an outage of the cluster, so status retries until ctx ends.
 func (s *watchStream) status(ctx context.Context) (*op.Result, error) {
 	for {
-		r, err := s.p.store.readLatest(ctx, &op.Op{Kind: op.KindStatus}, private.Ordinary)
+		r, err := s.p.store.readLatest(ctx, &op.Op{Kind: op.KindStatus})
 		if !isTemporary(err) || !wait.Sleep(ctx, retryPause) {
 			return r, err
 		}

@@ -76,6 +76,11 @@ func IsWrite(op []byte) bool {
 	return verb.Writes() && !compares
 }
 
+// IsBatchFull reports whether a result says that its batch had no room for the value. A stored value can look the same.
+func IsBatchFull(result []byte) bool {
+	return string(result) == "ERROR the values of this batch have 16777216 bytes already: ask again, under a new number"
+}
+
 // Parse decodes and validates an operation. The result may point into op.
 func Parse(op []byte) (Op, error) {
 	s := newScanner(op)
