@@ -222,6 +222,7 @@ func (k *checker) answered(c *client, r *operation, res *request.Result, senders
 			c.index, r.number, o.n, r.after>>20)
 	}
 	k.answeredUpTo = max(k.answeredUpTo, o.position)
+	k.countOrderedRead(r, o)
 	k.checkReceipts(c, r, o)
 	k.w.readAtOnce(c, r.op)
 }

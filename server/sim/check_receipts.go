@@ -15,7 +15,7 @@ func (k *checker) checkReceipts(c *client, r *operation, o *outcome) {
 		return
 	}
 	want := request.Receipt{
-		Client: c.name, Number: r.number, Kind: request.KindOperation, Op: r.op, N: o.n,
+		Client: c.name, Number: r.number, Kind: r.request().Kind, Op: r.op, N: o.n,
 		Result: clusterID.ValueDigest(o.value),
 	}
 	for _, h := range k.w.hosts {

@@ -40,6 +40,7 @@ type operation struct {
 	group    request.GroupView // group is the group in which the request was first sent.
 	after    uint64            // after is the value of checker.answeredUpTo when the request was issued.
 	op       []byte
+	read     bool // read is set if the request is ordered as a read.
 	issuedAt int64
 	retryAt  int64 // retryAt is when to send the request to all replicas.
 	backoff  int64
@@ -103,8 +104,9 @@ func (c *client) issue() {
 			number: c.next, op: c.operation(), after: c.w.check.answeredUpTo, issuedAt: c.w.now,
 			backoff: c.w.plan.Retry, retryAt: c.w.now + c.w.plan.Retry,
 		}
+		r.read = c.sendsAsRead(r.number)
 		c.next++
-		req := newRequest(r.number, r.op)
+		req := r.request()
 		if c.plan.Mode == ModePosted {
 			req.ReplyURL = []byte(c.name)
 		}
@@ -189,7 +191,7 @@ func (c *client) resend(r *operation, to int, src consensus.Source) {
 	}
 	g := r.group
 	if g.Count > 1 && c.w.rnd.IntN(2) == 0 {
-		alone := []request.Request{newRequest(r.number, r.op)}
+		alone := []request.Request{r.request()}
 		g = c.w.keys.signGroup(&request.Group{Client: c.name, Session: c.session, Requests: alone})
 	}
 	c.sendGroup(to, g, src)
@@ -212,7 +214,7 @@ func (c *client) flood() {
 		for range min(k, c.plan.Group) {
 			r := &operation{number: c.next, op: c.operation()}
 			c.next++
-			g.Requests = append(g.Requests, newRequest(r.number, r.op))
+			g.Requests = append(g.Requests, r.request())
 			c.w.check.issued(c, r, c.session)
 		}
 		c.sendGroup(c.primary(), c.w.keys.signGroup(&g), consensus.Source{Retry: c.plan.Urgent})

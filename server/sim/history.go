@@ -147,6 +147,7 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 	}
 	batch := statemachine.Batch{N: x.N, TimeUS: x.TimeUS, Seed: x.Digest}
 	var ran []*outcome
+	var reads []orderedRead // These are answered after the operations.
 	var r request.Request
 	var changes []adminRequest // These take effect after the batch.
 	for i := range x.Batch.Groups {
@@ -180,6 +181,10 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 					changes = append(changes, adminRequest{key: key, signer: request.Key(g.Signer()), op: r.Op})
 					break
 				}
+				if r.Kind == request.KindRead {
+					reads = append(reads, orderedRead{op: r.Op, outcome: m.outcome})
+					break
+				}
 				h.total++
 				ran = append(ran, m.outcome)
 				batch.Ops = append(batch.Ops, statemachine.Op{Client: key.client, Number: r.Number, Data: r.Op})
@@ -198,6 +203,9 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 			o.value = bytes.Clone(h.results.Get(i))
 		}
 		h.noteValues(x.N)
+	}
+	for _, read := range reads {
+		h.answerRead(read)
 	}
 	return out, problem
 }

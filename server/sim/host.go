@@ -15,7 +15,6 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
-	"github.com/pbft-go/pbft/server/statemachine/log"
 )
 
 // host runs one replica's core and engine as package replica does, but with scheduled events instead of
@@ -236,12 +235,12 @@ func (w *world) engineConfig(id int) execution.Config {
 
 func (p *Plan) application() statemachine.StateMachine {
 	if p.Application == "log" {
-		return log.New()
+		return strictLog{}
 	}
 	if p.hasTimers() {
-		return timedKV{WithPast: new(kv.WithPast), plan: p.Timers}
+		return timedKV{strictKV: strictKV{new(kv.WithPast)}, plan: p.Timers}
 	}
-	return new(kv.WithPast)
+	return strictKV{new(kv.WithPast)}
 }
 
 func (h *host) runClock() {

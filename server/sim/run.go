@@ -60,6 +60,7 @@ func Run(seed uint64, o Options) (r *Report) {
 		drawRace(p) // An edit would break the conditions of a race.
 		drawEarlyCommit(p)
 		drawFloors(p)
+		drawOrderedReads(p)
 	}
 
 	w = newWorld(p, &o)

@@ -13,7 +13,6 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
-	"github.com/pbft-go/pbft/server/statemachine/kv"
 )
 
 // In some runs the application sets timers. The checker compares the timers that fire with a model (I40, I41), and
@@ -58,7 +57,7 @@ func (p *Plan) hasTimers() bool {
 // timedKV extends the kv application by setting a timer for each key that is put. It counts the timers that have
 // fired.
 type timedKV struct {
-	*kv.WithPast
+	strictKV
 	plan TimersPlan
 }
 
