@@ -5,10 +5,11 @@ import { digest, tagged } from "./crypto.js";
 import { equal, sized, toBase64, toBytes, toText, u32, u64, u8 } from "./encoding.js";
 import { check, UnknownSignersError, unverified } from "./errors.js";
 import { PageState } from "./feed.js";
-import { type Key, OPERATION, signToken, TOKEN_LIFETIME } from "./key.js";
+import { type Key, OPERATION, READ, signToken, TOKEN_LIFETIME } from "./key.js";
 import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
 import { withChain } from "./proof.js";
+import { answerIn } from "./reads.js";
 import { isAnswer, verifyReceipt } from "./receipt.js";
 import type { Answer } from "./results.js";
 import { parseSaved } from "./saved.js";
@@ -41,8 +42,9 @@ export async function encodeQuestion({ subject, op, number, nonce }: Question, c
 export async function verifyAnswer(config: Config, json: string | Uint8Array): Promise<Required<Answer>> {
   if (!isAnswer(json)) {
     // The proof of a read that had to be ordered is a receipt.
-    const { kind, op, result, batch, epoch, signers, proof } = await verifyReceipt(config, json);
-    check(result && kind === OPERATION, "it is a receipt that does not hold the result of an operation");
+    const { kind, op, result: signed, batch, epoch, signers, proof } = await verifyReceipt(config, json);
+    const result = signed && kind === READ ? answerIn(signed) : signed;
+    check(result && [OPERATION, READ].includes(kind), "it is a receipt that does not hold the result of an operation");
     return { result, text: toText(result), batch, epoch, signers, proof, op, subject: "SUBJECT_READ" };
   }
   const document = parseSaved(json, "answer");

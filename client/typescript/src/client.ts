@@ -2,7 +2,7 @@ import { newQuestion, Subject } from "./answer.js";
 import { Cluster, PATIENCE } from "./cluster.js";
 import type { Config } from "./config.js";
 import { printable, toBytes, toText } from "./encoding.js";
-import { ConfigError, isRefusal, PbftError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+import { ConfigError, PbftError } from "./errors.js";
 import {
   type FeedEvent,
   type Gap,
@@ -14,9 +14,10 @@ import {
   toLogEntry,
 } from "./feed.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
-import { checkResult, deleteKey, getValue, listKeys, putValue, swapValue } from "./kv.js";
+import { deleteKey, getValue, listKeys, putValue, swapValue } from "./kv.js";
 import type { CallOptions, ClientOptions, FollowOptions, SendOptions, SubmitOptions } from "./options.js";
-import { fullestReceipt, isLostNumber } from "./outcome.js";
+import { fullestReceipt } from "./outcome.js";
+import { Reader } from "./reader.js";
 import { clientOf } from "./request.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
@@ -31,6 +32,7 @@ const LONG_POLL = 5000;
 export class Client {
   readonly clientId: string;
   readonly #cluster: Cluster;
+  readonly #reader: Reader;
   readonly #writers = new Map<string, Writer>();
   readonly #calls = new Set<AbortController>();
   readonly #reading = new Gate(() => MAX_IN_FLIGHT);
@@ -56,6 +58,7 @@ export class Client {
     checkClientId(this.clientId);
 
     this.#cluster = new Cluster({ ...options }, this.clientId.replace(/\/.*/s, ""), transport);
+    this.#reader = new Reader(this.#cluster, this.#reading, (id) => this.#writer(id));
   }
 
   /** The latest members that the client has verified. A later client can start from them. */
@@ -88,11 +91,12 @@ export class Client {
   }
 
   /**
-   * Returns the current result of a read-only operation. If the replicas cannot agree on it without ordering it, a
-   * client with a key submits it instead, perhaps more than once. So never pass an operation that changes the state.
+   * Returns the current result of a read-only operation.
+   *
+   * @throws RefusedError with the code FAILED_PRECONDITION if the operation would write.
    */
   read(op: string | Uint8Array, options: CallOptions = {}): Promise<Answer> {
-    return this.#call(options, (signal) => this.#read(toBytes(op), !!options.check, signal));
+    return this.#call(options, (signal) => this.#reader.read(toBytes(op), !!options.check, signal));
   }
 
   /** Returns the value of a key of the kv application as text, or undefined if there is none. */
@@ -103,7 +107,7 @@ export class Client {
 
   /** Like `get`, but returns the value's bytes. */
   getBytes(key: string | Uint8Array, options: CallOptions = {}): Promise<Uint8Array | undefined> {
-    return this.#call(options, (signal) => getValue((op, check) => this.#read(op, check, signal), key));
+    return this.#call(options, (signal) => getValue((op, check) => this.#reader.read(op, check, signal), key));
   }
 
   /** Stores a value in the kv application, and throws an ApplicationError if it refuses. */
@@ -131,7 +135,7 @@ export class Client {
 
   /** Returns the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read. */
   list(prefix: string | Uint8Array = "", options: CallOptions = {}): Promise<string[]> {
-    return this.#call(options, (signal) => listKeys((op, check) => this.#read(op, check, signal), prefix));
+    return this.#call(options, (signal) => listKeys((op, check) => this.#reader.read(op, check, signal), prefix));
   }
 
   /** Returns the receipt for an earlier request of this client id, or of another one. */
@@ -170,39 +174,6 @@ export class Client {
     this.#closed = true;
     for (const call of this.#calls) call.abort(new PbftError("the client is closed"));
     this.#cluster.close();
-  }
-
-  async #read(op: Uint8Array, check: boolean, signal: AbortSignal): Promise<Answer> {
-    const cluster = this.#cluster;
-    const policy = { cost: 1, canOrder: !!cluster.options.key };
-    const attempt = (to: Endpoint, signal: AbortSignal) => cluster.askAt(to, newQuestion(Subject.READ, op), signal);
-    let answer;
-    try {
-      answer = await this.#reading.enter(signal, () => cluster.call(signal, attempt, policy));
-      answer = await cluster.withWholeChain(answer, signal);
-    } catch (error) {
-      if (!isRefusal(error, "FAILED_PRECONDITION")) throw error;
-      answer = await this.#orderRead(op, signal);
-    }
-    checkResult(cluster.config.stateMachine, answer, check);
-    return answer;
-  }
-
-  async #orderRead(op: Uint8Array, signal: AbortSignal): Promise<Answer> {
-    // A read must not close numbers that the caller chooses or has stored, so it may need an id of its own.
-    const shared = !this.#writer().numbers.used;
-    const writer = this.#writer(shared ? `${this.#cluster.name}/~reads` : this.clientId);
-    for (;;) {
-      if (shared) await writer.learnNumbers(signal); // Without an outcome, a receipt is fresh only if its number is.
-      try {
-        const { result, batch, epoch, signers, proof } = await writer.submit(op, undefined, false, signal);
-        if (!result) throw new UnavailableError("the read was ordered, but no endpoint has returned its result");
-        return { result, text: toText(result), batch, epoch, signers, proof, op, subject: "SUBJECT_READ" };
-      } catch (error) {
-        const cause = error instanceof UnknownOutcomeError ? error.cause : error;
-        if (!isLostNumber(cause)) throw cause;
-      }
-    }
   }
 
   async *#follow<T>(

@@ -7,6 +7,8 @@ import { platform } from "./platform.js";
 
 /** The kind of a request that holds an operation of the application. */
 export const OPERATION = 1;
+/** The kind of one whose operation must not write. */
+export const READ = 2;
 
 /** A relay can repeat a question for this many seconds. It is also how far our clock may be behind. */
 export const TOKEN_LIFETIME = 300;

@@ -5,7 +5,7 @@ import { type Cluster, FINAL } from "./cluster.js";
 import { concat, equal, fromBase64, toBytes, u64, u8 } from "./encoding.js";
 import { isRefusal, RefusedError } from "./errors.js";
 import type { Plan } from "./failover.js";
-import { type Key, OPERATION } from "./key.js";
+import { type Key, READ } from "./key.js";
 import type { Message } from "./message.js";
 import { hasOtherSigner, type Session, signedSession, signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
@@ -27,6 +27,8 @@ interface Circumstances {
   strict: boolean;
   /** Whether, without an outcome, the receipt for a closed number may well be another process's. */
   contested: boolean;
+  /** The kind with which the request was signed. */
+  kind: number;
 }
 
 /** Reports whether an error claims that a request's number is closed or used. */
@@ -82,7 +84,8 @@ export class Delivery {
   }
 
   async #attempt(endpoint: Endpoint, signal: AbortSignal): Promise<Receipt | Loss> {
-    const body = { ...this.request, since: undefined, prove: true }; // Replicas up to 0.5 refuse since.
+    const kind = this.known.kind === READ ? { kind: "REQUEST_KIND_READ" } : {};
+    const body = { ...this.request, ...kind, since: undefined, prove: true }; // Replicas up to 0.5 refuse since.
     let response;
     try {
       response = await this.cluster.post(endpoint, "/v1/submit", body, signal);
@@ -155,7 +158,7 @@ export class Delivery {
   }
 
   #hasOurOp(receipt: Receipt): boolean {
-    return receipt.kind === OPERATION && equal(receipt.op, this.#op);
+    return receipt.kind === this.known.kind && equal(receipt.op, this.#op);
   }
 
   #hasOtherSigner(): Promise<boolean> {

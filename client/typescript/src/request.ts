@@ -44,8 +44,14 @@ export async function signedSession(cluster: Uint8Array, id: Identity, op: Uint8
 }
 
 /** Signs a request. The key is no part of its identity, so it stays the same request whichever key signs it. */
-export async function signRequest(key: Key, cluster: Uint8Array, id: Identity, op: Uint8Array): Promise<SignedRequest> {
-  const signature = await key.sign(await statement(cluster, id, op));
+export async function signRequest(
+  key: Key,
+  cluster: Uint8Array,
+  id: Identity,
+  op: Uint8Array,
+  kind = OPERATION,
+): Promise<SignedRequest> {
+  const signature = await key.sign(await statement(cluster, id, op, kind));
   return { ...id, op: toBase64(op), signature: toBase64(concat([rawKey(key.publicKey), signature])) };
 }
 
@@ -59,8 +65,13 @@ export async function hasOtherSigner(key: Key, cluster: Uint8Array, request: Sig
   return verify(signer, await statement(cluster, request, fromBase64(request.op)), signature.slice(KEY_SIZE));
 }
 
-async function statement(cluster: Uint8Array, id: Identity, op: Uint8Array): Promise<Uint8Array<ArrayBuffer>> {
+async function statement(
+  cluster: Uint8Array,
+  id: Identity,
+  op: Uint8Array,
+  kind = OPERATION,
+): Promise<Uint8Array<ArrayBuffer>> {
   const session = await signedSession(cluster, id, op);
-  const fields = [u64(id.number), u8(OPERATION), sized(op), u64(NO_CLIENT_TIME), sized("")];
+  const fields = [u64(id.number), u8(kind), sized(op), u64(NO_CLIENT_TIME), sized("")];
   return tagged("group", cluster, sized(id.client), session.bytes, u32(1), ...fields);
 }

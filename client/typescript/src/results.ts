@@ -16,7 +16,7 @@ export interface SignedRequest {
 export interface Receipt {
   readonly client: string;
   readonly number: number;
-  /** 1 for an operation of the application, and 3 for an administrator's request. */
+  /** 1 for an operation of the application, 2 for a read that was ordered, and 3 for an administrator's request. */
   readonly kind: number;
   readonly op: Uint8Array;
   /** The result, unless the receipt has only its digest. */

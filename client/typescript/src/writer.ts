@@ -3,7 +3,7 @@ import type { Cluster } from "./cluster.js";
 import { printable } from "./encoding.js";
 import { ConfigError, isRefusal, NumberTakenError, RefusedError, unavailable, UnknownOutcomeError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
-import type { Key } from "./key.js";
+import { type Key, OPERATION } from "./key.js";
 import { checkOperation, checkResult } from "./kv.js";
 import { Numbers } from "./numbers.js";
 import { Delivery, isLostNumber } from "./outcome.js";
@@ -20,6 +20,7 @@ interface Manner {
   /** Whether the request has never been sent before. */
   isNew?: boolean;
   signAgain?: boolean;
+  kind?: number;
 }
 
 /** Signs and submits the requests of one client id. The argument `chosen` is the caller's own number, if any. */
@@ -45,11 +46,17 @@ export class Writer {
     return this.#sign(op, chosen ?? this.numbers.take(), chosen);
   }
 
-  async submit(op: Uint8Array, chosen: number | undefined, check: boolean, signal: AbortSignal): Promise<Receipt> {
+  async submit(
+    op: Uint8Array,
+    chosen: number | undefined,
+    check: boolean,
+    signal: AbortSignal,
+    kind = OPERATION,
+  ): Promise<Receipt> {
     checkNumber(chosen);
     const under = (number: number) =>
       this.numbers.hold(number, async () =>
-        this.send(await this.#sign(op, number, chosen), { check, isNew: true }, signal),
+        this.send(await this.#sign(op, number, chosen, kind), { check, isNew: true, kind }, signal),
       );
     if (chosen !== undefined) {
       return this.numbers.hold(chosen, () => this.#prepare(false, signal).then(() => under(chosen)));
@@ -69,12 +76,17 @@ export class Writer {
     }
   }
 
-  async send(request: SignedRequest, { check, isNew, signAgain }: Manner, signal: AbortSignal): Promise<Receipt> {
+  async send(
+    request: SignedRequest,
+    { check, isNew, signAgain, kind = OPERATION }: Manner,
+    signal: AbortSignal,
+  ): Promise<Receipt> {
     const { number } = request;
     const { numbers } = this;
     const delivery = new Delivery(this.cluster, this.key, request, {
       strict: this.#signsOutcomes || this.#mustSignOutcomes || (request.since ?? null) !== null,
       contested: isNew || numbers.shared,
+      kind,
     });
 
     const deliver = async () => {
@@ -105,7 +117,7 @@ export class Writer {
       const cause = new RefusedError("DATA_LOSS", "every endpoint has returned only a digest");
       throw new UnknownOutcomeError(delivery.request, cause, true);
     }
-    checkResult(this.cluster.config.stateMachine, outcome, check);
+    if (kind === OPERATION) checkResult(this.cluster.config.stateMachine, outcome, check);
     return outcome;
   }
 
@@ -146,17 +158,17 @@ export class Writer {
     });
   }
 
-  async #sign(op: Uint8Array, number: number, chosen: number | undefined): Promise<SignedRequest> {
+  async #sign(op: Uint8Array, number: number, chosen: number | undefined, kind = OPERATION): Promise<SignedRequest> {
     checkOperation(this.cluster.config.stateMachine, op);
     const { client, key } = this;
     const { executed, members } = this.cluster;
 
     // A program that restarts and chooses the same number must sign the same request, so it gets no session. Nor can
     // any batch be said to precede it, because an earlier run may have had it executed.
-    if (chosen !== undefined) return signRequest(key, members.cluster, { client, number, session: 0 }, op);
+    if (chosen !== undefined) return signRequest(key, members.cluster, { client, number, session: 0 }, op, kind);
 
     const session = crypto.getRandomValues(new Uint32Array(1))[0] || 1;
-    const request = await signRequest(key, members.cluster, { client, number, session }, op);
+    const request = await signRequest(key, members.cluster, { client, number, session }, op, kind);
     // The field also tells a later process that it can insist on a signed outcome.
     return this.#signsOutcomes ? { ...request, since: executed } : request;
   }

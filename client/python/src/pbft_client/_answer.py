@@ -11,10 +11,11 @@ from ._crypto import digest, tagged
 from ._encoding import sized, to_base64, u8, u32, u64
 from ._errors import UnknownSignersError, VerificationError, check, unverified
 from ._feed import PageState
-from ._key import OPERATION, TOKEN_LIFETIME, Key, sign_token
+from ._key import OPERATION, READ, TOKEN_LIFETIME, Key, sign_token
 from ._members import Members, max_faulty, quorum
 from ._message import Message, to_json
 from ._proof import with_chain
+from ._reads import answer_in
 from ._receipt import is_answer, verify_receipt
 from ._results import Answer
 from ._saved import parse_saved
@@ -60,9 +61,10 @@ def verify_answer(config: Config | str | os.PathLike[str], text: str | bytes) ->
     """
     if not is_answer(text):  # The proof of a read that had to be ordered is a receipt.
         r = verify_receipt(config, text)
-        if r.result is None or r.kind != OPERATION:
+        result = answer_in(r.result) if r.result and r.kind == READ else r.result
+        if result is None or r.kind not in (OPERATION, READ):
             raise VerificationError("it is a receipt that does not hold the result of an operation")
-        return Answer(r.result, r.batch, r.epoch, r.signers, r.proof, r.op)
+        return Answer(result, r.batch, r.epoch, r.signers, r.proof, r.op)
     document = parse_saved(text, "answer")
     subject, nonce = Subject(document.choice("subject", SUBJECTS)), document.binary("nonce")
     check(subject not in (Subject.UNSPECIFIED, Subject.RECEIPT), f"no answer has the subject {SUBJECTS[subject]}")

@@ -10,6 +10,7 @@ from ._encoding import printable, to_bytes
 from ._errors import ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
 from ._feed import Gap, Page, PageState, parse_page
 from ._gate import MAX_IN_FLIGHT, Gate
+from ._key import OPERATION, READ
 from ._kv import (
     LIST_NEEDS_JSON,
     check_result,
@@ -21,6 +22,17 @@ from ._kv import (
     split_result,
 )
 from ._outcome import fullest_receipt, is_lost_number
+from ._reads import (
+    AGAIN,
+    ASK_IF_WRITES,
+    KV_AGAIN,
+    ORDERED_READS_SINCE,
+    UNSUPPORTED,
+    WRITES,
+    answer_in,
+    is_kv_write,
+    not_a_read,
+)
 from ._results import Answer, Receipt
 from ._transport import Endpoint
 from ._writer import Writer, check_client_id, check_number
@@ -34,6 +46,7 @@ class Calls:
         self._writers: dict[str, Writer] = {}
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
         self._behind: Endpoint | None = None  # The endpoint whose last page left a follower behind.
+        self._strict_from = 0  # Before this epoch, the application is known not to tell reads from writes.
 
     def writer(self, client: str | None = None) -> Writer:
         key, client = self.cluster.key, client or self._client_id
@@ -42,20 +55,12 @@ class Calls:
         return self._writers.get(client) or self._writers.setdefault(client, Writer(self.cluster, key, client))
 
     async def read(self, op: bytes, check: bool, deadline: float) -> Answer:
-        cluster = self.cluster
+        application = self.cluster.config.state_machine
+        if application == "kv" and is_kv_write(op):  # This needs no quorum, nor replicas of any particular release.
+            raise not_a_read()
 
-        async def attempt(endpoint: Endpoint) -> Answer:
-            return await cluster.ask_at(endpoint, Question(Subject.READ, op))
-
-        try:
-            async with self._reading.enter(deadline):
-                answer = await cluster.call(deadline, attempt, cost=1, can_order=cluster.key is not None)
-            answer = replace(answer, proof=await cluster.whole_proof(answer, deadline))
-        except RefusedError as error:
-            if error.code != "FAILED_PRECONDITION":
-                raise
-            answer = await self._order_read(op, deadline)
-        check_result(cluster.config.state_machine, answer, check)
+        answer = await self._try_read(op, deadline) or await self._read_declined(op, deadline)
+        check_result(application, answer, check)
         return answer
 
     async def receipt(self, client: str, number: int, deadline: float) -> Receipt:
@@ -158,19 +163,99 @@ class Calls:
         receipt = await self.writer().submit(op, None, False, deadline)
         return bool(json_result(receipt)["status"] == "OK")
 
-    async def _order_read(self, op: bytes, deadline: float) -> Answer:
+    async def _ask(self, op: bytes, deadline: float, can_order: bool) -> Answer:
+        cluster = self.cluster
+
+        async def attempt(endpoint: Endpoint) -> Answer:
+            return await cluster.ask_at(endpoint, Question(Subject.READ, op))
+
+        async with self._reading.enter(deadline):
+            answer = await cluster.call(deadline, attempt, cost=1, can_order=can_order)
+        return replace(answer, proof=await cluster.whole_proof(answer, deadline))
+
+    async def _try_read(self, op: bytes, deadline: float) -> Answer | None:
+        """Return the answer to a read, or None if the replicas say that it has to be ordered."""
+        try:
+            return await self._ask(op, deadline, can_order=True)
+        except RefusedError as error:
+            if error.code != "FAILED_PRECONDITION":
+                raise
+            return None
+
+    async def _refuse_write(self, op: bytes, deadline: float) -> None:
+        """Raise an error if a quorum says that an operation would write."""
+        answer = await self._try_read(ASK_IF_WRITES + op, deadline)
+        if answer and answer.result == WRITES:
+            raise not_a_read()
+
+    async def _read_declined(self, op: bytes, deadline: float) -> Answer:
+        """Answer a read that the replicas have declined to answer directly."""
+        cluster = self.cluster
+        if cluster.key is None or cluster.config.rules_version < ORDERED_READS_SINCE:
+            await self._refuse_write(op, deadline)  # Its answer also reveals whether the rules have been raised.
+        if cluster.key is None:
+            return await self._ask(op, deadline, can_order=False)
+
+        # An application opts in with a version of its own, and thus only at the start of an epoch.
+        while cluster.config.rules_version >= ORDERED_READS_SINCE and cluster.members.epoch >= self._strict_from:
+            if answer := await self._order_read(op, deadline):
+                return answer
+        return await self._submit_read(op, deadline)
+
+    async def _order_read(self, op: bytes, deadline: float) -> Answer | None:
+        """Order an operation as a read. Return None if it needs another attempt, which does no harm."""
+        epoch = self.cluster.members.epoch
+        try:
+            receipt = await self._send_read(op, READ, deadline)
+        except UnknownOutcomeError as error:
+            cause = error.__cause__
+            if is_lost_number(cause):
+                return None
+            if isinstance(cause, RefusedError):  # A missing right is not the reason to give for a write.
+                await self._refuse_write(op, deadline)
+            raise cause or error from None
+
+        if receipt.result == UNSUPPORTED:
+            self._strict_from = epoch + 1
+        if receipt.result is None or receipt.result in (AGAIN, UNSUPPORTED):
+            return None
+        if (result := answer_in(receipt.result)) is None:
+            raise not_a_read()
+        return Answer(result, receipt.batch, receipt.epoch, receipt.signers, receipt.proof, op)
+
+    async def _submit_read(self, op: bytes, deadline: float) -> Answer:
+        """Order a read as an ordinary operation. Only of kv is it known that doing so twice does no harm."""
+        harmless = self.cluster.config.state_machine == "kv"
+        while True:
+            try:
+                receipt = await self._send_read(op, OPERATION, deadline)
+            except UnknownOutcomeError as error:
+                cause = error.__cause__
+                if harmless and is_lost_number(cause):
+                    continue
+                if harmless or isinstance(cause, RefusedError):
+                    raise cause or error from None
+                raise _submitted(str(cause)) from None
+
+            if harmless and receipt.result == KV_AGAIN:
+                continue
+            if receipt.result is None:
+                lost = "the read was ordered, but no endpoint has returned its result"
+                raise UnavailableError(lost) if harmless else _submitted(lost)
+            return Answer(receipt.result, receipt.batch, receipt.epoch, receipt.signers, receipt.proof, op)
+
+    async def _send_read(self, op: bytes, kind: int, deadline: float) -> Receipt:
         # A read must not close numbers that the caller chooses or has stored, so it may need an id of its own.
         shared = not self.writer().numbers.used
         writer = self.writer(f"{self.cluster.name}/~reads" if shared else None)
-        while True:
-            if shared:
-                await writer.learn_numbers(deadline)  # Without an outcome, a receipt is fresh only if its number is.
-            try:
-                receipt = await writer.submit(op, None, False, deadline)
-            except UnknownOutcomeError as error:
-                if is_lost_number(error.__cause__):
-                    continue
-                raise error.__cause__ or error from None
-            if receipt.result is None:
-                raise UnavailableError("the read was ordered, but no endpoint has returned its result")
-            return Answer(receipt.result, receipt.batch, receipt.epoch, receipt.signers, receipt.proof, op)
+        if shared:
+            await writer.learn_numbers(deadline)  # Without an outcome, a receipt is fresh only if its number is.
+        return await writer.submit(op, None, False, deadline, kind)
+
+
+def _submitted(reason: str) -> UnavailableError:
+    error = UnavailableError(
+        f"the read had to be submitted as an ordinary operation, so if it can write, it may have done so: {reason}"
+    )
+    error.retryable = False
+    return error

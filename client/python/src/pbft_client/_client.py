@@ -162,8 +162,7 @@ class Client(_Base):
     def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
         """Return the current result of a read-only operation.
 
-        If the replicas cannot agree on it without ordering it, a client with a key submits it instead, perhaps more
-        than once. So never pass an operation that changes the state.
+        Raise a RefusedError with the code FAILED_PRECONDITION if the operation would write.
         """
         return _block(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
 

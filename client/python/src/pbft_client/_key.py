@@ -23,6 +23,7 @@ from ._saved import decode_text
 from ._secrets import with_path
 
 OPERATION = 1  # The kind of a request that holds an operation of the application.
+READ = 2  # The kind of one whose operation must not write.
 # A relay can repeat a question for this many seconds. It is also how far our clock may be behind.
 TOKEN_LIFETIME = 300
 

@@ -9,7 +9,7 @@ from ._cluster import FINAL, Cluster
 from ._encoding import from_base64, u8, u64
 from ._errors import PbftError, RefusedError
 from ._failover import Attempt
-from ._key import OPERATION, Key
+from ._key import OPERATION, READ, Key
 from ._message import Message
 from ._request import has_other_signer, signed_session, with_signature
 from ._results import Receipt, SignedRequest
@@ -47,7 +47,10 @@ class Delivery:
         contested: Whether, without an outcome, the receipt for a closed number may well be another process's.
     """
 
-    def __init__(self, cluster: Cluster, key: Key, request: SignedRequest, strict: bool, contested: bool) -> None:
+    def __init__(
+        self, cluster: Cluster, key: Key, request: SignedRequest, strict: bool, contested: bool, kind: int = OPERATION
+    ) -> None:
+        self._kind = kind
         self._cluster = cluster
         self._key = key
         self._strict = strict
@@ -76,6 +79,8 @@ class Delivery:
     async def _attempt(self, endpoint: Endpoint) -> Receipt | Loss:
         body = dict(self.request, prove=True)
         body.pop("since", None)  # Replicas up to release 0.5 refuse this field.
+        if self._kind == READ:
+            body["kind"] = "REQUEST_KIND_READ"
         try:
             response = await self._cluster.post(endpoint, "/v1/submit", body)
         except RefusedError as refusal:
@@ -144,7 +149,7 @@ class Delivery:
         return answer.result
 
     def _has_our_op(self, receipt: Receipt) -> bool:
-        return receipt.kind == OPERATION and receipt.op == from_base64(self.request["op"])
+        return receipt.kind == self._kind and receipt.op == from_base64(self.request["op"])
 
     def _has_other_signer(self) -> bool:
         return has_other_signer(self._key, self._cluster.members.cluster, self.request)

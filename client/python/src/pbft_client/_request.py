@@ -38,14 +38,16 @@ def signed_session(cluster: bytes, request: SignedRequest) -> tuple[bytes, bool]
     return u32((named ^ (named >> 32)) % (1 << 32)) + hashed[4:8], True
 
 
-async def sign_request(key: Key, cluster: bytes, client: str, number: int, session: int, op: bytes) -> SignedRequest:
+async def sign_request(
+    key: Key, cluster: bytes, client: str, number: int, session: int, op: bytes, kind: int = OPERATION
+) -> SignedRequest:
     unsigned = SignedRequest(client=client, number=number, session=session, op=to_base64(op), signature="")
-    return await with_signature(key, cluster, unsigned)
+    return await with_signature(key, cluster, unsigned, kind)
 
 
-async def with_signature(key: Key, cluster: bytes, request: SignedRequest) -> SignedRequest:
+async def with_signature(key: Key, cluster: bytes, request: SignedRequest, kind: int = OPERATION) -> SignedRequest:
     """Return a copy that the key has signed. It is the same request, because the key is no part of its identity."""
-    signature = await sign_bytes(key, _statement(cluster, request))
+    signature = await sign_bytes(key, _statement(cluster, request, kind))
     signed = cast(SignedRequest, dict(request))  # The caller may have supplied any mapping.
     signed["signature"] = to_base64(raw_key(key.public_key) + signature)
     return signed
@@ -61,8 +63,8 @@ def has_other_signer(key: Key, cluster: bytes, request: SignedRequest) -> bool:
     return signer != key.public_key and verify(signer, _statement(cluster, request), signature[_KEY_SIZE:])
 
 
-def _statement(cluster: bytes, request: SignedRequest) -> bytes:
+def _statement(cluster: bytes, request: SignedRequest, kind: int = OPERATION) -> bytes:
     session, _ = signed_session(cluster, request)
     op = from_base64(request["op"])
-    fields = u64(request["number"]) + u8(OPERATION) + sized(op) + u64(_NO_CLIENT_TIME) + sized("")
+    fields = u64(request["number"]) + u8(kind) + sized(op) + u64(_NO_CLIENT_TIME) + sized("")
     return tagged("group", cluster, sized(request["client"]), session, u32(1), fields)

@@ -24,7 +24,7 @@ class Receipt:
     client: str
     number: int
     kind: int
-    """1 for an operation of the application, and 3 for an administrator's request."""
+    """1 for an operation of the application, 2 for a read that was ordered, and 3 for an administrator's request."""
     op: bytes
     result: bytes | None
     """The result, unless the receipt has only its digest."""

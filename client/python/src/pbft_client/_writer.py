@@ -9,7 +9,7 @@ from ._cluster import Cluster
 from ._encoding import Reader, printable
 from ._errors import ConfigError, NumberTakenError, PbftError, RefusedError, UnknownOutcomeError
 from ._gate import MAX_IN_FLIGHT, Gate, Waves
-from ._key import Key
+from ._key import OPERATION, Key
 from ._kv import check_operation, check_result
 from ._numbers import Numbers
 from ._outcome import Delivery, Loss, is_lost_number
@@ -50,13 +50,15 @@ class Writer:
             await self._prepare(True, deadline)
         return await self._sign(op, self.numbers.take() if chosen is None else chosen, chosen)
 
-    async def submit(self, op: bytes, chosen: int | None, check: bool, deadline: float) -> Receipt:
+    async def submit(
+        self, op: bytes, chosen: int | None, check: bool, deadline: float, kind: int = OPERATION
+    ) -> Receipt:
         if chosen is not None:
             check_number(chosen)
             with self.numbers.hold(chosen):
-                request = await self._sign(op, chosen, chosen)
+                request = await self._sign(op, chosen, chosen, kind)
                 await self._prepare(False, deadline)
-                return await self.send(request, check, deadline)
+                return await self.send(request, check, deadline, kind=kind)
         losses = 0
         while True:
             async with self._numbering.enter(deadline):  # Each loss may leave less room.
@@ -64,18 +66,26 @@ class Writer:
                 number = self.numbers.take(losses)
                 try:
                     with self.numbers.hold(number):
-                        return await self.send(await self._sign(op, number, None), check, deadline, new=True)
+                        request = await self._sign(op, number, None, kind)
+                        return await self.send(request, check, deadline, new=True, kind=kind)
                 except NumberTakenError:
                     losses += 1
                 pause = secrets.randbelow(2 ** min(losses, 9)) / 1000
                 await asyncio.sleep(min(pause, deadline - time.monotonic()))
 
     async def send(
-        self, request: SignedRequest, check: bool, deadline: float, *, new: bool = False, sign_again: bool = False
+        self,
+        request: SignedRequest,
+        check: bool,
+        deadline: float,
+        *,
+        new: bool = False,
+        sign_again: bool = False,
+        kind: int = OPERATION,
     ) -> Receipt:
         number = request["number"]
         strict = self._signs_outcomes or self._must_sign_outcomes or request.get("since") is not None
-        delivery = Delivery(self._cluster, self._key, request, strict, contested=new or self.numbers.shared)
+        delivery = Delivery(self._cluster, self._key, request, strict, contested=new or self.numbers.shared, kind=kind)
 
         try:
             with self.numbers.hold(number):
@@ -99,7 +109,8 @@ class Writer:
         if check and outcome.result is None:
             cause = RefusedError("DATA_LOSS", "every endpoint has returned only a digest")
             raise UnknownOutcomeError(delivery.request, cause, executed=True) from cause
-        check_result(self._cluster.config.state_machine, outcome, check)
+        if kind == OPERATION:
+            check_result(self._cluster.config.state_machine, outcome, check)
         return outcome
 
     async def learn_numbers(self, deadline: float) -> None:
@@ -135,7 +146,7 @@ class Writer:
             elif not self._cluster.confirmed:
                 await self._cluster.confirm(deadline)
 
-    async def _sign(self, op: bytes, number: int, chosen: int | None) -> SignedRequest:
+    async def _sign(self, op: bytes, number: int, chosen: int | None, kind: int = OPERATION) -> SignedRequest:
         check_number(number)
         check_operation(self._cluster.config.state_machine, op)
         cluster = self._cluster.members.cluster
@@ -143,10 +154,10 @@ class Writer:
         # A program that restarts and chooses the same number must sign the same request, so it gets no session. Nor
         # can any batch be said to precede it, because an earlier run may have had it executed.
         if chosen is not None:
-            return await sign_request(self._key, cluster, self._client, number, 0, op)
+            return await sign_request(self._key, cluster, self._client, number, 0, op, kind)
 
         session = 1 + secrets.randbelow((1 << 32) - 1)
-        request = await sign_request(self._key, cluster, self._client, number, session, op)
+        request = await sign_request(self._key, cluster, self._client, number, session, op, kind)
         if self._signs_outcomes:  # The field also tells a later process that it can insist on a signed outcome.
             request["since"] = self._cluster.executed
         return request

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 
 import { unique } from "../support/programs.js";
-import { balance, openAccount, type Scenarios } from "../support/scenario.js";
+import { balance, openAccount, ORDERED_READ, type Scenarios } from "../support/scenario.js";
 
 export const calls: Scenarios = {
   async "more concurrent requests than the window holds are each executed once"(open) {
@@ -37,8 +37,16 @@ export const calls: Scenarios = {
     assert.equal((await program.submit(`open ${account}`, { number: 1 })).text, "OK");
     await assert.rejects(program.submit("other", { number: 1 }), { name: "NumberTakenError" });
     await assert.rejects(program.receipt(2), { name: "RefusedError", code: "NOT_FOUND" });
-    assert.match((await program.read("help")).text, /^ERROR the operations are/);
+    assert.match((await program.read(ORDERED_READ)).text, /^ERROR the operations are/);
     assert.equal((await program.submit(`deposit ${account} 1`, { number: 2 })).text, "OK");
+  },
+
+  async "a write that is sent as a read is refused"(open) {
+    const program = await open();
+    const account = await openAccount(program);
+    const refusal = { name: "RefusedError", code: "FAILED_PRECONDITION", message: /not a read/ };
+    await assert.rejects(program.read(`deposit ${account} 1`), refusal);
+    assert.equal(await balance(program, account), 0);
   },
 
   async "numbers continue after those of a program whose clock was ahead"(open) {

@@ -9,7 +9,7 @@ import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js
 import { forge } from "../support/forge.js";
 import { LANGUAGES, opener, type Program } from "../support/programs.js";
 import { edit, LIES, Relay } from "../support/relay.js";
-import { balance, openAccount, type Scenarios } from "../support/scenario.js";
+import { balance, openAccount, ORDERED_READ, type Scenarios } from "../support/scenario.js";
 import { poseAsReplica } from "./lies.js";
 
 /** Deposits, reads and follows without ever handling an error, and checks that each deposit happens once. */
@@ -120,7 +120,7 @@ export const afterChanges: Scenarios = {
       const { client, number, proof } = await program.submit("help");
       await program.verify(proof, { config });
       assert.deepEqual(unsigned(proof), unsigned(await cluster.pbft("receipt", client, `${number}`)));
-      for (const op of ["balance north/none", "help"]) {
+      for (const op of ["balance north/none", ORDERED_READ]) {
         const answer = await program.read(op);
         assert.equal((await program.verifyAnswer(answer.proof, { config })).text, answer.text);
         const altered = answer.proof.replace(btoa(op), btoa("other"));

@@ -1,0 +1,40 @@
+"""The results of requests that are ordered as reads, as docs/encoding.md defines them."""
+
+import json
+from contextlib import suppress
+
+from ._errors import RefusedError
+
+ORDERED_READS_SINCE = 7
+
+_MARK = b"ERROR pbft read: "
+WRITES = _MARK + b"the operation would write"
+AGAIN = _MARK + b"the batch is full"
+UNSUPPORTED = _MARK + b"the application does not tell reads from writes"
+
+# This is what kv gives an ordinary operation in place of AGAIN.
+KV_AGAIN = b"ERROR the values of this batch have 16777216 bytes already: ask again, under a new number"
+
+ASK_IF_WRITES = b"\0pbft: does this write? "
+
+
+def answer_in(result: bytes) -> bytes | None:
+    """Return the application's answer, or None if the result is a refusal."""
+    if result.startswith(_MARK + b"="):
+        return result[len(_MARK) + 1 :]
+    return None if result.startswith(_MARK) else result
+
+
+def is_kv_write(op: bytes) -> bool:
+    """Report whether an operation of the application kv would write. A cas in text with equal values does not."""
+    if op.lstrip().startswith(b"{"):
+        with suppress(ValueError):
+            return json.loads(op).get("op") in ("put", "delete", "cas")
+
+    verb, *words = op.split(b" ", 3)
+    compares = len(words) == 3 and words[1] == words[2]
+    return verb in (b"put", b"delete") or (verb == b"cas" and not compares)
+
+
+def not_a_read() -> RefusedError:
+    return RefusedError("FAILED_PRECONDITION", "the operation is not a read, so it was not executed: use submit")

@@ -1,0 +1,151 @@
+import { newQuestion, Subject } from "./answer.js";
+import type { Cluster } from "./cluster.js";
+import { equal, toText } from "./encoding.js";
+import { describe, isRefusal, RefusedError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+import type { Gate } from "./gate.js";
+import { OPERATION, READ } from "./key.js";
+import { checkResult } from "./kv.js";
+import { isLostNumber } from "./outcome.js";
+import {
+  AGAIN,
+  answerIn,
+  askIfWrites,
+  isKvWrite,
+  KV_AGAIN,
+  notARead,
+  ORDERED_READS_SINCE,
+  UNSUPPORTED,
+  WRITES,
+} from "./reads.js";
+import type { Answer, Receipt } from "./results.js";
+import type { Endpoint } from "./transport.js";
+import type { Writer } from "./writer.js";
+
+/** Answers a client's reads, and orders those that need it. */
+export class Reader {
+  /** Before this epoch, the application is known not to tell reads from writes. */
+  #strictFrom = 0;
+
+  constructor(
+    readonly cluster: Cluster,
+    readonly gate: Gate,
+    /** Returns the writer of a client id, or of the client's own. */
+    readonly writer: (id?: string) => Writer,
+  ) {}
+
+  async read(op: Uint8Array, check: boolean, signal: AbortSignal): Promise<Answer> {
+    const application = this.cluster.config.stateMachine;
+    // This needs no quorum, nor replicas of any particular release.
+    if (application === "kv" && isKvWrite(op)) throw notARead();
+
+    const answer = (await this.#tryRead(op, signal)) ?? (await this.#readDeclined(op, signal));
+    checkResult(application, answer, check);
+    return answer;
+  }
+
+  async #ask(op: Uint8Array, canOrder: boolean, signal: AbortSignal): Promise<Answer> {
+    const { cluster } = this;
+    const attempt = (to: Endpoint, signal: AbortSignal) => cluster.askAt(to, newQuestion(Subject.READ, op), signal);
+    const answer = await this.gate.enter(signal, () => cluster.call(signal, attempt, { cost: 1, canOrder }));
+    return cluster.withWholeChain(answer, signal);
+  }
+
+  /** Returns the answer to a read, or undefined if the replicas say that it has to be ordered. */
+  async #tryRead(op: Uint8Array, signal: AbortSignal): Promise<Answer | undefined> {
+    try {
+      return await this.#ask(op, true, signal);
+    } catch (error) {
+      if (!isRefusal(error, "FAILED_PRECONDITION")) throw error;
+      return undefined;
+    }
+  }
+
+  /** Throws an error if a quorum says that an operation would write. */
+  async #refuseWrite(op: Uint8Array, signal: AbortSignal): Promise<void> {
+    const answer = await this.#tryRead(askIfWrites(op), signal);
+    if (answer && equal(answer.result, WRITES)) throw notARead();
+  }
+
+  get #ordersReads(): boolean {
+    return (this.cluster.config.rulesVersion ?? 0) >= ORDERED_READS_SINCE;
+  }
+
+  /** Answers a read that the replicas have declined to answer directly. */
+  async #readDeclined(op: Uint8Array, signal: AbortSignal): Promise<Answer> {
+    const { key } = this.cluster.options;
+    // The answer to that question also reveals whether the rules have been raised.
+    if (!key || !this.#ordersReads) await this.#refuseWrite(op, signal);
+    if (!key) return this.#ask(op, false, signal);
+
+    // An application opts in with a version of its own, and thus only at the start of an epoch.
+    while (this.#ordersReads && this.cluster.members.epoch >= this.#strictFrom) {
+      const answer = await this.#orderRead(op, signal);
+      if (answer) return answer;
+    }
+    return this.#submitRead(op, signal);
+  }
+
+  /** Orders an operation as a read. It returns undefined if that needs another attempt, which does no harm. */
+  async #orderRead(op: Uint8Array, signal: AbortSignal): Promise<Answer | undefined> {
+    const { epoch } = this.cluster.members;
+    let receipt;
+    try {
+      receipt = await this.#send(op, READ, signal);
+    } catch (error) {
+      if (!(error instanceof UnknownOutcomeError)) throw error;
+      if (isLostNumber(error.cause)) return undefined;
+      // A missing right is not the reason to give for a write.
+      if (error.cause instanceof RefusedError) await this.#refuseWrite(op, signal);
+      throw error.cause;
+    }
+
+    if (!receipt.result || equal(receipt.result, AGAIN)) return undefined;
+    if (equal(receipt.result, UNSUPPORTED)) {
+      this.#strictFrom = epoch + 1;
+      return undefined;
+    }
+
+    const result = answerIn(receipt.result);
+    if (!result) throw notARead();
+    return asAnswer(receipt, result);
+  }
+
+  /** Orders a read as an ordinary operation. Only of kv is it known that doing so twice does no harm. */
+  async #submitRead(op: Uint8Array, signal: AbortSignal): Promise<Answer> {
+    const harmless = this.cluster.config.stateMachine === "kv";
+    for (;;) {
+      try {
+        const receipt = await this.#send(op, OPERATION, signal);
+        if (harmless && receipt.result && equal(receipt.result, KV_AGAIN)) continue;
+        if (receipt.result) return asAnswer(receipt, receipt.result);
+
+        const lost = "the read was ordered, but no endpoint has returned its result";
+        throw harmless ? new UnavailableError(lost) : submitted(lost);
+      } catch (error) {
+        if (!(error instanceof UnknownOutcomeError)) throw error;
+        if (harmless && isLostNumber(error.cause)) continue;
+        throw harmless || error.cause instanceof RefusedError ? error.cause : submitted(describe(error.cause));
+      }
+    }
+  }
+
+  async #send(op: Uint8Array, kind: number, signal: AbortSignal): Promise<Receipt> {
+    // A read must not close numbers that the caller chooses or has stored, so it may need an id of its own.
+    const shared = !this.writer().numbers.used;
+    const writer = this.writer(shared ? `${this.cluster.name}/~reads` : undefined);
+    if (shared) await writer.learnNumbers(signal); // Without an outcome, a receipt is fresh only if its number is.
+    return writer.submit(op, undefined, false, signal, kind);
+  }
+}
+
+function asAnswer({ batch, epoch, signers, proof, op }: Receipt, result: Uint8Array): Answer {
+  return { result, text: toText(result), batch, epoch, signers, proof, op, subject: "SUBJECT_READ" };
+}
+
+function submitted(reason: string): UnavailableError {
+  const error = new UnavailableError(
+    `the read had to be submitted as an ordinary operation, so if it can write, it may have done so: ${reason}`,
+  );
+  error.retryable = false;
+  return error;
+}
