@@ -21,7 +21,11 @@ var retryAdvice = regexp.MustCompile(`repeat the command with: (.+)`)
 
 // pbft runs a command on the job's operation. If it succeeds, the result is its output.
 func (j *job) pbft(ctx context.Context, command, flags string) answer {
-	args := []string{"--key", keyFile, command, j.op, "--client", j.client(), "--timeout", j.timeout.String()}
+	args := []string{command, j.op, "--client", j.client(), "--timeout", j.timeout.String()}
+	if !j.lab.NoKeys {
+		args = append(args, "--key", keyFile)
+	}
+
 	p, err := j.lab.run(ctx, "pbft", append(args, strings.Fields(flags)...)...)
 	if err != nil {
 		return failure(err)

@@ -33,7 +33,7 @@ const (
 	patience = 10 * time.Minute
 )
 
-// A lab is a cluster with the application "log", a proxy, and the jobs of one situation.
+// A lab is a cluster, by default with the application "log", a proxy, and the jobs of one situation.
 type lab struct {
 	*cluster.Cluster
 	mix
@@ -65,6 +65,10 @@ func newLab(t *testing.T, m mix, o cluster.Options) *lab {
 		"go":         filepath.Join(m.clients, "bin/caller"),
 		"python":     *python,
 		"typescript": "node",
+	}
+
+	if o.App == "ledger" {
+		o.Programs["pbftd"] = filepath.Join(m.replicas, "bin/ledger")
 	}
 
 	var err error
@@ -243,8 +247,8 @@ func (l *lab) awaitPending(count int) {
 // loggedResults returns the results that the log holds for each operation.
 func (l *lab) loggedResults() map[string][]string {
 	// This write queues behind any request that a job has abandoned, and shows that the dump is complete.
-	const last = "the end"
-	l.pbft("submit", "--timeout=1m", last)
+	last := fmt.Sprint("the end ", l.lastNumber.Add(1))
+	l.write(last)
 
 	results := map[string][]string{}
 	for len(results[last]) == 0 {

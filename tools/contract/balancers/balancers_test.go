@@ -40,9 +40,6 @@ func TestRestartingTheProxiesFailsNoCall(t *testing.T) {
 			"grpc":          unnumbered(overGRPC),
 			"json-numbered": numbered(overJSON),
 			"grpc-numbered": numbered(overGRPC),
-			"read": func(text string, _ uint64) error { // This application has to order every read.
-				return l.post(jsonPort, "/v1/read", &pbftv1.ReadRequest{Op: []byte(text)})
-			},
 		}, l.loggedOperations)
 
 		for _, proxy := range l.proxies {

@@ -26,8 +26,10 @@ func main() {
 	check(err)
 	options := pbftclient.FromConfig(cfg)
 	options.ClientID = os.Args[2]
-	options.Key, _, err = pbftclient.ReadKey("shop.pem")
-	check(err)
+	if cfg.Signed() {
+		options.Key, _, err = pbftclient.ReadKey("shop.pem")
+		check(err)
+	}
 
 	client, err := pbftclient.New(options)
 	check(err)
