@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -60,6 +61,17 @@ func TestTheFeedShowsAHoldExpireInAnIdleCluster(t *testing.T) {
 	}
 	expect(ctx, t, north.Read, "balance north/anna", "899, of which 0 reserved")
 	expect(ctx, t, south.Read, "balance north/anna", `ERROR account "north/anna" does not belong to "south"`)
+	cluster.CheckDeterminism()
+}
+
+func TestAPaymentThatIsSentAsAReadIsRefused(t *testing.T) {
+	ctx, cluster := start(t, newLedger)
+	north := cluster.Client("north")
+	if _, err := north.Read(ctx, []byte("transfer north/anna south/bert 100")); !errors.Is(err, pbftclient.ErrNotARead) {
+		t.Errorf("got %v, want ErrNotARead", err)
+	}
+
+	expect(ctx, t, north.Read, "balance north/anna", "1000,")
 	cluster.CheckDeterminism()
 }
 

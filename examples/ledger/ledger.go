@@ -26,16 +26,17 @@ func (Ledger) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	}
 }
 
-// Read answers balance and statement without ordering them.
+// Read answers every operation that changes nothing, without ordering it.
 func (Ledger) Read(op []byte, st statemachine.View, b []byte) ([]byte, bool) {
 	verb, args := split(op)
-	if verb != "balance" && verb != "statement" {
+	switch verb {
+	case "open", "deposit", "transfer", "hold", "capture":
 		return b, false
 	}
 	return append(b, answer(query(st, statemachine.CallerOf(st), verb, args))...), true
 }
 
-// StrictReadsSince declares that Read has always answered every read, so nothing that is sent as one reaches Apply.
+// StrictReadsSince declares that Read declines only writes, so nothing that is sent as a read reaches Apply.
 func (Ledger) StrictReadsSince() uint64 { return 0 }
 
 // MaxVersion returns the newest version of the rules that this server supports.

@@ -249,13 +249,13 @@ func (a *Auth) Listens(k crypto.PublicKey, id string) error {
 	return err
 }
 
-// readersHint is for a client that may have been trying to read. Every client submits a read that has to be ordered,
-// and a replica cannot tell that from any other request.
+// readersHint is for a client that may have been trying to read. A read that has to be ordered needs the same right as
+// any other request.
 func readersHint(granted request.Rights) string {
 	if !request.Allows(granted, request.RightQuery) {
 		return ""
 	}
-	return "; even a read must be submitted if it asks for the time or a seed, or writes"
+	return "; even a read needs that right if it asks for the time or a seed"
 }
 
 // mayUse returns nil if a client id belongs to a key. An id under a granted name also needs one of the given rights.

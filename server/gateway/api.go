@@ -57,6 +57,10 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 	if err := a.withIdentity(ctx, in, submitFields, send); err != nil {
 		return nil, a.adviseRetry(ctx, err, in, in)
 	}
+
+	if err := openRead(in, out); err != nil {
+		return nil, err
+	}
 	return out, nil
 }
 

@@ -16,6 +16,8 @@ import (
 
 var orderFields = fieldNames{number: "id[1]", op: "data", replyURL: "client_url", clientTime: "timestamp"}
 
+var errNoData = invalid("data", "is missing; it must be a string that holds the operation")
+
 // Order orders one request. It has the errors of Submit.
 func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderResponse, error) {
 	submit, err := asSubmit(in)
@@ -71,7 +73,7 @@ func asSubmit(in *pbftv1.OrderRequest) (*pbftv1.SubmitRequest, error) {
 	}
 
 	if in.Data == nil {
-		return nil, invalid("data", "is missing; it must be a string that holds the operation")
+		return nil, errNoData
 	}
 	if in.ClientUrl != nil && in.GetClientUrl() == "" {
 		return nil, invalid("client_url", "is empty; leave it out, or give a URL such as http://localhost:20001/reply")
@@ -107,13 +109,18 @@ func (a api) orderOnce(
 		Status: agreed.result.Status.String(), Seq: proto.Uint64(agreed.result.N), View: proto.Uint64(a.backend.Info().View),
 	}
 	if !agreed.result.Tombstone { // A tombstone means that the result is no longer kept.
-		var binary []byte
-		out.Result, binary = textOrBytes(agreed.result.Value)
-		if binary != nil {
-			out.ResultBase64 = proto.String(base64.StdEncoding.EncodeToString(binary))
-		}
+		out.Result, out.ResultBase64 = textOrBase64(agreed.result.Value)
 	}
 	return out, nil, nil
+}
+
+// textOrBase64 returns a result as text if it is valid UTF-8, and otherwise in base64.
+func textOrBase64(result []byte) (text, encoded *string) {
+	text, binary := textOrBytes(result)
+	if binary != nil {
+		encoded = new(base64.StdEncoding.EncodeToString(binary))
+	}
+	return text, encoded
 }
 
 // expectsReplies reports whether a request can be expected to cause replies to its URL. That is no verdict on it: if

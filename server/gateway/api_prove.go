@@ -34,7 +34,7 @@ func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveR
 		return nil, invalid("nonce", "has %d bytes, but must have %d random ones", len(in.GetNonce()), signedanswer.NonceSize)
 	case len(in.GetOp()) > message.MaxReadBytes:
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"the operation has %d bytes, but the limit without ordering is %d: submit it", len(in.GetOp()), message.MaxReadBytes)
+			"the operation has %d bytes, but the limit without ordering is %d: order it", len(in.GetOp()), message.MaxReadBytes)
 	case a.standIn != nil:
 		return a.standIn.Relay(ctx, in, nil)
 	case !a.canProve():
@@ -183,7 +183,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 
 // errKeepsRacing has the code on which the client libraries order a read.
 var errKeepsRacing = status.Errorf(codes.FailedPrecondition, "no quorum signed the same answer in %d attempts, "+
-	"%s: submit the read instead", proofAttempts, keepsRacing)
+	"%s: order the read instead", proofAttempts, keepsRacing)
 
 const keepsRacing = "probably because the value is being written"
 

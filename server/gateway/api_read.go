@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -12,25 +13,56 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
 
 // Read answers a read-only operation.
 func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
+	return a.checkAndRead(ctx, "op", in)
+}
+
+// ReadText is like Read, for an operation and a result in text.
+func (a api) ReadText(ctx context.Context, in *pbftv1.ReadTextRequest) (*pbftv1.ReadTextResponse, error) {
+	if in.Data == nil {
+		return nil, errNoData
+	}
+	answer, err := a.checkAndRead(ctx, "data", &pbftv1.ReadRequest{Op: []byte(in.GetData())})
+	if err != nil {
+		return nil, err
+	}
+
+	out := &pbftv1.ReadTextResponse{Status: request.StatusOK.String()}
+	out.Result, out.ResultBase64 = textOrBase64(answer.GetResult())
+	return out, nil
+}
+
+// checkAndRead answers a read whose caller has put the operation into the given field.
+func (a api) checkAndRead(ctx context.Context, field string, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
 	if err := a.may(ctx, request.RightQuery); err != nil {
 		return nil, err
 	}
-	if err := a.checkOp("op", len(in.GetOp())); err != nil {
+	if err := a.checkOp(field, len(in.GetOp())); err != nil {
 		return nil, err
 	}
 
 	waiting, cancel := withWait(ctx)
 	defer cancel()
 	out, err := a.read(waiting, in)
+
+	// These codes say only that the read needs ordering, or that the right for that is missing. Neither is the reason to
+	// give for a write.
+	code := status.Code(err)
+	unexplained := !errors.Is(err, errNotARead) && (code == codes.FailedPrecondition || code == codes.Unauthenticated)
+	if unexplained && a.knownToWrite(waiting, in.GetOp()) {
+		return nil, errNotARead
+	}
+
 	if err != nil {
 		return nil, a.explainRead(ctx, in.GetOp(), err)
 	}
@@ -39,6 +71,10 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 
 // read answers a valid read in the cheapest way that works.
 func (a api) read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
+	if a.hostsKV() && kvop.IsWrite(in.GetOp()) { // This needs no quorum, nor replicas of any particular release.
+		return nil, errNotARead
+	}
+
 	if in.GetProve() {
 		proof, err := a.Prove(ctx, &pbftv1.ProveRequest{
 			Subject: pbftv1.Subject_SUBJECT_READ, Op: in.GetOp(), Nonce: in.GetNonce(), ProofsAfter: in.GetProofsAfter(),
@@ -46,46 +82,56 @@ func (a api) read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 		return &pbftv1.ReadResponse{Result: proof.GetAnswer().GetResult(), Answer: proof.GetAnswer()}, err
 	}
 
-	switch result, err := a.readQuorum(ctx, in.GetOp()); {
+	result, err := a.readUnordered(ctx, in.GetOp())
+	if errors.Is(err, errNoAgreement) {
+		result, err = a.orderRead(ctx, in.GetOp())
+	}
+	return &pbftv1.ReadResponse{Result: result}, err
+}
+
+// readUnordered answers a read without ordering it. It returns errNoAgreement if this server should order it instead.
+func (a api) readUnordered(ctx context.Context, op []byte) ([]byte, error) {
+	switch result, err := a.readQuorum(ctx, op); {
 	case err == nil:
-		return &pbftv1.ReadResponse{Result: result}, nil
+		return result, nil
 	case !errors.Is(err, errNoAgreement):
 		return nil, errUnavailable(ctx, err)
-	case a.hostsKV() && kvop.IsWrite(in.GetOp()):
-		// Other applications do not say whether they refuse a read because it writes, or because it needs the time.
-		return nil, errNotARead
 	case a.auth == nil:
-		return a.orderRead(ctx, in.GetOp())
+		return nil, err
 	default:
-		return a.readAsCaller(ctx, in.GetOp())
+		return a.readAsCaller(ctx, op)
 	}
+}
+
+// knownToWrite reports whether a quorum says that an operation would write.
+func (a api) knownToWrite(ctx context.Context, op []byte) bool {
+	answer, err := a.readUnordered(ctx, request.AskIfWrites(op))
+	return err == nil && request.SaysWrites(answer)
 }
 
 // readAsCaller has a quorum sign the result, since a replica cannot order on behalf of a client that has a key. Unlike
 // readQuorum, this tells the application who is reading, and copes with a value that keeps changing.
-func (a api) readAsCaller(ctx context.Context, op []byte) (*pbftv1.ReadResponse, error) {
+func (a api) readAsCaller(ctx context.Context, op []byte) ([]byte, error) {
 	nonce := make([]byte, signedanswer.NonceSize)
 	_, _ = rand.Read(nonce) // Read never fails.
 
 	proof, err := a.Prove(ctx, &pbftv1.ProveRequest{
 		Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: nonce, ProofsAfter: math.MaxUint64,
 	})
-	if err != nil {
-		return nil, err
-	}
-	return &pbftv1.ReadResponse{Result: proof.GetAnswer().GetResult()}, nil
+	return proof.GetAnswer().GetResult(), err
 }
 
 // explainRead words a failure for the caller of a read. That caller has chosen no request number and has no outcome to
-// worry about, so the remedy for every passing failure is to read again.
+// worry about, so the remedy for every passing failure is to read again, unless the operation has been submitted.
 func (s *Server) explainRead(ctx context.Context, op []byte, err error) error {
 	repeat := func(why string) error { return later(codes.Unavailable, time.Second, "%s: repeat the read", why) }
 
-	// A proxy knows only the version with which it started.
-	version := s.config().RulesVersion
+	version, _ := s.rulesInForce()
 	lacksJSON := s.hasReplica && s.hostsKV() && version < rules.KVJSONSince
 
 	switch code := status.Code(err); {
+	case errors.Is(err, errNotARead), errors.Is(err, errSubmitted):
+		return err
 	case ctx.Err() != nil:
 		return errUnavailable(ctx, err)
 	case code == codes.FailedPrecondition && strings.Contains(err.Error(), keepsRacing): // A proxy adds to the text.
@@ -105,12 +151,35 @@ func (s *Server) hostsKV() bool { return s.config().StateMachine == "kv" }
 
 var (
 	errNoAgreement = errors.New("no quorum gives the same answer")
+	errAskAgain    = errors.New("the replicas have no room or no time for the read")
 	errNotARead    = status.Error(codes.FailedPrecondition,
-		"the operation is not a read, so it was not executed: send it to Submit (POST /v1/submit)")
+		"the operation is not a read, so it was not executed: send it to POST /request, or to Submit (POST /v1/submit)")
 )
 
 // readQuorum returns the result that a quorum gives without ordering and without knowing the caller, if there is one.
+// It keeps asking while the replicas are merely busy, because ordering would need them too, and give them more work.
 func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
+	if s.standIn != nil {
+		if result, ok := s.standIn.TryRead(ctx, op); ok {
+			return result, nil
+		}
+		return nil, cmp.Or(ctx.Err(), errNoAgreement)
+	}
+
+	pauses := wait.Backoff{First: aBatch, Max: minOverloadPause}
+	for {
+		result, err := s.askQuorum(ctx, op)
+		if !errors.Is(err, errAskAgain) {
+			return result, err
+		}
+		if !wait.Sleep(ctx, pauses.Next()) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// askQuorum makes one attempt for readQuorum.
+func (s *Server) askQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	// The tickets are blank, and only name the peers to ask. This replica compares the answers itself, so they need no
 	// MACs for the client.
 	var all []wire.Ticket
@@ -118,42 +187,26 @@ func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 		all = append(all, wire.Ticket{Replica: i})
 	}
 
-	agreed := make(chan []byte, 1)
+	var result []byte
+	ended := make(chan error, 1)
 	s.reads.begin(s.caller(ctx).name, op, 0, all, func(r *quorumRead, ok bool) {
-		if ok {
-			agreed <- r.result
+		switch {
+		case ok:
+			result = r.result
+			ended <- nil
+		case r.busy && len(op) <= message.MaxReadBytes:
+			ended <- errAskAgain
+		default:
+			ended <- errNoAgreement
 		}
-		close(agreed)
 	})
 
 	select {
-	case result, ok := <-agreed:
-		if !ok {
-			return nil, errNoAgreement
-		}
-		return result, nil
+	case err := <-ended:
+		return result, err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-s.stopping:
 		return nil, errStopping
 	}
-}
-
-// orderRead orders an operation like a write without a number.
-func (a api) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse, error) {
-	in := &pbftv1.SubmitRequest{Op: op}
-	var out *pbftv1.SubmitResponse
-	send := func(ctx context.Context) (n uint64, await func() (uint64, error), err error) {
-		out, err = a.submitPlain(ctx, in)
-		return out.GetN(), nil, err
-	}
-	if err := a.withIdentity(ctx, in, submitFields, send); err != nil {
-		return nil, err
-	}
-
-	if gone := out.GetTombstone(); gone != nil {
-		return nil, later(codes.Unavailable, aBatch, "the result of %d bytes is no longer stored; repeat the read",
-			gone.GetSize())
-	}
-	return &pbftv1.ReadResponse{Result: out.GetResult()}, nil
 }

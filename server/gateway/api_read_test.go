@@ -35,6 +35,16 @@ func TestReadsOnAStream(t *testing.T) {
 	}
 }
 
+func TestTextReads(t *testing.T) {
+	p := start(t)
+	if a := p.curl(t, "/read", `{"data":"x"}`); strings.TrimSpace(a.body) != `{"status":"OK","result":"read x"}` {
+		t.Errorf("got %d %s, want the result in text", a.status, a.body)
+	}
+	if a := p.curl(t, "/read", `{}`); a.status != 400 || !strings.Contains(a.body, "data: is missing") {
+		t.Errorf("got %d %s, want to hear that data is missing", a.status, a.body)
+	}
+}
+
 func TestJSONReads(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		p := start(t)

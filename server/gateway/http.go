@@ -66,6 +66,7 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 	calls, err := s.newCalls()
 	return &httpHandler{s: s, calls: calls, routes: map[string]route{
 		"/request": {method: http.MethodPost, rpc: pbftv1.CompatService_Order_FullMethodName, legacy: true},
+		"/read":    {method: http.MethodPost, rpc: pbftv1.ClusterService_ReadText_FullMethodName, legacy: true},
 		"/view_change_request": {method: http.MethodPost, rpc: pbftv1.CompatService_RequestViewChange_FullMethodName,
 			legacy: true},
 		"/v1/submit":           {method: http.MethodPost, rpc: pbftv1.ClientService_Submit_FullMethodName},
@@ -81,7 +82,7 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 		"/v1/audit":            get(map[string]uint64{"after": math.MaxUint64}),
 		"/v1/proposals":        get(map[string]uint64{"enacted": anyText, "spaces": anyText, "programs": anyText}),
 		"/v1/program":          get(map[string]uint64{"sha256": anyText}),
-		"/v1/clients/{client}": get(map[string]uint64{"client": anyText, "session": math.MaxUint64}),
+		"/v1/clients/{client}": get(map[string]uint64{"client": anyText, "session": math.MaxUint64, "list_ids": anyText}),
 		"/v1/clients/{client}/outcomes/{number}": get(map[string]uint64{
 			"client": anyText, "number": request.MaxNumber, "session": math.MaxUint64, "since": math.MaxUint64, "op": anyText,
 		}),

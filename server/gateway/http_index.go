@@ -13,6 +13,7 @@ import (
 // wrong call teaches the right one.
 var validBodies = map[string]string{
 	"/request":             `{"data":"hello"}`,
+	"/read":                `{"data":"get colour"}`,
 	"/view_change_request": `{"action":"view change"}`,
 	"/v1/submit":           `{"op":"aGVsbG8="}`,
 	"/v1/read":             `{"op":"Z2V0IGNvbG91cg=="}`,
@@ -68,8 +69,9 @@ func (s *Server) mainRoutes() []indexEntry {
 	if s.auth == nil {
 		add("POST", "/request", "execute the text in data; id may be [client, number], and client_url may name a /reply URL")
 	}
+	add("POST", "/read", "answer the text in data, which must only read")
 	add("POST", "/v1/submit", "execute op, which is in base64")
-	add("POST", "/v1/read", "answer a read-only op")
+	add("POST", "/v1/read", "answer a read-only op, which is in base64")
 	add("GET", "/v1/clients/{client}", "find a client's next request number")
 	add("GET", "/v1/follow/log", "stream the executed operations")
 	if s.standIn == nil {

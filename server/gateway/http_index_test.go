@@ -71,6 +71,51 @@ func TestOpenAPIDescribesEveryRoute(t *testing.T) {
 	}
 }
 
+func TestEveryParameterOfOpenAPIIsAccepted(t *testing.T) {
+	type parameter struct{ Name, In, Type, Format string }
+	var document struct {
+		Paths map[string]map[string]struct{ Parameters []parameter }
+	}
+	if err := json.Unmarshal(docs.OpenAPI(), &document); err != nil {
+		t.Fatal(err)
+	}
+
+	p := start(t)
+	tried := 0
+	for path, methods := range document.Paths {
+		url := strings.NewReplacer("{client}", "me", "{number}", "1").Replace(path)
+		method := http.MethodGet
+		if strings.HasPrefix(path, "/v1/follow/") { // A feed would never end.
+			method = http.MethodHead
+		}
+
+		for _, param := range methods["get"].Parameters {
+			if param.In != "query" {
+				continue
+			}
+
+			value := "1"
+			switch {
+			case param.Type == "boolean":
+				value = "true"
+			case param.Format == "byte":
+				value = "eA=="
+			case param.Name == "sha256":
+				value = strings.Repeat("0", 64)
+			}
+
+			tried++
+			a := p.send(t, method, url+"?"+param.Name+"="+value, nil)
+			if a.status == http.StatusBadRequest && !strings.Contains(a.body, "FAILED_PRECONDITION") {
+				t.Errorf("%s refuses %s=%s: %s", path, param.Name, value, a.body)
+			}
+		}
+	}
+	if tried == 0 {
+		t.Error("the document has no parameters")
+	}
+}
+
 func routesOf(t *testing.T, p *port) map[string]route {
 	t.Helper()
 	h, err := p.server.newHTTPHandler()

@@ -180,11 +180,6 @@ func (s *Server) checkKind(field string, k pbftv1.RequestKind) error {
 	return invalid(field, "%d is unknown; use REQUEST_KIND_OPERATION", int32(k))
 }
 
-// ordersReads reports whether the rules in force let a request be ordered as a read.
-func (s *Server) ordersReads() bool {
-	return s.standIn == nil && s.config().RulesVersion >= rules.OrderedReadsSince
-}
-
 func (s *Server) checkOp(field string, size int) error {
 	if most := s.config().MaxOperationBytes(); size > most {
 		return invalid(field, "has %d bytes, but the limit is %d", size, most)

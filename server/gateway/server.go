@@ -102,6 +102,9 @@ type Server struct {
 	reservations  reservations
 	dispenser     *dispenser
 
+	// strictFromEpoch is the epoch before which the application is known not to tell reads from writes.
+	strictFromEpoch atomic.Uint64
+
 	memory // The limits on memory are embedded, because most of the package charges something to them.
 
 	passes passes

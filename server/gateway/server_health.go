@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/wire/descriptor"
 )
 
@@ -36,7 +38,7 @@ func (s *Server) registerGeneric() error {
 	for name := range s.grpc.GetServiceInfo() {
 		s.health.SetServingStatus(name, healthv1.HealthCheckResponse_SERVING)
 	}
-	s.setReady(false)
+	s.setReady(errors.New("the server is starting"))
 	return nil
 }
 
@@ -71,19 +73,23 @@ type healthWatch struct {
 
 func (w healthWatch) Context() context.Context { return w.ctx }
 
-// setReady sets the health of the server as a whole and of the services that order
-// requests. The other services are healthy as long as the process runs. The health service
-// notifies its watchers only of changes.
-func (s *Server) setReady(ready bool) {
-	state := healthv1.HealthCheckResponse_NOT_SERVING
-	if ready {
-		state = healthv1.HealthCheckResponse_SERVING
+// setReady sets the health of the server as a whole and of the services that need a quorum, given the reason why the
+// backend is not ready, or nil. The others are healthy as long as the process runs. The health service notifies its
+// watchers only of changes.
+func (s *Server) setReady(reason error) {
+	set := func(ready bool, names ...string) {
+		state := healthv1.HealthCheckResponse_NOT_SERVING
+		if ready {
+			state = healthv1.HealthCheckResponse_SERVING
+		}
+		for _, name := range names {
+			s.health.SetServingStatus(name, state)
+		}
 	}
 
-	for _, name := range []string{"", pbftv1.ClientService_ServiceDesc.ServiceName,
-		pbftv1.CompatService_ServiceDesc.ServiceName} {
-		s.health.SetServingStatus(name, state)
-	}
+	_, lowDisk := errors.AsType[backend.LowDisk](reason)
+	set(reason == nil || lowDisk, pbftv1.ReadService_ServiceDesc.ServiceName, pbftv1.FollowService_ServiceDesc.ServiceName)
+	set(reason == nil, "", pbftv1.ClientService_ServiceDesc.ServiceName, pbftv1.CompatService_ServiceDesc.ServiceName)
 }
 
 // An outage is a period in which the backend is not ready.
@@ -95,7 +101,7 @@ type outage struct {
 // checkReady passes the backend's readiness on to the health service and the followers.
 func (s *Server) checkReady() {
 	reason := s.backend.Ready()
-	s.setReady(reason == nil)
+	s.setReady(reason)
 	if reason == nil {
 		s.outage.Store(nil)
 		return

@@ -64,6 +64,8 @@ func TestHealthOfOneService(t *testing.T) {
 	until(healthv1.HealthCheckResponse_NOT_SERVING)
 	for name, want := range map[string]healthv1.HealthCheckResponse_ServingStatus{
 		"pbft.v1.CompatService": healthv1.HealthCheckResponse_NOT_SERVING,
+		"pbft.v1.ReadService":   healthv1.HealthCheckResponse_NOT_SERVING,
+		"pbft.v1.FollowService": healthv1.HealthCheckResponse_NOT_SERVING,
 		"pbft.v1.AdminService":  healthv1.HealthCheckResponse_SERVING, // It can say why the others are not ready.
 	} {
 		if out, err := c.Check(t.Context(), &healthv1.HealthCheckRequest{Service: name}); err != nil ||

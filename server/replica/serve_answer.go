@@ -97,8 +97,8 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 			result, ok = engine.AnswerFor(question.Caller, question.Op)
 		}
 		if !ok {
-			return status.Error(codes.FailedPrecondition, "the operation cannot be answered without ordering: submit it, "+
-				"as you must any read that asks for the time or a seed, or writes")
+			return status.Error(codes.FailedPrecondition, "the operation cannot be answered without ordering, because it "+
+				`asks for the time or a seed, or writes: read it with "pbft submit --read", a library or the proxy`)
 		}
 		b.setAnswer(draft, question, caller, bytes.Clone(result))
 	case pbftv1.Subject_SUBJECT_NUMBERS:

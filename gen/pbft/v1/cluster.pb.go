@@ -26,7 +26,7 @@ var File_pbft_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x15pbft/v1/cluster.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x13pbft/v1/audit.proto\x1a\x14pbft/v1/backup.proto\x1a\x16pbft/v1/evidence.proto\x1a\x16pbft/v1/handover.proto\x1a\x15pbft/v1/program.proto\x1a\x13pbft/v1/space.proto2\x8e\x05\n" +
+	"\x15pbft/v1/cluster.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x13pbft/v1/audit.proto\x1a\x14pbft/v1/backup.proto\x1a\x16pbft/v1/evidence.proto\x1a\x16pbft/v1/handover.proto\x1a\x15pbft/v1/program.proto\x1a\x12pbft/v1/read.proto\x1a\x13pbft/v1/space.proto2\xcf\x05\n" +
 	"\x0eClusterService\x126\n" +
 	"\x05Prove\x12\x15.pbft.v1.ProveRequest\x1a\x16.pbft.v1.ProveResponse\x12?\n" +
 	"\bListActs\x12\x18.pbft.v1.ListActsRequest\x1a\x19.pbft.v1.ListActsResponse\x12E\n" +
@@ -38,7 +38,8 @@ const file_pbft_v1_cluster_proto_rawDesc = "" +
 	"\x0eSubmitEvidence\x12\x1e.pbft.v1.SubmitEvidenceRequest\x1a\x1f.pbft.v1.SubmitEvidenceResponse\x129\n" +
 	"\x06Accuse\x12\x16.pbft.v1.AccuseRequest\x1a\x17.pbft.v1.AccuseResponse\x12E\n" +
 	"\n" +
-	"GetProgram\x12\x1a.pbft.v1.GetProgramRequest\x1a\x1b.pbft.v1.GetProgramResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"GetProgram\x12\x1a.pbft.v1.GetProgramRequest\x1a\x1b.pbft.v1.GetProgramResponse\x12?\n" +
+	"\bReadText\x12\x18.pbft.v1.ReadTextRequest\x1a\x19.pbft.v1.ReadTextResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var file_pbft_v1_cluster_proto_goTypes = []any{
 	(*ProveRequest)(nil),           // 0: pbft.v1.ProveRequest
@@ -50,15 +51,17 @@ var file_pbft_v1_cluster_proto_goTypes = []any{
 	(*SubmitEvidenceRequest)(nil),  // 6: pbft.v1.SubmitEvidenceRequest
 	(*AccuseRequest)(nil),          // 7: pbft.v1.AccuseRequest
 	(*GetProgramRequest)(nil),      // 8: pbft.v1.GetProgramRequest
-	(*ProveResponse)(nil),          // 9: pbft.v1.ProveResponse
-	(*ListActsResponse)(nil),       // 10: pbft.v1.ListActsResponse
-	(*ListSpacesResponse)(nil),     // 11: pbft.v1.ListSpacesResponse
-	(*ReadHistoryResponse)(nil),    // 12: pbft.v1.ReadHistoryResponse
-	(*AttestHistoryResponse)(nil),  // 13: pbft.v1.AttestHistoryResponse
-	(*ListEvidenceResponse)(nil),   // 14: pbft.v1.ListEvidenceResponse
-	(*SubmitEvidenceResponse)(nil), // 15: pbft.v1.SubmitEvidenceResponse
-	(*AccuseResponse)(nil),         // 16: pbft.v1.AccuseResponse
-	(*GetProgramResponse)(nil),     // 17: pbft.v1.GetProgramResponse
+	(*ReadTextRequest)(nil),        // 9: pbft.v1.ReadTextRequest
+	(*ProveResponse)(nil),          // 10: pbft.v1.ProveResponse
+	(*ListActsResponse)(nil),       // 11: pbft.v1.ListActsResponse
+	(*ListSpacesResponse)(nil),     // 12: pbft.v1.ListSpacesResponse
+	(*ReadHistoryResponse)(nil),    // 13: pbft.v1.ReadHistoryResponse
+	(*AttestHistoryResponse)(nil),  // 14: pbft.v1.AttestHistoryResponse
+	(*ListEvidenceResponse)(nil),   // 15: pbft.v1.ListEvidenceResponse
+	(*SubmitEvidenceResponse)(nil), // 16: pbft.v1.SubmitEvidenceResponse
+	(*AccuseResponse)(nil),         // 17: pbft.v1.AccuseResponse
+	(*GetProgramResponse)(nil),     // 18: pbft.v1.GetProgramResponse
+	(*ReadTextResponse)(nil),       // 19: pbft.v1.ReadTextResponse
 }
 var file_pbft_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: pbft.v1.ClusterService.Prove:input_type -> pbft.v1.ProveRequest
@@ -70,17 +73,19 @@ var file_pbft_v1_cluster_proto_depIdxs = []int32{
 	6,  // 6: pbft.v1.ClusterService.SubmitEvidence:input_type -> pbft.v1.SubmitEvidenceRequest
 	7,  // 7: pbft.v1.ClusterService.Accuse:input_type -> pbft.v1.AccuseRequest
 	8,  // 8: pbft.v1.ClusterService.GetProgram:input_type -> pbft.v1.GetProgramRequest
-	9,  // 9: pbft.v1.ClusterService.Prove:output_type -> pbft.v1.ProveResponse
-	10, // 10: pbft.v1.ClusterService.ListActs:output_type -> pbft.v1.ListActsResponse
-	11, // 11: pbft.v1.ClusterService.ListSpaces:output_type -> pbft.v1.ListSpacesResponse
-	12, // 12: pbft.v1.ClusterService.ReadHistory:output_type -> pbft.v1.ReadHistoryResponse
-	13, // 13: pbft.v1.ClusterService.AttestHistory:output_type -> pbft.v1.AttestHistoryResponse
-	14, // 14: pbft.v1.ClusterService.ListEvidence:output_type -> pbft.v1.ListEvidenceResponse
-	15, // 15: pbft.v1.ClusterService.SubmitEvidence:output_type -> pbft.v1.SubmitEvidenceResponse
-	16, // 16: pbft.v1.ClusterService.Accuse:output_type -> pbft.v1.AccuseResponse
-	17, // 17: pbft.v1.ClusterService.GetProgram:output_type -> pbft.v1.GetProgramResponse
-	9,  // [9:18] is the sub-list for method output_type
-	0,  // [0:9] is the sub-list for method input_type
+	9,  // 9: pbft.v1.ClusterService.ReadText:input_type -> pbft.v1.ReadTextRequest
+	10, // 10: pbft.v1.ClusterService.Prove:output_type -> pbft.v1.ProveResponse
+	11, // 11: pbft.v1.ClusterService.ListActs:output_type -> pbft.v1.ListActsResponse
+	12, // 12: pbft.v1.ClusterService.ListSpaces:output_type -> pbft.v1.ListSpacesResponse
+	13, // 13: pbft.v1.ClusterService.ReadHistory:output_type -> pbft.v1.ReadHistoryResponse
+	14, // 14: pbft.v1.ClusterService.AttestHistory:output_type -> pbft.v1.AttestHistoryResponse
+	15, // 15: pbft.v1.ClusterService.ListEvidence:output_type -> pbft.v1.ListEvidenceResponse
+	16, // 16: pbft.v1.ClusterService.SubmitEvidence:output_type -> pbft.v1.SubmitEvidenceResponse
+	17, // 17: pbft.v1.ClusterService.Accuse:output_type -> pbft.v1.AccuseResponse
+	18, // 18: pbft.v1.ClusterService.GetProgram:output_type -> pbft.v1.GetProgramResponse
+	19, // 19: pbft.v1.ClusterService.ReadText:output_type -> pbft.v1.ReadTextResponse
+	10, // [10:20] is the sub-list for method output_type
+	0,  // [0:10] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -97,6 +102,7 @@ func file_pbft_v1_cluster_proto_init() {
 	file_pbft_v1_evidence_proto_init()
 	file_pbft_v1_handover_proto_init()
 	file_pbft_v1_program_proto_init()
+	file_pbft_v1_read_proto_init()
 	file_pbft_v1_space_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -30,6 +30,7 @@ const (
 	ClusterService_SubmitEvidence_FullMethodName = "/pbft.v1.ClusterService/SubmitEvidence"
 	ClusterService_Accuse_FullMethodName         = "/pbft.v1.ClusterService/Accuse"
 	ClusterService_GetProgram_FullMethodName     = "/pbft.v1.ClusterService/GetProgram"
+	ClusterService_ReadText_FullMethodName       = "/pbft.v1.ClusterService/ReadText"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -70,6 +71,8 @@ type ClusterServiceClient interface {
 	// executed a batch in this replica's history. It answers NOT_FOUND if the replica lacks the source,
 	// and FAILED_PRECONDITION if the cluster does not run programs.
 	GetProgram(ctx context.Context, in *GetProgramRequest, opts ...grpc.CallOption) (*GetProgramResponse, error)
+	// ReadText is like ReadService.Read, but takes the operation and returns the result as text.
+	ReadText(ctx context.Context, in *ReadTextRequest, opts ...grpc.CallOption) (*ReadTextResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -179,6 +182,16 @@ func (c *clusterServiceClient) GetProgram(ctx context.Context, in *GetProgramReq
 	return out, nil
 }
 
+func (c *clusterServiceClient) ReadText(ctx context.Context, in *ReadTextRequest, opts ...grpc.CallOption) (*ReadTextResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadTextResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ReadText_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -217,6 +230,8 @@ type ClusterServiceServer interface {
 	// executed a batch in this replica's history. It answers NOT_FOUND if the replica lacks the source,
 	// and FAILED_PRECONDITION if the cluster does not run programs.
 	GetProgram(context.Context, *GetProgramRequest) (*GetProgramResponse, error)
+	// ReadText is like ReadService.Read, but takes the operation and returns the result as text.
+	ReadText(context.Context, *ReadTextRequest) (*ReadTextResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -253,6 +268,9 @@ func (UnimplementedClusterServiceServer) Accuse(context.Context, *AccuseRequest)
 }
 func (UnimplementedClusterServiceServer) GetProgram(context.Context, *GetProgramRequest) (*GetProgramResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetProgram not implemented")
+}
+func (UnimplementedClusterServiceServer) ReadText(context.Context, *ReadTextRequest) (*ReadTextResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadText not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -430,6 +448,24 @@ func _ClusterService_GetProgram_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_ReadText_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadTextRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ReadText(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ReadText_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ReadText(ctx, req.(*ReadTextRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -468,6 +504,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetProgram",
 			Handler:    _ClusterService_GetProgram_Handler,
+		},
+		{
+			MethodName: "ReadText",
+			Handler:    _ClusterService_ReadText_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -151,6 +151,116 @@ func (x *ReadResponse) GetAnswer() *Answer {
 	return nil
 }
 
+// ReadTextRequest is the body of POST /read.
+type ReadTextRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The operation. Required.
+	Data          *string `protobuf:"bytes,1,opt,name=data,proto3,oneof" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadTextRequest) Reset() {
+	*x = ReadTextRequest{}
+	mi := &file_pbft_v1_read_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadTextRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadTextRequest) ProtoMessage() {}
+
+func (x *ReadTextRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_read_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadTextRequest.ProtoReflect.Descriptor instead.
+func (*ReadTextRequest) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_read_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReadTextRequest) GetData() string {
+	if x != nil && x.Data != nil {
+		return *x.Data
+	}
+	return ""
+}
+
+// ReadTextResponse answers POST /read.
+type ReadTextResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always OK.
+	Status string `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`
+	// The result, if it is valid UTF-8.
+	Result *string `protobuf:"bytes,2,opt,name=result,proto3,oneof" json:"result,omitempty"`
+	// The result in base64, if it is not valid UTF-8.
+	ResultBase64  *string `protobuf:"bytes,3,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadTextResponse) Reset() {
+	*x = ReadTextResponse{}
+	mi := &file_pbft_v1_read_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadTextResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadTextResponse) ProtoMessage() {}
+
+func (x *ReadTextResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_read_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadTextResponse.ProtoReflect.Descriptor instead.
+func (*ReadTextResponse) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_read_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReadTextResponse) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *ReadTextResponse) GetResult() string {
+	if x != nil && x.Result != nil {
+		return *x.Result
+	}
+	return ""
+}
+
+func (x *ReadTextResponse) GetResultBase64() string {
+	if x != nil && x.ResultBase64 != nil {
+		return *x.ResultBase64
+	}
+	return ""
+}
+
 var File_pbft_v1_read_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_read_proto_rawDesc = "" +
@@ -166,7 +276,16 @@ const file_pbft_v1_read_proto_rawDesc = "" +
 	"\r_proofs_after\"O\n" +
 	"\fReadResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12'\n" +
-	"\x06answer\x18\x02 \x01(\v2\x0f.pbft.v1.AnswerR\x06answer2B\n" +
+	"\x06answer\x18\x02 \x01(\v2\x0f.pbft.v1.AnswerR\x06answer\"3\n" +
+	"\x0fReadTextRequest\x12\x17\n" +
+	"\x04data\x18\x01 \x01(\tH\x00R\x04data\x88\x01\x01B\a\n" +
+	"\x05_data\"\x8e\x01\n" +
+	"\x10ReadTextResponse\x12\x16\n" +
+	"\x06status\x18\x01 \x01(\tR\x06status\x12\x1b\n" +
+	"\x06result\x18\x02 \x01(\tH\x00R\x06result\x88\x01\x01\x12(\n" +
+	"\rresult_base64\x18\x03 \x01(\tH\x01R\fresultBase64\x88\x01\x01B\t\n" +
+	"\a_resultB\x10\n" +
+	"\x0e_result_base642B\n" +
 	"\vReadService\x123\n" +
 	"\x04Read\x12\x14.pbft.v1.ReadRequest\x1a\x15.pbft.v1.ReadResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
@@ -182,14 +301,16 @@ func file_pbft_v1_read_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_read_proto_rawDescData
 }
 
-var file_pbft_v1_read_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_pbft_v1_read_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_pbft_v1_read_proto_goTypes = []any{
-	(*ReadRequest)(nil),  // 0: pbft.v1.ReadRequest
-	(*ReadResponse)(nil), // 1: pbft.v1.ReadResponse
-	(*Answer)(nil),       // 2: pbft.v1.Answer
+	(*ReadRequest)(nil),      // 0: pbft.v1.ReadRequest
+	(*ReadResponse)(nil),     // 1: pbft.v1.ReadResponse
+	(*ReadTextRequest)(nil),  // 2: pbft.v1.ReadTextRequest
+	(*ReadTextResponse)(nil), // 3: pbft.v1.ReadTextResponse
+	(*Answer)(nil),           // 4: pbft.v1.Answer
 }
 var file_pbft_v1_read_proto_depIdxs = []int32{
-	2, // 0: pbft.v1.ReadResponse.answer:type_name -> pbft.v1.Answer
+	4, // 0: pbft.v1.ReadResponse.answer:type_name -> pbft.v1.Answer
 	0, // 1: pbft.v1.ReadService.Read:input_type -> pbft.v1.ReadRequest
 	1, // 2: pbft.v1.ReadService.Read:output_type -> pbft.v1.ReadResponse
 	2, // [2:3] is the sub-list for method output_type
@@ -206,13 +327,15 @@ func file_pbft_v1_read_proto_init() {
 	}
 	file_pbft_v1_answer_proto_init()
 	file_pbft_v1_read_proto_msgTypes[0].OneofWrappers = []any{}
+	file_pbft_v1_read_proto_msgTypes[2].OneofWrappers = []any{}
+	file_pbft_v1_read_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_read_proto_rawDesc), len(file_pbft_v1_read_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

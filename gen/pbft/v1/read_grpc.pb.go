@@ -30,16 +30,15 @@ const (
 //
 // ReadService answers read-only operations.
 type ReadServiceClient interface {
-	// Read returns the result of an operation without ordering it. The result is as up to date as
+	// Read returns the result of an operation that changes nothing. The result is as up to date as
 	// that of an ordered operation: it reflects every request that was answered before the call. The
 	// client has to trust this replica. To avoid trusting any single replica, set prove.
 	//
-	// If the application cannot answer without ordering, and clients have no keys, the replica orders
-	// the operation under a client id of its own. An operation that changes the state would then be
-	// executed, and a retry would execute it again, so send only reads. If clients have keys, the
-	// call fails with FAILED_PRECONDITION instead, as it always does for a write of the application kv.
+	// An operation that would write is refused with FAILED_PRECONDITION. A read that needs the time is
+	// ordered as a read, except by a replica whose clients have keys, which fails with the same code.
 	//
-	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated.
+	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/clients.md
+	// describes the reads of clusters under earlier rules, and of applications that have not opted in.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 }
 
@@ -67,16 +66,15 @@ func (c *readServiceClient) Read(ctx context.Context, in *ReadRequest, opts ...g
 //
 // ReadService answers read-only operations.
 type ReadServiceServer interface {
-	// Read returns the result of an operation without ordering it. The result is as up to date as
+	// Read returns the result of an operation that changes nothing. The result is as up to date as
 	// that of an ordered operation: it reflects every request that was answered before the call. The
 	// client has to trust this replica. To avoid trusting any single replica, set prove.
 	//
-	// If the application cannot answer without ordering, and clients have no keys, the replica orders
-	// the operation under a client id of its own. An operation that changes the state would then be
-	// executed, and a retry would execute it again, so send only reads. If clients have keys, the
-	// call fails with FAILED_PRECONDITION instead, as it always does for a write of the application kv.
+	// An operation that would write is refused with FAILED_PRECONDITION. A read that needs the time is
+	// ordered as a read, except by a replica whose clients have keys, which fails with the same code.
 	//
-	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated.
+	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/clients.md
+	// describes the reads of clusters under earlier rules, and of applications that have not opted in.
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	mustEmbedUnimplementedReadServiceServer()
 }

@@ -34,7 +34,8 @@ const (
 	RequestKind_REQUEST_KIND_UNSPECIFIED RequestKind = 0
 	// An operation of the application.
 	RequestKind_REQUEST_KIND_OPERATION RequestKind = 1
-	// Reserved. Requests of this kind are refused.
+	// An operation that must not change the state. It needs rules_version 7, and is refused if it
+	// would write. ReadService and the clients use this kind for a read that has to be ordered.
 	RequestKind_REQUEST_KIND_READ RequestKind = 2
 	// An administrative request, such as a change of access rights or of the cluster's configuration.
 	// It is refused unless client_auth is signature.

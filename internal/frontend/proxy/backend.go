@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -104,13 +105,27 @@ func (d *proxy) AnswerReads(_ int, ops [][]byte, answer func(i int, epoch uint64
 			continue
 		}
 		d.orders.Go(func() {
-			// If the read fails, the caller submits it as an ordered request instead, which reports any error.
-			r, ok, _ := d.o.Client.TryRead(d.ctx, op)
-			answer(i, 0, r.Value, ok)
+			ctx, cancel := context.WithTimeout(d.ctx, readTimeout)
+			defer cancel()
+
+			result, ok := d.TryRead(ctx, op)
+			answer(i, 0, result, ok)
 			<-d.places
 		})
 	}
 }
+
+// readTimeout is how long the proxy waits for the replicas on behalf of a read from a stream, which has no deadline.
+const readTimeout = 10 * time.Second
+
+// TryRead implements backend.StandIn. If the read fails, it is ordered instead, which reports any error.
+func (d *proxy) TryRead(ctx context.Context, op []byte) (result []byte, ok bool) {
+	r, ok, _ := d.o.Client.TryRead(ctx, op)
+	return r.Value, ok
+}
+
+// Rules implements backend.StandIn.
+func (d *proxy) Rules() (version, epoch uint64) { return private.Of(d.o.Client).Rules() }
 
 // Receipt implements gateway.Backend.
 func (d *proxy) Receipt(context.Context, string, uint64) (*pbftv1.Receipt, request.Result, error) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/gateway"
@@ -70,10 +71,13 @@ func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consen
 func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Request) error {
 	ctx, cancel := context.WithTimeout(d.ctx, orderTimeout)
 	defer cancel()
-	got, err := s.SubmitUnder(ctx, r.Number, g.Session, r.Op)
+	got, err := submit(ctx, s, g.Session, r)
 	if request.Lacks(err, request.RightSubmit) { // The operation may be a read that has raced with a write.
 		if read, ok, _ := s.TryRead(ctx, r.Op); ok {
 			got = read
+			if r.Kind == request.KindRead {
+				got.Value = request.AppendReadResult(nil, read.Value, request.Answered)
+			}
 			err = nil
 		} else if lost := d.connected(); lost != nil {
 			return unavailable(lost.Error())
@@ -113,6 +117,18 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 		})
 	}
 	return nil
+}
+
+// submit sends a request to the cluster with the kind that its caller has given it.
+func submit(ctx context.Context, s *pbftclient.Session, session uint64, r request.Request) (pbftclient.Result, error) {
+	if r.Kind != request.KindRead {
+		return s.SubmitUnder(ctx, r.Number, session, r.Op)
+	}
+
+	got, err := private.Of(s).OrderRead(ctx, r.Number, session, r.Op)
+	return pbftclient.Result{
+		N: got.N, View: got.View, Value: got.Value, Gone: got.Gone, Digest: got.Digest, Size: got.Size,
+	}, err
 }
 
 // executed records that the cluster has executed batch n.

@@ -92,6 +92,10 @@ type StandIn interface {
 	Unserved(what string) error
 	// ClientID returns the id under which the cluster knows a client of the stand-in.
 	ClientID(client string) string
+	// Rules returns the version of the rules that is in force, and the epoch, as far as a quorum has confirmed them.
+	Rules() (version, epoch uint64)
+	// TryRead returns the result of a read, unless it has to be ordered or ctx ends first.
+	TryRead(ctx context.Context, op []byte) (result []byte, ok bool)
 	// OpenSeries returns a client id for the requests of callers that name none.
 	OpenSeries(ctx context.Context) (Series, error)
 	// Prospects returns a client's next number, and whether the cluster is likely to refuse its requests. It returns

@@ -18,6 +18,9 @@ http:
     - selector: pbft.v1.ReadService.Read
       post: /v1/read
       body: "*"
+    - selector: pbft.v1.ClusterService.ReadText
+      post: /read
+      body: "*"
     - selector: pbft.v1.ClusterService.Prove
       post: /v1/prove
       body: "*"

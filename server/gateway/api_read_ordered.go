@@ -1,0 +1,123 @@
+package gateway
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+)
+
+// This file orders the reads of callers that bring no identity, which is the last resort.
+
+// rulesInForce returns the version of the rules, and the epoch. A proxy's configuration does not follow the cluster's.
+func (s *Server) rulesInForce() (version, epoch uint64) {
+	if s.standIn != nil {
+		return s.standIn.Rules()
+	}
+	return s.config().RulesVersion, s.backend.Info().Epoch
+}
+
+// ordersReads reports whether the rules in force let a request be ordered as a read.
+func (s *Server) ordersReads() bool {
+	version, _ := s.rulesInForce()
+	return version >= rules.OrderedReadsSince
+}
+
+// orderRead orders an operation as a read, if the rules and the application allow that.
+func (a api) orderRead(ctx context.Context, op []byte) ([]byte, error) {
+	version, epoch := a.rulesInForce()
+	if version < rules.OrderedReadsSince {
+		if a.knownToWrite(ctx, op) {
+			return nil, errNotARead
+		}
+		return a.submitRead(ctx, op)
+	}
+
+	// An application opts in with a version of its own, and thus only at the start of an epoch.
+	for epoch >= a.strictFromEpoch.Load() {
+		out, err := a.submitUnnumbered(ctx, pbftv1.RequestKind_REQUEST_KIND_READ, op)
+		if err != nil {
+			return nil, err
+		}
+
+		switch answer, verdict := request.ParseReadResult(out.GetResult()); {
+		case out.GetTombstone() != nil, verdict == request.Again:
+			// The next batch can answer it. The caller's deadline ends the attempts.
+		case verdict == request.Unsupported:
+			a.strictFromEpoch.Store(epoch + 1)
+		default:
+			return answer, errorOf(verdict)
+		}
+	}
+	return a.submitRead(ctx, op)
+}
+
+// errorOf returns the error for a verdict other than request.Answered.
+func errorOf(v request.Verdict) error {
+	switch v {
+	case request.Answered:
+		return nil
+	case request.Again:
+		return later(codes.Unavailable, aBatch, "the batch had no room for the result: repeat the read with a new number")
+	case request.Unsupported:
+		return status.Error(codes.Unimplemented, "the application does not tell reads from writes, so nothing was "+
+			"executed: use REQUEST_KIND_OPERATION with a new number, or see docs/application.md#reads")
+	default:
+		return errNotARead
+	}
+}
+
+// openRead replaces the result of a request that was ordered as a read with the answer, or returns its refusal. A
+// receipt keeps the result that was signed.
+func openRead(in *pbftv1.SubmitRequest, out *pbftv1.SubmitResponse) error {
+	if in.GetKind() != pbftv1.RequestKind_REQUEST_KIND_READ || in.GetProve() {
+		return nil
+	}
+
+	answer, verdict := request.ParseReadResult(out.GetResult())
+	out.Result = answer
+	return errorOf(verdict)
+}
+
+// errSubmitted has the code of a write whose outcome is unknown, on which callers' libraries do not repeat a call.
+var errSubmitted = status.Error(codes.DeadlineExceeded, "the read had to be submitted as an ordinary operation, and "+
+	"has no result; if the operation can write, it may have done so: see docs/clients.md#reads")
+
+// submitRead orders a read as an ordinary operation, which may write.
+func (a api) submitRead(ctx context.Context, op []byte) ([]byte, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, errUnavailable(ctx, err)
+	}
+
+	out, err := a.submitUnnumbered(ctx, pbftv1.RequestKind_REQUEST_KIND_OPERATION, op)
+	code := status.Code(err)
+	gone := out.GetTombstone() != nil
+	mayHaveRun := gone || code == codes.DeadlineExceeded || code == codes.OutOfRange
+
+	switch {
+	case mayHaveRun && !a.hostsKV(): // The writes of kv never get this far.
+		return nil, errSubmitted
+	case gone, a.hostsKV() && kvop.IsBatchFull(out.GetResult()):
+		return nil, later(codes.Unavailable, aBatch, "the replicas had no room for the result: repeat the read")
+	}
+	return out.GetResult(), err
+}
+
+// submitUnnumbered orders a request under an identity that this server chooses.
+func (a api) submitUnnumbered(
+	ctx context.Context, kind pbftv1.RequestKind, op []byte,
+) (out *pbftv1.SubmitResponse, err error) {
+	in := &pbftv1.SubmitRequest{Kind: kind, Op: op}
+	send := func(ctx context.Context) (n uint64, await func() (uint64, error), err error) {
+		out, err = a.submitPlain(ctx, in)
+		return out.GetN(), nil, err
+	}
+
+	err = a.withIdentity(ctx, in, submitFields, send)
+	return out, err
+}
