@@ -45,7 +45,7 @@ func latestRelease(t *testing.T) fs.FS {
 		t.Fatal("docs/upgrade.md has no table of releases")
 	}
 	if exec.CommandContext(t.Context(), "git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
-		t.Skipf("this clone lacks commit %s; fetch the whole history to test against that release", commit)
+		longtest.Unable(t, "this clone lacks commit %s; fetch the whole history to test against that release", commit)
 	}
 	archive, err := exec.CommandContext(t.Context(), "git", "-C", "..", "archive", "--format=zip", "-0", commit).Output()
 	if err != nil {

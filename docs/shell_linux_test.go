@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var (
@@ -53,7 +55,7 @@ func isolated(t *testing.T) bool {
 		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
 	}
 	if err := cmd.Start(); err != nil {
-		t.Skipf("this test needs permission to create network namespaces: %v", err)
+		longtest.Unable(t, "this test needs permission to create network namespaces: %v", err)
 	}
 	check(t, cmd.Wait())
 	return false
@@ -67,7 +69,7 @@ func enableLoopback(t *testing.T) {
 	check(t, err)
 	request.SetUint16(unix.IFF_UP)
 	if err := unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, request); err != nil {
-		t.Skipf("this test needs permission to configure its network namespace: %v", err)
+		longtest.Unable(t, "this test needs permission to configure its network namespace: %v", err)
 	}
 }
 
@@ -118,7 +120,7 @@ func (s *shell) run(command string) string {
 	case optional.MatchString(command):
 		program = optional.FindStringSubmatch(command)[1]
 		if _, err := exec.LookPath(program); err != nil {
-			s.t.Run(program, func(t *testing.T) { t.Skip(err) })
+			s.t.Run(program, func(t *testing.T) { longtest.Unable(t, "%v", err) })
 			return skipped
 		}
 	case strings.HasSuffix(command, "& done"):

@@ -1,4 +1,5 @@
-# Runs all checks every night, including those that are too slow for the gate.
+# Runs all checks every night, including those that are too slow for the gate. A step that cannot run fails here, so
+# those that need root have jobs of their own. A test in internal/testing/lint checks that no step is left out.
 name: Nightly
 
 on:
@@ -17,8 +18,11 @@ jobs:
       fail-fast: false
       matrix:
         command:
-          - bash .ci/run all
+          - bash .ci/run all versions format test suites samples seeds lint tidy proto generated breaking deploy mutations
+          - bash .ci/run all released race lifecycle examples browser libraries contract etcd
+          - bash .ci/run all vuln platforms tools package balancers deployed fuzz slow
           - make long
+          - sudo --preserve-env env "PATH=$PATH" bash .ci/run all systemd image growth
           - sudo --preserve-env env "PATH=$PATH" bash .ci/run faults
           - bash .ci/run compat
     steps:

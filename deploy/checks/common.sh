@@ -6,7 +6,9 @@ trap 'echo "FAILED: ${BASH_SOURCE[0]}:$LINENO: $BASH_COMMAND" >&2' ERR
 unset "${!PBFT_@}" XDG_STATE_HOME
 export no_proxy='*'
 
+# skip ends a check that cannot run here. In CI that is a failure, since nobody would read the reason.
 skip() {
+  [ "${CI:-}" != true ] || fail "in CI, a check that cannot run fails: $*"
   echo "SKIPPED: $*"
   exit 0
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -68,6 +69,9 @@ func runCase(ctx context.Context, o *options, f *fault) bool {
 	}
 	if len(r.slowest) > 0 && f.slowest > 0 {
 		r.limit("the median of the slowest requests is", cluster.Median(r.slowest), f.slowest)
+	}
+	if r.skipped != "" && os.Getenv("CI") == "true" {
+		r.fail("in CI, a case that cannot run fails")
 	}
 	r.print(f)
 	return len(r.failures) == 0

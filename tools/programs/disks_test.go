@@ -76,7 +76,11 @@ func inMountNamespace(t *testing.T) bool {
 		return true
 	}
 	if err := exec.Command("unshare", "-rm", "true").Run(); err != nil {
-		t.Skipf(`small disks need "unshare -rm", which failed: %v`, err)
+		t.Logf(`small disks need "unshare -rm", which failed: %v`, err)
+		if os.Getenv("CI") == "true" {
+			t.Fatal("in CI, a check that cannot run fails")
+		}
+		t.SkipNow()
 	}
 
 	cmd := exec.CommandContext(t.Context(), "unshare", "-rm", os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")

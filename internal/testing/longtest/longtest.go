@@ -35,3 +35,12 @@ func Pick[T any](sample, full T) T {
 	}
 	return sample
 }
+
+// Unable skips a test that cannot run on this machine. In CI it fails the test, since nobody would read the reason.
+func Unable(t *testing.T, format string, args ...any) {
+	t.Helper()
+	if os.Getenv("CI") == "true" {
+		t.Fatalf("in CI, a check that cannot run fails: "+format, args...)
+	}
+	t.Skipf(format, args...)
+}
