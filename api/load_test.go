@@ -104,7 +104,9 @@ func (m *module) foreignImporter(t *testing.T) types.Importer {
 		}
 	}
 	// With -e, go list tolerates the packages that exist only on other platforms.
-	args := slices.AppendSeq([]string{"list", "-e", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, maps.Keys(exports))
+	// The tag keeps it from compiling the database's C library, and changes no declaration that the module uses.
+	args := []string{"list", "-tags", "pebblegozstd", "-e", "-export", "-f", "{{.ImportPath}} {{.Export}}"}
+	args = slices.AppendSeq(args, maps.Keys(exports))
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Stderr = &stderr
