@@ -8,7 +8,7 @@ FUZZTIME ?= 500000x
 export GOFLAGS := -tags=pebblegozstd $(shell go env GOFLAGS)
 
 .DEFAULT_GOAL := help
-.PHONY: help build release test long race lint generate api breaking vuln fuzz sim mutations faults
+.PHONY: help build release quick test long race lint generate api breaking vuln fuzz sim mutations faults
 .PHONY: browser pictures platforms lifecycle wan libraries contract etcd-diff etcd-faults etcd-compat compare ci ci-all run
 
 help: ## list these targets
@@ -17,11 +17,14 @@ help: ## list these targets
 build: ## compile everything
 	go build ./...
 
-release: ## build reproducible binaries and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=0.7 sets the version
+release: ## build reproducible binaries and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=0.8 sets the version
 	go -C tools/release run . -root ../.. -targets "$(TARGETS)" -version "$(VERSION)"
 
-test: ## run all tests, including the slow ones, with a sample of each exhaustive sweep
-	go test -run . ./...
+quick: ## run the quick tests, as the README does
+	go test -tags pebblegozstd,quick -vet=off ./...
+
+test: ## run all tests, including the suites and the slow ones, with a sample of each exhaustive sweep
+	go test -run . -timeout 30m ./...
 
 long: ## run all tests with the exhaustive sweeps in full, and then all cluster tests under the race detector
 	PBFT_LONG=1 go test -timeout 60m ./...

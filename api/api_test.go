@@ -1,3 +1,5 @@
+//go:build !quick
+
 // Package api_test compares the module's exported names with the lists in this directory. README.md describes them.
 package api_test
 

@@ -1,3 +1,5 @@
+//go:build !quick
+
 // Package deploy_test checks the files in this directory against a running cluster with keys. The checks that need
 // other programs, such as promtool, are steps of .ci/run.
 package deploy_test

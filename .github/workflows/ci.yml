@@ -1,5 +1,6 @@
 # Runs the gate for every change. All checks are defined in .ci/run, so that they run the same way here
-# and on a developer's machine.
+# and on a developer's machine. Steps that build the same things share a job, and a test in
+# internal/testing/lint checks that no step is left out.
 name: CI
 
 on:
@@ -17,8 +18,25 @@ concurrency:
 
 jobs:
   check:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: tests
+            command: bash .ci/run versions format test suites samples
+          - name: lint
+            command: bash .ci/run lint tidy proto generated breaking released deploy
+          - name: race
+            command: bash .ci/run race
+          - name: simulator
+            command: bash .ci/run seeds mutations
+          - name: clusters
+            command: bash .ci/run lifecycle examples etcd
+          - name: clients
+            command: bash .ci/run browser libraries contract
     steps:
       - uses: actions/checkout@v4
         with:
@@ -32,4 +50,4 @@ jobs:
           cache-dependency-path: "**/go.sum"
       # The examples run in namespaces of their own, which Ubuntu denies to ordinary users by default.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: bash .ci/run
+      - run: ${{ matrix.command }}

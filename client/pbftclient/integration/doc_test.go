@@ -1,3 +1,5 @@
+//go:build !quick
+
 // These tests run the Go client against real and fake replicas. They have a directory of their own because "go mod
 // tidy" also downloads whatever the tests of an imported package need, which would include the server's database.
 package integration_test

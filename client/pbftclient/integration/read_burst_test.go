@@ -1,3 +1,5 @@
+//go:build !quick
+
 package integration_test
 
 import (

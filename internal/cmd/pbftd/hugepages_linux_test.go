@@ -1,4 +1,4 @@
-//go:build (amd64 || arm64) && !race
+//go:build (amd64 || arm64) && !race && !quick
 
 package pbftd
 

@@ -1,7 +1,8 @@
 // Package lint_test enforces the rules of this repository that no linter covers: which packages may import which, that
 // the consensus core depends on neither map order nor the scheduler, and that the docs name only things that exist. The
 // checks are in check_test.go, and self_test.go shows that each of them can fail. statements_test.go does both for the
-// rule that a statement does one thing. All other rules are in .golangci.yml.
+// rule that a statement does one thing, and tiers_test.go for the rule that CI runs every test. All other rules are in
+// .golangci.yml.
 package lint_test
 
 import (
