@@ -351,6 +351,7 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	k.asks = nil
 	k.resend = nil
 	k.reads = nil
+	c.excuseReads(k)
 
 	// If the client has ended the stream itself, err only reports the cancellation.
 	err = cmp.Or(k.rejected, err)
@@ -367,7 +368,6 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 		c.confirmSoon()
 	}
 
-	c.excuseReads(k)
 	wasUp := k.up
 	k.up = false
 	k.err = err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
@@ -80,7 +81,6 @@ func (s *Session) orderRead(ctx context.Context, op []byte, submit func(request.
 
 	if !now.tooOld && !now.onlyApply {
 		r, err := submit(request.KindRead)
-		refusal, refused := errors.AsType[*RefusedError](err)
 		answer, verdict := request.ParseReadResult(r.Value)
 		unknown, unanswered := errors.AsType[*UnknownError](err)
 
@@ -89,7 +89,7 @@ func (s *Session) orderRead(ctx context.Context, op []byte, submit func(request.
 			return Result{}, fmt.Errorf("%w: %w (%s)", ErrNotSent, unknown.Cause, unknown.state)
 		case request.Lacks(err, request.RightSubmit) && s.isKnownToWrite(ctx, op):
 			return Result{}, ErrNotARead
-		case refused && refusal.Reason == "INVALID": // The rules are too old after all.
+		case refusesKind(err): // The client could not learn the rules, or their epoch has yet to begin.
 		case err != nil:
 			return Result{}, err
 		case r.Gone, verdict == request.Again:
@@ -113,6 +113,13 @@ func (s *Session) orderRead(ctx context.Context, op []byte, submit func(request.
 		return Result{}, errAgain
 	}
 	return r, err
+}
+
+// refusesKind reports whether err may mean that the replicas accept no ordered reads. If it has another cause, the
+// replicas refuse an ordinary request too.
+func refusesKind(err error) bool {
+	refusal, ok := errors.AsType[*RefusedError](err)
+	return ok && (refusal.Reason == "INVALID" || strings.Contains(refusal.Message, rules.ErrNoOrderedReads.Error()))
 }
 
 func (c *Client) noteOnlyApply(epoch uint64) {

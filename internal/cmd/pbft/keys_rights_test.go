@@ -50,7 +50,7 @@ func TestAProxyWhoseKeyMayNotWriteStillReads(t *testing.T) {
 		r := startSigned(t, "state_machine: kv")
 		r.want(t, exitOK, "submit", "--client=admin", "put a b")
 		key := r.keyWith(t, "web", "read")
-		r.wants(t, exitRefused, "the submit right is missing", key, "submit", "--read", "put a c")
+		r.wants(t, exitRefused, "is not a read", key, "submit", "--read", "put a c")
 		url, c := "http://"+r.serveProxy(t, strings.TrimPrefix(key, "--key=")), &http.Client{Transport: testport.Transport()}
 		const get, put = `"op":"Z2V0IGE="}`, `"op":"cHV0IGEgYw=="}`
 		wantAll(t, post(t, c, url+"/v1/read", "{"+get), "Yg==")

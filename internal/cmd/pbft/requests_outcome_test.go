@@ -10,6 +10,9 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/log"
 )
 
 // keyWith creates a key, grants it the given rights if there are any, and returns the flag that selects it.
@@ -61,11 +64,12 @@ func TestTheOutcomeForAForgottenClientIsUnknown(t *testing.T) {
 	})
 }
 
-// The log state machine cannot answer a read without ordering it, so each read here uses up a number.
+// The application answers only in Apply, so each read here uses up a number.
 func TestAReadFromTheCommandLineLeavesTheNumbersOfItsKeyOpen(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		r := startSigned(t)
+		onlyApply := func() statemachine.StateMachine { return struct{ statemachine.StateMachine }{log.New()} }
+		r := withFiles(t, replicatest.StartApp(t, onlyApply, replicatest.Options{Keys: true}))
 		till := r.keyWith(t, "till", "submit")
 		r.wants(t, exitOK, `"n":`, till, "submit", "--read", "look", "--json")
 		r.want(t, exitOK, till, "submit", "--number", "1", "pay")
