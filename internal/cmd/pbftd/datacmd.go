@@ -92,12 +92,8 @@ describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
 			if err != nil {
 				return err
 			}
-			seal := offline.Seal
-			if *dryRun {
-				seal = offline.RehearseSeal
-			}
 			current := currentConfig(cfg)
-			s, err := seal(offline.SealOptions{
+			s, err := sealInItsEpoch(*dryRun, offline.SealOptions{
 				Dir: dir, Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile, Current: current,
 				StateMachine: p.appOrStandIn(cfg.StateMachine), Replay: how.Replay, Borrowed: how.Borrowed, UpTo: how.UpTo,
 			})
@@ -117,6 +113,11 @@ describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
 				p.reportSeal(s)
 				return refuseLoss(s)
 			}
+			if !*dryRun {
+				if err := addPasted(&o, cfg, s); err != nil {
+					return err
+				}
+			}
 			p.printState("sealed", s, *dryRun)
 			p.reportSeal(s)
 			return p.emitSealed(s, *dryRun)
@@ -134,11 +135,26 @@ describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
 	return cmd
 }
 
+// sealInItsEpoch is like offline.Seal, but lets the configuration skip epochs, as a different vote has to.
+func sealInItsEpoch(dryRun bool, o offline.SealOptions) (*offline.Sealed, error) {
+	choose := func(end offline.End, _ []byte) (uint64, error) {
+		end.Interval = 0 // The configuration names the epoch, so none is skipped unasked.
+		return new(offline.VoteRecord).ChooseEpoch(end, 0, 0, o.Config.Epoch)
+	}
+
+	attempt := offline.Attempt{SealOptions: o, ChooseEpoch: choose}
+	if dryRun {
+		return attempt.Rehearse()
+	}
+	s, _, err := attempt.Seal()
+	return s, err
+}
+
 func defineSealFlags(cmd *cobra.Command, o *offline.SealOptions) {
 	cmd.Flags().BoolVar(&o.Replay, "replay", false,
 		"execute the batches after the last stable checkpoint again, even if a graceful stop saved them")
 	cmd.Flags().BoolVar(&o.Borrowed, "borrowed", false,
-		"the data comes from another replica, and can be verified only in part")
+		"the data comes from another replica, although it is in this replica's own directory")
 
 	const upTo = "end the state with `BATCH`, unless later batches are known to be committed"
 	cmd.Flags().Func("up-to", upTo, func(arg string) error {

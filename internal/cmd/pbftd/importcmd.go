@@ -38,7 +38,8 @@ nor are any without DIR. import says so, and on a terminal asks whether to go on
 	r.defineFlags(cmd)
 	set := cmd.Flags().StringArray("set", nil, "a `KEY=VALUE` of the configuration in DIR; may be repeated")
 	yes := cmd.Flags().Bool("yes", false, "accept the loss of etcd's authentication without being asked")
-	again := defineAgain(cmd)
+	var epoch uint64
+	defineEpoch(cmd, &epoch)
 
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		r.fill = func(st statemachine.State) error {
@@ -51,9 +52,9 @@ nor are any without DIR. import says so, and on a terminal asks whether to go on
 
 		given := cmd.Flags().Changed
 		oneReplica := len(args) == 1 && !given("hosts") && !given("set")
-		wholeCluster := len(args) == 2 && !slices.ContainsFunc(locatingFlags, given) && !*again
+		wholeCluster := len(args) == 2 && !slices.ContainsFunc(locatingFlags, given) && !given("epoch") && !given("again")
 		if !oneReplica && !wholeCluster {
-			return cli.Misused(errors.New("--hosts and --set need DIR; -c, -i, --key, --data-dir and --again exclude it"))
+			return cli.Misused(errors.New("--hosts and --set need DIR; -c, -i, --key, --data-dir and --epoch exclude it"))
 		}
 
 		usersFile, err := p.planAccess(args[0], oneReplica, *yes)
@@ -63,7 +64,7 @@ nor are any without DIR. import says so, and on a terminal asks whether to go on
 
 		b := &openBackup{args: r, name: args[0]}
 		if oneReplica {
-			return p.importHere(cmd.Flags(), b, *again)
+			return p.importHere(cmd.Flags(), b, epoch)
 		}
 		return p.importCluster(b, args[1], app, *set, usersFile)
 	}
@@ -116,6 +117,9 @@ func (p *program) importReplica(r *restoration, b *openBackup) error {
 	}
 	done, err := b.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile}, false)
 	if err != nil {
+		return err
+	}
+	if err := addPasted(&r.options, next, done.Replicas[0]); err != nil {
 		return err
 	}
 	p.printState("imported", done.Replicas[0], false)

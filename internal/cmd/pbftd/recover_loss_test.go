@@ -37,7 +37,7 @@ func TestReplicasThatRestartedEmptyCannotOutvoteTheSurvivor(t *testing.T) {
 		j.RestartAll() // This leaves the founding records beside the hosts' keys.
 		j.halt()
 		j.ok(os.RemoveAll(j.DataDir(1)), os.RemoveAll(j.DataDir(2)), os.RemoveAll(j.DataDir(3)))
-		j.refuses(1, "COPY --borrowed", "seal")
+		j.refuses(1, "COPY", "seal")
 		for i := range 4 { // The empty replicas fetch the last checkpoint, but not the batches after it.
 			j.Restart(i)
 		}
@@ -48,12 +48,10 @@ func TestReplicasThatRestartedEmptyCannotOutvoteTheSurvivor(t *testing.T) {
 		}
 		j.finish(1, exitFailed, "no survivor confirms it")
 		j.finish(0, exitFailed, "this host's own data goes on", "--fetch")
-		j.vote(0, "seal COPY --borrowed >NAME.vote", "seal")
+		j.vote(0, "seal COPY >NAME.vote", "seal")
 		j.finish(0, exitFailed, "from a replica that lost its data")
 		j.finish(1, exitFailed, "replica 0 says that the cluster had committed")
-		for i := 1; i < 4; i++ {
-			j.vote(i, "", "seal", j.DataDir(0), "--borrowed", "--again")
-		}
+		j.borrowAsAdvised(1, 0)
 		for i := range 4 {
 			j.finish(i, exitOK, "only 1 of these votes")
 		}
@@ -103,18 +101,26 @@ func TestWhichVotesShowALoss(t *testing.T) {
 		"a voter understates":     {[3]reach{at(ownData, 0), good, good}, at(ownData, 4), ""},
 		"a voter knows of more":   {[3]reach{{ownData, 5, 7, 7}, good, good}, at(ownData, 4), "replica 0 says"},
 		"a survivor confirms":     {[3]reach{good, fetched, fetched}, at(fetchedData, 0), ""},
-		"nobody has survived":     {[3]reach{fetched, fetched, fetched}, at(fetchedData, 0), "no survivor"},
 		"a few accepted more":     {[3]reach{undecided, undecided, good}, at(ownData, 4), "had accepted"},
 		"a quorum accepted more":  {[3]reach{undecided, undecided, undecided}, at(ownData, 4), "had accepted"},
-		"the quorum has no reach": {[3]reach{}, good, "do not tell"},
-		"the other has no reach":  {[3]reach{good, good, good}, reach{}, "do not tell"},
+		"the quorum has no reach": {[3]reach{}, good, "replica 3 says"},
+		"the other has no reach":  {[3]reach{good, good, good}, reach{}, "replica 3 says"},
 	} {
 		var all []*ballot
 		for i, x := range append(test.quorum[:], test.other) {
 			all = append(all, &ballot{plan: plan{Epoch: 1}, next: own, replica: i, reach: x, state: offline.Sealed{N: 128}})
 		}
 		all[3].state.State[0]++
-		got := strings.Join((&recovery{own: own}).judge(all, all[0], nil).losses, "\n")
+		r := &recovery{own: own, past: &record{}, record: &record{}}
+		count, err := r.tally(all, all[0], nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		var got string
+		if losses := count.Decide().Losses; len(losses) > 0 {
+			got = describeLosses(losses)
+		}
 		if !strings.Contains(got, test.want) || test.want == "" && got != "" {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}

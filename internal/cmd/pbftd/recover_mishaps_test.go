@@ -43,7 +43,7 @@ func TestARepeatedCommandPrintsTheVoteAgain(t *testing.T) {
 	withVotes(t, func(t *testing.T, j *joint) {
 		want, err := os.ReadFile(j.path(0, "vote"))
 		j.ok(err)
-		got := runs(t, exitFailed, "has voted already", "recover", "seal", "-c", j.path(0, defaultConfig))
+		got := runs(t, exitOK, "", "recover", "seal", "-c", j.path(0, defaultConfig))
 		if got != string(want) {
 			t.Errorf("the shell would replace the saved vote with %q", got)
 		}

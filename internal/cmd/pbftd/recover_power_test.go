@@ -115,20 +115,35 @@ func (j *joint) refusal(i int) string {
 	return b.stderr.String()
 }
 
-// advised returns the arguments of the command with the given flag that a failing finish recommends to host i.
-func (j *joint) advised(i int, flag string) []string {
+// advised returns the arguments of the command with the given word that a failing finish recommends to host i, and the
+// replica whose data it recommends, or -1.
+func (j *joint) advised(i int, word string) (args []string, lender int) {
 	j.t.Helper()
 	report := j.refusal(i)
-	match := regexp.MustCompile(`recover (seal.*` + flag + `.*) >NAME.vote`).FindStringSubmatch(report)
+	match := regexp.MustCompile(`recover (seal.*` + word + `.*) >NAME.vote`).FindStringSubmatch(report)
 	if match == nil {
-		j.t.Fatalf("want a refusal that recommends %s:\n%s", flag, report)
+		j.t.Fatalf("want a refusal that recommends %s:\n%s", word, report)
 	}
 
+	lender = -1
 	command := strings.ReplaceAll(match[1], "'", "")
-	if source := regexp.MustCompile(`data directory of replica (\d)`).FindStringSubmatch(report); source != nil {
-		command = strings.Replace(command, "COPY", filepath.Join(j.Config.DataDir, source[1]), 1)
+	if m := lenderAdvice.FindStringSubmatch(report); m != nil {
+		lender = int(m[1][0] - '0')
+		command = strings.Replace(command, "COPY", j.DataDir(lender), 1)
 	}
-	return strings.Fields(command)
+	return strings.Fields(command), lender
+}
+
+// borrowAsAdvised makes all hosts vote for the data that a failing finish recommends to host i.
+func (j *joint) borrowAsAdvised(i, wantLender int) {
+	j.t.Helper()
+	command, lender := j.advised(i, "COPY")
+	if lender != wantLender {
+		j.t.Fatalf("the advice is to borrow from replica %d, want %d", lender, wantLender)
+	}
+	for host := range 4 {
+		j.vote(host, "", command...)
+	}
 }
 
 func TestASealKeepsAnsweredWritesAfterAPowerCut(t *testing.T) {
@@ -162,10 +177,7 @@ func TestAQuorumCannotDropWhatOneSurvivorHasAccepted(t *testing.T) {
 		j.vote(1, "", "seal")
 		j.finish(2, exitFailed, "replica 1 says that it had accepted")
 
-		remedy := j.advised(2, "--borrowed")
-		for _, i := range []int{0, 2, 3} {
-			j.vote(i, "", remedy...)
-		}
+		j.borrowAsAdvised(2, 1)
 		j.finishAll()
 
 		j.resume()
@@ -175,44 +187,30 @@ func TestAQuorumCannotDropWhatOneSurvivorHasAccepted(t *testing.T) {
 
 func TestEachRemedyForAnEvenSplitWorks(t *testing.T) {
 	longtest.Slow(t)
-	for _, test := range []struct {
-		flag    string
-		restart bool
-		refuted bool // refuted is set if nobody has prepared the last batch.
-		hosts   []int
-		finish  []string
-		want    string
-	}{
-		{flag: "--up-to", refuted: true, hosts: []int{1, 2}, want: "1"},
-		{flag: "--again --set", restart: true, hosts: []int{0, 1, 2, 3}},
-		{flag: "--borrowed", hosts: []int{0, 3}, want: "2"},
-		{flag: "--accept-loss", hosts: []int{1, 2}, finish: []string{"--accept-loss"}, want: "1"},
-	} {
-		t.Run(test.flag, func(t *testing.T) {
+	for name, restart := range map[string]bool{"restart": true, "borrow": false} {
+		t.Run(name, func(t *testing.T) {
 			withJoint(t, func(_ *testing.T, j *joint) {
 				before := j.crashAfter("put k 1", "put k 2")
 				for i, missed := range [][]uint64{{before + 2}, nil, nil, {before + 2}} {
-					if missed != nil || test.refuted {
-						j.cutPower(i, before, missed...)
-					} else {
-						j.editLog(i, func(r *consensus.Record) bool { return r.N <= before || r.Kind != consensus.RecCommitted })
-					}
+					j.cutPower(i, before, missed...)
 					j.vote(i, "", "seal", "--set", "ckpt_interval=4")
 				}
 
-				remedy := j.advised(0, test.flag)
-				if test.restart {
+				if restart {
+					remedy, _ := j.advised(0, "--epoch")
 					j.RestartAll()
 					j.halt()
+					for i := range 4 {
+						j.vote(i, "ckpt_interval", remedy...)
+					}
+				} else {
+					j.borrowAsAdvised(0, 1)
 				}
-				for _, i := range test.hosts {
-					j.vote(i, "ckpt_interval", remedy...)
-				}
-				j.finishAll(test.finish...)
+				j.finishAll()
 
 				j.resume()
-				if !test.restart { // Running replicas may decide either way, since only two have the batch.
-					j.submit("alice/later", "get k", test.want)
+				if !restart { // Running replicas may decide either way, since only two have the batch.
+					j.submit("alice/later", "get k", "2")
 				}
 			})
 		})
@@ -297,10 +295,7 @@ func TestTheSurvivorOfTheLaterViewPrevails(t *testing.T) {
 		j.vote(primary, "", "seal")
 		j.vote(backups[0], "", "seal")
 		j.borrow(primary, backups[1:]...)
-		remedy := j.advised(primary, "--borrowed")
-		for _, i := range append(backups[1:], primary) {
-			j.vote(i, "", remedy...)
-		}
+		j.borrowAsAdvised(primary, backups[0])
 		j.finishAll()
 
 		j.resume()

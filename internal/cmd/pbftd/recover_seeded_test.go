@@ -3,6 +3,7 @@
 package pbftd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -73,6 +74,7 @@ type drill struct {
 	votes   map[int]string // votes names the files that the operators pass to finish.
 	reports map[int]string // reports holds what each host's successful finish has printed.
 	revotes int
+	last    map[int]string // last holds the command with which each host has voted, without --epoch.
 	borrows int
 }
 
@@ -85,6 +87,7 @@ func newDrill(t *testing.T, seed int) *drill {
 		liar:     -1,
 		votes:    map[int]string{},
 		reports:  map[int]string{},
+		last:     map[int]string{},
 	}
 
 	// Any eight consecutive seeds have every combination of the three kinds of trouble.
@@ -213,25 +216,20 @@ func (d *drill) run(i int, args ...string) (stdout, report string, ok bool) {
 }
 
 // cast runs a command that votes, and sends its output to everybody.
-func (d *drill) cast(i int, command string) bool {
-	vote, _, ok := d.run(i, strings.Fields(command)...)
+func (d *drill) cast(i int, command, epoch string) bool {
+	vote, _, ok := d.run(i, append(strings.Fields(command), "--epoch", epoch)...)
+	d.last[i] = command
 	d.votes[i] = d.path(i, "vote")
 	writeText(d.t, d.votes[i], vote)
 	return ok
 }
 
-// castForCopy votes for the first of the lenders' copies that the command accepts. The liar is the keenest to lend.
-func (d *drill) castForCopy(i int, command string, lenders []int) {
+// castForCopy votes for the first of the lenders' data that the command accepts.
+func (d *drill) castForCopy(i int, epoch string, lenders ...int) {
 	d.borrows++
-	if slices.Contains(lenders, d.liar) {
-		lenders = append([]int{d.liar}, lenders...)
-	}
 	for _, lender := range append(lenders, d.survivors()...) {
-		if d.cast(i, strings.Replace(command, "COPY", d.DataDir(lender), 1)) {
+		if d.cast(i, "seal "+d.DataDir(lender), epoch) {
 			return
-		}
-		if lender == d.liar {
-			delete(d.votes, lender)
 		}
 	}
 }
@@ -244,20 +242,20 @@ func (d *drill) survivors() []int {
 func (d *drill) recover() {
 	lenders := d.survivors()
 	for _, i := range lenders {
-		d.cast(i, "seal")
+		d.cast(i, "seal", "0")
 	}
 	if d.liar >= 0 {
-		d.cast(d.liar, "seal --accept-loss")
+		d.cast(d.liar, "seal --accept-loss", "0")
 		lenders = append(lenders, d.liar)
 	}
 	for _, i := range d.lost {
-		d.castForCopy(i, "seal COPY --borrowed", []int{lenders[d.random.IntN(len(lenders))]})
+		d.castForCopy(i, "0", lenders[d.random.IntN(len(lenders))])
 	}
 
 	for range 5 {
 		var advice string
 		for _, i := range d.honest {
-			advice += d.tryFinish(i)
+			advice = cmp.Or(advice, d.tryFinish(i))
 		}
 		if advice == "" {
 			return
@@ -275,7 +273,7 @@ func (d *drill) tryFinish(i int) (refusal string) {
 
 	args := append([]string{"finish"}, slices.Sorted(maps.Values(d.votes))...)
 	_, report, ok := d.run(i, args...)
-	if !ok && strings.Contains(report, "add --fetch\n") {
+	if !ok && strings.Contains(report, "add --fetch:\n") {
 		_, report, ok = d.run(i, append(args, "--fetch")...)
 	}
 
@@ -291,47 +289,43 @@ func (d *drill) tryFinish(i int) (refusal string) {
 }
 
 var (
-	lastResortAdvice = regexp.MustCompile(`answered, add (.*)\.`)
-	leaveOutAdvice   = regexp.MustCompile(`leave out the vote of (.*), and finish`)
-	revoteAdvice     = regexp.MustCompile(`On (replica.*), run:\n.* recover (.*) >NAME.vote`)
-	borrowAdvice     = regexp.MustCompile(`except (.*), get a copy .* of (.*), and run:\n.* recover (.*) >NAME.vote`)
+	lastResortAdvice = regexp.MustCompile(`answered:\n.* recover finish (.*--accept-loss)`)
+	epochAdvice      = regexp.MustCompile(`--epoch (\d+).* >NAME.vote`)
+	lenderAdvice     = regexp.MustCompile(`the data of replica (\d) is the furthest`)
 )
 
-func replicasIn(phrase string) (replicas []int) {
-	for _, c := range phrase {
-		if c >= '0' && c <= '9' {
-			replicas = append(replicas, int(c-'0'))
-		}
-	}
-	return replicas
-}
-
 func (d *drill) obey(advice string) {
-	if m := leaveOutAdvice.FindStringSubmatch(advice); m != nil {
-		for _, i := range replicasIn(m[1]) {
-			delete(d.votes, i)
-		}
+	// The liar does not do its part, so its vote is left out.
+	if _, votes := d.votes[d.liar]; votes {
+		delete(d.votes, d.liar)
 		return
 	}
 
 	d.revotes++
-	if m := revoteAdvice.FindStringSubmatch(advice); m != nil {
-		for _, i := range replicasIn(m[1]) {
-			if i == d.liar {
-				delete(d.votes, i) // It does not do its part.
-			} else if !d.cast(i, m[2]) {
-				d.t.Fatal("the recommended command has failed")
-			}
-		}
+	epoch := epochAdvice.FindStringSubmatch(advice)
+	lender := lenderAdvice.FindStringSubmatch(advice)
+	restarts := strings.Contains(advice, "start the replicas") && len(d.reports) == 0
+	if epoch == nil {
+		d.t.Fatal("the advice has no command")
 	}
-	if m := borrowAdvice.FindStringSubmatch(advice); m != nil {
-		if len(d.lost) == 0 && len(replicasIn(m[2])) < 2 {
-			d.t.Fatal("all disks are intact, but the advice is to trust one member")
+	if restarts {
+		for _, i := range d.survivors() {
+			d.Restart(i)
 		}
-		for _, i := range d.honest {
-			if !slices.Contains(replicasIn(m[1]), i) {
-				d.castForCopy(i, m[3], replicasIn(m[2]))
-			}
+		d.submit("alice/restarted", "caught up", "OK")
+		time.Sleep(200 * time.Millisecond)
+		d.Stop()
+	}
+
+	clear(d.reports)
+	for _, i := range d.honest {
+		switch {
+		case restarts && !slices.Contains(d.lost, i):
+			d.cast(i, "seal", epoch[1])
+		case lender != nil:
+			d.castForCopy(i, epoch[1], int(lender[1][0]-'0'))
+		default:
+			d.cast(i, d.last[i], epoch[1])
 		}
 	}
 }

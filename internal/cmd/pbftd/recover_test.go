@@ -182,6 +182,8 @@ func TestOnePartyCannotAlterASeal(t *testing.T) {
 			j.finish(i, exitOK, "the replicas [0 1 2] agree")
 		}
 		j.ok(os.Remove(j.path(3, "vote")), os.RemoveAll(filepath.Join(j.Config.DataDir, "recovering")))
+		j.finish(3, exitFailed, "no host can finish below its highest vote", "--fetch")
+		j.ok(os.Remove(j.recordOf(3)))
 		j.finish(3, exitOK, "the replicas [0 1 2] agree", "--fetch")
 		j.resume()
 	})
@@ -189,17 +191,17 @@ func TestOnePartyCannotAlterASeal(t *testing.T) {
 
 func TestASealDoesNotDropWhatWasAnsweredAfterTheVote(t *testing.T) {
 	longtest.Slow(t)
-	withJoint(t, func(t *testing.T, j *joint) {
+	withJoint(t, func(_ *testing.T, j *joint) {
 		j.halt()
 		for i := range 3 {
 			j.vote(i, "", "seal")
 		}
-		runs(t, exitFailed, "has voted already", "recover", "seal", "-c", j.path(0, defaultConfig))
 		j.RestartAll()
 		j.submit("alice", "put colour red", "OK")
 		j.finish(0, exitFailed, "must be stopped")
 		j.halt()
 		j.finish(0, exitFailed, "since it voted")
+		j.finish(3, exitFailed, `"put colour red"`, "--fetch")
 	})
 }
 

@@ -63,7 +63,7 @@ func (j *joint) invent(i int, lie invention) {
 	accepted[header.N] = accept
 	records := []consensus.Record{accept}
 
-	held, _, _ := offline.Testify(j.DataDir(i))
+	held, _, _ := offline.ExamineLog(j.DataDir(i))
 	for n := held.Committed + 1; lie.committed && n <= header.N; n++ {
 		commit := consensus.Record{Kind: consensus.RecCommitted, N: n, View: view, Digest: accepted[n].Digest}
 		records = append(records, commit)
@@ -102,14 +102,17 @@ func TestAQuorumWithItsOwnDataIsNeverSentToTheOneWhoClaimsMost(t *testing.T) {
 		for i := range 4 {
 			j.vote(i, "", "seal")
 		}
-		j.finish(0, exitOK, "none of it was answered")
+		j.finish(0, exitFailed, "replica 3 says that it had accepted")
 
 		j.invent(3, invention{unsigned: true, committed: true})
 		j.vote(3, "", "seal", "--again")
 		advice := j.refusal(1)
-		if strings.Contains(advice, "--borrowed") || !strings.Contains(advice, "leave out the vote of replica 3") {
+		if strings.Contains(advice, "COPY") || !strings.Contains(advice, "leave the other votes out") {
 			t.Errorf("the advice is:\n%s", advice)
 		}
+
+		j.ok(os.Remove(j.path(3, "vote")))
+		j.finish(1, exitOK, "the replicas [0 1 2] agree")
 	})
 }
 
@@ -189,12 +192,12 @@ func TestALongerHistoryDoesNotContainAShorterOne(t *testing.T) {
 		}
 		j.finish(1, exitFailed, "replica 0 says that it had committed another batch")
 
-		held, _, err := offline.Testify(j.DataDir(0))
+		held, _, err := offline.ExamineLog(j.DataDir(0))
 		j.ok(err, offline.NoteHalt(j.DataDir(0), held.Committed))
 		j.finish(0, exitFailed, "two histories", "--fetch")
 		j.finish(0, exitFailed, "prints all committed requests", "--fetch")
 
-		j.vote(0, "", "seal", "--again")
+		j.vote(0, "", "seal", "--epoch=3")
 		for i := 1; i < 4; i++ {
 			j.vote(i, "", "seal", "--again", j.DataDir(0), "--borrowed", "--accept-loss")
 		}
@@ -211,10 +214,9 @@ func TestUpToAloneDropsNothingThatMayHaveBeenAnswered(t *testing.T) {
 	longtest.Slow(t)
 	withJoint(t, func(_ *testing.T, j *joint) {
 		before := j.crashAfter("put k 1")
-		for i := range 4 {
-			j.cutPower(i, before)
-			j.vote(i, `"put k 1"`, "seal", fmt.Sprint("--up-to=", before))
-		}
-		j.finish(0, exitFailed, fmt.Sprintf("--up-to %d >", before+1))
+		j.cutPower(0, before)
+		limit := fmt.Sprint("--up-to=", before)
+		j.refuses(0, `"put k 1"`, "seal", limit)
+		j.vote(0, `"put k 1"`, "seal", limit, "--accept-loss")
 	})
 }

@@ -9,14 +9,17 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/replica/offline"
+	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
@@ -30,11 +33,17 @@ type recovery struct {
 	own          *config.Config // own is this host's configuration.
 	live, staged string         // These are the replica's data directory, and the one that is to replace it.
 	here         string         // here repeats, for a shell, the flags that have located the replica.
+	command      string         // command repeats, for a shell, the command that votes, without the edits.
 	acceptLoss   bool
+	epoch        uint64 // epoch is the lowest epoch for which the operator wants to vote.
+	raised       bool   // raised is set if this host votes for a later epoch than its data alone would lead to.
+
+	past   *record // past is this host's record in the cluster of its configuration.
+	record *record // record is that in the cluster which the votes are for. It differs from past in a restore.
 
 	held    offline.Examination // held describes the live directory, as far as it is readable.
-	heldLog *offline.Testimony  // heldLog is what its log says, or nil.
-	damaged error               // damaged is nil if that directory exists and is intact.
+	heldLog *offline.Tail       // heldLog is the end of its log, or nil.
+	damaged error               // damaged is nil if that directory exists, and at most its old history is damaged.
 }
 
 func (p *program) recoverCommand() *cobra.Command {
@@ -92,49 +101,111 @@ func (r *recovery) locate(flags *pflag.FlagSet) (err error) {
 
 	r.live, _ = r.own.LocateData(r.Index) // loadConfig has checked the path.
 	r.staged = filepath.Join(filepath.Dir(r.live), "recovering", filepath.Base(r.live))
-	r.held, r.heldLog, r.damaged = offline.Testify(r.live)
+	r.held, r.heldLog, r.damaged = offline.ExamineLog(r.live)
 	if errors.Is(r.damaged, file.ErrLocked) {
 		return fmt.Errorf("the replica must be stopped first: %w", r.damaged)
 	}
-	return nil
+	if errors.Is(r.damaged, execution.ErrHistory) {
+		r.damaged = nil
+	}
+
+	r.past, err = loadRecord(&r.options, r.own, r.own.ClusterID)
+	return err
+}
+
+// useRecordOf prepares to vote or to finish in a cluster.
+func (r *recovery) useRecordOf(cluster crypto.ClusterID) (err error) {
+	r.record = r.past
+	if cluster != r.own.ClusterID {
+		r.record, err = loadRecord(&r.options, r.own, cluster)
+	}
+	return err
+}
+
+// recordPending adds this host's pending vote to its record. Releases up to 0.7 have kept no record, and a container
+// may have lost it.
+func (r *recovery) recordPending(mine *ballot) error {
+	if err := r.useRecordOf(mine.plan.Cluster); err != nil || mine.plan.Epoch <= r.record.Epoch {
+		return err
+	}
+	return r.record.add(mine.plan.Epoch, mine.state.State)
 }
 
 // bindVoting is like bind, for the commands that vote.
 func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error) *cobra.Command {
 	r.define(cmd.Flags())
-	again := defineAgain(cmd)
+	defineEpoch(cmd, &r.epoch)
 	return r.bind(cmd, func(args []string) error {
-		return r.prepare(*again, func() error { return run(args) })
+		return r.prepare(func() error { return run(args) })
 	})
 }
 
-func defineAgain(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("again", false, "discard this host's earlier attempt")
+func defineEpoch(cmd *cobra.Command, epoch *uint64) {
+	cmd.Flags().Uint64Var(epoch, "epoch", 0,
+		"vote for epoch `N`, or for the first later one that this host can (default: the next)")
+	cmd.Flags().Bool("again", false, "has no effect, because voting again is safe")
+	cmd.Flags().Lookup("again").Hidden = true
 }
 
-// prepare calls vote with an empty staging directory. It replaces an earlier vote only if again is set.
-func (r *recovery) prepare(again bool, vote func() error) error {
-	mine, voted := r.pendingVote()
-	begun := mine != nil && slices.Contains(r.own.Sealed, mine.vote)
-	if begun && r.hasReached(mine.plan) && r.held.Committed >= mine.state.N && r.held.Committed != voted.Committed {
-		// The replica has fetched the state that an interrupted finish did not put in place.
-		mine = nil
-		begun = false
-	}
-
-	if begun || (mine != nil && !again) {
-		fmt.Fprint(r.stdout, voted.text()) // The shell may just have emptied the file with this vote.
-		if begun {
+// prepare calls vote with an empty staging directory, in place of any earlier vote.
+func (r *recovery) prepare(vote func() error) error {
+	if mine := r.pendingVote(); mine != nil {
+		// If the replica has fetched the state that an interrupted finish did not put in place, nothing is left to do.
+		fetched := r.hasReached(mine.plan) && r.held.Committed >= mine.state.N && r.held.Committed != mine.pending.Committed
+		if slices.Contains(r.own.Sealed, mine.vote) && !fetched {
+			fmt.Fprint(r.stdout, mine.pending.text()) // The shell may just have emptied the file with this vote.
 			return errors.New(`"recover finish" was interrupted on this host: run it again`)
 		}
-		return fmt.Errorf("this host has voted already (%v), so it has ignored these arguments, and printed that vote "+
-			"again. To replace the vote, add --again, provided that no organisation has finished with it", mine.reach)
+		if err := r.recordPending(mine); err != nil {
+			return err
+		}
 	}
 
-	if err := r.discard(); err != nil {
+	attempt := func() error {
+		if err := r.discard(); err != nil {
+			return err
+		}
+		return createFor(serviceUser(r.live), filepath.Dir(r.staged), vote)
+	}
+
+	// Only the finished state shows whether the vote repeats the last one, and so can keep its epoch.
+	err := attempt()
+	if !errors.Is(err, errVotedOtherwise) {
 		return err
 	}
-	return createFor(serviceUser(r.live), filepath.Dir(r.staged), vote)
+	r.epoch = r.record.Epoch + 1
+	if r.file == "-" {
+		return errors.Join(fmt.Errorf("%w: repeat the command with --epoch %d", err, r.epoch), r.discard())
+	}
+	r.names.Notef(r.stderr, "this vote differs from this host's last one, so it is for epoch %d", r.epoch)
+	return attempt()
+}
+
+// chooseEpoch returns the epoch of this host's vote in a cluster, for a state with the given checkpoint interval.
+func (r *recovery) chooseEpoch(cluster crypto.ClusterID, end offline.End, interval int) (uint64, error) {
+	if err := r.useRecordOf(cluster); err != nil {
+		return 0, err
+	}
+
+	var reached uint64
+	if r.own.ClusterID == cluster {
+		reached = r.own.Epoch
+	}
+	if r.held.Cluster == cluster {
+		reached = max(reached, r.held.Epoch)
+	}
+
+	epoch, err := r.record.ChooseEpoch(end, uint64(interval), reached, r.epoch)
+	r.raised = epoch > end.Epoch+1
+	return epoch, err
+}
+
+// checkFirst returns errVotedOtherwise if this host has voted for another state in the epoch of b.
+func (r *recovery) checkFirst(b *ballot, s *offline.Sealed) error {
+	if !r.record.Permits(b.plan.Epoch, s.State) {
+		return errVotedOtherwise
+	}
+	return nil
 }
 
 // hasReached reports whether this host's data is in the epoch that a plan begins, or in a later one.
@@ -203,7 +274,7 @@ its series with --base.`,
 
 // restoreAlone creates a whole cluster in dir from a backup.
 func (r *recovery) restoreAlone(flags *pflag.FlagSet, backup, dir string) error {
-	given := slices.DeleteFunc([]string{"id", "again", "index", "key", "data-dir"},
+	given := slices.DeleteFunc([]string{"id", "epoch", "again", "index", "key", "data-dir"},
 		func(name string) bool { return !flags.Changed(name) })
 	for _, edit := range r.list {
 		given = append(given, edit.Name)
@@ -230,14 +301,18 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 			settings = e.Settings
 		}
 	}
-	next, err := r.derive(&planned, r.own, 1, settings)
+	epoch, err := r.chooseEpoch(planned.Cluster, offline.End{}, 0)
+	if err != nil {
+		return err
+	}
+	next, err := r.derive(&planned, r.own, epoch, settings)
 	if err != nil {
 		return err
 	}
 	current, _ := keyOwners(r.own, r.keyFiles()) // The restore itself reports an unreadable key.
 	if usable, _ := keyOwners(next, r.keyFiles()); current[r.Index] != "" && len(usable) == 0 {
 		return fmt.Errorf("this host's key would not be in the restored cluster; if it is newer than the backup, every "+
-			"organisation must vote with --again --replica-key %d=%s", r.Index, r.own.Nodes[r.Index].Key)
+			"organisation must vote again with --replica-key %d=%s", r.Index, r.own.Nodes[r.Index].Key)
 	}
 	b := &ballot{plan: planned, next: next, reach: reach{
 		origin:    backupData,
@@ -247,11 +322,16 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	}}
 	if r.damaged == nil && r.held.Cluster == h.Cluster {
 		b.reach.committed = max(h.State.N, r.held.Committed)
-		r.newer = append(r.newer, r.live)
+		if !slices.Contains(r.newer, r.live) {
+			r.newer = append(r.newer, r.live)
+		}
 	}
 	next.DataDir = filepath.Dir(r.staged)
 	done, err := in.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile}, false)
 	if err != nil {
+		return err
+	}
+	if err := r.checkFirst(b, done.Replicas[0]); err != nil {
 		return err
 	}
 	if r.newer == nil && next.Signed() {
@@ -268,6 +348,7 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	} else if r.bases != nil {
 		line += " --base EARLIER-BACKUPS"
 	}
+	r.command = strings.Replace(line, "BACKUP", escape.ShellWord(r.file), 1)
 	if err := r.vote(b, done.Replicas[0], h.Chain, line); err != nil {
 		return err
 	}

@@ -1,11 +1,11 @@
 package pbftd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -25,6 +25,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -33,9 +34,9 @@ func (p *program) recoverFinishCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "finish FILE...",
 		Short: "Check the organisations' votes, and switch this host to the new epoch",
-		Long: `finish needs a quorum of votes that match this host's, and names those that it ignores.
-The files may be saved emails. It updates the configuration, puts the new data directory
-in place, and keeps the previous ones under names that end in .old-N.
+		Long: `finish needs a quorum of votes that match this host's. If it cannot finish, it says what
+to run. The files may be saved emails. It updates the configuration, puts the new data
+directory in place, and keeps the previous ones under names that end in .old-N.
 
 Pass every vote that you have received. If one of them, or this host's data, shows that a
 seal would drop answered requests, finish changes nothing without --accept-loss.`,
@@ -63,7 +64,7 @@ seal would drop answered requests, finish changes nothing without --accept-loss.
 }
 
 func (r *recovery) finish(files []string, fetch bool) error {
-	mine, voted := r.pendingVote()
+	mine := r.pendingVote()
 	if mine == nil && !fetch {
 		return fmt.Errorf(`this host has no pending vote that it can read in %s. If it has finished already, start the `+
 			`replica; otherwise run "recover seal" or "recover restore" first, or add --fetch`, filepath.Dir(r.staged))
@@ -73,36 +74,30 @@ func (r *recovery) finish(files []string, fetch bool) error {
 		return err
 	}
 	if mine != nil {
+		if err := r.recordPending(mine); err != nil {
+			return err
+		}
 		all = append(all, mine)
 	}
+
 	won, err := r.count(all, mine, fetch)
 	if err != nil {
 		return err
 	}
+	keep, err := r.judge(all, won, mine, fetch)
+	if err != nil {
+		return err
+	}
+
 	next := won.next
 	if mine != nil && mine.plan == won.plan {
-		next.Nodes = voted.Nodes
+		next.Nodes = mine.pending.Nodes
 	} else {
 		r.compareWithFile(next, &offline.Sealed{})
 	}
-	// A replica that has run in the new epoch must not forget its votes. Data that was that far already when this host
-	// voted is from a second history, which the operator has chosen to drop.
-	unchanged := won.plan.Of == r.held.Cluster && r.held.Committed == voted.Committed
-	switch x := r.held; {
-	case r.Index < 0 || r.Index >= len(next.Nodes) || next.Nodes[r.Index].Removed:
-		return fmt.Errorf("the votes are for a cluster without replica %d, so this host has nothing to finish", r.Index)
-	case r.hasReached(won.plan) && (fetch || !unchanged):
-		return fmt.Errorf("the votes are for epoch %d, but %s has already reached epoch %d", next.Epoch, r.live, x.Epoch)
-	case !fetch && x.Committed > voted.Committed:
-		return fmt.Errorf("the replica has gone on from batch %d to %d since it voted: all must vote once more with "+
-			"--again; if the others have finished already, add --fetch --accept-loss to drop those batches",
-			voted.Committed, x.Committed)
-	}
-	if err := r.checkLoss(all, won, mine); err != nil {
-		return err
-	}
+
 	hasState := mine != nil && mine.matches(won)
-	if err := r.install(next, hasState); errors.Is(err, fs.ErrPermission) {
+	if err := r.install(won, keep, hasState); errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w; repeat the command as a user who may replace %s and the data, such as root", err, r.config)
 	} else if err != nil {
 		return err
@@ -120,6 +115,63 @@ func (r *recovery) finish(files []string, fetch bool) error {
 		fmt.Fprintln(r.stdout, "Start the replica with: systemctl start pbftd")
 	}
 	return r.emit(clusterAsJSON(r.config, next))
+}
+
+// judge applies the rules. If this host may finish with won, it returns the log that the host then answers for.
+// Otherwise, and if won is nil, the error gives the remedy.
+func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *offline.Tail, err error) {
+	about := cmp.Or(won, mine)
+	if err := r.useRecordOf(about.plan.Cluster); err != nil {
+		return nil, err
+	}
+
+	switch {
+	case won == nil:
+	case r.Index < 0 || r.Index >= len(won.next.Nodes) || won.next.Nodes[r.Index].Removed:
+		return nil, fmt.Errorf("the votes are for a cluster without replica %d, so this host has nothing to finish", r.Index)
+	case r.hasReached(won.plan): // A replica must not forget what it has voted for in an epoch.
+		return nil, fmt.Errorf("the votes are for epoch %d, but %s has already reached epoch %d. If the cluster has run "+
+			"since the votes were cast, everybody must vote again", won.plan.Epoch, r.live, r.held.Epoch)
+	}
+
+	c, err := r.tally(all, won, mine)
+	if err != nil {
+		return nil, err
+	}
+	c.Fetch = fetch
+	verdict := c.Decide()
+	if verdict.Remedy != offline.Finish {
+		return nil, r.refuse(c, verdict, about, mine)
+	}
+
+	voters := votersOf(all, won)
+	survived := slices.ContainsFunc(voters, func(b *ballot) bool { return b.reach.origin != fetchedData })
+	if !survived && !r.acceptLoss {
+		return nil, errors.New("every vote for this state rests on a replica that lost its data, and no survivor " +
+			"confirms it: add a survivor's vote, or, if there is none, --accept-loss")
+	}
+
+	if agreed, _ := storage.Agreed(r.live); agreed != nil && r.damaged != nil {
+		r.warnAll([]string{"this host's own data is damaged, so the state was compared only with what is readable of it"})
+	}
+	r.reportTrust(c, voters)
+	if len(verdict.Losses) > 0 {
+		fmt.Fprintln(r.stderr, "warning:", describeLosses(verdict.Losses))
+	}
+	return verdict.Keep, nil
+}
+
+// refuse returns the error for a verdict that keeps this host from finishing.
+func (r *recovery) refuse(c *offline.Count, verdict offline.Verdict, about, mine *ballot) error {
+	a := &adviser{recovery: r, count: c, verdict: verdict}
+	if mine != nil {
+		a.voted = mine.pending
+	}
+	if mine != nil && r.held.Committed > mine.pending.Committed {
+		r.warnAll([]string{fmt.Sprintf("the replica has gone on from batch %d to %d since it voted",
+			mine.pending.Committed, r.held.Committed)})
+	}
+	return a.advise(!about.plan.restores() && about.reach.origin != importedData)
 }
 
 // readBallots returns the valid ballots in some files. It skips the others, so that no party can block a recovery.
@@ -161,55 +213,60 @@ func (r *recovery) ignore(format string, args ...any) {
 	r.warnAll([]string{"ignoring " + escape.Printable(fmt.Sprintf(format, args...))})
 }
 
-// count returns the ballot on which a quorum agrees, with the votes in its configuration. Unless fetch is set, it must
-// match mine. Anybody can make up a plan with keys of their own, so a plan that this host has not voted for also needs
-// a quorum of the keys in this host's file.
+// count returns the latest ballot on which a quorum agrees, with the votes in its configuration. If there is none, it
+// returns nil, unless fetch is set. Anybody can make up a plan with keys of their own, so a plan that this host has not
+// voted for also needs a quorum of the keys in this host's file.
 func (r *recovery) count(all []*ballot, mine *ballot, fetch bool) (won *ballot, err error) {
 	for _, b := range all {
-		same := mine != nil && b.plan == mine.plan
 		if !fetch && !b.matches(mine) {
-			r.ignore("the vote of replica %d in %s: %s; %v", b.replica, b.source, b.against(mine), b.reach)
-			continue
+			fmt.Fprintln(r.stderr, escape.Printable(fmt.Sprintf("the vote of replica %d in %s differs: %s; %v",
+				b.replica, b.source, b.against(mine), b.reach)))
 		}
 
-		votes := map[int]string{}
-		known := map[int]bool{}
-		for _, o := range all {
-			if o.matches(b) {
-				i := o.replica
-				votes[i] = o.vote
-				if o.isFromMemberOf(r.own) {
-					known[i] = true
-				}
-			}
-		}
-
+		voters := votersOf(all, b)
+		strangers := func(o *ballot) bool { return !o.isFromMemberOf(r.own) }
+		known := len(slices.DeleteFunc(slices.Clone(voters), strangers))
 		follows := b.plan.Of == r.own.ClusterID
 		if b.plan.Cluster == r.own.ClusterID {
 			follows = b.plan.Epoch >= r.own.Epoch
 		}
+
+		same := mine != nil && b.plan == mine.plan
 		switch {
-		case len(votes) < protocol.Quorum(b.next.NumReplicas()):
-		case !same && (!follows || len(known) < protocol.Quorum(r.own.NumReplicas())):
+		case len(voters) < protocol.Quorum(b.next.NumReplicas()):
+		case !fetch && b.plan.Cluster != mine.plan.Cluster:
+		case !same && (!follows || known < protocol.Quorum(r.own.NumReplicas())):
 		case won == nil:
 			won = b
-			b.next.Sealed = slices.Sorted(maps.Values(votes))
-			fmt.Fprintf(r.stderr, "the replicas %v agree on state %s\n", slices.Sorted(maps.Keys(votes)), b.state.State.Hex())
-		case !b.matches(won):
+		case b.plan.Cluster != won.plan.Cluster || (b.plan.Epoch == won.plan.Epoch && !b.matches(won)):
 			return nil, errors.New("the votes are from two attempts that each have a quorum: pass only those of the last")
+		case b.plan.Epoch > won.plan.Epoch:
+			won = b
 		}
 	}
 
-	switch {
-	case won != nil:
-		return won, nil
-	case fetch:
+	if won == nil && fetch {
 		return nil, fmt.Errorf("fewer than %d of the replicas in %s agree on its successor: ask for the missing votes, "+
 			"or vote on this host too. If no vote is missing, that file lacks the voters' current keys; see "+
 			"\"If you missed a recovery\" in docs/recovery.md", protocol.Quorum(r.own.NumReplicas()), r.config)
 	}
-	return nil, fmt.Errorf("fewer than %d votes match this host's, including its own (%v).\n%s",
-		protocol.Quorum(mine.next.NumReplicas()), mine.reach, r.adviseSplit(all, mine))
+	if won != nil {
+		r.announce(won, votersOf(all, won))
+	}
+	return won, nil
+}
+
+// announce names the voters of a quorum, and lists their votes in the configuration of won.
+func (r *recovery) announce(won *ballot, voters []*ballot) {
+	var replicas []int
+	var details string
+	for _, b := range voters {
+		replicas = append(replicas, b.replica)
+		details += fmt.Sprintf("  replica %d: %v\n", b.replica, b.reach)
+		won.next.Sealed = append(won.next.Sealed, b.vote)
+	}
+	slices.Sort(won.next.Sealed)
+	fmt.Fprintf(r.stderr, "the replicas %v agree on state %s\n%s", replicas, won.state.State.Hex(), details)
 }
 
 func (b *ballot) matches(o *ballot) bool { return b.plan == o.plan && b.state == o.state }
@@ -227,12 +284,15 @@ func (b *ballot) against(mine *ballot) string {
 	return "it is for another state, " + b.state.State.Hex()
 }
 
-// install switches the host to next. The file goes first, because the old data refuses to start under it. Unless
-// useStaged is set, the replica is left without data. An interrupted call can be repeated.
-func (r *recovery) install(next *config.Config, useStaged bool) error {
-	if useStaged { // Days may have passed since the vote.
+var errUnusableState = errors.New("the state that this host has prepared no longer opens, so vote again")
+
+// install switches the host to the epoch of won. The file goes first, because the old data refuses to start under it.
+// Unless useStaged is set, the replica is left without data. An interrupted call can be repeated.
+func (r *recovery) install(won *ballot, keep *offline.Tail, useStaged bool) error {
+	next := won.next
+	if useStaged { // Days may have passed since the vote. A replica refills damaged history by itself.
 		if _, err := offline.Examine(r.staged, io.Discard); err != nil && !errors.Is(err, execution.ErrHistory) {
-			return fmt.Errorf("the state that this host has prepared no longer opens, so vote with --again: %w", err)
+			return fmt.Errorf("%w: %w", errUnusableState, err)
 		}
 	}
 
@@ -264,6 +324,11 @@ func (r *recovery) install(next *config.Config, useStaged bool) error {
 	// The new file must be on the disk before the directories change places.
 	written, _ := filepath.EvalSymlinks(r.config) // The file has just been read.
 	if err := file.OS().SyncDir(filepath.Dir(written)); err != nil {
+		return err
+	}
+
+	// The record takes the place of the log that is about to be moved away.
+	if err := r.record.finish(won, keep); err != nil {
 		return err
 	}
 

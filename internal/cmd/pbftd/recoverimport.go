@@ -7,18 +7,20 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/replica/offline"
 )
 
 // importHere prepares this host's replica of a newly founded cluster from a snapshot of etcd, and prints its vote for
-// "recover finish". A cluster in epoch 0 always starts empty, so the vote is for epoch 1.
-func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, again bool) error {
+// "recover finish". A cluster in epoch 0 always starts empty, so a first vote is for epoch 1.
+func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, epoch uint64) error {
 	// Scripts for release 0.5 raise the epoch in the file themselves, and paste the votes into it.
 	if c, err := config.Load(in.args.config); err == nil && c.Epoch > 0 && flags.Changed("index") {
 		return p.importReplica(in.args, in)
 	}
 
-	r := &recovery{program: p}
+	r := &recovery{program: p, epoch: epoch}
 	root := pflag.NewFlagSet("", pflag.ContinueOnError)
 	r.options.define(root)
 	for _, name := range locatingFlags {
@@ -40,12 +42,16 @@ func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, again bool) e
 			"found a new cluster, or name a new directory after the snapshot", r.config)
 	}
 
-	return r.prepare(again, func() error { return r.voteForImport(in) })
+	return r.prepare(func() error { return r.voteForImport(in) })
 }
 
 func (r *recovery) voteForImport(in *openBackup) (err error) {
 	b := &ballot{plan: plan{Cluster: r.own.ClusterID, Of: r.own.ClusterID}, reach: reach{origin: importedData}}
-	b.next, err = r.derive(&b.plan, r.own, 1, config.EncodeValues(r.own.Agreed()))
+	epoch, err := r.chooseEpoch(r.own.ClusterID, offline.End{}, 0)
+	if err != nil {
+		return err
+	}
+	b.next, err = r.derive(&b.plan, r.own, epoch, config.EncodeValues(r.own.Agreed()))
 	if err != nil {
 		return err
 	}
@@ -57,6 +63,10 @@ func (r *recovery) voteForImport(in *openBackup) (err error) {
 	}
 
 	state := done.Replicas[0]
+	if err := r.checkFirst(b, state); err != nil {
+		return err
+	}
+	r.command = "import " + escape.ShellWord(in.name)
 	if err := r.vote(b, state, nil, "import SNAPSHOT"); err != nil {
 		return err
 	}

@@ -1,135 +1,84 @@
 package pbftd
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 )
 
-// A verdict says what finishing with the state of a quorum would cost.
-type verdict struct {
-	losses   []string // losses lists the evidence that answered requests would be lost.
-	warnings []string // warnings lists what rests on somebody's word.
-}
+// This file puts the ballots and this host's data before the rules in package offline, and reports what would be lost.
 
-func (v *verdict) lose(format string, args ...any) { addOnce(&v.losses, fmt.Sprintf(format, args...)) }
-
-func (v *verdict) warn(format string, args ...any) {
-	addOnce(&v.warnings, fmt.Sprintf(format, args...))
-}
-
-func addOnce[T comparable](list *[]T, item T) {
-	if !slices.Contains(*list, item) {
-		*list = append(*list, item)
+// tally returns what the rules need to know. won is the ballot of a quorum. Either that or mine may be nil.
+func (r *recovery) tally(all []*ballot, won, mine *ballot) (*offline.Count, error) {
+	about := cmp.Or(won, mine)
+	c := &offline.Count{
+		Voters:     r.voters(),
+		Quorum:     protocol.Quorum(about.next.NumReplicas()),
+		Record:     &r.record.VoteRecord,
+		AcceptLoss: r.acceptLoss || about.plan.restores(), // Everybody knows that a restore goes back.
 	}
-}
 
-// describeLosses returns the losses as a message.
-func (v *verdict) describeLosses() string {
-	return "requests that may have been answered would be lost:\n  " + strings.Join(v.losses, "\n  ")
-}
+	for _, b := range r.latestOfMembers(all, about, mine) {
+		c.Votes = append(c.Votes, b.asVote(about))
+		if b == mine {
+			c.Mine = c.Votes[len(c.Votes)-1]
+		}
+	}
+	if won == nil {
+		return c, nil
+	}
 
-// checkLoss reports what finishing with won would drop. Unless the operator accepts that, it is an error for a seal.
-func (r *recovery) checkLoss(all []*ballot, won, mine *ballot) error {
+	var states []*offline.Tail
 	for _, b := range votersOf(all, won) {
-		fmt.Fprintf(r.stderr, "  replica %d: %v\n", b.replica, b.reach)
+		c.Won = append(c.Won, b.asVote(about))
+		states = append(states, b.log())
 	}
 
-	v := r.judge(all, won, mine)
-	if len(v.losses) > 0 && !r.acceptLoss && !won.plan.restores() {
-		return fmt.Errorf("%s\nNothing was changed. %s", v.describeLosses(), r.adviseKeeping(all, won, mine))
+	// Tails list only some of the committed batches, but this host can look up the others.
+	var err error
+	if mine != nil && mine.matches(won) {
+		c.Waived = mine.pending.AcceptedLoss
+		var others []*offline.Tail
+		for _, v := range c.Votes {
+			others = append(others, v.Log)
+		}
+		if c.Mine.Log, err = c.Mine.Log.Extended(r.staged, others...); err != nil {
+			return nil, fmt.Errorf("%w: %w", errUnusableState, err)
+		}
 	}
 
-	r.warnAll(v.warnings)
-	if len(v.losses) > 0 {
-		fmt.Fprintln(r.stderr, "warning:", v.describeLosses())
+	asked := c.Waived && slices.Equal(mine.pending.HeldTail, r.encodeHeldTail())
+	if !asked {
+		c.Held = r.ownLog(won.plan.Of, states...)
 	}
-	return nil
+	return c, nil
 }
 
-// judge compares the state of won with all ballots, which include mine unless that is nil, and with this host's data.
-func (r *recovery) judge(all []*ballot, won, mine *ballot) (v verdict) {
-	s := r.survey(all, won)
-	voters := votersOf(all, won)
-	accounts, exact := accountsOf(voters)
+// voters returns the number of voters in the old epoch, as far as this host knows.
+func (r *recovery) voters() int { return cmp.Or(len(r.held.Voters), r.own.NumReplicas()) }
 
-	// A host that has the state need not rely on the others' accounts of it.
-	var own *offline.Tail
-	if mine != nil && mine.matches(won) && mine.reach.origin != unknownOrigin {
-		own = r.ownAccount(&v, s, mine)
-	}
-	objection := func(c *claim) string {
-		if own == nil {
-			return s.objection(c, accounts)
-		}
-		if len(accounts) > s.f() && s.objection(c, accounts) == "" {
-			return c.divergenceFrom(own) // Only this host's account has been extended from the history.
-		}
-		return c.lackIn(own)
-	}
-
-	for _, c := range s.claims {
-		x := c.reach
-		if c.matches(won) && max(x.committed, x.accepted) <= x.executed {
-			continue
-		}
-
-		measurable := c.plan.restores() || c.matches(won) || (exact && x.origin != unknownOrigin)
-		mayBeLater := c.state.N > won.state.N || (c.state.N == won.state.N && c.plan == won.plan)
-		if why := objection(c); why != "" {
-			v.lose("replica %d says that %s", c.replica, why)
-		} else if !measurable && mayBeLater {
-			v.lose("replica %d has another state, and the votes do not tell which is the later one", c.replica)
-		} else if left := omitted(c, accounts); len(left) > 0 {
-			v.warn("the state lacks what replica %d has accepted from batch %d on; if the other votes are true and from the "+
-				"latest data, none of it was answered", c.replica, left[0].N)
+// ownLog returns the log that this host answers for in a cluster, or nil. It lists the batches that it takes to compare
+// it with some others.
+func (r *recovery) ownLog(cluster crypto.ClusterID, others ...*offline.Tail) *offline.Tail {
+	var log *offline.Tail
+	if r.held.Cluster == cluster {
+		var err error
+		log = cmp.Or(r.heldLog, &offline.Tail{Epoch: r.held.Epoch, Committed: r.held.Committed})
+		if log, err = log.Extended(r.live, others...); err != nil {
+			r.warnAll([]string{"cannot compare this host's own history: " + err.Error()})
 		}
 	}
-
-	// If this host's data is the same as at its vote, the seal has already asked about it.
-	asked := own != nil && !mine.provisional && bytes.Equal(mine.heldTail, r.encodeHeldTail())
-	if r.held.Cluster == won.plan.Of && !asked {
-		held := s.weigh(r.heldAsBallot(&v, accounts))
-		v.judgeHeld(held, objection(held), accounts)
-
-		confirmed := slices.ContainsFunc(accounts, func(kept *offline.Tail) bool { return kept.Confirms(held.open) })
-		if own == nil && !confirmed && len(v.losses) == 0 && !won.plan.restores() {
-			v.warn("you are trusting the quorum that its state continues this host's history, which ends with batch %d; "+
-				"the votes do not list that batch", held.committed())
-		}
+	if r.own.ClusterID != cluster {
+		return log
 	}
-
-	if !won.plan.restores() {
-		v.judgeOrigins(s, voters)
-	}
-	return v
-}
-
-// ownAccount returns the log of this host's prepared state. That includes the batches whose loss the operator has
-// accepted when voting, so that nobody is asked twice.
-func (r *recovery) ownAccount(v *verdict, s *survey, mine *ballot) *offline.Tail {
-	var others []*offline.Tail
-	for _, b := range s.latest {
-		if !b.matches(mine) {
-			others = append(others, b.log())
-		}
-	}
-	kept, err := mine.kept().Extended(r.staged, others...)
-	if err != nil {
-		v.lose("the prepared state cannot be compared with the other votes: %v", err)
-	}
-	if mine.provisional {
-		return kept
-	}
-
-	account := kept.Continued(mine.log())
-	account.Committed = mine.committed()
-	return account
+	return r.past.Complete(log)
 }
 
 // encodeHeldTail returns the encoded tail of this host's own log, or nil if it has none.
@@ -137,77 +86,29 @@ func (r *recovery) encodeHeldTail() []byte {
 	if r.heldLog == nil {
 		return nil
 	}
-	return r.heldLog.Log.Trimmed(0).Append(nil)
+	return r.heldLog.Append(nil)
 }
 
-// heldAsBallot describes this host's own data as a vote would, so that it counts even if the host has not voted for it.
-func (r *recovery) heldAsBallot(v *verdict, accounts []*offline.Tail) *ballot {
-	b := &ballot{replica: r.Index, reach: reach{origin: ownData, committed: r.held.Committed}, testimony: r.heldLog}
-	if r.heldLog == nil {
-		return b
-	}
+// latestOfMembers returns each member's last ballot about the same outage as about, in the order of their indexes.
+func (r *recovery) latestOfMembers(all []*ballot, about, mine *ballot) (latest []*ballot) {
+	for _, b := range all {
+		current := b.plan.Epoch > r.own.Epoch || b.plan.Epoch >= about.plan.Epoch
+		member := b.isFromMemberOf(r.own) || b.isFromMemberOf(about.next)
+		if b != mine && (b.plan.Of != about.plan.Of || !current || !member) {
+			continue
+		}
 
-	var err error
-	if b.tail, err = r.heldLog.Log.Trimmed(0).Extended(r.live, accounts...); err != nil {
-		v.warn("this host's own history cannot be compared with the votes: %v", err)
-	}
-	return b
-}
-
-// judgeHeld reports what the state lacks of this host's own data, whose requests it can name.
-func (v *verdict) judgeHeld(held *claim, objection string, accounts []*offline.Tail) {
-	requests := offline.NameRequests(omitted(held, accounts))
-	if objection != "" {
-		// A tail lists only a sample of the committed batches.
-		requests = append(requests, `More may be lost than is named here; the command "dump" prints all committed requests.`)
-		v.lose("this host's own data goes on to batch %d, and shows that %s",
-			max(held.committed(), held.log().Last()), strings.Join(append([]string{objection}, requests...), "\n    "))
-		return
-	}
-
-	for _, line := range requests {
-		v.warn("the state lacks this host's own %s", line)
-	}
-}
-
-// omitted returns the batches of a claimant's log that an account of the state does not have.
-func omitted(c *claim, accounts []*offline.Tail) (most []offline.TailBatch) {
-	for _, kept := range accounts {
-		if batches := kept.Omits(c.log()); len(batches) > len(most) {
-			most = batches
+		// A retired key does not speak for its successor, so each key has its own last word.
+		i := slices.IndexFunc(latest, func(o *ballot) bool { return o.replica == b.replica && slices.Equal(o.key, b.key) })
+		switch {
+		case i < 0:
+			latest = append(latest, b)
+		case b == mine || (latest[i] != mine && b.plan.Epoch >= latest[i].plan.Epoch):
+			latest[i] = b
 		}
 	}
-	return most
-}
-
-// judgeOrigins says on whose data the state rests.
-func (v *verdict) judgeOrigins(s *survey, voters []*ballot) {
-	allFrom := func(o origin) bool {
-		return !slices.ContainsFunc(voters, func(b *ballot) bool { return b.reach.origin != o })
-	}
-	if allFrom(importedData) {
-		return // The cluster has not answered anything yet.
-	}
-	if allFrom(fetchedData) {
-		v.lose("every vote for this state rests on a replica that lost its data, and no survivor confirms it")
-		return
-	}
-
-	owners := ownersOf(voters)
-	if !s.isIntact() {
-		v.warn("only %d of these votes can be traced to a replica's own data; "+
-			"if the other replicas had got further, the state lacks their last answers", len(owners))
-	}
-
-	copied := slices.ContainsFunc(voters, func(b *ballot) bool { return b.reach.origin == copiedData })
-	if copied && len(owners) <= s.f() {
-		who := "the supplier of the copy"
-		if len(owners) > 0 {
-			who = nameReplicas(owners, "and")
-		}
-		v.warn(`you are trusting %s with all that "recover seal --borrowed" could not verify, `+
-			"because fewer than %d replicas confirm this state from their own data", who, s.f()+1)
-	}
+	slices.SortStableFunc(latest, func(a, b *ballot) int { return cmp.Compare(a.replica, b.replica) })
+	return latest
 }
 
 // votersOf returns one ballot for each replica that has voted like won, in the order of their indexes.
@@ -221,16 +122,103 @@ func votersOf(all []*ballot, won *ballot) []*ballot {
 	return slices.SortedFunc(maps.Values(voters), func(a, b *ballot) int { return cmp.Compare(a.replica, b.replica) })
 }
 
-// accountsOf returns the log of a state according to each of its voters. If none of them says, the only account is an
-// upper bound, and exact is false.
-func accountsOf(voters []*ballot) (accounts []*offline.Tail, exact bool) {
-	for _, b := range voters {
-		if b.reach.origin != unknownOrigin {
-			accounts = append(accounts, b.kept())
+// asVote describes a ballot for the rules. Its epoch counts only if it is for the same cluster as about.
+func (b *ballot) asVote(about *ballot) *offline.Vote {
+	values, _ := config.DecodeValues([]byte(b.plan.Settings)) // readBallot has decoded them before.
+	values = slices.DeleteFunc(values, func(v config.Value) bool { return v.Name == "epoch" })
+	v := &offline.Vote{
+		Replica:  b.replica,
+		State:    fmt.Sprint(b.plan, b.state.State),
+		Changes:  fmt.Sprint(b.plan.Cluster, values),
+		Own:      b.reach.origin == ownData,
+		Log:      b.log(),
+		Executed: b.reach.executed,
+	}
+	if b.plan.Cluster == about.plan.Cluster {
+		v.Epoch = b.plan.Epoch
+	}
+	v.Reaches = max(b.reach.committed, b.reach.accepted)
+
+	// A vote of release 0.4 shows only that its last batch lies within a checkpoint interval of the state's.
+	if b.reach.origin == unknownOrigin {
+		v.Executed = b.state.N - min(b.state.N, uint64(b.next.CheckpointInterval))
+		v.Log = &offline.Tail{Committed: v.Executed}
+		if !b.matches(about) {
+			v.Reaches = max(b.state.N, 1) - 1
 		}
 	}
-	if len(accounts) == 0 {
-		return []*offline.Tail{{Committed: voters[0].state.N - 1}}, false
+	return v
+}
+
+// describeLosses returns a message that lists what a state lacks.
+func describeLosses(losses []offline.Loss) string {
+	lines := []string{"requests that may have been answered would be lost:"}
+	for _, loss := range losses {
+		lines = append(lines, describeLoss(loss))
 	}
-	return accounts, true
+	return strings.Join(lines, "\n  ")
+}
+
+func describeLoss(loss offline.Loss) string {
+	first := loss.Batches[0].N
+	last := loss.Batches[len(loss.Batches)-1].N
+	switch v := loss.Of; {
+	case v != nil && loss.Forked:
+		return fmt.Sprintf("replica %d says that it had committed another batch %d, so the cluster has two histories",
+			v.Replica, first)
+	case v != nil && first <= v.Log.Committed:
+		return fmt.Sprintf("replica %d says that the cluster had committed batch %d", v.Replica, v.Log.Committed)
+	case v != nil:
+		return fmt.Sprintf("replica %d says that it had accepted a batch %d, which this state may lack", v.Replica, first)
+	}
+
+	text := fmt.Sprintf("this host's own data goes on to batch %d, and the state may lack batch %d", last, first)
+	if loss.Forked {
+		text = fmt.Sprintf("this host's own batch %d is not in the state: either the state has been altered, or the "+
+			"cluster has two histories", first)
+	}
+
+	// A tail lists only a sample of the committed batches.
+	lines := append([]string{text}, offline.NameRequests(loss.Batches)...)
+	lines = append(lines, `More may be lost than is named here; the command "dump" prints all committed requests.`)
+	return strings.Join(lines, "\n    ")
+}
+
+// reportTrust says on whose word the state of a quorum's seal rests.
+func (r *recovery) reportTrust(c *offline.Count, voters []*ballot) {
+	if voters[0].plan.restores() || voters[0].reach.origin == importedData {
+		return
+	}
+
+	confirms := func(v *offline.Vote) bool { return v.Log.Confirms(c.Held) }
+	if c.Held != nil && !slices.ContainsFunc(c.Won, confirms) && (c.Mine == nil || c.Mine.State != c.Won[0].State) {
+		r.warnAll([]string{fmt.Sprintf("you are trusting the quorum that its state continues this host's history, which "+
+			"ends with batch %d; the votes do not list that batch", c.Held.Committed)})
+	}
+
+	if intact := len(ownersOf(c.Votes)); intact < protocol.Quorum(c.Voters) {
+		r.warnAll([]string{fmt.Sprintf("only %d of these votes can be traced to a replica's own data; if the other "+
+			"replicas had got further, the state lacks their last answers", intact)})
+	}
+
+	owners := ownersOf(c.Won)
+	copied := slices.ContainsFunc(voters, func(b *ballot) bool { return b.reach.origin == copiedData })
+	if copied && len(owners) < protocol.WeakQuorum(c.Voters) {
+		who := "the supplier of the copy"
+		if len(owners) > 0 {
+			who = nameReplicas(owners)
+		}
+		r.warnAll([]string{fmt.Sprintf(`you are trusting %s with all that "recover seal" could not verify, because fewer `+
+			"than %d replicas confirm this state from their own data", who, protocol.WeakQuorum(c.Voters))})
+	}
+}
+
+// ownersOf returns the replicas that have voted for their own data.
+func ownersOf(votes []*offline.Vote) (replicas []int) {
+	for _, v := range votes {
+		if v.Own {
+			replicas = append(replicas, v.Replica)
+		}
+	}
+	return replicas
 }

@@ -5,14 +5,18 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/offline"
+	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -28,11 +32,12 @@ for the other organisations. The replica's data and configuration stay as they a
 "recover finish", so the disk needs room for a second copy of the data.
 
 The state includes the batches that the replica has only accepted, because they may have
-been answered. If it cannot, seal names their requests, and needs --accept-loss. With
---up-to, that decision is left to finish, which can compare the votes.
+been answered. If it cannot, seal names their requests, and needs --accept-loss.
 
-A host that has lost its data names a copy of a survivor's as DIR, and adds --borrowed.
-seal verifies the copy as far as it can, and says what you still have to trust.`,
+A host that has lost its data names a copy of a survivor's as DIR. seal verifies the copy
+as far as it can, and says what you still have to trust.
+
+Voting again is safe, because a different vote takes a higher epoch.`,
 		Args: cli.Args(0, 1, "at most one directory"),
 	}
 	defineSealFlags(cmd, &o)
@@ -42,6 +47,10 @@ seal verifies the copy as far as it can, and says what you still have to trust.`
 		if agreed, err := storage.Agreed(o.Dir); agreed == nil && err == nil && len(args) == 0 {
 			return fmt.Errorf("there is no data in %s; check the working directory and --data-dir. If this replica has "+
 				"lost its data, %s", o.Dir, offline.BorrowData)
+		}
+		r.command = "recover seal"
+		if len(args) > 0 {
+			r.command += " " + escape.ShellWord(o.Dir)
 		}
 		if o.Dir, err = sealSource(o.Dir, o.Borrowed || !offline.SameDirectory(o.Dir, r.live)); err != nil {
 			return err
@@ -55,70 +64,40 @@ seal verifies the copy as far as it can, and says what you still have to trust.`
 
 // seal prepares the next epoch from the data in o.Dir, and votes for it.
 func (r *recovery) seal(o offline.SealOptions) error {
-	o.Config = new(*r.own)
-	o.Config.DataDir = filepath.Dir(r.staged)
-	o.Current = r.own
-	o.Index = r.Index
-	o.StateMachine = r.appOrStandIn(r.own.StateMachine)
-
 	b := &ballot{plan: plan{Cluster: r.own.ClusterID, Of: r.own.ClusterID}}
-	o.Next = new(func(epoch uint64, settings []byte) (_ *config.Config, keyFile string, err error) {
-		if epoch <= r.own.Epoch { // Beginning an epoch twice would make the replica forget its votes.
-			return nil, "", fmt.Errorf("%s is from before epoch %d, with which %s begins; if this host has missed a seal, "+
-				"run \"%s recover finish --fetch *.vote\" with the others' votes", o.Dir, r.own.Epoch, r.config, r.names.Self)
-		}
-		if b.next, err = r.derive(&b.plan, r.own, epoch, settings); err != nil {
-			return nil, "", err
-		}
-		return b.next, r.of(b.next, r.Index).KeyFile, nil
-	})
-
-	s, tail, err := offline.Attempt{SealOptions: o, Live: r.live, AcceptLoss: r.acceptLoss}.Seal()
+	s, err := r.buildState(o, b)
 	if err != nil {
 		return err
 	}
 
-	b.tail = tail
 	b.reach = reach{origin: ownData, executed: s.Executed, committed: s.Executed + s.Lacks}
-	b.reach.accepted = max(b.reach.committed, tail.Last())
+	b.reach.accepted = max(b.reach.committed, b.tail.Last())
+	switch {
+	case s.Fetched:
+		b.reach.origin = fetchedData
+	case !offline.SameDirectory(o.Dir, r.live) || r.held.Replica != r.Index:
+		b.reach.origin = copiedData
+	}
 
-	limit := ""
-	if o.UpTo != nil {
-		limit = fmt.Sprintf(" --up-to %d", *o.UpTo)
-		if r.acceptLoss {
-			limit += " --accept-loss"
+	dropsOwn := b.reach.origin != ownData && r.compareWithOwnLog(o.Dir, b, s)
+	if !dropsOwn || r.acceptLoss {
+		if err := r.checkFirst(b, s); err != nil {
+			return err
 		}
 	}
-	commands := []string{"recover seal" + limit, "recover seal COPY --borrowed" + limit}
-	if s.Fetched {
-		b.reach.origin = fetchedData
-	} else if !offline.SameDirectory(o.Dir, r.live) {
-		b.reach.origin = copiedData
-		commands = commands[1:]
-	}
-
-	dropsCommitted, dropsAccepted, err := r.compareWithHeld(b, s)
-	if err != nil {
-		return err
-	}
-	if !dropsCommitted { // A log from a history that the operator gives up says nothing about this one.
-		b.testimony = r.ownTestimony(b.plan)
-	}
+	r.warnOfOverlap(b.next, s)
 	r.reportSeal(s)
 
-	// Only the votes can show that the batches after --up-to were never answered, so finish judges those.
-	undecided := s.Undecided > 0 || dropsAccepted
-	b.provisional = undecided && !r.acceptLoss && o.UpTo != nil
-	if !r.acceptLoss && dropsCommitted {
-		return errors.Join(errDropsOwnHistory, os.RemoveAll(s.Dir))
-	}
-	if !r.acceptLoss && (s.Lacks > 0 || (undecided && !b.provisional)) {
+	switch {
+	case r.acceptLoss:
+		b.pending.AcceptedLoss = dropsOwn || dropsBatches(s)
+	case dropsOwn:
+		return errors.Join(errDropsOwnLog, os.RemoveAll(s.Dir))
+	case dropsBatches(s):
 		return refuseLoss(s)
 	}
 
-	if o.Replay {
-		r.words = " --replay" + r.words
-	}
+	commands := r.describeCommands(o, b.reach.origin)
 	proofs, _ := storage.ReadProofs(o.Dir) // Without them, the report shows the addresses that this host loses.
 	chain, _ := epochproof.ReadChain(new(crypto.NewReader(proofs)))
 	if err := r.vote(b, s, chain, commands...); err != nil {
@@ -127,40 +106,125 @@ func (r *recovery) seal(o offline.SealOptions) error {
 	return r.emitSealed(s, false)
 }
 
-// compareWithHeld reports whether this host's own data has committed or accepted batches that may have been answered,
-// and that the sealed log lacks. It adds them to the report s, and any later commit to the reach of b.
-func (r *recovery) compareWithHeld(b *ballot, s *offline.Sealed) (committed, accepted bool, err error) {
-	if r.held.Cluster != b.plan.Of {
-		return false, false, nil
+// buildState seals the data in o.Dir into the staging directory, and adds the plan and the tail to b.
+func (r *recovery) buildState(o offline.SealOptions, b *ballot) (*offline.Sealed, error) {
+	o.Config = new(*r.own)
+	o.Config.DataDir = filepath.Dir(r.staged)
+	o.Current = r.own
+	o.Index = r.Index
+	o.StateMachine = r.appOrStandIn(r.own.StateMachine)
+	if o.Borrowed && offline.SameDirectory(o.Dir, r.live) {
+		r.held.Epoch = 0 // It is somebody else's word until the seal has verified it.
 	}
 
-	if r.held.Committed > b.reach.committed {
-		b.reach.committed = r.held.Committed
-		s.Warnings += fmt.Sprintf("warning: this host's own data goes on to batch %d, and those requests would be lost; "+
-			"seal that data instead, unless the cluster has two histories (docs/recovery.md)\n", r.held.Committed)
-		return true, false, nil
-	}
-	if r.heldLog == nil {
-		return false, false, nil
+	o.Next = new(func(epoch uint64, settings []byte) (_ *config.Config, keyFile string, err error) {
+		if b.next, err = r.derive(&b.plan, r.own, epoch, settings); err != nil {
+			return nil, "", err
+		}
+		return b.next, r.of(b.next, r.Index).KeyFile, nil
+	})
+	choose := func(end offline.End, settings []byte) (uint64, error) {
+		if err := r.checkAge(o.Dir, end); err != nil {
+			return 0, err
+		}
+
+		draft, err := r.derive(new(b.plan), r.own, 1, settings) // The epoch depends on the checkpoint interval.
+		if err != nil {
+			return 0, err
+		}
+		return r.chooseEpoch(r.own.ClusterID, end, draft.CheckpointInterval)
 	}
 
-	held := r.heldLog.Log.Trimmed(0)
-	kept, err := b.kept().Extended(s.Dir, held)
+	s, tail, err := offline.Attempt{SealOptions: o, Live: r.live, ChooseEpoch: choose, AcceptLoss: r.acceptLoss}.Seal()
 	if err != nil {
-		return false, false, err
-	}
-	if n, found := kept.Diverges(held); found {
-		s.Warnings += fmt.Sprintf("warning: this host has committed another batch %d than the copy, so its own requests "+
-			"would be lost; either the copy has been altered, or the cluster has two histories (docs/recovery.md)\n", n)
-		return true, false, nil
+		return nil, err
 	}
 
-	for _, line := range offline.NameRequests(b.tail.Omits(held)) {
-		s.Warnings += "warning: the copy lacks this host's own " + line + "\n"
+	b.tail = tail
+	if tail.Epoch == r.past.Finished {
+		b.tail = r.past.Complete(tail)
 	}
-	lacking := b.tail.Lacks(held)
-	committed = len(lacking) > 0 && lacking[0].N <= held.Committed
-	return committed, len(offline.NameRequests(lacking)) > 0, nil
+	return s, nil
+}
+
+// checkAge refuses data from before this host's last recovery, unless the host has seen nothing happen since. In that
+// case it may have finished with stale votes, and need the older data in order to join the next attempt.
+func (r *recovery) checkAge(dir string, end offline.End) error {
+	if end.Epoch >= r.own.Epoch {
+		return nil
+	}
+
+	old := fmt.Sprintf("%s is from before epoch %d, with which %s begins", dir, r.own.Epoch, r.config)
+	if kept := r.past.Log; kept == nil || r.past.Complete(r.heldLog) != kept {
+		return fmt.Errorf(`%s; if this host has missed a seal, run "%s recover finish --fetch *.vote" with the others' `+
+			"votes", old, r.names.Self)
+	}
+	r.warnAll([]string{old + "; if the cluster has run in that epoch, this state lacks all that it has answered since"})
+	return nil
+}
+
+// compareWithOwnLog reports whether the state s, which is sealed from a copy in dir, lacks batches that this host may
+// have answered. If so, it names them in s.
+func (r *recovery) compareWithOwnLog(dir string, b *ballot, s *offline.Sealed) bool {
+	own := r.ownLog(b.plan.Of, b.tail)
+	if own == nil {
+		return false
+	}
+
+	// A lender could hide a second history from this comparison, but only by giving up its own history.
+	copied, _ := b.tail.Extended(dir, own)
+	loss := offline.Loss{Batches: copied.LacksOwn(s.Executed, own)}
+	if len(loss.Batches) == 0 {
+		return false
+	}
+
+	_, loss.Forked = copied.Diverges(own)
+	s.Warnings += "warning: " + describeLoss(loss) + "\n"
+	return true
+}
+
+// warnOfOverlap adds a warning to s if a quorum of next need not share a correct host with a quorum of the old voters.
+func (r *recovery) warnOfOverlap(next *config.Config, s *offline.Sealed) {
+	old := r.held.Voters
+	if len(old) == 0 {
+		old = setup.Members(r.own, nil)
+	}
+	members := setup.Members(next, nil)
+	added := len(slices.DeleteFunc(slices.Clone(members), func(i int) bool { return slices.Contains(old, i) }))
+	shared := protocol.Quorum(len(members)) - added - (len(old) - protocol.Quorum(len(old)))
+
+	if shared < protocol.WeakQuorum(len(old)) {
+		s.Warnings += "warning: the members change so much that the new quorum need not include a correct replica with " +
+			"the last answers; finish with the votes of as many old members as you can, and keep the others stopped\n"
+	}
+}
+
+// describeCommands completes r.command, and returns the commands with which the other hosts vote for the same state.
+func (r *recovery) describeCommands(o offline.SealOptions, from origin) []string {
+	if o.Replay {
+		r.words = " --replay" + r.words
+	}
+
+	var limit string
+	if o.UpTo != nil {
+		limit = fmt.Sprintf(" --up-to %d", *o.UpTo)
+	}
+	if from == fetchedData {
+		r.command += " --borrowed"
+	}
+	r.command += limit
+	if r.acceptLoss {
+		r.command += " --accept-loss"
+	}
+	if r.acceptLoss && limit != "" {
+		limit += " --accept-loss"
+	}
+
+	commands := []string{"recover seal" + limit, "recover seal COPY" + limit}
+	if from == copiedData {
+		return commands[1:]
+	}
+	return commands
 }
 
 // dropsBatches reports whether a sealed state lacks batches that may have been answered.
@@ -170,8 +234,9 @@ func defineAcceptLoss(cmd *cobra.Command, accept *bool) {
 	cmd.Flags().BoolVar(accept, "accept-loss", false, "continue even if answered requests would be lost")
 }
 
-var errDropsOwnHistory = errors.New("this host has not voted, because requests that it has committed would be lost. " +
-	"To keep them, seal this host's own data. To give them up for the copy's history, repeat with --accept-loss")
+var errDropsOwnLog = errors.New("this host has not voted, because requests that it may have answered would be lost. " +
+	`To keep them, seal this host's own data. To give them up, as after "Two histories" in docs/recovery.md, ` +
+	"repeat with --accept-loss")
 
 // refuseLoss deletes a sealed state that lacks batches, and returns the error for it.
 func refuseLoss(s *offline.Sealed) error {

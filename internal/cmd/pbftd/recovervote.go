@@ -34,8 +34,6 @@ type ballot struct {
 	vote  string // vote is the line for "sealed" in the configuration.
 	reach reach
 	tail  *offline.Tail // tail is nil unless the vote is for a seal, and from a release after 0.5.
-	// testimony is nil unless the voter also has an intact log of its own, and a release after 0.6.
-	testimony *offline.Testimony
 
 	// The remaining fields are not sent.
 	next    *config.Config
@@ -43,11 +41,7 @@ type ballot struct {
 	key     crypto.PublicKey
 	source  string // source names the file that the ballot came in.
 	state   offline.Sealed
-
-	// These repeat the fields of pending, and are set only in this host's own ballot.
-	heldTail    []byte
-	words       string
-	provisional bool
+	pending pending // pending is set only in this host's own ballot.
 }
 
 // pending is what a host remembers between its vote and the end of the recovery.
@@ -62,25 +56,28 @@ type pending struct {
 	HeldTail []byte // HeldTail is the encoded tail that the replica's own log had when it voted.
 	Words    string // Words repeats, for a shell, the flags with the changes.
 
-	// Release 0.6 does not write these either.
-	Testimony   []byte
-	Provisional bool // Provisional is set if --up-to has left batches out, but the operator has not accepted any loss.
+	// Releases up to 0.7 do not write these either.
+	Command      string // Command repeats, for a shell, the command that has voted, without Words.
+	AcceptedLoss bool   // AcceptedLoss is set if the operator has given up what the state lacks of this host's logs.
 }
 
-// pendingVote returns the vote with which this host has yet to finish. The ballot is nil if there is none.
-func (r *recovery) pendingVote() (_ *ballot, voted pending) {
+// command returns the command that has voted, without the flags in Words.
+func (p pending) command() string { return cmp.Or(p.Command, "recover seal") }
+
+// pendingVote returns the vote with which this host has yet to finish, or nil if there is none.
+func (r *recovery) pendingVote() *ballot {
+	var voted pending
 	text, _ := os.ReadFile(r.staged + pendingSuffix)
 	_ = json.Unmarshal(text, &voted) // A missing or damaged file has no valid ballot.
-	if mine, err := readBallot(voted.Ballot, r.own); err == nil && exists(r.staged) {
-		_ = mine.readReach(voted.Reach) // Without it, the reach stays unknown.
-		_ = mine.readTail(voted.Tail)
-		_ = mine.readTestimony(voted.Testimony)
-		mine.provisional = voted.Provisional
-		mine.heldTail = voted.HeldTail
-		mine.words = voted.Words
-		return mine, voted
+	mine, err := readBallot(voted.Ballot, r.own)
+	if err != nil || !exists(r.staged) {
+		return nil
 	}
-	return nil, voted
+
+	_ = mine.readReach(voted.Reach) // Without it, the reach stays unknown.
+	_ = mine.readTail(voted.Tail)
+	mine.pending = voted
+	return mine
 }
 
 // text returns the vote as it is sent to the other organisations.
@@ -91,9 +88,6 @@ func (p pending) text() string {
 	}
 	if p.Tail != nil {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: tailType, Bytes: p.Tail})...)
-	}
-	if p.Testimony != nil {
-		text = append(text, pem.EncodeToMemory(&pem.Block{Type: testimonyType, Bytes: p.Testimony})...)
 	}
 	return string(text)
 }
@@ -115,7 +109,6 @@ func readVote(blocks []keys.Block, own *config.Config) (*ballot, error) {
 	}{
 		{blockType: reachType, read: b.readReach},
 		{blockType: tailType, read: b.readTail},
-		{blockType: testimonyType, read: b.readTestimony},
 	}
 	for i, block := range blocks[1:] {
 		if i == len(parts) || block.Type != parts[i].blockType {
@@ -207,19 +200,21 @@ func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, co
 
 	b.vote = s.Vote
 	voted := pending{
-		Ballot:      p.sign(signer, s.Vote),
-		Reach:       b.reach.sign(signer, p.Cluster, s.Vote),
-		Nodes:       next.Nodes,
-		Committed:   r.held.Committed,
-		Provisional: b.provisional,
-		Words:       r.words,
+		Ballot:       p.sign(signer, s.Vote),
+		Reach:        b.reach.sign(signer, p.Cluster, s.Vote),
+		Nodes:        next.Nodes,
+		Committed:    r.held.Committed,
+		Words:        r.words,
+		Command:      r.command,
+		AcceptedLoss: b.pending.AcceptedLoss,
 	}
 	if b.tail != nil {
-		voted.Tail = b.signBlock(signer, tagTail, b.tail.Append(nil))
+		voted.Tail = b.signTail(signer)
 		voted.HeldTail = r.encodeHeldTail()
 	}
-	if b.testimony != nil {
-		voted.Testimony = b.signBlock(signer, tagTestimony, b.testimony.Append(nil))
+
+	if err := r.record.add(p.Epoch, s.State); err != nil {
+		return err
 	}
 
 	text, _ := json.Marshal(voted) // These types can always be encoded.
@@ -232,8 +227,12 @@ func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, co
 
 If you agree with all of the above, send the vote on standard output to every other organisation.
 `, r.Index, p.Epoch, s.N, s.State.Hex())
+	words := r.words
+	if r.raised {
+		words = fmt.Sprintf(" --epoch %d%s", p.Epoch, words)
+	}
 	for i, who := range []string{"Those that have not voted yet run:", "Those that lost their data run:"}[:len(commands)] {
-		fmt.Fprintf(r.stderr, "%-35s %s %s%s >NAME.vote\n", who, r.names.Self, commands[i], r.words)
+		fmt.Fprintf(r.stderr, "%-35s %s %s%s >NAME.vote\n", who, r.names.Self, commands[i], words)
 	}
 	fmt.Fprintf(r.stderr, "Once you have their votes, run:     %s recover finish%s *.vote\n", r.names.Self, r.here)
 	if b.tail != nil {

@@ -194,11 +194,18 @@ func (p *program) restoreReplica(r *restoration, b *openBackup) error {
 		return err
 	}
 	s := done.Replicas[0]
+	if !*r.dryRun {
+		if err := addPasted(&r.options, next, s); err != nil {
+			return err
+		}
+	}
+
 	fmt.Fprintf(p.stderr, "%s\n%s\nThe backup has these settings:\n%s",
 		done.Backup, laterAnswersDropped, b.head.Header.DescribeSettings())
 	p.warnAll(done.Differences)
 	if len(done.Differences) > 0 && !*r.dryRun {
-		fmt.Fprintf(p.stderr, "If that is not intended, correct %s, delete %s, and restore again.\n", r.config, s.Dir)
+		fmt.Fprintf(p.stderr, "If that is not intended, correct %s, raise its epoch, delete %s, and restore again.\n",
+			r.config, s.Dir)
 	}
 	p.printState("restored", s, *r.dryRun)
 	p.warnAll(done.Warnings)

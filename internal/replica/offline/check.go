@@ -35,19 +35,16 @@ func Examine(dir string, out io.Writer) (Examination, error) {
 	return found.Examination, err
 }
 
-// Testify is like Examine, but prints nothing, and also returns what the log says about the replica's votes. That is
-// nil if there is no readable log.
-func Testify(dir string) (Examination, *Testimony, error) {
+// ExamineLog is like Examine, but prints nothing, and also returns the end of the log. That is nil if there is no
+// readable log.
+func ExamineLog(dir string) (Examination, *Tail, error) {
 	found, err := examine(dir, io.Discard, false)
-	if found.testimony != nil {
-		found.testimony.Voters = found.Voters
-	}
-	return found.Examination, found.testimony, err
+	return found.Examination, found.log, err
 }
 
 type findings struct {
 	Examination
-	testimony *Testimony
+	log *Tail
 }
 
 // examine verifies a directory. Only if signatures is set does that include the signatures in it, which takes a while.
@@ -168,14 +165,14 @@ func checkContent(
 	}
 	describeLog(y, records, out)
 
-	found.testimony = y.testimony(dir)
+	found.log = y.ownTail(dir)
 
 	core := y.Replica()
 	start = core.EpochStart()
 	p := y.Position()
-	found.testimony.Lost = hasLostVotes(p, i.Config.NumReplicas())
 	found.View = p.View
 	found.Committed = max(p.LastCommitted, sum.N, lastAnswered(i))
+	found.log.Committed = max(found.log.Committed, found.Committed)
 	fmt.Fprintf(out, "position: view %d, asked for view %d, low watermark %d, committed up to %d, accepted up to %d\n",
 		p.View, p.Asked, p.LowWatermark, p.LastCommitted, p.Highest)
 	if p.Saved > sum.N {

@@ -68,7 +68,7 @@ type Sealed struct {
 
 // BorrowData is the advice for a host that has no data of its own to seal.
 const BorrowData = `get a copy of the data directory of a survivor, and run ` +
-	`"pbftd recover seal COPY --borrowed" (see "Too many lost disks" in docs/recovery.md)`
+	`"pbftd recover seal COPY" (see "Too many lost disks" in docs/recovery.md)`
 
 // Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
 // the old epoch can continue until a quorum has sealed the same state.

@@ -18,8 +18,9 @@ type Attempt struct {
 	// Live is the host's live data directory, which need not exist. Any other Dir is a copy, whatever owner it claims. If
 	// Live is empty, Borrowed says whether Dir is a copy.
 	Live string
-	// MinEpoch is the lowest epoch that the seal may begin.
-	MinEpoch uint64
+	// ChooseEpoch returns the epoch to begin, given the end of the log and the cluster's latest encoded settings. If it is
+	// nil, that is the epoch after the log's.
+	ChooseEpoch func(end End, settings []byte) (uint64, error)
 	// AcceptLoss allows a log that is damaged, and a copy whose state cannot be verified.
 	AcceptLoss bool
 }

@@ -45,6 +45,10 @@ type finisher struct {
 	// If proven is set, the state after batch provenUpTo does not rest on the word of whoever has supplied the data.
 	proven     bool
 	provenUpTo uint64
+	// proof says how much of a borrowed log is proven.
+	proof  proof
+	start  *message.EpochStart // start is the proof of the log's epoch, if that has one.
+	stable uint64              // stable is the log's last stable checkpoint.
 	// believesEffects is set if saved effects take the place of batches that no certificate covers.
 	believesEffects bool
 	// ignoresEffects is set if batches are executed again although their effects were saved.
@@ -91,6 +95,8 @@ func (f *finisher) run(dir string) (err error) {
 	}
 	if sealed { // A directory that has not been started since its last seal has no log.
 		err = f.checkFirstState(loaded.State)
+		f.stable = loaded.N
+		f.proof = proof{epoch: f.proven, certified: f.provenUpTo}
 	} else {
 		err = f.catchUp(app, loaded)
 	}
@@ -100,8 +106,11 @@ func (f *finisher) run(dir string) (err error) {
 	if err := f.checkTrust(); err != nil {
 		return err
 	}
+	if f.o.Borrowed && cmp.Or(f.o.Current, f.o.Config).Keyed() { // Without keys, nothing could be proven.
+		f.tail = f.tail.believed(f.proof)
+	}
 
-	if err := f.prepare(max(f.epoch+1, f.o.MinEpoch), statemachine.MaxVersion(f.o.StateMachine)); err != nil {
+	if err := f.prepare(statemachine.MaxVersion(f.o.StateMachine)); err != nil {
 		return err
 	}
 	if err := f.endEpoch(dir); err != nil {
@@ -209,7 +218,13 @@ func (f *finisher) catchUp(app *replay.Recorder, loaded *execution.Loaded) error
 		f.epoch = max(f.epoch, f.engine.Epoch())
 	}
 	f.reportDropped()
-	return nil
+
+	f.start = core.EpochStart()
+	f.stable = at.LowWatermark
+	if f.o.Borrowed {
+		f.proof, err = f.verifyTail(y, log, core.Certificate())
+	}
+	return err
 }
 
 // reportDropped counts the batches that the state lacks, and names their requests.
@@ -302,13 +317,19 @@ func (f *finisher) noteChange(n uint64, what string) {
 }
 
 // prepare settles and checks the configuration of the next epoch, once the log has been replayed.
-func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
+func (f *finisher) prepare(maxVersion uint64) (err error) {
 	o := f.o
 	settings := config.EncodeValues(f.old.Config.Agreed())
 	if e := f.engine.LatestEpoch(); e != nil && e.Settings != nil {
 		settings = e.Settings
 	}
 
+	epoch := f.epoch + 1
+	if o.ChooseEpoch != nil {
+		if epoch, err = o.ChooseEpoch(f.end(), settings); err != nil {
+			return err
+		}
+	}
 	if o.Next != nil {
 		if o.Config, o.KeyFile, err = (*o.Next)(epoch, settings); err != nil {
 			return err
@@ -324,7 +345,7 @@ func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
 	}
 	if next.Epoch != epoch { // configuration changes and rejoins also begin epochs
 		return fmt.Errorf("epoch is %d in the new configuration, but %d in %s: write epoch: %d",
-			next.Epoch, epoch-1, o.Dir, epoch)
+			next.Epoch, f.epoch, o.Dir, epoch)
 	}
 
 	if err := checkNextEpoch(f.old, &o.SealOptions); err != nil {
@@ -334,6 +355,26 @@ func (f *finisher) prepare(epoch, maxVersion uint64) (err error) {
 		return err
 	}
 	return f.describe(settings)
+}
+
+// end describes the end of the log, once that has been replayed.
+func (f *finisher) end() End {
+	now := f.old.Config
+	if f.start != nil && f.start.Epoch.Settings != nil {
+		now, _ = config.ParseShared(f.old.Cluster, f.start.Epoch.Settings) // Reading the log has parsed them before.
+	}
+
+	end := End{
+		Epoch:    f.epoch,
+		Proven:   !f.o.Borrowed || f.proof.epoch,
+		Stable:   f.stable,
+		Executed: f.report.Executed,
+		Interval: uint64(cmp.Or(now, f.old.Config).CheckpointInterval),
+	}
+	if next := f.engine.LatestEpoch(); next != nil && next.Number > f.epoch {
+		end.Boundary = next.Boundary
+	}
+	return end
 }
 
 // describe reports how the next configuration differs from the cluster's latest settings, and what is weak about it.

@@ -13,11 +13,17 @@ import (
 
 // A Tail describes the end of a replica's log. A replica answers before its record of the commit is durable, so the
 // batches that it has merely accepted may have been answered too (docs/internals/recovery.md).
+//
+// View and Committed excuse a state from containing other logs' batches, so they hold only what the host knows, from
+// its own replica or from signatures. For a copy, they may be lower than its log claims (tail_verify.go).
 type Tail struct {
 	Epoch, View uint64
 	Committed   uint64 // Committed is the batch up to which all are known to be committed.
 	// Batches lists some of the committed batches and all later ones, in ascending order. There may be gaps.
 	Batches []TailBatch
+
+	// Halted is set if the replica has halted, and has committed nothing since. It is not encoded.
+	Halted bool
 }
 
 // A TailBatch is one batch of a Tail.
@@ -68,18 +74,6 @@ func (t *Tail) Trimmed(n uint64) *Tail {
 	return &trimmed
 }
 
-// Continued returns t followed by the later batches of a longer version of the same log.
-func (t *Tail) Continued(longer *Tail) *Tail {
-	continued := *t
-	continued.Batches = slices.Concat(t.Batches, longer.after(t.Last()))
-	return &continued
-}
-
-// CanEndAt reports whether the log leads to batch n without a gap, and has committed no later one.
-func (t *Tail) CanEndAt(n uint64) bool {
-	return n >= t.Committed && uint64(len(t.UpTo(n).after(t.Committed))) == n-t.Committed
-}
-
 // has reports whether t lists a batch.
 func (t *Tail) has(b TailBatch) bool {
 	i, listed := t.find(b.N)
@@ -94,39 +88,55 @@ func (t *Tail) excludes(b TailBatch) bool {
 	return b.N > t.Committed
 }
 
-// Agrees reports whether two logs have the same batches, as far as their tails show.
-func (t *Tail) Agrees(other *Tail) bool {
+// agrees reports whether two logs have the same batches, as far as their tails show.
+func (t *Tail) agrees(other *Tail) bool {
 	return !slices.ContainsFunc(t.Batches, other.excludes) && !slices.ContainsFunc(other.Batches, t.excludes)
 }
 
-// Omits returns the batches of another log that t certainly does not have, whether or not they were answered.
-func (t *Tail) Omits(other *Tail) []TailBatch {
-	return slices.DeleteFunc(slices.Clone(other.Batches), func(b TailBatch) bool { return !t.excludes(b) })
-}
-
-// Lacks returns the batches of another log that may have been answered, and that t cannot be shown to contain. It
-// assumes that both belong to one history, which Diverges checks.
-func (t *Tail) Lacks(other *Tail) []TailBatch {
+// Lacks returns the batches of another log that may have been answered, but are not in the state that has executed t up
+// to batch last. A committed batch that only one of the tails lists gets the benefit of the doubt.
+func (t *Tail) Lacks(last uint64, other *Tail) []TailBatch {
 	var lacking []TailBatch
+	for _, b := range other.Batches {
+		_, listed := t.find(b.N)
 
-	// Where the other log has committed a batch without saying which, t may have accepted a different one.
-	for _, b := range t.after(t.Committed) {
-		if _, listed := other.find(b.N); !listed && b.N <= other.Committed {
-			lacking = append(lacking, TailBatch{N: b.N})
+		var lacks bool
+		switch {
+		case b.N <= other.Committed:
+			lacks = b.N > last || (listed && !t.has(b))
+		case b.isIdle():
+		case !t.excludes(b):
+			lacks = b.N > last
+		default:
+			// A rival may have been committed. And a new view selects every batch that an earlier view has committed.
+			superseded := b.N <= t.Committed || (t.Epoch == other.Epoch && t.View > other.View)
+			lacks = !superseded
 		}
-	}
-
-	// A new view selects every batch that an earlier view has committed.
-	superseded := other.Epoch == t.Epoch && other.View < t.View
-	for _, b := range other.after(t.Committed) {
-		if superseded && b.N > other.Committed {
-			break
-		}
-		if !t.has(b) {
+		if lacks {
 			lacking = append(lacking, b)
 		}
 	}
+
+	if len(lacking) == 0 && other.Committed > last {
+		return []TailBatch{{N: other.Committed}}
+	}
 	return lacking
+}
+
+// LacksOwn is like Lacks, for a host's own log, whose history can list any batch. Above t.Committed, there is therefore
+// no benefit of the doubt: a lender could have replaced just the batches that are not compared.
+func (t *Tail) LacksOwn(last uint64, own *Tail) []TailBatch {
+	if lacking := t.Lacks(last, own); len(lacking) > 0 {
+		return lacking
+	}
+
+	var doubtful []TailBatch
+	for _, b := range slices.Concat(t.after(t.Committed), own.after(t.Committed)) {
+		if b.N <= own.Committed && (!t.has(b) || !own.has(b)) {
+			doubtful = append(doubtful, b)
+		}
+	}
+	return doubtful
 }
 
 // Append appends the encoding of t, which is part of a vote. It contains no requests.

@@ -33,11 +33,17 @@ func (t *Tail) Extended(dir string, others ...*Tail) (_ *Tail, err error) {
 	var wanted []uint64
 	for _, other := range others {
 		shared := other.UpTo(min(t.Committed, other.Committed)).Batches
-		if len(shared) == 0 || t.has(shared[len(shared)-1]) {
-			continue
+		if len(shared) > 0 && t.has(shared[len(shared)-1]) {
+			shared = nil
 		}
-		for _, b := range shared[max(0, len(shared)-tailOverlap):] {
-			wanted = append(wanted, b.N)
+		shared = shared[max(0, len(shared)-tailOverlap):]
+
+		uncertain := other.UpTo(t.Committed).after(other.Committed)
+		uncertain = uncertain[:min(len(uncertain), maxListed)]
+		for _, b := range slices.Concat(shared, uncertain) {
+			if _, listed := t.find(b.N); !listed {
+				wanted = append(wanted, b.N)
+			}
 		}
 	}
 	if len(wanted) == 0 {

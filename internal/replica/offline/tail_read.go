@@ -10,18 +10,20 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// tailOverlap is the number of committed batches in a Tail. They are compared with the logs that have only accepted
-// them. If those lag further, the comparison reports a possible loss.
-const tailOverlap = 16
+const (
+	// tailOverlap is the least number of committed batches in a Tail, for comparison with logs that are a little behind.
+	tailOverlap = 16
+	// maxListed is the most, which keeps a vote below a megabyte. It is four of the longest checkpoint intervals.
+	maxListed = 1 << 14
+)
 
 // A logReader restores a core from a log, and finds the tail of that log.
 type logReader struct {
 	*consensus.Recovery
-	cluster   crypto.ClusterID
+	config    consensus.Config
 	saved     uint64                   // saved is the last batch in the saved state.
 	committed map[uint64]crypto.Digest // committed includes the batches that the core has already discarded.
-	prepared  uint64                   // prepared is the highest batch that is prepared or committed.
-	signed    bool                     // signed is set if clients have keys.
+	signed    []consensus.Record       // signed holds the records of epochs, stable checkpoints and new views.
 	invalid   error                    // invalid describes the accepted batch at which tail has cut the log short, if any.
 }
 
@@ -30,22 +32,16 @@ func newLogReader(c consensus.Config, at consensus.Restored) (*logReader, error)
 	if err != nil {
 		return nil, err
 	}
-	return &logReader{
-		Recovery:  recovery,
-		cluster:   c.Cluster,
-		saved:     at.N,
-		committed: map[uint64]crypto.Digest{},
-		signed:    c.Limits.Signed,
-	}, nil
+	return &logReader{Recovery: recovery, config: c, saved: at.N, committed: map[uint64]crypto.Digest{}}, nil
 }
 
 // Take applies the next record.
 func (l *logReader) Take(record *consensus.Record) error {
-	if record.Kind == consensus.RecCommitted {
+	switch record.Kind {
+	case consensus.RecCommitted:
 		l.committed[record.N] = record.Digest
-	}
-	if record.Kind == consensus.RecCommitted || record.Kind == consensus.RecPrepared {
-		l.prepared = max(l.prepared, record.N)
+	case consensus.RecEpoch, consensus.RecStable, consensus.RecNewView:
+		l.signed = append(l.signed, *record)
 	}
 	return l.Recovery.Take(record)
 }
@@ -88,42 +84,30 @@ func (l *logReader) tail() *Tail {
 
 		// No correct replica votes for an invalid batch, so neither it nor any that follows it was answered.
 		if !committed {
-			if err := checkBatch(l.cluster, l.signed, record.N, record.Batch); err != nil {
+			if err := checkBatch(l.config.Cluster, l.config.Limits.Signed, record.N, record.Batch); err != nil {
 				l.invalid = fmt.Errorf("batch %d is invalid: %w", record.N, err)
 				break
 			}
 		}
 
-		null := record.Digest == l.cluster.NullDigest(at.Epoch, record.N)
+		null := record.Digest == l.config.Cluster.NullDigest(at.Epoch, record.N)
 		batches[record.N] = TailBatch{N: record.N, Digest: record.Digest, body: record.Batch, null: null}
 	}
 
+	// No certificate covers the batches above the low watermark, so only their digests can show what a copy contains.
 	for _, n := range slices.Sorted(maps.Keys(batches)) {
-		if n+tailOverlap > t.Committed {
+		if n+tailOverlap > t.Committed || (n > at.LowWatermark && n+maxListed > t.Committed) {
 			t.Batches = append(t.Batches, batches[n])
 		}
 	}
 	return t
 }
 
-// testimony returns what the log of the replica in dir says, apart from the voters. Call it before Replica.
-func (l *logReader) testimony(dir string) *Testimony {
-	log := l.tail()
-	w := &Testimony{
-		Log:        log,
-		Claimed:    log.Trimmed(0).Last(),
-		Prepared:   max(l.prepared, log.Committed),
-		Executable: log.Committed,
-		Halted:     endsInHalt(dir, log.Committed),
-	}
-
-	for _, b := range log.after(log.Committed) {
-		if b.N != w.Executable+1 || b.isMissing() {
-			break
-		}
-		w.Executable++
-	}
-	return w
+// ownTail returns the batches that the replica in dir may have answered. Call it before Replica.
+func (l *logReader) ownTail(dir string) *Tail {
+	t := l.tail().Trimmed(0)
+	t.Halted = endsInHalt(dir, t.Committed)
+	return t
 }
 
 // hasLostVotes reports whether a replica has lost its data or has never voted. replicas is the size of its cluster.

@@ -35,14 +35,21 @@ func TestWhichBatchesOfAnotherLogATailLacks(t *testing.T) {
 		"a shorter log of a later view":  {other: tailOf(2, 1, "ax"), want: []uint64{2}},
 		"a commit seen in an older view": {other: tailOf(0, 2, "ax"), want: []uint64{2}},
 		"a commit without its digest":    {other: tailOf(1, 2, ""), want: []uint64{2}},
+		"another history":                {other: tailOf(1, 1, "x"), want: []uint64{1}},
 	} {
 		var got []uint64
-		for _, b := range kept.Lacks(test.other) {
+		for _, b := range kept.LacksOwn(3, test.other) {
 			got = append(got, b.N)
 		}
 		if !slices.Equal(got, test.want) {
 			t.Errorf("%s: the tail lacks the batches %v, want %v", name, got, test.want)
 		}
+	}
+}
+
+func TestALaterViewDoesNotExcuseABatchThatItHasSelected(t *testing.T) {
+	if got := tailOf(2, 0, "ab").Lacks(1, tailOf(1, 0, "ab")); len(got) != 1 || got[0].N != 2 {
+		t.Errorf("a state that ends with batch 1 lacks %v, want batch 2", got)
 	}
 }
 
@@ -53,7 +60,7 @@ func FuzzParseTail(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if !bytes.Equal(tail.Append(nil), data) || len(tail.Lacks(tail)) > 0 {
+		if !bytes.Equal(tail.Append(nil), data) || len(tail.Lacks(tail.Last(), tail)) > 0 {
 			t.Errorf("the tail %x differs from itself", data)
 		}
 	})

@@ -196,7 +196,11 @@ func TestOrganisationsImportWithTheirOwnKeys(t *testing.T) {
 
 	s.run("pbftd import", outdated)
 	s.refuses("the same snapshot", "pbftd recover finish", votes)
-	s.appendTo("all.vote", s.run("pbftd import --again", file))
+	s.appendTo("all.vote", s.run("pbftd import", file))
+	s.refuses("--epoch 2", "pbftd recover finish", votes)
+	for _, o := range sites[1:] {
+		s.appendTo("all.vote", o.run("pbftd import --epoch 2", file))
+	}
 
 	for _, o := range sites {
 		o.run("pbftd recover finish", votes)
