@@ -29,6 +29,7 @@ func (p *parser) check() {
 	p.checkVersions()
 	p.checkPrograms()
 	p.checkOwners()
+	p.checkKeyLimits()
 	p.checkViewChange()
 	p.checkBytes()
 	p.checkPending()

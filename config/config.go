@@ -134,6 +134,10 @@ type Config struct {
 	// MaxStateBytes is the maximum total size of the application's keys and values. Writes that would exceed it are
 	// refused.
 	MaxStateBytes int
+	// IdempotencyRetention is how long an idempotency key is remembered, in whole seconds, and IdempotencyMemory is the
+	// number of bytes that all keys may take up. Zero means the default. Other values need version 7 of the rules.
+	IdempotencyRetention time.Duration
+	IdempotencyMemory    int
 	// MaxPending is the maximum number of requests that may be waiting to be ordered.
 	MaxPending int
 	// MaxPendingBytes is the maximum total size of the waiting requests.

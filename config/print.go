@@ -61,6 +61,9 @@ func (c *Config) YAML() ([]byte, error) {
 		if (k.name == rules.AdminQuorumName && c.AdminQuorum <= 1) || (k.name == keyReplyPolicy && v.Value != ReplyListed) {
 			continue // Earlier releases do not know these keys either.
 		}
+		if c.omitsKeyLimit(k.name) {
+			continue // Nor do they know these.
+		}
 		v.LineComment = k.note
 		if rest, ok := strings.CutPrefix(k.name, keyMisc+"."); ok {
 			add(misc, rest, v)

@@ -97,6 +97,8 @@ func allowedText(k kind) string {
 		return allowedText(k.size) + ", or " + allWord
 	case seconds:
 		return fmt.Sprintf("%v to %v", k.low.Seconds(), k.high.Seconds())
+	case retention:
+		return fmt.Sprintf("%v to %.0f", rules.MinKeyRetention.Seconds(), rules.MaxKeyRetention.Seconds())
 	case percent:
 		return fmt.Sprintf("%v to %v", k.low, k.high)
 	case choice:

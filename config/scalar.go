@@ -79,13 +79,26 @@ func (v scalar) float() (float64, error) {
 var timeUnits = strings.NewReplacer(" ", "",
 	"milliseconds", "ms", "millisecond", "ms", "msec", "ms",
 	"seconds", "s", "second", "s", "secs", "s", "sec", "s",
-	"minutes", "m", "minute", "m", "mins", "m", "min", "m")
+	"minutes", "m", "minute", "m", "mins", "m", "min", "m",
+	"hours", "h", "hour", "h", "days", "d", "day", "d")
+
+const day = 24 * time.Hour
+
+// parseDuration parses a number with a unit. Unlike time.ParseDuration, it accepts a whole number of days.
+func parseDuration(text string) (time.Duration, error) {
+	text = timeUnits.Replace(text)
+	if number, isDays := strings.CutSuffix(text, "d"); isDays {
+		days, err := strconv.ParseUint(number, 10, 16)
+		return time.Duration(days) * day, err
+	}
+	return time.ParseDuration(text)
+}
 
 // duration parses a number of seconds, or a number with a unit.
 func (v scalar) duration() (time.Duration, error) {
 	x, err := v.float()
 	if err != nil {
-		return time.ParseDuration(timeUnits.Replace(v.text))
+		return parseDuration(v.text)
 	}
 	if ns := x * float64(time.Second); math.Abs(ns) < math.MaxInt64 {
 		return time.Duration(math.Round(ns)), nil

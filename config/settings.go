@@ -32,6 +32,7 @@ func (c *Config) settings() *rules.Settings {
 		MaxCachedResult:    c.MaxCachedResult,
 		MaxClients:         c.MaxClients,
 		MaxStateBytes:      c.MaxStateBytes,
+		Keys:               c.keyLimits(),
 	}
 	for _, n := range c.Nodes {
 		s.Nodes = append(s.Nodes, rules.Node(n))
@@ -63,6 +64,8 @@ func (c *Config) adopt(s *rules.Settings) {
 	c.MaxCachedResult = s.MaxCachedResult
 	c.MaxClients = s.MaxClients
 	c.MaxStateBytes = s.MaxStateBytes
+	c.IdempotencyRetention = s.Keys.WithDefaults().Retention
+	c.IdempotencyMemory = s.Keys.WithDefaults().Memory
 }
 
 // configOf returns a configuration with the given settings. Its local values are the

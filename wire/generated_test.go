@@ -3,6 +3,7 @@ package wire
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -35,6 +36,10 @@ func requestPB(m *SessionRequest) *pbftv1.SessionRequest {
 			q := &pbftv1.Request{Number: r.Number, Op: r.Op, ReplyUrl: string(r.ReplyURL)}
 			if r.Kind != request.KindOperation {
 				q.Kind = pbftv1.RequestKind(r.Kind)
+			}
+			if r.Key != nil {
+				q.Kind = pbftv1.RequestKind_REQUEST_KIND_KEYED
+				q.Op = slices.Concat(r.Key, r.Op)
 			}
 			if r.ClientTime != request.NoClientTime {
 				f := math.Float64frombits(r.ClientTime)

@@ -124,8 +124,9 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		reply  = "reply"
 		header = "header"
 		kinds  = "REQUEST_KIND_UNSPECIFIED, REQUEST_KIND_OPERATION, REQUEST_KIND_READ, " +
-			"REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN"
-		u64 = "must be a whole number from 0 to 18446744073709551615, got "
+			"REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN, REQUEST_KIND_KEYED"
+		unknown = ": unknown field; the valid fields are id, client_url, timestamp, data, session, since, idempotency_key"
+		u64     = "must be a whole number from 0 to 18446744073709551615, got "
 	)
 	messages := map[string]func() proto.Message{
 		order:  func() proto.Message { return new(pbftv1.OrderRequest) },
@@ -161,11 +162,11 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		{order, `{"id":` + strings.Repeat("[", 100_000), "id[0]: " + u64 + "a list"},
 		{order, strings.Repeat(`{"id":`, 100_000), "id: must be a list, got an object"},
 		// fields
-		{order, `{"idd":1}`, "idd: unknown field; the valid fields are id, client_url, timestamp, data, session, since"},
-		{order, `{"a\nb":1}`, `"a\nb": unknown field; the valid fields are id, client_url, timestamp, data, session, since`},
-		{order, `{"":1}`, "body: unknown field; the valid fields are id, client_url, timestamp, data, session, since"},
+		{order, `{"idd":1}`, "idd" + unknown},
+		{order, `{"a\nb":1}`, `"a\nb"` + unknown},
+		{order, `{"":1}`, "body" + unknown},
 		{order, `{"` + strings.Repeat("k", 100) + `":1}`,
-			strings.Repeat("k", 64) + "…: unknown field; the valid fields are id, client_url, timestamp, data, session, since"},
+			strings.Repeat("k", 64) + "…" + unknown},
 		{order, `{"data":"a","id":[],"data":"b"}`, "data: given twice"},
 		{order, `{"id":[1],"id":[2]}`, "id: given twice"},
 		{order, "{\"\xff\":1}", "body: invalid UTF-8"},

@@ -97,10 +97,14 @@ func (g *Group) append(b []byte) []byte {
 func appendRequest(b []byte, r *request.Request) []byte {
 	b, start := protobuf.Begin(b, fieldGroupRequests)
 	b = protobuf.AppendVarint(b, fieldRequestNumber, r.Number)
-	if r.Kind != request.KindOperation {
-		b = protobuf.AppendVarint(b, fieldRequestKind, uint64(r.Kind))
+	if kind := request.EncodedKind(r); kind != request.KindOperation {
+		b = protobuf.AppendVarint(b, fieldRequestKind, uint64(kind))
 	}
-	b = protobuf.AppendBytes(b, fieldRequestOp, r.Op)
+	if r.Key == nil {
+		b = protobuf.AppendBytes(b, fieldRequestOp, r.Op)
+	} else {
+		b = protobuf.AppendBytes(b, fieldRequestOp, slices.Concat(r.Key, r.Op))
+	}
 	if r.ClientTime != request.NoClientTime {
 		// The field tracks presence, so it is written even if it is 0.
 		b = append(b, fieldRequestClientTime<<3|protobuf.Fixed64)
@@ -217,5 +221,6 @@ func parseRequest(r *request.Request, b []byte) error {
 	default:
 		r.Kind = request.Kind(kind)
 	}
+	request.SplitKey(r)
 	return f.Err
 }

@@ -134,6 +134,7 @@ func (s source) request() *SessionRequest {
 			if s.flag() {
 				r.ClientTime = s.u64()
 			}
+			request.SplitKey(&r)
 			g.Requests = append(g.Requests, r)
 		}
 		m.Groups = append(m.Groups, g)
@@ -459,6 +460,7 @@ func TestNumbersOnTheWireMatchPackageRequest(t *testing.T) {
 		request.KindRead:      pbftv1.RequestKind_REQUEST_KIND_READ,
 		request.KindConfig:    pbftv1.RequestKind_REQUEST_KIND_CONFIG,
 		request.KindRejoin:    pbftv1.RequestKind_REQUEST_KIND_REJOIN,
+		request.KindKeyed:     pbftv1.RequestKind_REQUEST_KIND_KEYED,
 	} {
 		if int32(kind) != int32(want) {
 			t.Errorf("kind %d does not have the same number as %v", kind, want)

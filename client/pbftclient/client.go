@@ -20,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -163,6 +164,7 @@ type Client struct {
 	retryLoop  retryLoop
 	executed   atomic.Uint64               // a recent batch that a correct replica has executed
 	lastSigned atomic.Pointer[signedGroup] // see signExternally
+	recent     idempotency.Recent          // dates the attempts of SubmitOnce
 
 	// mu guards the fields below, and the mutable fields of all sessions and conns.
 	mu sync.Mutex

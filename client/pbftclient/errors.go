@@ -36,6 +36,14 @@ var (
 	// is a *RefusedError.
 	ErrNotARead error = invalid("the operation is not a read, so it was not executed: send it with Submit")
 
+	// ErrKeyReused means that an idempotency key was already used for another operation. It comes with a
+	// *RefusedError.
+	ErrKeyReused = errors.New("pbftclient: the idempotency key belongs to another operation")
+
+	// ErrKeysFull means that the cluster has no room for another idempotency key until older ones have expired. It comes
+	// with a *RefusedError.
+	ErrKeysFull = errors.New("pbftclient: there is no room for another idempotency key")
+
 	// errUnsent is the error for a request that had not been sent when the client was closed.
 	errUnsent = fmt.Errorf("%w: %w", ErrClosed, ErrNotSent)
 )

@@ -82,6 +82,13 @@ func (c *Client) relay(
 			return nil, err
 		}
 
+		// No receipt shows that an earlier request had the same idempotency key. The caller has to ask about the key.
+		ownRequest := out.GetClient() == submit.GetClient() && out.GetNumber() == submit.GetNumber()
+		if out.GetRepeated() && !ownRequest {
+			return nil, status.Error(codes.AlreadyExists,
+				"an earlier request has executed the operation of this idempotency key; SUBJECT_KEY proves which")
+		}
+
 		// A genuine receipt for this number may be that of another operation.
 		receipt := out.GetReceipt()
 		kind := cmp.Or(submit.GetKind(), pbftv1.RequestKind_REQUEST_KIND_OPERATION)

@@ -1,7 +1,10 @@
 package pbftclient
 
 import (
+	"bytes"
+
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
@@ -175,6 +178,9 @@ func (s *Session) accept(r *slot, result *request.Result) *Call {
 	case request.StatusExpired:
 		return s.end(r, Result{}, ErrExpired)
 	case request.StatusRejected:
+		if r.call.key != nil && idempotency.VerdictOf(result).Code != 0 {
+			return s.end(r, Result{}, &verdictError{n: result.N, value: bytes.Clone(result.Value)})
+		}
 		return s.end(r, Result{}, ErrNumberReused)
 	}
 	return nil // NOT_EXECUTED does not end a request

@@ -46,7 +46,7 @@ type slot struct {
 }
 
 // size returns the approximate size of the request in a message.
-func (r *slot) size() int { return requestBytes + len(r.call.Op) }
+func (r *slot) size() int { return requestBytes + len(r.call.key) + len(r.call.Op) }
 
 // load returns the number of bytes that must cross the uplink for the request to arrive.
 func (r *slot) load() int { return max(r.size(), min(r.ahead, maxAhead)) }

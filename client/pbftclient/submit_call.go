@@ -18,6 +18,8 @@ type Call struct {
 	Number uint64 // Number is the number that Start assigned to the request.
 	Result Result // Result is valid if Err is nil.
 	Err    error  // Err is nil or one of the errors that Session.Submit returns.
+
+	key []byte // key is set in an attempt of Session.SubmitOnce.
 }
 
 // A Result is the outcome of an operation that was executed.
@@ -41,6 +43,11 @@ type Result struct {
 
 	Digest crypto.Digest // Digest is the digest of the result. It is set only if Gone is true.
 	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is true.
+
+	// Repeated is set if an earlier call of [Session.SubmitOnce] with the same key has executed the operation. The result
+	// then describes that execution, and FirstClient is the client id under which it has used Number.
+	Repeated    bool
+	FirstClient string
 }
 
 // resultOf converts a replica's result to the exported type. The client's mutex must be held.
@@ -51,8 +58,8 @@ func (c *Client) resultOf(r *request.Result) Result {
 }
 
 // Submit orders an operation and waits for its result. The client retries the request as often as necessary,
-// and the operation is executed at most once. Each call of Submit is a new request; use [Session.Send]
-// to repeat an earlier one.
+// and the operation is executed at most once. Each call of Submit is a new request; use [Session.SubmitOnce]
+// for a write that the caller may have to repeat.
 //
 // If clients have keys, other programs may use the same client id. If one of them takes or closes the request's number,
 // Submit sends the operation again under a free one.
@@ -134,8 +141,14 @@ func (c *Client) newWaiter() *waiter {
 
 // wait orders op and returns its number and result. If number is nil, the request gets the session's next number.
 func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (uint64, Result, error) {
+	return s.waitKeyed(ctx, op, nil, number)
+}
+
+// waitKeyed is like wait, for an operation that may have an idempotency key.
+func (s *Session) waitKeyed(ctx context.Context, op, key []byte, number *uint64) (uint64, Result, error) {
 	w := s.c.newWaiter()
 	w.Op = op
+	w.key = key
 	w.Read = false
 	w.Result = Result{}
 	w.Err = nil
@@ -162,6 +175,7 @@ func (s *Session) await(ctx context.Context, w *waiter) (Result, error) {
 	err := w.Err
 
 	w.Op = nil
+	w.key = nil
 	w.Result = Result{}
 	w.Err = nil
 	s.c.waiters.Put(w)

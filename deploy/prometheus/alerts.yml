@@ -304,6 +304,24 @@ groups:
           description: >-
             "pbft status" lists them. See "Running out of client ids" in docs/clients.md.
 
+      - alert: PBFTIdempotencyKeysFillingUp
+        expr: |
+          topk by (job, instance) (1, pbft_idempotency_share_bytes / pbft_idempotency_share_limit_bytes >= 0.8)
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (
+                pbft_idempotency_share_bytes / pbft_idempotency_share_limit_bytes >= 0.8
+              ))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports idempotency keys at {{ $value | humanizePercentage }} of their memory."
+          description: >-
+            New keys that do not fit are refused. Shorten idempotency_retention, or raise idempotency_memory; see
+            docs/retries.md.
+
       - alert: PBFTTimersFailing
         expr: |
           topk by (job, instance) (1, pbft_timers_recent_faults > 0)

@@ -459,6 +459,10 @@ tests:
       - {series: 'pbft_clients_reserved{job="pbft", instance="a"}', values: '79x70'}
       - {series: 'pbft_clients_limit{job="pbft", instance="a"}', values: '100x70'}
       - {series: 'pbft_id_quotas_nearly_full{job="pbft", instance="a"}', values: '0x70'}
+      - {series: 'pbft_idempotency_share_bytes{job="pbft", instance="a"}', values: '79x70'}
+      - {series: 'pbft_idempotency_share_limit_bytes{job="pbft", instance="a"}', values: '100x70'}
+      - {series: 'pbft_idempotency_share_bytes{job="pbft", instance="b"}', values: '80x70'}
+      - {series: 'pbft_idempotency_share_limit_bytes{job="pbft", instance="b"}', values: '100x70'}
       - {series: 'pbft_application_bytes{job="pbft", instance="b"}', values: '80x70'}
       - {series: 'pbft_application_limit_bytes{job="pbft", instance="b"}', values: '100x70'}
       - {series: 'pbft_clients_reserved{job="pbft", instance="b"}', values: '80x70'}
@@ -475,6 +479,7 @@ tests:
           - {labels: '{alertname="PBFTStateFillingUp", instance="b"}', value: 1}
           - {labels: '{alertname="PBFTClientTableFillingUp", instance="b"}', value: 1}
           - {labels: '{alertname="PBFTClientIDsRunningOut", instance="b"}', value: 1}
+          - {labels: '{alertname="PBFTIdempotencyKeysFillingUp", instance="b"}', value: 1}
       - expr: count by (instance) (ALERTS{alertstate="firing", alertname="PBFTMixedVersions"})
         eval_time: 65m
         exp_samples: [{labels: '{instance="c"}', value: 1}, {labels: '{instance="d"}', value: 1}]
@@ -539,6 +544,8 @@ tests:
       - {series: 'pbft_clients_reserved{job="pbft", instance="d"}', values: '9x20'}
       - {series: 'pbft_clients_limit{job="pbft", instance="d"}', values: '9x20'}
       - {series: 'pbft_id_quotas_nearly_full{job="pbft", instance="d"}', values: '1x20'}
+      - {series: 'pbft_idempotency_share_bytes{job="pbft", instance="d"}', values: '9x20'}
+      - {series: 'pbft_idempotency_share_limit_bytes{job="pbft", instance="d"}', values: '9x20'}
       - {series: 'pbft_open_proposals{job="pbft", instance="d", copy="1"}', values: '1x20'}
       - {series: 'pbft_proxy_ready{job="pbft", instance="d"}', values: '0x20'}
       - {series: 'pbft_build_info{job="pbft", instance="d", version="v2 go1.0"}', values: '1x20'}
@@ -572,6 +579,8 @@ tests:
       - {series: 'pbft_clients_reserved{job="pbft", instance="a"}', values: '9x20'}
       - {series: 'pbft_clients_limit{job="pbft", instance="a"}', values: '9x20'}
       - {series: 'pbft_id_quotas_nearly_full{job="pbft", instance="a"}', values: '1x20'}
+      - {series: 'pbft_idempotency_share_bytes{job="pbft", instance="a"}', values: '9x20'}
+      - {series: 'pbft_idempotency_share_limit_bytes{job="pbft", instance="a"}', values: '9x20'}
       - {series: 'pbft_ready{job="pbft", instance="b"}', values: '0x20'}
       - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="8"}', values: '1x20'}
       - {series: 'pbft_quorum{job="pbft", instance="b"}', values: '2x20'}
@@ -587,6 +596,8 @@ tests:
       - {series: 'pbft_clients_reserved{job="pbft", instance="b"}', values: '9x20'}
       - {series: 'pbft_clients_limit{job="pbft", instance="b"}', values: '9x20'}
       - {series: 'pbft_id_quotas_nearly_full{job="pbft", instance="b"}', values: '1x20'}
+      - {series: 'pbft_idempotency_share_bytes{job="pbft", instance="b"}', values: '9x20'}
+      - {series: 'pbft_idempotency_share_limit_bytes{job="pbft", instance="b"}', values: '9x20'}
       - {series: 'up{job="pbft", instance="d", severity="0"}', values: '0x20'}
       - {series: 'pbft_ready{job="pbft", instance="d", severity="0"}', values: '0x20'}
       - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="d", severity="0"}', values: '0+1x20'}
@@ -613,6 +624,7 @@ tests:
           - {labels: '{alertname="PBFTStateFillingUp"}', value: 1}
           - {labels: '{alertname="PBFTClientTableFillingUp"}', value: 1}
           - {labels: '{alertname="PBFTClientIDsRunningOut"}', value: 1}
+          - {labels: '{alertname="PBFTIdempotencyKeysFillingUp"}', value: 1}
           - {labels: '{alertname="PBFTQuotaNearlyFull"}', value: 1}
           - {labels: '{alertname="PBFTReplicaDown"}', value: 1}
           - {labels: '{alertname="PBFTReplicaNotReady"}', value: 1}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -151,7 +152,7 @@ func (x *Executor) answer(n, view uint64, block *execution.Block) {
 			x.sendReply(int(single.Origin)-1, reply)
 		}
 
-		if len(single.URL) > 0 && single.Executed {
+		if len(single.URL) > 0 && (single.Executed || idempotency.VerdictOf(&res).Code == idempotency.Repeated) {
 			x.Out.Callback(&Callback{
 				View:    view,
 				Client:  block.Client,

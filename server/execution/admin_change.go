@@ -131,6 +131,9 @@ func (e *Engine) readChange(
 			return nil, params, err
 		}
 	}
+	if err := rules.RefuseKeyLimits(e.cfg.RulesVersion, settings); err != nil {
+		return nil, params, err
+	}
 
 	params, err = e.cfg.Settle(settings)
 	if err != nil && !rules.WellFormed(settings) {

@@ -125,6 +125,14 @@ func compareSettings(before, after []byte) (all []request.Difference) {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(next))
 	slices.Sort(names)
 
+	// The settings for idempotency keys are omitted while they have their defaults, and a founding does not list those.
+	if old != nil && next != nil {
+		for _, name := range []string{rules.KeyRetentionName, rules.KeyMemoryName} {
+			old[name] = cmp.Or(old[name], rules.Omitted()[name])
+			next[name] = cmp.Or(next[name], rules.Omitted()[name])
+		}
+	}
+
 	for _, name := range slices.Compact(names) {
 		if d := (request.Difference{Before: old[name], After: next[name]}); d.Before != d.After {
 			if node, ok := strings.CutSuffix(name, ".address"); ok && old[node+".key"] != "" && next[node+".key"] != "" {

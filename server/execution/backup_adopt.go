@@ -69,6 +69,7 @@ func (a *Adoption) addBucket(i int, piece []byte) error {
 func (a *Adoption) Done(s *message.State) {
 	e := a.e
 	e.clients.Replace(a.clients)
+	e.loadKeys()
 	e.frontier = a.frontier
 	e.lastN = s.N
 	e.lastTimeUS = s.LastTimeUS

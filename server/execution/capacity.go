@@ -10,14 +10,24 @@ type Capacity struct {
 	State   request.Quota            // State is measured in bytes.
 	Clients request.Quota            // If clients have keys, this counts the entries that are reserved.
 	IDs     map[string]request.Quota // IDs holds the nearly full quotas of client ids, by name.
+
+	// IdempotencyShare is measured in bytes, for IdempotencyName, which is the name that is closest to its limit.
+	IdempotencyShare request.Quota
+	IdempotencyName  string
+	IdempotencyKeys  int // IdempotencyKeys is the number of idempotency keys of all names.
 }
 
 // Capacity returns the current use of the limits.
 func (e *Engine) Capacity() Capacity {
+	keys := e.keys.Usage(e.keyLimits())
 	capacity := Capacity{
 		State:   request.Quota{Used: e.chargedBytes(), Most: e.cfg.MaxStateBytes},
 		Clients: request.Quota{Used: e.Clients(), Most: e.cfg.MaxClients},
 		IDs:     make(map[string]request.Quota),
+
+		IdempotencyShare: keys.Share,
+		IdempotencyName:  keys.Fullest,
+		IdempotencyKeys:  keys.Keys,
 	}
 	if !e.cfg.Limits.Signed {
 		return capacity

@@ -24,6 +24,9 @@ func (e *Engine) Lookup(name string, session, number uint64) (r request.Result, 
 	return e.clients.Lookup(name, session, number)
 }
 
+// Spent reports whether a number in a client's window was used up by a request that was not executed.
+func Spent(e *Engine, client string, number uint64) bool { return e.clients.Spent(client, number) }
+
 // IDs returns how many client ids each name has used.
 func (e *Engine) IDs() map[string]int { return e.clients.IDs() }
 

@@ -93,6 +93,7 @@ func emptyEngine(c Config, sm statemachine.StateMachine) (*Engine, error) {
 	e.clients = clienttable.New(clienttable.Config{
 		Params: &e.cfg.Params, Marks: e.store, ResultCache: c.ResultCache, Remembers: c.Remembers,
 	})
+	e.loadKeys()
 	e.history = history{limit: c.HistoryBytes, unsavedFrom: math.MaxUint64}
 	e.history.clear()
 	e.refiller = &refill.Refiller{Cluster: c.Cluster, Self: int(c.Self), Store: historyStore{e}}

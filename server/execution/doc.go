@@ -27,6 +27,7 @@
 //	read.go                 read-only operations that bypass ordering
 //	receipt.go              the content of receipts
 //	clients.go              queries about the client table
+//	keys.go                 idempotency keys
 //	cost.go                 the time that each name's requests take
 //
 // Administration:

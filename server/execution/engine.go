@@ -8,6 +8,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
+	"github.com/pbft-go/pbft/internal/replica/keytable"
 	"github.com/pbft-go/pbft/internal/replica/refill"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -113,6 +114,7 @@ type Engine struct {
 	// The state after batch lastN.
 	store      *merkle.Store
 	clients    *clienttable.Table
+	keys       *keytable.Table // the idempotency keys
 	frontier   crypto.Frontier // the frontier of the history tree
 	lastN      uint64
 	lastTimeUS int64
@@ -172,6 +174,7 @@ func (e *Engine) replaceState(c *checkpoint, clients []*clienttable.Client) {
 	e.adoptParams()
 
 	e.clients.Replace(clients)
+	e.loadKeys()
 	c.clients = e.clients.BeginVersion()
 	e.checkpointList = checkpointList{checkpoints: []*checkpoint{c}, checkpointN: c.state.N}
 }

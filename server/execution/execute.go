@@ -6,6 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
@@ -140,6 +141,7 @@ type batchRequest struct {
 	retires   bool                // whether the request retires its client id
 	config    *request.ConfigOp   // the administrative operation to execute, or nil
 	signer    *publicKey          // the key that signed config, or a program's operation
+	verdict   idempotency.Verdict // what the request's idempotency key has decided, if it has one
 	original  int                 // the index of an earlier copy of the request in this batch, or -1
 }
 
@@ -215,9 +217,11 @@ func (e *Engine) executeBatch(exec *consensus.Exec, out *Output, entry *LogEntry
 
 	// The application gets all its operations in one call, so every request is admitted before the first one runs.
 	e.makeBlocks(exec.Batch, out)
+	e.keys.Begin(exec.N, exec.TimeUS, e.keyLimits(), int(exec.Batch.Header.Count))
 	e.admitRequests(exec.Batch, exec.N, out)
 	e.applyOperations(exec, out)
 	e.storeResults(exec, entry, out)
+	e.keys.Commit()
 	out.Executed.Windows, out.GoneIDs = e.clients.EndBatch(exec.N)
 
 	for i := range out.Blocks {
@@ -301,6 +305,8 @@ func (e *Engine) admitRequests(batch *message.Batch, n uint64, out *Output) {
 			switch {
 			case fresh && req.Retires() && e.clients.MayRetire(client):
 				item.retires = true
+			case fresh && req.Key != nil && !e.admitKey(item, group, req):
+				result.Status = request.StatusRejected
 			case fresh && req.Kind == request.KindOperation:
 				item.operation = true
 				run.batch.Ops = append(run.batch.Ops, e.operationOf(item, group, &req))
@@ -414,6 +420,7 @@ func (e *Engine) storeResults(exec *consensus.Exec, entry *LogEntry, out *Output
 		if executed || item.retires {
 			e.clients.StoreResult(item.client, item.result.Number, item.result.Value)
 		}
+		e.storeVerdict(item)
 		entry.outcomes[i] = archive.Outcome(item.result.Status, executed)
 	}
 

@@ -19,7 +19,9 @@ func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known u
 		return 0, nil
 	}
 
-	limits := message.Limits{Signed: true, Programs: s.runsPrograms(), OrderedReads: s.ordersReads()}
+	limits := message.Limits{
+		Signed: true, Programs: s.runsPrograms(), OrderedReads: s.ordersReads(), IdempotencyKeys: s.honoursKeys(),
+	}
 	if err := limits.CheckGroup(g); err != nil {
 		return 0, err
 	}

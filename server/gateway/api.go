@@ -44,6 +44,14 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 		return nil, invalid("op", "is missing: give the operation to execute")
 	}
 
+	key, warning, err := a.idempotencyKey(ctx, in)
+	switch {
+	case err != nil:
+		return nil, err
+	case key != "" && !a.relays(in):
+		return a.submitKeyed(ctx, in, key)
+	}
+
 	submit := a.submitPlain
 	if in.GetProve() {
 		submit = a.submitProved
@@ -57,6 +65,8 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 	if err := a.withIdentity(ctx, in, submitFields, send); err != nil {
 		return nil, a.adviseRetry(ctx, err, in, in)
 	}
+
+	out.Warning = warning
 
 	if err := openRead(in, out); err != nil {
 		return nil, err

@@ -24,8 +24,16 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 	if err != nil {
 		return nil, err
 	}
-	automatic := submit.GetClient() == ""
 
+	key, warning, err := a.idempotencyKey(ctx, submit)
+	switch {
+	case err != nil:
+		return nil, err
+	case key != "":
+		return a.orderOriginalKeyed(ctx, in, submit, key)
+	}
+
+	automatic := submit.GetClient() == ""
 	var out *pbftv1.OrderResponse
 	send := func(ctx context.Context) (n uint64, await func() (uint64, error), err error) {
 		out, await, err = a.orderOnce(ctx, submit, automatic)
@@ -45,6 +53,7 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 
 	// A caller that has no result yet needs the whole identity, in case no reply arrives.
 	out.Id = in.GetId()
+	out.Warning = warning
 	if out.Seq == nil {
 		out.Session = in.Session
 		out.Since = in.Since
@@ -55,7 +64,7 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 // asSubmit validates the fields that only the original API has, and translates the request.
 func asSubmit(in *pbftv1.OrderRequest) (*pbftv1.SubmitRequest, error) {
 	out := &pbftv1.SubmitRequest{
-		Session: in.GetSession(), Since: in.Since,
+		Session: in.GetSession(), Since: in.Since, IdempotencyKey: in.IdempotencyKey,
 		Op: []byte(in.GetData()), ClientTime: in.Timestamp, ReplyUrl: in.GetClientUrl(),
 	}
 
@@ -104,14 +113,7 @@ func (a api) orderOnce(
 	if err != nil {
 		return nil, nil, err
 	}
-
-	out = &pbftv1.OrderResponse{
-		Status: agreed.result.Status.String(), Seq: proto.Uint64(agreed.result.N), View: proto.Uint64(a.backend.Info().View),
-	}
-	if !agreed.result.Tombstone { // A tombstone means that the result is no longer kept.
-		out.Result, out.ResultBase64 = textOrBase64(agreed.result.Value)
-	}
-	return out, nil, nil
+	return a.executedOrder(&agreed.result), nil, nil
 }
 
 // textOrBase64 returns a result as text if it is valid UTF-8, and otherwise in base64.

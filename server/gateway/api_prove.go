@@ -112,6 +112,8 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 		return s.maySee(ctx, string(in.GetOp()))
 	case pbftv1.Subject_SUBJECT_OUTCOME, pbftv1.Subject_SUBJECT_PROGRESS:
 		return s.mayAskOutcome(ctx, in)
+	case pbftv1.Subject_SUBJECT_KEY:
+		return s.mayAskKey(ctx, in)
 	case pbftv1.Subject_SUBJECT_LOG, pbftv1.Subject_SUBJECT_EVENTS:
 		return s.may(ctx, rightToFollow(signedanswer.Feeds[in.GetSubject()]))
 	default:
@@ -210,6 +212,20 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, wai
 	return nil
 }
 
+// relays reports whether this server is a proxy that passes a request on as its caller has signed it, instead of signing
+// it with its own key.
+func (s *Server) relays(in *pbftv1.SubmitRequest) bool {
+	return s.standIn != nil && in.GetProve() && len(in.GetSignature()) > 0
+}
+
+// receiptQuestion returns the question for the receipt of a request, on behalf of the caller that has sent in.
+func receiptQuestion(in *pbftv1.SubmitRequest, client string, number uint64) *pbftv1.ProveRequest {
+	return &pbftv1.ProveRequest{
+		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(client), Number: number,
+		Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: in.GetProofsAfter(),
+	}
+}
+
 // submitProved is like Submit, but adds the receipt.
 func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
 	if !a.canProve() {
@@ -218,18 +234,13 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	question := &pbftv1.ProveRequest{
-		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(in.GetClient()), Number: in.GetNumber(),
-		Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: in.GetProofsAfter(),
-	}
-
-	// A proxy passes on a request that its caller has signed, instead of signing it with its own key.
-	if a.standIn != nil && len(in.GetSignature()) > 0 {
-		proof, err := a.standIn.Relay(ctx, question, in)
+	if a.relays(in) {
+		proof, err := a.standIn.Relay(ctx, receiptQuestion(in, in.GetClient(), in.GetNumber()), in)
 		r := proof.GetReceipt()
 		return &pbftv1.SubmitResponse{
 			Client: r.GetClient(), Session: in.GetSession(), Number: r.GetNumber(), Status: pbftv1.ReplyStatus_REPLY_STATUS_OK,
 			N: r.GetN(), Result: r.GetResult(), Tombstone: r.GetTombstone(), Receipt: r, Outcome: proof.GetAnswer(),
+			IdempotencyKey: in.IdempotencyKey,
 		}, err
 	}
 
@@ -237,7 +248,23 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 	if err != nil {
 		return nil, err
 	}
+	if err := a.addReceipt(ctx, in, out, a.idInCluster(in.GetClient())); err != nil {
+		return nil, errNoProof(out, err)
+	}
+	return out, nil
+}
 
+// errNoProof returns the error for an executed request whose receipt could not be had. The cause may be UNAVAILABLE,
+// which would tell the caller that the request was not ordered.
+func errNoProof(out *pbftv1.SubmitResponse, cause error) error {
+	return status.Errorf(codes.DeadlineExceeded, "request %d of client %q was executed, but has no proof yet, "+
+		"so send the same request again: %s", out.GetNumber(), out.GetClient(), status.Convert(cause).Message())
+}
+
+// addReceipt adds the receipt to the response for an executed request. client is that request's id in the cluster.
+func (a api) addReceipt(
+	ctx context.Context, in *pbftv1.SubmitRequest, out *pbftv1.SubmitResponse, client string,
+) (err error) {
 	// The caller may have proven its key only by signing the request. The signature begins with the signer's key, and
 	// has now been verified. The proof is requested in that signer's name.
 	if a.auth != nil {
@@ -245,10 +272,14 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 	}
 
 	var proof *pbftv1.ProveResponse
-	if a.standIn != nil {
-		question.Op = []byte(a.standIn.ClientID(in.GetClient()))
+	question := receiptQuestion(in, client, out.GetNumber())
+	switch {
+	case a.standIn != nil:
 		proof, err = a.standIn.Relay(ctx, question, nil)
-	} else {
+	case out.GetRepeated():
+		// The first execution of an idempotency key may have left the history. Prove can tell, and prove cannot.
+		proof, err = a.Prove(ctx, question)
+	default:
 		// A receipt does not say which session used the number, so a caller that names one also gets the signed
 		// outcome.
 		var outcome sync.WaitGroup
@@ -258,11 +289,8 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 		proof, err = a.prove(ctx, question, out.GetN())
 		outcome.Wait()
 	}
-
-	// The proof's own error may be UNAVAILABLE, which would tell the caller that the request was not ordered.
 	if err != nil {
-		return nil, status.Errorf(codes.DeadlineExceeded, "request %d of client %q was executed, but has no proof yet, "+
-			"so send the same request again: %s", in.GetNumber(), in.GetClient(), status.Convert(err).Message())
+		return err
 	}
 
 	// The outcome has no chain of proofs of its own, so it can be verified only if it has the receipt's epoch.
@@ -270,5 +298,5 @@ func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv
 	if out.GetOutcome().GetEpoch() != out.GetReceipt().GetEpoch() {
 		out.Outcome = nil
 	}
-	return out, nil
+	return nil
 }

@@ -247,6 +247,9 @@ func writeError(w http.ResponseWriter, err error) {
 	if s.Code() == codes.OutOfRange { // The number is closed, so no retry can succeed.
 		httpCode = http.StatusGone
 	}
+	if isKeyReused(s) {
+		httpCode = http.StatusUnprocessableEntity
+	}
 
 	var body errorBody
 	if unknown, ok := errors.AsType[retryError](err); ok {

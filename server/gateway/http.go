@@ -101,7 +101,7 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 func (s *Server) newCalls() (*runtime.ServeMux, error) {
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, lines{}),
-		// The services use no headers, so none are passed on.
+		// No headers are passed on. The one that the services use gets there through withKeyHeaders.
 		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		// A client id may contain %2F.
 		runtime.WithUnescapingMode(runtime.UnescapingModeAllExceptReserved),
@@ -256,7 +256,7 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 		_ = conn.SetReadDeadline(time.Now()) // This fails only if the connection is already closed.
 	})
 	defer load.release()
-	r = r.WithContext(withLoad(backend.WithCaller(ctx, who.name), load))
+	r = r.WithContext(withLoad(backend.WithCaller(withKeyHeaders(ctx, w, r), who.name), load))
 
 	if r.Method == http.MethodPost {
 		body, ok := h.admitBody(w, r, rt, p, load)

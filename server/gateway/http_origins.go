@@ -19,7 +19,7 @@ func (s *Server) admitOrigin(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Vary", "Origin")
 	h.Set("Access-Control-Allow-Origin", origin)
-	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Grpc-Timeout")
-	h.Set("Access-Control-Expose-Headers", "Retry-After")
+	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Grpc-Timeout, "+keyHeader)
+	h.Set("Access-Control-Expose-Headers", "Retry-After, "+keyHeader+", "+replayedHeader)
 	h.Set("Access-Control-Max-Age", "600")
 }

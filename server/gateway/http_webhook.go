@@ -21,6 +21,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -82,6 +83,9 @@ type post struct {
 	url   *url.URL
 	body  []byte
 	void  func() bool // void, if set, reports whether the client has lost its key since the post was queued.
+
+	// complete, if set, returns the body to send instead. It may take a while.
+	complete func(context.Context) []byte
 }
 
 func newPoster(timeout time.Duration, log *slog.Logger) *poster {
@@ -262,6 +266,10 @@ func (p *poster) deliver(item post) error {
 		return errRevoked
 	}
 
+	if item.complete != nil {
+		item.body = item.complete(p.ctx)
+	}
+
 	r, err := http.NewRequestWithContext(p.ctx, http.MethodPost, item.url.String(), bytes.NewReader(item.body))
 	if err != nil {
 		return err
@@ -338,7 +346,13 @@ func (s *Server) PostReply(p Posting) {
 		return // The replica that admitted the request is faulty, or has a different allow-list.
 	}
 
-	item := post{url: u, body: p.body(s.index)}
+	item := post{url: u}
+	if verdict := idempotency.VerdictOf(&p.Result); verdict.Code == idempotency.Repeated {
+		s.postRepeat(&item, p, verdict.First)
+	} else {
+		item.body = p.body(s.index, false)
+	}
+
 	if s.auth != nil {
 		item.owner = request.OwnerOf(p.Client) + "/"
 	}
@@ -370,11 +384,13 @@ type postBody struct {
 	Status       string  `json:"status"`
 	Result       *string `json:"result,omitempty"`
 	ResultBase64 []byte  `json:"result_base64,omitempty"`
+	Repeated     bool    `json:"repeated,omitempty"`
 }
 
 // body returns the JSON that the replica with the given index sends.
-func (p *Posting) body(index int) []byte {
+func (p *Posting) body(index int, repeated bool) []byte {
 	out := postBody{Index: index, View: p.View, Type: "reply", N: p.N, Status: p.Result.Status.String()}
+	out.Repeated = repeated
 	out.Proposal.ID = [2]any{p.Client, p.Number}
 	if wire.IsNumber(p.Client) {
 		out.Proposal.ID[0] = json.Number(p.Client)

@@ -90,7 +90,7 @@ func TestPostingAsJSON(t *testing.T) {
 	} {
 		p := base
 		c.change(&p)
-		if got := string(p.body(2)); !strings.Contains(got, c.want) {
+		if got := string(p.body(2, false)); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s does not contain %s", c.name, got, c.want)
 		}
 	}

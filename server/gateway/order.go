@@ -67,10 +67,18 @@ type fieldNames struct{ number, op, replyURL, clientTime string }
 // newOrder validates a request and encodes its group. The group's origin is this replica,
 // so that the others send their replies here.
 func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames) (*order, error) {
+	return s.newKeyedOrder(ctx, in, names, nil)
+}
+
+// newKeyedOrder is like newOrder. If key is not nil, it is the header of an attempt.
+func (s *Server) newKeyedOrder(
+	ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames, key []byte,
+) (*order, error) {
 	req, err := s.checkSubmit(in, names)
 	if err != nil {
 		return nil, err
 	}
+	req.Key = key
 
 	group := request.Group{
 		Client: in.GetClient(), Session: identity.Signed(s.cluster, in.GetSession(), req.Op),
@@ -174,7 +182,8 @@ func (s *Server) checkKind(field string, k pbftv1.RequestKind) error {
 			return violation(codes.Unimplemented, field, rules.ErrNoOrderedReads.Error())
 		}
 		return nil
-	case pbftv1.RequestKind_REQUEST_KIND_CONFIG, pbftv1.RequestKind_REQUEST_KIND_REJOIN:
+	case pbftv1.RequestKind_REQUEST_KIND_CONFIG, pbftv1.RequestKind_REQUEST_KIND_REJOIN,
+		pbftv1.RequestKind_REQUEST_KIND_KEYED:
 		return violation(codes.Unimplemented, field, k.String()+" is not supported; use REQUEST_KIND_OPERATION")
 	}
 	return invalid(field, "%d is unknown; use REQUEST_KIND_OPERATION", int32(k))
@@ -228,6 +237,15 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 
 // submit orders a request and waits until f+1 replicas agree on its outcome.
 func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
+	agreed, err := s.awaitOutcome(ctx, o)
+	if err == nil && agreed.result.Status != request.StatusOK {
+		return s.settle(ctx, o, &agreed.result)
+	}
+	return agreed, err
+}
+
+// awaitOutcome is like submit, but does not look behind the outcomes REJECTED and EXPIRED.
+func (s *Server) awaitOutcome(ctx context.Context, o *order) (agreement, error) {
 	waiting, cancel := withWait(ctx)
 	defer cancel()
 	refund := s.offerRefund(waiting, o)
@@ -241,10 +259,6 @@ func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
 	}
 	agreed, err := s.collect(waiting, waitKey{client: o.client, number: o.number}, o.group.Session, begin, askAll)
 	refund(&agreed.result)
-
-	if err == nil && agreed.result.Status != request.StatusOK {
-		return s.settle(ctx, o, &agreed.result)
-	}
 	return agreed, err
 }
 

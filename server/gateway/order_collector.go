@@ -10,6 +10,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -189,7 +190,8 @@ func (c *collector) alertLosers(client string, session uint64, results []request
 
 	for i := range results {
 		for _, w := range c.waiters[waitKey{client: client, number: results[i].Number}] {
-			if w.session != session && results[i].Status == request.StatusOK {
+			used := results[i].Status == request.StatusOK || idempotency.VerdictOf(&results[i]).Code != 0
+			if w.session != session && used {
 				w.taken.Ring()
 			}
 		}

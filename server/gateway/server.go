@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
@@ -21,6 +22,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/voucher"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/auth"
@@ -101,6 +103,8 @@ type Server struct {
 	following     *followService
 	reservations  reservations
 	dispenser     *dispenser
+	recent        idempotency.Recent // recent dates the attempts that this server makes for its callers.
+	unhonoured    rate.Sometimes     // unhonoured limits the warnings about idempotency keys under earlier rules.
 
 	// strictFromEpoch is the epoch before which the application is known not to tell reads from writes.
 	strictFromEpoch atomic.Uint64
@@ -142,6 +146,7 @@ func New(o Options, b Backend) (*Server, error) {
 		receipts:  newCallRate(maxReceipts),
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
+	s.unhonoured.Interval = time.Hour
 	s.setBackend(b)
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})

@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
@@ -377,7 +378,7 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 		if err := t.checkRequest(r, signed); err != nil {
 			return request.GroupView{}, fmt.Errorf("request %d: %w", r.Number, plain(err))
 		}
-		size += requestOverhead + len(r.Op) + len(r.ReplyURL)
+		size += requestOverhead + len(r.Key) + len(r.Op) + len(r.ReplyURL)
 	}
 
 	// Copy into a slice of exactly the right size: the group outlives the received message and must not keep it in
@@ -400,6 +401,9 @@ func (t *stream) checkRequest(r *request.Request, signed bool) error {
 		}
 	}
 
+	if r.Key != nil && !t.s.honoursKeys() {
+		return rules.ErrNoKeys
+	}
 	if err := t.s.checkEncoding("op", r); err != nil {
 		return err
 	}

@@ -70,6 +70,8 @@ type Limits struct {
 	Programs bool
 	// OrderedReads is set if requests can be ordered as reads.
 	OrderedReads bool
+	// IdempotencyKeys is set if operations can have idempotency keys.
+	IdempotencyKeys bool
 }
 
 // MaxSignedGroups is the maximum number of groups in a batch when clients sign them. Verifying that many signatures

@@ -73,5 +73,8 @@ func (l Limits) CheckGroup(g *request.GroupView) error {
 	if !l.OrderedReads && request.HasRead(g) {
 		return rules.ErrNoOrderedReads
 	}
+	if !l.IdempotencyKeys && request.HasKey(g) {
+		return rules.ErrNoKeys
+	}
 	return nil
 }

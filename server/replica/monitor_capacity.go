@@ -17,6 +17,9 @@ func addCapacity(s *pbftv1.GetStatusResponse, c execution.Capacity) {
 
 	s.StateUsage = usage("", c.State)
 	s.ClientUsage = usage("", c.Clients)
+	if c.IdempotencyKeys > 0 {
+		s.IdempotencyUsage = usage(c.IdempotencyName, c.IdempotencyShare)
+	}
 
 	names := slices.Sorted(maps.Keys(c.IDs))
 	for _, name := range names[:min(len(names), protocol.MaxListedQuotas)] {
@@ -29,4 +32,9 @@ func collectCapacity(to scrape, c execution.Capacity) {
 	gauge(to, "pbft_clients_limit", "Value of max_clients.", c.Clients.Most)
 	gauge(to, "pbft_clients_reserved", "Number of client ids that count towards max_clients.", c.Clients.Used)
 	gauge(to, "pbft_id_quotas_nearly_full", "Number of names that use at least 80 % of their client ids.", len(c.IDs))
+	gauge(to, "pbft_idempotency_keys", "Number of idempotency keys that are remembered.", c.IdempotencyKeys)
+	gauge(to, "pbft_idempotency_share_bytes", "Memory that idempotency keys take up, for the name that uses the most.",
+		c.IdempotencyShare.Used)
+	gauge(to, "pbft_idempotency_share_limit_bytes", "The part of idempotency_memory that is open to that name.",
+		c.IdempotencyShare.Most)
 }

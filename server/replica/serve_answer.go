@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -110,6 +111,8 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 			return errNotCurrent
 		}
 		b.setAnswer(draft, question, "", crypto.AppendU64(nil, question.Number))
+	case pbftv1.Subject_SUBJECT_KEY:
+		b.setAnswer(draft, question, "", execution.FindKey(engine, question.Op))
 	default:
 		from, err := feed.ParsePosition(string(question.Op))
 		if err != nil {

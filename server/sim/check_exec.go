@@ -60,13 +60,16 @@ func (k *checker) appendBatch(h *host, x *consensus.Exec, out *execution.Output)
 	}
 	k.checkTime(h, x)
 	k.checkPrepared(h, x)
-	results, forged := hist.run(x)
+	results, forged := hist.run(x, func(g *request.GroupView, r *request.Request) bool {
+		return k.verdictOn(x, out, g, r) != 0
+	})
+	k.checkKeyMemory(h)
 	if forged != "" {
 		k.fail("I4", "batch %d executes an operation that client %s did not issue", x.N, forged)
 	}
 	hist.entries = append(hist.entries, executedBatch{
 		timeUS: x.TimeUS, total: hist.total, blocks: digestsOf(out.Blocks), windows: fmt.Sprint(out.Executed.Windows),
-		fired: hist.fired,
+		fired: hist.fired, view: x.View,
 	})
 	k.countTimers(x)
 	k.compareResults(h, x, out, results)
@@ -207,6 +210,9 @@ func (k *checker) answered(c *client, r *operation, res *request.Result, senders
 		k.w.cover.add("answers without a result")
 	}
 	o := k.history.answers[requestKey{client: c.name, number: r.number}]
+	if o != nil && o.spent && res.Status == request.StatusRejected {
+		return
+	}
 	if res.Status != request.StatusOK || o == nil {
 		k.fail("I16", "client %d accepted that #%d is %s at batch %d, but the history does not contain it",
 			c.index, r.number, res.Status, res.N)

@@ -40,7 +40,8 @@ type operation struct {
 	group    request.GroupView // group is the group in which the request was first sent.
 	after    uint64            // after is the value of checker.answeredUpTo when the request was issued.
 	op       []byte
-	read     bool // read is set if the request is ordered as a read.
+	read     bool   // read is set if the request is ordered as a read.
+	key      []byte // key is set if the request is an attempt at a named write.
 	issuedAt int64
 	retryAt  int64 // retryAt is when to send the request to all replicas.
 	backoff  int64
@@ -105,6 +106,7 @@ func (c *client) issue() {
 			backoff: c.w.plan.Retry, retryAt: c.w.now + c.w.plan.Retry,
 		}
 		r.read = c.sendsAsRead(r.number)
+		c.makeAttempt(r)
 		c.next++
 		req := r.request()
 		if c.plan.Mode == ModePosted {
@@ -122,6 +124,9 @@ func (c *client) issue() {
 	for _, r := range c.outstanding[len(c.outstanding)-k:] {
 		r.group = v
 		c.w.check.issued(c, r, v.Session)
+	}
+	if c.withheld(v) {
+		return
 	}
 	if c.plan.Mode == ModeStream {
 		c.sendGroup(c.primary(), v, consensus.Source{})

@@ -17,6 +17,7 @@ type history struct {
 	answers map[requestKey]*outcome
 	clients map[string]*modelClient
 	rights  rights
+	keys    keyHistory
 	app     statemachine.StateMachine
 	state   modelState
 	results statemachine.Results
@@ -31,6 +32,7 @@ type history struct {
 // executedBatch is the outcome of a batch on the first replica that executed it. The other replicas must match it.
 type executedBatch struct {
 	timeUS  int64
+	view    uint64
 	total   uint64 // total is the number of operations executed up to and including this batch.
 	blocks  string // blocks lists the digests of the answers to clients.
 	windows string // windows holds the clients' windows, formatted as text.
@@ -55,6 +57,7 @@ type outcome struct {
 	value    []byte
 	session  uint64
 	free     bool // free means that the model cannot predict the value, and adopts the first one it sees.
+	spent    bool // spent means that the request has used up its number, but got a verdict instead of being executed.
 }
 
 // is reports whether a result matches this outcome. An old result may be a tombstone, which has only the
@@ -126,6 +129,7 @@ func newHistory(w *world) history {
 		app: p.application(), window: uint64(p.ClientWindow),
 		state:  modelState{entries: map[string][]byte{}, timers: map[string]int64{}, limit: p.StateBytes},
 		values: firstValues(), rights: newRights(w),
+		keys: keyHistory{madeAtUS: map[requestKey]int64{}, runs: map[namedWrite]firstRun{}},
 	}
 }
 
@@ -139,8 +143,10 @@ type modelResult struct {
 }
 
 // run executes the next batch in the model. If the batch has requests that were never issued, problem names
-// the client of the first one.
-func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
+// the client of the first one. rejected reports whether a request's idempotency key keeps it from being executed.
+func (h *history) run(
+	x *consensus.Exec, rejected func(*request.GroupView, *request.Request) bool,
+) (out []modelResult, problem string) {
 	h.fired = nil
 	if x.Batch == nil {
 		return nil, ""
@@ -170,13 +176,18 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 				m.status = request.StatusExpired
 			case c.executed[r.Number]:
 				m.outcome = h.answers[key]
-				if m.outcome.session != g.Session {
+				if m.outcome.session != g.Session || m.outcome.spent {
 					m.status = request.StatusRejected
 				}
 			default:
 				c.execute(r.Number, h.window)
 				m.outcome = &outcome{position: x.N<<20 | uint64(len(out)), n: x.N, session: g.Session}
 				h.answers[key] = m.outcome
+				if rejected(g, &r) {
+					m.outcome.spent = true
+					m.status = request.StatusRejected
+					break
+				}
 				if r.Kind == request.KindConfig {
 					changes = append(changes, adminRequest{key: key, signer: request.Key(g.Signer()), op: r.Op})
 					break

@@ -75,7 +75,7 @@ func newLiar(w *world, h *host, names []string) *Liar {
 		Rand: rand.New(rand.NewPCG(p.Seed, liarStream<<8|uint64(h.id))), pauses: map[Behaviour]int64{},
 	}
 	for _, name := range names {
-		all := slices.Concat(registry, paceRegistry, timerRegistry, earlyRegistry, readRegistry)
+		all := slices.Concat(registry, paceRegistry, timerRegistry, earlyRegistry, readRegistry, keyRegistry)
 		i := slices.IndexFunc(all, func(r registered) bool { return r.name == name })
 		l.behaviours = append(l.behaviours, all[i].make()...)
 	}

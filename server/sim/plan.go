@@ -17,6 +17,7 @@ type Plan struct {
 	raisesRules bool   // raisesRules withholds the early commit until the first change of the settings.
 	classic     uint64 // classic has a bit for each replica that must have early_commit off.
 	leastSync   int64  // leastSync is added to every sync of a disk.
+	keys        keysPlan
 
 	Seed uint64
 	N    int // N is the initial number of replicas.

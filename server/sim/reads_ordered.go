@@ -38,6 +38,7 @@ func (c *client) sendsAsRead(number uint64) bool {
 
 func (r *operation) request() request.Request {
 	req := newRequest(r.number, r.op)
+	req.Key = r.key
 	if r.read {
 		req.Kind = request.KindRead
 	}

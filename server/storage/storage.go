@@ -192,6 +192,7 @@ func (s *Storage) logOptions() wal.Options {
 	// when they arrived.
 	limits := message.Limits{
 		MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Signed: s.o.Limits.Signed, Programs: true, OrderedReads: true,
+		IdempotencyKeys: true,
 	}
 
 	// Segments grow with the batch limit, because a frame that does not fit needs an oversized one, which is never

@@ -187,9 +187,11 @@ type GetStatusResponse struct {
 	// The active program. It is absent unless the administrators have deployed one.
 	Program *ProgramInfo `protobuf:"bytes,91,opt,name=program,proto3" json:"program,omitempty"`
 	// How the application's timers are doing. It is absent if there are none.
-	Timers        *TimerStatus `protobuf:"bytes,95,opt,name=timers,proto3" json:"timers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Timers *TimerStatus `protobuf:"bytes,95,opt,name=timers,proto3" json:"timers,omitempty"`
+	// The bytes that idempotency keys take up, for the name that is closest to its limit. It is absent if there are none.
+	IdempotencyUsage *Usage `protobuf:"bytes,96,opt,name=idempotency_usage,json=idempotencyUsage,proto3" json:"idempotency_usage,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -652,6 +654,13 @@ func (x *GetStatusResponse) GetProgram() *ProgramInfo {
 func (x *GetStatusResponse) GetTimers() *TimerStatus {
 	if x != nil {
 		return x.Timers
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetIdempotencyUsage() *Usage {
+	if x != nil {
+		return x.IdempotencyUsage
 	}
 	return nil
 }
@@ -1926,7 +1935,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x15pbft/v1/program.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xf4\x11\n" +
+	"\x10GetStatusRequest\"\xb1\x12\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -2006,7 +2015,8 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"stale_file\x18Z \x01(\tR\tstaleFile\x12.\n" +
 	"\aprogram\x18[ \x01(\v2\x14.pbft.v1.ProgramInfoR\aprogram\x12,\n" +
-	"\x06timers\x18_ \x01(\v2\x14.pbft.v1.TimerStatusR\x06timers\"\x86\x01\n" +
+	"\x06timers\x18_ \x01(\v2\x14.pbft.v1.TimerStatusR\x06timers\x12;\n" +
+	"\x11idempotency_usage\x18` \x01(\v2\x0e.pbft.v1.UsageR\x10idempotencyUsage\"\x86\x01\n" +
 	"\vTimerStatus\x12\x18\n" +
 	"\apending\x18\x01 \x01(\x04R\apending\x12\x1a\n" +
 	"\tdue_for_s\x18\x02 \x01(\x04R\adueForS\x12#\n" +
@@ -2163,32 +2173,33 @@ var file_pbft_v1_admin_proto_depIdxs = []int32{
 	3,  // 10: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
 	19, // 11: pbft.v1.GetStatusResponse.program:type_name -> pbft.v1.ProgramInfo
 	2,  // 12: pbft.v1.GetStatusResponse.timers:type_name -> pbft.v1.TimerStatus
-	5,  // 13: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
-	5,  // 14: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
-	5,  // 15: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
-	5,  // 16: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
-	5,  // 17: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
-	5,  // 18: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
-	18, // 19: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
-	10, // 20: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
-	20, // 21: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
-	13, // 22: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
-	21, // 23: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
-	14, // 24: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
-	22, // 25: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
-	23, // 26: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
-	17, // 27: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
-	0,  // 28: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
-	11, // 29: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
-	15, // 30: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
-	1,  // 31: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
-	12, // 32: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
-	16, // 33: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
-	31, // [31:34] is the sub-list for method output_type
-	28, // [28:31] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	4,  // 13: pbft.v1.GetStatusResponse.idempotency_usage:type_name -> pbft.v1.Usage
+	5,  // 14: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
+	5,  // 15: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
+	5,  // 16: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
+	5,  // 17: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
+	5,  // 18: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
+	5,  // 19: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
+	18, // 20: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
+	10, // 21: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
+	20, // 22: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
+	13, // 23: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
+	21, // 24: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
+	14, // 25: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
+	22, // 26: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
+	23, // 27: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
+	17, // 28: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
+	0,  // 29: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
+	11, // 30: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
+	15, // 31: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
+	1,  // 32: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
+	12, // 33: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
+	16, // 34: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
+	32, // [32:35] is the sub-list for method output_type
+	29, // [29:32] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_admin_proto_init() }

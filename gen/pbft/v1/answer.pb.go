@@ -43,6 +43,8 @@ const (
 	Subject_SUBJECT_OUTCOME Subject = 6
 	// A next number that the client id in op has reached. Unlike SUBJECT_NUMBERS, it is answered while others write.
 	Subject_SUBJECT_PROGRESS Subject = 7
+	// Which request has executed the operation of an idempotency key.
+	Subject_SUBJECT_KEY Subject = 8
 )
 
 // Enum value maps for Subject.
@@ -56,6 +58,7 @@ var (
 		5: "SUBJECT_RECEIPT",
 		6: "SUBJECT_OUTCOME",
 		7: "SUBJECT_PROGRESS",
+		8: "SUBJECT_KEY",
 	}
 	Subject_value = map[string]int32{
 		"SUBJECT_UNSPECIFIED": 0,
@@ -66,6 +69,7 @@ var (
 		"SUBJECT_RECEIPT":     5,
 		"SUBJECT_OUTCOME":     6,
 		"SUBJECT_PROGRESS":    7,
+		"SUBJECT_KEY":         8,
 	}
 )
 
@@ -497,7 +501,7 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x17\n" +
 	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature*\xae\x01\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature*\xbf\x01\n" +
 	"\aSubject\x12\x17\n" +
 	"\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fSUBJECT_READ\x10\x01\x12\x13\n" +
@@ -506,7 +510,8 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\x0eSUBJECT_EVENTS\x10\x04\x12\x13\n" +
 	"\x0fSUBJECT_RECEIPT\x10\x05\x12\x13\n" +
 	"\x0fSUBJECT_OUTCOME\x10\x06\x12\x14\n" +
-	"\x10SUBJECT_PROGRESS\x10\aB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\x10SUBJECT_PROGRESS\x10\a\x12\x0f\n" +
+	"\vSUBJECT_KEY\x10\bB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var (
 	file_pbft_v1_answer_proto_rawDescOnce sync.Once

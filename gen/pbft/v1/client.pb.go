@@ -176,10 +176,15 @@ type SubmitRequest struct {
 	// The latest epoch that the caller has verified. The receipt's chain begins after it.
 	ProofsAfter *uint64 `protobuf:"varint,10,opt,name=proofs_after,json=proofsAfter,proto3,oneof" json:"proofs_after,omitempty"`
 	// A batch that was executed before this request was first sent. It lets the replicas settle a late
-	// retry without any older history. It is not signed, and counts only together with a session.
-	Since         *uint64 `protobuf:"varint,11,opt,name=since,proto3,oneof" json:"since,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// retry without any older history. It counts only together with a session, and is signed only
+	// together with an idempotency_key.
+	Since *uint64 `protobuf:"varint,11,opt,name=since,proto3,oneof" json:"since,omitempty"`
+	// A name for this write, of 1 to 255 bytes. Calls with the same key execute the operation only
+	// once, and all get its result. Another operation under the key fails with FAILED_PRECONDITION.
+	// The header or metadata Idempotency-Key has the same effect.
+	IdempotencyKey *string `protobuf:"bytes,12,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SubmitRequest) Reset() {
@@ -289,6 +294,13 @@ func (x *SubmitRequest) GetSince() uint64 {
 	return 0
 }
 
+func (x *SubmitRequest) GetIdempotencyKey() string {
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
+	}
+	return ""
+}
+
 // SubmitResponse is the outcome that f+1 replicas agree on.
 type SubmitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -317,7 +329,14 @@ type SubmitResponse struct {
 	// receipt of a request that names a session.
 	Outcome *Answer `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The client id's next number according to this replica. It may accompany outcome, and is not signed.
-	Next          *uint64 `protobuf:"varint,12,opt,name=next,proto3,oneof" json:"next,omitempty"`
+	Next *uint64 `protobuf:"varint,12,opt,name=next,proto3,oneof" json:"next,omitempty"`
+	// The request's idempotency key. It is present only if the key was honoured.
+	IdempotencyKey *string `protobuf:"bytes,13,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"`
+	// Whether an earlier call with that key has executed the operation. The response then describes
+	// that execution.
+	Repeated *bool `protobuf:"varint,14,opt,name=repeated,proto3,oneof" json:"repeated,omitempty"`
+	// Why the header Idempotency-Key was not honoured, and what to do about it.
+	Warning       *string `protobuf:"bytes,15,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -434,6 +453,27 @@ func (x *SubmitResponse) GetNext() uint64 {
 		return *x.Next
 	}
 	return 0
+}
+
+func (x *SubmitResponse) GetIdempotencyKey() string {
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
+	}
+	return ""
+}
+
+func (x *SubmitResponse) GetRepeated() bool {
+	if x != nil && x.Repeated != nil {
+		return *x.Repeated
+	}
+	return false
+}
+
+func (x *SubmitResponse) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
 }
 
 // SessionRequest is a frame that carries everything that the client had queued.
@@ -2281,7 +2321,7 @@ var File_pbft_v1_client_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_client_proto_rawDesc = "" +
 	"\n" +
-	"\x14pbft/v1/client.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x15pbft/v1/receipt.proto\x1a\x13pbft/v1/types.proto\"\x87\x03\n" +
+	"\x14pbft/v1/client.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x15pbft/v1/receipt.proto\x1a\x13pbft/v1/types.proto\"\xc9\x03\n" +
 	"\rSubmitRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2295,11 +2335,13 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x05prove\x18\t \x01(\bH\x01R\x05prove\x88\x01\x01\x12&\n" +
 	"\fproofs_after\x18\n" +
 	" \x01(\x04H\x02R\vproofsAfter\x88\x01\x01\x12\x19\n" +
-	"\x05since\x18\v \x01(\x04H\x03R\x05since\x88\x01\x01B\x0e\n" +
+	"\x05since\x18\v \x01(\x04H\x03R\x05since\x88\x01\x01\x12,\n" +
+	"\x0fidempotency_key\x18\f \x01(\tH\x04R\x0eidempotencyKey\x88\x01\x01B\x0e\n" +
 	"\f_client_timeB\b\n" +
 	"\x06_proveB\x0f\n" +
 	"\r_proofs_afterB\b\n" +
-	"\x06_since\"\x89\x03\n" +
+	"\x06_sinceB\x12\n" +
+	"\x10_idempotency_key\"\xa4\x04\n" +
 	"\x0eSubmitResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2313,8 +2355,15 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\areceipt\x18\n" +
 	" \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\x12)\n" +
 	"\aoutcome\x18\v \x01(\v2\x0f.pbft.v1.AnswerR\aoutcome\x12\x17\n" +
-	"\x04next\x18\f \x01(\x04H\x00R\x04next\x88\x01\x01B\a\n" +
-	"\x05_next\"\xd2\x01\n" +
+	"\x04next\x18\f \x01(\x04H\x00R\x04next\x88\x01\x01\x12,\n" +
+	"\x0fidempotency_key\x18\r \x01(\tH\x01R\x0eidempotencyKey\x88\x01\x01\x12\x1f\n" +
+	"\brepeated\x18\x0e \x01(\bH\x02R\brepeated\x88\x01\x01\x12\x1d\n" +
+	"\awarning\x18\x0f \x01(\tH\x03R\awarning\x88\x01\x01B\a\n" +
+	"\x05_nextB\x12\n" +
+	"\x10_idempotency_keyB\v\n" +
+	"\t_repeatedB\n" +
+	"\n" +
+	"\b_warning\"\xd2\x01\n" +
 	"\x0eSessionRequest\x12#\n" +
 	"\x05opens\x18\x01 \x03(\v2\r.pbft.v1.OpenR\x05opens\x12&\n" +
 	"\x06groups\x18\x02 \x03(\v2\x0e.pbft.v1.GroupR\x06groups\x121\n" +

@@ -37,9 +37,12 @@ type ClientServiceClient interface {
 	// to trust this replica to report the others' results correctly. To avoid trusting any single
 	// replica, set prove, or use Session on all of them.
 	//
-	// At a proxy, or if clients have no keys, a request needs only op. Each such call is a new write.
-	// If it fails with DEADLINE_EXCEEDED, the trailers pbft-client, pbft-number, pbft-session and
-	// pbft-since hold the fields with which to retry it, and so does the error's ErrorInfo.
+	// At a proxy, or if clients have no keys, a request needs only op. Add an idempotency_key, and the
+	// same call can be repeated until it is answered (docs/retries.md).
+	//
+	// Without a key or a client id, each call is a new write. If it fails with DEADLINE_EXCEEDED, the
+	// trailers pbft-client, pbft-number, pbft-session and pbft-since hold the fields with which to
+	// retry it, and so does the error's ErrorInfo.
 	//
 	// Only ALREADY_EXISTS says that a request was not executed and never will be. In particular, a
 	// request may have been executed after UNAVAILABLE, which also stands for a broken connection.
@@ -115,9 +118,12 @@ type ClientServiceServer interface {
 	// to trust this replica to report the others' results correctly. To avoid trusting any single
 	// replica, set prove, or use Session on all of them.
 	//
-	// At a proxy, or if clients have no keys, a request needs only op. Each such call is a new write.
-	// If it fails with DEADLINE_EXCEEDED, the trailers pbft-client, pbft-number, pbft-session and
-	// pbft-since hold the fields with which to retry it, and so does the error's ErrorInfo.
+	// At a proxy, or if clients have no keys, a request needs only op. Add an idempotency_key, and the
+	// same call can be repeated until it is answered (docs/retries.md).
+	//
+	// Without a key or a client id, each call is a new write. If it fails with DEADLINE_EXCEEDED, the
+	// trailers pbft-client, pbft-number, pbft-session and pbft-since hold the fields with which to
+	// retry it, and so does the error's ErrorInfo.
 	//
 	// Only ALREADY_EXISTS says that a request was not executed and never will be. In particular, a
 	// request may have been executed after UNAVAILABLE, which also stands for a broken connection.

@@ -27,7 +27,7 @@ const (
 type OrderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The client id and the request number, both below 2^53. If they are left out, the server chooses
-	// them, and each call is a new write.
+	// them, and each call is a new write, unless it has an idempotency key.
 	Id []uint64 `protobuf:"varint,1,rep,packed,name=id,proto3" json:"id,omitempty"`
 	// The URL to which the replicas POST their replies.
 	ClientUrl *string `protobuf:"bytes,2,opt,name=client_url,json=clientUrl,proto3,oneof" json:"client_url,omitempty"`
@@ -38,9 +38,11 @@ type OrderRequest struct {
 	// As in SubmitRequest. It is needed to retry a request whose id the server has chosen.
 	Session *uint64 `protobuf:"varint,5,opt,name=session,proto3,oneof" json:"session,omitempty"`
 	// As in SubmitRequest.
-	Since         *uint64 `protobuf:"varint,6,opt,name=since,proto3,oneof" json:"since,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Since *uint64 `protobuf:"varint,6,opt,name=since,proto3,oneof" json:"since,omitempty"`
+	// As in SubmitRequest.
+	IdempotencyKey *string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *OrderRequest) Reset() {
@@ -115,6 +117,13 @@ func (x *OrderRequest) GetSince() uint64 {
 	return 0
 }
 
+func (x *OrderRequest) GetIdempotencyKey() string {
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
+	}
+	return ""
+}
+
 // OrderResponse answers POST /request.
 type OrderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -135,7 +144,14 @@ type OrderResponse struct {
 	// The request's session, if it has one and the status is ACCEPTED. A retry must repeat it.
 	Session *uint64 `protobuf:"varint,8,opt,name=session,proto3,oneof" json:"session,omitempty"`
 	// The request's since, on the same conditions.
-	Since         *uint64 `protobuf:"varint,9,opt,name=since,proto3,oneof" json:"since,omitempty"`
+	Since *uint64 `protobuf:"varint,9,opt,name=since,proto3,oneof" json:"since,omitempty"`
+	// The request's idempotency key. It is present only if the key was honoured.
+	IdempotencyKey *string `protobuf:"bytes,10,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"`
+	// Whether an earlier call with that key has executed the operation. The response then describes
+	// that execution.
+	Repeated *bool `protobuf:"varint,11,opt,name=repeated,proto3,oneof" json:"repeated,omitempty"`
+	// Why the header Idempotency-Key was not honoured, and what to do about it.
+	Warning       *string `protobuf:"bytes,12,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,6 +247,27 @@ func (x *OrderResponse) GetSince() uint64 {
 		return *x.Since
 	}
 	return 0
+}
+
+func (x *OrderResponse) GetIdempotencyKey() string {
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
+	}
+	return ""
+}
+
+func (x *OrderResponse) GetRepeated() bool {
+	if x != nil && x.Repeated != nil {
+		return *x.Repeated
+	}
+	return false
+}
+
+func (x *OrderResponse) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
 }
 
 // RequestViewChangeRequest is the body of POST /view_change_request.
@@ -425,7 +462,9 @@ type ReplyRequest struct {
 	// The result, if it is valid UTF-8.
 	Result *string `protobuf:"bytes,7,opt,name=result,proto3,oneof" json:"result,omitempty"`
 	// The result in base64, if it is not valid UTF-8.
-	ResultBase64  *string `protobuf:"bytes,8,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
+	ResultBase64 *string `protobuf:"bytes,8,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
+	// True if an earlier request with the same idempotency key has executed the operation.
+	Repeated      *bool `protobuf:"varint,9,opt,name=repeated,proto3,oneof" json:"repeated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -516,6 +555,13 @@ func (x *ReplyRequest) GetResultBase64() string {
 	return ""
 }
 
+func (x *ReplyRequest) GetRepeated() bool {
+	if x != nil && x.Repeated != nil {
+		return *x.Repeated
+	}
+	return false
+}
+
 // ReplyResponse has no fields.
 type ReplyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -557,7 +603,7 @@ var File_pbft_v1_compat_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\n" +
-	"\x14pbft/v1/compat.proto\x12\apbft.v1\"\xf4\x01\n" +
+	"\x14pbft/v1/compat.proto\x12\apbft.v1\"\xb6\x02\n" +
 	"\fOrderRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x03(\x04R\x02id\x12\"\n" +
 	"\n" +
@@ -565,14 +611,16 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\ttimestamp\x18\x03 \x01(\x01H\x01R\ttimestamp\x88\x01\x01\x12\x17\n" +
 	"\x04data\x18\x04 \x01(\tH\x02R\x04data\x88\x01\x01\x12\x1d\n" +
 	"\asession\x18\x05 \x01(\x04H\x03R\asession\x88\x01\x01\x12\x19\n" +
-	"\x05since\x18\x06 \x01(\x04H\x04R\x05since\x88\x01\x01B\r\n" +
+	"\x05since\x18\x06 \x01(\x04H\x04R\x05since\x88\x01\x01\x12,\n" +
+	"\x0fidempotency_key\x18\a \x01(\tH\x05R\x0eidempotencyKey\x88\x01\x01B\r\n" +
 	"\v_client_urlB\f\n" +
 	"\n" +
 	"_timestampB\a\n" +
 	"\x05_dataB\n" +
 	"\n" +
 	"\b_sessionB\b\n" +
-	"\x06_since\"\xd1\x02\n" +
+	"\x06_sinceB\x12\n" +
+	"\x10_idempotency_key\"\xec\x03\n" +
 	"\rOrderResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x03(\x04R\x02id\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12\x19\n" +
@@ -582,7 +630,11 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\x06result\x18\x06 \x01(\tH\x03R\x06result\x88\x01\x01\x12(\n" +
 	"\rresult_base64\x18\a \x01(\tH\x04R\fresultBase64\x88\x01\x01\x12\x1d\n" +
 	"\asession\x18\b \x01(\x04H\x05R\asession\x88\x01\x01\x12\x19\n" +
-	"\x05since\x18\t \x01(\x04H\x06R\x05since\x88\x01\x01B\b\n" +
+	"\x05since\x18\t \x01(\x04H\x06R\x05since\x88\x01\x01\x12,\n" +
+	"\x0fidempotency_key\x18\n" +
+	" \x01(\tH\aR\x0eidempotencyKey\x88\x01\x01\x12\x1f\n" +
+	"\brepeated\x18\v \x01(\bH\bR\brepeated\x88\x01\x01\x12\x1d\n" +
+	"\awarning\x18\f \x01(\tH\tR\awarning\x88\x01\x01B\b\n" +
 	"\x06_indexB\x06\n" +
 	"\x04_seqB\a\n" +
 	"\x05_viewB\t\n" +
@@ -590,7 +642,11 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\x0e_result_base64B\n" +
 	"\n" +
 	"\b_sessionB\b\n" +
-	"\x06_since\"2\n" +
+	"\x06_sinceB\x12\n" +
+	"\x10_idempotency_keyB\v\n" +
+	"\t_repeatedB\n" +
+	"\n" +
+	"\b_warning\"2\n" +
 	"\x18RequestViewChangeRequest\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\"G\n" +
 	"\x19RequestViewChangeResponse\x12\x16\n" +
@@ -605,7 +661,7 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\v_client_urlB\f\n" +
 	"\n" +
 	"_timestampB\a\n" +
-	"\x05_data\"\x89\x02\n" +
+	"\x05_data\"\xb7\x02\n" +
 	"\fReplyRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12-\n" +
@@ -614,9 +670,11 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\x03seq\x18\x05 \x01(\x04R\x03seq\x12\x16\n" +
 	"\x06status\x18\x06 \x01(\tR\x06status\x12\x1b\n" +
 	"\x06result\x18\a \x01(\tH\x00R\x06result\x88\x01\x01\x12(\n" +
-	"\rresult_base64\x18\b \x01(\tH\x01R\fresultBase64\x88\x01\x01B\t\n" +
+	"\rresult_base64\x18\b \x01(\tH\x01R\fresultBase64\x88\x01\x01\x12\x1f\n" +
+	"\brepeated\x18\t \x01(\bH\x02R\brepeated\x88\x01\x01B\t\n" +
 	"\a_resultB\x10\n" +
-	"\x0e_result_base64\"\x0f\n" +
+	"\x0e_result_base64B\v\n" +
+	"\t_repeated\"\x0f\n" +
 	"\rReplyResponse2\xa3\x01\n" +
 	"\rCompatService\x126\n" +
 	"\x05Order\x12\x15.pbft.v1.OrderRequest\x1a\x16.pbft.v1.OrderResponse\x12Z\n" +

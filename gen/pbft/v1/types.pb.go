@@ -42,6 +42,9 @@ const (
 	RequestKind_REQUEST_KIND_CONFIG RequestKind = 3
 	// Reserved for replicas that ask to rejoin. It is refused if a client sends it.
 	RequestKind_REQUEST_KIND_REJOIN RequestKind = 4
+	// An operation whose idempotency key is encoded in front of it (docs/signing.md). Only Session
+	// accepts this kind. Submit has the field idempotency_key instead.
+	RequestKind_REQUEST_KIND_KEYED RequestKind = 5
 )
 
 // Enum value maps for RequestKind.
@@ -52,6 +55,7 @@ var (
 		2: "REQUEST_KIND_READ",
 		3: "REQUEST_KIND_CONFIG",
 		4: "REQUEST_KIND_REJOIN",
+		5: "REQUEST_KIND_KEYED",
 	}
 	RequestKind_value = map[string]int32{
 		"REQUEST_KIND_UNSPECIFIED": 0,
@@ -59,6 +63,7 @@ var (
 		"REQUEST_KIND_READ":        2,
 		"REQUEST_KIND_CONFIG":      3,
 		"REQUEST_KIND_REJOIN":      4,
+		"REQUEST_KIND_KEYED":       5,
 	}
 )
 
@@ -101,7 +106,8 @@ const (
 	// table. The request may have been executed earlier. A number below the window is not executed
 	// again.
 	ReplyStatus_REPLY_STATUS_EXPIRED ReplyStatus = 2
-	// A different request has already used this number.
+	// A different request has already used this number. If there is a result, the request itself has
+	// used it, but its idempotency key kept it from being executed (docs/encoding.md).
 	ReplyStatus_REPLY_STATUS_REJECTED ReplyStatus = 3
 	// The request has not been executed so far. Only queries return this status.
 	ReplyStatus_REPLY_STATUS_NOT_EXECUTED ReplyStatus = 4
@@ -1217,13 +1223,14 @@ const file_pbft_v1_types_proto_rawDesc = "" +
 	"\aoutcome\"7\n" +
 	"\tTombstone\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size*\x90\x01\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size*\xa8\x01\n" +
 	"\vRequestKind\x12\x1c\n" +
 	"\x18REQUEST_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REQUEST_KIND_OPERATION\x10\x01\x12\x15\n" +
 	"\x11REQUEST_KIND_READ\x10\x02\x12\x17\n" +
 	"\x13REQUEST_KIND_CONFIG\x10\x03\x12\x17\n" +
-	"\x13REQUEST_KIND_REJOIN\x10\x04*\x94\x01\n" +
+	"\x13REQUEST_KIND_REJOIN\x10\x04\x12\x16\n" +
+	"\x12REQUEST_KIND_KEYED\x10\x05*\x94\x01\n" +
 	"\vReplyStatus\x12\x1c\n" +
 	"\x18REPLY_STATUS_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fREPLY_STATUS_OK\x10\x01\x12\x18\n" +

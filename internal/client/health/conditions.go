@@ -16,7 +16,7 @@ import (
 var (
 	clusterConditions = []func(*Cluster) Problem{
 		noQuorum, unconfirmed, noPrimary,
-		stateLimit, clientLimit, idLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
+		stateLimit, clientLimit, idLimit, idempotencyLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
 		quotaNearlyFull, mixedHistoryKeep, unsharedHistory, mixedAddresses,
 		timersFailing, timersDue, timersSuspended,
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // A Session is the private part of a pbftclient.Session.
@@ -11,6 +12,10 @@ type Session interface {
 	// OrderRead is like SubmitUnder, but sends a request of request.KindRead. It leaves the result for
 	// request.ParseReadResult, and does not find out what has become of a number that is used or closed.
 	OrderRead(ctx context.Context, number, session uint64, op []byte) (Result, error)
+
+	// Attempt is like OrderRead, for a request with an idempotency key. A number that is used or closed is reported in
+	// the result's status. The verdict on a repeat holds the first result in full, if the replicas still have that.
+	Attempt(ctx context.Context, session uint64, r *request.Request) (_ request.Result, view uint64, err error)
 }
 
 // A Result holds the fields of a pbftclient.Result that matter for a read.

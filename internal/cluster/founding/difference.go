@@ -133,8 +133,7 @@ func describeAdmins(from, to []string, was, is rules.Owners) (lines []string) {
 // describeValues describes every agreed value that the other functions do not.
 func describeValues(from, to *config.Config) (lines []string) {
 	values := func(c *config.Config) (names []string, byName map[string]string) {
-		// admin_quorum is 1 when it is absent. Any other absent value is 0.
-		byName = map[string]string{rules.AdminQuorumName: "1"}
+		byName = rules.Omitted()
 		for _, v := range c.Agreed() {
 			if v.Name != "replicas" && v.Name != rules.OrganisationsName && !strings.Contains(v.Name, "[") {
 				names = append(names, v.Name)

@@ -52,11 +52,12 @@ func resultAsJSON(value []byte, gone bool, digest []byte) resultJSON {
 
 // requestJSON is the output of submit --json and outcome --json.
 type requestJSON struct {
-	Status string  `json:"status"` // Status is executed, read, unknown, expired or not_executed.
-	Client string  `json:"client"`
-	Number *uint64 `json:"number,omitempty"`
-	N      uint64  `json:"n,omitempty"`
-	Lost   bool    `json:"lost,omitempty"` // Lost is set if the request can never be executed.
+	Status   string  `json:"status"` // Status is executed, read, unknown, expired or not_executed.
+	Client   string  `json:"client"`
+	Number   *uint64 `json:"number,omitempty"`
+	N        uint64  `json:"n,omitempty"`
+	Lost     bool    `json:"lost,omitempty"`     // Lost is set if the request can never be executed.
+	Repeated *bool   `json:"repeated,omitempty"` // Repeated is set if the request has an idempotency key.
 	retryJSON
 	resultJSON
 }

@@ -49,7 +49,7 @@ func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []
 	if err := s.put(ctx, args[0], value); err != nil {
 		return err
 	}
-	return p.report(*o.json, map[string]any{"status": "executed"}, []byte("OK\n"))
+	return p.report(*o.json, o.withRepeated(map[string]any{"status": "executed"}), []byte("OK\n"))
 }
 
 // valueToPut returns the second argument or, if there is none, standard input.
@@ -101,5 +101,6 @@ func (p *program) delete(ctx context.Context, c *cluster, o *submitOptions, key 
 	if err != nil {
 		return err
 	}
-	return p.report(*o.json, map[string]any{"status": "executed", "deleted": deleted}, fmt.Appendln(nil, deleted))
+	fields := o.withRepeated(map[string]any{"status": "executed", "deleted": deleted})
+	return p.report(*o.json, fields, fmt.Appendln(nil, deleted))
 }

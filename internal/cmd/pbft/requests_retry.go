@@ -55,6 +55,8 @@ func (p *program) howToRetry(err error, client string, o *submitOptions) error {
 	unknown, isUnknown := errors.AsType[*pbftclient.UnknownError](err)
 
 	switch {
+	case isUnknown && o.key != "":
+		return fmt.Errorf("%w\nrepeat the command; its --%s keeps the operation from being executed twice", err, keyFlag)
 	case isUnknown && !o.read:
 		return fmt.Errorf("%w\nto retry without executing it twice, repeat the command with: %s",
 			err, retryFlags(unknown.ID()))

@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -27,6 +28,7 @@ POST /v1/submit. If OP is - or missing, the operation is all of standard input.
 Each run signs a new request, so keep the body and post it again in order to retry.
 Anybody who has it can have the operation executed, but only once and only unchanged.
 After a change of key, sign it again with the body's --client, --number and --session.
+With --idempotency-key, you need not keep the body: to retry, sign and post another.
 
 With --number, sign contacts no replica, so the key may be kept on a machine without
 a network. Note that curl trusts the one replica that answers, whereas submit waits
@@ -51,6 +53,9 @@ type signedRequest struct {
 	Session   uint64 `json:"session,omitempty"`
 	Op        []byte `json:"op"`
 	Signature []byte `json:"signature"`
+
+	IdempotencyKey string `json:"idempotency_key,omitempty"`
+	Since          uint64 `json:"since,omitempty"`
 }
 
 func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args []string) error {
@@ -84,13 +89,20 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 			{Number: o.number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime},
 		},
 	}
+	body := signedRequest{Client: o.client, Number: o.number, Session: o.session, Op: op}
+	if o.key != "" {
+		g.Requests[0].Key = idempotency.Header{Key: idempotency.DigestOf(o.key), Since: o.since}.Bytes()
+		body.IdempotencyKey = o.key
+		body.Since = o.since
+	}
+
 	sig, err := keys.Sign(ctx, c.key, crypto.SignedBytes(c.cfg.ClusterID, crypto.TagGroup, g.AppendSigned(nil)))
 	if err != nil {
 		return err
 	}
-	line, err := json.Marshal(signedRequest{
-		Client: o.client, Number: o.number, Session: o.session, Op: op, Signature: slices.Concat(keys.Public(c.key), sig),
-	})
+
+	body.Signature = slices.Concat(keys.Public(c.key), sig)
+	line, err := json.Marshal(body)
 	if err != nil {
 		return err
 	}
@@ -114,5 +126,6 @@ func (o *submitOptions) prepare(ctx context.Context, c *cluster) error {
 
 	o.number = id.Number
 	o.session = id.Session
+	o.since = id.Since
 	return nil
 }

@@ -89,7 +89,7 @@ func (a storeAccess) result(ctx context.Context, op []byte) ([]byte, error) {
 	}
 
 	if *a.o.json { // A script needs the request's id in order to retry.
-		if err := a.p.printSubmitted(client, false, &r, err); err != nil {
+		if err := a.p.printSubmitted(client, a.o, &r, err); err != nil {
 			return nil, err
 		}
 	}

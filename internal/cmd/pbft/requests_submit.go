@@ -30,11 +30,13 @@ type submitOptions struct {
 	numberGiven bool
 	session     uint64
 	since       uint64
+	key         string // key is the idempotency key, or empty.
 	read        bool
 	json        *bool
 	timeout     time.Duration
 	proofFile   string
 	proof       *pbftv1.ProveResponse // proof is the proof of the last read, if proofFile is set.
+	repeated    bool                  // repeated is set if an earlier command with the key has executed the operation.
 	opened      *pbftclient.Session   // opened is the session that all operations of the command use.
 }
 
@@ -47,9 +49,9 @@ func (p *program) submitCommand() *cobra.Command {
 If OP is - or missing, the operation is all of standard input, including newlines.
 The result is printed byte for byte, and followed by a newline only on a terminal.
 
-Several processes may use one client ID at the same time, and each command is a new
-request. After a timeout, submit prints the flags that retry the same request. With
---number alone, repeating an operation returns its first result.
+Name the write with --idempotency-key, and you can repeat the command after any failure:
+the operation is executed only once, and each run prints the first result. Without a
+key, each command is a new request, and a timeout prints the flags that retry it.
 
 Exit codes: 0 executed; 3 refused; 4 the outcome is unknown; 5 expired, and may
 have been executed; 6 never executed, because its number is used or closed;
@@ -75,6 +77,7 @@ have been executed; 6 never executed, because its number is used or closed;
 
 func (o *submitOptions) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
+	fs.StringVar(&o.key, keyFlag, "", "a `KEY` that names this write, so that repeating the command does not repeat it")
 	fs.StringVar(&o.client, "client", "", "the client `ID` (default: the name in the key file, or a random id if there "+
 		"is no key)")
 	fs.Uint64Var(&o.number, "number", 0, "the request's `NUMBER`, which this client may use only once (default: "+
@@ -100,6 +103,9 @@ func (o *submitOptions) check(cmd *cobra.Command, _ []string) error {
 	if o.session != 0 && !o.numberGiven {
 		return cli.Misused(errors.New("--session identifies an earlier request, so it needs that request's --number"))
 	}
+	if err := o.checkIdempotencyKey(cmd); err != nil {
+		return err
+	}
 	if err := checkSince(o.session, o.since); err != nil {
 		return err
 	}
@@ -121,7 +127,7 @@ var errNotARead = coded{
 func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
 	client, r, err := o.order(ctx, c, op)
 	if *o.json {
-		if err := p.printSubmitted(client, o.read, &r, err); err != nil {
+		if err := p.printSubmitted(client, o, &r, err); err != nil {
 			return err
 		}
 	}
@@ -165,10 +171,12 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 
 // printSubmitted prints the outcome of a submission as JSON. It prints nothing if the request was certainly not
 // executed.
-func (p *program) printSubmitted(client string, read bool, r *pbftclient.Result, err error) error {
+func (p *program) printSubmitted(client string, o *submitOptions, r *pbftclient.Result, err error) error {
 	out := requestJSON{Client: client}
 	var unknown *pbftclient.UnknownError
 	switch {
+	case errors.As(err, &unknown) && o.key != "": // Retrying the number alone would drop the key.
+		out.Status = "unknown"
 	case errors.As(err, &unknown):
 		out.Status = "unknown"
 		out.Client = unknown.Client
@@ -178,12 +186,13 @@ func (p *program) printSubmitted(client string, read bool, r *pbftclient.Result,
 		out.Status = "expired"
 	case err != nil:
 		return nil
-	case read:
+	case o.read:
 		out.Status = "read"
 		out.N = r.N
 		out.resultJSON = resultAsJSON(r.Value, r.Gone, r.Digest[:])
 	default:
 		out.Status = "executed"
+		out.Repeated = o.repeatedJSON()
 		out.Number = &r.Number
 		out.N = r.N
 		out.resultJSON = resultAsJSON(r.Value, r.Gone, r.Digest[:])
@@ -199,6 +208,9 @@ func (o *submitOptions) order(
 ) (client string, r pbftclient.Result, err error) {
 	if err := o.checkProof(c); err != nil {
 		return "", r, err
+	}
+	if o.key != "" && !o.read {
+		return o.orderOnce(ctx, c, op)
 	}
 	if c.isAdmin() && o.client == "" && !o.read && !o.numberGiven {
 		r, err = c.submitAsAdmin(ctx, op)

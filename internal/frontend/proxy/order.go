@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/gateway"
@@ -71,6 +72,10 @@ func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consen
 func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Request) error {
 	ctx, cancel := context.WithTimeout(d.ctx, orderTimeout)
 	defer cancel()
+	if r.Key != nil {
+		return d.attempt(ctx, s, g, r)
+	}
+
 	got, err := submit(ctx, s, g.Session, r)
 	if request.Lacks(err, request.RightSubmit) { // The operation may be a read that has raced with a write.
 		if read, ok, _ := s.TryRead(ctx, r.Op); ok {
@@ -99,6 +104,31 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 		}
 	case errors.Is(err, pbftclient.ErrExpired):
 		result = request.Result{Number: r.Number, Status: request.StatusExpired}
+	default:
+		return d.asRefusal(s, r, err)
+	}
+
+	d.deliver(g, r, got.View, result)
+	return nil
+}
+
+// attempt is like order, for a request with an idempotency key. The gateway makes sense of the outcome.
+func (d *proxy) attempt(ctx context.Context, s *pbftclient.Session, g *request.GroupView, r request.Request) error {
+	result, view, err := private.Of(s).Attempt(ctx, g.Session, &r)
+	if err != nil {
+		return d.asRefusal(s, r, err)
+	}
+
+	d.executed(result.N)
+	d.view.Store(view)
+	d.deliver(g, r, view, result)
+	return nil
+}
+
+// asRefusal returns the gRPC status for a request that has failed, or nil if its outcome is unknown. The caller is then
+// left to time out.
+func (d *proxy) asRefusal(s *pbftclient.Session, r request.Request, err error) error {
+	switch {
 	case errors.As(err, new(*pbftclient.RefusedError)):
 		d.warnings.Do(func() {
 			d.o.Logger.Warn("the cluster refused a request", "client", s.ID(), "number", r.Number, "err", err)
@@ -107,16 +137,21 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	case errors.Is(err, pbftclient.ErrNotSent):
 		return unavailable(err.Error())
 	default:
-		return nil // The outcome is unknown, so the caller is left to time out.
+		return nil
 	}
-	d.server.DeliverReply(&message.Reply{View: got.View, Client: string(g.Client), Session: g.Session, Result: result})
-	if len(r.ReplyURL) > 0 && result.Status == request.StatusOK {
+}
+
+// deliver passes a request's outcome to its caller, and to its reply URL.
+func (d *proxy) deliver(g *request.GroupView, r request.Request, view uint64, result request.Result) {
+	d.server.DeliverReply(&message.Reply{View: view, Client: string(g.Client), Session: g.Session, Result: result})
+
+	hasResult := result.Status == request.StatusOK || idempotency.VerdictOf(&result).Code == idempotency.Repeated
+	if len(r.ReplyURL) > 0 && hasResult {
 		d.server.PostReply(gateway.Posting{
-			View: got.View, Client: string(g.Client), Number: r.Number, N: result.N,
+			View: view, Client: string(g.Client), Number: r.Number, N: result.N,
 			URL: r.ReplyURL, ClientTime: r.ClientTime, Op: r.Op, Result: result,
 		})
 	}
-	return nil
 }
 
 // submit sends a request to the cluster with the kind that its caller has given it.

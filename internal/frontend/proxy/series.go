@@ -40,6 +40,20 @@ func (d *proxy) ClientID(client string) string {
 	return d.o.Name + "/" + client
 }
 
+// CallerID implements backend.StandIn.
+func (d *proxy) CallerID(id string) string {
+	if id == d.o.Name {
+		return d.stem()
+	}
+	return strings.TrimPrefix(id, d.o.Name+"/")
+}
+
+// LastExecuted implements backend.StandIn.
+func (d *proxy) LastExecuted(ctx context.Context) (uint64, error) {
+	found, err := private.Of(d.o.Client).Survey(ctx, d.o.Name)
+	return found.Executed, explain(err)
+}
+
 // checkClient returns a gRPC status unless the proxy can act for a caller's client id.
 func (d *proxy) checkClient(client string) error {
 	if identity.IsAutomatic(client) && !strings.HasPrefix(client, d.stem()) {

@@ -95,7 +95,7 @@ func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.Answer
 	switch {
 	case !bytes.Equal(a.GetClusterId(), c[:]):
 		return nil, fmt.Errorf("it belongs to cluster %.64x, not to cluster %x", a.GetClusterId(), c[:])
-	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_PROGRESS,
+	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_KEY,
 		a.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT,
 		len(a.GetNonce()) != NonceSize, len(a.GetVotersDigest()) != len(crypto.Digest{}),
 		len(a.GetSignatures()) > protocol.MaxReplicas:

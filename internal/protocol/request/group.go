@@ -19,6 +19,15 @@ const (
 	KindRejoin    Kind = 4
 )
 
+// An operation with an idempotency key is encoded with the kind KindKeyed, and with Request.Key in front of the
+// operation. Decoding turns it back into a request of KindOperation, so that whatever does not care about the key
+// treats it as the ordinary operation that it is.
+const (
+	KindKeyed Kind = 5
+	// KeySize is the size of Request.Key, in bytes.
+	KeySize = 40
+)
+
 // These limits are fixed by the version of the protocol.
 const (
 	// MaxClientName is the maximum length of a client id, in bytes.
@@ -42,6 +51,36 @@ type Request struct {
 	Op         []byte
 	ClientTime uint64 // the bits of a float64 that replicas treat as opaque, or NoClientTime
 	ReplyURL   []byte
+	Key        []byte // the digest of an operation's idempotency key and the age of the attempt, or nil
+}
+
+// SplitKey converts a request from its encoded form, if that has the kind KindKeyed and is long enough.
+func SplitKey(r *Request) {
+	r.Key = nil
+	if r.Kind == KindKeyed && len(r.Op) >= KeySize {
+		r.Kind = KindOperation
+		r.Key = r.Op[:KeySize:KeySize]
+		r.Op = r.Op[KeySize:]
+	}
+}
+
+// EncodedKind returns the kind with which a request is encoded.
+func EncodedKind(r *Request) Kind {
+	if r.Key != nil {
+		return KindKeyed
+	}
+	return r.Kind
+}
+
+// HasKey reports whether a group has a request with an idempotency key.
+func HasKey(g *GroupView) bool {
+	var r Request
+	for cur := g.Cursor(); cur.Next(&r); {
+		if r.Key != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // Group is a bundle of requests that a session submits together. Groups are admitted, signed and relayed as a unit,
@@ -64,8 +103,9 @@ func (g *Group) AppendSigned(b []byte) []byte {
 	for i := range g.Requests {
 		r := &g.Requests[i]
 		b = crypto.AppendU64(b, r.Number)
-		b = append(b, byte(r.Kind))
-		b = crypto.AppendBytes(b, r.Op)
+		b = append(b, byte(EncodedKind(r)))
+		b = crypto.AppendU32(b, uint32(len(r.Key)+len(r.Op)))
+		b = append(append(b, r.Key...), r.Op...)
 		b = crypto.AppendU64(b, r.ClientTime)
 		b = crypto.AppendBytes(b, r.ReplyURL)
 	}
@@ -143,7 +183,7 @@ func ParseGroup(b []byte) (GroupView, error) {
 func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 	last := uint64(0)
 	for i := range count {
-		_, afterOp, _ := cutBytes(b, 8+1)        // The operation follows the number and the kind.
+		op, afterOp, _ := cutBytes(b, 8+1)       // The operation follows the number and the kind.
 		url, next, whole := cutBytes(afterOp, 8) // The URL follows the client's time.
 		if !whole {
 			return nil, fmt.Errorf("group of client %q: request %d: %w: only %d bytes are left",
@@ -158,8 +198,11 @@ func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 		case i > 0 && number <= last:
 			return nil, fmt.Errorf("the group of client %q has request number %d after %d, but the numbers must increase",
 				client, number, last)
-		case kind < KindOperation || kind > KindRejoin:
+		case kind < KindOperation || kind > KindKeyed:
 			return nil, fmt.Errorf("group of client %q: request %d has unknown kind %d", client, number, kind)
+		case kind == KindKeyed && len(op) < KeySize:
+			return nil, fmt.Errorf("group of client %q: request %d has %d bytes, but its idempotency key alone needs %d",
+				client, number, len(op), KeySize)
 		case len(url) > MaxReplyURL:
 			return nil, fmt.Errorf("the group of client %q has a reply_url of %d bytes, which exceeds the limit of %d",
 				client, len(url), MaxReplyURL)
@@ -241,6 +284,7 @@ func (c *Cursor) Next(r *Request) bool {
 	n := binary.BigEndian.Uint32(b[9:])
 	b = b[13:]
 	r.Op = b[:n:n]
+	SplitKey(r)
 	b = b[n:]
 	r.ClientTime = binary.BigEndian.Uint64(b)
 	n = binary.BigEndian.Uint32(b[8:])

@@ -48,4 +48,5 @@
 //	programs.go  programs that the administrators deploy (since version 5)
 //	version6.go  the JSON form of the application kv (since version 6)
 //	version7.go  reads that are ordered as reads (since version 7)
+//	keys.go      the settings for idempotency keys (since version 7)
 package rules

@@ -49,6 +49,8 @@ type Settings struct {
 
 	Organisations string // the canonical form of Owners
 
+	Keys KeyLimits
+
 	StateMachine       string
 	ClientAuth         string
 	CheckpointInterval int
@@ -121,7 +123,7 @@ func (s *Settings) Agreed() []Value {
 	if s.Organisations != "" {
 		values = append(values, Value{OrganisationsName, s.Organisations})
 	}
-	return values
+	return append(values, s.Keys.Values()...)
 }
 
 // protocolLimits returns the protocol's constants that the digest covers, even though they cannot be changed.

@@ -25,17 +25,26 @@ type strictReader struct {
 	rest         map[string]string // the values that have not been taken yet
 	placeholders bool              // whether missing addresses are replaced by placeholders
 	owners       string            // the organisations, which only version 3 takes
+	knowsKeys    bool              // whether it takes the settings for idempotency keys, as version 7 does
 	err          error             // the first problem
 }
 
 // readVersioned validates settings that name a version of the rules, even an unknown one.
 func readVersioned(values map[string]string, placeholders bool) (*Settings, error) {
-	r := &strictReader{rest: maps.Clone(values), placeholders: placeholders}
-	if versionsIn(values).Rules >= OrganisationsSince && values[OrganisationsName] != "" {
+	r := newStrictReader(values)
+	r.placeholders = placeholders
+	return r.settings()
+}
+
+// newStrictReader returns a reader that knows the settings of the version that values name.
+func newStrictReader(values map[string]string) *strictReader {
+	version := versionsIn(values).Rules
+	r := &strictReader{rest: maps.Clone(values), knowsKeys: version >= KeysSince}
+	if version >= OrganisationsSince && values[OrganisationsName] != "" {
 		r.owners = values[OrganisationsName]
 		delete(r.rest, OrganisationsName)
 	}
-	return r.settings()
+	return r
 }
 
 func (r *strictReader) settings() (*Settings, error) {
@@ -61,6 +70,7 @@ func (r *strictReader) settings() (*Settings, error) {
 	for i := 0; i < maxAdmins && r.has(adminName(i)); i++ {
 		s.Admins = append(s.Admins, r.key(adminName(i)))
 	}
+	s.Keys = r.keyLimits()
 	if r.err == nil && len(r.rest) > 0 {
 		r.err = unknownSetting.Err(shorten(slices.Min(slices.Collect(maps.Keys(r.rest)))))
 	}

@@ -92,6 +92,10 @@ type StandIn interface {
 	Unserved(what string) error
 	// ClientID returns the id under which the cluster knows a client of the stand-in.
 	ClientID(client string) string
+	// CallerID is the inverse of ClientID. It returns the id of another stand-in or program unchanged.
+	CallerID(id string) string
+	// LastExecuted asks the cluster for a batch that it has executed. Its error is a gRPC status, or the context's.
+	LastExecuted(ctx context.Context) (uint64, error)
 	// Rules returns the version of the rules that is in force, and the epoch, as far as a quorum has confirmed them.
 	Rules() (version, epoch uint64)
 	// TryRead returns the result of a read, unless it has to be ordered or ctx ends first.

@@ -26,6 +26,9 @@ func (t *Table) ClientInfo(name string) (low, next uint64) {
 // If the table has no outcome and may have forgotten the client, the status depends on the session. For session 0 it
 // is StatusExpired. For a specific session it is StatusNotExecuted, because the caller is waiting for a request that
 // can still be executed.
+//
+// A number that was spent without an execution is as closed as one below the window, and reads so for session 0. Callers
+// that ask about any session take StatusRejected for the answer to somebody else's question.
 func (t *Table) Lookup(name string, session, number uint64) (r request.Result, realSession uint64) {
 	c := t.known(name)
 	open := c == nil || (number >= c.low && !c.executed(number))
@@ -34,7 +37,7 @@ func (t *Table) Lookup(name string, session, number uint64) (r request.Result, r
 		return request.Result{Number: number, Status: request.StatusExpired}, session
 	case open:
 		return request.Result{Number: number, Status: request.StatusNotExecuted}, session
-	case number < c.low:
+	case number < c.low, session == 0 && t.Spent(name, number):
 		return request.Result{Number: number, Status: request.StatusExpired}, session
 	}
 
@@ -54,6 +57,13 @@ func (t *Table) Lookup(name string, session, number uint64) (r request.Result, r
 		}
 	}
 	return r, realSession
+}
+
+// Spent reports whether a number in a client's window was used up by a request that was not executed, such as a repeat
+// of an idempotency key.
+func (t *Table) Spent(name string, number uint64) bool {
+	c := t.byName[name]
+	return c != nil && c.executed(number) && c.reply(number).status == request.StatusRejected
 }
 
 // known returns the entry of a client, a stand-in if its id has been retired, or nil. It is for queries only.

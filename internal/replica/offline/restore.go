@@ -185,20 +185,10 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 			note("the new configuration lacks the backup's administrator %s", key)
 		}
 	}
-	// The quorum is compared separately, because the agreed values omit it when it is 1.
-	if quorum := max(next.AdminQuorum, 1); quorum != old.AdminQuorum {
-		note("%s is %d in the new configuration, but %d in the backup", rules.AdminQuorumName, quorum, old.AdminQuorum)
-	}
-	for _, v := range backup.Limits(next.Agreed()) {
-		if v.Name == rules.AdminQuorumName {
-			continue
-		}
-		was := "0" // only the versions can be absent
-		if i := slices.IndexFunc(old.Agreed(), func(w config.Value) bool { return w.Name == v.Name }); i >= 0 {
-			was = old.Agreed()[i].Value
-		}
-		if was != v.Value {
-			note("%s is %s in the new configuration, but %s in the backup", v.Name, v.Value, was)
+	was, is := limitsOf(old), limitsOf(next)
+	for _, name := range slices.Sorted(maps.Keys(is)) {
+		if was[name] != is[name] {
+			note("%s is %s in the new configuration, but %s in the backup", name, is[name], was[name])
 		}
 	}
 	for _, line := range founding.Revocations(old, next) {
@@ -301,4 +291,13 @@ func adopt(e *execution.Engine, in *backup.Reader) error {
 			return err
 		}
 	}
+}
+
+// limitsOf returns the agreed settings of a configuration by name, including those that it omits as defaults.
+func limitsOf(cfg *config.Config) map[string]string {
+	limits := rules.Omitted()
+	for _, v := range backup.Limits(cfg.Agreed()) {
+		limits[v.Name] = v.Value
+	}
+	return limits
 }

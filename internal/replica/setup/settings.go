@@ -30,6 +30,8 @@ func settledParams(fixed rules.Fixed, s *rules.Settings) message.Params {
 		Signed:        s.Signed(),
 		Programs:      rules.RunsPrograms(s.StateMachine, s.Versions.Rules),
 		OrderedReads:  s.Versions.Rules >= rules.OrderedReadsSince,
+
+		IdempotencyKeys: s.Versions.Rules >= rules.KeysSince,
 	}
 
 	p := message.Params{
@@ -53,6 +55,9 @@ func settledParams(fixed rules.Fixed, s *rules.Settings) message.Params {
 		RejoinPauseUS:   rules.RejoinPause.Microseconds(),
 		ConfigDigest:    s.Digest(fixed.Cluster),
 		Settle:          readSettings(fixed),
+
+		IdempotencyRetention: s.Keys.WithDefaults().Retention,
+		IdempotencyMemory:    s.Keys.WithDefaults().Memory,
 	}
 	for i, n := range s.Nodes {
 		switch {

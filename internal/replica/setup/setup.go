@@ -39,6 +39,7 @@ func Params(c *config.Config) message.Params {
 		Limits: Limits(c), WindowBytes: c.WindowBytes, ClientWindow: c.ClientWindow,
 		RejoinPauseUS: rules.RejoinPause.Microseconds(), MaxCachedResult: c.MaxCachedResult, ReplyBytes: c.ReplyBytes,
 		MaxClients: c.MaxClients, MaxStateBytes: c.MaxStateBytes,
+		IdempotencyRetention: c.IdempotencyRetention, IdempotencyMemory: c.IdempotencyMemory,
 		Admins: keys, ConfigDigest: c.Digest(), Keys: members,
 		RulesVersion: c.RulesVersion, AppVersion: c.AppVersion, AdminQuorum: max(c.AdminQuorum, 1),
 		Settle: readSettings(rules.Fixed{Cluster: c.ClusterID, StateMachine: c.StateMachine,
@@ -82,6 +83,8 @@ func Limits(c *config.Config) message.Limits {
 		Signed:        c.Signed(),
 		Programs:      rules.RunsPrograms(c.StateMachine, c.RulesVersion),
 		OrderedReads:  c.RulesVersion >= rules.OrderedReadsSince,
+
+		IdempotencyKeys: c.RulesVersion >= rules.KeysSince,
 	}
 }
 

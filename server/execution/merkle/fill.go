@@ -144,6 +144,7 @@ func (l *Loader) AddRow(i int, row []byte) error {
 	defer l.mu.Unlock()
 
 	for key := range listedKeys(deleted) {
+		s.markBytes -= s.markSize(i, key)
 		s.replace(i, key, nil, nil, 0)
 		s.indexTimer(i, key)
 	}

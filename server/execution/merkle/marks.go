@@ -1,9 +1,9 @@
 package merkle
 
-// Marks are small entries that the service keeps for itself and never deletes. Like a timer, a mark is stored in a
-// different bucket from the one that its key hashes to, so it cannot collide with an entry of the application. Marks
-// do not count towards Size or the size limit, so clients cannot use them to take room from the application. The
-// caller must bound their number.
+// Marks are small entries that the service keeps for itself. Like a timer, a mark is stored in a different bucket from
+// the one that its key hashes to, so it cannot collide with an entry of the application. Marks do not count towards
+// Size or the size limit, so clients cannot use them to take room from the application. The caller must bound their
+// number.
 
 func markBucket(key []byte) int { return BucketOf(key) ^ 2 }
 
@@ -37,6 +37,13 @@ func (s *Store) ForceMark(key, value []byte) {
 	i := markBucket(key)
 	s.markBytes += EntryOverhead + len(key) + len(value) - s.markSize(i, key)
 	s.set(i, key, value)
+}
+
+// DeleteMark removes a mark, if it exists. It is not a method, because applications are given a Store's methods.
+func DeleteMark(s *Store, key []byte) {
+	i := markBucket(key)
+	s.markBytes -= s.markSize(i, key)
+	s.replace(i, key, nil, nil, 0)
 }
 
 // markSize returns the wire size of the entry for key in bucket i if it is a mark, and otherwise 0.

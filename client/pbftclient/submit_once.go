@@ -1,0 +1,288 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+)
+
+// SubmitOnce orders an operation under an idempotency key, in the default session. See [Session.SubmitOnce].
+func (c *Client) SubmitOnce(ctx context.Context, key string, op []byte) (Result, error) {
+	return c.first.SubmitOnce(ctx, key, op)
+}
+
+// SubmitOnce is like [Session.Submit], but the caller names the write with an idempotency key of 1 to 255 bytes, such
+// as a UUID or an invoice's number. However often it is called with that key, by whichever program of the same name,
+// the operation is executed only once. The later calls get the first result, with [Result.Repeated] set. The cluster
+// remembers a key for idempotency_retention, which is 24 hours by default.
+//
+// After an [*UnknownError], or after a crash, call SubmitOnce again. Do not pass the error's ID to [Session.Send],
+// which would send the operation without its key. An error that matches [ErrNotSent] or is a [*RefusedError] means that
+// this call has not executed the operation. The refusals include [ErrKeyReused] and [ErrKeysFull].
+//
+// Keys need version 7 of the rules.
+func (s *Session) SubmitOnce(ctx context.Context, key string, op []byte) (Result, error) {
+	if err := idempotency.CheckKey(key); err != nil {
+		return Result{}, invalid("the idempotency key %v", err)
+	}
+
+	// An attempt whose number has expired may have been executed. Only a verdict can remove that doubt.
+	var doubtful *attempt
+	for expiries := 0; ; {
+		a := s.attemptKeyed(ctx, idempotency.DigestOf(key), op)
+		rejection, hasVerdict := errors.AsType[*verdictError](a.err)
+
+		switch {
+		case a.err == nil:
+			s.c.recent.Note(a.result.N)
+			return a.result, nil
+		case hasVerdict:
+			s.c.recent.Note(rejection.n)
+			if verdict := rejection.verdict(); verdict.Code != idempotency.Stale {
+				return s.conclude(ctx, key, verdict)
+			}
+			continue
+		case errors.Is(a.err, ErrExpired):
+			doubtful = &a
+			expiries++
+		}
+
+		// A session from Claim must fail, so that its program notices that it has lost the id.
+		err := a.err
+		if lostNumber(err) && !s.isSingle() {
+			err = s.catchUp(ctx, expiries)
+		}
+		if err != nil {
+			return Result{}, s.keyedFailure(err, doubtful)
+		}
+	}
+}
+
+// attemptKeyed sends op as a new request with an idempotency key.
+func (s *Session) attemptKeyed(ctx context.Context, key idempotency.Digest, op []byte) attempt {
+	since, isRecent := s.c.recent.Batch()
+	header := idempotency.Header{Key: key, Since: since}
+	if !isRecent {
+		// The replicas have to be asked for a batch anyway, so a session that has no numbers yet takes a free one. A short
+		// program thus leaves alone the numbers of others that share its client id, as with SubmitShared.
+		free, err := s.c.freeNumber(ctx, s.id, minSpread)
+		if err != nil {
+			return attempt{err: err}
+		}
+
+		header.Since = s.c.executed.Load()
+		s.c.recent.Note(header.Since)
+		if s.isUnused() {
+			return s.attemptKeyedAlone(ctx, free, header, op)
+		}
+	}
+
+	number, result, err := s.waitKeyed(ctx, op, header.Bytes(), nil)
+	return attempt{id: s.ownID(number, header.Since), result: result, err: err}
+}
+
+// isUnused reports whether the session has not sent any request under an id that others may be using too.
+func (s *Session) isUnused() bool {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	return !s.counted && !s.drawn && !s.isSingle()
+}
+
+// attemptKeyedAlone is like attemptAlone, for an operation with an idempotency key.
+func (s *Session) attemptKeyedAlone(ctx context.Context, number uint64, header idempotency.Header, op []byte) attempt {
+	if err := s.c.awaitSettled(ctx); err != nil { // The signed session depends on the cluster's id.
+		return attempt{err: err}
+	}
+
+	id := s.newID(number)
+	signed := identity.Signed(s.c.clusterID(), id.Session, op)
+	result, err := s.submitKeyedAlone(ctx, signed, &request.Request{Number: number, Op: op, Key: header.Bytes()})
+	return attempt{id: id, result: result, err: withID(err, id)}
+}
+
+// submitKeyedAlone is like submitAlone, for an operation with an idempotency key.
+func (s *Session) submitKeyedAlone(ctx context.Context, session uint64, r *request.Request) (Result, error) {
+	one, err := s.c.openSingle(s.id, session, request.KindOperation)
+	if err != nil {
+		return Result{}, err
+	}
+	defer s.c.closeSingle(one)
+
+	s.skipNumber(r.Number)
+	_, result, err := one.waitKeyed(ctx, r.Op, r.Key, &r.Number)
+	return result, err
+}
+
+// A verdictError ends an attempt that was not executed because of its key. It never leaves the package.
+type verdictError struct {
+	n     uint64 // n is the batch that has rejected the attempt.
+	value []byte
+}
+
+func (e *verdictError) Error() string {
+	return "pbftclient: the attempt was rejected because of its key"
+}
+
+func (e *verdictError) verdict() idempotency.Verdict {
+	return idempotency.VerdictOf(&request.Result{Status: request.StatusRejected, Value: e.value})
+}
+
+// conclude returns what a final verdict means for the caller.
+func (s *Session) conclude(ctx context.Context, key string, verdict idempotency.Verdict) (Result, error) {
+	switch verdict.Code {
+	case idempotency.Reused:
+		return Result{}, markedError{error: invalid("%s", idempotency.ExplainReused(key)), mark: ErrKeyReused}
+	case idempotency.Full:
+		return Result{}, markedError{error: invalid("%s", idempotency.ExplainFull), mark: ErrKeysFull}
+	default:
+	}
+
+	first := verdict.First
+	if err := s.c.fetchFirstResult(ctx, first); err != nil {
+		return Result{}, &UnknownError{
+			Client: first.Client, Number: first.Result.Number, Cause: causeOf(ctx, err),
+			state: "an earlier call has executed the operation, but its result could not be fetched",
+		}
+	}
+
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	result := s.c.resultOf(&first.Result)
+	result.Repeated = true
+	result.FirstClient = first.Client
+	return result, nil
+}
+
+// keyedFailure returns the error with which SubmitOnce gives up. doubtful is an attempt that may have been executed.
+func (s *Session) keyedFailure(err error, doubtful *attempt) error {
+	if doubtful != nil && !errors.Is(err, ErrOutcomeUnknown) {
+		return withID(s.unknown(doubtful.id.Number, causeOf(context.Background(), err)), doubtful.id)
+	}
+
+	// The replicas of an earlier release only say that they do not know the kind of the request.
+	refused, isRefusal := errors.AsType[*RefusedError](err)
+	version := s.c.standing().version
+	if isRefusal && refused.Reason == "INVALID" && version > 0 && version < rules.KeysSince {
+		return invalid("%v", rules.ErrNoKeys)
+	}
+	return err
+}
+
+// causeOf returns err as the cause of an UnknownError. The result matches neither ErrNotSent nor *RefusedError, since
+// both promise that the operation was not executed.
+func causeOf(ctx context.Context, err error) error {
+	for _, cause := range []error{ctx.Err(), ErrClosed, context.Canceled, context.DeadlineExceeded} {
+		if cause != nil && errors.Is(err, cause) {
+			return cause
+		}
+	}
+	return errors.New(err.Error())
+}
+
+// fetchFirstResult replaces the tombstone in a record with the result, if the replicas still have that.
+func (c *Client) fetchFirstResult(ctx context.Context, first *idempotency.Record) error {
+	wanted := &first.Result
+	if !wanted.Tombstone {
+		return nil
+	}
+
+	s, release, err := c.Borrow(first.Client)
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	// If clients have keys, this searches the history too. A refusal is no reason to fail, because the caller's rights do
+	// not extend to every id: an administrator may have used one that it can no longer open.
+	o, err := s.Outcome(ctx, wanted.Number)
+	if errors.Is(err, ErrOutcomeUnknown) {
+		return err
+	}
+
+	found := err == nil && o.Executed && o.N == wanted.N && !o.Gone
+	value := o.Value
+	if !found {
+		if value, found, err = s.resultInHistory(ctx, wanted); err != nil {
+			return err
+		}
+	}
+
+	if found {
+		*wanted = request.Result{N: wanted.N, Number: wanted.Number, Status: request.StatusOK, Value: value}
+	}
+	return nil
+}
+
+// resultInHistory returns the result of an executed request, and reports whether the history has it.
+func (s *Session) resultInHistory(ctx context.Context, wanted *request.Result) (value []byte, found bool, err error) {
+	// A key may always ask for its own receipts, whereas anybody may read the log of a cluster without client keys.
+	if s.c.o.Signer != nil {
+		receipt, err := s.Receipt(ctx, wanted.Number)
+		return receipt.GetResult(), err == nil && receipt.GetTombstone() == nil, unlessFinal(err)
+	}
+
+	for entry, err := range s.c.FollowLog(ctx, Position{Batch: wanted.N}) {
+		switch {
+		case err != nil:
+			return nil, false, unlessFinal(err)
+		case entry.Position.Batch > wanted.N:
+			return nil, false, nil
+		case entry.Client == s.id && entry.Number == wanted.Number:
+			return entry.Result, !entry.NoResult && entry.Omitted == nil, nil
+		}
+	}
+	return nil, false, ctx.Err()
+}
+
+// unlessFinal returns nil if a search of the history has failed for good, and otherwise err.
+func unlessFinal(err error) error {
+	if errors.Is(err, ErrExpired) || errors.As(err, new(*GapError)) || errors.As(err, new(*RefusedError)) {
+		return nil
+	}
+	return err
+}
+
+// Attempt implements private.Session.
+func (p privateSession) Attempt(
+	ctx context.Context, session uint64, r *request.Request,
+) (_ request.Result, view uint64, err error) {
+	place, err := p.s.reserve(ctx, r.Number)
+	if err != nil {
+		return request.Result{}, 0, err
+	}
+	got, err := p.s.submitKeyedAlone(ctx, session, r)
+	p.s.free(place)
+
+	result, err := p.s.asOutcome(ctx, r.Number, got, err)
+	p.s.c.mu.Lock()
+	defer p.s.c.mu.Unlock()
+	return result, p.s.c.view, err
+}
+
+// asOutcome converts the end of an attempt back into the outcome that the replicas have confirmed.
+func (s *Session) asOutcome(ctx context.Context, number uint64, got Result, err error) (request.Result, error) {
+	rejection, hasVerdict := errors.AsType[*verdictError](err)
+	switch {
+	case errors.Is(err, ErrExpired):
+		return request.Result{Number: number, Status: request.StatusExpired}, nil
+	case errors.Is(err, ErrNumberReused):
+		return request.Result{Number: number, Status: request.StatusRejected}, nil
+	case !hasVerdict:
+		return request.Result{
+			N: got.N, Number: number, Status: request.StatusOK,
+			Value: got.Value, Tombstone: got.Gone, Digest: got.Digest, Size: got.Size,
+		}, err
+	}
+
+	verdict := rejection.verdict()
+	if verdict.Code == idempotency.Repeated {
+		if err := s.c.fetchFirstResult(ctx, verdict.First); err != nil {
+			return request.Result{}, s.unknown(number, causeOf(ctx, err))
+		}
+	}
+	return request.Result{N: rejection.n, Number: number, Status: request.StatusRejected, Value: verdict.Bytes()}, nil
+}

@@ -1,0 +1,175 @@
+package idempotency
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// The encodings in this file are replicated state (docs/encoding.md).
+
+// A Code says why an attempt was not executed.
+type Code uint8
+
+// Values of Code.
+const (
+	Repeated Code = iota + 1 // Repeated means that an earlier attempt has executed the operation.
+	Reused                   // Reused means that the key belongs to another operation.
+	Full                     // Full means that the key is new, and that there is no room to remember it.
+	Stale                    // Stale means that the key is unknown, but may have been known when the attempt was made.
+)
+
+// A Verdict is the value in the result of an attempt whose status is REJECTED.
+type Verdict struct {
+	Code  Code
+	First *Record // First is set if the code is Repeated.
+}
+
+// Bytes returns the encoding of v.
+func (v Verdict) Bytes() []byte {
+	b := []byte{byte(v.Code)}
+	if v.Code == Repeated {
+		return v.First.Append(b)
+	}
+	return b
+}
+
+// VerdictOf returns the verdict in a result, which the verdict aliases. Its code is 0 if the result has none, as when
+// another request has taken the attempt's number.
+func VerdictOf(r *request.Result) Verdict {
+	if r.Status != request.StatusRejected || len(r.Value) == 0 {
+		return Verdict{}
+	}
+
+	switch code := Code(r.Value[0]); code {
+	case Repeated:
+		if first, _ := CutRecord(r.Value[1:]); first != nil {
+			return Verdict{Code: code, First: first}
+		}
+	case Reused, Full, Stale:
+		return Verdict{Code: code}
+	}
+	return Verdict{}
+}
+
+// An OpDigest identifies the operation of a key. It does not depend on the cluster's id.
+type OpDigest [16]byte
+
+// DigestOfOp returns the digest of an operation.
+func DigestOfOp(op []byte) OpDigest {
+	sum := sha256.Sum256(op)
+	return OpDigest(sum[:])
+}
+
+// MaxKept is the size of the largest result that is remembered with its key, in bytes. A tombstone is no smaller.
+const MaxKept = 40
+
+// A Record describes the request that has executed a key's operation.
+type Record struct {
+	Op     OpDigest
+	Client string
+	Result request.Result // Result has the request's number and batch, and the status OK.
+}
+
+// Verdict returns the verdict on a later attempt with the record's key.
+func (r *Record) Verdict(op OpDigest) Verdict {
+	if op != r.Op {
+		return Verdict{Code: Reused}
+	}
+	return Verdict{Code: Repeated, First: r}
+}
+
+// Keep sets the record's result, or its tombstone if it is too large.
+func (r *Record) Keep(cluster crypto.ClusterID, value []byte) {
+	if len(value) <= MaxKept {
+		r.Result.Value = value
+		return
+	}
+
+	r.Result.Tombstone = true
+	r.Result.Digest = cluster.ValueDigest(value)
+	r.Result.Size = uint64(len(value))
+}
+
+// Append appends the encoding of r.
+func (r *Record) Append(b []byte) []byte {
+	b = append(b, r.Op[:]...)
+	b = binary.AppendUvarint(b, r.Result.N)
+	b = binary.AppendUvarint(b, r.Result.Number)
+	b = binary.AppendUvarint(b, uint64(len(r.Client)))
+	b = append(b, r.Client...)
+
+	// The lowest bit of the result's size says whether a digest stands in for the result.
+	if r.Result.Tombstone {
+		b = binary.AppendUvarint(b, r.Result.Size<<1|1)
+		return append(b, r.Result.Digest[:]...)
+	}
+	b = binary.AppendUvarint(b, uint64(len(r.Result.Value))<<1)
+	return append(b, r.Result.Value...)
+}
+
+// CutRecord decodes the record at the start of b, and returns the bytes that follow it. The record aliases b, and is
+// nil if b is malformed.
+func CutRecord(b []byte) (r *Record, rest []byte) {
+	d := decoder{rest: b}
+	r = &Record{Result: request.Result{Status: request.StatusOK}}
+	copy(r.Op[:], d.take(uint64(len(r.Op))))
+	r.Result.N = d.number()
+	r.Result.Number = d.number()
+	r.Client = string(d.take(d.number()))
+
+	if size := d.number(); size&1 == 0 {
+		r.Result.Value = d.take(size >> 1)
+	} else {
+		r.Result.Tombstone = true
+		r.Result.Size = size >> 1
+		copy(r.Result.Digest[:], d.take(uint64(len(r.Result.Digest))))
+	}
+
+	if d.failed {
+		return nil, nil
+	}
+	return r, d.rest
+}
+
+// A decoder reads varints and bytes, and remembers whether any were missing.
+type decoder struct {
+	rest   []byte
+	failed bool
+}
+
+func (d *decoder) number() uint64 {
+	x, size := binary.Uvarint(d.rest)
+	if size <= 0 {
+		*d = decoder{failed: true}
+		return 0
+	}
+
+	d.rest = d.rest[size:]
+	return x
+}
+
+func (d *decoder) take(n uint64) []byte {
+	if n > uint64(len(d.rest)) {
+		*d = decoder{failed: true}
+		return nil
+	}
+
+	b := d.rest[:n:n]
+	d.rest = d.rest[n:]
+	return b
+}
+
+// ExplainReused is what every entrance says about the verdict Reused.
+func ExplainReused(key string) string {
+	return fmt.Sprintf("the idempotency key %q was already used for another operation, so this one was not executed; "+
+		"give each write a key of its own", key)
+}
+
+// ExplainFull is what every entrance says about the verdict Full.
+const ExplainFull = "the write was not executed, because the cluster has no room for another of this caller's " +
+	"idempotency keys; try again when older keys have expired, or have the administrators shorten " +
+	"idempotency_retention or raise idempotency_memory (see docs/retries.md)"

@@ -1,0 +1,126 @@
+package gateway
+
+import (
+	"context"
+	"slices"
+	"strconv"
+
+	"google.golang.org/protobuf/proto"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// This file builds the responses and the replies for requests with an idempotency key.
+
+// asCaller returns an id of the cluster as this server's callers know it.
+func (s *Server) asCaller(client string) string {
+	if s.standIn == nil {
+		return client
+	}
+	return s.standIn.CallerID(client)
+}
+
+// submitKeyed is the part of Submit for a request with an idempotency key.
+func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key string) (*pbftv1.SubmitResponse, error) {
+	if in.GetProve() && !a.canProve() {
+		return nil, errNoKeys
+	}
+
+	first, err := a.orderKeyed(ctx, in, submitFields, key)
+	if err != nil {
+		return nil, err
+	}
+
+	out := &pbftv1.SubmitResponse{
+		Client: a.asCaller(first.client), Session: first.named, Number: first.result.Number,
+		Status: pbftv1.ReplyStatus_REPLY_STATUS_OK, N: first.result.N,
+		View: a.backend.Info().View, Replicas: a.witnesses(&first.agreement),
+		IdempotencyKey: &key, Repeated: proto.Bool(first.repeated),
+	}
+	if out.GetSession() == 0 {
+		out.Session = identity.Short(first.session)
+	}
+	out.Result, out.Tombstone = outcomeOf(&first.result)
+	confirmKey(ctx, first.repeated)
+
+	if !in.GetProve() {
+		return out, nil
+	}
+
+	// A repeat is answered even if the history no longer has the receipt.
+	ctx, cancel := withWait(ctx)
+	defer cancel()
+	if err := a.addReceipt(ctx, in, out, first.client); err != nil && !(first.repeated && isUnknowable(err)) {
+		return nil, errNoProof(out, err)
+	}
+	return out, nil
+}
+
+// orderOriginalKeyed is the part of Order for a request with an idempotency key. It waits for the outcome even if there
+// is a reply URL, because only that shows whether the call is a repeat or must be refused.
+func (a api) orderOriginalKeyed(
+	ctx context.Context, in *pbftv1.OrderRequest, submit *pbftv1.SubmitRequest, key string,
+) (*pbftv1.OrderResponse, error) {
+	first, err := a.orderKeyed(ctx, submit, orderFields, key)
+	if err != nil {
+		return nil, err
+	}
+	confirmKey(ctx, first.repeated)
+
+	out := a.executedOrder(&first.result)
+	out.IdempotencyKey = &key
+	out.Repeated = proto.Bool(first.repeated)
+
+	// The first execution may have come from a caller of another API, whose id is no number.
+	out.Id = in.GetId()
+	if client, err := strconv.ParseUint(a.asCaller(first.client), 10, 64); err == nil && len(out.GetId()) == 0 {
+		out.Id = []uint64{client, first.result.Number}
+	}
+
+	if in.ClientUrl != nil && !first.settled {
+		out.Status = "ACCEPTED"
+		out.Index = proto.Uint32(uint32(a.index))
+	}
+	return out, nil
+}
+
+// executedOrder returns the response of the original API for an executed request, without its id.
+func (a api) executedOrder(r *request.Result) *pbftv1.OrderResponse {
+	out := &pbftv1.OrderResponse{
+		Status: r.Status.String(), Seq: proto.Uint64(r.N), View: proto.Uint64(a.backend.Info().View),
+	}
+	if !r.Tombstone { // Otherwise the result is no longer kept.
+		out.Result, out.ResultBase64 = textOrBase64(r.Value)
+	}
+	return out
+}
+
+// postRepeat fills in the reply to an attempt that was a repeat, which describes the first execution.
+func (s *Server) postRepeat(item *post, p Posting, first *idempotency.Record) {
+	// An id that a server has chosen means nothing to the caller, who knows the write by that of its first execution.
+	if identity.IsAutomatic(p.Client) {
+		p.Client = s.asCaller(first.Client)
+		p.Number = first.Result.Number
+	}
+	p.N = first.Result.N
+	p.Result = first.Result
+	item.body = p.body(s.index, true)
+	if !first.Result.Tombstone {
+		return
+	}
+
+	// The search for a long result waits for the executor, which is the caller here. It is left to the poster's worker.
+	p.URL = slices.Clone(p.URL)
+	p.Op = slices.Clone(p.Op)
+	item.complete = func(ctx context.Context) []byte {
+		ctx, cancel := withWait(ctx)
+		defer cancel()
+
+		_ = s.fetchFirstResult(ctx, first) // A reply without the result is better than none.
+		p.Result = first.Result
+		return p.body(s.index, true)
+	}
+}

@@ -1,0 +1,337 @@
+package gateway
+
+import (
+	"context"
+	"math"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+)
+
+// This file orders the requests that have an idempotency key. The key makes every further attempt safe, so the server
+// need not find out what has become of one that has lost its number, unless the caller has chosen that number.
+
+// These are the reasons in the ErrorInfo of a refusal.
+const (
+	reasonKeyReused = "IDEMPOTENCY_KEY_REUSED"
+	reasonKeysFull  = "IDEMPOTENCY_KEYS_FULL"
+)
+
+// A keyedCall is a call that has an idempotency key.
+type keyedCall struct {
+	*Server
+	in     *pbftv1.SubmitRequest
+	names  fieldNames
+	key    string
+	digest idempotency.Digest
+}
+
+// A keyedOutcome describes the request that has executed a key's operation.
+type keyedOutcome struct {
+	agreement
+	client   string // client is the request's id in the cluster.
+	named    uint64 // named is the session that the request named, or 0 if that is unknown.
+	repeated bool
+	settled  bool // settled is set if the outcome was looked up, so that no replica posts a reply.
+}
+
+// orderKeyed executes the operation of a request unless an earlier call with the key has done so.
+func (s *Server) orderKeyed(
+	ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames, key string,
+) (*keyedOutcome, error) {
+	c := keyedCall{Server: s, in: in, names: names, key: key, digest: idempotency.DigestOf(key)}
+	if kind := in.GetKind(); kind > pbftv1.RequestKind_REQUEST_KIND_OPERATION {
+		return nil, invalid("kind", "is %v, but only REQUEST_KIND_OPERATION can have an idempotency key", kind)
+	}
+
+	ctx, cancel := withHeadStart(ctx)
+	defer cancel()
+	if in.GetClient() != "" {
+		return c.underOwnNumber(ctx)
+	}
+
+	if err := s.checkUnnumbered(ctx, in, names); err != nil {
+		return nil, err
+	}
+	return c.underAutomaticNumbers(ctx, false)
+}
+
+// underAutomaticNumbers makes attempts until one is decided. If probe is set, they can only find out whether the key is
+// known, and the result is nil if it is not.
+func (c *keyedCall) underAutomaticNumbers(ctx context.Context, probe bool) (*keyedOutcome, error) {
+	for sent := false; ; sent = true {
+		out, verdict, err := c.attemptAutomatic(ctx, probe)
+		switch {
+		case err != nil && sent && status.Code(err) != codes.DeadlineExceeded:
+			// The other codes would deny that an earlier attempt of this call may have been executed.
+			return nil, status.Errorf(codes.DeadlineExceeded, "the outcome is unknown, so %s: %s",
+				sendAgain, status.Convert(err).Message())
+		case err != nil:
+			return nil, err
+		case out.result.Status == request.StatusOK:
+			return out, nil
+		case verdict.Code == idempotency.Stale && probe:
+			return nil, nil
+		case verdict.Code != 0 && verdict.Code != idempotency.Stale:
+			return c.conclude(ctx, out, verdict)
+		}
+	}
+}
+
+// attemptAutomatic makes one attempt under an identity of the server's choice.
+func (c *keyedCall) attemptAutomatic(ctx context.Context, probe bool) (*keyedOutcome, idempotency.Verdict, error) {
+	t, err := c.takeTicket(ctx)
+	if err != nil {
+		return nil, idempotency.Verdict{}, err
+	}
+
+	in := &pbftv1.SubmitRequest{
+		Client: t.client, Number: t.number, Session: t.session,
+		Op: c.in.GetOp(), ClientTime: c.in.ClientTime, ReplyUrl: c.in.GetReplyUrl(),
+	}
+	var out *keyedOutcome
+	n, _, err := sendPatiently(ctx, func(ctx context.Context) (uint64, func() (uint64, error), error) {
+		since, err := c.recentBatch(ctx)
+		if err != nil {
+			return 0, nil, err
+		}
+		if probe {
+			since = math.MaxUint64 // No batch executes an attempt that claims to be from the future.
+		}
+
+		o, err := c.newAttempt(ctx, in, since)
+		if err != nil {
+			return 0, nil, err
+		}
+		out, err = c.attempt(ctx, o)
+		return out.result.N, nil, err
+	})
+	if err != nil {
+		t.end(0, err)
+		return nil, idempotency.Verdict{}, err
+	}
+
+	verdict := idempotency.VerdictOf(&out.result)
+	if out.result.Status != request.StatusOK && verdict.Code == 0 {
+		t.end(0, status.Error(codes.AlreadyExists, "somebody else is using the id"))
+		return out, verdict, nil
+	}
+
+	t.end(n, nil)
+	c.recent.Note(n)
+	return out, verdict, nil
+}
+
+// underOwnNumber orders a request whose caller has chosen its identity, and may have signed it.
+func (c *keyedCall) underOwnNumber(ctx context.Context) (*keyedOutcome, error) {
+	if _, err := c.checkSubmit(c.in, c.names); err != nil {
+		return nil, err
+	}
+
+	since := c.in.GetSince()
+	if c.auth == nil {
+		var err error
+		if since, err = c.recentBatch(ctx); err != nil {
+			return nil, err
+		}
+	}
+
+	o, err := c.newAttempt(ctx, c.in, since)
+	if err != nil {
+		return nil, err
+	}
+	if c.auth != nil {
+		if err := c.signedBy(ctx, c.holderOf(o.group.Signer())); err != nil {
+			return nil, err
+		}
+	}
+
+	executed := c.wasExecuted(ctx, o)
+	out, err := c.attempt(ctx, o)
+	switch verdict := idempotency.VerdictOf(&out.result); {
+	case err != nil:
+		return nil, err
+	case out.result.Status == request.StatusOK:
+		out.repeated = executed
+		return out, nil
+	case verdict.Code == idempotency.Repeated, verdict.Code == idempotency.Reused:
+		return c.conclude(ctx, out, verdict)
+	default:
+		return c.afterOwnNumber(ctx, o, out, verdict.Code)
+	}
+}
+
+// afterOwnNumber takes over when the caller's own number is spent or lost. code is the verdict on it, or 0.
+func (c *keyedCall) afterOwnNumber(
+	ctx context.Context, o *order, lost *keyedOutcome, code idempotency.Code,
+) (out *keyedOutcome, err error) {
+	// A number that has got a verdict has executed nothing. A lost one may have, and without this key, so the server then
+	// only looks for the key.
+	if c.auth == nil {
+		out, err = c.underAutomaticNumbers(ctx, code == 0)
+	} else {
+		out, err = c.lookUpKey(ctx, o)
+	}
+
+	switch {
+	case out != nil || err != nil:
+		return out, err
+	case code == idempotency.Full:
+		// The libraries look for the reason in the text, because that is all that a relay passes on.
+		return nil, errKeysFull(reasonKeysFull + ": " + idempotency.ExplainFull +
+			"; this request has used up its number, so sign another with the same key")
+	case code == idempotency.Stale:
+		return nil, status.Errorf(codes.AlreadyExists, "request %d of client %q was not executed, and never will be: "+
+			"it was signed too long ago; sign another with the same idempotency key", o.number, o.client)
+	}
+
+	lost.repeated = true
+	lost.settled = true
+	lost.agreement, err = c.settle(ctx, o, &lost.result)
+	return lost, err
+}
+
+// newAttempt validates a request, and encodes it with the key.
+func (c *keyedCall) newAttempt(ctx context.Context, in *pbftv1.SubmitRequest, since uint64) (*order, error) {
+	header := idempotency.Header{Key: c.digest, Since: since}
+	return c.newKeyedOrder(ctx, in, c.names, header.Bytes())
+}
+
+// attempt orders a request once. The outcome is never nil.
+func (c *keyedCall) attempt(ctx context.Context, o *order) (*keyedOutcome, error) {
+	agreed, err := c.awaitOutcome(ctx, o)
+	return &keyedOutcome{agreement: agreed, client: c.idInCluster(o.client), named: o.named}, err
+}
+
+// recentBatch returns a batch that was executed a moment ago.
+func (s *Server) recentBatch(ctx context.Context) (n uint64, err error) {
+	n, isRecent := s.recent.Batch()
+	if isRecent {
+		return n, nil
+	}
+
+	if s.standIn != nil {
+		n, err = s.standIn.LastExecuted(ctx)
+	} else {
+		_, _, n, err = s.backend.ClientInfo(ctx, "")
+	}
+	if err != nil {
+		return 0, errNotSent(ctx, err)
+	}
+
+	s.recent.Note(n)
+	return n, nil
+}
+
+// errNotSent returns the error for a request that has failed before it was sent.
+func errNotSent(ctx context.Context, err error) error {
+	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument {
+		return err
+	}
+
+	reason := status.Convert(err).Message()
+	if ctx.Err() != nil {
+		reason = "the cluster is too busy, or too few replicas answer"
+	}
+	return later(codes.Unavailable, minOverloadPause, "the request was not sent, so it is safe to repeat: %s", reason)
+}
+
+// wasExecuted reports whether this very request is known to have been executed. Its stored outcome will not say so.
+func (s *Server) wasExecuted(ctx context.Context, o *order) bool {
+	if s.standIn != nil { // A look-up is expensive for a proxy.
+		if next, _ := s.standIn.Prospects(ctx, o.client); o.number >= next {
+			return false
+		}
+	}
+
+	_, _, result, err := s.backend.Lookup(ctx, o.client, o.group.Session, o.number)
+	return err == nil && result.Status == request.StatusOK
+}
+
+// lookUpKey asks the replicas about the key of a signed request. The outcome is nil if they do not know it.
+func (c *keyedCall) lookUpKey(ctx context.Context, o *order) (*keyedOutcome, error) {
+	ctx = withKey(ctx, o.group.Signer())
+	question := idempotency.Question(idempotency.Scope(o.client, o.group.Signer()), c.digest)
+	proof, err := c.proveFact(ctx, &pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_KEY, Op: question})
+	if err != nil {
+		return nil, errUnknown(err, o.client, o.number)
+	}
+
+	first, _ := idempotency.CutRecord(proof.GetAnswer().GetResult())
+	if first == nil {
+		return nil, nil
+	}
+	return c.conclude(ctx, &keyedOutcome{}, first.Verdict(idempotency.DigestOfOp(o.op)))
+}
+
+// conclude returns what a final verdict means for the caller.
+func (c *keyedCall) conclude(ctx context.Context, out *keyedOutcome, v idempotency.Verdict) (*keyedOutcome, error) {
+	switch v.Code {
+	case idempotency.Reused:
+		info := &errdetails.ErrorInfo{Reason: reasonKeyReused, Domain: "pbft"}
+		return nil, withDetails(codes.FailedPrecondition, idempotency.ExplainReused(c.key), info)
+	case idempotency.Full:
+		return nil, errKeysFull(idempotency.ExplainFull)
+	default:
+	}
+
+	if err := c.fetchFirstResult(ctx, v.First); err != nil {
+		return nil, status.Errorf(codes.DeadlineExceeded, "an earlier call has executed the operation, but its result "+
+			"could not be fetched, so %s: %s", sendAgain, status.Convert(err).Message())
+	}
+	first := agreement{result: v.First.Result, replicas: out.replicas}
+	return &keyedOutcome{agreement: first, client: v.First.Client, repeated: true}, nil
+}
+
+// errKeysFull asks the caller to wait for the shortest time in which keys can expire.
+func errKeysFull(text string) error {
+	return withDetails(codes.ResourceExhausted, text,
+		&errdetails.ErrorInfo{Reason: reasonKeysFull, Domain: "pbft"},
+		&errdetails.RetryInfo{RetryDelay: durationpb.New(rules.MinKeyGrace)})
+}
+
+// fetchFirstResult replaces the tombstone in a record with the result, if this replica still has that. A proxy's client
+// has already tried.
+func (s *Server) fetchFirstResult(ctx context.Context, first *idempotency.Record) error {
+	wanted := &first.Result
+	if !wanted.Tombstone || s.standIn != nil {
+		return nil
+	}
+
+	_, _, stored, err := s.backend.Lookup(ctx, first.Client, 0, wanted.Number)
+	if err == nil && stored.Status == request.StatusOK && stored.N == wanted.N && !stored.Tombstone {
+		*wanted = stored
+		return nil
+	}
+
+	// Reading an old batch costs as much as it does for a receipt, so the two share their limit.
+	if !s.receipts.take(ctx, request.OwnerOf(first.Client)) {
+		return status.Errorf(codes.ResourceExhausted, "this replica reads at most %d old results per second", maxReceipts)
+	}
+
+	searched := false
+	err = s.backend.Follow(ctx, feed.Log, feed.Position{Batch: wanted.N}, func(p *feed.Page) error {
+		for _, e := range p.Entries {
+			if e.Batch == wanted.N && e.Client == first.Client && e.Number == wanted.Number && !e.NoResult && e.Size == 0 {
+				*wanted = request.Result{N: wanted.N, Number: wanted.Number, Status: request.StatusOK, Value: e.Value}
+			}
+		}
+
+		if searched = !wanted.Tombstone || p.Next.Batch > wanted.N; searched {
+			return errEnoughSent
+		}
+		return nil
+	})
+	if searched {
+		return nil
+	}
+	return err
+}
