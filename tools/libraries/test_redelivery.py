@@ -3,111 +3,35 @@
 BIN names the directory with pbft and ledger.
 """
 
-import itertools
 import json
-import multiprocessing
 import os
 import re
-import runpy
 import shutil
-import signal
 import sys
 import time
 import unittest
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import chdir, contextmanager
 from pathlib import Path
-from typing import Any
 
 from cluster import HERE, PATIENCE, Cluster, running
-from pbft_client import Client, Receipt, SignedRequest
+from pbft_client import Client
 
 ACCOUNT = "north/till"
-OP = f"deposit {ACCOUNT} 1"
-# A round of the recipe can be interrupted after signing, before sending and after sending. A lost number adds a round.
-MOMENTS = [(False, moment) for moment in range(3)] + [(True, moment) for moment in range(6)]
 
 
 @contextmanager
-def ledger_with_recipe() -> Iterator[tuple[Cluster, Client]]:
-    """Run a cluster, and change to its directory, which also gets the manual's modules."""
+def ledger_with_recipe() -> Iterator[Cluster]:
+    """Run a cluster, and change to its directory, which also gets the manual's module."""
     manual = (HERE.parents[1] / "docs/libraries.md").read_text()
     with running(Path(os.environ["BIN"], "ledger")) as cluster, chdir(cluster.directory):
-        for name in "once.py", "tasks.py":
-            Path(name).write_text(re.findall(rf"{name}.*?```python\n(.*?)```", manual, re.DOTALL)[0])
+        Path("tasks.py").write_text(re.findall(r"tasks.py.*?```python\n(.*?)```", manual, re.DOTALL)[0])
 
         cluster.pbft("grant", "north", cluster.pbft("key", "north.pem"))
         with Client("pbft.yaml", "north.pem", timeout=PATIENCE) as client:
             client.submit(f"open {ACCOUNT}", check=True)
-            yield cluster, client
-
-
-class InterruptedClient:
-    """Calls a function at one moment of a delivery. With `lose`, another request takes the first number."""
-
-    def __init__(self, client: Client, lose: bool, moment: int, interrupt: Callable[[], object]) -> None:
-        self._client = client
-        self._lose = lose
-        self._countdown = itertools.count(moment, -1)
-        self._interrupt = interrupt
-
-    def sign(self, op: str) -> SignedRequest:
-        request = self._client.sign(op)
-        if self._lose:
-            self._lose = False
-            self._client.submit("help", number=request["number"])
-
-        self._pass_moment()
-        return request
-
-    def send(self, request: SignedRequest, **options: Any) -> Receipt:
-        self._pass_moment()
-        try:
-            return self._client.send(request, **options)
-        finally:
-            self._pass_moment()
-
-    def _pass_moment(self) -> None:
-        if next(self._countdown) == 0:
-            self._interrupt()
-
-
-class RecipeTest(unittest.TestCase):
-    def test_a_task_is_executed_once_wherever_its_delivery_is_interrupted(self) -> None:
-        with ledger_with_recipe() as (_, self.client):
-            self.execute_once = runpy.run_path("once.py")["execute_once"]
-            for deliver, (lose, moment) in itertools.product([self.overlap, self.kill], MOMENTS):
-                task = f"{deliver.__name__} at moment {moment}, lose={lose}"
-                with self.subTest(task):
-                    before = self.balance()
-                    receipts = deliver(task, lose, moment)
-                    receipts.append(self.execute_once(self.client, task, OP))
-
-                    self.assertEqual(self.balance(), before + 1)
-                    self.assertEqual(len({receipt.number for receipt in receipts}), 1)
-
-    def balance(self) -> int:
-        return int(self.client.read(f"balance {ACCOUNT}").text.partition(",")[0])
-
-    def overlap(self, task: str, lose: bool, moment: int) -> list[Receipt]:
-        receipts = []
-
-        def deliver(client: object) -> None:
-            receipts.append(self.execute_once(client, task, OP))
-
-        deliver(InterruptedClient(self.client, lose, moment, lambda: deliver(self.client)))
-        self.assertEqual(len(receipts), 2)
-        return receipts
-
-    def kill(self, task: str, lose: bool, moment: int) -> list[Receipt]:
-        doomed = InterruptedClient(self.client, lose, moment, lambda: os.kill(os.getpid(), signal.SIGKILL))
-        worker = multiprocessing.get_context("fork").Process(target=self.execute_once, args=(doomed, task, OP))
-        worker.start()
-        worker.join()
-
-        self.assertEqual(worker.exitcode, -signal.SIGKILL)
-        return []
+        yield cluster
 
 
 class CeleryTest(unittest.TestCase):
@@ -118,7 +42,7 @@ class CeleryTest(unittest.TestCase):
         amounts = equal | deadly
         deliveries = sorted([*equal.items(), *amounts.items()])
 
-        with ledger_with_recipe() as (cluster, _):
+        with ledger_with_recipe() as cluster:
             shutil.copy(HERE / "celeryconfig.py", ".")
             Path("queue").mkdir()
             for task in deadly:

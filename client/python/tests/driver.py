@@ -25,6 +25,8 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
         options["timeout"] /= 1000
     if "signAgain" in options:
         options["sign_again"] = options.pop("signAgain")
+    if "idempotencyKey" in options:
+        options["idempotency_key"] = options.pop("idempotencyKey")
     match method:
         case "sign" | "delete" | "list":
             return getattr(client, method)(argument, **options)

@@ -14,7 +14,7 @@ import { isAnswer, verifyReceipt } from "./receipt.js";
 import type { Answer } from "./results.js";
 import { parseSaved } from "./saved.js";
 
-export const Subject = { READ: 1, NUMBERS: 2, LOG: 3, EVENTS: 4, RECEIPT: 5, OUTCOME: 6, PROGRESS: 7 } as const;
+export const Subject = { READ: 1, NUMBERS: 2, LOG: 3, EVENTS: 4, RECEIPT: 5, OUTCOME: 6, PROGRESS: 7, KEY: 8 } as const;
 export const SUBJECTS = ["UNSPECIFIED", ...Object.keys(Subject)].map((name) => `SUBJECT_${name}`);
 
 export interface Question {

@@ -14,6 +14,7 @@ import {
   toLogEntry,
 } from "./feed.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
+import { OPERATION } from "./key.js";
 import { deleteKey, getValue, listKeys, putValue, swapValue } from "./kv.js";
 import type { CallOptions, ClientOptions, FollowOptions, SendOptions, SubmitOptions } from "./options.js";
 import { fullestReceipt } from "./outcome.js";
@@ -73,12 +74,18 @@ export class Client {
    * @throws UnknownOutcomeError if it may have been executed. After any other error, this call has not executed it.
    */
   submit(op: string | Uint8Array, options: SubmitOptions = {}): Promise<Receipt> {
-    return this.#call(options, (signal) => this.#writer().submit(toBytes(op), options.number, !!options.check, signal));
+    const { number, check, idempotencyKey } = options;
+    return this.#call(options, (signal) =>
+      this.#writer().submit(toBytes(op), number, !!check, signal, OPERATION, idempotencyKey),
+    );
   }
 
   /** Numbers and signs an operation without sending it, so that a program can store the request first. */
   sign(op: string | Uint8Array, options: SubmitOptions = {}): Promise<SignedRequest> {
-    return this.#call(options, (signal) => this.#writer().sign(toBytes(op), options.number, signal));
+    return this.#call(options, (signal) => {
+      if (options.idempotencyKey !== undefined) throw new ConfigError("sign takes no idempotencyKey: use submit");
+      return this.#writer().sign(toBytes(op), options.number, signal);
+    });
   }
 
   /**

@@ -29,6 +29,11 @@ export interface CallOptions {
   signal?: AbortSignal | undefined;
   /** Makes `submit`, `send` and `read` throw an ApplicationError if the result begins with ERROR. */
   check?: boolean | undefined;
+  /**
+   * Names the write of `submit`, `put`, `delete` or `cas`. Calls with the same key, from any process of this name,
+   * execute it only once, and all get the first receipt. After a crash or a retryable error, simply repeat the call.
+   */
+  idempotencyKey?: string | undefined;
 }
 
 export interface SubmitOptions extends CallOptions {

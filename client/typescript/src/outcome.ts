@@ -18,6 +18,8 @@ const [NEVER, EXECUTED] = [u8(0), u8(1)];
 const BUSY = ["RESOURCE_EXHAUSTED", "UNAVAILABLE"];
 /** When a question about a number fails with these codes, the reason for refusing the request is the better error. */
 const NO_NEWS = FINAL.filter((code) => code !== "OUT_OF_RANGE");
+/** The refusal of an idempotency key for lack of room has this text. */
+const KEYS_FULL = "IDEMPOTENCY_KEYS_FULL";
 
 /** The proven reason why a request has not been executed, and never will be. */
 export type Loss = "taken" | "closed";
@@ -45,6 +47,8 @@ export class Delivery {
   hint = 0;
   /** Whether the execution is proven, which is possible even if no receipt is to be had. */
   executed = false;
+  /** Whether an endpoint has said that there is no room for the request's idempotency key. */
+  noRoom = false;
   readonly #op: Uint8Array;
   /** It is set by `run`, because a constructor cannot wait for a digest. */
   #session!: Session;
@@ -85,13 +89,20 @@ export class Delivery {
 
   async #attempt(endpoint: Endpoint, signal: AbortSignal): Promise<Receipt | Loss> {
     const kind = this.known.kind === READ ? { kind: "REQUEST_KIND_READ" } : {};
-    const body = { ...this.request, ...kind, since: undefined, prove: true }; // Replicas up to 0.5 refuse since.
+    const since = this.request.idempotency_key ? this.request.since : undefined; // Replicas up to 0.5 refuse it.
+    const body = { ...this.request, ...kind, since, prove: true };
     let response;
     try {
       response = await this.cluster.post(endpoint, "/v1/submit", body, signal);
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
       return this.#investigate(endpoint, error, signal);
+    }
+
+    const own = response.string("client") === this.request.client && response.uint("number") === this.request.number;
+    if (response.flag("repeated") && !own) {
+      const refusal = new RefusedError("ALREADY_EXISTS", "the request is said to be a repeat");
+      return this.#investigate(endpoint, refusal, signal);
     }
 
     const receipt = await this.cluster.receiptIn(response, this.request);
@@ -105,7 +116,8 @@ export class Delivery {
 
   /** Looks behind a refusal. Whatever its reason, an earlier attempt may have been executed. */
   async #investigate(endpoint: Endpoint, refusal: RefusedError, signal: AbortSignal): Promise<Receipt | Loss> {
-    if (BUSY.includes(refusal.code)) throw refusal;
+    if (refusal.message.includes(KEYS_FULL)) this.noRoom = true;
+    else if (BUSY.includes(refusal.code)) throw refusal;
 
     try {
       return await this.#settle(endpoint, refusal, signal);

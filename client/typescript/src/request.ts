@@ -1,7 +1,7 @@
 // Signs requests, as docs/signing.md defines it, and examines those that a program has stored.
 
 import { digest, keyFromRaw, rawKey, tagged, verify } from "./crypto.js";
-import { concat, fromBase64, sized, toBase64, toHex, u32, u64, u8 } from "./encoding.js";
+import { concat, fromBase64, sized, toBase64, toBytes, toHex, u32, u64, u8 } from "./encoding.js";
 import { ConfigError } from "./errors.js";
 import { type Key, OPERATION } from "./key.js";
 import type { SignedRequest } from "./results.js";
@@ -9,8 +9,10 @@ import type { SignedRequest } from "./results.js";
 const NO_CLIENT_TIME = 0x7ff8000000000001n;
 /** A request's signature begins with the signer's public key. */
 const KEY_SIZE = 32;
+/** An operation is signed with this kind if it has an idempotency key. */
+const KEYED = 5;
 
-type Identity = Pick<SignedRequest, "client" | "number" | "session">;
+type Identity = Pick<SignedRequest, "client" | "number" | "session" | "since" | "idempotency_key">;
 
 /** The session under which a request is executed. */
 export interface Session {
@@ -30,6 +32,11 @@ export function clientOf(request: SignedRequest): string {
     }
   }
   return request.client;
+}
+
+/** Returns the digest that stands for an idempotency key. It does not depend on the cluster. */
+export function keyDigest(idempotencyKey: string): Promise<Uint8Array> {
+  return digest("idempotency", new Uint8Array(0), toBytes(idempotencyKey));
 }
 
 export async function signedSession(cluster: Uint8Array, id: Identity, op: Uint8Array): Promise<Session> {
@@ -72,6 +79,11 @@ async function statement(
   kind = OPERATION,
 ): Promise<Uint8Array<ArrayBuffer>> {
   const session = await signedSession(cluster, id, op);
-  const fields = [u64(id.number), u8(kind), sized(op), u64(NO_CLIENT_TIME), sized("")];
+  const key = id.idempotency_key;
+  const content =
+    key === undefined
+      ? [u8(kind), sized(op)]
+      : [u8(KEYED), sized(concat([await keyDigest(key), u64(id.since ?? 0), op]))];
+  const fields = [u64(id.number), ...content, u64(NO_CLIENT_TIME), sized("")];
   return tagged("group", cluster, sized(id.client), session.bytes, u32(1), ...fields);
 }

@@ -10,6 +10,7 @@ export interface SignedRequest {
   readonly signature: string;
   /** A batch that preceded the request, so that its outcome can be proven without any older history. */
   readonly since?: number;
+  readonly idempotency_key?: string;
 }
 
 /** The verified statement of f+1 voters that a request was executed. */
@@ -29,6 +30,11 @@ export interface Receipt {
   readonly signers: readonly number[];
   /** The receipt as JSON, for `verifyReceipt` and `pbft verify`. */
   readonly proof: string;
+  /**
+   * True if an earlier call with the same idempotency key has executed the operation. The receipt is that call's. If
+   * the history no longer has it, `proof` holds a signed answer instead, for `verifyAnswer`.
+   */
+  readonly repeated?: boolean;
 }
 
 /** The verified result of a read. It reflects every write that was answered before the read began. */

@@ -1,12 +1,13 @@
 import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
-import { printable } from "./encoding.js";
+import { fromBase64, printable } from "./encoding.js";
 import { ConfigError, isRefusal, NumberTakenError, RefusedError, unavailable, UnknownOutcomeError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
 import { type Key, OPERATION } from "./key.js";
 import { checkOperation, checkResult } from "./kv.js";
 import { Numbers } from "./numbers.js";
-import { Delivery, isLostNumber } from "./outcome.js";
+import { askAbout, checkIdempotencyKey, firstReceipt, isOf, KEYS_SINCE, NO_ROOM } from "./once.js";
+import { Delivery, isLostNumber, type Loss } from "./outcome.js";
 import { signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
 import { hasSecret } from "./secrets.js";
@@ -31,6 +32,7 @@ export class Writer {
   readonly #connections = new Gate(() => MAX_IN_FLIGHT);
   readonly #waves = new Waves();
   #signsOutcomes = false;
+  #honoursKeys = false;
 
   constructor(
     readonly cluster: Cluster,
@@ -52,11 +54,14 @@ export class Writer {
     check: boolean,
     signal: AbortSignal,
     kind = OPERATION,
+    idempotencyKey?: string,
   ): Promise<Receipt> {
     checkNumber(chosen);
+    if (idempotencyKey !== undefined) await this.#allowKey(idempotencyKey, chosen, signal);
+
     const under = (number: number) =>
       this.numbers.hold(number, async () =>
-        this.send(await this.#sign(op, number, chosen, kind), { check, isNew: true, kind }, signal),
+        this.send(await this.#sign(op, number, chosen, kind, idempotencyKey), { check, isNew: true, kind }, signal),
       );
     if (chosen !== undefined) {
       return this.numbers.hold(chosen, () => this.#prepare(false, signal).then(() => under(chosen)));
@@ -97,22 +102,16 @@ export class Writer {
         return delivery.run(signal);
       });
     };
-    const outcome = await numbers.hold(number, deliver).catch((cause: unknown) => {
+    const ended = await numbers.hold(number, deliver).catch((cause: unknown) => {
       if (isLostNumber(cause)) numbers.lose(false);
       // Errors are not signed, so they prove nothing.
       throw new UnknownOutcomeError(delivery.request, cause, delivery.executed);
     });
 
-    if (typeof outcome === "string") {
-      numbers.lose(outcome === "taken");
-      const reason =
-        outcome === "taken"
-          ? `has used the number ${number} for another request`
-          : `has closed the number ${number} without using it`;
-      throw new NumberTakenError(`${this.client} ${reason}, so this request will never be executed: make a new one`);
-    }
+    if (typeof ended === "string") numbers.lose(ended === "taken");
+    else numbers.succeed(number, delivery.hint);
 
-    numbers.succeed(number, delivery.hint);
+    const outcome = typeof ended === "string" ? await this.#findFirst(delivery, ended, signal) : ended;
     if (check && !outcome.result) {
       const cause = new RefusedError("DATA_LOSS", "every endpoint has returned only a digest");
       throw new UnknownOutcomeError(delivery.request, cause, true);
@@ -131,6 +130,46 @@ export class Writer {
     }
     this.#signsOutcomes = subject === "SUBJECT_PROGRESS";
     this.numbers.learn(Number(next));
+  }
+
+  /** Returns the receipt of an earlier request with the idempotency key of one that will never be executed. */
+  async #findFirst({ request, noRoom }: Delivery, loss: Loss, signal: AbortSignal): Promise<Receipt> {
+    const { number, idempotency_key: key } = request;
+    if (key) {
+      const op = fromBase64(request.op);
+      const unknown = (cause: unknown): never => {
+        throw new UnknownOutcomeError(request, cause);
+      };
+      const answer = await askAbout(this, key, signal).catch(unknown);
+      if (await isOf(answer, op)) return firstReceipt(this.cluster, answer, op, signal).catch(unknown);
+
+      if (answer.result.length > 0) {
+        const problem = `the idempotency key "${key}" was already used for another operation`;
+        throw new RefusedError("FAILED_PRECONDITION", `${problem}, so this one was not executed`);
+      }
+      if (noRoom) throw Object.assign(new RefusedError("RESOURCE_EXHAUSTED", NO_ROOM), { retryable: true });
+    }
+
+    const reason =
+      loss === "taken"
+        ? `has used the number ${number} for another request`
+        : `has closed the number ${number} without using it`;
+    throw new NumberTakenError(`${this.client} ${reason}, so this request will never be executed: make a new one`);
+  }
+
+  /** Throws, before anything is signed, unless a write can have an idempotency key. */
+  async #allowKey(key: string, chosen: number | undefined, signal: AbortSignal): Promise<void> {
+    checkIdempotencyKey(key);
+    if (chosen !== undefined) throw new ConfigError("idempotencyKey and number both name the write: leave number out");
+    if (this.#honoursKeys || (this.cluster.config.rulesVersion ?? 0) >= KEYS_SINCE) return;
+
+    // The rules may have been raised since the file was written.
+    await askAbout(this, key, signal).catch((error: unknown) => {
+      if (!isRefusal(error, "INVALID_ARGUMENT")) throw error;
+      const advice = `"pbft member set rules_version=${KEYS_SINCE}" (see docs/upgrade.md)`;
+      throw new RefusedError("INVALID_ARGUMENT", `idempotency keys need newer rules: raise them with ${advice}`);
+    });
+    this.#honoursKeys = true;
   }
 
   get #mustSignOutcomes(): boolean {
@@ -158,7 +197,13 @@ export class Writer {
     });
   }
 
-  async #sign(op: Uint8Array, number: number, chosen: number | undefined, kind = OPERATION): Promise<SignedRequest> {
+  async #sign(
+    op: Uint8Array,
+    number: number,
+    chosen: number | undefined,
+    kind = OPERATION,
+    idempotencyKey?: string,
+  ): Promise<SignedRequest> {
     checkOperation(this.cluster.config.stateMachine, op);
     const { client, key } = this;
     const { executed, members } = this.cluster;
@@ -168,6 +213,11 @@ export class Writer {
     if (chosen !== undefined) return signRequest(key, members.cluster, { client, number, session: 0 }, op, kind);
 
     const session = crypto.getRandomValues(new Uint32Array(1))[0] || 1;
+    if (idempotencyKey !== undefined) {
+      const id = { client, number, session, since: executed, idempotency_key: idempotencyKey };
+      return signRequest(key, members.cluster, id, op);
+    }
+
     const request = await signRequest(key, members.cluster, { client, number, session }, op, kind);
     // The field also tells a later process that it can insist on a signed outcome.
     return this.#signsOutcomes ? { ...request, since: executed } : request;

@@ -7,6 +7,7 @@ import { calls } from "./scenarios/calls.js";
 import { kv } from "./scenarios/kv.js";
 import { lies } from "./scenarios/lies.js";
 import { manual } from "./scenarios/manual.js";
+import { once, onceWithoutHistory } from "./scenarios/once.js";
 import { outcomes, trimmedHistory } from "./scenarios/outcomes.js";
 import { released } from "./scenarios/released.js";
 import { seals } from "./scenarios/seals.js";
@@ -30,7 +31,7 @@ async function inBothLanguages(scenarios: Scenarios): Promise<void> {
 try {
   await cluster.start();
   await test("the programs in the manual print what it says", limit, () => manual(cluster, "north/anna|north/ben"));
-  await inBothLanguages({ ...lies, ...sharing, ...outcomes });
+  await inBothLanguages({ ...lies, ...sharing, ...outcomes, ...once });
   await test("forked workers share Python's clients", limit, (t) => forking(opener(t, cluster, "node"), cluster));
   if (!process.env.QUICK) {
     await test("programs in both languages survive", limit, (t) => survival(t, cluster));
@@ -58,7 +59,7 @@ if (!process.env.QUICK) {
   cluster = new TestCluster("pbftd");
   try {
     await cluster.start("history_keep: 1MiB\nhistory_bytes: 1MiB\n");
-    await inBothLanguages(trimmedHistory);
+    await inBothLanguages({ ...trimmedHistory, ...onceWithoutHistory });
   } finally {
     await cluster.stop();
   }

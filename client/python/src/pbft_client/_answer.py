@@ -30,6 +30,7 @@ class Subject(enum.IntEnum):
     RECEIPT = 5
     OUTCOME = 6
     PROGRESS = 7
+    KEY = 8
 
 
 SUBJECTS = [f"SUBJECT_{subject.name}" for subject in Subject]

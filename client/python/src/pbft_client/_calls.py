@@ -115,27 +115,30 @@ class Calls:
         word, value = split_result(answer, b"MISMATCH", b"OK", b"NOT_FOUND")
         return {b"MISMATCH": value, b"OK": b"NOT_FOUND"}.get(word)
 
-    async def put(self, key: str | bytes, value: bytes, deadline: float) -> Receipt:
+    async def put(self, key: str | bytes, value: bytes, once: str | None, deadline: float) -> Receipt:
         key = encode_key(key)
         if needs_json(key):
-            receipt = await self.writer().submit(json_command("put", key=key, value=value), None, False, deadline)
+            receipt = await self._write(json_command("put", key=key, value=value), False, once, deadline)
             json_result(receipt)
         else:
-            receipt = await self.writer().submit(b"put %s %s" % (key, value), None, True, deadline)
+            receipt = await self._write(b"put %s %s" % (key, value), True, once, deadline)
             split_result(receipt, b"OK")
         return receipt
 
-    async def delete(self, key: str | bytes, deadline: float) -> bool:
+    async def delete(self, key: str | bytes, once: str | None, deadline: float) -> bool:
         key = encode_key(key)
         if needs_json(key):
-            return await self._succeeds(json_command("delete", key=key), deadline)
+            return await self._succeeds(json_command("delete", key=key), once, deadline)
 
-        receipt = await self.writer().submit(b"delete " + key, None, True, deadline)
+        receipt = await self._write(b"delete " + key, True, once, deadline)
         return split_result(receipt, b"OK", b"NOT_FOUND")[0] == b"OK"
 
-    async def cas(self, key: str | bytes, old: str | bytes | None, new: str | bytes, deadline: float) -> bool:
+    async def cas(
+        self, key: str | bytes, old: str | bytes | None, new: str | bytes, once: str | None, deadline: float
+    ) -> bool:
         expected = None if old is None else to_bytes(old)
-        return await self._succeeds(json_command("cas", key=encode_key(key), old=expected, new=to_bytes(new)), deadline)
+        op = json_command("cas", key=encode_key(key), old=expected, new=to_bytes(new))
+        return await self._succeeds(op, once, deadline)
 
     async def keys(self, prefix: str | bytes, deadline: float) -> list[str]:
         prefix = encode_key(prefix, least=0)
@@ -158,9 +161,13 @@ class Calls:
         result = json_result(await self.read(json_command("list", prefix=prefix, after=after), False, deadline))
         return [decode_data(key) for key in result["keys"]], result["more"]
 
-    async def _succeeds(self, op: bytes, deadline: float) -> bool:
+    async def _write(self, op: bytes, check: bool, once: str | None, deadline: float) -> Receipt:
+        """Submit an operation of kv. The argument `once` is its idempotency key, if it has one."""
+        return await self.writer().submit(op, None, check, deadline, idempotency_key=once)
+
+    async def _succeeds(self, op: bytes, once: str | None, deadline: float) -> bool:
         """Submit an operation in the JSON form, and report whether its status is OK."""
-        receipt = await self.writer().submit(op, None, False, deadline)
+        receipt = await self._write(op, False, once, deadline)
         return bool(json_result(receipt)["status"] == "OK")
 
     async def _ask(self, op: bytes, deadline: float, can_order: bool) -> Answer:

@@ -130,9 +130,18 @@ class Client(_Base):
         _close(self._by_process)
 
     def submit(
-        self, op: str | bytes, *, check: bool = False, number: int | None = None, timeout: float | None = None
+        self,
+        op: str | bytes,
+        *,
+        check: bool = False,
+        number: int | None = None,
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
     ) -> Receipt:
         """Have an operation executed exactly once, and return its receipt.
+
+        Calls with the same `idempotency_key`, from any process of this name, execute it only once, and all get the first
+        receipt. After a crash or a retryable error, simply repeat such a call. `put`, `delete` and `cas` take a key too.
 
         For each client id, either choose all numbers yourself or none.
 
@@ -140,7 +149,11 @@ class Client(_Base):
             ApplicationError: The application has ignored it, or `check` is set and the result begins with ERROR.
             UnknownOutcomeError: It may have been executed. After any other PbftError, this call has not executed it.
         """
-        return _block(self._calls.writer(self.client_id).submit(to_bytes(op), number, check, self._deadline(timeout)))
+        return _block(
+            self._calls.writer(self.client_id).submit(
+                to_bytes(op), number, check, self._deadline(timeout), idempotency_key=idempotency_key
+            )
+        )
 
     def sign(self, op: str | bytes, *, number: int | None = None, timeout: float | None = None) -> SignedRequest:
         """Number and sign an operation without sending it, so that a program can store the request first."""
@@ -170,20 +183,30 @@ class Client(_Base):
         """Return the value of a key of the kv application, or None if there is none."""
         return _block(self._calls.get(key, self._deadline(timeout)))
 
-    def put(self, key: str | bytes, value: str | bytes, *, timeout: float | None = None) -> Receipt:
+    def put(
+        self, key: str | bytes, value: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None
+    ) -> Receipt:
         """Store a value in the kv application. Raise an ApplicationError if it refuses."""
-        return _block(self._calls.put(key, to_bytes(value), self._deadline(timeout)))
+        return _block(self._calls.put(key, to_bytes(value), idempotency_key, self._deadline(timeout)))
 
-    def delete(self, key: str | bytes, *, timeout: float | None = None) -> bool:
+    def delete(self, key: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None) -> bool:
         """Delete a key of the kv application, and report whether it existed."""
-        return _block(self._calls.delete(key, self._deadline(timeout)))
+        return _block(self._calls.delete(key, idempotency_key, self._deadline(timeout)))
 
-    def cas(self, key: str | bytes, old: str | bytes | None, new: str | bytes, *, timeout: float | None = None) -> bool:
+    def cas(
+        self,
+        key: str | bytes,
+        old: str | bytes | None,
+        new: str | bytes,
+        *,
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
+    ) -> bool:
         """Store `new` in the kv application only if the key's value is `old`, and report whether it was.
 
         If `old` is None, the key must not exist.
         """
-        return _block(self._calls.cas(key, old, new, self._deadline(timeout)))
+        return _block(self._calls.cas(key, old, new, idempotency_key, self._deadline(timeout)))
 
     def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
         """Return the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read."""
@@ -236,11 +259,19 @@ class AsyncClient(_Base):
         _close(self._by_process)
 
     async def submit(
-        self, op: str | bytes, *, check: bool = False, number: int | None = None, timeout: float | None = None
+        self,
+        op: str | bytes,
+        *,
+        check: bool = False,
+        number: int | None = None,
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
     ) -> Receipt:
         """See `Client.submit`."""
         return await _schedule(
-            self._calls.writer(self.client_id).submit(to_bytes(op), number, check, self._deadline(timeout))
+            self._calls.writer(self.client_id).submit(
+                to_bytes(op), number, check, self._deadline(timeout), idempotency_key=idempotency_key
+            )
         )
 
     async def sign(self, op: str | bytes, *, number: int | None = None, timeout: float | None = None) -> SignedRequest:
@@ -262,19 +293,29 @@ class AsyncClient(_Base):
         """See `Client.get`."""
         return await _schedule(self._calls.get(key, self._deadline(timeout)))
 
-    async def put(self, key: str | bytes, value: str | bytes, *, timeout: float | None = None) -> Receipt:
+    async def put(
+        self, key: str | bytes, value: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None
+    ) -> Receipt:
         """See `Client.put`."""
-        return await _schedule(self._calls.put(key, to_bytes(value), self._deadline(timeout)))
+        return await _schedule(self._calls.put(key, to_bytes(value), idempotency_key, self._deadline(timeout)))
 
-    async def delete(self, key: str | bytes, *, timeout: float | None = None) -> bool:
+    async def delete(
+        self, key: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None
+    ) -> bool:
         """See `Client.delete`."""
-        return await _schedule(self._calls.delete(key, self._deadline(timeout)))
+        return await _schedule(self._calls.delete(key, idempotency_key, self._deadline(timeout)))
 
     async def cas(
-        self, key: str | bytes, old: str | bytes | None, new: str | bytes, *, timeout: float | None = None
+        self,
+        key: str | bytes,
+        old: str | bytes | None,
+        new: str | bytes,
+        *,
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
     ) -> bool:
         """See `Client.cas`."""
-        return await _schedule(self._calls.cas(key, old, new, self._deadline(timeout)))
+        return await _schedule(self._calls.cas(key, old, new, idempotency_key, self._deadline(timeout)))
 
     async def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
         """See `Client.list`."""

@@ -20,6 +20,7 @@ _NEVER, _EXECUTED = u8(0), u8(1)
 _BUSY = {"RESOURCE_EXHAUSTED", "UNAVAILABLE"}  # An endpoint that says so is not asked further questions.
 # When a question about a number fails with these codes, the reason for refusing the request is the better error.
 _NO_NEWS = FINAL - {"OUT_OF_RANGE"}
+_KEYS_FULL = "IDEMPOTENCY_KEYS_FULL"  # The refusal of a key for lack of room has this text.
 
 T = TypeVar("T")
 
@@ -59,6 +60,7 @@ class Delivery:
         self.request = request
         self.executed = False  # Whether the execution is proven, which is possible even if no receipt is to be had.
         self.hint = 0  # The id's next number, according to the endpoint.
+        self.no_room = False  # Whether an endpoint has said that there is no room for the request's idempotency key.
 
     async def sign_again(self) -> None:
         """Replace the signature of another key with ours."""
@@ -78,13 +80,20 @@ class Delivery:
 
     async def _attempt(self, endpoint: Endpoint) -> Receipt | Loss:
         body = dict(self.request, prove=True)
-        body.pop("since", None)  # Replicas up to release 0.5 refuse this field.
+        if "idempotency_key" not in body:
+            body.pop("since", None)  # Replicas up to release 0.5 refuse this field.
         if self._kind == READ:
             body["kind"] = "REQUEST_KIND_READ"
         try:
             response = await self._cluster.post(endpoint, "/v1/submit", body)
         except RefusedError as refusal:
             return await self._investigate(endpoint, refusal)
+
+        identity = response.string("client"), response.uint("number")
+        if response.flag("repeated") and identity != (self.request["client"], self.request["number"]):
+            return await self._investigate(
+                endpoint, RefusedError("ALREADY_EXISTS", "the request is said to be a repeat")
+            )
 
         receipt = self._cluster.receipt_in(response, self.request["client"], self.request["number"])
         self.hint = response.uint("next")
@@ -95,7 +104,9 @@ class Delivery:
 
     async def _investigate(self, endpoint: Endpoint, refusal: RefusedError) -> Receipt | Loss:
         """Look behind a refusal. Whatever its reason, an earlier attempt may have been executed."""
-        if refusal.code in _BUSY:
+        if _KEYS_FULL in str(refusal):
+            self.no_room = True
+        elif refusal.code in _BUSY:
             raise refusal
 
         try:

@@ -12,6 +12,7 @@ from ._results import SignedRequest
 
 _NO_CLIENT_TIME = 0x7FF8000000000001
 _KEY_SIZE = 32  # A request's signature begins with the signer's public key.
+_KEYED = 5  # The kind with which an operation is signed if it has an idempotency key.
 
 
 def client_of(request: SignedRequest) -> str:
@@ -24,6 +25,11 @@ def client_of(request: SignedRequest) -> str:
         if not re.fullmatch("[0-9]{1,20}", str(request.get(name) or 0)):
             raise ConfigError(f'the field "{name}" of a request must be a whole number, as sign returns it')
     return request["client"]
+
+
+def key_digest(idempotency_key: str) -> bytes:
+    """Return the digest that stands for an idempotency key. It does not depend on the cluster."""
+    return digest("idempotency", b"", idempotency_key.encode())
 
 
 def signed_session(cluster: bytes, request: SignedRequest) -> tuple[bytes, bool]:
@@ -66,5 +72,9 @@ def has_other_signer(key: Key, cluster: bytes, request: SignedRequest) -> bool:
 def _statement(cluster: bytes, request: SignedRequest, kind: int = OPERATION) -> bytes:
     session, _ = signed_session(cluster, request)
     op = from_base64(request["op"])
+    if "idempotency_key" in request:
+        kind = _KEYED
+        op = key_digest(request["idempotency_key"]) + u64(int(request.get("since") or 0)) + op
+
     fields = u64(request["number"]) + u8(kind) + sized(op) + u64(_NO_CLIENT_TIME) + sized("")
     return tagged("group", cluster, sized(request["client"]), session, u32(1), fields)

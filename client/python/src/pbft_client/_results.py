@@ -15,6 +15,7 @@ class SignedRequest(TypedDict):
     signature: str
     since: NotRequired[int]
     """A batch that preceded the request, so that its outcome can be proven without any older history."""
+    idempotency_key: NotRequired[str]
 
 
 @dataclass(frozen=True)
@@ -34,6 +35,11 @@ class Receipt:
     signers: tuple[int, ...]
     proof: str = field(repr=False)
     """The receipt as JSON, for `verify_receipt` and `pbft verify`."""
+    repeated: bool = False
+    """Whether an earlier call with the same idempotency key has executed the operation. The receipt is that call's.
+
+    If the history no longer has that receipt, `proof` holds a signed answer instead, for `verify_answer`.
+    """
 
     @property
     def text(self) -> str | None:

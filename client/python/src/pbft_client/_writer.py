@@ -6,14 +6,15 @@ import time
 
 from ._answer import Question, Subject
 from ._cluster import Cluster
-from ._encoding import Reader, printable
+from ._encoding import Reader, from_base64, printable, to_base64
 from ._errors import ConfigError, NumberTakenError, PbftError, RefusedError, UnknownOutcomeError
 from ._gate import MAX_IN_FLIGHT, Gate, Waves
 from ._key import OPERATION, Key
 from ._kv import check_operation, check_result
 from ._numbers import Numbers
+from ._once import KEYS_SINCE, NO_ROOM, ask_about, check_idempotency_key, first_receipt, is_of
 from ._outcome import Delivery, Loss, is_lost_number
-from ._request import sign_request
+from ._request import sign_request, with_signature
 from ._results import Receipt, SignedRequest
 from ._secrets import has_secret
 from ._transport import Endpoint
@@ -44,6 +45,7 @@ class Writer:
         self._connections = Gate(lambda: MAX_IN_FLIGHT)
         self._waves = Waves()
         self._signs_outcomes = False
+        self._honours_keys = False
 
     async def sign(self, op: bytes, chosen: int | None, deadline: float) -> SignedRequest:
         if chosen is None:
@@ -51,8 +53,18 @@ class Writer:
         return await self._sign(op, self.numbers.take() if chosen is None else chosen, chosen)
 
     async def submit(
-        self, op: bytes, chosen: int | None, check: bool, deadline: float, kind: int = OPERATION
+        self,
+        op: bytes,
+        chosen: int | None,
+        check: bool,
+        deadline: float,
+        kind: int = OPERATION,
+        *,
+        idempotency_key: str | None = None,
     ) -> Receipt:
+        if idempotency_key is not None:
+            await self._allow_key(idempotency_key, chosen, deadline)
+
         if chosen is not None:
             check_number(chosen)
             with self.numbers.hold(chosen):
@@ -66,7 +78,7 @@ class Writer:
                 number = self.numbers.take(losses)
                 try:
                     with self.numbers.hold(number):
-                        request = await self._sign(op, number, None, kind)
+                        request = await self._sign(op, number, None, kind, idempotency_key)
                         return await self.send(request, check, deadline, new=True, kind=kind)
                 except NumberTakenError:
                     losses += 1
@@ -102,16 +114,58 @@ class Writer:
 
         if isinstance(outcome, Loss):
             self.numbers.lose(collided=outcome is Loss.TAKEN)
-            reason = outcome.value.format(number)
-            raise NumberTakenError(f"{self._client} {reason}, so this request will never be executed: make a new one")
+            outcome = await self._find_first(delivery, outcome, deadline)
+        else:
+            self.numbers.succeed(number, delivery.hint)
 
-        self.numbers.succeed(number, delivery.hint)
         if check and outcome.result is None:
             cause = RefusedError("DATA_LOSS", "every endpoint has returned only a digest")
             raise UnknownOutcomeError(delivery.request, cause, executed=True) from cause
         if kind == OPERATION:
             check_result(self._cluster.config.state_machine, outcome, check)
         return outcome
+
+    async def _find_first(self, delivery: Delivery, loss: Loss, deadline: float) -> Receipt:
+        """Return the receipt of an earlier request with the idempotency key of one that will never be executed."""
+        request = delivery.request
+        op = from_base64(request["op"])
+        if key := request.get("idempotency_key"):
+            try:
+                answer = await ask_about(self._cluster, self._key, self._client, key, deadline)
+                if is_of(answer, op):
+                    return await first_receipt(self._cluster, answer, op, deadline)
+            except PbftError as error:
+                raise UnknownOutcomeError(request, error) from error
+
+            if answer.result:
+                problem = (
+                    f"the idempotency key {key!r} was already used for another operation, so this one was not executed"
+                )
+                raise RefusedError("FAILED_PRECONDITION", problem)
+            if delivery.no_room:
+                full = RefusedError("RESOURCE_EXHAUSTED", NO_ROOM)
+                full.retryable = True
+                raise full
+
+        reason = loss.value.format(request["number"])
+        raise NumberTakenError(f"{self._client} {reason}, so this request will never be executed: make a new one")
+
+    async def _allow_key(self, key: str, chosen: int | None, deadline: float) -> None:
+        """Raise an error, before anything is signed, unless a write can have an idempotency key."""
+        check_idempotency_key(key)
+        if chosen is not None:
+            raise ConfigError("idempotency_key and number both name the write: leave number out")
+        if self._honours_keys or self._cluster.config.rules_version >= KEYS_SINCE:
+            return
+
+        try:  # The rules may have been raised since the file was written.
+            await ask_about(self._cluster, self._key, self._client, key, deadline)
+        except RefusedError as error:
+            if error.code != "INVALID_ARGUMENT":
+                raise
+            advice = f'"pbft member set rules_version={KEYS_SINCE}" (see docs/upgrade.md)'
+            raise RefusedError(error.code, f"idempotency keys need newer rules: raise them with {advice}") from error
+        self._honours_keys = True
 
     async def learn_numbers(self, deadline: float) -> None:
         self._signs_outcomes, number = await self._cluster.call(deadline, self._next_number_at)
@@ -146,7 +200,9 @@ class Writer:
             elif not self._cluster.confirmed:
                 await self._cluster.confirm(deadline)
 
-    async def _sign(self, op: bytes, number: int, chosen: int | None, kind: int = OPERATION) -> SignedRequest:
+    async def _sign(
+        self, op: bytes, number: int, chosen: int | None, kind: int = OPERATION, idempotency_key: str | None = None
+    ) -> SignedRequest:
         check_number(number)
         check_operation(self._cluster.config.state_machine, op)
         cluster = self._cluster.members.cluster
@@ -157,6 +213,12 @@ class Writer:
             return await sign_request(self._key, cluster, self._client, number, 0, op, kind)
 
         session = 1 + secrets.randbelow((1 << 32) - 1)
+        if idempotency_key is not None:
+            attempt = SignedRequest(client=self._client, number=number, session=session, op=to_base64(op), signature="")
+            attempt["idempotency_key"] = idempotency_key
+            attempt["since"] = self._cluster.executed
+            return await with_signature(self._key, cluster, attempt)
+
         request = await sign_request(self._key, cluster, self._client, number, session, op, kind)
         if self._signs_outcomes:  # The field also tells a later process that it can insist on a signed outcome.
             request["since"] = self._cluster.executed

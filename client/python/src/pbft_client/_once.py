@@ -1,0 +1,77 @@
+"""Finds out which request has executed the operation of an idempotency key (docs/signing.md)."""
+
+import hashlib
+import unicodedata
+from dataclasses import replace
+
+from ._answer import Question, Subject
+from ._cluster import Cluster
+from ._crypto import raw_key
+from ._encoding import Reader, printable
+from ._errors import ConfigError, RefusedError
+from ._key import OPERATION, Key
+from ._outcome import fullest_receipt
+from ._request import key_digest
+from ._results import Answer, Receipt
+from ._transport import Endpoint
+
+KEYS_SINCE = 7  # Idempotency keys need this version of the rules.
+NO_ROOM = (
+    "the write was not executed, because the cluster has no room for another of this caller's idempotency keys; "
+    "try again when older keys have expired, or have the administrators shorten idempotency_retention or raise "
+    "idempotency_memory (see docs/retries.md)"
+)
+
+_MAX_KEY = 255
+_OP_DIGEST = 16
+_ADMIN_FINGERPRINT = 10
+
+
+def check_idempotency_key(key: object) -> None:
+    if not isinstance(key, str) or any(unicodedata.category(c) in ("Cc", "Cs") for c in key):
+        raise ConfigError(f"idempotency_key must be text without control characters, got {printable(repr(key))}")
+    if not 1 <= len(key.encode()) <= _MAX_KEY:
+        raise ConfigError(f"idempotency_key must have 1 to {_MAX_KEY} bytes, got {len(key.encode())}")
+
+
+async def ask_about(cluster: Cluster, key: Key, client: str, idempotency_key: str, deadline: float) -> Answer:
+    """Return the replicas' answer about an idempotency key. Its result is empty if they do not know the key."""
+    scope = client.partition("/")[0]
+    if scope == "admin":  # The administrators share a name, but not their keys.
+        scope += "/" + raw_key(key.public_key)[:_ADMIN_FINGERPRINT].hex()
+
+    async def attempt(endpoint: Endpoint) -> Answer:
+        return await cluster.ask_at(endpoint, Question(Subject.KEY, key_digest(idempotency_key) + scope.encode()))
+
+    return await cluster.call(deadline, attempt)
+
+
+def is_of(answer: Answer, op: bytes) -> bool:
+    """Report whether the key that an answer describes belongs to an operation."""
+    return answer.result.startswith(hashlib.sha256(op).digest()[:_OP_DIGEST])
+
+
+async def first_receipt(cluster: Cluster, answer: Answer, op: bytes, deadline: float) -> Receipt:
+    """Return the receipt of the request that an answer describes, marked as a repeat."""
+    record = Reader(answer.result[_OP_DIGEST:])
+    batch = _varint(record)
+    number = _varint(record)
+    client = record.take(_varint(record)).decode()
+    size, only_digest = divmod(_varint(record), 2)
+    kept = None if only_digest else record.take(size)
+
+    async def attempt(endpoint: Endpoint) -> Receipt:
+        return await cluster.receipt_at(endpoint, client, number)
+
+    try:
+        receipt = await fullest_receipt(cluster, deadline, attempt)
+    except RefusedError:  # The history no longer has it, but the answer proves the execution too.
+        proof = await cluster.whole_proof(answer, deadline)
+        receipt = Receipt(client, number, OPERATION, op, kept, batch, answer.epoch, answer.signers, proof)
+    return replace(receipt, result=kept if receipt.result is None else receipt.result, repeated=True)
+
+
+def _varint(reader: Reader) -> int:
+    """Read a number that has seven bits in each byte, beginning with the lowest."""
+    more, bits = divmod(reader.uint(1), 128)
+    return bits + 128 * _varint(reader) if more else bits

@@ -1,0 +1,89 @@
+// Finds out which request has executed the operation of an idempotency key (docs/signing.md).
+
+import { newQuestion, Subject } from "./answer.js";
+import type { Cluster } from "./cluster.js";
+import { rawKey } from "./crypto.js";
+import { concat, equal, printable, Reader, toBytes, toHex, toText } from "./encoding.js";
+import { ConfigError, RefusedError } from "./errors.js";
+import { type Key, OPERATION } from "./key.js";
+import { fullestReceipt } from "./outcome.js";
+import { platform } from "./platform.js";
+import { keyDigest } from "./request.js";
+import type { Answer, Receipt } from "./results.js";
+
+/** Idempotency keys need this version of the rules. */
+export const KEYS_SINCE = 7;
+export const NO_ROOM =
+  "the write was not executed, because the cluster has no room for another of this caller's idempotency keys; " +
+  "try again when older keys have expired, or have the administrators shorten idempotency_retention or raise " +
+  "idempotency_memory (see docs/retries.md)";
+
+const MAX_KEY = 255;
+const OP_DIGEST = 16;
+const ADMIN_FINGERPRINT = 10;
+
+export function checkIdempotencyKey(key: unknown): void {
+  if (typeof key !== "string" || /[\p{Cc}\p{Cs}]/u.test(key)) {
+    throw new ConfigError(`idempotencyKey must be text without control characters, got ${printable(String(key))}`);
+  }
+
+  const { length } = toBytes(key);
+  if (length < 1 || length > MAX_KEY) {
+    throw new ConfigError(`idempotencyKey must have 1 to ${MAX_KEY} bytes, got ${length}`);
+  }
+}
+
+/** Returns the replicas' answer about an idempotency key. Its result is empty if they do not know the key. */
+export async function askAbout(
+  { cluster, key, client }: { cluster: Cluster; key: Key; client: string },
+  idempotencyKey: string,
+  signal: AbortSignal,
+): Promise<Answer> {
+  let scope = client.replace(/\/.*/s, "");
+  // The administrators share a name, but not their keys.
+  if (scope === "admin") scope += `/${toHex(rawKey(key.publicKey).subarray(0, ADMIN_FINGERPRINT))}`;
+
+  const op = concat([await keyDigest(idempotencyKey), toBytes(scope)]);
+  return cluster.call(signal, (endpoint, signal) => cluster.askAt(endpoint, newQuestion(Subject.KEY, op), signal));
+}
+
+/** Reports whether the key that an answer describes belongs to an operation. */
+export async function isOf(answer: Answer, op: Uint8Array): Promise<boolean> {
+  const digest = await platform.sha256(concat([op]));
+  return equal(answer.result.subarray(0, OP_DIGEST), digest.subarray(0, OP_DIGEST));
+}
+
+/** Returns the receipt of the request that an answer describes, marked as a repeat. */
+export async function firstReceipt(
+  cluster: Cluster,
+  answer: Answer,
+  op: Uint8Array,
+  signal: AbortSignal,
+): Promise<Receipt> {
+  const record = new Reader(answer.result.subarray(OP_DIGEST));
+  const batch = varint(record);
+  const number = varint(record);
+  const client = toText(record.take(varint(record)));
+  const size = varint(record); // Its lowest bit says that only the result's digest follows.
+  const kept = size % 2 ? undefined : record.take(size / 2);
+
+  let receipt: Receipt;
+  try {
+    receipt = await fullestReceipt(cluster, signal, (to, signal) => cluster.receiptAt(to, { client, number }, signal));
+  } catch (error) {
+    if (!(error instanceof RefusedError)) throw error;
+
+    // The history no longer has it, but the answer proves the execution too.
+    const { epoch, signers, proof } = await cluster.withWholeChain(answer, signal);
+    receipt = { client, number, kind: OPERATION, op, result: undefined, text: undefined, batch, epoch, signers, proof };
+  }
+
+  const result = receipt.result ?? kept;
+  return { ...receipt, result, text: result && toText(result), repeated: true };
+}
+
+/** Reads a number that has seven bits in each byte, beginning with the lowest. */
+function varint(reader: Reader): number {
+  const byte = reader.uint(1);
+  return byte < 128 ? byte : byte - 128 + 128 * varint(reader);
+}

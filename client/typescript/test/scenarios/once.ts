@@ -1,0 +1,90 @@
+// Programs name their writes with idempotency keys, and repeat them.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+
+import { eventually, PROXY } from "../support/cluster.js";
+import { unique } from "../support/programs.js";
+import { honest, LIES, Relay } from "../support/relay.js";
+import { balance, openAccount, type Scenarios } from "../support/scenario.js";
+
+export const once: Scenarios = {
+  async "a named write is executed once, wherever it is repeated"(open, cluster) {
+    const programs = await Promise.all([open(), open({ urls: [PROXY] }), open({ clientId: undefined })]);
+    const [first = assert.fail()] = programs;
+    const account = await openAccount(first);
+    const [op, options] = [`deposit ${account} 1`, { idempotencyKey: `Rechnung № ${account}` }];
+
+    const receipts = await Promise.all([...programs, ...programs].map((program) => program.submit(op, options)));
+    await cluster.pbft("--key", "north.pem", "submit", "--idempotency-key", options.idempotencyKey, op);
+
+    assert.equal(await balance(first, account), 1);
+    assert.equal(receipts.filter(({ repeated }) => !repeated).length, 1);
+    assert.equal(new Set(receipts.map(({ client, number, batch }) => `${client} ${number} ${batch}`)).size, 1);
+    for (const { proof } of receipts) {
+      assert.equal((await first.verify(proof, { config: cluster.path("founding.yaml") })).text, "OK");
+    }
+  },
+
+  async "a repeat gets a long result in full"(open) {
+    const options = { idempotencyKey: unique() };
+    const { text = "" } = await (await open()).submit("help", options);
+    assert.ok(text.length > 40);
+    assert.equal((await (await open()).submit("help", options)).text, text);
+  },
+
+  async "an idempotency key is refused for another operation, and if it is malformed"(open) {
+    const program = await open();
+    const account = await openAccount(program);
+    const options = { idempotencyKey: account };
+    await program.submit(`deposit ${account} 1`, options);
+
+    await assert.rejects(program.submit(`deposit ${account} 2`, options), {
+      name: "RefusedError",
+      code: "FAILED_PRECONDITION",
+    });
+    for (const idempotencyKey of ["", "a\nb", "k".repeat(256)]) {
+      await assert.rejects(program.submit(`deposit ${account} 4`, { idempotencyKey }), { name: "ConfigError" });
+    }
+    assert.equal(await balance(program, account), 1);
+  },
+
+  async "a relay cannot have a named write executed twice, or forge the result of a repeat"(open, _cluster, t) {
+    const relay = await Relay.start(t);
+    const program = await open({ urls: [relay.url] });
+    const account = await openAccount(program);
+    const [op, options] = [`deposit ${account} 1`, { idempotencyKey: account }];
+
+    relay.lies.push((call, forward) => forward({ ...call, ...{ idempotency_key: undefined } }));
+    const { batch } = await program.submit(op, options);
+
+    for (const lie of [LIES["another result"], LIES["too few signatures"], LIES["a lost reply"]]) {
+      relay.otherwise = (call, forward, earlier) => {
+        if (call.subject !== "SUBJECT_KEY") return forward(call);
+        relay.otherwise = honest;
+        return lie(call, forward, earlier);
+      };
+      const repeat = await program.submit(op, options);
+      assert.deepEqual([repeat.text, repeat.batch, repeat.repeated], ["OK", batch, true]);
+      assert.equal(relay.otherwise, honest);
+    }
+    assert.equal(await balance(program, account), 1);
+  },
+};
+
+/** These need a cluster that keeps very little history. */
+export const onceWithoutHistory: Scenarios = {
+  async "a repeat is answered although its receipt has been deleted"(open) {
+    const [before, after] = [await open(), await open()];
+    const [op, options] = ["put once 1", { idempotencyKey: unique() }];
+    const first = await before.submit(op, options);
+
+    await eventually(async () => {
+      for (let i = 0; i < 16; i++) await after.put(["filler", randomBytes(50_000).toString("hex")]);
+      await assert.rejects(before.receipt(first.number), { code: "OUT_OF_RANGE" });
+    });
+
+    const repeat = await after.submit(op, options);
+    assert.deepEqual([repeat.text, repeat.batch, repeat.repeated], ["OK", first.batch, true]);
+  },
+};
