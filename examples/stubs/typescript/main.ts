@@ -1,6 +1,9 @@
 // Makes each call that an application needs, through the stubs that ts-proto generates. The argument is the address of
 // a key-value store: either a replica without keys, or the proxy "pbft serve". See docs/api.md.
-import { credentials, type ServiceError } from "@grpc/grpc-js";
+import { randomUUID } from "node:crypto";
+import { setTimeout } from "node:timers/promises";
+
+import { credentials, type ServiceError, status } from "@grpc/grpc-js";
 
 import {
   ClientServiceClient,
@@ -12,14 +15,18 @@ import {
 import { FollowRequest, type FollowResponse, FollowServiceClient } from "./gen/pbft/v1/follow";
 import { ReadRequest, type ReadResponse, ReadServiceClient } from "./gen/pbft/v1/read";
 
-const maxAttempts = 3;
+const maxAttempts = 10;
+const passing = [status.DEADLINE_EXCEEDED, status.UNAVAILABLE, status.RESOURCE_EXHAUSTED];
 const address = process.argv[2] ?? "localhost:30000";
 const requests = new ClientServiceClient(address, credentials.createInsecure());
 const reads = new ReadServiceClient(address, credentials.createInsecure());
 const feeds = new FollowServiceClient(address, credentials.createInsecure());
 
 async function main(): Promise<void> {
-  const written = await submit("put colour green");
+  const written = await submit("put colour green", randomUUID());
+  if (written.idempotencyKey === undefined) {
+    console.warn("The server is too old to honour the key, so a repeat is a second write.");
+  }
   console.log("Submit:", text(written.result));
 
   const query = GetOutcomeRequest.create({ client: written.client, number: written.number, session: written.session });
@@ -39,23 +46,17 @@ async function main(): Promise<void> {
   }
 }
 
-/** Has an operation executed once. The request needs nothing else, because the server chooses its identity. */
-async function submit(op: string): Promise<SubmitResponse> {
-  const request = SubmitRequest.create({ op: Buffer.from(op) });
+/** Repeats the same call until it is answered. The key makes sure that the operation is executed only once. */
+async function submit(op: string, idempotencyKey: string): Promise<SubmitResponse> {
+  const request = SubmitRequest.create({ op: Buffer.from(op), idempotencyKey });
   for (let attempt = 1; ; attempt++) {
     try {
       return await call<SubmitResponse>((done) => requests.submit(request, done));
     } catch (error) {
-      // After a timeout, the trailer holds that identity. A retry without it would be a second write.
-      const trailer = (error as ServiceError).metadata.getMap();
-      if (!("pbft-client" in trailer) || attempt === maxAttempts) {
-        throw error;
+      if (!passing.includes((error as ServiceError).code) || attempt === maxAttempts) {
+        throw new Error(`the write with the idempotency key ${idempotencyKey} has failed: ${String(error)}`);
       }
-
-      request.client = String(trailer["pbft-client"]);
-      request.number = Number(trailer["pbft-number"]);
-      request.session = Number(trailer["pbft-session"]);
-      request.since = Number(trailer["pbft-since"]);
+      await setTimeout(1000);
     }
   }
 }
