@@ -57,7 +57,7 @@ func (c *Client) hedgeAfter() time.Duration { return readHedge + c.roundTrip()*3
 func (c *Client) checkTransfers(now int64) quorum.Set {
 	return c.voters.Where(func(i int) bool {
 		k := c.conns[i]
-		if !k.up {
+		if !k.up || k.absent() {
 			return false
 		}
 
