@@ -8,11 +8,13 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var etcdSample = foundedSample{archive: "0.3-etcd.tgz", resume: time.Unix(1798328348, 0).Add(time.Hour)}
 
 func TestAReleasedEtcdClusterGoesOn(t *testing.T) {
+	longtest.Slow(t)
 	etcdSample.run(t, func(c *foundedCluster) {
 		c.start()
 		c.checkReceipt()
@@ -23,6 +25,7 @@ func TestAReleasedEtcdClusterGoesOn(t *testing.T) {
 }
 
 func TestAReleasedEtcdBackupIsRestored(t *testing.T) {
+	longtest.Slow(t)
 	etcdSample.run(t, func(c *foundedCluster) {
 		c.restore()
 		c.checkEtcd(c.enactProposal())

@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftbackup"
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -19,6 +20,7 @@ var spacesSample = foundedSample{
 }
 
 func TestAReleasedClusterWithSpacesGoesOn(t *testing.T) {
+	longtest.Slow(t)
 	spacesSample.run(t, func(c *foundedCluster) {
 		c.checkCorrection(c.start())
 		c.checkAdministration()
@@ -30,6 +32,7 @@ func TestAReleasedClusterWithSpacesGoesOn(t *testing.T) {
 }
 
 func TestAReleasedBackupSeriesIsRestoredWithItsHistory(t *testing.T) {
+	longtest.Slow(t)
 	spacesSample.run(t, func(c *foundedCluster) {
 		var bases []*pbftbackup.Info
 		for _, name := range c.bases {
@@ -50,6 +53,7 @@ func TestAReleasedBackupSeriesIsRestoredWithItsHistory(t *testing.T) {
 
 // Three of the four replicas had new keys by the time they signed, so only the chains connect them to the founders.
 func TestTheFoundingFileVerifiesReleasedReceiptsAndAnswers(t *testing.T) {
+	longtest.Slow(t)
 	spacesSample.run(t, func(c *foundedCluster) {
 		founders := c.load("pbft.yaml")
 		receipt, err := pbftclient.ParseReceipt(c.read("receipt.json"))
@@ -75,6 +79,7 @@ func TestTheFoundingFileVerifiesReleasedReceiptsAndAnswers(t *testing.T) {
 }
 
 func TestAReleasedEncryptedKeyOpens(t *testing.T) {
+	longtest.Slow(t)
 	t.Setenv("SSH_AUTH_SOCK", "")
 	spacesSample.run(t, func(c *foundedCluster) {
 		asked := false

@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 // rentDue is the time of the timer "rent". The timer "call" is due a second later, and the cancelled timer "dentist"
@@ -28,6 +29,7 @@ var timersSample = foundedSample{
 }
 
 func TestAReleasedClusterWithTimersGoesOn(t *testing.T) {
+	longtest.Slow(t)
 	timersSample.run(t, func(c *foundedCluster) {
 		c.checkDescriptions()
 		c.start()
@@ -56,6 +58,7 @@ func TestAReleasedClusterWithTimersGoesOn(t *testing.T) {
 }
 
 func TestAReleasedBackupWithTimersIsRestored(t *testing.T) {
+	longtest.Slow(t)
 	timersSample.run(t, func(c *foundedCluster) {
 		c.restore()
 		bob := c.enactProposal()

@@ -21,6 +21,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/storage"
@@ -42,6 +43,7 @@ func (c *foundedCluster) answeredWrites() (writes []answeredWrite) {
 
 // This test shows that the sample is as awkward as the others assume.
 func TestTheReleasedLogsHaveEarlyCommitsAndPostponedCommits(t *testing.T) {
+	longtest.Slow(t)
 	earlyCommitSample.run(t, func(c *foundedCluster) {
 		writes := c.answeredWrites()
 		last := writes[len(writes)-1].N
@@ -93,6 +95,7 @@ func (c *foundedCluster) loggedPhases(index int) (phases map[uint64][]string, st
 }
 
 func TestAReleasedClusterKeepsTheWritesThatItCommittedEarly(t *testing.T) {
+	longtest.Slow(t)
 	earlyCommitSample.run(t, func(c *foundedCluster) {
 		c.start()
 		c.checkAnsweredWrites()
@@ -105,6 +108,7 @@ func TestAReleasedClusterKeepsTheWritesThatItCommittedEarly(t *testing.T) {
 }
 
 func TestReleasedEarlyCommitsSurviveTheLossOfAnyReplica(t *testing.T) {
+	longtest.Slow(t)
 	for lost := range 4 {
 		t.Run(fmt.Sprint("replica ", lost), func(t *testing.T) {
 			earlyCommitSample.run(t, func(c *foundedCluster) {
@@ -116,6 +120,7 @@ func TestReleasedEarlyCommitsSurviveTheLossOfAnyReplica(t *testing.T) {
 }
 
 func TestAReleasedBackupOfRulesVersion4IsRestored(t *testing.T) {
+	longtest.Slow(t)
 	earlyCommitSample.run(t, func(c *foundedCluster) {
 		c.restore()
 		c.checkRecords(c.client("admin-0"))
@@ -126,6 +131,7 @@ func TestAReleasedBackupOfRulesVersion4IsRestored(t *testing.T) {
 }
 
 func TestTheProofsThatAReleasedCommandSavedAreValid(t *testing.T) {
+	longtest.Slow(t)
 	earlyCommitSample.run(t, func(c *foundedCluster) {
 		founders := c.load("pbft.yaml")
 
@@ -142,6 +148,7 @@ func TestTheProofsThatAReleasedCommandSavedAreValid(t *testing.T) {
 }
 
 func TestARequestThatAReleaseSignedIsExecutedOnce(t *testing.T) {
+	longtest.Slow(t)
 	earlyCommitSample.run(t, func(c *foundedCluster) {
 		c.start()
 

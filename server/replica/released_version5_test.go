@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
 
 var programSample = foundedSample{archive: "version5.tgz", resume: time.Date(2027, 1, 3, 0, 0, 0, 0, time.UTC)}
 
 func TestAReleasedClusterKeepsItsPrograms(t *testing.T) {
+	longtest.Slow(t)
 	programSample.run(t, func(c *foundedCluster) {
 		c.start()
 		c.checkPrograms()
@@ -17,6 +19,7 @@ func TestAReleasedClusterKeepsItsPrograms(t *testing.T) {
 }
 
 func TestAReleasedBackupKeepsItsPrograms(t *testing.T) {
+	longtest.Slow(t)
 	programSample.run(t, func(c *foundedCluster) {
 		c.restore()
 		c.checkPrograms()

@@ -1,11 +1,15 @@
-package statemachine
+package statemachine_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/server/statemachine"
+)
 
 func TestARangeMustLieWithinTheCallersSpaces(t *testing.T) {
-	var spaces Spaces
+	var spaces statemachine.Spaces
 	for _, prefix := range []string{"a/", "a0", "b", "c", "\xff"} {
-		spaces = append(spaces, Space{Prefix: prefix, Writers: []string{"north"}})
+		spaces = append(spaces, statemachine.Space{Prefix: prefix, Writers: []string{"north"}})
 	}
 	spaces[3].Writers = []string{"south"}
 	for span, want := range map[[2]string]bool{
