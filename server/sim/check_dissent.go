@@ -35,9 +35,9 @@ func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
 	w.cover.add("exhibit: " + x.GetSubject())
 }
 
-// mayHaveForgottenAProposal reports whether a replica may propose a second batch for a number, because its disk has lost
-// the first. It is then one of the f faulty replicas, and cannot tell the Prepares for the first batch from false ones.
-// It blames their senders as soon as it records the second batch, which is before it has sent any vote.
+// mayHaveForgottenAProposal reports whether a replica may propose a second batch for a number, because its disk has
+// lost the first. It is then one of the f faulty replicas, and cannot tell the Prepares for the first batch from false
+// ones. It blames their senders as soon as it records the second batch, which is before it has sent any vote.
 func (h *host) mayHaveForgottenAProposal() bool {
 	return h.votedAfterLoss || (h.lostPart && h.core.Info().Primary == h.id)
 }
