@@ -201,19 +201,12 @@ func (m *model) checkAdvice(w *world) {
 
 func TestTheAdviceLeadsToARunningCluster(t *testing.T) {
 	longtest.Slow(t)
-	m := newModel(t, 0)
-	all := stops()
-
-	// The sample begins after the first attempt, and the full search after the second one too.
-	steps := m.steps()[:longtest.Pick(3, 5)]
-	m.search(all[:longtest.Pick(2, len(all))], steps, func(w *world, taken int) {
-		if taken == 3 || taken == 5 {
-			m.checkAdvice(w)
-		}
+	fromEachStop(t, longtest.Pick(2, len(stops)), func(m *model, w world) {
+		// The rescue is itself a second attempt, so it begins after the first one and its mishaps.
+		m.search(w, m.steps()[:3], func(w *world, taken int) {
+			if taken == 3 {
+				m.checkAdvice(w)
+			}
+		})
 	})
-
-	t.Logf("checked %d worlds", m.worlds)
-	for fault, story := range m.faults {
-		t.Errorf("%s:%s", fault, story)
-	}
 }

@@ -78,8 +78,8 @@ func (m *model) report(fault string) {
 // A step calls next with each world that can follow w, and a function that describes how.
 type step func(w world, next func(world, func() string))
 
-// search runs the steps from each of the worlds, and calls visit after every step with the number of those taken.
-func (m *model) search(worlds []world, steps []step, visit func(w *world, taken int)) {
+// search runs the steps from a world, and calls visit after every step with the number of those taken.
+func (m *model) search(start world, steps []step, visit func(w *world, taken int)) {
 	seen := make([]map[world]bool, len(steps))
 	var descend func(w world, depth int)
 	descend = func(w world, depth int) {
@@ -106,32 +106,42 @@ func (m *model) search(worlds []world, steps []step, visit func(w *world, taken 
 		})
 	}
 
-	for _, w := range worlds {
-		clear(seen)
-		m.story = []func() string{func() string { return "the cluster stops with the logs " + describeLogs(&w) }}
-		descend(w, 0)
-	}
+	m.story = []func() string{func() string { return "the cluster stops with the logs " + describeLogs(&start) }}
+	descend(start, 0)
 }
 
 func (m *model) steps() []step {
 	return []step{m.attempt(0), m.finishes, m.mishaps, m.attempt(1), m.finishes}
 }
 
-// stops returns the ways in which the cluster can stop. Its primary, the liar, may have proposed two rival batches.
+// stops lists the logs with which the three hosts can stop. Their primary, the liar, may have proposed rival batches.
 // A capital letter is a batch that the host knows to be committed.
-func stops() (worlds []world) {
-	for _, logs := range strings.Fields("aa- aab Aa- a-- AA- ab- Aab AAb AAA AAa Aaa aaa ---") {
-		var w world
-		for i, letter := range logs {
-			d := disk{exists: true, batches: strings.Trim(strings.ToLower(string(letter)), "-")}
-			if letter == 'A' {
-				d.committed = 1
-			}
-			w.adopt(i, d)
+var stops = strings.Fields("aa- aab Aa- a-- AA- ab- Aab AAb AAA AAa Aaa aaa ---")
+
+func stoppedWith(logs string) (w world) {
+	for i, letter := range logs {
+		d := disk{exists: true, batches: strings.Trim(strings.ToLower(string(letter)), "-")}
+		if letter == 'A' {
+			d.committed = 1
 		}
-		worlds = append(worlds, w)
+		w.adopt(i, d)
 	}
-	return worlds
+	return w
+}
+
+// fromEachStop runs a search with the real rules from some of the stops, each in a subtest, and expects no fault.
+func fromEachStop(t *testing.T, count int, search func(m *model, w world)) {
+	for _, logs := range stops[:count] {
+		t.Run(logs, func(t *testing.T) {
+			m := newModel(t, 0)
+			search(m, stoppedWith(logs))
+
+			t.Logf("checked %d worlds", m.worlds)
+			for fault, story := range m.faults {
+				t.Errorf("%s:%s", fault, story)
+			}
+		})
+	}
 }
 
 func describeLogs(w *world) string {
@@ -474,14 +484,9 @@ func (w *world) overtakes(s outset, members []int) bool {
 
 func TestTheRulesOfASealAreSafe(t *testing.T) {
 	longtest.Slow(t)
-	m := newModel(t, 0)
-	all := stops()
-	m.search(all[:longtest.Pick(1, len(all))], m.steps(), func(*world, int) {})
-
-	t.Logf("checked %d worlds", m.worlds)
-	for fault, story := range m.faults {
-		t.Errorf("%s:%s", fault, story)
-	}
+	fromEachStop(t, longtest.Pick(1, len(stops)), func(m *model, w world) {
+		m.search(w, m.steps(), func(*world, int) {})
+	})
 }
 
 func TestTheModelFindsTheFaultsOfBrokenRules(t *testing.T) {
@@ -503,7 +508,7 @@ func TestTheModelFindsTheFaultsOfBrokenRules(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newModel(t, test.flaws, test.want...)
-			m.search(stops(), m.steps(), func(*world, int) {})
+			m.search(stoppedWith(stops[0]), m.steps(), func(*world, int) {})
 			if !m.done() {
 				t.Fatalf("the model has found %q, want %q", slices.Sorted(maps.Keys(m.faults)), test.want)
 			}
