@@ -10,9 +10,13 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// MaxResults is the size of a batch's answers, in bytes, at which its remaining reads get request.Again. Otherwise a
-// few bytes of reads could ask for gigabytes. The limit is part of the rules.
-const MaxResults = 16 << 20
+// These limits on the size of a batch's answers, in bytes, are part of the rules. Without them, a few bytes of reads
+// could ask for gigabytes. A read that finds no room gets request.Again.
+const (
+	MaxResults = 16 << 20
+	// Up to maxFirstResults, each name still has its first read answered, or a busy name could shut out a quiet one.
+	maxFirstResults = 2 * MaxResults
+)
 
 // A Tail describes the reads at the end of a batch's operations.
 type Tail struct {
@@ -36,7 +40,8 @@ type Wrapper interface{ TakesOrderedReads() }
 
 // An Answerer is a built-in application that needs more for an ordered read than a statemachine.StrictReader gets.
 type Answerer interface {
-	// AnswerRead appends the answer to reads.Ops[i] to b. It is called for each i in turn, and must not change st.
+	// AnswerRead appends the answer to reads.Ops[i] to b. It is called in ascending order from 0, and must not
+	// change st.
 	AnswerRead(reads *statemachine.Batch, i int, st statemachine.View, b []byte) ([]byte, request.Verdict)
 	// Writes reports whether op would change st if it were executed at the given time.
 	Writes(op []byte, st statemachine.View, timeUS int64) bool
@@ -61,11 +66,18 @@ func Apply(app statemachine.StateMachine, b *statemachine.Batch, st statemachine
 		app.Apply(&writes, st, r)
 	}
 
-	limit := r.Size() + MaxResults
+	start := r.Size()
+	served := make(map[string]bool)
 	var answer []byte
-	for i := range reads.Ops {
+	for i, op := range reads.Ops {
+		limit := maxFirstResults
+		if served[op.Caller()] {
+			limit = MaxResults
+		}
+
 		verdict := request.Again
-		if r.Size() < limit {
+		if r.Size()-start < limit {
+			served[op.Caller()] = true
 			answer, verdict = answerRead(app, &reads, i, st, answer[:0])
 		}
 		r.Append(func(b []byte) []byte { return request.AppendReadResult(b, answer, verdict) })

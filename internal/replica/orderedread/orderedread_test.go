@@ -138,6 +138,41 @@ func TestReadsBeyondTheLimitAreToldToComeAgainAndCostWritesNothing(t *testing.T)
 	}
 }
 
+// onlyReads is a state whose batch consists of the given number of reads.
+type onlyReads struct {
+	*execution.Store
+	count int
+}
+
+func (s onlyReads) OrderedReads() orderedread.Tail {
+	return orderedread.Tail{Reads: s.count, Alone: true}
+}
+
+func TestABusyNameCannotShutOutAQuietOneButManyNamesMeetALimit(t *testing.T) {
+	const size = 1 << 20
+	const fitting = orderedread.MaxResults / size
+	store := execution.NewStore(crypto.ClusterID{})
+	store.Put([]byte("k"), make([]byte, size))
+
+	ops := slices.Repeat([]statemachine.Op{{Client: "busy/1", Data: []byte("get k")}}, 2*fitting)
+	for i := range fitting + 1 {
+		ops = append(ops, statemachine.Op{Client: fmt.Sprint("quiet", i), Data: []byte("get k")})
+	}
+
+	var r statemachine.Results
+	orderedread.Apply(apps.Strict(kv.New()), &statemachine.Batch{Ops: ops}, onlyReads{Store: store, count: len(ops)}, &r)
+
+	var got strings.Builder
+	for i := range ops {
+		_, verdict := request.ParseReadResult(r.Get(i))
+		got.WriteString(map[request.Verdict]string{request.Answered: "y", request.Again: "n"}[verdict])
+	}
+	yes := strings.Repeat("y", fitting)
+	if want := yes + strings.Repeat("n", fitting) + yes + "n"; got.String() != want {
+		t.Errorf("the reads were answered as %s, want %s", &got, want)
+	}
+}
+
 func TestFeedsAndDumpsOmitReadsButReceiptsProveThem(t *testing.T) {
 	l := hosting(t, kv.New())
 	l.execute("?get k", "put k red", "?put k blue", "get k")
