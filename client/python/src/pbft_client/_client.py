@@ -140,8 +140,9 @@ class Client(_Base):
     ) -> Receipt:
         """Have an operation executed exactly once, and return its receipt.
 
-        Calls with the same `idempotency_key`, from any process of this name, execute it only once, and all get the first
-        receipt. After a crash or a retryable error, simply repeat such a call. `put`, `delete` and `cas` take a key too.
+        Calls with the same `idempotency_key`, from any process of this name, execute it only once, and all get the
+        first receipt. After a crash or a retryable error, simply repeat such a call. `put`, `delete` and `cas` take a
+        key too.
 
         For each client id, either choose all numbers yourself or none.
 
