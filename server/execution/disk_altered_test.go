@@ -112,3 +112,14 @@ func TestAReplicaStopsVouchingForAnAlteredBatchThatNobodyCanReplace(t *testing.T
 		t.Errorf("its dump begins with batch %d, and it lists %v, want a gap at 9", page.Begin, h.Holdings()[archive.Batch])
 	}
 }
+
+func TestAnAlteredBatchDoesNotPassWithoutItsLink(t *testing.T) {
+	l := newRefillLab(t, rules.Latest, 100)
+	l.alter(0, 9, forgeries["operation"], false)
+	l.erase(0, 9, 9, "l")
+
+	summary, err := Inspect(l.hosts[0].cfg, l.hosts[0].db)
+	if !errors.Is(err, ErrHistory) || !strings.Contains(err.Error(), "batch 9 has lost its link") || summary.Unproved != 1 {
+		t.Errorf("got %v and %d unproved batches, want an error about batch 9", err, summary.Unproved)
+	}
+}

@@ -279,14 +279,26 @@ func Inspect(c Config, db StateStore) (summary Summary, err error) {
 		}
 	}
 
+	if err := e.saver.loadInventory(); err != nil {
+		return summary, err
+	}
+	linked := e.saver.held[archive.Proof]
+
 	var audit archive.Audit
+	var unlinked archive.Ranges
 	err = e.saver.scan(0, e.lastN+1, true, func(x *LogEntry) bool {
 		if k := len(summary.History) - 1; k >= 0 && summary.History[k].Last+1 == x.Header.N {
 			summary.History[k].Last++
 		} else {
 			summary.History = append(summary.History, Range{First: x.Header.N, Last: x.Header.N})
 		}
-		audit.Add(e.record(x)) // Making the record reports any damage to the outputs and the link.
+
+		record := e.record(x) // This call reports any damage to the outputs and the link.
+		audit.Add(record)
+		if n := x.Header.N; !record.Parts.Has(archive.Proof) && linked.Contains(n) {
+			unlinked.Add(archive.Range{First: n, Last: n})
+		}
+
 		summary.HistoryBatches++
 		summary.HistoryBytes += int64(x.Header.Bytes)
 		return true
@@ -298,6 +310,9 @@ func Inspect(c Config, db StateStore) (summary Summary, err error) {
 	summary.Unproved = summary.HistoryBatches - int(audit.Finish(&e.frontier).Count())
 	if len(audit.Altered) > 0 {
 		damage = append(damage, alteredHistory(audit.Altered))
+	}
+	if len(unlinked) > 0 && len(damage) == 0 { // Without its link, an altered batch would pass for an old one.
+		damage = append(damage, damagedHistory("batch %v has lost its link to the history tree", unlinked))
 	}
 
 	// A lookup reads only the newest file that has its key, so damage to an older one would go unnoticed. Nor does

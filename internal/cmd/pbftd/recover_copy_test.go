@@ -29,7 +29,7 @@ func (j *joint) saveState() {
 		return nil
 	})
 	j.ok(err)
-	next := j.Status(0).GetEpoch() + 1
+	next := j.Status(1).GetEpoch() + 1
 	_, err = admin.Reconfigure(j.t.Context(), change)
 	j.ok(err, admin.AwaitEpoch(j.t.Context(), next))
 	time.Sleep(time.Second) // On the fake clock, this lets all replicas catch up.
@@ -76,7 +76,7 @@ func TestACopyCannotRewriteTheLedger(t *testing.T) {
 		altered := fmt.Sprintf("contradicts the certified history tree at batch %d,", n)
 		runs(t, exitOK, "put debt 901", "dump", j.DataDir(0))
 		runs(t, exitFailed, altered, "check", j.DataDir(0))
-		j.vote(0, fmt.Sprintf("batch %d, which has been altered", n), "seal")
+		j.vote(0, altered, "seal")
 		j.vote(3, "", "seal")
 		for i := 1; i <= 2; i++ {
 			j.vote(i, altered, "seal", j.lend(0))
@@ -116,6 +116,32 @@ func TestABorrowerKeepsItsOwnHistoryThatTheCopyWithholds(t *testing.T) {
 		j.vote(3, "", "seal", copied)
 		j.wantInHistory(j.staged(3), "put colour green")
 		j.wantInHistory(j.staged(3), "put k only in the log")
+	})
+}
+
+func TestABorrowerThatGivesUpItsHistoryDoesNotVouchForIt(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(t *testing.T, j *joint) {
+		j.halt()
+		snapshots := map[int]string{1: j.lend(1), 2: j.lend(2), 3: j.lend(3)}
+		j.RestartAll()
+		j.submit("alice", "put k abandoned", "OK")
+		j.halt()
+
+		j.Config.ViewChangeTimeout = time.Second
+		for i, snapshot := range snapshots {
+			j.ok(os.RemoveAll(j.DataDir(i)), storage.Copy(snapshot, j.DataDir(i)))
+			j.Restart(i)
+		}
+		j.submit("alice/other", "put k chosen", "OK")
+		j.saveState()
+		j.halt()
+
+		j.vote(0, "own history contradicts the sealed state", "seal", j.DataDir(1), "--accept-loss")
+		j.wantInHistory(j.staged(0), "put k chosen")
+		if history := runs(t, exitOK, "put colour green", "dump", j.staged(0)); strings.Contains(history, "abandoned") {
+			t.Errorf("the borrower still has the other history: %s", history)
+		}
 	})
 }
 

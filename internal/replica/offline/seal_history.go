@@ -219,7 +219,10 @@ func (f *finisher) checkOwnHistory(had archive.Holdings) error {
 	if bare := had[archive.Results].Minus(found[archive.Results]).Minus(lost); len(bare) > 0 {
 		f.warn("the disk has damaged the results of batch %v of the history", bare)
 	}
-	f.warnOfGap(audit.Altered, "which has been altered, according to the certified history tree")
+	if len(audit.Altered) > 0 {
+		f.warn("the history contradicts the certified history tree at batch %v, so it has been altered. The replica will "+
+			"fetch the true one", audit.Altered)
+	}
 
 	if p := f.engine.TakeSave(); p != nil { // The engine has failed to read the disk, and Commit says why.
 		return errors.Join(errors.New("cannot read the history"), p.Commit())

@@ -40,10 +40,10 @@ func (f *finisher) loadEffects(app *replay.Recorder, saved, certified uint64) {
 	all := len(app.Effects())
 
 	// Borrowed effects could contain any write, so those above the certificate are used only if they may be needed. Under
-	// the first rules, a certificate does not even cover their events.
+	// the first rules, a certificate does not even cover their events. Replay must lead all hosts to the same state.
 	rulesVersion, _ := f.engine.Versions()
 	switch distrusted := f.o.Borrowed && (f.runsBuiltin() || !f.mayTrust()); {
-	case distrusted && rulesVersion < rules.OutputsSince:
+	case distrusted && rulesVersion < rules.OutputsSince && !f.o.Replay:
 		app.Load(nil, saved)
 	case distrusted || f.o.Replay:
 		app.Load(app.UpTo(certified), saved)
