@@ -91,6 +91,11 @@ func (r *run) start(m *model, indexes ...int) error {
 
 // spawn starts replica i with whatever is on its host.
 func (r *run) spawn(m *model, i int) (*cluster.Process, error) {
+	return r.spawnAs(m, i, hostName(m.members[i].host))
+}
+
+// spawnAs is like spawn, but gives the log another name.
+func (r *run) spawnAs(m *model, i int, name string) (*cluster.Process, error) {
 	host := m.members[i].host
 	r.logf("start replica %d on host-%d with configuration %d", i, host, m.members[i].file)
 	if keys, _ := filepath.Glob(r.onHost(host, "admin*")); keys != nil {
@@ -98,7 +103,7 @@ func (r *run) spawn(m *model, i int) (*cluster.Process, error) {
 	}
 	cmd := exec.Command(r.program(m, "pbftd"), "-i", strconv.Itoa(i))
 	cmd.Dir = r.onHost(host)
-	return r.cluster.Spawn(host, hostName(host), cmd)
+	return r.cluster.Spawn(host, name, cmd)
 }
 
 // copyDisk copies the data directory of a stopped replica, and replaces any earlier copy.

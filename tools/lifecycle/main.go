@@ -12,8 +12,8 @@
 //
 // A seed determines a plan (plan.go), which is a list of steps (step.go). Each step is one kind of operation
 // (kinds.go), and comes with a model of the cluster before and after it (model.go). A run (run.go) carries out the
-// steps (online.go, offline.go, recovery.go, proposals.go, printed.go), compares the replicas with the model
-// (observe.go, facts.go), and checks their logs (logs.go) and the results of the load (load.go, ledger.go).
+// steps (online.go, offline.go, recovery.go, mishaps.go, proposals.go, printed.go), compares the replicas with the
+// model (observe.go, facts.go), and checks their logs (logs.go) and the results of the load (load.go, ledger.go).
 package main
 
 import (
@@ -109,7 +109,7 @@ func (o *options) program(m *model, name string) string {
 func (o *options) prepare(ctx context.Context, scratch string) (err error) {
 	names := []string{"pbftd", "pbft", "loader"}
 	if !o.released {
-		o.newPrograms, err = cluster.Source{Prebuilt: o.bin}.Programs(ctx, scratch, names...)
+		o.newPrograms, err = cluster.Source{Prebuilt: o.bin}.Programs(ctx, scratch, append(names, "forger")...)
 	}
 	needsOld := o.released
 	for n := range min(o.seeds, uint64(themes)) {

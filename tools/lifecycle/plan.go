@@ -70,6 +70,7 @@ func (p *planner) next() *step {
 	m := p.history[len(p.history)-1]
 	s := &step{number: len(p.history), kind: p.chooseKind(m), before: m, after: m.clone(), target: -1, copyDisk: -1}
 	s.kind.plan(p, s)
+	s.after.saved = m.saved || s.kind.command == "member"
 	if p.names {
 		planOrganisations(s)
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -52,9 +53,18 @@ func (r *run) paste(ctx context.Context, s *step, i int, command string) (string
 // beginEpoch has all hosts vote and finish, and starts them. The first host that has not lost its data runs
 // "pbftd recover" with the given arguments.
 func (r *run) beginEpoch(ctx context.Context, s *step, args []string, lost ...int) error {
+	reports, err := r.vote(ctx, s, args, s.after.indexes(lost...), lost)
+	if err != nil {
+		return err
+	}
+	return r.finishAndStart(ctx, s, reports)
+}
+
+// vote has some hosts vote and exchange their votes, and returns their reports. Those in lost have no data.
+func (r *run) vote(ctx context.Context, s *step, args []string, intact, lost []int) (map[int]string, error) {
 	m := s.after
 	reports := map[int]string{}
-	order := append(m.indexes(lost...), lost...)
+	order := slices.Concat(intact, lost)
 	command := fmt.Sprintf("'%s' recover %s >NAME.vote", r.program(m, "pbftd"), strings.Join(args, " "))
 	for _, i := range order {
 		var err error
@@ -64,25 +74,36 @@ func (r *run) beginEpoch(ctx context.Context, s *step, args []string, lost ...in
 			reports[i], err = r.paste(ctx, s, i, command+" --again")
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if command, err = printed(reports[order[0]], forOthers); err != nil {
-			return err
+			return nil, err
 		}
 
-		vote := fmt.Sprint(i, ".vote")
-		for _, to := range m.indexes(i) {
-			if err := copyFile(r.onHost(m.members[i].host, vote), r.onHost(m.members[to].host, vote)); err != nil {
-				return err
+		for _, to := range order {
+			if err := r.sendVote(m, i, to); err != nil {
+				return nil, err
 			}
 		}
 	}
+	return reports, nil
+}
 
+func (r *run) sendVote(m *model, from, to int) error {
+	vote := fmt.Sprint(from, ".vote")
+	return copyFile(r.onHost(m.members[from].host, vote), r.onHost(m.members[to].host, vote))
+}
+
+// finishAndStart has the hosts that have voted finish, and starts them.
+func (r *run) finishAndStart(ctx context.Context, s *step, reports map[int]string) error {
+	m := s.after
 	fetching, err := r.finish(ctx, s, reports)
 	if err != nil {
 		return err
 	}
-	for _, i := range m.indexes() {
+
+	voters := slices.Sorted(maps.Keys(reports))
+	for _, i := range voters {
 		if err := copyFile(r.onHost(m.members[i].host, "pbft.yaml"), r.file(s.number)); err != nil {
 			return err
 		}
@@ -95,13 +116,13 @@ func (r *run) beginEpoch(ctx context.Context, s *step, args []string, lost ...in
 	}
 
 	defer r.expectLoss(m, fetching...)
-	return r.start(m, m.indexes()...)
+	return r.start(m, voters...)
 }
 
 // voteWithoutData first makes the mistake of running the survivors' command, which must fail. It then runs the one that
 // a survivor's report has for this case.
 func (r *run) voteWithoutData(ctx context.Context, s *step, i int, mistake, report string) (string, error) {
-	if _, err := r.paste(ctx, s, i, mistake); !refusedWith(err, "--borrowed") {
+	if _, err := r.paste(ctx, s, i, mistake); !refusedWith(err, "recover seal COPY") {
 		return "", cmp.Or(err, fmt.Errorf("replica %d has lost its data, and has yet voted for its own state", i))
 	}
 	command, err := printed(report, forLost)
@@ -109,16 +130,24 @@ func (r *run) voteWithoutData(ctx context.Context, s *step, i int, mistake, repo
 		return "", err
 	}
 	if s.fetches() {
-		command = strings.Replace(command, " COPY", "", 1)
+		command = strings.Replace(command, " COPY", " --borrowed", 1) // The host's own directory has the fetched state.
 	}
-	return r.paste(ctx, s, i, command)
+
+	report, err = r.paste(ctx, s, i, command)
+	if err == nil && r.lendsAltered(s) != strings.Contains(report, "has been altered") {
+		return "", fmt.Errorf("replica %d should warn of an altered copy, and of no other, but says: %s", i, report)
+	}
+	return report, err
 }
+
+// lendsAltered reports whether the survivor of a step lends an altered copy. An old release cannot tell.
+func (r *run) lendsAltered(s *step) bool { return s.altersCopy() && !r.released }
 
 // finish runs, on each host, the last command that its own vote has printed. It returns the replicas that were
 // outvoted, and will fetch the state. Only a hasty seal may have any.
 func (r *run) finish(ctx context.Context, s *step, reports map[int]string) (outvoted []int, err error) {
 	commands := map[int]string{}
-	for _, i := range s.after.indexes() {
+	for _, i := range slices.Sorted(maps.Keys(reports)) {
 		if commands[i], err = printed(reports[i], forFinish); err != nil {
 			return nil, err
 		}
@@ -129,7 +158,7 @@ func (r *run) finish(ctx context.Context, s *step, reports map[int]string) (outv
 			return nil, err
 		}
 	}
-	if len(outvoted) == s.after.size() {
+	if len(outvoted) == len(reports) {
 		return nil, fmt.Errorf("%w: %w", errDisagree, err)
 	}
 	for _, i := range outvoted {
@@ -178,6 +207,9 @@ func (r *run) seal(ctx context.Context, s *step) error {
 	if err := r.standstill(ctx, s.before); err != nil {
 		return err
 	}
+	if s.staleVotes() && !r.released {
+		return r.sealBesideStaleVotes(ctx, s)
+	}
 	return r.stopAndSeal(ctx, s, false)
 }
 
@@ -191,17 +223,32 @@ func (r *run) stopAndSeal(ctx context.Context, s *step, kill bool, lost ...int) 
 			return err
 		}
 	}
+	if r.lendsAltered(s) {
+		if err := r.alterCopy(ctx, s); err != nil {
+			return err
+		}
+	}
+
+	args, err := r.sealArgs(ctx, s)
+	if err != nil {
+		return err
+	}
+	return r.beginEpoch(ctx, s, args, lost...)
+}
+
+// sealArgs returns the arguments of "pbftd recover" that make the changes of the step.
+func (r *run) sealArgs(ctx context.Context, s *step) ([]string, error) {
 	args := []string{"seal"}
 	if s.after.admin() != s.before.admin() {
 		if err := r.clientKey(ctx, s.after, s.after.admin(), "admin", ""); err != nil {
-			return err
+			return nil, err
 		}
 		args = append(args, "--set=admins="+strings.Join(r.adminKeys(s.after), ","))
 	}
 	for _, value := range s.values {
 		args = append(args, "--set="+value)
 	}
-	return r.beginEpoch(ctx, s, args, lost...)
+	return args, nil
 }
 
 // unattended is how long the empty replicas run before their operators notice. No check depends on how far they get.

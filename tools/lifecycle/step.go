@@ -68,6 +68,14 @@ func (s *step) hasty() bool { return s.kind.name == "seal" && (s.kill || s.numbe
 // fetches reports whether the replicas that lose their disks fetch the state before the seal, and so need no copy.
 func (s *step) fetches() bool { return s.kind.name == "seal-lost-disks" && s.number%2 == 0 }
 
+// staleVotes reports whether the step is a seal in which one host finishes with the votes of an abandoned attempt.
+func (s *step) staleVotes() bool { return s.kind.name == "seal" && !s.hasty() }
+
+// altersCopy reports whether a survivor lends a copy with an altered entry, while another one has the true entry.
+func (s *step) altersCopy() bool {
+	return s.kind.name == "seal-lost-disks" && !s.fetches() && s.before.saved
+}
+
 // blackout reports whether the restart kills all replicas at once, under load and directly after a write.
 func (s *step) blackout() bool { return s.kill && len(s.restart) == s.after.size() && s.load != idle }
 
@@ -102,6 +110,8 @@ func (s *step) circumstances() (names []string) {
 	add(s.before.partners != nil && s.kind.command != "", "several administrators")
 	add(s.hasty() && s.kill, "seal after a write and SIGKILL")
 	add(s.hasty() && !s.kill, "seal after a write and SIGTERM")
+	add(s.staleVotes(), "stale votes")
+	add(s.altersCopy(), "altered copy")
 	add(s.blackout(), "all killed after a write")
 	add(s.rekeys(), "member rekey")
 	add(s.write, "--write")
@@ -131,6 +141,8 @@ func (s *step) String() string {
 	add(s.before.released, "on the release")
 	add(s.before.partners != nil && s.kind.command != "", "as a proposal")
 	add(s.hasty(), "directly after a write")
+	add(s.staleVotes(), "beside stale votes")
+	add(s.altersCopy(), "from an altered copy")
 	add(s.rekeys(), "by member rekey")
 	add(s.fetches(), "fetching the state")
 	add(s.byKey, "by member key")

@@ -22,6 +22,7 @@ var recipes = map[string][]string{
 	"pbftd":     {".", "./cmd/pbftd"},
 	"ledger":    {".", "./examples/ledger"},
 	"liar":      {".", "-tags", "liar,pebblegozstd", "./cmd/pbftd"},
+	"forger":    {".", "./internal/testing/forge/forger"},
 	"loader":    {"."}, // Its source is always the current one, whichever client library it is built with.
 	"etcd":      {"tools/etcd/reference", "go.etcd.io/etcd/server/v3"},
 	"cometbft":  {"tools/cometbft", "github.com/cometbft/cometbft/cmd/cometbft"},
@@ -35,7 +36,7 @@ var formerNames = map[string]string{"pbft": "client", "pbftd": "server", "liar":
 
 // A Source says where programs come from.
 type Source struct {
-	// Prebuilt, if it is not empty, is a directory with programs. Only the loader may be missing from it.
+	// Prebuilt, if it is not empty, is a directory with programs. Only the loader and the forger may be missing.
 	Prebuilt string
 	// Commit, if it is not empty, is built from the history in place of the working tree. It may be the number of a
 	// release, such as 0.4.
@@ -47,7 +48,7 @@ func (s Source) Programs(ctx context.Context, scratch string, names ...string) (
 	found := Programs{}
 	for _, name := range names {
 		path, err := s.prebuilt(name)
-		if s.Prebuilt == "" || (err != nil && name == "loader") {
+		if s.Prebuilt == "" || (err != nil && (name == "loader" || name == "forger")) {
 			path = filepath.Join(scratch, "bin"+s.Commit, name)
 			err = s.build(ctx, scratch, name, path)
 		}
