@@ -10,7 +10,7 @@ import (
 )
 
 // A hello says with which epoch the peer's data began, but proves nothing about a seal. The peer may be faulty, or may
-// have finished a seal that the others gave up. Its word alone must therefore not make a correct operator stop a replica.
+// have finished a seal that the others gave up. Its word alone must therefore not make an operator stop a replica.
 
 // sealClaims holds the sealed epoch in each peer's latest hello.
 type sealClaims struct {

@@ -29,9 +29,11 @@ func (p *program) checkCommand() *cobra.Command {
 		Use:   "check DIR",
 		Short: "Examine a data directory and print what it holds",
 		Long: `check examines the data directory of a stopped replica, such as data/0. It verifies
-every record of the log, every key of the state, and their digests. It changes nothing.
+every record of the log, every key of the state, and their digests. It also compares the
+data with the signatures in it, and so detects an entry that was altered together with
+its checksums. It changes nothing.
 
-Exit codes: 0 the data is intact, 1 it is damaged or in use.`,
+Exit codes: 0 the data is intact, 1 it is damaged, altered or in use.`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if backup.IsFile(args[0]) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // damage flips a bit of some text in the log of a stopped replica. With cut, it ends the file there instead.
@@ -47,15 +48,15 @@ func (j *joint) lendToAll(text string, flags ...string) {
 func TestDamagedHistoryCostsASealOnlyTheDamagedBatch(t *testing.T) {
 	longtest.Slow(t)
 	withJoint(t, func(t *testing.T, j *joint) {
-		// The history leaves large bodies in the files of the log, which it keeps once the log has released them.
-		var kept []string
-		for n := 0; len(kept) == 0; n++ {
-			for k := range 8 {
-				j.submit("alice", fmt.Sprintf("put k entry %d.%d%s", n, k, strings.Repeat(".", 900<<10)), "OK")
-			}
-			j.saveState()
-			kept, _ = filepath.Glob(filepath.Join(j.DataDir(0), "log", "*.history"))
+		// The history leaves large bodies in the files of the log.
+		for k := range 6 {
+			j.submit("alice", fmt.Sprintf("put k entry 0.%d%s", k, strings.Repeat(".", 900<<10)), "OK")
 		}
+		j.saveState()
+		testport.Until(t, "the log has released a file to the history", func() bool {
+			kept, _ := filepath.Glob(filepath.Join(j.DataDir(0), "log", "*.history"))
+			return len(kept) >= 4
+		})
 		j.halt()
 		j.damage(0, "entry 0.3", false)
 

@@ -86,8 +86,8 @@ func importHistory(e *execution.Engine, in *backup.Reader) error {
 	return to.flush()
 }
 
-// checkSeries compares the restored history with the tree of the newest backup. Each file has been compared with its own
-// tree, but an increment may have filled a gap whose links are in a base.
+// checkSeries compares the restored history with the tree of the newest backup. Each file has been compared with its
+// own tree, but an increment may have filled a gap whose links are in a base.
 func checkSeries(e *execution.Engine) error {
 	var audit archive.Audit
 	for r := range e.Records(1, archive.MaxBatch, false) {

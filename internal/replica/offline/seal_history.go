@@ -15,8 +15,8 @@ import (
 )
 
 // A replica vouches for its history in dumps, receipts and backups, so a seal gives it only batches that its host has
-// executed, or that the certified history tree proves. A copy thus counts for no more than one source of a refill. It is
-// read during the seal because it may be the last copy, with no running replica behind it.
+// executed, or that the certified history tree proves. A copy thus counts for no more than one source of a refill. It
+// is read during the seal because it may be the last copy, with no running replica behind it.
 
 // records is a history in ascending order.
 type records = iter.Seq[*archive.Record]
@@ -131,8 +131,8 @@ func (f *finisher) gatherHistory(own *source, last uint64) error {
 	return nil
 }
 
-// finishAudit adds to an audit the batches after last, which the seal has executed, and returns those that are linked to
-// the history tree.
+// finishAudit adds to an audit the batches after last, which the seal has executed, and returns those that are linked
+// to the history tree.
 func (f *finisher) finishAudit(audit *archive.Audit, last uint64) archive.Ranges {
 	for r := range f.engine.Records(last+1, archive.MaxBatch, false) {
 		audit.Add(r)
@@ -203,8 +203,8 @@ func (f *finisher) takeProved(lent *source, linked archive.Ranges, last uint64) 
 	return in.flush()
 }
 
-// checkOwnHistory names what the host's own history has lost. had is what it should hold. Like a running replica, a seal
-// carries on without it.
+// checkOwnHistory names what the host's own history has lost. had is what it should hold. Like a running replica, a
+// seal carries on without it.
 func (f *finisher) checkOwnHistory(had archive.Holdings) error {
 	var audit archive.Audit
 	var found archive.Holdings

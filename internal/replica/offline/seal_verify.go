@@ -176,8 +176,8 @@ func (f *finisher) knowsSigners(c *message.Certificate, start *message.EpochStar
 }
 
 // checkTrust refuses a copy whose state is unproven, although the cluster has the keys to prove it. Otherwise a lender
-// could supply any state by leaving its certificate out. If the seal may go on, checkTrust says whom the operator trusts
-// by voting for borrowed data, and with what.
+// could supply any state by leaving its certificate out. If the seal may go on, checkTrust says whom the operator
+// trusts by voting for borrowed data, and with what.
 func (f *finisher) checkTrust() error {
 	if !f.o.Borrowed {
 		return nil
