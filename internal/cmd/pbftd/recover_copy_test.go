@@ -203,6 +203,9 @@ func TestACopyNeedsACertificateForItsStateAndItsSettings(t *testing.T) {
 		j.finishAll()
 		j.resume()
 		j.halt()
+
+		// The votes of the seal are the only certificate so far, and they suffice.
+		j.vote(0, "the state before them is verified", "seal", j.DataDir(3))
 		j.ok(os.RemoveAll(j.DataDir(0)))
 
 		// In an epoch that began with a seal, the settings are in the marker.

@@ -140,8 +140,10 @@ func (r *recovery) buildState(o offline.SealOptions, b *ballot) (*offline.Sealed
 		return nil, err
 	}
 
+	// A copy proves no commit before the epoch's first checkpoint, but the host's own log may show that it has begun.
 	b.tail = tail
-	if tail.Epoch == r.past.Finished {
+	begun := r.heldLog != nil && r.past.Complete(r.heldLog) == r.heldLog
+	if tail.Epoch == r.past.Finished && !begun {
 		b.tail = r.past.Complete(tail)
 	}
 	return s, nil
