@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
@@ -47,15 +49,19 @@ func (j *joint) lendToAll(text string, flags ...string) {
 
 func TestDamagedHistoryCostsASealOnlyTheDamagedBatch(t *testing.T) {
 	longtest.Slow(t)
+	testhook.UseSmallSegments()
 	withJoint(t, func(t *testing.T, j *joint) {
 		// The history leaves large bodies in the files of the log.
 		for k := range 6 {
 			j.submit("alice", fmt.Sprintf("put k entry 0.%d%s", k, strings.Repeat(".", 900<<10)), "OK")
 		}
 		j.saveState()
-		testport.Until(t, "the log has released a file to the history", func() bool {
+		testport.Until(t, "the log has released the file with the entry to the history", func() bool {
 			kept, _ := filepath.Glob(filepath.Join(j.DataDir(0), "log", "*.history"))
-			return len(kept) >= 4
+			return slices.ContainsFunc(kept, func(name string) bool {
+				data, _ := os.ReadFile(name) // An unreadable file does not have the entry.
+				return bytes.Contains(data, []byte("entry 0.3"))
+			})
 		})
 		j.halt()
 		j.damage(0, "entry 0.3", false)
