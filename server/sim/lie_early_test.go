@@ -75,7 +75,6 @@ func TestALogThatSpansTheRiseToEarlyCommitsIsReplayed(t *testing.T) {
 
 // The second new view must arrive while the first is being synced, which happens only with some seeds.
 func TestALiarCannotHaveTwoNewViewsRecordedForOneView(t *testing.T) {
-	longtest.Slow(t)
 	t.Parallel()
 	o := options()
 	o.Edit = func(p *Plan) {

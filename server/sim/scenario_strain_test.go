@@ -49,7 +49,6 @@ func TestL11MissedBatchesAreFetchedOnce(t *testing.T) {
 }
 
 func TestL11AMissedStateIsFetchedOnce(t *testing.T) {
-	longtest.Slow(t)
 	t.Parallel()
 	runStrains(t, MissedState, 0, "states transferred")
 }
