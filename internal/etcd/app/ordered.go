@@ -2,7 +2,7 @@ package app
 
 import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/protocol/request"
+	protocol "github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -23,7 +23,7 @@ func (b *readBudget) spend(name string, work int) {
 }
 
 // AnswerRead implements orderedread.Answerer. It gives the same answers as Read, and also explains a malformed read.
-func (a *App) AnswerRead(reads *statemachine.Batch, i int, st statemachine.View, b []byte) ([]byte, request.Verdict) {
+func (a *App) AnswerRead(reads *statemachine.Batch, i int, st statemachine.View, b []byte) ([]byte, protocol.Verdict) {
 	defer a.release()
 	if i == 0 {
 		a.readBudget = readBudget{byName: make(map[string]int)}
@@ -31,7 +31,7 @@ func (a *App) AnswerRead(reads *statemachine.Batch, i int, st statemachine.View,
 
 	read := reads.Ops[i]
 	if !a.readBudget.allows(read.Caller()) {
-		return b, request.Again
+		return b, protocol.Again
 	}
 
 	a.work = visitCost + len(read.Data)/bytesPerUnit
@@ -42,15 +42,15 @@ func (a *App) AnswerRead(reads *statemachine.Batch, i int, st statemachine.View,
 }
 
 // answerOrdered answers a read, and adds its cost to a.work. The rules are those of version 3, or later ones.
-func (a *App) answerOrdered(data []byte, st statemachine.View) (op.Result, request.Verdict) {
+func (a *App) answerOrdered(data []byte, st statemachine.View) (op.Result, protocol.Verdict) {
 	if len(data) == 0 {
-		return op.Result{Revision: a.meta.revision}, request.Answered
+		return op.Result{Revision: a.meta.revision}, protocol.Answered
 	}
 
 	o := &a.op
 	if err := o.Decode(data); err != op.OK {
 		a.work += min(len(data), op.MaxTxnEntries+op.MaxExtendedEntries) // The decoder may have allocated this many.
-		return op.Result{Kind: op.KindOf(data), Error: err, Revision: a.meta.revision}, request.Answered
+		return op.Result{Kind: op.KindOf(data), Error: err, Revision: a.meta.revision}, protocol.Answered
 	}
 
 	entries, depth := o.Request.Size()
@@ -58,15 +58,15 @@ func (a *App) answerOrdered(data []byte, st statemachine.View) (op.Result, reque
 
 	switch {
 	case o.LooksUpLeases():
-		return a.lookUp(o, a.snapshot(st), true), request.Answered
+		return a.lookUp(o, a.snapshot(st), true), protocol.Answered
 	case !o.ReadOnly():
-		return op.Result{}, request.Writes
+		return op.Result{}, protocol.Writes
 	}
 
 	rd := a.newReader(st, a.snapshot(st))
 	result := rd.answer(o)
 	a.work += rd.work
-	return result, request.Answered
+	return result, protocol.Answered
 }
 
 // Writes implements orderedread.Answerer.

@@ -55,7 +55,10 @@ export const once: Scenarios = {
     const account = await openAccount(program);
     const [op, options] = [`deposit ${account} 1`, { idempotencyKey: account }];
 
-    relay.lies.push((call, forward) => forward({ ...call, ...{ idempotency_key: undefined } }));
+    relay.otherwise = (call, forward) => forward({ ...call, ...{ idempotency_key: undefined } });
+    await assert.rejects(program.submit(op, options), { name: "UnknownOutcomeError" });
+    relay.otherwise = honest;
+    assert.equal(await balance(program, account), 0);
     const { batch } = await program.submit(op, options);
 
     for (const lie of [LIES["another result"], LIES["too few signatures"], LIES["a lost reply"]]) {
