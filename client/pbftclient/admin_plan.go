@@ -159,6 +159,11 @@ func planEdit(ctx context.Context, view *clusterview.View, edit Edit, force bool
 		return nil, &RejectedError{rules.NamesTooEarly.With()}
 	}
 
+	keys := rules.KeyLimits{Retention: next.IdempotencyRetention, Memory: next.IdempotencyMemory}
+	if len(keys.Values()) > 0 && m.Config.RulesVersion < rules.KeysSince {
+		return nil, &RejectedError{rules.ErrNoKeys.Error() + "; do that first, in a change of its own"}
+	}
+
 	settings, err := membership.Settings(&next)
 	if err != nil {
 		return nil, markedError{error: err, mark: ErrInvalid}

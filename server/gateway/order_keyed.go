@@ -159,6 +159,9 @@ func (c *keyedCall) underOwnNumber(ctx context.Context) (*keyedOutcome, error) {
 	switch verdict := idempotency.VerdictOf(&out.result); {
 	case err != nil:
 		return nil, err
+	case out.result.Status == request.StatusOK && executed && c.auth == nil:
+		// The stored outcome does not say which key it had, and nobody has signed for this one.
+		return c.afterOwnNumber(ctx, o, out, 0)
 	case out.result.Status == request.StatusOK:
 		out.repeated = executed
 		return out, nil
@@ -193,10 +196,22 @@ func (c *keyedCall) afterOwnNumber(
 			"it was signed too long ago; sign another with the same idempotency key", o.number, o.client)
 	}
 
+	if lost.result.Status != request.StatusOK {
+		if lost.agreement, err = c.settle(ctx, o, &lost.result); err != nil {
+			return nil, err
+		}
+	}
+
+	// A response would confirm a key that the replicas do not know, and would hide a new write that reuses the number.
+	if c.auth == nil {
+		return nil, status.Errorf(codes.AlreadyExists, "request %d of client %q has already executed this operation, but "+
+			"not under the idempotency key %q, or too long ago; if this is a new write, leave out the client and the "+
+			"number, which a write with a key does not need", o.number, o.client, c.key)
+	}
+
 	lost.repeated = true
 	lost.settled = true
-	lost.agreement, err = c.settle(ctx, o, &lost.result)
-	return lost, err
+	return lost, nil
 }
 
 // newAttempt validates a request, and encodes it with the key.

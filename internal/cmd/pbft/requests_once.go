@@ -3,6 +3,7 @@ package pbft
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -53,6 +54,10 @@ func (o *submitOptions) orderOnce(
 	}
 
 	r, err = s.SubmitOnce(ctx, o.key, op)
+	if errors.Is(err, pbftclient.ErrKeysFull) { // Unlike other refusals, this one passes.
+		err = errors.New(idempotency.ExplainFull)
+	}
+
 	o.repeated = r.Repeated
 	return cmp.Or(r.FirstClient, s.ID()), r, err
 }

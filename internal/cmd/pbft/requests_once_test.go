@@ -150,6 +150,18 @@ func TestARepeatGetsALongResultAfterItsNumberWasClosed(t *testing.T) {
 	})
 }
 
+func TestANewKeyIsNotConfirmedByTheOutcomeOfAUsedNumber(t *testing.T) {
+	t.Parallel()
+	atTwoServers(t, "", func(t *testing.T, r *running, one, other namer) {
+		const numbered = `{"id":[9,0],"data":"deposit"}`
+		wantAll(t, one("/request", "a", numbered), firstCall)
+		wantAll(t, one("/request", "a", numbered), repeatedCall)
+		wantAll(t, one("/request", "b", numbered), "status 409", "leave out the client and the number")
+		wantAll(t, other("/request", "b", unnumberedDeposit), firstCall)
+		r.wantDeposits(t, 2)
+	})
+}
+
 func TestAFullTableAnswersKnownKeysAndHasRoomOnceTheyExpire(t *testing.T) {
 	t.Parallel()
 	const settings = "idempotency_memory: 4 KiB\nidempotency_retention: 1 min"
@@ -220,6 +232,7 @@ func TestUnderEarlierRulesOnlyTheHeaderIsAcceptedUntilTheyAreRaised(t *testing.T
 		wantAll(t, proxy("/request", "", `{"data":"deposit","idempotency_key":"a"}`), "status 400", "rules_version=7")
 		wantAll(t, r.want(t, exitRefused, "--key", key, "submit", "--idempotency-key=a", "deposit"), "rules_version=7")
 		r.wantDeposits(t, 2)
+		wantAll(t, r.want(t, exitApplication, "member", "set", "idempotency_retention=1h"), "member set rules_version=7")
 
 		r.want(t, exitOK, "member", "set", "rules_version=7")
 		time.Sleep(5 * time.Second)

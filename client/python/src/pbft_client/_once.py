@@ -29,7 +29,7 @@ _ADMIN_FINGERPRINT = 10
 
 def check_idempotency_key(key: object) -> None:
     if not isinstance(key, str) or any(unicodedata.category(c) in ("Cc", "Cs") for c in key):
-        raise ConfigError(f"idempotency_key must be text without control characters, got {printable(repr(key))}")
+        raise ConfigError(f"idempotency_key must be a str without control characters, got {printable(repr(key))}")
     if not 1 <= len(key.encode()) <= _MAX_KEY:
         raise ConfigError(f"idempotency_key must have 1 to {_MAX_KEY} bytes, got {len(key.encode())}")
 
