@@ -118,7 +118,7 @@ func (m *members) checkRemaining(next *config.Config) error {
 		// A running replica that only changes to the key that it has prepared remains in service.
 		samePlace := node.Addr() == old.Addr() && node.PeerPort == old.PeerPort
 		staysUp := samePlace && node.Key == claim.GetNextKey() && m.status[i].takesPart()
-		if old.Removed || node == old || staysUp {
+		if old.Removed || node == old || staysUp || m.hasArrived(i, node) {
 			continue
 		}
 		if err := takeOut(i, node.Removed); err != nil {

@@ -21,8 +21,8 @@ const (
 )
 
 // An Edit is a change to a cluster's members or settings, for [Client.PlanEdit]. It is created by [AddReplica],
-// [RemoveReplica], [ReplaceReplica], [ChangeKey], [SetValues], [AddOrganisation], [RemoveOrganisation] or
-// [NameOrganisations].
+// [RemoveReplica], [ReplaceReplica], [MoveReplicas], [RecordAddresses], [ChangeKey], [SetValues], [AddOrganisation],
+// [RemoveOrganisation] or [NameOrganisations].
 type Edit struct {
 	// apply modifies p.After, and checks that the cluster can cope with the change.
 	apply func(m *members, p *Plan) error
@@ -66,26 +66,39 @@ func RemoveReplica(index int) Edit {
 	})
 }
 
-// ReplaceReplica replaces the replica at index with one that has the given address and public key. To move a replica
-// with its data, pass its current key. If peerPort is 0, the peer port stays the same if the public port does, and is
-// otherwise the public port plus 100.
+// ReplaceReplica replaces the replica at index with one that has the given address and public key. If peerPort is 0,
+// the peer port stays the same if the public port does, and is otherwise the public port plus 100. For a replica that
+// keeps its key and its data, see [MoveReplicas].
 func ReplaceReplica(index int, addr, key string, peerPort int) Edit {
 	return editReplica(index, func(m *members, p *Plan) error {
-		next := p.After
-		old := next.Nodes[index]
-		next.Nodes[index] = config.Node{Removed: true} // Free the old key, which is kept if the replica moves with its disk.
-		node, err := parseNode(next, addr, key, peerPort)
-		if err != nil {
+		if err := replaceNode(p.After, index, addr, key, peerPort); err != nil {
 			return err
 		}
-
-		if peerPort == 0 && node.Port == old.Port {
-			node.PeerPort = old.PeerPort
-		}
-		next.Nodes[index] = node
 		p.NeedsStart = true
 		return m.checkWithout(index, false)
 	})
+}
+
+// replaceNode gives the replica at index an address and a key. A peerPort of 0 selects the default.
+func replaceNode(c *config.Config, index int, addr, key string, peerPort int) error {
+	old := c.Nodes[index]
+	c.Nodes[index] = config.Node{Removed: true} // Free the old key, which is kept if the replica moves with its disk.
+	node, err := parseNode(c, addr, key, peerPort)
+	if err != nil {
+		return err
+	}
+
+	node.PeerPort = cmp.Or(peerPort, successorPeerPort(old, node.Port))
+	c.Nodes[index] = node
+	return nil
+}
+
+// successorPeerPort returns the default peer port of a replica with the given public port that takes the place of old.
+func successorPeerPort(old config.Node, port int) int {
+	if port == old.Port {
+		return old.PeerPort
+	}
+	return port + peerPortOffset
 }
 
 // ChangeKey gives a replica a new public key. If key is empty, ChangeKey uses the next key that the replica itself
@@ -143,12 +156,19 @@ func SetValues(values ...config.Value) Edit {
 // editReplica returns an Edit of an existing replica.
 func editReplica(index int, apply func(*members, *Plan) error) Edit {
 	return Edit{ofReplica: true, apply: func(m *members, p *Plan) error {
-		if nodes := p.After.Nodes; index < 0 || index >= len(nodes) || nodes[index].Removed {
-			return invalidf("the cluster has no replica %d; \"pbft member list\" shows the indexes", index)
+		if err := checkIndex(p.After, index); err != nil {
+			return err
 		}
 		p.Replica = index
 		return apply(m, p)
 	}}
+}
+
+func checkIndex(c *config.Config, index int) error {
+	if index < 0 || index >= len(c.Nodes) || c.Nodes[index].Removed {
+		return invalidf("the cluster has no replica %d; \"pbft member list\" shows the indexes", index)
+	}
+	return nil
 }
 
 // parseNode parses the address and the key of a new replica. A peerPort of 0 selects the default.

@@ -42,6 +42,7 @@ type Membership struct {
 // members is what the replicas say about the configuration and about themselves.
 type members struct {
 	*membership.Latest
+	view       *clusterview.View
 	status     []ReplicaStatus // status has an entry for each index of the configuration.
 	unchanging []int           // unchanging lists the replicas whose release cannot change its members.
 	own        string          // own is this client's public key, or empty if it has none.
@@ -77,7 +78,7 @@ func askMembers(ctx context.Context, view *clusterview.View, timeout time.Durati
 	if err := view.Resolve(ctx, timeout); err != nil {
 		return nil, err
 	}
-	m := &members{status: askReplicas(ctx, view), own: publicKey(view.Dialer.Key)}
+	m := &members{view: view, status: askReplicas(ctx, view), own: publicKey(view.Dialer.Key)}
 
 	// Until the members change for the first time, their addresses come from the configuration files of the running
 	// replicas. If a running replica was too slow for the first attempt, ask again and wait for it.

@@ -57,7 +57,6 @@ func (adm *admin) reviewProposals(ctx context.Context, enacted bool) ([]Review, 
 // An agenda holds the proposals of a cluster, and the configuration that the open ones would change.
 type agenda struct {
 	*members
-	view      *clusterview.View
 	formerIDs []crypto.ClusterID
 	proposals []Proposal
 	fetched   membership.SettingsIndex // fetched holds the settings that fetchBases has found.
@@ -69,7 +68,7 @@ func (adm *admin) agenda(ctx context.Context, v *clusterview.View, enacted bool)
 	if err != nil {
 		return nil, err
 	}
-	a := &agenda{members: m, view: v, formerIDs: adm.o.FormerIDs, fetched: membership.SettingsIndex{}}
+	a := &agenda{members: m, formerIDs: adm.o.FormerIDs, fetched: membership.SettingsIndex{}}
 	if m.Config.RulesVersion == 0 { // Version 0 has no proposals.
 		return a, nil
 	}

@@ -122,7 +122,7 @@ func (adm *admin) planSpace(ctx context.Context, s Space) (*Plan, error) {
 				return nil, &RejectedError{rules.NoSpacesYet.With(m.Config.RulesVersion)}
 			}
 
-			a := &agenda{members: m, view: v}
+			a := &agenda{members: m}
 			changes := a.describeSpace(ctx, (*Space)(canonical), true)
 			return &Plan{Replica: -1, op: op, Changes: adviseUpdate(changes)}, nil
 		})

@@ -73,13 +73,12 @@ grow() {
     ssh "${hosts[i]}" "$(commands 4)" &>"$homes-$i.log" &
   done
   follow 5
-  [ "$1" = new ] || follow 6
   [[ $(pbft member list) != *localhost* ]]
-  follow 7
+  follow 6
   curl -fsS -o /dev/null --cacert cluster.crt https://d.example:30003/healthz
   prints 'From one machine to several' timeout 60 pbftd etcd .
 
-  follow 8 &
+  follow 7 &
   eventually prints '"value": ?"Yg=="' curl -fsS -d '{"key":"YQ=="}' 127.0.0.1:2379/v3/kv/range
   curl -fsS -o /dev/null -d '{"key":"YQ==","value":"Yw=="}' 127.0.0.1:2379/v3/kv/put
 

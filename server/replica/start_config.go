@@ -188,7 +188,7 @@ func (r *Replica) checkFile() error {
 	}
 	if names := file.Differs(config.EncodeValues(now.Shared())); len(names) > 0 {
 		r.log.Info("the configuration file is older or newer than this replica's data, and the cluster's values apply; "+
-			"change settings with \"pbft member set\", and addresses with \"pbft member replace\"", "differs", names)
+			"change settings with \"pbft member set\", and addresses with \"pbft member move\"", "differs", names)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -110,8 +111,16 @@ func (p *peer) addr() string {
 }
 
 func (p *peer) state() PeerState {
-	s := PeerState{Index: int(p.index), Address: p.addr(), Dropped: p.dropped.Load()}
+	s := PeerState{Index: int(p.index), Dropped: p.dropped.Load()}
+
+	// Failed attempts go round all the addresses, so the preferred one is reported unless another has led to the link.
+	if len(p.addrs) > 0 {
+		s.Address = p.addrs[0]
+	}
 	if l := p.link.Load(); l != nil {
+		if slices.Contains(p.addrs, l.remote) {
+			s.Address = l.remote
+		}
 		s.Connected = true
 		s.QueuedBytes = l.connect.queued() + l.bulk.queued()
 	}

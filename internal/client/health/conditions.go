@@ -17,7 +17,7 @@ var (
 	clusterConditions = []func(*Cluster) Problem{
 		noQuorum, unconfirmed, noPrimary,
 		stateLimit, clientLimit, idLimit, idempotencyLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
-		quotaNearlyFull, mixedHistoryKeep, unsharedHistory, mixedAddresses,
+		quotaNearlyFull, mixedHistoryKeep, unsharedHistory, mixedAddresses, staleAddresses,
 		timersFailing, timersDue, timersSuspended,
 	}
 	replicaConditions = []func(*Cluster, *Replica) Problem{

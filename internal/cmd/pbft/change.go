@@ -319,7 +319,7 @@ func (p *program) warnUnknownHosts(ctx context.Context, x *pbftclient.Plan) {
 		}
 		if _, err := net.DefaultResolver.LookupHost(ctx, n.Host); err != nil {
 			p.names.Notef(p.stderr, "warning: the name %s does not resolve on this host; if it is wrong, "+
-				"correct it with \"member replace\"", n.Host)
+				"correct it with \"member move\"", n.Host)
 		}
 	}
 }

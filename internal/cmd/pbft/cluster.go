@@ -38,6 +38,7 @@ type cluster struct {
 	clusterview.View
 
 	file *config.Config // file is the configuration file, or nil if only --replicas is given.
+	path string         // path is the name of that file.
 	own  []string       // own holds the addresses from the file or from --replicas, by index.
 	key  keys.Signer    // key is this client's key, if the cluster requires one.
 	name string         // name is the client's name from the key file.
@@ -172,6 +173,7 @@ func (c *cluster) load(o *options) error {
 		return cli.BadConfig(err)
 	}
 	c.file = cfg
+	c.path = file
 	c.cfg = cfg
 	if c.own == nil {
 		c.own = addrsOf(cfg)

@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -28,9 +29,12 @@ func withShared(file, shared *config.Config) (*config.Config, error) {
 
 // fileForNewHost returns a configuration file with which a new host can join. The file lists the addresses that the
 // cluster has recorded, rather than the caller's own.
-func (c *cluster) fileForNewHost(shared *config.Config) ([]byte, error) {
+func (c *cluster) fileForNewHost(ctx context.Context, shared *config.Config) ([]byte, error) {
 	next, err := withShared(c.file, shared)
 	if err != nil {
+		return nil, err
+	}
+	if err := c.checkAddresses(ctx, next); err != nil {
 		return nil, err
 	}
 	next.ClusterState = config.Existing
@@ -52,13 +56,11 @@ func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, er
 		return nil, err
 	}
 	for i, own := range c.file.Nodes[:min(len(c.file.Nodes), len(next.Nodes))] {
-		routes := c.Known.Routes(i)
 		n := &next.Nodes[i]
-		wasShared := i < len(before.Nodes) && before.Nodes[i].Addr() == own.Addr() && before.Nodes[i].PeerPort == own.PeerPort
+		wasShared := i < len(before.Nodes) && samePlace(before.Nodes[i], own)
 		// If the replica has moved, the caller's own address, such as a tunnel, still leads to the old host.
 		moved := i < len(before.Nodes) && before.Nodes[i].Addr() != n.Addr()
-		if !n.Removed && !wasShared && !moved && len(routes) > 0 && routes[0].Addr == c.own[i] &&
-			routes[0].PeerAddr == own.PeerAddr() {
+		if !n.Removed && !wasShared && !moved && c.hasOwnAddress(i) {
 			n.Host = own.Host
 			n.Port = own.Port
 			n.PeerPort = own.PeerPort
@@ -84,8 +86,11 @@ func (p *program) checkWrite(write bool) error {
 
 // refreshFile updates the configuration file if write is set. Otherwise it only prints a note if the file is out of
 // date.
-func (p *program) refreshFile(c *cluster, shared, before *config.Config, write bool) error {
+func (p *program) refreshFile(ctx context.Context, c *cluster, shared, before *config.Config, write bool) error {
 	next, err := c.updatedFile(shared, before)
+	if err == nil && write {
+		err = c.checkAddresses(ctx, next)
+	}
 	if err != nil {
 		return err
 	}

@@ -73,7 +73,7 @@ func (p *program) listMembers(ctx context.Context, c *cluster, o *listOptions) e
 	p.warnUnconfirmed(c)
 	var file []byte
 	if o.file {
-		file, err = c.fileForNewHost(m.Config)
+		file, err = c.fileForNewHost(ctx, m.Config)
 	}
 	switch {
 	case err != nil:

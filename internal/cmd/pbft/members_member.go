@@ -20,7 +20,7 @@ import (
 func (p *program) memberCommand() *cobra.Command {
 	return withCommands(&cobra.Command{
 		Use:   "member",
-		Short: "List, add, remove and replace replicas, and change their shared settings",
+		Short: "List, add, remove, replace and move replicas, and change shared settings",
 		Long: `member changes the cluster while it is running. All replicas switch to the change at
 the same point, which begins a new epoch. Changes need an administrator's key, and
 are refused if they would leave the cluster without a quorum. With --write, each
@@ -30,7 +30,7 @@ change and shows what it would do.
 If admin_quorum is above 1, a command only proposes its change. It prints the id that
 the other administrators must approve, and exits with code 10 unless --wait is given.`,
 	}, p.memberListCommand(), p.memberAddCommand(), p.memberRemoveCommand(), p.memberReplaceCommand(),
-		p.memberKeyCommand(), p.memberRekeyCommand(), p.memberSetCommand())
+		p.memberMoveCommand(), p.memberKeyCommand(), p.memberRekeyCommand(), p.memberSetCommand())
 }
 
 // withCommands completes a command that only groups others.
@@ -52,6 +52,9 @@ type editor struct {
 
 	// advise, if it is not nil, returns what the administrator must do once the change has taken effect.
 	advise func(x *pbftclient.Plan, args []string) string
+
+	// unneeded reports an edit that changes nothing. If it is empty, such an edit is an error.
+	unneeded string
 }
 
 // editCommand adds the flags and the implementation to a command that changes the members or the settings.
@@ -74,6 +77,10 @@ func (p *program) editCommand(cmd *cobra.Command, e editor) *cobra.Command {
 			return refusedIfDenied(err)
 		}
 		x := &change{Plan: plan, changeOptions: o, timeout: changeTimeout, text: messageOf}
+		if plan.Unneeded && e.unneeded != "" {
+			x.text = func(pbftclient.Effect) string { return e.unneeded }
+			return p.carryOut(ctx, c, x)
+		}
 		if plan.Unneeded { // Unlike a redundant grant, a redundant edit has always been an error.
 			if *o.json {
 				_ = cli.WriteJSON(p.stdout, x.report(pbftclient.Effect{}, nil)) // The command fails in any case.
@@ -103,7 +110,10 @@ func (p *program) memberAddCommand() *cobra.Command {
 		Long: `add makes the replica at HOST:PORT a member. KEY is what "` + p.names.Other + ` key FILE" prints on
 its host. The replica gets its vote automatically once it has fetched the state, and
 does not count towards quorums until then. It takes the lowest free index, which may
-be that of a removed replica.`,
+be that of a removed replica.
+
+To replace a replica, use "` + p.names.Self + ` member replace" instead. A fifth replica raises the
+quorum to four, so the cluster would stop with the organisation that holds two.`,
 		Args: cli.Args(2, 2, "an address and a key"),
 	}
 	peerPort := cmd.Flags().Uint16("peer-port", 0,
@@ -156,9 +166,8 @@ func (p *program) memberReplaceCommand() *cobra.Command {
 		Short: "Put another host in a replica's place",
 		Long: `replace gives a replica's place to the one at HOST:PORT, whose public key is KEY. The
 old replica stops by itself if it is still running. Until the new one has fetched the
-state, the cluster tolerates one faulty replica fewer. To avoid that, add the new
-replica first, and then remove the old one. To move a replica with its data, give it
-the same KEY.`,
+state, it counts as faulty, so the change is refused unless the others form a quorum.
+For a replica that keeps its key and its data, use "` + p.names.Self + ` member move".`,
 		Args: cli.Args(3, 3, "an index, an address and a key"),
 	}
 	peerPort := cmd.Flags().Uint16("peer-port", 0, "the `PORT` at which the other replicas connect "+

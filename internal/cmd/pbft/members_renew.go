@@ -67,7 +67,7 @@ func (c *cluster) awaitDecision(ctx context.Context, x *change, id pbftclient.Pr
 
 // renewFiles updates the configuration file and the files beside it, as far as the options ask for that.
 func (p *program) renewFiles(ctx context.Context, c *cluster, now, before *config.Config, o *changeOptions) error {
-	if err := p.refreshFile(c, now, before, o.writes()); err != nil || !o.writes() || c.Unconfirmed != nil {
+	if err := p.refreshFile(ctx, c, now, before, o.writes()); err != nil || !o.writes() || c.Unconfirmed != nil {
 		return err
 	}
 	lacking := p.renewCertificates(ctx, c, now)
@@ -102,7 +102,7 @@ func (p *program) awaitNewcomer(ctx context.Context, c *cluster, before *config.
 			if err := c.reload(&p.options); err != nil {
 				return err
 			}
-			return p.refreshFile(c, latest.Config, before, true)
+			return p.refreshFile(ctx, c, latest.Config, before, true)
 		}
 	}
 	return lacking

@@ -103,7 +103,7 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 
 	if c.restrictToOwn(s) {
 		if latest, err := c.Found.Latest(); err == nil && s.Unconfirmed == nil && !o.json {
-			_ = p.refreshFile(c, latest.Config, latest.Config, false) // This only prints a note.
+			_ = p.refreshFile(ctx, c, latest.Config, latest.Config, false) // This only prints a note.
 		}
 		if c.diagnose(s).LeftBehind(c.ownReplica()) && !o.json {
 			defer p.noteOwnProblems(s)

@@ -66,6 +66,8 @@ func (c *cluster) summarise(s *pbftclient.Status) (lines []string) {
 		}
 	}
 
+	lines = append(lines, c.addressNotes(diagnosis)...)
+
 	switch {
 	case refused:
 		return append(lines, "the cluster's health is unknown: "+verdict)
