@@ -188,6 +188,7 @@ func planEdit(ctx context.Context, view *clusterview.View, edit Edit, force bool
 	plan.Changes = append(plan.Changes, describeClients(grantsOf(ctx, view), m.Config, &next, plan.note.Organisation)...)
 	plan.Changes = append(plan.Changes, founding.AuthorWarnings(m.Config, &next, m.own, plan.note.Organisation)...)
 	plan.Changes = append(plan.Changes, m.keyWarnings(&next)...)
+	plan.Changes = append(plan.Changes, m.indispensableWarnings(&next)...)
 
 	plan.op = (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)
 	plan.removesCaller = !slices.Contains(next.Admins, m.own)

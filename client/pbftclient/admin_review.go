@@ -137,7 +137,8 @@ func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource
 		r.Changes = []string{fmt.Sprintf("make a change that this client does not understand: %v", err)}
 	case base != nil && r.State == ProposalOpen:
 		r.Changes = slices.Concat(describeChange(base, next), describeClients(grants, base, next, r.Organisation),
-			founding.AuthorWarnings(base, next, r.Author, r.Organisation), a.keyWarnings(next))
+			founding.AuthorWarnings(base, next, r.Author, r.Organisation), a.keyWarnings(next),
+			a.indispensableWarnings(next))
 	default:
 		r.Changes = append(describeChange(base, next), founding.Revocation(r.Organisation)...)
 	}
