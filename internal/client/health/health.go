@@ -178,15 +178,20 @@ func (p Problem) String() string {
 	return p.Text + `: "` + p.Quote + `"`
 }
 
+// about completes what a condition has found. subject names the replica, and is empty for the whole cluster.
+func (p Problem) about(replica int, subject string) Problem {
+	p.Replica = replica
+	p.predicate = escape.Printable(p.Text)
+	p.Text = escape.Printable(subject + p.Text)
+	p.Quote = escape.Printable(fmt.Sprintf("%.500s", p.Quote))
+	return p
+}
+
 // Problems returns everything that is wrong, beginning with what affects the whole cluster.
 func (c *Cluster) Problems() (all []Problem) {
 	add := func(p Problem, replica int, subject string) {
 		if p.Kind != "" {
-			p.Replica = replica
-			p.predicate = escape.Printable(p.Text)
-			p.Text = escape.Printable(subject + p.Text)
-			p.Quote = escape.Printable(fmt.Sprintf("%.500s", p.Quote))
-			all = append(all, p)
+			all = append(all, p.about(replica, subject))
 		}
 	}
 	if err := c.view.Unconfirmed; errors.Is(err, membership.ErrOutdated) { // Anything else would blame healthy replicas.

@@ -36,19 +36,25 @@ counts the requests that are waiting to be ordered. RULES and APP show the versi
 force and, after the slash, the newest one that the replica supports. Each row is
 one replica's own claim, which may be false.
 
-With --watch, status repeats this every second until it is interrupted. With a
-replica's key (--key), which needs no grant, it shows only that replica.
+With --watch, status repeats this every second until it is interrupted. On a host
+without an administrator's key, it uses the replica's key, which needs no grant, and
+shows only that replica.
 
 With --wait, status waits until every replica is healthy: it answers, votes, is ready
 for requests, is connected to the others and has caught up with them. If that takes
 longer than --timeout, status fails and says which replicas are not healthy, and why.
 A warning, such as that a replica has once contradicted itself, does not delay it.
+With a replica's key, status waits until that replica is ready and linked to every
+other voter, and all of them vote. Use this at each step of a rolling restart.
 
-Exit codes: 0 a quorum answered or, with --wait, every replica is healthy; 3 with
+Exit codes: 0 a quorum answered or, with --wait, the wait has succeeded; 3 with
 --wait, the cluster refuses the key; 1 otherwise.`,
-		Args:    cli.Args(0, 0, "no arguments"),
-		PreRunE: o.check,
-		RunE:    p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.status(ctx, c, &o) }),
+		Args: cli.Args(0, 0, "no arguments"),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			p.options.defaultToHostKey()
+			return o.check(cmd)
+		},
+		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.status(ctx, c, &o) }),
 	}
 	cmd.Flags().BoolVar(&o.json, "json", false, "print one line of JSON for each replica (see docs/scripting.md)")
 	cmd.Flags().BoolVar(&o.watch, "watch", false, "repeat every second")
@@ -57,7 +63,7 @@ Exit codes: 0 a quorum answered or, with --wait, every replica is healthy; 3 wit
 	return cmd
 }
 
-func (o *statusOptions) check(cmd *cobra.Command, _ []string) error {
+func (o *statusOptions) check(cmd *cobra.Command) error {
 	switch {
 	case o.wait && o.watch:
 		return cli.Misused(errors.New("--wait and --watch cannot be combined"))
@@ -104,6 +110,7 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 	if c.restrictToOwn(s) {
 		if latest, err := c.Found.Latest(); err == nil && s.Unconfirmed == nil && !o.json {
 			_ = p.refreshFile(ctx, c, latest.Config, latest.Config, false) // This only prints a note.
+			p.noteOwnAddresses(c, s)
 		}
 		if c.diagnose(s).LeftBehind(c.ownReplica()) && !o.json {
 			defer p.noteOwnProblems(s)
@@ -148,7 +155,22 @@ func (p *program) waitHealthy(ctx context.Context, c *cluster, o *statusOptions,
 
 	limited, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	s, err := client.WaitHealthy(limited)
+
+	// A replica's key that is newer than the file is recognised only once the cluster has been asked.
+	var s *pbftclient.Status
+	if c.ownReplica() < 0 {
+		s, err = client.WaitHealthy(limited)
+	}
+	if c.ownReplica() >= 0 && (s == nil || errors.Is(err, pbftclient.ErrRefused)) {
+		s, err = c.awaitOwn(limited, client)
+		if err == nil {
+			return p.concludeOwn(c, s, o, show)
+		}
+		if errors.Is(err, errNotOperator) {
+			s, err = client.WaitHealthy(limited)
+		}
+	}
+
 	if errors.Is(err, pbftclient.ErrOutdatedConfig) {
 		return cmp.Or(p.printStatus(s, show), err)
 	}

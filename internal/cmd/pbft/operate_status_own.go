@@ -1,11 +1,18 @@
 package pbft
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/health"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
 // ownReplica returns the index of the replica whose key this client uses, or -1. An operator may use
@@ -49,4 +56,90 @@ func (p *program) noteOwnProblems(s *pbftclient.Status) {
 			p.names.Notef(p.stderr, "problem: %s", problem.Text)
 		}
 	}
+}
+
+// noteOwnAddresses tells an operator if the host's file and the cluster have different addresses.
+func (p *program) noteOwnAddresses(c *cluster, s *pbftclient.Status) {
+	diagnosis := c.diagnose(s)
+	if stale := diagnosis.StaleAddresses(); stale != 0 {
+		p.names.Notef(p.stderr, "warning: %s", health.DescribeStale(stale))
+	}
+	p.noteAll(c.addressNotes(diagnosis))
+}
+
+// ownPause is the interval at which awaitOwn asks for the status.
+const ownPause = 250 * time.Millisecond
+
+// errNotOperator means that the client's key has been retired, or has a grant that shows it all replicas.
+var errNotOperator = errors.New("this key is not that of an operator")
+
+// awaitOwn waits until the operator's own replica is ready and linked to every other voter. If the deadline of ctx
+// comes first, it returns the last status, which is then not healthy.
+func (c *cluster) awaitOwn(ctx context.Context, client *pbftclient.Client) (last *pbftclient.Status, err error) {
+	for {
+		s, err := client.Status(ctx)
+		switch {
+		case err != nil:
+			return nil, err
+		case c.outdated():
+			return s, c.Unconfirmed
+		case !c.restrictToOwn(s), c.denied() && disowns(&s.Replicas[0]):
+			return nil, errNotOperator
+		}
+
+		s.Problems = nil
+		diagnosis := c.diagnose(s)
+		for _, x := range diagnosis.OwnProblems(&diagnosis.Replicas[0]) {
+			s.Problems = append(s.Problems,
+				pbftclient.Problem{Replica: x.Replica, Kind: x.Kind, Text: x.String(), Warning: x.Warning})
+		}
+		if s.Healthy() {
+			return s, nil
+		}
+
+		// A round that the deadline has cut short would blame a replica that merely had no time to answer.
+		if deadline, _ := ctx.Deadline(); last == nil || time.Now().Before(deadline) {
+			last = s
+		}
+		if wait.Sleep(ctx, ownPause) {
+			continue
+		}
+		if errors.Is(ctx.Err(), context.Canceled) {
+			return nil, context.Cause(ctx)
+		}
+		return last, nil
+	}
+}
+
+// disowns reports whether the operator's replica runs, but no longer with the operator's key. That the others refuse
+// the key is not enough, because early releases know no replicas' keys.
+func disowns(r *pbftclient.ReplicaStatus) bool {
+	return r.State == health.Refuses || membership.HasOtherKey(errors.Unwrap(r.Err))
+}
+
+// concludeOwn prints the status that awaitOwn has returned, and fails unless it is healthy.
+func (p *program) concludeOwn(c *cluster, s *pbftclient.Status, o *statusOptions, show statusView) error {
+	if err := p.printStatus(s, show); err != nil {
+		return err
+	}
+
+	var problems, warnings []string
+	for _, problem := range s.Problems {
+		if problem.Warning {
+			warnings = append(warnings, "warning: "+problem.Text)
+		} else {
+			problems = append(problems, problem.Text)
+		}
+	}
+	if !o.json { // The JSON has the warnings.
+		p.noteAll(slices.Concat(warnings, c.addressNotes(c.diagnose(s))))
+	}
+
+	if len(problems) > 0 {
+		return fmt.Errorf("after %v, it is not safe to stop another replica\n%s", o.timeout, strings.Join(problems, "\n"))
+	}
+	if !o.json {
+		p.names.Notef(p.stderr, "replica %d votes, and is linked to every other voter", s.Replicas[0].Index)
+	}
+	return nil
 }

@@ -4,10 +4,12 @@ package pbft
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
@@ -36,6 +38,8 @@ func TestAnOperatorWithAnOldFileUsesTheReplicasNewKey(t *testing.T) {
 			}
 		}
 		checkOwn()
+		operator.wants(t, exitOK, "replica 1 votes, and is linked", "status", "--wait")
+		retired.wants(t, exitRefused, "refuses this key", "status", "--wait")
 		operator.wants(t, exitOK, operator.key, "member", "list", "--file")
 		operator.wants(t, exitFailed, "a replica's key reads only", "grants")
 		retired.wants(t, exitFailed, "refuse this client's key", "member", "list", "--file")
@@ -51,9 +55,46 @@ func TestAReplicasKeyWithAGrantSeesAllReplicas(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)
-		r.wants(t, exitRefused, "the read right", "--key", r.Keys[1], "status", "--wait")
+		r.wants(t, exitOK, "linked to every other voter", "--key", r.Keys[1], "status", "--wait")
 		r.want(t, exitOK, "grant", "north", r.Config.Nodes[1].Key, "--rights", "read")
 		r.wants(t, exitOK, "\n0 ", "--key", r.Keys[1], "status")
+		r.wants(t, exitOK, "the cluster is healthy", "--key", r.Keys[1], "status", "--wait")
+	})
+}
+
+func TestAnOperatorWaitsUntilItIsSafeToRestartTheNextReplica(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "durability: disk")
+
+		// The host has only its own key, and the command finds it.
+		host := &running{Cluster: r.Cluster, file: filepath.Join(t.TempDir(), "pbft.yaml")}
+		for from, to := range map[string]string{r.file: "pbft.yaml", r.Keys[2]: "replica.pem"} {
+			text, err := os.ReadFile(from)
+			if err == nil {
+				err = os.WriteFile(filepath.Join(filepath.Dir(host.file), to), text, 0o600)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		r.StopReplica(2)
+		host.wants(t, exitFailed, "replica 2 does not answer", "status", "--wait", "--timeout=20s")
+
+		r.StopReplica(3)
+		r.Restart(2)
+		r.WaitReady(2)
+		host.wants(t, exitFailed, "replica 2 has no link to replica 3 at "+r.Config.Nodes[3].PeerAddr(),
+			"status", "--wait", "--timeout=20s")
+		host.wants(t, exitFailed, `"kind":"disconnected"`, "status", "--wait", "--timeout=2s", "--json")
+
+		r.Restart(3)
+		host.wants(t, exitOK, "replica 2 votes, and is linked to every other voter", "status", "--wait")
+		if s := r.Status(3); s.GetStatus() != pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL {
+			t.Errorf("the wait has ended while replica 3 has the status %v", s.GetStatus())
+		}
+		r.newActor(t, "stranger").wants(t, exitRefused, "refuses this key", "status", "--wait")
 	})
 }
 
