@@ -240,6 +240,7 @@ func TestEveryAlertIsTestedAndDocumented(t *testing.T) {
 func TestTheKubeletsProbesNeedNoKey(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartSigned(t, 4, "")
+		time.Sleep(time.Second) // A replica is ready before it has heard from all its peers.
 		for _, manifest := range manifests {
 			schemes := valuesOf(t, manifest, "scheme")
 			for i, path := range valuesOf(t, manifest, "path") {
@@ -250,6 +251,39 @@ func TestTheKubeletsProbesNeedNoKey(t *testing.T) {
 		for _, path := range valuesOf(t, "kubernetes/proxy/etcd.yaml", "path") {
 			get(t, proxy+path)
 		}
+	})
+}
+
+func TestARollingUpdateWaitsUntilTheNewPodIsLinkedToEveryVoter(t *testing.T) {
+	paths := valuesOf(t, "kubernetes/statefulset.yaml", "path")
+	readiness := paths[len(paths)-1]
+
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "durability: disk")
+		transport := testport.Transport()
+		defer transport.CloseIdleConnections()
+		want := func(when string, replica int, path string, code int) {
+			t.Helper()
+			time.Sleep(5 * time.Second)
+			resp, err := (&http.Client{Transport: transport}).Get(c.URL(replica, path))
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = resp.Body.Close()
+			if resp.StatusCode != code {
+				t.Errorf("%s, %s of replica %d returns %d, want %d", when, path, replica, resp.StatusCode, code)
+			}
+		}
+
+		want("at first", 2, readiness, http.StatusOK)
+		c.StopReplica(1)
+		c.Restart(3)
+		want("with a bare quorum", 3, "/readyz", http.StatusOK)
+		want("with a bare quorum", 3, readiness, http.StatusServiceUnavailable)
+		want("with a bare quorum", 2, readiness, http.StatusOK)
+
+		c.Restart(1)
+		want("with all replicas", 3, readiness, http.StatusOK)
 	})
 }
 

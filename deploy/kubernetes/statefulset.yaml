@@ -77,10 +77,11 @@ spec:
             periodSeconds: 20
             timeoutSeconds: 10
             failureThreshold: 6
-          # /readyz requires that the replica has a quorum and has caught up. Rolling updates and the
-          # disruption budget rely on that. Four successes in a row show that it keeps up for about 15 seconds.
+          # Rolling updates and the disruption budget stop the next replica once this one is ready. A quorum is
+          # not enough for that, so "linked" makes a new pod wait until it has a link to every other voter.
+          # Four successes in a row show that it keeps up for about 15 seconds.
           readinessProbe:
-            httpGet: {scheme: HTTPS, port: public, path: /readyz}
+            httpGet: {scheme: HTTPS, port: public, path: "/readyz?linked"}
             periodSeconds: 5
             timeoutSeconds: 5
             successThreshold: 4

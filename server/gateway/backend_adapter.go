@@ -50,6 +50,9 @@ func (a adapter) Follow(ctx context.Context, kind feed.Kind, from feed.Position,
 	return a.feed.Follow(ctx, kind, from, send)
 }
 
+// Linked succeeds, because only a replica has peers.
+func (adapter) Linked() error { return nil }
+
 func (a adapter) AnswerReadsOf(asker int, _ string, ops [][]byte, answer func(int, uint64, []byte, bool)) {
 	a.AnswerReads(asker, ops, answer)
 }

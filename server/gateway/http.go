@@ -408,9 +408,14 @@ func (s *Server) serveHealth(w http.ResponseWriter, _ *http.Request) {
 	}{Status: "alive", Index: s.index, Version: s.o.Version})
 }
 
-// serveReady reports whether the replica orders requests now.
-func (s *Server) serveReady(w http.ResponseWriter, _ *http.Request) {
-	if err := s.backend.Ready(); err != nil {
+// serveReady reports whether the replica orders requests now. A rolling update adds "?linked", because it must not stop
+// the next replica while this one has no more than a quorum.
+func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
+	err := s.backend.Ready()
+	if err == nil && r.URL.Query().Has("linked") {
+		err = s.backend.Linked()
+	}
+	if err != nil {
 		writeError(w, errNotReady(err))
 		return
 	}

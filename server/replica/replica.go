@@ -179,6 +179,7 @@ type Replica struct {
 	readFrom atomic.Pointer[consensus.ReadFloor]
 	epoch    atomic.Pointer[message.EpochStart] // epoch is the current epoch's proof, or nil for the data's first epoch.
 	moved    atomic.Int64                       // moved is when this replica entered the epoch, in Unix nanoseconds.
+	linked   atomic.Bool                        // linked is set once served.Linked has succeeded.
 	status   atomic.Uint32                      // status holds a message.ReplicaStatus, which reason explains.
 	reason   atomic.Pointer[string]
 	halted   chan struct{} // halted is closed by halt.

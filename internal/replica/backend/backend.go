@@ -31,6 +31,8 @@ type Replica interface {
 	SpaceLister
 	ProgramFinder
 
+	// Linked returns an error until a call finds the replica linked to every other voter, and all of them voting.
+	Linked() error
 	// RetryAfter returns how long it will take until the replica's queue has room again.
 	RetryAfter() time.Duration
 	// RoundTrip returns how long a quorum takes to answer, or 0 if that is unknown.
