@@ -59,6 +59,9 @@ type Config struct {
 	Sealed []string
 	// ClusterState is NewCluster or Existing.
 	ClusterState string
+	// FoundUntil is the start of the last day, in UTC, on which replicas without data may found the cluster. It comes from
+	// a comment in the file (see [FoundingMark]). If it is zero, only ClusterState and the founding records decide.
+	FoundUntil time.Time
 	// Durability is Disk or Memory.
 	Durability string
 	// DataDir is the data directory. Replica i uses the subdirectory named i.

@@ -73,6 +73,7 @@ func (p *parser) parse(data []byte) (*Config, error) {
 	}
 
 	p.read(root)
+	p.readFoundUntil()
 	if len(p.errs) > 0 {
 		return nil, p.problems()
 	}

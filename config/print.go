@@ -78,7 +78,7 @@ func (c *Config) YAML() ([]byte, error) {
 	if err := enc.Encode(root); err != nil {
 		return nil, fmt.Errorf("cannot encode the configuration: %w", err)
 	}
-	return c.MarkJoining(out.Bytes()), enc.Close()
+	return c.markFounding(c.MarkJoining(out.Bytes())), enc.Close()
 }
 
 // list returns a YAML list with one line per item.

@@ -18,8 +18,9 @@ type restart struct {
 	batches         []logged // batches are to be executed again. They lead from the state on disk up to h.
 	chosen          []choice // chosen holds the batches that the current view began with.
 
-	undecided bool // undecided is set if the replica started empty and the answers do not yet show whether it is new.
-	tooMany   bool // tooMany is set once the replica has reported that more than f replicas lost their votes.
+	undecided   bool // undecided is set if the replica started empty and the answers do not yet show whether it is new.
+	tooMany     bool // tooMany is set once the replica has reported that more than f replicas lost their votes.
+	mayNotFound bool // mayNotFound is set by ForbidFounding.
 }
 
 // logged is a committed batch from the log, with the epoch in which it was ordered.
@@ -169,13 +170,18 @@ func (r *Replica) isReadyToVoteAsNew() bool {
 func (r *Replica) countUnseen() int {
 	// When a cluster is founded, nobody votes yet, so peers that are starting must count. Once it is known to have run,
 	// they must not, or replicas that all lost their data could declare each other new.
-	mayFound := !r.isInvited() && !r.rejoin.emptied
+	mayFound := !r.isInvited() && !r.rejoin.emptied && !r.restart.mayNotFound
 	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote && (p.takesPart() || mayFound) })
 }
 
 // LostData tells the core, before InStart, that this replica has taken part although its records do not show it. It
 // then believes only peers that are voting, so it cannot found the cluster again.
 func (r *Replica) LostData() { r.rejoin.emptied = true }
+
+// ForbidFounding tells the core, before InStart, that this replica may only join a cluster that is running. As after
+// LostData, it believes only peers that are voting. However, it does not claim that the cluster has run, because its
+// peers would record that, and could then never found the cluster.
+func (r *Replica) ForbidFounding() { r.restart.mayNotFound = true }
 
 // mayHaveSeen reports whether this replica may have seen a vote from peer i. While it knows that it has lost its data,
 // it does not testify that anybody is new.

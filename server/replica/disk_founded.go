@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -18,6 +20,8 @@ import (
 // An empty data directory looks the same on a cluster's first day as after a lost disk. A replica therefore leaves a
 // founding record outside that directory when it first takes part (docs/founding.md). Its name says that the replica
 // has run, and its text may say on which disk (disk_mount.go).
+//
+// A host that is rebuilt loses the record too, so the configuration of a new cluster also limits the founding by date.
 
 const foundingText = "This replica has taken part in its cluster. If it loses its data, this file keeps it from\n" +
 	"founding the cluster a second time. Delete it only in order to start over; see docs/founding.md.\n"
@@ -73,8 +77,8 @@ func (r *Replica) recordFounding() {
 		failed = errors.Join(failed, err)
 	}
 
-	// With "cluster_state: existing", the replica would not found a cluster even without the record.
-	if failed != nil && r.file.ClusterState != config.Existing {
+	// The configuration may prevent a second founding even without the record.
+	if failed != nil && r.file.ClusterState != config.Existing && r.file.FoundUntil.IsZero() {
 		r.log.Warn("cannot keep a founding record away from the data, so this replica could found its cluster again "+
 			"after losing its disk; add \"cluster_state: existing\" to its configuration (docs/founding.md)", "err", failed)
 	}
@@ -129,7 +133,7 @@ func (r *Replica) checkFounding(at consensus.Position) error {
 
 	record := r.findFounding()
 	if record == "" {
-		return nil
+		return r.checkPermission(alone)
 	}
 
 	// The replica has run, but its log does not show it, so the data is gone. Only peers can bring it back.
@@ -144,12 +148,43 @@ func (r *Replica) checkFounding(at consensus.Position) error {
 	return nil
 }
 
-// checkAnyData returns an error if this process runs all replicas of a cluster that has run, and none of them has data.
-// They would wait for each other forever.
+// checkPermission keeps an empty replica from founding its cluster once the permission to do so has lapsed.
+func (r *Replica) checkPermission(alone bool) error {
+	lapsed := r.lapsedError()
+	if lapsed == nil || alone {
+		return lapsed
+	}
+
+	r.core.ForbidFounding()
+	r.startingReason = "it is waiting for peers that have data: " + lapsed.Error()
+	r.events.lostData("this replica will join its cluster, but will not found it", "reason", lapsed)
+	return nil
+}
+
+// lapsedError returns an error if the last day on which the cluster may be founded is over.
+func (r *Replica) lapsedError() error {
+	lastDay := r.file.FoundUntil
+	if lastDay.IsZero() || time.Now().Before(lastDay.AddDate(0, 0, 1)) {
+		return nil
+	}
+
+	return fmt.Errorf("replica %d has no data in %s, and the permission to found its cluster ended on %s. If the cluster "+
+		"has never run, append the line '%s' to %s on each host, and restart the replicas. If it has, check that the disk "+
+		"is mounted, and see docs/recovery.md if too many replicas have lost their data",
+		r.o.Index, r.dir, lastDay.Format(time.DateOnly), config.FoundingMark(time.Now().AddDate(0, 0, 1)),
+		cmp.Or(r.file.File, "the configuration"))
+}
+
+// checkAnyData returns an error if this process runs all replicas of a cluster that they must not found, and none of
+// them has data. They would wait for each other forever.
 func (r *Replica) checkAnyData() error {
-	record := r.findFounding()
+	refusal := r.lapsedError()
+	if record := r.findFounding(); record != "" {
+		refusal = r.noDataError(record)
+	}
+
 	runsAll := max(r.o.ReplicasInProcess, r.o.Together, 1) >= r.file.NumReplicas()
-	if record == "" || !runsAll || r.file.Epoch > 0 {
+	if refusal == nil || !runsAll || r.file.Epoch > 0 {
 		return nil // After a seal, requireFirstState has better advice.
 	}
 
@@ -158,7 +193,7 @@ func (r *Replica) checkAnyData() error {
 			return err
 		}
 	}
-	return r.noDataError(record)
+	return refusal
 }
 
 func (r *Replica) lostDataError() error {

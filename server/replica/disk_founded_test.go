@@ -90,6 +90,71 @@ func TestEmptyReplicasDoNotFoundTheirClusterAgain(t *testing.T) {
 	}
 }
 
+// permitFounding sets the last day for the founding, as a number of days from today.
+func (l *epochLab) permitFounding(days int) {
+	file := *l.file
+	file.FoundUntil = time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, days)
+	l.file = &file
+}
+
+// wantNoVotes checks that running replicas stay out of the ordering.
+func (l *epochLab) wantNoVotes(which ...int) {
+	l.t.Helper()
+	votes := func(i int) bool { return l.info(i).Status == message.Normal }
+	if within(5*time.Second, func() bool { return slices.ContainsFunc(which, votes) }) {
+		l.t.Errorf("an empty replica votes:%s", l)
+	}
+}
+
+func TestRebuiltHostsDoNotFoundTheClusterOnceThePermissionHasLapsed(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := labWithBalance(t, 1)
+		l.permitFounding(-1)
+
+		// A single host rejoins as usual.
+		l.loseDisks(3)
+		l.loseRecords(3)
+		l.start(3)
+		l.await("replica 3 has rejoined", func() bool { return l.info(3).Status == message.Normal })
+
+		l.stop(3)
+		l.loseDisks(0, 1, 2)
+		l.loseRecords(0, 1, 2)
+		l.start(0, 1, 2)
+		l.wantNoVotes(0, 1, 2)
+	})
+}
+
+func TestALateFirstStartNeedsOnlyANewDate(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, "")
+		l.permitFounding(-1)
+
+		together := l.options(l.file, 0, l.file.Nodes[0])
+		together.ReplicasInProcess = 4
+		if _, err := replica.New(together); !strings.Contains(fmt.Sprint(err), "'# may be founded until: 2000-01-02'") {
+			t.Errorf("running all replicas gives %v, want the line to append", err)
+		}
+
+		l.start(0, 1, 2, 3)
+		l.wantNoVotes(0, 1, 2, 3)
+
+		// The permission includes its last day.
+		l.stop(0, 1, 2, 3)
+		l.permitFounding(0)
+		l.start(0, 1, 2)
+		l.wantAnswer("put a 1")
+
+		// Neither a founder that comes late nor a restart needs it.
+		l.permitFounding(-1)
+		l.start(3)
+		l.awaitVotes(0, 0, 1, 2, 3)
+		l.stop(0, 1, 2, 3)
+		l.start(1, 2, 3)
+		l.wantAnswer("put a 2")
+	})
+}
+
 func TestAnInterruptedFoundingContinues(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := newEpochLab(t, "")

@@ -8,9 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
@@ -29,9 +31,10 @@ files may come in any order, and may be saved emails or chats that contain one o
 descriptions. A FILE of - means standard input. Nothing is overwritten.
 
 Every organisation gets one replica and one administrator, and a change needs a quorum
-of the administrators. The same descriptions and settings always give the same files,
-so each organisation can run assemble for itself. It prints a fingerprint, which all
-must compare before they start their replicas.`,
+of the administrators. The same descriptions and settings always give the same
+configuration, so each organisation can run assemble for itself. It prints a fingerprint,
+which all must compare before they start their replicas. The file permits the first start
+for a week, so that hosts which are later rebuilt from it cannot found a second cluster.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return cli.Misused(errors.New("assemble needs the files with the descriptions of all organisations"))
@@ -75,9 +78,10 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 		return err
 	}
 	file := filepath.Join(dir, defaultConfig)
+	c.Config.FoundUntil = lastDayFor(file)
 	if err := writeOnce(newFile{
 		name: file,
-		text: c.File,
+		text: founding.Permit(c.File, c.Config.FoundUntil),
 	}, newFile{
 		name: filepath.Join(dir, certificates),
 		text: c.Certificates,
@@ -87,6 +91,14 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	fmt.Fprintf(p.stdout, "Wrote %s and %s.\n\n",
 		escape.ShellWord(file), escape.ShellWord(filepath.Join(dir, certificates)))
 	return p.printFingerprint(file, c.Config, own)
+}
+
+// lastDayFor returns the last day for founding the cluster. Repeating the command does not extend it.
+func lastDayFor(file string) time.Time {
+	if earlier, err := config.Load(file); err == nil {
+		return earlier.FoundUntil
+	}
+	return founding.LastDay()
 }
 
 // addAppSettings adds the initial settings of the chosen application, unless the user has set the same keys.

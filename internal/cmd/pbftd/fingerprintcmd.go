@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -196,6 +197,9 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	b.WriteString("Compare the whole fingerprint with every other organisation, by telephone or in person.\n")
 	if own.replica >= 0 && c.Epoch == 0 { // A later epoch needs an imported or recovered state first.
 		fmt.Fprintf(&b, "If everyone has the same one, start your replica: %s\n", p.startLine(file, own))
+		if !c.FoundUntil.IsZero() {
+			fmt.Fprintf(&b, "The file permits founding the cluster until %s.\n", c.FoundUntil.Format(time.DateOnly))
+		}
 	}
 
 	for _, warning := range p.warningsOf(c, own) {

@@ -10,6 +10,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
 )
 
 // runs runs a command line that must end with the given code and print the given text.
@@ -64,6 +67,40 @@ func TestFourOrganisationsFoundACluster(t *testing.T) {
 	if code != exitOK || b.options[0].KeyFile != filepath.Join("b", founderKey) {
 		t.Errorf("got exit code %d, want 0 and a start with the founder's key: %s", code, b.stderr.String())
 	}
+}
+
+func TestNewClustersOnSeveralHostsMayBeFoundedForAWeek(t *testing.T) {
+	files := describeAll(t)
+	runs(t, exitOK, "permits founding the cluster until", append([]string{"assemble", "--dir", "a"}, files...)...)
+	runs(t, exitOK, "Created", "init", "hosts", "--hosts", "a.example,b.example,c.example,d.example")
+	runs(t, exitOK, "Created", "init", "trial")
+
+	for dir, limited := range map[string]bool{"a": true, "hosts": true, "trial": false} {
+		cfg, err := config.Load(filepath.Join(dir, defaultConfig))
+		if err != nil {
+			t.Fatal(err)
+		}
+		days := time.Until(cfg.FoundUntil).Hours() / 24
+		if (limited && (days < 5 || days > 7)) || limited == cfg.FoundUntil.IsZero() {
+			t.Errorf("%s may be founded until %s", dir, cfg.FoundUntil)
+		}
+	}
+}
+
+func TestFoundersWhoAssembleOnDifferentDaysAgree(t *testing.T) {
+	files := describeAll(t)
+	assemble := append([]string{"assemble", "--dir", "a"}, files...)
+	fingerprint := regexp.MustCompile(`Fingerprint: .{71}\n`).FindString(runs(t, exitOK, "Fingerprint", assemble...))
+
+	text, err := os.ReadFile("a/pbft.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	writeText(t, "a/pbft.yaml", regexp.MustCompile(`until: .*`).ReplaceAllString(string(text), "until: 2020-01-01"))
+	runs(t, exitOK, fingerprint, "fingerprint", "--dir", "b", "a/pbft.yaml")
+
+	// Repeating the command does not renew the permission.
+	runs(t, exitOK, "until 2020-01-01", assemble...)
 }
 
 func TestFoundingOverwritesNothing(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -19,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/etcd/users"
@@ -45,8 +47,9 @@ curl. It never overwrites a file. By default, the replicas run on this machine a
 keep their data in DIR. Unless DIR has a .gitignore, it gets one for the keys and data.
 
 With --hosts, they run on those hosts instead. Copy ` + defaultConfig + ` and one replica's key
-file to each host, and then delete the key file here. If several organisations run
-the replicas and no key may leave its host, use describe and assemble instead.
+file to each host, delete the key file here, and start the replicas within a week.
+If several organisations run the replicas and no key may leave its host, use describe
+and assemble instead.
 
 Clients need keys too. ` + adminKey + ` is the key of the administrator, who grants access
 to other clients. The application that --app selects cannot be changed later.`,
@@ -56,7 +59,12 @@ to other clients. The application that --app selects cannot be changed later.`,
 			if err != nil {
 				return cli.Misused(fmt.Errorf("--app must be one of %s, got %q", strings.Join(p.apps.Names(), ", "), appName))
 			}
-			return p.initCluster(args[0], hosts, app)
+
+			var lastDay time.Time // A cluster on this machine is for trials, and may be founded at any time.
+			if hosts != nil {
+				lastDay = founding.LastDay()
+			}
+			return p.initCluster(args[0], hosts, app, lastDay)
 		},
 	}
 	cmd.Flags().StringSliceVar(&hosts, "hosts", nil,
@@ -72,7 +80,8 @@ to other clients. The application that --app selects cannot be changed later.`,
 	return cmd
 }
 
-func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
+// initCluster creates the files of a cluster. lastDay is as for founding.Permit.
+func (p *program) initCluster(dir string, hosts []string, app apps.App, lastDay time.Time) error {
 	nodes, err := nodesOf(hosts)
 	if err != nil {
 		return cli.Misused(err)
@@ -110,7 +119,7 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 		return err
 	}
 	text := configOf(nodes, crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)), data)
-	text = append(text, app.YAML()...)
+	text = founding.Permit(append(text, app.YAML()...), lastDay)
 	if err := keys.WriteNew(file, text, 0o644); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -98,7 +99,7 @@ func (l *Local) create(p *program, data string) error {
 	if l.Hosts != nil { // init would take these for other machines, and leave out the path.
 		app.Settings = map[string]string{"data_dir": data}
 	}
-	return p.initCluster(l.Dir, l.Hosts, app)
+	return p.initCluster(l.Dir, l.Hosts, app, time.Time{})
 }
 
 // movedData returns data if that must override data_dir, and otherwise "". It must if the directory has been moved, or
