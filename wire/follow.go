@@ -35,7 +35,7 @@ func PositionOf(m *pbftv1.FeedPosition) feed.Position {
 
 // FollowResponse returns the message for a page. The message aliases the page.
 func FollowResponse(p *feed.Page) *pbftv1.FollowResponse {
-	out := &pbftv1.FollowResponse{Next: positionMessage(p.Next), Gap: p.Gap}
+	out := &pbftv1.FollowResponse{Next: positionMessage(p.Next), Gap: p.Gap, Resume: p.Resume().String()}
 	for i := range p.Entries {
 		e := &p.Entries[i]
 		m := &pbftv1.FeedEntry{
@@ -71,10 +71,21 @@ func ParsePage(message []byte, from feed.Position) (feed.Page, error) {
 	}
 
 	p := feed.Page{From: from, Next: PositionOf(in.GetNext()), Gap: in.GetGap(), Entries: make([]feed.Entry, 0, entries)}
+	if in.GetResume() != "" && !p.Gap {
+		end, err := feed.ParseCursor(in.GetResume())
+		if err != nil {
+			return feed.Page{}, fmt.Errorf("decoding a page: %w", err)
+		}
+		if end.Stamped() {
+			p.Stamp = end.Stamp
+		}
+	}
+
 	for _, m := range in.GetEntries() {
 		e := feed.Entry{
 			Position: PositionOf(m.GetPosition()),
 			TimeUS:   m.GetTimeUs(),
+			Era:      p.Stamp.Era,
 			Client:   m.GetClient(),
 			Number:   m.GetNumber(),
 			Op:       m.GetOp(),
@@ -93,10 +104,11 @@ func ParsePage(message []byte, from feed.Position) (feed.Page, error) {
 }
 
 // AppendFeedLines appends one line of JSON for each entry of a page, or a single line if the page is a gap
-// (docs/clients.md). The lines are printable ASCII, so they are safe to show on a terminal.
+// (docs/feeds.md). The lines are printable ASCII, so they are safe to show on a terminal.
 func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 	if p.Gap {
-		return fmt.Appendf(b, `{"gap":{"first":%d,"last":%d},"next":"%v"}`+"\n", p.From.Batch, p.Next.Batch-1, p.Next)
+		return fmt.Appendf(b, `{"gap":{"first":%d,"last":%d},"next":"%v","resume":"%v"}`+"\n",
+			p.From.Batch, p.Next.Batch-1, p.Next, p.Resume())
 	}
 
 	for i := range p.Entries {
@@ -109,9 +121,14 @@ func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 const feedTimeLayout = "2006-01-02T15:04:05.000000Z"
 
 func appendFeedLine(b []byte, kind feed.Kind, e *feed.Entry) []byte {
-	b = fmt.Appendf(b, `{"position":"%v","next":"%v","time":"`, e.Position, e.Next())
+	b = fmt.Appendf(b, `{"position":"%v","next":"%v","resume":"%v","time":"`, e.Position, e.Next(), e.Resume())
 	b = time.UnixMicro(e.TimeUS).UTC().AppendFormat(b, feedTimeLayout)
 	b = append(b, '"')
+
+	if kind == feed.Changes {
+		b = AppendChangeFields(append(b, ','), e.Topic == feed.Put, e.Op, e.Value)
+		return append(b, "}\n"...)
+	}
 
 	valueName := "result"
 	if kind == feed.Events {
@@ -135,6 +152,15 @@ func appendFeedLine(b []byte, kind feed.Kind, e *feed.Entry) []byte {
 		b = appendBytesFields(b, valueName, e.Value)
 	}
 	return append(b, "}\n"...)
+}
+
+// AppendChangeFields appends the JSON fields that describe a put or a delete.
+func AppendChangeFields(b []byte, put bool, key, value []byte) []byte {
+	if !put {
+		return appendBytesFields(append(b, `"type":"delete"`...), "key", key)
+	}
+	b = appendBytesFields(append(b, `"type":"put"`...), "key", key)
+	return appendBytesFields(b, "value", value)
 }
 
 // appendBytesFields appends data as up to two JSON fields. The field <name> holds it as text, and is omitted if data is

@@ -7,6 +7,7 @@ import (
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -38,6 +39,8 @@ func (p privateClient) Survey(ctx context.Context, id string) (private.Survey, e
 }
 
 func (p privateClient) Feeds() *feed.Hub { return p.c.feeds }
+
+func (p privateClient) MirrorSource() mirror.Source { return feedSource(p) }
 
 func (p privateClient) Relay(
 	ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,

@@ -32,6 +32,7 @@
 // # Following
 //
 // [Client.FollowLog] and [Client.FollowEvents] stream what the cluster executes, confirmed by f+1 replicas.
+// [Client.Mirror] keeps a copy of the state in the same way.
 // [Client.ReadLatest] and [Client.ReadAt] read as of one batch.
 //
 // # Administration

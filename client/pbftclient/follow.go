@@ -8,10 +8,16 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/mirror"
 )
 
-// A Position is a place in the log or among the application's events. It means the same at every replica, so a
-// follower can store it and resume there later, with any client. The zero value is the beginning.
+// ErrOtherHistory ends a feed whose follower has seen batches that the cluster no longer has, because it has been
+// restored from a backup, or sealed with a loss of batches.
+var ErrOtherHistory = feed.ErrOtherHistory
+
+// A Position is a place in the log or among the application's events. It means the same at every replica. The
+// zero value is the beginning. A restore or a seal may use positions again, so a follower should store the Resume of
+// its last entry or event instead.
 type Position struct {
 	Batch uint64 // Batch is the sequence number of a batch.
 	Index uint32 // Index counts the batch's operations, or its events, from 0.
@@ -37,6 +43,7 @@ func (p Position) Compare(o Position) int { return feed.Position(p).Compare(feed
 // modified.
 type Entry struct {
 	Position Position
+	Resume   string    // Resume continues after this entry if it is passed to [Client.ResumeLog].
 	Time     time.Time // Time is the agreed time of the batch.
 	Client   string
 	Number   uint64
@@ -54,6 +61,7 @@ type Entry struct {
 // followers, and must not be modified.
 type Event struct {
 	Position Position
+	Resume   string    // Resume continues after this event if it is passed to [Client.ResumeEvents].
 	Time     time.Time // Time is the agreed time of the batch.
 	Topic    string
 	Data     []byte
@@ -83,13 +91,20 @@ func omitted(e *feed.Entry) *Omitted {
 // bounded amount of data in advance, so the caller may be arbitrarily slow.
 //
 // If the replicas no longer retain some batches, the iterator yields a [*GapError] and continues after them. Any
-// other error ends the iteration: it is the context's error, [ErrClosed], [ErrOutdatedConfig] or a [*RefusedError].
-// To resume, call FollowLog again with the last entry's Position.Next().
+// other error ends the iteration: it is the context's error, [ErrClosed], [ErrOutdatedConfig], [ErrOtherHistory] or a
+// [*RefusedError]. To resume, pass the last entry's Resume to [Client.ResumeLog].
 func (c *Client) FollowLog(ctx context.Context, from Position) iter.Seq2[Entry, error] {
-	return followFeed(ctx, c, feed.Log, from, func(e *feed.Entry) Entry {
+	return c.ResumeLog(ctx, from.String())
+}
+
+// ResumeLog is like [Client.FollowLog], but begins after the entry whose Resume is given. It fails with
+// [ErrOtherHistory] if the cluster has dropped that entry's batch in a restore or a seal. It also accepts "" for the
+// beginning, "now" for the entries that are still to come, and a plain position such as "12.3".
+func (c *Client) ResumeLog(ctx context.Context, resume string) iter.Seq2[Entry, error] {
+	return followFeed(ctx, c, feed.Log, resume, func(e *feed.Entry) Entry {
 		return Entry{
-			Position: Position(e.Position), Time: time.UnixMicro(e.TimeUS), Client: e.Client, Number: e.Number,
-			Op: e.Op, Result: e.Value, NoResult: e.NoResult, Omitted: omitted(e),
+			Position: Position(e.Position), Resume: e.Resume().String(), Time: time.UnixMicro(e.TimeUS),
+			Client: e.Client, Number: e.Number, Op: e.Op, Result: e.Value, NoResult: e.NoResult, Omitted: omitted(e),
 		}
 	})
 }
@@ -97,21 +112,49 @@ func (c *Client) FollowLog(ctx context.Context, from Position) iter.Seq2[Entry, 
 // FollowEvents is like [Client.FollowLog], but yields the events that the application emits. Earlier releases did not
 // record events, so the batches that they executed count as a gap.
 func (c *Client) FollowEvents(ctx context.Context, from Position) iter.Seq2[Event, error] {
-	return followFeed(ctx, c, feed.Events, from, func(e *feed.Entry) Event {
+	return c.ResumeEvents(ctx, from.String())
+}
+
+// ResumeEvents is like [Client.ResumeLog] for the events.
+func (c *Client) ResumeEvents(ctx context.Context, resume string) iter.Seq2[Event, error] {
+	return followFeed(ctx, c, feed.Events, resume, func(e *feed.Entry) Event {
 		return Event{
-			Position: Position(e.Position), Time: time.UnixMicro(e.TimeUS), Topic: e.Topic, Data: e.Value,
-			Omitted: omitted(e),
+			Position: Position(e.Position), Resume: e.Resume().String(), Time: time.UnixMicro(e.TimeUS),
+			Topic: e.Topic, Data: e.Value, Omitted: omitted(e),
 		}
 	})
 }
 
+// cursorFor returns the place at which a follower asks to begin.
+func (c *Client) cursorFor(ctx context.Context, resume string) (feed.Cursor, error) {
+	switch resume {
+	case "":
+		return feed.Cursor{}, nil
+	case feed.Now:
+		now, _, err := mirror.Now(ctx, feedSource{c})
+		return now, err
+	}
+
+	cursor, err := feed.ParseCursor(resume)
+	if err != nil {
+		return cursor, invalid("%v", err)
+	}
+	return cursor, nil
+}
+
 // followFeed yields the entries of a feed, converted to T.
 func followFeed[T any](
-	ctx context.Context, c *Client, kind feed.Kind, from Position, convert func(*feed.Entry) T,
+	ctx context.Context, c *Client, kind feed.Kind, resume string, convert func(*feed.Entry) T,
 ) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
-		for page, err := range c.feeds.Pages(ctx, kind, feed.Position(from)) {
+		from, err := c.cursorFor(ctx, resume)
+		if err != nil {
+			yield(none, err)
+			return
+		}
+
+		for page, err := range c.feeds.Resume(ctx, kind, from) {
 			if err == nil && page.Gap {
 				err = &GapError{First: page.From.Batch, Last: page.Next.Batch - 1}
 			}

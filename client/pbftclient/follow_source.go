@@ -89,12 +89,15 @@ func (s feedSource) link(epoch uint64, replica int) (grpc.ClientConnInterface, e
 
 // Verdict implements feed.Source.
 func (feedSource) Verdict(voters quorum.Voters, failures map[int]error) error {
-	var denials quorum.Tally[string]
+	var denials, refusals quorum.Tally[string]
 	var unable quorum.Set
 	for replica, err := range failures {
-		if clusterview.Denied(err) {
+		switch code := status.Code(err); {
+		case clusterview.Denied(err):
 			denials.Add(replica, membership.Describe(err))
-		} else if status.Code(err) == codes.Unimplemented {
+		case code == codes.FailedPrecondition:
+			refusals.Add(replica, status.Convert(err).Message())
+		case code == codes.Unimplemented:
 			unable = unable.With(replica)
 		}
 	}
@@ -102,6 +105,8 @@ func (feedSource) Verdict(voters quorum.Voters, failures map[int]error) error {
 	switch {
 	case voters.Decide(denials.Heard()):
 		return &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, voters)}
+	case voters.Decide(refusals.Heard()):
+		return invalid("%s", quorum.Explain(&refusals, voters))
 	case voters.Decide(unable):
 		return invalid("the replicas run a release that does not support following; upgrade them first")
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/wire"
 )
 
 // minProofHedge is the least value of Client.proofHedge.
@@ -70,9 +71,14 @@ func (c *Client) relay(
 	// Each response is verified as it arrives, so that a false proof merely passes the turn to the next replica.
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
 		if submit == nil {
-			offered, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, q)
+			offered, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, q, grpc.MaxCallRecvMsgSize(wire.MaxPageMessage))
 			if err != nil {
 				return nil, err
+			}
+
+			// Without the replicas' keys, a mirror has to take the word of the replica that it asks.
+			if c.o.Keys == nil && signedanswer.IsForMirrors(q.GetSubject()) && signedanswer.Matches(offered, q, name) {
+				return offered, nil
 			}
 			return offered, checkProof(view.Known.Anchor(), name, q, offered)
 		}

@@ -39,6 +39,9 @@ func (Ledger) Read(op []byte, st statemachine.View, b []byte) ([]byte, bool) {
 // StrictReadsSince declares that Read declines only writes, so nothing that is sent as a read reaches Apply.
 func (Ledger) StrictReadsSince() uint64 { return 0 }
 
+// OrderedPrefixes has the replicas index all keys, which makes statements quick and lets clients mirror the ledger.
+func (Ledger) OrderedPrefixes() []string { return []string{""} }
+
 // MaxVersion returns the newest version of the rules that this server supports.
 func (Ledger) MaxVersion() uint64 { return 1 }
 

@@ -72,8 +72,8 @@ func (e *Engine) resume() (_ *Engine, loaded *Loaded, err error) {
 		e.history.unsavedFrom = e.lastN + 1
 	}
 
-	if app, ok := e.sm.(statemachine.Ordered); ok && len(app.OrderedPrefixes()) > 0 {
-		merkle.SetOrdered(e.store, app.OrderedPrefixes())
+	if len(e.changes.prefixes) > 0 {
+		merkle.SetOrdered(e.store, e.changes.prefixes)
 	}
 	if err := e.notifyRestored(); err != nil {
 		return nil, nil, err
@@ -90,6 +90,7 @@ func emptyEngine(c Config, sm statemachine.StateMachine) (*Engine, error) {
 	c.HistoryKeep = cmp.Or(c.HistoryKeep, defaultHistoryKeep)
 
 	e := &Engine{cfg: c, sm: sm, store: newStore(&c), run: batchRun{blocks: make(map[blockKey]int)}}
+	e.changes = newChangeLog(sm)
 	e.clients = clienttable.New(clienttable.Config{
 		Params: &e.cfg.Params, Marks: e.store, ResultCache: c.ResultCache, Remembers: c.Remembers,
 	})

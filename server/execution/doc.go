@@ -13,6 +13,7 @@
 //	engine.go               Engine and its configuration
 //	execute.go              the steps of executing one batch
 //	app_state.go            the state as the application sees it
+//	app_changes.go          noting what it writes
 //	app_host.go             what only programs can ask, such as the caller's organisation
 //	timers.go               firing the application's timers
 //	timers_cost.go          measuring what they use
@@ -21,10 +22,12 @@
 //	history.go              the executed batches, for logs, dumps and lagging peers
 //	history_outputs.go      the results and events that the history keeps
 //	history_records.go      the links to the history tree, and the history as others read it
-//	history_feed.go         pages of the log and of events, for clients that follow them
+//	history_feed.go         pages of the log, of events and of changes, for clients that follow them
+//	history_cursors.go      whether a follower's position belongs to this history
 //	history_programs.go     the sources of the programs that executed those batches
 //	query.go                queries about the state
 //	read.go                 read-only operations that bypass ordering
+//	read_entries.go         the entries as of a recent batch, for mirrors
 //	receipt.go              the content of receipts
 //	clients.go              queries about the client table
 //	keys.go                 idempotency keys

@@ -126,6 +126,7 @@ type Engine struct {
 	run       batchRun // the working memory for the batch being executed
 	out       Output   // the output of that batch
 	history   history
+	changes   changeLog
 	watch     stopwatch
 	announced digestIndex
 	refiller  *refill.Refiller
@@ -163,6 +164,7 @@ func (e *Engine) replaceState(c *checkpoint, clients []*clienttable.Client) {
 	e.leased = nil
 	e.offer = nil
 	e.discardedTo = 0
+	e.changes.past = recentPast{}
 
 	e.frontier = c.frontier.Clone()
 	e.lastN = c.state.N

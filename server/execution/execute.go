@@ -58,6 +58,7 @@ func (e *Engine) Execute(exec *consensus.Exec) *Output {
 	e.lastN = exec.N
 	e.releaseBelow(exec.Stable)
 	e.run.reset()
+	e.beginChanges(exec.N)
 	e.out = Output{Executed: consensus.Executed{N: exec.N}, Blocks: e.out.Blocks[:0]}
 	out := &e.out
 

@@ -75,7 +75,7 @@ func (h *history) add(x *LogEntry) {
 	h.byDigest[x.Digest] = x
 	h.bytes += x.size()
 	h.outputs += x.outputsCharge()
-	if len(x.outputs) > archive.MaxOutputs {
+	if !fitsRecord(x.outputs) {
 		h.markBare(x.Header.N)
 	}
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -15,19 +16,25 @@ const maxPageRead = 2 * feed.PageBytes
 // Page returns the next page of a feed, starting at the given position. It reports false if the batch at that
 // position has not been executed yet. The page stays valid, because it aliases only memory that is never modified.
 func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
-	if from.Batch > e.lastN {
+	return PageUpTo(e, kind, from, e.lastN)
+}
+
+// PageUpTo is like Engine.Page, but treats the batches after last as if they had not been executed.
+func PageUpTo(e *Engine, kind feed.Kind, from feed.Position, last uint64) (feed.Page, bool) {
+	last = min(last, e.lastN)
+	if from.Batch > last {
 		return feed.Page{}, false
 	}
 
-	end := feed.Position{Batch: e.lastN + 1}
-	builder := pageBuilder{Page: feed.Page{From: from, Next: from}}
-	for x := range e.batches(from.Batch, kind == feed.Log) {
+	end := feed.Position{Batch: last + 1}
+	builder := pageBuilder{Page: feed.Page{From: from, Next: from}, engine: e, kind: kind}
+	for x := range e.batchesIn(from.Batch, last, builder.needsBodies()) {
 		// A page never reaches across missing batches, or the follower would not notice that it had lost entries.
 		if x.Header.N != builder.Next.Batch {
 			end.Batch = x.Header.N
 			break
 		}
-		if !builder.add(e, kind, x) || builder.read >= maxPageRead || x.Header.N-from.Batch >= feed.MaxBatches {
+		if !builder.add(x) || builder.read >= maxPageRead || x.Header.N-from.Batch >= feed.MaxBatches {
 			break
 		}
 	}
@@ -36,51 +43,103 @@ func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
 		builder.Gap = true
 		builder.Next = end
 	}
+	if builder.Gap {
+		builder.Stamp = feed.Stamp{}
+	}
 	return builder.Page, true
 }
 
 // A pageBuilder fills a page, batch by batch.
 type pageBuilder struct {
 	feed.Page
-	bytes int // bytes is the total size of the page's entries.
-	read  int // read is the total size of the bodies and outputs that have been read for the page.
+	engine *Engine
+	kind   feed.Kind
+
+	batch feed.Stamp // batch is the stamp of the batch that is being added.
+	bytes int        // bytes is the total size of the page's entries.
+	read  int        // read is the total size of the bodies and outputs that have been read for the page.
+}
+
+func (b *pageBuilder) needsBodies() bool {
+	return b.kind == feed.Log || (b.kind == feed.Changes && b.engine.changes.derived)
 }
 
 // add adds the entries of the batch at b.Next. It reports false if the page is complete.
-func (b *pageBuilder) add(e *Engine, kind feed.Kind, batch *LogEntry) bool {
-	if batch.null { // A null batch has no entries.
-		b.Next = feed.Position{Batch: batch.Header.N + 1}
-		return true
-	}
-
-	outputs := e.outputsOf(batch)
-	b.read += len(outputs)
-	events, results := splitOutputs(outputs)
-	if kind == feed.Log {
-		b.read += int(batch.Header.Bytes)
-		return b.addOperations(batch, &results)
-	}
-
-	// A page is either all gap or all events, so it ends at any boundary between known and missing events.
-	if b.Next != b.From && b.Gap != events.Failed {
+func (b *pageBuilder) add(batch *LogEntry) bool {
+	b.batch = b.engine.stampOf(batch)
+	if b.Next != b.From && b.batch.Era != b.Stamp.Era { // A page has only one era.
 		return false
 	}
-	b.Gap = events.Failed
 
+	whole := batch.null || b.addOutputs(batch) // A null batch has no entries.
+	if whole {
+		b.Next = feed.Position{Batch: batch.Header.N + 1}
+		b.Stamp = b.batch
+	}
+	return whole && (b.kind != feed.Log || b.bytes < feed.PageBytes)
+}
+
+// addOutputs adds the entries of a batch other than the null batch. It reports whether it has added all of them.
+func (b *pageBuilder) addOutputs(batch *LogEntry) bool {
+	outputs := b.engine.outputsOf(batch)
+	b.read += len(outputs)
+	if b.needsBodies() {
+		b.read += int(batch.Header.Bytes)
+	}
+
+	events, results := splitOutputs(outputs)
+	switch {
+	case b.kind == feed.Log:
+		return b.addOperations(batch, &results)
+	case b.kind == feed.Events:
+		return b.admits(events.Failed) && b.addEvents(batch, &events)
+	case b.needsBodies():
+		return b.admits(results.Failed) && (b.Gap || b.addOperations(batch, &results))
+	default:
+		changes, known := changesOf(outputs)
+		return b.admits(!known) && b.addChanges(batch, changes)
+	}
+}
+
+// admits reports whether the page can take a batch whose entries are known, or missing. It is either all gap or all
+// entries, so it ends at any boundary between the two.
+func (b *pageBuilder) admits(missing bool) bool {
+	if b.Next != b.From && b.Gap != missing {
+		return false
+	}
+	b.Gap = missing
+	return true
+}
+
+func (b *pageBuilder) addEvents(batch *LogEntry, events *archive.Values) bool {
 	for index := uint32(0); len(events.Rest) > 0; index++ {
-		entry := feed.Entry{Position: feed.Position{Batch: batch.Header.N, Index: index}, TimeUS: batch.TimeUS}
+		entry := feed.Entry{Position: feed.Position{Batch: batch.Header.N, Index: index}}
 		entry.Topic = string(events.Bytes())
 		entry.Value, entry.Size, entry.Digest = events.Value()
 		if !b.addEntry(&entry) {
 			return false
 		}
 	}
-
-	b.Next = feed.Position{Batch: batch.Header.N + 1}
 	return true
 }
 
-// addOperations adds the operations that a batch has executed. It reports false if the page is complete.
+func (b *pageBuilder) addChanges(batch *LogEntry, changes []byte) bool {
+	for index := uint32(0); len(changes) > 0; index++ {
+		var now version
+		entry := feed.Entry{Position: feed.Position{Batch: batch.Header.N, Index: index}, Topic: feed.Delete}
+		entry.Op, now, changes = cutChange(changes)
+		if now.exists {
+			entry.Topic = feed.Put
+			entry.Value = now.value
+		}
+		if !b.addEntry(&entry) {
+			return false
+		}
+	}
+	return true
+}
+
+// addOperations adds the operations that a batch has executed or, for the changes of kv, what they have written.
 func (b *pageBuilder) addOperations(batch *LogEntry, results *archive.Values) bool {
 	var r request.Request
 	outcomes := batch.outcomes
@@ -94,22 +153,28 @@ func (b *pageBuilder) addOperations(batch *LogEntry, results *archive.Values) bo
 			}
 
 			entry := feed.Entry{
-				Position: feed.Position{Batch: batch.Header.N, Index: index}, TimeUS: batch.TimeUS,
-				Client: client, Number: r.Number, Op: r.Op,
+				Position: feed.Position{Batch: batch.Header.N, Index: index},
+				Client:   client, Number: r.Number, Op: r.Op,
 			}
 
 			// The results can only be read in sequence, so this includes those that precede the start of the page.
 			entry.Value, entry.Size, entry.Digest = results.Value()
 			entry.NoResult = results.Failed
+			if b.kind == feed.Changes {
+				verb, key, value := kvop.ChangeOf(entry.Op, entry.Value)
+				if verb == "" {
+					continue
+				}
+				entry = feed.Entry{Position: entry.Position, Topic: string(verb), Op: key, Value: value}
+			}
+
 			if !b.addEntry(&entry) {
 				return false
 			}
 			index++
 		}
 	}
-
-	b.Next = feed.Position{Batch: batch.Header.N + 1}
-	return b.bytes < feed.PageBytes
+	return true
 }
 
 // addEntry adds an entry, unless it precedes the start of the page. It reports false if the page was already full.
@@ -121,9 +186,16 @@ func (b *pageBuilder) addEntry(entry *feed.Entry) bool {
 	default:
 		if b.read > maxPageRead { // A slow follower must not keep all outputs of a large batch in memory.
 			entry.Value = bytes.Clone(entry.Value)
+			if b.kind == feed.Changes {
+				entry.Op = bytes.Clone(entry.Op)
+			}
 		}
+
+		entry.Era = b.batch.Era
+		entry.TimeUS = b.batch.TimeUS
 		b.Entries = append(b.Entries, *entry)
 		b.Next = entry.Next()
+		b.Stamp = b.batch
 		b.bytes += entry.Bytes()
 	}
 	return true

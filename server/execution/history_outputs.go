@@ -12,13 +12,14 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// The outputs of a batch are the application's results and events. The history keeps them for clients that follow a
-// feed, encoded as history-format.md describes. A replica may lack the outputs of a batch that it has, because
+// The outputs of a batch are the application's results, events and changes. The history keeps them for clients that
+// follow a feed, encoded as history-format.md describes. A replica may lack the outputs of a batch that it has, because
 // early releases did not record them, and because they are stored in files of their own.
 
 const (
 	outputsFormat = 1 // The events and the results follow.
 	resultsFormat = 2 // Only the results follow, because the events could not be verified.
+	changesFormat = 3 // The changes, the events and the results follow.
 	checksumBytes = 4
 	oneByteLength = 128 // Lengths below this are encoded in one byte.
 
@@ -90,6 +91,7 @@ func appendOutput(b []byte, cluster *crypto.ClusterID, value []byte) []byte {
 func (e *Engine) recordOutputs(entry *LogEntry, out *Output) {
 	results := &e.run.results
 	events := &e.run.events
+	changes, hasChanges := e.endChanges()
 
 	// The answers to ordered reads are not kept. They follow the other results.
 	kept := e.run.writes()
@@ -106,12 +108,16 @@ func (e *Engine) recordOutputs(entry *LogEntry, out *Output) {
 	}
 
 	// The entry keeps this buffer, so its size is estimated in advance to avoid both copying and waste.
-	size := checksumBytes + 1 + binary.MaxVarintLen32 + len(events.data)
+	size := checksumBytes + 1 + 2*binary.MaxVarintLen32 + len(changes) + len(events.data)
 	if keptBytes <= statemachine.MaxFollowed { // Otherwise some results may be omitted, and need no room.
 		size += keptBytes + kept + keptBytes/oneByteLength
 	}
 
 	b := append(make([]byte, checksumBytes, size), outputsFormat)
+	if hasChanges {
+		b[checksumBytes] = changesFormat
+		b = append(binary.AppendUvarint(b, uint64(len(changes))), changes...)
+	}
 	b = append(binary.AppendUvarint(b, uint64(len(events.data))), events.data...)
 	for i := range kept {
 		if result := results.Get(i); len(result) < oneByteLength { // This fast path saves a function call.
@@ -236,10 +242,30 @@ func splitOutputs(outputs []byte) (events, results archive.Values) {
 	switch outputs[checksumBytes] {
 	case resultsFormat:
 		results = archive.Values{Rest: rest}
-	case outputsFormat:
+	case outputsFormat, changesFormat:
 		results = archive.Values{Rest: rest}
+		if outputs[checksumBytes] == changesFormat {
+			results.Bytes()
+		}
 		events.Rest = results.Bytes()
 		events.Failed = results.Failed
 	}
 	return events, results
+}
+
+// changesOf returns the encoded changes of a batch. Only the replicas that have executed the batch have them.
+func changesOf(outputs []byte) (changes []byte, known bool) {
+	if outputs == nil || outputs[checksumBytes] != changesFormat {
+		return nil, false
+	}
+
+	in := archive.Values{Rest: outputs[checksumBytes+1:]}
+	changes = in.Bytes()
+	return changes, !in.Failed
+}
+
+// fitsRecord reports whether the results and events of a batch are small enough to be passed on.
+func fitsRecord(outputs []byte) bool {
+	changes, _ := changesOf(outputs)
+	return len(outputs)-len(changes) <= archive.MaxOutputs
 }

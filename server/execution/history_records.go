@@ -103,7 +103,7 @@ func (e *Engine) record(entry *LogEntry) *archive.Record {
 
 // partsOf returns the parts of an entry that has the given outputs and link, either of which may be nil.
 func partsOf(x *LogEntry, outputs, link []byte) (parts archive.Parts) {
-	if len(outputs) > archive.MaxOutputs {
+	if !fitsRecord(outputs) {
 		outputs = nil
 	}
 

@@ -14,11 +14,12 @@ type timerMeter struct {
 	began, total reading
 }
 
-// A reading holds the clock, the size of the batch's events and the number of timers, or the changes in them.
+// A reading holds the clock, the size of the batch's events and stored changes, and the number of timers, or the
+// differences in them.
 type reading struct{ time, bytes, timers int64 }
 
 func (e *Engine) readMeter() reading {
-	now := reading{bytes: int64(len(e.run.events.data)), timers: int64(merkle.CountTimers(e.store))}
+	now := reading{bytes: int64(len(e.run.events.data) + e.changes.written), timers: int64(merkle.CountTimers(e.store))}
 	if e.watch.clock != nil {
 		now.time = e.watch.clock()
 	}
@@ -69,7 +70,7 @@ func (e *Engine) meterResult() {
 	}
 }
 
-// renewingShare estimates the size of the events of those timers that have set further ones. The others merely finish
+// renewingShare estimates the size of the outputs of those timers that have set further ones. The others merely finish
 // what some request has begun, so they cannot run away, and must keep up however many requests there are.
 func (e *Engine) renewingShare(total reading) int64 {
 	handled := int64(len(e.out.Fired))

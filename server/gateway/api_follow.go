@@ -47,18 +47,23 @@ type followService struct {
 func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamingServer[pbftv1.FollowResponse]) error {
 	kind := feed.Kind(in.GetFeed())
 	switch kind {
-	case feed.Log, feed.Events, feed.Heads:
+	case feed.Log, feed.Events, feed.Heads, feed.Changes:
 	case feed.Kind(pbftv1.Feed_FEED_UNSPECIFIED):
 		kind = feed.Log
 	default:
-		return invalid("feed", "must be FEED_LOG, FEED_EVENTS or FEED_HEADS, got %d", kind)
+		return invalid("feed", "must be FEED_LOG, FEED_EVENTS, FEED_HEADS or FEED_CHANGES, got %d", kind)
 	}
 
-	seconds := in.GetHeartbeatSeconds()
-	if seconds > maxHeartbeatSeconds {
-		return invalid("heartbeat_seconds", "is %d, but must be between 0 and %d", seconds, maxHeartbeatSeconds)
+	q := feedQuery{kind: kind, from: feed.Cursor{Position: wire.PositionOf(in.GetFrom())}}
+	var err error
+	if q.heartbeat, err = heartbeatOf(in.GetHeartbeatSeconds()); err != nil {
+		return err
 	}
-	q := feedQuery{kind: kind, from: wire.PositionOf(in.GetFrom()), heartbeat: time.Duration(seconds) * time.Second}
+	if in.GetResume() != "" {
+		if err := q.parseStart(in.GetResume()); err != nil {
+			return invalid("resume", "%v", err)
+		}
+	}
 
 	if err := f.s.may(out.Context(), rightToFollow(kind)); err != nil {
 		return err
@@ -66,8 +71,7 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 
 	sent := 0
 	limit := int(in.GetLimitBytes())
-	// There is no way to interrupt Send, except by returning from this method.
-	err := f.serve(out.Context(), q, nil, func(p *feed.Page) error {
+	flow := f.feedOutflow(q, func(p *feed.Page) error {
 		if err := out.Send(wire.FollowResponse(p)); err != nil {
 			return err
 		}
@@ -81,10 +85,23 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 		}
 		return nil
 	})
-	if errors.Is(err, errEnoughSent) {
-		return nil
+	return f.serveGRPC(out.Context(), flow)
+}
+
+// serveGRPC serves a stream whose end with errEnoughSent is a success.
+func (f *followService) serveGRPC(ctx context.Context, flow outflow) error {
+	// There is no way to interrupt Send, except by returning from the handler.
+	if err := f.serve(ctx, flow, nil); !errors.Is(err, errEnoughSent) {
+		return err
 	}
-	return err
+	return nil
+}
+
+func heartbeatOf(seconds uint32) (time.Duration, error) {
+	if seconds > maxHeartbeatSeconds {
+		return 0, invalid("heartbeat_seconds", "is %d, but must be between 0 and %d", seconds, maxHeartbeatSeconds)
+	}
+	return time.Duration(seconds) * time.Second, nil
 }
 
 // rightToFollow returns a set of rights, any one of which allows a caller to follow the feed.
@@ -94,37 +111,32 @@ func rightToFollow(kind feed.Kind) request.Rights {
 		return anyRight
 	case feed.Events:
 		return request.RightEvents
+	case feed.Changes:
+		return rightToMirror
 	default:
 		return request.RightHistory
 	}
 }
 
-// serve sends a feed until sending fails, the caller goes away or loses its right, or the server stops or loses the
-// cluster. It calls send on other goroutines, one call at a time. If interrupt is not nil, it must make send return,
+// serve sends a stream until sending fails, the caller goes away or loses its right, or the server stops or loses the
+// cluster. It sends on other goroutines, one message at a time. If interrupt is not nil, it must make a send return,
 // and serve then waits for those goroutines.
-func (f *followService) serve(
-	caller context.Context, q feedQuery, interrupt func(), send func(*feed.Page) error,
-) error {
+func (f *followService) serve(caller context.Context, flow outflow, interrupt func()) error {
 	s := f.s
-	right := rightToFollow(q.kind)
+	right := flow.right
 	account := s.accounts.of(s.caller(caller))
 	ctx, cancel := context.WithCancel(caller)
 	defer cancel()
 
-	// Heads may start at batch 0, so that one is sent even before anything is executed.
-	if q.kind != feed.Heads {
-		q.from = q.from.Start()
-	}
-
-	follower := &follower{feedQuery: q, send: func(p *feed.Page) error {
+	follower := &follower{outflow: flow, send: func(size int, send func() error) error {
 		// The page may come from the very batch that revoked the right.
 		if err := s.mayNow(ctx, right); err != nil {
 			return err
 		}
-		return f.sendCounted(account, p, send)
+		return f.sendCounted(account, int64(size), send)
 	}}
 	ended := make(chan error, 1)
-	s.streams.Go(func() { ended <- follower.run(ctx, s.backend) })
+	s.streams.Go(func() { ended <- follower.run(ctx) })
 
 	// The sender checks the right only when it has a page. Without the ticker, a revoked follower would keep its call
 	// for as long as the feed is idle, or it does not read.
@@ -136,6 +148,9 @@ func (f *followService) serve(
 		case err = <-ended:
 			if errors.Is(err, errEnoughSent) {
 				return err
+			}
+			if errors.Is(err, feed.ErrOtherHistory) {
+				return status.Error(codes.OutOfRange, err.Error())
 			}
 			return errUnavailable(caller, err)
 		case <-recheck.C:
@@ -154,10 +169,9 @@ func (f *followService) serve(
 }
 
 // sendCounted sends a page. A large page counts towards maxFollowerBytes until the follower has accepted it.
-func (f *followService) sendCounted(a *account, p *feed.Page, send func(*feed.Page) error) error {
-	size := int64(p.Bytes())
+func (f *followService) sendCounted(a *account, size int64, send func() error) error {
 	if size <= smallBody {
-		return send(p)
+		return send()
 	}
 
 	// The client's own bytes count twice in the sum, which limits it to as much as remains free.
@@ -166,5 +180,5 @@ func (f *followService) sendCounted(a *account, p *feed.Page, send func(*feed.Pa
 	if f.bytes.Add(size)+a.pages.Add(size) > maxFollowerBytes {
 		return errSlowFollowers
 	}
-	return send(p)
+	return send()
 }

@@ -9,8 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/history/feed"
-	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // This file lets a follower tell a quiet feed from a dead one: the first has heartbeats, and the second ends.
@@ -19,57 +18,55 @@ import (
 // of the other replicas, or a change of the members.
 const outagePatience = 10 * time.Second
 
-// A feedQuery is what a follower has asked for.
-type feedQuery struct {
-	kind feed.Kind
-	from feed.Position
+// An outflow is an endless response: a feed or a mirror.
+type outflow struct {
+	right request.Rights // right holds the rights, any one of which the caller must keep.
 
-	// heartbeat is the interval between heartbeats, or 0. They are sent only on request, because a released Go client
-	// rejects a page that covers nothing, and a script may take every line for an entry.
+	// produce hands each message to pass, until that fails or ctx ends. It returns the cause.
+	produce func(ctx context.Context, pass passer) error
+
+	// heartbeat is the interval between calls of beat, or 0. Heartbeats are sent only on request, because a released Go
+	// client rejects a page that covers nothing, and a script may take every line for an entry.
 	heartbeat time.Duration
+	beat      func() error
 }
 
-// isHeartbeat reports whether a page covers no position, which is never true of a backend's pages.
-func isHeartbeat(p *feed.Page) bool { return p.From == p.Next }
+// A passer calls send, which sends a message of about the given size. Calls of send and of beat never overlap.
+type passer func(size int, send func() error) error
 
-// A follower merges a backend's pages with heartbeats, and knows how long it has been waiting for a page.
+// A follower merges a stream's messages with heartbeats, and knows how long it has been waiting for a message.
 type follower struct {
-	feedQuery
-	send func(*feed.Page) error
+	outflow
+	send passer
 
-	mu   sync.Mutex    // mu is held during send, so that a heartbeat never names a position ahead of what was sent.
-	next feed.Position // next is the first position that has not been sent.
-
+	mu        sync.Mutex                // mu is held during send.
 	idleSince atomic.Pointer[time.Time] // idleSince is nil unless the follower is waiting for the backend.
 }
 
-// run sends the feed until that fails or ctx ends.
-func (f *follower) run(ctx context.Context, source backend.Feed) error {
+// run sends the stream until that fails or ctx ends.
+func (f *follower) run(ctx context.Context) error {
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	ctx, end := context.WithCancelCause(ctx)
 
-	f.next = f.from
 	f.idleSince.Store(new(time.Now()))
 	if f.heartbeat > 0 {
 		heartbeats.Go(func() { end(f.sendHeartbeats(ctx)) })
 	}
 
-	err := source.Follow(ctx, f.kind, f.from, f.sendPage)
-	end(err)
+	end(f.produce(ctx, f.pass))
 	return context.Cause(ctx)
 }
 
-func (f *follower) sendPage(p *feed.Page) error {
+func (f *follower) pass(size int, send func() error) error {
 	f.idleSince.Store(nil)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if err := f.send(p); err != nil {
+	if err := f.send(size, send); err != nil {
 		return err
 	}
 
-	f.next = p.Next
 	f.idleSince.Store(new(time.Now()))
 	return nil
 }
@@ -78,7 +75,7 @@ func (f *follower) sendPage(p *feed.Page) error {
 func (f *follower) sendHeartbeats(ctx context.Context) error {
 	for wait.Sleep(ctx, f.heartbeat) {
 		f.mu.Lock()
-		err := f.send(&feed.Page{From: f.next, Next: f.next})
+		err := f.send(0, f.beat)
 		f.mu.Unlock()
 		if err != nil {
 			return err

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -45,7 +44,8 @@ func TestAnIdleFeedHasHeartbeatsOnRequestAndEndsOnlyInALongOutage(t *testing.T) 
 			}
 
 			body, _ := io.ReadAll(response.Body)
-			want := strings.Repeat(`{"heartbeat":true,"next":"1.1"}`+"\n", heartbeats) + `{"error":{"code":"UNAVAILABLE"`
+			heartbeat := `{"heartbeat":true,"next":"1.1","resume":"1.1"}` + "\n"
+			want := strings.Repeat(heartbeat, heartbeats) + `{"error":{"code":"UNAVAILABLE"`
 			if !strings.HasPrefix(string(body), want) || !strings.Contains(string(body), "no quorum") {
 				t.Errorf("got %s, want %s and the reason", body, want)
 			}
@@ -92,13 +92,13 @@ func TestAnOutageDoesNotCutOffASlowReaderOfTheHistory(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		lasting := &outage{since: time.Now()}
 		f := new(follower)
-		f.send = func(*feed.Page) error {
+		f.send = func(int, func() error) error {
 			time.Sleep(2 * outagePatience)
 			return f.checkOutage(lasting)
 		}
 
 		for range 2 {
-			if err := errors.Join(f.sendPage(new(feed.Page)), f.checkOutage(lasting)); err != nil {
+			if err := errors.Join(f.pass(0, nil), f.checkOutage(lasting)); err != nil {
 				t.Error(err)
 			}
 		}

@@ -37,7 +37,7 @@ func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveR
 			"the operation has %d bytes, but the limit without ordering is %d: order it", len(in.GetOp()), message.MaxReadBytes)
 	case a.standIn != nil:
 		return a.standIn.Relay(ctx, in, nil)
-	case !a.canProve():
+	case !a.canProve() && (a.signing.drafter == nil || !signedanswer.IsForMirrors(in.GetSubject())):
 		return nil, errNoKeys
 	}
 
@@ -114,8 +114,18 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 		return s.mayAskOutcome(ctx, in)
 	case pbftv1.Subject_SUBJECT_KEY:
 		return s.mayAskKey(ctx, in)
-	case pbftv1.Subject_SUBJECT_LOG, pbftv1.Subject_SUBJECT_EVENTS:
+	case pbftv1.Subject_SUBJECT_LOG, pbftv1.Subject_SUBJECT_EVENTS, pbftv1.Subject_SUBJECT_CHANGES:
 		return s.may(ctx, rightToFollow(signedanswer.Feeds[in.GetSubject()]))
+	case pbftv1.Subject_SUBJECT_STATE:
+		if _, err := signedanswer.ParseStateQuery(in.GetOp()); err != nil {
+			return invalid("op", "%v", err)
+		}
+		return s.may(ctx, rightToMirror)
+	case pbftv1.Subject_SUBJECT_POSITION:
+		if _, err := feed.ParseCursor(string(in.GetOp())); err != nil && len(in.GetOp()) > 0 {
+			return invalid("op", "%v", err)
+		}
+		return s.may(ctx, anyRight)
 	default:
 		return invalid("subject", "is %v, but must be listed in docs/receipts.md, such as SUBJECT_READ", in.GetSubject())
 	}
@@ -151,6 +161,9 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 			return nil, err
 		}
 		wait = readTimeout
+		if err := s.pinBatch(ctx, &question); err != nil {
+			return nil, err
+		}
 
 		if !s.signing.callers.take(ctx, turnOwner(ctx, "")) {
 			return nil, later(codes.ResourceExhausted, minOverloadPause,
@@ -160,7 +173,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 		patience := time.Duration(attempt) * readTimeout
 		draft, err := s.signing.gather(ctx, question, in.GetOwn(), patience+readTrips*s.backend.RoundTrip())
 		raced := errors.Is(err, errNoAgreement)
-		if in.GetSubject() == pbftv1.Subject_SUBJECT_READ {
+		if in.GetSubject() == pbftv1.Subject_SUBJECT_READ || asksForNow(&question) {
 			question.Batch = race.next(ctx, s.backend, raced, draft)
 		}
 
@@ -172,7 +185,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 		case status.Code(err) != codes.Unknown, ctx.Err() != nil:
 			// An error that already has a gRPC code is meant for the caller, and is not retried.
 			return nil, err
-		case attempt == proofAttempts && race.lost:
+		case attempt == proofAttempts && race.lost && !asksForNow(&question):
 			return nil, errKeepsRacing
 		case attempt == proofAttempts:
 			return nil, err
@@ -197,19 +210,36 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, wai
 		return nil
 	}
 
-	from, err := feed.ParsePosition(string(q.Op))
+	query, err := signedanswer.ParsePageQuery(pbftv1.Subject(q.Subject), q.Op)
 	if err != nil {
 		return invalid("op", "%v", err)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	_ = s.backend.Follow(ctx, kind, from.Start(), func(p *feed.Page) error { // Any real failure recurs in the draft.
+	_ = s.backend.Follow(ctx, kind, query.From.Position, func(p *feed.Page) error { // A real failure recurs in the draft.
 		q.Batch = p.Next.Batch
 		q.Index = p.Next.Index
 		return errEnoughSent
 	})
 	return nil
+}
+
+func asksForNow(q *message.FetchSignature) bool {
+	return pbftv1.Subject(q.Subject) == pbftv1.Subject_SUBJECT_POSITION && len(q.Op) == 0
+}
+
+// pinBatch has a question about the state or the current position answered as of this replica's last batch, so that
+// signers who are further ahead can agree. It leaves a batch alone that a readRace has chosen.
+func (s *Server) pinBatch(ctx context.Context, q *message.FetchSignature) error {
+	unpinned := asksForNow(q) && q.Batch == 0
+	if !unpinned && pbftv1.Subject(q.Subject) != pbftv1.Subject_SUBJECT_STATE {
+		return nil
+	}
+
+	_, _, executed, err := s.backend.ClientInfo(ctx, "")
+	q.Batch = executed + 1
+	return err
 }
 
 // relays reports whether this server is a proxy that passes a request on as its caller has signed it, instead of signing

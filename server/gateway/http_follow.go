@@ -2,11 +2,12 @@ package gateway
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -25,72 +27,65 @@ const (
 	lastLineTimeout = time.Second
 )
 
+// filters names the parameter that selects a part of each feed that has one.
+var filters = map[feed.Kind]string{feed.Events: "topic", feed.Changes: "prefix"}
+
 // route returns the HTTP route that streams a feed.
 func (f *followService) route(kind feed.Kind) route {
 	params := map[string]uint64{"from": anyText, "heartbeat_seconds": maxHeartbeatSeconds}
-	if kind == feed.Events {
-		params["topic"] = anyText
+	if name, ok := filters[kind]; ok {
+		params[name] = anyText
 	}
 	return route{method: http.MethodGet, params: params, stream: func(w http.ResponseWriter, r *http.Request) {
-		f.serveLines(w, r, kind)
+		f.serveFeed(w, r, kind)
 	}}
 }
 
-// serveLines streams a feed as one JSON object per line.
-func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind feed.Kind) {
+// heartbeatIn returns the interval that a query asks for. The route has checked it, unless it is absent.
+func heartbeatIn(query url.Values) time.Duration {
+	seconds, _ := strconv.Atoi(query.Get("heartbeat_seconds"))
+	return time.Duration(seconds) * time.Second
+}
+
+// serveFeed streams a feed as one JSON object per line.
+func (f *followService) serveFeed(w http.ResponseWriter, r *http.Request, kind feed.Kind) {
 	query := r.URL.Query()
-	from := feed.First
+	q := feedQuery{kind: kind, heartbeat: heartbeatIn(query)}
 	if query.Has("from") {
-		var err error
-		from, err = feed.ParsePosition(query.Get("from"))
-		if err != nil {
+		if err := q.parseStart(query.Get("from")); err != nil {
 			writeError(w, invalid("from", "%v", err))
 			return
 		}
 	}
 
-	seconds, _ := strconv.Atoi(query.Get("heartbeat_seconds")) // The route has checked it, unless it is absent.
-	q := feedQuery{kind: kind, from: from, heartbeat: time.Duration(seconds) * time.Second}
+	out := newLineWriter(w)
+	prefix := query.Get(filters[kind])
+	f.serveLines(out, r, f.feedOutflow(q, func(p *feed.Page) error {
+		if isHeartbeat(p) {
+			return out.write(fmt.Appendf(nil, `{"heartbeat":true,"next":"%v","resume":"%v"}`+"\n", p.Next, p.Resume()))
+		}
+		return out.write(wire.AppendFeedLines(nil, kind, new(p.WithPrefix(kind, prefix))))
+	}))
+}
 
-	if err := f.s.may(r.Context(), rightToFollow(kind)); err != nil {
-		writeError(w, err)
+// serveLines serves a stream that writes to out, if the caller has its right.
+func (f *followService) serveLines(out *lineWriter, r *http.Request, flow outflow) {
+	if err := f.s.may(r.Context(), flow.right); err != nil {
+		writeError(out.w, err)
 		return
 	}
-	f.s.claimConn(r.Context().Value(connKey{}).(net.Conn), f.s.caller(r.Context()))
+	who := f.s.caller(r.Context())
+	f.s.claimConn(r.Context().Value(connKey{}).(net.Conn), who)
 
-	w.Header().Set("Content-Type", "application/x-ndjson")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would otherwise hold the lines back until its buffer is full.
+	out.w.Header().Set("Content-Type", "application/x-ndjson")
+	out.w.Header().Set("X-Accel-Buffering", "no") // nginx would otherwise hold the lines back until its buffer is full.
 	if r.Method == http.MethodHead {
 		return
 	}
 
-	out := &lineWriter{w: w, control: http.NewResponseController(w), turn: make(chan struct{}, 1)}
 	header := time.AfterFunc(headerDelay, func() { _ = out.write(nil) }) // A failure also ends the next write.
 	defer header.Stop()
-
-	prefix := query.Get("topic")
-	cause := f.serve(r.Context(), q, out.interrupt, func(p *feed.Page) error {
-		if isHeartbeat(p) {
-			return out.write(fmt.Appendf(nil, `{"heartbeat":true,"next":"%v"}`+"\n", p.Next))
-		}
-		return out.write(wire.AppendFeedLines(nil, kind, withTopic(p, prefix)))
-	})
-	out.end(cause)
-}
-
-// withTopic returns the page without the events whose topics do not begin with prefix.
-func withTopic(p *feed.Page, prefix string) *feed.Page {
-	if prefix == "" {
-		return p
-	}
-
-	out := &feed.Page{From: p.From, Next: p.Next, Gap: p.Gap}
-	for i := range p.Entries {
-		if strings.HasPrefix(p.Entries[i].Topic, prefix) {
-			out.Entries = append(out.Entries, p.Entries[i])
-		}
-	}
-	return out
+	out.end(f.serve(backend.WithCaller(r.Context(), who.name), flow, out.interrupt))
 }
 
 // A lineWriter writes an endless response. It sets a deadline for each write, because the server's deadline for a whole
@@ -103,6 +98,10 @@ type lineWriter struct {
 	begun, ended bool
 
 	interrupted atomic.Bool
+}
+
+func newLineWriter(w http.ResponseWriter) *lineWriter {
+	return &lineWriter{w: w, control: http.NewResponseController(w), turn: make(chan struct{}, 1)}
 }
 
 // write writes lines and flushes them. It fails if the caller does not read them in time.
@@ -125,6 +124,9 @@ func (l *lineWriter) end(cause error) {
 	defer func() { <-l.turn }()
 
 	l.ended = true
+	if errors.Is(cause, errEnoughSent) {
+		return
+	}
 	if !l.begun {
 		_ = l.control.SetWriteDeadline(time.Now().Add(lastLineTimeout)) // The caller may have gone.
 		writeError(l.w, cause)

@@ -74,6 +74,7 @@ func (s *Server) mainRoutes() []indexEntry {
 	add("POST", "/v1/read", "answer a read-only op, which is in base64")
 	add("GET", "/v1/clients/{client}", "find a client's next request number")
 	add("GET", "/v1/follow/log", "stream the executed operations")
+	add("GET", "/v1/mirror", "stream the entries under a prefix, and then their changes")
 	if s.standIn == nil {
 		add("GET", "/v1/status", "show this replica's state")
 	}

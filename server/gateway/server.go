@@ -198,7 +198,9 @@ func (s *Server) Reconfigure(c *config.Config, members []int, key ed25519.Privat
 	s.collector.resize(len(c.Nodes), len(members))
 	s.members.Store(&members)
 
+	// Replicas without keys sign with ones that anybody can derive. That still lets them confirm a position.
 	if s.tls.own.Load() == nil {
+		s.signing.key.Store(new(crypto.DevelopmentSigner(s.cluster, s.index)))
 		return nil
 	}
 	s.signing.key.Store(new(crypto.NewSigner(key)))

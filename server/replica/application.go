@@ -46,6 +46,8 @@ type hosted interface {
 
 	// CurrentApp lets the engine find the application's statemachine.SpaceMeter.
 	CurrentApp() statemachine.StateMachine
+	// RunsKV lets the engine derive the changes of the state, instead of storing them.
+	RunsKV() bool
 }
 
 // Read implements statemachine.Reader.

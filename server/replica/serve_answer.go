@@ -9,7 +9,6 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/driver"
@@ -43,12 +42,19 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 		read.At = question.Batch - 1
 	}
 
+	// Listing entries takes long, so it is background work, like the pages of a feed.
+	owner := question.Caller
+	if subject == pbftv1.Subject_SUBJECT_STATE {
+		owner = bulkLane(owner)
+	}
+
 	read.Answer = func(_ []byte, reached bool) {
 		// A read names a batch only so that the signers agree. If the writes have paused, they will agree without it.
-		if !reached && subject == pbftv1.Subject_SUBJECT_READ && read.At > 0 {
+		races := subject == pbftv1.Subject_SUBJECT_READ || subject == pbftv1.Subject_SUBJECT_POSITION
+		if !reached && races && read.At > 0 {
 			now := &driver.Read{From: read.From, Op: read.Op, WaitOnly: true, Answer: read.Answer}
 			read.At = 0
-			b.exec.queueReads(asker, question.Caller, func(int) { now.Answer(nil, false) }, now)
+			b.exec.queueReads(asker, owner, func(int) { now.Answer(nil, false) }, now)
 			return
 		}
 
@@ -67,15 +73,15 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 			b.draftOutcome(asker, draft, question, done)
 			return
 		}
-		draft.Err = b.fillDraft(draft, question)
+		draft.Err = b.fillDraft(draft, question, read)
 		done(draft)
 	}
 
-	b.exec.queueReads(asker, question.Caller, func(int) { read.Answer(nil, false) }, read)
+	b.exec.queueReads(asker, owner, func(int) { read.Answer(nil, false) }, read)
 }
 
 // fillDraft adds the answer or the receipt to a draft. It runs on the executor.
-func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature) error {
+func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature, read *driver.Read) error {
 	engine := b.exec.Engine
 	switch subject := pbftv1.Subject(question.Subject); subject {
 	case pbftv1.Subject_SUBJECT_RECEIPT:
@@ -114,17 +120,11 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 	case pbftv1.Subject_SUBJECT_KEY:
 		b.setAnswer(draft, question, "", execution.FindKey(engine, question.Op))
 	default:
-		from, err := feed.ParsePosition(string(question.Op))
+		result, err := pageAnswer(engine, question, read)
 		if err != nil {
 			return err
 		}
-
-		page, ok := engine.Page(signedanswer.Feeds[subject], from.Start())
-		if !ok {
-			page = feed.Page{From: from.Start(), Next: from.Start()}
-		}
-		end := feed.Position{Batch: question.Batch, Index: question.Index}
-		b.setAnswer(draft, question, "", signedanswer.EncodePage(page, end))
+		b.setAnswer(draft, question, "", result)
 	}
 	return nil
 }

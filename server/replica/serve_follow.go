@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -43,7 +44,8 @@ type sharedPage struct {
 	done  chan struct{} // done is closed once the fields below are set.
 	page  feed.Page
 	ok    bool
-	last  bool // last is set if the page reached the end of the feed when it was read.
+	err   error // err says why the replica has no such feed.
+	last  bool  // last is set if the page reached the end of the feed when it was read.
 }
 
 // advance publishes the last executed batch. The executor calls it after every task.
@@ -170,7 +172,7 @@ func (b served) page(
 		return nil, err
 	}
 	if !p.ok {
-		return nil, errStopping
+		return nil, cmp.Or(p.err, errStopping)
 	}
 	return p, nil
 }
@@ -180,6 +182,12 @@ func (p *sharedPage) fill(e *execution.Engine) {
 	if p != nil {
 		p.once.Do(func() {
 			defer close(p.done)
+			if p.kind == feed.Changes {
+				if p.err = cannotMirror(execution.CheckChanges(e)); p.err != nil {
+					return
+				}
+			}
+
 			p.page, p.ok = e.Page(p.kind, p.from)
 			p.last = p.page.Next.Batch > e.LastExecuted()
 		})

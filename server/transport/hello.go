@@ -36,6 +36,7 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 		Vouches: true,
 		Refills: true,
 		Signs:   true,
+		Mirrors: true,
 	}
 
 	for _, v := range o.Config.Agreed() {
@@ -177,8 +178,12 @@ func (p *peer) noteFeatures(h *pbftv1.Hello) {
 	p.vouches.Store(h.GetVouches())
 	p.refills.Store(h.GetRefills())
 	p.signs.Store(h.GetSigns())
+	p.mirrors.Store(h.GetMirrors())
 	p.rebuilds.Store(h.GetRebuilds())
 }
 
 // Signs is like Vouches, for FetchSignature messages.
 func (t *Transport) Signs(peer int) bool { return t.Vouches(peer) && t.peers[peer].signs.Load() }
+
+// Mirrors is like Signs, for the subjects that mirrors use.
+func (t *Transport) Mirrors(peer int) bool { return t.Signs(peer) && t.peers[peer].mirrors.Load() }

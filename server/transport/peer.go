@@ -67,6 +67,7 @@ type peer struct {
 	vouches atomic.Bool          // whether the peer's latest valid hello announced support for vouchers
 	refills atomic.Bool          // likewise for FetchHistory
 	signs   atomic.Bool          // likewise for FetchSignature
+	mirrors atomic.Bool          // likewise for the subjects that mirrors use
 	dropped atomic.Uint64
 	work    *rate.Limiter // limits the rate at which the peer's signatures are verified
 

@@ -45,20 +45,29 @@ const (
 	Subject_SUBJECT_PROGRESS Subject = 7
 	// Which request has executed the operation of an idempotency key.
 	Subject_SUBJECT_KEY Subject = 8
+	// A page of the changes of the state. op is a position, a space and a prefix.
+	Subject_SUBJECT_CHANGES Subject = 9
+	// A page of the entries under a prefix, as of one batch.
+	Subject_SUBJECT_STATE Subject = 10
+	// The current end of the feeds or, if op is a position, whether it belongs to this history.
+	Subject_SUBJECT_POSITION Subject = 11
 )
 
 // Enum value maps for Subject.
 var (
 	Subject_name = map[int32]string{
-		0: "SUBJECT_UNSPECIFIED",
-		1: "SUBJECT_READ",
-		2: "SUBJECT_NUMBERS",
-		3: "SUBJECT_LOG",
-		4: "SUBJECT_EVENTS",
-		5: "SUBJECT_RECEIPT",
-		6: "SUBJECT_OUTCOME",
-		7: "SUBJECT_PROGRESS",
-		8: "SUBJECT_KEY",
+		0:  "SUBJECT_UNSPECIFIED",
+		1:  "SUBJECT_READ",
+		2:  "SUBJECT_NUMBERS",
+		3:  "SUBJECT_LOG",
+		4:  "SUBJECT_EVENTS",
+		5:  "SUBJECT_RECEIPT",
+		6:  "SUBJECT_OUTCOME",
+		7:  "SUBJECT_PROGRESS",
+		8:  "SUBJECT_KEY",
+		9:  "SUBJECT_CHANGES",
+		10: "SUBJECT_STATE",
+		11: "SUBJECT_POSITION",
 	}
 	Subject_value = map[string]int32{
 		"SUBJECT_UNSPECIFIED": 0,
@@ -70,6 +79,9 @@ var (
 		"SUBJECT_OUTCOME":     6,
 		"SUBJECT_PROGRESS":    7,
 		"SUBJECT_KEY":         8,
+		"SUBJECT_CHANGES":     9,
+		"SUBJECT_STATE":       10,
+		"SUBJECT_POSITION":    11,
 	}
 )
 
@@ -501,7 +513,7 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x17\n" +
 	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature*\xbf\x01\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature*\xfd\x01\n" +
 	"\aSubject\x12\x17\n" +
 	"\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fSUBJECT_READ\x10\x01\x12\x13\n" +
@@ -511,7 +523,11 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\x0fSUBJECT_RECEIPT\x10\x05\x12\x13\n" +
 	"\x0fSUBJECT_OUTCOME\x10\x06\x12\x14\n" +
 	"\x10SUBJECT_PROGRESS\x10\a\x12\x0f\n" +
-	"\vSUBJECT_KEY\x10\bB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\vSUBJECT_KEY\x10\b\x12\x13\n" +
+	"\x0fSUBJECT_CHANGES\x10\t\x12\x11\n" +
+	"\rSUBJECT_STATE\x10\n" +
+	"\x12\x14\n" +
+	"\x10SUBJECT_POSITION\x10\vB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var (
 	file_pbft_v1_answer_proto_rawDescOnce sync.Once

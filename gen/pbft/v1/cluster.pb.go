@@ -26,7 +26,7 @@ var File_pbft_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x15pbft/v1/cluster.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x13pbft/v1/audit.proto\x1a\x14pbft/v1/backup.proto\x1a\x16pbft/v1/evidence.proto\x1a\x16pbft/v1/handover.proto\x1a\x15pbft/v1/program.proto\x1a\x12pbft/v1/read.proto\x1a\x13pbft/v1/space.proto2\xcf\x05\n" +
+	"\x15pbft/v1/cluster.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x13pbft/v1/audit.proto\x1a\x14pbft/v1/backup.proto\x1a\x16pbft/v1/evidence.proto\x1a\x16pbft/v1/handover.proto\x1a\x14pbft/v1/mirror.proto\x1a\x15pbft/v1/program.proto\x1a\x12pbft/v1/read.proto\x1a\x13pbft/v1/space.proto2\x8c\x06\n" +
 	"\x0eClusterService\x126\n" +
 	"\x05Prove\x12\x15.pbft.v1.ProveRequest\x1a\x16.pbft.v1.ProveResponse\x12?\n" +
 	"\bListActs\x12\x18.pbft.v1.ListActsRequest\x1a\x19.pbft.v1.ListActsResponse\x12E\n" +
@@ -39,7 +39,8 @@ const file_pbft_v1_cluster_proto_rawDesc = "" +
 	"\x06Accuse\x12\x16.pbft.v1.AccuseRequest\x1a\x17.pbft.v1.AccuseResponse\x12E\n" +
 	"\n" +
 	"GetProgram\x12\x1a.pbft.v1.GetProgramRequest\x1a\x1b.pbft.v1.GetProgramResponse\x12?\n" +
-	"\bReadText\x12\x18.pbft.v1.ReadTextRequest\x1a\x19.pbft.v1.ReadTextResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\bReadText\x12\x18.pbft.v1.ReadTextRequest\x1a\x19.pbft.v1.ReadTextResponse\x12;\n" +
+	"\x06Mirror\x12\x16.pbft.v1.MirrorRequest\x1a\x17.pbft.v1.MirrorResponse0\x01B,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var file_pbft_v1_cluster_proto_goTypes = []any{
 	(*ProveRequest)(nil),           // 0: pbft.v1.ProveRequest
@@ -52,16 +53,18 @@ var file_pbft_v1_cluster_proto_goTypes = []any{
 	(*AccuseRequest)(nil),          // 7: pbft.v1.AccuseRequest
 	(*GetProgramRequest)(nil),      // 8: pbft.v1.GetProgramRequest
 	(*ReadTextRequest)(nil),        // 9: pbft.v1.ReadTextRequest
-	(*ProveResponse)(nil),          // 10: pbft.v1.ProveResponse
-	(*ListActsResponse)(nil),       // 11: pbft.v1.ListActsResponse
-	(*ListSpacesResponse)(nil),     // 12: pbft.v1.ListSpacesResponse
-	(*ReadHistoryResponse)(nil),    // 13: pbft.v1.ReadHistoryResponse
-	(*AttestHistoryResponse)(nil),  // 14: pbft.v1.AttestHistoryResponse
-	(*ListEvidenceResponse)(nil),   // 15: pbft.v1.ListEvidenceResponse
-	(*SubmitEvidenceResponse)(nil), // 16: pbft.v1.SubmitEvidenceResponse
-	(*AccuseResponse)(nil),         // 17: pbft.v1.AccuseResponse
-	(*GetProgramResponse)(nil),     // 18: pbft.v1.GetProgramResponse
-	(*ReadTextResponse)(nil),       // 19: pbft.v1.ReadTextResponse
+	(*MirrorRequest)(nil),          // 10: pbft.v1.MirrorRequest
+	(*ProveResponse)(nil),          // 11: pbft.v1.ProveResponse
+	(*ListActsResponse)(nil),       // 12: pbft.v1.ListActsResponse
+	(*ListSpacesResponse)(nil),     // 13: pbft.v1.ListSpacesResponse
+	(*ReadHistoryResponse)(nil),    // 14: pbft.v1.ReadHistoryResponse
+	(*AttestHistoryResponse)(nil),  // 15: pbft.v1.AttestHistoryResponse
+	(*ListEvidenceResponse)(nil),   // 16: pbft.v1.ListEvidenceResponse
+	(*SubmitEvidenceResponse)(nil), // 17: pbft.v1.SubmitEvidenceResponse
+	(*AccuseResponse)(nil),         // 18: pbft.v1.AccuseResponse
+	(*GetProgramResponse)(nil),     // 19: pbft.v1.GetProgramResponse
+	(*ReadTextResponse)(nil),       // 20: pbft.v1.ReadTextResponse
+	(*MirrorResponse)(nil),         // 21: pbft.v1.MirrorResponse
 }
 var file_pbft_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: pbft.v1.ClusterService.Prove:input_type -> pbft.v1.ProveRequest
@@ -74,18 +77,20 @@ var file_pbft_v1_cluster_proto_depIdxs = []int32{
 	7,  // 7: pbft.v1.ClusterService.Accuse:input_type -> pbft.v1.AccuseRequest
 	8,  // 8: pbft.v1.ClusterService.GetProgram:input_type -> pbft.v1.GetProgramRequest
 	9,  // 9: pbft.v1.ClusterService.ReadText:input_type -> pbft.v1.ReadTextRequest
-	10, // 10: pbft.v1.ClusterService.Prove:output_type -> pbft.v1.ProveResponse
-	11, // 11: pbft.v1.ClusterService.ListActs:output_type -> pbft.v1.ListActsResponse
-	12, // 12: pbft.v1.ClusterService.ListSpaces:output_type -> pbft.v1.ListSpacesResponse
-	13, // 13: pbft.v1.ClusterService.ReadHistory:output_type -> pbft.v1.ReadHistoryResponse
-	14, // 14: pbft.v1.ClusterService.AttestHistory:output_type -> pbft.v1.AttestHistoryResponse
-	15, // 15: pbft.v1.ClusterService.ListEvidence:output_type -> pbft.v1.ListEvidenceResponse
-	16, // 16: pbft.v1.ClusterService.SubmitEvidence:output_type -> pbft.v1.SubmitEvidenceResponse
-	17, // 17: pbft.v1.ClusterService.Accuse:output_type -> pbft.v1.AccuseResponse
-	18, // 18: pbft.v1.ClusterService.GetProgram:output_type -> pbft.v1.GetProgramResponse
-	19, // 19: pbft.v1.ClusterService.ReadText:output_type -> pbft.v1.ReadTextResponse
-	10, // [10:20] is the sub-list for method output_type
-	0,  // [0:10] is the sub-list for method input_type
+	10, // 10: pbft.v1.ClusterService.Mirror:input_type -> pbft.v1.MirrorRequest
+	11, // 11: pbft.v1.ClusterService.Prove:output_type -> pbft.v1.ProveResponse
+	12, // 12: pbft.v1.ClusterService.ListActs:output_type -> pbft.v1.ListActsResponse
+	13, // 13: pbft.v1.ClusterService.ListSpaces:output_type -> pbft.v1.ListSpacesResponse
+	14, // 14: pbft.v1.ClusterService.ReadHistory:output_type -> pbft.v1.ReadHistoryResponse
+	15, // 15: pbft.v1.ClusterService.AttestHistory:output_type -> pbft.v1.AttestHistoryResponse
+	16, // 16: pbft.v1.ClusterService.ListEvidence:output_type -> pbft.v1.ListEvidenceResponse
+	17, // 17: pbft.v1.ClusterService.SubmitEvidence:output_type -> pbft.v1.SubmitEvidenceResponse
+	18, // 18: pbft.v1.ClusterService.Accuse:output_type -> pbft.v1.AccuseResponse
+	19, // 19: pbft.v1.ClusterService.GetProgram:output_type -> pbft.v1.GetProgramResponse
+	20, // 20: pbft.v1.ClusterService.ReadText:output_type -> pbft.v1.ReadTextResponse
+	21, // 21: pbft.v1.ClusterService.Mirror:output_type -> pbft.v1.MirrorResponse
+	11, // [11:22] is the sub-list for method output_type
+	0,  // [0:11] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -101,6 +106,7 @@ func file_pbft_v1_cluster_proto_init() {
 	file_pbft_v1_backup_proto_init()
 	file_pbft_v1_evidence_proto_init()
 	file_pbft_v1_handover_proto_init()
+	file_pbft_v1_mirror_proto_init()
 	file_pbft_v1_program_proto_init()
 	file_pbft_v1_read_proto_init()
 	file_pbft_v1_space_proto_init()

@@ -31,6 +31,7 @@ const (
 	ClusterService_Accuse_FullMethodName         = "/pbft.v1.ClusterService/Accuse"
 	ClusterService_GetProgram_FullMethodName     = "/pbft.v1.ClusterService/GetProgram"
 	ClusterService_ReadText_FullMethodName       = "/pbft.v1.ClusterService/ReadText"
+	ClusterService_Mirror_FullMethodName         = "/pbft.v1.ClusterService/Mirror"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -73,6 +74,10 @@ type ClusterServiceClient interface {
 	GetProgram(ctx context.Context, in *GetProgramRequest, opts ...grpc.CallOption) (*GetProgramResponse, error)
 	// ReadText is like ReadService.Read, but takes the operation and returns the result as text.
 	ReadText(ctx context.Context, in *ReadTextRequest, opts ...grpc.CallOption) (*ReadTextResponse, error)
+	// Mirror streams the entries under a prefix, and then every put and delete. A replica sends its own
+	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
+	// FAILED_PRECONDITION means that the application cannot be mirrored.
+	Mirror(ctx context.Context, in *MirrorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MirrorResponse], error)
 }
 
 type clusterServiceClient struct {
@@ -192,6 +197,25 @@ func (c *clusterServiceClient) ReadText(ctx context.Context, in *ReadTextRequest
 	return out, nil
 }
 
+func (c *clusterServiceClient) Mirror(ctx context.Context, in *MirrorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MirrorResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[1], ClusterService_Mirror_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[MirrorRequest, MirrorResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_MirrorClient = grpc.ServerStreamingClient[MirrorResponse]
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -232,6 +256,10 @@ type ClusterServiceServer interface {
 	GetProgram(context.Context, *GetProgramRequest) (*GetProgramResponse, error)
 	// ReadText is like ReadService.Read, but takes the operation and returns the result as text.
 	ReadText(context.Context, *ReadTextRequest) (*ReadTextResponse, error)
+	// Mirror streams the entries under a prefix, and then every put and delete. A replica sends its own
+	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
+	// FAILED_PRECONDITION means that the application cannot be mirrored.
+	Mirror(*MirrorRequest, grpc.ServerStreamingServer[MirrorResponse]) error
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -271,6 +299,9 @@ func (UnimplementedClusterServiceServer) GetProgram(context.Context, *GetProgram
 }
 func (UnimplementedClusterServiceServer) ReadText(context.Context, *ReadTextRequest) (*ReadTextResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadText not implemented")
+}
+func (UnimplementedClusterServiceServer) Mirror(*MirrorRequest, grpc.ServerStreamingServer[MirrorResponse]) error {
+	return status.Error(codes.Unimplemented, "method Mirror not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -466,6 +497,17 @@ func _ClusterService_ReadText_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_Mirror_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(MirrorRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ClusterServiceServer).Mirror(m, &grpc.GenericServerStream[MirrorRequest, MirrorResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_MirrorServer = grpc.ServerStreamingServer[MirrorResponse]
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -514,6 +556,11 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "ReadHistory",
 			Handler:       _ClusterService_ReadHistory_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Mirror",
+			Handler:       _ClusterService_Mirror_Handler,
 			ServerStreams: true,
 		},
 	},

@@ -36,6 +36,8 @@ const (
 	// A feed without entries, which only reports progress: the "next" field of each response names
 	// the first batch that has not been executed. The caller may have any right.
 	Feed_FEED_HEADS Feed = 3
+	// The puts and deletes of the application's keys. The caller needs the backup right.
+	Feed_FEED_CHANGES Feed = 4
 )
 
 // Enum value maps for Feed.
@@ -45,12 +47,14 @@ var (
 		1: "FEED_LOG",
 		2: "FEED_EVENTS",
 		3: "FEED_HEADS",
+		4: "FEED_CHANGES",
 	}
 	Feed_value = map[string]int32{
 		"FEED_UNSPECIFIED": 0,
 		"FEED_LOG":         1,
 		"FEED_EVENTS":      2,
 		"FEED_HEADS":       3,
+		"FEED_CHANGES":     4,
 	}
 )
 
@@ -149,8 +153,12 @@ type FollowRequest struct {
 	// balancer from closing an idle stream. Its "next" field repeats the position that the stream has
 	// reached. The limit is 3600. Releases before 0.7 ignore this field.
 	HeartbeatSeconds uint32 `protobuf:"varint,4,opt,name=heartbeat_seconds,json=heartbeatSeconds,proto3" json:"heartbeat_seconds,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Replaces "from" with the "resume" field of an earlier response, or with "now" for new entries
+	// only. The call fails with OUT_OF_RANGE if a restore or a seal has dropped the batches that the
+	// follower has seen. Releases before 0.8 ignore this field.
+	Resume        string `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowRequest) Reset() {
@@ -211,6 +219,13 @@ func (x *FollowRequest) GetHeartbeatSeconds() uint32 {
 	return 0
 }
 
+func (x *FollowRequest) GetResume() string {
+	if x != nil {
+		return x.Resume
+	}
+	return ""
+}
+
 // FollowResponse covers a range of positions. The range begins where the previous response ended,
 // or at the requested position in the first response, and ends just before "next".
 type FollowResponse struct {
@@ -220,7 +235,9 @@ type FollowResponse struct {
 	// The first position that the response does not cover.
 	Next *FeedPosition `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
 	// Set if the entries in that range are no longer retained. The response then has no entries.
-	Gap           bool `protobuf:"varint,3,opt,name=gap,proto3" json:"gap,omitempty"`
+	Gap bool `protobuf:"varint,3,opt,name=gap,proto3" json:"gap,omitempty"`
+	// The same position as "next", as text that also names the history to which it belongs.
+	Resume        string `protobuf:"bytes,4,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,7 +293,14 @@ func (x *FollowResponse) GetGap() bool {
 	return false
 }
 
-// FeedEntry is an executed operation or an event.
+func (x *FollowResponse) GetResume() string {
+	if x != nil {
+		return x.Resume
+	}
+	return ""
+}
+
+// FeedEntry is an executed operation, an event or a change.
 type FeedEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The entry's position. To resume after this entry, add one to the index.
@@ -287,11 +311,11 @@ type FeedEntry struct {
 	Client string `protobuf:"bytes,3,opt,name=client,proto3" json:"client,omitempty"`
 	// The request number of an operation.
 	Number uint64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
-	// The operation.
+	// The operation, or the key of a change.
 	Op []byte `protobuf:"bytes,5,opt,name=op,proto3" json:"op,omitempty"`
-	// The topic of an event.
+	// The topic of an event, or "put" or "delete" for a change.
 	Topic string `protobuf:"bytes,6,opt,name=topic,proto3" json:"topic,omitempty"`
-	// The result of an operation, or the data of an event.
+	// The result of an operation, the data of an event, or the value of a put.
 	Value []byte `protobuf:"bytes,7,opt,name=value,proto3" json:"value,omitempty"`
 	// Set if the result of the operation is not known, for example because an earlier release
 	// executed it.
@@ -411,17 +435,19 @@ const file_pbft_v1_follow_proto_rawDesc = "" +
 	"\x14pbft/v1/follow.proto\x12\apbft.v1\":\n" +
 	"\fFeedPosition\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\rR\x05index\"\xab\x01\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\"\xc3\x01\n" +
 	"\rFollowRequest\x12!\n" +
 	"\x04feed\x18\x01 \x01(\x0e2\r.pbft.v1.FeedR\x04feed\x12)\n" +
 	"\x04from\x18\x02 \x01(\v2\x15.pbft.v1.FeedPositionR\x04from\x12\x1f\n" +
 	"\vlimit_bytes\x18\x03 \x01(\rR\n" +
 	"limitBytes\x12+\n" +
-	"\x11heartbeat_seconds\x18\x04 \x01(\rR\x10heartbeatSeconds\"{\n" +
+	"\x11heartbeat_seconds\x18\x04 \x01(\rR\x10heartbeatSeconds\x12\x16\n" +
+	"\x06resume\x18\x05 \x01(\tR\x06resume\"\x93\x01\n" +
 	"\x0eFollowResponse\x12,\n" +
 	"\aentries\x18\x01 \x03(\v2\x12.pbft.v1.FeedEntryR\aentries\x12)\n" +
 	"\x04next\x18\x02 \x01(\v2\x15.pbft.v1.FeedPositionR\x04next\x12\x10\n" +
-	"\x03gap\x18\x03 \x01(\bR\x03gap\"\xaa\x02\n" +
+	"\x03gap\x18\x03 \x01(\bR\x03gap\x12\x16\n" +
+	"\x06resume\x18\x04 \x01(\tR\x06resume\"\xaa\x02\n" +
 	"\tFeedEntry\x121\n" +
 	"\bposition\x18\x01 \x01(\v2\x15.pbft.v1.FeedPositionR\bposition\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x12\x16\n" +
@@ -433,13 +459,14 @@ const file_pbft_v1_follow_proto_rawDesc = "" +
 	"\tno_result\x18\b \x01(\bR\bnoResult\x12!\n" +
 	"\fomitted_size\x18\t \x01(\x04R\vomittedSize\x12%\n" +
 	"\x0eomitted_digest\x18\n" +
-	" \x01(\fR\romittedDigest*K\n" +
+	" \x01(\fR\romittedDigest*]\n" +
 	"\x04Feed\x12\x14\n" +
 	"\x10FEED_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bFEED_LOG\x10\x01\x12\x0f\n" +
 	"\vFEED_EVENTS\x10\x02\x12\x0e\n" +
 	"\n" +
-	"FEED_HEADS\x10\x032L\n" +
+	"FEED_HEADS\x10\x03\x12\x10\n" +
+	"\fFEED_CHANGES\x10\x042L\n" +
 	"\rFollowService\x12;\n" +
 	"\x06Follow\x12\x16.pbft.v1.FollowRequest\x1a\x17.pbft.v1.FollowResponse0\x01B,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 

@@ -33,7 +33,7 @@ type FollowServiceClient interface {
 	// Follow streams a feed from a given position, and waits for new entries when it reaches the end.
 	// A replica sends its own version of the feed, which the client must either trust or compare with
 	// the versions of other replicas. "pbft serve" sends only what f+1 replicas confirm. To resume
-	// after an error, call Follow again from the position in the last response's "next" field.
+	// after an error, call Follow again with the last response's "resume" field.
 	// An idle stream ends with UNAVAILABLE once its server has not been ready for ten seconds.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
 }
@@ -74,7 +74,7 @@ type FollowServiceServer interface {
 	// Follow streams a feed from a given position, and waits for new entries when it reaches the end.
 	// A replica sends its own version of the feed, which the client must either trust or compare with
 	// the versions of other replicas. "pbft serve" sends only what f+1 replicas confirm. To resume
-	// after an error, call Follow again from the position in the last response's "next" field.
+	// after an error, call Follow again with the last response's "resume" field.
 	// An idle stream ends with UNAVAILABLE once its server has not been ready for ten seconds.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
 	mustEmbedUnimplementedFollowServiceServer()

@@ -482,7 +482,9 @@ type Hello struct {
 	// Whether the sender understands FetchSignature.
 	Signs bool `protobuf:"varint,11,opt,name=signs,proto3" json:"signs,omitempty"`
 	// Whether the sender wants AbridgedViewChange messages. It does if at least 13 replicas vote.
-	Rebuilds      bool `protobuf:"varint,12,opt,name=rebuilds,proto3" json:"rebuilds,omitempty"`
+	Rebuilds bool `protobuf:"varint,12,opt,name=rebuilds,proto3" json:"rebuilds,omitempty"`
+	// Whether the sender understands the subjects from SUBJECT_CHANGES to SUBJECT_POSITION.
+	Mirrors       bool `protobuf:"varint,13,opt,name=mirrors,proto3" json:"mirrors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -597,6 +599,13 @@ func (x *Hello) GetSigns() bool {
 func (x *Hello) GetRebuilds() bool {
 	if x != nil {
 		return x.Rebuilds
+	}
+	return false
+}
+
+func (x *Hello) GetMirrors() bool {
+	if x != nil {
+		return x.Mirrors
 	}
 	return false
 }
@@ -3574,7 +3583,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tPeerFrame\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12$\n" +
 	"\x05hello\x18\x02 \x01(\v2\x0e.pbft.v1.HelloR\x05hello\x120\n" +
-	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\xe2\x02\n" +
+	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\xfc\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3590,7 +3599,8 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\arefills\x18\n" +
 	" \x01(\bR\arefills\x12\x14\n" +
 	"\x05signs\x18\v \x01(\bR\x05signs\x12\x1a\n" +
-	"\brebuilds\x18\f \x01(\bR\brebuilds\"7\n" +
+	"\brebuilds\x18\f \x01(\bR\brebuilds\x12\x18\n" +
+	"\amirrors\x18\r \x01(\bR\amirrors\"7\n" +
 	"\vConfigValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xef\x0e\n" +

@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/mirror"
 )
 
 // A Part holds the private part of a public type, which embeds it under an unexported alias. The public type thereby
@@ -71,6 +72,8 @@ type Client interface {
 
 	// Feeds returns the hub that serves the client's followers, for callers that pass on whole pages.
 	Feeds() *feed.Hub
+	// MirrorSource returns the answers and pages that a mirror needs, confirmed by the replicas.
+	MirrorSource() mirror.Source
 
 	// Relay returns a verified proof for q, which is asked under the client's name unless it has a token. If submit is
 	// not nil, it is sent instead of q, which must ask for its receipt. Relay modifies both, and its error is a gRPC

@@ -29,10 +29,11 @@ single replica reports, unchecked, and says on standard error where that begins.
 
 With --json, --follow, --events or --from, it prints one JSON object per line instead.
 These lines include the results, and show only what f+1 replicas confirm. To resume,
-pass the last line's "next" to --from. docs/clients.md describes the format.
+pass the last line's "resume" to --from, which fails if a restore or a seal has since
+dropped that line's batch. docs/feeds.md describes the format.
 
 Exit codes: 0 done; 1 no replica answers, or the replicas that hold the rest of the
-history stop answering.`
+history stop answering, or --from belongs to another history.`
 
 func (p *program) dumpCommand() *cobra.Command {
 	var f dumpFlags
@@ -47,7 +48,7 @@ func (p *program) dumpCommand() *cobra.Command {
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "at the end, keep printing new entries until interrupted")
 	cmd.Flags().BoolVar(&f.events, "events", false, "print the application's events instead of the requests")
 	cmd.Flags().StringVar(&f.from, "from", "",
-		"start at this `POSITION`, such as 12 or 12.3, or \"now\" for new entries only (default: the beginning)")
+		"start at this `POSITION`: a line's resume, 12, 12.3, or \"now\" for new entries only (default: the beginning)")
 	f.json = cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f.oneReplica = cmd.Flags().Changed("replica")

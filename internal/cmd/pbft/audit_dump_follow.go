@@ -20,7 +20,7 @@ import (
 
 // printFeed prints a feed as one JSON object per line. With --follow, it goes on until it is interrupted.
 // Otherwise it stops once it has passed every request that was answered before it began.
-func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, from feed.Position, f *dumpFlags) error {
+func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, from feed.Cursor, f *dumpFlags) error {
 	client, err := c.client(c.clientOptions())
 	if err != nil {
 		return err
@@ -38,16 +38,18 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 		return err
 	}
 	if f.from == fromNow {
-		from = feed.Position{Batch: last + 1}
+		from = feed.Cursor{Position: feed.Position{Batch: last + 1}}
 	}
 	if f.follow {
 		last = math.MaxUint64
 	}
-	if last < from.Start().Batch {
-		return nil
+	feeds := private.Of(client).Feeds()
+	if last < from.Start().Batch { // There is nothing to print, but that may be because the position is foreign.
+		_, err := feeds.Locate(ctx, from)
+		return err
 	}
 	var lines []byte
-	for page, err := range private.Of(client).Feeds().Pages(ctx, kind, from) {
+	for page, err := range feeds.Resume(ctx, kind, from) {
 		if f.follow && ctx.Err() != nil {
 			return nil // An interrupt is the usual way to stop following.
 		}
@@ -110,7 +112,7 @@ func (c *cluster) lastReported(ctx context.Context) uint64 {
 }
 
 // fromNow is the value of --from that skips everything that has been answered so far.
-const fromNow = "now"
+const fromNow = feed.Now
 
 // dumpFlags are the flags of dump.
 type dumpFlags struct {
@@ -125,9 +127,9 @@ type dumpFlags struct {
 func (f *dumpFlags) printsLines() bool { return f.follow || f.events || *f.json || f.from != "" }
 
 // feed returns the feed that the flags ask for, and the position at which to begin.
-func (f *dumpFlags) feed() (feed.Kind, feed.Position, error) {
+func (f *dumpFlags) feed() (feed.Kind, feed.Cursor, error) {
 	kind := feed.Log
-	from := feed.First
+	from := feed.Cursor{Position: feed.First}
 	if f.events {
 		kind = feed.Events
 	}
@@ -141,7 +143,7 @@ func (f *dumpFlags) feed() (feed.Kind, feed.Position, error) {
 	if f.from == "" || f.from == fromNow {
 		return kind, from, nil
 	}
-	from, err := feed.ParsePosition(f.from)
+	from, err := feed.ParseCursor(f.from)
 	if err != nil {
 		return kind, from, cli.Misused(fmt.Errorf("--from: %w", err))
 	}

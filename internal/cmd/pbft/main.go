@@ -170,7 +170,7 @@ func (p *program) command() *cobra.Command {
 	cmd.Flags().IntVar(&count, "num_messages", 10, "with -id, send `COUNT` messages (also -nm)")
 
 	p.names.Root(cmd, programName)
-	cli.Group(cmd, "Requests", p.putCommand(), p.getCommand(), p.deleteCommand(), p.listCommand(),
+	cli.Group(cmd, "Requests", p.putCommand(), p.getCommand(), p.deleteCommand(), p.listCommand(), p.mirrorCommand(),
 		p.submitCommand(), p.signCommand(), p.outcomeCommand(), p.idsCommand(), p.retireCommand())
 	cli.Group(cmd, "Keys and rights", p.keyCommand(), p.tokenCommand(), p.certsCommand(),
 		p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.spaceCommand())

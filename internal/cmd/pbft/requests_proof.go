@@ -76,6 +76,7 @@ type answerJSON struct {
 	Operation *string  `json:"operation,omitempty"`
 	Base64    []byte   `json:"operation_base64"`
 	resultJSON
+	Page *pageJSON `json:"page,omitempty"`
 }
 
 func (p *program) verifyAnswer(cfg *config.Config, name string, text []byte, asJSON bool) error {
@@ -113,6 +114,10 @@ func (p *program) verifyAnswer(cfg *config.Config, name string, text []byte, asJ
 		describeBytes(&b, "caller", []byte(out.Caller))
 	}
 	describeBytes(&b, "operation", a.GetOp())
-	describeBytes(&b, "result", a.GetResult())
+	if out.Page = pageIn(a); out.Page != nil {
+		out.Page.describe(&b)
+	} else {
+		describeBytes(&b, "result", a.GetResult())
+	}
 	return p.report(asJSON, out, b.Bytes())
 }

@@ -5,17 +5,25 @@ import (
 
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 )
+
+var _ backend.Resumer = (*proxy)(nil)
 
 // Follow passes on the pages of a feed that f+1 replicas have confirmed, until send fails or ctx ends.
 //
 // The entries keep the cluster's client ids. If the proxy's name were stripped, its client "web/alice" would be
 // indistinguishable from the holder of the name "alice".
 func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
+	return d.Resume(ctx, kind, feed.Cursor{Position: from}, send)
+}
+
+// Resume implements backend.Resumer.
+func (d *proxy) Resume(ctx context.Context, kind feed.Kind, from feed.Cursor, send func(*feed.Page) error) error {
 	if kind == feed.Heads {
 		return d.followHeads(ctx, from, send)
 	}
-	for page, err := range private.Of(d.o.Client).Feeds().Pages(ctx, kind, from) {
+	for page, err := range private.Of(d.o.Client).Feeds().Resume(ctx, kind, from) {
 		if err != nil {
 			return explain(err)
 		}
@@ -26,8 +34,12 @@ func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 	return nil
 }
 
-func (d *proxy) followHeads(ctx context.Context, from feed.Position, send func(*feed.Page) error) error {
-	for {
+func (d *proxy) followHeads(ctx context.Context, cursor feed.Cursor, send func(*feed.Page) error) error {
+	if _, err := private.Of(d.o.Client).Feeds().Locate(ctx, cursor); err != nil {
+		return explain(err)
+	}
+
+	for from := cursor.Position; ; {
 		head, err := d.o.Client.AwaitBatch(ctx, from.Batch)
 		if err != nil {
 			return explain(err)

@@ -24,9 +24,16 @@ type Kind int32
 
 // These are the feeds.
 const (
-	Log    Kind = 1 // the executed operations, with their results
-	Events Kind = 2 // the events that the application has emitted
-	Heads  Kind = 3 // no entries, so that pages report only how far execution has progressed
+	Log     Kind = 1 // the executed operations, with their results
+	Events  Kind = 2 // the events that the application has emitted
+	Heads   Kind = 3 // no entries, so that pages report only how far execution has progressed
+	Changes Kind = 4 // the puts and deletes of the application's keys
+)
+
+// These are the topics of changes.
+const (
+	Put    = "put"
+	Delete = "delete"
 )
 
 // A Position is a place in a feed: a batch, and an index among that batch's entries.
@@ -75,18 +82,20 @@ func ParsePosition(text string) (Position, error) {
 	return Position{Batch: batch, Index: uint32(index)}, nil
 }
 
-// An Entry is an executed operation or an event.
+// An Entry is an executed operation, an event or a change.
 type Entry struct {
 	Position
 	TimeUS int64 // TimeUS is the agreed time of the batch.
+	Era    Era   // Era is that of the entry's page.
 
-	// Client, Number and Op describe an operation, and Topic describes an event.
+	// Client, Number and Op describe an operation, and Topic describes an event. A change has its key in Op.
 	Client string
 	Number uint64
 	Op     []byte
 	Topic  string
 
-	// Value is the operation's result or the event's data. If that is too large, Size and Digest are set instead.
+	// Value is the operation's result or the event's data. If that is too large, Size and Digest are set instead. The
+	// value of a put is always whole.
 	Value  []byte
 	Size   uint64
 	Digest crypto.Digest
@@ -103,7 +112,7 @@ func (e *Entry) Bytes() int {
 	return entryOverhead + len(e.Client) + len(e.Op) + len(e.Topic) + len(e.Value)
 }
 
-// isEvent reports whether the entry is an event. An operation always has a client.
+// isEvent reports whether the entry is an event or a change. An operation always has a client.
 func (e *Entry) isEvent() bool { return e.Client == "" }
 
 // sameSubject reports whether two entries are equal, apart from their values.
@@ -131,6 +140,10 @@ type Page struct {
 	From, Next Position
 	Entries    []Entry
 	Gap        bool
+
+	// Stamp is that of the cursor at Next. All batches of a page have its era. It is zero for a gap, and in the pages of
+	// release 0.7 and earlier.
+	Stamp Stamp
 }
 
 // Bytes returns the approximate size of the page, in bytes.
@@ -153,6 +166,26 @@ func (p Page) Since(from Position) Page {
 		p.Entries = p.Entries[1:]
 	}
 	p.From = from
+	return p
+}
+
+// WithPrefix returns the page without the changes whose keys, or the events whose topics, do not begin with prefix.
+func (p Page) WithPrefix(kind Kind, prefix string) Page {
+	if prefix == "" {
+		return p
+	}
+
+	all := p.Entries
+	p.Entries = nil
+	for i := range all {
+		wanted := strings.HasPrefix(all[i].Topic, prefix)
+		if kind == Changes {
+			wanted = bytes.HasPrefix(all[i].Op, []byte(prefix))
+		}
+		if wanted {
+			p.Entries = append(p.Entries, all[i])
+		}
+	}
 	return p
 }
 

@@ -75,15 +75,21 @@ const gapDelay = 250 * time.Millisecond
 
 // Pages yields consecutive confirmed pages of a feed, from the given position on. It ends only after an error.
 func (h *Hub) Pages(ctx context.Context, kind Kind, from Position) iter.Seq2[Page, error] {
+	return h.Resume(ctx, kind, Cursor{Position: from})
+}
+
+// Resume is like Pages for a cursor. Both end with ErrOtherHistory if the cluster has dropped a batch that the follower
+// has seen.
+func (h *Hub) Resume(ctx context.Context, kind Kind, from Cursor) iter.Seq2[Page, error] {
 	return func(yield func(Page, error) bool) {
-		f := follower{hub: h, kind: kind, at: from.Start()}
+		f := follower{hub: h, kind: kind, at: from.Start(), stamp: from.Stamp, suspect: from.Stamped()}
 		defer func() {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			f.join(nil)
 		}()
 		for {
-			page, err := f.next(ctx)
+			page, err := f.nextInHistory(ctx)
 			if err == nil && page.Gap {
 				page.Next = f.skipGaps(ctx)
 			}
@@ -101,6 +107,10 @@ type follower struct {
 	at   Position
 	due  Position // due is the last position that execution was found to have reached.
 	run  *run     // run is the run that served it last, or nil.
+
+	stamp   Stamp  // stamp completes at to a cursor.
+	suspect bool   // suspect is set if that cursor has to be located before the next page.
+	epoch   uint64 // epoch is the last one in which the follower has been kept waiting.
 }
 
 // skipGaps moves past any further gaps that follow immediately, and returns the new position.

@@ -28,6 +28,8 @@ func (*endless) Members(context.Context) (Members, error) {
 
 func (*endless) Outvoted(Members, quorum.Set) {}
 
+func (*endless) Locate(context.Context, Cursor) (Standing, error) { return Within, nil }
+
 func (*endless) Verdict(quorum.Voters, map[int]error) error { return nil }
 
 func (s *endless) Stream(ctx context.Context, _ Members, _ int, kind Kind, at Position, take func(Page) bool) error {

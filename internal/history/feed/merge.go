@@ -58,8 +58,15 @@ func (m *Merger) Excuse(s quorum.Set) { m.excused = s }
 func (m *Merger) Next() (Page, bool) {
 	p := Page{From: m.at}
 	m.outvoted = 0
+
+	// A page has only one era, so it ends where the next one begins.
+	continues := func(s Stamp) bool { return m.at == p.From || s.Era == p.Stamp.Era }
 	for size := 0; size < PageBytes; {
 		if e := m.confirmed(true); e != nil {
+			if !continues(e.Stamp()) {
+				break
+			}
+			p.Stamp = e.Stamp()
 			m.judge(e, m.at.Next())
 			p.Entries = append(p.Entries, *e)
 			size += e.Bytes()
@@ -67,9 +74,15 @@ func (m *Merger) Next() (Page, bool) {
 			continue
 		}
 
-		if to := m.emptyUpTo(); m.at.Before(to) {
-			m.judge(nil, to)
-			m.advance(to)
+		if to := m.emptyUpTo(); m.at.Before(to.Position) {
+			if !continues(to.Stamp) {
+				break
+			}
+			if m.at == p.From || to.Seen() != m.at.Seen() { // Otherwise the page already has that batch's stamp.
+				p.Stamp = to.Stamp
+			}
+			m.judge(nil, to.Position)
+			m.advance(to.Position)
 			continue
 		}
 
@@ -78,7 +91,13 @@ func (m *Merger) Next() (Page, bool) {
 		}
 
 		if e := m.confirmed(false); e != nil {
-			bare := Entry{Position: e.Position, TimeUS: e.TimeUS, Client: e.Client, Number: e.Number, Op: e.Op, NoResult: true}
+			if !continues(e.Stamp()) {
+				break
+			}
+			p.Stamp = e.Stamp()
+			bare := Entry{
+				Position: e.Position, TimeUS: e.TimeUS, Era: e.Era, Client: e.Client, Number: e.Number, Op: e.Op, NoResult: true,
+			}
 			p.Entries = append(p.Entries, bare)
 			size += bare.Bytes()
 			m.advance(m.at.Next())
@@ -137,7 +156,7 @@ func (m *Merger) entry(replica int) *Entry {
 // alike returns the voters that report the same entry as e. If whole is set, the value must match too.
 func (m *Merger) alike(e *Entry, whole bool) (s quorum.Set) {
 	for i := range m.heard.All() {
-		if o := m.entry(i); o != nil && o.sameSubject(e) && (!whole || o.sameValue(e)) {
+		if o := m.entry(i); o != nil && o.Era == e.Era && o.sameSubject(e) && (!whole || o.sameValue(e)) {
 			s = s.With(i)
 		}
 	}
@@ -172,12 +191,26 @@ func (m *Merger) emptyAt(to Position) quorum.Set {
 	return m.voters.Where(func(i int) bool { return !m.nextEntry(i).Before(to) })
 }
 
-// emptyUpTo returns the highest position up to which f+1 voters report that there are no entries.
-func (m *Merger) emptyUpTo() Position {
-	best := m.at
+// emptyUpTo returns the highest position up to which f+1 voters report that there are no entries, and the same era.
+// Its stamp has a time only if f+1 of their pages end there.
+func (m *Merger) emptyUpTo() Cursor {
+	best := Cursor{Position: m.at}
 	for i := range m.heard.All() {
-		if to := m.nextEntry(i); best.Before(to) && m.voters.Vouch(m.emptyAt(to)) {
-			best = to
+		to := m.nextEntry(i)
+		era := m.pages[i].Stamp.Era
+		inEra := m.voters.Where(func(j int) bool { return m.pages[j].Stamp.Era == era })
+		if best.Before(to) && m.voters.Vouch(m.emptyAt(to)&inEra) {
+			best = Cursor{Position: to, Stamp: Stamp{Era: era}}
+		}
+	}
+
+	for i := range m.heard.All() {
+		end := m.pages[i].Resume()
+		if end.Position != best.Position || end.Stamp.Era != best.Stamp.Era {
+			continue
+		}
+		if m.voters.Vouch(m.voters.Where(func(j int) bool { return m.pages[j].Resume() == end })) {
+			return end
 		}
 	}
 	return best

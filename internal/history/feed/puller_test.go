@@ -185,3 +185,5 @@ func TestAFollowerLearnsOfARevocationWhileItHoldsAnUnconfirmedPage(t *testing.T)
 }
 
 func (scripted) Outvoted(Members, quorum.Set) {}
+
+func (scripted) Locate(context.Context, Cursor) (Standing, error) { return Within, nil }

@@ -26,6 +26,12 @@ const (
 // Feeds maps each subject whose result is a page to its feed.
 var Feeds = map[pbftv1.Subject]feed.Kind{
 	pbftv1.Subject_SUBJECT_LOG: feed.Log, pbftv1.Subject_SUBJECT_EVENTS: feed.Events,
+	pbftv1.Subject_SUBJECT_CHANGES: feed.Changes,
+}
+
+// IsForMirrors reports whether a subject is one of the three that a mirror uses. Release 0.7 knows none of them.
+func IsForMirrors(s pbftv1.Subject) bool {
+	return s >= pbftv1.Subject_SUBJECT_CHANGES && s <= pbftv1.Subject_SUBJECT_POSITION
 }
 
 // QuestionDigest returns what the token for a question has in place of a replica's key.
@@ -68,8 +74,13 @@ func FitsJSON(n uint64, timeUS int64) bool { return max(n, uint64(timeUS)) < 1<<
 // it, which protects a verifier that has not heard that the cluster has grown.
 func Needed(trusted epochproof.Anchor, a *pbftv1.Answer) int {
 	voters := quorum.Everybody(max(len(trusted.Voters), int(min(a.GetVoters(), protocol.MaxReplicas))))
-	entries := Feeds[a.GetSubject()] != 0 && bytes.HasPrefix(a.GetResult(), []byte{pageEntries})
-	if entries || a.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME || a.GetSubject() == pbftv1.Subject_SUBJECT_PROGRESS {
+	paged := Feeds[a.GetSubject()] != 0 || IsForMirrors(a.GetSubject())
+	entries := paged && bytes.HasPrefix(a.GetResult(), []byte{pageEntries})
+
+	// Replicas do not refill changes, so a quorum may never agree on a gap in them. A gap only makes a mirror copy afresh.
+	lost := a.GetSubject() == pbftv1.Subject_SUBJECT_CHANGES && bytes.HasPrefix(a.GetResult(), []byte{pageGap})
+	numbers := a.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME || a.GetSubject() == pbftv1.Subject_SUBJECT_PROGRESS
+	if entries || lost || numbers {
 		// These statements stay true, so the signers may lag. As for a receipt, newcomers count towards f, so that forgers
 		// cannot lower it by ending the chain early.
 		return max(voters.Witnesses(), request.KeyHolders(trusted.Keys).Witnesses())
@@ -95,7 +106,7 @@ func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.Answer
 	switch {
 	case !bytes.Equal(a.GetClusterId(), c[:]):
 		return nil, fmt.Errorf("it belongs to cluster %.64x, not to cluster %x", a.GetClusterId(), c[:])
-	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_KEY,
+	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_POSITION,
 		a.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT,
 		len(a.GetNonce()) != NonceSize, len(a.GetVotersDigest()) != len(crypto.Digest{}),
 		len(a.GetSignatures()) > protocol.MaxReplicas:

@@ -7,3 +7,7 @@ const OrderedReadsSince = 7
 
 // ErrNoOrderedReads refuses such a request under earlier rules. It never becomes a result.
 var ErrNoOrderedReads = errors.New("REQUEST_KIND_READ needs rules_version 7: see docs/upgrade.md")
+
+// ChangesSince is the first version of the rules under which a replica stores the changes of each batch. They affect no
+// result, but earlier releases cannot read such a history, and this version rules out a return to them.
+const ChangesSince = 7

@@ -54,6 +54,12 @@ func (h Host) OrderedPrefixes() []string {
 	return nil
 }
 
+// RunsKV reports whether the application is exactly kv, whose changes follow from its operations and their results.
+func (h Host) RunsKV() bool {
+	_, isKV := h.strict.(strictKV)
+	return isKV
+}
+
 // Restored implements statemachine.Restorer. It does nothing if the application is not a Restorer.
 func (h Host) Restored(n uint64, st statemachine.State) error {
 	if r, ok := h.app.(statemachine.Restorer); ok {

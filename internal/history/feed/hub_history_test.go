@@ -1,0 +1,113 @@
+package feed
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/testing/testport"
+)
+
+// sealable is a source whose batches up to 10 are of epoch 0. After a seal, those beyond kept are of epoch 1.
+type sealable struct {
+	scripted
+	kept, head uint64
+	sealed     chan struct{}
+	epoch      atomic.Uint64
+}
+
+func (s *sealable) stampOf(n uint64) Stamp {
+	if s.epoch.Load() == 1 && n > s.kept {
+		return Stamp{Era: 1<<32 | 1, TimeUS: int64(n)}
+	}
+	return Stamp{Era: 1 << 32, TimeUS: int64(n)}
+}
+
+func (s *sealable) Members(context.Context) (Members, error) {
+	return Members{Voters: quorum.Everybody(4), Epoch: s.epoch.Load()}, nil
+}
+
+func (s *sealable) Locate(_ context.Context, c Cursor) (Standing, error) {
+	if s.stampOf(c.Seen()).Matches(c.Stamp) {
+		return Within, nil
+	}
+	return Foreign, nil
+}
+
+func (s *sealable) Stream(ctx context.Context, _ Members, _ int, _ Kind, at Position, take func(Page) bool) error {
+	for n := at.Batch; n <= 10 || (receive(ctx, s.sealed) && n <= s.head); n++ {
+		if !take(Page{From: Position{Batch: n}, Next: Position{Batch: n + 1}, Stamp: s.stampOf(n)}) {
+			return nil
+		}
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestARunningFollowerEndsOnlyIfASealDropsWhatItHasSeen(t *testing.T) {
+	for _, test := range []struct {
+		kept, head, reached uint64
+		want                error
+	}{
+		{kept: 10, head: 20, reached: 20, want: context.DeadlineExceeded},
+		{kept: 5, head: 20, reached: 10, want: ErrOtherHistory},
+		{kept: 5, head: 7, reached: 10, want: ErrOtherHistory}, // No page ever comes.
+	} {
+		testport.Bubble(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			s := &sealable{kept: test.kept, head: test.head, sealed: make(chan struct{})}
+			hub := NewHub(ctx, s, context.DeadlineExceeded)
+			defer hub.Wait()
+			defer cancel()
+
+			var reached uint64
+			for page, err := range hub.Pages(ctx, Log, First) {
+				if err != nil {
+					if !errors.Is(err, test.want) || reached != test.reached {
+						t.Errorf("%+v: the follower ends after batch %d: %v", test, reached, err)
+					}
+					return
+				}
+
+				if reached = page.Next.Seen(); reached == 10 {
+					s.epoch.Store(1)
+					close(s.sealed)
+				}
+			}
+		})
+	}
+}
+
+func TestALiarCannotChangeAStamp(t *testing.T) {
+	truth := Stamp{Era: 7, TimeUS: 100}
+	for _, lie := range []Stamp{{}, {Era: 8, TimeUS: 100}, {Era: 7, TimeUS: 101}} {
+		m := NewMerger(quorum.Everybody(4), First)
+		for replica, stamp := range []Stamp{lie, truth, truth} {
+			m.Add(replica, Page{From: First, Next: Position{Batch: 3}, Stamp: stamp})
+			if page, ok := m.Next(); ok && page.Stamp != truth && page.Stamp != (Stamp{Era: truth.Era}) {
+				t.Errorf("beside the lie %v, the stamp is %v", lie, page.Stamp)
+			}
+		}
+		if m.at.Batch != 3 {
+			t.Errorf("beside the lie %v, the merger stops at %v", lie, m.at)
+		}
+	}
+}
+
+func FuzzCursor(f *testing.F) {
+	for _, text := range []string{"12", "12.3@", "12.3@0a1b2c3d00000001000663f0c1d2e3f4", "1@00", "@"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		c, err := ParseCursor(text)
+		if err != nil || !c.Stamped() {
+			return
+		}
+		if again, err := ParseCursor(c.String()); err != nil || again != c {
+			t.Errorf("%q is written as %v, which is read as %v: %v", text, c, again, err)
+		}
+	})
+}

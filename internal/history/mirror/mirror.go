@@ -1,0 +1,334 @@
+// Package mirror keeps a caller's copy of the entries under a prefix (docs/internals/mirror.md).
+//
+// No replica holds a snapshot for it. A mirror notes the current position, reads the entries in pages that each show
+// some later batch, and then passes on the changes from that position. Once those have reached the last page's batch,
+// each key that has changed has its final value, and every other key had one value throughout.
+package mirror
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+)
+
+// A Kind says what the caller must do with an item. Its values are those of pbft.v1.MirrorItemKind.
+type Kind int
+
+// These are the kinds of items.
+const (
+	Reset Kind = iota + 1
+	Put
+	Delete
+	Synced
+)
+
+// These are the reasons for a Reset.
+const (
+	ReasonNew          = "new"
+	ReasonOtherCluster = "other_cluster"
+	ReasonOtherPrefix  = "other_prefix"
+	ReasonOtherHistory = "other_history"
+	ReasonTrimmed      = "trimmed"
+)
+
+// An Item is one step in keeping a copy. Its fields are those of pbft.v1.MirrorItem.
+type Item struct {
+	Kind       Kind
+	Key, Value []byte
+	Batch      uint64
+	Mark       string
+	Reason     string
+}
+
+// Bytes returns the approximate size of the item, in bytes.
+func (it *Item) Bytes() int {
+	const overhead = 128
+	return overhead + len(it.Key) + len(it.Value)
+}
+
+// A Source gives a mirror answers and pages that it can believe.
+type Source interface {
+	// Ask returns the answer to a question of SUBJECT_POSITION or SUBJECT_STATE. Any error ends the mirror.
+	Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error)
+	// Changes yields the pages of feed.Changes, as feed.Hub.Resume does.
+	Changes(ctx context.Context, from feed.Cursor) iter.Seq2[feed.Page, error]
+}
+
+// MayPass reports whether a Source should ask again after an error from ClusterService.Prove.
+func MayPass(err error) bool {
+	switch status.Code(err) {
+	case codes.InvalidArgument, codes.FailedPrecondition, codes.Unauthenticated, codes.PermissionDenied,
+		codes.Unimplemented:
+		return false
+	default:
+		return true
+	}
+}
+
+// Pauses returns the pauses between the attempts at a question or a copy.
+func Pauses() wait.Backoff { return wait.Backoff{First: 100 * time.Millisecond, Max: 5 * time.Second} }
+
+// Now returns the cursor that follows every write that has been answered so far, and the cluster's id.
+func Now(ctx context.Context, src Source) (now feed.Cursor, cluster []byte, err error) {
+	answer, err := src.Ask(ctx, pbftv1.Subject_SUBJECT_POSITION, nil)
+	if err != nil {
+		return now, nil, err
+	}
+
+	page, err := signedanswer.DecodePage(answer.GetResult(), feed.Cursor{})
+	return page.Resume(), answer.GetClusterId(), err
+}
+
+// quietPeriod is the least time between two marks if the second follows no change. Such marks only keep the caller's
+// mark from dropping out of the history, and each of them costs the caller a write.
+const quietPeriod = time.Second
+
+var (
+	errTrimmed = errors.New("the changes are no longer kept")
+	errDone    = errors.New("the caller has its copy")
+)
+
+// A run is the state of one call of Run.
+type run struct {
+	Request
+	src  Source
+	send func([]Item) error
+
+	cluster []byte
+	target  feed.Cursor // target is the earliest cursor at which the copy may be declared synced.
+	checked feed.Era    // checked is the era of the last page for which a fresh copy's target has been located.
+	fresh   bool        // fresh is set until the changes have reached the target of a fresh copy.
+
+	marked   feed.Position // marked is that of the last Synced, or zero if the copy has had none.
+	markedAt time.Time
+
+	items []Item // items holds what has not been sent, and bytes is its size.
+	bytes int
+}
+
+// Run passes items to send until that or the source fails, or until a request with Once has been served. The receiver
+// may keep the items, but must not modify their bytes.
+func Run(ctx context.Context, src Source, request Request, send func([]Item) error) error {
+	r := &run{Request: request, src: src, send: send}
+	pauses := Pauses()
+	for reason := ""; ; {
+		err := r.attempt(ctx, reason)
+		switch {
+		case errors.Is(err, errDone):
+			return nil
+		case errors.Is(err, errTrimmed):
+			reason = ReasonTrimmed
+		case errors.Is(err, feed.ErrOtherHistory):
+			reason = ReasonOtherHistory
+		default:
+			return err
+		}
+
+		// If the history is too short for a whole copy, the attempts must not follow each other without a break.
+		if r.marked != (feed.Position{}) {
+			pauses.Reset()
+		}
+		if !pauses.Sleep(ctx) {
+			return ctx.Err()
+		}
+	}
+}
+
+// attempt keeps the copy for as long as it can. It continues the caller's copy unless there is a reason not to.
+func (r *run) attempt(ctx context.Context, reason string) (err error) {
+	r.marked = feed.Position{}
+	r.fresh = false
+	if r.target, r.cluster, err = Now(ctx, r.src); err != nil {
+		return err
+	}
+
+	from := r.target
+	if reason == "" {
+		reason = r.staleFor(r.markAt(from, r.cluster))
+	}
+	if reason == "" {
+		from = r.from.Cursor
+	} else if err := r.copyEntries(ctx, reason); err != nil {
+		return err
+	}
+
+	if from.Position == r.target.Position && from.Stamp.Matches(r.target.Stamp) {
+		if err := r.sync(r.target); err != nil {
+			return err
+		}
+	}
+	return r.follow(ctx, from)
+}
+
+// copyEntries sends a Reset and the entries, and moves the target to the last page's batch.
+func (r *run) copyEntries(ctx context.Context, reason string) error {
+	// The Reset leaves only with the first page, so that a refusal costs the caller no copy.
+	r.items = []Item{{Kind: Reset, Reason: reason}}
+	r.bytes = 0
+
+	first := r.target
+	q := signedanswer.StateQuery{Prefix: r.prefix, Start: []byte(r.prefix)}
+	for {
+		q.After = r.target
+		answer, err := r.src.Ask(ctx, pbftv1.Subject_SUBJECT_STATE, q.Op())
+		if err != nil {
+			return err
+		}
+		page, err := signedanswer.DecodeState(answer.GetResult(), &q)
+		if err != nil {
+			return err
+		}
+
+		for key, value := range page.Entries {
+			if err := r.add(Item{Kind: Put, Key: key, Value: value}); err != nil {
+				return err
+			}
+		}
+
+		r.target = page.At
+		q.Start = page.Next
+		if page.Next == nil {
+			r.fresh = r.target.Position != first.Position
+			r.checked = first.Stamp.Era
+			return nil
+		}
+	}
+}
+
+// follow passes on the changes from a cursor.
+func (r *run) follow(ctx context.Context, from feed.Cursor) error {
+	if err := r.flush(); err != nil {
+		return err
+	}
+
+	var open *feed.Entry // open is the last change that was passed on, until its batch is complete.
+	for page, err := range r.src.Changes(ctx, from) {
+		if err == nil {
+			err = r.check(ctx, &page)
+		}
+		if err == nil {
+			open, err = r.pass(page.WithPrefix(feed.Changes, r.prefix), open)
+		}
+		if err == nil {
+			err = r.flush()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// check returns an error unless a page of changes continues the copy.
+func (r *run) check(ctx context.Context, p *feed.Page) error {
+	if p.Gap {
+		return errTrimmed
+	}
+
+	// A seal may have dropped the batch of the last entries, and kept the one from which the changes are followed.
+	reaches := p.Next.Seen() >= r.target.Seen()
+	if !r.fresh || (!reaches && p.Stamp.Era == r.checked) {
+		return nil
+	}
+	r.fresh = !reaches
+	r.checked = p.Stamp.Era
+
+	answer, err := r.src.Ask(ctx, pbftv1.Subject_SUBJECT_POSITION, []byte(r.target.String()))
+	if err != nil {
+		return err
+	}
+	switch standing, err := signedanswer.DecodeStanding(answer.GetResult()); {
+	case err != nil, standing == feed.Within:
+		return err
+	case standing == feed.Trimmed:
+		return errTrimmed
+	default:
+		return feed.OtherHistory(r.target)
+	}
+}
+
+// pass adds the changes of a page, with a Synced after each of their batches. It returns the new value of open.
+func (r *run) pass(p feed.Page, open *feed.Entry) (*feed.Entry, error) {
+	reach := func(batch uint64) error {
+		if open == nil || open.Batch == batch {
+			return nil
+		}
+		end := feed.Cursor{Position: feed.Position{Batch: open.Batch + 1}, Stamp: open.Stamp()}
+		open = nil
+		return r.sync(end)
+	}
+
+	for i := range p.Entries {
+		change := &p.Entries[i]
+		if err := reach(change.Batch); err != nil {
+			return nil, err
+		}
+
+		item := Item{Kind: Delete, Key: change.Op}
+		if change.Topic == feed.Put {
+			item = Item{Kind: Put, Key: change.Op, Value: change.Value}
+		}
+		if err := r.add(item); err != nil {
+			return nil, err
+		}
+		open = change
+	}
+
+	if err := reach(p.Next.Batch); err != nil {
+		return nil, err
+	}
+
+	due := r.marked == feed.Position{} || time.Since(r.markedAt) >= quietPeriod
+	if p.Next.Index == 0 && due {
+		return nil, r.sync(p.Resume())
+	}
+	return open, nil
+}
+
+// sync adds a Synced for a cursor between two batches, unless it is too early or has one already.
+func (r *run) sync(at feed.Cursor) error {
+	if at.Before(r.target.Position) || at.Position == r.marked {
+		return nil
+	}
+
+	r.marked = at.Position
+	r.markedAt = time.Now()
+	err := r.add(Item{Kind: Synced, Batch: at.Seen(), Mark: r.markAt(at, r.cluster).String()})
+	if err != nil || !r.Once {
+		return err
+	}
+
+	if err := r.flush(); err != nil {
+		return err
+	}
+	return errDone
+}
+
+func (r *run) add(item Item) error {
+	r.items = append(r.items, item)
+	r.bytes += item.Bytes()
+	if r.bytes < feed.PageBytes {
+		return nil
+	}
+	return r.flush()
+}
+
+func (r *run) flush() error {
+	items := r.items
+	if len(items) == 0 {
+		return nil
+	}
+
+	r.items = make([]Item, 0, len(items))
+	r.bytes = 0
+	return r.send(items)
+}

@@ -1,0 +1,104 @@
+package execution
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+var errNoIndex = errors.New("the application has no index of its keys, so it cannot be mirrored: a Go application " +
+	"gets one with the method OrderedPrefixes (docs/application.md), etcd has watches instead, and log has no entries")
+
+// CheckChanges returns why the engine has no feed of changes, or nil.
+func CheckChanges(e *Engine) error {
+	switch {
+	case len(e.changes.prefixes) == 0:
+		return errNoIndex
+	case !e.changes.derived && !e.storesChanges():
+		return fmt.Errorf("mirroring this application needs rules_version %d, but the cluster has %d: see docs/upgrade.md",
+			rules.ChangesSince, e.cfg.RulesVersion)
+	}
+	return nil
+}
+
+// CheckMirror returns why the keys with a prefix cannot be mirrored, or nil.
+func CheckMirror(e *Engine, prefix string) error {
+	if err := CheckChanges(e); err != nil {
+		return err
+	}
+
+	indexed := e.changes.prefixes
+	if !slices.ContainsFunc(indexed, func(p string) bool { return strings.HasPrefix(prefix, p) }) {
+		return fmt.Errorf("the application indexes only the keys under %q, so %.80q cannot be mirrored: choose one of "+
+			"those prefixes, or add it to the application's OrderedPrefixes", indexed, prefix)
+	}
+	return nil
+}
+
+// EntriesAt yields the entries with a prefix as they were after batch n, in ascending order from the key start. The
+// prefix must have passed CheckMirror. The bytes are valid only until the engine is next used.
+//
+// It reports false if the engine cannot tell. It keeps what later batches overwrite only for a while after each call, so
+// writers pay nothing while nobody copies, and a reader's first attempt may fail.
+func EntriesAt(e *Engine, n uint64, prefix string, start []byte) (iter.Seq2[[]byte, []byte], bool) {
+	past := &e.changes.past
+	if past.until == 0 {
+		past.first = e.lastN
+	}
+	past.until = e.tick + pastTicks
+	if n < past.first || n > e.lastN {
+		return nil, false
+	}
+
+	earlier := past.versionsAt(n, prefix, string(start))
+	return func(yield func(key, value []byte) bool) {
+		// The keys that have been written since are merged into those that the store has now.
+		written := slices.Sorted(maps.Keys(earlier))
+		yieldWritten := func() bool {
+			key := takeFirst(&written)
+			return !earlier[key].exists || yield([]byte(key), earlier[key].value)
+		}
+
+		for key := range e.store.KeysIn(start, statemachine.PrefixEnd([]byte(prefix))) {
+			for len(written) > 0 && written[0] <= string(key) {
+				if !yieldWritten() {
+					return
+				}
+			}
+			if _, replaced := earlier[string(key)]; replaced {
+				continue
+			}
+			if value, _ := e.store.Get(key); !yield(key, value) {
+				return
+			}
+		}
+
+		for len(written) > 0 {
+			if !yieldWritten() {
+				return
+			}
+		}
+	}, true
+}
+
+// versionsAt returns what the keys with a prefix, from start on, held after batch n, if they have been written since.
+func (p *recentPast) versionsAt(n uint64, prefix, start string) map[string]version {
+	versions := map[string]version{}
+	for _, batch := range slices.Backward(p.batches) {
+		if batch.n <= n {
+			break
+		}
+		for key, old := range batch.keys {
+			if key >= start && strings.HasPrefix(key, prefix) {
+				versions[key] = old
+			}
+		}
+	}
+	return versions
+}

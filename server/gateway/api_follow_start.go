@@ -1,0 +1,159 @@
+package gateway
+
+import (
+	"context"
+	"crypto/rand"
+	"math"
+	"strings"
+	"time"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/mirror"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/replica/backend"
+)
+
+// This file finds the place at which a follower begins, and makes sure that it belongs to the cluster's history.
+
+// A feedQuery is what a follower has asked for.
+type feedQuery struct {
+	kind      feed.Kind
+	from      feed.Cursor
+	fromNow   bool
+	heartbeat time.Duration
+}
+
+// parseStart sets the place at which the follower begins, from its text.
+func (q *feedQuery) parseStart(text string) (err error) {
+	if q.fromNow = strings.EqualFold(strings.TrimSpace(text), feed.Now); !q.fromNow {
+		q.from, err = feed.ParseCursor(text)
+	}
+	return err
+}
+
+// isHeartbeat reports whether a page covers no position, which is never true of a backend's pages.
+func isHeartbeat(p *feed.Page) bool { return p.From == p.Next }
+
+// feedOutflow returns the stream that passes a feed's pages and heartbeats to send.
+func (f *followService) feedOutflow(q feedQuery, send func(*feed.Page) error) outflow {
+	// Heads may start at batch 0, so that one is sent even before anything is executed.
+	if q.kind != feed.Heads {
+		q.from.Position = q.from.Start()
+	}
+
+	// Only sends change these, so a heartbeat never names a position ahead of what was sent.
+	reached := q.from
+	begun := !q.fromNow
+
+	produce := func(ctx context.Context, pass passer) error {
+		from := q.from
+		if q.fromNow {
+			var err error
+			if from, _, err = mirror.Now(ctx, clusterSource{f.s}); err != nil {
+				return err
+			}
+
+			err = pass(0, func() error {
+				reached = from
+				begun = true
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+
+		return f.s.resume(ctx, q.kind, from, func(p *feed.Page) error {
+			return pass(p.Bytes(), func() error {
+				reached = p.Resume()
+				return send(p)
+			})
+		})
+	}
+
+	beat := func() error {
+		if !begun {
+			return nil
+		}
+		return send(&feed.Page{From: reached.Position, Next: reached.Position, Stamp: reached.Stamp})
+	}
+	return outflow{right: rightToFollow(q.kind), produce: produce, heartbeat: q.heartbeat, beat: beat}
+}
+
+// resume is like the backend's Follow, for a cursor.
+func (s *Server) resume(ctx context.Context, kind feed.Kind, from feed.Cursor, send func(*feed.Page) error) error {
+	if resumer, ok := s.standIn.(backend.Resumer); ok {
+		return resumer.Resume(ctx, kind, from, send)
+	}
+	if !from.Stamped() {
+		return s.backend.Follow(ctx, kind, from.Position, send)
+	}
+
+	// A replica stops for a seal or a restore, so it has to check a cursor only once.
+	answer, err := clusterSource{s}.Ask(ctx, pbftv1.Subject_SUBJECT_POSITION, []byte(from.String()))
+	if err != nil {
+		return err
+	}
+
+	switch standing, err := signedanswer.DecodeStanding(answer.GetResult()); {
+	case err != nil:
+		return err
+	case standing == feed.Foreign:
+		return feed.OtherHistory(from)
+	case standing == feed.Trimmed:
+		gap := feed.GapAt(from.Position)
+		if err := send(&gap); err != nil {
+			return err
+		}
+		from.Position = gap.Next
+	}
+	return s.backend.Follow(ctx, kind, from.Position, send)
+}
+
+// A clusterSource implements mirror.Source on behalf of a stream's caller, whose rights the stream checks.
+type clusterSource struct{ s *Server }
+
+// Ask keeps trying, because the stream ends by itself if the server loses the cluster.
+func (c clusterSource) Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error) {
+	// A call's load is released only when the call ends, and a stream counts what it holds in its own way.
+	ctx = context.WithValue(ctx, loadKey{}, nil)
+
+	for pauses := mirror.Pauses(); ; {
+		out, err := c.askOnce(ctx, subject, op)
+		if err == nil || !mirror.MayPass(err) {
+			return out.GetAnswer(), err
+		}
+		if !pauses.Sleep(ctx) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+func (c clusterSource) askOnce(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.ProveResponse, error) {
+	ctx, cancel := withWait(ctx)
+	defer cancel()
+
+	s := c.s
+	q := &pbftv1.ProveRequest{
+		Subject: subject, Op: op, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
+	}
+	rand.Read(q.GetNonce())
+	switch {
+	case s.standIn != nil:
+		return s.standIn.Relay(ctx, q, nil)
+	case s.signing.drafter == nil:
+		return nil, errNoReplica
+	case len(op) == 0:
+		return s.prove(ctx, q, 0)
+	}
+
+	// A replica's stream is its own word. It cannot tell alone, however, whether a cursor is foreign or it is behind.
+	q.Own = true
+	out, err := s.prove(ctx, q, 0)
+	if standing, _ := signedanswer.DecodeStanding(out.GetAnswer().GetResult()); standing != feed.Foreign {
+		return out, err
+	}
+	q.Own = false
+	return s.prove(ctx, q, 0)
+}

@@ -1,0 +1,98 @@
+package replica
+
+import (
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// pageAnswer returns the result of a question about a feed, a position or the state. It runs on the executor, once the
+// replica has reached both the floor and the batch of read.
+func pageAnswer(e *execution.Engine, q *message.FetchSignature, read *driver.Read) ([]byte, error) {
+	switch subject := pbftv1.Subject(q.Subject); {
+	case subject == pbftv1.Subject_SUBJECT_STATE:
+		return statePage(e, q.Op, read.At)
+	case subject != pbftv1.Subject_SUBJECT_POSITION:
+		return feedPage(e, q)
+	case len(q.Op) > 0:
+		cursor, err := feed.ParseCursor(string(q.Op))
+		return signedanswer.EncodeStanding(cursor, execution.Locate(e, cursor)), err
+	case read.At > 0 && read.At >= read.From.N:
+		// Any batch from the floor on follows all writes that have been answered, and the signers agree on this one.
+		return signedanswer.EncodeNow(execution.CursorAfter(e, read.At)), nil
+	default:
+		return signedanswer.EncodeNow(execution.CursorAfter(e, e.LastExecuted())), nil
+	}
+}
+
+func feedPage(e *execution.Engine, question *message.FetchSignature) ([]byte, error) {
+	subject := pbftv1.Subject(question.Subject)
+	kind := signedanswer.Feeds[subject]
+	q, err := signedanswer.ParsePageQuery(subject, question.Op)
+	if err == nil && kind == feed.Changes {
+		err = cannotMirror(execution.CheckMirror(e, q.Prefix))
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	// A page is cut only between batches, for the reason that signedanswer.EncodePage gives.
+	from := q.From.Position
+	last := e.LastExecuted()
+	if question.Index == 0 && from.Batch < question.Batch {
+		last = question.Batch - 1
+	}
+	page, ok := execution.PageUpTo(e, kind, from, last)
+	if !ok {
+		page = feed.Page{From: from, Next: from}
+	}
+	if !q.Stamped {
+		return signedanswer.EncodePage(page, page.Next), nil
+	}
+
+	switch standing := execution.Locate(e, q.From); {
+	case standing == feed.Foreign:
+		return signedanswer.EncodeStanding(q.From, standing), nil
+	case standing == feed.Trimmed && !page.Gap:
+		page = feed.GapAt(from)
+	case kind == feed.Changes && page.Gap: // Each signer lacks other changes, and a mirror does not care where they resume.
+		page = feed.GapAt(from)
+	}
+	return signedanswer.EncodeStamped(page.WithPrefix(kind, q.Prefix)), nil
+}
+
+// statePage returns a page of the state after batch n.
+func statePage(e *execution.Engine, op []byte, n uint64) ([]byte, error) {
+	q, err := signedanswer.ParseStateQuery(op)
+	if err == nil {
+		err = cannotMirror(execution.CheckMirror(e, q.Prefix))
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if execution.Locate(e, q.After) != feed.Within {
+		return signedanswer.EncodeNoState(), nil
+	}
+	entries, known := execution.EntriesAt(e, n, q.Prefix, q.Start)
+	if !known || n < q.After.Seen() {
+		return nil, errNotCurrent
+	}
+
+	result, err := signedanswer.EncodeState(execution.CursorAfter(e, n), entries)
+	return result, cannotMirror(err)
+}
+
+// cannotMirror turns a reason why asking again will not help into a gRPC status, unless it is nil.
+func cannotMirror(reason error) error {
+	if reason == nil {
+		return nil
+	}
+	return status.Error(codes.FailedPrecondition, reason.Error())
+}
