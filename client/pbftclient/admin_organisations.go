@@ -183,7 +183,7 @@ func describeClients(grants grantSource, from, to *config.Config, leaves string)
 	added := rules.Without(to.Admins, from.Admins)
 	owners := founding.Owners(to)
 	renamed := founding.Renamed(from, to)
-	stays := func(name string) bool { return owners.Has(name) || renamed[name] != "" }
+	stays := func(name string) bool { return owners.Has(name) || renamed[name] != "" || name == rules.Nobody }
 	gone := slices.DeleteFunc(founding.Owners(from).Names(), stays)
 
 	for _, name := range gone {

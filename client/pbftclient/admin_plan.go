@@ -121,14 +121,14 @@ func (adm *admin) planEdit(ctx context.Context, edit Edit, force bool) (*Plan, e
 		return nil, invalidf("the Edit is empty: create it with a function such as AddReplica")
 	}
 	return withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
-		return patiently(ctx, func() (*Plan, error) { return planEdit(ctx, v, edit, force) })
+		return patiently(ctx, func() (*Plan, error) { return planEdit(ctx, v, adm.namesOf(ctx), edit, force) })
 	})
 }
 
 var errPending = errors.New("an earlier change has been ordered but has not taken effect; " +
 	"\"pbft status\" shows which replicas are holding it up")
 
-func planEdit(ctx context.Context, view *clusterview.View, edit Edit, force bool) (*Plan, error) {
+func planEdit(ctx context.Context, view *clusterview.View, names namesSource, edit Edit, force bool) (*Plan, error) {
 	m, err := confirmedMembers(ctx, view)
 	switch {
 	case err != nil:
@@ -157,6 +157,9 @@ func planEdit(ctx context.Context, view *clusterview.View, edit Edit, force bool
 	next.Organisations = founding.Owners(&next).String()
 	if next.Organisations != "" && m.Config.RulesVersion < rules.OrganisationsSince {
 		return nil, &RejectedError{rules.NamesTooEarly.With()}
+	}
+	if err := founding.CheckHandovers(m.Config, &next); err != nil {
+		return nil, &RejectedError{err.Error()}
 	}
 
 	keys := rules.KeyLimits{Retention: next.IdempotencyRetention, Memory: next.IdempotencyMemory}
@@ -189,6 +192,7 @@ func planEdit(ctx context.Context, view *clusterview.View, edit Edit, force bool
 	plan.Changes = append(plan.Changes, founding.AuthorWarnings(m.Config, &next, m.own, plan.note.Organisation)...)
 	plan.Changes = append(plan.Changes, m.keyWarnings(&next)...)
 	plan.Changes = append(plan.Changes, m.indispensableWarnings(&next)...)
+	plan.Changes = append(plan.Changes, names.warnings(m.Config, &next)...)
 
 	plan.op = (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)
 	plan.removesCaller = !slices.Contains(next.Admins, m.own)

@@ -59,6 +59,7 @@ type agenda struct {
 	*members
 	formerIDs []crypto.ClusterID
 	proposals []Proposal
+	names     namesSource
 	fetched   membership.SettingsIndex // fetched holds the settings that fetchBases has found.
 }
 
@@ -69,6 +70,7 @@ func (adm *admin) agenda(ctx context.Context, v *clusterview.View, enacted bool)
 		return nil, err
 	}
 	a := &agenda{members: m, formerIDs: adm.o.FormerIDs, fetched: membership.SettingsIndex{}}
+	a.names = adm.namesOf(ctx)
 	if m.Config.RulesVersion == 0 { // Version 0 has no proposals.
 		return a, nil
 	}
@@ -138,7 +140,7 @@ func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource
 	case base != nil && r.State == ProposalOpen:
 		r.Changes = slices.Concat(describeChange(base, next), describeClients(grants, base, next, r.Organisation),
 			founding.AuthorWarnings(base, next, r.Author, r.Organisation), a.keyWarnings(next),
-			a.indispensableWarnings(next))
+			a.indispensableWarnings(next), a.names.warnings(base, next))
 	default:
 		r.Changes = append(describeChange(base, next), founding.Revocation(r.Organisation)...)
 	}

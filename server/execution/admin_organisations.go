@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/register"
@@ -89,7 +90,7 @@ func (e *Engine) voidGrantsFor(leaving []string, renamed map[string]string) {
 //
 // The clients are chosen now rather than in the proposal, because their organisation could keep granting new ones.
 func (e *Engine) settleClients(before []byte, leaves string, act request.Act, n uint64, out *Output) {
-	_, renamed := rules.Departures(before, e.latestSettings())
+	_, renamed := e.followOrganisations(before, e.latestSettings())
 	if leaves == "" && len(renamed) == 0 {
 		return
 	}
@@ -97,6 +98,32 @@ func (e *Engine) settleClients(before []byte, leaves string, act request.Act, n 
 	for _, revocation := range e.reassignClients([]string{leaves}, renamed, act, n, out) {
 		e.recordAct(revocation)
 	}
+}
+
+// followOrganisations lets the ids that programs see follow a change of the settings. It returns the organisations that
+// leave, and the new organisation for the clients of each name that changes hands.
+func (e *Engine) followOrganisations(before, after []byte) (leaving []string, renamed map[string]string) {
+	versions := rules.VersionsOf(before)
+	newlyHeld := rules.NewlyHeld(before, after)
+
+	runsPrograms := rules.RunsPrograms(rules.ValuesOf(before)["state_machine"], versions.Rules)
+	if runsPrograms && versions.App >= deployment.OrganisationIDsSince {
+		deployment.OrganisationIDs{Marks: e.store}.Follow(rules.Successors(before, after), newlyHeld)
+	}
+
+	// If the previous settings merely omitted the names, the clients return to their organisations.
+	leaving, renamed = rules.Departures(before, after)
+	if versions.Rules < rules.HandoversSince || len(rules.OwnersOf(before)) == 0 {
+		return leaving, renamed
+	}
+
+	// Clients that an earlier holder of a name has left behind must not pass to the next.
+	for _, name := range newlyHeld {
+		if renamed[name] == "" {
+			renamed[name] = rules.Nobody
+		}
+	}
+	return leaving, renamed
 }
 
 // reassignClients revokes the clients of the organisations that are leaving, and moves those of the renamed ones. It

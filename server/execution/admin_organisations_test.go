@@ -1,6 +1,8 @@
 package execution
 
 import (
+	"bytes"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -71,6 +73,22 @@ func TestClientsFollowTheKeysOfTheirOrganisationAndNotItsIndex(t *testing.T) {
 		result := c.approve(1, c.propose(key, "coast", ""))
 		if got := OrganisationOf(c.engine, "shop"); got != want || !strings.HasPrefix(result, "epoch") {
 			t.Errorf("with the %s key (%s), shop belongs to %q, want %q", key, result, got, want)
+		}
+	}
+}
+
+func TestFromVersion7ANamesNextHolderDoesNotGetTheClientsLeftBehind(t *testing.T) {
+	for version, want := range map[uint64]string{6: "west", 7: rules.Nobody} {
+		c := consortiumUnder(t, version)
+		settings := func(key, name string) []byte {
+			current := crypto.AppendString(nil, strconv.FormatUint(version, 10))
+			return bytes.Replace(ownedSettings(key, name), crypto.AppendString(nil, "3"), current, 1)
+		}
+
+		// The name west disappears while its clients keep their rights, and then coast takes it.
+		c.engine.recordBreak(request.ActSeal, settings("new", "coast"), settings("new", "west"))
+		if got := OrganisationOf(c.engine, "shop"); got != want {
+			t.Errorf("under version %d, shop belongs to %q, want %q", version, got, want)
 		}
 	}
 }

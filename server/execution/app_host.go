@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/deployment"
@@ -20,6 +21,7 @@ type programHost struct {
 	settings      []byte
 	owners        rules.Owners
 	organisations map[string]bool
+	names         []string // the sorted names, without rules.Leaving
 }
 
 // Host implements deployment.Hosted.
@@ -41,6 +43,7 @@ func (h *programHost) readSettings() {
 	for _, name := range h.owners.Names() {
 		h.organisations[name] = true
 	}
+	h.names = slices.DeleteFunc(h.owners.Names(), func(name string) bool { return name == rules.Leaving })
 }
 
 // OrganisationOf names only present organisations. A client's mark may also hold rules.Nobody, or a name that is gone.
@@ -50,6 +53,15 @@ func (h *programHost) OrganisationOf(name string) string {
 		return owner
 	}
 	return ""
+}
+
+func (h *programHost) Organisations() []string {
+	h.readSettings()
+	return h.names
+}
+
+func (h *programHost) OrganisationID(name string) string {
+	return deployment.OrganisationIDs{Marks: h.engine.store}.Of(name)
 }
 
 // Signer tells administrators apart by their keys, because they share some client ids. Holders of the admin right may
@@ -72,6 +84,8 @@ func (h *programHost) Signer(client string, number uint64) deployment.Identity {
 func (h *programHost) KeysDescending(start, end []byte) iter.Seq[[]byte] {
 	return merkle.KeysDescending(h.engine.store, start, end)
 }
+
+func (h *programHost) Timers() iter.Seq2[[]byte, int64] { return h.engine.store.Timers() }
 
 func (h *programHost) TimerIndexBytes() int { return merkle.TimerIndexBytes(h.engine.store) }
 

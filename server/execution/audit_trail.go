@@ -174,7 +174,8 @@ func (e *Engine) recordBreak(kind string, before, after []byte, changes ...reque
 	nameMembers(&a, rules.OwnersOf(before))
 	e.appendAct(&a)
 
-	if leaving, renamed := rules.Departures(before, after); e.cfg.Limits.Signed && len(leaving)+len(renamed) > 0 {
+	leaving, renamed := e.followOrganisations(before, after)
+	if e.cfg.Limits.Signed && len(leaving)+len(renamed) > 0 {
 		var out Output
 		for _, revocation := range e.reassignClients(leaving, renamed, request.Act{}, e.lastN+1, &out) {
 			e.appendAct(&revocation)

@@ -40,6 +40,10 @@ func Difference(from, first *config.Config) []string {
 		lines = append(lines, "warning: once organisations have names, clients of earlier releases can no longer show "+
 			"the status, take backups or administer the cluster, so upgrade them first (docs/upgrade.md)")
 	}
+	if err := CheckHandovers(from, to); err != nil {
+		lines = append(lines, "warning: "+err.Error())
+	}
+	lines = append(lines, mergerWarnings(from, to)...)
 	for _, warning := range Warnings(to) {
 		lines = append(lines, "warning: "+warning)
 	}

@@ -2,7 +2,9 @@ package founding
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -33,10 +35,44 @@ func Revocation(name string) []string {
 	return []string{fmt.Sprintf("revoke all clients of %+q, and those that they have granted", name)}
 }
 
-// Renamed maps the organisations whose names disappear to those that take over their keys, and thus their clients.
+// Renamed maps the organisations that lose their names to those that take over their keys, and thus their clients.
 func Renamed(from, to *config.Config) map[string]string {
 	_, renamed := rules.Departures(config.EncodeValues(from.Agreed()), config.EncodeValues(to.Agreed()))
 	return renamed
+}
+
+// CheckHandovers returns an error if a change hands an organisation's name to another, under rules that would leave the
+// clients with the name.
+func CheckHandovers(from, to *config.Config) error {
+	if from.RulesVersion >= rules.HandoversSince {
+		return nil
+	}
+
+	successors := rules.Successors(config.EncodeValues(from.Agreed()), config.EncodeValues(to.Agreed()))
+	for _, name := range Owners(to).Names() {
+		if next, held := successors[name]; held && next != name {
+			return fmt.Errorf("the clients of %s would pass to the organisation that takes its name: "+
+				"free the name in an earlier change, or first raise rules_version to %d", name, rules.HandoversSince)
+		}
+	}
+	return nil
+}
+
+// mergerWarnings warns about the organisations that a change puts under one name with another.
+func mergerWarnings(from, to *config.Config) (lines []string) {
+	successors := rules.Successors(config.EncodeValues(from.Agreed()), config.EncodeValues(to.Agreed()))
+	parts := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(successors)) {
+		parts[successors[name]] = append(parts[successors[name]], name)
+	}
+
+	for _, name := range Owners(to).Names() {
+		if len(parts[name]) > 1 {
+			lines = append(lines, fmt.Sprintf("warning: this is not a renaming: it merges %s, with their clients, into one "+
+				"organisation %s", strings.Join(parts[name], " and "), name))
+		}
+	}
+	return lines
 }
 
 // Final returns the configuration that c becomes once the replicas that it lists as rules.Leaving have left.

@@ -155,6 +155,22 @@ func TestAuthorAndApproverAreWarnedIfTheFunctionTimerGoes(t *testing.T) {
 	})
 }
 
+func TestEveryDeploymentWarnsOfTheTimersThatItCannotHandle(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, programSettings)
+		r.deploy(t, "def apply(op): pbft.set_timer(op, pbft.time_us() + 3600000000)\ndef timer(key): pass\n")
+		r.want(t, exitOK, "submit", "one")
+		r.want(t, exitOK, "submit", "two")
+
+		for _, source := range []string{firstProgram, secondProgram} {
+			out := r.want(t, exitOK, "program", "propose", sourceFile(t, source), "--dry-run")
+			wantAll(t, out, "(now 2)", "def timer(key): pass")
+			r.deploy(t, source)
+		}
+	})
+}
+
 func TestApproveCompilesWhatTheAuthorHasNot(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {

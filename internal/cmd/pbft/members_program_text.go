@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/rogpeppe/go-internal/diff"
@@ -69,15 +70,58 @@ func compareProgram(ctx context.Context, client *pbftclient.Client, d *pbftclien
 	shown.Difference = sourceDifference(active, d.Source)
 
 	// This is no reason to refuse, because a program's timers must never prevent its replacement.
-	dropsTimer := app.HandlesTimers(active, language) && !app.HandlesTimers(d.Source, d.Language)
-	if dropsTimer && app.Check(d.Source, d.Language) == nil {
-		shown.warnings = []string{"warning: the new program drops the function timer, so any pending timers will fail"}
+	if !app.HandlesTimers(d.Source, d.Language) && app.Check(d.Source, d.Language) == nil {
+		shown.warnings = timerWarnings(ctx, client, app.HandlesTimers(active, language))
 	}
 	if d.Language != language {
 		shown.warnings = append(shown.warnings, fmt.Sprintf("warning: the language changes from %d to %d, so even "+
 			"unchanged lines may behave differently (see docs/programs.md#versions-of-the-language)", language, d.Language))
 	}
 	return shown, nil
+}
+
+// timerWarnings warns of the timers that a program without a function timer would inherit. drops says whether the
+// active program has that function, with which it can set more.
+func timerWarnings(ctx context.Context, client *pbftclient.Client, drops bool) []string {
+	pending, known := pendingTimers(ctx, client)
+	consequence := fmt.Sprintf(`the pending timers (now %d) will fail every minute; `+
+		`to discard them, add "def timer(key): pass"`, pending)
+
+	switch {
+	case drops && !known:
+		return []string{"warning: the new program drops the function timer, so any pending timers will fail"}
+	case drops:
+		return []string{"warning: the new program drops the function timer, so " + consequence}
+	case pending > 0:
+		return []string{"warning: the new program has no function timer, so " + consequence}
+	}
+	return nil
+}
+
+// countTimeout keeps a replica that is down from holding up a review for long.
+const countTimeout = 3 * time.Second
+
+// pendingTimers returns the number of timers that f+1 voters have, so that a liar cannot invent any.
+func pendingTimers(ctx context.Context, client *pbftclient.Client) (pending uint64, known bool) {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	status, err := client.Status(ctx)
+	if err != nil {
+		return 0, false
+	}
+
+	var counts []uint64
+	for _, r := range status.Replicas {
+		if r.Votes && r.Claim != nil {
+			counts = append(counts, r.Claim.GetTimers().GetPending())
+		}
+	}
+	if len(counts) <= status.MaxFaulty {
+		return 0, false
+	}
+
+	slices.Sort(counts)
+	return counts[len(counts)-1-status.MaxFaulty], true
 }
 
 // sourceDifference returns a unified diff of the escaped sources. The library takes O(n log n) time for any input.

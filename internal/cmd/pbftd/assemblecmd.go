@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 func (p *program) assembleCommand() *cobra.Command {
@@ -107,7 +109,16 @@ func (p *program) addAppSettings(settings map[string]string) {
 	if err != nil {
 		return // assemble warns about the unknown application once it has written the files.
 	}
-	for key, value := range app.Initial() {
+
+	// Founders who ask for earlier rules may have a release that lacks the later languages, and all must agree.
+	const firstWithLanguage2 = 7
+	initial := app.Initial()
+	version, err := strconv.Atoi(settings[rules.RulesVersionName])
+	if err == nil && version < firstWithLanguage2 && p.runsPrograms(app.Name) {
+		initial[rules.AppVersionName] = "1"
+	}
+
+	for key, value := range initial {
 		if _, set := settings[key]; !set {
 			settings[key] = value
 		}

@@ -103,6 +103,12 @@ func TestFoundersWhoAssembleOnDifferentDaysAgree(t *testing.T) {
 	runs(t, exitOK, "until 2020-01-01", assemble...)
 }
 
+func TestFoundersWhoChooseEarlierRulesGetTheLanguageOfThatRelease(t *testing.T) {
+	assemble := append([]string{"assemble", "--set", "state_machine=program"}, describeAll(t)...)
+	runs(t, exitOK, "app_version: 1\n", append(assemble, "--dir", "a", "--set", "rules_version=6")...)
+	runs(t, exitOK, "app_version: 2\n", append(assemble, "--dir", "b")...)
+}
+
 func TestFoundingOverwritesNothing(t *testing.T) {
 	files := describeAll(t)
 	first, err := os.ReadFile("a.txt")

@@ -119,6 +119,30 @@ def timer(key):
 	runs(t, exitOK, "still due after 100 calls", "program", "run", "count.star", "steps")
 }
 
+func TestATranscriptCanLeaveATimerLate(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeText(t, "auction.star", `
+def apply(op):
+    if op == "open": pbft.set_timer("lot", pbft.time_us() + 1000000)
+    return pbft.get("lot", "accepted")
+def timer(key):
+    pbft.put(key, "closed")
+    pbft.emit("closed", key)`)
+
+	writeText(t, "steps", `
+		anna: open
+		wait 1m --late
+		  !
+		bert: bid
+		  = accepted
+		  !
+		wait 0s
+		  ! closed lot
+		bert: bid
+		  = closed`)
+	runs(t, exitOK, "timers that are late until the next wait: 1", "program", "run", "auction.star", "steps")
+}
+
 func TestARunKeepsEachProgramsLanguage(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeText(t, "old.star", "def apply(op): return json.decode(op, 'refused')")

@@ -43,6 +43,8 @@ func (p *Player) perform(line string) error {
 		return p.setSpace(words[1:])
 	case "org":
 		return p.setOrganisation(words[1:])
+	case "rename":
+		return p.rename(words[1:])
 	case "upgrade":
 		return p.upgrade(rest)
 	}
@@ -102,10 +104,23 @@ func (p *Player) read(op statemachine.Op) {
 	p.showCalls(calls)
 }
 
+// lateOption captures the duration of a wait that leaves the timers late.
+var lateOption = regexp.MustCompile(`^(\S+)\s+(?:--)?late$`)
+
 func (p *Player) wait(text string) error {
+	option := lateOption.FindStringSubmatch(text)
+	if option != nil {
+		text = option[1]
+	}
+
 	duration, err := parseDuration(text)
 	if err != nil || duration < 0 {
-		return fmt.Errorf("wait needs a duration such as 90s, 1h30m or 30d, got %q", text)
+		return fmt.Errorf("wait needs a duration such as 90s, 1h30m or 30d, which --late may follow, got %q", text)
+	}
+
+	if option != nil {
+		p.remark("timers that are late until the next wait: %d", p.Sandbox.WaitLate(duration))
+		return nil
 	}
 
 	calls, late := p.Sandbox.Wait(duration)
@@ -193,6 +208,13 @@ func (p *Player) setOrganisation(args []string) error {
 
 	clients := strings.Fields(strings.ReplaceAll(strings.Join(args[1:], " "), ",", " "))
 	return p.Sandbox.SetOrganisation(args[0], clients)
+}
+
+func (p *Player) rename(args []string) error {
+	if len(args) != 2 {
+		return errors.New(`rename needs an organisation's old and new name, as in "rename north nordic"`)
+	}
+	return p.Sandbox.RenameOrganisation(args[0], args[1])
 }
 
 // languageOption captures a file's name and the language that follows it.

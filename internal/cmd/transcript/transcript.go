@@ -23,10 +23,13 @@ import (
 const Syntax = `  CLIENT: OPERATION           submit an operation; in double quotes, it may have escapes
   read CLIENT: OPERATION      send it as a read
   wait DURATION               let time pass, such as 90s, 12h or 30d, and fire the timers
+  wait DURATION --late        let time pass, but leave the timers late until the next wait
   state [PREFIX]              list entries and timers
   space PREFIX WRITERS QUOTA  set a space, as in: space north/ anna,nils 4096
   org NAME [CLIENTS]          create an organisation, as in: org north anna,nils
-                              its administrator is the client admin/NAME
+                              its administrator is the client admin/NAME;
+                              the name none takes clients out of their organisations
+  rename OLD NEW              rename an organisation
   upgrade FILE [--language N] deploy another program, and keep the data
   = TEXT                      expect this line in the result of the step above
   ! TOPIC DATA                expect this event from the step above

@@ -3,13 +3,13 @@ package app
 import "github.com/pbft-go/pbft/internal/program/script"
 
 // Language is the newest version of the language, the module and their prices. It is the application's app_version.
-const Language = 1
+const Language = 2
 
 // timesCheckedSince is the first language in which set_timer refuses a duration.
 const timesCheckedSince = 1
 
 // modules holds the module pbft for each language.
-var modules = [Language + 1]*script.Module{newModule(0), newModule(1)}
+var modules = [Language + 1]*script.Module{newModule(0), newModule(1), newModule(2)}
 
 // A tariff holds the prices that differ between the languages. BenchmarkPrices compares them with the real costs.
 type tariff struct {
@@ -20,6 +20,7 @@ type tariff struct {
 
 var tariffs = [Language + 1]tariff{
 	{scan: 40_000, scannedByte: 16, event: writePrice},
+	{scan: 4000, scannedByte: hashPrice, event: 1000},
 	{scan: 4000, scannedByte: hashPrice, event: 1000},
 }
 

@@ -30,7 +30,7 @@ func TestTimersCountAtTheirRealSize(t *testing.T) {
 def timer(key): pbft.set_timer(key, pbft.time_us() + 1000000)
 def apply(op): pbft.put(op, "") if op == "put" else pbft.set_timer(op, pbft.time_us() + 1000000)
 `
-	for language, want := range [app.Language + 1]int{53, 10} {
+	for language, want := range [app.Language + 1]int{53, 10, 10} {
 		box := sandbox.New()
 		box.Store.SetLimit(10 * 128)
 		box.DeployIn(source, uint64(language))

@@ -26,6 +26,7 @@ const (
 const (
 	copyPrice  = 1
 	hashPrice  = 4
+	sortPrice  = 10 // This is for the index of the timers.
 	parsePrice = 16
 	keptPrice  = 32 // This is for whatever outlives the call: entries, timers, events and results.
 )

@@ -124,9 +124,12 @@ func CheckFile(file, source string, language uint64) error {
 	for i, problem := range problems {
 		reasons[i] = fmt.Errorf("%s:%d: %s", file, problem.Line, problem.Message)
 	}
-	if language < Language && Check(source, Language) == nil {
-		reasons = append(reasons, fmt.Errorf("%s is valid in language %d, but not in %d; "+
-			"see docs/programs.md#versions-of-the-language", file, Language, language))
+	for later := language + 1; later <= Language; later++ {
+		if Check(source, later) == nil {
+			reasons = append(reasons, fmt.Errorf("%s is valid in language %d, but not in %d; "+
+				"see docs/programs.md#versions-of-the-language", file, later, language))
+			break
+		}
 	}
 	return errors.Join(reasons...)
 }

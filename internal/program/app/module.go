@@ -1,10 +1,12 @@
 package app
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"maps"
+	"strconv"
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -18,11 +20,15 @@ type members map[string]func(c *call, args script.Args) script.Value
 // membersIn returns all functions of a language.
 func membersIn(language uint64) members {
 	all := maps.Clone(commonMembers)
-	maps.Copy(all, ownMembers[language])
+	maps.Copy(all, ownMembers[min(language, 1)])
+	if language >= 2 {
+		maps.Copy(all, membersSince2)
+	}
 	return all
 }
 
-var ownMembers = [Language + 1]members{
+// ownMembers holds the functions of language 0 alone, and those of language 1 and later.
+var ownMembers = [...]members{
 	0: {"scan(prefix?, limit?, after?)": (*call).scanForwards},
 	1: {
 		"scan(prefix?, limit?, after?, reverse?)": (*call).scanEitherWay,
@@ -32,6 +38,13 @@ var ownMembers = [Language + 1]members{
 		"administrator()": (*call).administrator,
 		"request_id()":    (*call).requestID,
 	},
+}
+
+var membersSince2 = members{
+	"organisation_id(name?)":         (*call).organisationID,
+	"organisation_name(id)":          (*call).organisationName,
+	"format_decimal(number, places)": (*call).formatDecimal,
+	"timers(prefix?)":                (*call).timers,
 }
 
 var commonMembers = members{
@@ -61,11 +74,7 @@ const maxPlaces = 18
 
 // parseDecimal converts a number to a smaller unit, such as cents. It never rounds, so that no amount changes silently.
 func (c *call) parseDecimal(args script.Args) script.Value {
-	places := args.Int(1)
-	if places < 0 || places > maxPlaces {
-		c.fail("places must be between 0 and %d, got %d", maxPlaces, places)
-	}
-
+	places := c.places(args)
 	if n, ok := c.thread.Scale(args.Value(0), uint8(places)); ok {
 		return n
 	}
@@ -73,6 +82,32 @@ func (c *call) parseDecimal(args script.Args) script.Value {
 		c.fail("%s is not a number with at most %d decimal places, or is too large", c.thread.Describe(args.Value(0)), places)
 	}
 	return args.Value(2)
+}
+
+// formatDecimal is the inverse of parseDecimal.
+func (c *call) formatDecimal(args script.Args) script.Value {
+	number := args.Int(0)
+	places := int(c.places(args))
+	c.thread.Pay(4, basePrice)
+
+	digits, negative := strings.CutPrefix(strconv.FormatInt(number, 10), "-")
+	text := strings.Repeat("0", max(places+1-len(digits), 0)) + digits
+	if point := len(text) - places; places > 0 {
+		text = text[:point] + "." + text[point:]
+	}
+	if negative {
+		return "-" + text
+	}
+	return text
+}
+
+// places returns the second argument, which is a number of decimal places.
+func (c *call) places(args script.Args) int64 {
+	places := args.Int(1)
+	if places < 0 || places > maxPlaces {
+		c.fail("places must be between 0 and %d, got %d", maxPlaces, places)
+	}
+	return places
 }
 
 // seed returns another value each time, so that neither two draws nor two operations of a batch share one.
@@ -143,6 +178,25 @@ func (c *call) getTimer(args script.Args) script.Value {
 		return atUS
 	}
 	return script.None
+}
+
+// timers lists the timers whose keys have a prefix. They are not indexed by key, so the call pays for sorting them all.
+func (c *call) timers(args script.Args) script.Value {
+	var prefix []byte
+	if args.Given(0) {
+		prefix = c.bytes("the prefix", args.String(0), statemachine.MaxTimerKey, hashPrice)
+	}
+
+	c.thread.Pay(1, readPrice)
+	c.thread.Pay(c.host().TimerIndexBytes(), sortPrice)
+
+	var pairs []script.Value
+	for key, atUS := range c.host().Timers() {
+		if bytes.HasPrefix(key, prefix) {
+			pairs = append(pairs, c.thread.Tuple(string(key), atUS))
+		}
+	}
+	return c.thread.List(pairs...)
 }
 
 func (c *call) cancelTimer(args script.Args) script.Value {

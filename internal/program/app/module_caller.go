@@ -2,6 +2,7 @@ package app
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/program/script"
@@ -12,6 +13,36 @@ import (
 func (c *call) callerName(script.Args) script.Value { return c.who() }
 
 func (c *call) organisation(script.Args) script.Value { return c.identity().Organisation }
+
+// organisationID returns the id of the named organisation, or else of the caller's.
+func (c *call) organisationID(args script.Args) script.Value {
+	var name string
+	if args.Given(0) {
+		name = args.String(0)
+	} else {
+		name = c.identity().Organisation
+	}
+
+	c.thread.Pay(1, readPrice)
+	if _, present := slices.BinarySearch(c.host().Organisations(), name); !present {
+		return ""
+	}
+	return c.host().OrganisationID(name)
+}
+
+// organisationName is the inverse of organisationID.
+func (c *call) organisationName(args script.Args) script.Value {
+	id := args.String(0)
+	c.thread.Pay(1, basePrice)
+
+	for _, name := range c.host().Organisations() {
+		c.thread.Pay(1, readPrice)
+		if c.host().OrganisationID(name) == id {
+			return name
+		}
+	}
+	return ""
+}
 
 func (c *call) administrator(script.Args) script.Value { return c.identity().Administrator }
 

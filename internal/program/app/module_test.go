@@ -72,6 +72,7 @@ func TestAwkwardOperandsGiveFrozenResultsWhetherReadOrOrdered(t *testing.T) {
 	for language, want := range [app.Language + 1]string{
 		"bbad6398795c4f297b4e12ba5a3f8d3a1d755f597a0e789bcd3a61784ce536d0",
 		"4439557f90d5c2a473389365311053617b283fb35a2a49f3ceb2bc4158bc5b03",
+		"96885437e107504c1d25a93f748ca3403e1246d933bb8e80ed373fb432377d02",
 	} {
 		if got := digestOfAwkwardCalls(t, uint64(language)); got != want {
 			t.Errorf("the digest of language %d is %s, want %s", language, got, want)

@@ -18,8 +18,14 @@ type Host interface {
 	Signer(client string, number uint64) Identity
 	// OrganisationOf returns the organisation of a granted name, or "".
 	OrganisationOf(name string) string
+	// Organisations returns the sorted names of the present organisations. The caller must not change them.
+	Organisations() []string
+	// OrganisationID returns the id of a present organisation; see [OrganisationIDs].
+	OrganisationID(name string) string
 	// KeysDescending is like statemachine.Keys, but begins with the last key.
 	KeysDescending(start, end []byte) iter.Seq[[]byte]
+	// Timers returns the key and the time of every timer, in the order in which they will fire.
+	Timers() iter.Seq2[[]byte, int64]
 	// TimerIndexBytes returns the memory that the timers need beyond their part of statemachine.Size.
 	TimerIndexBytes() int
 }

@@ -28,3 +28,31 @@ func TestAnOrganisationLeavesOnlyIfItsNameAndAllItsKeysAreGone(t *testing.T) {
 		}
 	}
 }
+
+// twoOrganisations returns settings with the administrators A and B, or others in their place, and their owners.
+func twoOrganisations(version, admins, owners string) []byte {
+	return config.EncodeValues([]config.Value{
+		{Name: rules.RulesVersionName, Value: version},
+		{Name: "admins[0]", Value: admins[:1]},
+		{Name: "admins[1]", Value: admins[1:]},
+		{Name: rules.OrganisationsName, Value: owners},
+	})
+}
+
+func TestFromVersion7AnOrganisationFollowsItsKeysEvenIfItsNameIsTaken(t *testing.T) {
+	for _, test := range []struct{ admins, owners, under6, under7 string }{
+		{"AB", "west=A coast=B", "[] map[north:west]", "[] map[north:west west:coast]"},
+		{"AB", "west=A north=B", "[] map[]", "[] map[north:west west:north]"},
+		{"AB", "west=A,B", "[] map[north:west]", "[] map[north:west]"},
+		{"AC", "west=A coast=C", "[] map[north:west]", "[west] map[north:west]"},
+		{"AC", "north=A west=C", "[] map[]", "[] map[]"},
+	} {
+		for version, want := range map[string]string{"6": test.under6, "7": test.under7} {
+			before := twoOrganisations(version, "AB", "north=A west=B")
+			after := twoOrganisations(version, test.admins, test.owners)
+			if got := fmt.Sprint(rules.Departures(before, after)); got != want {
+				t.Errorf("%q under version %s: got %s, want %s", test.owners, version, got, want)
+			}
+		}
+	}
+}

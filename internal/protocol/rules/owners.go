@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -54,37 +53,6 @@ func ParseOwners(text string) Owners {
 
 // OwnersOf returns the owners in settings that a cluster has accepted.
 func OwnersOf(settings []byte) Owners { return ParseOwners(ValuesOf(settings)[OrganisationsName]) }
-
-// Departures says what becomes of the organisations whose names the new settings drop. Those that have no key left
-// in those settings leave, and the others take the name under which their keys are listed, if any. Nobody leaves if
-// the new settings name no organisations at all, because a file that was written by hand may merely omit them.
-func Departures(before, after []byte) (leaving []string, renamed map[string]string) {
-	was, is, old, holders := OwnersOf(before), OwnersOf(after), ValuesOf(before), map[string]string{}
-	next := ValuesOf(after)
-	for _, setting := range slices.Sorted(maps.Keys(next)) {
-		key := next[setting]
-		if strings.HasPrefix(setting, "admins[") {
-			holders[key] = is[key]
-		} else if node, ok := strings.CutSuffix(setting, "].key"); ok {
-			holders[key] = is[strings.TrimPrefix(node, "nodes[")]
-		}
-	}
-	isLeaving := func(_, name string) bool { return name == Leaving } // Such a replica counts as gone already.
-	maps.DeleteFunc(was, isLeaving)
-	maps.DeleteFunc(holders, isLeaving)
-	renamed = map[string]string{}
-	for _, name := range slices.DeleteFunc(was.Names(), is.Has) {
-		for _, member := range was.Members(name) {
-			if holder, ok := holders[cmp.Or(old["nodes["+member+"].key"], member)]; ok {
-				renamed[name] = cmp.Or(renamed[name], holder)
-			}
-		}
-		if _, stays := renamed[name]; !stays && len(is) > 0 {
-			leaving = append(leaving, name)
-		}
-	}
-	return leaving, renamed
-}
 
 // String returns the canonical form of the setting.
 func (o Owners) String() string {

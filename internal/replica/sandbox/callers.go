@@ -1,8 +1,12 @@
 package sandbox
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -20,28 +24,32 @@ import (
 type callers struct {
 	store    *merkle.Store
 	register register.Register
-	known    map[string]bool                // the organisations
 	admins   map[string]deployment.Identity // by what follows "admin/"
+
+	// marks holds, for each present organisation, what the marks of its clients say. A sandbox has no list of the
+	// clients, so it cannot rewrite their marks when it renames an organisation.
+	marks map[string]string
 }
 
 func newCallers(store *merkle.Store) *callers {
 	return &callers{
 		store:    store,
 		register: register.New(),
-		known:    map[string]bool{},
+		marks:    map[string]string{},
 		admins:   map[string]deployment.Identity{},
 	}
 }
 
-// SetOrganisation creates an organisation unless it exists, and moves clients and administrators into it.
+// SetOrganisation creates an organisation unless it exists, and moves clients and administrators into it. With the name
+// rules.Nobody, it takes them out of their organisations.
 func (s *Sandbox) SetOrganisation(name string, clients []string) error {
-	if err := rules.CheckNames(name); err != nil {
+	c := s.state.callers
+	if name == rules.Nobody {
+		name = ""
+	} else if err := c.create(name); err != nil {
 		return err
 	}
 
-	c := s.state.callers
-	c.known[name] = true
-	c.moveAdmin(name, name)
 	for _, client := range clients {
 		if label, ok := adminLabel(client); ok {
 			c.moveAdmin(label, name)
@@ -49,10 +57,57 @@ func (s *Sandbox) SetOrganisation(name string, clients []string) error {
 		}
 
 		delete(c.register.Managers, request.NameOf(client))
-		c.store.ForceMark(register.OwnerKey(request.NameOf(client)), []byte(name))
+		c.store.ForceMark(register.OwnerKey(request.NameOf(client)), []byte(cmp.Or(c.marks[name], rules.Nobody)))
 	}
 	return nil
 }
+
+// create adds an organisation unless it exists, and gives it the administrator admin/NAME.
+func (c *callers) create(name string) error {
+	if err := rules.CheckNames(name); err != nil {
+		return err
+	}
+
+	if c.marks[name] == "" {
+		c.ids().Follow(nil, []string{name})
+		c.marks[name] = "id " + c.ids().Of(name) // No other organisation has had this mark.
+	}
+	c.moveAdmin(name, name)
+	return nil
+}
+
+// RenameOrganisation gives an organisation a name that is free. Its administrator becomes the client admin/NAME.
+func (s *Sandbox) RenameOrganisation(old, name string) error {
+	c := s.state.callers
+	if c.marks[old] == "" {
+		return rules.NoOrganisation.Err(old)
+	}
+	if c.marks[name] != "" {
+		return fmt.Errorf("there is already an organisation %q; rename that one first", name)
+	}
+	if err := rules.CheckNames(name); err != nil {
+		return err
+	}
+
+	c.ids().Follow(map[string]string{old: name}, []string{name})
+	c.marks[name] = c.marks[old]
+	delete(c.marks, old)
+
+	for label, admin := range c.admins { //maporder: each by itself
+		if admin.Organisation == old {
+			c.moveAdmin(label, name)
+		}
+	}
+
+	// The key stays with the organisation, so whoever takes the old name needs another one.
+	if admin := c.admins[old]; admin.Organisation == name {
+		c.admins[name] = admin
+		c.admins[old] = deployment.Identity{Administrator: keyFor(old + " after " + admin.Administrator)}
+	}
+	return nil
+}
+
+func (c *callers) ids() deployment.OrganisationIDs { return deployment.OrganisationIDs{Marks: c.store} }
 
 // adminLabel returns the part of a client id that tells administrators apart, and reports whether the id is theirs.
 func adminLabel(client string) (label string, ok bool) {
@@ -63,11 +118,14 @@ func adminLabel(client string) (label string, ok bool) {
 // admin identifies an administrator. One who is new gets a key that depends only on the label.
 func (c *callers) admin(label string) deployment.Identity {
 	if _, ok := c.admins[label]; !ok {
-		seed := sha256.Sum256([]byte(label))
-		key := ed25519.NewKeyFromSeed(seed[:]).Public().(ed25519.PublicKey)
-		c.admins[label] = deployment.Identity{Administrator: crypto.FormatPublicKey(key)}
+		c.admins[label] = deployment.Identity{Administrator: keyFor(label)}
 	}
 	return c.admins[label]
+}
+
+func keyFor(label string) string {
+	seed := sha256.Sum256([]byte(label))
+	return crypto.FormatPublicKey(ed25519.NewKeyFromSeed(seed[:]).Public().(ed25519.PublicKey))
 }
 
 func (c *callers) moveAdmin(label, organisation string) {
@@ -77,7 +135,9 @@ func (c *callers) moveAdmin(label, organisation string) {
 // adopt takes over a cluster's organisations, and its administrators under their real client ids too.
 func (c *callers) adopt(owners rules.Owners, admins []string) error {
 	for _, name := range owners.Names() {
-		c.known[name] = true
+		if name != rules.Leaving {
+			c.marks[name] = name
+		}
 	}
 
 	for _, text := range admins {
@@ -96,11 +156,20 @@ func (c *callers) adopt(owners rules.Owners, admins []string) error {
 
 // OrganisationOf implements deployment.Host.
 func (c *callers) OrganisationOf(name string) string {
-	if owner := c.register.OrganisationOf(name, c.store.Mark); c.known[owner] {
-		return owner
+	owner := c.register.OrganisationOf(name, c.store.Mark)
+	for organisation, mark := range c.marks { //maporder: at most one matches
+		if mark == owner {
+			return organisation
+		}
 	}
 	return ""
 }
+
+// Organisations implements deployment.Host.
+func (c *callers) Organisations() []string { return slices.Sorted(maps.Keys(c.marks)) }
+
+// OrganisationID implements deployment.Host.
+func (c *callers) OrganisationID(name string) string { return c.ids().Of(name) }
 
 // Signer implements deployment.Host.
 func (c *callers) Signer(client string, _ uint64) deployment.Identity {

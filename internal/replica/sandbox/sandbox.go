@@ -37,6 +37,7 @@ type Sandbox struct {
 	state  *state
 	timeUS int64
 	calls  []Call
+	late   bool // whether the timers are held back until the next Wait
 }
 
 // New returns a sandbox with an empty state and no program.
@@ -82,7 +83,8 @@ func (s *Sandbox) DeployIn(source string, language uint64) []Call {
 	return s.Submit()
 }
 
-// Submit executes one batch, a microsecond after the previous one. Timers that are due run before the operations.
+// Submit executes one batch, a microsecond after the previous one. Timers that are due run before the operations,
+// unless WaitLate holds them back.
 func (s *Sandbox) Submit(ops ...statemachine.Op) []Call {
 	s.apply(ops)
 	return s.calls
@@ -96,7 +98,9 @@ func (s *Sandbox) apply(ops []statemachine.Op) *statemachine.Batch {
 		TimeUS: s.timeUS,
 		Seed:   sha256.Sum256(crypto.AppendU64(nil, s.state.n)),
 		Ops:    ops,
-		Timers: merkle.DueTimers(s.Store, s.timeUS, statemachine.MaxTimersPerBatch),
+	}
+	if !s.late {
+		batch.Timers = merkle.DueTimers(s.Store, s.timeUS, statemachine.MaxTimersPerBatch)
 	}
 
 	s.calls = nil
@@ -140,6 +144,7 @@ const (
 // Wait lets time pass, and fires each timer when it is due. If the timers do too much work, Wait leaves the remaining
 // ones for later batches, and reports that they are late.
 func (s *Sandbox) Wait(d time.Duration) (calls []Call, late bool) {
+	s.late = false
 	endUS := s.timeUS + d.Microseconds()
 	defer func() { s.timeUS = max(s.timeUS, endUS) }()
 
@@ -158,6 +163,20 @@ func (s *Sandbox) Wait(d time.Duration) (calls []Call, late bool) {
 	return calls, true
 }
 
+// WaitLate lets time pass, but fires no timer until the next Wait, like a cluster that has more timers than it can
+// keep up with. It returns the number of timers that are due.
+func (s *Sandbox) WaitLate(d time.Duration) (due int) {
+	s.late = true
+	s.timeUS += d.Microseconds()
+
+	for _, atUS := range s.Store.Timers() {
+		if atUS <= s.timeUS {
+			due++
+		}
+	}
+	return due
+}
+
 // maxSettleBatches ends a chain of timers that keep setting each other to the present.
 const maxSettleBatches = 100
 
@@ -165,7 +184,7 @@ const maxSettleBatches = 100
 func (s *Sandbox) Settle() (calls []Call, late bool) {
 	for batches := 0; ; batches++ {
 		atUS, exists := s.Store.NextTimer()
-		due := exists && atUS <= s.timeUS
+		due := exists && atUS <= s.timeUS && !s.late
 		if !due || batches == maxSettleBatches {
 			return calls, due
 		}
