@@ -14,6 +14,7 @@
 // (kinds.go), and comes with a model of the cluster before and after it (model.go). A run (run.go) carries out the
 // steps (online.go, offline.go, recovery.go, mishaps.go, proposals.go, printed.go), compares the replicas with the
 // model (observe.go, facts.go), and checks their logs (logs.go) and the results of the load (load.go, ledger.go).
+// Before the first step, it checks that rebuilt hosts do not found the cluster again (rebuild.go).
 package main
 
 import (

@@ -78,6 +78,9 @@ func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
 	defer r.background.Wait()
 	defer r.abort(nil)
 	err = r.initialize(ctx, first)
+	if err == nil && !first.released && !r.released {
+		err = r.rebuildHosts(ctx, first)
+	}
 	if err == nil {
 		err = r.startLoader(ctx, first, 0)
 	}
