@@ -39,7 +39,7 @@ var kinds = []*kind{
 		command: "member", growth: -1, faults: 1,
 	},
 	{name: "replace", theme: hosts, plan: planReplace, run: replace, command: "member", faults: 1},
-	{name: "replace-dead", theme: hosts, plan: planReplace, run: afterDeath(replace), command: "member", faults: 1},
+	{name: "replace-dead", theme: hosts, plan: planReplace, run: replaceDead, command: "member", faults: 1},
 	{name: "move", theme: disks, plan: planMove, run: afterDeath(move), command: "member", faults: 1},
 	{name: "move-running", theme: hosts, plan: planMove, run: move, command: "member", faults: 1},
 	{name: "renumber", theme: upgrading, plan: planRenumber, run: (*run).renumber, offline: true},

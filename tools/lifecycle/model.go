@@ -30,6 +30,7 @@ type model struct {
 	raised   bool   // raised is true if rules_version is the newest one, and not the one that the old release began with.
 	halfway  bool   // halfway is true while rules_version is 1, on the way from 0 to the newest.
 	saved    bool   // saved is true once a change of epoch has made the replicas save their history.
+	recorded bool   // recorded is true if a change since the last seal or restore has made the cluster record addresses.
 
 	// firstFile is the oldest file from which a newcomer can reach the current epoch. Three things make older files
 	// useless: a seal or a restore, which begins a new chain of proofs; an upgrade, because the old release kept no

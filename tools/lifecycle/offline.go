@@ -3,7 +3,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -137,10 +139,45 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 		return err
 	}
 	all, err := r.settle(ctx, s.after)
-	if err != nil || differences(all[0].facts(), r.facts(s.after)) == "" {
+	switch {
+	case err != nil:
+		return err
+	case differences(all[0].facts(), r.facts(s.after)) != "":
+		return r.recordAddresses(ctx, s)
+	case s.renumbersByProposal():
+		return errors.New("the cluster has changed before, but has no record of the old addresses")
+	}
+	return nil
+}
+
+// recordAddresses corrects the cluster's record with the command that the status recommends. Until then, no file with
+// the old addresses may be handed out.
+func (r *run) recordAddresses(ctx context.Context, s *step) error {
+	if r.released {
+		return r.recordEachAddress(ctx, s)
+	}
+
+	file := r.file(s.number)
+	_, report, err := r.capture(ctx, r.dir, r.pbft(s.after, file, "status")...)
+	if err != nil {
+		return err
+	}
+	command, err := printed(report, "can record them with")
+	if err != nil {
 		return err
 	}
 
+	out, err := r.insist(ctx, r.pbft(s.after, file, "member", "list", "--file")...)
+	if !refusedWith(err, command) {
+		return cmp.Or(err, fmt.Errorf("the cluster hands out a file although its addresses are stale:\n%s", out))
+	}
+
+	_, err = r.decide(ctx, s.after, s.after, r.facts(s.after), file, strings.Fields(command)[1:]...)
+	return err
+}
+
+// recordEachAddress is for the releases that need a change for each replica.
+func (r *run) recordEachAddress(ctx context.Context, s *step) error {
 	recorded := s.before.clone()
 	for _, i := range s.after.indexes() {
 		recorded.members[i] = s.after.members[i]

@@ -33,8 +33,10 @@ func afterDeath(parts ...operation) operation { return inOrder((*run).stopTarget
 var (
 	add     = inOrder((*run).makeKey, (*run).addMember, (*run).startTarget)
 	replace = inOrder((*run).makeKey, (*run).reassign, (*run).startWithoutData, (*run).awaitOldHost)
+	// replaceDead also loses the new host, which the cluster must not have come to depend on.
+	replaceDead = afterDeath(replace, (*run).restartEmpty)
 	// move takes a replica to a new address together with its disk and its key.
-	move = inOrder((*run).reassign, (*run).awaitOldHost, (*run).moveHost, (*run).startTarget)
+	move = inOrder((*run).announceMove, (*run).awaitOldHost, (*run).moveHost, (*run).startTarget)
 	// loseKey gives a new key to a replica that has lost its key file but not its data.
 	loseKey           = afterDeath((*run).removeKey, (*run).makeKey, (*run).announceKey, (*run).startTarget)
 	loseDisk          = afterDeath((*run).removeDisk, (*run).startWithoutData, (*run).awaitLossWarning, (*run).publish)
@@ -53,6 +55,28 @@ func (r *run) removeDisk(_ context.Context, s *step) error {
 func (r *run) startWithoutData(_ context.Context, s *step) error {
 	defer r.expectLoss(s.after, s.target)
 	return r.start(s.after, s.target)
+}
+
+// restartEmpty stops the target once it votes, and starts it without its data and its founding record, as happens to a
+// container that has no volume. The others must keep serving meanwhile.
+func (r *run) restartEmpty(ctx context.Context, s *step) error {
+	if err := r.checkCluster(ctx, s.after); err != nil {
+		return err
+	}
+	if err := r.stop(ctx, s.after, s.kill, s.target); err != nil {
+		return err
+	}
+
+	if s.load != idle {
+		if err := r.submit(ctx, s.after, s.number, commandClient+"/replaced"); err != nil {
+			return err
+		}
+	}
+
+	if err := removeAll(r.onHost(s.after.members[s.target].host, "founded-*")); err != nil {
+		return err
+	}
+	return inOrder((*run).removeDisk, (*run).startWithoutData)(r, ctx, s)
 }
 
 func (r *run) targetKey(s *step) string {
@@ -80,6 +104,17 @@ func (r *run) reassign(ctx context.Context, s *step) error {
 	next := s.after.members[s.target]
 	r.expectEnd(s.before, s.target)
 	return r.administer(ctx, s, "member", "replace", strconv.Itoa(s.target), r.endpoint(next.host), r.keys[next.key])
+}
+
+// announceMove gives the target the address that it has after the step.
+func (r *run) announceMove(ctx context.Context, s *step) error {
+	if r.released {
+		return r.reassign(ctx, s)
+	}
+
+	r.expectEnd(s.before, s.target)
+	to := r.endpoint(s.after.members[s.target].host)
+	return r.administer(ctx, s, "member", "move", fmt.Sprintf("%d=%s", s.target, to))
 }
 
 func (r *run) addMember(ctx context.Context, s *step) error {
@@ -204,6 +239,9 @@ func (r *run) upgrade(ctx context.Context, s *step) error {
 		if err := r.start(mixed, i); err != nil {
 			return err
 		}
+		if err := r.awaitLinks(ctx, s.after, i); err != nil {
+			return fmt.Errorf("after the upgrade of replica %d: %w", i, err)
+		}
 		if err := r.checkCluster(ctx, s.before); err != nil {
 			return fmt.Errorf("after the upgrade of replica %d: %w", i, err)
 		}
@@ -214,6 +252,13 @@ func (r *run) upgrade(ctx context.Context, s *step) error {
 		}
 	}
 	return r.publish(ctx, s)
+}
+
+// awaitLinks runs the command with which the operator of replica i ends a step of a rolling restart.
+func (r *run) awaitLinks(ctx context.Context, m *model, i int) error {
+	_, err := r.execute(ctx, r.onHost(m.members[i].host),
+		r.program(m, "pbft"), "status", "--wait", "--timeout", r.patience.String())
+	return err
 }
 
 // raise switches to the newest rules. In odd-numbered steps, it first switches from version 0 to 1.

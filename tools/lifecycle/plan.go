@@ -71,6 +71,7 @@ func (p *planner) next() *step {
 	s := &step{number: len(p.history), kind: p.chooseKind(m), before: m, after: m.clone(), target: -1, copyDisk: -1}
 	s.kind.plan(p, s)
 	s.after.saved = m.saved || s.kind.command == "member"
+	s.after.recorded = s.kind.command == "member" || (m.recorded && (!s.kind.offline || s.kind.name == "renumber"))
 	if p.names {
 		planOrganisations(s)
 	}

@@ -126,7 +126,7 @@ func uncovered(first, seeds, n int) (missing []string) {
 	for _, name := range []string{
 		"f rises", "f falls", "replicas down", "long outage", "stale client file", "stale replica file", "newer replica file",
 		"several administrators", "--write", "seal after a write and SIGKILL", "all killed after a write", "member rekey",
-		"stale votes", "altered copy",
+		"stale votes", "altered copy", "renumbering by proposal",
 		string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
 	} {
 		if total.circumstances[name] == 0 {

@@ -76,6 +76,11 @@ func (s *step) altersCopy() bool {
 	return s.kind.name == "seal-lost-disks" && !s.fetches() && s.before.saved
 }
 
+// renumbersByProposal reports whether several administrators have to approve the record of the step's new addresses.
+func (s *step) renumbersByProposal() bool {
+	return s.kind.name == "renumber" && s.before.recorded && s.before.partners != nil
+}
+
 // blackout reports whether the restart kills all replicas at once, under load and directly after a write.
 func (s *step) blackout() bool { return s.kill && len(s.restart) == s.after.size() && s.load != idle }
 
@@ -112,6 +117,7 @@ func (s *step) circumstances() (names []string) {
 	add(s.hasty() && !s.kill, "seal after a write and SIGTERM")
 	add(s.staleVotes(), "stale votes")
 	add(s.altersCopy(), "altered copy")
+	add(s.renumbersByProposal(), "renumbering by proposal")
 	add(s.blackout(), "all killed after a write")
 	add(s.rekeys(), "member rekey")
 	add(s.write, "--write")
@@ -143,6 +149,7 @@ func (s *step) String() string {
 	add(s.hasty(), "directly after a write")
 	add(s.staleVotes(), "beside stale votes")
 	add(s.altersCopy(), "from an altered copy")
+	add(s.renumbersByProposal(), "recorded by one proposal")
 	add(s.rekeys(), "by member rekey")
 	add(s.fetches(), "fetching the state")
 	add(s.byKey, "by member key")

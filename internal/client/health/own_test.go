@@ -44,10 +44,23 @@ func TestOneReplicaCannotMakeUpAnAddress(t *testing.T) {
 		c := fourReplicas(t, func(all []Replica) {
 			for _, r := range all[:witnesses] {
 				r.Claim.Peers[3].Address = "b:2"
+				r.Claim.MaxRulesVersion = steadySince
 			}
 		})
 		if got := c.Dialled(3); got != want {
 			t.Errorf("with %d witnesses, the address is %q, want %q", witnesses, got, want)
 		}
+	}
+}
+
+func TestAnAddressThatEarlierReleasesHaveMerelyTriedIsIgnored(t *testing.T) {
+	c := fourReplicas(t, func(all []Replica) {
+		for _, r := range all {
+			r.Claim.Peers[3].Address = "b:2"
+			r.Claim.MaxRulesVersion = steadySince - 1
+		}
+	})
+	if got := c.Dialled(3); got != "" {
+		t.Errorf("the address is %q, want none", got)
 	}
 }
