@@ -7,11 +7,22 @@ import threading
 from dataclasses import asdict
 from typing import Any
 
-from pbft_client import Client, Config, verify_answer, verify_receipt
+from pbft_client import Client, Config, Synced, verify_answer, verify_receipt
 
 
 def plain(result: Any) -> dict[str, Any]:
     return {**asdict(result), "text": getattr(result, "text", None)}
+
+
+def mirror(client: Client, prefix: str, options: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the items up to the first Synced that has reached a batch."""
+    items = []
+    for item in client.mirror(prefix, options.get("from")):
+        fields = {name: value.decode() if isinstance(value, bytes) else value for name, value in vars(item).items()}
+        items.append({"type": type(item).__name__.lower(), **fields})
+        if isinstance(item, Synced) and item.batch >= options.get("until", 0):
+            break
+    return items
 
 
 def describe(error: BaseException) -> dict[str, Any]:
@@ -44,6 +55,8 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
             return plain(verify_receipt(Config.load(options["config"]), argument))
         case "verifyAnswer":
             return plain(verify_answer(options["config"], argument))
+        case "mirror":
+            return mirror(client, argument, options)
         case "events" | "log":
             items = getattr(client, method)(options.pop("from"), **options)
             return [plain(item) for item in itertools.islice(items, argument)]

@@ -14,7 +14,19 @@ import { isAnswer, verifyReceipt } from "./receipt.js";
 import type { Answer } from "./results.js";
 import { parseSaved } from "./saved.js";
 
-export const Subject = { READ: 1, NUMBERS: 2, LOG: 3, EVENTS: 4, RECEIPT: 5, OUTCOME: 6, PROGRESS: 7, KEY: 8 } as const;
+export const Subject = {
+  READ: 1,
+  NUMBERS: 2,
+  LOG: 3,
+  EVENTS: 4,
+  RECEIPT: 5,
+  OUTCOME: 6,
+  PROGRESS: 7,
+  KEY: 8,
+  CHANGES: 9,
+  STATE: 10,
+  POSITION: 11,
+} as const;
 export const SUBJECTS = ["UNSPECIFIED", ...Object.keys(Subject)].map((name) => `SUBJECT_${name}`);
 
 export interface Question {
@@ -57,6 +69,21 @@ export async function verifyAnswer(config: Config, json: string | Uint8Array): P
   return withChain(answer, toBase64(document.bytes("chain")));
 }
 
+/** Reports whether a statement stays true for ever, or can only make a mirror copy afresh. */
+function oneCorrectSignerSuffices(subject: number, state: number | undefined): boolean {
+  switch (subject) {
+    case Subject.LOG:
+    case Subject.EVENTS:
+    case Subject.STATE:
+    case Subject.POSITION:
+      return state === PageState.ENTRIES;
+    case Subject.CHANGES:
+      return state === PageState.ENTRIES || state === PageState.GAP;
+    default:
+      return subject === Subject.OUTCOME || subject === Subject.PROGRESS;
+  }
+}
+
 /** Checks that a document, whose chain has been followed, answers the question that the named client asked. */
 export async function checkAnswer(
   members: Members,
@@ -84,12 +111,10 @@ export async function checkAnswer(
     );
   }
 
-  // One correct signer is enough for a statement that stays true for ever.
-  const hasEntries = (subject === Subject.LOG || subject === Subject.EVENTS) && result[0] === PageState.ENTRIES;
-  const lasting = hasEntries || subject === Subject.OUTCOME || subject === Subject.PROGRESS;
   const digests = [await digest("value", cluster, op), await digest("value", cluster, result)];
   const statement = [u64(epoch), u32(voters), votersDigest, u8(subject), nonce, sized(caller), ...digests];
-  const valid = await members.signatures(document, lasting ? maxFaulty(members.size) + 1 : quorum(voters), (s) =>
+  const needed = oneCorrectSignerSuffices(subject, result[0]) ? maxFaulty(members.size) + 1 : quorum(voters);
+  const valid = await members.signatures(document, needed, (s) =>
     tagged("answer", cluster, ...statement, u64(s.uint("n")), u64(s.uint("time_us"))),
   );
   for (const i of valid.keys()) if (!members.replicas[i]?.votes) valid.delete(i);

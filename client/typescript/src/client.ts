@@ -1,22 +1,22 @@
-import { newQuestion, Subject } from "./answer.js";
-import { Cluster, PATIENCE } from "./cluster.js";
+import { Subject } from "./answer.js";
+import { Cluster } from "./cluster.js";
 import type { Config } from "./config.js";
-import { printable, toBytes, toText } from "./encoding.js";
+import { toBytes, toText } from "./encoding.js";
 import { ConfigError, PbftError } from "./errors.js";
-import {
-  type FeedEvent,
-  type Gap,
-  type LogEntry,
-  PageState,
-  parsePage,
-  type RawEntry,
-  toEvent,
-  toLogEntry,
-} from "./feed.js";
+import { type FeedEvent, type Gap, type LogEntry, toEvent, toLogEntry } from "./feed.js";
+import { follow, LONG_POLL, Pager } from "./follow.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import { OPERATION } from "./key.js";
 import { deleteKey, getValue, listKeys, putValue, swapValue } from "./kv.js";
-import type { CallOptions, ClientOptions, FollowOptions, SendOptions, SubmitOptions } from "./options.js";
+import { type Delete, mirror, type Put, type Reset, type Synced } from "./mirror.js";
+import type {
+  CallOptions,
+  ClientOptions,
+  FollowOptions,
+  MirrorOptions,
+  SendOptions,
+  SubmitOptions,
+} from "./options.js";
 import { fullestReceipt } from "./outcome.js";
 import { Reader } from "./reader.js";
 import { clientOf } from "./request.js";
@@ -26,8 +26,6 @@ import { checkClientId, checkNumber, Writer } from "./writer.js";
 
 const DEFAULT_TIMEOUT = 30_000;
 const MAX_TIMER = 2 ** 31 - 1;
-/** How long a replica holds the question for a page while there is nothing new. */
-const LONG_POLL = 5000;
 
 /** A client that believes only what enough replicas have signed. Any number of calls may run at the same time. */
 export class Client {
@@ -164,16 +162,37 @@ export class Client {
     });
   }
 
-  /** Yields each event whose topic begins with `topic` exactly once and in order, and waits for more at the end. */
+  /**
+   * Yields each event whose topic begins with `topic` exactly once and in order, and waits for more at the end.
+   *
+   * @throws OtherHistoryError if a restore or a seal has dropped batches that came before `from`, or that were yielded.
+   */
   async *events(options: FollowOptions & { topic?: string } = {}): AsyncGenerator<FeedEvent | Gap, void> {
-    for await (const item of this.#follow(Subject.EVENTS, toEvent, options)) {
+    const items = this.#iterate(options, (pager) => follow(pager, Subject.EVENTS, options.from ?? "1.0", toEvent));
+    for await (const item of items) {
       if (item.type === "gap" || item.topic.startsWith(options.topic ?? "")) yield item;
     }
   }
 
   /** Like `events`, but yields the executed operations with their results. */
   log(options: FollowOptions = {}): AsyncGenerator<LogEntry | Gap, void> {
-    return this.#follow(Subject.LOG, toLogEntry, options);
+    return this.#iterate(options, (pager) => follow(pager, Subject.LOG, options.from ?? "1.0", toLogEntry));
+  }
+
+  /**
+   * Yields the entries whose keys have a prefix, and then every change to them. This needs the right "backup".
+   *
+   * Apply the items to your copy in order. At each "synced", and only then, the copy equals the state after one batch.
+   * The first one reflects every write that was answered before the iteration began.
+   *
+   * To continue a stored copy, pass its last mark as `from`. A fresh copy begins with a "reset", which can also come
+   * later, if the changes are no longer available or a restore or a seal has dropped some.
+   */
+  mirror(
+    prefix: string | Uint8Array = "",
+    options: MirrorOptions = {},
+  ): AsyncGenerator<Reset | Put | Delete | Synced, void> {
+    return this.#iterate(options, (pager) => mirror(pager, prefix, options.from ?? ""));
   }
 
   /** Ends all calls and iterations, and closes the connections. */
@@ -183,37 +202,21 @@ export class Client {
     this.#cluster.close();
   }
 
-  async *#follow<T>(
-    subject: number,
-    convert: (entry: RawEntry) => T,
-    options: FollowOptions,
-  ): AsyncGenerator<T | Gap, void> {
-    let position = options.from ?? "1.0";
-    if (!/^\d+(\.\d+)?$/.test(position)) {
-      throw new ConfigError(`a position must look like "12.3", got "${printable(String(position))}"`);
-    }
+  /** Yields the items of some pages, until the caller's signal or `close` ends the iteration. */
+  async *#iterate<T>(options: FollowOptions, pages: (pager: Pager) => AsyncIterable<T[]>): AsyncGenerator<T, void> {
     const limits = { signal: options.signal, timeout: (options.timeout ?? Infinity) + LONG_POLL };
     const ended = () => this.#closed || options.signal?.aborted;
-    const attempt = async (endpoint: Endpoint, signal: AbortSignal) => {
-      await this.#cluster.reconfirmAt(endpoint, signal);
-      const { result } = await this.#cluster.askAt(endpoint, newQuestion(subject, position), signal);
-      return { result, endpoint };
-    };
-    let after: Endpoint | undefined;
-    const ask = (signal: AbortSignal) =>
-      this.#cluster.call(signal, attempt, { patience: LONG_POLL + PATIENCE, after, warns: true });
-    while (!ended()) {
-      const { executed } = this.#cluster;
-      const answer = await this.#call(limits, ask).catch((error: unknown) => {
-        if (!ended()) throw error;
-      });
-      if (!answer) return;
-      const { state, next, entries } = parsePage(answer.result);
-      // Short pages must not let one replica hold us back.
-      after = parseInt(next) <= executed ? answer.endpoint : undefined;
-      if (state === PageState.GAP) yield { type: "gap", position, next };
-      for (const entry of entries) if (!ended()) yield convert(entry);
-      if (state !== PageState.IDLE) position = next;
+    const pager = new Pager(this.#cluster, (work) => this.#call(limits, work));
+
+    try {
+      for await (const page of pages(pager)) {
+        for (const item of page) {
+          if (ended()) return;
+          yield item;
+        }
+      }
+    } catch (error) {
+      if (!ended()) throw error;
     }
   }
 

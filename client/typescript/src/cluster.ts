@@ -43,8 +43,8 @@ interface Policy {
   /** Whether a long wait is reported, because the call may have no timeout. */
   warns?: boolean;
   patience?: number;
-  /** Whether the caller will order the question if it cannot be answered as a read. */
-  canOrder?: boolean;
+  /** Whether the call ends once a correct endpoint has declined it with FAILED_PRECONDITION. */
+  declines?: boolean;
 }
 
 /** What a client knows about a cluster. Every response is verified here, and updates that knowledge. */
@@ -122,7 +122,7 @@ export class Cluster {
         if (policy.warns && !this.options.onFailure) console.warn(`pbft-client: ${message}`);
       },
       refusalsNeeded: (code) => {
-        if (code === "FAILED_PRECONDITION" && policy.canOrder) return witnesses;
+        if (code === "FAILED_PRECONDITION" && policy.declines) return witnesses;
         return FINAL.includes(code) ? this.#relays || quorum(this.members.voters) : Infinity;
       },
       attempt: async (endpoint, signal) => {

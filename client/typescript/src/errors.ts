@@ -63,6 +63,11 @@ export class NumberTakenError extends PbftError {
   override name = "NumberTakenError";
 }
 
+/** A quorum has signed that a feed's position is not in the cluster's history, as after a restore. */
+export class OtherHistoryError extends PbftError {
+  override name = "OtherHistoryError";
+}
+
 /**
  * A request may or may not have been executed. It is safe to pass `request` to `Client.send` again. If `retryable` is
  * false, as it is when a quorum has refused the request, fix the cause first.

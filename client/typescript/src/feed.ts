@@ -1,15 +1,19 @@
-// The pages of the log and of the events (docs/internals/answers.md).
+// The items of the feeds, and the encoding of their pages (docs/internals/answers.md).
 
-import { Reader, toText } from "./encoding.js";
+import { concat, Reader, toHex, toText, u64 } from "./encoding.js";
 import { check } from "./errors.js";
 
-export const PageState = { ENTRIES: 0, GAP: 1, IDLE: 2 } as const;
+export const PageState = { ENTRIES: 0, GAP: 1, IDLE: 2, OTHER_HISTORY: 3 } as const;
+export const STAMP_SIZE = 16;
+const ERA_SIZE = 8;
 
 interface Item {
   /** The place in the feed, such as "12.3". */
   readonly position: string;
-  /** The position from which to resume after this item. */
+  /** The position after this item. It does not name its history, so store `resume` instead. */
   readonly next: string;
+  /** Store this, and pass it as `from` to continue after this item. The client always sets it. */
+  readonly resume?: string;
 }
 
 /** An event that the application has emitted. */
@@ -39,31 +43,59 @@ export interface Gap extends Item {
   readonly type: "gap";
 }
 
-export type RawEntry = ReturnType<typeof readEntry>;
+/** A place in a feed. Its stamp, if it has one, names the last batch that lies wholly or partly before it. */
+export interface Position {
+  readonly batch: number;
+  readonly index: number;
+  readonly stamp: Uint8Array;
+}
 
-export function parsePage(encoded: Uint8Array) {
+export function plain({ batch, index }: Position): string {
+  return `${batch}.${index}`;
+}
+
+export function resume(position: Position): string {
+  return position.stamp.some(Boolean) ? `${plain(position)}@${toHex(position.stamp)}` : plain(position);
+}
+
+/** All feeds use one encoding, and the feed decides what the fields mean. */
+export type RawEntry = ReturnType<typeof readEntry>;
+export type Page = ReturnType<typeof parsePage>;
+
+/** Decodes a page. It ends with a stamp if the question asked for one. */
+export function parsePage(encoded: Uint8Array, stamped: boolean) {
+  const stamp = stamped ? encoded.slice(-STAMP_SIZE) : new Uint8Array();
   const r = new Reader(encoded);
   const state = r.uint(1);
-  check(state <= PageState.IDLE, `a page has the unknown state ${state}`);
-  const next = `${r.uint(8)}.${r.uint(4)}`;
-  const entries = r.list(encoded.length, () => readEntry(r));
+  check(state <= PageState.OTHER_HISTORY, `a page has the unknown state ${state}`);
+
+  const next: Position = { batch: r.uint(8), index: r.uint(4), stamp };
+  const entries = r.list(encoded.length, () => readEntry(r, stamp.subarray(0, ERA_SIZE)));
+  r.take(stamp.length);
   r.end();
   return { state, next, entries };
 }
 
-function readEntry(r: Reader) {
-  const [batch, index, time] = [r.uint(8), r.uint(4), new Date(r.uint(8) / 1000)];
+function readEntry(r: Reader, era: Uint8Array) {
+  const [batch, index, micros] = [r.uint(8), r.uint(4), r.uint(8)];
   const request = { client: toText(r.sized()), number: r.uint(8), op: r.sized().slice() };
   const [topic, value, unknown, omitted] = [toText(r.sized()), r.sized().slice(), r.uint(1), r.uint(8)];
   if (omitted) r.take(32);
-  const place = { position: `${batch}.${index}`, next: `${batch}.${index + 1}`, time };
-  return { place, request, topic, value: unknown || omitted ? undefined : value };
+
+  const next: Position = { batch, index: index + 1, stamp: era.some(Boolean) ? concat([era, u64(micros)]) : era };
+  return { next, micros, request, topic, value: unknown || omitted ? undefined : value };
 }
 
-export function toEvent({ place, topic, value }: RawEntry): FeedEvent {
-  return { type: "event", ...place, topic, data: value, text: value && toText(value) };
+function placeOf({ next, micros }: RawEntry) {
+  const position = `${next.batch}.${next.index - 1}`;
+  return { position, next: plain(next), resume: resume(next), time: new Date(micros / 1000) };
 }
 
-export function toLogEntry({ place, request, value }: RawEntry): LogEntry {
-  return { type: "entry", ...place, ...request, result: value };
+export function toEvent(entry: RawEntry): FeedEvent {
+  const { topic, value } = entry;
+  return { type: "event", ...placeOf(entry), topic, data: value, text: value && toText(value) };
+}
+
+export function toLogEntry(entry: RawEntry): LogEntry {
+  return { type: "entry", ...placeOf(entry), ...entry.request, result: entry.value };
 }

@@ -12,6 +12,7 @@ export {
   ApplicationError,
   ConfigError,
   NumberTakenError,
+  OtherHistoryError,
   OutdatedConfigError,
   PbftError,
   RefusedError,
@@ -21,6 +22,14 @@ export {
 } from "./errors.js";
 export type { FeedEvent, Gap, LogEntry } from "./feed.js";
 export { type Key, parseKey } from "./key.js";
-export type { CallOptions, ClientOptions, FollowOptions, SendOptions, SubmitOptions } from "./options.js";
+export type { Delete, Put, Reset, Synced } from "./mirror.js";
+export type {
+  CallOptions,
+  ClientOptions,
+  FollowOptions,
+  MirrorOptions,
+  SendOptions,
+  SubmitOptions,
+} from "./options.js";
 export { verifyReceipt } from "./receipt.js";
 export type { Answer, Receipt, SignedRequest } from "./results.js";

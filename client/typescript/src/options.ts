@@ -50,10 +50,18 @@ export interface SendOptions extends CallOptions {
 }
 
 export interface FollowOptions {
-  /** The first position of interest, such as "12.3". The default is the beginning. */
+  /**
+   * The `resume` of the last item that you have handled, a position such as "12.3", or "now", which is when the
+   * iteration begins. The default is the beginning of the feed.
+   */
   from?: string | undefined;
   /** How long the cluster may be unreachable, in milliseconds. By default, there is no limit. */
   timeout?: number | undefined;
   /** Ends the iteration. */
   signal?: AbortSignal | undefined;
+}
+
+export interface MirrorOptions extends FollowOptions {
+  /** The mark of the last "synced" item that your copy reflects. Without one, a new copy is made. */
+  from?: string | undefined;
 }

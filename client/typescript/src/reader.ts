@@ -46,7 +46,7 @@ export class Reader {
   async #ask(op: Uint8Array, canOrder: boolean, signal: AbortSignal): Promise<Answer> {
     const { cluster } = this;
     const attempt = (to: Endpoint, signal: AbortSignal) => cluster.askAt(to, newQuestion(Subject.READ, op), signal);
-    const answer = await this.gate.enter(signal, () => cluster.call(signal, attempt, { cost: 1, canOrder }));
+    const answer = await this.gate.enter(signal, () => cluster.call(signal, attempt, { cost: 1, declines: canOrder }));
     return cluster.withWholeChain(answer, signal);
   }
 

@@ -1,4 +1,5 @@
-// Tests the libraries of both languages against a ledger, whose members are all replaced along the way, and then kv.
+// Tests the libraries of both languages against a ledger, whose members are all replaced along the way, and then
+// against kv and a program.
 
 import { test } from "node:test";
 
@@ -7,11 +8,13 @@ import { calls } from "./scenarios/calls.js";
 import { kv } from "./scenarios/kv.js";
 import { lies } from "./scenarios/lies.js";
 import { manual } from "./scenarios/manual.js";
+import { asyncioMirror, lossySeal, mirrors, restore, trimmedMirrors } from "./scenarios/mirror.js";
 import { once, onceWithoutHistory } from "./scenarios/once.js";
 import { outcomes, trimmedHistory } from "./scenarios/outcomes.js";
 import { released } from "./scenarios/released.js";
 import { seals } from "./scenarios/seals.js";
 import { forking, sharing } from "./scenarios/sharing.js";
+import { sqlite } from "./scenarios/sqlite.js";
 import { afterChanges, survival } from "./scenarios/survival.js";
 import { PATIENCE, TestCluster } from "./support/cluster.js";
 import { LANGUAGES, opener } from "./support/programs.js";
@@ -47,10 +50,20 @@ try {
   await cluster.start();
   for (const name of ["north", "web"])
     await cluster.pbft("space", "set", `${name}/`, "--write", name, "--quota", "10MiB");
-  await inBothLanguages(kv);
+  await inBothLanguages({ ...kv, ...mirrors });
+  await test("a mirror in asyncio survives a cancelled wait", limit, () => asyncioMirror(cluster));
   await test("the requests that the releases have stored are executed once", limit, (t) => released(t, cluster));
   await test("the manual's programs for kv print what it says", limit, () => manual(cluster, "north/colour"));
+  await test("the programs on the page about feeds print what it says", limit, () => manual(cluster, "", "feeds.md"));
   if (!process.env.QUICK) await test("a follower survives a seal, or says what to do", limit, (t) => seals(t, cluster));
+} finally {
+  await cluster.stop();
+}
+
+cluster = new TestCluster("pbftd", "program");
+try {
+  await cluster.start();
+  await test("the example keeps a table in step with the ledger, despite crashes", limit, (t) => sqlite(t, cluster));
 } finally {
   await cluster.stop();
 }
@@ -60,6 +73,9 @@ if (!process.env.QUICK) {
   try {
     await cluster.start("history_keep: 1MiB\nhistory_bytes: 1MiB\n");
     await inBothLanguages({ ...trimmedHistory, ...onceWithoutHistory });
+    await test("a mirror starts afresh once its changes have been deleted", limit, (t) => trimmedMirrors(t, cluster));
+    await test("feeds and mirrors notice a seal that has lost batches", limit, (t) => lossySeal(t, cluster));
+    await test("feeds and mirrors notice a restore", limit, (t) => restore(t, cluster));
   } finally {
     await cluster.stop();
   }

@@ -14,6 +14,7 @@ from ._errors import (
     ApplicationError,
     ConfigError,
     NumberTakenError,
+    OtherHistoryError,
     OutdatedConfigError,
     PbftError,
     RefusedError,
@@ -23,6 +24,7 @@ from ._errors import (
 )
 from ._feed import Event, Gap, LogEntry
 from ._key import Key
+from ._mirror import Delete, Put, Reset, Synced
 from ._receipt import verify_receipt
 from ._results import Answer, Receipt, SignedRequest
 
@@ -33,17 +35,22 @@ __all__ = [
     "Client",
     "Config",
     "ConfigError",
+    "Delete",
     "Event",
     "Gap",
     "Key",
     "LogEntry",
     "NumberTakenError",
+    "OtherHistoryError",
     "OutdatedConfigError",
     "PbftError",
+    "Put",
     "Receipt",
     "RefusedError",
     "Replica",
+    "Reset",
     "SignedRequest",
+    "Synced",
     "UnavailableError",
     "UnknownOutcomeError",
     "VerificationError",

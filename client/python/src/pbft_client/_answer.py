@@ -31,6 +31,9 @@ class Subject(enum.IntEnum):
     OUTCOME = 6
     PROGRESS = 7
     KEY = 8
+    CHANGES = 9
+    STATE = 10
+    POSITION = 11
 
 
 SUBJECTS = [f"SUBJECT_{subject.name}" for subject in Subject]
@@ -79,6 +82,15 @@ def verify_answer(config: Config | str | os.PathLike[str], text: str | bytes) ->
     return replace(answer, proof=with_chain(answer.proof, to_base64(document.binary("chain"))))
 
 
+def _one_correct_signer_suffices(subject: Subject, result: bytes) -> bool:
+    """Report whether a statement stays true for ever, or can only make a mirror copy afresh."""
+    if subject in (Subject.LOG, Subject.EVENTS, Subject.STATE, Subject.POSITION):
+        return result[:1] == u8(PageState.ENTRIES)
+    if subject == Subject.CHANGES:
+        return result[:1] in (u8(PageState.ENTRIES), u8(PageState.GAP))
+    return subject in (Subject.OUTCOME, Subject.PROGRESS)
+
+
 def check_answer(members: Members, document: Message, question: Question, name: str) -> Answer:
     """Check that a document, whose chain has been followed, answers the question that the named client asked."""
     cluster, subject, nonce, op = members.cluster, question.subject, question.nonce, question.op
@@ -95,13 +107,10 @@ def check_answer(members: Members, document: Message, question: Question, name: 
             f"no proofs lead to the voters of epoch {epoch}: they are being withheld, or you need the current pbft.yaml"
         )
 
-    # One correct signer is enough for a statement that stays true for ever.
-    has_entries = subject in (Subject.LOG, Subject.EVENTS) and result[:1] == u8(PageState.ENTRIES)
-    lasting = has_entries or subject in (Subject.OUTCOME, Subject.PROGRESS)
     digests = digest("value", cluster, op) + digest("value", cluster, result)
     signers = u64(epoch) + u32(voters) + voters_digest
     statement = tagged("answer", cluster, signers, u8(subject), nonce, sized(caller), digests)
-    needed = max_faulty(len(members.keys)) + 1 if lasting else quorum(voters)
+    needed = max_faulty(len(members.keys)) + 1 if _one_correct_signer_suffices(subject, result) else quorum(voters)
     valid = members.signatures(document, needed, lambda s: statement + u64(s.uint("n")) + u64(s.uint("time_us")))
     valid = {i: signature for i, signature in valid.items() if i in members.voters}
 

@@ -1,14 +1,11 @@
 """The calls behind both public clients, which document them. They run on the loop of one process."""
 
-import re
-import time
 from dataclasses import replace
 
 from ._answer import Question, Subject
-from ._cluster import PATIENCE, Cluster
-from ._encoding import printable, to_bytes
+from ._cluster import Cluster
+from ._encoding import to_bytes
 from ._errors import ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
-from ._feed import Gap, Page, PageState, parse_page
 from ._gate import MAX_IN_FLIGHT, Gate
 from ._key import OPERATION, READ
 from ._kv import (
@@ -37,15 +34,12 @@ from ._results import Answer, Receipt
 from ._transport import Endpoint
 from ._writer import Writer, check_client_id, check_number
 
-_LONG_POLL = 5  # How long a replica holds the question for a page while there is nothing new.
-
 
 class Calls:
     def __init__(self, cluster: Cluster, client_id: str) -> None:
         self.cluster, self._client_id = cluster, client_id
         self._writers: dict[str, Writer] = {}
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
-        self._behind: Endpoint | None = None  # The endpoint whose last page left a follower behind.
         self._strict_from = 0  # Before this epoch, the application is known not to tell reads from writes.
 
     def writer(self, client: str | None = None) -> Writer:
@@ -76,30 +70,6 @@ class Calls:
     async def position(self, deadline: float) -> str:
         await self.cluster.confirm(deadline)
         return f"{self.cluster.executed + 1}.0"
-
-    async def page(self, subject: Subject, position: str, timeout: float) -> Page | None:
-        """Return the next items of a feed and the position after them, or None once the client is closed."""
-        if not isinstance(position, str) or not re.fullmatch(r"[0-9]+(\.[0-9]+)?", position):
-            raise ConfigError(f'a position must look like "12.3", got {printable(repr(position))}')
-        cluster, executed = self.cluster, self.cluster.executed
-
-        async def attempt(endpoint: Endpoint) -> Page:
-            await cluster.reconfirm_at(endpoint)
-            answer = await cluster.ask_at(endpoint, Question(subject, position.encode()))
-            state, following, entries = parse_page(answer.result)
-            # Short pages must not let one replica hold us back.
-            self._behind = endpoint if int(following.partition(".")[0]) <= executed else None
-            if state == PageState.GAP:
-                return [Gap(position, following)], following
-            return list(entries), position if state == PageState.IDLE else following
-
-        try:
-            deadline = time.monotonic() + timeout + _LONG_POLL
-            return await cluster.call(deadline, attempt, patience=_LONG_POLL + PATIENCE, after=self._behind)
-        except UnavailableError:
-            if cluster.closed:
-                return None
-            raise
 
     async def get(self, key: str | bytes, deadline: float) -> bytes | None:
         key = encode_key(key)
@@ -177,7 +147,7 @@ class Calls:
             return await cluster.ask_at(endpoint, Question(Subject.READ, op))
 
         async with self._reading.enter(deadline):
-            answer = await cluster.call(deadline, attempt, cost=1, can_order=can_order)
+            answer = await cluster.call(deadline, attempt, cost=1, declines=can_order)
         return replace(answer, proof=await cluster.whole_proof(answer, deadline))
 
     async def _try_read(self, op: bytes, deadline: float) -> Answer | None:

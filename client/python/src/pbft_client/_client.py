@@ -7,7 +7,7 @@ import math
 import os
 import time
 import weakref
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from typing import Any, TypeVar
 
 from ._answer import Subject
@@ -16,9 +16,11 @@ from ._cluster import Cluster
 from ._config import Config, as_config
 from ._encoding import printable, to_bytes
 from ._errors import ConfigError
-from ._feed import AsyncFeed, Event, Gap, LogEntry, RawEntry
+from ._feed import Event, Gap, LogEntry, RawEntry
+from ._follow import AsyncFeed, Follower, Pager, Source, next_items
 from ._key import Key
 from ._members import Members
+from ._mirror import Delete, Mirror, Put, Reset, Synced
 from ._relays import parse_relays
 from ._request import client_of
 from ._results import Answer, Receipt, SignedRequest
@@ -40,6 +42,15 @@ def _block(call: Coroutine[Any, Any, T]) -> T:
 
 def _schedule(call: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
     return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, runtime().loop))
+
+
+def _iterate(source: Source[T]) -> Iterator[T]:
+    while (items := _block(next_items(source))) is not None:
+        yield from items
+
+
+def _iterate_async(source: Source[T]) -> AsyncIterator[T]:
+    return AsyncFeed(lambda: _schedule(next_items(source)))
 
 
 def _seconds(timeout: object) -> float:
@@ -103,6 +114,18 @@ class _Base:
 
     def _deadline(self, timeout: float | None) -> float:
         return time.monotonic() + _seconds(self._timeout if timeout is None else timeout)
+
+    def _pager(self, timeout: float) -> Pager:
+        return Pager(lambda: self._calls.cluster, _seconds(timeout))
+
+    def _events(self, start: str, topic: str, timeout: float) -> Follower[Event]:
+        def pick(entry: RawEntry) -> Event | None:
+            return entry.event() if entry.topic.startswith(topic) else None
+
+        return Follower(self._pager(timeout), Subject.EVENTS, start, pick)
+
+    def _log(self, start: str, timeout: float) -> Follower[LogEntry]:
+        return Follower(self._pager(timeout), Subject.LOG, start, RawEntry.operation)
 
 
 class Client(_Base):
@@ -224,23 +247,32 @@ class Client(_Base):
     def events(self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf) -> Iterator[Event | Gap]:
         """Yield each event whose topic begins with `topic` exactly once and in order, and wait for more at the end.
 
-        The timeout limits how long the cluster may be unreachable.
+        `start` is the `resume` of the last item that you have handled, a position such as "12.3", or "now", which is
+        when the iteration begins. The timeout limits how long the cluster may be unreachable.
+
+        Raises:
+            OtherHistoryError: A restore or a seal has dropped batches that came before `start`, or that were yielded.
         """
-        for item in self._follow(Subject.EVENTS, start, timeout):
-            if isinstance(item, Gap):
-                yield item
-            elif item.event.topic.startswith(topic):
-                yield item.event
+        yield from _iterate(self._events(start, topic, timeout))
 
     def log(self, start: str = "1.0", *, timeout: float = math.inf) -> Iterator[LogEntry | Gap]:
         """Like `events`, but yield the executed operations with their results."""
-        for item in self._follow(Subject.LOG, start, timeout):
-            yield item if isinstance(item, Gap) else item.operation
+        yield from _iterate(self._log(start, timeout))
 
-    def _follow(self, subject: Subject, position: str, timeout: float) -> Iterator[RawEntry | Gap]:
-        while page := _block(self._calls.page(subject, position, _seconds(timeout))):
-            items, position = page
-            yield from items
+    def mirror(
+        self, prefix: str | bytes = "", start: str | None = None, *, timeout: float = math.inf
+    ) -> Iterator[Reset | Put | Delete | Synced]:
+        """Yield the entries whose keys have a prefix, and then every change to them. This needs the right "backup".
+
+        Apply the items to your copy in order. At each Synced, and only then, the copy equals the state after one batch.
+        The first Synced reflects every write that was answered before the iteration began.
+
+        To continue a stored copy, pass the mark of its last Synced as `start`. A fresh copy begins with a Reset, which
+        can also come later, if the changes are no longer available or a restore or a seal has dropped some.
+
+        The timeout limits how long the cluster may be unreachable.
+        """
+        yield from _iterate(Mirror(self._pager(timeout), prefix, start))
 
 
 class AsyncClient(_Base):
@@ -332,17 +364,14 @@ class AsyncClient(_Base):
 
     def events(self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf) -> AsyncIterator[Event | Gap]:
         """See `Client.events`. Cancelling the wait for an item neither loses it nor ends the iteration."""
-        return self._follow(
-            Subject.EVENTS, start, timeout, lambda e: e.event if e.event.topic.startswith(topic) else None
-        )
+        return _iterate_async(self._events(start, topic, timeout))
 
     def log(self, start: str = "1.0", *, timeout: float = math.inf) -> AsyncIterator[LogEntry | Gap]:
         """See `Client.log`."""
-        return self._follow(Subject.LOG, start, timeout, lambda entry: entry.operation)
+        return _iterate_async(self._log(start, timeout))
 
-    def _follow(
-        self, subject: Subject, start: str, timeout: float, pick: Callable[[RawEntry], T | None]
-    ) -> AsyncFeed[T]:
-        return AsyncFeed(
-            lambda position: _schedule(self._calls.page(subject, position, _seconds(timeout))), start, pick
-        )
+    def mirror(
+        self, prefix: str | bytes = "", start: str | None = None, *, timeout: float = math.inf
+    ) -> AsyncIterator[Reset | Put | Delete | Synced]:
+        """See `Client.mirror`. Cancelling the wait for an item neither loses it nor ends the iteration."""
+        return _iterate_async(Mirror(self._pager(timeout), prefix, start))

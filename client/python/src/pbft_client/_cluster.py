@@ -90,14 +90,14 @@ class Cluster:
         *,
         cost: int = 0,
         patience: float | None = None,
-        can_order: bool = False,
+        declines: bool = False,
         after: Endpoint | None = None,
     ) -> T:
         """Make attempts until one succeeds.
 
         Args:
             cost: How many times as long as a probe an attempt should take, or 0 if that cannot be said.
-            can_order: Whether the caller can submit a question instead.
+            declines: Whether the call ends once a correct endpoint has declined it with FAILED_PRECONDITION.
             after: Begin with the endpoint that follows this one.
         """
         witnesses = len(self._relays) or max_faulty(len(self.members.voters)) + 1
@@ -108,7 +108,7 @@ class Cluster:
             return ranked[start:] + ranked[:start]
 
         def refusals_needed(code: str) -> float:
-            if code == "FAILED_PRECONDITION" and can_order:
+            if code == "FAILED_PRECONDITION" and declines:
                 return witnesses
             return (len(self._relays) or quorum(len(self.members.voters))) if code in FINAL else math.inf
 

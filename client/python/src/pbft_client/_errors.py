@@ -67,6 +67,10 @@ class NumberTakenError(PbftError):
     """Another request has used or closed this request's number, so it has not been executed, and never will be."""
 
 
+class OtherHistoryError(PbftError):
+    """A quorum has signed that a feed's position is not in the cluster's history, as after a restore."""
+
+
 class UnknownOutcomeError(PbftError):
     """A request may or may not have been executed. It is safe to pass `request` to `Client.send` again.
 

@@ -1,23 +1,22 @@
-"""The pages of the log and of the events (docs/internals/answers.md)."""
+"""The items of the feeds, and the encoding of their pages (docs/internals/answers.md)."""
 
-import asyncio
 import enum
-from collections import deque
-from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
-from ._encoding import Reader
+from ._encoding import Reader, u64
 from ._errors import check
 
-T = TypeVar("T")
+STAMP_SIZE = 16
+_ERA_SIZE = 8
 
 
 class PageState(enum.IntEnum):
     ENTRIES = 0
     GAP = 1
     IDLE = 2
+    OTHER_HISTORY = 3
 
 
 @dataclass(frozen=True)
@@ -25,7 +24,7 @@ class _Item:
     position: str
     """The place in the feed, such as "12.3"."""
     next: str
-    """The position from which to resume after this item."""
+    """The position after this item. It does not name its history, so store `resume` instead."""
 
 
 @dataclass(frozen=True)
@@ -36,6 +35,8 @@ class Event(_Item):
     topic: str
     data: bytes | None
     """The data, unless it was too large for the history."""
+    resume: str = field(default="", compare=False)
+    """Store this, and pass it as `start` to continue after this item."""
 
     @property
     def text(self) -> str | None:
@@ -53,71 +54,83 @@ class LogEntry(_Item):
     op: bytes
     result: bytes | None
     """The result, unless the history lacks it."""
+    resume: str = field(default="", compare=False)
+    """Store this, and pass it as `start` to continue after this item."""
 
 
 @dataclass(frozen=True)
 class Gap(_Item):
     """The replicas no longer have the items from `position` up to `next`."""
 
+    resume: str = field(default="", compare=False)
+    """Store this, and pass it as `start` to continue after this item."""
+
+
+class Position(NamedTuple):
+    """A place in a feed. Its stamp, if it has one, names the last batch that lies wholly or partly before it."""
+
+    batch: int
+    offset: int = 0
+    stamp: bytes = b""
+
+    @property
+    def plain(self) -> str:
+        return f"{self.batch}.{self.offset}"
+
+    @property
+    def resume(self) -> str:
+        return f"{self.plain}@{self.stamp.hex()}" if any(self.stamp) else self.plain
+
 
 class RawEntry(NamedTuple):
-    """Both feeds use one encoding, and the feed decides which of these readings applies."""
+    """All feeds use one encoding, and the feed decides what the fields mean."""
 
-    event: Event
-    operation: LogEntry
+    next: Position
+    time_us: int
+    client: str
+    number: int
+    op: bytes
+    topic: str
+    value: bytes | None
 
+    def event(self) -> Event:
+        return Event(*self._place(), self.topic, self.value, self.next.resume)
 
-Page = tuple[list[RawEntry | Gap], str]  # Some items, and the position after them.
+    def operation(self) -> LogEntry:
+        return LogEntry(*self._place(), self.client, self.number, self.op, self.value, self.next.resume)
 
-
-class AsyncFeed(Generic[T]):
-    """Iterates over pages. Unlike a generator, it survives the cancellation of a wait, as by asyncio.wait_for."""
-
-    def __init__(
-        self, fetch: Callable[[str], asyncio.Future[Page | None]], start: str, pick: Callable[[RawEntry], T | None]
-    ) -> None:
-        self._fetch, self._position, self._pick = fetch, start, pick
-        self._items: deque[T | Gap] = deque()
-        self._pending: asyncio.Future[Page | None] | None = None
-
-    def __aiter__(self) -> "AsyncFeed[T]":
-        return self
-
-    async def __anext__(self) -> T | Gap:
-        while not self._items:
-            pending = self._pending = self._pending or self._fetch(self._position)
-            await asyncio.wait([pending])
-            if pending is not self._pending:
-                continue  # Another task has taken this page.
-            self._pending = None
-            if (page := pending.result()) is None:
-                raise StopAsyncIteration
-            entries, self._position = page
-            for entry in entries:
-                if isinstance(entry, Gap):
-                    self._items.append(entry)
-                elif (item := self._pick(entry)) is not None:
-                    self._items.append(item)
-        return self._items.popleft()
+    def _place(self) -> tuple[str, str, datetime]:
+        time = datetime.fromtimestamp(0, UTC) + timedelta(microseconds=self.time_us)
+        return f"{self.next.batch}.{self.next.offset - 1}", self.next.plain, time
 
 
-def parse_page(encoded: bytes) -> tuple[PageState, str, list[RawEntry]]:
-    """Return a page's state, its next position and its entries."""
+class Page(NamedTuple):
+    state: PageState
+    next: Position
+    entries: list[RawEntry]
+
+
+def parse_page(encoded: bytes, stamped: bool) -> Page:
+    """Decode a page. It ends with a stamp if the question asked for one."""
+    stamp = encoded[-STAMP_SIZE:] if stamped else b""
     r = Reader(encoded)
-    state, following = r.uint(1), f"{r.uint(8)}.{r.uint(4)}"
-    check(state <= PageState.IDLE, f"a page has the unknown state {state}")
-    entries = [_read_entry(r) for _ in r.items(len(encoded))]
+    state = r.uint(1)
+    check(state <= PageState.OTHER_HISTORY, f"a page has the unknown state {state}")
+
+    following = Position(r.uint(8), r.uint(4), stamp)
+    entries = [_read_entry(r, stamp[:_ERA_SIZE]) for _ in r.items(len(encoded))]
+    r.take(len(stamp))
     r.end()
-    return PageState(state), following, entries
+    return Page(PageState(state), following, entries)
 
 
-def _read_entry(r: Reader) -> RawEntry:
-    batch, index = r.uint(8), r.uint(4)
-    time = datetime.fromtimestamp(0, UTC) + timedelta(microseconds=r.uint(8))
+def _read_entry(r: Reader, era: bytes) -> RawEntry:
+    batch, index, time_us = r.uint(8), r.uint(4), r.uint(8)
     client, number, op = r.string(), r.uint(8), r.sized()
     topic, stored, unknown, omitted = r.string(), r.sized(), r.uint(1), r.uint(8)
     if omitted:
         r.take(32)
+
+    stamp = era + u64(time_us) if any(era) else b""
     value = None if unknown or omitted else stored
-    place = f"{batch}.{index}", f"{batch}.{index + 1}", time
-    return RawEntry(Event(*place, topic, value), LogEntry(*place, client, number, op, value))
+    return RawEntry(Position(batch, index + 1, stamp), time_us, client, number, op, topic, value)

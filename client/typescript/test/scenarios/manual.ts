@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { APP, PYTHON, type TestCluster } from "../support/cluster.js";
 
 /** Runs the manual's programs that match a pattern with the installed packages. Their comments say what they print. */
-export async function manual(cluster: TestCluster, pattern: string): Promise<void> {
-  const page = await readFile("../../docs/libraries.md", "utf8");
+export async function manual(cluster: TestCluster, pattern: string, name = "libraries.md"): Promise<void> {
+  const page = await readFile(`../../docs/${name}`, "utf8");
   for (const [language, interpreter, file] of [
     ["python", PYTHON, "main.py"],
     ["js", process.execPath, "main.mjs"],

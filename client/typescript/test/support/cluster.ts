@@ -1,9 +1,10 @@
-// A cluster of real processes with keys, which runs the example ledger or kv. tools/libraries/run sets BIN and APP.
+// A cluster of real processes with keys, which runs the example ledger, kv or a program.
+// tools/libraries/run sets BIN and APP.
 
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { copyFile, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { copyFile, cp, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
@@ -44,7 +45,10 @@ export class TestCluster {
   readonly #homes: string[] = [];
   readonly #replicas: ChildProcess[] = [];
 
-  constructor(readonly server: "ledger" | "pbftd" = "ledger") {}
+  constructor(
+    readonly server: "ledger" | "pbftd" = "ledger",
+    readonly app: "kv" | "program" = "kv",
+  ) {}
 
   path(name: string): string {
     return join(this.#dir, name);
@@ -57,7 +61,7 @@ export class TestCluster {
   async start(settings = ""): Promise<void> {
     this.#dir = await mkdtemp(join(tmpdir(), "pbft-libraries-"));
     const indexes = [0, 1, 2, 3];
-    const app = this.server === "pbftd" ? ["--app", "kv"] : [];
+    const app = this.server === "pbftd" ? ["--app", this.app] : [];
     await this.run(
       program(this.server),
       "init",
@@ -129,7 +133,7 @@ export class TestCluster {
 
   /** Stops the cluster, and seals and restarts it without replica 3. */
   async seal(...changes: string[]): Promise<void> {
-    await Promise.all(this.#replicas.map((child) => kill(child, "SIGTERM")));
+    await this.#halt();
     const indexes = [0, 1, 2];
     const recover = (i: number, ...args: string[]) =>
       this.run(program(this.server), "recover", ...args, "-i", `${i}`, "-c", `${i}.yaml`);
@@ -140,6 +144,32 @@ export class TestCluster {
     for (const i of indexes) await recover(i, "finish", ...indexes.map((voter) => `${voter}.vote`));
     await copyFile(this.path("0.yaml"), this.path("pbft.yaml"));
     for (const i of indexes) this.startReplica(i);
+  }
+
+  /** Runs a function, and then seals the cluster with the data that it had before. */
+  async sealAndLose(doomed: () => Promise<void>): Promise<void> {
+    await this.#halt();
+    await cp(this.path("data"), this.path("earlier"), { recursive: true });
+    for (const i of this.#replicas.keys()) this.startReplica(i);
+    await doomed();
+
+    await this.#halt();
+    await rm(this.path("data"), { recursive: true });
+    await rename(this.path("earlier"), this.path("data"));
+    await this.seal();
+  }
+
+  /** Stops the cluster, and starts a new one from a backup at the same addresses. Its file is restored/pbft.yaml. */
+  async restore(backup: string): Promise<void> {
+    await this.#halt();
+    const indexes = [0, 1, 2, 3];
+    const hosts = indexes.map((i) => `127.0.0.1:${PORT + i}`).join();
+    await this.run(program(this.server), "recover", "restore", backup, "restored", "--hosts", hosts);
+    for (const i of indexes) this.startReplica(i, { dir: "restored" });
+  }
+
+  async #halt(): Promise<void> {
+    await Promise.all(this.#replicas.map((child) => kill(child, "SIGTERM")));
   }
 
   #spawn(name: string, args: string[], dir = ".", env = {}): ChildProcess {

@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import type { TestContext } from "node:test";
 
+import type { MirrorItem } from "../../src/mirror.js";
 import { connect, type ConnectOptions, loadConfig, verifyAnswer, verifyReceipt } from "../../src/node.js";
 import { PATIENCE, PYTHON, type TestCluster } from "./cluster.js";
 
@@ -34,6 +35,16 @@ async function first<T>(count: number, feed: AsyncIterable<T>): Promise<T[]> {
   return items;
 }
 
+/** Returns the items of a mirror up to the first mark that has reached a batch. */
+async function untilSynced(batch: number, mirror: AsyncIterable<MirrorItem>): Promise<MirrorItem[]> {
+  const items = [];
+  for await (const item of mirror) {
+    items.push(item);
+    if (item.type === "synced" && item.batch >= batch) break;
+  }
+  return items;
+}
+
 async function nodeProgram(options: ConnectOptions) {
   const client = await connect(options);
   return {
@@ -49,9 +60,11 @@ async function nodeProgram(options: ConnectOptions) {
     receipt: client.receipt.bind(client),
     position: client.position.bind(client),
     events: (count: number, options: { from: string; topic?: string }) =>
-      first<{ next: string; text?: string | undefined }>(count, client.events(options)),
+      first<{ next: string; resume?: string; text?: string | undefined }>(count, client.events(options)),
     log: (count: number, options: { from: string }) =>
-      first<{ next: string; number?: number }>(count, client.log(options)),
+      first<{ next: string; resume?: string; number?: number }>(count, client.log(options)),
+    mirror: (prefix: string, options: { from?: string; until?: number } = {}) =>
+      untilSynced(options.until ?? 0, client.mirror(prefix, options)),
     keys: () => Promise.resolve(client.config.replicas.map((replica) => replica?.key)),
     verify: async (proof: string, { config }: { config: string }) => verifyReceipt(await loadConfig(config), proof),
     verifyAnswer: async (proof: string, { config }: { config: string }) =>
@@ -91,6 +104,7 @@ function pythonProgram(options: ConnectOptions): Program {
     position: method("position"),
     events: method("events"),
     log: method("log"),
+    mirror: method("mirror"),
     keys: method("keys"),
     verify: method("verify"),
     verifyAnswer: method("verifyAnswer"),
