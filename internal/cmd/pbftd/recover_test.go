@@ -163,7 +163,7 @@ func TestOnePartyCannotAlterASeal(t *testing.T) {
 		j.vote(0, "compared with", "seal")
 		j.vote(1, "", "seal")
 		j.vote(3, "move replica 1", "seal", "--address", "1=127.0.0.9:9")
-		j.finish(0, exitFailed, "other changes: move replica 1")
+		j.finish(0, exitFailed, "vote it would: move replica 1")
 
 		j.vote(3, "", "seal", "--again")
 		text, _ := os.ReadFile(j.path(3, "vote"))
@@ -234,6 +234,8 @@ func TestAJointRestoreListsTheRevocationsThatItUndoes(t *testing.T) {
 		}
 		runs(t, exitUsage, "no cluster has used", "recover", "restore", backup, "-c", j.path(3, defaultConfig),
 			"--id", crypto.Digest(j.Config.ClusterID).Hex())
+		j.vote(3, "", "restore", backup)
+		j.finish(3, exitFailed, "recover restore BACKUP --id "+id)
 		j.vote(3, "--newer lists them", "restore", backup, "--id", id)
 		for i := range 4 {
 			j.finish(i, exitOK, "the replicas [0 1 2 3] agree")

@@ -132,6 +132,7 @@ func (a *adviser) converge() {
 		lender = "replica " + strconv.Itoa(v.Replica)
 	}
 	if restarts {
+		a.say("A replica with a damaged log cannot run, so do not start them if a quorum would need it.")
 		a.say("If they cannot run, the data of %s is the furthest. That host runs the same command.", lender)
 	} else {
 		a.say("The replicas stopped at different batches, and the data of %s is the furthest. That host runs:", lender)

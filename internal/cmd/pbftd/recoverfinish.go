@@ -140,6 +140,11 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *of
 	}
 	c.Fetch = fetch
 	verdict := c.Decide()
+	if other := r.otherRestore(all, mine); won == nil && other != nil {
+		return nil, fmt.Errorf("a quorum has voted for a restore under another cluster id, and nothing was changed. "+
+			"To join it, only this host votes again, with their backup and flags:\n  %s recover restore BACKUP --id %x%s "+
+			">NAME.vote", r.names.Self, other.plan.Cluster[:], r.here)
+	}
 	if verdict.Remedy != offline.Finish {
 		return nil, r.refuse(c, verdict, about, mine)
 	}
@@ -161,6 +166,23 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *of
 	return verdict.Keep, nil
 }
 
+// otherRestore returns a vote of a quorum that restores under another id than this host, or nil. Each restore without
+// --id draws a new one.
+func (r *recovery) otherRestore(all []*ballot, mine *ballot) *ballot {
+	if mine == nil || !mine.plan.restores() {
+		return nil
+	}
+
+	for _, b := range all {
+		members := slices.DeleteFunc(votersOf(all, b), func(o *ballot) bool { return !o.isFromMemberOf(r.own) })
+		sameBackup := b.plan.restores() && b.plan.Of == mine.plan.Of
+		if sameBackup && b.plan.Cluster != mine.plan.Cluster && len(members) >= protocol.Quorum(r.own.NumReplicas()) {
+			return b
+		}
+	}
+	return nil
+}
+
 // refuse returns the error for a verdict that keeps this host from finishing.
 func (r *recovery) refuse(c *offline.Count, verdict offline.Verdict, about, mine *ballot) error {
 	a := &adviser{recovery: r, count: c, verdict: verdict}
@@ -168,7 +190,8 @@ func (r *recovery) refuse(c *offline.Count, verdict offline.Verdict, about, mine
 		a.voted = mine.pending
 	}
 	if mine != nil && r.held.Committed > mine.pending.Committed {
-		r.warnAll([]string{fmt.Sprintf("the replica has gone on from batch %d to %d since it voted",
+		r.warnAll([]string{fmt.Sprintf("the replica has gone on from batch %d to %d since it voted, so its vote is out "+
+			"of date. Voting again, and collecting the others' latest votes, may be all that it takes",
 			mine.pending.Committed, r.held.Committed)})
 	}
 	return a.advise(!about.plan.restores() && about.reach.origin != importedData)
@@ -279,7 +302,7 @@ func (b *ballot) against(mine *ballot) string {
 	case b.plan.Cluster != mine.plan.Cluster || b.plan.Epoch != mine.plan.Epoch:
 		return fmt.Sprintf("it is for epoch %d of cluster %x", b.plan.Epoch, b.plan.Cluster[:])
 	case b.plan != mine.plan:
-		return "it was made with other changes: " + strings.Join(lines, "; ")
+		return "it was made with other flags, and compared with this host's vote it would: " + strings.Join(lines, "; ")
 	}
 	return "it is for another state, " + b.state.State.Hex()
 }
