@@ -6,8 +6,8 @@ func (e *Engine) stampOf(x *LogEntry) feed.Stamp {
 	return feed.Stamp{Era: feed.EraOf(x.cluster(&e.cfg), x.Header.Epoch), TimeUS: x.TimeUS}
 }
 
-// CursorAfter returns the cursor that follows batch n. It has no stamp if the history lacks that batch, unless the batch
-// is the last one.
+// CursorAfter returns the cursor that follows batch n. It has no stamp if the history lacks that batch, unless the
+// batch is the last one.
 func CursorAfter(e *Engine, n uint64) feed.Cursor {
 	c := feed.Cursor{Position: feed.Position{Batch: n + 1}}
 	if n > 0 && n == e.lastN {

@@ -44,8 +44,8 @@ func CheckMirror(e *Engine, prefix string) error {
 // EntriesAt yields the entries with a prefix as they were after batch n, in ascending order from the key start. The
 // prefix must have passed CheckMirror. The bytes are valid only until the engine is next used.
 //
-// It reports false if the engine cannot tell. It keeps what later batches overwrite only for a while after each call, so
-// writers pay nothing while nobody copies, and a reader's first attempt may fail.
+// It reports false if the engine cannot tell. It keeps what later batches overwrite only for a while after each call,
+// so writers pay nothing while nobody copies, and a reader's first attempt may fail.
 func EntriesAt(e *Engine, n uint64, prefix string, start []byte) (iter.Seq2[[]byte, []byte], bool) {
 	past := &e.changes.past
 	if past.until == 0 {

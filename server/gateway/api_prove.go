@@ -217,7 +217,7 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, wai
 
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	_ = s.backend.Follow(ctx, kind, query.From.Position, func(p *feed.Page) error { // A real failure recurs in the draft.
+	_ = s.backend.Follow(ctx, kind, query.From.Position, func(p *feed.Page) error { // Any failure recurs in the draft.
 		q.Batch = p.Next.Batch
 		q.Index = p.Next.Index
 		return errEnoughSent

@@ -61,7 +61,7 @@ func feedPage(e *execution.Engine, question *message.FetchSignature) ([]byte, er
 		return signedanswer.EncodeStanding(q.From, standing), nil
 	case standing == feed.Trimmed && !page.Gap:
 		page = feed.GapAt(from)
-	case kind == feed.Changes && page.Gap: // Each signer lacks other changes, and a mirror does not care where they resume.
+	case kind == feed.Changes && page.Gap: // Each signer lacks other changes, and a mirror ignores where they resume.
 		page = feed.GapAt(from)
 	}
 	return signedanswer.EncodeStamped(page.WithPrefix(kind, q.Prefix)), nil

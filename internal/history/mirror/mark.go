@@ -35,7 +35,7 @@ func parseMark(text string) (mark, error) {
 			return mark{Cursor: cursor, cluster: parts[1], prefix: parts[2]}, nil
 		}
 	}
-	return mark{}, fmt.Errorf("%.100q is not a mark: pass the mark of the last synced item, or none for a fresh copy", text)
+	return mark{}, fmt.Errorf("%.100q is not a mark: pass that of the last synced item, or none for a fresh copy", text)
 }
 
 // A Request says what to mirror. Use NewRequest to make one.

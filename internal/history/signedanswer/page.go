@@ -68,8 +68,8 @@ func DecodeStanding(result []byte) (feed.Standing, error) {
 	return feed.Standing(slices.Index(stateOf, result[0])), nil
 }
 
-// DecodePage decodes a page that begins at the given cursor, with or without its stamp. If the page says that the cursor
-// is foreign, the error is feed.ErrOtherHistory.
+// DecodePage decodes a page that begins at the given cursor, with or without its stamp. If the page says that the
+// cursor is foreign, the error is feed.ErrOtherHistory.
 func DecodePage(result []byte, from feed.Cursor) (feed.Page, error) {
 	in := crypto.NewReader(result)
 	state := in.U8()

@@ -9,7 +9,9 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 )
 
-var sampleCursor = feed.Cursor{Position: feed.Position{Batch: 13}, Stamp: feed.Stamp{Era: 0x0a1b2c3d00000001, TimeUS: 7}}
+var sampleCursor = feed.Cursor{
+	Position: feed.Position{Batch: 13}, Stamp: feed.Stamp{Era: 0x0a1b2c3d00000001, TimeUS: 7},
+}
 
 func TestTheBytesOfAPageOfTheStateAreFrozen(t *testing.T) {
 	want := strings.ReplaceAll("00 000000000000000c 0a1b2c3d00000001 0000000000000007 00 00000000 "+
