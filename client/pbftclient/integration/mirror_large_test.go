@@ -117,9 +117,10 @@ func TestAMillionEntriesAreCopiedBesideABusyWriter(t *testing.T) {
 		}
 	}
 
-	// The replicas and the client share this process. One copy of the entries in each replica would take 124 MB.
+	// The client and the four replicas share this process, and each replica may keep 32 MiB of overwritten values. The
+	// growth also includes what the writer adds to their checkpoints.
 	t.Logf("the copy took %d changes, and the heap grew by %d MiB", puts-accounts, growth>>20)
-	if puts == accounts || growth > 64<<20 {
+	if puts == accounts || growth > 4*32<<20 {
 		t.Error("the writer was idle, or the heap grew too much")
 	}
 }
