@@ -36,7 +36,7 @@ type section struct {
 	previous *archive.Attestation // previous is the last of them.
 	records  uint32
 	sum      hash.Hash
-	audit    archive.Audit
+	audit    *archive.Audit // audit is a pointer, because a HistoryWriter has always been comparable.
 }
 
 // add counts a batch as part of the history, unless its link contradicts the batch or the earlier ones.
@@ -61,7 +61,7 @@ func (s *section) altered() error {
 }
 
 func newSection(h *Header) section {
-	s := section{history: &History{Header: h}, panel: h.Panel(), sum: sha256.New()}
+	s := section{history: &History{Header: h}, panel: h.Panel(), sum: sha256.New(), audit: new(archive.Audit)}
 	s.sum.Write(s.panel.State[:])
 	return s
 }

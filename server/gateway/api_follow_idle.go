@@ -22,6 +22,10 @@ const outagePatience = 10 * time.Second
 type outflow struct {
 	right request.Rights // right holds the rights, any one of which the caller must keep.
 
+	// finite is set if the stream ends by itself. Its HTTP status then waits for the first message, so that an export
+	// which gets nothing fails visibly.
+	finite bool
+
 	// produce hands each message to pass, until that fails or ctx ends. It returns the cause.
 	produce func(ctx context.Context, pass passer) error
 

@@ -101,7 +101,10 @@ func (s *Server) mirrorOutflow(r mirror.Request, heartbeat time.Duration, send f
 		})
 		return cmp.Or(err, errEnoughSent)
 	}
-	return outflow{right: rightToMirror, produce: produce, heartbeat: heartbeat, beat: func() error { return send(nil) }}
+	return outflow{
+		right: rightToMirror, finite: r.Once, produce: produce,
+		heartbeat: heartbeat, beat: func() error { return send(nil) },
+	}
 }
 
 // Changes implements mirror.Source.

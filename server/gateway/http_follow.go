@@ -83,8 +83,10 @@ func (f *followService) serveLines(out *lineWriter, r *http.Request, flow outflo
 		return
 	}
 
-	header := time.AfterFunc(headerDelay, func() { _ = out.write(nil) }) // A failure also ends the next write.
-	defer header.Stop()
+	if !flow.finite {
+		header := time.AfterFunc(headerDelay, func() { _ = out.write(nil) }) // A failure also ends the next write.
+		defer header.Stop()
+	}
 	out.end(f.serve(backend.WithCaller(r.Context(), who.name), flow, out.interrupt))
 }
 

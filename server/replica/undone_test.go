@@ -129,8 +129,16 @@ func makeSaves(t *testing.T, k kept) saves {
 		}
 	}
 	proof := max(lastSave, k.behind)
-	records = append(records, consensus.Record{Kind: consensus.RecStable, N: proof,
-		Certificate: &message.Certificate{Votes: []message.Checkpoint{{N: proof}}}})
+	certificate := new(message.Certificate)
+	digest := message.CheckpointDigest(s.cfg.ClusterID, e.CheckpointState(lastSave))
+	for i := range 3 {
+		vote, err := setup.CheckVote(s.cfg, setup.SignVote(s.cfg, i, nil, proof, digest))
+		if err != nil {
+			t.Fatal(err)
+		}
+		certificate.Votes = append(certificate.Votes, vote)
+	}
+	records = append(records, consensus.Record{Kind: consensus.RecStable, N: proof, Certificate: certificate})
 	w.Persist(1, records)
 	w.Close()
 	if err := store.Close(); err != nil {

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -76,12 +77,19 @@ func TestAMillionEntriesAreCopiedBesideABusyWriter(t *testing.T) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer stop()
+	var lastBatch atomic.Uint64
 	for range 16 {
 		writing.Go(func() {
 			for ctx.Err() == nil {
-				_, _ = writer.Submit(ctx, fmt.Append(nil, rand.N(accounts), rand.N(accounts))) // The copy is what is tested.
+				r, _ := writer.Submit(ctx, fmt.Append(nil, rand.N(accounts), rand.N(accounts))) // The copy is what is tested.
+				lastBatch.Store(r.N)
 			}
 		})
+	}
+
+	// The writer's checkpoints and recent batches take memory too, which must not be mistaken for the mirror's.
+	for lastBatch.Load() < 8*uint64(cluster.Config.CheckpointInterval) && ctx.Err() == nil {
+		time.Sleep(10 * time.Millisecond)
 	}
 
 	balances := make([]int64, accounts)
@@ -117,10 +125,9 @@ func TestAMillionEntriesAreCopiedBesideABusyWriter(t *testing.T) {
 		}
 	}
 
-	// The client and the four replicas share this process, and each replica may keep 32 MiB of overwritten values. The
-	// growth also includes what the writer adds to their checkpoints.
+	// The client and the four replicas share this process. A snapshot in each replica would take about 120 MiB.
 	t.Logf("the copy took %d changes, and the heap grew by %d MiB", puts-accounts, growth>>20)
-	if puts == accounts || growth > 4*32<<20 {
+	if puts == accounts || growth > 64<<20 {
 		t.Error("the writer was idle, or the heap grew too much")
 	}
 }

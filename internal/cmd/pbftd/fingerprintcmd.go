@@ -197,8 +197,13 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	b.WriteString("Compare the whole fingerprint with every other organisation, by telephone or in person.\n")
 	if own.replica >= 0 && c.Epoch == 0 { // A later epoch needs an imported or recovered state first.
 		fmt.Fprintf(&b, "If everyone has the same one, start your replica: %s\n", p.startLine(file, own))
-		if !c.FoundUntil.IsZero() {
-			fmt.Fprintf(&b, "The file permits founding the cluster until %s.\n", c.FoundUntil.Format(time.DateOnly))
+		switch lastDay := c.FoundUntil; {
+		case lastDay.IsZero():
+		case time.Now().Before(lastDay.AddDate(0, 0, 1)):
+			fmt.Fprintf(&b, "The file permits founding the cluster until %s.\n", lastDay.Format(time.DateOnly))
+		default:
+			fmt.Fprintf(&b, "The permission to found the cluster ended on %s. If it has never run, see \"A late first "+
+				"start\" in docs/founding.md.\n", lastDay.Format(time.DateOnly))
 		}
 	}
 
