@@ -29,7 +29,7 @@ func TestImportingAClientDoesNotDownloadTheDatabase(t *testing.T) {
 // The examples in the client's documentation cannot start a cluster, so a copy of them runs here.
 func TestTheDocumentedExamplesAreThoseThatRunHere(t *testing.T) {
 	differences := regexp.MustCompile(
-		`(?m)^(package |func Example|\tdefer runExampleCluster|\t// (Output|This prints):).*\n`)
+		`(?m)^(//go:build .*\n|package |func Example|\tdefer runExampleCluster|\t// (Output|This prints):).*\n`)
 	read := func(name string) string {
 		text, err := os.ReadFile(name)
 		if err != nil {

@@ -63,9 +63,10 @@ var (
 	plainWord = regexp.MustCompile(`^[a-z][a-z-]*$`)
 	flagName  = regexp.MustCompile(`^--?[a-z][a-z0-9_-]*`)
 	loneFlag  = regexp.MustCompile(`[\s("](--[a-z][a-z0-9_-]*)`)
-	// otherProgram matches the command lines of other programs, and the parts from which some of them are built.
+	// otherProgram matches the command lines of other programs, the parts from which some of them are built, and the
+	// option of a step in a transcript.
 	otherProgram = regexp.MustCompile(`\b(curl|grpcurl|etcdctl|etcdutl|docker run) (\\\n|[^\n|$"])*|` +
-		`--endpoints|watch --prefix|--cacert|--user root`)
+		`--endpoints|watch --prefix|--cacert|--user root|--late\b`)
 	// formerName matches the remark with which the help of a flag gives its alias.
 	formerName = regexp.MustCompile(`\(also --[\w-]+\)`)
 	// pageName captures the title of a section, the path of its page, and an anchor.
