@@ -23,7 +23,7 @@ func TestTheReplicasIgnoreTheSettingsOfARealOneOnThisHost(t *testing.T) {
 func TestBadFlagsAreRefusedBeforeAnythingStarts(t *testing.T) {
 	for flag, want := range map[string]string{
 		"--app=chess":            `--app must be one of [`,
-		"--program=demo_test.go": "demo_test.go:3: ",
+		"--program=demo_test.go": "demo_test.go:5: ",
 		"--rate=-1":              "--rate must be between 0 and 1000, got -1",
 		"--rate=NaN":             "--rate must be between 0 and 1000, got NaN",
 		"--listen=http":          "--listen must be HOST:PORT or PORT",

@@ -100,7 +100,7 @@ func TestFoundersWhoAssembleOnDifferentDaysAgree(t *testing.T) {
 	runs(t, exitOK, fingerprint, "fingerprint", "--dir", "b", "a/pbft.yaml")
 
 	// Repeating the command does not renew the permission.
-	runs(t, exitOK, "until 2020-01-01", assemble...)
+	runs(t, exitOK, "ended on 2020-01-01", assemble...)
 }
 
 func TestFoundersWhoChooseEarlierRulesGetTheLanguageOfThatRelease(t *testing.T) {
