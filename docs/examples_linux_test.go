@@ -164,9 +164,9 @@ func followTheTutorial(t *testing.T) {
 			s.dir = t.TempDir()
 		}
 	})
-	// An operator who tries the same on a replica's host is told what works there.
+	// The same works on a replica's host, with the replica's key.
 	s.run("cd ../host0")
-	s.expect(s.run("! pbft status"), "use --key replica.pem")
+	s.expect(s.run("pbft status"), "127.0.0.1:30000  normal")
 	s.run("pbft --key replica.pem status")
 }
 

@@ -148,6 +148,7 @@ func (l *lab) checkReleasedFeed(addr string) {
 		if want["heartbeat"] == true && got["next"] != nil { // The position depends on the batches since the start.
 			want["next"] = got["next"]
 		}
+		delete(got, "resume") // A line may gain fields.
 		if !reflect.DeepEqual(got, want) {
 			l.Fatalf("the feed has %v where the release had %v", got, want)
 		}
