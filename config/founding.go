@@ -8,7 +8,7 @@ import (
 
 // foundingMark matches the comment that limits the founding of a cluster, and captures the date. It is not a setting,
 // because the clients that are built on earlier releases refuse a file with a setting that they do not know.
-var foundingMark = regexp.MustCompile(`(?im)^[ \t]*#[ \t]*may be founded until\b:?(.*)$`)
+var foundingMark = regexp.MustCompile(`(?im)(?:^|\r)[ \t]*#[ \t]*may be founded until\b:?([^\r\n]*)`)
 
 // FoundingMark returns the line of a configuration file that sets [Config.FoundUntil] to the given day.
 func FoundingMark(day time.Time) string {

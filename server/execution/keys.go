@@ -2,6 +2,7 @@ package execution
 
 import (
 	"slices"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -21,7 +22,8 @@ func (m keyMarks) DeleteMark(key []byte) { merkle.DeleteMark(m.Store, key) }
 func (e *Engine) loadKeys() { e.keys = keytable.Load(keyMarks{e.store}, e.cfg.Limits.Signed) }
 
 func (e *Engine) keyLimits() rules.KeyLimits {
-	return rules.KeyLimits{Retention: e.cfg.IdempotencyRetention, Memory: e.cfg.IdempotencyMemory}
+	retention := time.Duration(e.cfg.IdempotencySeconds) * time.Second
+	return rules.KeyLimits{Retention: retention, Memory: e.cfg.IdempotencyMemory}
 }
 
 // admitKey gives item the verdict on an attempt whose number is unused, and reports whether to execute it.

@@ -53,7 +53,7 @@ func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key stri
 	// A repeat is answered even if the history no longer has the receipt.
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	if err := a.addReceipt(ctx, in, out, first.client); err != nil && !(first.repeated && isUnknowable(err)) {
+	if err := a.addReceipt(ctx, in, out, first.client); err != nil && (!first.repeated || !isUnknowable(err)) {
 		return nil, errNoProof(out, err)
 	}
 	return out, nil

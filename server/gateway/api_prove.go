@@ -242,8 +242,8 @@ func (s *Server) pinBatch(ctx context.Context, q *message.FetchSignature) error 
 	return err
 }
 
-// relays reports whether this server is a proxy that passes a request on as its caller has signed it, instead of signing
-// it with its own key.
+// relays reports whether this server is a proxy that passes a request on as its caller has signed it, instead of
+// signing it with its own key.
 func (s *Server) relays(in *pbftv1.SubmitRequest) bool {
 	return s.standIn != nil && in.GetProve() && len(in.GetSignature()) > 0
 }

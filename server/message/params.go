@@ -2,7 +2,6 @@ package message
 
 import (
 	"crypto/ed25519"
-	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 )
@@ -37,10 +36,10 @@ type Params struct {
 	MaxClients int
 	// MaxStateBytes limits the total size of the application's keys and values. Zero means no limit.
 	MaxStateBytes int
-	// IdempotencyRetention is how long an idempotency key is remembered, and IdempotencyMemory is the number of bytes
+	// IdempotencySeconds is how long an idempotency key is remembered, and IdempotencyMemory is the number of bytes
 	// that all keys may take up. Zero means the default.
-	IdempotencyRetention time.Duration
-	IdempotencyMemory    int
+	IdempotencySeconds int
+	IdempotencyMemory  int
 	// Admins holds the public keys of the administrators, who may grant rights without first being granted any.
 	Admins [][ed25519.PublicKeySize]byte
 

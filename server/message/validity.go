@@ -61,8 +61,8 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 	return nil
 }
 
-// CheckGroup is like the function [CheckGroup], but also refuses programs and reads unless the cluster has them. Earlier
-// releases do not accept these, so any cluster that might include such a release must find them just as invalid.
+// CheckGroup is like the function [CheckGroup], but also refuses programs and reads unless the cluster has them.
+// Earlier releases do not accept these, so any cluster that might include one must find them just as invalid.
 func (l Limits) CheckGroup(g *request.GroupView) error {
 	if err := CheckGroup(g, l.Signed); err != nil {
 		return err

@@ -204,7 +204,7 @@ func (w *world) params() message.Params {
 		MaxClients: 1000 + execution.AdminIDs, MaxStateBytes: p.StateBytes,
 		Admins: admins, AdminQuorum: quorum, ConfigDigest: crypto.Digest{1},
 		RejoinPauseUS: p.End / 20, RulesVersion: p.rulesVersion(),
-		IdempotencyRetention: p.keys.limits.Retention, IdempotencyMemory: p.keys.limits.Memory,
+		IdempotencySeconds: int(p.keys.limits.Retention.Seconds()), IdempotencyMemory: p.keys.limits.Memory,
 	}
 }
 

@@ -143,7 +143,9 @@ func (k *checker) verdictOn(
 }
 
 // checkKnown checks a verdict which says that an attempt's key has been used (I71).
-func (k *checker) checkKnown(x *consensus.Exec, id requestKey, r *request.Request, v idempotency.Verdict, first firstRun) {
+func (k *checker) checkKnown(
+	x *consensus.Exec, id requestKey, r *request.Request, v idempotency.Verdict, first firstRun,
+) {
 	o := k.history.answers[first.request]
 	switch {
 	case o == nil, (v.Code == idempotency.Repeated) != (first.op == string(r.Op)):

@@ -19,7 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
-// A namer posts a body with the header Idempotency-Key. It returns the status, the headers and the body of the response.
+// A namer posts a body with the header Idempotency-Key. It returns the response's status, headers and body.
 type namer func(path, key, body string) string
 
 func namerAt(t *testing.T, addr string) namer {
@@ -195,8 +195,8 @@ func TestARepeatWithAReplyURLGetsItsReply(t *testing.T) {
 		text, _ := io.ReadAll(r.Body)
 		replies <- string(text)
 	})
-	go listener.Serve(r.replies)
-	defer listener.Close()
+	go func() { _ = listener.Serve(r.replies) }()
+	defer func() { _ = listener.Close() }()
 
 	body := fmt.Sprintf(`{"data":"deposit","client_url":"http://%s/reply"}`, r.replies.Addr())
 	var id string

@@ -27,8 +27,8 @@ func (t *Table) ClientInfo(name string) (low, next uint64) {
 // is StatusExpired. For a specific session it is StatusNotExecuted, because the caller is waiting for a request that
 // can still be executed.
 //
-// A number that was spent without an execution is as closed as one below the window, and reads so for session 0. Callers
-// that ask about any session take StatusRejected for the answer to somebody else's question.
+// A number that was spent without an execution is as closed as one below the window, and reads so for session 0.
+// Callers that ask about any session take StatusRejected for the answer to somebody else's question.
 func (t *Table) Lookup(name string, session, number uint64) (r request.Result, realSession uint64) {
 	c := t.known(name)
 	open := c == nil || (number >= c.low && !c.executed(number))

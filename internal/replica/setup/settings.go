@@ -56,8 +56,8 @@ func settledParams(fixed rules.Fixed, s *rules.Settings) message.Params {
 		ConfigDigest:    s.Digest(fixed.Cluster),
 		Settle:          readSettings(fixed),
 
-		IdempotencyRetention: s.Keys.WithDefaults().Retention,
-		IdempotencyMemory:    s.Keys.WithDefaults().Memory,
+		IdempotencySeconds: int(s.Keys.WithDefaults().Retention.Seconds()),
+		IdempotencyMemory:  s.Keys.WithDefaults().Memory,
 	}
 	for i, n := range s.Nodes {
 		switch {

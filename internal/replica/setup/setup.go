@@ -39,7 +39,7 @@ func Params(c *config.Config) message.Params {
 		Limits: Limits(c), WindowBytes: c.WindowBytes, ClientWindow: c.ClientWindow,
 		RejoinPauseUS: rules.RejoinPause.Microseconds(), MaxCachedResult: c.MaxCachedResult, ReplyBytes: c.ReplyBytes,
 		MaxClients: c.MaxClients, MaxStateBytes: c.MaxStateBytes,
-		IdempotencyRetention: c.IdempotencyRetention, IdempotencyMemory: c.IdempotencyMemory,
+		IdempotencySeconds: int(c.IdempotencyRetention.Seconds()), IdempotencyMemory: c.IdempotencyMemory,
 		Admins: keys, ConfigDigest: c.Digest(), Keys: members,
 		RulesVersion: c.RulesVersion, AppVersion: c.AppVersion, AdminQuorum: max(c.AdminQuorum, 1),
 		Settle: readSettings(rules.Fixed{Cluster: c.ClusterID, StateMachine: c.StateMachine,
