@@ -4,6 +4,7 @@ import type { TestContext } from "node:test";
 
 import { digest } from "../../src/crypto.js";
 import { concat, fromHex, toBase64, toBytes, u32, u64, u8 } from "../../src/encoding.js";
+import { STAMP_SIZE } from "../../src/feed.js";
 import { loadConfig, type UnknownOutcomeError } from "../../src/node.js";
 import { eventually, PROXY, type TestCluster } from "../support/cluster.js";
 import { forge } from "../support/forge.js";
@@ -23,6 +24,8 @@ export async function poseAsReplica(
   await writeFile(config, text.replace(/\bport: \d+/, `port: ${relay.port}`));
   return { relay, config };
 }
+
+const NO_STAMP = new Uint8Array(STAMP_SIZE);
 
 export const lies: Scenarios = {
   async "no lie of a relay is believed"(open, _cluster, t) {
@@ -50,7 +53,7 @@ export const lies: Scenarios = {
 
   async "a gap in a feed is reported, but only if a quorum has signed it"(open, cluster, t) {
     const relay = await Relay.start(t);
-    const gapUntil = (batch: number) => concat([u8(1), u64(batch), u32(0), u32(0)]);
+    const gapUntil = (batch: number) => concat([u8(1), u64(batch), u32(0), u32(0), NO_STAMP]);
     const gaps = [forge(cluster, [0, 1], gapUntil(99)), forge(cluster, [0, 1, 2], gapUntil(7))];
     relay.otherwise = (call, ...rest) => ((call.op && gaps.shift()) || honest)(call, ...rest);
     const [gap] = await (await open({ urls: [relay.url] })).events(1, { from: "1.0", topic: "any" });
@@ -62,7 +65,7 @@ export const lies: Scenarios = {
     const program = await open({ urls: [relay.url, PROXY] });
     const account = await openAccount(program);
     const { batch } = await program.submit(`deposit ${account} 1`);
-    const short = forge(cluster, [0, 1], concat([u8(0), u64(batch), u32(0), u32(0)]));
+    const short = forge(cluster, [0, 1], concat([u8(0), u64(batch), u32(0), u32(0), NO_STAMP]));
     relay.otherwise = (call, ...rest) => (call.op ? short : honest)(call, ...rest);
     assert.equal((await program.events(1, { from: `${batch}.0` }))[0]?.text, `${account} 1`);
   },
