@@ -10,7 +10,6 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,19 +76,12 @@ func TestAMillionEntriesAreCopiedBesideABusyWriter(t *testing.T) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer stop()
-	var lastBatch atomic.Uint64
 	for range 16 {
 		writing.Go(func() {
 			for ctx.Err() == nil {
-				r, _ := writer.Submit(ctx, fmt.Append(nil, rand.N(accounts), rand.N(accounts))) // The copy is what is tested.
-				lastBatch.Store(r.N)
+				_, _ = writer.Submit(ctx, fmt.Append(nil, rand.N(accounts), rand.N(accounts))) // The copy is what is tested.
 			}
 		})
-	}
-
-	// The writer's checkpoints and recent batches take memory too, which must not be mistaken for the mirror's.
-	for lastBatch.Load() < 8*uint64(cluster.Config.CheckpointInterval) && ctx.Err() == nil {
-		time.Sleep(10 * time.Millisecond)
 	}
 
 	balances := make([]int64, accounts)
@@ -125,9 +117,37 @@ func TestAMillionEntriesAreCopiedBesideABusyWriter(t *testing.T) {
 		}
 	}
 
-	// The client and the four replicas share this process. A snapshot in each replica would take about 120 MiB.
+	// The client and the four replicas share this process, and each replica may keep 32 MiB of overwritten values, and
+	// 8 MiB of the writer's history.
 	t.Logf("the copy took %d changes, and the heap grew by %d MiB", puts-accounts, growth>>20)
-	if puts == accounts || growth > 64<<20 {
+	if puts == accounts || growth > 4*(32+8)<<20 {
 		t.Error("the writer was idle, or the heap grew too much")
+	}
+
+	stop()
+	writing.Wait()
+	checkCopyHoldsNoSnapshot(t, cluster.AdminClient())
+}
+
+// checkCopyHoldsNoSnapshot copies the accounts while nobody writes, so that all growth of the heap is the mirror's. A
+// single snapshot would take about 30 MiB.
+func checkCopyHoldsNoSnapshot(t *testing.T, c *pbftclient.Client) {
+	var puts, growth int64
+	before := liveHeap()
+	for item, err := range c.Mirror(t.Context(), "account/", "") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if item.Kind == pbftclient.MirrorSynced {
+			break
+		}
+		if puts++; puts%(accounts/4) == 0 {
+			growth = max(growth, liveHeap()-before)
+		}
+	}
+
+	t.Logf("without a writer, the heap grew by %d MiB", growth>>20)
+	if puts < accounts || growth > 24<<20 {
+		t.Errorf("the copy has %d items, or the heap grew too much", puts)
 	}
 }

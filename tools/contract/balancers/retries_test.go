@@ -3,7 +3,6 @@
 package balancers
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -87,11 +86,11 @@ func (l *lab) killInTurn(balancer *forgetful) {
 		// The primary comes first, and each later victim is the previous one's successor.
 		victim := kill % l.Replicas
 		l.Procs[victim].Kill()
+		l.must(l.StartReplica(victim))
 		if !l.NoKeys {
 			l.proxies[kill%2].Kill()
 			l.startProxy(kill % 2)
 		}
-		l.must(l.StartReplica(victim))
 		l.must(l.AwaitReady(l.ctx))
 	}
 }
@@ -123,14 +122,12 @@ func (l *lab) curl(share int) {
 func (l *lab) checkResponses(balancer *forgetful) {
 	dump, err := l.Run(l.ctx, "pbft", "dump", "--json")
 	l.must(err)
-	text, err := os.ReadFile(dump.Log())
-	l.must(err)
 
 	positions := map[string][]string{}
-	for i, line := range bytes.Split(bytes.TrimSpace(text), []byte("\n")) {
+	for i, line := range strings.Split(strings.TrimSpace(dump.Stdout.String()), "\n") {
 		var entry struct{ Op string }
-		l.must(json.Unmarshal(line, &entry))
-		positions[entry.Op] = append(positions[entry.Op], fmt.Sprint(i+1))
+		l.must(json.Unmarshal([]byte(line), &entry))
+		positions[entry.Op] = append(positions[entry.Op], fmt.Sprint(i))
 	}
 
 	repeats := 0
