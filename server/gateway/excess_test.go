@@ -295,8 +295,11 @@ func TestStrangersHaveSmallQueuesOfReplies(t *testing.T) {
 	simulate(t, false, func(t *testing.T, p *simulatedPort) {
 		s := p.sessionAs(t, "eve")
 		s.send(opens("x", 0, 1))
+
+		// The refusals soon fill gRPC's window, because nobody reads them. The end of the stream may then be stuck behind
+		// them, so the loop must stop by itself, well before the server closes a stranger's idle connection.
 		var err error
-		for i := 0; i < 1000 && err == nil; i++ { // The refusals soon fill gRPC's window, because nobody reads them.
+		for i := 0; i < 50 && err == nil; i++ {
 			m := wire.SessionRequest{Outcomes: make([]wire.OutcomeQuery, wire.MaxItems)}
 			err = s.SendMsg(&wire.Segments{Parts: [][]byte{m.Append(nil)}})
 			time.Sleep(10 * time.Millisecond)
