@@ -61,7 +61,7 @@ func checkKeyedWrites(t *testing.T, noKeys bool) {
 	l.must(err)
 	server := &http.Server{Handler: balancer, ReadHeaderTimeout: patience}
 	go func() { _ = server.Serve(listener) }()
-	defer server.Close()
+	defer func() { _ = server.Close() }()
 
 	var writers sync.WaitGroup
 	defer writers.Wait()
