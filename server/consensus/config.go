@@ -19,6 +19,9 @@ type Config struct {
 	// data, the cluster would begin again from nothing.
 	First uint64
 
+	// sealed reports whether an earlier epoch was begun by a seal or a restore, after the first batch.
+	sealed bool
+
 	// Current is the current epoch if it began while the cluster was running, and nil otherwise.
 	Current *message.Epoch
 

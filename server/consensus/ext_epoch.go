@@ -219,6 +219,13 @@ func (r *Replica) joinEpoch() {
 // without that state.
 func (r *Replica) hasFirstState() bool { return r.epoch.began == nil || r.lastExec >= r.c.First }
 
+// followsSeal reports whether some batches precede the seal or restore that the configuration file comes from.
+func (c *Config) followsSeal() bool { return c.sealed || (c.Current == nil && c.First > 0) }
+
+// mayReplay reports whether this replica can close a gap by executing batches. One without any state cannot do so after
+// a seal, because it does not know the settings under which the first batches were executed.
+func (r *Replica) mayReplay() bool { return !r.needsState() && (r.execSent > 0 || !r.c.followsSeal()) }
+
 // resetForEpoch empties the log and forgets all votes. It keeps everything that does not belong to an epoch: the
 // pending requests, the progress of execution and of catching up, which peers have ever voted, the clocks and
 // measurements, and the numbering of records.
@@ -325,6 +332,7 @@ func newForEpoch(c *Config, sign SignFunc, m *message.EpochStart) (*Replica, err
 		}
 	}
 
+	next.sealed = c.followsSeal()
 	next.Epoch = m.Number()
 	next.Current = &m.Epoch
 	next.First = m.State.N

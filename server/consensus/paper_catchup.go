@@ -159,7 +159,7 @@ func (r *Replica) continueCatchUp() {
 
 	// The state is needed if batches cannot build it, if the gap is not shrinking, or if no batch arrives at all. A
 	// transfer that is already under way is offered the newest certificate.
-	if progress.installing != 0 || r.needsState() || r.measureGap() || r.isReplayStalled() {
+	if progress.installing != 0 || !r.mayReplay() || r.measureGap() || r.isReplayStalled() {
 		r.requestState()
 	}
 

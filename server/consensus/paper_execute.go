@@ -7,7 +7,7 @@ import (
 
 // tryExecute hands committed batches to execution, strictly in order. Execution is never undone.
 func (r *Replica) tryExecute() {
-	if r.epoch.start != nil || r.ckpt.diverged || r.needsState() {
+	if r.epoch.start != nil || r.ckpt.diverged || !r.mayReplay() {
 		return // Nothing more is executed until the next epoch or another state is in place.
 	}
 
