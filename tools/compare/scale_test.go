@@ -126,7 +126,11 @@ func BenchmarkReplicas(b *testing.B) {
 			for int(r.metric(0, "pbft_last_executed"))%128/4 != 15 {
 				r.submit()
 			}
-			r.measure("idle second", func() uint64 { time.Sleep(3 * time.Second); return 3 })
+
+			// For one view_change_timeout after a write, the replicas still exchange the messages of an active cluster.
+			time.Sleep(4 * time.Second)
+			r.measure("idle second", func() uint64 { time.Sleep(5 * time.Second); return 5 })
+
 			view := r.metric(n-1, "pbft_view")
 			primary := int(view) % n
 			r.Procs[primary].Kill()
