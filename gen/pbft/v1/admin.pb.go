@@ -23,6 +23,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// WaitCause is a backup's explanation of long waits.
+type WaitCause int32
+
+const (
+	// The replica cannot tell, or is the primary itself.
+	WaitCause_WAIT_CAUSE_UNSPECIFIED WaitCause = 0
+	// The cluster executes enough work to explain the waits.
+	WaitCause_WAIT_CAUSE_OVERLOADED WaitCause = 1
+	// The primary orders little work, and the backups' links and disks do not explain the waits.
+	WaitCause_WAIT_CAUSE_SLOW_PRIMARY WaitCause = 2
+)
+
+// Enum value maps for WaitCause.
+var (
+	WaitCause_name = map[int32]string{
+		0: "WAIT_CAUSE_UNSPECIFIED",
+		1: "WAIT_CAUSE_OVERLOADED",
+		2: "WAIT_CAUSE_SLOW_PRIMARY",
+	}
+	WaitCause_value = map[string]int32{
+		"WAIT_CAUSE_UNSPECIFIED":  0,
+		"WAIT_CAUSE_OVERLOADED":   1,
+		"WAIT_CAUSE_SLOW_PRIMARY": 2,
+	}
+)
+
+func (x WaitCause) Enum() *WaitCause {
+	p := new(WaitCause)
+	*p = x
+	return p
+}
+
+func (x WaitCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WaitCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_pbft_v1_admin_proto_enumTypes[0].Descriptor()
+}
+
+func (WaitCause) Type() protoreflect.EnumType {
+	return &file_pbft_v1_admin_proto_enumTypes[0]
+}
+
+func (x WaitCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WaitCause.Descriptor instead.
+func (WaitCause) EnumDescriptor() ([]byte, []int) {
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{0}
+}
+
 // GetStatusRequest has no fields.
 type GetStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -190,8 +243,10 @@ type GetStatusResponse struct {
 	Timers *TimerStatus `protobuf:"bytes,95,opt,name=timers,proto3" json:"timers,omitempty"`
 	// The bytes that idempotency keys take up, for the name that is closest to its limit. It is absent if there are none.
 	IdempotencyUsage *Usage `protobuf:"bytes,96,opt,name=idempotency_usage,json=idempotencyUsage,proto3" json:"idempotency_usage,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Present while requests keep waiting for a second or more under the current primary.
+	LongWaits     *LongWaits `protobuf:"bytes,97,opt,name=long_waits,json=longWaits,proto3" json:"long_waits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -665,6 +720,95 @@ func (x *GetStatusResponse) GetIdempotencyUsage() *Usage {
 	return nil
 }
 
+func (x *GetStatusResponse) GetLongWaits() *LongWaits {
+	if x != nil {
+		return x.LongWaits
+	}
+	return nil
+}
+
+// LongWaits describes requests that keep waiting, as one replica sees them.
+type LongWaits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The longest of the waits, in milliseconds.
+	LongestMs uint64 `protobuf:"varint,1,opt,name=longest_ms,json=longestMs,proto3" json:"longest_ms,omitempty"`
+	// The number of seconds for which there have been such waits.
+	ForS uint64 `protobuf:"varint,2,opt,name=for_s,json=forS,proto3" json:"for_s,omitempty"`
+	// The client that reports the waits, if neither another client nor the replica's own timing confirms them.
+	OnlyClient string `protobuf:"bytes,3,opt,name=only_client,json=onlyClient,proto3" json:"only_client,omitempty"`
+	// What the replica takes to be the cause.
+	Cause WaitCause `protobuf:"varint,4,opt,name=cause,proto3,enum=pbft.v1.WaitCause" json:"cause,omitempty"`
+	// The number of requests that the replica has lately executed per second.
+	RequestsPerS  uint64 `protobuf:"varint,5,opt,name=requests_per_s,json=requestsPerS,proto3" json:"requests_per_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LongWaits) Reset() {
+	*x = LongWaits{}
+	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LongWaits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LongWaits) ProtoMessage() {}
+
+func (x *LongWaits) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LongWaits.ProtoReflect.Descriptor instead.
+func (*LongWaits) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *LongWaits) GetLongestMs() uint64 {
+	if x != nil {
+		return x.LongestMs
+	}
+	return 0
+}
+
+func (x *LongWaits) GetForS() uint64 {
+	if x != nil {
+		return x.ForS
+	}
+	return 0
+}
+
+func (x *LongWaits) GetOnlyClient() string {
+	if x != nil {
+		return x.OnlyClient
+	}
+	return ""
+}
+
+func (x *LongWaits) GetCause() WaitCause {
+	if x != nil {
+		return x.Cause
+	}
+	return WaitCause_WAIT_CAUSE_UNSPECIFIED
+}
+
+func (x *LongWaits) GetRequestsPerS() uint64 {
+	if x != nil {
+		return x.RequestsPerS
+	}
+	return 0
+}
+
 // TimerStatus describes the application's timers, as one replica sees them.
 type TimerStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -682,7 +826,7 @@ type TimerStatus struct {
 
 func (x *TimerStatus) Reset() {
 	*x = TimerStatus{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -694,7 +838,7 @@ func (x *TimerStatus) String() string {
 func (*TimerStatus) ProtoMessage() {}
 
 func (x *TimerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -707,7 +851,7 @@ func (x *TimerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimerStatus.ProtoReflect.Descriptor instead.
 func (*TimerStatus) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TimerStatus) GetPending() uint64 {
@@ -765,7 +909,7 @@ type HistoryStatus struct {
 
 func (x *HistoryStatus) Reset() {
 	*x = HistoryStatus{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +921,7 @@ func (x *HistoryStatus) String() string {
 func (*HistoryStatus) ProtoMessage() {}
 
 func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +934,7 @@ func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStatus.ProtoReflect.Descriptor instead.
 func (*HistoryStatus) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *HistoryStatus) GetWanted() []*BatchRange {
@@ -864,7 +1008,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +1020,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +1033,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Usage) GetName() string {
@@ -926,7 +1070,7 @@ type BatchRange struct {
 
 func (x *BatchRange) Reset() {
 	*x = BatchRange{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -938,7 +1082,7 @@ func (x *BatchRange) String() string {
 func (*BatchRange) ProtoMessage() {}
 
 func (x *BatchRange) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -951,7 +1095,7 @@ func (x *BatchRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRange.ProtoReflect.Descriptor instead.
 func (*BatchRange) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BatchRange) GetFirst() uint64 {
@@ -985,7 +1129,7 @@ type StateTransfer struct {
 
 func (x *StateTransfer) Reset() {
 	*x = StateTransfer{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1141,7 @@ func (x *StateTransfer) String() string {
 func (*StateTransfer) ProtoMessage() {}
 
 func (x *StateTransfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1154,7 @@ func (x *StateTransfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTransfer.ProtoReflect.Descriptor instead.
 func (*StateTransfer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StateTransfer) GetPieces() uint64 {
@@ -1055,7 +1199,7 @@ type Durations struct {
 
 func (x *Durations) Reset() {
 	*x = Durations{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1067,7 +1211,7 @@ func (x *Durations) String() string {
 func (*Durations) ProtoMessage() {}
 
 func (x *Durations) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1080,7 +1224,7 @@ func (x *Durations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durations.ProtoReflect.Descriptor instead.
 func (*Durations) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Durations) GetCounts() []uint64 {
@@ -1118,7 +1262,7 @@ type CheckpointInfo struct {
 
 func (x *CheckpointInfo) Reset() {
 	*x = CheckpointInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1130,7 +1274,7 @@ func (x *CheckpointInfo) String() string {
 func (*CheckpointInfo) ProtoMessage() {}
 
 func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1143,7 +1287,7 @@ func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointInfo.ProtoReflect.Descriptor instead.
 func (*CheckpointInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CheckpointInfo) GetN() uint64 {
@@ -1228,7 +1372,7 @@ type PeerInfo struct {
 
 func (x *PeerInfo) Reset() {
 	*x = PeerInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1384,7 @@ func (x *PeerInfo) String() string {
 func (*PeerInfo) ProtoMessage() {}
 
 func (x *PeerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1397,7 @@ func (x *PeerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerInfo.ProtoReflect.Descriptor instead.
 func (*PeerInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PeerInfo) GetIndex() uint32 {
@@ -1374,7 +1518,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1530,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1543,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Counter) GetName() string {
@@ -1429,7 +1573,7 @@ type ListLogRequest struct {
 
 func (x *ListLogRequest) Reset() {
 	*x = ListLogRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1585,7 @@ func (x *ListLogRequest) String() string {
 func (*ListLogRequest) ProtoMessage() {}
 
 func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1598,7 @@ func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogRequest.ProtoReflect.Descriptor instead.
 func (*ListLogRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListLogRequest) GetFrom() uint64 {
@@ -1484,7 +1628,7 @@ type ListLogResponse struct {
 
 func (x *ListLogResponse) Reset() {
 	*x = ListLogResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1640,7 @@ func (x *ListLogResponse) String() string {
 func (*ListLogResponse) ProtoMessage() {}
 
 func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1653,7 @@ func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogResponse.ProtoReflect.Descriptor instead.
 func (*ListLogResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListLogResponse) GetFirst() uint64 {
@@ -1545,7 +1689,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1557,7 +1701,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1714,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LogEntry) GetHeader() *Header {
@@ -1633,7 +1777,7 @@ type LoggedRequest struct {
 
 func (x *LoggedRequest) Reset() {
 	*x = LoggedRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[14]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1645,7 +1789,7 @@ func (x *LoggedRequest) String() string {
 func (*LoggedRequest) ProtoMessage() {}
 
 func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[14]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1658,7 +1802,7 @@ func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedRequest.ProtoReflect.Descriptor instead.
 func (*LoggedRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LoggedRequest) GetClient() string {
@@ -1731,7 +1875,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[15]
+	mi := &file_pbft_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1887,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[15]
+	mi := &file_pbft_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1900,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DumpRequest) GetFrom() uint64 {
@@ -1794,7 +1938,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[16]
+	mi := &file_pbft_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1806,7 +1950,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[16]
+	mi := &file_pbft_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1819,7 +1963,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DumpResponse) GetFirst() uint64 {
@@ -1874,7 +2018,7 @@ type DumpEntry struct {
 
 func (x *DumpEntry) Reset() {
 	*x = DumpEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[17]
+	mi := &file_pbft_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +2030,7 @@ func (x *DumpEntry) String() string {
 func (*DumpEntry) ProtoMessage() {}
 
 func (x *DumpEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[17]
+	mi := &file_pbft_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +2043,7 @@ func (x *DumpEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpEntry.ProtoReflect.Descriptor instead.
 func (*DumpEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DumpEntry) GetClient() string {
@@ -1935,7 +2079,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x15pbft/v1/program.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xb1\x12\n" +
+	"\x10GetStatusRequest\"\xe4\x12\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -2016,7 +2160,17 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"stale_file\x18Z \x01(\tR\tstaleFile\x12.\n" +
 	"\aprogram\x18[ \x01(\v2\x14.pbft.v1.ProgramInfoR\aprogram\x12,\n" +
 	"\x06timers\x18_ \x01(\v2\x14.pbft.v1.TimerStatusR\x06timers\x12;\n" +
-	"\x11idempotency_usage\x18` \x01(\v2\x0e.pbft.v1.UsageR\x10idempotencyUsage\"\x86\x01\n" +
+	"\x11idempotency_usage\x18` \x01(\v2\x0e.pbft.v1.UsageR\x10idempotencyUsage\x121\n" +
+	"\n" +
+	"long_waits\x18a \x01(\v2\x12.pbft.v1.LongWaitsR\tlongWaits\"\xb0\x01\n" +
+	"\tLongWaits\x12\x1d\n" +
+	"\n" +
+	"longest_ms\x18\x01 \x01(\x04R\tlongestMs\x12\x13\n" +
+	"\x05for_s\x18\x02 \x01(\x04R\x04forS\x12\x1f\n" +
+	"\vonly_client\x18\x03 \x01(\tR\n" +
+	"onlyClient\x12(\n" +
+	"\x05cause\x18\x04 \x01(\x0e2\x12.pbft.v1.WaitCauseR\x05cause\x12$\n" +
+	"\x0erequests_per_s\x18\x05 \x01(\x04R\frequestsPerS\"\x86\x01\n" +
 	"\vTimerStatus\x12\x18\n" +
 	"\apending\x18\x01 \x01(\x04R\apending\x12\x1a\n" +
 	"\tdue_for_s\x18\x02 \x01(\x04R\adueForS\x12#\n" +
@@ -2114,7 +2268,11 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x0e\n" +
 	"\x02op\x18\x03 \x01(\fR\x02op\x12\f\n" +
-	"\x01n\x18\x04 \x01(\x04R\x01n2\xc5\x01\n" +
+	"\x01n\x18\x04 \x01(\x04R\x01n*_\n" +
+	"\tWaitCause\x12\x1a\n" +
+	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15WAIT_CAUSE_OVERLOADED\x10\x01\x12\x1b\n" +
+	"\x17WAIT_CAUSE_SLOW_PRIMARY\x10\x022\xc5\x01\n" +
 	"\fAdminService\x12B\n" +
 	"\tGetStatus\x12\x19.pbft.v1.GetStatusRequest\x1a\x1a.pbft.v1.GetStatusResponse\x12<\n" +
 	"\aListLog\x12\x17.pbft.v1.ListLogRequest\x1a\x18.pbft.v1.ListLogResponse\x123\n" +
@@ -2132,74 +2290,79 @@ func file_pbft_v1_admin_proto_rawDescGZIP() []byte {
 	return file_pbft_v1_admin_proto_rawDescData
 }
 
-var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_pbft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_pbft_v1_admin_proto_goTypes = []any{
-	(*GetStatusRequest)(nil),  // 0: pbft.v1.GetStatusRequest
-	(*GetStatusResponse)(nil), // 1: pbft.v1.GetStatusResponse
-	(*TimerStatus)(nil),       // 2: pbft.v1.TimerStatus
-	(*HistoryStatus)(nil),     // 3: pbft.v1.HistoryStatus
-	(*Usage)(nil),             // 4: pbft.v1.Usage
-	(*BatchRange)(nil),        // 5: pbft.v1.BatchRange
-	(*StateTransfer)(nil),     // 6: pbft.v1.StateTransfer
-	(*Durations)(nil),         // 7: pbft.v1.Durations
-	(*CheckpointInfo)(nil),    // 8: pbft.v1.CheckpointInfo
-	(*PeerInfo)(nil),          // 9: pbft.v1.PeerInfo
-	(*Counter)(nil),           // 10: pbft.v1.Counter
-	(*ListLogRequest)(nil),    // 11: pbft.v1.ListLogRequest
-	(*ListLogResponse)(nil),   // 12: pbft.v1.ListLogResponse
-	(*LogEntry)(nil),          // 13: pbft.v1.LogEntry
-	(*LoggedRequest)(nil),     // 14: pbft.v1.LoggedRequest
-	(*DumpRequest)(nil),       // 15: pbft.v1.DumpRequest
-	(*DumpResponse)(nil),      // 16: pbft.v1.DumpResponse
-	(*DumpEntry)(nil),         // 17: pbft.v1.DumpEntry
-	(ReplicaStatus)(0),        // 18: pbft.v1.ReplicaStatus
-	(*ProgramInfo)(nil),       // 19: pbft.v1.ProgramInfo
-	(*Exhibit)(nil),           // 20: pbft.v1.Exhibit
-	(*Header)(nil),            // 21: pbft.v1.Header
-	(RequestKind)(0),          // 22: pbft.v1.RequestKind
-	(ReplyStatus)(0),          // 23: pbft.v1.ReplyStatus
+	(WaitCause)(0),            // 0: pbft.v1.WaitCause
+	(*GetStatusRequest)(nil),  // 1: pbft.v1.GetStatusRequest
+	(*GetStatusResponse)(nil), // 2: pbft.v1.GetStatusResponse
+	(*LongWaits)(nil),         // 3: pbft.v1.LongWaits
+	(*TimerStatus)(nil),       // 4: pbft.v1.TimerStatus
+	(*HistoryStatus)(nil),     // 5: pbft.v1.HistoryStatus
+	(*Usage)(nil),             // 6: pbft.v1.Usage
+	(*BatchRange)(nil),        // 7: pbft.v1.BatchRange
+	(*StateTransfer)(nil),     // 8: pbft.v1.StateTransfer
+	(*Durations)(nil),         // 9: pbft.v1.Durations
+	(*CheckpointInfo)(nil),    // 10: pbft.v1.CheckpointInfo
+	(*PeerInfo)(nil),          // 11: pbft.v1.PeerInfo
+	(*Counter)(nil),           // 12: pbft.v1.Counter
+	(*ListLogRequest)(nil),    // 13: pbft.v1.ListLogRequest
+	(*ListLogResponse)(nil),   // 14: pbft.v1.ListLogResponse
+	(*LogEntry)(nil),          // 15: pbft.v1.LogEntry
+	(*LoggedRequest)(nil),     // 16: pbft.v1.LoggedRequest
+	(*DumpRequest)(nil),       // 17: pbft.v1.DumpRequest
+	(*DumpResponse)(nil),      // 18: pbft.v1.DumpResponse
+	(*DumpEntry)(nil),         // 19: pbft.v1.DumpEntry
+	(ReplicaStatus)(0),        // 20: pbft.v1.ReplicaStatus
+	(*ProgramInfo)(nil),       // 21: pbft.v1.ProgramInfo
+	(*Exhibit)(nil),           // 22: pbft.v1.Exhibit
+	(*Header)(nil),            // 23: pbft.v1.Header
+	(RequestKind)(0),          // 24: pbft.v1.RequestKind
+	(ReplyStatus)(0),          // 25: pbft.v1.ReplyStatus
 }
 var file_pbft_v1_admin_proto_depIdxs = []int32{
-	18, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
-	8,  // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
-	9,  // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
-	10, // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
-	7,  // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
-	7,  // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
-	6,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
-	4,  // 7: pbft.v1.GetStatusResponse.state_usage:type_name -> pbft.v1.Usage
-	4,  // 8: pbft.v1.GetStatusResponse.client_usage:type_name -> pbft.v1.Usage
-	4,  // 9: pbft.v1.GetStatusResponse.id_usage:type_name -> pbft.v1.Usage
-	3,  // 10: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
-	19, // 11: pbft.v1.GetStatusResponse.program:type_name -> pbft.v1.ProgramInfo
-	2,  // 12: pbft.v1.GetStatusResponse.timers:type_name -> pbft.v1.TimerStatus
-	4,  // 13: pbft.v1.GetStatusResponse.idempotency_usage:type_name -> pbft.v1.Usage
-	5,  // 14: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
-	5,  // 15: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
-	5,  // 16: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
-	5,  // 17: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
-	5,  // 18: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
-	5,  // 19: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
-	18, // 20: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
-	10, // 21: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
-	20, // 22: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
-	13, // 23: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
-	21, // 24: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
-	14, // 25: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
-	22, // 26: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
-	23, // 27: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
-	17, // 28: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
-	0,  // 29: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
-	11, // 30: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
-	15, // 31: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
-	1,  // 32: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
-	12, // 33: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
-	16, // 34: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
-	32, // [32:35] is the sub-list for method output_type
-	29, // [29:32] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	20, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
+	10, // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
+	11, // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
+	12, // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
+	9,  // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
+	9,  // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
+	8,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
+	6,  // 7: pbft.v1.GetStatusResponse.state_usage:type_name -> pbft.v1.Usage
+	6,  // 8: pbft.v1.GetStatusResponse.client_usage:type_name -> pbft.v1.Usage
+	6,  // 9: pbft.v1.GetStatusResponse.id_usage:type_name -> pbft.v1.Usage
+	5,  // 10: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
+	21, // 11: pbft.v1.GetStatusResponse.program:type_name -> pbft.v1.ProgramInfo
+	4,  // 12: pbft.v1.GetStatusResponse.timers:type_name -> pbft.v1.TimerStatus
+	6,  // 13: pbft.v1.GetStatusResponse.idempotency_usage:type_name -> pbft.v1.Usage
+	3,  // 14: pbft.v1.GetStatusResponse.long_waits:type_name -> pbft.v1.LongWaits
+	0,  // 15: pbft.v1.LongWaits.cause:type_name -> pbft.v1.WaitCause
+	7,  // 16: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
+	7,  // 17: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
+	7,  // 18: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
+	7,  // 19: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
+	7,  // 20: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
+	7,  // 21: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
+	20, // 22: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
+	12, // 23: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
+	22, // 24: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
+	15, // 25: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
+	23, // 26: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
+	16, // 27: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
+	24, // 28: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
+	25, // 29: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
+	19, // 30: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
+	1,  // 31: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
+	13, // 32: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
+	17, // 33: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
+	2,  // 34: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
+	14, // 35: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
+	18, // 36: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
+	34, // [34:37] is the sub-list for method output_type
+	31, // [31:34] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_admin_proto_init() }
@@ -2216,13 +2379,14 @@ func file_pbft_v1_admin_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_admin_proto_rawDesc), len(file_pbft_v1_admin_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   18,
+			NumEnums:      1,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_pbft_v1_admin_proto_goTypes,
 		DependencyIndexes: file_pbft_v1_admin_proto_depIdxs,
+		EnumInfos:         file_pbft_v1_admin_proto_enumTypes,
 		MessageInfos:      file_pbft_v1_admin_proto_msgTypes,
 	}.Build()
 	File_pbft_v1_admin_proto = out.File
