@@ -137,6 +137,9 @@ func BenchmarkReplicas(b *testing.B) {
 			r.measure("view change", func() uint64 { r.submit(); return 1 })
 			r.grow(1e7, "--outstanding 2000 --rate 10000 --duration 1s")
 			r.measure("catch-up", func() uint64 { r.restart(primary); return 1 })
+			r.measure("put of 4 KiB", func() uint64 {
+				return r.puts("load", "--size 4096 --outstanding 64 --duration 3s")().Requests
+			})
 			b.Logf("view %.0f before the kill, and %.0f at the end", view, r.metric(n-1, "pbft_view"))
 		})
 	}
