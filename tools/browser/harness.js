@@ -45,6 +45,7 @@ export async function serve(name, ...args) {
   return {
     url: /http:\S+#key=\S+/.exec(output)?.[0] ?? "",
     config: / -c (\S+)/.exec(output)?.[1] ?? "",
+    api: /(localhost:\d+)\/request/.exec(output)?.[1] ?? "",
     /** Interrupts the program, and returns its exit code. */
     async stop() {
       child.kill("SIGINT");
@@ -59,6 +60,18 @@ export async function serve(name, ...args) {
  */
 export async function pbft(...args) {
   return (await promisify(execFile)(program("pbft"), args, { timeout: patience })).stdout;
+}
+
+/**
+ * Writes through the demo's proxy, as the README does with curl.
+ * @param {string} api
+ * @param {string} key is the idempotency key.
+ * @param {string} data
+ */
+export async function write(api, key, data) {
+  const options = { method: "POST", headers: { "Idempotency-Key": key }, body: JSON.stringify({ data }) };
+  const response = await fetch(`http://${api}/request`, options);
+  if (!response.ok) throw new Error(`the write failed: ${await response.text()}`);
 }
 
 /**

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, afterEach, test } from "node:test";
-import { healthy, launch, open, pbft, press, see, serve, submit } from "./harness.js";
+import { healthy, launch, open, pbft, press, see, serve, submit, write } from "./harness.js";
 
 /** @import {Page} from "playwright-core" */
 
@@ -52,6 +52,24 @@ test("the page shows the members, the load and its latency", async () => {
 test("a laptop shows the form without scrolling", async () => {
   const bottom = await page.locator("#submit").evaluate((form) => form.getBoundingClientRect().bottom + scrollY);
   assert.ok(bottom < 500, `the form ends ${bottom} pixels below the top`);
+});
+
+test("a write with curl stays in sight beside the load, and can be drawn", async () => {
+  assert.equal(await page.locator("#yours-box").isVisible(), false);
+  await write(demo.api, "first", "put colour red");
+  await see(page, "#yours li", /put colour red.*OK.*guest/);
+  const link = page.locator("#yours button");
+  const batch = Number((await link.innerText()).replace(/\D/g, ""));
+  await page.waitForFunction((n) => Number(document.querySelector("#log button")?.textContent) > n + 4, batch);
+  assert.equal(await page.locator("#yours li").count(), 1);
+  await link.click();
+  await see(page, "#request .summary", `Batch ${batch}.`);
+});
+
+test("a website cannot write through the demo's proxy", async () => {
+  const options = { method: "POST", headers: { Origin: "https://site.example" }, body: '{"data":"put colour black"}' };
+  assert.equal((await fetch(`http://${demo.api}/request`, options)).status, 403);
+  assert.equal((await pbft("-c", demo.config, "get", "colour")).trim(), "red");
 });
 
 test("a request is drawn with every kind of message, and a sentence for each phase", async () => {

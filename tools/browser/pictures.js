@@ -2,7 +2,7 @@
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { healthy, launch, open, press, see, serve, submit } from "./harness.js";
+import { healthy, launch, open, press, see, serve, submit, write } from "./harness.js";
 
 /** @import {Page} from "playwright-core" */
 
@@ -66,10 +66,11 @@ const directory = process.argv[2] ?? ".";
 const browser = await launch();
 const demo = await serve("pbftd", "demo");
 try {
-  const { page } = await open(browser, demo.url, { viewport: { width: 1120, height: 1600 } });
+  const { page } = await open(browser, demo.url, { viewport: { width: 1120, height: 1800 } });
   const primary = await healthy(page);
   await page.waitForTimeout(10000); // The charts need something to show.
-  await submit(page, "put colour green");
+  await write(demo.api, "first", "put colour red");
+  await submit(page, "put size 3");
   await page.waitForTimeout(1000);
   await saveDiagram(page, "#request", "normal-case.svg");
 
@@ -78,10 +79,11 @@ try {
   await page.waitForTimeout(1000);
   await saveDiagram(page, "#change", "view-change.svg");
 
+  await write(demo.api, "second", "put colour green");
   await page.waitForTimeout(5000);
   await page.evaluate(() => scrollTo(0, 0));
   const panel = await page.locator("#request .phases").boundingBox();
-  const clip = { x: 0, y: 0, width: 1120, height: (panel?.y ?? 1600) - 4 };
+  const clip = { x: 0, y: 0, width: 1120, height: (panel?.y ?? 1800) - 4 };
   await page.locator("h1").click(); // This takes the focus off the button.
   await page.screenshot({ path: join(directory, "ui.png"), clip });
 } finally {

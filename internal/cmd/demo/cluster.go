@@ -141,6 +141,27 @@ func (c *cluster) start(ctx context.Context) error {
 	return err
 }
 
+// administer plans a change and makes it, as the only administrator.
+func (c *cluster) administer(
+	ctx context.Context, plan func(context.Context, *pbftclient.Client) (*pbftclient.Plan, error),
+) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+
+	client, err := pbftclient.New(c.clientOptions())
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
+	planned, err := plan(ctx, client)
+	if err != nil {
+		return err
+	}
+	_, err = client.Apply(ctx, planned)
+	return err
+}
+
 // remove kills the replicas and deletes the directory.
 func (c *cluster) remove() error {
 	for _, p := range c.processes {

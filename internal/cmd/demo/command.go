@@ -1,5 +1,6 @@
-// Package demo implements "pbftd demo", which runs a throwaway cluster with keys, a light load and the web page from
-// package ui. Each replica is a child process that runs this same program, so stopping one is a real crash.
+// Package demo implements "pbftd demo", which runs a throwaway cluster with keys, a light load, a proxy for callers
+// without keys, and the web page from package ui. Each replica is a child process that runs this same program, so
+// stopping one is a real crash.
 //
 // This package is an implementation detail of the pbftd command, not a supported API.
 package demo
@@ -21,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 	"github.com/pbft-go/pbft/internal/frontend/ui"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
@@ -33,6 +35,7 @@ const maxRate = 1000
 // options holds the flags, and the services that they ask for.
 type options struct {
 	listen   string
+	api      string
 	app      string
 	rate     float64
 	etcd     string
@@ -56,10 +59,14 @@ and prints the URL of a web page that shows them at work. The page has buttons t
 stop, restart, slow down or wipe a replica, and to make it lie. The replicas begin with
 the three phases of classic PBFT, and a switch on the page turns the early commit on.
 
+curl, grpcurl and generated stubs can call the cluster through a proxy at
+localhost:8400, or on a free port if that one is taken. Every user of this machine can
+write and read there, as the client "guest". The load uses only keys under ` + loadPrefix + `.
+
 The keys, the data and the replicas' logs are in a temporary directory. Ctrl-C stops
 the replicas and deletes that directory.
 
-With --etcd, the cluster also serves etcd's API, so that "etcdctl put colour green"
+With --etcd, the proxy serves etcd's API instead, so that "etcdctl put colour green"
 works. See docs/etcd.md.
 
 With --program, the cluster runs the rules in FILE, and gets no load unless --rate asks
@@ -71,6 +78,12 @@ for one. See docs/programs.md.`,
 			if err := o.addEtcd(cmd); err != nil {
 				return err
 			}
+			closeAPI, err := o.addAPI(cmd)
+			if err != nil {
+				return err
+			}
+			defer closeAPI()
+
 			// Writing to a closed pipe must not kill the process, because nothing would be cleaned up.
 			signal.Ignore(syscall.SIGPIPE)
 			ctx, stop := signal.NotifyContext(cmd.Context(), endingSignals()...)
@@ -81,6 +94,7 @@ for one. See docs/programs.md.`,
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&o.listen, "listen", ui.DefaultAddress,
 		"serve the page at this `ADDRESS`; port 0 selects any free port")
+	cmd.Flags().StringVar(&o.api, "api", defaultAPIAddress, "serve JSON and gRPC at this loopback `ADDRESS`")
 	cmd.Flags().StringVar(&o.app, "app", "kv", "the `NAME` of the application")
 	cmd.Flags().StringVar(&o.program, "program", "", "deploy the program in `FILE`")
 	cmd.Flags().Float64Var(&o.rate, "rate", 4, "send `N` requests per second; 0 sends none")
@@ -149,7 +163,7 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	if err != nil {
 		return err
 	}
-	page, err := ui.New(ui.Options{Client: c.clientOptions(), Host: host, Controls: c})
+	page, err := ui.New(ui.Options{Client: c.clientOptions(), Host: host, Controls: c, LoadClient: loadClient})
 	if err != nil {
 		return err
 	}
@@ -169,6 +183,9 @@ func (o *options) serve(
 	var hints []string
 	for _, open := range o.services {
 		run, hint, err := open(ctx, c)
+		if ctx.Err() != nil && err != nil {
+			return nil
+		}
 		if err != nil {
 			return err
 		}
@@ -182,7 +199,11 @@ func (o *options) serve(
 
 func (o *options) printBanner(w io.Writer, names cli.Names, c *cluster, url string, hints []string) {
 	fmt.Fprintf(w, "Four replicas are running the %s application. Watch them at\n\n  %s\n\n", o.app, url)
-	fmt.Fprintf(w, "To use the cluster from another terminal:\n\n")
+	for _, hint := range hints {
+		fmt.Fprintf(w, "%s\n\n", hint)
+	}
+
+	fmt.Fprintf(w, "To use the cluster as its administrator:\n\n")
 	client := names.Other + " -c " + escape.ShellWord(c.file)
 	fmt.Fprintf(w, "  %s status\n", client)
 	switch o.app {
@@ -193,8 +214,9 @@ func (o *options) printBanner(w io.Writer, names cli.Names, c *cluster, url stri
 	case "log":
 		fmt.Fprintf(w, "  %s submit hello\n", client)
 	}
-	for _, hint := range hints {
-		fmt.Fprintf(w, "\n%s\n", hint)
+
+	if o.rate > 0 && (o.app == "kv" || o.app == etcdproxy.Application) {
+		fmt.Fprintf(w, "\nThe demo keeps writing the keys under %s, and leaves all others to you.", loadPrefix)
 	}
 	fmt.Fprintf(w, "\nThe keys, data and logs are in %s.\nCtrl-C stops the cluster and deletes them.\n", c.dir)
 }

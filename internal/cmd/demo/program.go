@@ -43,21 +43,9 @@ func (o *options) readProgram(cmd *cobra.Command) (err error) {
 
 // deploy proposes a program as the only administrator, and waits until it is active.
 func (c *cluster) deploy(ctx context.Context, source string) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-
-	client, err := pbftclient.New(c.clientOptions())
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-
-	plan, err := client.PlanProgram(ctx, source)
-	if err != nil {
-		return err
-	}
-	_, err = client.Apply(ctx, plan)
-	return err
+	return c.administer(ctx, func(ctx context.Context, client *pbftclient.Client) (*pbftclient.Plan, error) {
+		return client.PlanProgram(ctx, source)
+	})
 }
 
 // printProgramHints continues the banner's list of commands. client is the command line that reaches the cluster.

@@ -8,13 +8,9 @@ import (
 	"net"
 	"regexp"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
@@ -169,35 +165,12 @@ type proxiedCluster struct {
 func (x *proxiedCluster) log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if err := x.c.confirm(ctx); err != nil {
-		return nil, err
-	}
-	var denied atomic.Int32
-	out, err := askAgreed(ctx, x.c,
-		func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListLogResponse, error) {
-			log, err := pbftv1.NewAdminServiceClient(g).ListLog(ctx, &pbftv1.ListLogRequest{From: from, Limit: uint32(limit)})
-			if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
-				denied.Add(1)
-			}
-			for _, e := range log.GetEntries() {
-				e.View = 0 // The view may differ between correct replicas.
-			}
-			return log, err
-		})
-	if err != nil && int(denied.Load()) >= x.c.voters().Witnesses() {
-		return nil, status.Errorf(codes.PermissionDenied, "the cluster refuses this proxy's key: %v", err)
-	}
-	return out, err
+	return proxy.AgreedLog(ctx, &x.c.View, from, limit)
 }
 
-// complain asks all replicas for a view change. As when a replica is asked directly, there is no guarantee that one
-// will happen.
+// complain asks all replicas for a view change.
 func (x *proxiedCluster) complain(ctx context.Context) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	askAll(ctx, x.c, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.RequestViewChangeResponse, error) {
-		return pbftv1.NewCompatServiceClient(g).RequestViewChange(ctx, &pbftv1.RequestViewChangeRequest{
-			Action: "view change",
-		})
-	})
+	proxy.RequestViewChange(ctx, &x.c.View)
 }

@@ -32,6 +32,7 @@ type overview struct {
 	Proposals proposalsView `json:"proposals"`
 	Samples   []sample      `json:"samples"`
 	Journal   []entry       `json:"journal"`
+	Yours     []logLine     `json:"yours"` // Yours holds the user's latest requests to the demo, oldest first.
 }
 
 // A replicaView is one replica's card.
@@ -74,6 +75,7 @@ func (s *Server) overview() *overview {
 	o.Demo = s.o.Controls != nil
 	o.Samples, o.Journal = s.watcher.history()
 	o.Proposals = s.proposals.get()
+	o.Yours = s.yours.get()
 
 	if o.Demo {
 		o.EarlyCommit = s.o.Controls.EarlyCommit()

@@ -10,7 +10,8 @@
 //   - overview.go, verdict.go, journal.go, proposals.go: the state of the cluster, in figures and in words.
 //   - diagram.go, clocks.go, request.go, viewchange.go, traces.go, stopwatch.go: the space-time diagrams.
 //   - lies.go, account.go: lies in those diagrams, and the lasting account of a view change.
-//   - log.go, submit.go, controls.go: the log, the form, and the buttons of the demo.
+//   - log.go, submit.go: the log and the form.
+//   - controls.go, yours.go: the demo's buttons, and its list of the user's requests.
 //   - words.go: helpers for sentences and for untrusted text.
 //   - page/: the page itself, which is embedded as is, without a build step.
 //
@@ -48,6 +49,8 @@ type Options struct {
 	Host string
 	// Controls, if it is not nil, adds buttons that act on the replicas' processes. Only the demo sets it.
 	Controls Controls
+	// LoadClient is the client id of the demo's load. If it is set, the page singles out all other requests as the user's.
+	LoadClient string
 }
 
 // A Server serves the page for one cluster. Its methods are safe for concurrent use.
@@ -61,6 +64,7 @@ type Server struct {
 	stopwatch stopwatch
 	traces    traceCache
 	proposals proposalList
+	yours     yourList
 	acting    sync.Mutex // acting is held during each action of the demo, and guards wiped.
 	wiped     wipeGuard
 }
@@ -109,6 +113,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.watcher.run(ctx, view) })
 	wg.Go(func() { s.watchProposals(ctx) })
+	wg.Go(func() { s.watchYours(ctx) })
 	wg.Go(func() {
 		<-ctx.Done()
 		_ = server.Close()

@@ -1,7 +1,7 @@
-// The ordered log, and the form that adds to it.
+// The ordered log, the form that adds to it, and the demo's list of the user's requests.
 
 import { explain, lines, post } from "./api.js";
-import { byId, clock, fill, html, inputById, setText, sleep } from "./dom.js";
+import { byId, clock, fill, html, inputById, refresh, setText, sleep } from "./dom.js";
 
 /** @import {LogLine, Overview, Submission} from "./types.js" */
 
@@ -61,6 +61,8 @@ export class Log {
     inputById("operation").placeholder = examples[o.application] ?? "";
     setText(byId("log-hint"), `Every line is confirmed by at least ${o.tolerated + 1} of ${o.voters} replicas.`);
     if (shrunk || (!this.reading && o.executed !== null)) void this.follow();
+    byId("yours-box").hidden = o.yours.length === 0;
+    refresh(byId("yours"), o.yours, () => o.yours.map((line) => this.yourRow(line)).reverse());
   }
 
   /** @param {boolean} following */
@@ -170,6 +172,19 @@ export class Log {
       html("td", { class: "who" }, html("bdi", {}, line.client)),
       html("td", { class: "op" }, html("code", {}, line.op)),
       html("td", { class: "result" }, html("code", {}, line.result)),
+    );
+  }
+
+  /** @param {LogLine} line */
+  yourRow(line) {
+    return html(
+      "li",
+      {},
+      html("code", {}, line.op),
+      "→",
+      html("code", {}, line.result),
+      html("bdi", { title: line.client }, `${line.client.split("/")[0]}, ${clock(line.time)}`),
+      this.diagramButton(line.batch, `See batch ${line.batch}`),
     );
   }
 

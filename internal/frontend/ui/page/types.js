@@ -31,6 +31,7 @@
  *   position: Position | null, executed: number | null, latest: number | null,
  *   voters: number, quorum: number, tolerated: number, replicas: ReplicaView[],
  *   proposals: {open: Proposal[], known: boolean}, samples: Sample[], journal: Entry[], program: string | null,
+ *   yours: LogLine[],
  * }} Overview
  */
 
