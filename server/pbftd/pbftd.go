@@ -38,7 +38,8 @@ type Application struct {
 	Settings map[string]string
 }
 
-// Main runs the command line in os.Args, and then ends the process with one of the exit codes that --help lists.
+// Main runs the command line in os.Args, and then ends the process with one of the exit codes that "help all"
+// lists.
 func Main(app Application) {
 	os.Exit(pbftd.MainWith(apps.App(app)))
 }

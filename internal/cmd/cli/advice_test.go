@@ -92,14 +92,14 @@ type checker struct {
 
 func newChecker(t *testing.T) *checker {
 	c := &checker{t: t, commands: map[string]command{}, flags: map[string]bool{}}
-	for _, path := range []string{"pbft", "pbft completion", "pbftd", "pbftd completion"} {
+	for _, path := range []string{"pbft", "pbft completion", "pbft help", "pbftd", "pbftd completion", "pbftd help"} {
 		c.learn(path)
 	}
 	return c
 }
 
 func (c *checker) learn(path string) {
-	cmd := command{help: help(c.t, path), flags: map[string]bool{}}
+	cmd := command{help: fullHelp(c.t, path), flags: map[string]bool{}}
 	for _, m := range helpFlag.FindAllStringSubmatch(cmd.help, -1) {
 		for _, name := range []string{m[1], m[2], m[4]} {
 			cmd.flags[name] = m[3] != ""
@@ -161,7 +161,7 @@ func (c *checker) checkLine(line string, certain bool) string {
 		case cmd.group && word == unknown:
 			return "" // The flags may belong to any subcommand.
 		case !plainWord.MatchString(word):
-		case cmd.group && help(c.t, longer) != cmd.help:
+		case cmd.group && help(c.t, longer) != help(c.t, path):
 			return fmt.Sprintf("%q is superseded: name the command that the help lists", longer)
 		case !certain:
 			words = words[:i]

@@ -10,10 +10,10 @@ import (
 )
 
 // closingNotes matches the start of the part of a command's description that is printed after the flags.
-var closingNotes = regexp.MustCompile(`\n\n(Examples|Exit codes)`)
+var closingNotes = regexp.MustCompile(`\n\n(Notes|Examples|Exit codes)`)
 
-// printHelp prints a command's help. Readers look for the commands and the flags first, so the examples and the exit
-// codes come last.
+// printHelp prints a command's help. Readers look for the commands and the flags first, so the notes, the examples and
+// the exit codes come last.
 func printHelp(cmd *cobra.Command, _ []string) {
 	intro := strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short))
 	notes := ""
@@ -26,6 +26,11 @@ func printHelp(cmd *cobra.Command, _ []string) {
 		usage = strings.Replace(usage, "\n  "+cmd.CommandPath()+" [command]", "", 1)
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s%s\n", intro, usage, notes)
+}
+
+// Example formats the field Example of a command. Each argument holds what follows the program's name on one line.
+func (n Names) Example(lines ...string) string {
+	return "  " + n.Self + " " + strings.Join(lines, "\n  "+n.Self+" ")
 }
 
 // Examples formats lines for the help that can be pasted into a shell. Each example consists of a command's arguments

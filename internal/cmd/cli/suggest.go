@@ -21,7 +21,7 @@ var synonyms = map[string][]string{
 	"rm":       {"delete", "remove"},
 	"set":      {"put"},
 	"snapshot": {"backup"},
-	"watch":    {"dump"},
+	"watch":    {"mirror"},
 }
 
 // Suggest improves the error of a command line that has a misspelt command or flag, and returns any other error

@@ -38,10 +38,11 @@ history stop answering, or --from belongs to another history.`
 func (p *program) dumpCommand() *cobra.Command {
 	var f dumpFlags
 	cmd := &cobra.Command{
-		Use:   "dump",
-		Short: "Print or follow the executed requests, as JSON",
-		Long:  dumpHelp,
-		Args:  cli.Args(0, 0, "no arguments"),
+		Use:     "dump",
+		Short:   "Print or follow the executed requests, as JSON",
+		Long:    dumpHelp,
+		Example: p.names.Example("dump --json"),
+		Args:    cli.Args(0, 0, "no arguments"),
 	}
 	cmd.Flags().IntVar(&f.replica, "replica", 0,
 		"ask only the replica with this `INDEX`, and trust its answer (default: compare all voters)")

@@ -29,7 +29,7 @@ history. The first search of a long history may take a while. A key with the his
 right can get the receipts of any client.
 
 Exit codes: 0 signed by at least f+1 replicas; 3 refused; 5 expired, and not in the
-history; 7 not executed so far. "` + p.names.Self + ` --help" lists the others.`,
+history; 7 not executed so far. "` + p.names.Self + ` help all" lists the others.`,
 		Args: requestIDArgs,
 	}
 	p.runWithTimeout(cmd, time.Minute, "the replicas", p.receipt)

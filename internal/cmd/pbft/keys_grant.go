@@ -51,7 +51,8 @@ its id, and exits with code 10. A client with the admin right needs no approval,
 cannot pass that right on, and can only add new names or change those that it has
 granted. Its own --ids limits the total number of client ids that it may hand out, and
 defaults to 256 instead of 16. Only administrators can use --org.`,
-		Args: o.checkArgs,
+		Example: p.names.Example("grant web --key-file web.pem --rights submit"),
+		Args:    o.checkArgs,
 	}
 
 	fs := cmd.Flags()
@@ -190,7 +191,7 @@ admin_quorum is above 1, an administrator's revocation is a proposal, like a gra
 Give NAME as "` + p.names.Self + ` grants" prints it, or give its public key instead.
 
 A client whose key was stolen can revoke its own name, with that key and without
-approvals. That needs rules_version 3.`,
+approvals.`,
 		Args: cli.Args(1, 1, "a name"),
 	}
 	o := defineChange(cmd).withReason(cmd)

@@ -22,9 +22,9 @@ func (p *program) tokenCommand() *cobra.Command {
 	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "token REPLICA",
-		Short: "Print a short-lived proof of this client's key for one replica",
-		Long: `token prints a token that proves this client's key to one replica, which is given by
-its index or its address. It takes the place of a client certificate.
+		Short: "Print a short-lived bearer token for one replica",
+		Long: `token prints a bearer token that proves this client's key to one replica, which is given
+by its index or its address. It takes the place of a client certificate.
 
 For example, in the directory of a cluster with keys and replica 0 at localhost:30000:
   curl --cacert cluster.crt https://localhost:30000/v1/status \

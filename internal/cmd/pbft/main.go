@@ -91,22 +91,26 @@ func (p *program) main(args []string) int {
 	return exitCode(ctx, err)
 }
 
+// overview returns what --help prints.
+func (p *program) overview() cli.Overview {
+	return cli.Overview{
+		Intro: intro,
+		Everyday: []string{
+			"put", "get", "delete", "list", "submit", "mirror", "status", "ui", "serve", "grant", "member", "backup",
+		},
+		Flags: []string{"config", "key"},
+		Notes: `Run the commands in the directory with the cluster's ` + defaultConfig + `, or name that
+file with -c. If something fails, see docs/troubleshooting.md.`,
+	}
+}
+
+const intro = "Submits operations to a cluster, and inspects and administers it."
+
+// help returns the description that "help all" prints.
 func (p *program) help() string {
-	return `Submits operations to a cluster, and inspects and administers it.
+	return intro + `
 
-Examples, to be run in the directory of a running cluster with the application kv,
-such as the one that "` + p.names.Other + ` init demo --app kv" creates:` + p.names.Examples([][2]string{
-		{"put colour green", "store a value under a key"},
-		{"get colour", "print the value of a key"},
-		{"submit 'put size 3'", "order any operation, and print its result"},
-		{"list", "print the keys"},
-		{"delete size", "delete a key"},
-		{"status", "show the state of every replica"},
-		{"dump", "print the executed requests as JSON"},
-		{"backup state.pbft", "save the state to a file"},
-		{"bench --workload kv-put", "write test keys, and measure the speed"},
-	}) + `
-
+Notes:
 Commands that report something accept --json, and changes accept --dry-run; see
 docs/scripting.md. If something fails, see docs/troubleshooting.md.
 
@@ -184,6 +188,7 @@ func (p *program) command() *cobra.Command {
 		p.verifyCommand())
 	cli.Group(cmd, "Proxies and etcd", p.serveCommand(), p.bumpCommand())
 	cmd.AddCommand(cli.VersionCommand(programName))
+	p.overview().Install(cmd)
 	return cmd
 }
 
@@ -198,7 +203,7 @@ func commandNames(cmd *cobra.Command) string {
 	return strings.Join(names, ", ")
 }
 
-// Exit codes. The help text lists them.
+// Exit codes. "help all" lists them.
 const (
 	exitOK          = 0
 	exitFailed      = 1

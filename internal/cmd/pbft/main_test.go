@@ -144,11 +144,14 @@ func TestHelpAndVersion(t *testing.T) {
 		t.Errorf("--version printed %q, want one line that begins with the program's name", &b.stdout)
 	}
 	b.want(t, exitOK, "--help")
-	for _, want := range []string{"-id", "-nm", "submit", "get", "outcome", "status", "dump", "bench", "completion",
-		"130  SIGINT"} {
+	for _, want := range []string{"-id", "-nm", "submit", "get", "outcome", "status", "dump", "bench", "completion"} {
 		if !strings.Contains(b.stdout.String(), want) {
 			t.Errorf("help lacks %q:\n%s", want, &b.stdout)
 		}
+	}
+	b.want(t, exitOK, "help", "all")
+	if !strings.Contains(b.stdout.String(), "130  SIGINT") {
+		t.Errorf("the full help lacks the exit codes:\n%s", &b.stdout)
 	}
 }
 

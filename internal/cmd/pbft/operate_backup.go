@@ -16,7 +16,7 @@ import (
 func (p *program) backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE",
-		Short: "Write the state of the running cluster to a file, or verify such a file",
+		Short: "Save the running cluster's state to a file, or verify such a file",
 		Long: `backup saves the application's keys and values, and which requests of each client
 have been executed. It includes every request that has been answered so far, and the
 cluster keeps serving requests meanwhile. "` + p.names.Other + ` recover restore" creates a new
@@ -34,7 +34,8 @@ state, but only the history that the earlier backups of its series lack.
 An existing file is never overwritten. FILE may also be a pipe, or - for standard
 output. The backup is then verified in a temporary file first, so the reader may
 take its time. Unless the exit code is 0, the output is incomplete.`,
-		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 1, "one file")),
+		Example: p.names.Example("backup state.pbft"),
+		Args:    cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 1, "one file")),
 	}
 	stable := cmd.Flags().Bool("stable", false,
 		"use the last stable checkpoint, which may lack the newest requests; for a cluster with too few replicas left")

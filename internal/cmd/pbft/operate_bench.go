@@ -44,8 +44,9 @@ total, and 0/4 gets a value of 4096 bytes. 0/4 stores that value before the load
 starts, and needs the application kv. A result of any other size is an error.
 
 Exit codes: 0 the measurement is complete; 1 no replica answered, or no request was
-answered; 3 requests were refused. "` + p.names.Self + ` --help" lists the others.`,
-		Args: cli.Args(0, 0, "no arguments"),
+answered; 3 requests were refused. "` + p.names.Self + ` help all" lists the others.`,
+		Example: p.names.Example("bench --workload kv-put"),
+		Args:    cli.Args(0, 0, "no arguments"),
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
 			points, err = o.Points(cmd.Flags())
 			if err != nil {

@@ -23,8 +23,9 @@ It distinguishes a key that does not exist from one whose value is NOT_FOUND, un
 The cluster must run the application kv or etcd.
 
 Exit codes: 0 the key exists; 9 it does not; 8 the application answered with an
-error. "` + p.names.Self + ` --help" lists the others.`,
-		Args: cli.Args(1, 1, "a key"),
+error. "` + p.names.Self + ` help all" lists the others.`,
+		Example: p.names.Example("get colour"),
+		Args:    cli.Args(1, 1, "a key"),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if err := checkKey(args[0]); err != nil {
 				return err

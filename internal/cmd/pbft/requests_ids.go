@@ -50,7 +50,7 @@ func (p *program) retireCommand() *cobra.Command {
 		Use:   "retire ID...",
 		Short: "Retire client ids permanently, so that their owner can use new ones",
 		Long: `retire gives back client ids of the form NAME/..., which then no longer count
-towards the limit of NAME. It needs the key of NAME, and rules_version 2.
+towards the limit of NAME. It needs the key of NAME.
 
 This cannot be undone. No request under a retired id is ever executed again, and
 the outcomes of its past requests are reported as expired. Stop the process that

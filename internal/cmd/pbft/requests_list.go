@@ -25,6 +25,7 @@ itself begins with a quote. --json gives the exact bytes.
 
 The cluster must run the application kv or etcd. With etcd, the list is as of one
 revision. kv lists 1,000 keys at a time, and the store may change in between.`,
+		Example: p.names.Example("list", "list weather/"),
 		Args:    cli.Args(0, 1, "a prefix"),
 		PreRunE: o.check,
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {

@@ -33,10 +33,11 @@ lacks the right, or the application cannot be mirrored.`
 
 func (p *program) mirrorCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "mirror [PREFIX]",
-		Short: "Print a consistent copy of the entries, and follow their changes",
-		Long:  mirrorHelp,
-		Args:  cli.Args(0, 1, "at most one prefix"),
+		Use:     "mirror [PREFIX]",
+		Short:   "Print a consistent copy of the entries, and follow their changes",
+		Long:    mirrorHelp,
+		Example: p.names.Example("mirror weather/"),
+		Args:    cli.Args(0, 1, "at most one prefix"),
 	}
 	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing changes until interrupted")
 	from := cmd.Flags().String("from", "", "continue the copy that has this `MARK` (default: make a fresh copy)")

@@ -32,7 +32,7 @@ the history right.
 Exit codes: 0 executed; 3 refused; 4 too few replicas agree within the timeout;
 5 expired, so the replicas no longer know whether it was executed; 6 the request
 with that --session will never be executed; 7 not executed.
-"` + p.names.Self + ` --help" lists the others.`,
+"` + p.names.Self + ` help all" lists the others.`,
 		Args: requestIDArgs,
 	}
 	var id pbftclient.RequestID

@@ -23,6 +23,7 @@ func (p *program) putCommand() *cobra.Command {
 		Long: `put stores VALUE under KEY, byte for byte, and prints OK. If VALUE is missing, the
 value is all of standard input, which must not be empty. To store an empty value, pass
 '' as VALUE.` + storeWriteHelp,
+		Example: p.names.Example("put colour green", "put --idempotency-key order-17 shape round"),
 		Args:    cli.Args(1, 2, "a key and a value, quoted if it has spaces"),
 		PreRunE: o.check,
 		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.put(ctx, c, &o, args) }),
@@ -76,6 +77,7 @@ func (p *program) deleteCommand() *cobra.Command {
 		Short:   "Delete a key",
 		Long: `delete removes KEY, and prints the number of keys that it has removed. That is 0 if
 the key did not exist.` + storeWriteHelp,
+		Example: p.names.Example("delete size"),
 		Args:    cli.Args(1, 1, "a key"),
 		PreRunE: o.check,
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {

@@ -25,17 +25,16 @@ func (p *program) signCommand() *cobra.Command {
 		Long: `sign signs the operation OP, and prints a body that any replica accepts at
 POST /v1/submit. If OP is - or missing, the operation is all of standard input.
 
-Each run signs a new request, so keep the body and post it again in order to retry.
-Anybody who has it can have the operation executed, but only once and only unchanged.
-After a change of key, sign it again with the body's --client, --number and --session.
-With --idempotency-key, you need not keep the body: to retry, sign and post another.
+Name the write with --idempotency-key, and you can retry it by signing and posting it
+again. Anybody who has the body can have the operation executed, but only once and only
+unchanged. For retries without an idempotency key, see docs/numbers.md.
 
-With --number, sign contacts no replica, so the key may be kept on a machine without
-a network. Note that curl trusts the one replica that answers, whereas submit waits
-for f+1.
+With --number, sign contacts no replica, so the private key may be kept on a machine
+without a network. Note that curl trusts the one replica that answers, whereas submit
+waits for f+1.
 
 For example, in the directory of a cluster with keys and a replica at localhost:30000:
-  ` + p.names.Self + ` sign 'put colour green' |
+  ` + p.names.Self + ` sign --idempotency-key order-19 'put colour green' |
       curl --cacert cluster.crt -d @- https://localhost:30000/v1/submit`,
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,

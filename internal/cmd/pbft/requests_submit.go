@@ -50,12 +50,13 @@ If OP is - or missing, the operation is all of standard input, including newline
 The result is printed byte for byte, and followed by a newline only on a terminal.
 
 Name the write with --idempotency-key, and you can repeat the command after any failure:
-the operation is executed only once, and each run prints the first result. Without a
-key, each command is a new request, and a timeout prints the flags that retry it.
+the operation is executed only once, and each run prints the first result. Without it,
+each command is a new request. docs/numbers.md explains --number, --session and --since.
 
 Exit codes: 0 executed; 3 refused; 4 the outcome is unknown; 5 expired, and may
 have been executed; 6 never executed, because its number is used or closed;
-8 executed, but the result begins with ERROR. "` + p.names.Self + ` --help" lists the others.`,
+8 executed, but the result begins with ERROR. "` + p.names.Self + ` help all" lists the others.`,
+		Example: p.names.Example("submit --idempotency-key order-18 'put size 3'"),
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {

@@ -83,7 +83,8 @@ must agree on. If a setting such as admin_quorum is not printed, it has the defa
 in docs/configuration.md. The output is itself a valid configuration file.
 
 Exit codes: 0 the file is valid; 2 it is not.`,
-		Args: cli.Args(0, 1, "one file"),
+		Example: p.names.Example("config -c demo/pbft.yaml"),
+		Args:    cli.Args(0, 1, "one file"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && cmd.Flags().Changed("config") {
 				return cli.Misused(fmt.Errorf("config takes one file, but got both %q and -c %q", args[0], file))

@@ -34,7 +34,8 @@ data with the signatures in it, and so detects an entry that was altered togethe
 its checksums. It changes nothing.
 
 Exit codes: 0 the data is intact, 1 it is damaged, altered or in use.`,
-		Args: cli.Args(1, 1, "one directory"),
+		Example: p.names.Example("check demo/data/0"),
+		Args:    cli.Args(1, 1, "one directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if backup.IsFile(args[0]) {
 				return fmt.Errorf("%s is a backup, not a data directory: check it with \"%s backup verify\"",

@@ -26,7 +26,7 @@ import (
 	"github.com/pbft-go/pbft/server/replica"
 )
 
-// Exit codes. The help text lists them.
+// Exit codes. "help all" lists them.
 const (
 	exitOK          = 0
 	exitFailed      = 1
@@ -108,23 +108,28 @@ func briefly(f func()) {
 	}
 }
 
-func (p *program) help() string {
+// overview returns what --help prints.
+func (p *program) overview() cli.Overview {
 	create := "init demo"
-	if p.apps[0].Name == "log" { // The client's examples need a key-value store.
+	if p.apps[0].Name == "log" { // A newcomer expects to read a value back.
 		create += " --app kv"
 	}
-	return `Runs replica INDEX of the cluster that FILE describes, until it receives SIGINT or
-SIGTERM. The commands create, examine and recover clusters.
+	return cli.Overview{
+		Intro:    intro,
+		Everyday: []string{"demo", "init", "etcd", "program", "config", "check", "recover"},
+		Flags:    []string{"index", "all", "config"},
+		Notes: "To create a cluster with keys, and run it on this machine until Ctrl-C:\n" +
+			p.names.Example(create, "--all -c demo/"+defaultConfig),
+	}
+}
 
-Examples, to be run in this order in an empty directory, while no other cluster
-runs on this machine:` + p.names.Examples([][2]string{
-		{create, "create a cluster with keys in the directory demo"},
-		{"config -c demo/pbft.yaml", "check the file, and print the values in effect"},
-		{"--all -c demo/pbft.yaml", "run all its replicas, until Ctrl-C"},
-		{"-i 0 -c demo/pbft.yaml", "run only one of them, until Ctrl-C"},
-		{"check demo/data/0", "examine the data of a stopped replica"},
-	}) + `
+const intro = `Runs replica INDEX of the cluster that FILE describes, until it receives SIGINT
+or SIGTERM. The commands create, examine and recover clusters.`
 
+// fullHelp is the description that "help all" prints.
+const fullHelp = intro + `
+
+Notes:
 If there is no ` + defaultConfig + `, --all creates one for four replicas without keys on this
 machine. If the replicas have keys, INDEX may be omitted, and is then derived from the
 key. A flag that is marked [$NAME] can also be set with that environment variable.
@@ -135,14 +140,13 @@ Exit codes:
        its cluster, or has a state that differs from the others'
   2    the command line or the configuration is wrong
   130  a second signal arrived before the shutdown was complete`
-}
 
 func (p *program) command() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
 		Use:   "[-i INDEX | --all] [-c FILE]",
 		Short: "Run replicas of a PBFT cluster",
-		Long:  p.help(),
+		Long:  fullHelp,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return cli.Misused(fmt.Errorf("unexpected argument %q", args[0]))
@@ -171,6 +175,7 @@ func (p *program) command() *cobra.Command {
 		append(p.reporting(p.configCommand(), p.checkCommand(), p.compareCommand()), p.dumpCommand())...)
 	cli.Group(cmd, "Recovery", p.reporting(p.recoverCommand(), p.sealCommand(), p.restoreCommand())...)
 	cmd.AddCommand(cli.VersionCommand(p.title))
+	p.overview().Install(cmd)
 	return cmd
 }
 
