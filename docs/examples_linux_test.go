@@ -22,6 +22,10 @@ var (
 	// helpExample matches an example in a help text, with its continuation lines.
 	helpExample = regexp.MustCompile(`(?m)^  (pbftd?|curl|grpcurl|etcdctl) .*(\n      .*)*`)
 	demoDir     = regexp.MustCompile(`pbft -c (\S+)/pbft.yaml`)
+	// suggestedCall matches a command in the banner of a demo that was started with "go run".
+	suggestedCall  = regexp.MustCompile(`(?m)^  (curl|go run) .*`)
+	pageURL        = regexp.MustCompile(`(http://\S+)/#key=(\S+)`)
+	installCommand = regexp.MustCompile(`(?m)^go install .*`)
 	// namedFile matches a block that the reader is to save, whose first line is a comment with the file's name.
 	namedFile = regexp.MustCompile("(?ms)^```\\w+\n(# (\\w+\\.\\w+)\n.*?)^```")
 )
@@ -31,16 +35,21 @@ func TestTheExamplesRunAsPrinted(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	// The README installs the programs, which the other parts then use.
+	t.Run("README", followTheREADME) // It comes first, because it must work before anything is installed.
+
+	installCommands(t)
+	t.Run("install", followTheFirstStepsOfInstalling)
+	t.Run("tutorial", followTheTutorial)
+	t.Run("programs", followThePageOnPrograms)
+	t.Run("help", followTheHelp)
+}
+
+// installCommands puts pbft and pbftd on the PATH, with the command that install.md gives.
+func installCommands(t *testing.T) {
 	bin := t.TempDir()
 	t.Setenv("GOBIN", bin)
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	if t.Run("README", followTheREADME) {
-		t.Run("API", followTheAPIGuide)
-		t.Run("tutorial", followTheTutorial)
-		t.Run("programs", followThePageOnPrograms)
-		t.Run("help", followTheHelp)
-	}
+	newShell(t).run(installCommand.FindString(read(t, "install.md")))
 }
 
 // follow runs all commands of a page. It calls enter at each heading, to do what the page asks for in prose.
@@ -65,33 +74,95 @@ func (s *shell) follow(page string, enter func(heading string)) {
 	}
 }
 
-// followTheREADME uses zsh, which is the shell of most newcomers. The other pages use bash.
+// followTheREADME tells its story in both shells, and then tries the demos that it only mentions.
 func followTheREADME(t *testing.T) {
-	s := newClone(t)
-	s.zsh = true
+	for _, name := range []string{"zsh", "bash"} {
+		t.Run(name, func(t *testing.T) {
+			s := newClone(t)
+			s.zsh = name == "zsh"
+			s.followTheStory()
+		})
+	}
+	t.Run("program", followTheDemoOfTheRegistry)
+
+	grpcurl := regexp.MustCompile(`go install \S+/grpcurl@[\w.]+`).FindString(read(t, "../README.md"))
+	if grpcurl == "" || !strings.Contains(read(t, "../.ci/run"), grpcurl) {
+		t.Errorf("the README gets grpcurl with %q, which is not how .ci/run gets it", grpcurl)
+	}
+}
+
+func (s *shell) followTheStory() {
 	s.follow("../README.md", func(heading string) {
 		switch heading {
-		case "With keys":
-			s.expectReplies(4)
-		case "With rules of your own":
-			s.repeatThroughTheProxy("../README.md")
-			s.expect(s.run("pbft -c demo/pbft.yaml get colour"), "blue")
-		case "In place of etcd":
-			s.followTheDemoOfTheRegistry()
+		case "Stop the primary":
+			s.awaitOnThePage(`"op":"put colour red","result":"OK"`)
+			s.expect(s.run(`curl -H 'Idempotency-Key: first' -d '{"data":"put colour red"}' localhost:8400/request`),
+				`"repeated":true`)
+			s.askThePage("POST", "replicas/0/stop")
+		case "Use gRPC or a reply URL":
+			s.awaitOnThePage(`"position":{"epoch":0,"view":1,"primary":1}`)
+		case "Beyond the demo":
+			s.expectReplies(1)
+			s.expect(s.run(`curl -d '{"data":"get colour"}' localhost:8400/read`), `"result":"blue"`)
+			s.expect(s.run(`curl -d '{"data":"get size"}' localhost:8400/read`), `"result":"5"`)
+			s.awaitOnThePage(`"op":"put size 5"`)
 		}
-		s.interrupt()
 	})
 }
 
-// followTheDemoOfTheRegistry changes the program, and runs the commands that the demo has suggested.
-func (s *shell) followTheDemoOfTheRegistry() {
-	s.run("echo '# changed' >>examples/programs/registry.star")
+// askThePage calls the server of the demo's page, as the page does. The demo must be the first job.
+func (s *shell) askThePage(method, path string) string {
+	url := pageURL.FindStringSubmatch(s.jobs[0].output())
+	return s.run(fmt.Sprintf("curl -X %s -H 'Authorization: Bearer %s' %s/api/%s", method, url[2], url[1], path))
+}
+
+// awaitOnThePage waits until the overview that the demo's page draws contains a text.
+func (s *shell) awaitOnThePage(want string) {
+	deadline := time.Now().Add(time.Minute)
+	for overview := ""; !strings.Contains(overview, want); time.Sleep(200 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			s.t.Fatalf("the page does not show %s:\n%s", want, overview)
+		}
+		overview = s.askThePage("GET", "overview")
+	}
+}
+
+// followTheDemoOfTheRegistry starts it beside another demo, changes the program, and runs the commands that the demo
+// has suggested.
+func followTheDemoOfTheRegistry(t *testing.T) {
+	const demo = "go run -tags pebblegozstd ./cmd/pbftd demo"
+
+	s := newClone(t)
+	s.run(demo)
+	flag := regexp.MustCompile("`(--program) (\\S+)`").FindStringSubmatch(read(t, "../README.md"))
+	program := filepath.Join(s.dir, flag[2])
+	banner := s.run(strings.Join([]string{demo, flag[1], program}, " "))
+	s.expect(banner, "localhost:8400 is taken")
+	s.run("echo '# changed' >>" + program)
 
 	var output string
-	for i, command := range helpExample.FindAllString(s.jobs[0].output(), -1) {
-		output = s.run(strings.Replace(command, "YOUR OPERATION", fmt.Sprintf("shop%d 192.0.2.1", i), 1))
+	for i, command := range suggestedCall.FindAllString(banner, -1) {
+		output += s.run(strings.Replace(command, "YOUR OPERATION", fmt.Sprintf("shop%d 192.0.2.1", i), 1))
 	}
-	s.expect(output, "became active")
+	s.expect(output, `"idempotency_key":"first","repeated":false`+"\nbecame active")
+	if strings.Contains(output, "ERROR") { // The other demo's store would refuse these operations.
+		t.Errorf("an operation was refused:\n%s", output)
+	}
+}
+
+func followTheFirstStepsOfInstalling(t *testing.T) {
+	_, local, _ := strings.Cut(read(t, "install.md"), "\n## Start a cluster that keeps its data\n")
+	local, _, _ = strings.Cut(local, "\n## ")
+
+	s := newShell(t)
+	for _, part := range pagePart.FindAllStringSubmatch(local, -1) {
+		for _, command := range shellCommand.FindAllString(part[2], -1) {
+			s.run(command)
+		}
+	}
+	s.interrupt()
+	s.run("pbftd --all -c demo/pbft.yaml")
+	s.expect(s.run("pbft -c demo/pbft.yaml get colour"), "green")
 }
 
 func followThePageOnPrograms(t *testing.T) {
@@ -100,41 +171,6 @@ func followThePageOnPrograms(t *testing.T) {
 		check(t, os.WriteFile(filepath.Join(s.dir, block[2]), []byte(block[1]), 0o600))
 	}
 	s.follow("programs.md", func(string) {})
-}
-
-func followTheAPIGuide(t *testing.T) {
-	s := newClone(t)
-	s.follow("api.md", func(heading string) {
-		switch heading {
-		case "With keys":
-			s.expectReplies(4)
-			s.interrupt()
-		case "Directly to a replica":
-			s.repeatThroughTheProxy("api.md")
-			s.expect(s.run("curl localhost:8080"), "This is a proxy")
-		}
-	})
-	s.interrupt()
-
-	// The linter needs the stubs, which the guide has just generated.
-	s.run("npm --prefix examples/stubs/typescript run check")
-}
-
-// repeatThroughTheProxy sends the calls that a page shows for a cluster without keys to the proxy instead.
-func (s *shell) repeatThroughTheProxy(page string) {
-	s.run("go run ./examples/replies")
-
-	keyless, _, _ := strings.Cut(read(s.t, page), "# With keys\n")
-	for _, part := range pagePart.FindAllStringSubmatch(keyless, -1) {
-		var output string
-		for _, command := range shellCommand.FindAllString(part[2], -1) {
-			if strings.Contains(command, ":30000") {
-				output += s.run(strings.ReplaceAll(command, ":30000", ":8080"))
-			}
-		}
-		s.expect(output, part[3])
-	}
-	s.expectReplies(1)
 }
 
 // expectReplies waits until the listener, which must be the latest job, has printed the given number of replies.
@@ -155,9 +191,9 @@ func followTheTutorial(t *testing.T) {
 	s := newShell(t)
 	s.follow("tutorial.md", func(heading string) {
 		switch heading {
-		case "2. Send your first request":
+		case "2. Use the client":
 			s.adapt = strings.NewReplacer("/tmp/pbft-demo-1234", demoDir.FindStringSubmatch(s.jobs[0].output())[1])
-		case "3. See how it was ordered":
+		case "3. See how a request is ordered":
 			s.run("pbft submit 'put colour blue'") // The tests in tools/browser use the form and the buttons.
 		case "6. Run it on four hosts":
 			s.interrupt()
@@ -170,17 +206,19 @@ func followTheTutorial(t *testing.T) {
 	s.run("pbft --key replica.pem status")
 }
 
-// followTheHelp takes the help from commands.md, which another test keeps equal to it.
+// followTheHelp takes the full help from commands.md, which another test keeps equal to it.
 func followTheHelp(t *testing.T) {
 	client, server, _ := strings.Cut(synopsis.ReplaceAllString(read(t, "commands.md"), ""), "\n## pbftd\n")
 	s := newShell(t)
-	for _, example := range helpExample.FindAllString(server, -1) {
+	overview := synopsis.ReplaceAllString(s.run("pbftd --help"), "")
+	for _, example := range helpExample.FindAllString(overview+server, -1) {
 		s.run(example)
 		s.interrupt()
 	}
 
 	s.run("cd demo")
 	s.run("pbftd --all")
+	s.run("pbft put colour red") // The reference has get before put.
 	var keyless []string
 	for _, example := range helpExample.FindAllString(client, -1) {
 		if strings.Contains(example, " -id ") {

@@ -7,11 +7,9 @@ import (
 	"testing"
 )
 
-func TestThePagesShowTheRegistryOfTheExamples(t *testing.T) {
+func TestThePageOnProgramsShowsTheRegistryOfTheExamples(t *testing.T) {
 	registry := read(t, "../examples/programs/registry.star")
-	for _, page := range []string{"../README.md", "programs.md"} {
-		if !strings.Contains(read(t, page), registry+"```") {
-			t.Errorf("%s does not show examples/programs/registry.star", page)
-		}
+	if !strings.Contains(read(t, "programs.md"), registry+"```") {
+		t.Error("programs.md does not show examples/programs/registry.star")
 	}
 }

@@ -1,4 +1,4 @@
-# Four replicas on four nodes, for Kubernetes 1.28 or newer. docs/install.md explains how to create the
+# Four replicas on four nodes, for Kubernetes 1.28 or newer. four-replicas.md explains how to create the
 # ConfigMap pbft-config and the Secret pbft-keys.
 apiVersion: apps/v1
 kind: StatefulSet
