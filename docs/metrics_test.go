@@ -21,6 +21,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -69,10 +70,12 @@ func TestTheManualMatchesAScrape(t *testing.T) {
 	}
 }
 
-// gatherProxy returns the metrics that both proxies have.
+// gatherProxy returns the metrics that both proxies have, and those about users.
 func gatherProxy(t *testing.T) families {
 	client, metrics := replicatest.Start(t, 1, "").Client("proxy"), families{}
-	all, err := service.NewMonitor(client, func() error { return nil }, slog.Default()).Registry().Gather()
+	registry := service.NewMonitor(client, func() error { return nil }, slog.Default()).Registry()
+	registry.MustRegister(users.Health{})
+	all, err := registry.Gather()
 	check(t, err)
 	for _, family := range all {
 		metrics[family.GetName()] = family

@@ -28,7 +28,8 @@ type passwordFlags struct {
 
 func (p *passwordFlags) define(fs *pflag.FlagSet) {
 	fs.StringVar(&p.file, UsersFlag, "", "require the password of a user in this `FILE`, which htpasswd -B writes")
-	fs.Uint32Var(&p.tokenSeconds, "auth-token-ttl", defaultTokenSeconds, "let an unused token expire after `SECONDS`")
+	fs.Uint32Var(&p.tokenSeconds, "auth-token-ttl", defaultTokenSeconds,
+		"let an unused auth token expire after `SECONDS`")
 	fs.BoolVar(&p.plaintext, plaintextFlag, false, "with --"+UsersFlag+", serve other machines without TLS")
 }
 
@@ -52,8 +53,8 @@ func (p *passwordFlags) parseAddress(text string, certified bool) (etcdproxy.Add
 
 	a, err := etcdproxy.ParseAnyAddress(text, certified)
 	if err == nil && a.IsExposed() && !p.plaintext {
-		err = fmt.Errorf("passwords and tokens would cross the network to %s unencrypted: use https with --cert-file "+
-			"and --key-file or, if you trust that network, add --%s", text, plaintextFlag)
+		err = fmt.Errorf("passwords and auth tokens would cross the network to %s unencrypted: use https with "+
+			"--cert-file and --key-file or, if you trust that network, add --%s", text, plaintextFlag)
 	}
 	return a, err
 }

@@ -34,14 +34,15 @@ var (
 	entry = regexp.MustCompile(`^(.*?):[\s\pZ]*(\$2[aby]\$\d\d\$[./A-Za-z0-9]{53})[\s\pZ]*(?:[:#].*)?$`)
 	// hashStart matches the beginning of a bcrypt hash.
 	hashStart = regexp.MustCompile(`\$2[aby]\$`)
+	// hashField matches the colon before a hash of any of the usual kinds.
+	hashField = regexp.MustCompile(`:[\s\pZ]*[${]`)
 )
 
 // Line returns the line that lists a user. It returns false if a file cannot hold that name or that hash.
 func Line(name, hash string) (string, bool) {
 	line := name + ":" + hash + "\n"
-	hashes, err := parse([]byte(line))
-	_, listed := hashes[name]
-	return line, err == nil && listed && hashes[name] == hash
+	l := parse([]byte(line))
+	return line, l.unusable == 0 && hash != "" && l.hashes[name] == hash
 }
 
 func readFile(path string) ([]byte, error) {
@@ -57,27 +58,80 @@ func readFile(path string) ([]byte, error) {
 	return os.ReadFile(path)
 }
 
-// parse returns the hash of each user in a file. Its errors never quote a line, which may hold a password.
-func parse(file []byte) (map[string]string, error) {
-	hashes := make(map[string]string)
+// A listing is what a file of users says.
+type listing struct {
+	// hashes holds the hash of each user that can log in.
+	hashes map[string]string
+	// disabled holds the names on the unusable lines. They have no entry in hashes.
+	disabled map[string]bool
+
+	// unusable counts the lines with a mistake, and mistake explains the first. It never quotes the line, which may hold
+	// a password.
+	unusable int
+	mistake  error
+}
+
+// parse reads a file of users. A mistake costs only its own user, since it must not hold up the removal of another.
+func parse(file []byte) listing {
+	l := listing{hashes: make(map[string]string), disabled: make(map[string]bool)}
 	for i, line := range lineEnd.Split(string(keys.DecodeText(file)), -1) {
 		line = strings.TrimFunc(line, isPadding)
 		if line == "" || line[0] == '#' {
 			continue
 		}
 
+		line = unquote(line)
 		name, hash, err := parseLine(line)
 		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", i+1, err)
+			l.disable(nameOn(line), i+1, err)
+			continue
 		}
 
 		// Apache would use the first line, but whoever has appended the second expects it to replace the first.
-		if earlier, repeated := hashes[name]; repeated && earlier != hash {
-			return nil, fmt.Errorf("line %d: the user %q already has another hash; remove one of the lines", i+1, name)
+		if earlier, repeated := l.hashes[name]; repeated && earlier != hash {
+			l.disable(name, i+1, fmt.Errorf("the user %q already has another hash; remove one of the lines", name))
+			continue
 		}
-		hashes[name] = hash
+		l.hashes[name] = hash
 	}
-	return hashes, nil
+
+	// An unusable line may have been meant to replace a valid one, whose password must then stop working.
+	for name := range l.disabled {
+		delete(l.hashes, name)
+	}
+	return l
+}
+
+func (l *listing) disable(name string, number int, why error) {
+	if name != "" {
+		l.disabled[name] = true
+	}
+
+	l.unusable++
+	if l.mistake == nil {
+		l.mistake = fmt.Errorf("line %d: %w", number, why)
+	}
+}
+
+// nameOn returns the name for which an unusable line was probably meant, or "".
+func nameOn(line string) string {
+	end := strings.IndexByte(line, ':')
+	if field := hashField.FindStringIndex(line); field != nil {
+		end = field[0]
+	}
+
+	if end < 0 || end > maxNameBytes {
+		return ""
+	}
+	return strings.TrimFunc(line[:end], isPadding)
+}
+
+// unquote removes the quotes that the echo of Windows' command prompt keeps around its argument.
+func unquote(line string) string {
+	if last := len(line) - 1; last > 0 && line[0] == line[last] && (line[0] == '"' || line[0] == '\'') {
+		return line[1:last]
+	}
+	return line
 }
 
 // isPadding reports whether r is invisible at the edge of a line or a name. Besides spaces, that includes the
@@ -87,11 +141,6 @@ func isPadding(r rune) bool {
 }
 
 func parseLine(line string) (name, hash string, err error) {
-	// The echo of Windows' command prompt keeps the quotes around its argument.
-	if last := len(line) - 1; last > 0 && line[0] == line[last] && (line[0] == '"' || line[0] == '\'') {
-		line = line[1:last]
-	}
-
 	if len(hashStart.FindAllString(line, 2)) > 1 {
 		return "", "", errors.New("the line has several hashes; put each user on a separate line")
 	}

@@ -32,8 +32,8 @@ func TestAFileMeansTheSameHoweverItWasSaved(t *testing.T) {
 		check(t, err)
 
 		for _, file := range [][]byte{narrow, wide} {
-			if got, err := parse(file); err != nil || !maps.Equal(got, want) {
-				t.Errorf("%s: got %q and %v", name, got, err)
+			if got := parse(file); got.mistake != nil || !maps.Equal(got.hashes, want) {
+				t.Errorf("%s: got %q and %v", name, got.hashes, got.mistake)
 			}
 		}
 	}
@@ -54,13 +54,26 @@ func TestAMistakeIsExplainedWithoutQuotingAPassword(t *testing.T) {
 		"bob:$2y$31" + someHash[6:]:  "between 4 and 17, got 31",
 		"root:$2y$06" + someHash[6:]: "another hash",
 	} {
-		_, err := parse([]byte(withHashes("root:HASH\r\n\r\n" + line)))
+		err := parse([]byte(withHashes("root:HASH\r\n\r\n" + line))).mistake
 		if err == nil {
 			t.Fatalf("%q was accepted", line)
 		}
 		got := err.Error()
 		if !strings.HasPrefix(got, "line 3: ") || !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
 			t.Errorf("%q: got %q, want %q", line, got, want)
+		}
+	}
+}
+
+func TestAnUnusableLineAlsoDisablesItsUsersValidLine(t *testing.T) {
+	for _, line := range []string{
+		"a:b:$apr1$x$y", "a:b : {SHA}x", "'a:b:$2y$05$short'", "a:b:$2y$06" + someHash[6:], "a:b:$2y$31" + someHash[6:],
+	} {
+		for _, text := range []string{"a:HASH\na:b:HASH\n" + line, line + "\na:b:HASH\na:HASH"} {
+			got := parse([]byte(withHashes(text)))
+			if !maps.Equal(got.hashes, map[string]string{"a": someHash}) || got.unusable != 1 {
+				t.Errorf("%q lists %q, with %d unusable lines", text, got.hashes, got.unusable)
+			}
 		}
 	}
 }
@@ -95,7 +108,8 @@ func TestAProxyDoesNotStartWithAUselessFile(t *testing.T) {
 	for path, want := range map[string]string{
 		newFile(t, "# Nobody yet.\n"):                    "no users",
 		newFile(t, strings.Repeat("\n", maxFileBytes+1)): "at most",
-		t.TempDir(): "regular file",
+		newFile(t, "root:$apr1$x$y\n"):                   "line 1: the hash was not made with bcrypt",
+		t.TempDir():                                      "regular file",
 	} {
 		if _, err := Load(path, time.Minute); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -106,8 +120,7 @@ func TestAProxyDoesNotStartWithAUselessFile(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(withHashes("# Ours\r\nroot:HASH\n'a:b : HASH:c'")))
 	f.Fuzz(func(t *testing.T, file []byte) {
-		hashes, _ := parse(file)
-		for name, hash := range hashes {
+		for name, hash := range parse(file).hashes {
 			if name == "" || len(hash) != len(someHash) {
 				t.Errorf("%q lists %q with the hash %q", file, name, hash)
 			}

@@ -12,13 +12,15 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
 // A token has the form NAME.EXPIRY.MAC. The MAC also covers the user's hash, and its secret comes from the proxy's
 // signing key. A token therefore works at every proxy with the same key and the same line for the user, even after a
-// restart, and ends when the password changes.
+// restart, and ends when the password changes. password.go explains how it survives a new hash of the same password.
 
 const (
 	// secretTag marks the message whose signature is the secret. That signature never leaves the proxy.
@@ -27,6 +29,9 @@ const (
 	// maxExtended limits the tokens whose use is remembered. Further ones end at the expiry that they state. All logins
 	// of a user within one second get the same token, so the limit is hard to reach.
 	maxExtended = 1 << 16
+
+	// freshFor is the age up to which a token counts as just issued. It allows for a difference between two clocks.
+	freshFor = 10 * time.Second
 )
 
 // tokenEncoding uses only characters that a WebSocket's subprotocol may have, since a token can be sent as one.
@@ -44,40 +49,86 @@ func (r *Registry) Bind(ctx context.Context, cluster crypto.ClusterID, key keys.
 	// A key in an agent cannot be read, but Ed25519 always gives a message the same signature.
 	signature, err := keys.Sign(ctx, key, crypto.SignedBytes(cluster, secretTag, nil))
 	if err != nil {
-		return fmt.Errorf("cannot derive the secret for the users' tokens: %w", err)
+		return fmt.Errorf("cannot derive the secret for the users' auth tokens: %w", err)
 	}
 	r.secret = signature
 	return nil
 }
 
-// mac authenticates a text for one purpose and one user. All hashes have the same length, so the input is unambiguous.
-func (r *Registry) mac(purpose string, u *User, text string) [sha256.Size]byte {
-	h := hmac.New(sha256.New, r.secret)
-	h.Write([]byte(purpose + "\x00" + u.hash + text))
-	return [sha256.Size]byte(h.Sum(nil))
+// A claim is what a token says, which need not be true.
+type claim struct {
+	name   string
+	expiry int64 // expiry is a Unix time.
 }
 
-// token returns the user's token that expires at the given Unix time.
-func (r *Registry) token(u *User, expiry int64) string {
-	claim := tokenEncoding.EncodeToString([]byte(u.name)) + "." + strconv.FormatInt(expiry, 10)
-	mac := r.mac("token", u, claim)
-	return claim + "." + tokenEncoding.EncodeToString(mac[:])
-}
-
-// Check returns the user of a token, and whether the token is still current. The user is nil unless the token was
-// issued for a password that is still listed.
-func (r *Registry) Check(token string) (u *User, current bool) {
+func claimOf(token string) claim {
 	// Errors can be ignored here, because a malformed token differs from the one that is made from its parts.
 	encodedName, rest, _ := strings.Cut(token, ".")
 	digits, _, _ := strings.Cut(rest, ".")
 	name, _ := tokenEncoding.DecodeString(encodedName)
 	expiry, _ := strconv.ParseInt(digits, 10, 64)
+	return claim{name: string(name), expiry: expiry}
+}
 
-	u = r.roster.Load().byName[string(name)]
-	if u == nil || !hmac.Equal([]byte(token), []byte(r.token(u, expiry))) {
+// token returns the token that makes a claim for the user with the given hash. All hashes have the same length, so the
+// input of the MAC is unambiguous.
+func (r *Registry) token(c claim, hash string) string {
+	text := tokenEncoding.EncodeToString([]byte(c.name)) + "." + strconv.FormatInt(c.expiry, 10)
+	mac := hmac.New(sha256.New, r.secret)
+	mac.Write([]byte("token\x00" + hash + text))
+	return text + "." + tokenEncoding.EncodeToString(mac.Sum(nil))
+}
+
+// issue returns a new token for a user who has given the right password. previous is the caller's last token, if any.
+func (r *Registry) issue(u *User, previous string) string {
+	// While other proxies may still have the old line, only a token for that line works at all of them. A proxy that has
+	// restarted knows only the new line, however, so a caller that comes back with the one kind gets the other.
+	hash := u.commonHash()
+	if r.isFor(previous, hash) {
+		hash = u.hash
+	}
+
+	expiry := time.Now().Add(r.tokenTTL).Unix() + 1 // Rounding down would shorten the lifetime.
+	return r.token(claim{name: u.name, expiry: expiry}, hash)
+}
+
+func (r *Registry) isFor(token, hash string) bool {
+	return hmac.Equal([]byte(token), []byte(r.token(claimOf(token), hash)))
+}
+
+// Check returns the user of a token, and whether the token is still current, in which case its lifetime starts again.
+// The user is nil unless the token was issued for a password that is still listed.
+func (r *Registry) Check(token string) (u *User, current bool) {
+	u, s := r.examine(token)
+	if s < retired {
 		return nil, false
 	}
-	return u, r.extend(token, time.Unix(expiry, 0))
+	return u, s == valid && r.extend(token, time.Unix(claimOf(token).expiry, 0))
+}
+
+// InDoubt returns the user of a token that was issued for a line that has just been replaced, if the proxy cannot tell
+// yet whether the password has changed too. Otherwise it returns nil.
+func (r *Registry) InDoubt(token string) *User {
+	if u, s := r.examine(token); s == doubtful {
+		return u
+	}
+	return nil
+}
+
+// LooksFresh reports whether a token claims to have just been issued. If Check refuses it, it may come from a proxy
+// that has another version of the file.
+func (r *Registry) LooksFresh(token string) bool {
+	issued := time.Unix(claimOf(token).expiry, 0).Add(-r.tokenTTL)
+	return time.Since(issued).Abs() < freshFor
+}
+
+func (r *Registry) examine(token string) (*User, standing) {
+	u := r.roster.Load().byName[claimOf(token).name]
+	if u == nil {
+		r.isFor(token, decoy(bcrypt.MinCost)) // An unknown name must take as long as a wrong MAC.
+		return nil, invalid
+	}
+	return u, u.standingOf(func(hash string) bool { return r.isFor(token, hash) })
 }
 
 // extend restarts a token's lifetime, or returns false if that is already over. etcd does the same, and clients that

@@ -72,6 +72,41 @@ func works(r *Registry, token string) bool {
 	return current
 }
 
+func (r *Registry) write(t *testing.T, text string) {
+	check(t, os.WriteFile(r.path, []byte(text), 0o600))
+}
+
+// rewrite replaces the file, and lets the registry see it.
+func (r *Registry) rewrite(t *testing.T, text string) {
+	r.write(t, text)
+	r.reload(t.Context())
+}
+
+// A logBuffer can be read while the registry is running.
+type logBuffer struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.text = append(b.text, p...)
+	return len(p), nil
+}
+
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return string(b.text)
+}
+
+func (r *Registry) recordWarnings() *logBuffer {
+	log := new(logBuffer)
+	r.log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	return log
+}
+
 func TestOnlyAUsersOwnPasswordGetsAToken(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		r := open(t, newFile(t, lineFor(t, "root", "green")+lineFor(t, "bob", "blue")), 1)
@@ -144,40 +179,12 @@ func TestAChangeOfTheFileAffectsOnlyTheUsersThatItChanges(t *testing.T) {
 
 		check(t, os.WriteFile(r.path, []byte(lineFor(t, "joins", "b")+lineFor(t, "changes", "b")+stays), 0o600))
 		tokenFor(t, r, "joins", "b")
-		for name, u := range before {
+		for name, u := range before { // The login of the user that leaves waits until that is certain.
 			_, err := r.LogIn(t.Context(), login(name, "a"))
 			got := [3]bool{err == nil, works(r, tokens[name]), u.WhileListed().Err() == nil}
 			if want := name == "stays"; got != [3]bool{want, want, want} {
 				t.Errorf("%s: the old password, token and streams work: %v", name, got)
 			}
-		}
-	})
-}
-
-func TestAHalfWrittenOrInvalidFileRemovesNobody(t *testing.T) {
-	testport.Bubble(t, func(t *testing.T) {
-		line := lineFor(t, "root", "green")
-		r := open(t, newFile(t, line), 1)
-		var log strings.Builder
-		r.log = slog.New(slog.NewTextHandler(&log, nil))
-		listed := r.roster.Load().byName["root"].WhileListed()
-		write := func(text string) { check(t, os.WriteFile(r.path, []byte(text), 0o600)) }
-
-		write("")
-		time.AfterFunc(settleTime/2, func() { write(line) })
-		r.reload(t.Context())
-		write("bob:plain")
-		r.reload(t.Context())
-		check(t, os.Remove(r.path))
-		r.reload(t.Context())
-		if listed.Err() != nil || !strings.Contains(log.String(), "line 1") {
-			t.Errorf("the user's streams have the error %v, and the log is %q", listed.Err(), &log)
-		}
-
-		write("")
-		r.reload(t.Context())
-		if listed.Err() == nil {
-			t.Error("the last user cannot be removed")
 		}
 	})
 }
@@ -209,8 +216,10 @@ func TestAFloodOfGuessesHardlyDelaysOtherLogins(t *testing.T) {
 		guess.Token = tokenFor(t, r, "bob", "blue")
 		ctx, stop := context.WithCancel(t.Context())
 		var flood sync.WaitGroup
-		for range maxWaiting / 8 {
-			flood.Go(func() { _, _ = r.LogIn(ctx, guess) })
+		for i := range maxWaiting / 8 {
+			next := guess
+			next.Password = fmt.Sprint(i)
+			flood.Go(func() { _, _ = r.LogIn(ctx, next) })
 		}
 		synctest.Wait()
 		if _, err := r.LogIn(ctx, login("root", "green")); !errors.Is(err, ErrBusy) {

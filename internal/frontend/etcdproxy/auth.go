@@ -1,9 +1,9 @@
 package etcdproxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"io"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -35,10 +35,6 @@ func (p *proxy) Authenticate(ctx context.Context, in *pb.AuthenticateRequest) (*
 	token, err := p.o.Users.LogIn(ctx, login)
 	switch {
 	case errors.Is(err, users.ErrWrongPassword):
-		// The name is left out, since it may be a misplaced password.
-		p.passwordWarning.Do(func() {
-			p.o.Logger.Warn("a caller has offered an unknown name or a wrong password", "from", login.From)
-		})
 		return nil, rpctypes.ErrGRPCAuthFailed
 	case errors.Is(err, users.ErrBusy):
 		return nil, rpctypes.ErrGRPCRequestTooManyRequests
@@ -61,6 +57,7 @@ func tokenOf(ctx context.Context) string {
 // An identity is what a token says about a caller. It is zero if the proxy has no users.
 type identity struct {
 	user    *users.User // user is set if the token is genuine, even if it has expired.
+	inDoubt *users.User // inDoubt is set instead if the user's password may have changed since.
 	refusal error       // refusal is nil if the token is current.
 }
 
@@ -89,7 +86,10 @@ func (p *proxy) identify(token string) identity {
 	}
 
 	user, current := p.o.Users.Check(token)
-	if !current {
+	switch {
+	case user == nil:
+		return identity{inDoubt: p.o.Users.InDoubt(token), refusal: rpctypes.ErrGRPCInvalidAuthToken}
+	case !current:
 		return identity{user: user, refusal: rpctypes.ErrGRPCInvalidAuthToken}
 	}
 	return identity{user: user}
@@ -101,6 +101,7 @@ type userKey struct{}
 // authorise returns the context in which a call may run, or the error with which to refuse it. Every method needs a
 // current token unless it is named here.
 func (p *proxy) authorise(ctx context.Context, id identity) (context.Context, error) {
+	user := id.user
 	refusal := id.refusal
 
 	switch method, _ := grpc.Method(ctx); method {
@@ -115,13 +116,14 @@ func (p *proxy) authorise(ctx context.Context, id identity) (context.Context, er
 			return ctx, nil
 		}
 	case pb.Lease_LeaseKeepAlive_FullMethodName:
-		if !p.o.Strict && id.user != nil {
+		if holder := cmp.Or(id.user, id.inDoubt); holder != nil && !p.o.Strict {
+			user = holder
 			refusal = nil
 		}
 	}
 
-	if id.user != nil {
-		ctx = context.WithValue(ctx, userKey{}, id.user)
+	if user != nil {
+		ctx = context.WithValue(ctx, userKey{}, user)
 	}
 	return ctx, refusal
 }
@@ -133,51 +135,4 @@ func whileListed(ctx context.Context) context.Context {
 		return user.WhileListed()
 	}
 	return context.Background()
-}
-
-// refuseStream returns the handler for a stream whose caller is not authorised.
-func (p *proxy) refuseStream(refusal error) grpc.StreamHandler {
-	return func(_ any, stream grpc.ServerStream) error {
-		ctx := stream.Context()
-		if method, _ := grpc.Method(ctx); method != pb.Watch_Watch_FullMethodName {
-			return refusal
-		}
-
-		// Only the handler's return can interrupt a read, so the reads need another goroutine.
-		ended := make(chan error, 1)
-		go func() { ended <- p.refuseWatches(stream, refusal) }()
-		select {
-		case err := <-ended:
-			return err
-		case <-ctx.Done():
-			return endedBy(ctx)
-		}
-	}
-}
-
-// refuseWatches cancels each watch that a stream asks for, as etcd does. If the stream itself failed, some clients
-// would reconnect for ever instead of reporting the error.
-func (p *proxy) refuseWatches(stream grpc.ServerStream, refusal error) error {
-	for {
-		var in pb.WatchRequest
-		switch err := stream.RecvMsg(&in); {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
-			return refusal
-		case in.GetCreateRequest() == nil:
-			continue
-		}
-
-		out := &pb.WatchResponse{
-			Header:       p.header(p.store.reported.Load()),
-			WatchId:      noWatch,
-			Created:      true,
-			Canceled:     true,
-			CancelReason: refusal.Error(),
-		}
-		if err := stream.SendMsg(out); err != nil {
-			return err
-		}
-	}
 }

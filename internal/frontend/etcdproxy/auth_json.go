@@ -64,11 +64,17 @@ func describeCaller(_ context.Context, r *http.Request) metadata.MD {
 	)
 }
 
+// isJSON reports whether a call has come from the JSON handlers.
+func isJSON(ctx context.Context) bool {
+	from, _ := peer.FromContext(ctx) // Every call has a peer.
+	return from.Addr.Network() == pipeNetwork
+}
+
 // addressOf returns the address from which a call has reached the proxy.
 func addressOf(ctx context.Context) net.Addr {
 	from, _ := peer.FromContext(ctx) // Every call has a peer.
 	given := metadata.ValueFromIncomingContext(ctx, addressField)
-	if from.Addr.Network() != pipeNetwork || len(given) == 0 {
+	if !isJSON(ctx) || len(given) == 0 {
 		return from.Addr
 	}
 

@@ -3,6 +3,7 @@
 package etcdproxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -54,7 +55,8 @@ func (l *lab) startWithTTL(o Options, ttl time.Duration) (p *running, file strin
 	file = filepath.Join(l.t.TempDir(), "users")
 	listUsers(l.t, file, "root", "bob")
 	o.Users = must(users.Load(file, ttl))(l.t)
-	must(0, o.Users.Bind(l.t.Context(), l.Config.ClusterID, nil, slog.New(slog.DiscardHandler)))(l.t)
+	log := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	must(0, o.Users.Bind(l.t.Context(), l.Config.ClusterID, nil, log))(l.t)
 	go o.Users.Run(l.t.Context())
 	return must(l.tryStart(o))(l.t), file
 }
@@ -172,9 +174,10 @@ func TestStreamsOutlastTheirTokenButNotTheirUser(t *testing.T) {
 		for cut == nil {
 			_, cut = snapshot.Recv()
 		}
-		for _, err := range []error{cut, errorOf(watch.Recv()), errorOf(renewals.Recv())} {
+		for _, err := range []error{cut, errorOf(renewals.Recv())} {
 			wantError(t, err, codes.Unauthenticated, badToken)
 		}
+		wantError(t, errorOf(watch.Recv()), codes.Unavailable, "log in again")
 	})
 }
 

@@ -93,7 +93,7 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 
 	for _, m := range all.Streams {
 		if slices.Contains(names, m.StreamName) {
-			m.Handler = p.countStream(all.ServiceName, m, p.admitStream(m.Handler))
+			m.Handler = p.countStream(all.ServiceName, m, resumable(p.admitStream(p.followToken(m.Handler))))
 			some.Streams = append(some.Streams, m)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/etcd/users"
 )
 
 // serveMetrics serves those of etcd's metrics that have a meaning here. It does not wait for the cluster.
@@ -39,6 +40,12 @@ func (p *proxy) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	gauge("etcd_server_quota_backend_bytes", "The limit on the size of the store.", s.Limit)
 	gauge("etcd_debugging_mvcc_current_revision", "The store's revision.", max(s.Revision, p.store.reported.Load()))
 	gauge("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction.", s.Compacted)
+
+	var logins users.Health
+	if p.o.Users != nil {
+		logins = p.o.Users.Health()
+	}
+	all.MustRegister(logins)
 
 	versionOpts := prometheus.GaugeOpts{Name: "etcd_server_version", Help: "The version of etcd's API."}
 	versions := promauto.With(all).NewGaugeVec(versionOpts, []string{"server_version"})

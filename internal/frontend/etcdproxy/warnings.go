@@ -14,8 +14,8 @@ const passwordInterval = 10 * time.Minute
 // even a user name may be a misplaced password.
 func (p *proxy) warnOfPassword() {
 	p.passwordWarning.Do(func() {
-		p.o.Logger.Warn("a caller has offered a password or a token, but the proxy checks neither: every caller that " +
-			"reaches it has the same access; add --users-file, as in docs/etcd.md#passwords")
+		p.o.Logger.Warn("a caller has offered a password or an auth token, but the proxy checks neither: every caller " +
+			"that reaches it has the same access; add --users-file, as in docs/etcd.md#passwords")
 	})
 }
 
