@@ -17,7 +17,7 @@ const (
 
 	// Each of these limits is a share of the timeout, and is given as the divisor (see Replica.paceLimit).
 	waryShare  = 64 // At this debt, a backup brings witnesses.
-	pauseShare = 8  // At this debt, it accuses the primary if a single request has been overdue for that long.
+	pauseShare = 8  // At this debt, it accuses a primary that has been silent for that long.
 	debtShare  = 2  // At this debt, it accuses the primary in any case.
 )
 
@@ -197,8 +197,10 @@ func (r *Replica) weighDebt(overdue uint64) {
 		r.startTrial()
 	}
 
+	// A primary that is still talking may be waiting for a disk or a vote that its successor would need too.
+	frozen := min(debt, overdue) >= pause+grace && !r.heardPrimaryWithin(pause)
 	most := r.paceLimit(debtShare) + grace
-	if debt >= most || min(debt, overdue) >= pause+grace {
+	if debt >= most || frozen {
 		r.grounds.timer = TooSlow
 	}
 

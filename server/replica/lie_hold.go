@@ -17,8 +17,9 @@ import (
 // these methods.
 
 const (
-	// holdTime is half of the default view change timeout, so that timeout alone would never replace the liar.
-	holdTime = time.Second
+	// holdTime is less than the default view change timeout, so that timeout alone would never replace the liar. It is
+	// more than the pace check tolerates, so a single request is enough to expose it.
+	holdTime = 1800 * time.Millisecond
 
 	// Requests beyond these limits go to the core at once.
 	maxHeld      = 4096

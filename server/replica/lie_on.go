@@ -30,7 +30,7 @@ import (
 //	            proposals (lie_views.go)
 //	far         proposes once, at the end of the window, to a single other replica
 //	questions   sends the others as many queries as it can
-//	hold        as primary, holds each request back for a second (lie_hold.go)
+//	hold        as primary, holds each request back for almost two seconds (lie_hold.go)
 //	shy         acts like hold, but serves at once whatever the other replicas have seen
 //	reads       answers no reads and, as primary, keeps one backup from answering (lie_reads.go)
 //

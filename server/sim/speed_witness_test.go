@@ -136,6 +136,12 @@ func usesUpTheTolerance(w *world, s setting) {
 	})
 }
 
+// spendsTheToleranceAtOnce holds one request for almost as long as the backups tolerate.
+func spendsTheToleranceAtOnce(w *world, s setting) {
+	until := w.now + s.choose(1000, 2000)
+	withhold(w, func(bool) int64 { return max(until-w.now, 0) })
+}
+
 func (w *world) pauseFor(replica int, length int64) {
 	f := &Fault{Kind: Pause, Nodes: []int{replica}}
 	w.beginFault(f)
@@ -160,14 +166,15 @@ func TestL12ALyingPrimaryServesPromptlyOrGoes(t *testing.T) {
 		stays     bool
 		near, far int64 // These bound the longest wait, in milliseconds.
 	}{
-		{"holds requests", nil, holdsFor(7500, 7500), false, 700, 3000},
+		{"holds requests", nil, holdsFor(7500, 7500), false, 1400, 3200},
 		{"holds them briefly", nil, holdsFor(60, 500), false, 700, 3000},
-		{"censors one client", bystander, holdsFor(7500, 7500), false, 800, 3000},
+		{"censors one client", bystander, holdsFor(7500, 7500), false, 1600, 3400},
 		{"feigns large batches", func(p *Plan) { p.Net.Rate = 100 * mbit }, feignsLargeBatches, false, 3000, 5000},
 		{"sends everything late", nil, func(w *world, s setting) { w.net.lag[0] = s.choose(80, 400) }, false, 700, 3000},
 		{"freezes", nil, func(w *world, _ setting) { w.pauseFor(0, 100*oneSecond) }, false, 600, 2600},
 		{"serves what is shown", nil, servesWhatIsShown, true, 300, 1500},
 		{"uses up the tolerance", nil, usesUpTheTolerance, true, 300, 1500},
+		{"spends it at once", nil, spendsTheToleranceAtOnce, true, 1100, 2400},
 	} {
 		eachSetting(t, c.name, func(t *testing.T, s setting) {
 			w := s.world(0, c.plan)
@@ -224,7 +231,7 @@ func TestL12RepeatedRequestsAreNoExcuse(t *testing.T) {
 		w.every(w.now, tick/2, func() { h.submit(old, consensus.Source{}) })
 	})
 
-	w.runUntil(t, 1600*millisecond)
+	w.runUntil(t, 2400*millisecond)
 	if w.live.highestView() != 1 {
 		t.Errorf("L12 at %s: the view is %d, want 1", us(w.now), w.live.highestView())
 	}
@@ -300,8 +307,7 @@ func TestL9HardshipIsNotBlamedOnThePrimary(t *testing.T) {
 	} {
 		eachSetting(t, c.name, func(t *testing.T, s setting) {
 			w := s.world(3, c.plan)
-			w.hosts[3].liar.behaviours = []Behaviour{&slandering{}}
-			w.every(oneSecond, 100*millisecond, func() { w.hosts[3].liar.Broadcast(&message.Pace{Slow: true}) })
+			w.keepAccusing(3)
 			w.at(2*oneSecond, func() { c.begin(w) })
 			w.runUntil(t, longtest.Pick[int64](12, 30)*oneSecond)
 			if w.live.highestView() > 0 {

@@ -43,8 +43,8 @@ type delay struct {
 
 var (
 	holding = delay{
-		what: "the primary holds each request for a second",
-		lie:  "hold", begin: beginLie, pause: viewTimeout * 3 / 4,
+		what: "the primary holds each request for almost two seconds",
+		lie:  "hold", begin: beginLie, pause: viewTimeout,
 	}
 	shy = delay{
 		what: "the primary holds each request until the others have seen it",

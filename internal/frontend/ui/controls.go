@@ -60,8 +60,9 @@ var deeds = map[Action]string{
 	Lie: "You told replica %d to lie. It still votes correctly, but sends a wrong result for every request.",
 	Equivocate: "You told replica %d to equivocate. As the primary, it sends one backup a different version of the " +
 		"next batch, votes for both versions, and withholds its commit.",
-	Hold: "You told replica %d to hold requests back. As the primary, it keeps each one waiting for a second, which " +
-		"is too short for the view change timeout. The others can notice this only when a client sends a request.",
+	Hold: "You told replica %d to hold requests back. As the primary, it keeps each one waiting for almost two " +
+		"seconds, which is too short for the view change timeout. The others can notice this only when a client sends " +
+		"a request.",
 	Behave: "You told replica %d to stop lying. Those who have caught it will remember.",
 }
 

@@ -19,7 +19,7 @@ const (
 	None    = "none"
 	Replies = "replies" // Replies falsifies the results of requests and reads, whether signed or not.
 	Split   = "split"   // Split makes a primary propose two versions of each batch.
-	Hold    = "hold"    // Hold makes a primary wait for a second before it proposes a request.
+	Hold    = "hold"    // Hold makes a primary wait for almost two seconds before it proposes a request.
 )
 
 type order struct {

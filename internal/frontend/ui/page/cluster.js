@@ -108,7 +108,7 @@ class Card {
     this.hold = this.button(() => "hold");
     this.lie.title = "A liar sends wrong results to clients";
     this.equivocate.title = "The primary proposes different batches to different backups";
-    this.hold.title = "The primary keeps every request waiting for a second";
+    this.hold.title = "The primary keeps every request waiting for almost two seconds";
     const row = (/** @type {Node[]} */ ...buttons) => html("div", { class: "buttons" }, ...buttons);
     this.buttons = html("div", {}, row(this.power, this.speed, this.wipe), row(this.lie, this.equivocate, this.hold));
     this.version = html("p", { class: "hint version" });
