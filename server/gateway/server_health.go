@@ -124,7 +124,7 @@ func (s *Server) watch() {
 	t := time.NewTicker(watchInterval)
 	defer t.Stop()
 
-	last := s.backend.Info()
+	last := announcement{info: s.backend.Info()}
 	for {
 		s.checkReady()
 		select {
@@ -135,13 +135,6 @@ func (s *Server) watch() {
 		}
 
 		s.RightsChanged()
-
-		info := s.backend.Info()
-		streams, _ := s.sessions.size()
-		info.ManyClients = streams >= manyClients
-		if info != last {
-			last = info
-			s.sessions.announce(&info)
-		}
+		s.sessions.announce(s.backend.Info(), &last)
 	}
 }

@@ -111,6 +111,9 @@ func (t *stream) recognise() {
 	t.account.handles.Add(int64(len(t.handles)))
 	t.out.setQuota(outboxQuota{all: &t.s.replies, client: &t.account.replies, most: maxOutboxes, mostEach: outboxBytes})
 	t.load.moveTo(t.account)
+	if who.rights&request.RightSubmit != 0 {
+		t.s.sessions.addWriter(t.out)
+	}
 
 	if t.s.auth != nil {
 		t.s.claim(connOf(t.g.Context()), who)

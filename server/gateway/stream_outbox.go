@@ -44,7 +44,8 @@ type outbox struct {
 	ticket voucher.Ticket // ticket and key were issued for this stream, and are sent with each ServerInfo.
 	key    voucher.Key
 
-	pass atomic.Pointer[pass] // pass is nil unless the stream belongs to a known client with a key.
+	pass   atomic.Pointer[pass] // pass is nil unless the stream belongs to a known client with a key.
+	writes atomic.Bool          // writes is set if the stream was admitted with the right to submit requests.
 
 	mu      sync.Mutex
 	quota   outboxQuota

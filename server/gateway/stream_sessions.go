@@ -3,6 +3,7 @@ package gateway
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -48,6 +49,34 @@ type sessions struct {
 	streams map[*outbox]struct{}
 	count   int // count is the total number of subscribers.
 	closed  int // closed counts the handles that lack the right to subscribe.
+
+	writers atomic.Int64 // writers counts the streams whose callers may submit requests.
+}
+
+// A crowd says which streams are told that there are many clients.
+//
+// A client in a crowd brings no witness against a slow primary. Those that write therefore go only by the streams that
+// may write too, or anybody could disarm them by opening a few idle ones.
+type crowd struct{ writers, others bool }
+
+// crowd returns the current crowd. The caller must hold the lock.
+func (s *sessions) crowd() crowd {
+	return crowd{writers: s.writers.Load() >= manyClients, others: len(s.streams) >= manyClients}
+}
+
+// inform sends the replica's state to a stream.
+func (c crowd) inform(o *outbox, info wire.ServerInfo) {
+	info.ManyClients = c.others
+	if o.writes.Load() {
+		info.ManyClients = c.writers
+	}
+	o.addInfo(&info)
+}
+
+// addWriter notes that a stream's caller may submit requests. It must be called at most once for each stream.
+func (s *sessions) addWriter(o *outbox) {
+	o.writes.Store(true)
+	s.writers.Add(1)
 }
 
 // join adds a stream and sends it the replica's state. It reads that state under the
@@ -57,16 +86,18 @@ func (s *sessions) join(o *outbox, info func() wire.ServerInfo) {
 	defer s.mu.Unlock()
 
 	s.streams[o] = struct{}{}
-	now := info()
-	now.ManyClients = len(s.streams) >= manyClients
-	o.addInfo(&now)
+	s.crowd().inform(o, info())
 }
 
 // quit removes a stream, which must have no subscriptions left.
 func (s *sessions) quit(o *outbox) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	delete(s.streams, o)
+	if o.writes.Load() {
+		s.writers.Add(-1)
+	}
 }
 
 // reserve counts a handle that is not subscribed. The argument is the number of sessions that the handle's client
@@ -173,12 +204,25 @@ func (s *sessions) each(key sessionKey, f func(subscriber)) {
 	}
 }
 
-// announce sends the replica's state to all streams.
-func (s *sessions) announce(info *wire.ServerInfo) {
+// An announcement is what all streams have last been told.
+type announcement struct {
+	info  wire.ServerInfo
+	crowd crowd
+}
+
+// announce sends the replica's state to all streams if it differs from last, which it updates.
+func (s *sessions) announce(info wire.ServerInfo, last *announcement) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
+	now := announcement{info: info, crowd: s.crowd()}
+	if now == *last {
+		return
+	}
+
+	*last = now
 	for o := range s.streams {
-		o.addInfo(info)
+		now.crowd.inform(o, info)
 	}
 }
 

@@ -1,0 +1,42 @@
+package gateway
+
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/wire"
+)
+
+func TestOnlyStreamsThatMayWriteAreACrowdForAWriter(t *testing.T) {
+	p := startGuarded(t)
+	p.grant("alice", "alice", request.RightSubmit)
+	p.grant("reader", "reader", request.RightRead)
+	for _, person := range []string{"", "eve", "reader"} {
+		for range manyClients {
+			p.sessionAs(t, person)
+		}
+	}
+	if !p.sessionAs(t, "reader").in.Info.ManyClients {
+		t.Error("a reader is not told of the crowd, so it would keep a stream to every replica")
+	}
+
+	var writers []*caller
+	for i := range manyClients {
+		writers = append(writers, p.sessionAs(t, "alice"))
+		if got := writers[i].in.Info.ManyClients; got != (i == manyClients-1) {
+			t.Fatalf("writer %d is told that there are many clients: %t", i+1, got)
+		}
+	}
+
+	// The streams that are already open learn when the crowd forms, and when it disperses.
+	first := writers[0]
+	for !first.in.Info.ManyClients {
+		first.receive()
+	}
+	if err := writers[1].SendMsg(&wire.Segments{Parts: [][]byte{{0xff}}}); err != nil { // This ends the stream.
+		t.Fatal(err)
+	}
+	for first.in.Info.ManyClients {
+		first.receive()
+	}
+}
