@@ -91,7 +91,7 @@ func (s *Session) show(r *slot) {
 	if w.witness == nil || len(w.copies) >= maxCopies {
 		return
 	}
-	if r.shown || r.elsewhere || r.sentToAll() || r.size() > grievance.MaxShown {
+	if r.shown || r.elsewhere || r.sentToAll() || !w.TakeCopy(r.size()) {
 		return
 	}
 

@@ -59,7 +59,7 @@ func (c *client) checkPace() {
 
 // show sends a copy of a group to the client's witness, if it has one.
 func (c *client) show(g request.GroupView) {
-	if c.witnessing.Shows(duration(c.w.now)) && len(g.Raw) <= grievance.MaxShown {
+	if c.witnessing.Shows(duration(c.w.now)) && c.witnessing.TakeCopy(len(g.Raw)) {
 		place := uint64(c.witnessing.Witness(c.w.plan.N))
 		c.sendGroup(c.w.primaryOf(c.w.latestEpoch(), c.view+place), g, consensus.Source{Alone: true})
 	}

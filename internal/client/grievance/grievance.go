@@ -10,16 +10,13 @@ package grievance
 
 import "time"
 
-// MaxShown is the size, in bytes, of the largest request of which a witness gets a copy.
-const MaxShown = 16 << 10
-
 const (
 	// A request may take perByte for each byte that the client has outstanding beyond freeBytes. That is a rate of
 	// 1 Mbit/s, or about 1,000 small requests a second, so a client does not complain about a queue of its own making.
 	freeBytes = 2 << 10
 	perByte   = 8 * time.Microsecond
 
-	// A client with more than maxBacklog bytes outstanding brings no witness, because the copies would be a burden.
+	// A client with more than maxBacklog bytes outstanding sends no copies, because they would be a burden.
 	maxBacklog = 128 << 10
 
 	// forgiveness is how much punctual time pays off one unit of debt.
@@ -54,6 +51,7 @@ type Grievance struct {
 
 	backlog   int // backlog is the most that has been outstanding during the wait of the oldest request.
 	backlogAt time.Duration
+	copied    int // copied is the size of the requests that have been copied since the last check.
 
 	term, showsUntil time.Duration
 	rest, restsUntil time.Duration
@@ -63,11 +61,23 @@ type Grievance struct {
 // Shows reports whether the client should send copies of its requests to a witness.
 func (g *Grievance) Shows(now time.Duration) bool { return now < g.showsUntil }
 
+// TakeCopy reports whether the witness should get a copy of a request of the given size, and counts it if so. The
+// backlog is known only as of the last check, so the copies since then are limited too.
+func (g *Grievance) TakeCopy(size int) bool {
+	if g.backlog > maxBacklog || g.copied+size > maxBacklog {
+		return false
+	}
+
+	g.copied += size
+	return true
+}
+
 // Witness returns how many places after the primary the witness comes, in a cluster of more than one voter.
 func (g *Grievance) Witness(voters int) int { return 1 + g.failures%(voters-1) }
 
 // Update takes a check into account. It reports whether the client should begin to show its requests.
 func (g *Grievance) Update(c Check) (begins bool) {
+	g.copied = 0
 	if c.Bytes >= g.backlog || c.Now-c.Wait > g.backlogAt {
 		g.backlog = c.Bytes
 		g.backlogAt = c.Now

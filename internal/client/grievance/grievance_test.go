@@ -65,3 +65,20 @@ func TestAClientThatWasSuspendedDoesNotBlameThePrimary(t *testing.T) {
 		t.Error("one late check brought a witness")
 	}
 }
+
+func TestCopiesAreLimitedBetweenChecksAndByTheBacklog(t *testing.T) {
+	var g Grievance
+	if !g.TakeCopy(100<<10) || g.TakeCopy(100<<10) {
+		t.Error("want a copy of the first of two large requests, and none of the second")
+	}
+
+	g.Update(Check{Now: 20 * ms, Patience: time.Second, Wait: 20 * ms, Bytes: 200 << 10})
+	if g.TakeCopy(1) {
+		t.Error("a request was copied despite a large backlog")
+	}
+
+	g.Update(Check{Now: 40 * ms, Patience: time.Second})
+	if !g.TakeCopy(100 << 10) {
+		t.Error("no request was copied after the backlog had gone")
+	}
+}
