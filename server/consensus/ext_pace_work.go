@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/flow"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -27,6 +28,7 @@ type work struct {
 	executing uint64 // executing counts the ticks that this replica has spent on executing the next batch.
 	bulky     bool   // bulky reports whether the last batch earned more for its transfer than for its processing.
 	doubt     uint64 // doubt counts the late ticks that such batches have excused since the last trial.
+	repeats   flow.Repeats
 }
 
 // isSaturated reports whether useful work explains why requests are waiting.
@@ -69,6 +71,17 @@ func (r *Replica) creditWork(useful proposals, firedTimers bool) {
 
 	most := min(creditBatches*value, r.paceTimeout()*fine)
 	p.work.credit = max(p.work.credit, min(p.work.credit+value-repaid, most))
+}
+
+// isIdleRepeat reports whether a group without an entry in the client table has been ordered before, and such repeats
+// are too few to keep anybody waiting. More of them do count as work: with no record to go by, a correct primary orders
+// them too, as often as a faulty backup relays them.
+func (r *Replica) isIdleRepeat(g *request.GroupView) bool {
+	bytes := r.pace.work.repeats.Add(g.Signature, max(len(g.Raw), smallBytes))
+	if bytes > smallBytes {
+		r.startTrial()
+	}
+	return bytes > 0 && r.grace(bytes) <= r.pace.allowed/4
 }
 
 // doubtLinks is called for each late tick that is excused. Until the links have had a trial, a few bytes explain a long

@@ -130,9 +130,11 @@ func (r *Replica) countService(e *Executed) {
 		// Any replica can sign requests to rejoin, so they do not show that the cluster is busy. Groups beyond a name's
 		// quota of ids do, because a client can keep a correct primary busy with them.
 		_, overQuota := slices.BinarySearch(e.OverQuota, i)
-		if _, rejoins := g.Rejoin(); rejoins {
+		switch _, rejoins := g.Rejoin(); {
+		case rejoins:
 			r.countFutile(c.owner, g)
-		} else if fresh || overQuota {
+		case !fresh && !overQuota:
+		case c.known || !r.c.Limits.Signed || !r.isIdleRepeat(g):
 			useful.groups++
 			useful.requests += g.Count
 			useful.bytes += len(g.Raw)

@@ -45,3 +45,22 @@ func TestALargeAnswerLeavesOnlyTheReserve(t *testing.T) {
 		t.Error("the budget was not renewed")
 	}
 }
+
+func TestEachRepeatedMessageCountsOnceUntilItIsForgotten(t *testing.T) {
+	var r Repeats
+	for i, step := range []struct {
+		id         string
+		size, want int
+	}{{"a", 10, 0}, {"b", 5, 0}, {"a", 10, 10}, {"a", 10, 10}, {"b", 5, 15}, {"c", 1, 0}} {
+		if got := r.Add([]byte(step.id), step.size); got != step.want {
+			t.Errorf("step %d: got %d, want %d", i, got, step.want)
+		}
+	}
+
+	for i := range maxRemembered {
+		r.Add([]byte{0, byte(i)}, 1)
+	}
+	if got := r.Add([]byte("a"), 10); got != 0 || len(r.repeated) > maxRemembered {
+		t.Errorf("got %d with %d messages remembered, want the old ones to be forgotten", got, len(r.repeated))
+	}
+}
