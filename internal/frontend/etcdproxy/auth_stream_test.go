@@ -44,7 +44,7 @@ func TestKeepAlivesOnAnOpenStreamProlongTheToken(t *testing.T) {
 		stream := must(p.LeaseKeepAlive(p.with(overGRPC)))(t)
 
 		body, requests := io.Pipe()
-		defer requests.Close()
+		defer func() { _ = requests.Close() }()
 		q := must(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+p.addr+"/v3/lease/keepalive",
 			io.MultiReader(strings.NewReader(`{"ID":7}`), body)))(t)
 		q.Header.Set("Authorization", overJSON)
