@@ -1,4 +1,4 @@
-# A key-value store for the examples in docs/api.md. It authenticates nobody, and forgets its data when it stops.
+# A key-value store without keys (docs/alternatives.md). It authenticates nobody, and forgets its data when it stops.
 nodes:
     - {host: localhost, port: 30000}
     - {host: localhost, port: 30001}

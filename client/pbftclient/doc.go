@@ -3,7 +3,7 @@
 // to trust any single replica.
 //
 // Create a [Client] with [New], usually with the options that [FromConfig] takes from the cluster's
-// configuration file. [Client.Submit] and [Client.Read] are all that most programs need. A program that uses
+// configuration file. [Client.SubmitOnce] and [Client.Read] are all that most programs need. A program that uses
 // several client ids opens a [Session] for each, and one that keeps very many requests in flight uses
 // [Session.Start].
 //
@@ -11,8 +11,8 @@
 //
 // The client retries a request until it is answered or its context ends, and the operation is executed at most
 // once. If the context ends first, the error says whether the request was sent. [ErrNotSent] means that the
-// operation will never be executed. An [*UnknownError] means that it may have been, and [Session.Send] retries the
-// same request.
+// operation will never be executed. An [*UnknownError] means that it may have been. To be able to repeat a write then,
+// or after a crash, give it an idempotency key with [Client.SubmitOnce].
 //
 // # Client ids and request numbers
 //
@@ -20,8 +20,8 @@
 // uses a random one. Submit takes a session's first number from the clock and counts upwards. If clients have keys,
 // several programs may share a client id, and short programs should then use [Session.SubmitShared].
 //
-// To retry after a crash, store the id from [Session.Prepare] before you call [Session.Send], or choose your own
-// numbers with [Session.SubmitNumber].
+// [Session.Prepare], [Session.Send] and [Session.SubmitNumber] retry a write that has no idempotency key, as
+// docs/numbers.md describes.
 //
 // # Keys
 //
@@ -31,9 +31,8 @@
 //
 // # Following
 //
-// [Client.FollowLog] and [Client.FollowEvents] stream what the cluster executes, confirmed by f+1 replicas.
-// [Client.Mirror] keeps a copy of the state in the same way.
-// [Client.ReadLatest] and [Client.ReadAt] read as of one batch.
+// [Client.Mirror] keeps a copy of the state up to date. [Client.ResumeLog] and [Client.ResumeEvents] stream what the
+// cluster executes. Each item has been confirmed by f+1 replicas.
 //
 // # Administration
 //

@@ -194,7 +194,7 @@ func TestOneCallCanDoWhatTheManualSays(t *testing.T) {
 		box.Store.Put(fmt.Appendf(nil, "bid/%08d", i), []byte(record))
 	}
 
-	_, lots, _ := strings.Cut(manual(t), "# lots.star\n")
+	_, lots, _ := strings.Cut(manual(t, "programs.md"), "# lots.star\n")
 	lots, _, _ = strings.Cut(lots, "```")
 	if err := deploy(t, box, lots).SetOrganisation("north", []string{"north"}); err != nil {
 		t.Fatal(err)
@@ -227,9 +227,9 @@ func checkNearlyAllFuel(t *testing.T, work string, call sandbox.Call) {
 	}
 }
 
-func manual(t *testing.T) string {
+func manual(t *testing.T, name string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/programs.md")
+	page, err := os.ReadFile("../../../docs/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,8 @@ func manual(t *testing.T) string {
 }
 
 func TestTheManualListsEveryFunctionWithItsParameters(t *testing.T) {
-	listed := strings.NewReplacer("=None", "?", "=False", "?", `=""`, "?", "default)", "default?)").Replace(manual(t))
+	optional := strings.NewReplacer("=None", "?", "=False", "?", `=""`, "?", "default)", "default?)")
+	listed := optional.Replace(manual(t, "language.md"))
 	for _, signature := range app.Signatures(app.Language) {
 		if !strings.Contains(listed, "| `pbft."+signature+"` |") {
 			t.Errorf("the table lacks pbft.%s", signature)
