@@ -19,7 +19,14 @@ var (
 	// pointerPages only lead to another page. They exist because released programs name their paths.
 	pointerPages = []string{"answers.md", "history.md", "proxy-service.md"}
 
-	earlierRelease = regexp.MustCompile(`(?i)releases?\s+0\.\d+|(earlier|older)\s+releases?`)
+	// pastVersion matches the ways in which prose refers to an earlier release or to a particular version of the rules.
+	pastVersion = regexp.MustCompile(`(?i)` + strings.ReplaceAll(strings.Join([]string{
+		`releases? 0\.\d+`,
+		`(clients|commands|libraries|proxies|replicas|those) of 0\.\d+`,
+		`(earlier|older) (releases?|rules|versions? of the \[?rules)`,
+		`rules[_\s]versions?\W{0,2} (of |to )?\d+`,
+		`versions? \d+ (or later )?of the \[?rules`,
+	}, "|"), " ", `\s+`))
 )
 
 func TestEveryPageIsInTheIndex(t *testing.T) {
@@ -50,10 +57,33 @@ func TestNoPageLinksToAPointerPage(t *testing.T) {
 	}
 }
 
-func TestOnlyTheUpgradePageMentionsEarlierReleases(t *testing.T) {
-	for _, page := range usersPages(t) {
-		if found := earlierRelease.FindString(read(t, page)); found != "" && page != "upgrade.md" {
-			t.Errorf("docs/%s mentions %q: move the remark to CHANGELOG.md", page, found)
+func TestOnlyTheTableOfReleasesMentionsPastVersions(t *testing.T) {
+	for _, page := range append(usersPages(t), "../README.md") {
+		// Examples show what the commands take and print, and the list of settings is generated from the code.
+		prose, _, _ := strings.Cut(withoutCodeBlocks(read(t, page)), "<!-- keys:")
+		for _, found := range pastVersion.FindAllString(prose, -1) {
+			t.Errorf("%s mentions %q: move the remark to CHANGELOG.md, or to the table in docs/upgrade.md",
+				path.Join("docs", page), found)
+		}
+	}
+}
+
+func TestMentionsOfPastVersionsAreFound(t *testing.T) {
+	for text, want := range map[string]bool{
+		"Release 0.4 lacks it.":                       true,
+		"Replicas of 0.5 refuse it.":                  true,
+		"Under earlier\nrules, it is refused.":        true,
+		"It needs rules version 3.":                   true,
+		"It needs `rules_version` 5 or later.":        true,
+		"It needs [version 7 of the\nrules](a.md).":   true,
+		"It needs version 4 of the [rules](a.md).":    true,
+		"The administrators raise `rules_version`.":   false,
+		"Version 2 of the language lists timers.":     false,
+		"Older versions of Patroni pause for 0.5 s.":  false,
+		"See the [versions of the rules](a.md) in 3.": false,
+	} {
+		if got := pastVersion.MatchString(text); got != want {
+			t.Errorf("%q: found is %v, want %v", text, got, want)
 		}
 	}
 }
