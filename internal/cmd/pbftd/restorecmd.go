@@ -48,7 +48,7 @@ func (p *program) restoreCommand() *cobra.Command {
 		Hidden: true,
 		Long: `"` + p.names.Self + ` recover restore" has replaced this command, which remains for existing scripts.
 With -c NEW and -i in place of DIR, it creates one replica of a configuration that you
-have written, and prints its vote (docs/upgrade.md).`,
+have written, and prints its vote (docs/alternatives.md).`,
 		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 2, "a file, and a directory for the new cluster")),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.file = args[0]
