@@ -133,9 +133,9 @@ func (p *program) howToStart(x *pbftclient.Plan, _ []string) string {
 
   %s > new.yaml
 
-Copy new.yaml to that host, put the key file next to it as replica-%[1]d.pem, and run:
+Copy new.yaml to that host as pbft.yaml, put the key beside it as replica.pem, and run:
 
-  %[3]s -i %[1]d -c new.yaml
+  %[3]s -c pbft.yaml
 
 If the cluster runs an application of your own, start its server instead.
 %[4]s`, x.Replica, p.line("member", "list", "--file"), p.names.Other, p.howToRenewCerts())
