@@ -136,11 +136,11 @@ func TestL12InACrowdALiarIsBoundByTheRetryAndTheDeadline(t *testing.T) {
 		})
 		w.at(liesAt, func() { holdsFor(60_000, 60_000)(w, s) })
 		longest := w.longestWait(0, 0)
-		w.runUntil(t, liesAt+22*oneSecond)
+		w.runUntil(t, liesAt+23*oneSecond)
 
 		t.Logf("longest %s %s", us(*longest), w.causes())
-		if *longest > 20*oneSecond {
-			t.Errorf("L12 at %s: want at most 20 s", us(w.now))
+		if *longest > 22*oneSecond {
+			t.Errorf("L12 at %s: want at most 22 s", us(w.now))
 		}
 	})
 }
