@@ -92,15 +92,17 @@ func followTheREADME(t *testing.T) {
 }
 
 func (s *shell) followTheStory() {
+	var stopped string
 	s.follow("../README.md", func(heading string) {
 		switch heading {
 		case "Stop the primary":
 			s.awaitOnThePage(`"op":"put colour red","result":"OK"`)
 			s.expect(s.run(`curl -H 'Idempotency-Key: first' -d '{"data":"put colour red"}' localhost:8400/request`),
 				`"repeated":true`)
-			s.askThePage("POST", "replicas/0/stop")
+			stopped = s.awaitOnThePage(`"position":{[^}]*"primary":(\d)`)[1]
+			s.askThePage("POST", "replicas/"+stopped+"/stop")
 		case "Use gRPC or a reply URL":
-			s.awaitOnThePage(`"position":{"epoch":0,"view":1,"primary":1}`)
+			s.awaitOnThePage(`"position":{[^}]*"primary":[^` + stopped + `]`)
 		case "Beyond the demo":
 			s.expectReplies(1)
 			s.expect(s.run(`curl -d '{"data":"get colour"}' localhost:8400/read`), `"result":"blue"`)
@@ -116,14 +118,16 @@ func (s *shell) askThePage(method, path string) string {
 	return s.run(fmt.Sprintf("curl -X %s -H 'Authorization: Bearer %s' %s/api/%s", method, url[2], url[1], path))
 }
 
-// awaitOnThePage waits until the overview that the demo's page draws contains a text.
-func (s *shell) awaitOnThePage(want string) {
-	deadline := time.Now().Add(time.Minute)
-	for overview := ""; !strings.Contains(overview, want); time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("the page does not show %s:\n%s", want, overview)
+// awaitOnThePage waits until the overview that the demo's page draws matches a pattern, and returns the submatches.
+func (s *shell) awaitOnThePage(pattern string) []string {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(200 * time.Millisecond) {
+		overview := s.askThePage("GET", "overview")
+		if found := regexp.MustCompile(pattern).FindStringSubmatch(overview); found != nil {
+			return found
 		}
-		overview = s.askThePage("GET", "overview")
+		if time.Now().After(deadline) {
+			s.t.Fatalf("the page does not show %s:\n%s", pattern, overview)
+		}
 	}
 }
 
