@@ -78,7 +78,7 @@ func (p *program) sealCommand() *cobra.Command {
 		Hidden: true,
 		Long: `"` + p.names.Self + ` recover seal" has replaced this command, which remains for existing scripts.
 It creates the data directory with which replica INDEX begins the epoch that FILE
-describes, and prints a vote to list under "sealed" in FILE (docs/upgrade.md).`,
+describes, and prints a vote to list under "sealed" in FILE (docs/alternatives.md).`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("index") || !cmd.Flags().Changed("config") {
