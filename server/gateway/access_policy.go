@@ -254,6 +254,12 @@ func (s *Server) guardUnary(method string, handler grpc.MethodHandler) grpc.Meth
 		defer c.end()
 		defer c.load.release()
 
+		ctx, release, err := s.untilDismissed(ctx, method)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+
 		return handler(impl, ctx, func(m any) error { return c.decode(ctx, recv, m) }, next)
 	}
 }

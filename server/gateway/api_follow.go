@@ -123,6 +123,11 @@ func rightToFollow(kind feed.Kind) request.Rights {
 // and serve then waits for those goroutines.
 func (f *followService) serve(caller context.Context, flow outflow, interrupt func()) error {
 	s := f.s
+	round := s.dismisser().NextRound()
+	if reason := s.dismisser().CutOff(); reason != nil {
+		return errFollowElsewhere(reason)
+	}
+
 	right := flow.right
 	account := s.accounts.of(s.caller(caller))
 	ctx, cancel := context.WithCancel(caller)
@@ -155,6 +160,8 @@ func (f *followService) serve(caller context.Context, flow outflow, interrupt fu
 			return errUnavailable(caller, err)
 		case <-recheck.C:
 			err = cmp.Or(s.mayNow(ctx, right), follower.checkOutage(s.outage.Load()))
+		case <-round.Done():
+			err = errFollowElsewhere(context.Cause(round))
 		case <-s.leaving.Done():
 			err = status.Error(codes.Unavailable, errStopping.Error())
 		}
@@ -166,6 +173,12 @@ func (f *followService) serve(caller context.Context, flow outflow, interrupt fu
 		<-ended //nolint:errcheck // err already says why the stream ends
 	}
 	return err
+}
+
+// errFollowElsewhere ends a feed at a proxy that is cut off from the cluster.
+func errFollowElsewhere(reason error) error {
+	return later(codes.Unavailable, time.Second,
+		"%v; follow again from the last position, at another server if you have one", reason)
 }
 
 // sendCounted sends a page. A large page counts towards maxFollowerBytes until the follower has accepted it.

@@ -172,8 +172,9 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	h.s.admitOrigin(w, r)
 
-	// If the connection were closed while it is idle, the caller's next request might already be on its way.
-	if h.s.standIn != nil && h.s.standIn.Stopping() {
+	// The caller should go to another proxy. If the connection were closed while it is idle, the next request might
+	// already be on its way.
+	if h.s.standIn != nil && (h.s.standIn.Stopping() || h.s.dismisser().CutOff() != nil) {
 		w.Header().Set("Connection", "close")
 	}
 
@@ -268,8 +269,15 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 		r.Body = &wire.Body{ReadCloser: io.NopCloser(bytes.NewReader(body))}
 	}
 
+	ctx, release, err := h.s.untilDismissed(r.Context(), rt.rpc)
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	defer release()
+
 	r.Header.Set("Content-Type", "application/json")
-	h.calls.ServeHTTP(&quiet{ResponseWriter: w, load: load, query: r.Method == http.MethodGet}, r)
+	h.calls.ServeHTTP(&quiet{ResponseWriter: w, load: load, query: r.Method == http.MethodGet}, r.WithContext(ctx))
 }
 
 // admitBody reads the body of a POST, or responds with an error.

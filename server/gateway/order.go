@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
@@ -229,7 +230,7 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 	case err := <-decided:
 		return err
 	case <-ctx.Done():
-		return errUnknown(ctx.Err(), o.client, o.number)
+		return errUnknown(dismiss.Reason(ctx), o.client, o.number)
 	case <-s.stopping:
 		return errUnknown(errStopping, o.client, o.number)
 	}
@@ -307,7 +308,7 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 			ask()
 			retry.Reset(pauses.Next())
 		case <-ctx.Done():
-			return agreement{}, errUnknown(ctx.Err(), key.client, key.number)
+			return agreement{}, errUnknown(dismiss.Reason(ctx), key.client, key.number)
 		case <-s.stopping:
 			return agreement{}, errUnknown(errStopping, key.client, key.number)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/internal/base/linger"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/voucher"
@@ -176,7 +177,7 @@ func New(o Options, b Backend) (*Server, error) {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
 	s.http = &http.Server{
-		Handler: handler, ReadHeaderTimeout: headerTimeout, ReadTimeout: requestTimeout,
+		Handler: linger.Handler(handler), ReadHeaderTimeout: headerTimeout, ReadTimeout: requestTimeout,
 		WriteTimeout: answerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		ConnContext: withTokens, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
@@ -248,6 +249,7 @@ func (s *Server) newGRPC() error {
 func (s *Server) Serve(ln net.Listener) error {
 	open, silent := maxConns(openFiles(), max(cmp.Or(s.o.ReplicasInProcess, s.o.Together), 1))
 	s.maxOpen = open
+	s.dismisser().HangUpWith(s.limiter.CloseAll)
 
 	// One address may take all of the slots for new connections, because a proxy or a busy program opens hundreds at once.
 	// Its connections are evicted as soon as another address needs a slot.

@@ -1,4 +1,4 @@
-# Two proxies for etcd's API behind one service. docs/proxy.md explains how to create the ConfigMap
+# Two proxies for etcd's API behind one service. ../README.md explains how to create the ConfigMap
 # pbft-config and the Secrets pbft-proxy-key and pbft-etcd-tls.
 apiVersion: v1
 kind: Service
@@ -84,9 +84,11 @@ spec:
             periodSeconds: 20
             timeoutSeconds: 10
             failureThreshold: 6
+          # A proxy that has lost the cluster sends its callers away. The service must stop sending them back
+          # before their leases expire.
           readinessProbe:
             httpGet: {port: metrics, path: /readyz}
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
           # There is no limit on memory, because the need depends on the size of the callers' responses.

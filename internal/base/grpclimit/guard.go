@@ -38,6 +38,9 @@ func (g *Guard) Listener(ln net.Listener) net.Listener {
 	return listener{Listener: ln, limiter: g.limiter}
 }
 
+// CloseAll is like [Limiter.CloseAll], for the connections of the Guard's listeners.
+func (g *Guard) CloseAll() int { return g.limiter.CloseAll() }
+
 type listener struct {
 	net.Listener
 	limiter *Limiter

@@ -108,6 +108,17 @@ func New(o Options) *Limiter {
 	return l
 }
 
+// CloseAll closes the connections that are open now, and returns their number. It does not block.
+func (l *Limiter) CloseAll() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for c := range l.conns {
+		go c.Conn.Close() // This may block, because TLS sends an alert first.
+	}
+	return len(l.conns)
+}
+
 func (l *Limiter) poolOf(owner Owner) *pool {
 	if owner.Stranger {
 		return &l.strangers

@@ -10,6 +10,7 @@ package private
 
 import (
 	"context"
+	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
@@ -66,6 +67,10 @@ type Client interface {
 	// CheckOrdering asks the replicas whether the cluster can order requests, and returns nil if so. It orders nothing,
 	// and needs no right.
 	CheckOrdering(ctx context.Context) error
+
+	// CheckContact waits for signs of life from the replicas. It fails if a quorum of them stays silent for patience, or
+	// if the client is unusable. Either way it takes a moment, so it can be called in a loop. It needs no right.
+	CheckContact(ctx context.Context, patience time.Duration) error
 
 	// Survey asks a quorum about a client id. It has the errors of Session.NextNumber.
 	Survey(ctx context.Context, id string) (Survey, error)

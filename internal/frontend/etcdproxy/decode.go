@@ -187,18 +187,8 @@ func writeCallError(
 	ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error,
 ) {
 	b := r.Body.(*body)
-	refusal := b.refusal.Load()
-	if refusal != nil {
+	if refusal := b.refusal.Load(); refusal != nil {
 		err = *refusal
-	}
-
-	// Many clients read no response before they have sent the whole request.
-	if refusal != nil && b.stream == nil {
-		c := http.NewResponseController(w)
-		if c.EnableFullDuplex() == nil {
-			w.Header().Set("Connection", "close")
-			defer b.discardRest(c)
-		}
 	}
 
 	if isAuthError(err) && !b.limits.Strict {
@@ -206,12 +196,4 @@ func writeCallError(
 		return
 	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
-}
-
-// discardRest sends the response to a refused request, frees the request's memory, and reads what is left of it.
-func (b *body) discardRest(c *http.ResponseController) {
-	// The call has already failed, so further errors do not matter.
-	_ = c.Flush()
-	_ = b.held.resize(0)
-	_, _ = io.Copy(io.Discard, b.ReadCloser)
 }

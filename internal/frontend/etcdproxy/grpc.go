@@ -87,7 +87,7 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 		if waitsIndefinitely {
 			m.Handler = p.interruptible(m.Handler)
 		}
-		m.Handler = p.admitCall(m.Handler)
+		m.Handler = p.admitCall(p.dismissible(all.ServiceName, m.Handler))
 		some.Methods = append(some.Methods, m)
 	}
 
@@ -186,7 +186,8 @@ func (p *proxy) whileServing(ctx context.Context, call func(context.Context) err
 	ignoreStop := p.interruptOnStop(ctx, func() { end(rpctypes.ErrGRPCStopped) })
 	defer ignoreStop()
 
-	if requiresLeader(ctx) {
+	// "No leader" would end a watch for good, although its caller may be about to reach another proxy.
+	if requiresLeader(ctx) && !p.store.dismisser.Moving() {
 		present := p.store.quorum.whilePresent()
 		if present.Err() != nil {
 			return rpctypes.ErrGRPCNoLeader
@@ -194,6 +195,9 @@ func (p *proxy) whileServing(ctx context.Context, call func(context.Context) err
 		ignoreLoss := context.AfterFunc(present, func() { end(rpctypes.ErrGRPCNoLeader) })
 		defer ignoreLoss()
 	}
+
+	ignoreDismissal := p.interruptOnDismissal(ctx, end)
+	defer ignoreDismissal()
 
 	ignoreRemoval := context.AfterFunc(whileListed(ctx), func() { end(rpctypes.ErrGRPCInvalidAuthToken) })
 	defer ignoreRemoval()

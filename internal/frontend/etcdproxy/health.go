@@ -47,6 +47,10 @@ func (p *proxy) checkHealth(ctx context.Context, serializable bool) (*op.Result,
 		return nil, err
 	}
 
+	// A load balancer must not have to wait for the timeout.
+	ctx, release := p.untilDismissed(ctx)
+	defer release()
+
 	// A serializable read first waits view_change_timeout for a quorum.
 	timeout := max(healthTimeout, 2*p.o.Config.ViewChangeTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, rpctypes.ErrGRPCTimeout)

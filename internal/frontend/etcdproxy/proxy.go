@@ -36,6 +36,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/internal/base/linger"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 )
@@ -141,6 +142,7 @@ func Serve(ctx context.Context, ports []service.Port, o Options) error {
 		background.Go(func() { s.awaitRules(ctx) })
 		s.monitor(ctx)
 	})
+	background.Go(func() { s.dismisser.Run(s.life, service.ContactCheck(o.Client, o.Config)) })
 	background.Go(func() { p.feed.run(s.life) })
 	background.Go(func() { p.feed.trackHead(s.life) })
 	background.Go(func() { p.monitor.ServeProbes(s.life, o.Probes, p.newProbeMux()) })
@@ -173,6 +175,7 @@ func newProxy(life context.Context, s *store, o Options) *proxy {
 	p.stopping, p.endStreams = context.WithCancel(life)
 	p.feed = newFeed(s, p.header)
 	p.monitor = service.NewMonitor(o.Client, p.problem, o.Logger)
+	s.dismisser.HangUpWith(p.guard.CloseAll)
 	return p
 }
 
@@ -200,7 +203,7 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 		if err != nil {
 			return err
 		}
-		webs[i].Handler = p.adviseBalancers(webs[i].Handler)
+		webs[i].Handler = p.adviseBalancers(p.redirectPatroni(linger.Handler(webs[i].Handler)))
 
 		listeners[i] = service.NewDrainable(port.Listener)
 		port.Listener = listeners[i]

@@ -38,6 +38,7 @@ type lab struct {
 	name string             // name is the name granted to the proxies' key, or empty if clients have no keys.
 	key  ed25519.PrivateKey // key is shared by all proxies.
 	tls  *tls.Config        // tls secures the proxies that start from now on.
+	via  []string           // via replaces the addresses of the replicas, unless it is nil.
 }
 
 func withoutKeys(t *testing.T, test func(*testing.T, *lab)) {
@@ -81,6 +82,9 @@ func (l *lab) upgradeAndRestart() {
 func (l *lab) client() *pbftclient.Client {
 	o := pbftclient.FromConfig(l.Config)
 	o.Key, o.ClientID, o.Streams = l.key, l.name, pbftclient.AllStreams
+	if l.via != nil {
+		o.Replicas = l.via
+	}
 	client := must(pbftclient.New(o))(l.t)
 	l.t.Cleanup(func() { client.Close() })
 	return client

@@ -2,8 +2,10 @@ package etcdproxy
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"path"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,6 +29,9 @@ func (p *proxy) problem() error {
 	if p.leaving.Load() {
 		return service.ErrStopping
 	}
+	if p.store.quorum.problem() == nil { // The check of the quorum takes longer to fail.
+		return p.store.cutOff()
+	}
 	return p.store.quorum.problem()
 }
 
@@ -38,12 +43,27 @@ func (p *proxy) adviseBalancers(next http.Handler) http.HandlerFunc {
 			w.Header().Set("X-Accel-Buffering", "no")
 		}
 
-		// If the connection were closed while it is idle, the caller's next request might already be on its way.
-		if p.leaving.Load() {
+		// A caller that should go to another proxy is told so now. If the connection were closed while it is idle, the
+		// next request might already be on its way.
+		if p.leaving.Load() || p.store.cutOff() != nil || mayBeBalanced(r) {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)
 	}
+}
+
+// mayBeBalanced reports whether the caller's next connection could reach another proxy. If so, no connection may carry
+// a second request: should this proxy crash, curl and others would repeat that request unasked, and a write would be
+// executed twice. They do not do that on a new connection.
+func mayBeBalanced(r *http.Request) bool {
+	local, isTCP := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	if !isTCP {
+		return false
+	}
+
+	// Any address but a loopback one may be shared by several machines.
+	namesThisPort := r.Host == local.String() || r.Host == net.JoinHostPort("localhost", strconv.Itoa(local.Port))
+	return !local.IP.IsLoopback() || !namesThisPort
 }
 
 // leave sends the callers to other proxies, and closes the listeners.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -44,6 +45,8 @@ type store struct {
 	timeout time.Duration
 	pending limit // pending counts the bytes of the operations in progress that have no lane.
 	long    limit // long counts the long reads in progress.
+
+	dismisser *dismiss.Dismisser
 
 	small, medium, large *lane
 	probed               atomic.Pointer[op.Result] // probed is the status that the latest successful probe returned.
@@ -79,6 +82,8 @@ func newStore(o Options) *store {
 		timeout: timeout,
 		pending: limit{max: maxPendingBytes},
 		long:    limit{max: maxLongReads},
+
+		dismisser: dismiss.New(o.Logger),
 
 		small:  newLane(delay),
 		medium: newLane(delay),
@@ -161,6 +166,12 @@ func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 	encoded := o.Encode()
 	if len(encoded) > s.maxBytes {
 		return nil, rpctypes.ErrGRPCRequestTooLarge
+	}
+
+	// The services for locks and elections delete the key of a call that has ended. If that deletion waited here until
+	// the cluster is back, it would release the lock that the caller has taken through another proxy in the meantime.
+	if err := s.cutOff(); err != nil && !isRepeatable(o) {
+		return nil, err
 	}
 
 	l := s.laneFor(o, len(encoded))

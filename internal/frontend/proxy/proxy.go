@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -55,6 +56,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	defer end()
 
 	d := &proxy{o: o, ctx: life, began: time.Now(), places: make(chan struct{}, maxOrders)}
+	d.dismisser = dismiss.New(o.Logger)
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
 	monitor := service.NewMonitor(o.Client, d.Ready, o.Logger)
@@ -68,6 +70,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 
 	d.orders.Go(func() { d.watchKey(life) })
 	d.orders.Go(func() { d.watchOrdering(life) })
+	d.orders.Go(func() { d.dismisser.Run(life, service.ContactCheck(o.Client, o.Config)) })
 	d.orders.Go(func() { monitor.ServeProbes(life, o.Probes, d.probeHandler(monitor)) })
 	// Even without callers, the proxy must know when an outage began.
 	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.Accepts() }) })
@@ -122,6 +125,8 @@ type proxy struct {
 	bytes  atomic.Int64 // bytes is the memory of the groups in progress.
 	orders sync.WaitGroup
 	began  time.Time
+
+	dismisser *dismiss.Dismisser
 
 	accepted     atomic.Int64  // accepted is how long after began Accepts last succeeded.
 	stopping     atomic.Bool   // stopping is set once the proxy has been told to stop.

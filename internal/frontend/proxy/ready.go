@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/frontend/service"
@@ -73,6 +74,9 @@ func (d *proxy) checkKey(ctx context.Context) error {
 // Stopping implements backend.StandIn.
 func (d *proxy) Stopping() bool { return d.stopping.Load() }
 
+// Dismisser implements backend.StandIn.
+func (d *proxy) Dismisser() *dismiss.Dismisser { return d.dismisser }
+
 // Busy implements backend.StandIn.
 func (d *proxy) Busy() bool { return d.bytes.Load() > 0 && d.Accepts() == nil }
 
@@ -87,6 +91,9 @@ func (d *proxy) Ready() error {
 		return fmt.Errorf("the cluster refuses this proxy's key: %s", refused.Message)
 	}
 	if err := d.connected(); err != nil {
+		return err
+	}
+	if err := d.dismisser.CutOff(); err != nil {
 		return err
 	}
 	if checked := d.ordering.Load(); checked != nil {

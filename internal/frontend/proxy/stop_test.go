@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"io"
 	"log/slog"
@@ -27,16 +28,42 @@ import (
 // running is a proxy that is ready, in front of four replicas with keys.
 type running struct {
 	*replicatest.Cluster
-	addr string
-	conn *grpc.ClientConn
-	stop func() // stop tells the proxy to stop, and does not wait.
+	addr  string
+	conn  *grpc.ClientConn
+	route testport.Route // route leads from the proxy to the replicas.
+	stop  func()         // stop tells the proxy to stop, and does not wait.
+}
+
+// routedClient grants the name web, and returns a client for it that can be cut off from the replicas.
+func routedClient(t *testing.T, c *replicatest.Cluster) (*pbftclient.Client, testport.Route) {
+	public, key, _ := ed25519.GenerateKey(nil)
+	grant := pbftclient.Grant{
+		Name: "web", Key: [32]byte(public), IDs: 16, Rights: pbftclient.RightSubmit | pbftclient.RightRead,
+	}
+	if _, err := c.AdminClient().Grant(t.Context(), grant); err != nil {
+		t.Fatal(err)
+	}
+
+	o := pbftclient.FromConfig(c.Config)
+	route := testport.NewRoute(t, o.Replicas...)
+	o.Replicas = route.Addrs()
+	o.ClientID = grant.Name
+	o.Key = key
+	o.Streams = pbftclient.AllStreams
+	client, err := pbftclient.New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	return client, route
 }
 
 func withProxy(t *testing.T, test func(*testing.T, *running)) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4")
+		client, route := routedClient(t, c)
 		o := Options{
-			Client: c.Client("web"), Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler),
+			Client: client, Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler),
 			StopDelay: service.StopDelay,
 		}
 
@@ -59,7 +86,7 @@ func withProxy(t *testing.T, test func(*testing.T, *running)) {
 		})
 
 		time.Sleep(connectTime)
-		test(t, &running{Cluster: c, addr: ln.Addr().String(), conn: conn, stop: stop})
+		test(t, &running{Cluster: c, addr: ln.Addr().String(), conn: conn, route: route, stop: stop})
 	})
 }
 

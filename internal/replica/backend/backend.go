@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -88,6 +89,8 @@ type StandIn interface {
 	AwaitReplicas(ctx context.Context)
 	// Stopping reports whether the stand-in has been told to stop. It goes on serving for a while.
 	Stopping() bool
+	// Dismisser returns what sends the stand-in's callers away while it is cut off from the cluster.
+	Dismisser() *dismiss.Dismisser
 	// Busy reports whether any forwarded request is in progress, and may still get its outcome.
 	Busy() bool
 	// Unserved returns the gRPC status for something that only a replica can provide.

@@ -117,17 +117,6 @@ func TestRestartingTheProxiesForEtcdFailsNoCall(t *testing.T) {
 		kv := pb.NewKVClient(l.dial(etcdPort))
 		patient := grpc.WaitForReady(true) // etcd's own client sets this too.
 
-		versions := func() map[string]int {
-			all, err := kv.Range(l.ctx, &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}, patient)
-			l.must(err)
-
-			counts := map[string]int{}
-			for _, pair := range all.GetKvs() {
-				counts[string(pair.GetKey())] = int(pair.GetVersion())
-			}
-			return counts
-		}
-
 		l.check(map[string]entrance{
 			"json": func(text string, _ uint64) error {
 				return l.post(etcdPort, "/v3/kv/put", &pb.PutRequest{Key: []byte(text)})
@@ -136,6 +125,18 @@ func TestRestartingTheProxiesForEtcdFailsNoCall(t *testing.T) {
 				_, err := kv.Put(l.ctx, &pb.PutRequest{Key: []byte(text)}, patient)
 				return err
 			},
-		}, versions)
+		}, func() map[string]int { return l.versions(kv) })
 	})
+}
+
+// versions returns how often each key has been written.
+func (l *lab) versions(kv pb.KVClient) map[string]int {
+	all, err := kv.Range(l.ctx, &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}, grpc.WaitForReady(true))
+	l.must(err)
+
+	counts := map[string]int{}
+	for _, pair := range all.GetKvs() {
+		counts[string(pair.GetKey())] = int(pair.GetVersion())
+	}
+	return counts
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -109,14 +110,14 @@ func (l *lab) start(port int, command string, args ...string) *cluster.Process {
 	return p
 }
 
-func (l *lab) startProxy(i int) {
+func (l *lab) startProxy(i int, more ...string) {
 	port := 8080 + 10*i
 	flags := []string{"--listen", l.at(port)}
 	if l.App == "etcd" {
 		port = 2379 + 100*i
 		flags = []string{"--etcd", l.at(port), "--listen-metrics-urls", "http://" + l.at(port+2)}
 	}
-	l.proxies[i] = l.start(port, "pbft", append([]string{"serve", "--key", "web.pem"}, flags...)...)
+	l.proxies[i] = l.start(port, "pbft", slices.Concat([]string{"serve", "--key", "web.pem"}, flags, more)...)
 }
 
 func (l *lab) restartProxy(i int) {

@@ -107,6 +107,14 @@ func (c *Cluster) ChangeAndRestart() {
 // Replica returns the latest process of a replica.
 func (c *Cluster) Replica(i int) *harness.Process { return c.c.Procs[i] }
 
+// Endpoints returns the addresses of the replicas' public ports.
+func (c *Cluster) Endpoints() (addrs []string) {
+	for i := range Replicas {
+		addrs = append(addrs, c.c.Endpoint(i))
+	}
+	return addrs
+}
+
 // Wipe deletes the data of a replica that is not running.
 func (c *Cluster) Wipe(i int) { check(c.t, os.RemoveAll(c.c.Data(i))) }
 
@@ -154,15 +162,20 @@ func (c *Cluster) StartProxy(flags ...string) *Proxy {
 	return p
 }
 
+// NextProxies returns the addresses that the next n proxies will have.
+func (c *Cluster) NextProxies(n int) (addrs []string) {
+	for i := range n {
+		addrs = append(addrs, c.c.Endpoint(Replicas+c.proxies+i))
+	}
+	return addrs
+}
+
 // StartAdvertisedProxies starts n proxies, each of which lists all of them as the members.
 func (c *Cluster) StartAdvertisedProxies(n int) (proxies []*Proxy) {
 	c.t.Helper()
-	urls := make([]string, n)
-	for i := range urls {
-		urls[i] = "http://" + c.c.Endpoint(Replicas+c.proxies+i)
-	}
+	urls := "http://" + strings.Join(c.NextProxies(n), ",http://")
 	for range n {
-		proxies = append(proxies, c.StartProxy("--advertise-client-urls", strings.Join(urls, ",")))
+		proxies = append(proxies, c.StartProxy("--advertise-client-urls", urls))
 	}
 	return proxies
 }

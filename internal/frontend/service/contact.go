@@ -1,0 +1,37 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/client/private"
+)
+
+const (
+	// minSilence is how long a quorum must be silent before a proxy counts as cut off. A lease of ten seconds, which is
+	// renewed after a third of its time, then leaves its holder three seconds to reach another proxy.
+	minSilence = 3 * time.Second
+	// firstContactTime is how long a new proxy may take to connect.
+	firstContactTime = 10 * time.Second
+)
+
+// ContactCheck returns the check for a proxy's dismiss.Dismisser. It fails if the cluster may be working without the
+// proxy. If fewer than a quorum of the replicas are silent, the proxy either still works, or no other proxy does, and
+// its callers are better off where they are.
+func ContactCheck(client *pbftclient.Client, c *config.Config) func(context.Context) error {
+	// Operators raise view_change_timeout if their links are slow.
+	usual := max(minSilence, c.ViewChangeTimeout)
+	patience := max(usual, firstContactTime)
+
+	return func(ctx context.Context) error {
+		err := private.Of(client).CheckContact(ctx, patience)
+		patience = usual
+		if err != nil {
+			return fmt.Errorf("this proxy has lost the cluster: %w", err)
+		}
+		return nil
+	}
+}
