@@ -23,6 +23,9 @@ const (
 	// contactPing is how long the replicas may be silent before they are asked for a sign of life. A proxy's other
 	// checks normally provoke one every second.
 	contactPing = 5 * contactStep
+	// contactBusy is the number of bytes in one step above which the wait begins anew. The other replicas' answers may be
+	// queued behind them on a slow downlink.
+	contactBusy = 16 << 10
 )
 
 // CheckContact implements private.Client. Any byte on a working connection is a sign of life, because an answer may be
@@ -34,6 +37,7 @@ func (p privateClient) CheckContact(ctx context.Context, patience time.Duration)
 	defer cancel()
 
 	first := map[*membership.Link]int64{}
+	var received int64
 	for waited := time.Duration(0); ; waited += contactStep {
 		// The voters may change during the wait.
 		view, err := p.c.votersView()
@@ -42,13 +46,17 @@ func (p privateClient) CheckContact(ctx context.Context, patience time.Duration)
 			return reasonOf(err)
 		}
 
+		before := received
+		received = receivedFromAll(view)
+		busy := waited > 0 && received-before > contactBusy
+
 		voters := view.Voters()
 		silent := silentVoters(view, first)
 		switch {
-		case !voters.Decide(silent):
+		case busy, !voters.Decide(silent):
 			return nil
 		case waited >= patience:
-			return fmt.Errorf("%d of %d replicas do not answer", silent.Len(), voters.Len())
+			return fmt.Errorf("%d of %d replicas have timed out", silent.Len(), voters.Len())
 		case waited == contactPing:
 			pings.Go(func() { clusterview.AskAll(ctx, view, ping) })
 		}
@@ -57,6 +65,15 @@ func (p privateClient) CheckContact(ctx context.Context, patience time.Duration)
 			return ctx.Err()
 		}
 	}
+}
+
+func receivedFromAll(view *clusterview.View) (bytes int64) {
+	for _, link := range view.Conns {
+		if link != nil {
+			bytes += link.Received()
+		}
+	}
+	return bytes
 }
 
 // silentVoters returns the voters that have sent nothing since their links were entered in first, which maps a link to

@@ -68,8 +68,8 @@ type Client interface {
 	// and needs no right.
 	CheckOrdering(ctx context.Context) error
 
-	// CheckContact waits for signs of life from the replicas. It fails if a quorum of them stays silent for patience, or
-	// if the client is unusable. Either way it takes a moment, so it can be called in a loop. It needs no right.
+	// CheckContact waits for signs of life from the replicas. It fails if a quorum of them stays silent for patience
+	// while the others send little, or if the client is unusable. It always takes a moment, so it can be called in a loop.
 	CheckContact(ctx context.Context, patience time.Duration) error
 
 	// Survey asks a quorum about a client id. It has the errors of Session.NextNumber.

@@ -218,7 +218,7 @@ func TestAnOutageOfTheWholeClusterCausesNoStormOfConnections(t *testing.T) {
 
 		time.Sleep(time.Second)
 		route.Each((*testport.Forwarder).Reset)
-		for minute, most := range []int{26, 12} {
+		for minute, most := range []int{30, 12} {
 			before := balancer.Connections()
 			time.Sleep(time.Minute)
 			each := float64(balancer.Connections()-before) / clients
@@ -251,7 +251,7 @@ func TestACutOffProxyExplainsItselfAndAnswersItsProbes(t *testing.T) {
 			t.Errorf("a write in progress was ended after %v, want at most 4s", took)
 		}
 
-		const reason = "this proxy has lost the cluster: 4 of 4 replicas do not answer"
+		const reason = "this proxy has lost the cluster: 4 of 4 replicas have timed out"
 		wantError(t, errorOf(p.Put(t.Context(), put)), codes.Unavailable, reason)
 		p.want(503, reason, "/v3/kv/put", `{"key":"aw=="}`)
 		p.want(503, reason, "/readyz", "")

@@ -57,7 +57,8 @@ func (p *proxy) adviseBalancers(next http.Handler) http.HandlerFunc {
 // executed twice. They do not do that on a new connection.
 func mayBeBalanced(r *http.Request) bool {
 	local, isTCP := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if !isTCP {
+	isMonitor := r.URL.Path == "/livez" || r.URL.Path == "/metrics" // These callers never write.
+	if !isTCP || isMonitor {
 		return false
 	}
 

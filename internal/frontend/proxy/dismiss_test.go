@@ -17,7 +17,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
-const lostCluster = "this proxy has lost the cluster: 4 of 4 replicas do not answer"
+const lostCluster = "this proxy has lost the cluster: 4 of 4 replicas have timed out"
 
 func TestACutOffProxyEndsItsCallsAndFeedsWithoutDenyingAWrite(t *testing.T) {
 	withProxy(t, func(t *testing.T, r *running) {
