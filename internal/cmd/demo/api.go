@@ -34,8 +34,8 @@ const (
 	guest = "guest"
 )
 
-// addAPI adds the proxy for JSON and gRPC to the services, unless etcd's API takes its place. It opens the port at once,
-// so that a wrong address is reported before anything starts, and returns a function that closes it.
+// addAPI adds the proxy for JSON and gRPC to the services, unless etcd's API takes its place. It opens the port at
+// once, so that a wrong address is reported before anything starts, and returns a function that closes it.
 func (o *options) addAPI(cmd *cobra.Command) (closePort func(), err error) {
 	chosen := cmd.Flags().Changed("api")
 	if o.app == etcdproxy.Application && !chosen {

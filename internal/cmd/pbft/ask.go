@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
@@ -16,11 +14,6 @@ import (
 // askAll queries all replicas concurrently, and returns their answers by index.
 func askAll[T any](ctx context.Context, c *cluster, ask clusterview.Query[T]) []clusterview.Answer[T] {
 	return clusterview.AskAll(ctx, &c.View, ask)
-}
-
-// askAgreed queries the voters, and returns an answer as soon as f+1 of them have given it.
-func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask clusterview.Query[T]) (T, error) {
-	return clusterview.AskAgreed(ctx, &c.View, ask)
 }
 
 // voters returns the replicas whose answers count towards agreement.
