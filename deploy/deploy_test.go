@@ -226,13 +226,15 @@ func TestAlertsAndDashboardNameOnlyMetricsThatExist(t *testing.T) {
 }
 
 func TestEveryAlertIsTestedAndDocumented(t *testing.T) {
-	tests, page := read(t, "prometheus/alerts_test.yml"), read(t, "../docs/monitoring.md")
+	tests := read(t, "prometheus/alerts_test.yml")
 	for _, alert := range valuesOf(t, alertsFile, "alert") {
 		if !strings.Contains(tests, `alertname="`+alert+`"`) {
 			t.Errorf("alerts_test.yml has no test for %s", alert)
 		}
-		if !strings.Contains(page, "| "+alert+" |") {
-			t.Errorf("docs/monitoring.md does not list %s", alert)
+		for _, page := range []string{"docs/monitoring.md", "docs/metrics.md"} {
+			if !strings.Contains(read(t, "../"+page), "| "+alert+" |") {
+				t.Errorf("%s does not list %s", page, alert)
+			}
 		}
 	}
 }

@@ -79,7 +79,7 @@ func (f *frame) add(s *Session, req *slot) bool {
 		kind = request.KindRead
 	}
 	f.requests = append(f.requests, request.Request{
-		Number: req.number, Kind: kind, Op: req.call.Op, Key: req.call.key, ClientTime: request.NoClientTime,
+		Number: req.number, Kind: kind, Op: req.call.Op, Key: req.call.key, ClientTime: s.c.clientTime(req, f.now),
 	})
 
 	// If an external signer fails, the caller can be promised ErrNotSent only while this is the sole copy.

@@ -44,6 +44,8 @@ type throttle struct {
 	pauses      int    // pauses counts the pauses since the last answer.
 	pausedAfter uint64 // pausedAfter is the value of pacing.sends when the last pause began.
 	blocked     bool   // blocked is set if the sender has to be woken when there is room again.
+
+	report waitReport // report is the latest long wait, which the next new request takes to the replicas.
 }
 
 // admits reports whether a request of the given size may be sent now. The limit does not apply while nothing is

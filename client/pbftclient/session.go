@@ -296,6 +296,7 @@ func (s *Session) end(req *slot, result Result, err error) *Call {
 		s.asked--
 	}
 	s.observe(req, err)
+	s.c.noteWait(req)
 	s.out.remove(req)
 	s.c.outstanding--
 	s.moved()

@@ -34,6 +34,8 @@ type slot struct {
 	lost     bool   // set if its stream has failed, or a replica has refused it permanently
 	overdue  bool   // set if it has counted as lost since it was last sent to a single replica
 
+	reports time.Duration // the wait of an earlier request that it reports to the replicas, or 0
+
 	elsewhere bool // set if the slot only reserves the number for a request in a temporary session
 
 	unsignedIn *frame // the message with its only copy, while that waits for Options.Signer

@@ -102,6 +102,43 @@ groups:
           summary: The replicas of {{ $labels.job }} have replaced a slow primary.
           description: Check the former primary's host and links.
 
+      - alert: PBFTSlowPrimary
+        expr: |
+          3 * count by (job) (group by (job, instance) (pbft_long_wait_seconds{cause="slow_primary"} > 0))
+            > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Requests keep waiting in {{ $labels.job }}, although its primary orders little work.
+          description: >-
+            The primary is holding requests back, or its host or links are too slow. Replace it with "pbft handover".
+            If it will not give way, f+1 operators must run "pbft --key replica.pem accuse PRIMARY", which
+            "pbft status" prints with the primary's index. See docs/monitoring.md#long-waits.
+
+      # A replica may change its mind about the cause, so the last part keeps quiet only while PBFTSlowPrimary fires.
+      - alert: PBFTLongWaits
+        expr: |
+          3 * count by (job) (group by (job, instance) (
+            pbft_long_wait_seconds{cause=~"overloaded|slow_primary|unknown"} > 0
+          ))
+            > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            unless on (job) (
+              3 * count by (job) (group by (job, instance) (
+                min_over_time(pbft_long_wait_seconds{cause="slow_primary"}[1m]) > 0
+              ))
+                > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Requests keep waiting in {{ $labels.job }}, which may be overloaded.
+          description: >-
+            "pbft status" says whether the load explains the waits. If so, reduce it. A primary can also use the load
+            as a cover, so try another with "pbft handover". If it will not give way, f+1 operators must run
+            "pbft --key replica.pem accuse PRIMARY". See docs/monitoring.md#long-waits.
+
       - alert: PBFTProposalOpen
         expr: |
           max by (job) (pbft_open_proposals > 0)
@@ -494,3 +531,16 @@ groups:
           summary: The proxy {{ $labels.instance }} keeps refusing connections ({{ $labels.reason }}).
           description: >-
             Look for "refused a connection" in its log, which names the caller. A certificate may have expired.
+
+      - alert: PBFTProxyUsersFileFaulty
+        expr: |
+          pbft_proxy_users_unusable_lines{job!~"pbft.*"} > 0
+            or pbft_proxy_users_file_unreadable{job!~"pbft.*"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The proxy {{ $labels.instance }} cannot use all of its file of users.
+          description: >-
+            Its log names the mistake. A user with an unusable line cannot log in, and nobody can be removed while the
+            file is unreadable.

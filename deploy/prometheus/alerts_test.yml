@@ -320,6 +320,84 @@ tests:
         eval_time: 3m
         exp_samples: [{labels: '{instance="a"}', value: 1}]
 
+  - name: PBFTSlowPrimary, although the primary reports nothing, until it is replaced
+    interval: 15s
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x40'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x40'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x40'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="a", cause="slow_primary"}', values: '0x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="b", cause="slow_primary"}', values: '4x14 0x25'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="c", cause="slow_primary"}', values: '4x14 0x25'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"PBFTSlowPrimary|PBFTLongWaits", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertname=~"PBFTSlowPrimary|PBFTLongWaits", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="PBFTSlowPrimary"}', value: 1}]
+      - expr: count by (alertname) (ALERTS{alertname=~"PBFTSlowPrimary|PBFTLongWaits", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+
+  - name: PBFTSlowPrimary at a Prometheus that scrapes only one backup
+    interval: 15s
+    input_series:
+      - {series: 'up{job="pbft", instance="b"}', values: '1x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="b", cause="slow_primary"}', values: '4x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"PBFTSlowPrimary|PBFTLongWaits", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="PBFTSlowPrimary"}', value: 1}]
+
+  - name: PBFTLongWaits, although one replica blames the primary
+    interval: 15s
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x40'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x40'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x40'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="a", cause="unknown"}', values: '2x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="b", cause="overloaded"}', values: '2x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="d", cause="slow_primary"}', values: '9x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"PBFTSlowPrimary|PBFTLongWaits", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="PBFTLongWaits"}', value: 1}]
+
+  - name: PBFTLongWaits while the only replica keeps changing its mind about the cause
+    interval: 15s
+    input_series:
+      - {series: 'up{job="pbft", instance="b"}', values: '1x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="b", cause="slow_primary"}', values: '4x3 0x3 4x3 0x3 4x3 0x3 4x3 0x3 4x3 0x3'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="b", cause="unknown"}', values: '0x3 4x3 0x3 4x3 0x3 4x3 0x3 4x3 0x3 4x3'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"PBFTSlowPrimary|PBFTLongWaits", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="PBFTLongWaits"}', value: 1}]
+      - expr: count by (alertname) (ALERTS{alertname=~"PBFTSlowPrimary|PBFTLongWaits", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="PBFTLongWaits"}', value: 1}]
+
+  - name: Neither one replica nor one client can raise an alert about long waits
+    interval: 15s
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x40'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x40'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x40'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="d", cause="slow_primary"}', values: '9x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="d", cause="overloaded"}', values: '9x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="d", cause="unknown"}', values: '9x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="a", cause="one_client"}', values: '9x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="b", cause="one_client"}', values: '9x40'}
+      - {series: 'pbft_long_wait_seconds{job="pbft", instance="c", cause="one_client"}', values: '9x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"PBFTSlowPrimary|PBFTLongWaits", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+
   - name: PBFTTimersFailing
     interval: 1m
     input_series:
@@ -665,3 +743,16 @@ tests:
         eval_time: 12m
         exp_samples:
           - {labels: '{instance="a"}', value: 1}
+
+  - name: PBFTProxyUsersFileFaulty
+    interval: 1m
+    input_series:
+      - {series: 'pbft_proxy_users_unusable_lines{job="proxy-pbft", instance="a"}', values: '2x5'}
+      - {series: 'pbft_proxy_users_file_unreadable{job="proxy-pbft", instance="b"}', values: '1x5'}
+      - {series: 'pbft_proxy_users_unusable_lines{job="proxy-pbft", instance="c"}', values: '0 0 1 0'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTProxyUsersFileFaulty", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+          - {labels: '{instance="b"}', value: 1}

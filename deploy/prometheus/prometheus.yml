@@ -9,6 +9,7 @@ rule_files:
 
 scrape_configs:
   # Use one job per cluster. The alerts and the dashboard expect its name to begin with "pbft".
+  # If the replicas have no keys, delete scheme and tls_config.
   - job_name: pbft
     scheme: https
     tls_config:
@@ -25,7 +26,7 @@ scrape_configs:
       - {source_labels: [__name__], regex: up|scrape_.*|ALERTS.*, action: drop}
     static_configs:
       # List each replica's host and public port. The host must be spelt as in pbft.yaml, because the
-      # replica's certificate is valid only for that name.
+      # replica's certificate is valid only for that name. In Kubernetes, use the pods' stable names.
       - targets:
           - localhost:30000
           - localhost:30001

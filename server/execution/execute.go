@@ -24,6 +24,7 @@ type Output struct {
 	NewIDs   []string             // the name of each client id that was used for the first time
 	GoneIDs  []string             // the name of each client id that was evicted or retired
 	Fired    []statemachine.Timer // the timers that fired, in order
+	Waits    []request.Wait       // the long waits that clients report in the requests that were executed
 	State    *message.State       // the checkpoint that has just become ready to vote for, or nil
 }
 
@@ -331,6 +332,9 @@ func (e *Engine) admitRequests(batch *message.Batch, n uint64, out *Output) {
 
 			if fresh {
 				client.MarkExecuted(req.Number, n, group.Session, result.Status, len(run.requests)-1)
+				if took, ok := request.DecodeWait(req.ClientTime); ok {
+					out.Waits = append(out.Waits, request.Wait{Client: block.Client, Took: took})
+				}
 			}
 
 			if group.Origin != 0 || len(req.ReplyURL) > 0 {

@@ -226,9 +226,11 @@ func (x *executor) run() {
 				task.Do()
 			} else {
 				x.batchBegan = now
+				before := x.Engine.ExecutedRequests()
 
 				// The copy lets the task stay on the stack, so that only batches allocate.
 				x.Execute(new(task.Exec))
+				x.r.waits.Executed(int(x.Engine.ExecutedRequests() - before))
 				x.lastBatch.Store(now.Sub(x.began).Microseconds())
 			}
 			x.feeds.advance(x.Engine.LastExecuted())
@@ -414,6 +416,7 @@ func (o *outlet) Callback(c *driver.Callback) {
 func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 	o.r.trace.Executed(e.N)
 	(*executor)(o).noteTimers(out)
+	(*executor)(o).noteWaits(out)
 
 	o.mu.Lock()
 	o.queue.Executed(out.Executed.Costs)

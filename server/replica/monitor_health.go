@@ -51,6 +51,7 @@ func (r *Replica) publish(now time.Time, info *consensus.Info) {
 	since(&next.changing, now, info.Status == message.Changing)
 	since(&next.full, now, info.LastCommitted >= info.LowWatermark+window)
 	r.loopState.Store(next)
+	r.sampleWaits(next)
 }
 
 // since keeps track, in *t, of when a condition began to hold. *t is zero while the condition does not hold.

@@ -100,6 +100,7 @@ func (m *metrics) Collect(to chan<- prometheus.Metric) {
 	m.r.collectDisk(to)
 	m.r.collectEvents(to)
 	m.r.collectDissent(to)
+	collectWaits(to, m.r.waits.Status())
 
 	for part, answered := range map[string]bool{"loop": m.collectLoop(to), "executor": m.collectExecutor(to)} {
 		gauge(to, "pbft_scrape_answered", "Whether the event loop and the executor answered this scrape in time. If one "+

@@ -52,6 +52,7 @@ func (b served) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) {
 	s.ClusterIdHex = hex.EncodeToString(r.cluster[:])
 	s.NextKey, s.NextKeyError = r.nextKey()
 	s.StaleFile = r.staleFile()
+	s.LongWaits = r.waits.Status()
 
 	addUsage(s)
 	if d := r.disk; d != nil {

@@ -54,6 +54,7 @@ import (
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/replica/trace"
+	"github.com/pbft-go/pbft/internal/replica/waits"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -168,6 +169,7 @@ type Replica struct {
 	dissent   dissenters
 	trace     *trace.Recorder
 	window    windowClock
+	waits     waits.Watch
 	loopState atomic.Pointer[loopState] // loopState is nil before the first tick.
 	space     diskSpace
 	lies      liar

@@ -15,7 +15,7 @@ import (
 // with the replica's name and address. Each kind of problem is also listed in docs/monitoring.md.
 var (
 	clusterConditions = []func(*Cluster) Problem{
-		noQuorum, unconfirmed, noPrimary,
+		noQuorum, unconfirmed, noPrimary, longWaits,
 		stateLimit, clientLimit, idLimit, idempotencyLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
 		quotaNearlyFull, mixedHistoryKeep, unsharedHistory, mixedAddresses, staleAddresses,
 		timersFailing, timersDue, timersSuspended,
@@ -227,7 +227,7 @@ func diverged(c *Cluster, r *Replica) Problem {
 
 func hasEquivocated(p *pbftv1.PeerInfo) bool { return p.GetEquivocations() > 0 }
 
-// equivocated is only a warning, because each witness remembers an equivocation until it is restarted.
+// equivocated is only a warning, because each replica remembers an equivocation until it is restarted.
 func equivocated(c *Cluster, r *Replica) Problem {
 	if who := c.witnesses(r.Index, hasEquivocated); c.Voters.Vouch(who) {
 		return warning("equivocation", "has sent contradictory messages, according to %s", Names(who))

@@ -152,9 +152,11 @@ func TestConflictingProofsAreReportedEvenWithAQuorum(t *testing.T) {
 
 func TestTheManualListsEveryKindOfProblem(t *testing.T) {
 	source, err1 := os.ReadFile("conditions.go")
+	more, err3 := os.ReadFile("waits.go")
+	source = append(source, more...)
 	manual, err2 := os.ReadFile("../../../docs/monitoring.md")
 	found := regexp.MustCompile(`(?:problem\(|warning\(|Kind: )"(\w+)"`).FindAllSubmatch(source, -1)
-	if err := errors.Join(err1, err2); err != nil || len(found) == 0 {
+	if err := errors.Join(err1, err2, err3); err != nil || len(found) == 0 {
 		t.Fatalf("found %d kinds, with the error %v", len(found), err)
 	}
 	for _, match := range found {

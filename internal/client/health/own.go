@@ -25,6 +25,9 @@ func (c *Cluster) OwnProblems(r *Replica) (all []Problem) {
 	if p := staleAddresses(c); p != none {
 		all = append(all, p.about(-1, ""))
 	}
+	if p := c.OwnWaits(r.Index); p != none {
+		all = append(all, p)
+	}
 	for _, p := range found {
 		if p != none {
 			all = append(all, p.about(r.Index, c.view.Found.Owners().Replica(r.Index)+" "))

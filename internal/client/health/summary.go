@@ -48,6 +48,8 @@ func (c *Cluster) Verdict() (level, text string) {
 		return Warning, fmt.Sprintf("The cluster is working with %d of %d replicas.", working, v.Len())
 	case liars != 0:
 		return c.verdictOnLiars(liars)
+	case c.agreedWaits("") != nil:
+		return Warning, "The replicas are working, but requests keep waiting for a second or more."
 	case len(c.Problems()) > 0 && working == v.Len():
 		return Warning, "Every voting replica is working, but something needs attention."
 	case len(c.Problems()) > 0:

@@ -115,6 +115,12 @@ func (p *program) status(ctx context.Context, c *cluster, o *statusOptions) erro
 		if c.diagnose(s).LeftBehind(c.ownReplica()) && !o.json {
 			defer p.noteOwnProblems(s)
 		}
+		if waits := c.diagnose(s).OwnWaits(c.ownReplica()); waits.Kind != "" {
+			s.Problems = append(s.Problems, exportProblem(waits))
+			if !o.json {
+				defer p.names.Notef(p.stderr, "warning: %s", waits.Text)
+			}
+		}
 		if err := p.printStatus(s, show); err != nil {
 			return err
 		}

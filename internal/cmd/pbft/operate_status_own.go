@@ -90,8 +90,7 @@ func (c *cluster) awaitOwn(ctx context.Context, client *pbftclient.Client) (last
 		s.Problems = nil
 		diagnosis := c.diagnose(s)
 		for _, x := range diagnosis.OwnProblems(&diagnosis.Replicas[0]) {
-			s.Problems = append(s.Problems,
-				pbftclient.Problem{Replica: x.Replica, Kind: x.Kind, Text: x.String(), Warning: x.Warning})
+			s.Problems = append(s.Problems, exportProblem(x))
 		}
 		if s.Healthy() {
 			return s, nil
@@ -109,6 +108,10 @@ func (c *cluster) awaitOwn(ctx context.Context, client *pbftclient.Client) (last
 		}
 		return last, nil
 	}
+}
+
+func exportProblem(p health.Problem) pbftclient.Problem {
+	return pbftclient.Problem{Replica: p.Replica, Kind: p.Kind, Text: p.String(), Warning: p.Warning}
 }
 
 // disowns reports whether the operator's replica runs, but no longer with the operator's key. That the others refuse
