@@ -56,10 +56,14 @@ func (c *Client) checkPace(t *timeouts) {
 	case begins:
 		w.witness = c.chooseWitness()
 		c.log.Debug("the primary is slow, so a backup gets copies of the requests", "view", c.view)
-		c.each(func(s *Session) { s.out.each(s.show) })
 	case !w.Shows(check.Now):
 		w.witness = nil
 		w.copies = nil
+	}
+
+	// A request is normally shown as it is sent, but may be older than the witness, or have exceeded the limit on copies.
+	if w.witness != nil {
+		c.each(func(s *Session) { s.out.each(s.show) })
 	}
 }
 

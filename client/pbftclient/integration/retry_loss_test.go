@@ -25,6 +25,7 @@ const (
 func startRoomy(t *testing.T) (*fakes, *pbftclient.Client) {
 	c := startFakes(t, 4)
 	c.info.ClientWindow, c.info.MaxGroup, c.info.MaxGroupBytes = 1024, 256, 256*kib
+	c.info.MaxOperationBytes = 256 * kib
 	for range 100 {
 		k := c.client(func(o *pbftclient.Options) { o.Retry = 0 })
 		if c.connected() != 0 {

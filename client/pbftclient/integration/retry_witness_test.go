@@ -114,7 +114,6 @@ func TestAClientWithoutAWitnessInvolvesTheBackupsWithinEightSeconds(t *testing.T
 				time.Sleep(10 * time.Millisecond)
 
 				took := timed(flood(t, k, 1, tt.size))
-				t.Log(took)
 				if took < time.Second || took > 7*time.Second+noticed+250*time.Millisecond {
 					t.Errorf("the request took %v, want no witness, and a retry within about 8s", took)
 				}
