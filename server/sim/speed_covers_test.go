@@ -47,7 +47,7 @@ func TestL12ARepeatedRefusedGroupIsNoExcuse(t *testing.T) {
 		w.runUntil(t, liesAt+4*oneSecond)
 		t.Logf("%d groups: longest %s %s", groups, us(*longest), w.causes())
 		if w.live.highestView() != 1 || *longest > 2500*millisecond {
-			t.Errorf("L12: the view is %d, want 1 after a pause of at most 2.5 s", w.live.highestView())
+			t.Errorf("L12 at %s: the view is %d, want 1 after a pause of at most 2.5 s", us(w.now), w.live.highestView())
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestL9ABackupCannotDeposeThePrimaryByRepeatingRefusedGroups(t *testing.T) {
 
 			w.runUntil(t, liesAt+6*oneSecond)
 			if w.live.highestView() > 0 {
-				t.Errorf("L9: a correct primary was deposed %s", w.causes())
+				t.Errorf("L9 at %s: a correct primary was deposed %s", us(w.now), w.causes())
 			}
 		})
 	}
@@ -114,7 +114,7 @@ func TestL9CopiesOfLargeWritesDoNotDeposeAPrimaryOnThinLinks(t *testing.T) {
 
 				witnesses += w.cover["witnesses brought by clients"]
 				if w.live.highestView() > 0 {
-					t.Errorf("L9: a correct primary was deposed %s", w.causes())
+					t.Errorf("L9 at %s: a correct primary was deposed %s", us(w.now), w.causes())
 				}
 			})
 		}

@@ -42,15 +42,15 @@ func (w *world) balance(replicas ...int) {
 	})
 }
 
-// keepAccusing makes a faulty backup accuse the first primary all the time, so that with four replicas a single mistaken
-// backup would depose it.
+// keepAccusing makes a faulty backup accuse the first primary all the time, so that with four replicas a single
+// mistaken backup would depose it.
 func (w *world) keepAccusing(faulty int) {
 	liar := w.hosts[faulty].liar
 	liar.behaviours = append(liar.behaviours, &slandering{})
 	w.every(oneSecond, 100*millisecond, func() { liar.Broadcast(&message.Pace{Slow: true}) })
 }
 
-// wantStallsTolerated stalls the primary's disk twice. Replica 3 must not be voting, so that the quorum needs that disk.
+// wantStallsTolerated stalls the primary's disk twice. Replica 3 must not vote, so that the quorum needs that disk.
 func (w *world) wantStallsTolerated(t *testing.T) {
 	t.Helper()
 	const stall = 450 * millisecond
@@ -60,7 +60,7 @@ func (w *world) wantStallsTolerated(t *testing.T) {
 	w.runUntil(t, 13*oneSecond)
 
 	if w.live.highestView() > 0 {
-		t.Errorf("L9: a correct primary was deposed %s", w.causes())
+		t.Errorf("L9 at %s: a correct primary was deposed %s", us(w.now), w.causes())
 	}
 	if *longest < stall/2 || *longest > stall+100*millisecond {
 		t.Errorf("the longest wait was %s, want about the stall of %s", us(*longest), us(stall))
@@ -107,7 +107,7 @@ func TestL12AHalfDeadPrimaryCostsOnePause(t *testing.T) {
 	}{{"its disk hangs", consensus.InDurable}, {"its application hangs", consensus.InExecuted}} {
 		eachSetting(t, c.name, func(t *testing.T, s setting) {
 			w := s.world(0, nil)
-			end := liesAt + s.choose(8000, 24_000)
+			end := liesAt + s.choose(20_000, 200_000) // A hung disk delays nobody until the primary's window is full.
 			w.at(liesAt, func() { w.stall(0, c.kind, 2*end) })
 			before, after := w.meanWait(oneSecond, liesAt), w.meanWait(end-liesAt, end)
 			longest := w.longestWait(0, liesAt)
