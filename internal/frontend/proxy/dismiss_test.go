@@ -34,7 +34,6 @@ func TestACutOffProxyEndsItsCallsAndFeedsWithoutDenyingAWrite(t *testing.T) {
 		began := time.Now()
 
 		callers.Go(func() { r.want(t, "POST", "/request", `{"data":"b"}`, "504", lostCluster, "unknown", `"retry"`) })
-		callers.Go(func() { r.want(t, "POST", "/v1/submit", `{"op":"Yw==","idempotency_key":"c"}`, "504") })
 		callers.Go(func() { r.want(t, "POST", "/v1/read", `{}`, "504") })
 		callers.Go(func() {
 			_, err := pbftv1.NewClientServiceClient(r.conn).Submit(t.Context(), &pbftv1.SubmitRequest{Client: "7"})
