@@ -2,15 +2,19 @@ package membership
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -75,6 +79,37 @@ func readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, error) {
 		b = crypto.AppendBytes(b, key)
 	}
 	cl.digest = cl.id.ValueDigest(crypto.AppendBytes(crypto.AppendBytes(b, x.GetDigest()), cl.settings))
+	return cl, nil
+}
+
+// A Memo remembers the last configuration that was parsed. Correct replicas all send the same one, and checking its
+// keys is most of the work of a search. A Memo is safe for concurrent use, and its zero value is ready to use.
+type Memo struct {
+	mu    sync.Mutex
+	of    [sha256.Size]byte // of is the hash of the message that claim was read from.
+	claim *claim
+}
+
+// readClaim is like the function of that name, but returns the same claim again for the same message.
+func (m *Memo) readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, error) {
+	encoded, err := proto.MarshalOptions{}.MarshalAppend(crypto.AppendBytes(nil, clusterID), x)
+	if err != nil {
+		return nil, err
+	}
+	sum := sha256.Sum256(encoded)
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.claim != nil && m.of == sum {
+		return m.claim, nil
+	}
+
+	cl, err := readClaim(clusterID, x)
+	if err != nil {
+		return nil, err
+	}
+	m.of = sum
+	m.claim = cl
 	return cl, nil
 }
 
@@ -151,6 +186,7 @@ type report struct {
 	response *pbftv1.GetConfigurationResponse // response is nil if the replica cannot answer.
 	present  *claim                           // present is the replica's claim about its current epoch, or nil.
 	err      error
+	at       time.Time // at is when the question ended.
 
 	// id and proofs may be set despite an error, if the endpoint answered with an unexpected key. A refusal has an id.
 	id     crypto.ClusterID
@@ -161,7 +197,7 @@ type report struct {
 }
 
 // fetch asks a replica for its configuration, and for the proofs of the epochs after the given one.
-func fetch(ctx context.Context, g grpc.ClientConnInterface, after uint64) (r report) {
+func (s *search) fetch(ctx context.Context, g grpc.ClientConnInterface, after uint64) (r report) {
 	var last *pbftv1.GetConfigurationResponse
 	proofs, err := epochproof.Collect(after, func(after uint64) (page [][]byte, more bool, err error) {
 		last, err = pbftv1.NewConfigurationServiceClient(g).GetConfiguration(ctx,
@@ -175,7 +211,7 @@ func fetch(ctx context.Context, g grpc.ClientConnInterface, after uint64) (r rep
 		}
 		return r
 	}
-	present, err := readClaim(last.GetClusterId(), last.GetPresent())
+	present, err := s.Memo.readClaim(last.GetClusterId(), last.GetPresent())
 	if err != nil {
 		return report{err: err}
 	}

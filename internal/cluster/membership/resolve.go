@@ -61,6 +61,9 @@ type Resolver struct {
 
 	// Patient makes the Resolver keep asking, instead of failing, while too few replicas are reachable.
 	Patient bool
+
+	// Memo, if it is not nil, saves parsing a configuration that an earlier call of Resolve has seen.
+	Memo *Memo
 }
 
 // A Resolution is what a Resolver has found out.
@@ -83,6 +86,7 @@ type Resolution struct {
 // epoch is confirmed, and otherwise wraps ErrUnconfirmed, ErrOutdated, ErrDenied or ErrConflict.
 func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 	asking, cancel := context.WithCancel(ctx)
+	r.Memo = cmp.Or(r.Memo, new(Memo))
 	s := &search{Resolver: r, start: c, cluster: c, reports: make(chan delivery)}
 	err := s.run(asking)
 	cancel()
@@ -201,8 +205,14 @@ func (s *search) askAll(ctx context.Context) {
 			if !dialing.Pause(ctx, src.conn, pause) {
 				return
 			}
+
+			// An answer that has waited while the machine slept must not count as new.
+			asked := time.Now()
+			r := s.ask(ctx, src, after)
+			r.at = asked.Add(min(time.Since(asked), askTimeout))
+
 			select {
-			case s.reports <- delivery{from: src, report: s.ask(ctx, src, after)}:
+			case s.reports <- delivery{from: src, report: r}:
 			case <-ctx.Done():
 			}
 		})
@@ -251,7 +261,7 @@ func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 
-	r := fetch(ctx, src.conn, after)
+	r := s.fetch(ctx, src.conn, after)
 	if !HasOtherKey(r.err) {
 		return r
 	}
@@ -262,7 +272,7 @@ func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 	}
 	defer func() { _ = l.Close() }()
 
-	stranger := fetch(ctx, l, after)
+	stranger := s.fetch(ctx, l, after)
 	r.id = stranger.id
 	r.proofs = stranger.proofs
 	r.strangerClaim = stranger.present

@@ -3,9 +3,20 @@ package membership
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
+
+// Lifetime is how long a replica's word that an epoch is current counts towards a confirmation. Without a limit, a
+// correct replica that has since been cut off would help retired keys to complete a quorum.
+const Lifetime = 5 * time.Second
+
+// IsRecent reports whether t is less than Lifetime ago. It consults both clocks, because the monotonic one may stand
+// still while the machine sleeps.
+func IsRecent(t time.Time) bool {
+	return time.Since(t) < Lifetime && time.Since(t.Round(0)) < Lifetime
+}
 
 // Voters returns the voters of the current epoch, whose answers are the only ones that count.
 func (c *Cluster) Voters() quorum.Voters { return quorum.NewVoters(c.anchor.Voters...) }
@@ -73,7 +84,7 @@ func (s *search) verdict() error {
 	c := s.cluster
 	needed := c.anchor.Quorum
 	voters := len(c.anchor.Voters)
-	confirming := s.count(c.confirms)
+	confirming := s.count(func(r *report) bool { return c.confirms(r) && IsRecent(r.at) })
 	// Before the first change, some replicas may run a release that cannot report its configuration while others
 	// can, so count both kinds.
 	if !c.established() && s.count((*report).unchanging) > 0 {
@@ -141,6 +152,8 @@ func (s *search) objection(src *source) string {
 		return fmt.Sprintf("it is in epoch %d, with other members", r.present.epoch)
 	case c.established() && r.present.epoch > c.Epoch():
 		return fmt.Sprintf("it claims to be in epoch %d, but sends no proof", r.present.epoch)
+	case !IsRecent(r.at):
+		return "it has stopped answering"
 	}
 	return ""
 }
