@@ -19,7 +19,7 @@ import (
 // can change, the client therefore holds each new stream back until a quorum has confirmed the client's epoch.
 // One attempt to get that confirmation is called a round, and the first round runs while the first streams are
 // opening. A stream that stays open needs no further confirmation, because a correct replica announces every
-// later epoch on it.
+// later epoch on it. Streams that are reopened together need no round either; see cluster_greeting.go.
 
 const (
 	// confirmGrace is how long the client waits for the other replicas once a quorum has answered.
@@ -39,7 +39,10 @@ type confirmation struct {
 	wanted    bool   // wanted is set if a call needs a new round.
 	resting   bool   // resting is set during the pause before a round is repeated.
 
-	standing standing
+	reopening reopening
+	standing  standing
+	noted     *membership.Cluster // noted is the state of the cluster from which standing was read.
+	claims    membership.Memo     // claims has a lock of its own.
 
 	// refusal is the error that calls return if the last round failed, and nil otherwise. refusedIn is the number of the
 	// round that failed.
@@ -148,6 +151,7 @@ func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
 		Dialer:  c.dialer(),
 		Grace:   grace,
 		Patient: true,
+		Memo:    &c.confirm.claims,
 		Conn: func(e membership.Endpoint) grpc.ClientConnInterface {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -208,7 +212,7 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 	case err == nil:
 		confirm.confirmed++
 		confirm.refusal = nil
-		c.admitStreams()
+		c.admitStreams(c.voters.Where(func(int) bool { return true }))
 	case errors.Is(err, ErrOutdatedConfig):
 		if !c.leftBehind() {
 			c.log.Error("the client cannot use the cluster", "err", err)
@@ -252,10 +256,10 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 	return settled, stop
 }
 
-// admitStreams admits the streams that were held back for a confirmation.
-func (c *Client) admitStreams() {
+// admitStreams admits the streams of the given replicas, if they were held back for a confirmation.
+func (c *Client) admitStreams(confirmed quorum.Set) {
 	for _, k := range c.conns {
-		if !k.unconfirmed {
+		if !k.unconfirmed || !confirmed.Has(k.index) {
 			continue
 		}
 

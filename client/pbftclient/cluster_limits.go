@@ -127,6 +127,7 @@ func (c *Client) learn(k *conn, view uint64) {
 	if reached > c.view {
 		c.view = reached
 		c.wakeTarget()
+		c.retryLoop.hurry() // It redirects the requests that went to the previous primary.
 	}
 }
 

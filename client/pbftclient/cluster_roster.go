@@ -88,6 +88,9 @@ func (c *Client) adopt(known *membership.Cluster) {
 	}
 	c.know(known)
 
+	// Greetings can only show that nothing has changed, so the streams that are opening now wait for the round.
+	c.confirm.reopening = reopening{}
+
 	// A replica is identified by its key. One that has only moved keeps its conn, and its votes still count.
 	for i := len(c.conns); i < len(known.Replicas()); i++ {
 		c.conns = append(c.conns, &conn{c: c, index: i, end: func() {}})

@@ -21,8 +21,19 @@ func (c *Client) standing() standing {
 	return c.confirm.standing
 }
 
+// hasNoted reports whether the standing was read from this state of the cluster. Settings change only with the epoch.
+func (c *Client) hasNoted(cluster *membership.Cluster) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.confirm.noted == cluster
+}
+
 // noteAdmins updates the client's standing. found must have been confirmed by a quorum.
 func (c *Client) noteAdmins(found membership.Resolution) {
+	if c.hasNoted(found.Cluster) {
+		return
+	}
+
 	c.noteReadRules(found)
 	if c.o.Signer == nil {
 		return
@@ -34,6 +45,7 @@ func (c *Client) noteAdmins(found membership.Resolution) {
 	own := &c.confirm.standing
 	own.several = found.SeveralAdmins()
 	if err == nil {
+		c.confirm.noted = found.Cluster
 		own.version = latest.Config.RulesVersion
 		own.listed = slices.Contains(latest.Config.Admins, publicKey(c.o.Signer))
 		own.unowned = own.version == 0

@@ -188,13 +188,20 @@ func (k *conn) run() {
 	}
 }
 
+// A streamAttempt describes how a stream was opened.
+type streamAttempt struct {
+	cancel        context.CancelFunc // cancel ends the stream.
+	asked         time.Time          // asked is when the client asked for the stream.
+	confirmations uint64             // confirmations is the number of rounds that had confirmed the epoch by then.
+}
+
 // stream opens a stream and serves it until it fails.
 func (k *conn) stream() error {
 	ctx, cancel := context.WithCancel(k.ctx)
 	defer cancel()
 
 	// The count is taken first, so that begin can tell whether a confirmation is newer than this stream.
-	confirmations := k.c.confirmations()
+	a := streamAttempt{cancel: cancel, confirmations: k.c.confirmations(), asked: time.Now()}
 
 	// The size limit is repeated here because a shared link may have been dialled with a lower one.
 	stream, err := pbftv1.NewClientServiceClient(k.grpc).Session(ctx, grpc.MaxCallRecvMsgSize(maxMessage))
@@ -211,7 +218,7 @@ func (k *conn) stream() error {
 	if in.Info == nil {
 		return errors.New("its first message does not contain the server information")
 	}
-	if err := k.begin(in.Info, cancel, confirmations, time.Since(opened)); err != nil {
+	if err := k.begin(in.Info, a, time.Since(opened)); err != nil {
 		return err
 	}
 
@@ -249,9 +256,8 @@ func (k *conn) read(stream grpc.ClientStream) (*wire.SessionResponse, error) {
 }
 
 // begin handles the first message of a stream. If the members can change, it holds the stream back unless the client's
-// epoch has been confirmed since the stream was opened. confirmations is the number of confirmations that had completed
-// when the stream was opened, and trip is how long the message took to arrive.
-func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmations uint64, trip time.Duration) error {
+// epoch has been confirmed since the stream was opened. trip is how long the message took to arrive.
+func (k *conn) begin(info *wire.ServerInfo, a streamAttempt, trip time.Duration) error {
 	c := k.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -259,19 +265,20 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmat
 	if k.replaced() {
 		return errReplaced
 	}
-	k.cancel = cancel
+	k.cancel = a.cancel
 
 	// The measurement is recorded last, because only connected replicas count towards the client's round trip.
 	defer k.measured(trip)
 
-	confirmedSince := c.confirm.confirmed > confirmations && c.confirm.refusal == nil
+	confirmedSince := c.confirm.confirmed > a.confirmations && c.confirm.refusal == nil
 	if !c.membersCanChange() || confirmedSince {
 		return k.admit(info)
 	}
 
 	k.unconfirmed = true
 	k.info = info
-	c.confirmSoon()
+	k.welcomeBack(a.asked)
+	c.confirmHeld()
 	return nil
 }
 
@@ -371,6 +378,8 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	wasUp := k.up
 	k.up = false
 	k.err = err
+	c.confirm.reopening.drop(k.index)
+	c.confirmHeld()
 	if !wasUp {
 		return nil
 	}

@@ -32,6 +32,7 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	// description is kept, for admitStreams.
 	if k.unconfirmed || k.rejected != nil {
 		k.info = cmp.Or(in.Info, k.info)
+		c.noticeEpoch()
 		return nil, nil
 	}
 

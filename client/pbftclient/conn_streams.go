@@ -24,7 +24,7 @@ const (
 	// requests in flight. Otherwise it keeps a stream to every replica.
 	AutoStreams Streams = iota
 
-	// OneStream keeps one stream, except at the start and for a while after a fault.
+	// OneStream keeps one stream, except at the start, for a while after a fault, and while it follows a feed.
 	OneStream
 
 	// AllStreams always keeps a stream to every replica.
@@ -44,7 +44,7 @@ const (
 	// The hold is the time for which a client keeps all streams before it switches to one. It starts at firstHold, which
 	// is longer than a short-lived program runs. It doubles, up to maxHold, whenever the client has to abandon its single
 	// stream soon after switching, so that a faulty replica can only rarely delay the client. If a new epoch was the
-	// cause, the hold is at least longHold. AutoStreams also waits up to longHold for a missing replica.
+	// cause, the hold is at least longHold. AutoStreams also waits up to longHold for a replica that is about to vouch.
 	firstHold = 250 * time.Millisecond
 	longHold  = 10 * time.Second
 	maxHold   = time.Minute
@@ -69,8 +69,9 @@ type streams struct {
 	hold    time.Duration // the minimum time to stay in the direct phase
 	lost    time.Duration // the total time that callers have waited before giving up
 
-	// keptUntil is when the client may next give up streams, after a read that needed them; see preparePinned.
+	// keptUntil is when the client may next give up streams, after a read or a feed that needed them.
 	keptUntil int64
+	feeds     int // the number of open streams of pages
 
 	// served is set once the forwarding replica has sent a valid voucher, which shows that it has read the tickets and
 	// everything that was sent before them.
@@ -119,7 +120,7 @@ func (c *Client) chooseStreams(now, oldest int64) {
 
 // wantsOneStream reports whether the client should switch to one stream. load is the number of calls in flight.
 func (c *Client) wantsOneStream(load int) bool {
-	if c.now() < c.streams.keptUntil || c.pace.witnessing.witness != nil {
+	if c.streams.feeds > 0 || c.now() < c.streams.keptUntil || c.pace.witnessing.witness != nil {
 		return false
 	}
 
@@ -128,13 +129,20 @@ func (c *Client) wantsOneStream(load int) bool {
 		return false
 	}
 
-	// Wait for missing replicas, because adding one later means reconnecting to all of them.
-	complete := c.upMembers() == c.n || time.Duration(c.now()-c.streams.since) > longHold
+	// Adding a replica later means reopening the streams to all of them.
+	complete := !slices.ContainsFunc(c.conns, (*conn).isOnItsWay) || time.Duration(c.now()-c.streams.since) > longHold
 	light := c.isCrowded(target) && load <= lightLoad
 
 	// Over a long distance, routing vouchers through the primary would add one network delay to a write, and two
 	// to a read.
 	return c.o.Streams == OneStream || (c.o.Streams == AutoStreams && complete && light && c.isNear(target))
+}
+
+// isOnItsWay reports whether a replica cannot vouch yet, but probably soon will. One that has failed, or has stopped
+// answering, may be away for long.
+func (k *conn) isOnItsWay() bool {
+	firstAttempt := !k.absent() && !k.wasUp && k.err == nil
+	return firstAttempt || k.unconfirmed || (k.up && !k.normal)
 }
 
 // noticeCrowd records whether f+1 replicas report many clients. The backups stop doing so once those clients have
@@ -218,8 +226,11 @@ func (c *Client) useAllStreams(why string) {
 	state.phase = returning
 	state.hold = min(2*max(state.hold, firstHold), maxHold)
 
+	r := &c.confirm.reopening
+	*r = reopening{began: time.Now()}
 	for _, k := range c.conns {
 		if k.suspended {
+			r.streams = r.streams.With(k.index)
 			k.suspended = false
 			close(k.resume)
 		}
@@ -236,6 +247,7 @@ func (k *conn) suspend() {
 		k.suspended = true
 		k.dismissed = true
 		k.resume = make(chan struct{})
+		k.c.confirm.reopening.drop(k.index)
 		k.c.each(func(s *Session) { s.opening[k.index] = false })
 		k.cancel()
 	}

@@ -51,6 +51,7 @@ func (s feedSource) Stream(
 	if err != nil {
 		return err
 	}
+	defer s.release()
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -73,18 +74,32 @@ func (s feedSource) Stream(
 }
 
 // link returns the connection to a replica. As with replies, pages count only once the replica's session stream has
-// been admitted, which shows that it belongs to this cluster and that a quorum has confirmed the members.
+// been admitted, which shows that it belongs to this cluster and that a quorum has confirmed the members. Unless it
+// fails, the caller must call release.
 func (s feedSource) link(epoch uint64, replica int) (grpc.ClientConnInterface, error) {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// Only on that stream would a replica announce that its key is retired, so vouchers cannot take its place.
+	c.useAllStreams("a feed needs them")
+
 	k := c.conns[replica]
-	admitted := k.up || k.suspended
-	if epoch != c.epoch || k.absent() || !admitted {
+	if epoch != c.epoch || k.absent() || !k.up {
 		return nil, errNotConfirmed
 	}
+	c.streams.feeds++
 	return k.grpc, nil
+}
+
+// release notes that a stream of pages has ended. Another one usually follows, so the client keeps its streams for now.
+func (s feedSource) release() {
+	c := s.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.streams.feeds--
+	c.streams.keptUntil = c.now() + int64(longHold)
 }
 
 // Verdict implements feed.Source.

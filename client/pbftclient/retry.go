@@ -66,10 +66,15 @@ func (c *Client) interval() time.Duration {
 // answers, the less often its clients check.
 func (c *Client) longInterval() time.Duration {
 	var interval time.Duration
-	if target, _ := c.target(); target != nil && c.isCrowded(target) && !c.mayBringWitness() {
+	target, _ := c.target()
+	crowded := target != nil && c.isCrowded(target) && !c.mayBringWitness()
+	if crowded {
 		interval = min(c.pace.clientWait.longest(), c.o.Retry) / 4
 	}
-	if c.streams.phase == vouched {
+
+	// No wait has been measured yet under a new primary, which is just when a crowd can least afford frequent checks.
+	changing := crowded && c.pace.clientWait.longest() == 0
+	if changing || c.streams.phase == vouched {
 		interval = max(interval, min(longCheckInterval, c.o.Retry/10))
 	}
 	return interval
@@ -269,6 +274,9 @@ func (s *Session) retry(req *slot, t *timeouts) {
 
 // sendElsewhere arranges to resend the requests that were sent on k's failed stream. If k is the primary, they count as
 // lost, so the oldest of them go to all replicas and make the backups start their timers.
+//
+// In a crowd, they wait for the next primary, or for their usual timeout. The backups replace a dead primary without
+// being asked, and would only be held up by copies of everybody's requests.
 func (s *Session) sendElsewhere(k *conn) {
 	c := s.c
 	wasPrimary := c.settled && c.members[c.view%uint64(len(c.members))] == k.index
@@ -276,6 +284,7 @@ func (s *Session) sendElsewhere(k *conn) {
 	s.out.each(func(r *slot) {
 		switch {
 		case !r.sent || r.to != k.index:
+		case wasPrimary && c.isCrowded(k) && r.inFlight > 0:
 		case wasPrimary:
 			r.markLost()
 		default:

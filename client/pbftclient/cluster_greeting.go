@@ -1,0 +1,81 @@
+package pbftclient
+
+import (
+	"time"
+
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+)
+
+// Every stream begins with a greeting, in which its replica names its epoch. A client that returns from one stream to
+// all of them thus hears from a quorum anyway, and needs no round if the epoch is unchanged. That matters because all
+// clients of a crowd return at the same moment, when the primary changes. client.md argues why it is safe.
+
+// A reopening is a set of streams that the client has opened together. Only they can confirm each other: an older
+// stream may lead to a correct replica whose news of a later epoch has not got through.
+type reopening struct {
+	streams quorum.Set // streams holds the replicas whose stream is still opening, or has stayed open.
+	began   time.Time  // began is when the client asked for the first of these streams.
+}
+
+// drop takes a replica out of the reopening, because its stream has ended.
+func (r *reopening) drop(replica int) { r.streams = r.streams.Without(replica) }
+
+// agrees reports whether the replica claims to be in the client's cluster and epoch.
+func (k *conn) agrees() bool {
+	c := k.c
+	return k.info.Cluster == c.cluster && k.info.Epoch == c.epoch && k.info.Replicas == c.n
+}
+
+// welcomeBack handles the held stream of a replica that was missing when the client gave up its other streams. The
+// client has to reopen those in order to get that replica's vouchers, so it lets all of them confirm each other. asked
+// is when the client asked for the held stream.
+func (k *conn) welcomeBack(asked time.Time) {
+	c := k.c
+	if c.streams.phase != vouched || !k.agrees() {
+		return
+	}
+
+	c.useAllStreams("a replica is back")
+	r := &c.confirm.reopening
+	r.streams = r.streams.With(k.index)
+	r.began = asked
+}
+
+// confirmHeld admits the held streams of the reopening if a quorum of its streams agrees with the client. It leaves all
+// other cases to a round.
+func (c *Client) confirmHeld() {
+	if !c.holdsStreams() {
+		return
+	}
+
+	// A single replica's claim of a later epoch outweighs any quorum, if it has the proof. A round asks for that.
+	r := &c.confirm.reopening
+	if !membership.IsRecent(r.began) || c.ahead() != 0 || c.confirm.refusal != nil {
+		c.confirmSoon()
+		return
+	}
+
+	greeted := r.streams & c.voters.Where(func(i int) bool { return c.conns[i].up || c.conns[i].unconfirmed })
+	agreeing := c.voters.Where(func(i int) bool { return greeted.Has(i) && c.conns[i].agrees() })
+	awaited := r.streams &^ greeted
+	if c.voters.Decide(agreeing) {
+		c.admitStreams(agreeing)
+	}
+
+	held := c.voters.Where(func(i int) bool { return c.conns[i].unconfirmed })
+	switch {
+	case held == 0:
+	case held&^agreeing != 0, !c.voters.Decide(agreeing | awaited):
+		c.confirmSoon()
+	default:
+		// An awaited replica may be frozen, and a round can do without it if another stream has stayed open.
+		time.AfterFunc(c.greetingPatience(), c.confirmSoon)
+	}
+}
+
+// greetingPatience returns how long a held stream waits for the other greetings. That is longer in a busy cluster,
+// where rounds would only add to the load that delays them.
+func (c *Client) greetingPatience() time.Duration {
+	return min(max(c.lateAfter()/2, 3*c.pace.clientWait.longest()), membership.Lifetime)
+}

@@ -1,0 +1,264 @@
+//go:build !quick
+
+package integration_test
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+)
+
+// A retirement takes the keys of replicas 1 and 2 out of a cluster, while a client hears nothing from replicas 0 and 3.
+// The two keys then answer for a twin of the cluster, which is still in the old epoch and has another state.
+type retirement struct {
+	t          *testing.T
+	real, twin *replicatest.Cluster
+	fronts     []*keyedFront
+	client     *pbftclient.Client
+}
+
+var retired = []int{1, 2}
+
+func prepareRetirement(t *testing.T, streams pbftclient.Streams) *retirement {
+	public, admin, err := ed25519.GenerateKey(nil)
+	check(t, err)
+	files, lines := replicatest.MakeKeys(t, 4)
+	settings := fmt.Sprintf("cluster_id: a%063d\nclient_auth: signature\nadmins: [%s]\n"+
+		"state_machine: kv\nckpt_interval: 8\ndurability: disk\n", 7, crypto.FormatPublicKey(public))
+
+	start := func(value string) *replicatest.Cluster {
+		c := replicatest.StartWith(t, t.TempDir(), copyKeys(t, files), lines, settings)
+		c.Admin = admin
+		_, err := c.AdminClient().Submit(deadline(t), []byte("put k "+value))
+		check(t, err)
+		return c
+	}
+	r := &retirement{t: t, real: start("true"), twin: start("forged")}
+	r.fronts = startKeyedFronts(t, r.real)
+	r.client = dialKeyedFronts(t, r.real, r.fronts, "admin/client", streams)
+
+	want := map[pbftclient.Streams]int{pbftclient.OneStream: 1, pbftclient.AllStreams: 4}[streams]
+	testport.Until(t, "the client has settled on its streams", func() bool {
+		_, err := r.client.Submit(deadline(t), []byte("get k"))
+		check(t, err)
+		return openStreams(r.fronts) == want
+	})
+	return r
+}
+
+// copyKeys copies key files to another directory, because a replica notes beside its key that it has run.
+func copyKeys(t *testing.T, files []string) (copies []string) {
+	dir := t.TempDir()
+	for i, file := range files {
+		key, err := os.ReadFile(file)
+		check(t, err)
+		copies = append(copies, filepath.Join(dir, filepath.Base(file)))
+		check(t, os.WriteFile(copies[i], key, 0o600))
+	}
+	return copies
+}
+
+// change orders an edit of the configuration, waits for its epoch, and returns the new settings.
+func (r *retirement) change(edit func(*config.Config)) (settings []byte) {
+	admin := r.real.AdminClient()
+	before, err := admin.Status(deadline(r.t))
+	check(r.t, err)
+
+	change, err := admin.PlanChange(deadline(r.t), func(next *config.Config) error {
+		edit(next)
+		return nil
+	})
+	check(r.t, err)
+	_, err = admin.Reconfigure(deadline(r.t), change)
+	check(r.t, err)
+	check(r.t, admin.AwaitEpoch(deadline(r.t), before.Epoch+1))
+	return change.Settings
+}
+
+func (r *retirement) changeKeys() {
+	files, lines := replicatest.MakeKeys(r.t, 4)
+	for _, i := range retired {
+		check(r.t, os.Rename(files[i], r.real.Keys[i]+".next"))
+		r.change(func(c *config.Config) { c.Nodes[i].Key = keyIn(lines[i]) })
+	}
+}
+
+func (r *retirement) changeMembers() {
+	files, lines := replicatest.MakeKeys(r.t, len(retired))
+	for k, i := range retired {
+		port := testport.ReservePair(r.t, 100)
+		added := config.Node{Host: "127.0.0.1", Port: port, PeerPort: port + 100, Key: keyIn(lines[k])}
+		cfg, err := r.real.Config.WithShared(r.change(func(c *config.Config) { c.Nodes = append(c.Nodes, added) }))
+		check(r.t, err)
+
+		cfg.Joining = []string{added.Key}
+		cfg.ClusterState = config.Existing
+		r.real.Join(cfg, files[k])
+		r.real.WaitReady(4 + k)
+
+		r.change(func(c *config.Config) { c.Nodes[i] = config.Node{Removed: true} })
+		r.real.WaitRemoved(i)
+	}
+}
+
+func (r *retirement) seal() {
+	c := r.real
+	time.Sleep(100 * time.Millisecond) // All replicas must have executed the same batches.
+	c.Stop()
+
+	next := *c.Config
+	next.Epoch++
+	next.DataDir = r.t.TempDir()
+	next.Nodes = append([]config.Node(nil), next.Nodes...)
+	files, lines := replicatest.MakeKeys(r.t, 4)
+	for _, i := range retired {
+		c.Keys[i] = files[i]
+		next.Nodes[i].Key = keyIn(lines[i])
+	}
+
+	var votes []string
+	for i := range next.Nodes {
+		sealed, err := replica.Seal(replica.SealOptions{Dir: c.DataDir(i), Config: &next, Index: i, KeyFile: c.Keys[i]})
+		check(r.t, err)
+		votes = append(votes, sealed.Vote)
+	}
+	next.Sealed = votes
+	c.Config = &next
+	c.RestartAll()
+}
+
+// cutOff lets nothing through to the client while the keys are retired. Its streams stay open, and still name the old
+// epoch. Only those to the retired replicas then end, if it has any.
+func (r *retirement) cutOff(retire func(*retirement)) {
+	for _, f := range r.fronts {
+		f.block()
+	}
+	retire(r)
+
+	for _, i := range retired {
+		if openStreams(r.fronts[i:i+1]) > 0 {
+			r.fronts[i].server.Stop()
+			r.fronts[i].start()
+		}
+	}
+}
+
+// fallAsleep suspends the client's traffic at the worst moment. It has lost its primary and asked for new streams, and
+// only replica 3 has answered, in the old epoch.
+func (r *retirement) fallAsleep(retire func(*retirement)) {
+	for _, f := range r.fronts[:3] {
+		f.block()
+	}
+	r.fronts[0].server.Stop()
+	time.Sleep(time.Second)
+
+	r.fronts[3].block()
+	retire(r)
+	time.Sleep(6 * time.Second)
+}
+
+// wantNoAnswers lets the retired keys answer, and fails the test if the client believes anything.
+func (r *retirement) wantNoAnswers() {
+	for _, i := range retired {
+		r.fronts[i].standFor(r.twin, i)
+		r.fronts[i].unblock()
+	}
+
+	// This is long enough for a read to give up on a quorum, and to be ordered.
+	soon := func() context.Context {
+		ctx, cancel := context.WithTimeout(r.t.Context(), 7*time.Second)
+		r.t.Cleanup(cancel)
+		return ctx
+	}
+
+	for entry, err := range r.client.FollowLog(soon(), pbftclient.Position{}) {
+		if err == nil {
+			r.t.Errorf("the feed has the entry %q", entry.Op)
+		}
+		break
+	}
+	if result, err := r.client.Submit(soon(), []byte("get k")); err == nil {
+		r.t.Errorf("a write returned %q", result.Value)
+	}
+	if result, err := r.client.Read(soon(), []byte("get k")); err == nil {
+		r.t.Errorf("a read returned %q", result.Value)
+	}
+	if status, err := r.client.Status(soon()); err == nil && (status.Unconfirmed == nil || status.Healthy()) {
+		r.t.Errorf("the status confirms epoch %d", status.Epoch)
+	}
+}
+
+// wantValue lets the client hear replicas 0 and 3 of a cluster, and fails the test unless it then reads a value.
+func (r *retirement) wantValue(c *replicatest.Cluster, want string) {
+	for _, i := range []int{0, 3} {
+		f := r.fronts[i]
+		f.server.Stop()
+		f.standFor(c, i)
+		f.unblock()
+		f.start()
+	}
+
+	result, err := r.client.Submit(deadline(r.t), []byte("get k"))
+	if err != nil || string(result.Value) != want {
+		r.t.Errorf("with a quorum: got %q, %v; want %q", result.Value, err, want)
+	}
+}
+
+func TestAStreamThatStayedOpenDoesNotConfirmRetiredKeys(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := prepareRetirement(t, pbftclient.OneStream)
+		r.cutOff((*retirement).changeKeys)
+		r.wantNoAnswers()
+	})
+}
+
+func TestAClientBelievesNoRetiredMembers(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	changes := map[string]func(*retirement){
+		"keys":    (*retirement).changeKeys,
+		"members": (*retirement).changeMembers,
+		"seal":    (*retirement).seal,
+	}
+	situations := map[string]struct {
+		streams pbftclient.Streams
+		miss    func(*retirement, func(*retirement))
+	}{
+		"cut off with one stream":  {streams: pbftclient.OneStream, miss: (*retirement).cutOff},
+		"cut off with all streams": {streams: pbftclient.AllStreams, miss: (*retirement).cutOff},
+		"asleep while reopening":   {streams: pbftclient.OneStream, miss: (*retirement).fallAsleep},
+	}
+
+	for change, retire := range changes { //maporder: each for itself
+		for name, situation := range situations { //maporder: each for itself
+			t.Run(change+", "+name, func(t *testing.T) {
+				t.Parallel()
+				testport.Simulate(t, func(t *testing.T) {
+					r := prepareRetirement(t, situation.streams)
+					situation.miss(r, retire)
+					r.wantNoAnswers()
+
+					// No proof leads across a seal. That case shows instead that the twin lacks nothing but a quorum of keys.
+					if change == "seal" {
+						r.wantValue(r.twin, "forged")
+					} else {
+						r.wantValue(r.real, "true")
+					}
+				})
+			})
+		}
+	}
+}
