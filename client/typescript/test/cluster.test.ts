@@ -11,6 +11,7 @@ import { manual } from "./scenarios/manual.js";
 import { asyncioMirror, lossySeal, mirrors, restore, trimmedMirrors } from "./scenarios/mirror.js";
 import { once, onceWithoutHistory } from "./scenarios/once.js";
 import { outcomes, trimmedHistory } from "./scenarios/outcomes.js";
+import { primaries } from "./scenarios/primaries.js";
 import { released } from "./scenarios/released.js";
 import { seals } from "./scenarios/seals.js";
 import { forking, sharing } from "./scenarios/sharing.js";
@@ -50,7 +51,7 @@ try {
   await cluster.start();
   for (const name of ["north", "web"])
     await cluster.pbft("space", "set", `${name}/`, "--write", name, "--quota", "10MiB");
-  await inBothLanguages({ ...kv, ...mirrors });
+  await inBothLanguages({ ...primaries, ...kv, ...mirrors });
   await test("a mirror in asyncio survives a cancelled wait", limit, () => asyncioMirror(cluster));
   await test("the requests that the releases have stored are executed once", limit, (t) => released(t, cluster));
   await test("the manual's programs for kv print what it says", limit, () => manual(cluster, "north/colour"));

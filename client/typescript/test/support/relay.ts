@@ -64,6 +64,7 @@ export class Relay {
   /** All other calls get this treatment. */
   otherwise = honest;
   readonly calls: Call[] = [];
+  readonly paths: string[] = [];
   port = 0;
   /** If this is set, as USER:PASSWORD, the relay refuses other callers as a web server would. */
   credentials = "";
@@ -93,6 +94,7 @@ export class Relay {
       return void response.writeHead(401).end("<h1>Unauthorized</h1>");
     }
 
+    this.paths.push(request.url ?? "");
     const call = (await json(request)) as Call;
     this.calls.push(call);
     const forward = async (call: Call) => {
