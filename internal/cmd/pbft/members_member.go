@@ -198,8 +198,7 @@ func (p *program) memberKeyCommand() *cobra.Command {
 on the replica's host, which prints KEY and later completes the change there. You and
 the approvers are warned if the running replica lacks that key, and would stop.
 
-If a replica has lost its key, create a new key file on its host, pass the public key
-as KEY, and then start the replica.`,
+If the replica's key is lost or has leaked, use "` + p.names.Self + ` member replace" instead.`,
 		Args: cli.Args(1, 2, "an index and an optional key"),
 	}
 	return p.editCommand(cmd, editor{advise: p.howToChangeKey, parse: func(args []string) (pbftclient.Edit, error) {
