@@ -84,7 +84,8 @@ func (s *Server) withQuestionToken(ctx context.Context, in *pbftv1.ProveRequest)
 	// Such a token holds the question's digest in place of a replica's key. It thus works at every replica, but whoever
 	// relays it can ask nothing else with it.
 	if err == nil && string(token.Replica) != string(signedanswer.QuestionDigest(s.cluster, in)) {
-		err = errors.New("the token was made for another question or another cluster: see docs/receipts.md")
+		err = errors.New("the signature in the field token is for another question or another cluster: " +
+			"see docs/internals/answers.md")
 	}
 	if err == nil {
 		err = errors.Join(token.Check(token.Replica, time.Now()), token.Verify(s.cluster))

@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Subject says what a question is about. docs/receipts.md defines the result of each.
+// Subject says what a question is about. docs/internals/answers.md defines the result of each.
 type Subject int32
 
 const (
@@ -125,7 +125,7 @@ type ProveRequest struct {
 	Nonce []byte `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// The latest epoch that the caller has verified. The chain begins after it.
 	ProofsAfter uint64 `protobuf:"varint,5,opt,name=proofs_after,json=proofsAfter,proto3" json:"proofs_after,omitempty"`
-	// A token for this one question (docs/receipts.md). If it is set, its key is the caller.
+	// A signature of this one question (docs/internals/answers.md). If it is set, its key is the caller.
 	Token string `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
 	// Asks for this replica's signature alone. That proves only what it has said.
 	Own           bool `protobuf:"varint,7,opt,name=own,proto3" json:"own,omitempty"`
