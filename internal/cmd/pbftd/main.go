@@ -119,7 +119,8 @@ func (p *program) overview() cli.Overview {
 		Everyday: []string{"demo", "init", "etcd", "program", "config", "check", "recover"},
 		Flags:    []string{"index", "all", "config"},
 		Notes: "To create a cluster with keys, and run it on this machine until Ctrl-C:\n" +
-			p.names.Example(create, "--all -c demo/"+defaultConfig),
+			p.names.Example(create, "--all -c demo/"+defaultConfig) + "\n" +
+			`Several organisations found a cluster with "describe" and then "assemble".`,
 	}
 }
 

@@ -237,8 +237,8 @@ func defineAcceptLoss(cmd *cobra.Command, accept *bool) {
 }
 
 var errDropsOwnLog = errors.New("this host has not voted, because requests that it may have answered would be lost. " +
-	`To keep them, seal this host's own data. To give them up, as after "Two histories" in docs/recovery.md, ` +
-	"repeat with --accept-loss")
+	"To keep them, seal this host's own data or, if that is lost, a fresh copy of a survivor's. " +
+	`To give them up, as after "Two histories" in docs/recovery.md, repeat with --accept-loss`)
 
 // refuseLoss deletes a sealed state that lacks batches, and returns the error for it.
 func refuseLoss(s *offline.Sealed) error {
