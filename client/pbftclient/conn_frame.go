@@ -63,6 +63,9 @@ func (f *frame) add(s *Session, req *slot) bool {
 		len(f.group().Requests) < f.limits.group &&
 		f.bytes+need <= f.limits.groupBytes &&
 		f.requests[count-1].Number < req.number
+
+	// Rules that lack ordered reads refuse the whole group of one, which must not take other requests with it.
+	joinsLast = joinsLast && (f.requests[count-1].Kind == request.KindRead) == req.call.Read
 	if !joinsLast {
 		if len(f.out.Groups) >= wire.MaxItems {
 			return false
