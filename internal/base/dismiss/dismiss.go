@@ -8,8 +8,9 @@
 // become rarer as the outage lasts, because the whole cluster may be down, in which case all callers come back.
 //
 // The port stays open. Closing it would hide the probes and the reason for the failure, and gRPC clients would wait up
-// to two minutes between their attempts to connect. HTTP connections are closed only after a response, because curl
-// repeats a request whose reused connection ends without one.
+// to two minutes between their attempts to connect. A balancer that needs a refusal gets a second port, which does
+// close. HTTP connections are closed only after a response, because curl repeats a request whose reused connection ends
+// without one.
 package dismiss
 
 import (

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,6 +26,7 @@ const (
 	// ListenFlag is the name of the flag that sets Flags.Listen.
 	ListenFlag = "listen-client-urls"
 	probesFlag = "listen-metrics-urls"
+	readyFlag  = "listen-ready-urls"
 	notifyFlag = "watch-progress-notify-interval"
 )
 
@@ -44,12 +46,13 @@ type Flags struct {
 	certificates                      etcdproxy.Certificates
 	passwords                         passwordFlags
 	listenHTTP, listenProbes, ciphers []string
+	listenReady                       []string
 	minVersion, maxVersion            string
 	clientAuth                        bool
 
 	// Check sets the remaining fields.
-	api, probes []etcdproxy.Address
-	tls         *tls.Config
+	api, ready, probes []etcdproxy.Address
+	tls                *tls.Config
 }
 
 // Define adds the flags to a command's flags.
@@ -64,6 +67,7 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 	fs.StringSliceVar(&f.listenProbes, probesFlag, nil, "serve the health paths and metrics at these `URLS` too")
 	fs.StringSliceVar(&f.Listen, ListenFlag, f.Listen, "serve etcd's API at these `URLS`")
 	fs.StringSliceVar(&f.listenHTTP, "listen-client-http-urls", nil, "serve it at these `URLS` too")
+	fs.StringSliceVar(&f.listenReady, readyFlag, nil, "serve it at these `URLS` too, except while the cluster is lost")
 	fs.StringSliceVar(&o.Advertised, "advertise-client-urls", nil,
 		"list these `URLS` as the members: all your proxies, or their load balancer")
 	fs.StringVar(&o.MemberName, "name", "", "the `NAME` of this proxy in that list")
@@ -186,7 +190,7 @@ func (f *Flags) Check(log *slog.Logger) (err error) {
 		return cli.BadConfig(err)
 	}
 
-	for _, a := range f.api {
+	for _, a := range slices.Concat(f.api, f.ready) {
 		if f.isOpenSocket(a) && f.certificates.CAFile != "" {
 			log.Warn("as in etcd, the callers of a unix:// socket need no certificate; write unixs:// to require one",
 				"socket", a.Addr)

@@ -70,6 +70,14 @@ func (f *Flags) checkAddresses() (err error) {
 	case certified && !slices.ContainsFunc(f.api, func(a etcdproxy.Address) bool { return a.Secure }):
 		return fmt.Errorf("%q asks for plaintext, but certificates are given: use https", f.Listen[0])
 	}
+	if f.ready, err = f.parseAPI(f.listenReady, certified); err != nil {
+		return fmt.Errorf("--%s: %w", readyFlag, err)
+	}
+	if i := slices.IndexFunc(f.ready, func(a etcdproxy.Address) bool { return isRepeated(a, f.api) }); i >= 0 {
+		return fmt.Errorf("--%s needs addresses of its own, but %s is already served: choose another port",
+			readyFlag, f.ready[i].Addr)
+	}
+
 	if f.probes, err = parseAll(f.listenProbes, certified, etcdproxy.ParseProbeAddress); err != nil {
 		return fmt.Errorf("--%s: %w", probesFlag, err)
 	}
@@ -116,7 +124,7 @@ type Proxy struct {
 // Open opens all ports with the given function, which is usually net.Listen.
 func (f *Flags) Open(listen func(network, addr string) (net.Listener, error)) (p *Proxy, err error) {
 	p = &Proxy{Options: f.options}
-	if p.ports, err = f.open(f.api, listen); err != nil {
+	if p.ports, err = f.open(slices.Concat(f.api, f.ready), len(f.ready), listen); err != nil {
 		return nil, err
 	}
 	if p.Probes, err = f.OpenProbes(listen); err != nil {
@@ -138,18 +146,26 @@ func (f *Flags) Open(listen func(network, addr string) (net.Listener, error)) (p
 
 // OpenProbes opens only the ports for probes.
 func (f *Flags) OpenProbes(listen func(network, addr string) (net.Listener, error)) ([]service.Port, error) {
-	return f.open(f.probes, listen)
+	return f.open(f.probes, 0, listen)
 }
 
+// open opens a port for each address. The last few, whose number is shuttered, can refuse connections for a while.
 func (f *Flags) open(
-	addresses []etcdproxy.Address, listen func(network, addr string) (net.Listener, error),
+	addresses []etcdproxy.Address, shuttered int, listen func(network, addr string) (net.Listener, error),
 ) (ports []service.Port, err error) {
-	for _, a := range addresses {
+	for i, a := range addresses {
 		var port service.Port
-		if port.Listener, err = a.Listen(listen); err != nil {
+		if i < len(addresses)-shuttered {
+			port.Listener, err = a.Listen(listen)
+		} else {
+			port.Shutter, err = service.NewShutter(func() (net.Listener, error) { return a.Listen(listen) })
+			port.Listener = port.Shutter
+		}
+		if err != nil {
 			service.Close(ports)
 			return nil, err
 		}
+
 		if a.Secure {
 			port.TLS = f.tls
 		} else if f.isOpenSocket(a) {

@@ -40,7 +40,8 @@ func (o *options) define(fs *pflag.FlagSet) {
 		"the `FILE` with this client's private key, or its public key to sign through ssh-agent "+
 			"(default: "+adminKey+" or admin.pub beside the configuration)")
 	fs.StringSliceVar(&o.replicas, "replicas", nil,
-		"use these public addresses, `HOST:PORT,…` in the order of the indexes, instead of the configured ones")
+		"use these public addresses, `HOST:PORT,…` in the order of the indexes, instead of the configured ones; "+
+			"the configuration is then read only if you name it with -c")
 	cli.MentionEnv(fs, "config", "key")
 	_ = cli.ReadEnv(fs, "config", "key") // This cannot fail, because these flags accept any string.
 }

@@ -87,7 +87,7 @@ func (l *lab) newTenants(ctx context.Context, addr string, n int, ttl int64) (al
 			Endpoints: []string{addr}, Logger: zap.NewNop(),
 			DialOptions: []grpc.DialOption{grpc.WithContextDialer(testport.Dial)},
 		}))(t)
-		t.Cleanup(func() { c.Close() })
+		t.Cleanup(func() { _ = c.Close() })
 
 		lease := must(c.Grant(t.Context(), ttl))(t).ID
 		must(c.KeepAlive(t.Context(), lease))(t)
@@ -315,6 +315,31 @@ func TestOnlyACallerOfTheProxysOwnLoopbackAddressMayReuseItsConnection(t *testin
 			if response.StatusCode != http.StatusOK || response.Close != closed {
 				t.Errorf("got %s and close=%v, want 200 and %v", response.Status, response.Close, closed)
 			}
+		}
+	})
+}
+
+// etcd's client logs in before it reopens a watch, and gives the watch up if the login fails with "no leader".
+func TestACutOffProxyDoesNotClaimAtOnceThatThereIsNoLeader(t *testing.T) {
+	withKeys(t, 2, func(t *testing.T, l *lab) {
+		p, route := l.startRouted()
+		route.Each((*testport.Forwarder).Drop)
+
+		ctx := clientv3.WithRequireLeader(t.Context())
+		noLeader := func() bool {
+			_, err := p.Range(ctx, &pb.RangeRequest{Key: []byte("k")}, grpc.WaitForReady(true))
+			return errors.Is(err, rpctypes.ErrGRPCNoLeader)
+		}
+
+		for began := time.Now(); time.Since(began) < 12*time.Second; time.Sleep(250 * time.Millisecond) {
+			if noLeader() {
+				t.Fatalf("the proxy said that there is no leader after only %v", time.Since(began))
+			}
+		}
+
+		time.Sleep(5 * time.Second)
+		if !noLeader() && !noLeader() { // One call may lose its connection in a round.
+			t.Error("the proxy never says that there is no leader")
 		}
 	})
 }

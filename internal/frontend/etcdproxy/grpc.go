@@ -125,7 +125,9 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 				return nil, err
 			}
 		}
-		if p.store.quorum.lost() && requiresLeader(ctx) {
+
+		// A client logs in before it reopens a watch, and "no leader" would make it give that watch up.
+		if p.store.quorum.lost() && requiresLeader(ctx) && !p.store.dismisser.Moving() {
 			return nil, rpctypes.ErrGRPCNoLeader
 		}
 

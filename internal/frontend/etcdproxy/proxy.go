@@ -143,6 +143,11 @@ func Serve(ctx context.Context, ports []service.Port, o Options) error {
 		s.monitor(ctx)
 	})
 	background.Go(func() { s.dismisser.Run(s.life, service.ContactCheck(o.Client, o.Config)) })
+	for _, port := range ports {
+		if port.Shutter != nil {
+			background.Go(func() { port.Shutter.Follow(s.life, s.dismisser.CutOff, o.Logger) })
+		}
+	}
 	background.Go(func() { p.feed.run(s.life) })
 	background.Go(func() { p.feed.trackHead(s.life) })
 	background.Go(func() { p.monitor.ServeProbes(s.life, o.Probes, p.newProbeMux()) })

@@ -30,6 +30,8 @@ type Port struct {
 	net.Listener
 	// TLS, if it is not nil, secures every connection.
 	TLS *tls.Config
+	// Shutter, if it is not nil, underlies Listener, and is to refuse connections while the proxy has lost the cluster.
+	Shutter *Shutter
 }
 
 // Close closes the listeners of the ports. They may have been closed before.

@@ -86,6 +86,8 @@ func (f *Forwarder) connect(ctx context.Context, near net.Conn, to string) {
 	defer far.Close()
 
 	ctx, end := context.WithCancel(ctx)
+	defer end()
+
 	for _, ends := range [][2]net.Conn{{near, far}, {far, near}} {
 		copies.Go(func() {
 			defer end()

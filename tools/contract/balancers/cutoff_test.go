@@ -146,6 +146,11 @@ func TestCallersLeaveAProxyForEtcdThatIsCutOffAndKeepTheirLeases(t *testing.T) {
 		s.write("json", func(text []byte) error { return l.post(etcdPort, "/v3/kv/put", &pb.PutRequest{Key: text}) })
 		s.cutOff(leaseTTL + 2*time.Second)
 
+		// Each of these calls has a new connection, which must not be sent to the first proxy.
+		for range 10 {
+			l.must(l.post(etcdPort, "/v3/kv/range", &pb.RangeRequest{Key: []byte("a")}))
+		}
+
 		second := l.dial(2479)
 		leases, err := pb.NewLeaseClient(second).LeaseLeases(l.ctx, &pb.LeaseLeasesRequest{})
 		l.must(err)

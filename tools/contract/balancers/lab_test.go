@@ -116,6 +116,7 @@ func (l *lab) startProxy(i int, more ...string) {
 	if l.App == "etcd" {
 		port = 2379 + 100*i
 		flags = []string{"--etcd", l.at(port), "--listen-metrics-urls", "http://" + l.at(port+2)}
+		flags = append(flags, "--listen-ready-urls", "http://"+l.at(port+3))
 	}
 	l.proxies[i] = l.start(port, "pbft", slices.Concat([]string{"serve", "--key", "web.pem"}, flags, more)...)
 }
