@@ -113,7 +113,8 @@ func (c *Cluster) describeWaits(w *pbftv1.LongWaits, primary int, signed bool) P
 			"the primary, replica %d, also uses that load as a cover for delays. To find out, %s", facts, primary, replace)
 	case slowPrimary:
 		return warning("slow_primary", "%sThat load does not explain the waits: the primary, replica %d, is holding "+
-			"requests back, or its host or its links to the clients are too slow. To replace it, %s", facts, primary, replace)
+			"requests back, or its host or its links to the clients are too slow, unless the clients' own network is. "+
+			"To replace it, %s", facts, primary, replace)
 	}
 	return warning("long_waits", "%sThe replicas cannot tell whether the cause is the load, slow disks or links, or the "+
 		"primary, replica %d. To try another primary, %s", facts, primary, replace)
