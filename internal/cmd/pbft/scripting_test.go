@@ -17,7 +17,8 @@ import (
 
 func TestEveryCommandThatReportsHasJSONAndEveryChangeADryRun(t *testing.T) {
 	root := newTestbed("").command()
-	servers := []string{"serve", "ui", "member", "org", "space", "program"} // The last four are only groups of commands.
+	// The last four are only groups of commands.
+	servers := []string{"help", "serve", "ui", "member", "org", "space", "program"}
 	clitest.RequireFlag(t, root, "json", servers...)
 	clitest.RequireFlag(t, root, "dry-run", append(servers, "submit", "get", "sign", "outcome", "receipt", "verify",
 		"status", "dump", "backup", "backup verify", "key", "grants", "member list", "proposals", "ids", "certs", "token",

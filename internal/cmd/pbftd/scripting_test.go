@@ -16,7 +16,7 @@ import (
 )
 
 func TestEveryCommandHasJSON(t *testing.T) {
-	clitest.RequireFlag(t, newTestbed(0, untilEnd).command(), "json", "program")
+	clitest.RequireFlag(t, newTestbed(0, untilEnd).command(), "json", "help", "program")
 }
 
 // runJSON runs a command with --json, checks its exit code and the form of its output, and returns the value.

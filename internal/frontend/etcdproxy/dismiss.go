@@ -34,7 +34,7 @@ func (p *proxy) dismissible(serviceName string, handle grpc.MethodHandler) grpc.
 	}
 
 	return func(srv any, ctx context.Context, recv func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
-		ctx, release := p.untilDismissed(ctx)
+		ctx, release := p.store.untilDismissed(ctx)
 		defer release()
 		if err := p.store.cutOff(); err != nil {
 			return nil, err
@@ -45,9 +45,9 @@ func (p *proxy) dismissible(serviceName string, handle grpc.MethodHandler) grpc.
 
 // untilDismissed returns a context that ends at the next round. Its cause tells etcd's clients that a write may have
 // been executed.
-func (p *proxy) untilDismissed(ctx context.Context) (_ context.Context, release func()) {
+func (s *store) untilDismissed(ctx context.Context) (_ context.Context, release func()) {
 	ctx, end := context.WithCancelCause(ctx)
-	unregister := context.AfterFunc(p.store.dismisser.NextRound(), func() {
+	unregister := context.AfterFunc(s.dismisser.NextRound(), func() {
 		end(rpctypes.ErrGRPCTimeoutDueToConnectionLost)
 	})
 	return ctx, func() {

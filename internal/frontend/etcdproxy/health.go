@@ -48,7 +48,7 @@ func (p *proxy) checkHealth(ctx context.Context, serializable bool) (*op.Result,
 	}
 
 	// A load balancer must not have to wait for the timeout.
-	ctx, release := p.untilDismissed(ctx)
+	ctx, release := p.store.untilDismissed(ctx)
 	defer release()
 
 	// A serializable read first waits view_change_timeout for a quorum.

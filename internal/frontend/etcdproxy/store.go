@@ -168,12 +168,6 @@ func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 		return nil, rpctypes.ErrGRPCRequestTooLarge
 	}
 
-	// The services for locks and elections delete the key of a call that has ended. If that deletion waited here until
-	// the cluster is back, it would release the lock that the caller has taken through another proxy in the meantime.
-	if err := s.cutOff(); err != nil && !isRepeatable(o) {
-		return nil, err
-	}
-
 	l := s.laneFor(o, len(encoded))
 	if l == nil {
 		size := pendingOverhead + len(encoded)
@@ -190,7 +184,10 @@ func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 		return nil, err
 	}
 	if l == s.large {
-		ctx = s.outlast(ctx) // The bytes occupy the uplink even if the caller gives up.
+		// The bytes occupy the uplink even if the caller gives up.
+		var release func()
+		ctx, release = s.untilDismissed(s.outlast(ctx))
+		defer release()
 	}
 
 	began := time.Now()
@@ -227,6 +224,12 @@ func isRepeatable(o *op.Op) bool {
 
 // send sends an operation until it has a result, or until another attempt would be unsafe or too late.
 func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result, error) {
+	// The services for locks and elections delete the key of a call that has ended. If that deletion waited here until
+	// the cluster is back, it would release the lock that the caller has taken through another proxy in the meantime.
+	if err := s.cutOff(); err != nil && !isRepeatable(o) {
+		return nil, err
+	}
+
 	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > s.timeout {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)
