@@ -20,7 +20,7 @@ import (
 const lostCluster = "this proxy has lost the cluster: 4 of 4 replicas have timed out"
 
 func TestACutOffProxyEndsItsCallsAndFeedsWithoutDenyingAWrite(t *testing.T) {
-	withProxy(t, func(t *testing.T, r *running) {
+	withRoutedProxy(t, func(t *testing.T, r *running) {
 		r.want(t, "POST", "/request", `{"data":"a"}`, "200 OK")
 		feed, err := pbftv1.NewFollowServiceClient(r.conn).Follow(t.Context(), &pbftv1.FollowRequest{})
 		if err != nil {
@@ -64,7 +64,7 @@ func TestACutOffProxyEndsItsCallsAndFeedsWithoutDenyingAWrite(t *testing.T) {
 }
 
 func TestACutOffProxyKeepsNoConnectionButDoesNotHurry(t *testing.T) {
-	withProxy(t, func(t *testing.T, r *running) {
+	withRoutedProxy(t, func(t *testing.T, r *running) {
 		connections := func(d time.Duration) int {
 			before := testport.TrafficOf(t, r.addr).Connections
 			for range d / (100 * time.Millisecond) {

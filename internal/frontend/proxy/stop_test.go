@@ -58,10 +58,23 @@ func routedClient(t *testing.T, c *replicatest.Cluster) (*pbftclient.Client, tes
 	return client, route
 }
 
-func withProxy(t *testing.T, test func(*testing.T, *running)) {
+func withProxy(t *testing.T, test func(*testing.T, *running)) { runProxy(t, false, test) }
+
+// withRoutedProxy is like withProxy, for a proxy that the test can cut off from the replicas.
+func withRoutedProxy(t *testing.T, test func(*testing.T, *running)) { runProxy(t, true, test) }
+
+func runProxy(t *testing.T, routed bool, test func(*testing.T, *running)) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4")
-		client, route := routedClient(t, c)
+
+		var client *pbftclient.Client
+		var route testport.Route
+		if routed {
+			client, route = routedClient(t, c)
+		} else {
+			client = c.Client("web")
+		}
+
 		o := Options{
 			Client: client, Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler),
 			StopDelay: service.StopDelay,
