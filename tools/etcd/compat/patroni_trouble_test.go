@@ -4,6 +4,7 @@ package compat
 
 import (
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -53,19 +54,29 @@ func TestPatroniKeepsItsLeaderWhileAProxyIsCutOff(t *testing.T) {
 		return c, route, []string{"-c", "pbft.yaml", "--replicas", strings.Join(route.Addrs(), ",")}
 	}
 
-	// Like nginx, this balancer never learns which proxy works.
+	// Like nginx with the shipped configuration, this balancer takes turns, and skips a port that refuses connections.
 	t.Run("balancer", func(t *testing.T) {
 		c, route, routed := start(t)
-		addrs := c.NextProxies(2)
+		var ready []string
+		for _, addr := range c.NextProxies(2) {
+			host, _, _ := net.SplitHostPort(addr)
+			ready = append(ready, net.JoinHostPort(host, "12382"))
+		}
+
 		turn := 0
 		balancer := testport.Forward(t, func() string {
 			turn++
-			return addrs[turn%2]
+			conn, err := net.Dial("tcp", ready[turn%2])
+			if err != nil {
+				return ready[(turn+1)%2]
+			}
+			_ = conn.Close() // The connection only shows that the port is open.
+			return ready[turn%2]
 		})
 
 		advertise := "--advertise-client-urls=http://" + balancer.Addr
-		c.StartProxy(append(routed, advertise)...)
-		c.StartProxy(advertise)
+		c.StartProxy(append(routed, advertise, "--listen-ready-urls=http://"+ready[0])...)
+		c.StartProxy(advertise, "--listen-ready-urls=http://"+ready[1])
 		keepsLeader(t, balancer.Addr, func() { route.Each((*testport.Forwarder).Drop) })
 	})
 
