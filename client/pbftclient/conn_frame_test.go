@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// A client that could not learn the cluster's rules tries an ordered read anyway, and the replicas may refuse its group.
+// A client that could not learn the rules tries an ordered read anyway, and the replicas may refuse its group.
 func TestAnOrderedReadSharesNoGroupWithAWrite(t *testing.T) {
 	s := &Session{c: &Client{}, kind: request.KindOperation}
 	var f frame

@@ -338,8 +338,11 @@ func TestACutOffProxyDoesNotClaimAtOnceThatThereIsNoLeader(t *testing.T) {
 		}
 
 		time.Sleep(5 * time.Second)
-		if !noLeader() && !noLeader() { // One call may lose its connection in a round.
-			t.Error("the proxy never says that there is no leader")
+		for range 2 { // One call may lose its connection in a round.
+			if noLeader() {
+				return
+			}
 		}
+		t.Error("the proxy never says that there is no leader")
 	})
 }
