@@ -51,7 +51,7 @@ try {
   await cluster.start();
   for (const name of ["north", "web"])
     await cluster.pbft("space", "set", `${name}/`, "--write", name, "--quota", "10MiB");
-  await inBothLanguages({ ...primaries, ...kv, ...mirrors });
+  await inBothLanguages({ ...kv, ...mirrors, ...primaries });
   await test("a mirror in asyncio survives a cancelled wait", limit, () => asyncioMirror(cluster));
   await test("the requests that the releases have stored are executed once", limit, (t) => released(t, cluster));
   await test("the manual's programs for kv print what it says", limit, () => manual(cluster, "north/colour"));
