@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 20m
+  timeout: 10m
 
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck, unused
