@@ -85,9 +85,9 @@ func readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, error) {
 // A Memo remembers the last configuration that was parsed. Correct replicas all send the same one, and checking its
 // keys is most of the work of a search. A Memo is safe for concurrent use, and its zero value is ready to use.
 type Memo struct {
-	mu    sync.Mutex
-	of    [sha256.Size]byte // of is the hash of the message that claim was read from.
-	claim *claim
+	mu     sync.Mutex
+	digest [sha256.Size]byte // digest is the hash of the message from which claim was parsed.
+	claim  *claim
 }
 
 // readClaim is like the function of that name, but returns the same claim again for the same message.
@@ -100,7 +100,7 @@ func (m *Memo) readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, err
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.claim != nil && m.of == sum {
+	if m.claim != nil && m.digest == sum {
 		return m.claim, nil
 	}
 
@@ -108,7 +108,7 @@ func (m *Memo) readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, err
 	if err != nil {
 		return nil, err
 	}
-	m.of = sum
+	m.digest = sum
 	m.claim = cl
 	return cl, nil
 }
@@ -186,7 +186,7 @@ type report struct {
 	response *pbftv1.GetConfigurationResponse // response is nil if the replica cannot answer.
 	present  *claim                           // present is the replica's claim about its current epoch, or nil.
 	err      error
-	at       time.Time // at is when the question ended.
+	at       time.Time // at is the time at which the replica answered, or the call failed.
 
 	// id and proofs may be set despite an error, if the endpoint answered with an unexpected key. A refusal has an id.
 	id     crypto.ClusterID
