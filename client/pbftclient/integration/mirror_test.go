@@ -139,7 +139,6 @@ func (x *mirrorTrial) startWriter() {
 		cancel()
 		writing.Wait()
 	}
-	x.t.Cleanup(x.stopWriter)
 }
 
 // follow continues the copy for some marks, and compares it with the truth at each. It calls fault at the third mark.
@@ -216,6 +215,9 @@ func (x *mirrorTrial) run() {
 	x.connect()
 	x.write(100)
 	x.startWriter()
+
+	// A cleanup would be too late: the test's context ends before it, and would fail the write that is in flight.
+	defer func() { x.stopWriter() }()
 	x.follow("at first", "new", nil)
 
 	x.follow("during a change of primary", "", func() { c.StopReplica(0) })
