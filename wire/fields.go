@@ -10,6 +10,7 @@ const (
 	fieldBlocks   = 2 // only in a response
 	fieldReads    = 5
 	fieldVouchers = 6 // only in a response
+	fieldRollCall = 6 // only in a request
 )
 
 // These are the fields of a Group.
@@ -83,6 +84,7 @@ const (
 	fieldVoucherEpoch   = 5
 	fieldVoucherDigest  = 6
 	fieldVoucherMAC     = 7
+	fieldVoucherView    = 8
 )
 
 // fieldPageEntries is the field of a FollowResponse that holds the entries.

@@ -22,12 +22,9 @@ func requestPB(m *SessionRequest) *pbftv1.SessionRequest {
 		if o.Digests {
 			form = pbftv1.ReplyForm_REPLY_FORM_DIGESTS
 		}
-		var tickets []*pbftv1.Ticket
-		for _, t := range o.Tickets {
-			tickets = append(tickets, &pbftv1.Ticket{Replica: uint32(t.Replica), Ticket: t.Ticket[:]})
-		}
 		pb.Opens = append(pb.Opens, &pbftv1.Open{
-			Handle: o.Handle, Client: o.Client, Session: o.Session, Form: form, Signature: o.Signature, Tickets: tickets,
+			Handle: o.Handle, Client: o.Client, Session: o.Session, Form: form, Signature: o.Signature,
+			Tickets: ticketsPB(o.Tickets),
 		})
 	}
 	for _, g := range m.Groups {
@@ -58,6 +55,16 @@ func requestPB(m *SessionRequest) *pbftv1.SessionRequest {
 				Handle: q.Handle, Id: q.ID, Op: q.Op, Digest: q.Digest, Vouched: q.Vouched, Pinned: q.Pinned, At: q.At,
 			})
 	}
+	if r := m.RollCall; r != nil {
+		pb.RollCall = &pbftv1.RollCall{Nonce: r.Nonce, Tickets: ticketsPB(r.Tickets)}
+	}
+	return pb
+}
+
+func ticketsPB(tickets []Ticket) (pb []*pbftv1.Ticket) {
+	for _, t := range tickets {
+		pb = append(pb, &pbftv1.Ticket{Replica: uint32(t.Replica), Ticket: t.Ticket[:]})
+	}
 	return pb
 }
 
@@ -70,7 +77,7 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 			MaxGroupBytes: uint32(i.MaxGroupBytes), MaxOperationBytes: uint32(i.MaxOperationBytes), Normal: i.Normal,
 			Reads:  i.Reads,
 			Ticket: unlessZero(i.Ticket[:]), VoucherKey: unlessZero(i.VoucherKey[:]), ManyClients: i.ManyClients,
-			ReadsAt: i.ReadsAt, PastReads: i.PastReads,
+			ReadsAt: i.ReadsAt, PastReads: i.PastReads, RollCalls: i.RollCalls,
 		}
 	}
 	for _, k := range m.Blocks {
@@ -120,7 +127,7 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 	for _, v := range m.Vouchers {
 		pb.Vouchers = append(pb.Vouchers, &pbftv1.Voucher{
 			Handle: v.Handle, Replica: uint32(v.Replica), N: v.N, Read: v.Read, Epoch: v.Epoch, Digest: v.Digest[:],
-			Mac: v.MAC[:],
+			Mac: v.MAC[:], View: v.View,
 		})
 	}
 	return pb

@@ -106,6 +106,7 @@ func (v *Voucher) append(b []byte) []byte {
 	b = protobuf.AppendVarint(b, fieldVoucherEpoch, v.Epoch)
 	b = protobuf.AppendBytes(b, fieldVoucherDigest, v.Digest[:])
 	b = protobuf.AppendBytes(b, fieldVoucherMAC, v.MAC[:])
+	b = protobuf.AppendVarint(b, fieldVoucherView, v.View)
 	return protobuf.End(b, start, 0)
 }
 
@@ -129,6 +130,8 @@ func (v *Voucher) parse(b []byte) error {
 			digest = f.Data()
 		case fieldVoucherMAC<<3 | protobuf.Bytes:
 			mac = f.Data()
+		case fieldVoucherView<<3 | protobuf.Varint:
+			v.View = f.Num
 		}
 	}
 

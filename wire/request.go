@@ -33,6 +33,21 @@ func requestRest(c *protobuf.Coder, m *SessionRequest) {
 	protobuf.Numbers(c, 4, protobuf.Varint, "closes", &m.Closes, MaxItems)
 }
 
+// requestRollCall describes the field that follows the reads.
+func requestRollCall(c *protobuf.Coder, m *SessionRequest) {
+	if c.Decoding() && c.Present(fieldRollCall) {
+		m.RollCall = new(RollCall)
+	}
+	if m.RollCall != nil {
+		protobuf.Message(c, fieldRollCall, "roll_call", m.RollCall, rollCallFields)
+	}
+}
+
+func rollCallFields(c *protobuf.Coder, r *RollCall) {
+	protobuf.Int(c, 1, &r.Nonce)
+	protobuf.Messages(c, 2, "tickets", &r.Tickets, protocol.MaxReplicas, ticketFields)
+}
+
 func openFields(c *protobuf.Coder, o *Open) {
 	protobuf.Int(c, 1, &o.Handle)
 	c.String(2, "client", &o.Client)
@@ -78,6 +93,9 @@ func (m *SessionRequest) Append(b []byte) []byte {
 	}
 	for i := range m.Reads {
 		b = m.Reads[i].append(b)
+	}
+	if m.RollCall != nil {
+		b = protobuf.Append(b, &SessionRequest{RollCall: m.RollCall}, requestRollCall)
 	}
 	return b
 }
@@ -131,7 +149,8 @@ func (m *SessionRequest) parse(b []byte) error {
 		return err
 	}
 
-	if n.others > 0 {
+	// A roll call has the field number that vouchers have in a response, and is counted as one.
+	if n.others+n.vouchers > 0 {
 		if err := m.parseRareFields(b); err != nil {
 			return err
 		}
@@ -155,10 +174,14 @@ func (m *SessionRequest) parseRareFields(b []byte) error {
 	if err := protobuf.Decode(b, rare, requestRest); err != nil {
 		return err
 	}
+	if err := protobuf.Decode(b, rare, requestRollCall); err != nil {
+		return err
+	}
 
 	m.Opens = rare.Opens
 	m.Outcomes = rare.Outcomes
 	m.Closes = rare.Closes
+	m.RollCall = rare.RollCall
 	return nil
 }
 

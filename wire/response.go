@@ -64,6 +64,7 @@ func infoFields(c *protobuf.Coder, s *ServerInfo) {
 	c.Bool(14, &s.ManyClients)
 	c.Bool(15, &s.ReadsAt)
 	c.Bool(16, &s.PastReads)
+	c.Bool(17, &s.RollCalls)
 }
 
 func singleFields(c *protobuf.Coder, s *Single) {

@@ -27,6 +27,14 @@ type SessionRequest struct {
 	Outcomes []OutcomeQuery
 	Closes   []uint32 // Closes lists the handles of the sessions to close.
 	Reads    []ReadQuery
+	RollCall *RollCall
+}
+
+// RollCall asks the issuers of the tickets, through this replica, to vouch for their epoch and view. Each answer is a
+// Voucher.
+type RollCall struct {
+	Nonce   uint64
+	Tickets []Ticket
 }
 
 // Open opens a session for one client id. The session's replies are then sent on this stream.
@@ -72,14 +80,15 @@ type SessionResponse struct {
 	Vouchers []Voucher
 }
 
-// Voucher stands in for another replica's Block or ReadAnswer, provided that its MAC is valid.
+// Voucher stands in for another replica's Block or ReadAnswer, or answers a RollCall, provided that its MAC is valid.
 type Voucher struct {
 	Handle  uint32
 	Replica int
-	N, Read uint64 // N is the batch of a Block. If it is 0, Read is the id of a read.
+	N, Read uint64 // N is the batch of a Block. If it is 0, Read is the id of a read or the nonce of a roll call.
 	Epoch   uint64
 	Digest  crypto.Digest
 	MAC     voucher.MAC
+	View    uint64 // View is the replica's view, if the voucher answers a roll call.
 }
 
 // ReadQuery asks this replica for the result of a read-only operation. The answer is a ReadAnswer.
@@ -138,6 +147,8 @@ type ServerInfo struct {
 	ReadsAt bool
 	// PastReads is set if the application is a statemachine.PastReader.
 	PastReads bool
+	// RollCalls is set if the replica takes part in roll calls.
+	RollCalls bool
 }
 
 // Block answers all requests of one session in one batch, in batch order.

@@ -148,6 +148,9 @@ func (s source) request() *SessionRequest {
 	for range s.IntN(4) {
 		m.Reads = append(m.Reads, ReadQuery{s.u32(), s.u64(), s.bytes(), s.flag(), s.flag(), s.flag(), s.u64()})
 	}
+	if s.flag() {
+		m.RollCall = &RollCall{s.u64(), []Ticket{{s.IntN(64), s.half()}, {s.IntN(64), s.half()}}}
+	}
 	return m
 }
 
@@ -167,7 +170,7 @@ func (s source) response() *SessionResponse {
 		m.Info = &ServerInfo{
 			s.IntN(65536), s.IntN(65536), s.u64(), s.u64(), crypto.ClusterID(s.digest()), s.u64(),
 			s.IntN(1 << 31), s.IntN(1 << 31), s.IntN(1 << 31), s.flag(), s.flag(), s.half(), [32]byte(s.digest()), s.flag(),
-			s.flag(), s.flag(),
+			s.flag(), s.flag(), s.flag(),
 		}
 	}
 	for range s.IntN(4) {
@@ -189,7 +192,9 @@ func (s source) response() *SessionResponse {
 		m.Reads = append(m.Reads, ReadAnswer{
 			s.u32(), s.u64(), s.u64(), s.digest(), s.bytes(), s.flag(), s.u64(), s.flag(), s.flag(), s.flag(), s.flag(),
 		})
-		m.Vouchers = append(m.Vouchers, Voucher{s.u32(), s.IntN(65536), s.u64(), s.u64(), s.u64(), s.digest(), s.half()})
+		m.Vouchers = append(m.Vouchers, Voucher{
+			s.u32(), s.IntN(65536), s.u64(), s.u64(), s.u64(), s.digest(), s.half(), s.u64(),
+		})
 	}
 	return m
 }

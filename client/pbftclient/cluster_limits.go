@@ -56,8 +56,12 @@ func (k *conn) limitsOf(info *wire.ServerInfo) (clusterLimits, error) {
 // onServerInfo handles a replica's description of itself, which the replica sends at the start of a stream and after
 // every change. An error ends the stream.
 func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
-	if old := k.info; k == c.streams.through && (info.View != old.View || info.Epoch != old.Epoch || !info.Normal) {
-		c.useAllStreams("the primary has changed")
+	switch old := k.info; {
+	case k != c.streams.through || k.isSuccessor():
+	case info.Epoch != old.Epoch:
+		c.useAllStreams("the primary is in another epoch")
+	case info.View != old.View, !info.Normal:
+		c.leavePrimary("the primary has changed", info.View)
 	}
 
 	// The epoch is noted before the description is validated, because a replica that does not fit the client's
@@ -131,13 +135,16 @@ func (c *Client) learn(k *conn, view uint64) {
 	}
 }
 
+// primaryOf returns the primary of a view in the client's epoch.
+func (c *Client) primaryOf(view uint64) *conn { return c.conns[c.members[view%uint64(len(c.members))]] }
+
 // target returns the replica that new requests go to, or nil if no stream is up. This is normally the primary,
 // as far as the client knows. If the primary is unavailable, it is the next connected replica, preferably one
 // that takes part in ordering.
 func (c *Client) target() (k *conn, isPrimary bool) {
 	n := uint64(len(c.members))
 	for i := range n {
-		switch next := c.conns[c.members[(c.view+i)%n]]; {
+		switch next := c.primaryOf(c.view + i); {
 		case next.up && next.normal:
 			return next, i == 0
 		case next.up && k == nil:

@@ -72,6 +72,8 @@ type conn struct {
 	resend []outstanding       // queued retransmissions
 	reads  []wire.ReadQuery    // queued reads
 
+	rollCall *wire.RollCall // the queued roll call, or nil
+
 	closeNow bool // set if closes must be sent even if nothing else is queued; see Client.Claim
 
 	wasUp      bool  // set once any stream has been up
@@ -269,15 +271,23 @@ func (k *conn) begin(info *wire.ServerInfo, a streamAttempt, trip time.Duration)
 
 	// The measurement is recorded last, because only connected replicas count towards the client's round trip.
 	defer k.measured(trip)
-
-	confirmedSince := c.confirm.confirmed > a.confirmations && c.confirm.refusal == nil
-	if !c.membersCanChange() || confirmedSince {
-		return k.admit(info)
+	if k.wasUp {
+		k.trips.schedule(c.now(), trip) // A probe would only repeat the measurement.
 	}
 
-	k.unconfirmed = true
-	k.info = info
-	k.welcomeBack(a.asked)
+	confirmedSince := c.confirm.confirmed > a.confirmations && c.confirm.refusal == nil
+	if c.membersCanChange() && !confirmedSince {
+		k.unconfirmed = true
+		k.info = info
+	} else if err := k.admit(info); err != nil {
+		return err
+	}
+
+	if k.isSuccessor() {
+		c.advanceMove(nil)
+	} else {
+		k.welcomeBack(a.asked)
+	}
 	c.confirmHeld()
 	return nil
 }
@@ -316,7 +326,11 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 		for _, q := range s.queries {
 			k.ask(wire.OutcomeQuery{Handle: s.handle, Number: q.number})
 		}
-		s.askAll(k)
+
+		// A successor is about to get the requests themselves.
+		if !k.isSuccessor() {
+			s.askAll(k)
+		}
 
 		s.out.each(func(r *slot) {
 			switch {
@@ -358,6 +372,7 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	k.asks = nil
 	k.resend = nil
 	k.reads = nil
+	k.rollCall = nil
 	c.excuseReads(k)
 
 	// If the client has ended the stream itself, err only reports the cancellation.
@@ -379,13 +394,24 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	k.up = false
 	k.err = err
 	c.confirm.reopening.drop(k.index)
+	if k.isSuccessor() {
+		c.useAllStreams("the successor's stream has failed")
+	}
 	c.confirmHeld()
 	if !wasUp {
 		return nil
 	}
 
 	c.updateRoundTrip()
-	c.useAllStreams("a stream has failed")
+	if k == c.streams.through {
+		c.leavePrimary("the primary's stream has failed", c.view)
+	}
+	if k == c.streams.move.former {
+		c.loseFormer()
+	} else {
+		c.useAllStreams("a stream has failed")
+	}
+
 	c.each(func(s *Session) {
 		s.opening[k.index] = false
 		if s.source == k.index {

@@ -103,7 +103,9 @@ func (f *frame) add(s *Session, req *slot) bool {
 func (f *frame) group() *wire.Group { return &f.out.Groups[len(f.out.Groups)-1] }
 
 // empty reports whether the message has no content.
-func (f *frame) empty() bool { return f.size == 0 && len(f.out.Outcomes)+len(f.out.Closes) == 0 }
+func (f *frame) empty() bool {
+	return f.size == 0 && len(f.out.Outcomes)+len(f.out.Closes) == 0 && f.out.RollCall == nil
+}
 
 // encode returns the encoded message.
 func (f *frame) encode() []byte {

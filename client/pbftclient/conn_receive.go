@@ -29,10 +29,13 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	}
 
 	// A stream that has not been admitted may come from a retired key, so its replies do not count. Only its latest
-	// description is kept, for admitStreams.
+	// description is kept, for admitStreams, and vouchers may answer a roll call.
 	if k.unconfirmed || k.rejected != nil {
 		k.info = cmp.Or(in.Info, k.info)
 		c.noticeEpoch()
+		if k.isSuccessor() {
+			c.advanceMove(in.Vouchers)
+		}
 		return nil, nil
 	}
 
@@ -46,6 +49,10 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	}
 	if !c.settled {
 		return nil, nil // no request has been sent yet
+	}
+
+	if k.isSuccessor() {
+		c.advanceMove(in.Vouchers)
 	}
 
 	c.clock = c.now()

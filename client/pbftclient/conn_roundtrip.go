@@ -29,6 +29,10 @@ const (
 
 	// startSamples is the number of initial measurements that may be inflated by the client's own start-up.
 	startSamples = 2
+
+	// A probe that takes this much longer than an earlier measurement has met an overloaded host. The client then does not
+	// wait for further probes, which it spaces out on such a host.
+	overloadDelay = 250 * time.Millisecond
 )
 
 // roundTrips holds the latest measurements for one replica. It is guarded by the client's mutex.
@@ -51,6 +55,16 @@ func (t *roundTrips) add(d time.Duration) {
 	t.least = slices.Min(t.samples[:min(t.count, len(t.samples))])
 }
 
+// schedule sets the time of the next probe, after a measurement that has taken the given time. One that took longer
+// than the network explains has met a busy host, which more probes would only slow down.
+func (t *roundTrips) schedule(now int64, took time.Duration) {
+	t.pause = min(max(2*t.pause, firstProbe, 4*(took-t.hop)), lastProbe)
+	t.nextProbe = now + int64(t.pause)
+}
+
+// latest returns the latest measurement. There must be one.
+func (t *roundTrips) latest() time.Duration { return t.samples[(t.count-1)%len(t.samples)] }
+
 // These are the values for the doubt parameter of mayBeNear, from strict to lenient.
 const (
 	likely      = 4
@@ -66,7 +80,7 @@ func (t *roundTrips) mayBeNear(doubt time.Duration) bool {
 	switch {
 	case t.least <= nearby:
 		return true
-	case t.hop > nearby, t.count <= startSamples:
+	case t.hop > nearby, t.count <= startSamples && t.latest()-t.least < overloadDelay:
 		return false
 	}
 
@@ -78,7 +92,7 @@ func (t *roundTrips) mayBeNear(doubt time.Duration) bool {
 
 	// This early, the median may still be one of the inflated first samples.
 	if t.count <= 2*startSamples {
-		typical = min(typical, t.samples[t.count-1])
+		typical = min(typical, t.latest())
 	}
 
 	return t.least-doubt*(typical-t.least) <= nearby
@@ -131,6 +145,14 @@ func (c *Client) updateRoundTrip() {
 // roundTrip returns the round trip to the nearest quorum, or 0 if it is not known yet. The client's
 // mutex must be held.
 func (c *Client) roundTrip() time.Duration { return c.pace.roundTrip }
+
+// distance is like roundTrip, but leaves out what may be due to a busy host. The client's mutex must be held.
+func (c *Client) distance() time.Duration {
+	if c.primaryOf(c.view).trips.isDistant() {
+		return c.roundTrip()
+	}
+	return min(c.roundTrip(), nearby)
+}
 
 // patience returns the minimum time that the client waits for an answer. This is Options.Retry, unless the
 // distance alone would use that up: a write takes two and a half round trips, or three with one stream. The
@@ -201,14 +223,11 @@ func (k *conn) probe() {
 	took := time.Since(began)
 
 	c := k.c
-	trips := &k.trips
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	// A probe that took longer than the network explains has met a busy host, which more probes would only slow down.
-	trips.pause = min(max(2*trips.pause, firstProbe, 4*(took-trips.hop)), lastProbe)
-	trips.probing = false
-	trips.nextProbe = c.now() + int64(trips.pause)
+	k.trips.probing = false
+	k.trips.schedule(c.now(), took)
 
 	// A refusal takes a full round trip too, but these two errors can arise without reaching the replica.
 	if code := status.Code(err); code != codes.Unavailable && code != codes.Canceled {

@@ -166,13 +166,20 @@ func (k *conn) gather() (message []byte, more bool) {
 // fill adds queued items to a message. It reports whether more items are left, and whether it added any.
 func (k *conn) fill(f *frame) (more, some bool) {
 	c := k.c
-	if !c.settled || !k.up {
+	if !c.settled || (!k.up && k.rollCall == nil) {
 		return false, false
 	}
 
 	f.reset(&c.limits)
 	f.to = k.index
 	f.now = c.now()
+
+	// A stream that is held back gets nothing but the roll call that is to confirm it.
+	f.out.RollCall = k.rollCall
+	k.rollCall = nil
+	if !k.up {
+		return false, true
+	}
 
 	// Everything else refers to a session by its handle, and has to wait until all sessions are open.
 	k.gatherOpens(f)

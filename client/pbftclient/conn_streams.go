@@ -4,14 +4,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/voucher"
 	"github.com/pbft-go/pbft/wire"
 )
 
 // A client starts with a stream to every replica, and receives a ticket on each. It may then keep only its
-// stream to the primary, which forwards the other replicas' vouchers (extensions.md 4.10). Anything unusual
-// makes the client reopen all streams, so there is only one way of handling faults. The connections beneath the streams
-// stay open, or else the failure of a primary would make all its clients start their handshakes at the same moment.
+// stream to the primary, which forwards the other replicas' vouchers (extensions.md 4.10). In a crowd, it moves
+// that stream when the primary changes (conn_move.go). Anything else that is unusual makes the client reopen all
+// streams, so there is only one way of handling faults. The connections beneath the streams stay open, or else the
+// failure of a primary would make all its clients start their handshakes at the same moment.
 
 // Streams determines how many replicas a client keeps a stream to. A single stream is cheaper for a cluster with many
 // clients. The other replicas then vouch for each result through that stream, so the client does not trust any single
@@ -55,19 +57,21 @@ type phase int
 
 const (
 	direct    phase = iota // the client uses all streams and no vouchers
-	entering               // the primary has the tickets, but earlier requests still need all streams
+	entering               // the primary has the tickets, but earlier requests still need other streams
 	vouched                // the client has only one stream
+	moving                 // the client waits for the next primary, to which it has opened a stream
 	returning              // the client still uses vouchers while the other streams reopen
 )
 
 // streams is the state of the switch between all streams and one. It is guarded by the client's mutex.
 type streams struct {
 	phase   phase
-	since   int64         // when the direct or entering phase last began, or when adopt restarted the hold
+	since   int64         // when the client last changed its streams, or when adopt restarted the hold
 	through *conn         // the replica that forwards vouchers; nil in the direct phase
 	tickets []wire.Ticket // the other replicas' tickets, as sent to the forwarding replica
 	hold    time.Duration // the minimum time to stay in the direct phase
 	lost    time.Duration // the total time that callers have waited before giving up
+	move    move          // the move that has led to through, if any
 
 	// keptUntil is when the client may next give up streams, after a read or a feed that needed them.
 	keptUntil int64
@@ -102,13 +106,15 @@ func (c *Client) chooseStreams(now, oldest int64) {
 			state.through = nil
 			state.tickets = nil
 		}
+	case state.phase == moving && time.Duration(now-state.since) > c.moveLimit():
+		c.useAllStreams("no new primary has appeared")
 	case c.o.Streams == AutoStreams && load > heavyLoad, len(c.sessions) > maxVouchedSessions:
 		c.useAllStreams("the load is heavy")
 	case c.o.Streams == AutoStreams && state.through.trips.isDistant():
 		c.useAllStreams("the primary is far away")
 	case state.phase == vouched && slices.ContainsFunc(c.conns, (*conn).couldVouchToo):
 		c.useAllStreams("one more replica can vouch")
-	case state.phase == entering && oldest > state.since:
+	case state.phase == entering && (load == 0 || oldest > state.since):
 		// Every call in flight began after the subscription, so none depends on the other streams any more.
 		state.phase = vouched
 		c.log.Debug("one stream", "replica", state.through.index, "vouching", len(state.tickets))
@@ -182,8 +188,7 @@ func (c *Client) subscribe(now int64) {
 	var tickets []wire.Ticket
 	for _, i := range c.members {
 		if k := c.conns[i]; k != through && k.vouches() {
-			k.voucherKey = k.info.VoucherKey
-			tickets = append(tickets, wire.Ticket{Replica: i, Ticket: k.info.Ticket})
+			tickets = append(tickets, k.takeTicket())
 		}
 	}
 
@@ -192,6 +197,12 @@ func (c *Client) subscribe(now int64) {
 		c.streams = streams{phase: entering, since: now, through: through, tickets: tickets, hold: c.streams.hold}
 		c.reopen(through)
 	}
+}
+
+// takeTicket returns the ticket of the replica's stream, and notes the key with which its vouchers must be checked.
+func (k *conn) takeTicket() wire.Ticket {
+	k.voucherKey = k.info.VoucherKey
+	return wire.Ticket{Replica: k.index, Ticket: k.info.Ticket}
 }
 
 // reopen opens all sessions on a stream again, with the current tickets.
@@ -214,33 +225,52 @@ func (c *Client) countLost(begun int64) {
 // as the reason.
 func (c *Client) useAllStreams(why string) {
 	state := &c.streams
-	if state.phase != entering && state.phase != vouched {
+	if state.phase == direct || state.phase == returning {
 		return
 	}
 	c.log.Debug("streams to all replicas", "why", why)
 
-	// A single stream that has worked for a long time makes up for earlier failures, so the hold starts afresh.
-	if time.Duration(c.now()-state.since) > maxHold {
-		state.hold = 0
-	}
-	state.phase = returning
-	state.hold = min(2*max(state.hold, firstHold), maxHold)
-
+	// What a move has just found out still counts.
 	r := &c.confirm.reopening
-	*r = reopening{began: time.Now()}
-	for _, k := range c.conns {
-		if k.suspended {
-			r.streams = r.streams.With(k.index)
-			k.suspended = false
-			close(k.resume)
-		}
+	wasMoving := state.phase == moving
+	if isOfMove := wasMoving || r.present != 0; !isOfMove || !membership.IsRecent(r.began) {
+		*r = reopening{began: time.Now()}
 	}
 
+	state.phase = returning
+	state.hold = min(2*max(c.earnedHold(), firstHold), maxHold)
+	state.move = move{}
+	for _, k := range c.conns {
+		k.resumeStream()
+	}
+
+	// The successor's stream may be waiting for a roll call, which no longer counts.
+	if wasMoving {
+		c.confirmHeld()
+	}
 	c.retryLoop.wake()
 	c.retryLoop.hurry()
 }
 
-// suspend closes the replica's stream until the next call of useAllStreams.
+// earnedHold returns the hold, or 0 if the single stream has worked for long enough to make up for earlier failures.
+func (c *Client) earnedHold() time.Duration {
+	if time.Duration(c.now()-c.streams.since) > maxHold {
+		return 0
+	}
+	return c.streams.hold
+}
+
+// resumeStream reopens the replica's stream as part of the current reopening, if it is suspended.
+func (k *conn) resumeStream() {
+	if k.suspended {
+		r := &k.c.confirm.reopening
+		r.streams = r.streams.With(k.index)
+		k.suspended = false
+		close(k.resume)
+	}
+}
+
+// suspend closes the replica's stream until resumeStream is called.
 func (k *conn) suspend() {
 	if k.up {
 		k.up = false

@@ -109,7 +109,7 @@ func (s *Session) beginRead(ctx context.Context, call *Call, goal readGoal) erro
 // or if it does not answer reads.
 func (c *Client) askThrough(r *reading) bool {
 	k := c.streams.through
-	if k == nil || !k.up || !r.isServedBy(k) {
+	if k == nil || !(k.up || k.isSuccessor()) || !r.isServedBy(k) {
 		return false
 	}
 

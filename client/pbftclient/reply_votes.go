@@ -97,10 +97,9 @@ func (s *Session) onSingle(k *conn, reply *wire.Single, ended []*Call) []*Call {
 	}
 	s.answerQueries(k, reply)
 
-	// No vouchers follow a stored result, so the other replicas can confirm it only on streams of their own.
 	req := s.out.at(reply.Result.Number)
-	if s.c.streams.phase == vouched && reply.Result.Status != request.StatusNotExecuted && req != nil {
-		s.c.useAllStreams("a stored result has no vouchers")
+	if reply.Result.Status != request.StatusNotExecuted && req != nil {
+		s.c.noticeStored()
 	}
 
 	// No block will answer a request that has lost its number, so ask the others now instead of after a timeout.
@@ -115,6 +114,10 @@ func (s *Session) onSingle(k *conn, reply *wire.Single, ended []*Call) []*Call {
 		}
 	}
 
+	// The client is about to ask the other replicas, and this answer must count together with theirs.
+	if req != nil && req.sent && s.c.streams.phase == returning {
+		s.ask(req)
+	}
 	return s.vote(k, reply.Session, &reply.Result, ended)
 }
 

@@ -7,13 +7,11 @@ import (
 
 // onVoucher counts a voucher as if its replica had sent the digest on a stream of its own.
 func (c *Client) onVoucher(v *wire.Voucher, ended []*Call) []*Call {
-	// A replica whose ticket was never passed on has the zero key, under which anybody could forge a voucher.
-	if v.Replica >= len(c.conns) || c.conns[v.Replica].voucherKey == (voucher.Key{}) || v.Digest.IsZero() {
+	k := c.issuerOf(v)
+	if k == nil {
 		c.useAllStreams("a voucher is invalid")
 		return ended
 	}
-
-	k := c.conns[v.Replica]
 	if v.Epoch != c.epoch {
 		c.useAllStreams("a replica is in another epoch")
 	}
@@ -24,7 +22,9 @@ func (c *Client) onVoucher(v *wire.Voucher, ended []*Call) []*Call {
 	read := c.reads[v.Read]
 	switch {
 	case v.N > 0 && s == nil, v.N == 0 && read == nil:
-		// The session or the read has already ended.
+		// The session or the read has already ended, or this answers a roll call.
+	case v.Digest.IsZero():
+		c.useAllStreams("a voucher is invalid")
 	case v.N > 0 && v.MAC.Equal(k.voucherKey.Block(v.Epoch, v.N, s.id, s.session, v.Digest)):
 		c.streams.served = true
 		return s.onBlock(k, &wire.Block{N: v.N}, blockDigest{digest: v.Digest}, ended)
@@ -35,4 +35,13 @@ func (c *Client) onVoucher(v *wire.Voucher, ended []*Call) []*Call {
 		c.useAllStreams("a voucher is wrong, or its replica has restarted")
 	}
 	return ended
+}
+
+// issuerOf returns the replica that a voucher names, or nil if the client has never passed on its ticket. Such a
+// replica has the zero key, under which anybody could forge a voucher.
+func (c *Client) issuerOf(v *wire.Voucher) *conn {
+	if v.Replica >= len(c.conns) || c.conns[v.Replica].voucherKey == (voucher.Key{}) {
+		return nil
+	}
+	return c.conns[v.Replica]
 }

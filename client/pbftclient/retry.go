@@ -72,9 +72,9 @@ func (c *Client) longInterval() time.Duration {
 		interval = min(c.pace.clientWait.longest(), c.o.Retry) / 4
 	}
 
-	// No wait has been measured yet under a new primary, which is just when a crowd can least afford frequent checks.
-	changing := crowded && c.pace.clientWait.longest() == 0
-	if changing || c.streams.phase == vouched {
+	// Frequent checks would add to the load of a crowd that is waiting for its first answers, or for a new primary.
+	unmeasured := crowded && c.pace.clientWait.longest() == 0
+	if unmeasured || c.streams.phase == vouched || c.streams.phase == moving {
 		interval = max(interval, min(longCheckInterval, c.o.Retry/10))
 	}
 	return interval
@@ -279,7 +279,7 @@ func (s *Session) retry(req *slot, t *timeouts) {
 // being asked, and would only be held up by copies of everybody's requests.
 func (s *Session) sendElsewhere(k *conn) {
 	c := s.c
-	wasPrimary := c.settled && c.members[c.view%uint64(len(c.members))] == k.index
+	wasPrimary := c.settled && c.primaryOf(c.view) == k
 
 	s.out.each(func(r *slot) {
 		switch {

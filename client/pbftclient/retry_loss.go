@@ -93,17 +93,26 @@ func (p *peak) timeout(patience time.Duration) time.Duration {
 	return min(max(patience, p.longest()*3), maxStretch*patience)
 }
 
-// refreshWaits drops the waits that are old, or were measured under another primary.
+// expectWait records a wait that no request has had, but that the next ones may well have.
+func (p *pacing) expectWait(d time.Duration) {
+	p.clientWait.current = max(p.clientWait.current, d)
+	p.sessionWait.current = max(p.sessionWait.current, d)
+}
+
+// refreshWaits drops the waits that are old, or were measured under another primary. A crowd keeps its waits, because
+// they are of its own making, and only get longer while it repeats its requests for a new primary.
 func (c *Client) refreshWaits(now int64) {
 	p := &c.pace
 	if p.view != c.view || p.epoch != c.epoch {
 		p.view = c.view
 		p.epoch = c.epoch
 		p.primaryAt = now
-		p.clientWait = peak{}
-		p.sessionWait = peak{}
-		p.futileWait = peak{}
 		p.witnessing = witnessing{}
+		if !p.sawCrowd {
+			p.clientWait = peak{}
+			p.sessionWait = peak{}
+			p.futileWait = peak{}
+		}
 	}
 
 	period := maxAge * c.patience()
@@ -169,7 +178,7 @@ func (s *Session) observe(req *slot, err error) {
 	// A request that went to all replicas may have been ordered only because the backups relayed it. It does not show
 	// that the primary serves this client, or that it has skipped earlier requests. Nor does one that had a witness.
 	if req.sentToAll() {
-		if req.begun >= pace.primaryAt && time.Duration(now-req.sentAt) <= c.patience()/16+4*c.roundTrip() {
+		if req.begun >= pace.primaryAt && time.Duration(now-req.sentAt) <= c.o.Retry/16+4*c.distance() {
 			pace.witnessing.ignored = true
 		}
 		pace.budget.rescued += req.size()
@@ -253,6 +262,9 @@ func (s *Session) isLost(r *slot, t *timeouts) bool {
 	switch {
 	case r.lost, t.ignored:
 		return true
+	case s.c.streams.phase == moving:
+		// There is nobody to answer yet, and the move has a time limit of its own.
+		return false
 	case t.now-max(r.begun, r.sentAt, t.quietSince) >= t.client:
 		// The cluster has fallen silent.
 		return true

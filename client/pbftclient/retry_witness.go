@@ -82,7 +82,7 @@ func (c *Client) chooseWitness() *conn {
 	n := uint64(len(c.members))
 	first := uint64(c.pace.witnessing.Witness(len(c.members)))
 	for place := first; place < first+n; place++ {
-		if k := c.conns[c.members[(c.view+place)%n]]; place != n && k.up && k.normal {
+		if k := c.primaryOf(c.view + place); place != n && k.up && k.normal {
 			return k
 		}
 	}

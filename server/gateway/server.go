@@ -99,6 +99,7 @@ type Server struct {
 	members       atomic.Pointer[[]int] // members holds the indexes of the replicas that vote.
 	vouching      *vouching             // vouching issues vouchers for the clients of other replicas.
 	subscriptions *subscriptions        // subscriptions collects vouchers for this replica's clients.
+	rollCalls     *rollCalls            // rollCalls collects vouchers for clients that move their stream here.
 	reads         *quorumReads
 	signing       *signing
 	following     *followService
@@ -155,6 +156,7 @@ func New(o Options, b Backend) (*Server, error) {
 	s.vouching = &vouching{s: s, issuer: voucher.NewIssuer(), routes: map[sessionKey][]clientRoute{}}
 	s.subscriptions = &subscriptions{s: s, byID: map[uint64]*subscription{}}
 	s.reads = newQuorumReads(s)
+	s.rollCalls = &rollCalls{s: s, byID: map[uint64]*rollCall{}}
 	s.following = &followService{s: s}
 	s.signing = newSigning(s)
 	s.dispenser = s.newDispenser()

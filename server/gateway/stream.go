@@ -32,6 +32,8 @@ type stream struct {
 	kept    int     // kept is the size of the receive buffer that is kept for reuse, in bytes.
 	offers  []offer // offers holds the valid groups of the current message.
 
+	rollCall uint64 // rollCall is the id of the stream's roll call, or 0 if it has made none.
+
 	// caughtUp is set once authorize has called catchUp for the current message, and lag is that call's error.
 	caughtUp bool
 	lag      error
@@ -66,6 +68,7 @@ func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.Se
 		for number := range t.handles {
 			t.close(number)
 		}
+		s.rollCalls.end(t.rollCall)
 		t.out.pass.Load().handBack()
 		s.sessions.quit(t.out)
 		t.out.fail(err)
@@ -217,6 +220,9 @@ func (t *stream) handle(in *wire.SessionRequest, message []byte) error {
 	}
 	for i := range in.Reads {
 		t.read(&in.Reads[i])
+	}
+	if in.RollCall != nil {
+		t.callRoll(in.RollCall)
 	}
 	for _, number := range in.Closes {
 		t.close(number)

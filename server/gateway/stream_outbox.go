@@ -286,7 +286,7 @@ func (o *outbox) release(message [][]byte) {
 
 const (
 	readSize    = 112
-	voucherSize = 104
+	voucherSize = 116
 )
 
 func blockSize(b *wire.Block) int {

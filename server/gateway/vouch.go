@@ -12,21 +12,25 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Receive handles any message but a read from another replica's gateway. It does not block.
+// Receive handles a message from another replica's gateway. Of the reads, it handles only roll calls; the others belong
+// to ReceiveReads. It does not block.
 func (s *Server) Receive(from int, m message.Message) {
 	switch m := m.(type) {
 	case *message.Subscribe:
 		s.vouching.subscribe(from, m)
+	case *message.Read:
+		s.vouching.answerRoll(from, m)
 	case *message.FetchSignature:
 		s.signing.serve(from, m)
 	case *message.Signature:
 		s.signing.take(from, m)
 	case *message.Voucher:
-		// The voucher for a read names no batch.
-		if m.N == 0 {
-			s.reads.take(from, m)
-		} else {
+		// Only the voucher for a block names a batch, and that for a roll call has no digest either.
+		switch {
+		case m.N != 0:
 			s.subscriptions.take(from, m)
+		case !m.Digest.IsZero() || !s.rollCalls.take(from, m):
+			s.reads.take(from, m)
 		}
 	}
 }

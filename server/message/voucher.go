@@ -26,6 +26,9 @@ type Read struct {
 	Op     []byte
 	Ticket voucher.Ticket // Ticket is zero if the caller trusts the sender and needs no MAC.
 	Owner  string         // Owner is the name of the client, according to the sender. It affects only when the read runs.
+
+	// RollCall asks the receiver to vouch for its epoch and view, instead of a result.
+	RollCall bool
 }
 
 // Voucher carries the sender's answer to a client that is connected to the receiver.
@@ -38,6 +41,8 @@ type Voucher struct {
 	// Digest is the digest of the block or of the read's result. Zero means that the read has to be ordered.
 	Digest crypto.Digest
 	MAC    voucher.MAC
+	// View is the sender's view in the answer to a roll call, and otherwise 0.
+	View uint64
 }
 
 func (*Subscribe) message() {}

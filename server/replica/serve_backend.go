@@ -36,6 +36,7 @@ func (b served) Info() wire.ServerInfo {
 		Reads:             b.hasReads,
 		ReadsAt:           true,
 		PastReads:         b.readsPast,
+		RollCalls:         true,
 	}
 }
 

@@ -238,7 +238,7 @@ func largestMessages() []message.Message {
 		&message.Body{Batch: batch}, &c.Votes[0], &message.StableCertificate{Certificate: c}, vc, nv, committed, fetch,
 		status,
 		&message.FetchReply{Client: client, Number: top, Session: top},
-		&message.Subscribe{ID: top, Client: client, Session: top}, &message.Voucher{ID: top, N: top, Epoch: top},
+		&message.Subscribe{ID: top, Client: client, Session: top}, &message.Voucher{ID: top, N: top, Epoch: top, View: top},
 		&message.FetchHistory{Subject: message.HistoryMarks, First: top, Last: top, Offset: top, Digest: crypto.Digest{1}},
 		&message.FetchSignature{
 			ID: top, Subject: 5, Op: make([]byte, message.MaxReadBytes), Number: top, Caller: client, Batch: top, Index: 1 << 31,
@@ -251,7 +251,7 @@ func largestMessages() []message.Message {
 			View: top, Slow: true, Reach: top, Ask: top, Trial: message.MaxPadding, Echo: top, Proposed: top,
 			Padding: make([]byte, message.MaxPadding),
 		},
-		&message.Read{Owner: client, ID: top, Nonce: top, Op: make([]byte, message.MaxReadBytes)},
+		&message.Read{Owner: client, ID: top, Nonce: top, Op: make([]byte, message.MaxReadBytes), RollCall: true},
 		&message.Reply{View: top, Client: client, Session: top, Replica: 63, Result: request.Result{
 			N: top, Number: top, Status: request.StatusOK, Tombstone: true, Size: top,
 		}},

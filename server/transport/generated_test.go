@@ -60,11 +60,11 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 	case *message.Read:
 		return &pbftv1.PeerMessage{
 			Message: &pbftv1.PeerMessage_Read{Read: &pbftv1.PeerRead{
-				Owner: m.Owner, Id: m.ID, Nonce: m.Nonce, Op: m.Op, Ticket: m.Ticket[:]}},
+				Owner: m.Owner, Id: m.ID, Nonce: m.Nonce, Op: m.Op, Ticket: m.Ticket[:], RollCall: m.RollCall}},
 		}
 	case *message.Voucher:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Voucher{
-			Voucher: &pbftv1.PeerVoucher{Id: m.ID, N: m.N, Epoch: m.Epoch, Digest: m.Digest[:], Mac: m.MAC[:]},
+			Voucher: &pbftv1.PeerVoucher{Id: m.ID, N: m.N, Epoch: m.Epoch, Digest: m.Digest[:], Mac: m.MAC[:], View: m.View},
 		}}
 	case *message.FetchSignature:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchSignature{FetchSignature: &pbftv1.FetchSignature{

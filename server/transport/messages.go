@@ -335,6 +335,7 @@ func read(c *protobuf.Coder, m *message.Read) {
 	if m.Owner != "" {
 		checkRequestID(c, m.Owner, 0)
 	}
+	c.Bool(10, &m.RollCall)
 }
 
 func voucher(c *protobuf.Coder, m *message.Voucher) {
@@ -343,6 +344,7 @@ func voucher(c *protobuf.Coder, m *message.Voucher) {
 	protobuf.Int(c, 3, &m.Epoch)
 	c.Array(4, "digest", m.Digest[:])
 	c.Array(5, "mac", m.MAC[:])
+	protobuf.Int(c, 6, &m.View)
 }
 
 func fetchSignature(c *protobuf.Coder, m *message.FetchSignature) {

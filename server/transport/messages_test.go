@@ -125,6 +125,8 @@ func everyMessage() []message.Message {
 		},
 		&message.Signature{ID: 7, N: 9, TimeUS: 11, Bytes: [64]byte{5}, Result: digestOf("result")},
 		&message.Voucher{ID: 5, N: 9, Epoch: 3, Digest: digestOf("block"), MAC: [16]byte{3}},
+		&message.Read{ID: 7, Nonce: 1 << 63, Op: []byte("ignored"), Ticket: [16]byte{2}, RollCall: true},
+		&message.Voucher{ID: 7, Epoch: 3, MAC: [16]byte{3}, View: 4},
 		&message.FetchManifest{N: 128, Digest: digestOf("ckpt")},
 		&message.Manifest{State: message.State{
 			Epoch: 3, N: 128, AppRoot: digestOf("app"), ClientsRoot: digestOf("clients"), HistoryRoot: digestOf("history"),

@@ -3,6 +3,7 @@
 package integration_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
@@ -34,9 +35,14 @@ type keyedFront struct {
 
 	mu      sync.Mutex
 	replica grpc.ClientConnInterface
-	gate    chan struct{}  // gate is nil unless nothing may pass.
-	work    map[string]int // work counts the calls by method, and the groups that were sent to all as "retry".
-	streams int            // streams is the number of open session streams.
+	gate    chan struct{} // gate is nil unless nothing may pass.
+	streams int           // streams is the number of open session streams.
+
+	// work counts the calls by method, the groups that were sent to all as "retry", and roll calls as "roll call".
+	work map[string]int
+
+	// tamper, if it is not nil, may change what the replica sends on a session stream.
+	tamper func(*wire.SessionResponse)
 }
 
 func startKeyedFronts(t *testing.T, c *replicatest.Cluster) (all []*keyedFront) {
@@ -151,34 +157,80 @@ func (f *keyedFront) serve(_ any, client grpc.ServerStream) error {
 	if err != nil {
 		return err
 	}
+
+	up, down := func(*wire.Raw) {}, func(*wire.Raw) {}
+	if name == "Session" {
+		up, down = f.countRequest, f.tamperWith
+	}
 	go func() {
-		_ = f.pass(ctx, client.RecvMsg, replica.SendMsg, name == "Session")
+		_ = f.pass(ctx, client.RecvMsg, replica.SendMsg, up)
 		_ = replica.CloseSend()
 	}()
 
-	if err := f.pass(ctx, replica.RecvMsg, client.SendMsg, false); !errors.Is(err, io.EOF) {
+	if err := f.pass(ctx, replica.RecvMsg, client.SendMsg, down); !errors.Is(err, io.EOF) {
 		return err
 	}
 	return nil
 }
 
-func (f *keyedFront) pass(ctx context.Context, receive, send func(any) error, hasGroups bool) error {
+func (f *keyedFront) pass(ctx context.Context, receive, send func(any) error, inspect func(*wire.Raw)) error {
 	for {
 		var m wire.Raw
 		err := receive(&m)
 		f.awaitGate(ctx)
-		if err != nil {
+
+		// What was held up until the stream ended is lost.
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
 
-		var in wire.SessionRequest
-		if hasGroups && in.Parse(m.Data) == nil && hasRetry(&in) {
-			f.do(func() { f.work["retry"]++ })
-		}
+		inspect(&m)
 		if err := send(&m); err != nil {
 			return err
 		}
 	}
+}
+
+func (f *keyedFront) countRequest(m *wire.Raw) {
+	var in wire.SessionRequest
+	if in.Parse(m.Data) != nil {
+		return
+	}
+
+	if hasRetry(&in) {
+		f.do(func() { f.work["retry"]++ })
+	}
+	if in.RollCall != nil {
+		f.do(func() { f.work["roll call"]++ })
+	}
+}
+
+func (f *keyedFront) tamperWith(m *wire.Raw) {
+	var tamper func(*wire.SessionResponse)
+	f.do(func() { tamper = f.tamper })
+
+	var out wire.SessionResponse
+	if tamper != nil && out.Parse(m.Data) == nil {
+		tamper(&out)
+		m.Data = out.Append(nil)
+	}
+}
+
+// pretendCrowd makes a single client behave as one of a crowd.
+func pretendCrowd(out *wire.SessionResponse) {
+	if out.Info != nil {
+		out.Info.ManyClients = true
+	}
+}
+
+// tamperAs makes the front pretend that there is a crowd, and then apply a further change.
+func (f *keyedFront) tamperAs(change func(*wire.SessionResponse)) {
+	f.do(func() {
+		f.tamper = func(out *wire.SessionResponse) {
+			pretendCrowd(out)
+			change(out)
+		}
+	})
 }
 
 // takeWork returns what the fronts have counted since the last call.

@@ -488,7 +488,9 @@ type SessionRequest struct {
 	// Handles of sessions to close.
 	Closes []uint32 `protobuf:"varint,4,rep,packed,name=closes,proto3" json:"closes,omitempty"`
 	// Operations to answer without ordering.
-	Reads         []*ReadQuery `protobuf:"bytes,5,rep,name=reads,proto3" json:"reads,omitempty"`
+	Reads []*ReadQuery `protobuf:"bytes,5,rep,name=reads,proto3" json:"reads,omitempty"`
+	// A roll call. A replica takes only one on each stream, and none from a caller without rights.
+	RollCall      *RollCall `protobuf:"bytes,6,opt,name=roll_call,json=rollCall,proto3" json:"roll_call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -558,6 +560,70 @@ func (x *SessionRequest) GetReads() []*ReadQuery {
 	return nil
 }
 
+func (x *SessionRequest) GetRollCall() *RollCall {
+	if x != nil {
+		return x.RollCall
+	}
+	return nil
+}
+
+// RollCall asks the other replicas, through this one, to vouch for their epoch and view. A client
+// can thus move its only stream to a new primary. The answers are Vouchers, which arrive together
+// once they make a quorum with this replica.
+type RollCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A random number, which the vouchers repeat and their MACs cover.
+	Nonce uint64 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The tickets of the replicas to ask.
+	Tickets       []*Ticket `protobuf:"bytes,2,rep,name=tickets,proto3" json:"tickets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RollCall) Reset() {
+	*x = RollCall{}
+	mi := &file_pbft_v1_client_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RollCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RollCall) ProtoMessage() {}
+
+func (x *RollCall) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_client_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RollCall.ProtoReflect.Descriptor instead.
+func (*RollCall) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RollCall) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *RollCall) GetTickets() []*Ticket {
+	if x != nil {
+		return x.Tickets
+	}
+	return nil
+}
+
 // Open opens a session for one client id on this stream. The stream then receives that session's
 // replies.
 type Open struct {
@@ -582,7 +648,7 @@ type Open struct {
 
 func (x *Open) Reset() {
 	*x = Open{}
-	mi := &file_pbft_v1_client_proto_msgTypes[3]
+	mi := &file_pbft_v1_client_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +660,7 @@ func (x *Open) String() string {
 func (*Open) ProtoMessage() {}
 
 func (x *Open) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[3]
+	mi := &file_pbft_v1_client_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +673,7 @@ func (x *Open) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Open.ProtoReflect.Descriptor instead.
 func (*Open) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{3}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Open) GetHandle() uint32 {
@@ -665,7 +731,7 @@ type Ticket struct {
 
 func (x *Ticket) Reset() {
 	*x = Ticket{}
-	mi := &file_pbft_v1_client_proto_msgTypes[4]
+	mi := &file_pbft_v1_client_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -677,7 +743,7 @@ func (x *Ticket) String() string {
 func (*Ticket) ProtoMessage() {}
 
 func (x *Ticket) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[4]
+	mi := &file_pbft_v1_client_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -690,7 +756,7 @@ func (x *Ticket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ticket.ProtoReflect.Descriptor instead.
 func (*Ticket) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{4}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Ticket) GetReplica() uint32 {
@@ -726,7 +792,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_pbft_v1_client_proto_msgTypes[5]
+	mi := &file_pbft_v1_client_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +804,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[5]
+	mi := &file_pbft_v1_client_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +817,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{5}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Group) GetHandle() uint32 {
@@ -808,7 +874,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_pbft_v1_client_proto_msgTypes[6]
+	mi := &file_pbft_v1_client_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -820,7 +886,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[6]
+	mi := &file_pbft_v1_client_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -833,7 +899,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{6}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Request) GetNumber() uint64 {
@@ -887,7 +953,7 @@ type OutcomeQuery struct {
 
 func (x *OutcomeQuery) Reset() {
 	*x = OutcomeQuery{}
-	mi := &file_pbft_v1_client_proto_msgTypes[7]
+	mi := &file_pbft_v1_client_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -899,7 +965,7 @@ func (x *OutcomeQuery) String() string {
 func (*OutcomeQuery) ProtoMessage() {}
 
 func (x *OutcomeQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[7]
+	mi := &file_pbft_v1_client_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -912,7 +978,7 @@ func (x *OutcomeQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeQuery.ProtoReflect.Descriptor instead.
 func (*OutcomeQuery) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{7}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OutcomeQuery) GetHandle() uint32 {
@@ -965,7 +1031,7 @@ type ReadQuery struct {
 
 func (x *ReadQuery) Reset() {
 	*x = ReadQuery{}
-	mi := &file_pbft_v1_client_proto_msgTypes[8]
+	mi := &file_pbft_v1_client_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -977,7 +1043,7 @@ func (x *ReadQuery) String() string {
 func (*ReadQuery) ProtoMessage() {}
 
 func (x *ReadQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[8]
+	mi := &file_pbft_v1_client_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -990,7 +1056,7 @@ func (x *ReadQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadQuery.ProtoReflect.Descriptor instead.
 func (*ReadQuery) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{8}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadQuery) GetHandle() uint32 {
@@ -1064,7 +1130,7 @@ type SessionResponse struct {
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_pbft_v1_client_proto_msgTypes[9]
+	mi := &file_pbft_v1_client_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1142,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[9]
+	mi := &file_pbft_v1_client_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1155,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{9}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SessionResponse) GetInfo() *ServerInfo {
@@ -1134,30 +1200,33 @@ func (x *SessionResponse) GetVouchers() []*Voucher {
 	return nil
 }
 
-// Voucher counts as another replica's BlockReply or ReadAnswer, provided that its MAC is correct.
+// Voucher counts as another replica's BlockReply or ReadAnswer, or as its answer to a RollCall,
+// provided that its MAC is correct.
 type Voucher struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The handle of the session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Index of the replica that vouches.
 	Replica uint32 `protobuf:"varint,2,opt,name=replica,proto3" json:"replica,omitempty"`
-	// The sequence number of the batch, or 0 for a read.
+	// The sequence number of the batch, or 0 for a read or a roll call.
 	N uint64 `protobuf:"varint,3,opt,name=n,proto3" json:"n,omitempty"`
-	// The id of the ReadQuery, or 0 for a batch.
+	// The id of the ReadQuery or the nonce of the RollCall, or 0 for a batch.
 	Read uint64 `protobuf:"varint,4,opt,name=read,proto3" json:"read,omitempty"`
 	// The epoch of the replica that vouches.
 	Epoch uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The digest of the block or of the read's result, 32 bytes.
+	// The digest of the block or of the read's result, 32 bytes. It is all zeros for a roll call.
 	Digest []byte `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The MAC, computed with that replica's voucher_key, 16 bytes.
-	Mac           []byte `protobuf:"bytes,7,opt,name=mac,proto3" json:"mac,omitempty"`
+	Mac []byte `protobuf:"bytes,7,opt,name=mac,proto3" json:"mac,omitempty"`
+	// The view of the replica that vouches, if this answers a roll call.
+	View          uint64 `protobuf:"varint,8,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Voucher) Reset() {
 	*x = Voucher{}
-	mi := &file_pbft_v1_client_proto_msgTypes[10]
+	mi := &file_pbft_v1_client_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1169,7 +1238,7 @@ func (x *Voucher) String() string {
 func (*Voucher) ProtoMessage() {}
 
 func (x *Voucher) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[10]
+	mi := &file_pbft_v1_client_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1182,7 +1251,7 @@ func (x *Voucher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Voucher.ProtoReflect.Descriptor instead.
 func (*Voucher) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{10}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Voucher) GetHandle() uint32 {
@@ -1234,6 +1303,13 @@ func (x *Voucher) GetMac() []byte {
 	return nil
 }
 
+func (x *Voucher) GetView() uint64 {
+	if x != nil {
+		return x.View
+	}
+	return 0
+}
+
 // ReadAnswer is this replica's answer to a ReadQuery.
 type ReadAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1269,7 +1345,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_pbft_v1_client_proto_msgTypes[11]
+	mi := &file_pbft_v1_client_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1357,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[11]
+	mi := &file_pbft_v1_client_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1370,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{11}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadAnswer) GetHandle() uint32 {
@@ -1414,14 +1490,16 @@ type ServerInfo struct {
 	ReadsAt bool `protobuf:"varint,15,opt,name=reads_at,json=readsAt,proto3" json:"reads_at,omitempty"`
 	// Whether the application can answer a read as of an earlier batch, even after later batches have
 	// changed its state.
-	PastReads     bool `protobuf:"varint,16,opt,name=past_reads,json=pastReads,proto3" json:"past_reads,omitempty"`
+	PastReads bool `protobuf:"varint,16,opt,name=past_reads,json=pastReads,proto3" json:"past_reads,omitempty"`
+	// Whether the replica takes part in roll calls.
+	RollCalls     bool `protobuf:"varint,17,opt,name=roll_calls,json=rollCalls,proto3" json:"roll_calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_pbft_v1_client_proto_msgTypes[12]
+	mi := &file_pbft_v1_client_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1511,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[12]
+	mi := &file_pbft_v1_client_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1524,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{12}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ServerInfo) GetIndex() uint32 {
@@ -1561,6 +1639,13 @@ func (x *ServerInfo) GetPastReads() bool {
 	return false
 }
 
+func (x *ServerInfo) GetRollCalls() bool {
+	if x != nil {
+		return x.RollCalls
+	}
+	return false
+}
+
 // BlockReply holds the outcomes of all the requests of one session in one batch, or their digest.
 type BlockReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1580,7 +1665,7 @@ type BlockReply struct {
 
 func (x *BlockReply) Reset() {
 	*x = BlockReply{}
-	mi := &file_pbft_v1_client_proto_msgTypes[13]
+	mi := &file_pbft_v1_client_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1677,7 @@ func (x *BlockReply) String() string {
 func (*BlockReply) ProtoMessage() {}
 
 func (x *BlockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[13]
+	mi := &file_pbft_v1_client_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1690,7 @@ func (x *BlockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockReply.ProtoReflect.Descriptor instead.
 func (*BlockReply) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{13}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BlockReply) GetHandle() uint32 {
@@ -1665,7 +1750,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_pbft_v1_client_proto_msgTypes[14]
+	mi := &file_pbft_v1_client_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1762,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[14]
+	mi := &file_pbft_v1_client_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1775,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{14}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Result) GetN() uint64 {
@@ -1770,7 +1855,7 @@ type SingleReply struct {
 
 func (x *SingleReply) Reset() {
 	*x = SingleReply{}
-	mi := &file_pbft_v1_client_proto_msgTypes[15]
+	mi := &file_pbft_v1_client_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1867,7 @@ func (x *SingleReply) String() string {
 func (*SingleReply) ProtoMessage() {}
 
 func (x *SingleReply) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[15]
+	mi := &file_pbft_v1_client_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1880,7 @@ func (x *SingleReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SingleReply.ProtoReflect.Descriptor instead.
 func (*SingleReply) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{15}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SingleReply) GetHandle() uint32 {
@@ -1834,7 +1919,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_pbft_v1_client_proto_msgTypes[16]
+	mi := &file_pbft_v1_client_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1846,7 +1931,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[16]
+	mi := &file_pbft_v1_client_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1859,7 +1944,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{16}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Refusal) GetHandle() uint32 {
@@ -1921,7 +2006,7 @@ type GetClientInfoRequest struct {
 
 func (x *GetClientInfoRequest) Reset() {
 	*x = GetClientInfoRequest{}
-	mi := &file_pbft_v1_client_proto_msgTypes[17]
+	mi := &file_pbft_v1_client_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2018,7 @@ func (x *GetClientInfoRequest) String() string {
 func (*GetClientInfoRequest) ProtoMessage() {}
 
 func (x *GetClientInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[17]
+	mi := &file_pbft_v1_client_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2031,7 @@ func (x *GetClientInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClientInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetClientInfoRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{17}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetClientInfoRequest) GetClient() string {
@@ -2002,7 +2087,7 @@ type GetClientInfoResponse struct {
 
 func (x *GetClientInfoResponse) Reset() {
 	*x = GetClientInfoResponse{}
-	mi := &file_pbft_v1_client_proto_msgTypes[18]
+	mi := &file_pbft_v1_client_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2014,7 +2099,7 @@ func (x *GetClientInfoResponse) String() string {
 func (*GetClientInfoResponse) ProtoMessage() {}
 
 func (x *GetClientInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[18]
+	mi := &file_pbft_v1_client_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2027,7 +2112,7 @@ func (x *GetClientInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClientInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetClientInfoResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{18}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetClientInfoResponse) GetClient() string {
@@ -2120,7 +2205,7 @@ type GetOutcomeRequest struct {
 
 func (x *GetOutcomeRequest) Reset() {
 	*x = GetOutcomeRequest{}
-	mi := &file_pbft_v1_client_proto_msgTypes[19]
+	mi := &file_pbft_v1_client_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2217,7 @@ func (x *GetOutcomeRequest) String() string {
 func (*GetOutcomeRequest) ProtoMessage() {}
 
 func (x *GetOutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[19]
+	mi := &file_pbft_v1_client_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2145,7 +2230,7 @@ func (x *GetOutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutcomeRequest.ProtoReflect.Descriptor instead.
 func (*GetOutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{19}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetOutcomeRequest) GetClient() string {
@@ -2219,7 +2304,7 @@ type GetOutcomeResponse struct {
 
 func (x *GetOutcomeResponse) Reset() {
 	*x = GetOutcomeResponse{}
-	mi := &file_pbft_v1_client_proto_msgTypes[20]
+	mi := &file_pbft_v1_client_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2231,7 +2316,7 @@ func (x *GetOutcomeResponse) String() string {
 func (*GetOutcomeResponse) ProtoMessage() {}
 
 func (x *GetOutcomeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[20]
+	mi := &file_pbft_v1_client_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2244,7 +2329,7 @@ func (x *GetOutcomeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutcomeResponse.ProtoReflect.Descriptor instead.
 func (*GetOutcomeResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{20}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetOutcomeResponse) GetClient() string {
@@ -2363,13 +2448,17 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x10_idempotency_keyB\v\n" +
 	"\t_repeatedB\n" +
 	"\n" +
-	"\b_warning\"\xd2\x01\n" +
+	"\b_warning\"\x82\x02\n" +
 	"\x0eSessionRequest\x12#\n" +
 	"\x05opens\x18\x01 \x03(\v2\r.pbft.v1.OpenR\x05opens\x12&\n" +
 	"\x06groups\x18\x02 \x03(\v2\x0e.pbft.v1.GroupR\x06groups\x121\n" +
 	"\boutcomes\x18\x03 \x03(\v2\x15.pbft.v1.OutcomeQueryR\boutcomes\x12\x16\n" +
 	"\x06closes\x18\x04 \x03(\rR\x06closes\x12(\n" +
-	"\x05reads\x18\x05 \x03(\v2\x12.pbft.v1.ReadQueryR\x05reads\"\xc1\x01\n" +
+	"\x05reads\x18\x05 \x03(\v2\x12.pbft.v1.ReadQueryR\x05reads\x12.\n" +
+	"\troll_call\x18\x06 \x01(\v2\x11.pbft.v1.RollCallR\brollCall\"K\n" +
+	"\bRollCall\x12\x14\n" +
+	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12)\n" +
+	"\atickets\x18\x02 \x03(\v2\x0f.pbft.v1.TicketR\atickets\"\xc1\x01\n" +
 	"\x04Open\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
@@ -2412,7 +2501,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\asingles\x18\x03 \x03(\v2\x14.pbft.v1.SingleReplyR\asingles\x12,\n" +
 	"\brefusals\x18\x04 \x03(\v2\x10.pbft.v1.RefusalR\brefusals\x12)\n" +
 	"\x05reads\x18\x05 \x03(\v2\x13.pbft.v1.ReadAnswerR\x05reads\x12,\n" +
-	"\bvouchers\x18\x06 \x03(\v2\x10.pbft.v1.VoucherR\bvouchers\"\x9d\x01\n" +
+	"\bvouchers\x18\x06 \x03(\v2\x10.pbft.v1.VoucherR\bvouchers\"\xb1\x01\n" +
 	"\aVoucher\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12\f\n" +
@@ -2420,7 +2509,8 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x04read\x18\x04 \x01(\x04R\x04read\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12\x10\n" +
-	"\x03mac\x18\a \x01(\fR\x03mac\"\xfc\x01\n" +
+	"\x03mac\x18\a \x01(\fR\x03mac\x12\x12\n" +
+	"\x04view\x18\b \x01(\x04R\x04view\"\xfc\x01\n" +
 	"\n" +
 	"ReadAnswer\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x0e\n" +
@@ -2434,7 +2524,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\aunknown\x18\t \x01(\bR\aunknown\x12\x16\n" +
 	"\x06denied\x18\n" +
 	" \x01(\bR\x06denied\x12\x12\n" +
-	"\x04busy\x18\v \x01(\bR\x04busy\"\xe5\x03\n" +
+	"\x04busy\x18\v \x01(\bR\x04busy\"\x84\x04\n" +
 	"\n" +
 	"ServerInfo\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1a\n" +
@@ -2456,7 +2546,9 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\fmany_clients\x18\x0e \x01(\bR\vmanyClients\x12\x19\n" +
 	"\breads_at\x18\x0f \x01(\bR\areadsAt\x12\x1d\n" +
 	"\n" +
-	"past_reads\x18\x10 \x01(\bR\tpastReads\"\x89\x01\n" +
+	"past_reads\x18\x10 \x01(\bR\tpastReads\x12\x1d\n" +
+	"\n" +
+	"roll_calls\x18\x11 \x01(\bR\trollCalls\"\x89\x01\n" +
 	"\n" +
 	"BlockReply\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\f\n" +
@@ -2558,78 +2650,81 @@ func file_pbft_v1_client_proto_rawDescGZIP() []byte {
 }
 
 var file_pbft_v1_client_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pbft_v1_client_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_pbft_v1_client_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_pbft_v1_client_proto_goTypes = []any{
 	(ReplyForm)(0),                // 0: pbft.v1.ReplyForm
 	(RefusalReason)(0),            // 1: pbft.v1.RefusalReason
 	(*SubmitRequest)(nil),         // 2: pbft.v1.SubmitRequest
 	(*SubmitResponse)(nil),        // 3: pbft.v1.SubmitResponse
 	(*SessionRequest)(nil),        // 4: pbft.v1.SessionRequest
-	(*Open)(nil),                  // 5: pbft.v1.Open
-	(*Ticket)(nil),                // 6: pbft.v1.Ticket
-	(*Group)(nil),                 // 7: pbft.v1.Group
-	(*Request)(nil),               // 8: pbft.v1.Request
-	(*OutcomeQuery)(nil),          // 9: pbft.v1.OutcomeQuery
-	(*ReadQuery)(nil),             // 10: pbft.v1.ReadQuery
-	(*SessionResponse)(nil),       // 11: pbft.v1.SessionResponse
-	(*Voucher)(nil),               // 12: pbft.v1.Voucher
-	(*ReadAnswer)(nil),            // 13: pbft.v1.ReadAnswer
-	(*ServerInfo)(nil),            // 14: pbft.v1.ServerInfo
-	(*BlockReply)(nil),            // 15: pbft.v1.BlockReply
-	(*Result)(nil),                // 16: pbft.v1.Result
-	(*SingleReply)(nil),           // 17: pbft.v1.SingleReply
-	(*Refusal)(nil),               // 18: pbft.v1.Refusal
-	(*GetClientInfoRequest)(nil),  // 19: pbft.v1.GetClientInfoRequest
-	(*GetClientInfoResponse)(nil), // 20: pbft.v1.GetClientInfoResponse
-	(*GetOutcomeRequest)(nil),     // 21: pbft.v1.GetOutcomeRequest
-	(*GetOutcomeResponse)(nil),    // 22: pbft.v1.GetOutcomeResponse
-	(RequestKind)(0),              // 23: pbft.v1.RequestKind
-	(ReplyStatus)(0),              // 24: pbft.v1.ReplyStatus
-	(*Tombstone)(nil),             // 25: pbft.v1.Tombstone
-	(*Receipt)(nil),               // 26: pbft.v1.Receipt
-	(*Answer)(nil),                // 27: pbft.v1.Answer
-	(*Reply)(nil),                 // 28: pbft.v1.Reply
+	(*RollCall)(nil),              // 5: pbft.v1.RollCall
+	(*Open)(nil),                  // 6: pbft.v1.Open
+	(*Ticket)(nil),                // 7: pbft.v1.Ticket
+	(*Group)(nil),                 // 8: pbft.v1.Group
+	(*Request)(nil),               // 9: pbft.v1.Request
+	(*OutcomeQuery)(nil),          // 10: pbft.v1.OutcomeQuery
+	(*ReadQuery)(nil),             // 11: pbft.v1.ReadQuery
+	(*SessionResponse)(nil),       // 12: pbft.v1.SessionResponse
+	(*Voucher)(nil),               // 13: pbft.v1.Voucher
+	(*ReadAnswer)(nil),            // 14: pbft.v1.ReadAnswer
+	(*ServerInfo)(nil),            // 15: pbft.v1.ServerInfo
+	(*BlockReply)(nil),            // 16: pbft.v1.BlockReply
+	(*Result)(nil),                // 17: pbft.v1.Result
+	(*SingleReply)(nil),           // 18: pbft.v1.SingleReply
+	(*Refusal)(nil),               // 19: pbft.v1.Refusal
+	(*GetClientInfoRequest)(nil),  // 20: pbft.v1.GetClientInfoRequest
+	(*GetClientInfoResponse)(nil), // 21: pbft.v1.GetClientInfoResponse
+	(*GetOutcomeRequest)(nil),     // 22: pbft.v1.GetOutcomeRequest
+	(*GetOutcomeResponse)(nil),    // 23: pbft.v1.GetOutcomeResponse
+	(RequestKind)(0),              // 24: pbft.v1.RequestKind
+	(ReplyStatus)(0),              // 25: pbft.v1.ReplyStatus
+	(*Tombstone)(nil),             // 26: pbft.v1.Tombstone
+	(*Receipt)(nil),               // 27: pbft.v1.Receipt
+	(*Answer)(nil),                // 28: pbft.v1.Answer
+	(*Reply)(nil),                 // 29: pbft.v1.Reply
 }
 var file_pbft_v1_client_proto_depIdxs = []int32{
-	23, // 0: pbft.v1.SubmitRequest.kind:type_name -> pbft.v1.RequestKind
-	24, // 1: pbft.v1.SubmitResponse.status:type_name -> pbft.v1.ReplyStatus
-	25, // 2: pbft.v1.SubmitResponse.tombstone:type_name -> pbft.v1.Tombstone
-	26, // 3: pbft.v1.SubmitResponse.receipt:type_name -> pbft.v1.Receipt
-	27, // 4: pbft.v1.SubmitResponse.outcome:type_name -> pbft.v1.Answer
-	5,  // 5: pbft.v1.SessionRequest.opens:type_name -> pbft.v1.Open
-	7,  // 6: pbft.v1.SessionRequest.groups:type_name -> pbft.v1.Group
-	9,  // 7: pbft.v1.SessionRequest.outcomes:type_name -> pbft.v1.OutcomeQuery
-	10, // 8: pbft.v1.SessionRequest.reads:type_name -> pbft.v1.ReadQuery
-	0,  // 9: pbft.v1.Open.form:type_name -> pbft.v1.ReplyForm
-	6,  // 10: pbft.v1.Open.tickets:type_name -> pbft.v1.Ticket
-	8,  // 11: pbft.v1.Group.requests:type_name -> pbft.v1.Request
-	23, // 12: pbft.v1.Request.kind:type_name -> pbft.v1.RequestKind
-	14, // 13: pbft.v1.SessionResponse.info:type_name -> pbft.v1.ServerInfo
-	15, // 14: pbft.v1.SessionResponse.blocks:type_name -> pbft.v1.BlockReply
-	17, // 15: pbft.v1.SessionResponse.singles:type_name -> pbft.v1.SingleReply
-	18, // 16: pbft.v1.SessionResponse.refusals:type_name -> pbft.v1.Refusal
-	13, // 17: pbft.v1.SessionResponse.reads:type_name -> pbft.v1.ReadAnswer
-	12, // 18: pbft.v1.SessionResponse.vouchers:type_name -> pbft.v1.Voucher
-	16, // 19: pbft.v1.BlockReply.results:type_name -> pbft.v1.Result
-	24, // 20: pbft.v1.Result.status:type_name -> pbft.v1.ReplyStatus
-	25, // 21: pbft.v1.Result.tombstone:type_name -> pbft.v1.Tombstone
-	28, // 22: pbft.v1.SingleReply.reply:type_name -> pbft.v1.Reply
-	1,  // 23: pbft.v1.Refusal.reason:type_name -> pbft.v1.RefusalReason
-	24, // 24: pbft.v1.GetOutcomeResponse.status:type_name -> pbft.v1.ReplyStatus
-	25, // 25: pbft.v1.GetOutcomeResponse.tombstone:type_name -> pbft.v1.Tombstone
-	2,  // 26: pbft.v1.ClientService.Submit:input_type -> pbft.v1.SubmitRequest
-	4,  // 27: pbft.v1.ClientService.Session:input_type -> pbft.v1.SessionRequest
-	19, // 28: pbft.v1.ClientService.GetClientInfo:input_type -> pbft.v1.GetClientInfoRequest
-	21, // 29: pbft.v1.ClientService.GetOutcome:input_type -> pbft.v1.GetOutcomeRequest
-	3,  // 30: pbft.v1.ClientService.Submit:output_type -> pbft.v1.SubmitResponse
-	11, // 31: pbft.v1.ClientService.Session:output_type -> pbft.v1.SessionResponse
-	20, // 32: pbft.v1.ClientService.GetClientInfo:output_type -> pbft.v1.GetClientInfoResponse
-	22, // 33: pbft.v1.ClientService.GetOutcome:output_type -> pbft.v1.GetOutcomeResponse
-	30, // [30:34] is the sub-list for method output_type
-	26, // [26:30] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	24, // 0: pbft.v1.SubmitRequest.kind:type_name -> pbft.v1.RequestKind
+	25, // 1: pbft.v1.SubmitResponse.status:type_name -> pbft.v1.ReplyStatus
+	26, // 2: pbft.v1.SubmitResponse.tombstone:type_name -> pbft.v1.Tombstone
+	27, // 3: pbft.v1.SubmitResponse.receipt:type_name -> pbft.v1.Receipt
+	28, // 4: pbft.v1.SubmitResponse.outcome:type_name -> pbft.v1.Answer
+	6,  // 5: pbft.v1.SessionRequest.opens:type_name -> pbft.v1.Open
+	8,  // 6: pbft.v1.SessionRequest.groups:type_name -> pbft.v1.Group
+	10, // 7: pbft.v1.SessionRequest.outcomes:type_name -> pbft.v1.OutcomeQuery
+	11, // 8: pbft.v1.SessionRequest.reads:type_name -> pbft.v1.ReadQuery
+	5,  // 9: pbft.v1.SessionRequest.roll_call:type_name -> pbft.v1.RollCall
+	7,  // 10: pbft.v1.RollCall.tickets:type_name -> pbft.v1.Ticket
+	0,  // 11: pbft.v1.Open.form:type_name -> pbft.v1.ReplyForm
+	7,  // 12: pbft.v1.Open.tickets:type_name -> pbft.v1.Ticket
+	9,  // 13: pbft.v1.Group.requests:type_name -> pbft.v1.Request
+	24, // 14: pbft.v1.Request.kind:type_name -> pbft.v1.RequestKind
+	15, // 15: pbft.v1.SessionResponse.info:type_name -> pbft.v1.ServerInfo
+	16, // 16: pbft.v1.SessionResponse.blocks:type_name -> pbft.v1.BlockReply
+	18, // 17: pbft.v1.SessionResponse.singles:type_name -> pbft.v1.SingleReply
+	19, // 18: pbft.v1.SessionResponse.refusals:type_name -> pbft.v1.Refusal
+	14, // 19: pbft.v1.SessionResponse.reads:type_name -> pbft.v1.ReadAnswer
+	13, // 20: pbft.v1.SessionResponse.vouchers:type_name -> pbft.v1.Voucher
+	17, // 21: pbft.v1.BlockReply.results:type_name -> pbft.v1.Result
+	25, // 22: pbft.v1.Result.status:type_name -> pbft.v1.ReplyStatus
+	26, // 23: pbft.v1.Result.tombstone:type_name -> pbft.v1.Tombstone
+	29, // 24: pbft.v1.SingleReply.reply:type_name -> pbft.v1.Reply
+	1,  // 25: pbft.v1.Refusal.reason:type_name -> pbft.v1.RefusalReason
+	25, // 26: pbft.v1.GetOutcomeResponse.status:type_name -> pbft.v1.ReplyStatus
+	26, // 27: pbft.v1.GetOutcomeResponse.tombstone:type_name -> pbft.v1.Tombstone
+	2,  // 28: pbft.v1.ClientService.Submit:input_type -> pbft.v1.SubmitRequest
+	4,  // 29: pbft.v1.ClientService.Session:input_type -> pbft.v1.SessionRequest
+	20, // 30: pbft.v1.ClientService.GetClientInfo:input_type -> pbft.v1.GetClientInfoRequest
+	22, // 31: pbft.v1.ClientService.GetOutcome:input_type -> pbft.v1.GetOutcomeRequest
+	3,  // 32: pbft.v1.ClientService.Submit:output_type -> pbft.v1.SubmitResponse
+	12, // 33: pbft.v1.ClientService.Session:output_type -> pbft.v1.SessionResponse
+	21, // 34: pbft.v1.ClientService.GetClientInfo:output_type -> pbft.v1.GetClientInfoResponse
+	23, // 35: pbft.v1.ClientService.GetOutcome:output_type -> pbft.v1.GetOutcomeResponse
+	32, // [32:36] is the sub-list for method output_type
+	28, // [28:32] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_client_proto_init() }
@@ -2642,21 +2737,21 @@ func file_pbft_v1_client_proto_init() {
 	file_pbft_v1_types_proto_init()
 	file_pbft_v1_client_proto_msgTypes[0].OneofWrappers = []any{}
 	file_pbft_v1_client_proto_msgTypes[1].OneofWrappers = []any{}
-	file_pbft_v1_client_proto_msgTypes[6].OneofWrappers = []any{}
-	file_pbft_v1_client_proto_msgTypes[14].OneofWrappers = []any{
+	file_pbft_v1_client_proto_msgTypes[7].OneofWrappers = []any{}
+	file_pbft_v1_client_proto_msgTypes[15].OneofWrappers = []any{
 		(*Result_Result)(nil),
 		(*Result_Tombstone)(nil),
 	}
-	file_pbft_v1_client_proto_msgTypes[18].OneofWrappers = []any{}
 	file_pbft_v1_client_proto_msgTypes[19].OneofWrappers = []any{}
 	file_pbft_v1_client_proto_msgTypes[20].OneofWrappers = []any{}
+	file_pbft_v1_client_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_client_proto_rawDesc), len(file_pbft_v1_client_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

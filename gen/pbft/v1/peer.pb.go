@@ -2392,7 +2392,10 @@ type PeerRead struct {
 	// is needed.
 	Ticket []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	// The name of the client, at most 64 bytes. It affects only when the receiver runs the read.
-	Owner         string `protobuf:"bytes,9,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner string `protobuf:"bytes,9,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Set if this passes on a client's RollCall instead. There is no operation then, and the receiver
+	// vouches for its epoch and view.
+	RollCall      bool `protobuf:"varint,10,opt,name=roll_call,json=rollCall,proto3" json:"roll_call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2462,6 +2465,13 @@ func (x *PeerRead) GetOwner() string {
 	return ""
 }
 
+func (x *PeerRead) GetRollCall() bool {
+	if x != nil {
+		return x.RollCall
+	}
+	return false
+}
+
 // PeerVoucher is the sender's answer to a client that is connected to the receiver.
 type PeerVoucher struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2475,7 +2485,9 @@ type PeerVoucher struct {
 	// read must be ordered instead.
 	Digest []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The MAC for the client to check, 16 bytes.
-	Mac           []byte `protobuf:"bytes,5,opt,name=mac,proto3" json:"mac,omitempty"`
+	Mac []byte `protobuf:"bytes,5,opt,name=mac,proto3" json:"mac,omitempty"`
+	// The sender's view, if this answers a roll call.
+	View          uint64 `protobuf:"varint,6,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2543,6 +2555,13 @@ func (x *PeerVoucher) GetMac() []byte {
 		return x.Mac
 	}
 	return nil
+}
+
+func (x *PeerVoucher) GetView() uint64 {
+	if x != nil {
+		return x.View
+	}
+	return 0
 }
 
 // FetchSignature asks the receiver to work out the answer to a client's question, and to sign it.
@@ -3726,19 +3745,22 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x06R\asession\x12\x16\n" +
-	"\x06ticket\x18\x04 \x01(\fR\x06ticket\"n\n" +
+	"\x06ticket\x18\x04 \x01(\fR\x06ticket\"\x8b\x01\n" +
 	"\bPeerRead\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x12\x0e\n" +
 	"\x02op\x18\x03 \x01(\fR\x02op\x12\x16\n" +
 	"\x06ticket\x18\x04 \x01(\fR\x06ticket\x12\x14\n" +
-	"\x05owner\x18\t \x01(\tR\x05owner\"k\n" +
+	"\x05owner\x18\t \x01(\tR\x05owner\x12\x1b\n" +
+	"\troll_call\x18\n" +
+	" \x01(\bR\brollCall\"\x7f\n" +
 	"\vPeerVoucher\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\fR\x06digest\x12\x10\n" +
-	"\x03mac\x18\x05 \x01(\fR\x03mac\"\xce\x01\n" +
+	"\x03mac\x18\x05 \x01(\fR\x03mac\x12\x12\n" +
+	"\x04view\x18\x06 \x01(\x04R\x04view\"\xce\x01\n" +
 	"\x0eFetchSignature\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
 	"\asubject\x18\x02 \x01(\x0e2\x10.pbft.v1.SubjectR\asubject\x12\x0e\n" +

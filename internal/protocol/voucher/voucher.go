@@ -82,6 +82,14 @@ func (k *Key) Read(epoch, nonce uint64, op []byte, result crypto.Digest) MAC {
 	return k.vouch(crypto.TagReadVoucher, epoch, nonce, result, op)
 }
 
+// tagRollCall begins the input of the MAC that answers a roll call.
+const tagRollCall crypto.Tag = "pbft1/rollcall\x00"
+
+// RollCall returns the voucher for the replica's current epoch and view. The nonce must be random, as for a read.
+func (k *Key) RollCall(epoch, view, nonce uint64) MAC {
+	return k.vouch(tagRollCall, epoch, nonce, crypto.Digest{}, crypto.AppendU64(nil, view))
+}
+
 func (k *Key) vouch(tag crypto.Tag, epoch, n uint64, d crypto.Digest, rest []byte) MAC {
 	sum := k.sum(appendHead(make([]byte, 0, headSize), tag, epoch, n, d), rest)
 	return MAC(sum[:])

@@ -39,6 +39,8 @@ func TestAVoucherIsValidForOnlyOneAnswer(t *testing.T) {
 		k.Read(1, 2, append(crypto.AppendU64(nil, 3), 'a'), d), // the same bytes as the first Block call, apart from the tag
 		k.Read(1, 2, []byte("x"), d), k.Read(9, 2, []byte("x"), d), k.Read(1, 9, []byte("x"), d),
 		k.Read(1, 2, []byte("y"), d), k.Read(1, 2, []byte("x"), crypto.Digest{9}),
+		k.Read(1, 2, crypto.AppendU64(nil, 3), crypto.Digest{}), // the same bytes as the next call, apart from the tag
+		k.RollCall(1, 3, 2), k.RollCall(9, 3, 2), k.RollCall(1, 9, 2), k.RollCall(1, 3, 9), other.RollCall(1, 3, 2),
 	} {
 		if first, twice := seen[mac]; twice {
 			t.Errorf("answers %d and %d have the same MAC", first, i)
