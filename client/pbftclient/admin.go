@@ -28,6 +28,7 @@ type clusterAccess interface {
 	awaitLimits(ctx context.Context) error
 	openView(ctx context.Context) (_ context.Context, v *clusterview.View, done func(), err error)
 	votersView() (*clusterview.View, error)
+	confirmedView(ctx context.Context) (*clusterview.View, error)
 	resolveAnew(ctx context.Context) (membership.Resolution, error)
 	pause(ctx context.Context, d time.Duration) error
 }

@@ -89,7 +89,7 @@ func (adm *admin) audit(ctx context.Context, after uint64) iter.Seq2[Act, error]
 // askActs asks all voters for the next page, and returns the acts that they confirm. If last is set, making no progress
 // is an error.
 func (adm *admin) askActs(ctx context.Context, trail *trailReader, last bool) ([]*pbftv1.Act, error) {
-	view, err := adm.cluster.votersView()
+	view, err := adm.cluster.confirmedView(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -98,7 +98,7 @@ func (adm *admin) proposals(ctx context.Context, enacted bool) ([]Proposal, erro
 	}
 
 	for round := 1; ; round++ {
-		view, err := adm.cluster.votersView()
+		view, err := adm.cluster.confirmedView(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -19,7 +19,8 @@ import (
 // can change, the client therefore holds each new stream back until a quorum has confirmed the client's epoch.
 // One attempt to get that confirmation is called a round, and the first round runs while the first streams are
 // opening. A stream that stays open needs no further confirmation, because a correct replica announces every
-// later epoch on it. Streams that are reopened together need no round either; see cluster_greeting.go.
+// later epoch on it. Streams that are reopened together need no round either (cluster_greeting.go), and
+// nor does a stream that moves to a new primary (conn_move.go).
 
 const (
 	// confirmGrace is how long the client waits for the other replicas once a quorum has answered.
@@ -39,6 +40,7 @@ type confirmation struct {
 	wanted    bool   // wanted is set if a call needs a new round.
 	resting   bool   // resting is set during the pause before a round is repeated.
 
+	asked     time.Time // asked is when the last round began that has ended with a confirmation.
 	reopening reopening
 	standing  standing
 	noted     *membership.Cluster // noted is the state of the cluster from which standing was read.
@@ -116,8 +118,9 @@ func (c *Client) trackMembers() {
 			if !urgent {
 				grace = min(pause, patience)
 			}
+			asked := time.Now()
 			err := c.resolve(known, grace)
-			settled, stop := c.conclude(err, known, urgent)
+			settled, stop := c.conclude(err, known, asked, urgent)
 			if stop {
 				return
 			}
@@ -195,10 +198,10 @@ func (c *Client) explainDenial(denial error) error {
 	return &RefusedError{Reason: "UNAUTHENTICATED", Message: denial.Error()}
 }
 
-// conclude applies the result of a round. before is what the client knew when the round began, and urgent says whether
-// a call or a stream was waiting for the round. conclude reports whether no further round is needed, and whether the
-// client must stop following the cluster permanently.
-func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (settled, stop bool) {
+// conclude applies the result of a round. asked is when the round began, before is what the client knew then, and
+// urgent says whether a call or a stream was waiting for the round. conclude reports whether no further round is
+// needed, and whether the client must stop following the cluster permanently.
+func (c *Client) conclude(err error, before *membership.Cluster, asked time.Time, urgent bool) (settled, stop bool) {
 	// Deferred functions run in reverse order, so the callbacks run after the mutex has been released.
 	var ended []*Call
 	defer func() { finished(ended) }()
@@ -211,6 +214,7 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 		return false, true
 	case err == nil:
 		confirm.confirmed++
+		confirm.asked = asked
 		confirm.refusal = nil
 		c.admitStreams(c.voters.Where(func(int) bool { return true }))
 	case errors.Is(err, ErrOutdatedConfig):

@@ -3,6 +3,7 @@ package pbftclient
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -90,6 +91,7 @@ func (c *Client) adopt(known *membership.Cluster) {
 
 	// Greetings can only show that nothing has changed, so the streams that are opening now wait for the round.
 	c.confirm.reopening = reopening{}
+	c.confirm.asked = time.Time{}
 
 	// A replica is identified by its key. One that has only moved keeps its conn, and its votes still count.
 	for i := len(c.conns); i < len(known.Replicas()); i++ {

@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,10 +57,59 @@ func (c *Client) resolveAnew(ctx context.Context) (membership.Resolution, error)
 // votersView returns a view of the current voters. It borrows the connections of the client's streams, so it costs
 // little, and must be neither resolved nor closed. If the client is closed or its configuration is outdated, the error
 // matches ErrNotSent.
+//
+// f+1 of these replicas may have retired keys, so the caller must believe only a quorum, or what it can verify without
+// them. Otherwise it needs confirmedView.
 func (c *Client) votersView() (*clusterview.View, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.lendConns()
+}
 
+var errNotConfirmed = errors.New("the replica is not connected, or has not been confirmed as a member")
+
+// confirmedView is like votersView, but f+1 of its replicas may be believed. Unless a round has just confirmed the
+// members, it bars those without an admitted stream, because gRPC may since have connected to a retired key. If that
+// leaves too few, and a round can help, it waits for one.
+func (c *Client) confirmedView(ctx context.Context) (*clusterview.View, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	confirmed := func() bool { return !c.membersCanChange() || membership.IsRecent(c.confirm.asked) }
+	for !c.closed {
+		if err := c.checkRefusal(ctx); err != nil {
+			return nil, err
+		}
+
+		hasMore := c.streams.phase != direct || c.holdsStreams()
+		if confirmed() || c.upMembers() >= c.quorum() || !hasMore {
+			break
+		}
+
+		c.confirm.wanted = true
+		c.confirmSoon()
+		if !c.awaitNews(ctx) && ctx.Err() != nil {
+			err := fmt.Errorf("pbftclient: %w before a quorum confirmed the cluster's members", context.Cause(ctx))
+			return nil, markedError{error: err, mark: ErrNotSent}
+		}
+	}
+
+	v, err := c.lendConns()
+	if err != nil || confirmed() {
+		return v, err
+	}
+
+	v.Barred = map[int]error{}
+	for _, k := range c.conns {
+		if !k.up {
+			v.Barred[k.index] = cmp.Or(k.err, errNotConfirmed)
+		}
+	}
+	return v, nil
+}
+
+// lendConns is votersView for a caller that holds the client's mutex.
+func (c *Client) lendConns() (*clusterview.View, error) {
 	if c.closed {
 		return nil, errUnsent
 	}
@@ -74,12 +124,15 @@ func (c *Client) votersView() (*clusterview.View, error) {
 	return v, nil
 }
 
-// reasonOf returns the reason for an error from votersView, without the promise that nothing was sent.
+// reasonOf returns the reason for an error from votersView or confirmedView, without the promise that nothing was sent.
 func reasonOf(err error) error {
-	if outdated, ok := errors.AsType[markedError](err); ok {
-		return outdated.error
+	if marked, ok := errors.AsType[markedError](err); ok {
+		return marked.error
 	}
-	return ErrClosed
+	if errors.Is(err, ErrClosed) {
+		return ErrClosed
+	}
+	return err
 }
 
 // pause waits before a query is repeated. It fails if ctx ends or the client is closed first.

@@ -55,7 +55,7 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 	if err := c.awaitLimits(ctx); err != nil {
 		return err
 	}
-	view, err := c.votersView()
+	view, err := c.confirmedView(ctx)
 	if err != nil {
 		return reasonOf(err)
 	}
@@ -66,7 +66,13 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 			dump := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
 				return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
 			}
-			return clusterview.AskOne(ctx, view, replica, dump)
+
+			// Reading may take long enough for keys to be retired meanwhile.
+			current, err := c.confirmedView(ctx)
+			if err != nil {
+				return nil, reasonOf(err)
+			}
+			return clusterview.AskOne(ctx, current, replica, dump)
 		},
 		Batch: func(requests []*pbftv1.DumpEntry) error {
 			for _, e := range requests {

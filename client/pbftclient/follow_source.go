@@ -2,7 +2,6 @@ package pbftclient
 
 import (
 	"context"
-	"errors"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -19,8 +18,6 @@ import (
 // streamBytes is the amount of data after which a replica ends a stream of pages, so that the client has to ask for
 // more. gRPC would otherwise buffer a whole flow-control window from each replica for a follower that is slow.
 const streamBytes = 2 << 20
-
-var errNotConfirmed = errors.New("the replica is not connected, or has not been confirmed as a member")
 
 // feedSource connects a feed.Hub to the client's replicas.
 type feedSource struct{ c *Client }

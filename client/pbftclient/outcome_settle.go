@@ -172,7 +172,7 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 	isOp := func(executed []byte) bool { return bytes.Equal(executed, op) }
 
 	for began := time.Now(); ; {
-		view, err := s.c.votersView()
+		view, err := s.c.confirmedView(ctx)
 		if err != nil {
 			return s.unknown(number, reasonOf(err))
 		}

@@ -57,7 +57,7 @@ func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, 
 	var failure error
 	pauses := wait.Backoff{First: receiptPause, Max: maxBackoff * receiptPause}
 	for began := time.Now(); ; {
-		view, err := s.c.votersView()
+		view, err := s.c.confirmedView(ctx)
 		if err != nil {
 			return nil, reasonOf(err)
 		}

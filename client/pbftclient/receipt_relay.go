@@ -55,7 +55,7 @@ func (c *Client) relay(
 	ctx context.Context, name string, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
 ) (*pbftv1.ProveResponse, error) {
 	c.awaitReplicas(ctx)
-	view, err := c.votersView()
+	view, err := c.confirmedView(ctx)
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}

@@ -124,7 +124,7 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 
 	backoff := wait.Backoff{First: redialFirst, Max: time.Second}
 	for {
-		view, err := c.votersView()
+		view, err := c.confirmedView(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -27,10 +27,12 @@ type retirement struct {
 	real, twin *replicatest.Cluster
 	fronts     []*keyedFront
 	client     *pbftclient.Client
+	forged     pbftclient.RequestID // forged is the request that has given the twin its other state.
 }
 
 var retired = []int{1, 2}
 
+// prepareRetirement returns a retirement that is about to begin. AutoStreams makes its client one of a crowd.
 func prepareRetirement(t *testing.T, streams pbftclient.Streams) *retirement {
 	public, admin, err := ed25519.GenerateKey(nil)
 	check(t, err)
@@ -38,18 +40,28 @@ func prepareRetirement(t *testing.T, streams pbftclient.Streams) *retirement {
 	settings := fmt.Sprintf("cluster_id: a%063d\nclient_auth: signature\nadmins: [%s]\n"+
 		"state_machine: kv\nckpt_interval: 8\ndurability: disk\n", 7, crypto.FormatPublicKey(public))
 
+	r := &retirement{t: t}
 	start := func(value string) *replicatest.Cluster {
 		c := replicatest.StartWith(t, t.TempDir(), copyKeys(t, files), lines, settings)
 		c.Admin = admin
-		_, err := c.AdminClient().Submit(deadline(t), []byte("put k "+value))
+
+		author := c.AdminClient()
+		result, err := author.Submit(deadline(t), []byte("put k "+value))
 		check(t, err)
+		r.forged = pbftclient.RequestID{Client: author.ID(), Number: result.Number}
 		return c
 	}
-	r := &retirement{t: t, real: start("true"), twin: start("forged")}
+	r.real = start("true")
+	r.twin = start("forged")
 	r.fronts = startKeyedFronts(t, r.real)
+	if streams == pbftclient.AutoStreams {
+		for _, f := range r.fronts {
+			f.tamper = pretendCrowd
+		}
+	}
 	r.client = dialKeyedFronts(t, r.real, r.fronts, "admin/client", streams)
 
-	want := map[pbftclient.Streams]int{pbftclient.OneStream: 1, pbftclient.AllStreams: 4}[streams]
+	want := map[pbftclient.Streams]int{pbftclient.AutoStreams: 1, pbftclient.OneStream: 1, pbftclient.AllStreams: 4}[streams]
 	testport.Until(t, "the client has settled on its streams", func() bool {
 		_, err := r.client.Submit(deadline(t), []byte("get k"))
 		check(t, err)
@@ -169,6 +181,22 @@ func (r *retirement) fallAsleep(retire func(*retirement)) {
 	time.Sleep(6 * time.Second)
 }
 
+// lure makes the client move to replica 1, which is the primary of the twin, once its key has been retired.
+func (r *retirement) lure(retire func(*retirement)) {
+	r.cutOff(retire)
+	_, err := r.twin.AdminClient().HandOver(deadline(r.t))
+	check(r.t, err)
+
+	r.fronts[1].standFor(r.twin, 1)
+	r.fronts[1].unblock()
+	r.fronts[0].server.Stop()
+	time.Sleep(time.Second)
+
+	if n := takeWork(r.fronts)["roll call"]; n != 1 {
+		r.t.Errorf("the client has made %d roll calls, so it has not tried to move", n)
+	}
+}
+
 // wantNoAnswers lets the retired keys answer, and fails the test if the client believes anything.
 func (r *retirement) wantNoAnswers() {
 	for _, i := range retired {
@@ -189,6 +217,28 @@ func (r *retirement) wantNoAnswers() {
 		}
 		break
 	}
+	for executed, err := range r.client.History(soon(), 1) {
+		if err == nil {
+			r.t.Errorf("the history has the entry %q", executed.Op)
+		}
+		break
+	}
+	for act, err := range r.client.Audit(soon(), 0) {
+		if err == nil {
+			r.t.Errorf("the audit trail has an act of kind %q", act.Kind)
+		}
+		break
+	}
+	if ids, err := r.client.IDs(soon(), "admin"); err == nil {
+		r.t.Errorf("the name has the client ids %q", ids)
+	}
+
+	author, err := r.client.Session(r.forged.Client)
+	check(r.t, err)
+	if receipt, err := author.Receipt(soon(), r.forged.Number); err == nil {
+		r.t.Errorf("a receipt proves the operation %q", receipt.GetOp())
+	}
+
 	if result, err := r.client.Submit(soon(), []byte("get k")); err == nil {
 		r.t.Errorf("a write returned %q", result.Value)
 	}
@@ -240,6 +290,7 @@ func TestAClientBelievesNoRetiredMembers(t *testing.T) {
 		"cut off with one stream":  {streams: pbftclient.OneStream, miss: (*retirement).cutOff},
 		"cut off with all streams": {streams: pbftclient.AllStreams, miss: (*retirement).cutOff},
 		"asleep while reopening":   {streams: pbftclient.OneStream, miss: (*retirement).fallAsleep},
+		"lured by a successor":     {streams: pbftclient.AutoStreams, miss: (*retirement).lure},
 	}
 
 	for change, retire := range changes { //maporder: each for itself

@@ -66,9 +66,12 @@ func AskAll[T any](ctx context.Context, v *View, ask Query[T]) []Answer[T] {
 
 // AskOne queries replica i. It waits for v.Timeout, plus an allowance for network round trips.
 func AskOne[T any](ctx context.Context, v *View, i int, ask Query[T]) (T, error) {
+	var none T
 	if v.Conns[i] == nil {
-		var none T
 		return none, ErrRemoved
+	}
+	if why := v.Barred[i]; why != nil {
+		return none, askError{text: why.Error(), cause: status.Error(codes.Unavailable, why.Error())}
 	}
 	limited, cancel := WithTrips(ctx, v.Timeout(), AskTrips, v.Conns[i].RoundTrip)
 	defer cancel()

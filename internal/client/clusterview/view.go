@@ -50,6 +50,10 @@ type View struct {
 	Addrs []string            // Addrs holds the preferred address of each replica, or "" if it was removed.
 	Conns []*membership.Link  // Conns holds the connection to each replica, or nil if it was removed.
 
+	// Barred holds the replicas that must not be asked. A query fails at once, as if the replica were unavailable, and
+	// quotes the reason.
+	Barred map[int]error
+
 	Found       membership.Resolution // Found is the result of the last call of Resolve.
 	Unconfirmed error                 // Unconfirmed says why no quorum has confirmed Known. It is nil if one has.
 }
