@@ -97,8 +97,7 @@ func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 // with, so the client goes by its recent reads.
 func (c *Client) isLateThrough(r *reading, sending quorum.Set) bool {
 	overdue := time.Duration(c.clock-r.begun) > c.pace.readWait.timeout(c.lateAfter())
-	gone := !r.through.up && !r.through.isSuccessor()
-	return gone || (overdue && !c.isQueued(r, sending&quorum.SetOf(r.through.index)))
+	return !r.through.takesReads() || (overdue && !c.isQueued(r, sending&quorum.SetOf(r.through.index)))
 }
 
 // isLate reports whether an attempt should be given up. Before that, it asks the remaining replicas.

@@ -109,7 +109,7 @@ func (s *Session) beginRead(ctx context.Context, call *Call, goal readGoal) erro
 // or if it does not answer reads.
 func (c *Client) askThrough(r *reading) bool {
 	k := c.streams.through
-	if k == nil || !(k.up || k.isSuccessor()) || !r.isServedBy(k) {
+	if k == nil || !k.takesReads() || !r.isServedBy(k) {
 		return false
 	}
 
@@ -123,6 +123,9 @@ func (c *Client) askThrough(r *reading) bool {
 	k.reads = append(k.reads, wire.ReadQuery{Handle: r.s.handle, ID: r.id, Op: r.op, Vouched: true})
 	return true
 }
+
+// takesReads reports whether the replica's stream is up, or is the one that a move is about to bring up.
+func (k *conn) takesReads() bool { return k.up || k.isSuccessor() }
 
 // askQuorum asks one replica for a read's result, and the rest of a quorum for its digest. If too few replicas are
 // available, it asks none of them and returns false.

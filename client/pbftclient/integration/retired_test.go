@@ -61,7 +61,10 @@ func prepareRetirement(t *testing.T, streams pbftclient.Streams) *retirement {
 	}
 	r.client = dialKeyedFronts(t, r.real, r.fronts, "admin/client", streams)
 
-	want := map[pbftclient.Streams]int{pbftclient.AutoStreams: 1, pbftclient.OneStream: 1, pbftclient.AllStreams: 4}[streams]
+	want := 1
+	if streams == pbftclient.AllStreams {
+		want = 4
+	}
 	testport.Until(t, "the client has settled on its streams", func() bool {
 		_, err := r.client.Submit(deadline(t), []byte("get k"))
 		check(t, err)
