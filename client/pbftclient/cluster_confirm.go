@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -40,7 +41,9 @@ type confirmation struct {
 	wanted    bool   // wanted is set if a call needs a new round.
 	resting   bool   // resting is set during the pause before a round is repeated.
 
-	asked     time.Time // asked is when the last round began that has ended with a confirmation.
+	asked   time.Time // asked is when the last round began that has ended with a confirmation.
+	running time.Time // running is when the current round began, or zero if there is none.
+
 	reopening reopening
 	standing  standing
 	noted     *membership.Cluster // noted is the state of the cluster from which standing was read.
@@ -108,6 +111,7 @@ func (c *Client) trackMembers() {
 		again = nil
 		if needed {
 			confirm.rounds++
+			confirm.running = time.Now()
 		}
 		c.mu.Unlock()
 
@@ -118,9 +122,8 @@ func (c *Client) trackMembers() {
 			if !urgent {
 				grace = min(pause, patience)
 			}
-			asked := time.Now()
 			err := c.resolve(known, grace)
-			settled, stop := c.conclude(err, known, asked, urgent)
+			settled, stop := c.conclude(err, known, urgent)
 			if stop {
 				return
 			}
@@ -198,17 +201,21 @@ func (c *Client) explainDenial(denial error) error {
 	return &RefusedError{Reason: "UNAUTHENTICATED", Message: denial.Error()}
 }
 
-// conclude applies the result of a round. asked is when the round began, before is what the client knew then, and
-// urgent says whether a call or a stream was waiting for the round. conclude reports whether no further round is
-// needed, and whether the client must stop following the cluster permanently.
-func (c *Client) conclude(err error, before *membership.Cluster, asked time.Time, urgent bool) (settled, stop bool) {
+// conclude applies the result of a round. before is what the client knew when the round began, and urgent says whether
+// a call or a stream was waiting for the round. conclude reports whether no further round is needed, and whether the
+// client must stop following the cluster permanently.
+func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (settled, stop bool) {
 	// Deferred functions run in reverse order, so the callbacks run after the mutex has been released.
 	var ended []*Call
 	defer func() { finished(ended) }()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	confirm := &c.confirm
+	asked := confirm.running
+	confirm.running = time.Time{}
+
 	switch {
 	case c.closed:
 		return false, true
@@ -323,6 +330,37 @@ func (c *Client) checkRefusal(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaitRound reports whether a round has confirmed the members recently, and runs one if need be. It releases the
+// client's mutex while it waits. It gives up if no quorum is within reach, if the round fails, or if the round has run
+// for longer than a request may take. Calls thus keep failing quickly while the cluster has no quorum.
+func (c *Client) awaitRound(ctx context.Context) bool {
+	confirm := &c.confirm
+	began := time.Now()
+	for before := confirm.confirmed; ; {
+		// A slow round must count for the calls that waited for it, or they would start one after another.
+		if membership.IsRecent(confirm.asked) || confirm.confirmed > before {
+			return true
+		}
+
+		reachable := c.voters.Where(func(i int) bool { return c.conns[i].connected() || c.conns[i].err == nil })
+		if !c.voters.Decide(reachable) || confirm.refusal != nil {
+			return false
+		}
+
+		if confirm.running.IsZero() {
+			confirm.wanted = true
+			c.confirmSoon()
+		}
+
+		limited, cancel := context.WithDeadline(ctx, cmp.Or(confirm.running, began).Add(maxAge*c.patience()))
+		hasNews := c.awaitNews(limited)
+		cancel()
+		if !hasNews {
+			return false
+		}
+	}
 }
 
 // awaitNews releases the client's mutex until the next call of announce. It reports false if

@@ -57,6 +57,8 @@ func (k *conn) limitsOf(info *wire.ServerInfo) (clusterLimits, error) {
 // every change. An error ends the stream.
 func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
 	switch old := k.info; {
+	case k == c.streams.move.former && info.Normal && c.primaryOf(info.View) == k:
+		c.useAllStreams("the primary has resumed its work")
 	case k != c.streams.through || k.isSuccessor():
 	case info.Epoch != old.Epoch:
 		c.useAllStreams("the primary is in another epoch")

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -68,34 +70,20 @@ func (c *Client) votersView() (*clusterview.View, error) {
 
 var errNotConfirmed = errors.New("the replica is not connected, or has not been confirmed as a member")
 
-// confirmedView is like votersView, but f+1 of its replicas may be believed. Unless a round has just confirmed the
-// members, it bars those without an admitted stream, because gRPC may since have connected to a retired key. If that
-// leaves too few, and a round can help, it waits for one.
+// confirmedView is like votersView, but f+1 of its replicas may be believed. A replica without an admitted stream may
+// have been retired, or gRPC may have connected to a thief of its key. If there is such a replica, confirmedView
+// therefore needs a recent round. Failing that, it bars the replica.
 func (c *Client) confirmedView(ctx context.Context) (*clusterview.View, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	confirmed := func() bool { return !c.membersCanChange() || membership.IsRecent(c.confirm.asked) }
-	for !c.closed {
-		if err := c.checkRefusal(ctx); err != nil {
-			return nil, err
-		}
-
-		hasMore := c.streams.phase != direct || c.holdsStreams()
-		if confirmed() || c.upMembers() >= c.quorum() || !hasMore {
-			break
-		}
-
-		c.confirm.wanted = true
-		c.confirmSoon()
-		if !c.awaitNews(ctx) && ctx.Err() != nil {
-			err := fmt.Errorf("pbftclient: %w before a quorum confirmed the cluster's members", context.Cause(ctx))
-			return nil, markedError{error: err, mark: ErrNotSent}
-		}
+	confirmed := !c.membersCanChange() || c.upMembers() == c.n || c.awaitRound(ctx)
+	if err := c.checkRefusal(ctx); err != nil {
+		return nil, err
 	}
 
 	v, err := c.lendConns()
-	if err != nil || confirmed() {
+	if err != nil || confirmed {
 		return v, err
 	}
 
@@ -106,6 +94,14 @@ func (c *Client) confirmedView(ctx context.Context) (*clusterview.View, error) {
 		}
 	}
 	return v, nil
+}
+
+// statusOf turns an error from confirmedView into the status with which a replica would have failed the call.
+func statusOf(err error) error {
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		return status.Error(codes.Unauthenticated, refused.Message)
+	}
+	return status.Error(codes.Unavailable, err.Error())
 }
 
 // lendConns is votersView for a caller that holds the client's mutex.

@@ -178,6 +178,7 @@ func (c *Client) loseFormer() {
 	}
 	if state.phase == entering {
 		state.phase = vouched
+		state.served = false // The vouchers so far may have come through the former primary.
 	}
 
 	for _, r := range c.reads {

@@ -193,8 +193,9 @@ func (k *conn) fill(f *frame) (more, some bool) {
 	k.gatherReads(f)
 	k.gatherResends(f)
 
-	// New requests go to one replica only. If that is a backup, it is told that no other replica has them.
-	if target, isPrimary := c.target(); target == k {
+	// New requests go to one replica only. If that is a backup, it is told that no other replica has them. A primary
+	// that the client is leaving gets none, because its successor would need them again.
+	if target, isPrimary := c.target(); target == k && k != c.streams.move.former {
 		f.begin(!isPrimary, false)
 		c.pace.throttle.aim(k.index)
 		c.gatherQueues(f)

@@ -117,6 +117,7 @@ func (c *Client) chooseStreams(now, oldest int64) {
 	case state.phase == entering && (load == 0 || oldest > state.since):
 		// Every call in flight began after the subscription, so none depends on the other streams any more.
 		state.phase = vouched
+		state.served = state.served && state.move.former == nil // Those vouchers may have come through the former primary.
 		c.log.Debug("one stream", "replica", state.through.index, "vouching", len(state.tickets))
 		for _, t := range state.tickets {
 			c.conns[t.Replica].suspend()

@@ -70,7 +70,7 @@ func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Execute
 			// Reading may take long enough for keys to be retired meanwhile.
 			current, err := c.confirmedView(ctx)
 			if err != nil {
-				return nil, reasonOf(err)
+				return nil, statusOf(reasonOf(err))
 			}
 			return clusterview.AskOne(ctx, current, replica, dump)
 		},

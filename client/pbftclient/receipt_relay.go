@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -57,7 +58,7 @@ func (c *Client) relay(
 	c.awaitReplicas(ctx)
 	view, err := c.confirmedView(ctx)
 	if err != nil {
-		return nil, status.Error(codes.Unavailable, err.Error())
+		return nil, statusOf(err)
 	}
 	view.Patience += clusterview.AskTimeout // A call may wait for the next batch, or for a new view.
 
@@ -114,7 +115,7 @@ func (c *Client) relay(
 	if _, isPage := signedanswer.Feeds[q.GetSubject()]; !isPage {
 		ask = c.timeProofs(ask)
 	}
-	proof, err := firstProof(ctx, view, c.proofHedge(), ask)
+	proof, err := firstProof(ctx, view, c.proofHedge(), withoutBarred(view, ask))
 	if err != nil {
 		return nil, err
 	}
@@ -128,6 +129,34 @@ func (c *Client) relay(
 	}
 	signedanswer.SetChain(proof, chain.Until(epoch).After(after))
 	return proof, nil
+}
+
+// withoutBarred makes a query refuse a proof that a barred replica has signed. One replica passes on all the
+// signatures, so not asking the barred ones is not enough.
+func withoutBarred(
+	view *clusterview.View, ask clusterview.Query[*pbftv1.ProveResponse],
+) clusterview.Query[*pbftv1.ProveResponse] {
+	if len(view.Barred) == 0 {
+		return ask
+	}
+
+	return func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
+		proof, err := ask(ctx, g)
+
+		var signers []uint32
+		for _, s := range proof.GetReceipt().GetSignatures() {
+			signers = append(signers, s.GetReplica())
+		}
+		for _, s := range proof.GetAnswer().GetSignatures() {
+			signers = append(signers, s.GetReplica())
+		}
+
+		i := slices.IndexFunc(signers, func(replica uint32) bool { return view.Barred[int(replica)] != nil })
+		if err == nil && i >= 0 {
+			return nil, status.Errorf(codes.Unavailable, "no quorum confirms that the signer %d is still a member", signers[i])
+		}
+		return proof, err
+	}
 }
 
 // outcomeIn returns the valid outcome that accompanies the receipt in a response, or nil.

@@ -104,11 +104,12 @@ func (p *pacing) expectWait(d time.Duration) {
 func (c *Client) refreshWaits(now int64) {
 	p := &c.pace
 	if p.view != c.view || p.epoch != c.epoch {
+		wasCrowded := p.sawCrowd && c.isCrowded(c.primaryOf(p.view))
 		p.view = c.view
 		p.epoch = c.epoch
 		p.primaryAt = now
 		p.witnessing = witnessing{}
-		if !p.sawCrowd {
+		if !wasCrowded {
 			p.clientWait = peak{}
 			p.sessionWait = peak{}
 			p.futileWait = peak{}

@@ -4,6 +4,7 @@ package integration_test
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -104,16 +105,20 @@ func TestAMoveSurvivesWhateverGoesWrong(t *testing.T) {
 		"a read is under way": func(t *testing.T) {
 			m := newMover(t, 4, nil)
 			m.fronts[0].block()
-			go func() {
-				time.Sleep(10 * time.Millisecond)
-				m.handOver()
-				m.fronts[0].server.Stop()
-			}()
 
-			result, err := m.client.Read(deadline(t), []byte("get k"))
-			if err != nil || string(result.Value) != "0" || result.Number != 0 {
-				t.Errorf("got %q, %v under number %d; want an unordered read of 0", result.Value, err, result.Number)
-			}
+			var reading sync.WaitGroup
+			defer reading.Wait()
+			reading.Go(func() {
+				result, err := m.client.Read(deadline(t), []byte("get k"))
+				if err != nil || string(result.Value) != "0" || result.Number != 0 {
+					t.Errorf("got %q, %v under number %d; want an unordered read of 0", result.Value, err, result.Number)
+				}
+			})
+
+			time.Sleep(10 * time.Millisecond)
+			m.handOver()
+			m.fronts[0].server.Stop()
+			reading.Wait()
 			m.wantWork(oneMove)
 		},
 		"the client is idle": func(t *testing.T) {

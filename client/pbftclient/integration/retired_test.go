@@ -14,10 +14,13 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/wire"
 )
 
 // A retirement takes the keys of replicas 1 and 2 out of a cluster, while a client hears nothing from replicas 0 and 3.
@@ -315,4 +318,73 @@ func TestAClientBelievesNoRetiredMembers(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The replica that keeps its stream has been retired too, and passes on a proof that both retired keys have signed.
+func TestARetiredMemberCannotPassOnTheSignatureOfAnother(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := prepareRetirement(t, pbftclient.AllStreams)
+		for _, f := range r.fronts {
+			f.block()
+		}
+		r.changeKeys()
+		r.fronts[2].server.Stop()
+		time.Sleep(6 * time.Second)
+
+		r.twin.StopReplica(0)
+		r.twin.StopReplica(3)
+		r.fronts[1].tamperAs(func(out *wire.SessionResponse) { out.Info = nil })
+		r.fronts[1].standFor(r.twin, 1)
+		r.fronts[1].unblock()
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		q := &pbftv1.ProveRequest{
+			Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(r.forged.Client), Number: r.forged.Number,
+			Nonce: make([]byte, 16),
+		}
+		if proof, err := private.Of[private.Client](r.client).Relay(ctx, q, nil); err == nil {
+			t.Errorf("a receipt proves the operation %q", proof.GetReceipt().GetOp())
+		}
+	})
+}
+
+func TestTheHistoryNeedsNoQuorumWhileEnoughStreamsStayOpen(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := prepareRetirement(t, pbftclient.AllStreams)
+		r.fronts[1].server.Stop()
+		r.fronts[2].server.Stop()
+		time.Sleep(10 * time.Second)
+
+		began := time.Now()
+		for executed, err := range r.client.History(deadline(t), 1) {
+			if err != nil || string(executed.Op) != "put k true" || time.Since(began) > time.Second {
+				t.Errorf("got %q, %v after %v; want the first write at once", executed.Op, err, time.Since(began))
+			}
+			break
+		}
+	})
+}
+
+func TestTheHistoryWaitsForStreamsThatAreReopening(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := prepareRetirement(t, pbftclient.OneStream)
+		time.Sleep(10 * time.Second)
+		for _, f := range r.fronts[1:] {
+			f.block()
+			time.AfterFunc(time.Second, f.unblock)
+		}
+		r.fronts[0].server.Stop()
+		time.Sleep(100 * time.Millisecond)
+
+		for _, err := range r.client.History(deadline(t), 1) {
+			check(t, err)
+		}
+	})
 }
