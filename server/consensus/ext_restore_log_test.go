@@ -56,6 +56,26 @@ func TestSection5_5_UncommittedVotesAreRestored(t *testing.T) {
 	}
 }
 
+// The replica had fetched and saved a state, and then lost the end of its log, with that state's certificate.
+func TestAStateAboveTheWindowEarnsNoVotesThere(t *testing.T) {
+	c := testConfig(4, 1)
+	saved := c.Window + c.Interval
+	r, _ := recovered(t, Restored{N: saved}, Record{Kind: RecJoined})
+	if err := r.CheckInvariants(); err != nil {
+		t.Error(err)
+	}
+
+	r.status = message.Normal
+	next := batchAt(saved+1, "a")
+	out := &Effects{}
+	r.Step(&Input{Kind: InMessage, From: 0, Msg: &message.PrePrepare{Batch: next}}, out)
+	for _, s := range out.Sends {
+		if _, ok := s.Msg.(*message.Prepare); ok {
+			t.Errorf("the replica has voted for batch %d, although its window ends at %d", saved+1, c.Window)
+		}
+	}
+}
+
 // The replica crashed after recording that a batch was committed, but before recording its body.
 func TestSection5_5_AMissingBodyIsAskedFor(t *testing.T) {
 	r, _ := recovered(t, Restored{}, Record{Kind: RecJoined}, Record{Kind: RecCommitted, N: 1, Digest: crypto.Digest{1}})

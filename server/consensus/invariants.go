@@ -10,11 +10,15 @@ import (
 // numbers of testing.md. It walks the whole log, so only tests, the fuzzer and the simulator call it.
 func (r *Replica) CheckInvariants() error {
 	L := r.c.Window
+
+	// If the log has lost its tail, the state on disk can lie above the window until a certificate arrives.
+	highest := max(r.h+L, r.restart.answeredUpTo)
+
 	switch {
 	case r.lastExec > r.execSent || r.execSent > r.lastCommitted:
 		return fmt.Errorf("I2: the counters are out of order: lastExec=%d execSent=%d lastCommitted=%d",
 			r.lastExec, r.execSent, r.lastCommitted)
-	case r.h > r.lastCommitted || r.lastCommitted > r.h+L || r.h%r.c.Interval != 0:
+	case r.h > r.lastCommitted || r.lastCommitted > highest || r.h%r.c.Interval != 0:
 		return fmt.Errorf("I15: lastCommitted=%d does not fit h=%d, or h is not a checkpoint", r.lastCommitted, r.h)
 	case r.h > r.ckpt.stable.N():
 		return fmt.Errorf("I14: the low watermark is %d, but the certificate proves %d", r.h, r.ckpt.stable.N())
