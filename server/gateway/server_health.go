@@ -124,7 +124,7 @@ func (s *Server) watch() {
 	t := time.NewTicker(watchInterval)
 	defer t.Stop()
 
-	last := announcement{info: s.backend.Info()}
+	s.sessions.announce(s.backend.Info())
 	for {
 		s.checkReady()
 		select {
@@ -135,6 +135,6 @@ func (s *Server) watch() {
 		}
 
 		s.RightsChanged()
-		s.sessions.announce(s.backend.Info(), &last)
+		s.sessions.announce(s.backend.Info())
 	}
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -38,5 +39,31 @@ func TestOnlyStreamsThatMayWriteAreACrowdForAWriter(t *testing.T) {
 	}
 	for first.in.Info.ManyClients {
 		first.receive()
+	}
+}
+
+func TestACrowdThatReconnectsBetweenTwoAnnouncementsIsToldSo(t *testing.T) {
+	s := sessions{streams: map[*outbox]struct{}{}}
+	connect := func() (all []*outbox) {
+		for range manyClients {
+			o := newOutbox(new(atomic.Int64))
+			s.join(o, func() wire.ServerInfo { return wire.ServerInfo{} })
+			all = append(all, o)
+		}
+		return all
+	}
+
+	before := connect()
+	s.announce(wire.ServerInfo{})
+	for _, o := range before {
+		s.quit(o)
+	}
+
+	after := connect()
+	s.announce(wire.ServerInfo{})
+	for i, o := range after {
+		if !o.info.ManyClients {
+			t.Errorf("stream %d is not told of the crowd, so its client would keep a stream to every replica", i)
+		}
 	}
 }

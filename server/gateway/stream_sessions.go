@@ -51,6 +51,11 @@ type sessions struct {
 	closed  int // closed counts the handles that lack the right to subscribe.
 
 	writers atomic.Int64 // writers counts the streams whose callers may submit requests.
+
+	// misinformed is set if a stream was greeted with another crowd than the one that was last announced. That crowd may
+	// be back by the next announcement, as when all clients reconnect at once.
+	misinformed bool
+	announced   announcement
 }
 
 // A crowd says which streams are told that there are many clients.
@@ -86,7 +91,9 @@ func (s *sessions) join(o *outbox, info func() wire.ServerInfo) {
 	defer s.mu.Unlock()
 
 	s.streams[o] = struct{}{}
-	s.crowd().inform(o, info())
+	crowd := s.crowd()
+	s.misinformed = s.misinformed || crowd != s.announced.crowd
+	crowd.inform(o, info())
 }
 
 // quit removes a stream, which must have no subscriptions left.
@@ -210,17 +217,19 @@ type announcement struct {
 	crowd crowd
 }
 
-// announce sends the replica's state to all streams if it differs from last, which it updates.
-func (s *sessions) announce(info wire.ServerInfo, last *announcement) {
+// announce sends the replica's state to all streams if any of them has been told otherwise. Only one goroutine may
+// call it, because it changes fields under the read lock, so as not to hold up replies.
+func (s *sessions) announce(info wire.ServerInfo) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 
 	now := announcement{info: info, crowd: s.crowd()}
-	if now == *last {
+	if now == s.announced && !s.misinformed {
 		return
 	}
 
-	*last = now
+	s.announced = now
+	s.misinformed = false
 	for o := range s.streams {
 		now.crowd.inform(o, info)
 	}
