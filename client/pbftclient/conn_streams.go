@@ -240,7 +240,13 @@ func (c *Client) useAllStreams(why string) {
 
 	state.phase = returning
 	state.hold = min(2*max(c.earnedHold(), firstHold), maxHold)
+
+	// The former primary still has the tickets. It would go on forwarding vouchers, and holding results back for them.
+	if former := state.move.former; former != nil {
+		c.reopen(former)
+	}
 	state.move = move{}
+
 	for _, k := range c.conns {
 		k.resumeStream()
 	}

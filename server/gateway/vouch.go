@@ -67,6 +67,7 @@ type vouching struct {
 	mu     sync.Mutex
 	routes map[sessionKey][]clientRoute // routes has at most one route per session and peer, to bound the MACs.
 	count  [protocol.MaxReplicas]int    // count is each peer's number of routes, at most maxSubscriptions.
+	recent recentBlocks
 }
 
 // clientRoute says how vouchers reach a client: through the peer that has subscribed to its session.
@@ -88,7 +89,13 @@ func (v *vouching) subscribe(peer int, m *message.Subscribe) {
 	v.remove(key, func(r clientRoute) bool { return r.peer == peer && (!ends || r.id == m.ID) })
 	if !ends && v.count[peer] < maxSubscriptions {
 		v.count[peer]++
-		v.routes[key] = append(v.routes[key], clientRoute{peer: peer, id: m.ID, key: v.issuer.Key(m.Ticket)})
+		route := clientRoute{peer: peer, id: m.ID, key: v.issuer.Key(m.Ticket)}
+		v.routes[key] = append(v.routes[key], route)
+
+		// This replica may be ahead of the peer, whose client would then wait in vain for these vouchers.
+		for _, b := range v.recent.since(key, m.From) {
+			v.vouch(route, b)
+		}
 	}
 }
 
@@ -121,11 +128,17 @@ func (v *vouching) block(n uint64, b *execution.Block) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
-	for _, r := range v.routes[sessionKey{client: b.Client, session: b.Session}] {
-		epoch := v.s.backend.Info().Epoch
-		mac := r.key.Block(epoch, n, b.Client, b.Session, b.Digest)
-		v.s.send(r.peer, &message.Voucher{ID: r.id, N: n, Epoch: epoch, Digest: b.Digest, MAC: mac})
+	executed := blockDigest{key: sessionKey{client: b.Client, session: b.Session}, n: n, digest: b.Digest}
+	v.recent.add(executed)
+	for _, r := range v.routes[executed.key] {
+		v.vouch(r, executed)
 	}
+}
+
+func (v *vouching) vouch(r clientRoute, b blockDigest) {
+	epoch := v.s.backend.Info().Epoch
+	mac := r.key.Block(epoch, b.n, b.key.client, b.key.session, b.digest)
+	v.s.send(r.peer, &message.Voucher{ID: r.id, N: b.n, Epoch: epoch, Digest: b.digest, MAC: mac})
 }
 
 // read vouches for the results of reads. It waits until it has all of them, because MACs are cheaper in a batch.

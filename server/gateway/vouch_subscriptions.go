@@ -74,7 +74,9 @@ func (u *subscriptions) open(key sessionKey, out *outbox, handle uint32, tickets
 }
 
 func (u *subscriptions) send(x *subscription, t wire.Ticket) {
-	u.s.send(t.Replica, &message.Subscribe{ID: x.id, Client: x.key.client, Session: x.key.session, Ticket: t.Ticket})
+	u.s.send(t.Replica, &message.Subscribe{
+		ID: x.id, Client: x.key.client, Session: x.key.session, Ticket: t.Ticket, From: u.s.vouching.recent.latest.Load(),
+	})
 }
 
 // close ends a subscription, which may be nil, and sends the client any blocks that were waiting for vouchers.

@@ -122,6 +122,34 @@ func TestSubscriptionsOfAPeerAreBoundedAndEndWithItsLink(t *testing.T) {
 	}
 }
 
+// The new primary has yet to execute a request that a client had sent to the previous one.
+func TestABackupThatIsAheadVouchesForWhatItsSubscriberHasYetToExecute(t *testing.T) {
+	s, sent := withPeers(t)
+	for n := uint64(1); n <= 2*maxRecentBlocks+10; n++ {
+		s.DeliverBlock(n, 0, &execution.Block{Client: []string{"alice", "bob"}[n%2]})
+	}
+	const last = 2*maxRecentBlocks + 10
+
+	for from, want := range map[uint64]int{0: 0, last + 1: 0, last: 1, last - 5: 3, 1: maxCaughtUp} { //maporder: any
+		*sent = nil
+		s.Receive(0, &message.Subscribe{Client: "alice", Ticket: [16]byte{1}, From: from})
+		if len(*sent) != want {
+			t.Errorf("from batch %d: got %d vouchers, want %d", from, len(*sent), want)
+		}
+		for i, m := range *sent {
+			if got, want := m.(*message.Voucher).N, uint64(last-2*(len(*sent)-1-i)); got != want {
+				t.Errorf("from batch %d: voucher %d is for batch %d, want %d", from, i, got, want)
+			}
+		}
+	}
+
+	*sent = nil
+	s.subscriptions.open(sessionKey{"carol", 1}, newOutbox(&s.replies), 0, tickets[:1])
+	if got := (*sent)[0].(*message.Subscribe).From; got != last {
+		t.Errorf("a subscription begins at batch %d, want %d", got, last)
+	}
+}
+
 func TestAReadForOneCallerNeedsAQuorum(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		s, sent := withPeers(t)

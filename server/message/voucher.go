@@ -14,6 +14,10 @@ type Subscribe struct {
 	Client  string
 	Session uint64
 	Ticket  voucher.Ticket // Ticket is the ticket that the receiver gave the client. Zero ends the subscription.
+
+	// From is the batch that the sender is executing. Unless it is 0, a receiver that is further ahead also vouches for
+	// the blocks from there on.
+	From uint64
 }
 
 // MaxReadBytes is the maximum size of Read.Op.

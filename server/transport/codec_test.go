@@ -238,7 +238,8 @@ func largestMessages() []message.Message {
 		&message.Body{Batch: batch}, &c.Votes[0], &message.StableCertificate{Certificate: c}, vc, nv, committed, fetch,
 		status,
 		&message.FetchReply{Client: client, Number: top, Session: top},
-		&message.Subscribe{ID: top, Client: client, Session: top}, &message.Voucher{ID: top, N: top, Epoch: top, View: top},
+		&message.Subscribe{ID: top, Client: client, Session: top, From: top},
+		&message.Voucher{ID: top, N: top, Epoch: top, View: top},
 		&message.FetchHistory{Subject: message.HistoryMarks, First: top, Last: top, Offset: top, Digest: crypto.Digest{1}},
 		&message.FetchSignature{
 			ID: top, Subject: 5, Op: make([]byte, message.MaxReadBytes), Number: top, Caller: client, Batch: top, Index: 1 << 31,

@@ -55,7 +55,7 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Certificate{Certificate: certificateToWire(&m.Certificate)}}
 	case *message.Subscribe:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Subscribe{
-			Subscribe: &pbftv1.Subscribe{Id: m.ID, Client: m.Client, Session: m.Session, Ticket: m.Ticket[:]},
+			Subscribe: &pbftv1.Subscribe{Id: m.ID, Client: m.Client, Session: m.Session, Ticket: m.Ticket[:], From: m.From},
 		}}
 	case *message.Read:
 		return &pbftv1.PeerMessage{

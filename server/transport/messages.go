@@ -324,6 +324,7 @@ func subscribe(c *protobuf.Coder, m *message.Subscribe) {
 	checkRequestID(c, m.Client, 0)
 	c.Fixed64(3, &m.Session)
 	c.Array(4, "ticket", m.Ticket[:])
+	protobuf.Int(c, 5, &m.From)
 }
 
 func read(c *protobuf.Coder, m *message.Read) {

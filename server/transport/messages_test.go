@@ -118,7 +118,7 @@ func everyMessage() []message.Message {
 		&message.FetchCertificate{Epoch: 3},
 		&message.StableCertificate{Certificate: testCertificate()},
 		&message.FetchReply{Client: "carol", Number: 7, Session: 1 << 63},
-		&message.Subscribe{ID: 5, Client: "carol", Session: 1 << 63, Ticket: [16]byte{1}},
+		&message.Subscribe{ID: 5, Client: "carol", Session: 1 << 63, Ticket: [16]byte{1}, From: 9},
 		&message.Read{Owner: "shop", ID: 6, Nonce: 1 << 63, Op: []byte("get k"), Ticket: [16]byte{2}},
 		&message.FetchSignature{
 			ID: 7, Subject: 4, Op: []byte("1.0"), Number: 2, Nonce: [16]byte{4}, Caller: "shop", Batch: 9, Index: 3,

@@ -185,6 +185,23 @@ func TestAMoveSurvivesWhateverGoesWrong(t *testing.T) {
 			m.fronts[1].tamperAs(func(out *wire.SessionResponse) { out.Vouchers = nil })
 			m.swap(4500*time.Millisecond, func() { m.kill(0) })
 		},
+		"the move fails while the former primary lives on": func(t *testing.T) {
+			m := newMover(t, 4, nil)
+			m.fronts[1].tamperAs(func(out *wire.SessionResponse) {
+				for i := range out.Vouchers {
+					out.Vouchers[i].View++
+				}
+			})
+			m.handOver()
+			time.Sleep(100 * time.Millisecond)
+
+			m.fronts[0].tamperAs(func(out *wire.SessionResponse) {
+				if len(out.Vouchers) > 0 {
+					t.Error("the former primary still forwards vouchers")
+				}
+			})
+			m.swap(beforeAnyTimeout, func() {})
+		},
 		"a backup claims to lead": func(t *testing.T) {
 			m := newMover(t, 4, nil)
 			m.fronts[1].tamperAs(func(out *wire.SessionResponse) {

@@ -489,7 +489,7 @@ type SessionRequest struct {
 	Closes []uint32 `protobuf:"varint,4,rep,packed,name=closes,proto3" json:"closes,omitempty"`
 	// Operations to answer without ordering.
 	Reads []*ReadQuery `protobuf:"bytes,5,rep,name=reads,proto3" json:"reads,omitempty"`
-	// A roll call. A replica takes only one on each stream, and none from a caller without rights.
+	// A roll call. A replica accepts only one on each stream, and none from a caller without rights.
 	RollCall      *RollCall `protobuf:"bytes,6,opt,name=roll_call,json=rollCall,proto3" json:"roll_call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1210,7 +1210,7 @@ type Voucher struct {
 	Replica uint32 `protobuf:"varint,2,opt,name=replica,proto3" json:"replica,omitempty"`
 	// The sequence number of the batch, or 0 for a read or a roll call.
 	N uint64 `protobuf:"varint,3,opt,name=n,proto3" json:"n,omitempty"`
-	// The id of the ReadQuery or the nonce of the RollCall, or 0 for a batch.
+	// The id of the ReadQuery, or the nonce of the RollCall. It is 0 for a batch.
 	Read uint64 `protobuf:"varint,4,opt,name=read,proto3" json:"read,omitempty"`
 	// The epoch of the replica that vouches.
 	Epoch uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`

@@ -2316,7 +2316,10 @@ type Subscribe struct {
 	Session uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
 	// The ticket that the receiver gave the client, 16 bytes. A ticket of all zeros ends the
 	// subscription.
-	Ticket        []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	Ticket []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// The batch that the sender is executing. Unless it is 0, a receiver that is further ahead also
+	// vouches for the session's recent results, starting with that batch.
+	From          uint64 `protobuf:"varint,5,opt,name=from,proto3" json:"from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2377,6 +2380,13 @@ func (x *Subscribe) GetTicket() []byte {
 		return x.Ticket
 	}
 	return nil
+}
+
+func (x *Subscribe) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
 }
 
 // PeerRead asks for a PeerVoucher for the result of a read-only operation.
@@ -3740,12 +3750,13 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"FetchReply\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
-	"\asession\x18\x03 \x01(\x06R\asession\"e\n" +
+	"\asession\x18\x03 \x01(\x06R\asession\"y\n" +
 	"\tSubscribe\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x06R\asession\x12\x16\n" +
-	"\x06ticket\x18\x04 \x01(\fR\x06ticket\"\x8b\x01\n" +
+	"\x06ticket\x18\x04 \x01(\fR\x06ticket\x12\x12\n" +
+	"\x04from\x18\x05 \x01(\x04R\x04from\"\x8b\x01\n" +
 	"\bPeerRead\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x12\x0e\n" +
