@@ -7,7 +7,6 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -115,7 +114,7 @@ func (c *Client) relay(
 	if _, isPage := signedanswer.Feeds[q.GetSubject()]; !isPage {
 		ask = c.timeProofs(ask)
 	}
-	proof, err := firstProof(ctx, view, c.proofHedge(), withoutBarred(view, ask))
+	proof, err := firstProof(ctx, view, c.proofHedge(), c.withoutBarred(view, ask))
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +132,7 @@ func (c *Client) relay(
 
 // withoutBarred makes a query refuse a proof that a barred replica has signed. One replica passes on all the
 // signatures, so not asking the barred ones is not enough.
-func withoutBarred(
+func (c *Client) withoutBarred(
 	view *clusterview.View, ask clusterview.Query[*pbftv1.ProveResponse],
 ) clusterview.Query[*pbftv1.ProveResponse] {
 	if len(view.Barred) == 0 {
@@ -151,12 +150,26 @@ func withoutBarred(
 			signers = append(signers, s.GetReplica())
 		}
 
-		i := slices.IndexFunc(signers, func(replica uint32) bool { return view.Barred[int(replica)] != nil })
-		if err == nil && i >= 0 {
-			return nil, status.Errorf(codes.Unavailable, "no quorum confirms that the signer %d is still a member", signers[i])
+		for _, i := range signers {
+			if err == nil && view.Barred[int(i)] != nil && !c.awaitAdmission(ctx, int(i), view.Known.Epoch()) {
+				return nil, status.Errorf(codes.Unavailable, "no quorum confirms that the signer %d is still a member", i)
+			}
 		}
 		return proof, err
 	}
+}
+
+// awaitAdmission reports whether a replica has an admitted stream in the given epoch. One that has just restarted can
+// sign before the client has reconnected, so awaitAdmission waits for as long as that may take.
+func (c *Client) awaitAdmission(ctx context.Context, replica int, epoch uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, 2*redialMost+c.patience())
+	defer cancel()
+	for c.epoch == epoch && !c.conns[replica].up && c.awaitNews(ctx) {
+	}
+	return c.epoch == epoch && c.conns[replica].up
 }
 
 // outcomeIn returns the valid outcome that accompanies the receipt in a response, or nil.
