@@ -41,7 +41,7 @@ type confirmation struct {
 	wanted    bool   // wanted is set if a call needs a new round.
 	resting   bool   // resting is set during the pause before a round is repeated.
 
-	asked   time.Time // asked is when the last round began that has ended with a confirmation.
+	asked   time.Time // asked is when the client asked for the last confirmation that it got.
 	running time.Time // running is when the current round began, or zero if there is none.
 
 	reopening reopening
@@ -332,28 +332,51 @@ func (c *Client) checkRefusal(ctx context.Context) error {
 	return nil
 }
 
-// awaitRound reports whether a round has confirmed the members recently, and runs one if need be. It releases the
+// awaitVerdict is like checkRefusal, for calls that must not wait long for a quorum. If no new round ends in time, the
+// last refusal stands.
+func (c *Client) awaitVerdict(ctx context.Context) error {
+	if c.confirm.refusal == nil || c.leftBehind() {
+		return c.confirm.refusal
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, maxAge*c.patience())
+	defer cancel()
+	_ = c.checkRefusal(ctx) // Its error is the refusal, which it does not return if ctx ends first.
+	return c.confirm.refusal
+}
+
+// isConfirmed reports whether a quorum has recently confirmed the client's epoch.
+func (c *Client) isConfirmed() bool { return membership.IsRecent(c.confirm.asked) }
+
+// reachesQuorum reports whether a quorum of voters is connected, or has not failed to connect.
+func (c *Client) reachesQuorum() bool {
+	return c.voters.Decide(c.voters.Where(func(i int) bool { return c.conns[i].connected() || c.conns[i].err == nil }))
+}
+
+// startRound starts a round, unless one is running.
+func (c *Client) startRound() {
+	if c.confirm.running.IsZero() {
+		c.confirm.wanted = true
+		c.confirmSoon()
+	}
+}
+
+// awaitRound reports whether a quorum has confirmed the members recently, and runs a round if need be. It releases the
 // client's mutex while it waits. It gives up if no quorum is within reach, if the round fails, or if the round has run
-// for longer than a request may take. Calls thus keep failing quickly while the cluster has no quorum.
+// for longer than a request may take, so that no call waits for ever while the cluster has no quorum.
 func (c *Client) awaitRound(ctx context.Context) bool {
 	confirm := &c.confirm
 	began := time.Now()
 	for before := confirm.confirmed; ; {
 		// A slow round must count for the calls that waited for it, or they would start one after another.
-		if membership.IsRecent(confirm.asked) || confirm.confirmed > before {
+		if c.isConfirmed() || confirm.confirmed > before {
 			return true
 		}
-
-		reachable := c.voters.Where(func(i int) bool { return c.conns[i].connected() || c.conns[i].err == nil })
-		if !c.voters.Decide(reachable) || confirm.refusal != nil {
+		if !c.reachesQuorum() || confirm.refusal != nil {
 			return false
 		}
 
-		if confirm.running.IsZero() {
-			confirm.wanted = true
-			c.confirmSoon()
-		}
-
+		c.startRound()
 		limited, cancel := context.WithDeadline(ctx, cmp.Or(confirm.running, began).Add(maxAge*c.patience()))
 		hasNews := c.awaitNews(limited)
 		cancel()

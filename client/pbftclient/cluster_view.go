@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -77,9 +75,13 @@ func (c *Client) confirmedView(ctx context.Context) (*clusterview.View, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	confirmed := !c.membersCanChange() || c.upMembers() == c.n || c.awaitRound(ctx)
-	if err := c.checkRefusal(ctx); err != nil {
+	if err := c.awaitVerdict(ctx); err != nil {
 		return nil, err
+	}
+
+	confirmed := !c.membersCanChange() || c.upMembers() == c.n || c.awaitRound(ctx)
+	if c.confirm.refusal != nil {
+		return nil, c.confirm.refusal
 	}
 
 	v, err := c.lendConns()
@@ -94,14 +96,6 @@ func (c *Client) confirmedView(ctx context.Context) (*clusterview.View, error) {
 		}
 	}
 	return v, nil
-}
-
-// statusOf turns an error from confirmedView into the status with which a replica would have failed the call.
-func statusOf(err error) error {
-	if refused, ok := errors.AsType[*RefusedError](err); ok {
-		return status.Error(codes.Unauthenticated, refused.Message)
-	}
-	return status.Error(codes.Unavailable, err.Error())
 }
 
 // lendConns is votersView for a caller that holds the client's mutex.

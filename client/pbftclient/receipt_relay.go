@@ -55,11 +55,6 @@ func (c *Client) relay(
 	ctx context.Context, name string, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
 ) (*pbftv1.ProveResponse, error) {
 	c.awaitReplicas(ctx)
-	view, err := c.confirmedView(ctx)
-	if err != nil {
-		return nil, statusOf(err)
-	}
-	view.Patience += clusterview.AskTimeout // A call may wait for the next batch, or for a new view.
 
 	// One replica's chain would be of no use, because the part that precedes this client's file cannot be verified.
 	after := q.GetProofsAfter()
@@ -68,6 +63,28 @@ func (c *Client) relay(
 		submit.ProofsAfter = &q.ProofsAfter
 	}
 
+	proof, view, err := c.confirmedProof(ctx, func(view *clusterview.View) (*pbftv1.ProveResponse, error) {
+		return c.fetchProof(ctx, view, name, q, submit)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	var chain epochproof.Chain
+	epoch := max(proof.GetAnswer().GetEpoch(), proof.GetReceipt().GetEpoch())
+	if after < epoch && c.o.Signer != nil { // Members can change only if clients have keys.
+		if chain, err = collectChain(ctx, view, epoch); err != nil {
+			return nil, status.Errorf(codes.Unavailable, "collecting the proofs of the changes of members: %v", err)
+		}
+	}
+	signedanswer.SetChain(proof, chain.Until(epoch).After(after))
+	return proof, nil
+}
+
+// fetchProof returns the first proof that the keys in view verify. Its other arguments are those of relay.
+func (c *Client) fetchProof(
+	ctx context.Context, view *clusterview.View, name string, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest,
+) (*pbftv1.ProveResponse, error) {
 	// Each response is verified as it arrives, so that a false proof merely passes the turn to the next replica.
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
 		if submit == nil {
@@ -114,62 +131,7 @@ func (c *Client) relay(
 	if _, isPage := signedanswer.Feeds[q.GetSubject()]; !isPage {
 		ask = c.timeProofs(ask)
 	}
-	proof, err := firstProof(ctx, view, c.proofHedge(), c.withoutBarred(view, ask))
-	if err != nil {
-		return nil, err
-	}
-
-	var chain epochproof.Chain
-	epoch := max(proof.GetAnswer().GetEpoch(), proof.GetReceipt().GetEpoch())
-	if after < epoch && c.o.Signer != nil { // Members can change only if clients have keys.
-		if chain, err = collectChain(ctx, view, epoch); err != nil {
-			return nil, status.Errorf(codes.Unavailable, "collecting the proofs of the changes of members: %v", err)
-		}
-	}
-	signedanswer.SetChain(proof, chain.Until(epoch).After(after))
-	return proof, nil
-}
-
-// withoutBarred makes a query refuse a proof that a barred replica has signed. One replica passes on all the
-// signatures, so not asking the barred ones is not enough.
-func (c *Client) withoutBarred(
-	view *clusterview.View, ask clusterview.Query[*pbftv1.ProveResponse],
-) clusterview.Query[*pbftv1.ProveResponse] {
-	if len(view.Barred) == 0 {
-		return ask
-	}
-
-	return func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
-		proof, err := ask(ctx, g)
-
-		var signers []uint32
-		for _, s := range proof.GetReceipt().GetSignatures() {
-			signers = append(signers, s.GetReplica())
-		}
-		for _, s := range proof.GetAnswer().GetSignatures() {
-			signers = append(signers, s.GetReplica())
-		}
-
-		for _, i := range signers {
-			if err == nil && view.Barred[int(i)] != nil && !c.awaitAdmission(ctx, int(i), view.Known.Epoch()) {
-				return nil, status.Errorf(codes.Unavailable, "no quorum confirms that the signer %d is still a member", i)
-			}
-		}
-		return proof, err
-	}
-}
-
-// awaitAdmission reports whether a replica has an admitted stream in the given epoch. One that has just restarted can
-// sign before the client has reconnected, so awaitAdmission waits for as long as that may take.
-func (c *Client) awaitAdmission(ctx context.Context, replica int, epoch uint64) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	ctx, cancel := context.WithTimeout(ctx, 2*redialMost+c.patience())
-	defer cancel()
-	for c.epoch == epoch && !c.conns[replica].up && c.awaitNews(ctx) {
-	}
-	return c.epoch == epoch && c.conns[replica].up
+	return firstProof(ctx, view, c.proofHedge(), ask)
 }
 
 // outcomeIn returns the valid outcome that accompanies the receipt in a response, or nil.

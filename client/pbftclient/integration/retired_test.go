@@ -5,9 +5,11 @@ package integration_test
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -320,33 +322,124 @@ func TestAClientBelievesNoRetiredMembers(t *testing.T) {
 	}
 }
 
+// proveReceipt asks for a receipt as a proxy does.
+func (r *retirement) proveReceipt(ctx context.Context, id pbftclient.RequestID) (*pbftv1.Receipt, error) {
+	q := &pbftv1.ProveRequest{
+		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(id.Client), Number: id.Number, Nonce: make([]byte, 16),
+	}
+	proof, err := private.Of[private.Client](r.client).Relay(ctx, q, nil)
+	return proof.GetReceipt(), err
+}
+
 // The replica that keeps its stream has been retired too, and passes on a proof that both retired keys have signed.
 func TestARetiredMemberCannotPassOnTheSignatureOfAnother(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
+	for _, closed := range []bool{true, false} {
+		t.Run(fmt.Sprint("the other stream is closed: ", closed), func(t *testing.T) {
+			t.Parallel()
+			testport.Simulate(t, func(t *testing.T) {
+				r := prepareRetirement(t, pbftclient.AllStreams)
+				for _, f := range r.fronts {
+					f.block()
+				}
+				r.changeKeys()
+				if closed {
+					r.fronts[2].server.Stop()
+				}
+				time.Sleep(6 * time.Second)
+
+				r.twin.StopReplica(0)
+				r.twin.StopReplica(3)
+				r.fronts[1].tamperAs(func(out *wire.SessionResponse) { out.Info = nil })
+				r.fronts[1].standFor(r.twin, 1)
+				r.fronts[1].unblock()
+
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				receipt, err := r.proveReceipt(ctx, r.forged)
+				if err == nil || !strings.Contains(err.Error(), "no quorum confirms") {
+					t.Errorf("got a receipt for %q, and the error %v; want the members to be in doubt", receipt.GetOp(), err)
+				}
+			})
+		})
+	}
+}
+
+// The replicas within reach collect the signatures of the others.
+func TestProofsNeedNoQuorumWithinReach(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := prepareRetirement(t, pbftclient.AllStreams)
-		for _, f := range r.fronts {
-			f.block()
-		}
-		r.changeKeys()
+		written, err := r.client.Submit(deadline(t), []byte("put k new"))
+		check(t, err)
+		r.fronts[1].server.Stop()
 		r.fronts[2].server.Stop()
+		time.Sleep(10 * time.Second)
+
+		session, err := r.client.Session(r.client.ID())
+		check(t, err)
+
+		began := time.Now()
+		result, proof, err := session.ReadProved(deadline(t), []byte("get k"))
+		if err != nil || string(result.Value) != "new" || proof.GetAnswer() == nil {
+			t.Errorf("got %q, %v; want a signed answer with the new value", result.Value, err)
+		}
+
+		receipt, err := r.proveReceipt(deadline(t), pbftclient.RequestID{Client: r.client.ID(), Number: written.Number})
+		if err != nil || string(receipt.GetOp()) != "put k new" {
+			t.Errorf("got a receipt for %q, %v; want that of the write", receipt.GetOp(), err)
+		}
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the proofs took %v, so the client has waited for replicas that are out of reach", took)
+		}
+	})
+}
+
+// The client hears of the change only from the round that is to confirm the signers of the proof.
+func TestAProofIsFetchedAgainIfTheMembersHaveChanged(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := prepareRetirement(t, pbftclient.AllStreams)
+		written, err := r.client.Submit(deadline(t), []byte("put k new"))
+		check(t, err)
+		for _, f := range r.fronts {
+			f.tamperAs(func(out *wire.SessionResponse) { out.Info = nil })
+		}
+		r.change(func(c *config.Config) { c.MaxBatch /= 2 })
 		time.Sleep(6 * time.Second)
 
-		r.twin.StopReplica(0)
-		r.twin.StopReplica(3)
-		r.fronts[1].tamperAs(func(out *wire.SessionResponse) { out.Info = nil })
-		r.fronts[1].standFor(r.twin, 1)
-		r.fronts[1].unblock()
-
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		q := &pbftv1.ProveRequest{
-			Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(r.forged.Client), Number: r.forged.Number,
-			Nonce: make([]byte, 16),
+		receipt, err := r.proveReceipt(deadline(t), pbftclient.RequestID{Client: r.client.ID(), Number: written.Number})
+		if err != nil || string(receipt.GetOp()) != "put k new" || receipt.GetEpoch() != 1 {
+			t.Errorf("got a receipt of epoch %d for %q, %v; want that of the write", receipt.GetEpoch(), receipt.GetOp(), err)
 		}
-		if proof, err := private.Of[private.Client](r.client).Relay(ctx, q, nil); err == nil {
-			t.Errorf("a receipt proves the operation %q", proof.GetReceipt().GetOp())
+		if n := takeWork(r.fronts)["Prove"]; n < 2 {
+			t.Errorf("the client has asked for %d proofs, so it has accepted one that only the old members verify", n)
+		}
+	})
+}
+
+func TestAClientThatIsLeftBehindFailsAtOnceWhileTheReplicasAreDown(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := prepareRetirement(t, pbftclient.AllStreams)
+		client := r.real.AdminClient()
+		r.seal()
+		testport.Until(t, "the client has noticed the seal", func() bool {
+			_, err := client.IDs(deadline(t), "admin")
+			return errors.Is(err, pbftclient.ErrOutdatedConfig)
+		})
+
+		r.real.Stop()
+		time.Sleep(time.Minute)
+
+		began := time.Now()
+		_, err := client.IDs(deadline(t), "admin")
+		if took := time.Since(began); !errors.Is(err, pbftclient.ErrOutdatedConfig) || took > time.Second {
+			t.Errorf("got %v after %v; want ErrOutdatedConfig at once", err, took)
 		}
 	})
 }

@@ -1,0 +1,121 @@
+package pbftclient
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"math"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// One replica passes on all the signatures of a proof, so the signers' own streams say nothing about them. If fewer
+// than a quorum have signed, their keys may have been retired, and a quorum must therefore confirm the epoch.
+
+var errSignersInDoubt = status.Error(codes.Unavailable,
+	"no quorum confirms that the replicas which have answered are still members")
+
+// confirmedProof returns the proof or the refusal that fetch gets from the current voters, and the view that it was
+// given. It calls fetch again if the members have changed in the meantime. Its error is a gRPC status.
+func (c *Client) confirmedProof(
+	ctx context.Context, fetch func(*clusterview.View) (*pbftv1.ProveResponse, error),
+) (*pbftv1.ProveResponse, *clusterview.View, error) {
+	for {
+		view, err := c.proofView(ctx)
+		if err != nil {
+			return nil, nil, statusOf(err)
+		}
+
+		proof, failure := fetch(view)
+		if !c.membersCanChange() || status.Code(failure) == codes.Unavailable || isSignedByQuorum(proof, view) {
+			return proof, view, failure
+		}
+
+		isCurrent, err := c.confirmEpoch(ctx, view)
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case isCurrent:
+			return proof, view, failure
+		}
+	}
+}
+
+// proofView returns the replicas to ask for a proof. It also starts a round if the last one is no longer recent, so
+// that the proof rarely has to wait for it.
+func (c *Client) proofView(ctx context.Context) (*clusterview.View, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if err := c.awaitVerdict(ctx); err != nil {
+		return nil, err
+	}
+	if c.membersCanChange() && !c.isConfirmed() && c.reachesQuorum() {
+		c.startRound()
+	}
+
+	view, err := c.lendConns()
+	if err != nil {
+		return nil, err
+	}
+	view.Patience += clusterview.AskTimeout // A call may wait for the next batch, or for a new view.
+	return view, nil
+}
+
+// isSignedByQuorum reports whether a proof that checkProof has accepted is an answer with a quorum of signatures.
+func isSignedByQuorum(proof *pbftv1.ProveResponse, view *clusterview.View) bool {
+	return proof.GetReceipt() == nil && len(proof.GetAnswer().GetSignatures()) >= view.Voters().Quorum()
+}
+
+// confirmEpoch has a quorum confirm the epoch of a view. It returns false if the client has learned of a later epoch
+// instead. Its error is a gRPC status.
+func (c *Client) confirmEpoch(ctx context.Context, view *clusterview.View) (isCurrent bool, err error) {
+	c.mu.Lock()
+	confirmed := c.awaitRound(ctx)
+	isCurrent = c.epoch == view.Known.Epoch()
+	refusal := c.confirm.refusal
+	c.mu.Unlock()
+
+	switch {
+	case refusal != nil:
+		return false, statusOf(refusal)
+	case confirmed, !isCurrent:
+		return isCurrent, nil
+	}
+
+	// The replicas within reach may still reach the others. Any right allows this question, and no write changes its
+	// answer, which needs a quorum.
+	q := &pbftv1.ProveRequest{
+		Subject: pbftv1.Subject_SUBJECT_NUMBERS, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
+	}
+	rand.Read(q.GetNonce())
+	asked := time.Now()
+	proof, err := c.fetchProof(ctx, view, request.NameOf(c.ID()), q, nil)
+	if err != nil || proof.GetAnswer().GetEpoch() != view.Known.Epoch() {
+		return false, errSignersInDoubt
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isCurrent = c.epoch == view.Known.Epoch()
+	if isCurrent {
+		c.confirm.asked = asked
+	}
+	return isCurrent, nil
+}
+
+// statusOf turns the client's reason for asking no replica into the status with which a replica would have failed the
+// call.
+func statusOf(err error) error {
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		return status.Error(codes.Unauthenticated, refused.Message)
+	}
+	return status.Error(codes.Unavailable, err.Error())
+}
