@@ -87,13 +87,17 @@ func (v *vouching) subscribe(peer int, m *message.Subscribe) {
 	// A new subscription replaces the peer's previous one, but an ending removes only the subscription that it names: a
 	// client that reconnects may open its session before the old stream has ended.
 	v.remove(key, func(r clientRoute) bool { return r.peer == peer && (!ends || r.id == m.ID) })
-	if !ends && v.count[peer] < maxSubscriptions {
-		v.count[peer]++
-		route := clientRoute{peer: peer, id: m.ID, key: v.issuer.Key(m.Ticket)}
-		v.routes[key] = append(v.routes[key], route)
+	if ends || v.count[peer] >= maxSubscriptions {
+		return
+	}
 
-		// This replica may be ahead of the peer, whose client would then wait in vain for these vouchers.
-		for _, b := range v.recent.since(key, m.From) {
+	v.count[peer]++
+	route := clientRoute{peer: peer, id: m.ID, key: v.issuer.Key(m.Ticket)}
+	v.routes[key] = append(v.routes[key], route)
+
+	// This replica may be ahead of the peer, whose client would then wait in vain for these vouchers.
+	if m.From != 0 {
+		for _, b := range v.recent.take(peer, key, m.From) {
 			v.vouch(route, b)
 		}
 	}

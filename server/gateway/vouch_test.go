@@ -122,31 +122,73 @@ func TestSubscriptionsOfAPeerAreBoundedAndEndWithItsLink(t *testing.T) {
 	}
 }
 
+// deliverBlocks gives the sessions of some clients a block in turn, one in each batch from first to last.
+func deliverBlocks(s *Server, first, last uint64, clients ...string) {
+	for n := first; n <= last; n++ {
+		s.DeliverBlock(n, 0, &execution.Block{Client: clients[n%uint64(len(clients))]})
+	}
+}
+
+// caughtUp subscribes a peer to a client's session, and returns the batches for which it gets vouchers at once.
+func caughtUp(s *Server, sent *[]message.Message, peer int, client string, from uint64) (batches []uint64) {
+	*sent = nil
+	s.Receive(peer, &message.Subscribe{Client: client, Ticket: [16]byte{1}, From: from})
+	for _, m := range *sent {
+		batches = append(batches, m.(*message.Voucher).N)
+	}
+	return batches
+}
+
 // The new primary has yet to execute a request that a client had sent to the previous one.
 func TestABackupThatIsAheadVouchesForWhatItsSubscriberHasYetToExecute(t *testing.T) {
-	s, sent := withPeers(t)
-	for n := uint64(1); n <= 2*maxRecentBlocks+10; n++ {
-		s.DeliverBlock(n, 0, &execution.Block{Client: []string{"alice", "bob"}[n%2]})
-	}
 	const last = 2*maxRecentBlocks + 10
+	for from, count := range map[uint64]int{0: 0, last + 1: 0, last: 1, last - 5: 3, 1: maxCaughtUp} { //maporder: any
+		s, sent := withPeers(t)
+		deliverBlocks(s, 1, last, "alice", "bob")
 
-	for from, want := range map[uint64]int{0: 0, last + 1: 0, last: 1, last - 5: 3, 1: maxCaughtUp} { //maporder: any
-		*sent = nil
-		s.Receive(0, &message.Subscribe{Client: "alice", Ticket: [16]byte{1}, From: from})
-		if len(*sent) != want {
-			t.Errorf("from batch %d: got %d vouchers, want %d", from, len(*sent), want)
+		var want []uint64
+		for i := count - 1; i >= 0; i-- {
+			want = append(want, uint64(last-2*i))
 		}
-		for i, m := range *sent {
-			if got, want := m.(*message.Voucher).N, uint64(last-2*(len(*sent)-1-i)); got != want {
-				t.Errorf("from batch %d: voucher %d is for batch %d, want %d", from, i, got, want)
-			}
+		if got := caughtUp(s, sent, 0, "alice", from); !slices.Equal(got, want) {
+			t.Errorf("from batch %d: got vouchers for the batches %v, want %v", from, got, want)
+		}
+
+		*sent = nil
+		s.subscriptions.open(sessionKey{"carol", 1}, newOutbox(&s.replies), 0, tickets[:1])
+		if got := (*sent)[0].(*message.Subscribe).From; got != last {
+			t.Errorf("a subscription begins at batch %d, want %d", got, last)
 		}
 	}
+}
 
-	*sent = nil
-	s.subscriptions.open(sessionKey{"carol", 1}, newOutbox(&s.replies), 0, tickets[:1])
-	if got := (*sent)[0].(*message.Subscribe).From; got != last {
-		t.Errorf("a subscription begins at batch %d, want %d", got, last)
+func TestRepeatedSubscriptionsGetEachRecentBlockOnlyOnce(t *testing.T) {
+	s, sent := withPeers(t)
+	deliverBlocks(s, 1, 2, "alice")
+	caughtUp(s, sent, 0, "alice", 1)
+	deliverBlocks(s, 3, 3, "alice")
+
+	for _, c := range []struct {
+		peer int
+		want []uint64
+	}{{peer: 0, want: []uint64{3}}, {peer: 0}, {peer: 1, want: []uint64{1, 2, 3}}} {
+		if got := caughtUp(s, sent, c.peer, "alice", 1); !slices.Equal(got, c.want) {
+			t.Errorf("peer %d got vouchers for the batches %v, want %v", c.peer, got, c.want)
+		}
+	}
+}
+
+func TestRecentBlocksForgetTheOldest(t *testing.T) {
+	s, sent := withPeers(t)
+	deliverBlocks(s, 1, 1, "carol")
+	deliverBlocks(s, 2, 3, "alice")
+	deliverBlocks(s, 4, maxRecentBlocks+2, "bob")
+
+	if got := caughtUp(s, sent, 0, "alice", 1); !slices.Equal(got, []uint64{3}) {
+		t.Errorf("got vouchers for the batches %v, want only 3", got)
+	}
+	if n := len(s.vouching.recent.newest); n != 2 {
+		t.Errorf("the replica remembers %d sessions, but has blocks of only 2", n)
 	}
 }
 

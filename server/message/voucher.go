@@ -15,8 +15,8 @@ type Subscribe struct {
 	Session uint64
 	Ticket  voucher.Ticket // Ticket is the ticket that the receiver gave the client. Zero ends the subscription.
 
-	// From is the batch that the sender is executing. Unless it is 0, a receiver that is further ahead also vouches for
-	// the blocks from there on.
+	// From is the last batch for which the sender has produced results. Unless it is 0, the receiver also vouches for the
+	// session's recent blocks, starting with that batch.
 	From uint64
 }
 

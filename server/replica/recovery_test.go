@@ -220,12 +220,19 @@ func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
 		l.app = steps(10)
 		l.start(everyone...)
 		l.wantSilence(everyone, "batch 1 gives a different answer", `client "admin`, "pbftd recover seal")
+		time.Sleep(time.Second) // The replicas establish their links.
+		if l.replicas[0].Vouch(1) {
+			t.Error("a replica that serves nothing has sent a voucher")
+		}
 		l.stop(everyone...)
 
 		l.app = steps(1) // the wrong program must have left no trace
 		l.start(everyone...)
 		l.wantResult("add", 3)
 		time.Sleep(time.Second)
+		if !l.replicas[0].Vouch(1) {
+			t.Error("a healthy replica has sent no voucher")
+		}
 
 		l.crash(everyone...)
 		l.app = steps(10)

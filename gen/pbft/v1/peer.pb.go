@@ -2317,8 +2317,8 @@ type Subscribe struct {
 	// The ticket that the receiver gave the client, 16 bytes. A ticket of all zeros ends the
 	// subscription.
 	Ticket []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
-	// The batch that the sender is executing. Unless it is 0, a receiver that is further ahead also
-	// vouches for the session's recent results, starting with that batch.
+	// The last batch for which the sender has produced results, or 0 if there is none. Unless it is
+	// 0, the receiver also vouches for the session's recent results, starting with that batch.
 	From          uint64 `protobuf:"varint,5,opt,name=from,proto3" json:"from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
