@@ -52,8 +52,8 @@ type sessions struct {
 
 	writers atomic.Int64 // writers counts the streams whose callers may submit requests.
 
-	// misinformed is set if a stream was greeted with another crowd than the one that was last announced. That crowd may
-	// be back by the next announcement, as when all clients reconnect at once.
+	// misinformed is set if a stream's greeting disagreed with the last announcement about whether there is a crowd. The
+	// next announcement is then needed even if it is the same as the last, as when all clients reconnect at once.
 	misinformed bool
 	announced   announcement
 }

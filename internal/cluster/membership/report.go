@@ -186,7 +186,7 @@ type report struct {
 	response *pbftv1.GetConfigurationResponse // response is nil if the replica cannot answer.
 	present  *claim                           // present is the replica's claim about its current epoch, or nil.
 	err      error
-	at       time.Time // at is the time at which the replica answered, or the call failed.
+	at       time.Time // at is when the call ended, whether with an answer or with an error.
 
 	// id and proofs may be set despite an error, if the endpoint answered with an unexpected key. A refusal has an id.
 	id     crypto.ClusterID
