@@ -54,6 +54,10 @@ const (
 	entryOverhead = 256 // the bytes charged for an entry on top of its body
 	dumpOverhead  = 40  // the maximum encoded size of a DumpEntry in bytes, excluding its client and operation
 
+	// dumpBytesPerBatch is how much of its limit Dump needs for each batch that it reads. Execution waits meanwhile, and a
+	// page of small batches would otherwise hold it up for far longer than a page of large ones.
+	dumpBytesPerBatch = 512
+
 	// maxTrim is the number of entries that trim removes per call if the history is kept on disk. A save makes thousands
 	// of entries removable at once, but they are dropped gradually as new ones arrive. Otherwise their memory would be
 	// returned to the operating system, and getting it back costs 3 µs per page.
@@ -295,8 +299,8 @@ type DumpPage struct {
 }
 
 // Dump returns the executed requests, without duplicates, starting at batch from. It stops before it would exceed
-// limitBytes, or at a gap in the history. It returns at least one batch, however large, unless none is left. If
-// Begin is greater than from, the batches in between are missing.
+// limitBytes, after one batch for every 512 bytes of that limit, or at a gap in the history. It returns at least one
+// batch, however large, unless none is left. If Begin is greater than from, the batches in between are missing.
 func (e *Engine) Dump(from uint64, limitBytes int) (page DumpPage) {
 	bytes := 0
 	for x := range e.batches(from, true) {
@@ -320,7 +324,11 @@ func (e *Engine) Dump(from uint64, limitBytes int) (page DumpPage) {
 			page.Entries = page.Entries[:before]
 			break
 		}
+
 		page.End = n + 1
+		if int(page.End-page.Begin) >= limitBytes/dumpBytesPerBatch {
+			break
+		}
 	}
 
 	if page.End == 0 {

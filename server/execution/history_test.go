@@ -138,6 +138,20 @@ func TestDumpStaysBelowItsLimit(t *testing.T) {
 	}
 }
 
+// No batch is executed while a page is being read, and reading a batch takes time even if it adds nothing to the page.
+func TestDumpReadsABoundedNumberOfBatches(t *testing.T) {
+	l := newLab(t, &echo{}, nil)
+	for range 3000 {
+		l.exec()
+	}
+
+	first := l.Dump(1, 1<<20)
+	rest := l.Dump(first.Next, 1<<20)
+	if first.Next != 2049 || rest.Begin != 2049 || rest.End != 3001 || rest.Next != 0 {
+		t.Errorf("got the pages %+v and %+v, want 2,048 batches and then the rest", first, rest)
+	}
+}
+
 func TestNothingPinsABatchThatTheHistoryDropped(t *testing.T) {
 	l := newLab(t, &echo{}, func(c *Config) { c.HistoryBytes, c.ReplyBytes = 0, 10 })
 	batch := func() weak.Pointer[message.Batch] {
