@@ -26,8 +26,8 @@ type blockDigest struct {
 
 // recentBlocks holds the latest blocks of all sessions. Only the field latest is safe for concurrent use.
 //
-// The executor waits while a peer's subscription searches them. Each peer therefore gets a block only once, and a search
-// visits only the blocks of one session, so that a flood of subscriptions causes hardly any work.
+// The executor waits while a peer's subscription searches them. Each peer therefore gets a block only once, and a
+// search visits only the blocks of one session, so that a flood of subscriptions causes hardly any work.
 type recentBlocks struct {
 	latest atomic.Uint64 // latest is the batch of the last block.
 
@@ -61,8 +61,8 @@ func (r *recentBlocks) add(b blockDigest) {
 	r.latest.Store(b.n)
 }
 
-// take returns a session's latest blocks from batch n on, in order. It leaves out any that it has returned for this peer
-// before, and those that are older.
+// take returns a session's latest blocks from batch n on, in order. It leaves out any that it has returned for this
+// peer before, and those that are older.
 func (r *recentBlocks) take(peer int, key sessionKey, n uint64) (blocks []blockDigest) {
 	evicted := max(r.added-maxRecentBlocks, 0)
 	for i := r.newest[key]; i > evicted && len(blocks) < maxCaughtUp; {
