@@ -19,9 +19,6 @@ import (
 // One replica passes on all the signatures of a proof, so the signers' own streams say nothing about them. If fewer
 // than a quorum have signed, their keys may have been retired, and a quorum must therefore confirm the epoch.
 
-var errSignersInDoubt = status.Error(codes.Unavailable,
-	"no quorum confirms that the replicas which have answered are still members")
-
 // confirmedProof returns the proof or the refusal that fetch gets from the current voters, and the view that it was
 // given. It calls fetch again if the members have changed in the meantime. Its error is a gRPC status.
 func (c *Client) confirmedProof(
@@ -77,38 +74,54 @@ func isSignedByQuorum(proof *pbftv1.ProveResponse, view *clusterview.View) bool 
 // confirmEpoch has a quorum confirm the epoch of a view. It returns false if the client has learned of a later epoch
 // instead. Its error is a gRPC status.
 func (c *Client) confirmEpoch(ctx context.Context, view *clusterview.View) (isCurrent bool, err error) {
-	c.mu.Lock()
-	confirmed := c.awaitRound(ctx)
-	isCurrent = c.epoch == view.Known.Epoch()
-	refusal := c.confirm.refusal
-	c.mu.Unlock()
+	// A round hangs if the links to some replicas have gone silent, although the others may still reach them.
+	brief, cancel := context.WithTimeout(ctx, c.proofHedge())
+	defer cancel()
 
-	switch {
-	case refusal != nil:
-		return false, statusOf(refusal)
-	case confirmed, !isCurrent:
-		return isCurrent, nil
-	}
-
-	// The replicas within reach may still reach the others. Any right allows this question, and no write changes its
-	// answer, which needs a quorum.
-	q := &pbftv1.ProveRequest{
-		Subject: pbftv1.Subject_SUBJECT_NUMBERS, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
-	}
-	rand.Read(q.GetNonce())
-	asked := time.Now()
-	proof, err := c.fetchProof(ctx, view, request.NameOf(c.ID()), q, nil)
-	if err != nil || proof.GetAnswer().GetEpoch() != view.Known.Epoch() {
-		return false, errSignersInDoubt
+	decided := c.hasVerdict(brief, view) || c.confirmThroughOne(ctx, view) || c.hasVerdict(ctx, view)
+	if !decided {
+		voters := view.Voters()
+		return false, status.Errorf(codes.Unavailable, "%d of the %d replicas must confirm that those which answered are "+
+			"still members, but too few can be reached: try again when more are running", voters.Quorum(), voters.Len())
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	isCurrent = c.epoch == view.Known.Epoch()
-	if isCurrent {
-		c.confirm.asked = asked
+	if c.confirm.refusal != nil {
+		return false, statusOf(c.confirm.refusal)
 	}
-	return isCurrent, nil
+	return c.epoch == view.Known.Epoch(), nil
+}
+
+// hasVerdict waits like awaitRound, and reports whether the epoch of a view has been confirmed or has ended, or the
+// client has been refused.
+func (c *Client) hasVerdict(ctx context.Context, view *clusterview.View) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.awaitRound(ctx) || c.epoch != view.Known.Epoch() || c.confirm.refusal != nil
+}
+
+// confirmThroughOne asks a single replica to have a quorum sign a random nonce. It reports whether they have done so in
+// the epoch of the view, which counts like a round.
+func (c *Client) confirmThroughOne(ctx context.Context, view *clusterview.View) bool {
+	// Any right allows this question, and no write changes its answer.
+	q := &pbftv1.ProveRequest{
+		Subject: pbftv1.Subject_SUBJECT_NUMBERS, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
+	}
+	rand.Read(q.GetNonce())
+
+	asked := time.Now()
+	proof, err := c.fetchProof(ctx, view, request.NameOf(c.ID()), q, nil)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil || proof.GetAnswer().GetEpoch() != c.epoch || c.epoch != view.Known.Epoch() {
+		return false
+	}
+
+	c.confirm.asked = asked
+	c.announce() // Other calls may be waiting for the round.
+	return true
 }
 
 // statusOf turns the client's reason for asking no replica into the status with which a replica would have failed the

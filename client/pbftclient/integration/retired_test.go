@@ -358,7 +358,7 @@ func TestARetiredMemberCannotPassOnTheSignatureOfAnother(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				receipt, err := r.proveReceipt(ctx, r.forged)
-				if err == nil || !strings.Contains(err.Error(), "no quorum confirms") {
+				if err == nil || !strings.Contains(err.Error(), "still members") {
 					t.Errorf("got a receipt for %q, and the error %v; want the members to be in doubt", receipt.GetOp(), err)
 				}
 			})
@@ -370,31 +370,41 @@ func TestARetiredMemberCannotPassOnTheSignatureOfAnother(t *testing.T) {
 func TestProofsNeedNoQuorumWithinReach(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
-	testport.Simulate(t, func(t *testing.T) {
-		r := prepareRetirement(t, pbftclient.AllStreams)
-		written, err := r.client.Submit(deadline(t), []byte("put k new"))
-		check(t, err)
-		r.fronts[1].server.Stop()
-		r.fronts[2].server.Stop()
-		time.Sleep(10 * time.Second)
+	cuts := map[string]func(*keyedFront){
+		"closed": func(f *keyedFront) { f.server.Stop() },
+		"silent": (*keyedFront).block,
+	}
 
-		session, err := r.client.Session(r.client.ID())
-		check(t, err)
+	for name, cut := range cuts { //maporder: each for itself
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			testport.Simulate(t, func(t *testing.T) {
+				r := prepareRetirement(t, pbftclient.AllStreams)
+				session, err := r.client.Session(r.client.ID())
+				check(t, err)
+				written, err := session.Submit(deadline(t), []byte("put k new"))
+				check(t, err)
 
-		began := time.Now()
-		result, proof, err := session.ReadProved(deadline(t), []byte("get k"))
-		if err != nil || string(result.Value) != "new" || proof.GetAnswer() == nil {
-			t.Errorf("got %q, %v; want a signed answer with the new value", result.Value, err)
-		}
+				cut(r.fronts[1])
+				cut(r.fronts[2])
+				time.Sleep(10 * time.Second)
 
-		receipt, err := r.proveReceipt(deadline(t), pbftclient.RequestID{Client: r.client.ID(), Number: written.Number})
-		if err != nil || string(receipt.GetOp()) != "put k new" {
-			t.Errorf("got a receipt for %q, %v; want that of the write", receipt.GetOp(), err)
-		}
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("the proofs took %v, so the client has waited for replicas that are out of reach", took)
-		}
-	})
+				began := time.Now()
+				result, proof, err := session.ReadProved(deadline(t), []byte("get k"))
+				if err != nil || string(result.Value) != "new" || proof.GetAnswer() == nil {
+					t.Errorf("got %q, %v; want a signed answer with the new value", result.Value, err)
+				}
+
+				receipt, err := r.proveReceipt(deadline(t), pbftclient.RequestID{Client: r.client.ID(), Number: written.Number})
+				if err != nil || string(receipt.GetOp()) != "put k new" {
+					t.Errorf("got a receipt for %q, %v; want that of the write", receipt.GetOp(), err)
+				}
+				if took := time.Since(began); took > 3*time.Second {
+					t.Errorf("the proofs took %v, so the client has waited for replicas that are out of reach", took)
+				}
+			})
+		})
+	}
 }
 
 // The client hears of the change only from the round that is to confirm the signers of the proof.
