@@ -128,7 +128,8 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 		}
 		return s.may(ctx, anyRight)
 	default:
-		return invalid("subject", "is %v, but must be listed in docs/receipts.md, such as SUBJECT_READ", in.GetSubject())
+		return invalid("subject", "is %v, but must be one of those in docs/internals/answers.md, such as SUBJECT_READ",
+			in.GetSubject())
 	}
 }
 

@@ -1867,7 +1867,7 @@ type DumpRequest struct {
 	// The first sequence number. 0 means the oldest in the history.
 	From uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
 	// The maximum size of the response in bytes, up to 4 MiB. 0 means 1 MiB. A single batch may
-	// exceed the limit, and a response with many small batches may end well before it.
+	// exceed the limit, and a response with many small batches may be much smaller than the limit.
 	LimitBytes    uint32 `protobuf:"varint,2,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
