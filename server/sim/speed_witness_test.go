@@ -253,16 +253,18 @@ func TestL12InASaturatedClusterALiarIsBoundByTheDeadline(t *testing.T) {
 	}
 }
 
-func TestClientsOfEarlierReleasesWaitNoLongerThanUntilTheyRetry(t *testing.T) {
+// Such a client brings no witness, so the pause that the backups allow a primary begins only with its retry.
+func TestClientsOfEarlierReleasesWaitForTheirRetryAndOnePause(t *testing.T) {
 	longtest.Slow(t)
+	const pause = 1400 * millisecond
 	for _, lie := range []func(*world, setting){holdsFor(7500, 7500), servesWhatIsShown} {
 		s := setting{4, nearby, ModeStream}
 		w := s.world(0, func(p *Plan) { p.Seed = 2 })
 		w.at(liesAt, func() { lie(w, s) })
 		longest := w.longestWait(0, 0)
 		w.runUntil(t, liesAt+5*oneSecond)
-		if *longest < w.plan.Retry || *longest > 2*w.plan.Retry {
-			t.Errorf("the longest wait was %s, want between one and two seconds", us(*longest))
+		if *longest < w.plan.Retry || *longest > w.plan.Retry+pause {
+			t.Errorf("the longest wait was %s, want %s to %s", us(*longest), us(w.plan.Retry), us(w.plan.Retry+pause))
 		}
 	}
 }
