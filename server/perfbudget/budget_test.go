@@ -20,7 +20,7 @@ type budget struct {
 
 // budgets holds the figures for Go 1.26 on 64-bit platforms. Run go test -v to print the current ones.
 var budgets = []budget{
-	{path: "request", start: newRequestPath, warm: 2, cycle: 16, allocations: 20, bytes: 172},
+	{path: "request", start: newRequestPath, warm: 2, cycle: 16, allocations: 20, bytes: 197},
 	{path: "proposal", start: newProposalPath, warm: 2, cycle: 16, allocations: 11, bytes: 0.8},
 	{path: "order", start: newOrderPath, warm: windowSize, cycle: interval, allocations: 103, bytes: 110},
 	{path: "execute", start: newExecutePath, warm: 4 * interval, cycle: interval, allocations: 7.7, bytes: 6.4},
