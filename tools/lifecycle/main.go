@@ -35,7 +35,7 @@ import (
 const maxSteps = (maxHost - minReplicas) / maxReplicas
 
 // defaultRelease is the release from which upgrades start, unless -release names another.
-const defaultRelease = "0.7"
+const defaultRelease = "0.8"
 
 type options struct {
 	seeds, first    uint64
