@@ -280,7 +280,7 @@ func (c *keyedCall) lookUpKey(ctx context.Context, o *order) (*keyedOutcome, err
 		return nil, errUnknown(err, o.client, o.number)
 	}
 
-	first, _ := idempotency.CutRecord(proof.GetAnswer().GetResult())
+	first := idempotency.ParseRecord(proof.GetAnswer().GetResult())
 	if first == nil {
 		return nil, nil
 	}

@@ -77,11 +77,15 @@ func TestAnAttemptWithoutAWholeKeyIsMalformed(t *testing.T) {
 	}
 }
 
-func sampleVerdict(result string) Verdict {
-	first := &Record{
+func sampleRecord() *Record {
+	return &Record{
 		Op: DigestOfOp([]byte("pay")), Client: "web/7", Result: request.Result{N: 300, Number: 5, Status: request.StatusOK},
 	}
-	first.Keep(crypto.ClusterID{}, []byte(result))
+}
+
+func sampleVerdict(result string) Verdict {
+	first := sampleRecord()
+	first.KeepWithBeginning(crypto.ClusterID{}, []byte(result))
 	return Verdict{Code: Repeated, First: first}
 }
 
@@ -89,6 +93,62 @@ func TestVerdictsNeverChange(t *testing.T) {
 	const want = "01" + "9350872d712a127c494d7dc35e46b0bc" + "ac02" + "05" + "057765622f37" + "044f4b"
 	if got := hex.EncodeToString(sampleVerdict("OK").Bytes()); got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestTheEncodingsOfALongResultNeverChange(t *testing.T) {
+	result := []byte("ERROR the account north/anna has only 0 available")
+	digest := crypto.ClusterID{}.ValueDigest(result)
+	identity := "9350872d712a127c494d7dc35e46b0bc" + "ac02" + "05" + "057765622f37"
+	tombstone := "63" + hex.EncodeToString(digest[:])
+	beginning := hex.EncodeToString([]byte("ERROR the account north/anna has only 0 "))
+
+	seven := sampleRecord()
+	seven.Keep(crypto.ClusterID{}, result)
+	eight := sampleRecord()
+	eight.KeepWithBeginning(crypto.ClusterID{}, result)
+
+	for name, c := range map[string]struct {
+		got  []byte
+		want string
+	}{
+		"stored under version 7": {seven.Append(nil), identity + tombstone},
+		"sent under version 7":   {seven.Bytes(), identity + tombstone},
+		"stored under version 8": {eight.Append(nil), identity + "51" + beginning + tombstone},
+		// The clients of release 0.8 read as far as the end of the tombstone.
+		"sent under version 8": {eight.Bytes(), identity + tombstone + beginning},
+	} {
+		if got := hex.EncodeToString(c.got); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestRecordsOfBothVersionsCanShareAPage(t *testing.T) {
+	var page []byte
+	var records []*Record
+	for _, size := range []int{1, MaxKept, MaxKept + 1, 63, 64, 1 << 20} {
+		result := bytes.Repeat([]byte("x"), size)
+		seven := sampleRecord()
+		seven.Keep(crypto.ClusterID{}, result)
+		eight := sampleRecord()
+		eight.KeepWithBeginning(crypto.ClusterID{}, result)
+
+		if extra := len(eight.Append(nil)) - len(seven.Append(nil)); extra > MaxBeginning {
+			t.Errorf("the beginning of %d bytes takes %d bytes", size, extra)
+		}
+		page = eight.Append(seven.Append(page))
+		records = append(records, seven, eight)
+	}
+
+	for _, want := range records {
+		var got *Record
+		if got, page = CutRecord(page); !reflect.DeepEqual(got, want) {
+			t.Fatalf("stored %+v, but read %+v", want, got)
+		}
+		if got := ParseRecord(want.Bytes()); !reflect.DeepEqual(got, want) {
+			t.Errorf("sent %+v, but received %+v", want, got)
+		}
 	}
 }
 

@@ -32,7 +32,7 @@ type Verdict struct {
 func (v Verdict) Bytes() []byte {
 	b := []byte{byte(v.Code)}
 	if v.Code == Repeated {
-		return v.First.Append(b)
+		return v.First.appendMessage(b)
 	}
 	return b
 }
@@ -46,7 +46,7 @@ func VerdictOf(r *request.Result) Verdict {
 
 	switch code := Code(r.Value[0]); code {
 	case Repeated:
-		if first, _ := CutRecord(r.Value[1:]); first != nil {
+		if first := ParseRecord(r.Value[1:]); first != nil {
 			return Verdict{Code: code, First: first}
 		}
 	case Reused, Full, Stale:
@@ -64,14 +64,21 @@ func DigestOfOp(op []byte) OpDigest {
 	return OpDigest(sum[:])
 }
 
-// MaxKept is the size of the largest result that is remembered with its key, in bytes. A tombstone is no smaller.
+// MaxKept is how many bytes of a result are remembered with its key. A tombstone is no smaller.
 const MaxKept = 40
+
+// MaxBeginning is the most that KeepWithBeginning makes a stored record larger than Keep does, in bytes.
+const MaxBeginning = 1 + MaxKept
 
 // A Record describes the request that has executed a key's operation.
 type Record struct {
 	Op     OpDigest
 	Client string
 	Result request.Result // Result has the request's number and batch, and the status OK.
+
+	// Beginning holds the first bytes of a result of which Result is the tombstone. It is empty if the record was made
+	// under version 7 of the rules.
+	Beginning []byte
 }
 
 // Verdict returns the verdict on a later attempt with the record's key.
@@ -82,7 +89,7 @@ func (r *Record) Verdict(op OpDigest) Verdict {
 	return Verdict{Code: Repeated, First: r}
 }
 
-// Keep sets the record's result, or its tombstone if it is too large.
+// Keep sets the record's result, or its tombstone if it is too large. That is all that version 7 of the rules keeps.
 func (r *Record) Keep(cluster crypto.ClusterID, value []byte) {
 	if len(value) <= MaxKept {
 		r.Result.Value = value
@@ -94,14 +101,47 @@ func (r *Record) Keep(cluster crypto.ClusterID, value []byte) {
 	r.Result.Size = uint64(len(value))
 }
 
-// Append appends the encoding of r.
+// KeepWithBeginning is like Keep, but also keeps the beginning of a long result. That is where an application says
+// whether it has refused the operation.
+func (r *Record) KeepWithBeginning(cluster crypto.ClusterID, value []byte) {
+	r.Keep(cluster, value)
+	if r.Result.Tombstone {
+		r.Beginning = value[:MaxKept:MaxKept]
+	}
+}
+
+// A record has two encodings, which differ only if it has a beginning. In the table, other records follow it, so it
+// has to announce the beginning. In a verdict or a signed answer, the beginning comes last and unannounced, because the
+// clients of release 0.8 ignore whatever follows a record.
+
+// Append appends the encoding under which r is stored.
 func (r *Record) Append(b []byte) []byte {
+	b = r.appendRequest(b)
+	if len(r.Beginning) > 0 { // No tombstone has so small a size, so the two cannot be confused.
+		b = binary.AppendUvarint(b, uint64(len(r.Beginning))<<1|1)
+		b = append(b, r.Beginning...)
+	}
+	return r.appendResult(b)
+}
+
+// Bytes returns the encoding under which r is sent to clients.
+func (r *Record) Bytes() []byte { return r.appendMessage(nil) }
+
+func (r *Record) appendMessage(b []byte) []byte {
+	b = r.appendRequest(b)
+	b = r.appendResult(b)
+	return append(b, r.Beginning...)
+}
+
+func (r *Record) appendRequest(b []byte) []byte {
 	b = append(b, r.Op[:]...)
 	b = binary.AppendUvarint(b, r.Result.N)
 	b = binary.AppendUvarint(b, r.Result.Number)
 	b = binary.AppendUvarint(b, uint64(len(r.Client)))
-	b = append(b, r.Client...)
+	return append(b, r.Client...)
+}
 
+func (r *Record) appendResult(b []byte) []byte {
 	// The lowest bit of the result's size says whether a digest stands in for the result.
 	if r.Result.Tombstone {
 		b = binary.AppendUvarint(b, r.Result.Size<<1|1)
@@ -111,23 +151,18 @@ func (r *Record) Append(b []byte) []byte {
 	return append(b, r.Result.Value...)
 }
 
-// CutRecord decodes the record at the start of b, and returns the bytes that follow it. The record aliases b, and is
-// nil if b is malformed.
+// CutRecord decodes the stored record at the start of b, and returns the bytes that follow it. The record aliases b,
+// and is nil if b is malformed.
 func CutRecord(b []byte) (r *Record, rest []byte) {
 	d := decoder{rest: b}
-	r = &Record{Result: request.Result{Status: request.StatusOK}}
-	copy(r.Op[:], d.take(uint64(len(r.Op))))
-	r.Result.N = d.number()
-	r.Result.Number = d.number()
-	r.Client = string(d.take(d.number()))
+	r = d.request()
 
-	if size := d.number(); size&1 == 0 {
-		r.Result.Value = d.take(size >> 1)
-	} else {
-		r.Result.Tombstone = true
-		r.Result.Size = size >> 1
-		copy(r.Result.Digest[:], d.take(uint64(len(r.Result.Digest))))
+	size := d.number()
+	if size&1 == 1 && size>>1 <= MaxKept {
+		r.Beginning = d.take(size >> 1)
+		size = d.number()
 	}
+	d.result(&r.Result, size)
 
 	if d.failed {
 		return nil, nil
@@ -135,10 +170,47 @@ func CutRecord(b []byte) (r *Record, rest []byte) {
 	return r, d.rest
 }
 
+// ParseRecord is the inverse of Record.Bytes. The record aliases b, and is nil if b is malformed.
+func ParseRecord(b []byte) *Record {
+	d := decoder{rest: b}
+	r := d.request()
+	d.result(&r.Result, d.number())
+	if d.failed {
+		return nil
+	}
+
+	if r.Result.Tombstone && len(d.rest) > 0 {
+		r.Beginning = d.take(uint64(min(len(d.rest), MaxKept)))
+	}
+	return r
+}
+
 // A decoder reads varints and bytes, and remembers whether any were missing.
 type decoder struct {
 	rest   []byte
 	failed bool
+}
+
+// request reads the part of a record that precedes its result.
+func (d *decoder) request() *Record {
+	r := &Record{Result: request.Result{Status: request.StatusOK}}
+	copy(r.Op[:], d.take(uint64(len(r.Op))))
+	r.Result.N = d.number()
+	r.Result.Number = d.number()
+	r.Client = string(d.take(d.number()))
+	return r
+}
+
+// result reads a result or its digest, given the number that precedes them.
+func (d *decoder) result(r *request.Result, size uint64) {
+	if size&1 == 0 {
+		r.Value = d.take(size >> 1)
+		return
+	}
+
+	r.Tombstone = true
+	r.Size = size >> 1
+	copy(r.Digest[:], d.take(uint64(len(r.Digest))))
 }
 
 func (d *decoder) number() uint64 {
