@@ -74,7 +74,7 @@ linters:
       - path: _test\.go # These are deprecated only because other modules cannot use them.
         text: 'SA1019: .*\.(Spread|ClientTraffic) is deprecated'
         linters: [staticcheck]
-      - path: internal/protocol/rules/(v0/)?texts\.go|server/sim/mutate/mutations\.go # frozen texts, and quotations of source lines
+      - path: internal/protocol/rules/(v0/)?texts\.go|server/sim/mutate/mutations.*\.go # frozen texts, and quotations of source lines
         linters: [lll]
       - path: client/pbftclient/ # Package private reaches these embedded fields through an unexported method.
         text: '(options|client|session)Part is unused'
