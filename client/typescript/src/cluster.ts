@@ -2,7 +2,7 @@ import { checkAnswer, encodeQuestion, newQuestion, type Question, Subject } from
 import type { Config, Replica } from "./config.js";
 import { check, describe, isRefusal, UnknownSignersError, VerificationError } from "./errors.js";
 import { Failover, HedgeBudget, type Plan } from "./failover.js";
-import { Waiters } from "./gate.js";
+import { Gate, Waiters } from "./gate.js";
 import { Lineage } from "./lineage.js";
 import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
@@ -20,6 +20,8 @@ const CONFIRMATION_LIFETIME = 5000;
 export const PATIENCE = 1000;
 const REFRESH_INTERVAL = 2000;
 const PROBE_TIMEOUT = 5000;
+/** The answers about these subjects confirm the members themselves. */
+const SIGNED_BY_A_QUORUM: readonly number[] = [Subject.READ, Subject.NUMBERS, Subject.KEY];
 
 /** The codes that asking again will not change. */
 export const FINAL = [
@@ -51,10 +53,11 @@ interface Policy {
 export class Cluster {
   members: Members;
   config: Config;
-  /** The highest batch that is known to have been executed. */
-  executed = 0;
+  /** A batch that has been executed. A seal may use its number again, so any batch of a later epoch supersedes it. */
+  #progress = { epoch: 0, batch: 0 };
   /** What a quorum last signed. The members can be behind this epoch only if it has the same voters. */
   #confirmed = { epoch: 0, at: -Infinity };
+  readonly #reconfirming = new Map<string, Gate>();
   #endpoints: Endpoint[];
   readonly #relays: number;
   readonly #ranking = new Ranking();
@@ -98,10 +101,14 @@ export class Cluster {
     this.transport.close();
   }
 
+  /** The highest batch that is known to have been executed in the cluster's current history. */
+  get executed(): number {
+    return this.#progress.batch;
+  }
+
   /** Whether a quorum has answered recently. If not, f+1 signatures might come from keys that have been retired. */
   get confirmed(): boolean {
-    // The monotonic clock may stand still while the machine sleeps.
-    return Math.abs(Date.now() - this.#confirmed.at) < CONFIRMATION_LIFETIME;
+    return this.#wasConfirmed(Date.now());
   }
 
   /** Makes attempts until one succeeds. */
@@ -153,9 +160,16 @@ export class Cluster {
     return this.call(signal, (endpoint, signal) => this.#probe(endpoint, signal));
   }
 
-  /** Precedes each attempt that relies on f+1 signatures, since a call may outlast any number of changes. */
+  /** Has a quorum confirm the members, unless one has done so recently. Concurrent calls share a question. */
   async reconfirmAt(endpoint: Endpoint, signal: AbortSignal): Promise<void> {
-    if (!this.confirmed) await this.#probe(endpoint, signal);
+    const now = Date.now();
+    if (this.#wasConfirmed(now)) return;
+
+    const gate = this.#reconfirming.get(idOf(endpoint)) ?? new Gate(() => 1);
+    this.#reconfirming.set(idOf(endpoint), gate);
+    await gate.enter(signal, async () => {
+      if (!this.#wasConfirmed(now)) await this.#probe(endpoint, signal);
+    });
   }
 
   /** Gives a proof the chain that leads to it from the founding file. */
@@ -168,9 +182,13 @@ export class Cluster {
     return withChain(verified, await this.#lineage.encode(verified.epoch, "number" in verified));
   }
 
-  post(endpoint: Endpoint, path: string, body: object, signal: AbortSignal): Promise<Message> {
-    const known = Math.max(this.members.epoch, this.#lineage.settled);
-    return this.transport.post(endpoint, path, JSON.stringify({ proofs_after: known, ...body }), signal);
+  /** Makes a call whose response may have only f+1 signatures. */
+  async post(endpoint: Endpoint, path: string, body: object, signal: AbortSignal): Promise<Message> {
+    const response = await this.#post(endpoint, path, body, signal);
+
+    // The endpoint may have held the response back for as long as it takes to retire and steal those keys.
+    await this.reconfirmAt(endpoint, signal);
+    return response;
   }
 
   async askAt(endpoint: Endpoint, question: Question, signal: AbortSignal): Promise<Answer> {
@@ -187,7 +205,9 @@ export class Cluster {
     const { members, document } = await this.#open(response, field);
     const answer = await checkAnswer(members, document, question, this.name);
     if (askedAt !== undefined && answer.signers.length >= quorum(members.voters) && answer.epoch >= this.#epoch) {
-      this.#confirmed = { epoch: answer.epoch, at: askedAt };
+      // The answer to a long poll must not replace a more recent confirmation.
+      const superseded = this.confirmed && answer.epoch === this.#confirmed.epoch && askedAt < this.#confirmed.at;
+      if (!superseded) this.#confirmed = { epoch: answer.epoch, at: askedAt };
     }
     return this.#accept(answer, members);
   }
@@ -201,6 +221,13 @@ export class Cluster {
 
   get #epoch(): number {
     return Math.max(this.members.epoch, this.#confirmed.epoch);
+  }
+
+  /** Reports whether a quorum has confirmed the members shortly before a time, or since. */
+  #wasConfirmed(time: number): boolean {
+    // This is the wall clock, because the monotonic one may stand still while the machine sleeps.
+    const { at } = this.#confirmed;
+    return at > time - CONFIRMATION_LIFETIME && at < Date.now() + CONFIRMATION_LIFETIME;
   }
 
   /** Returns the document in a field of a response, and the members that must have signed it. */
@@ -222,7 +249,10 @@ export class Cluster {
       this.#confirmed.at = -Infinity;
       throw new VerificationError(`the proof of epoch ${verified.epoch} is missing`);
     }
-    this.executed = Math.max(this.executed, verified.batch);
+
+    const { epoch, batch } = verified;
+    const later = epoch === this.#progress.epoch ? batch > this.executed : epoch > this.#progress.epoch;
+    if (later) this.#progress = { epoch, batch };
     return verified;
   }
 
@@ -237,23 +267,38 @@ export class Cluster {
     };
     if (this.direct) this.#endpoints = this.#replicaEndpoints();
     this.#lineage.advance(members);
+    this.#reconfirming.clear();
+  }
+
+  #post(endpoint: Endpoint, path: string, body: object, signal: AbortSignal): Promise<Message> {
+    const known = Math.max(this.members.epoch, this.#lineage.settled);
+    return this.transport.post(endpoint, path, JSON.stringify({ proofs_after: known, ...body }), signal);
   }
 
   async #prove(endpoint: Endpoint, question: Question, signal: AbortSignal, more = {}): Promise<Message> {
-    const body = await encodeQuestion(question, this.members.cluster, this.options.key);
-    return this.post(endpoint, "/v1/prove", { ...body, ...more }, signal);
+    const body = { ...(await encodeQuestion(question, this.members.cluster, this.options.key)), ...more };
+    if (SIGNED_BY_A_QUORUM.includes(question.subject)) return this.#post(endpoint, "/v1/prove", body, signal);
+    return this.post(endpoint, "/v1/prove", body, signal);
   }
 
   /** Asks for the numbers of the empty client id. Every key may do so, and no write interferes with the answer. */
   async #probe(endpoint: Endpoint, signal: AbortSignal): Promise<void> {
     const [question, at, began] = [newQuestion(Subject.NUMBERS, ""), Date.now(), performance.now()];
+    const progress = this.#progress;
     const response = await this.#prove(endpoint, question, signal, { proofs_after: this.#lineage.settled });
     const duration = performance.now() - began;
-    const { epoch } = await this.answerIn(response, question, "answer", at);
+    const { epoch, batch } = await this.answerIn(response, question, "answer", at);
+
+    // Every quorum includes a replica that has the batch, unless a seal has lost it. That seal has also used the
+    // epoch's number again, which happens if no survivor knew of the epoch.
+    const document = response.message("answer");
+    const lost = document.messages("signatures").every((signature) => signature.uint("n") < progress.batch);
+    if (lost && this.#progress === progress) this.#progress = { epoch, batch };
+
     if (!this.#endpoints.map(idOf).includes(idOf(endpoint))) return;
     this.#ranking.probed(endpoint, duration);
     if (this.#lineage.settled < epoch) {
-      const chain = parseChain(response.message("answer").bytes("chain"));
+      const chain = parseChain(document.bytes("chain"));
       await this.#lineage.hear(endpoint.key ?? endpoint.url, epoch, chain);
     }
   }

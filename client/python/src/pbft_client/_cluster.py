@@ -28,6 +28,7 @@ PATIENCE = 1.0
 _CONFIRMATION_LIFETIME = 5  # For how many seconds a quorum's answer counts as confirming the members.
 _REFRESH_INTERVAL = 2
 _PROBE_TIMEOUT = 5
+_SIGNED_BY_A_QUORUM = (Subject.READ, Subject.NUMBERS, Subject.KEY)  # These answers confirm the members themselves.
 
 # The codes that asking again will not change.
 FINAL = {
@@ -51,18 +52,26 @@ class _Confirmation(NamedTuple):
     at: float = -math.inf
 
 
+class _Progress(NamedTuple):
+    """A batch that has been executed. A seal may use its number again, so any batch of a later epoch supersedes it."""
+
+    epoch: int = 0
+    batch: int = 0
+
+
 class Cluster:
     """The members and the ways to reach them. Deadlines are values of time.monotonic."""
 
     def __init__(self, file: Config, members: Members, key: Key | None, name: str, relays: Sequence[Endpoint]) -> None:
         self.key, self.name, self.direct = key, name, not relays
-        self.executed = 0  # The highest batch that is known to have been executed.
         self.closed = False
         self._calls = 0  # How many reads and writes are in flight.
         self._file = self.config = file
         self._relays = list(relays)
         self._transport = Transport(self.direct)
         self._confirmation = _Confirmation()
+        self._reconfirming: dict[Endpoint, asyncio.Lock] = {}
+        self._progress = _Progress()
         self._hedges, self._ranking = HedgeBudget(), Ranking()
         self._lineage = Lineage(members, len(self._relays))
         self._reports = Reports(self._transport, key, members.cluster)
@@ -146,15 +155,24 @@ class Cluster:
         await self.call(deadline, self._probe)
 
     @property
+    def executed(self) -> int:
+        """The highest batch that is known to have been executed in the cluster's current history."""
+        return self._progress.batch
+
+    @property
     def confirmed(self) -> bool:
         """Whether a quorum has answered recently. If not, f+1 signatures might come from retired keys."""
-        # The monotonic clock may stand still while the machine sleeps.
-        return abs(time.time() - self._confirmation.at) < _CONFIRMATION_LIFETIME
+        return self._was_confirmed(time.time())
 
     async def reconfirm_at(self, endpoint: Endpoint) -> None:
-        """Precede each attempt that relies on f+1 signatures, since a call may outlast any number of changes."""
-        if not self.confirmed:
-            await self._probe(endpoint)
+        """Have a quorum confirm the members, unless one has done so recently. Concurrent calls share a question."""
+        now = time.time()
+        if self._was_confirmed(now):
+            return
+
+        async with self._reconfirming.setdefault(endpoint, asyncio.Lock()):
+            if not self._was_confirmed(now):
+                await self._probe(endpoint)
 
     async def whole_proof(self, verified: Receipt | Answer, deadline: float) -> str:
         """Return a proof with the chain that leads to it from the founding file."""
@@ -167,8 +185,12 @@ class Cluster:
         return with_chain(verified.proof, self._lineage.encode(verified.epoch, isinstance(verified, Receipt)))
 
     async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
-        known = max(self.members.epoch, self._lineage.settled)
-        return await self._transport.post(endpoint, path, {"proofs_after": known, **body})
+        """Make a call whose response may have only f+1 signatures."""
+        response = await self._post(endpoint, path, body)
+
+        # The endpoint may have held the response back for as long as it takes to retire and steal those keys.
+        await self.reconfirm_at(endpoint)
+        return response
 
     async def ask_at(self, endpoint: Endpoint, question: Question) -> Answer:
         at = time.time()
@@ -183,7 +205,9 @@ class Cluster:
         document = self._open(response, field)
         answer = check_answer(self.members, document, question, self.name)
         if asked_at and len(answer.signers) >= quorum(len(self.members.voters)):
-            self._confirmation = _Confirmation(answer.epoch, asked_at)
+            # The answer to a long poll must not replace a more recent confirmation.
+            confirmation = _Confirmation(answer.epoch, asked_at)
+            self._confirmation = max(self._confirmation, confirmation) if self.confirmed else confirmation
         self._accept(answer)
         return answer
 
@@ -197,6 +221,11 @@ class Cluster:
     @property
     def _epoch(self) -> int:
         return max(self.members.epoch, self._confirmation.epoch)
+
+    def _was_confirmed(self, at: float) -> bool:
+        """Report whether a quorum has confirmed the members shortly before a time, or since."""
+        # This is the wall clock, because the monotonic one may stand still while the machine sleeps.
+        return at - _CONFIRMATION_LIFETIME < self._confirmation.at < time.time() + _CONFIRMATION_LIFETIME
 
     def _open(self, response: Message, field: str) -> Message:
         """Return the document in a field, after following its chain."""
@@ -215,7 +244,7 @@ class Cluster:
         if verified.epoch > self._epoch:
             self._confirmation = _Confirmation(self._confirmation.epoch)
             raise VerificationError(f"the proof of epoch {verified.epoch} is missing")
-        self.executed = max(self.executed, verified.batch)
+        self._progress = max(self._progress, _Progress(verified.epoch, verified.batch))
 
     def _adopt(self, members: Members) -> None:
         settings = members.chain[-1].epoch.settings if members.chain else None
@@ -223,22 +252,37 @@ class Cluster:
         self.config = replace(self._file, epoch=members.epoch, replicas=members.replicas, rules_version=version)
         self.members = members
         self._lineage.advance(members)
+        self._reconfirming.clear()
         self._endpoints = self._relays or self._replica_endpoints()
 
+    async def _post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
+        known = max(self.members.epoch, self._lineage.settled)
+        return await self._transport.post(endpoint, path, {"proofs_after": known, **body})
+
     async def _prove(self, endpoint: Endpoint, question: Question, **more: object) -> Message:
-        return await self.post(endpoint, "/v1/prove", await question.encode(self.members.cluster, self.key) | more)
+        post = self._post if question.subject in _SIGNED_BY_A_QUORUM else self.post
+        return await post(endpoint, "/v1/prove", await question.encode(self.members.cluster, self.key) | more)
 
     async def _probe(self, endpoint: Endpoint) -> None:
         """Ask for the numbers of the empty client id. Every key may do so, and no write interferes with it."""
         question, at, began = Question(Subject.NUMBERS, b""), time.time(), time.monotonic()
+        progress = self._progress
         response = await self._prove(endpoint, question, proofs_after=self._lineage.settled)
         duration = time.monotonic() - began
-        epoch = self.answer_in(response, question, asked_at=at).epoch
+        answer = self.answer_in(response, question, asked_at=at)
+
+        # Every quorum includes a replica that has the batch, unless a seal has lost it. That seal has also used the
+        # epoch's number again, which happens if no survivor knew of the epoch.
+        document = response.message("answer")
+        lost = all(signature.uint("n") < progress.batch for signature in document.messages("signatures"))
+        if lost and self._progress == progress:
+            self._progress = _Progress(answer.epoch, answer.batch)
+
         if endpoint in self._endpoints:
             self._ranking.probed(endpoint, duration)
-            if self._lineage.settled < epoch:
-                chain = parse_chain(response.message("answer").binary("chain"))
-                self._lineage.hear(endpoint.key or endpoint.url, epoch, chain)
+            if self._lineage.settled < answer.epoch:
+                chain = parse_chain(document.binary("chain"))
+                self._lineage.hear(endpoint.key or endpoint.url, answer.epoch, chain)
 
     async def _meet_stranger(self, endpoint: Endpoint, error: UnexpectedKeyError) -> None:
         """A stranger may be the replica's successor. A harmless question lets it prove that."""

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import type { TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
 
 import { digest } from "../../src/crypto.js";
 import { concat, fromHex, toBase64, toBytes, u32, u64, u8 } from "../../src/encoding.js";
@@ -25,6 +26,8 @@ export async function poseAsReplica(
   return { relay, config };
 }
 
+/** This is what docs/internals/client.md promises. */
+const CONFIRMATION_LIFETIME = 5000;
 const NO_STAMP = new Uint8Array(STAMP_SIZE);
 
 export const lies: Scenarios = {
@@ -105,6 +108,32 @@ export const lies: Scenarios = {
     await eventually(() => assert.ok(relay.calls.length > before + 2));
     await Promise.all([program.close(), refused]);
     assert.ok(relay.calls.every((call) => call.subject));
+  },
+
+  async "a response that outlasts the confirmation of the members needs a new one"(open, _cluster, t) {
+    const relay = await Relay.start(t);
+    const program = await open({ urls: [relay.url] });
+    const account = await openAccount(program);
+
+    const delaying = async <T>(subject: string | undefined, work: () => Promise<T>) => {
+      let earlierCalls = Infinity;
+      relay.otherwise = async (call, forward) => {
+        const reply = await forward(call);
+        if (call.subject !== subject) return reply;
+
+        await setTimeout(CONFIRMATION_LIFETIME);
+        earlierCalls = Math.min(earlierCalls, relay.calls.length);
+        return reply;
+      };
+
+      const result = await work();
+      const confirmed = relay.calls.slice(earlierCalls).some((call) => call.subject === "SUBJECT_NUMBERS");
+      assert.ok(confirmed, `the ${subject ?? "receipt"} was accepted without a confirmation`);
+      return result;
+    };
+
+    const { batch } = await delaying(undefined, () => program.submit(`deposit ${account} 1`));
+    await delaying("SUBJECT_EVENTS", () => program.events(1, { from: `${batch}.0` }));
   },
 
   async "a replica that is silent or refuses everything is passed over"(open, cluster, t) {

@@ -275,11 +275,19 @@ export async function lossySeal(t: TestContext, cluster: TestCluster): Promise<v
 
   let from = "";
   await cluster.sealAndLose(async () => {
-    await truth.write("dropped", "2");
+    // The seal adds null batches up to a checkpoint, so it must lose more than that for the numbers to go back.
+    for (let i = 0; i < 40; i++) await truth.write("dropped", `${i}`);
     for (const { program, copy } of copies) await copy.update(program);
     const [dropped] = await truth.writer.log(1, { from: `${truth.batch}.0` });
     from = dropped?.resume ?? assert.fail("the entry has no resume");
   });
+
+  const lost = truth.batch;
+  for (const program of programs) {
+    const position = parseInt(await program.position());
+    const { batch } = await program.submit("put north/keyed 1", { idempotencyKey: unique() });
+    assert.ok(position <= batch && batch < lost, `position ${position}, batch ${batch}, and ${lost} before the seal`);
+  }
 
   truth.dropAfter(kept);
   await truth.write("new", "3");
