@@ -2,7 +2,8 @@
 
 // Package cluster is the harness with which the tools run clusters of real processes. It builds the programs
 // (programs.go), gives each host an address (hosts.go), writes the files, starts and stops the processes (cluster.go,
-// process.go), queries the replicas (query.go), and puts load on them (load.go).
+// process.go), queries the replicas (query.go), puts load on them (load.go), and calls them through the
+// three client libraries (loader.go).
 //
 // Unless a tool asks otherwise, a cluster is what "pbftd init" creates for a user: the replicas have keys and disks,
 // all connections use TLS, and clients sign their requests.

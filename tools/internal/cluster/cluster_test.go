@@ -71,7 +71,7 @@ func TestAFailedProcessReportsOnlyItsOwnOutput(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLoaderMayBeMissingFromPrebuiltPrograms(t *testing.T) {
+func TestOnlyFixturesMayBeMissingFromPrebuiltPrograms(t *testing.T) {
 	s := Source{Prebuilt: t.TempDir()}
 	write(t, filepath.Join(s.Prebuilt, "server"), "")
 	found, err := s.Programs(t.Context(), t.TempDir(), "pbftd")
@@ -85,7 +85,8 @@ func TestOnlyTheLoaderMayBeMissingFromPrebuiltPrograms(t *testing.T) {
 
 // The loader is built as part of the main module, so go vet ./... in this module does not cover it.
 func TestTheLoaderCompiles(t *testing.T) {
-	if err := System(t.Context(), "go", "-C", "../../..", "vet", "tools/internal/cluster/loader/main.go"); err != nil {
+	const dir = "tools/internal/cluster/loader/"
+	if err := System(t.Context(), "go", "-C", "../../..", "vet", dir+"main.go", dir+"recent.go"); err != nil {
 		t.Error(err)
 	}
 }

@@ -23,7 +23,6 @@ var recipes = map[string][]string{
 	"ledger":    {".", "./examples/ledger"},
 	"liar":      {".", "-tags", "liar,pebblegozstd", "./cmd/pbftd"},
 	"forger":    {".", "./internal/testing/forge/forger"},
-	"loader":    {"."}, // Its source is always the current one, whichever client library it is built with.
 	"etcd":      {"tools/etcd/reference", "go.etcd.io/etcd/server/v3"},
 	"cometbft":  {"tools/cometbft", "github.com/cometbft/cometbft/cmd/cometbft"},
 	"etcdctl":   {"tools/etcd/reference", "go.etcd.io/etcd/etcdctl/v3"},
@@ -31,16 +30,22 @@ var recipes = map[string][]string{
 	"etcd-liar": {"tools/etcd", "-tags", "liar,pebblegozstd", "./internal/liar"},
 }
 
+// fixtures lists the programs that exist only for the tools, and are built if a directory with programs lacks them. The
+// loaders' sources are always the current ones, whichever client libraries they are built with.
+var fixtures = []string{"forger", "loader", "loader-python", "loader-typescript"}
+
 // formerNames holds the other names that prebuilt programs may have.
 var formerNames = map[string]string{"pbft": "client", "pbftd": "server", "liar": "liar-server"}
 
 // A Source says where programs come from.
 type Source struct {
-	// Prebuilt, if it is not empty, is a directory with programs. Only the loader and the forger may be missing.
+	// Prebuilt, if it is not empty, is a directory with programs. Only the fixtures may be missing.
 	Prebuilt string
 	// Commit, if it is not empty, is built from the history in place of the working tree. It may be the number of a
 	// release, such as 0.4.
 	Commit string
+	// Tree, if it is not empty, is a directory with sources that are built in place of the working tree.
+	Tree string
 }
 
 // Programs finds the named programs, or builds them in the directory scratch.
@@ -48,7 +53,7 @@ func (s Source) Programs(ctx context.Context, scratch string, names ...string) (
 	found := Programs{}
 	for _, name := range names {
 		path, err := s.prebuilt(name)
-		if s.Prebuilt == "" || (err != nil && (name == "loader" || name == "forger")) {
+		if s.Prebuilt == "" || (err != nil && slices.Contains(fixtures, name)) {
 			path = filepath.Join(scratch, "bin"+s.Commit, name)
 			err = s.build(ctx, scratch, name, path)
 		}
@@ -74,25 +79,43 @@ func (s Source) build(ctx context.Context, scratch, name, path string) error {
 	if err != nil {
 		return err
 	}
-	dir := recipes[name][0]
-	args := recipes[name][1:]
-	if name == "loader" {
-		args = []string{filepath.Join(root, "tools/internal/cluster/loader/main.go")}
+	tree, err := s.tree(ctx, root, scratch)
+	if err != nil {
+		return err
 	}
-	if s.Commit != "" {
-		commit, err := resolveRelease(root, s.Commit)
-		if err != nil {
-			return err
+
+	loader := filepath.Join(root, "tools/internal/cluster/loader")
+	recipe := recipes[name]
+	switch name {
+	case "loader-python", "loader-typescript":
+		return System(ctx, "bash", filepath.Join(loader, "run"), "build", tree, filepath.Dir(path), name)
+	case "loader":
+		recipe = []string{".", filepath.Join(loader, "main.go")}
+		if _, err := os.Stat(filepath.Join(tree, "internal/history/mirror")); err == nil { // It came with release 0.8.
+			recipe = append(recipe, filepath.Join(loader, "recent.go"))
 		}
-		tree := filepath.Join(scratch, commit)
-		const extract = `[ -d "$3" ] || { git -C "$1" archive -o "$3.tar" "$2"; mkdir "$3"; tar -xf "$3.tar" -C "$3"; }`
-		if err := System(ctx, "sh", "-ec", extract, "sh", root, commit, tree); err != nil {
-			return fmt.Errorf("%w\nfetch the whole history, or supply the programs of %s", err, s.Commit)
-		}
-		root = tree
 	}
-	build := []string{"-C", filepath.Join(root, dir), "build", "-buildvcs=false", "-ldflags=-s -w", "-o", path}
-	return System(ctx, "go", slices.Concat(build, args)...)
+
+	build := []string{"-C", filepath.Join(tree, recipe[0]), "build", "-buildvcs=false", "-ldflags=-s -w", "-o", path}
+	return System(ctx, "go", slices.Concat(build, recipe[1:])...)
+}
+
+// tree returns the directory with the sources. It extracts those of a commit into the directory scratch.
+func (s Source) tree(ctx context.Context, root, scratch string) (string, error) {
+	if s.Commit == "" {
+		return cmp.Or(s.Tree, root), nil
+	}
+	commit, err := resolveRelease(root, s.Commit)
+	if err != nil {
+		return "", err
+	}
+
+	tree := filepath.Join(scratch, commit)
+	const extract = `[ -d "$3" ] || { git -C "$1" archive -o "$3.tar" "$2"; mkdir "$3"; tar -xf "$3.tar" -C "$3"; }`
+	if err := System(ctx, "sh", "-ec", extract, "sh", root, commit, tree); err != nil {
+		return "", fmt.Errorf("%w\nfetch the whole history, or supply the programs of %s", err, s.Commit)
+	}
+	return tree, nil
 }
 
 var releaseNumber = regexp.MustCompile(`^\d+(\.\d+)+$`)

@@ -1,14 +1,10 @@
 //go:build ignore
 
-// Command loader runs the Go client for the tools:
-//
-//	loader FILE KEY
-//
-// It reads operations from standard input, one JSON object per line, and carries them out concurrently. It writes each
-// one back with its outcome. It reads its configuration file only once.
+// Command loader runs the Go client for the tools. ../loader.go describes its arguments, its input and its output.
 //
 // The loader imports the client library from the main module, so a build constraint excludes it from the harness. It is
-// built against the current source, and against that of old releases.
+// built against the current source, and against that of old releases. This file uses only what all of them have, and
+// recent.go adds the rest.
 package main
 
 import (
@@ -27,12 +23,23 @@ import (
 
 // An operation is an Operation of the harness, which describes the fields, together with an ID.
 type operation struct {
-	ID, Connection                         int
-	Client, Op, Result, Error              string
-	Number                                 uint64
-	Timeout                                time.Duration
-	Call, Return                           int64
-	Read, Try, Known, Gone, Unsent, Failed bool
+	ID, Connection                               int
+	Action, Client, Op, Key, Stored, From        string
+	Number, Batch                                uint64
+	Read, Try                                    bool
+	Timeout                                      time.Duration
+	Call, Return                                 int64
+	Result, Error                                string
+	Known, Gone, Repeated, Unsent, Never, Failed bool
+	OtherHistory                                 bool
+}
+
+// carryOut carries out an operation, and records its outcome. It is replaced if recent.go is part of the build.
+var carryOut = func(ctx context.Context, op *operation, _ *pbftclient.Client, s *pbftclient.Session) {
+	if op.Action != "" || op.Key != "" || op.Stored != "" {
+		log.Fatalf("this release of the client cannot carry out %+v", *op)
+	}
+	op.record(op.send(ctx, s))
 }
 
 func main() {
@@ -51,29 +58,34 @@ func serve(file, keyFile string) error {
 	}
 	o := pbftclient.FromConfig(cfg)
 	o.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil))
-	if o.Key, o.ClientID, err = pbftclient.ReadKey(keyFile); err != nil {
-		return err
+	if keyFile != "" {
+		if o.Key, o.ClientID, err = pbftclient.ReadKey(keyFile); err != nil {
+			return err
+		}
 	}
+
 	clients := map[int]*pbftclient.Client{}
 	for in := json.NewDecoder(os.Stdin); ; {
 		var op operation
 		if err := in.Decode(&op); err != nil {
 			return err
 		}
+
+		if keyFile == "" {
+			o.ClientID = op.Client
+		}
 		if clients[op.Connection] == nil {
 			if clients[op.Connection], err = pbftclient.New(o); err != nil {
 				return err
 			}
 		}
-		s, err := clients[op.Connection].Session(op.Client)
+
+		c := clients[op.Connection]
+		s, err := c.Session(op.Client)
 		if err != nil {
 			return err
 		}
-		go func() {
-			op.run(s)
-			line, _ := json.Marshal(op)                // Marshalling these fields cannot fail.
-			_, _ = os.Stdout.Write(append(line, '\n')) // A file serialises its writes, and SIGPIPE ends the program.
-		}()
+		go op.run(c, s)
 	}
 }
 
@@ -81,8 +93,8 @@ var began = time.Now()
 
 func now() int64 { return began.UnixNano() + int64(time.Since(began)) }
 
-// run carries out the operation and records its outcome.
-func (op *operation) run(s *pbftclient.Session) {
+// run carries out the operation, and writes it back with its outcome.
+func (op *operation) run(c *pbftclient.Client, s *pbftclient.Session) {
 	ctx := context.Background()
 	if op.Timeout > 0 {
 		var cancel context.CancelFunc
@@ -91,24 +103,36 @@ func (op *operation) run(s *pbftclient.Session) {
 	}
 
 	op.Call = now()
-	r, err := op.send(ctx, s)
+	carryOut(ctx, op, c, s)
 	op.Return = now()
+	reply(op)
+}
+
+func reply(message any) {
+	line, _ := json.Marshal(message)           // Marshalling these fields cannot fail.
+	_, _ = os.Stdout.Write(append(line, '\n')) // A file serialises its writes, and SIGPIPE ends the program.
+}
+
+// record notes the outcome of a write or a read.
+func (op *operation) record(r pbftclient.Result, err error) {
 	if err == nil {
 		op.Known = true
 		op.Number = r.Number
+		op.Batch = r.N
 		op.Gone = r.Gone
 		op.Result = string(r.Value)
 		return
 	}
 
 	op.Error = err.Error()
-	op.Unsent = errors.Is(err, pbftclient.ErrNotSent)
 	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok {
 		op.Number = unknown.Number
-		op.Unsent = false
-	} else {
-		op.Failed = !op.Unsent
+		return
 	}
+
+	readTimedOut := op.Read && errors.Is(err, context.DeadlineExceeded)
+	op.Unsent = errors.Is(err, pbftclient.ErrNotSent)
+	op.Failed = !op.Unsent && !readTimedOut
 }
 
 func (op *operation) send(ctx context.Context, s *pbftclient.Session) (r pbftclient.Result, err error) {

@@ -1,0 +1,128 @@
+// Runs the TypeScript library for the tools. ../loader.go describes the arguments, the input and the output.
+
+import { createInterface } from "node:readline";
+
+import {
+  type Client,
+  connect,
+  NumberTakenError,
+  OtherHistoryError,
+  PbftError,
+  type Receipt,
+  type SignedRequest,
+  UnknownOutcomeError,
+} from "../../../../client/typescript/src/node.js";
+
+interface Operation {
+  ID: number;
+  Connection: number;
+  Action: string;
+  Client: string;
+  Number: number;
+  Op: string;
+  Key: string;
+  Stored: string;
+  From: string;
+  Read: boolean;
+  Timeout: number;
+}
+
+type Fields = Record<string, unknown>;
+
+const decoder = new TextDecoder();
+
+function reply(message: Fields): void {
+  console.log(JSON.stringify(message));
+}
+
+async function send(client: Client, request: SignedRequest, timeout: number): Promise<Receipt> {
+  try {
+    return await client.send(request, { timeout });
+  } catch (error) {
+    if (!(error instanceof UnknownOutcomeError) || error.retryable) throw error;
+    // The request is still open, but the key that signed it has been replaced.
+    return client.send(request, { signAgain: true, timeout });
+  }
+}
+
+async function write(client: Client, op: Operation, timeout: number): Promise<Fields> {
+  const receipt = op.Stored
+    ? await send(client, JSON.parse(op.Stored) as SignedRequest, timeout)
+    : await client.submit(op.Op, { number: op.Number || undefined, idempotencyKey: op.Key || undefined, timeout });
+
+  return {
+    Known: true,
+    Gone: !receipt.result,
+    Result: receipt.text,
+    Number: receipt.number,
+    Batch: receipt.batch,
+    Repeated: receipt.repeated,
+  };
+}
+
+async function* log(client: Client, from: string): AsyncGenerator<Fields> {
+  for await (const item of client.log({ from: from || undefined })) {
+    const place = { type: item.type, position: item.position, resume: item.resume };
+    if (item.type === "gap") {
+      yield place;
+    } else {
+      const outcome = item.result ? { result: decoder.decode(item.result) } : { no_result: true };
+      yield { client: item.client, op: decoder.decode(item.op), ...place, ...outcome };
+    }
+  }
+}
+
+async function follow(op: Operation, items: AsyncIterable<object>): Promise<never> {
+  for await (const item of items) {
+    reply({ ID: op.ID, Item: { ...item, keyBytes: undefined, valueBytes: undefined } });
+  }
+  throw new Error("the items have ended without an error");
+}
+
+async function carryOut(client: Client, op: Operation): Promise<Fields> {
+  const timeout = op.Timeout / 1e6 || Infinity;
+  switch (op.Action) {
+    case "":
+      if (!op.Read) return write(client, op, timeout);
+      return { Known: true, Result: (await client.read(op.Op, { timeout })).text };
+    case "prepare":
+      return { Stored: JSON.stringify(await client.sign(op.Op, { timeout })) };
+    case "position":
+      return { Known: true, Result: await client.position({ timeout }) };
+    case "log":
+      return follow(op, log(client, op.From));
+    case "mirror":
+      return follow(op, client.mirror(op.Op, { from: op.From || undefined }));
+    default:
+      throw new Error(`there is no action ${op.Action}`);
+  }
+}
+
+function failure(op: Operation, error: unknown): Fields {
+  const outcome = {
+    Error: String(error),
+    Failed: !(error instanceof PbftError && error.retryable),
+    Unsent: !(error instanceof UnknownOutcomeError),
+    Never: error instanceof NumberTakenError,
+    OtherHistory: error instanceof OtherHistoryError,
+  };
+  if (!(error instanceof UnknownOutcomeError) || op.Key) return outcome;
+  return { ...outcome, Number: error.request.number, Stored: JSON.stringify(error.request) };
+}
+
+async function answer(client: Client, op: Operation): Promise<void> {
+  const outcome = await carryOut(client, op).catch((error: unknown) => failure(op, error));
+  reply({ ID: op.ID, ...outcome });
+}
+
+const [config = "", key] = process.argv.slice(2);
+const clients = new Map<string, Client>();
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const op = JSON.parse(line) as Operation;
+  const name = `${op.Connection} ${op.Client}`;
+  const client = clients.get(name) ?? (await connect({ config, key, clientId: op.Client }));
+  clients.set(name, client);
+  void answer(client, op);
+}
+process.exit();

@@ -1,0 +1,129 @@
+//go:build ignore
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+)
+
+// This file holds the calls that the client has had since release 0.8.
+
+func init() { carryOut = carryOutAny }
+
+func carryOutAny(ctx context.Context, op *operation, c *pbftclient.Client, s *pbftclient.Session) {
+	switch op.Action {
+	case "":
+		op.writeOrRead(ctx, s)
+	case "prepare":
+		op.prepare(ctx, s)
+	case "log":
+		op.end(op.followLog(ctx, c))
+	case "mirror":
+		op.end(op.mirror(ctx, c))
+	default:
+		log.Fatalf("the Go client has no action %q", op.Action)
+	}
+}
+
+func (op *operation) writeOrRead(ctx context.Context, s *pbftclient.Session) {
+	var r pbftclient.Result
+	var err error
+	switch {
+	case op.Key != "":
+		r, err = s.SubmitOnce(ctx, op.Key, []byte(op.Op))
+	case op.Stored != "":
+		r, err = op.sendStored(ctx, s)
+	default:
+		r, err = op.send(ctx, s)
+	}
+
+	op.record(r, err)
+	op.Repeated = r.Repeated
+	op.Never = errors.Is(err, pbftclient.ErrNumberReused)
+	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok && op.Key == "" {
+		op.store(unknown.ID())
+	}
+}
+
+func (op *operation) sendStored(ctx context.Context, s *pbftclient.Session) (pbftclient.Result, error) {
+	var id pbftclient.RequestID
+	if err := json.Unmarshal([]byte(op.Stored), &id); err != nil {
+		return pbftclient.Result{}, fmt.Errorf("the stored request: %w", err)
+	}
+	return s.Send(ctx, id, []byte(op.Op))
+}
+
+func (op *operation) prepare(ctx context.Context, s *pbftclient.Session) {
+	id, err := s.Prepare(ctx)
+	if err != nil {
+		op.record(pbftclient.Result{}, err)
+		return
+	}
+	op.store(id)
+}
+
+func (op *operation) store(id pbftclient.RequestID) {
+	text, _ := json.Marshal(id) // Marshalling these fields cannot fail.
+	op.Stored = string(text)
+}
+
+// An item is an Item of the harness.
+type item struct {
+	Type, Position, Resume, Client, Op, Result string
+	NoResult                                   bool `json:"no_result"`
+	Key, Value, Mark, Reason                   string
+	Batch                                      uint64
+}
+
+func (op *operation) yield(x item) { reply(map[string]any{"ID": op.ID, "Item": x}) }
+
+// end records the error with which a feed or a mirror has ended.
+func (op *operation) end(err error) {
+	op.Error = fmt.Sprint(err)
+	op.OtherHistory = errors.Is(err, pbftclient.ErrOtherHistory)
+	op.Failed = true
+}
+
+func (op *operation) followLog(ctx context.Context, c *pbftclient.Client) error {
+	for e, err := range c.ResumeLog(ctx, op.From) {
+		if gap, ok := errors.AsType[*pbftclient.GapError](err); ok {
+			op.yield(item{Type: "gap", Position: fmt.Sprint(gap.First, ".0"), Resume: fmt.Sprint(gap.Last+1, ".0")})
+			continue
+		}
+		if err != nil {
+			return err
+		}
+
+		op.yield(item{
+			Type: "entry", Position: e.Position.String(), Resume: e.Resume,
+			Client: e.Client, Op: string(e.Op), Result: string(e.Result), NoResult: e.NoResult,
+		})
+	}
+	return errors.New("the feed has ended without an error")
+}
+
+var mirrorTypes = map[pbftclient.MirrorKind]string{
+	pbftclient.MirrorReset:  "reset",
+	pbftclient.MirrorPut:    "put",
+	pbftclient.MirrorDelete: "delete",
+	pbftclient.MirrorSynced: "synced",
+}
+
+func (op *operation) mirror(ctx context.Context, c *pbftclient.Client) error {
+	for x, err := range c.Mirror(ctx, op.Op, op.From) {
+		if err != nil {
+			return err
+		}
+		op.yield(item{
+			Type: mirrorTypes[x.Kind], Key: string(x.Key), Value: string(x.Value),
+			Batch: x.Batch, Mark: x.Mark, Reason: x.Reason,
+		})
+	}
+	return errors.New("the mirror has ended without an error")
+}
