@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -30,14 +32,25 @@ func must[T any](value T, err error) T {
 	return value
 }
 
+// programsDir holds the programs that all tests share, because linking them takes longer than most tests do.
+var programsDir string
+
+func TestMain(m *testing.M) {
+	programsDir = must(os.MkdirTemp("", "pbft-programs-"))
+	defer os.RemoveAll(programsDir)
+	m.Run()
+}
+
+var buildOnce = sync.OnceValues(func() ([]byte, error) {
+	return exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", programsDir, "../...").CombinedOutput()
+})
+
 // build compiles pbft and pbftd, and returns their directory.
 func build(t *testing.T) string {
-	dir := t.TempDir()
-	out, err := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", dir, "../...").CombinedOutput()
-	if err != nil {
+	if out, err := buildOnce(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
-	return dir
+	return programsDir
 }
 
 // A lab is a cluster of one replica that runs the etcd application. The key "bob" has rights, and "eve" has none.
