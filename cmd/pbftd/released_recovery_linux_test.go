@@ -3,6 +3,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -39,6 +40,41 @@ func TestTheRecoveriesOfAReleaseGoOn(t *testing.T) {
 		}
 		l.finishSeal("--accept-loss")
 		l.expectGreen()
+	})
+}
+
+func TestTheRecordsOfAReleasesVotesAreHonoured(t *testing.T) {
+	longtest.Slow(t)
+	programs := build(t)
+	reserveStoreAddresses(t)
+	open := func(t *testing.T, name string) *lab {
+		return &lab{T: t, programs: programs, dir: filepath.Join(unpackSample(t, "0.8-recovery.tgz"), name)}
+	}
+
+	t.Run("the second votes finish", func(t *testing.T) {
+		l := open(t, "voted")
+		l.finishSeal()
+		l.expectGreen()
+	})
+
+	t.Run("a third vote takes a higher epoch", func(t *testing.T) {
+		l := open(t, "voted")
+		l.output("rm -r data/recovering") // Only the record remembers the votes.
+		if out := l.output("pbftd recover seal --index 0 >third"); !strings.Contains(out, "votes to begin epoch 3 ") {
+			t.Errorf("the key has signed other states for epochs 1 and 2, but the command says:\n%s", out)
+		}
+	})
+
+	t.Run("a seal that the release has finished", func(t *testing.T) {
+		l := open(t, "finished")
+		l.expectGreen()
+
+		var synced struct{ Mark string }
+		lines := strings.Split(strings.TrimSpace(string(l.read("mirror.json"))), "\n")
+		must(0, json.Unmarshal([]byte(lines[len(lines)-1]), &synced))
+		if out := l.output("pbft mirror --from " + synced.Mark); !strings.Contains(out, `"value":"green"`) {
+			t.Errorf("a mirror from before the seal does not learn of the last write:\n%s", out)
+		}
 	})
 }
 

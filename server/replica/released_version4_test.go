@@ -152,30 +152,38 @@ func TestARequestThatAReleaseSignedIsExecutedOnce(t *testing.T) {
 	earlyCommitSample.run(t, func(c *foundedCluster) {
 		c.start()
 
-		roots := x509.NewCertPool()
-		roots.AppendCertsFromPEM(c.read("cluster.crt"))
-		curl := http.Client{Transport: &http.Transport{
-			TLSClientConfig:   &tls.Config{RootCAs: roots},
-			DisableKeepAlives: true,
-			DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-				return testhook.Dialer()(ctx, addr)
-			},
-		}}
-		url := "https://" + c.cfg.Nodes[0].Addr() + "/v1/submit"
-
 		// The operation is a compare-and-swap, so a second execution would answer MISMATCH.
 		for range 2 {
-			response, err := curl.Post(url, "", bytes.NewReader(c.read("signed.json")))
-			c.must(err)
-
-			var reply struct{ Result []byte }
-			c.must(json.NewDecoder(response.Body).Decode(&reply))
-			c.must(response.Body.Close())
-			if string(reply.Result) != "OK" {
-				c.t.Errorf("got the status %s and the result %q, want OK", response.Status, reply.Result)
+			if result := c.postSigned(); result != "OK" {
+				c.t.Errorf("the request has the result %q, want OK", result)
 			}
 		}
 	})
+}
+
+// postSigned posts the output of the release's "pbft sign" as curl would, and returns the result.
+func (c *foundedCluster) postSigned() string {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(c.read("cluster.crt"))
+	curl := http.Client{Transport: &http.Transport{
+		TLSClientConfig:   &tls.Config{RootCAs: roots},
+		DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+			return testhook.Dialer()(ctx, addr)
+		},
+	}}
+
+	url := "https://" + c.cfg.Nodes[0].Addr() + "/v1/submit"
+	response, err := curl.Post(url, "", bytes.NewReader(c.read("signed.json")))
+	c.must(err)
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		c.t.Fatalf("the request gets the status %s", response.Status)
+	}
+
+	var reply struct{ Result []byte }
+	c.must(json.NewDecoder(response.Body).Decode(&reply))
+	return string(reply.Result)
 }
 
 // checkAnsweredWrites checks that every write is still in the batch that its client was told.
