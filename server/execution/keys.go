@@ -37,6 +37,7 @@ func (e *Engine) admitKey(item *batchRequest, group *request.GroupView, req requ
 	// A stored record aliases the state, which the application is about to change.
 	if first := item.verdict.First; first != nil {
 		first.Result.Value = slices.Clone(first.Result.Value)
+		first.Beginning = slices.Clone(first.Beginning)
 	}
 	return item.verdict.Code == 0
 }
@@ -47,6 +48,8 @@ func (e *Engine) storeVerdict(item *batchRequest) {
 	case item.verdict.Code != 0:
 		item.result.Value = item.verdict.Bytes()
 		e.clients.StoreResult(item.client, item.result.Number, item.result.Value)
+	case item.verdict.First != nil && e.cfg.RulesVersion >= idempotency.BeginningsSince:
+		item.verdict.First.KeepWithBeginning(e.cfg.Cluster, item.result.Value)
 	case item.verdict.First != nil:
 		item.verdict.First.Keep(e.cfg.Cluster, item.result.Value)
 	}
@@ -56,7 +59,7 @@ func (e *Engine) storeVerdict(item *batchRequest) {
 // unknown.
 func FindKey(e *Engine, question []byte) []byte {
 	if record := e.keys.Find(idempotency.ParseQuestion(question)); record != nil {
-		return record.Append(nil)
+		return record.Bytes()
 	}
 	return nil
 }

@@ -24,17 +24,22 @@ const (
 
 // A Verdict is the value in the result of an attempt whose status is REJECTED.
 type Verdict struct {
-	Code  Code
-	First *Record // First is set if the code is Repeated.
+	Code     Code
+	First    *Record   // First is set if the code is Repeated.
+	Shortage *Shortage // Shortage is set if the code is Full, from version 8 of the rules on.
 }
 
 // Bytes returns the encoding of v.
 func (v Verdict) Bytes() []byte {
 	b := []byte{byte(v.Code)}
-	if v.Code == Repeated {
+	switch v.Code {
+	case Repeated:
 		return v.First.appendMessage(b)
+	case Full:
+		return v.Shortage.Append(b)
+	default:
+		return b
 	}
-	return b
 }
 
 // VerdictOf returns the verdict in a result, which the verdict aliases. Its code is 0 if the result has none, as when
@@ -49,7 +54,9 @@ func VerdictOf(r *request.Result) Verdict {
 		if first := ParseRecord(r.Value[1:]); first != nil {
 			return Verdict{Code: code, First: first}
 		}
-	case Reused, Full, Stale:
+	case Full:
+		return Verdict{Code: code, Shortage: ParseShortage(r.Value[1:])}
+	case Reused, Stale:
 		return Verdict{Code: code}
 	}
 	return Verdict{}
@@ -66,6 +73,9 @@ func DigestOfOp(op []byte) OpDigest {
 
 // MaxKept is how many bytes of a result are remembered with its key. A tombstone is no smaller.
 const MaxKept = 40
+
+// BeginningsSince is the first version of the rules in which a record keeps the beginning of a long result.
+const BeginningsSince = 8
 
 // MaxBeginning is the most that KeepWithBeginning makes a stored record larger than Keep does, in bytes.
 const MaxBeginning = 1 + MaxKept
@@ -241,7 +251,7 @@ func ExplainReused(key string) string {
 		"give each write a key of its own", key)
 }
 
-// ExplainFull is what every entrance says about the verdict Full.
+// ExplainFull is what every entrance says about the verdict Full if it has no Shortage.
 const ExplainFull = "the write was not executed, because the cluster has no room for another of this caller's " +
 	"idempotency keys; try again when older keys have expired, or have the administrators shorten " +
 	"idempotency_retention or raise idempotency_memory (see docs/retries.md)"
