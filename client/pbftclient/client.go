@@ -20,7 +20,6 @@ import (
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/feed"
-	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -164,7 +163,6 @@ type Client struct {
 	retryLoop  retryLoop
 	executed   atomic.Uint64               // a recent batch that a correct replica has executed
 	lastSigned atomic.Pointer[signedGroup] // see signExternally
-	recent     idempotency.Recent          // dates the attempts of SubmitOnce
 
 	// mu guards the fields below, and the mutable fields of all sessions and conns.
 	mu sync.Mutex
@@ -189,6 +187,7 @@ type Client struct {
 	outstanding int                 // the number of outstanding requests in all sessions
 	questions   int                 // the number of pending outcome queries in all sessions
 	reads       map[uint64]*reading // the pending reads, by id
+	recent      recentBatch         // dates the attempts of SubmitOnce
 	streams     streams
 	readRules   readRules
 	dissent     dissenters

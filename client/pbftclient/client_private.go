@@ -54,6 +54,8 @@ func (p privateClient) Rules() (version, epoch uint64) {
 	return p.c.confirm.standing.version, p.c.epoch
 }
 
+func (p privateClient) RecentBatch() uint64 { return p.c.knownBatch() }
+
 func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, ok bool) {
 	r, err := p.c.first.askRead(ctx, op, readGoal{kind: orFail, long: true})
 	return r.Value, err == nil

@@ -80,6 +80,7 @@ func (c *Client) adopt(known *membership.Cluster) {
 	if known.Epoch() != c.epoch {
 		c.log.Info("the cluster has a new configuration", "epoch", known.Epoch(), "replicas", len(known.Anchor().Voters))
 		c.useAllStreams("a new epoch has begun")
+		c.dropBatch()
 
 		// Changes often come in series, and each one would force a client with one stream to reconnect.
 		if c.streams.hold > firstHold {

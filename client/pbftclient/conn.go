@@ -393,6 +393,7 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	wasUp := k.up
 	k.up = false
 	k.err = err
+	c.noticeOutage()
 	c.confirm.reopening.drop(k.index)
 	if k.isSuccessor() {
 		c.useAllStreams("the successor's stream has failed")

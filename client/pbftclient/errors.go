@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 )
 
 var (
@@ -43,6 +45,10 @@ var (
 	// ErrKeysFull means that the cluster has no room for another idempotency key until older ones have expired. It comes
 	// with a *RefusedError.
 	ErrKeysFull = errors.New("pbftclient: there is no room for another idempotency key")
+
+	// ErrResultGone means that the operation of an idempotency key was executed, but that nothing is left of its result,
+	// so the application may have accepted or refused it. Calling again does not help.
+	ErrResultGone = errors.New("pbftclient: " + idempotency.ExplainGone)
 
 	// errUnsent is the error for a request that had not been sent when the client was closed.
 	errUnsent = fmt.Errorf("%w: %w", ErrClosed, ErrNotSent)

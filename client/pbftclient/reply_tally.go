@@ -172,6 +172,8 @@ func (c *Client) release(k *conn, b *blockVote) {
 // accept ends a request with the outcome that f+1 replicas have confirmed, and returns its call. It returns nil
 // if the outcome is not final.
 func (s *Session) accept(r *slot, result *request.Result) *Call {
+	s.c.recent.note(result.N, r.begun)
+
 	switch result.Status {
 	case request.StatusOK:
 		return s.end(r, s.c.resultOf(result), nil)

@@ -63,10 +63,13 @@ func (s *Session) takeOver() {
 	ctx, cancel := s.c.withPatience()
 	defer cancel()
 	found, err := s.c.survey(ctx, s.id, unreserved)
-	if err != nil {
-		return
+	if err == nil {
+		s.startAfter(found)
 	}
+}
 
+// startAfter is the part of takeOver that follows the replicas' answers.
+func (s *Session) startAfter(found idSurvey) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if next := found.next; found.busy && next > 0 && s.renumbers() {
@@ -94,7 +97,11 @@ func (c *Client) reserveNumber(
 	if err != nil {
 		return 0, err
 	}
+	return c.pickNumber(found, id, purpose, spread)
+}
 
+// pickNumber is the part of reserveNumber that follows the replicas' answers.
+func (c *Client) pickNumber(found idSurvey, id string, purpose identity.Purpose, spread uint64) (uint64, error) {
 	// A reserved number below next has been overtaken, and may be used or closed already.
 	if found.reserved > 0 && found.reserved >= found.next {
 		return found.reserved, nil
@@ -152,6 +159,7 @@ func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose
 
 	backoff := wait.Backoff{First: redialFirst, Max: redialMost}
 	for doubts := 0; ; {
+		asked := c.now()
 		numbers, voters, err := c.askNext(asking, id)
 
 		// A refusal means nothing if it comes from another cluster.
@@ -166,7 +174,7 @@ func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose
 			next, _ := voters.Reached(numbers.next.Of)
 			if doubts == maxDoubts || !c.closes(highest, next) {
 				last, _ := voters.Reached(numbers.executed.Of)
-				c.executed.Store(last)
+				c.noteSurveyed(last, asked)
 				reserved, _ := voters.Reached(numbers.reserved.Of)
 				spareIDs, _ := voters.Reached(numbers.spareIDs.Of)
 				return idSurvey{
@@ -185,6 +193,15 @@ func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose
 			return idSurvey{}, errUnsent
 		}
 	}
+}
+
+// noteSurveyed records a batch that f+1 replicas have reached, according to a survey that began at the given time.
+func (c *Client) noteSurveyed(n uint64, asked int64) {
+	c.executed.Store(n)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.recent.note(n, asked)
 }
 
 // awaitLimits waits until the client has confirmed the cluster's members for the first time and knows its

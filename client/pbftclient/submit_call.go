@@ -37,15 +37,21 @@ type Result struct {
 	// long time.
 	Value []byte
 
-	// Gone is set if the replicas no longer store the result because it was too large or too old. In that case, Value is
-	// empty, and f+1 replicas have confirmed Digest instead.
+	// Gone is set if the operation was executed, but the replicas no longer store its result, because it was too large or
+	// too old. The application may have refused the operation, so do not take the lack of an error for a success. f+1
+	// replicas have confirmed Digest, and Value is empty, unless Beginning shows an error.
 	Gone bool
+
+	// Beginning holds the first 40 bytes of a result that is gone, if [Session.SubmitOnce] has kept them. If they begin
+	// with ERROR, so does Value, which then ends with a remark that the rest is gone.
+	Beginning []byte
 
 	Digest crypto.Digest // Digest is the digest of the result. It is set only if Gone is true.
 	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is true.
 
 	// Repeated is set if an earlier call of [Session.SubmitOnce] with the same key has executed the operation. The result
-	// then describes that execution, and FirstClient is the client id under which it has used Number.
+	// then describes that execution, and FirstClient is the client id under which it has used Number. An error in Value
+	// is that call's too, so trying the operation again takes a new key.
 	Repeated    bool
 	FirstClient string
 }

@@ -3,6 +3,7 @@ package pbftclient
 import (
 	"context"
 	"errors"
+	"math"
 
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
@@ -18,11 +19,14 @@ func (c *Client) SubmitOnce(ctx context.Context, key string, op []byte) (Result,
 // SubmitOnce is like [Session.Submit], but the caller names the write with an idempotency key of 1 to 255 bytes, such
 // as a UUID or an invoice's number. However often it is called with that key, by whichever program of the same name,
 // the operation is executed only once. The later calls get the first result, with [Result.Repeated] set. The cluster
-// remembers a key for idempotency_retention, which is 24 hours by default.
+// remembers a key for the client's retention, which is 24 hours by default.
 //
 // After an [*UnknownError], or after a crash, call SubmitOnce again. Do not pass the error's ID to [Session.Send],
 // which would send the operation without its key. An error that matches [ErrNotSent] or is a [*RefusedError] means that
 // this call has not executed the operation. The refusals include [ErrKeyReused] and [ErrKeysFull].
+//
+// A late repeat may find only the beginning of a long result; see [Result.Beginning]. If the key was used under version
+// 7 of the rules, not even that is left, and SubmitOnce returns [ErrResultGone] together with the Result.
 //
 // Keys need version 7 of the rules.
 func (s *Session) SubmitOnce(ctx context.Context, key string, op []byte) (Result, error) {
@@ -30,6 +34,18 @@ func (s *Session) SubmitOnce(ctx context.Context, key string, op []byte) (Result
 		return Result{}, invalid("the idempotency key %v", err)
 	}
 
+	r, err := s.submitOnce(ctx, key, op)
+	if err == nil && r.Gone && !r.Repeated {
+		r, err = s.recall(ctx, key, op, r)
+	}
+	if err == nil && r.Gone && len(r.Beginning) == 0 {
+		err = ErrResultGone
+	}
+	return r, err
+}
+
+// submitOnce makes attempts until one is decided.
+func (s *Session) submitOnce(ctx context.Context, key string, op []byte) (Result, error) {
 	// An attempt whose number has expired may have been executed. Only a verdict can remove that doubt.
 	var doubtful *attempt
 	for expiries := 0; ; {
@@ -38,10 +54,8 @@ func (s *Session) SubmitOnce(ctx context.Context, key string, op []byte) (Result
 
 		switch {
 		case a.err == nil:
-			s.c.recent.Note(a.result.N)
 			return a.result, nil
 		case hasVerdict:
-			s.c.recent.Note(rejection.n)
 			if verdict := rejection.verdict(); verdict.Code != idempotency.Stale {
 				return s.conclude(ctx, key, verdict)
 			}
@@ -62,34 +76,76 @@ func (s *Session) SubmitOnce(ctx context.Context, key string, op []byte) (Result
 	}
 }
 
-// attemptKeyed sends op as a new request with an idempotency key.
-func (s *Session) attemptKeyed(ctx context.Context, key idempotency.Digest, op []byte) attempt {
-	since, isRecent := s.c.recent.Batch()
-	header := idempotency.Header{Key: key, Since: since}
-	if !isRecent {
-		// The replicas have to be asked for a batch anyway, so a session that has no numbers yet takes a free one. A short
-		// program thus leaves alone the numbers of others that share its client id, as with SubmitShared.
-		free, err := s.c.freeNumber(ctx, s.id, minSpread)
-		if err != nil {
-			return attempt{err: err}
-		}
+// neverExecuted is the batch of an attempt that can only find out what its key's record holds.
+const neverExecuted = math.MaxUint64
 
-		header.Since = s.c.executed.Load()
-		s.c.recent.Note(header.Since)
-		if s.isUnused() {
-			return s.attemptKeyedAlone(ctx, free, header, op)
-		}
+// recall completes the outcome of an attempt whose result the client table had dropped by the time it was asked. The
+// key's record has kept all of a short result, and the beginning of a long one.
+func (s *Session) recall(ctx context.Context, key string, op []byte, gone Result) (Result, error) {
+	header := idempotency.Header{Key: idempotency.DigestOf(key), Since: neverExecuted}
+	_, _, err := s.waitKeyed(ctx, op, header.Bytes(), nil)
+
+	rejection, hasVerdict := errors.AsType[*verdictError](err)
+	switch {
+	case !hasVerdict:
+		return Result{}, errNotFetched(ctx, s.id, gone.Number, err)
+	case rejection.verdict().Code != idempotency.Repeated: // The key has expired already.
+		return gone, nil
 	}
 
+	r, err := s.conclude(ctx, key, rejection.verdict())
+	r.Repeated = false
+	r.FirstClient = ""
+	return r, err
+}
+
+// attemptKeyed sends op as a new request with an idempotency key.
+func (s *Session) attemptKeyed(ctx context.Context, key idempotency.Digest, op []byte) attempt {
+	if s.isUnused() {
+		return s.attemptKeyedFirst(ctx, key, op)
+	}
+
+	header := idempotency.Header{Key: key, Since: s.c.batchFor(ctx, s.id)}
 	number, result, err := s.waitKeyed(ctx, op, header.Bytes(), nil)
 	return attempt{id: s.ownID(number, header.Since), result: result, err: err}
 }
 
-// isUnused reports whether the session has not sent any request under an id that others may be using too.
+// isUnused reports whether the session has yet to choose its numbers, under an id that others may be using too.
 func (s *Session) isUnused() bool {
+	select {
+	case <-s.first:
+		return false
+	default:
+	}
+
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return !s.counted && !s.drawn && !s.isSingle()
+}
+
+// attemptKeyedFirst is like attemptKeyed, for an unused session. The replicas have to be asked for its numbers anyway,
+// so it takes a free one. A short program thus leaves alone the numbers of others that share its client id, as with
+// SubmitShared.
+func (s *Session) attemptKeyedFirst(ctx context.Context, key idempotency.Digest, op []byte) attempt {
+	found, err := s.c.survey(ctx, s.id, identity.ToSend)
+	if err != nil {
+		return attempt{err: err}
+	}
+	free, err := s.c.pickNumber(found, s.id, identity.ToSend, minSpread)
+	if err != nil {
+		return attempt{err: err}
+	}
+
+	// The same answers serve for the numbers of the later requests, which then need not ask again.
+	s.begun.Do(func() {
+		s.startAfter(found)
+		close(s.first)
+	})
+	s.c.mu.Lock()
+	s.next = max(s.next, free+1)
+	s.c.mu.Unlock()
+
+	return s.attemptKeyedAlone(ctx, free, idempotency.Header{Key: key, Since: s.c.knownBatch()}, op)
 }
 
 // attemptKeyedAlone is like attemptAlone, for an operation with an idempotency key.
@@ -137,16 +193,13 @@ func (s *Session) conclude(ctx context.Context, key string, verdict idempotency.
 	case idempotency.Reused:
 		return Result{}, markedError{error: invalid("%s", idempotency.ExplainReused(key)), mark: ErrKeyReused}
 	case idempotency.Full:
-		return Result{}, markedError{error: invalid("%s", idempotency.ExplainFull), mark: ErrKeysFull}
+		return Result{}, markedError{error: invalid("%s", verdict.Shortage.Explain()), mark: ErrKeysFull}
 	default:
 	}
 
 	first := verdict.First
 	if err := s.c.fetchFirstResult(ctx, first); err != nil {
-		return Result{}, &UnknownError{
-			Client: first.Client, Number: first.Result.Number, Cause: causeOf(ctx, err),
-			state: "an earlier call has executed the operation, but its result could not be fetched",
-		}
+		return Result{}, errNotFetched(ctx, first.Client, first.Result.Number, err)
 	}
 
 	s.c.mu.Lock()
@@ -154,7 +207,19 @@ func (s *Session) conclude(ctx context.Context, key string, verdict idempotency.
 	result := s.c.resultOf(&first.Result)
 	result.Repeated = true
 	result.FirstClient = first.Client
+	if result.Gone {
+		result.Beginning = first.Beginning
+		result.Value = idempotency.Abridged(first.Beginning)
+	}
 	return result, nil
+}
+
+// errNotFetched returns the error for an operation that was executed, and whose result another call may yet get.
+func errNotFetched(ctx context.Context, client string, number uint64, cause error) error {
+	return &UnknownError{
+		Client: client, Number: number, Cause: causeOf(ctx, cause),
+		state: "the operation has been executed, but its result could not be fetched",
+	}
 }
 
 // keyedFailure returns the error with which SubmitOnce gives up. doubtful is an attempt that may have been executed.
@@ -213,6 +278,7 @@ func (c *Client) fetchFirstResult(ctx context.Context, first *idempotency.Record
 
 	if found {
 		*wanted = request.Result{N: wanted.N, Number: wanted.Number, Status: request.StatusOK, Value: value}
+		first.Beginning = nil
 	}
 	return nil
 }
@@ -254,13 +320,28 @@ func (p privateSession) Attempt(
 	if err != nil {
 		return request.Result{}, 0, err
 	}
-	got, err := p.s.submitKeyedAlone(ctx, session, r)
+	got, err := p.s.submitKeyedAlone(ctx, session, p.s.c.redated(r))
 	p.s.free(place)
 
 	result, err := p.s.asOutcome(ctx, r.Number, got, err)
 	p.s.c.mu.Lock()
 	defer p.s.c.mu.Unlock()
 	return result, p.s.c.view, err
+}
+
+// redated returns an attempt whose batch is no later than the client's own. A proxy's callers do not notice a seal, and
+// may name a batch from before it.
+func (c *Client) redated(r *request.Request) *request.Request {
+	header := idempotency.HeaderOf(r)
+	known := c.knownBatch()
+	if header.Since <= known || header.Since == neverExecuted {
+		return r
+	}
+
+	header.Since = known
+	earlier := *r
+	earlier.Key = header.Bytes()
+	return &earlier
 }
 
 // asOutcome converts the end of an attempt back into the outcome that the replicas have confirmed.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -35,7 +36,8 @@ var submitFields = fieldNames{number: "number", op: "op", replyURL: "reply_url",
 // Submit orders one request and waits until f+1 replicas agree on its outcome. The code of an error says what became of
 // the request:
 //   - After ALREADY_EXISTS, it was not executed and never will be: another request has used or closed the number.
-//   - After OUT_OF_RANGE, it may have been executed: the number is closed, and the replicas cannot tell.
+//   - After OUT_OF_RANGE, it may have been executed: the number is closed, and the replicas cannot tell. With
+//     the reason RESULT_GONE, it was executed.
 //   - After DEADLINE_EXCEEDED, it may have been executed, or may still be.
 //   - Any other code means that this call has not passed it on, though an earlier one may have. A caller cannot rely on
 //     that for UNAVAILABLE, which its own library also reports for a broken connection.
@@ -67,6 +69,9 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 	}
 
 	out.Warning = warning
+	if out.GetTombstone() != nil && in.GetKind() != pbftv1.RequestKind_REQUEST_KIND_READ {
+		out.Warning = new(idempotency.ExplainGone)
+	}
 
 	if err := openRead(in, out); err != nil {
 		return nil, err
@@ -97,17 +102,17 @@ func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1
 		Client: order.client, Session: cmp.Or(order.named, identity.Short(agreed.session)), Number: order.number,
 		Status: pbftv1.ReplyStatus(agreed.result.Status), N: agreed.result.N,
 		View: a.backend.Info().View, Replicas: a.witnesses(&agreed),
+		Result: agreed.result.Value, Tombstone: tombstoneOf(&agreed.result),
 	}
-	out.Result, out.Tombstone = outcomeOf(&agreed.result)
 	return out, nil
 }
 
-// outcomeOf returns the result, or its tombstone if only the digest is left.
-func outcomeOf(r *request.Result) ([]byte, *pbftv1.Tombstone) {
-	if r.Tombstone {
-		return nil, &pbftv1.Tombstone{Digest: r.Digest[:], Size: r.Size}
+// tombstoneOf returns the tombstone of a result of which only the digest is left, and otherwise nil.
+func tombstoneOf(r *request.Result) *pbftv1.Tombstone {
+	if !r.Tombstone {
+		return nil
 	}
-	return r.Value, nil
+	return &pbftv1.Tombstone{Digest: r.Digest[:], Size: r.Size}
 }
 
 // GetClientInfo returns a client's window as this replica sees it.
@@ -177,8 +182,11 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), identity.Short(found.session)), Number: in.GetNumber(),
 		Status: pbftv1.ReplyStatus(found.result.Status), N: found.result.N, Replicas: a.witnesses(&found.agreement),
 		Final: new(found.isFinal()), NumberOnly: &numberOnly,
+		Result: found.result.Value, Tombstone: tombstoneOf(&found.result),
 	}
-	out.Result, out.Tombstone = outcomeOf(&found.result)
+	if found.result.Status == request.StatusOK && found.result.Tombstone {
+		out.Warning = new(idempotency.ExplainGone)
+	}
 	return out, nil
 }
 

@@ -10,7 +10,6 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
-	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // This file builds the responses and the replies for requests with an idempotency key.
@@ -33,18 +32,25 @@ func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key stri
 	if err != nil {
 		return nil, err
 	}
+	confirmKey(ctx, first.repeated)
+
+	// A proof of the execution is worth having even without the result, and whoever verifies it sees the tombstone.
+	e := first.write()
+	if e.isBlank() && !in.GetProve() {
+		return nil, errResultGone(a.asCaller(first.client), &first.result)
+	}
 
 	out := &pbftv1.SubmitResponse{
 		Client: a.asCaller(first.client), Session: first.named, Number: first.result.Number,
 		Status: pbftv1.ReplyStatus_REPLY_STATUS_OK, N: first.result.N,
 		View: a.backend.Info().View, Replicas: a.witnesses(&first.agreement),
 		IdempotencyKey: &key, Repeated: proto.Bool(first.repeated),
+		Tombstone: tombstoneOf(&first.result), ResultBeginning: e.beginning, Warning: e.warning(),
 	}
 	if out.GetSession() == 0 {
 		out.Session = identity.Short(first.session)
 	}
-	out.Result, out.Tombstone = outcomeOf(&first.result)
-	confirmKey(ctx, first.repeated)
+	out.Result, _ = e.value()
 
 	if !in.GetProve() {
 		return out, nil
@@ -70,7 +76,12 @@ func (a api) orderOriginalKeyed(
 	}
 	confirmKey(ctx, first.repeated)
 
-	out := a.executedOrder(&first.result)
+	e := first.write()
+	if e.isBlank() {
+		return nil, errResultGone(a.asCaller(first.client), &first.result)
+	}
+
+	out := a.executedOrder(&e)
 	out.IdempotencyKey = &key
 	out.Repeated = proto.Bool(first.repeated)
 
@@ -88,12 +99,16 @@ func (a api) orderOriginalKeyed(
 }
 
 // executedOrder returns the response of the original API for an executed request, without its id.
-func (a api) executedOrder(r *request.Result) *pbftv1.OrderResponse {
+func (a api) executedOrder(e *executedWrite) *pbftv1.OrderResponse {
 	out := &pbftv1.OrderResponse{
-		Status: r.Status.String(), Seq: proto.Uint64(r.N), View: proto.Uint64(a.backend.Info().View),
+		Status: resultGone, Seq: proto.Uint64(e.result.N), View: proto.Uint64(a.backend.Info().View), Warning: e.warning(),
 	}
-	if !r.Tombstone { // Otherwise the result is no longer kept.
-		out.Result, out.ResultBase64 = textOrBase64(r.Value)
+	if value, ok := e.value(); ok {
+		out.Status = e.result.Status.String()
+		out.Result, out.ResultBase64 = textOrBase64(value)
+	}
+	if len(e.beginning) > 0 {
+		out.ResultBeginning, out.ResultBeginningBase64 = textOrBase64(idempotency.WholeCharacters(e.beginning))
 	}
 	return out
 }
@@ -106,21 +121,21 @@ func (s *Server) postRepeat(item *post, p Posting, first *idempotency.Record) {
 		p.Number = first.Result.Number
 	}
 	p.N = first.Result.N
-	p.Result = first.Result
-	item.body = p.body(s.index, true)
-	if !first.Result.Tombstone {
+	e := repeatOf(first)
+	item.body = p.body(s.index, &e)
+	if !e.result.Tombstone {
 		return
 	}
 
 	// The search for a long result waits for the executor, which is the caller here. It is left to the poster's worker.
 	p.URL = slices.Clone(p.URL)
 	p.Op = slices.Clone(p.Op)
+	e.beginning = slices.Clone(e.beginning)
 	item.complete = func(ctx context.Context) []byte {
 		ctx, cancel := withWait(ctx)
 		defer cancel()
 
-		_ = s.fetchFirstResult(ctx, first) // A reply without the result is better than none.
-		p.Result = first.Result
-		return p.body(s.index, true)
+		_ = s.fetchResult(ctx, first.Client, &e) // A reply that says that the result is gone is better than none.
+		return p.body(s.index, &e)
 	}
 }

@@ -50,6 +50,9 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 	if err != nil {
 		return nil, a.adviseRetry(ctx, err, submit, in)
 	}
+	if out.GetStatus() == resultGone {
+		return nil, errResultGone(submit.GetClient(), &request.Result{N: out.GetSeq(), Number: submit.GetNumber()})
+	}
 
 	// A caller that has no result yet needs the whole identity, in case no reply arrives.
 	out.Id = in.GetId()
@@ -113,7 +116,13 @@ func (a api) orderOnce(
 	if err != nil {
 		return nil, nil, err
 	}
-	return a.executedOrder(&agreed.result), nil, nil
+
+	// The history may have a result that the client table has dropped. If not, the caller is told that it is gone.
+	ctx, cancel := withWait(ctx)
+	defer cancel()
+	e := executedWrite{result: agreed.result}
+	_ = a.fetchResult(ctx, o.client, &e)
+	return a.executedOrder(&e), nil, nil
 }
 
 // textOrBase64 returns a result as text if it is valid UTF-8, and otherwise in base64.

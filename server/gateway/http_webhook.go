@@ -350,7 +350,7 @@ func (s *Server) PostReply(p Posting) {
 	if verdict := idempotency.VerdictOf(&p.Result); verdict.Code == idempotency.Repeated {
 		s.postRepeat(&item, p, verdict.First)
 	} else {
-		item.body = p.body(s.index, false)
+		item.body = p.body(s.index, &executedWrite{result: p.Result})
 	}
 
 	if s.auth != nil {
@@ -385,12 +385,17 @@ type postBody struct {
 	Result       *string `json:"result,omitempty"`
 	ResultBase64 []byte  `json:"result_base64,omitempty"`
 	Repeated     bool    `json:"repeated,omitempty"`
+
+	Warning         *string `json:"warning,omitempty"`
+	Beginning       *string `json:"result_beginning,omitempty"`
+	BeginningBase64 []byte  `json:"result_beginning_base64,omitempty"`
 }
 
-// body returns the JSON that the replica with the given index sends.
-func (p *Posting) body(index int, repeated bool) []byte {
-	out := postBody{Index: index, View: p.View, Type: "reply", N: p.N, Status: p.Result.Status.String()}
-	out.Repeated = repeated
+// body returns the JSON that the replica with the given index sends. e takes the place of p.Result.
+func (p *Posting) body(index int, e *executedWrite) []byte {
+	out := postBody{
+		Index: index, View: p.View, Type: "reply", N: p.N, Status: e.result.Status.String(), Repeated: e.repeated,
+	}
 	out.Proposal.ID = [2]any{p.Client, p.Number}
 	if wire.IsNumber(p.Client) {
 		out.Proposal.ID[0] = json.Number(p.Client)
@@ -401,15 +406,29 @@ func (p *Posting) body(index int, repeated bool) []byte {
 	}
 
 	out.Proposal.Data, out.Proposal.DataBase64 = textOrBytes(p.Op)
-	if p.Result.Status == request.StatusOK && !p.Result.Tombstone {
-		out.Result, out.ResultBase64 = textOrBytes(p.Result.Value)
+	if e.result.Status == request.StatusOK {
+		out.setResult(e)
 	}
 
 	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(out) // This cannot fail for these types.
+	encoder := json.NewEncoder(&b)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(out) // This cannot fail for these types.
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
+}
+
+// setResult fills in the result of an execution, or says that it is gone.
+func (b *postBody) setResult(e *executedWrite) {
+	b.Warning = e.warning()
+	if value, ok := e.value(); ok {
+		b.Result, b.ResultBase64 = textOrBytes(value)
+	} else {
+		b.Status = resultGone
+	}
+
+	if len(e.beginning) > 0 {
+		b.Beginning, b.BeginningBase64 = textOrBytes(idempotency.WholeCharacters(e.beginning))
+	}
 }
 
 // textOrBytes returns v as a string if it is valid UTF-8. Otherwise it returns v unchanged, to be sent as base64.

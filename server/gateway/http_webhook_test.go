@@ -82,7 +82,8 @@ func TestPostingAsJSON(t *testing.T) {
 		{"operation that is not text", func(p *Posting) { p.Op = []byte{0xff} }, `"data_base64":"/w=="},`},
 		{"result that is not text", func(p *Posting) { p.Result.Value = []byte{0xff} },
 			`"status":"OK","result_base64":"/w=="}`},
-		{"no result", func(p *Posting) { p.Result.Tombstone = true }, `"status":"OK"}`},
+		{"no result", func(p *Posting) { p.Result.Tombstone = true },
+			`"status":"RESULT_GONE","warning":"the write was executed, but its result is gone`},
 		{"rejected", func(p *Posting) { p.Result.Status = request.StatusRejected }, `"status":"REJECTED"}`},
 		{"round time", func(p *Posting) { p.ClientTime = math.Float64bits(1.7e9) }, `"timestamp":1700000000,`},
 		{"tiny time", func(p *Posting) { p.ClientTime = math.Float64bits(-1e-7) }, `"timestamp":-1e-07,`},
@@ -90,8 +91,22 @@ func TestPostingAsJSON(t *testing.T) {
 	} {
 		p := base
 		c.change(&p)
-		if got := string(p.body(2, false)); !strings.Contains(got, c.want) {
+		if got := string(p.body(2, &executedWrite{result: p.Result})); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s does not contain %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestAReplyNeverPassesABeginningOffAsTheResult(t *testing.T) {
+	for beginning, want := range map[string]string{
+		"ERROR z\xc3": `"status":"OK","result":"ERROR z... [the rest of this result is gone]","repeated":true,"warning":`,
+		"MISMATCH a":  `"status":"RESULT_GONE","repeated":true,"warning":"the write was executed, but its result is gone`,
+		"\xff\x00":    `"result_beginning_base64":"/wA="`,
+	} {
+		gone := request.Result{Status: request.StatusOK, Tombstone: true}
+		e := executedWrite{result: gone, beginning: []byte(beginning), repeated: true}
+		if got := string(new(Posting).body(0, &e)); !strings.Contains(got, want) {
+			t.Errorf("%q: %s does not contain %s", beginning, got, want)
 		}
 	}
 }

@@ -75,11 +75,11 @@ func (a api) idempotencyKey(ctx context.Context, in *pbftv1.SubmitRequest) (key 
 	}
 
 	// A proxy that has not heard from the cluster yet must not take it for one with earlier rules.
-	if a.standIn != nil && !a.honoursKeys() {
+	if a.standIn != nil && !a.honoursKeys() && a.standIn.RecentBatch() == 0 {
 		ctx, cancel := withHeadStart(ctx)
 		defer cancel()
-		if _, err := a.recentBatch(ctx); err != nil {
-			return "", nil, err
+		if err := a.standIn.Consult(ctx); err != nil {
+			return "", nil, errNotSent(ctx, err)
 		}
 	}
 

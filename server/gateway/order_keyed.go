@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -37,10 +36,16 @@ type keyedCall struct {
 // A keyedOutcome describes the request that has executed a key's operation.
 type keyedOutcome struct {
 	agreement
-	client   string // client is the request's id in the cluster.
-	named    uint64 // named is the session that the request named, or 0 if that is unknown.
-	repeated bool
-	settled  bool // settled is set if the outcome was looked up, so that no replica posts a reply.
+	client    string // client is the request's id in the cluster.
+	named     uint64 // named is the session that the request named, or 0 if that is unknown.
+	beginning []byte
+	repeated  bool
+	recorded  bool // recorded is set if the outcome comes from the key's record.
+	settled   bool // settled is set if the outcome was looked up, so that no replica posts a reply.
+}
+
+func (o *keyedOutcome) write() executedWrite {
+	return executedWrite{result: o.result, beginning: o.beginning, repeated: o.repeated}
 }
 
 // orderKeyed executes the operation of a request unless an earlier call with the key has done so.
@@ -54,14 +59,52 @@ func (s *Server) orderKeyed(
 
 	ctx, cancel := withHeadStart(ctx)
 	defer cancel()
-	if in.GetClient() != "" {
+
+	out, err := c.order(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	// A caller that asks for a proof also asks about the key itself.
+	if out.result.Tombstone && !out.recorded && !in.GetProve() {
+		return c.recall(ctx, out)
+	}
+	return out, nil
+}
+
+// order makes attempts until one is decided.
+func (c *keyedCall) order(ctx context.Context) (*keyedOutcome, error) {
+	if c.in.GetClient() != "" {
 		return c.underOwnNumber(ctx)
 	}
 
-	if err := s.checkUnnumbered(ctx, in, names); err != nil {
+	if err := c.checkUnnumbered(ctx, c.in, c.names); err != nil {
 		return nil, err
 	}
 	return c.underAutomaticNumbers(ctx, false)
+}
+
+// recall completes the outcome of an attempt whose result the client table has dropped. The key's record has kept all
+// of a short result, and the beginning of a long one.
+func (c *keyedCall) recall(ctx context.Context, out *keyedOutcome) (*keyedOutcome, error) {
+	first, err := c.findKey(ctx)
+	if err != nil {
+		return nil, errNotFetched(err)
+	}
+
+	if first != nil && first.result.N == out.result.N && first.client == out.client {
+		out.result = first.result
+		out.beginning = first.beginning
+	}
+	return out, nil
+}
+
+// findKey returns the outcome that the replicas have under the key, or nil. It executes nothing.
+func (c *keyedCall) findKey(ctx context.Context) (*keyedOutcome, error) {
+	if c.auth == nil {
+		return c.underAutomaticNumbers(ctx, true)
+	}
+	return c.lookUpKey(ctx)
 }
 
 // underAutomaticNumbers makes attempts until one is decided. If probe is set, they can only find out whether the key is
@@ -132,19 +175,7 @@ func (c *keyedCall) attemptAutomatic(ctx context.Context, probe bool) (*keyedOut
 
 // underOwnNumber orders a request whose caller has chosen its identity, and may have signed it.
 func (c *keyedCall) underOwnNumber(ctx context.Context) (*keyedOutcome, error) {
-	if _, err := c.checkSubmit(c.in, c.names); err != nil {
-		return nil, err
-	}
-
-	since := c.in.GetSince()
-	if c.auth == nil {
-		var err error
-		if since, err = c.recentBatch(ctx); err != nil {
-			return nil, err
-		}
-	}
-
-	o, err := c.newAttempt(ctx, c.in, since)
+	o, err := c.newAttempt(ctx, c.in, c.in.GetSince())
 	if err != nil {
 		return nil, err
 	}
@@ -154,44 +185,51 @@ func (c *keyedCall) underOwnNumber(ctx context.Context) (*keyedOutcome, error) {
 		}
 	}
 
+	// This comes before the attempt is dated, because it also brings a proxy a new batch.
 	executed := c.wasExecuted(ctx, o)
+	if c.auth == nil {
+		if o, err = c.newDatedAttempt(ctx, c.in); err != nil {
+			return nil, err
+		}
+	}
+
 	out, err := c.attempt(ctx, o)
 	switch verdict := idempotency.VerdictOf(&out.result); {
 	case err != nil:
 		return nil, err
 	case out.result.Status == request.StatusOK && executed && c.auth == nil:
 		// The stored outcome does not say which key it had, and nobody has signed for this one.
-		return c.afterOwnNumber(ctx, o, out, 0)
+		return c.afterOwnNumber(ctx, o, out, idempotency.Verdict{})
 	case out.result.Status == request.StatusOK:
 		out.repeated = executed
 		return out, nil
 	case verdict.Code == idempotency.Repeated, verdict.Code == idempotency.Reused:
 		return c.conclude(ctx, out, verdict)
 	default:
-		return c.afterOwnNumber(ctx, o, out, verdict.Code)
+		return c.afterOwnNumber(ctx, o, out, verdict)
 	}
 }
 
-// afterOwnNumber takes over when the caller's own number is spent or lost. code is the verdict on it, or 0.
+// afterOwnNumber takes over when the caller's own number is spent or lost. v is the verdict on it, if any.
 func (c *keyedCall) afterOwnNumber(
-	ctx context.Context, o *order, lost *keyedOutcome, code idempotency.Code,
+	ctx context.Context, o *order, lost *keyedOutcome, v idempotency.Verdict,
 ) (out *keyedOutcome, err error) {
 	// A number that has got a verdict has executed nothing. A lost one may have, and without this key, so the server then
 	// only looks for the key.
 	if c.auth == nil {
-		out, err = c.underAutomaticNumbers(ctx, code == 0)
+		out, err = c.underAutomaticNumbers(ctx, v.Code == 0)
 	} else {
-		out, err = c.lookUpKey(ctx, o)
+		out, err = c.lookUpKey(ctx)
 	}
 
 	switch {
 	case out != nil || err != nil:
 		return out, err
-	case code == idempotency.Full:
+	case v.Code == idempotency.Full:
 		// The libraries look for the reason in the text, because that is all that a relay passes on.
-		return nil, errKeysFull(reasonKeysFull + ": " + idempotency.ExplainFull +
+		return nil, errKeysFull(reasonKeysFull + ": " + v.Shortage.Explain() +
 			"; this request has used up its number, so sign another with the same key")
-	case code == idempotency.Stale:
+	case v.Code == idempotency.Stale:
 		return nil, status.Errorf(codes.AlreadyExists, "request %d of client %q was not executed, and never will be: "+
 			"it was signed too long ago; sign another with the same idempotency key", o.number, o.client)
 	}
@@ -220,24 +258,32 @@ func (c *keyedCall) newAttempt(ctx context.Context, in *pbftv1.SubmitRequest, si
 	return c.newKeyedOrder(ctx, in, c.names, header.Bytes())
 }
 
+// newDatedAttempt is like newAttempt, for a request that its caller has not signed.
+func (c *keyedCall) newDatedAttempt(ctx context.Context, in *pbftv1.SubmitRequest) (*order, error) {
+	since, err := c.recentBatch(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.newAttempt(ctx, in, since)
+}
+
 // attempt orders a request once. The outcome is never nil.
 func (c *keyedCall) attempt(ctx context.Context, o *order) (*keyedOutcome, error) {
 	agreed, err := c.awaitOutcome(ctx, o)
 	return &keyedOutcome{agreement: agreed, client: c.idInCluster(o.client), named: o.named}, err
 }
 
-// recentBatch returns a batch that was executed a moment ago.
-func (s *Server) recentBatch(ctx context.Context) (n uint64, err error) {
-	n, isRecent := s.recent.Batch()
-	if isRecent {
+// recentBatch returns a batch that has been executed. It asks no other server, so that a write with a key takes no more
+// round trips than one without.
+func (s *Server) recentBatch(ctx context.Context) (uint64, error) {
+	if s.standIn != nil {
+		return s.standIn.RecentBatch(), nil
+	}
+	if n, isRecent := s.recent.Batch(); isRecent {
 		return n, nil
 	}
 
-	if s.standIn != nil {
-		n, err = s.standIn.LastExecuted(ctx)
-	} else {
-		_, _, n, err = s.backend.ClientInfo(ctx, "")
-	}
+	_, _, n, err := s.backend.ClientInfo(ctx, "")
 	if err != nil {
 		return 0, errNotSent(ctx, err)
 	}
@@ -271,20 +317,22 @@ func (s *Server) wasExecuted(ctx context.Context, o *order) bool {
 	return err == nil && result.Status == request.StatusOK
 }
 
-// lookUpKey asks the replicas about the key of a signed request. The outcome is nil if they do not know it.
-func (c *keyedCall) lookUpKey(ctx context.Context, o *order) (*keyedOutcome, error) {
-	ctx = withKey(ctx, o.group.Signer())
-	question := idempotency.Question(idempotency.Scope(o.client, o.group.Signer()), c.digest)
+// lookUpKey asks the replicas about the key of a request whose signature has been verified. The outcome is nil if they
+// do not know it.
+func (c *keyedCall) lookUpKey(ctx context.Context) (*keyedOutcome, error) {
+	signer := c.in.GetSignature()[:len(request.Key{})]
+	ctx = withKey(ctx, signer)
+	question := idempotency.Question(idempotency.Scope(c.in.GetClient(), signer), c.digest)
 	proof, err := c.proveFact(ctx, &pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_KEY, Op: question})
 	if err != nil {
-		return nil, errUnknown(err, o.client, o.number)
+		return nil, errUnknown(err, c.in.GetClient(), c.in.GetNumber())
 	}
 
 	first := idempotency.ParseRecord(proof.GetAnswer().GetResult())
 	if first == nil {
 		return nil, nil
 	}
-	return c.conclude(ctx, &keyedOutcome{}, first.Verdict(idempotency.DigestOfOp(o.op)))
+	return c.conclude(ctx, &keyedOutcome{}, first.Verdict(idempotency.DigestOfOp(c.in.GetOp())))
 }
 
 // conclude returns what a final verdict means for the caller.
@@ -294,16 +342,24 @@ func (c *keyedCall) conclude(ctx context.Context, out *keyedOutcome, v idempoten
 		info := &errdetails.ErrorInfo{Reason: reasonKeyReused, Domain: "pbft"}
 		return nil, withDetails(codes.FailedPrecondition, idempotency.ExplainReused(c.key), info)
 	case idempotency.Full:
-		return nil, errKeysFull(idempotency.ExplainFull)
+		return nil, errKeysFull(v.Shortage.Explain())
 	default:
 	}
 
-	if err := c.fetchFirstResult(ctx, v.First); err != nil {
-		return nil, status.Errorf(codes.DeadlineExceeded, "an earlier call has executed the operation, but its result "+
-			"could not be fetched, so %s: %s", sendAgain, status.Convert(err).Message())
+	first := repeatOf(v.First)
+	if err := c.fetchResult(ctx, v.First.Client, &first); err != nil {
+		return nil, errNotFetched(err)
 	}
-	first := agreement{result: v.First.Result, replicas: out.replicas}
-	return &keyedOutcome{agreement: first, client: v.First.Client, repeated: true}, nil
+	return &keyedOutcome{
+		agreement: agreement{result: first.result, replicas: out.replicas},
+		client:    v.First.Client, beginning: first.beginning, repeated: true, recorded: true,
+	}, nil
+}
+
+// errNotFetched returns the error for a write that was executed, and whose result another call may yet get.
+func errNotFetched(cause error) error {
+	return status.Errorf(codes.DeadlineExceeded, "the operation has been executed, but its result could not be fetched, "+
+		"so %s: %s", sendAgain, status.Convert(cause).Message())
 }
 
 // errKeysFull asks the caller to wait for the shortest time in which keys can expire.
@@ -311,42 +367,4 @@ func errKeysFull(text string) error {
 	return withDetails(codes.ResourceExhausted, text,
 		&errdetails.ErrorInfo{Reason: reasonKeysFull, Domain: "pbft"},
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(rules.MinKeyGrace)})
-}
-
-// fetchFirstResult replaces the tombstone in a record with the result, if this replica still has that. A proxy's client
-// has already tried.
-func (s *Server) fetchFirstResult(ctx context.Context, first *idempotency.Record) error {
-	wanted := &first.Result
-	if !wanted.Tombstone || s.standIn != nil {
-		return nil
-	}
-
-	_, _, stored, err := s.backend.Lookup(ctx, first.Client, 0, wanted.Number)
-	if err == nil && stored.Status == request.StatusOK && stored.N == wanted.N && !stored.Tombstone {
-		*wanted = stored
-		return nil
-	}
-
-	// Reading an old batch costs as much as it does for a receipt, so the two share their limit.
-	if !s.receipts.take(ctx, request.OwnerOf(first.Client)) {
-		return status.Errorf(codes.ResourceExhausted, "this replica reads at most %d old results per second", maxReceipts)
-	}
-
-	searched := false
-	err = s.backend.Follow(ctx, feed.Log, feed.Position{Batch: wanted.N}, func(p *feed.Page) error {
-		for _, e := range p.Entries {
-			if e.Batch == wanted.N && e.Client == first.Client && e.Number == wanted.Number && !e.NoResult && e.Size == 0 {
-				*wanted = request.Result{N: wanted.N, Number: wanted.Number, Status: request.StatusOK, Value: e.Value}
-			}
-		}
-
-		if searched = !wanted.Tombstone || p.Next.Batch > wanted.N; searched {
-			return errEnoughSent
-		}
-		return nil
-	})
-	if searched {
-		return nil
-	}
-	return err
 }

@@ -48,6 +48,9 @@ func main() {
 	if response.GetIdempotencyKey() != key {
 		log.Print("warning: the server is too old to honour the key, so a repeat is a second write")
 	}
+	if response.GetTombstone() != nil {
+		log.Fatalf("the operation was executed, but its result is gone; it began with %q", response.GetResultBeginning())
+	}
 	fmt.Printf("%s\n", response.GetResult())
 }
 

@@ -317,9 +317,11 @@ type SubmitResponse struct {
 	// The view of the answering replica. The primary's position among the voting members is the view
 	// modulo the number of those members.
 	View uint64 `protobuf:"varint,6,opt,name=view,proto3" json:"view,omitempty"`
-	// The result.
+	// The result. If it is gone, this field is empty, unless result_beginning shows an error. It then
+	// holds that beginning, and a remark that the rest is gone.
 	Result []byte `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
-	// Set instead of result if the replicas no longer keep the result.
+	// Set if the request was executed, but the replicas no longer keep its result. The application may
+	// have refused the operation.
 	Tombstone *Tombstone `protobuf:"bytes,8,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
 	// The indexes of the replicas that agreed. A proxy leaves this empty.
 	Replicas []uint32 `protobuf:"varint,9,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
@@ -335,10 +337,13 @@ type SubmitResponse struct {
 	// Whether an earlier call with that key has executed the operation. The response then describes
 	// that execution.
 	Repeated *bool `protobuf:"varint,14,opt,name=repeated,proto3,oneof" json:"repeated,omitempty"`
-	// Why the header Idempotency-Key was not honoured, and what to do about it.
-	Warning       *string `protobuf:"bytes,15,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Says that the header Idempotency-Key was not honoured, that the result is gone, or that it is an
+	// error from an earlier call, and what to do about it.
+	Warning *string `protobuf:"bytes,15,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
+	// The first 40 bytes of a result that is gone, if its idempotency key has kept them.
+	ResultBeginning []byte `protobuf:"bytes,16,opt,name=result_beginning,json=resultBeginning,proto3,oneof" json:"result_beginning,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SubmitResponse) Reset() {
@@ -474,6 +479,13 @@ func (x *SubmitResponse) GetWarning() string {
 		return *x.Warning
 	}
 	return ""
+}
+
+func (x *SubmitResponse) GetResultBeginning() []byte {
+	if x != nil {
+		return x.ResultBeginning
+	}
+	return nil
 }
 
 // SessionRequest is a frame that carries everything that the client had queued.
@@ -2289,7 +2301,8 @@ type GetOutcomeResponse struct {
 	N uint64 `protobuf:"varint,5,opt,name=n,proto3" json:"n,omitempty"`
 	// The result.
 	Result []byte `protobuf:"bytes,6,opt,name=result,proto3" json:"result,omitempty"`
-	// Set instead of result if the replicas no longer keep the result.
+	// Set instead of result if the replicas no longer keep the result. The application may have refused
+	// the operation.
 	Tombstone *Tombstone `protobuf:"bytes,7,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
 	// The indexes of the replicas that agreed. A proxy leaves this empty.
 	Replicas []uint32 `protobuf:"varint,8,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
@@ -2297,7 +2310,9 @@ type GetOutcomeResponse struct {
 	Final *bool `protobuf:"varint,9,opt,name=final,proto3,oneof" json:"final,omitempty"`
 	// True if the query named neither a session nor an operation. The response then describes
 	// whichever request has used the number, which may be another caller's.
-	NumberOnly    *bool `protobuf:"varint,10,opt,name=number_only,json=numberOnly,proto3,oneof" json:"number_only,omitempty"`
+	NumberOnly *bool `protobuf:"varint,10,opt,name=number_only,json=numberOnly,proto3,oneof" json:"number_only,omitempty"`
+	// Says that the result is gone, and what to do about it. It accompanies tombstone.
+	Warning       *string `protobuf:"bytes,11,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2402,6 +2417,13 @@ func (x *GetOutcomeResponse) GetNumberOnly() bool {
 	return false
 }
 
+func (x *GetOutcomeResponse) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
+}
+
 var File_pbft_v1_client_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_client_proto_rawDesc = "" +
@@ -2426,7 +2448,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x06_proveB\x0f\n" +
 	"\r_proofs_afterB\b\n" +
 	"\x06_sinceB\x12\n" +
-	"\x10_idempotency_key\"\xa4\x04\n" +
+	"\x10_idempotency_key\"\xe9\x04\n" +
 	"\x0eSubmitResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2443,12 +2465,14 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x04next\x18\f \x01(\x04H\x00R\x04next\x88\x01\x01\x12,\n" +
 	"\x0fidempotency_key\x18\r \x01(\tH\x01R\x0eidempotencyKey\x88\x01\x01\x12\x1f\n" +
 	"\brepeated\x18\x0e \x01(\bH\x02R\brepeated\x88\x01\x01\x12\x1d\n" +
-	"\awarning\x18\x0f \x01(\tH\x03R\awarning\x88\x01\x01B\a\n" +
+	"\awarning\x18\x0f \x01(\tH\x03R\awarning\x88\x01\x01\x12.\n" +
+	"\x10result_beginning\x18\x10 \x01(\fH\x04R\x0fresultBeginning\x88\x01\x01B\a\n" +
 	"\x05_nextB\x12\n" +
 	"\x10_idempotency_keyB\v\n" +
 	"\t_repeatedB\n" +
 	"\n" +
-	"\b_warning\"\x82\x02\n" +
+	"\b_warningB\x13\n" +
+	"\x11_result_beginning\"\x82\x02\n" +
 	"\x0eSessionRequest\x12#\n" +
 	"\x05opens\x18\x01 \x03(\v2\r.pbft.v1.OpenR\x05opens\x12&\n" +
 	"\x06groups\x18\x02 \x03(\v2\x0e.pbft.v1.GroupR\x06groups\x121\n" +
@@ -2602,7 +2626,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x02op\x18\x04 \x01(\fH\x00R\x02op\x88\x01\x01\x12\x19\n" +
 	"\x05since\x18\x05 \x01(\x04H\x01R\x05since\x88\x01\x01B\x05\n" +
 	"\x03_opB\b\n" +
-	"\x06_since\"\xdb\x02\n" +
+	"\x06_since\"\x86\x03\n" +
 	"\x12GetOutcomeResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2615,9 +2639,12 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x05final\x18\t \x01(\bH\x00R\x05final\x88\x01\x01\x12$\n" +
 	"\vnumber_only\x18\n" +
 	" \x01(\bH\x01R\n" +
-	"numberOnly\x88\x01\x01B\b\n" +
+	"numberOnly\x88\x01\x01\x12\x1d\n" +
+	"\awarning\x18\v \x01(\tH\x02R\awarning\x88\x01\x01B\b\n" +
 	"\x06_finalB\x0e\n" +
-	"\f_number_only*W\n" +
+	"\f_number_onlyB\n" +
+	"\n" +
+	"\b_warning*W\n" +
 	"\tReplyForm\x12\x1a\n" +
 	"\x16REPLY_FORM_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12REPLY_FORM_RESULTS\x10\x01\x12\x16\n" +

@@ -44,6 +44,9 @@ type ClientServiceClient interface {
 	// trailers pbft-client, pbft-number, pbft-session and pbft-since hold the fields with which to
 	// retry it, and so does the error's ErrorInfo.
 	//
+	// If nothing is left of the result of a write with a key, a call without prove fails with
+	// OUT_OF_RANGE and the reason RESULT_GONE. The write was executed.
+	//
 	// Only ALREADY_EXISTS says that a request was not executed and never will be. In particular, a
 	// request may have been executed after UNAVAILABLE, which also stands for a broken connection.
 	Submit(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*SubmitResponse, error)
@@ -124,6 +127,9 @@ type ClientServiceServer interface {
 	// Without a key or a client id, each call is a new write. If it fails with DEADLINE_EXCEEDED, the
 	// trailers pbft-client, pbft-number, pbft-session and pbft-since hold the fields with which to
 	// retry it, and so does the error's ErrorInfo.
+	//
+	// If nothing is left of the result of a write with a key, a call without prove fails with
+	// OUT_OF_RANGE and the reason RESULT_GONE. The write was executed.
 	//
 	// Only ALREADY_EXISTS says that a request was not executed and never will be. In particular, a
 	// request may have been executed after UNAVAILABLE, which also stands for a broken connection.

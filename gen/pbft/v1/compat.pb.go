@@ -129,15 +129,17 @@ type OrderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The client id and the request number.
 	Id []uint64 `protobuf:"varint,1,rep,packed,name=id,proto3" json:"id,omitempty"`
-	// ACCEPTED if the result will be posted to client_url, and OK otherwise.
+	// ACCEPTED if the result will be posted to client_url. Otherwise OK, or RESULT_GONE if the write
+	// was executed, but there is only a result_beginning.
 	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
 	// The index of the answering replica. It is set if the status is ACCEPTED.
 	Index *uint32 `protobuf:"varint,3,opt,name=index,proto3,oneof" json:"index,omitempty"`
-	// The sequence number at which the request was executed. It is set if the status is OK.
+	// The sequence number at which the request was executed. It is set once that is known.
 	Seq *uint64 `protobuf:"varint,4,opt,name=seq,proto3,oneof" json:"seq,omitempty"`
-	// The view of the answering replica. It is set if the status is OK.
+	// The view of the answering replica. It accompanies seq.
 	View *uint64 `protobuf:"varint,5,opt,name=view,proto3,oneof" json:"view,omitempty"`
-	// The result. It is set if the status is OK and the result is valid UTF-8.
+	// The result. It is set if the status is OK and the result is valid UTF-8. If only the beginning of
+	// an error is left, this field holds that, and a remark that the rest is gone.
 	Result *string `protobuf:"bytes,6,opt,name=result,proto3,oneof" json:"result,omitempty"`
 	// The result in base64. It is set if the status is OK and the result is not valid UTF-8.
 	ResultBase64 *string `protobuf:"bytes,7,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
@@ -150,10 +152,15 @@ type OrderResponse struct {
 	// Whether an earlier call with that key has executed the operation. The response then describes
 	// that execution.
 	Repeated *bool `protobuf:"varint,11,opt,name=repeated,proto3,oneof" json:"repeated,omitempty"`
-	// Why the header Idempotency-Key was not honoured, and what to do about it.
-	Warning       *string `protobuf:"bytes,12,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// As in SubmitResponse.
+	Warning *string `protobuf:"bytes,12,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
+	// The first 40 bytes of a result that is gone, if its idempotency key has kept them and they are
+	// text. A character that was cut in two is left out.
+	ResultBeginning *string `protobuf:"bytes,13,opt,name=result_beginning,json=resultBeginning,proto3,oneof" json:"result_beginning,omitempty"`
+	// Those bytes in base64, if they are not text.
+	ResultBeginningBase64 *string `protobuf:"bytes,14,opt,name=result_beginning_base64,json=resultBeginningBase64,proto3,oneof" json:"result_beginning_base64,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *OrderResponse) Reset() {
@@ -266,6 +273,20 @@ func (x *OrderResponse) GetRepeated() bool {
 func (x *OrderResponse) GetWarning() string {
 	if x != nil && x.Warning != nil {
 		return *x.Warning
+	}
+	return ""
+}
+
+func (x *OrderResponse) GetResultBeginning() string {
+	if x != nil && x.ResultBeginning != nil {
+		return *x.ResultBeginning
+	}
+	return ""
+}
+
+func (x *OrderResponse) GetResultBeginningBase64() string {
+	if x != nil && x.ResultBeginningBase64 != nil {
+		return *x.ResultBeginningBase64
 	}
 	return ""
 }
@@ -457,16 +478,23 @@ type ReplyRequest struct {
 	Type string `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"`
 	// The sequence number at which the request was executed.
 	Seq uint64 `protobuf:"varint,5,opt,name=seq,proto3" json:"seq,omitempty"`
-	// OK, EXPIRED or REJECTED. Only OK comes with a result.
+	// OK, RESULT_GONE, EXPIRED or REJECTED. Only OK comes with a result. RESULT_GONE means that the
+	// write was executed, but that its result is no longer kept.
 	Status string `protobuf:"bytes,6,opt,name=status,proto3" json:"status,omitempty"`
 	// The result, if it is valid UTF-8.
 	Result *string `protobuf:"bytes,7,opt,name=result,proto3,oneof" json:"result,omitempty"`
 	// The result in base64, if it is not valid UTF-8.
 	ResultBase64 *string `protobuf:"bytes,8,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
 	// True if an earlier request with the same idempotency key has executed the operation.
-	Repeated      *bool `protobuf:"varint,9,opt,name=repeated,proto3,oneof" json:"repeated,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Repeated *bool `protobuf:"varint,9,opt,name=repeated,proto3,oneof" json:"repeated,omitempty"`
+	// As in OrderResponse.
+	Warning *string `protobuf:"bytes,10,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
+	// As in OrderResponse.
+	ResultBeginning *string `protobuf:"bytes,11,opt,name=result_beginning,json=resultBeginning,proto3,oneof" json:"result_beginning,omitempty"`
+	// As in OrderResponse.
+	ResultBeginningBase64 *string `protobuf:"bytes,12,opt,name=result_beginning_base64,json=resultBeginningBase64,proto3,oneof" json:"result_beginning_base64,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *ReplyRequest) Reset() {
@@ -562,6 +590,27 @@ func (x *ReplyRequest) GetRepeated() bool {
 	return false
 }
 
+func (x *ReplyRequest) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
+}
+
+func (x *ReplyRequest) GetResultBeginning() string {
+	if x != nil && x.ResultBeginning != nil {
+		return *x.ResultBeginning
+	}
+	return ""
+}
+
+func (x *ReplyRequest) GetResultBeginningBase64() string {
+	if x != nil && x.ResultBeginningBase64 != nil {
+		return *x.ResultBeginningBase64
+	}
+	return ""
+}
+
 // ReplyResponse has no fields.
 type ReplyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -620,7 +669,7 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\n" +
 	"\b_sessionB\b\n" +
 	"\x06_sinceB\x12\n" +
-	"\x10_idempotency_key\"\xec\x03\n" +
+	"\x10_idempotency_key\"\x8a\x05\n" +
 	"\rOrderResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x03(\x04R\x02id\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12\x19\n" +
@@ -634,7 +683,10 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\x0fidempotency_key\x18\n" +
 	" \x01(\tH\aR\x0eidempotencyKey\x88\x01\x01\x12\x1f\n" +
 	"\brepeated\x18\v \x01(\bH\bR\brepeated\x88\x01\x01\x12\x1d\n" +
-	"\awarning\x18\f \x01(\tH\tR\awarning\x88\x01\x01B\b\n" +
+	"\awarning\x18\f \x01(\tH\tR\awarning\x88\x01\x01\x12.\n" +
+	"\x10result_beginning\x18\r \x01(\tH\n" +
+	"R\x0fresultBeginning\x88\x01\x01\x12;\n" +
+	"\x17result_beginning_base64\x18\x0e \x01(\tH\vR\x15resultBeginningBase64\x88\x01\x01B\b\n" +
 	"\x06_indexB\x06\n" +
 	"\x04_seqB\a\n" +
 	"\x05_viewB\t\n" +
@@ -646,7 +698,9 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\x10_idempotency_keyB\v\n" +
 	"\t_repeatedB\n" +
 	"\n" +
-	"\b_warning\"2\n" +
+	"\b_warningB\x13\n" +
+	"\x11_result_beginningB\x1a\n" +
+	"\x18_result_beginning_base64\"2\n" +
 	"\x18RequestViewChangeRequest\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\"G\n" +
 	"\x19RequestViewChangeResponse\x12\x16\n" +
@@ -661,7 +715,7 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\v_client_urlB\f\n" +
 	"\n" +
 	"_timestampB\a\n" +
-	"\x05_data\"\xb7\x02\n" +
+	"\x05_data\"\x80\x04\n" +
 	"\fReplyRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12-\n" +
@@ -671,10 +725,18 @@ const file_pbft_v1_compat_proto_rawDesc = "" +
 	"\x06status\x18\x06 \x01(\tR\x06status\x12\x1b\n" +
 	"\x06result\x18\a \x01(\tH\x00R\x06result\x88\x01\x01\x12(\n" +
 	"\rresult_base64\x18\b \x01(\tH\x01R\fresultBase64\x88\x01\x01\x12\x1f\n" +
-	"\brepeated\x18\t \x01(\bH\x02R\brepeated\x88\x01\x01B\t\n" +
+	"\brepeated\x18\t \x01(\bH\x02R\brepeated\x88\x01\x01\x12\x1d\n" +
+	"\awarning\x18\n" +
+	" \x01(\tH\x03R\awarning\x88\x01\x01\x12.\n" +
+	"\x10result_beginning\x18\v \x01(\tH\x04R\x0fresultBeginning\x88\x01\x01\x12;\n" +
+	"\x17result_beginning_base64\x18\f \x01(\tH\x05R\x15resultBeginningBase64\x88\x01\x01B\t\n" +
 	"\a_resultB\x10\n" +
 	"\x0e_result_base64B\v\n" +
-	"\t_repeated\"\x0f\n" +
+	"\t_repeatedB\n" +
+	"\n" +
+	"\b_warningB\x13\n" +
+	"\x11_result_beginningB\x1a\n" +
+	"\x18_result_beginning_base64\"\x0f\n" +
 	"\rReplyResponse2\xa3\x01\n" +
 	"\rCompatService\x126\n" +
 	"\x05Order\x12\x15.pbft.v1.OrderRequest\x1a\x16.pbft.v1.OrderResponse\x12Z\n" +

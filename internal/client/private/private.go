@@ -54,6 +54,9 @@ type Client interface {
 	// the client's epoch.
 	Rules() (version, epoch uint64)
 
+	// RecentBatch returns a batch that f+1 replicas have confirmed since the last seal, or 0. It asks nobody.
+	RecentBatch() uint64
+
 	// ReadLong is like TryRead, for a read on which the replicas may work until the context ends.
 	ReadLong(ctx context.Context, op []byte) (value []byte, ok bool)
 

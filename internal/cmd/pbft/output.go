@@ -6,7 +6,9 @@ import (
 	"encoding/hex"
 	"fmt"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 )
 
 // print writes to standard output.
@@ -40,6 +42,24 @@ type resultJSON struct {
 	Text   *string `json:"result,omitempty"`
 	Base64 *string `json:"result_base64,omitempty"`
 	Digest string  `json:"result_digest,omitempty"` // Digest replaces the others if the result is no longer kept.
+
+	Beginning       *string `json:"result_beginning,omitempty"`
+	BeginningBase64 []byte  `json:"result_beginning_base64,omitempty"`
+}
+
+// addBeginning adds what an idempotency key has kept of a result that is gone. An error also stays in the usual fields,
+// where scripts look for it.
+func (j *resultJSON) addBeginning(r *pbftclient.Result) {
+	if len(r.Beginning) == 0 {
+		return
+	}
+
+	if len(r.Value) > 0 {
+		j.Text = cli.Text(r.Value)
+		j.Base64 = new(base64.StdEncoding.EncodeToString(r.Value))
+	}
+	j.Beginning = cli.Text(idempotency.WholeCharacters(r.Beginning))
+	j.BeginningBase64 = r.Beginning
 }
 
 // resultAsJSON returns a result for JSON output. If the result is gone, its digest is shown instead.

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 )
@@ -54,12 +55,35 @@ func (o *submitOptions) orderOnce(
 	}
 
 	r, err = s.SubmitOnce(ctx, o.key, op)
-	if errors.Is(err, pbftclient.ErrKeysFull) { // Unlike other refusals, this one passes.
-		err = errors.New(idempotency.ExplainFull)
+	switch refused, _ := errors.AsType[*pbftclient.RefusedError](err); {
+	case errors.Is(err, pbftclient.ErrKeysFull): // Unlike other refusals, this one passes.
+		err = errors.New(refused.Message)
+	case errors.Is(err, pbftclient.ErrResultGone): // The commands report this for all writes alike.
+		err = nil
 	}
 
 	o.repeated = r.Repeated
 	return cmp.Or(r.FirstClient, s.ID()), r, err
+}
+
+// explainRepeat extends the application's error if an earlier command has caused it. The user may have removed the cause
+// since, and would otherwise think that this had not helped.
+func (o *submitOptions) explainRepeat(err error) error {
+	if c, ok := errors.AsType[coded](err); ok && c.code == exitApplication && o.repeated {
+		return fmt.Errorf("%w\n%s", err, idempotency.ExplainReplayed)
+	}
+	return err
+}
+
+// errGone returns the error for a write that was executed, but whose result cannot be printed.
+func errGone(client string, r *pbftclient.Result) error {
+	advice := "the application may have accepted or refused it, so check its state before you send it as a new write"
+	if len(r.Beginning) > 0 {
+		advice = fmt.Sprintf("only its beginning is left: %s...",
+			escape.Printable(string(idempotency.WholeCharacters(r.Beginning))))
+	}
+	return fmt.Errorf("request %d of client %q was executed as part of batch %d, but its result is no longer kept\n%s",
+		r.Number, client, r.N, advice)
 }
 
 // repeatedJSON returns the value of the field "repeated", which only a write with a key has.

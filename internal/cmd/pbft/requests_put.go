@@ -48,7 +48,7 @@ func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []
 	}
 
 	if err := s.put(ctx, args[0], value); err != nil {
-		return err
+		return o.explainRepeat(err)
 	}
 	return p.report(*o.json, o.withRepeated(map[string]any{"status": "executed"}), []byte("OK\n"))
 }
@@ -101,7 +101,7 @@ func (p *program) delete(ctx context.Context, c *cluster, o *submitOptions, key 
 
 	deleted, err := s.delete(ctx, key, isPrefix)
 	if err != nil {
-		return err
+		return o.explainRepeat(err)
 	}
 	fields := o.withRepeated(map[string]any{"status": "executed", "deleted": deleted})
 	return p.report(*o.json, fields, fmt.Appendln(nil, deleted))

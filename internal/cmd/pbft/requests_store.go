@@ -80,9 +80,12 @@ func (a storeAccess) result(ctx context.Context, op []byte) ([]byte, error) {
 	defer cancel()
 
 	client, r, err := a.o.order(ctx, a.c, op)
-	if r.Gone {
+	if r.Gone && a.o.read {
 		return nil, fmt.Errorf("the request was executed, but the replicas have not kept its result of %d bytes (see "+
 			"max_cached_result and reply_bytes)", r.Size)
+	}
+	if r.Gone && len(r.Value) == 0 { // Otherwise the value is the beginning of an error.
+		return nil, errGone(client, &r)
 	}
 	if err == nil || a.o.read {
 		return r.Value, err

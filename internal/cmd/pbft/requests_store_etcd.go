@@ -26,7 +26,8 @@ func (s etcdStore) execute(ctx context.Context, o *op.Op) (*op.Response, error) 
 		switch {
 		case r.Error == op.OK:
 			return &r.Response, nil
-		case r.Error == op.ErrAgain && !s.o.numberGiven: // The batch had no time left, so nothing has changed.
+		case r.Error == op.ErrAgain && !s.o.numberGiven && s.o.key == "":
+			// The batch had no time left, so nothing has changed. A number or a key would only bring the same result again.
 		default:
 			return nil, coded{error: r.Error, code: exitApplication}
 		}

@@ -66,7 +66,7 @@ have been executed; 6 never executed, because its number is used or closed;
 			}
 			ctx, cancel := c.withTimeout(ctx, o.timeout)
 			defer cancel()
-			return p.submit(ctx, c, &o, op)
+			return o.explainRepeat(p.submit(ctx, c, &o, op))
 		}),
 	}
 	o.define(cmd.Flags())
@@ -149,9 +149,8 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 		return fmt.Errorf("the operation was executed, but its proof was not saved: %s\n\"%s\" prints it",
 			err.Error(), p.line("receipt", client, r.Number))
 	}
-	if r.Gone {
-		return fmt.Errorf("request %d of client %q was executed as part of batch %d, but its result is no longer kept",
-			r.Number, client, r.N)
+	if r.Gone && !c.isError(op, r.Value) { // The beginning of an error is as good as all of it.
+		return errGone(client, &r)
 	}
 	if !*o.json {
 		if err := p.printResult(r.Value); err != nil {
@@ -197,6 +196,7 @@ func (p *program) printSubmitted(client string, o *submitOptions, r *pbftclient.
 		out.Number = &r.Number
 		out.N = r.N
 		out.resultJSON = resultAsJSON(r.Value, r.Gone, r.Digest[:])
+		out.addBeginning(r)
 	}
 
 	return cli.WriteJSON(p.stdout, out)

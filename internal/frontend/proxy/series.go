@@ -48,10 +48,13 @@ func (d *proxy) CallerID(id string) string {
 	return strings.TrimPrefix(id, d.o.Name+"/")
 }
 
-// LastExecuted implements backend.StandIn.
-func (d *proxy) LastExecuted(ctx context.Context) (uint64, error) {
-	found, err := private.Of(d.o.Client).Survey(ctx, d.o.Name)
-	return found.Executed, explain(err)
+// RecentBatch implements backend.StandIn.
+func (d *proxy) RecentBatch() uint64 { return private.Of(d.o.Client).RecentBatch() }
+
+// Consult implements backend.StandIn.
+func (d *proxy) Consult(ctx context.Context) error {
+	_, err := private.Of(d.o.Client).Survey(ctx, d.o.Name)
+	return explain(err)
 }
 
 // checkClient returns a gRPC status unless the proxy can act for a caller's client id.

@@ -10,8 +10,9 @@ import (
 // recentFor is how long a batch serves as Header.Since. It leaves an attempt most of the shortest grace period.
 const recentFor = rules.MinKeyGrace / 10
 
-// A Recent remembers a batch that was executed a moment ago, so that a busy sender need not ask for Header.Since. It is
-// safe for concurrent use.
+// A Recent remembers a batch that was executed a moment ago, so that a busy replica need not ask its executor for the
+// Header.Since of every caller. Clients would have to ask over the network, and so keep their batch for longer. A Recent
+// is safe for concurrent use.
 type Recent struct {
 	mu    sync.Mutex
 	batch uint64
@@ -25,8 +26,7 @@ func (r *Recent) Batch() (n uint64, ok bool) {
 	return r.batch, time.Since(r.noted) < recentFor
 }
 
-// Note records a batch that has just been executed. It may be lower than the last one, because a seal that loses
-// batches uses their numbers again.
+// Note records a batch that has just been executed.
 func (r *Recent) Note(n uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

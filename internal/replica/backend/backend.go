@@ -99,8 +99,10 @@ type StandIn interface {
 	ClientID(client string) string
 	// CallerID is the inverse of ClientID. It returns the id of another stand-in or program unchanged.
 	CallerID(id string) string
-	// LastExecuted asks the cluster for a batch that it has executed. Its error is a gRPC status, or the context's.
-	LastExecuted(ctx context.Context) (uint64, error)
+	// RecentBatch returns a batch that f+1 replicas have confirmed since the last seal, or 0. It asks nobody.
+	RecentBatch() uint64
+	// Consult waits until a quorum has answered. Its error is a gRPC status, or the context's.
+	Consult(ctx context.Context) error
 	// Rules returns the version of the rules that is in force, and the epoch, as far as a quorum has confirmed them.
 	Rules() (version, epoch uint64)
 	// TryRead returns the result of a read, unless it has to be ordered or ctx ends first.

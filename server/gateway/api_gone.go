@@ -1,0 +1,122 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// This file answers for a write whose result the replicas have not kept. Callers take any result that does not begin
+// with ERROR for a success, and many take a missing one for that too, so such an answer must never be silent.
+
+// resultGone is the status of such a write in the original API, and the reason in the ErrorInfo of errResultGone.
+const resultGone = "RESULT_GONE"
+
+// An executedWrite is what is known about the result of a write.
+type executedWrite struct {
+	result    request.Result
+	beginning []byte // beginning is set if the result is a tombstone, and an idempotency key has kept its first bytes.
+	repeated  bool   // repeated is set if an earlier call with the same key has executed the write.
+}
+
+// repeatOf returns the execution that a key's record describes.
+func repeatOf(first *idempotency.Record) executedWrite {
+	return executedWrite{result: first.Result, beginning: first.Beginning, repeated: true}
+}
+
+// isBlank reports whether nothing is left that could tell a refusal from a success.
+func (e *executedWrite) isBlank() bool { return e.result.Tombstone && len(e.beginning) == 0 }
+
+// value returns what the caller gets as the result, and reports whether there is any.
+func (e *executedWrite) value() ([]byte, bool) {
+	if !e.result.Tombstone {
+		return e.result.Value, true
+	}
+
+	abridged := idempotency.Abridged(e.beginning)
+	return abridged, abridged != nil
+}
+
+// warning returns what the caller must know in order to read the answer correctly, or nil.
+func (e *executedWrite) warning() *string {
+	var texts []string
+	if e.isBlank() {
+		texts = append(texts, idempotency.ExplainGone)
+	} else if e.result.Tombstone {
+		texts = append(texts, idempotency.ExplainBeginning)
+	}
+	if value, _ := e.value(); e.repeated && idempotency.IsError(value) {
+		texts = append(texts, idempotency.ExplainReplayed)
+	}
+
+	if len(texts) == 0 {
+		return nil
+	}
+	return new(strings.Join(texts, "; "))
+}
+
+// errResultGone returns the error for an execution that is blank. Its code is that of an expired request, which callers
+// know not to send again, and which neither curl --retry nor a load balancer repeats.
+func errResultGone(client string, r *request.Result) error {
+	info := &errdetails.ErrorInfo{
+		Reason: resultGone, Domain: "pbft",
+		Metadata: map[string]string{
+			"client": client, "number": strconv.FormatUint(r.Number, 10), "n": strconv.FormatUint(r.N, 10),
+		},
+	}
+	text := fmt.Sprintf("request %d of client %q, in batch %d: %s", r.Number, client, r.N, idempotency.ExplainGone)
+	return withDetails(codes.OutOfRange, text, info)
+}
+
+// fetchResult replaces the tombstone of an execution with the result, if this replica still has that. client is the
+// request's id. A proxy leaves this to its client.
+func (s *Server) fetchResult(ctx context.Context, client string, e *executedWrite) error {
+	wanted := e.result
+	if !wanted.Tombstone || s.standIn != nil {
+		return nil
+	}
+
+	found := func(value []byte) {
+		e.result = request.Result{N: wanted.N, Number: wanted.Number, Status: request.StatusOK, Value: value}
+		e.beginning = nil
+	}
+
+	_, _, stored, err := s.backend.Lookup(ctx, client, 0, wanted.Number)
+	if err == nil && stored.Status == request.StatusOK && stored.N == wanted.N && !stored.Tombstone {
+		found(stored.Value)
+		return nil
+	}
+
+	// Reading an old batch costs as much as it does for a receipt, so the two share their limit.
+	if !s.receipts.take(ctx, request.OwnerOf(client)) {
+		return status.Errorf(codes.ResourceExhausted, "this replica reads at most %d old results per second", maxReceipts)
+	}
+
+	searched := false
+	err = s.backend.Follow(ctx, feed.Log, feed.Position{Batch: wanted.N}, func(p *feed.Page) error {
+		for _, entry := range p.Entries {
+			isWanted := entry.Batch == wanted.N && entry.Client == client && entry.Number == wanted.Number
+			if isWanted && !entry.NoResult && entry.Size == 0 {
+				found(entry.Value)
+			}
+		}
+
+		if searched = !e.result.Tombstone || p.Next.Batch > wanted.N; searched {
+			return errEnoughSent
+		}
+		return nil
+	})
+	if searched {
+		return nil
+	}
+	return err
+}
