@@ -24,6 +24,8 @@ type fault struct {
 	liars    []int    // liars lists the faulty replicas. With two of them, the cluster has seven replicas.
 	banned   []int    // banned lists the liars whose links the others will cut.
 
+	// bare leaves out the mirror and the application, whose work would distort what the case measures.
+	bare bool
 	// rate is the load in requests per second. Zero selects the --rate flag.
 	rate float64
 	// load holds extra flags for pbft bench.
@@ -47,11 +49,8 @@ type fault struct {
 	limit   time.Duration // limit extends the time limit of the case, for an ownLoad that needs longer.
 }
 
-var (
-	kv = []string{"state_machine: kv"}
-	// shortHistory lets replicas delete old batches.
-	shortHistory = append([]string{fmt.Sprintf("history_keep: %d MiB", boundedKeep), "history_bytes: 64 MiB"}, kv...)
-)
+// shortHistory lets replicas delete old batches.
+var shortHistory = []string{fmt.Sprintf("history_keep: %d MiB", boundedKeep), "history_bytes: 64 MiB"}
 
 const flood = "two of seven replicas relay 20,000 requests/s each from clients that do not exist"
 
@@ -79,11 +78,11 @@ var faults = []fault{
 	// Signing and verifying 20,000 requests/s can saturate two cores, and the case would then measure only the backlog.
 	{
 		name: "terminate", what: "the primary shuts down under 2,000 requests/s, in five clusters",
-		rate: 2000, runs: 5, slowest: 300 * time.Millisecond, steps: []action{terminate},
+		bare: true, rate: 2000, runs: 5, slowest: 300 * time.Millisecond, steps: []action{terminate},
 	},
 	{
 		name: "terminate-keyless", what: "the primary shuts down under 20,000 requests/s, without keys", noKeys: true,
-		rate: 20_000, runs: 5, slowest: 300 * time.Millisecond, steps: []action{terminate},
+		bare: true, rate: 20_000, runs: 5, slowest: 300 * time.Millisecond, steps: []action{terminate},
 	},
 
 	liarsOfSeven("equivocate", "propose one batch to half of the replicas and another to the rest, and vote for both"),
@@ -96,6 +95,7 @@ var faults = []fault{
 	{name: "lie-flood", what: flood, lie: "flood", liars: []int{0, 3}, banned: []int{0, 3}},
 	{
 		name: "lie-flood-keyless", what: flood + ", without keys", lie: "flood", liars: []int{0, 3}, noKeys: true,
+		bare: true,
 		// Without keys, a retry is executed at most once only while the cluster remembers its client.
 		settings: []string{"max_clients: 500000"},
 	},
@@ -128,11 +128,11 @@ var faults = []fault{
 	{
 		name: "crash", long: true,
 		what:  "some or all replicas are killed at random, and restart from their disks (--rounds, --seed)",
-		limit: 4 * time.Hour, settings: append([]string{"ckpt_interval: 16"}, kv...), ownLoad: testCrashes,
+		limit: 4 * time.Hour, settings: []string{"ckpt_interval: 16"}, ownLoad: testCrashes,
 	},
 	{
 		name: "rolling-disk", what: "each replica in turn shuts down and restarts; then members, keys and limits change",
-		limit: rollingLimit, settings: kv, ownLoad: testRollingRestarts,
+		limit: rollingLimit, ownLoad: testRollingRestarts,
 	},
 	{
 		name: "disk-full", what: "the primary's disk fills up, and space is freed later",
@@ -149,7 +149,7 @@ var faults = []fault{
 	},
 	{
 		name: "disks-lost", what: "all replicas in turn restart without their directories, five times each",
-		limit: lossLimit, settings: kv, ownLoad: testLosses,
+		limit: lossLimit, ownLoad: testLosses,
 	},
 	{
 		name: "disk-old", what: "a backup restarts with an old copy of its directory", durationFactor: 2,
@@ -161,15 +161,15 @@ var faults = []fault{
 	},
 	{
 		name: "bounded", what: "ten million puts on the same keys (--requests): disk and memory stay bounded",
-		long: true, limit: boundedLimit, settings: shortHistory, ownLoad: testBounds,
+		long: true, bare: true, limit: boundedLimit, settings: shortHistory, ownLoad: testBounds,
 	},
 	{
 		name: "refill", what: "a backup fetches 1 GiB of history under load: traffic, memory and slowdown stay small",
-		long: true, limit: refillLimit, settings: append([]string{"history_bytes: 64 MiB"}, kv...), ownLoad: testRefill,
+		long: true, bare: true, limit: refillLimit, settings: []string{"history_bytes: 64 MiB"}, ownLoad: testRefill,
 	},
 	{
 		name: "turns", what: "puts on a million keys: every iteration of a replica's event loop stays short",
-		long: true, limit: loopLimit, settings: shortHistory, ownLoad: testLoopLatency,
+		long: true, bare: true, limit: loopLimit, settings: shortHistory, ownLoad: testLoopLatency,
 	},
 
 	liarOfFour("victim", "proposes to only one other replica, and joins each view change"),

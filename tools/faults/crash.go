@@ -63,6 +63,7 @@ func testCrashes(ctx context.Context, c *trial) error {
 			fmt.Fprintf(os.Stderr, "crash: so far %s\n", r.note)
 		}
 	}
+	c.checkMirror(ctx, k.ledger.entries)
 	k.checkStopped(ctx)
 	return nil
 }

@@ -9,15 +9,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
-// The cases in this file check that a lasting fault costs each caller one pause, and little after that. Each caller is
-// first timed on the healthy cluster, and its limits grow with those times, so a slow machine does not fail a case.
+// The cases in this file check that a lasting fault costs each caller one pause, and little after that. A caller's
+// limits grow with its times on the healthy cluster, and with the time that the backups grant the primary during the
+// fault. Neither a slow machine nor one that becomes busy therefore fails a case.
 
 const (
 	delayDuration = 12 * time.Second
@@ -27,6 +27,12 @@ const (
 	// stallFactor is how much longer a recovery may take, as a multiple of the slowest healthy call. Backups that have
 	// been held up themselves grant the primary ten times as long, and a client may then need a second witness.
 	stallFactor = 24
+	// allowanceFactor is the same as a multiple of the backups' allowance, which contains twice their latest stall.
+	allowanceFactor = 5
+	// The allowance is the replicas' own figure, so it counts only up to these bounds. Otherwise backups that tolerated
+	// anything would pass. The first is what the longest stall can earn, and the second is well below a liar's delay.
+	maxAllowance     = viewTimeout
+	maxCallAllowance = viewTimeout / 4
 	// barrierInterval is the least time between the barriers with which a backup gets past a false read floor.
 	barrierInterval = 100 * time.Millisecond
 )
@@ -78,7 +84,8 @@ func (d delay) against(name string, kinds ...callerKind) fault {
 
 	return fault{
 		name: name, what: fmt.Sprintf("%s (%s)", d.what, strings.Join(names, ", ")),
-		lie: d.lie, network: d.network, settings: kv, duration: delayDuration, limit: delayLimit,
+		lie: d.lie, network: d.network, duration: delayDuration, limit: delayLimit,
+		bare:    len(kinds) == 1, // A caller that meets the fault alone must get no help.
 		noKeys:  slices.ContainsFunc(kinds, func(k callerKind) bool { return k.noKeys }),
 		ownLoad: func(ctx context.Context, c *trial) error { return d.test(ctx, c, kinds) },
 	}
@@ -122,55 +129,67 @@ func (d delay) test(ctx context.Context, c *trial, kinds []callerKind) error {
 
 	// The first calls open connections, so their times would make the limits too generous.
 	backup := calledBackup(c.ahead(ctx).Primary)
-	first := runCallers(ctx, callers, backup, 0)
-	healthy := runCallers(ctx, callers, backup, c.o.duration/4)
+	first := runCallers(ctx, callers, backup, func() bool { return false })
+	began := time.Now()
+	healthy := runCallers(ctx, callers, backup, func() bool { return time.Since(began) < c.o.duration/4 })
 
 	status := c.ahead(ctx)
 	if status.err != nil {
 		return status.err
 	}
+	allowance, stop := c.watchAllowance(ctx, status.Primary)
+	defer stop()
 	if err := d.begin(ctx, c, status.Primary); err != nil {
 		return err
 	}
 
-	// The fault must outlast the limit by far, or the case could not fail on a slow machine.
-	length := max(c.o.duration*3/4, 2*d.longestPause(durations(slices.Concat(healthy...))))
-	faulty := runCallers(ctx, callers, calledBackup(status.Primary), length)
+	// The fault must outlast the limit by far, or the case could not fail on a busy machine.
+	began = time.Now()
+	slowest := slices.Max(durations(slices.Concat(healthy...)))
+	faulty := runCallers(ctx, callers, calledBackup(status.Primary), func() bool {
+		return time.Since(began) < max(c.o.duration*3/4, 2*d.longestPause(slowest, allowance.peak(began)))
+	})
+	stop()
 
 	r := c.result
 	if d.lie != "" && !strings.Contains(c.Procs[status.Primary].Log(), "as this replica was told to") {
 		r.fail("replica %d never told its lie, so the case has checked nothing", status.Primary)
 	}
-	c.checkCalls(ctx, slices.Concat(slices.Concat(first, healthy, faulty)...))
+	c.checkCalls(ctx, slices.Concat(slices.Concat(first, healthy, faulty)...), 0)
 
-	r.note = fmt.Sprintf("view %d to %d", status.View, r.view)
+	r.note = fmt.Sprintf("view %d to %d, allowance %d ms", status.View, r.view, allowance.peak(began).Milliseconds())
 	for i, kind := range kinds {
-		d.judge(r, kind, durations(healthy[i]), durations(faulty[i]))
+		d.judge(r, kind, durations(healthy[i]), faulty[i], allowance)
 	}
 	return nil
 }
 
-func (d delay) longestPause(healthy []time.Duration) time.Duration {
-	return d.pause + stallFactor*slices.Max(healthy)
+// longestPause returns the time that a caller may lose, given its slowest healthy call and the highest allowance.
+func (d delay) longestPause(slowest, allowance time.Duration) time.Duration {
+	return d.pause + max(stallFactor*slowest, allowanceFactor*min(allowance, maxAllowance))
 }
 
-// judge compares the sorted durations of one caller's calls before and during the fault. It adds up all the time that
-// was lost, because a median would overlook a liar that holds back only some of the calls.
-func (d delay) judge(r *result, kind callerKind, healthy, faulty []time.Duration) {
-	allowed := 2*healthy[len(healthy)*9/10] + toleratedDelay
-	if kind.reads {
-		allowed += d.perRead
-	}
+// judge compares one caller's calls during the fault with the sorted durations of its healthy calls. It adds up all the
+// time that was lost, because a median would overlook a liar that holds back only some of the calls.
+func (d delay) judge(r *result, kind callerKind, healthy []time.Duration, faulty []operation, allowance *gauge) {
+	usual := 2*healthy[len(healthy)*9/10] + toleratedDelay
 
 	var lost time.Duration
-	for _, took := range faulty {
-		lost += max(took-allowed, 0)
+	for _, op := range faulty {
+		granted := allowance.peakBetween(time.Unix(0, op.Call), time.Unix(0, op.Return))
+		allowed := max(usual, min(granted, maxCallAllowance))
+		if kind.reads {
+			allowed += d.perRead
+		}
+		lost += max(time.Duration(op.Return-op.Call)-allowed, 0)
 	}
 
-	what := fmt.Sprintf("%s: beyond %d ms for each call, it waited for a total of", kind.name, allowed.Milliseconds())
-	r.limit(what, lost, d.longestPause(healthy))
+	limit := d.longestPause(slices.Max(healthy), allowance.peak(time.Time{}))
+	r.limit(kind.name+": beyond the time allowed for each call, it waited for a total of", lost, limit)
+
+	took := durations(faulty)
 	r.note += fmt.Sprintf("; %s %d to %d ms, pause %d ms", kind.name,
-		cluster.Median(healthy).Milliseconds(), cluster.Median(faulty).Milliseconds(), slices.Max(faulty).Milliseconds())
+		cluster.Median(healthy).Milliseconds(), cluster.Median(took).Milliseconds(), slices.Max(took).Milliseconds())
 }
 
 // durations returns the times that operations took, in ascending order.
@@ -180,51 +199,4 @@ func durations(ops []operation) (all []time.Duration) {
 	}
 	slices.Sort(all)
 	return all
-}
-
-// runCallers returns the operations that each caller performs in the given time. Each performs at least one.
-func runCallers(ctx context.Context, callers []*caller, backup int, length time.Duration) [][]operation {
-	running, stop := context.WithTimeout(ctx, length)
-	defer stop()
-
-	ops := make([][]operation, len(callers))
-	var wg sync.WaitGroup
-	for i, c := range callers {
-		wg.Go(func() {
-			for more := true; more; more = cluster.Sleep(running, thinkTime) == nil {
-				ops[i] = append(ops[i], c.next(ctx, backup))
-			}
-		})
-	}
-
-	wg.Wait()
-	return ops
-}
-
-// checkCalls checks that all calls succeeded, that no read was stale, and that each write was executed exactly once.
-func (c *trial) checkCalls(ctx context.Context, ops []operation) {
-	r := c.result
-	r.check(c.waitForAgreement(ctx))
-	r.check(c.waitForHistory(ctx))
-
-	dumps := c.dumps(ctx)
-	r.failures = slices.Concat(r.failures, failures(ops), checkLinear(nil, ops), checkDumps(dumps, nil, 0),
-		checkExecutedOnce(dumps[c.included()[0]], ops))
-}
-
-// checkExecutedOnce recognises writes by their text, which is unique. Their numbers would not do, because a server that
-// repeated a write without a number might have given it a second one.
-func checkExecutedOnce(dump []entry, ops []operation) (problems []string) {
-	executions := map[string]int{}
-	for _, e := range dump {
-		executions[e.op]++
-	}
-
-	var wrong findings
-	for _, op := range ops {
-		if n := executions[strconv.Quote(op.Op)]; op.Known && !op.Read && n != 1 {
-			wrong.add("%q was executed %d times", op.Op, n)
-		}
-	}
-	return wrong.appendTo(nil, "acknowledged writes were not executed exactly once")
 }

@@ -9,35 +9,41 @@ import (
 )
 
 func TestAFaultMayCostOnePauseOnAMachineOfAnySpeed(t *testing.T) {
-	calls := func(n int, ms time.Duration) []time.Duration {
-		return slices.Repeat([]time.Duration{ms * time.Millisecond}, n)
-	}
+	const ms = time.Millisecond
+	calls := func(n int, took time.Duration) []time.Duration { return slices.Repeat([]time.Duration{took * ms}, n) }
+	quick := calls(50, 4)
 
 	for _, test := range []struct {
 		name            string
 		healthy, faulty []time.Duration
+		allowances      []time.Duration // These are for the first calls. The rest have 40 ms.
 		passes          bool
 	}{
-		{"one pause", calls(50, 4), append(calls(150, 25), time.Second), true},
-		{"a slow machine", calls(6, 400), append(calls(10, 600), 3*time.Second), true},
-		{"a long pause", calls(50, 4), append(calls(150, 4), 2*time.Second), false},
-		{"a few held calls", calls(50, 4), append(calls(150, 4), calls(3, 900)...), false},
-		{"a little on every call", calls(50, 4), calls(60, 100), false},
+		{"one pause", quick, append(calls(1, 1200), calls(150, 25)...), nil, true},
+		{"a slow machine", calls(6, 400), append(calls(1, 3000), calls(10, 600)...), nil, true},
+		{"a long pause", quick, append(calls(1, 2500), calls(150, 4)...), nil, false},
+		{"a few held calls", quick, append(calls(3, 900), calls(150, 4)...), nil, false},
+		{"a little on every call", quick, calls(60, 100), nil, false},
+		{"two held calls", quick, append(calls(2, 1800), calls(90, 4)...), nil, false},
+		{"two held calls after a stall", quick, append(calls(2, 1800), calls(90, 4)...), calls(1, 800), true},
+		{"a machine that becomes busy", quick, calls(45, 150), calls(45, 200), true},
+		{"a liar that outlasts a stall", quick, calls(7, 1800), calls(1, 800), false},
+		{"backups that tolerate anything", quick, calls(13, 1800), calls(13, 60_000), false},
 	} {
+		var ops []operation
+		var allowance gauge
+		now := time.Unix(1000, 0)
+		for i, took := range test.faulty {
+			granted := append(test.allowances, calls(len(test.faulty), 40)...)[i]
+			ops = append(ops, operation{Call: now.UnixNano(), Return: now.Add(took).UnixNano()})
+			allowance.readings = append(allowance.readings, reading{at: now.Add(took), delay: granted})
+			now = now.Add(took + thinkTime)
+		}
+
 		var r result
-		holding.judge(&r, goWriter, test.healthy, test.faulty)
+		holding.judge(&r, goWriter, test.healthy, ops, &allowance)
 		if passes := r.failures == nil; passes != test.passes {
 			t.Errorf("%s: the failures are %q, but the case should pass: %t", test.name, r.failures, test.passes)
-		}
-	}
-}
-
-func TestAWriteThatRanUnderTwoNumbersIsFound(t *testing.T) {
-	ops := []operation{{Op: "put a 1", Known: true}, {Op: "get a", Read: true, Known: true}}
-	dump := []entry{{id: `"proxy", 1`, op: `"put a 1"`}, {id: `"proxy", 2`, op: `"put a 1"`}}
-	for executions, want := range []int{1, 0, 1} {
-		if got := checkExecutedOnce(dump[:executions], ops); len(got) != want {
-			t.Errorf("with %d executions, the problems are %q, want %d", executions, got, want)
 		}
 	}
 }

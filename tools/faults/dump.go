@@ -110,15 +110,11 @@ func readDump(r io.Reader) ([]entry, error) {
 }
 
 // checkDumps compares the dumps with each other and with the acknowledged operations, and returns the problems that it
-// finds. The probe's operations, which are listed in probed, are checked one by one. The operations of pbft bench are
-// recognised by their client names and are only counted: there must be at least benched of them.
-func checkDumps(dumps map[int][]entry, probed []operation, benched uint64) (problems []string) {
-	if len(dumps) == 0 {
-		return nil
-	}
-	all := slices.Sorted(maps.Keys(dumps))
-	longest := slices.MaxFunc(all, func(a, b int) int { return cmp.Compare(len(dumps[a]), len(dumps[b])) })
-	for _, i := range all {
+// finds. The callers' operations are checked one by one. Those of pbft bench are recognised by their client names and
+// are only counted: there must be at least benched of them.
+func checkDumps(dumps map[int][]entry, calls []operation, benched uint64) (problems []string) {
+	longest := longestDump(dumps)
+	for _, i := range slices.Sorted(maps.Keys(dumps)) {
 		d := dumps[i]
 		if i != longest {
 			other := difference(d, dumps[longest])
@@ -127,11 +123,20 @@ func checkDumps(dumps map[int][]entry, probed []operation, benched uint64) (prob
 			}
 			problems = append(problems, fmt.Sprintf("replica %d differs from replica %d: %s", i, longest, other))
 		}
-		for _, p := range checkDump(d, probed, benched) {
+		for _, p := range checkDump(d, calls, benched) {
 			problems = append(problems, fmt.Sprintf("replica %d: %s", i, p))
 		}
 	}
 	return problems
+}
+
+// longestDump returns the first replica whose dump has the most operations, or 0 if there is no dump.
+func longestDump(dumps map[int][]entry) int {
+	if len(dumps) == 0 {
+		return 0
+	}
+	all := slices.Sorted(maps.Keys(dumps))
+	return slices.MaxFunc(all, func(a, b int) int { return cmp.Compare(len(dumps[a]), len(dumps[b])) })
 }
 
 // difference describes the first difference between a and b, or returns "" if they are equal.
@@ -148,34 +153,43 @@ func difference(a, b []entry) string {
 }
 
 // checkDump looks for repeated and missing operations.
-func checkDump(d []entry, probed []operation, benched uint64) (problems []string) {
-	ops := make(map[string]string, len(d))
+func checkDump(d []entry, calls []operation, benched uint64) (problems []string) {
+	seen := make(map[string]bool, len(d))
 	var twice findings
 	var others uint64
 	for _, e := range d {
-		if _, known := ops[e.id]; known {
+		if seen[e.id] {
 			twice.add("[%s] %.40s", e.id, e.op)
 			continue
 		}
-		ops[e.id] = e.op
+		seen[e.id] = true
 		if strings.Contains(e.id, "bench") {
 			others++
 		}
 	}
 	problems = twice.appendTo(problems, "operations were executed twice")
+	problems = append(problems, checkExecutedOnce(d, calls)...)
 
-	missing := 0
-	for _, a := range probed {
-		if a.Known && ops[idOf(a)] != strconv.Quote(a.Op) {
-			missing++
-		}
-	}
-	if missing > 0 {
-		problems = append(problems, fmt.Sprintf("%d acknowledged operations of the probe are missing or differ", missing))
-	}
 	if others < benched {
 		problems = append(problems, fmt.Sprintf("the dump has %d operations from pbft bench, which received %d replies",
 			others, benched))
 	}
 	return problems
+}
+
+// checkExecutedOnce recognises writes by their text, which is unique. Their numbers would not do, because each repeat
+// of a write with an idempotency key has a new one.
+func checkExecutedOnce(dump []entry, ops []operation) (problems []string) {
+	executions := map[string]int{}
+	for _, e := range dump {
+		executions[e.op]++
+	}
+
+	var wrong findings
+	for _, op := range ops {
+		if n := executions[strconv.Quote(op.Op)]; op.Known && !op.Read && n != 1 {
+			wrong.add("%q was executed %d times", op.Op, n)
+		}
+	}
+	return wrong.appendTo(nil, "acknowledged writes were not executed exactly once")
 }

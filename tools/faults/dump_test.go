@@ -37,6 +37,7 @@ func TestAPrintedDumpCanBeParsed(t *testing.T) {
 func TestFaultsInDumpsAreDetected(t *testing.T) {
 	good := read(t, dumpText)
 	acks := []operation{{Client: "app/7", Op: "probe 0 of 7", Known: true}}
+	notOnce := "replica 0: 1 acknowledged writes were not executed exactly once; the first is: "
 	other := slices.Clone(good)
 	other[1].op = `"y"`
 	for _, tt := range []struct {
@@ -56,14 +57,15 @@ func TestFaultsInDumpsAreDetected(t *testing.T) {
 		}},
 		{"executed twice", map[int][]entry{0: append(slices.Clone(good), good[0])}, acks, 2, []string{
 			`replica 0: 1 operations were executed twice; the first is: ["app/7", 0] "probe 0 of 7"`,
+			notOnce + `"probe 0 of 7" was executed 2 times`,
 		}},
-		{"lost", map[int][]entry{0: good, 1: good}, []operation{{Client: "app/7", Number: 1, Known: true}}, 3, []string{
-			"replica 0: 1 acknowledged operations of the probe are missing or differ",
+		{"under two numbers", map[int][]entry{0: append(slices.Clone(good), entry{`"app/7", 1`, good[0].op})}, acks, 2,
+			[]string{notOnce + `"probe 0 of 7" was executed 2 times`}},
+		{"lost", map[int][]entry{0: good, 1: good}, []operation{{Op: "z", Known: true}}, 3, []string{
+			notOnce + `"z" was executed 0 times`,
 			"replica 0: the dump has 2 operations from pbft bench, which received 3 replies",
 		}},
-		{"other data", map[int][]entry{0: good}, []operation{{Client: "app/7", Op: "z", Known: true}}, 2, []string{
-			"replica 0: 1 acknowledged operations of the probe are missing or differ",
-		}},
+		{"a read", map[int][]entry{0: good}, []operation{{Op: "get a", Read: true, Known: true}}, 2, nil},
 		{"no dump", nil, acks, 2, nil}, // The failure to get a dump is reported elsewhere.
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -54,7 +54,7 @@ func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 	}
 	asked := maps.Clone(l.open)
 	for _, o := range ops {
-		if o.Number != 0 { // An operation without a number was never sent for ordering.
+		if o.Number != 0 || o.Key != "" { // Any other operation was never sent for ordering.
 			asked[idOf(o)] = o
 		}
 	}
@@ -92,6 +92,9 @@ func (l *ledger) replay(asked map[string]operation, dump []entry) (executed map[
 	executed = make(map[string]bool, len(dump))
 	latest := int64(math.MinInt64) // latest is the latest call time of the operations replayed so far.
 	for _, e := range dump {
+		if _, keyed := asked[e.op]; keyed || l.seen[e.op] {
+			e.id = e.op
+		}
 		if l.seen[e.id] {
 			twice.add("[%s] %s", e.id, e.op)
 			continue

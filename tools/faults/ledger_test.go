@@ -71,6 +71,21 @@ func TestTheLedgerDetectsEachKindOfViolation(t *testing.T) {
 	}
 }
 
+func TestAWriteWithAKeyMayRunUnderAnyNumberButOnlyOnce(t *testing.T) {
+	ops := []operation{{Client: "a", Number: 1, Key: "x", Op: "put k x", Call: 10, Return: 20, Known: true, Result: "OK"}}
+	dump := []entry{{`"a", 7`, `"put k x"`}, {`"b", 1`, `"put k x"`}}
+
+	l := newLedger()
+	if p := l.check(ops, dump[:1]); len(p) > 0 {
+		t.Fatal(p)
+	}
+	for _, p := range [][]string{l.check(nil, dump), newLedger().check(ops, dump)} {
+		if len(p) != 1 || !strings.Contains(p[0], "1 operations were executed twice") {
+			t.Errorf("got the problems %q, want only the second execution", p)
+		}
+	}
+}
+
 func TestTheLedgerFindsAChangedPast(t *testing.T) {
 	ops := round()
 	for _, tt := range []struct {

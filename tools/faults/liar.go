@@ -72,7 +72,7 @@ func (l *oneLiar) runPhase(ctx context.Context, now phase) error {
 	if !now.load {
 		return follow(ctx)
 	}
-	if err := l.startBench(l.length, l.o.rate, ""); err != nil {
+	if err := l.startBench(l.length, l.o.rate, usualLoad); err != nil {
 		return err
 	}
 	if err := follow(ctx); err != nil {
@@ -145,8 +145,8 @@ func (l *oneLiar) slowestAnswer() (all, undisturbed time.Duration) {
 // report makes the final checks on clients and replicas, and summarises the run.
 func (l *oneLiar) report(ctx context.Context) error {
 	longest, undisturbed := l.slowestAnswer()
-	l.result.limit("a request took", max(l.slowest, undisturbed), answerLimit)
-	l.checkReplicas(ctx, l.p, l.benched)
+	l.limitPause("a request took", max(l.slowest, undisturbed), answerLimit, l.p.begin)
+	l.checkCalls(ctx, l.p.ops, l.benched)
 	r := l.result
 	r.note = fmt.Sprintf("slowest request %d ms, %d ms without restarts, %d requests, view %d, back after %.1f s%s",
 		max(l.slowest, longest).Milliseconds(), max(l.slowest, undisturbed).Milliseconds(),

@@ -9,14 +9,16 @@
 //	go -C tools run ./faults liar-victim        one Byzantine replica out of four, for five minutes
 //	go -C tools run ./faults -h                 list the cases and the flags
 //
-// Each case runs on its own cluster and prints one line. A case fails if:
+// Each case runs on its own cluster and prints one line. Beside the load, callers write with idempotency keys and
+// repeat their calls, others read, and a mirror follows the store. Some writes rely on numbers. A case fails if:
 //   - nothing was acknowledged for twice the view change timeout;
 //   - a request took that long, or failed;
 //   - a running replica lacks an acknowledged operation or executed one twice;
-//   - the running replicas differ from each other; or
+//   - the running replicas differ from each other;
+//   - a read was stale, or the mirror declared a copy exact that was not; or
 //   - a replica that was away does not catch up in time.
 //
-// The cases in delay.go have limits of their own, which follow from each caller's times on the healthy cluster.
+// The limits on pauses grow if the machine itself stalls (stalls.go). The cases in delay.go have limits of their own.
 //
 // The exit code is 0 if every case passed, 1 if one failed, 2 for an invalid command line, and 130 after a signal.
 //

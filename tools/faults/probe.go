@@ -32,8 +32,8 @@ const (
 	retryAfter   = 20 * time.Millisecond
 )
 
-// probe is a set of JSON clients that record when each operation was acknowledged. Each client has one operation in
-// flight. After an error, a client moves on to the next replica, unless sticky is set.
+// probe is a set of JSON clients that sign their own writes, and record when each was acknowledged. Each client has one
+// write in flight. After an error, a client moves on to the next replica, unless sticky is set.
 type probe struct {
 	*cluster.Cluster
 	name      string // name is the prefix of the clients' ids.
@@ -49,6 +49,13 @@ type probe struct {
 
 	mu  sync.Mutex
 	ops []operation
+}
+
+// A signer is what one client of a probe remembers.
+type signer struct {
+	replica int    // replica is the one that it has tried last.
+	next    uint64 // next is its first unused number.
+	since   uint64 // since is the batch of its latest result.
 }
 
 func probeClient(name string, index int) string { return fmt.Sprintf("%s/probe-%d", name, index) }
@@ -85,18 +92,25 @@ func (c *trial) newProbe(first int) (*probe, error) {
 }
 
 // sign returns the signature of a request without a session, as docs/signing.md defines it for other languages.
-func (p *probe) sign(op operation) []byte {
+func (p *probe) sign(op operation, since uint64) []byte {
 	if p.key == nil {
 		return nil
 	}
-	const kindOperation, noClientTime = 1, 0x7ff8000000000001
+	const kindOperation, kindKeyed, noClientTime = 1, 5, 0x7ff8000000000001
 	u32 := func(n int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(n)) }
 	u64 := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 	sized := func(s string) []byte { return append(u32(len(s)), s...) }
+
+	kindAndOp := slices.Concat([]byte{kindOperation}, sized(op.Op))
+	if op.Key != "" {
+		digest := sha256.Sum256([]byte("pbft1/idempotency\x00" + op.Key))
+		kindAndOp = slices.Concat([]byte{kindKeyed}, sized(string(digest[:])+string(u64(since))+op.Op))
+	}
+
 	session := sha256.Sum256(slices.Concat([]byte("pbft1/value\x00"), p.clusterID, []byte(op.Op)))
 	session[0] |= 0x80
 	signed := slices.Concat([]byte("pbft1/group\x00"), p.clusterID, sized(op.Client), session[:8], u32(1),
-		u64(op.Number), []byte{kindOperation}, sized(op.Op), u64(noClientTime), sized(""))
+		u64(op.Number), kindAndOp, u64(noClientTime), sized(""))
 	return slices.Concat(p.key.Public().(ed25519.PublicKey), ed25519.Sign(p.key, signed))
 }
 
@@ -117,15 +131,18 @@ func (p *probe) end() {
 // client runs one client until running is cancelled. Its requests use ctx instead, so that the last one can still
 // complete.
 func (p *probe) client(ctx, running context.Context, index int) {
-	replica := index % len(p.replicas)
-	for number := uint64(0); cluster.Sleep(running, thinkTime) == nil; {
+	s := &signer{replica: index % len(p.replicas)}
+	for count := uint64(1); cluster.Sleep(running, thinkTime) == nil; {
 		if p.paused.Load() {
 			continue
 		}
 
-		op := operation{Client: probeClient(p.name, index), Number: number, Call: time.Now().UnixNano()}
-		op.Op = fmt.Sprintf("probe %d of %d", number, index)
-		err := p.submit(ctx, &replica, op)
+		op := operation{Client: probeClient(p.name, index), Number: count, Call: time.Now().UnixNano()}
+		op.Op = fmt.Sprintf("put %s-probe-%d %d", mirrored, index, count)
+		op.Key = usualKey(op)
+
+		result, err := p.submit(ctx, s, op)
+		op.Result = result
 		op.Return = time.Now().UnixNano()
 		op.Known = err == nil
 		op.Failed = err != nil
@@ -134,46 +151,67 @@ func (p *probe) client(ctx, running context.Context, index int) {
 		p.mu.Lock()
 		p.ops = append(p.ops, op)
 		p.mu.Unlock()
-		number++
+		count++
 	}
 }
 
-// submit sends one operation and retries it under the same number until it is acknowledged. It updates replica to the
-// one that it tried last.
-func (p *probe) submit(ctx context.Context, replica *int, op operation) error {
-	body, _ := json.Marshal(map[string]any{ // Marshalling these values cannot fail.
-		"client": op.Client, "number": op.Number, "op": []byte(op.Op), "signature": p.sign(op),
-	})
+// submit sends a write again and again until it is acknowledged, and returns its result. A write without an idempotency
+// key keeps its number. With a key, each attempt has a new number, so only the key can prevent a second execution.
+func (p *probe) submit(ctx context.Context, s *signer, op operation) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	for {
-		again, err := p.attempt(ctx, p.replicas[*replica], body)
+
+	for first := true; ; first = false {
+		if first || op.Key != "" {
+			op.Number = s.next
+			s.next++
+		}
+
+		result, again, err := p.attempt(ctx, s, op)
 		if err == nil || !again {
-			return err
+			return result, err
 		}
 		if !p.sticky {
-			*replica = (*replica + 1) % len(p.replicas)
+			s.replica = (s.replica + 1) % len(p.replicas)
 		}
 		if cluster.Sleep(ctx, retryAfter) != nil {
-			return fmt.Errorf("not acknowledged within %v; the last error was: %w", probeTimeout, err)
+			return "", fmt.Errorf("not acknowledged within %v; the last error was: %w", probeTimeout, err)
 		}
 	}
 }
 
-// attempt sends the operation to one replica. After an error, it reports whether
-// another replica may succeed.
-func (p *probe) attempt(ctx context.Context, to cluster.Caller, body []byte) (again bool, err error) {
+// attempt sends a write to one replica. After an error, it reports whether another attempt may succeed.
+func (p *probe) attempt(ctx context.Context, s *signer, op operation) (result string, again bool, err error) {
 	if !p.sticky {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 	}
-	var answer struct{ Status string }
-	err = p.Call(ctx, to, "/v1/submit", body, &answer)
-	if err == nil && answer.Status != "REPLY_STATUS_OK" {
-		return false, fmt.Errorf("%s answered with the status %s", to.Endpoint, answer.Status)
+
+	fields := map[string]any{
+		"client": op.Client, "number": op.Number, "op": []byte(op.Op), "signature": p.sign(op, s.since),
 	}
-	return transient(ctx, err), err
+	if op.Key != "" {
+		fields["idempotency_key"] = op.Key
+		fields["since"] = s.since
+	}
+	body, _ := json.Marshal(fields) // Marshalling these values cannot fail.
+
+	var answer struct {
+		Status string
+		N      uint64
+		Result []byte
+	}
+	to := p.replicas[s.replica]
+	if err := p.Call(ctx, to, "/v1/submit", body, &answer); err != nil {
+		return "", transient(ctx, err), err
+	}
+	if answer.Status != "REPLY_STATUS_OK" {
+		return "", false, fmt.Errorf("%s answered with the status %s", to.Endpoint, answer.Status)
+	}
+
+	s.since = answer.N
+	return string(answer.Result), false, nil
 }
 
 // transient reports whether an attempt that ended with err may be repeated. Once ctx has ended, the error says nothing

@@ -46,7 +46,7 @@ func TestTheProbeSignsLikeTheVectorInTheManual(t *testing.T) {
 		seed[i], id[i] = byte(i), byte(0xa0+i)
 	}
 	p := &probe{key: ed25519.NewKeyFromSeed(seed[:]), clusterID: id[:]}
-	got := hex.EncodeToString(p.sign(operation{Client: "alice", Number: 7, Op: "put colour green"}))
+	got := hex.EncodeToString(p.sign(operation{Client: "alice", Number: 7, Op: "put colour green"}, 0))
 	if !strings.Contains(strings.Join(strings.Fields(string(manual)), ""), got) {
 		t.Errorf("the signature %s is not among the vectors of docs/signing.md", got)
 	}

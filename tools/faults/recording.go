@@ -9,6 +9,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,11 +20,19 @@ import (
 
 type operation = cluster.Operation
 
-// idOf returns an operation's ID in the format that dumps use.
-func idOf(o operation) string { return fmt.Sprintf("%q, %d", o.Client, o.Number) }
+// idOf returns what identifies an operation in a dump. That is its client and number, unless it has an idempotency key.
+// Any of its attempts may then have been executed, so its text, which is unique, identifies it.
+func idOf(o operation) string {
+	if o.Key != "" {
+		return strconv.Quote(o.Op)
+	}
+	return fmt.Sprintf("%q, %d", o.Client, o.Number)
+}
 
 const (
 	recordingClients = 16
+	// The first of those clients rely on numbers, as the programs of earlier releases do. The others name their writes.
+	numberingClients = 4
 	// answerTimeout is the time after which an operation counts as failed.
 	answerTimeout = 30 * time.Second
 )
@@ -35,7 +44,7 @@ type workload struct {
 	ops   int64 // ops is the total number of operations. Zero means that the load runs until it is stopped.
 	keys  int
 	think time.Duration // think is the mean pause of a client between two operations.
-	hasty float64       // hasty is the fraction of the operations that are abandoned early, whatever their outcome.
+	hasty float64       // hasty is the fraction of the calls that are abandoned early, whatever their outcome.
 }
 
 // A recording is a run of a workload.
@@ -70,15 +79,27 @@ func (r *recording) runClient(index int, id string) {
 		key := random.IntN(r.keys)
 		giveUp := random.Float64() < r.hasty
 		// Each value is written only once, so a value identifies the operation that wrote it.
-		fresh := fmt.Sprintf("%d.%d.%d", index, r.seed%1_000_000, len(r.records[index]))
+		fresh := fmt.Sprintf("%d.%d.%d", index, r.seed%1_000_000_000_000, len(r.records[index]))
 		op := operation{Connection: index, Client: id, Op: draw(random, key, seen[key], fresh), Timeout: answerTimeout}
-		op.Read = strings.HasPrefix(op.Op, "get") && random.IntN(2) == 0
-		op.Try = true
+		switch {
+		case index < numberingClients:
+			op.Read = strings.HasPrefix(op.Op, "get") && random.IntN(2) == 0
+			op.Try = true
+		case strings.HasPrefix(op.Op, "get"):
+			op.Read = true
+			giveUp = false
+		case strings.HasSuffix(op.Op, " "+fresh): // The text of a delete is not unique, so the ledger needs its number.
+			op.Key = fresh
+		}
 		if giveUp {
 			op.Timeout = 1 + time.Duration(random.ExpFloat64()*float64(5*time.Millisecond))
 		}
 
 		op, err := r.loader.Do(op)
+		if err == nil && giveUp && op.Key != "" && !op.Failed {
+			op, err = r.repeat(op)
+			giveUp = false
+		}
 		if err != nil {
 			return // result reports why the loader has ended.
 		}
@@ -94,17 +115,35 @@ func (r *recording) runClient(index int, id string) {
 	}
 }
 
+// repeat makes a call with an idempotency key again, from another instance of the library, as a caller would after a
+// crash. The outcome covers both calls.
+func (r *recording) repeat(first operation) (operation, error) {
+	second, err := r.loader.Do(operation{
+		Connection: recordingClients, Client: first.Client + "-again", Key: first.Key, Op: first.Op, Timeout: answerTimeout,
+	})
+	second.Client = first.Client
+	second.Call = first.Call
+
+	if first.Known && second.Known && first.Result != second.Result {
+		second.Failed = true
+		second.Error = fmt.Sprintf("the result was %q, but that of the repeat is %q", first.Result, second.Result)
+	}
+	return second, err
+}
+
+func keyName(i int) string { return mirrored + strconv.Itoa(i) }
+
 // draw returns a random operation on a key. A compare-and-swap expects the value that the client saw last.
 func draw(random *rand.Rand, key int, seen value, fresh string) string {
 	switch x := random.IntN(100); {
 	case x < 35:
-		return fmt.Sprintf("put key%d %s", key, fresh)
+		return fmt.Sprintf("put %s %s", keyName(key), fresh)
 	case x < 70 && seen != "":
-		return fmt.Sprintf("cas key%d %s %s", key, seen, fresh)
+		return fmt.Sprintf("cas %s %s %s", keyName(key), seen, fresh)
 	case x < 95:
-		return fmt.Sprintf("get key%d", key)
+		return "get " + keyName(key)
 	}
-	return fmt.Sprintf("delete key%d", key)
+	return "delete " + keyName(key)
 }
 
 // valueAfter returns the value that the result of an operation implies for its key.
@@ -157,22 +196,16 @@ func longestGap(at []int64, from, to int64) (longest time.Duration) {
 	return max(longest, time.Duration(to-last))
 }
 
-// longestWait returns the longest time between two replies to the same client.
+// longestWait returns the longest time between two replies to the same client. Each client's operations are in order.
 func longestWait(ops []operation) (longest time.Duration) {
-	byClient := map[string][]operation{}
+	waitingSince := map[string]int64{}
 	for _, o := range ops {
-		byClient[o.Client] = append(byClient[o.Client], o)
-	}
-	for _, own := range byClient {
-		at := answers(own)
-		begin := own[0].Call
-		for _, o := range own {
-			begin = min(begin, o.Call)
+		since := cmp.Or(waitingSince[o.Client], o.Call)
+		if o.Known {
+			longest = max(longest, time.Duration(o.Return-since))
+			since = o.Return
 		}
-		for _, t := range at {
-			longest = max(longest, time.Duration(t-begin))
-			begin = t
-		}
+		waitingSince[o.Client] = since
 	}
 	return longest
 }

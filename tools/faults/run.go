@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -97,18 +98,33 @@ func (c *trial) test(ctx context.Context) error {
 			return err
 		}
 	}
+	if !c.f.bare {
+		if err := c.startMirror(ctx); err != nil {
+			return err
+		}
+	}
+
 	if c.f.ownLoad != nil {
 		return c.f.ownLoad(ctx, c)
 	}
+	return c.testSteps(ctx, length)
+}
 
+// testSteps applies the steps of the case under the standard load, which lasts for the given time.
+func (c *trial) testSteps(ctx context.Context, length time.Duration) error {
+	application, err := c.connectApplication(ctx)
+	if err != nil {
+		return err
+	}
 	p, err := c.newProbe(0)
 	if err != nil {
 		return err
 	}
-	if err := c.startBench(length, cmp.Or(c.f.rate, c.o.rate), c.f.load); err != nil {
+	if err := c.startBench(length, cmp.Or(c.f.rate, c.o.rate), usualLoad+c.f.load); err != nil {
 		return err
 	}
 	p.start(ctx)
+	stopApplication := startCallers(ctx, application)
 
 	if err = cluster.Sleep(ctx, c.o.duration/5); err == nil {
 		err = c.inject(ctx)
@@ -119,23 +135,27 @@ func (c *trial) test(ctx context.Context) error {
 	requests, slowest := c.finishBench(ctx, length)
 	end := time.Now()
 	p.end()
+	calls := stopApplication()
 
 	r.pause = max(r.pause, p.pause(end))
 	r.slowest = append(r.slowest, slowest)
-	r.limit("nothing was acknowledged for", p.pause(end), maxPause)
-	r.limit("a request took", slowest, maxPause)
-	c.checkReplicas(ctx, p, requests)
+	c.limitPause("nothing was acknowledged for", p.pause(end), maxPause, p.begin)
+	c.limitPause("a request took", slowest, maxPause, p.begin)
+	c.checkCalls(ctx, slices.Concat(p.ops, calls), requests)
 	return nil
 }
 
-// checkReplicas checks that, after a load, every replica has executed all the operations that were acknowledged.
-func (c *trial) checkReplicas(ctx context.Context, p *probe, benched uint64) {
+// checkCalls checks that all calls succeeded, that no read was stale, that every replica has executed each write
+// exactly once, and that the mirror has followed. benched is the number of answers that pbft bench has received.
+func (c *trial) checkCalls(ctx context.Context, ops []operation, benched uint64) {
 	r := c.result
-	r.requests += uint64(len(answers(p.ops))) + benched
-	r.failures = append(r.failures, failures(p.ops)...)
+	r.requests += uint64(len(answers(ops))) + benched
 	r.check(c.waitForAgreement(ctx))
 	r.check(c.waitForHistory(ctx))
-	r.failures = append(r.failures, checkDumps(c.dumps(ctx), p.ops, benched)...)
+
+	dumps := c.dumps(ctx)
+	r.failures = slices.Concat(r.failures, failures(ops), checkLinear(nil, ops), checkDumps(dumps, ops, benched))
+	c.checkMirror(ctx, dumps[longestDump(dumps)])
 }
 
 // print prints one line with the result of a case, followed by its failures.

@@ -71,7 +71,8 @@ func testRollingRestarts(ctx context.Context, c *trial) error {
 	for i := range c.Procs {
 		pause := longestGap(answers(ops), times[i+1], times[i+2])
 		pauses = append(pauses, pause.Milliseconds())
-		r.limit(fmt.Sprintf("while replica %d was restarted, nothing was acknowledged for", i), pause, rollingPause)
+		what := fmt.Sprintf("while replica %d was restarted, nothing was acknowledged for", i)
+		c.limitPause(what, pause, rollingPause, time.Unix(0, times[i+1]))
 	}
 	r.note = fmt.Sprintf("seed %d, pauses %v ms, %d operations, longest wait of a client %d ms, back after %.1f s",
 		c.o.seed, pauses, len(ops), longestWait(ops).Milliseconds(), r.caughtUp.Seconds())
@@ -84,6 +85,7 @@ func testRollingRestarts(ctx context.Context, c *trial) error {
 // testChanges grows a cluster from four replicas to seven and shrinks it again, replaces a host, rotates every
 // replica's key, and changes limits. before holds the values of the keys at the start.
 func testChanges(ctx context.Context, c *trial, before map[string]value) error {
+	began := time.Now()
 	ops, _, err := c.record(ctx, workload{seed: c.o.seed + 1, keys: 200, think: 2 * time.Millisecond},
 		stage{replicas: []int{4, 5, 6}, steps: []action{add, start, awaitVote}},
 		stage{replicas: []int{1, 5, 0}, steps: []action{remove}},
@@ -93,16 +95,36 @@ func testChanges(ctx context.Context, c *trial, before map[string]value) error {
 
 	r := c.result
 	wait := longestWait(ops)
-	r.limit("during a change, a client waited for", wait, changePause)
+	c.limitPause("during a change, a client waited for", wait, changePause, began)
 	r.failures = slices.Concat(r.failures, failures(ops), checkLinear(before, ops))
 	r.note += fmt.Sprintf("; changes: %d operations, longest wait of a client %d ms", len(ops), wait.Milliseconds())
+	if err != nil {
+		return err
+	}
+
+	dump, err := c.finalDump(ctx)
+	r.failures = append(r.failures, checkExecutedOnce(dump, slices.DeleteFunc(ops, hasNoKey))...)
+	c.checkMirror(ctx, dump)
 	return err
+}
+
+func hasNoKey(op operation) bool { return op.Key == "" }
+
+// finalDump returns the dump of replica 2, which has been a member throughout testChanges. It first waits until that
+// replica has executed what any other has.
+func (c *trial) finalDump(ctx context.Context) ([]entry, error) {
+	const witness = 2
+	if err := catchUp(ctx, c, witness); err != nil {
+		return nil, err
+	}
+	return c.dump(ctx, witness)
 }
 
 // testLosses deletes the data of each replica in turn, moving on as soon as the previous one votes again. Every
 // operation must be answered, and the history must be linearizable.
 func testLosses(ctx context.Context, c *trial) error {
-	ops, times, err := c.record(ctx, workload{seed: c.o.seed, keys: 200, think: 5 * time.Millisecond},
+	load := workload{seed: c.o.seed, keys: 200, think: 5 * time.Millisecond}
+	ops, times, err := c.record(ctx, load,
 		stage{replicas: slices.Repeat(everyReplica, lossRounds), steps: []action{kill, removeData, restart}})
 	if err != nil {
 		return err
@@ -114,6 +136,7 @@ func testLosses(ctx context.Context, c *trial) error {
 	r.note = fmt.Sprintf("%d losses, longest time until a vote %.1f s; %d operations, longest pause %.2f s, longest "+
 		"wait of a client %.2f s", losses, r.caughtUp.Seconds(), len(ops),
 		longestGap(answers(ops), times[0], times[losses]).Seconds(), longestWait(ops).Seconds())
+	r.check(c.checkMirrorByReads(ctx, load))
 	return c.waitForAgreement(ctx)
 }
 

@@ -30,6 +30,8 @@ type trial struct {
 	stopped map[int]bool     // stopped marks the replicas that were stopped on purpose.
 	forgot  map[int]bool     // forgot marks the replicas without a disk that have lost their early history.
 	bench   *cluster.Process // bench is the latest run of pbft bench.
+	mirror  *cluster.Process // mirror is pbft mirror, or nil if the case is bare.
+	host    *gauge           // host measures the stalls of this machine.
 }
 
 // completeHistory keeps everything that a case orders, so that dumps are complete.
@@ -52,7 +54,7 @@ func runTrial(ctx context.Context, o *options, f *fault, r *result) error {
 
 	c := &trial{o: o, f: f, result: r, stopped: map[int]bool{}, forgot: map[int]bool{}}
 	c.Cluster, err = cluster.New(ctx, cluster.Options{
-		Dir: dir, Programs: programs, Replicas: max(replicas, 3*len(f.liars)+1), StartLimit: startTimeout,
+		Dir: dir, Programs: programs, App: "kv", Replicas: max(replicas, 3*len(f.liars)+1), StartLimit: startTimeout,
 		Settings: slices.Concat([]string{fmt.Sprint("loss%: ", f.loss), completeHistory}, f.settings, o.settings),
 		NoKeys:   f.noKeys, Emulated: f.network,
 		Liars: f.liars, Banned: f.banned, Env: env,
@@ -64,6 +66,13 @@ func runTrial(ctx context.Context, o *options, f *fault, r *result) error {
 		defer func() { _ = os.RemoveAll(c.Path("data")) }()
 	}
 	defer c.Close()
+
+	stop, err := c.watchHost(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+
 	if f.mounts {
 		return c.withOwnDisk(ctx, c.test)
 	}
@@ -102,6 +111,9 @@ func (c *trial) kill(all ...int) {
 		<-c.Procs[i].Done
 	}
 }
+
+// usualLoad holds the flags for pbft bench in the cases that only need the cluster to be busy.
+const usualLoad = "--workload kv-put --keys 1000 "
 
 // benchTimeout is the time that pbft bench may take beyond the duration of the load, in order to connect, to drain, and
 // to query replicas that do not answer.

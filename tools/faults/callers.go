@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -19,6 +20,9 @@ type callerKind struct {
 	noKeys  bool // noKeys is set if the caller needs a cluster without keys.
 	connect func(ctx context.Context, c *trial) (sender, error)
 }
+
+// errRefused marks an error of the Go client that repeating the call would not cure.
+var errRefused = errors.New("refused")
 
 // A sender performs an operation with the key of its caller. If it talks to a single replica, that is the given backup.
 type sender func(ctx context.Context, backup int, op operation) (result string, err error)
@@ -36,9 +40,19 @@ var (
 	allWriters = []callerKind{goWriter, jsonWriter, proxyWriter}
 )
 
+// usualKey returns the idempotency key of a caller's write. Every fourth write has none and relies on its number, as
+// the programs of earlier releases do.
+func usualKey(op operation) string {
+	if op.Number%4 == 0 {
+		return ""
+	}
+	return op.Op
+}
+
 // A caller has one operation in flight. All callers share one key of the store, so that a stale read would show.
 type caller struct {
 	callerKind
+	id    string // id is the client id.
 	send  sender
 	calls uint64
 }
@@ -61,7 +75,7 @@ func (c *trial) connectCallers(ctx context.Context, kinds []callerKind) (all []*
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, &caller{callerKind: kind, send: send})
+		all = append(all, &caller{callerKind: kind, id: kind.name, send: send})
 	}
 	return all, nil
 }
@@ -69,9 +83,10 @@ func (c *trial) connectCallers(ctx context.Context, kinds []callerKind) (all []*
 // next performs the caller's next operation, and returns it with its outcome.
 func (c *caller) next(ctx context.Context, backup int) operation {
 	c.calls++
-	op := operation{Client: c.name, Number: c.calls, Read: c.reads, Op: "get shared", Timeout: probeTimeout}
+	op := operation{Client: c.id, Number: c.calls, Read: c.reads, Op: "get " + mirrored, Timeout: probeTimeout}
 	if !c.reads {
-		op.Op = fmt.Sprintf("put shared %s-%d", c.name, c.calls)
+		op.Op = fmt.Sprintf("put %s %s-%d", mirrored, c.name, c.calls)
+		op.Key = usualKey(op)
 	}
 
 	op.Call = time.Now().UnixNano()
@@ -85,6 +100,22 @@ func (c *caller) next(ctx context.Context, backup int) operation {
 	return op
 }
 
+// runCallers returns the operations that each caller performs for as long as more returns true, and at least one.
+func runCallers(ctx context.Context, callers []*caller, backup int, more func() bool) [][]operation {
+	ops := make([][]operation, len(callers))
+	var wg sync.WaitGroup
+	for i, c := range callers {
+		wg.Go(func() {
+			for again := true; again; again = cluster.Sleep(ctx, thinkTime) == nil && more() {
+				ops[i] = append(ops[i], c.next(ctx, backup))
+			}
+		})
+	}
+
+	wg.Wait()
+	return ops
+}
+
 func connectGo(_ context.Context, c *trial) (sender, error) {
 	loader, err := c.startLoader()
 	if err != nil {
@@ -94,10 +125,13 @@ func connectGo(_ context.Context, c *trial) (sender, error) {
 	return func(_ context.Context, _ int, op operation) (string, error) {
 		op.Number = 0 // The library chooses it.
 		op, err := loader.Do(op)
-		if err == nil && !op.Known {
-			err = errors.New(op.Error)
+		switch {
+		case err != nil || op.Known:
+			return op.Result, err
+		case op.Failed:
+			return "", fmt.Errorf("%w: %s", errRefused, op.Error)
 		}
-		return op.Result, err
+		return "", errors.New(op.Error)
 	}, nil
 }
 
@@ -109,8 +143,10 @@ func connectSigned(_ context.Context, c *trial) (sender, error) {
 	}
 	p.sticky = true
 
+	var s signer
 	return func(ctx context.Context, backup int, op operation) (string, error) {
-		return "OK", p.submit(ctx, &backup, op)
+		s.replica = backup
+		return p.submit(ctx, &s, op)
 	}, nil
 }
 
@@ -148,7 +184,11 @@ func (c *trial) postPlain(ctx context.Context, to cluster.Caller, op operation) 
 	if op.Read {
 		path = "/v1/read"
 	}
-	body, _ := json.Marshal(map[string][]byte{"op": []byte(op.Op)}) // Marshalling bytes cannot fail.
+	fields := map[string]any{"op": []byte(op.Op)}
+	if op.Key != "" {
+		fields["idempotency_key"] = op.Key
+	}
+	body, _ := json.Marshal(fields) // Marshalling these values cannot fail.
 
 	var answer struct{ Result []byte }
 	err := c.Call(ctx, to, path, body, &answer)
