@@ -5,6 +5,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -59,7 +60,7 @@ func TestTheRecordsOfAReleasesVotesAreHonoured(t *testing.T) {
 
 	t.Run("a third vote takes a higher epoch", func(t *testing.T) {
 		l := open(t, "voted")
-		l.output("rm -r data/recovering") // Only the record remembers the votes.
+		must(0, os.RemoveAll(filepath.Join(l.dir, "data", "recovering"))) // Only the record remembers the votes.
 		if out := l.output("pbftd recover seal --index 0 >third"); !strings.Contains(out, "votes to begin epoch 3 ") {
 			t.Errorf("the key has signed other states for epochs 1 and 2, but the command says:\n%s", out)
 		}
