@@ -4,8 +4,8 @@
 BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
-# This tag saves compiling a C library that the database never uses.
-export GOFLAGS := -tags=pebblegozstd $(shell go env GOFLAGS)
+# These are the flags of .ci/run, so that both share their builds.
+export GOFLAGS := -tags=pebblegozstd -trimpath $(shell go env GOFLAGS)
 
 .DEFAULT_GOAL := help
 .PHONY: help build release quick test long race lint generate api breaking vuln fuzz sim mutations faults

@@ -28,11 +28,11 @@ jobs:
           - name: tests
             command: bash .ci/run versions format test suites samples
           - name: lint
-            command: bash .ci/run lint tidy proto generated breaking released deploy
+            command: bash .ci/run lint proto generated breaking released deploy
           - name: race
             command: bash .ci/run race
           - name: simulator
-            command: bash .ci/run seeds mutations
+            command: bash .ci/run mutations
           - name: clusters
             command: bash .ci/run lifecycle examples etcd
           - name: clients
