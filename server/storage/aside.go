@@ -17,6 +17,13 @@ const (
 	movingName = "damaged.new" // exists while the data is being moved
 )
 
+// dataNames lists all that is set aside, including the notes that other packages keep about the data. Whatever else a
+// replica leaves in its directory must be known to claim, or the replica could not start again.
+var dataNames = []string{logName, stateName, sealedName, nodesName, remembersName, "halted", "seals", markerName}
+
+// votedPrefix begins the names of the records of a key's votes, which outlast the data.
+const votedPrefix = "voted-"
+
 // SetAside arranges for the next Open to move the data aside and start with an empty directory. It returns the
 // path at which the damaged data will then be found.
 func SetAside(dir string) (aside string, err error) {
@@ -45,7 +52,7 @@ func finishAside(disk *file.Disk, dir string) error {
 	}
 
 	// A file may be missing because it never existed, or because an interrupted attempt has already moved it.
-	for _, name := range []string{logName, stateName, sealedName, nodesName, markerName} {
+	for _, name := range dataNames {
 		err := os.Rename(filepath.Join(dir, name), filepath.Join(moving, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("set damaged data aside: %w", err)

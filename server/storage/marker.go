@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"gopkg.in/yaml.v3"
 
@@ -133,9 +134,11 @@ func claim(dir string, id *Identity) (isNew bool, err error) {
 		return false, fmt.Errorf("data directory: %w", err)
 	}
 	for _, e := range entries {
-		if e.Name() != lockName && e.Name() != asideName && e.Name() != proofsName && filepath.Ext(e.Name()) != ".tmp" {
+		name := e.Name()
+		remains := slices.Contains([]string{lockName, asideName, proofsName}, name) || strings.HasPrefix(name, votedPrefix)
+		if !remains && filepath.Ext(name) != ".tmp" {
 			return false, fmt.Errorf("data directory %s holds %s but no %s: it does not belong to this service, or is "+
-				"damaged; set data_dir to another directory, or to an empty one", dir, e.Name(), markerName)
+				"damaged; set data_dir to another directory, or to an empty one", dir, name, markerName)
 		}
 	}
 	return true, writeMarker(dir, id)

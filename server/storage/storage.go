@@ -7,6 +7,9 @@
 //	SEALED        present between sealing and the start of the next epoch (seal.go)
 //	RETIRED       present once the replica has left its cluster (proofs.go)
 //	remembers     present if no client had been evicted at the last seal or restore (remembers.go)
+//	seals         which batches each seal has left unchanged (internal/replica/seals)
+//	halted        present once the core has halted (package offline)
+//	voted-*       copies of the records of the key's votes in seals and restores (package pbftd)
 //	damaged/      data that was set aside as unusable (aside.go)
 //	log/          the write-ahead log of votes, bodies and view changes (package wal), and
 //	              the records that a replay is checked against (answers.go, effects.go)
