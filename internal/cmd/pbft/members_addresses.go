@@ -72,6 +72,7 @@ func (p *program) howToMove(x *pbftclient.Plan, _ []string) string {
 		return ""
 	}
 	return fmt.Sprintf("Move each replica's key file and data directory to its new host, and leave no copy behind.\n"+
+		"If there are files named voted-* beside the key, move them too: they record what it has signed.\n"+
 		"Start it there, with the output of \"%s\" as its pbft.yaml.\n%s",
 		p.line("member", "list", "--file"), p.howToRenewCerts())
 }

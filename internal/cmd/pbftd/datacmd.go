@@ -116,8 +116,12 @@ describes, and prints a vote to list under "sealed" in FILE (docs/alternatives.m
 				p.reportSeal(s)
 				return refuseLoss(s)
 			}
+			former := dir
+			if how.Borrowed {
+				former = ""
+			}
 			if !*dryRun {
-				if err := addPasted(&o, cfg, s); err != nil {
+				if err := addPasted(&o, cfg, s, former); err != nil {
 					return err
 				}
 			}

@@ -119,7 +119,7 @@ func (p *program) importReplica(r *restoration, b *openBackup) error {
 	if err != nil {
 		return err
 	}
-	if err := addPasted(&r.options, next, done.Replicas[0]); err != nil {
+	if err := addPasted(&r.options, next, done.Replicas[0], ""); err != nil {
 		return err
 	}
 	p.printState("imported", done.Replicas[0], false)

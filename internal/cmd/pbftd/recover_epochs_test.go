@@ -97,7 +97,14 @@ func TestAVoteOfAnImportIsRecordedToo(t *testing.T) {
 	runs(t, exitOK, "begin epoch 1 ", vote...)
 	runs(t, exitOK, "begin epoch 1 ", vote...)
 
+	// The operator abandons the vote, so that nothing but the record is left of it.
 	changed := mustLoad(t, file)
+	live, _ := changed.LocateData(0)
+	staging := filepath.Join(filepath.Dir(live), "recovering")
+	if err := os.Rename(staging, filepath.Join(dir, "abandoned")); err != nil {
+		t.Fatal(err)
+	}
+
 	changed.MaxBatch = 999
 	writeText(t, file, string(must(changed.YAML())))
 	runs(t, exitOK, "begin epoch 2 ", vote...)

@@ -127,6 +127,33 @@ func TestWhichVotesShowALoss(t *testing.T) {
 	}
 }
 
+// No vote need show the batch, because the host may follow the quorum without having voted.
+func TestFinishComparesTheStateWithTheHostsOwnLog(t *testing.T) {
+	own, err := config.Parse(defaultConfig, config.Local())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all []*ballot
+	for i := range 3 {
+		sealed := plan{Cluster: own.ClusterID, Of: own.ClusterID, Epoch: 1}
+		all = append(all, &ballot{plan: sealed, next: own, replica: i, reach: reach{ownData, 5, 5, 5}})
+	}
+
+	for committed, want := range map[uint64]offline.Remedy{5: offline.Finish, 6: offline.Restart} {
+		r := &recovery{own: own, past: &record{}, record: &record{}}
+		r.held = offline.Examination{Cluster: own.ClusterID, Committed: committed}
+		count, err := r.tally(all, all[0], nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		count.Fetch = true
+		if got := count.Decide().Remedy; got != want {
+			t.Errorf("the state ends with batch 5 and the host's own log with %d, but the remedy is %d", committed, got)
+		}
+	}
+}
+
 // A fussy application refuses every state from the given batch on.
 type fussy struct {
 	kv.WithPast

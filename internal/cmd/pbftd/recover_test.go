@@ -184,6 +184,7 @@ func TestOnePartyCannotAlterASeal(t *testing.T) {
 		j.ok(os.Remove(j.path(3, "vote")), os.RemoveAll(filepath.Join(j.Config.DataDir, "recovering")))
 		j.finish(3, exitFailed, "no host can finish below its highest vote", "--fetch")
 		j.ok(os.Remove(j.recordOf(3)))
+		j.dropRecordsNearData(3)
 		j.finish(3, exitOK, "the replicas [0 1 2] agree", "--fetch")
 		j.resume()
 	})

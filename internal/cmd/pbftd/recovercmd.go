@@ -38,6 +38,7 @@ type recovery struct {
 	epoch        uint64 // epoch is the lowest epoch for which the operator wants to vote.
 	raised       bool   // raised is set if this host votes for a later epoch than its data alone would lead to.
 
+	places recordPlaces
 	past   *record // past is this host's record in the cluster of its configuration.
 	record *record // record is that in the cluster which the votes are for. It differs from past in a restore.
 
@@ -109,7 +110,11 @@ func (r *recovery) locate(flags *pflag.FlagSet) (err error) {
 		r.damaged = nil
 	}
 
-	r.past, err = loadRecord(&r.options, r.own, r.own.ClusterID)
+	r.places = r.recordPlaces(r.own, r.Index)
+	if r.held.Cluster != (crypto.ClusterID{}) && r.held.Replica != r.Index {
+		r.places.data = ""
+	}
+	r.past, err = loadRecord(r.places, r.own, r.own.ClusterID)
 	return err
 }
 
@@ -117,7 +122,7 @@ func (r *recovery) locate(flags *pflag.FlagSet) (err error) {
 func (r *recovery) useRecordOf(cluster crypto.ClusterID) (err error) {
 	r.record = r.past
 	if cluster != r.own.ClusterID {
-		r.record, err = loadRecord(&r.options, r.own, cluster)
+		r.record, err = loadRecord(r.places, r.own, cluster)
 	}
 	return err
 }

@@ -354,6 +354,7 @@ func (r *recovery) install(won *ballot, keep *offline.Tail, useStaged bool) erro
 	if err := r.record.finish(won, keep); err != nil {
 		return err
 	}
+	_ = r.places.spread() // That directory may have the only record of other clusters. Faults are reported below.
 
 	if disk, err := os.Readlink(r.live); err == nil {
 		r.names.Notef(r.stderr, "warning: %s was a link to %s; to keep using that disk, move the new data there, "+
@@ -380,6 +381,11 @@ func (r *recovery) install(won *ballot, keep *offline.Tail, useStaged bool) erro
 		if err := file.OS().SyncDir(filepath.Dir(r.live)); err != nil {
 			return err
 		}
+	}
+
+	r.places.data = r.live
+	if err := r.places.spread(); err != nil {
+		r.warnAll([]string{fmt.Sprintf("%s: %v", recordNotSpread, err)})
 	}
 	return r.discard()
 }

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -16,12 +15,11 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// A record is a host's durable memory of its votes in one cluster. It must outlast the data, so it lies beside the
-// configuration and the key, like the founding record.
+// A record is a host's durable memory of its votes in one cluster.
 type record struct {
 	offline.VoteRecord
-	paths    []string
-	fallback string // fallback lies beside the data, and is written only if all of paths are read-only.
+	name   string // name is that of its file in each of the places.
+	places recordPlaces
 }
 
 // recordFile is the format of a record.
@@ -36,27 +34,16 @@ type recordFile struct {
 
 const recordNote = "This file keeps the replica's key from signing two first states for one epoch. Do not delete it."
 
-// loadRecord returns the record of the replica that o locates, for a cluster. own is its configuration.
-func loadRecord(o *options, own *config.Config, cluster crypto.ClusterID) (*record, error) {
-	name := fmt.Sprintf("voted-%x-%d", cluster[:8], o.Index)
-	data, _ := own.LocateData(o.Index) // loadConfig has checked the path.
-	r := &record{
-		paths:    []string{filepath.Join(filepath.Dir(o.config), name)},
-		fallback: filepath.Join(filepath.Dir(data), name),
-	}
-	if key := o.of(own, o.Index).KeyFile; key != "" {
-		r.paths = slices.Compact(append(r.paths, filepath.Join(filepath.Dir(key), name)))
-	}
-
-	for _, path := range append(slices.Clone(r.paths), r.fallback) {
-		found, err := readRecord(path)
+// loadRecord returns a replica's record for a cluster. own is its configuration.
+func loadRecord(places recordPlaces, own *config.Config, cluster crypto.ClusterID) (*record, error) {
+	r := &record{name: places.nameFor(cluster), places: places}
+	for _, dir := range places.readable() {
+		found, err := readRecord(filepath.Join(dir, r.name))
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the record of this host's votes: %w. If it is damaged, delete it, and "+
 				"vote with an --epoch above that of all earlier votes", err)
 		}
-		if found.Epoch > r.Epoch || (found.Epoch == r.Epoch && found.Finished > r.Finished) {
-			r.VoteRecord = found
-		}
+		r.Merge(&found)
 	}
 
 	if own.ClusterID != cluster || own.Epoch < r.Finished { // The operator has gone back to an earlier configuration.
@@ -112,9 +99,12 @@ func (r *record) finish(won *ballot, keep *offline.Tail) error {
 }
 
 // addPasted is like add, for the commands that take their epoch from the configuration next. If it fails, it deletes
-// the state s.
-func addPasted(o *options, next *config.Config, s *offline.Sealed) error {
-	r, err := loadRecord(o, next, next.ClusterID)
+// the state s. former is the replica's own previous data directory, or empty if that is unknown.
+func addPasted(o *options, next *config.Config, s *offline.Sealed, former string) error {
+	places := o.recordPlaces(next, o.Index)
+	places.former = former
+
+	r, err := loadRecord(places, next, next.ClusterID)
 	if err == nil {
 		err = r.add(next.Epoch, s.State)
 	}
@@ -127,29 +117,39 @@ func addPasted(o *options, next *config.Config, s *offline.Sealed) error {
 	return nil
 }
 
-// save writes the record. It succeeds if any copy is durable, because loadRecord takes the latest.
+// save writes the record to all its places. It succeeds if any copy that outlasts the data is durable, because
+// loadRecord reads them all.
 func (r *record) save() error {
-	f := recordFile{Note: recordNote, Epoch: r.Epoch, State: hex.EncodeToString(r.State[:])}
-	if r.Log != nil {
-		f.Finished = r.Finished
-		f.First = r.First
-		f.Log = r.Log.Append(nil)
-	}
-	text, _ := json.MarshalIndent(f, "", "  ") // These types can always be encoded.
-	text = append(text, '\n')
-
+	text := encodeRecord(&r.VoteRecord)
 	var failures []error
-	for _, path := range r.paths {
-		if err := file.WriteFileAtomic(path, text); err != nil {
+	for _, dir := range r.places.host {
+		if err := writeRecord(filepath.Join(dir, r.name), text); err != nil {
 			failures = append(failures, err)
 		}
 	}
-	if len(failures) < len(r.paths) {
-		return nil
+	if len(failures) == len(r.places.host) {
+		return fmt.Errorf("cannot record this host's vote: %w", errors.Join(failures...))
 	}
 
-	if err := file.WriteFileAtomic(r.fallback, text); err != nil {
-		return fmt.Errorf("cannot record this host's vote: %w", errors.Join(append(failures, err)...))
+	// A failing disk may be the reason for the recovery. The replica makes up for this copy when it starts.
+	if r.places.hasData() {
+		_ = writeRecord(filepath.Join(r.places.data, r.name), text)
 	}
 	return nil
+}
+
+func encodeRecord(v *offline.VoteRecord) []byte {
+	f := recordFile{Note: recordNote, Epoch: v.Epoch, State: hex.EncodeToString(v.State[:])}
+	if v.Log != nil {
+		f.Finished = v.Finished
+		f.First = v.First
+		f.Log = v.Log.Append(nil)
+	}
+	text, _ := json.MarshalIndent(f, "", "  ") // These types can always be encoded.
+	return append(text, '\n')
+}
+
+// writeRecord writes one copy, and leaves it to the owner of its directory, so that a service can read what root wrote.
+func writeRecord(path string, text []byte) error {
+	return createFor(serviceUser(filepath.Dir(path)), path, func() error { return file.WriteFileAtomic(path, text) })
 }

@@ -195,7 +195,7 @@ func (p *program) restoreReplica(r *restoration, b *openBackup) error {
 	}
 	s := done.Replicas[0]
 	if !*r.dryRun {
-		if err := addPasted(&r.options, next, s); err != nil {
+		if err := addPasted(&r.options, next, s, ""); err != nil {
 			return err
 		}
 	}

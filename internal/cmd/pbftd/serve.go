@@ -178,6 +178,12 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 		if err != nil {
 			return nil, err
 		}
+
+		// The replica may have moved here, got a new disk, or voted with a release that kept no copy with the data.
+		if err := o.recordPlaces(cfg, i).spread(); err != nil {
+			options.Logger.Warn(recordNotSpread, "err", err)
+		}
+
 		if agreed == nil && cfg.Listen == "" {
 			r = movable{runner: r, restart: func() (runner, error) {
 				options.StateMachine = app.New()

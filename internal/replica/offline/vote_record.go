@@ -45,6 +45,20 @@ func (v *VoteRecord) Finish(epoch uint64, state crypto.Digest, first uint64, kee
 	v.Log = keep
 }
 
+// Merge adds what another copy of the record knows. A copy may have missed votes, and a release that did not find it may
+// have voted without knowing what it says, so neither copy need be the later one in all respects.
+func (v *VoteRecord) Merge(other *VoteRecord) {
+	if other.Epoch > v.Epoch {
+		v.Epoch = other.Epoch
+		v.State = other.State
+	}
+	if other.Finished > v.Finished {
+		v.Finished = other.Finished
+		v.First = other.First
+		v.Log = other.Log
+	}
+}
+
 // An End describes the data from which a host builds a first state. It is zero for a restore or an import.
 type End struct {
 	Epoch    uint64 // Epoch is the epoch in which the log ends.
