@@ -61,7 +61,8 @@ func newChecker(w *world, ignore []string) *checker {
 }
 
 // maxViolations is the number of violations after which a run ends. Later ones mostly follow from the first.
-const maxViolations = 4
+// Only the tests' flag -violations changes it.
+var maxViolations = 4
 
 // fail records a violation.
 func (k *checker) fail(invariant, format string, args ...any) {

@@ -23,6 +23,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	flag.IntVar(&maxViolations, "violations", maxViolations, "the number of violations after which a run ends")
 	debug.SetGCPercent(400) // A run allocates a lot, but retains little.
 	m.Run()
 }

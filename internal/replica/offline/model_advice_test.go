@@ -192,7 +192,7 @@ func (m *model) checkAdvice(w *world) {
 		if !r.lostDisk && r.losesWrite(&r.hosts[0], true) {
 			m.report(lostWrite)
 		}
-		if r.hosts[0].voted.epoch > 100*MaxJump {
+		if r.hosts[0].voted.Epoch > 100*MaxJump {
 			m.report(epochsUsedUp)
 		}
 	}
@@ -200,12 +200,14 @@ func (m *model) checkAdvice(w *world) {
 }
 
 func TestTheAdviceLeadsToARunningCluster(t *testing.T) {
-	longtest.Slow(t)
+	if testing.Short() {
+		t.Skip("the model has no concurrency, and is slow under the race detector")
+	}
 	fromEachStop(t, longtest.Pick(2, len(stops)), func(m *model, w world) {
 		// The rescue is itself a second attempt, so it begins after the first one and its mishaps.
-		m.search(w, m.steps()[:3], func(w *world, taken int) {
+		m.search(w, m.steps()[:3], func(w world, taken int) {
 			if taken == 3 {
-				m.checkAdvice(w)
+				m.checkAdvice(&w)
 			}
 		})
 	})

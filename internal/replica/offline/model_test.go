@@ -3,6 +3,7 @@ package offline
 import (
 	"fmt"
 	"maps"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -79,28 +80,33 @@ func (m *model) report(fault string) {
 type step func(w world, next func(world, func() string))
 
 // search runs the steps from a world, and calls visit after every step with the number of those taken.
-func (m *model) search(start world, steps []step, visit func(w *world, taken int)) {
+func (m *model) search(start world, steps []step, visit func(w world, taken int)) {
 	seen := make([]map[world]bool, len(steps))
 	var descend func(w world, depth int)
 	descend = func(w world, depth int) {
-		// Remembering the last steps for longer would take much memory, and save little.
-		if depth < len(steps) && (seen[depth] == nil || depth >= len(steps)-2) {
-			seen[depth] = map[world]bool{}
-		}
 		if depth == len(steps) || m.done() {
 			return
 		}
 
+		// Remembering the last steps for longer would take much memory, and save little. A world at the very end takes
+		// less time to check than to look up.
+		last := depth == len(steps)-1
+		if seen[depth] == nil || depth == len(steps)-2 {
+			seen[depth] = map[world]bool{}
+		}
+
 		steps[depth](w, func(after world, how func() string) {
-			if seen[depth][after] {
+			if m.done() || (!last && seen[depth][after]) {
 				return
 			}
-			seen[depth][after] = true
+			if !last {
+				seen[depth][after] = true
+			}
 			m.worlds++
 
 			m.story = append(m.story, how)
 			m.check(&after)
-			visit(&after, depth+1)
+			visit(after, depth+1)
 			descend(after, depth+1)
 			m.story = m.story[:len(m.story)-1]
 		})
@@ -243,7 +249,7 @@ func (m *model) voteTogether(w world, number int, r sealRequest, next func(world
 
 		var highest uint64
 		for _, i := range voters {
-			highest = max(highest, plain[i].voted.epoch)
+			highest = max(highest, plain[i].voted.Epoch)
 		}
 		epochs := []uint64{0, highest}
 		if number == 0 && !r.from.lent && r.interval == usualInterval {
@@ -254,7 +260,7 @@ func (m *model) voteTogether(w world, number int, r sealRequest, next func(world
 			after := w
 			for _, i := range voters {
 				after.hosts[i] = plain[i]
-				if plain[i].voted.epoch < epoch {
+				if plain[i].voted.Epoch < epoch {
 					after.hosts[i], _ = cast(i, epoch)
 				}
 				after.cast[i][number] = after.hosts[i].pending
@@ -316,7 +322,7 @@ func (m *model) finishes(w world, next func(world, func() string)) {
 
 			asked := h
 			if m.flaws&finishesBelow != 0 {
-				asked.voted = outset{}
+				asked.voted.Epoch = 0
 			}
 			if verdict := m.decide(&asked, i, won, won, true); verdict.Remedy == Finish && h.mayEnter(s) {
 				finished := h
@@ -418,7 +424,7 @@ func (m *model) check(w *world) {
 		if h.disk.altered {
 			m.report(forgedHistory)
 		}
-		if h.voted.epoch > 100*MaxJump {
+		if h.voted.Epoch > 100*MaxJump {
 			m.report(epochsUsedUp)
 		}
 
@@ -482,10 +488,12 @@ func (w *world) overtakes(s outset, members []int) bool {
 	return uint64(len(s.batches)) > uint64(entry)+(s.epoch-epoch)*3
 }
 
+// The gate runs this test in its step "mutations", both with the real rules and with broken ones.
 func TestTheRulesOfASealAreSafe(t *testing.T) {
 	longtest.Slow(t)
+	defer debug.SetGCPercent(debug.SetGCPercent(800)) // The search allocates a lot, but retains little.
 	fromEachStop(t, longtest.Pick(1, len(stops)), func(m *model, w world) {
-		m.search(w, m.steps(), func(*world, int) {})
+		m.search(w, m.steps(), func(world, int) {})
 	})
 }
 
@@ -508,7 +516,7 @@ func TestTheModelFindsTheFaultsOfBrokenRules(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newModel(t, test.flaws, test.want...)
-			m.search(stoppedWith(stops[0]), m.steps(), func(*world, int) {})
+			m.search(stoppedWith(stops[0]), m.steps(), func(world, int) {})
 			if !m.done() {
 				t.Fatalf("the model has found %q, want %q", slices.Sorted(maps.Keys(m.faults)), test.want)
 			}

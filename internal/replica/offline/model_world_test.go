@@ -82,6 +82,10 @@ type note struct {
 }
 
 func noteOf(t *Tail) note {
+	if t == nil {
+		return note{}
+	}
+
 	batches := []byte(strings.Repeat(string(unlisted), int(t.Last())))
 	for _, b := range t.Batches {
 		batches[b.N-1] = b.Digest[0]
@@ -132,24 +136,30 @@ type host struct {
 	waived  disk   // waived is its disk at the time of a pending vote with --accept-loss.
 	holds   string // holds lists the requests that it has accepted, unless it has lost its disk since.
 
-	// These are its VoteRecord.
-	voted    outset
-	finished outset
-	kept     note
+	// These are its record. The log is kept apart from the other fields, so that hosts can be compared.
+	voted VoteRecord
+	kept  note
 }
 
+// record reads the host's record.
 func (h *host) record(flaws flaw) *VoteRecord {
-	v := &VoteRecord{}
-	if flaws&forgetsVotes == 0 {
-		v.Epoch = h.voted.epoch
-		v.State = h.voted.digest()
+	v := h.voted
+	v.Log = h.kept.tail()
+	if flaws&forgetsVotes != 0 {
+		v.Epoch = 0
+		v.State = crypto.Digest{}
 	}
-	if flaws&forgetsLog == 0 {
-		v.Finished = h.finished.epoch
-		v.First = uint64(len(h.finished.batches))
-		v.Log = h.kept.tail()
+	if flaws&forgetsLog != 0 {
+		v = VoteRecord{Epoch: v.Epoch, State: v.State}
 	}
-	return v
+	return &v
+}
+
+// save writes the host's record.
+func (h *host) save(v *VoteRecord) {
+	h.voted = *v
+	h.voted.Log = nil
+	h.kept = noteOf(v.Log)
 }
 
 // held returns the log that the host answers for.
@@ -223,7 +233,8 @@ func (m *model) seal(h *host, r sealRequest) bool {
 		next.epoch++
 	}
 
-	h.voted = next
+	h.voted.Epoch = next.epoch
+	h.voted.State = next.digest()
 	h.pending = ballot{state: next, own: !r.from.lent, log: noteOf(log), executed: executed}
 	h.pending.altered = r.from.altered && (!copied || m.flaws&keepsLentHistory != 0)
 	h.waived = disk{}
@@ -271,11 +282,10 @@ func (h *host) install(s outset, keep *Tail) {
 	h.config = s
 	h.pending = ballot{}
 	h.waived = disk{}
-	h.finished = s
-	h.kept = noteOf(keep)
-	if s.epoch > h.voted.epoch {
-		h.voted = s
-	}
+
+	record := h.record(0)
+	record.Finish(s.epoch, s.digest(), uint64(n), keep)
+	h.save(record)
 }
 
 // mayEnter reports whether a state is of a later epoch than the host's data, and no earlier one than its configuration.

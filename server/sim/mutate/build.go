@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,9 +27,21 @@ import "os"
 var activeMutation = os.Getenv(%q)
 `
 
-// buildSimulator builds the simulator's test binary in dir, with all the given mutations compiled in.
-func buildSimulator(dir string, all []mutation) (simulator, error) {
-	sources, err := mutatedSources(all)
+// simulatorPackage is the directory of the simulator, whose tests catch a mutation unless it names other ones.
+const simulatorPackage = "server/sim"
+
+// testPackage returns the directory of the tests that catch the mutation.
+func (m mutation) testPackage() string { return cmp.Or(m.pkg, simulatorPackage) }
+
+// buildTests builds the tests of a package in a new directory under dir, with all the mutations that they catch. Other
+// mutations are left out, so that the packages which they would change come from the build cache.
+func buildTests(dir, pkg string) (runner, error) {
+	own := slices.DeleteFunc(slices.Clone(mutations), func(m mutation) bool { return m.testPackage() != pkg })
+	sources, err := mutatedSources(own)
+	if err != nil {
+		return nil, err
+	}
+	dir, err = os.MkdirTemp(dir, "")
 	if err != nil {
 		return nil, err
 	}
@@ -36,13 +49,21 @@ func buildSimulator(dir string, all []mutation) (simulator, error) {
 	if err != nil {
 		return nil, err
 	}
-	binary := filepath.Join(dir, "sim.test")
-	build := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", binary, "./server/sim")
+
+	binary := filepath.Join(dir, "mutated.test")
+	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", overlay, "-o", binary, "./"+pkg)
 	if out, err := build.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("the mutated simulator does not build: %w\n%s", err, out)
+		return nil, fmt.Errorf("the mutated tests of %s do not build: %w\n%s", pkg, err, out)
+	}
+
+	// Only the first failure counts. The timeout turns a mutation that hangs into one that is not caught.
+	flags := []string{"-test.failfast", "-test.timeout=30m"}
+	if pkg == simulatorPackage {
+		flags = append(flags, "-violations=1")
 	}
 	return func(id string, args ...string) (string, bool) {
-		cmd := exec.Command(binary, args...)
+		cmd := exec.Command(binary, slices.Concat(flags, args)...)
+		cmd.Dir = pkg
 		cmd.Env = append(os.Environ(), mutationVariable+"="+id)
 		out, err := cmd.CombinedOutput()
 		if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -8,19 +9,19 @@ import (
 	"sync"
 )
 
-// A simulator runs the simulator's test binary with the mutation that has the given id, or
+// A runner runs the test binary of one package with the mutation that has the given id, or
 // with none if id is empty. It returns the output, and whether the tests passed.
-type simulator func(id string, args ...string) (output string, passed bool)
+type runner func(id string, args ...string) (output string, passed bool)
 
-// shareControlRuns returns a simulator that performs each run without a mutation only once. Many mutations are caught
+// shareControlRuns returns a runner that performs each run without a mutation only once. Many mutations are caught
 // by the same scenario or seed, and such a run always has the same outcome.
-func shareControlRuns(sim simulator) simulator {
+func shareControlRuns(tests runner) runner {
 	var runs sync.Map
 	return func(id string, args ...string) (string, bool) {
 		if id != "" {
-			return sim(id, args...)
+			return tests(id, args...)
 		}
-		once := sync.OnceValues(func() (string, bool) { return sim("", args...) })
+		once := sync.OnceValues(func() (string, bool) { return tests("", args...) })
 		run, _ := runs.LoadOrStore(strings.Join(args, " "), once)
 		return run.(func() (string, bool))()
 	}
@@ -28,7 +29,7 @@ func shareControlRuns(sim simulator) simulator {
 
 // A capture describes how a mutation was caught.
 type capture struct {
-	by       string // by is the name of an invariant, or "an assertion".
+	by       string // by is the name of an invariant, "an assertion" or "a check".
 	scenario string // scenario is the test that caught the mutation, or empty if a seed did.
 	seed     uint64
 }
@@ -68,22 +69,41 @@ func firstViolation(output string) (by string, ok bool) {
 	return "an assertion", assertionText.MatchString(found[2])
 }
 
-// catch runs the simulator with a mutation until it is caught. For a mutation without a
+// judge returns what has caught the mutation, given the output of a run that has failed. It returns an error if the run
+// has failed for another reason, such as a crash or a timeout.
+func (m mutation) judge(output string) (by string, err error) {
+	if m.pkg == "" {
+		by, ok := firstViolation(output)
+		if !ok {
+			return "", errors.New("the run fails, but not because of an invariant or an assertion")
+		}
+		return by, nil
+	}
+
+	// A test binary exits with 1 only if it has run to its end.
+	ended := strings.HasSuffix(output, "exit status 1\n")
+	if !ended || m.says == "" || !strings.Contains(output, m.says) {
+		return "", fmt.Errorf("the test must fail with the message %q, and must not crash", m.says)
+	}
+	return "a check", nil
+}
+
+// catch runs tests with a mutation until it is caught. For a mutation without a
 // scenario it tries the recorded seed, and then the seeds below limit.
-func catch(sim simulator, m mutation, recorded, limit uint64) (capture, error) {
+func catch(tests runner, m mutation, recorded, limit uint64) (capture, error) {
 	if m.scenario != "" {
-		by, err := confirm(sim, m.id, "-test.run", "^"+m.scenario+"$")
+		by, err := confirm(tests, m, "-test.run", "^"+m.scenario+"$")
 		return capture{by: by, scenario: m.scenario}, err
 	}
 	trySeed := func(seed uint64) (capture, error) {
-		by, err := confirm(sim, m.id, "-test.run", "^TestSeed$", "-seed", fmt.Sprint(seed))
+		by, err := confirm(tests, m, "-test.run", "^TestSeed$", "-seed", fmt.Sprint(seed))
 		return capture{by: by, seed: seed}, err
 	}
 	if c, err := trySeed(recorded); err == nil {
 		return c, nil
 	}
 	for first := uint64(0); first < limit; {
-		output, _ := sim(m.id, "-test.run", "^TestSeeds$", "-first", fmt.Sprint(first), "-seeds", fmt.Sprint(limit-first))
+		output, _ := tests(m.id, "-test.run", "^TestSeeds$", "-first", fmt.Sprint(first), "-seeds", fmt.Sprint(limit-first))
 		seed, found := lowestFailedSeed(output)
 		if !found {
 			return capture{}, fmt.Errorf("no violation in seeds %d to %d\n%s", first, limit-1, lastLines(output))
@@ -98,16 +118,16 @@ func catch(sim simulator, m mutation, recorded, limit uint64) (capture, error) {
 
 // confirm runs tests with a mutation and returns what caught it. The same tests must pass
 // without the mutation, or their failure would say nothing about it.
-func confirm(sim simulator, id string, args ...string) (by string, err error) {
-	output, passed := sim(id, args...)
+func confirm(tests runner, m mutation, args ...string) (by string, err error) {
+	output, passed := tests(m.id, args...)
 	if passed {
 		return "", fmt.Errorf("the run passes: %s", strings.Join(args, " "))
 	}
-	by, ok := firstViolation(output)
-	if !ok {
-		return "", fmt.Errorf("the run fails, but not because of an invariant or an assertion:\n%s", lastLines(output))
+	by, err = m.judge(output)
+	if err != nil {
+		return "", fmt.Errorf("%w:\n%s", err, lastLines(output))
 	}
-	if output, passed := sim("", args...); !passed {
+	if output, passed := tests("", args...); !passed {
 		return "", fmt.Errorf("the run also fails without the mutation:\n%s", lastLines(output))
 	}
 	return by, nil

@@ -1,13 +1,14 @@
-// Command mutate tests the simulator. It switches off one rule of the protocol at a time, and
-// expects the simulator to report a broken invariant or a failed assertion:
+// Command mutate tests the tests of safety. It switches off one rule at a time, and expects the
+// simulator to report a broken invariant or a failed assertion. For a rule that the simulator
+// does not run, such as those of a seal, it expects a named test to fail with a given message.
 //
 //	go run ./server/sim/mutate              all mutations
 //	go run ./server/sim/mutate m17 m18      some of them
 //	go run ./server/sim/mutate -update      record the seeds that catch them
 //
-// The simulator is built once, with all mutations in it, and an environment variable selects
-// one for each run. The sources do not change, because the compiler reads the mutated copies
-// through go build -overlay.
+// The tests of each package are built once, with all their mutations, and an environment variable
+// selects one for each run. The sources do not change, because the compiler reads the mutated
+// copies through go build -overlay. Every test that catches a mutation must pass without it.
 //
 // Each mutation is first tried with the seed that seeds.txt records for it. Changes to the
 // replica or the simulator alter what a seed does, so if that seed no longer catches the
@@ -56,14 +57,14 @@ func run(ids []string) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	sim, err := buildSimulator(dir, mutations)
+	runners, err := buildAll(dir, chosen)
 	if err != nil {
 		return err
 	}
 
 	missed := 0
 	searched := 0
-	for i, a := range catchAll(shareControlRuns(sim), chosen, seeds) {
+	for i, a := range catchAll(runners, chosen, seeds) {
 		m := chosen[i]
 		recorded, known := seeds[m.id]
 		switch {
@@ -86,6 +87,24 @@ func run(ids []string) error {
 	return err
 }
 
+// buildAll builds the tests that the chosen mutations need, and returns them by package.
+func buildAll(dir string, chosen []mutation) (map[string]runner, error) {
+	runners := make(map[string]runner)
+	for _, m := range chosen {
+		pkg := m.testPackage()
+		if runners[pkg] != nil {
+			continue
+		}
+
+		tests, err := buildTests(dir, pkg)
+		if err != nil {
+			return nil, err
+		}
+		runners[pkg] = shareControlRuns(tests)
+	}
+	return runners, nil
+}
+
 // An attempt is the outcome of trying to catch one mutation.
 type attempt struct {
 	capture
@@ -93,7 +112,7 @@ type attempt struct {
 }
 
 // catchAll tries the mutations on all cores, and prints each outcome as soon as it is known.
-func catchAll(sim simulator, chosen []mutation, seeds map[string]uint64) []attempt {
+func catchAll(runners map[string]runner, chosen []mutation, seeds map[string]uint64) []attempt {
 	attempts := make([]attempt, len(chosen))
 	cores := make(chan struct{}, runtime.GOMAXPROCS(0))
 	var workers sync.WaitGroup
@@ -102,7 +121,7 @@ func catchAll(sim simulator, chosen []mutation, seeds map[string]uint64) []attem
 		workers.Go(func() {
 			defer func() { <-cores }()
 			start := time.Now()
-			c, err := catch(sim, m, seeds[m.id], *searchLimit)
+			c, err := catch(runners[m.testPackage()], m, seeds[m.id], *searchLimit)
 			attempts[i] = attempt{capture: c, err: err}
 			outcome := c.String()
 			if err != nil {
@@ -124,7 +143,7 @@ func choose(ids []string) ([]mutation, error) {
 	for _, id := range ids {
 		i := slices.IndexFunc(mutations, func(m mutation) bool { return m.id == id })
 		if i < 0 {
-			return nil, fmt.Errorf("unknown mutation %q; server/sim/mutate/mutations.go lists them", id)
+			return nil, fmt.Errorf("unknown mutation %q; the files in server/sim/mutate list them", id)
 		}
 		chosen = append(chosen, mutations[i])
 	}

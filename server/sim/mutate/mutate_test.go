@@ -31,6 +31,9 @@ func TestEveryMutationApplies(t *testing.T) {
 			t.Errorf("two mutations have the id %s", m.id)
 		}
 		seen[m.id] = true
+		if m.pkg != "" && (m.scenario == "" || m.says == "") {
+			t.Errorf("%s must name a test in %s, and the message with which it fails", m.id, m.pkg)
+		}
 		if _, ok := seeds[m.id]; !ok && m.scenario == "" {
 			t.Errorf("%s has no recorded seed; run: go run ./server/sim/mutate -update %[1]s", m.id)
 		}
@@ -108,6 +111,8 @@ func report(seed uint64, invariant, text string, at time.Duration) string {
 
 var crash = report(3, "I26", "replica 1 panics: runtime error: index out of range [4] with length 4", time.Second)
 
+const timeout = "panic: test timed out after 30m0s\nexit status 2\n"
+
 func TestOnlyInvariantsAndAssertionsCatchAMutation(t *testing.T) {
 	for _, c := range []struct{ name, output, want string }{
 		{"a safety invariant", report(3, "I8", "two digests", 250*time.Microsecond), "I8"},
@@ -122,6 +127,7 @@ func TestOnlyInvariantsAndAssertionsCatchAMutation(t *testing.T) {
 			"seed 3: 12 deliveries, 0 requests\nthe run did too little to be meaningful\nFAIL", ""},
 		{"a test that is named after an invariant", "--- FAIL: TestL7AFlood\nI7 was never checked\nFAIL", ""},
 		{"a killed process", "signal: killed", ""},
+		{"a timeout", timeout, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			fake := func(id string, _ ...string) (string, bool) { return c.output, id == "" }
@@ -130,6 +136,26 @@ func TestOnlyInvariantsAndAssertionsCatchAMutation(t *testing.T) {
 				t.Errorf("caught by %q (%v), want %q", got.by, err, c.want)
 			}
 		})
+	}
+}
+
+func TestAnOrdinaryTestMustFailWithItsMessage(t *testing.T) {
+	const failure = "--- FAIL: TestSeal\n    seal_test.go:9: a write is lost\n"
+	for _, c := range []struct {
+		name, output string
+		caught       bool
+	}{
+		{name: "the message", output: failure + "FAIL\nexit status 1\n", caught: true},
+		{name: "another message", output: "--- FAIL: TestSeal\n    seal_test.go:5: disk full\nFAIL\nexit status 1\n"},
+		{name: "a crash", output: failure + "panic: runtime error: invalid memory address\nexit status 2\n"},
+		{name: "a timeout", output: failure + timeout},
+		{name: "a killed process", output: failure + "signal: killed\n"},
+	} {
+		fake := func(id string, _ ...string) (string, bool) { return c.output, id == "" }
+		_, err := catch(fake, mutation{id: "m", pkg: "seal", scenario: "TestSeal", says: "a write is lost"}, 0, 0)
+		if (err == nil) != c.caught {
+			t.Errorf("%s: got the error %v, but want the mutation to be caught: %t", c.name, err, c.caught)
+		}
 	}
 }
 
@@ -177,7 +203,7 @@ func TestMutationsShareTheirRunsWithoutAMutation(t *testing.T) {
 		}
 		return report(0, "I8", "two digests", 0), id == "" && args[1] == "^TestSound$"
 	}
-	attempts := catchAll(shareControlRuns(fake), []mutation{
+	attempts := catchAll(map[string]runner{simulatorPackage: shareControlRuns(fake)}, []mutation{
 		{id: "a", scenario: "TestSound"}, {id: "b", scenario: "TestBroken"}, {id: "c", scenario: "TestSound"},
 	}, nil)
 	if attempts[0].err != nil || attempts[1].err == nil || attempts[2].err != nil || controls.Load() != 2 {
