@@ -18,6 +18,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
@@ -218,7 +219,7 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	switch signer := key(g.Signer()); {
 	case !revokesItself && a.isRevocationID(signer, string(g.Client)):
 		return known, fmt.Errorf("client %q may only revoke %q, with a single request", g.Client, a.names[signer])
-	case !a.admins[signer] && !g.OnlyGrants():
+	case !a.admins[signer] && !idempotency.HolderMaySend(g, a.version):
 		return known, fmt.Errorf("the admin right allows %q to grant and revoke, and nothing else: "+
 			"this request needs a key that is listed under admins", a.names[signer])
 	// A replica that runs an earlier release would ban any peer that relayed an administrator's vote on a proposal.

@@ -132,6 +132,7 @@ func (e *Engine) reassignClients(
 	leaving []string, renamed map[string]string, act request.Act, n uint64, out *Output,
 ) (acts []request.Act) {
 	e.voidGrantsFor(leaving, renamed)
+	e.keys.Rename(renamed)
 
 	all := e.Grants()
 	limit := e.grantableIDs(&request.Grant{})

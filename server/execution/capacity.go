@@ -11,7 +11,7 @@ type Capacity struct {
 	Clients request.Quota            // If clients have keys, this counts the entries that are reserved.
 	IDs     map[string]request.Quota // IDs holds the nearly full quotas of client ids, by name.
 
-	// IdempotencyShare is measured in bytes, for IdempotencyName, which is the name that is closest to its limit.
+	// IdempotencyShare is measured in bytes, for IdempotencyName, which is the name that uses the most.
 	IdempotencyShare request.Quota
 	IdempotencyName  string
 	IdempotencyKeys  int // IdempotencyKeys is the number of idempotency keys of all names.
@@ -19,7 +19,7 @@ type Capacity struct {
 
 // Capacity returns the current use of the limits.
 func (e *Engine) Capacity() Capacity {
-	keys := e.keys.Usage(e.keyLimits())
+	keys := e.keys.Usage(e.lastTimeUS)
 	capacity := Capacity{
 		State:   request.Quota{Used: e.chargedBytes(), Most: e.cfg.MaxStateBytes},
 		Clients: request.Quota{Used: e.Clients(), Most: e.cfg.MaxClients},

@@ -123,6 +123,9 @@ type Engine struct {
 	latest     cachedParams // see latestParams
 	leavers    []int        // the replicas that epochs.now lists as rules.Leaving, unless it is nil
 
+	keysHolder // lets package keytable find keys
+	keyHost    *keyHost
+
 	run       batchRun // the working memory for the batch being executed
 	out       Output   // the output of that batch
 	history   history

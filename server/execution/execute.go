@@ -10,6 +10,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/clienttable"
+	"github.com/pbft-go/pbft/internal/replica/keytable"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -142,7 +143,8 @@ type batchRequest struct {
 	read      bool                // whether the request is a read that is answered now
 	retires   bool                // whether the request retires its client id
 	config    *request.ConfigOp   // the administrative operation to execute, or nil
-	signer    *publicKey          // the key that signed config, or a program's operation
+	retention []byte              // the operation on a retention to execute, or nil
+	signer    *publicKey          // the key that signed config, retention, or a program's operation
 	verdict   idempotency.Verdict // what the request's idempotency key has decided, if it has one
 	original  int                 // the index of an earlier copy of the request in this batch, or -1
 }
@@ -219,7 +221,9 @@ func (e *Engine) executeBatch(exec *consensus.Exec, out *Output, entry *LogEntry
 
 	// The application gets all its operations in one call, so every request is admitted before the first one runs.
 	e.makeBlocks(exec.Batch, out)
-	e.keys.Begin(exec.N, exec.TimeUS, e.keyLimits(), int(exec.Batch.Header.Count))
+	e.keys.Begin(keytable.Batch{
+		N: exec.N, TimeUS: exec.TimeUS, PreviousUS: e.lastTimeUS, Requests: int(exec.Batch.Header.Count),
+	})
 	e.admitRequests(exec.Batch, exec.N, out)
 	e.applyOperations(exec, out)
 	e.storeResults(exec, entry, out)
@@ -307,6 +311,11 @@ func (e *Engine) admitRequests(batch *message.Batch, n uint64, out *Output) {
 			switch {
 			case fresh && req.Retires() && e.clients.MayRetire(client):
 				item.retires = true
+			case fresh && e.concernsRetention(&req):
+				item.retention = req.Op
+				if e.cfg.Limits.Signed {
+					item.signer = (*publicKey)(group.Signer())
+				}
 			case fresh && req.Key != nil && !e.admitKey(item, group, req):
 				result.Status = request.StatusRejected
 			case fresh && req.Kind == request.KindOperation:
@@ -415,14 +424,16 @@ func (e *Engine) storeResults(exec *consensus.Exec, entry *LogEntry, out *Output
 			e.charge(item.client.Name(), 1, 0)
 		case item.retires:
 			item.result.Value = []byte(e.clients.Retire(item.client))
+		case item.retention != nil:
+			item.result.Value = []byte(resultOf(e.executeRetention(item, exec.TimeUS)))
 		case item.original >= 0:
 			*item.result = *run.requests[item.original].result
 		}
 
-		// The history does not list a retirement as executed, because its readers would mistake it for an operation that
-		// the application has seen.
+		// The history does not list a retirement or an operation on a retention as executed, because its readers would
+		// mistake it for an operation that the application has seen.
 		executed := item.operation || item.read || item.config != nil
-		if executed || item.retires {
+		if executed || item.retires || item.retention != nil {
 			e.clients.StoreResult(item.client, item.result.Number, item.result.Value)
 		}
 		e.storeVerdict(item)

@@ -1,9 +1,11 @@
 package execution
 
 import (
+	"bytes"
 	"slices"
 	"time"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -13,13 +15,67 @@ import (
 
 // This file connects the engine to the table of idempotency keys, which package keytable implements.
 
-// keyMarks implements keytable.Marks.
-type keyMarks struct{ *merkle.Store }
-
-func (m keyMarks) DeleteMark(key []byte) { merkle.DeleteMark(m.Store, key) }
+// keysHolder gives the embedded field an unexported name.
+type keysHolder = keytable.Holder
 
 // loadKeys rebuilds the table after the store's content has been replaced.
-func (e *Engine) loadKeys() { e.keys = keytable.Load(keyMarks{e.store}, e.cfg.Limits.Signed) }
+func (e *Engine) loadKeys() {
+	e.keyHost = &keyHost{Store: e.store, engine: e}
+	e.keys = keytable.Load(e.keyHost)
+	e.keysHolder = keytable.Hold(e.keys)
+}
+
+// keyHost implements keytable.Host.
+type keyHost struct {
+	*merkle.Store
+	engine *Engine
+
+	// Reading the settings is expensive, and a full table asks about organisations for every attempt.
+	settings      []byte
+	organisations []string
+	adminOwners   map[string]string // adminOwners holds the organisation of each administrator's scope.
+}
+
+func (h *keyHost) DeleteMark(key []byte) { merkle.DeleteMark(h.Store, key) }
+
+func (h *keyHost) Settings() keytable.Settings {
+	e := h.engine
+	return keytable.Settings{KeyLimits: e.keyLimits(), Version: e.cfg.RulesVersion, Signed: e.cfg.Limits.Signed}
+}
+
+func (h *keyHost) Organisations() int {
+	h.readOwners()
+	return len(h.organisations)
+}
+
+func (h *keyHost) OrganisationOf(name string) string {
+	h.readOwners()
+	if request.NameOf(name) == request.AdminClient {
+		return h.adminOwners[name]
+	}
+
+	if owner := OrganisationOf(h.engine, name); slices.Contains(h.organisations, owner) {
+		return owner
+	}
+	return ""
+}
+
+func (h *keyHost) readOwners() {
+	settings := h.engine.latestSettings()
+	if bytes.Equal(settings, h.settings) {
+		return
+	}
+
+	// The replicas that wait for their removal are listed like an organisation.
+	owners := rules.OwnersOf(settings)
+	h.settings = settings
+	h.organisations = slices.DeleteFunc(owners.Names(), func(name string) bool { return name == rules.Leaving })
+
+	h.adminOwners = map[string]string{}
+	for _, key := range h.engine.latestParams().Admins {
+		h.adminOwners[request.AdminID(key)] = owners[crypto.FormatPublicKey(key[:])]
+	}
+}
 
 func (e *Engine) keyLimits() rules.KeyLimits {
 	retention := time.Duration(e.cfg.IdempotencySeconds) * time.Second

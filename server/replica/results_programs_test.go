@@ -46,7 +46,5 @@ func (r *vectorRun) doForPrograms(verb string, args []string) string {
 		s := e.CheckpointState(last)
 		return fmt.Sprintf("application %s, clients %s, history %s", s.AppRoot, s.ClientsRoot, s.HistoryRoot)
 	}
-
-	r.t.Fatalf("unknown command: %s", verb)
-	return ""
+	return r.doForKeys(verb, args)
 }

@@ -62,6 +62,7 @@ type vectorRun struct {
 	signer int    // signer is the index of the key that signs the requests.
 	client string // client is the client ID that the requests carry.
 	waitUS int64  // waitUS is the time waited so far, in addition to one microsecond per batch.
+	header []byte // header is set while an attempt with an idempotency key is being ordered.
 }
 
 // vectorKey returns key i. Keys 0 to 4 are the replicas', and key 9 is the administrator's.
@@ -207,6 +208,7 @@ func (r *vectorRun) start(application string, options []string) string {
 		r.file.RulesVersion = 5
 		r.file.MaxBatch = 256
 	}
+	r.configureKeys(options)
 	r.signer, r.client = 9, request.AdminClient
 	if slices.Contains(options, "zero-cluster-id") {
 		r.file.ClusterID = crypto.ClusterID{}
@@ -294,10 +296,13 @@ func (r *vectorRun) order(kind request.Kind, ops ...[]byte) string {
 	// The engine reads only the key that precedes the signature, and leaves verification to its caller.
 	g := request.Group{Client: r.client, Session: 1, Signature: make([]byte, request.GroupSignatureSize)}
 	copy(g.Signature, vectorKey(r.signer))
+	if !r.file.Signed() {
+		g.Signature = nil
+	}
 	for _, op := range ops {
 		r.number++
 		g.Requests = append(g.Requests,
-			request.Request{Number: r.number, Kind: kind, Op: op, ClientTime: request.NoClientTime})
+			request.Request{Number: r.number, Kind: kind, Op: op, ClientTime: request.NoClientTime, Key: r.header})
 	}
 	view, err := request.ParseGroup(g.Append(nil))
 	if err != nil {

@@ -40,7 +40,7 @@
 //   - network.go, bandwidth.go, faults.go: message delivery and injected faults
 //   - client.go, client_replies.go, reads.go: correct clients
 //   - timers.go: an application with timers, and its invariants I40, I41 and L20
-//   - idempotency.go: clients that name their writes, and the invariants I70 to I72
+//   - idempotency.go: clients that name their writes, and the invariants I70 to I73
 //   - authority.go, board.go: administrators
 //   - keys.go, verify.go: symbolic signatures and the verification of messages
 //   - history.go, decide.go: the models with which the checker compares the replicas

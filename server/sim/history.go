@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -129,7 +130,7 @@ func newHistory(w *world) history {
 		app: p.application(), window: uint64(p.ClientWindow),
 		state:  modelState{entries: map[string][]byte{}, timers: map[string]int64{}, limit: p.StateBytes},
 		values: firstValues(), rights: newRights(w),
-		keys: keyHistory{madeAtUS: map[requestKey]int64{}, runs: map[namedWrite]firstRun{}},
+		keys: newKeyHistory(w),
 	}
 }
 
@@ -155,7 +156,8 @@ func (h *history) run(
 	var ran []*outcome
 	var reads []orderedRead // These are answered after the operations.
 	var r request.Request
-	var changes []adminRequest // These take effect after the batch.
+	var changes, retentions []adminRequest // These take effect after the batch.
+	h.keys.age(x)
 	for i := range x.Batch.Groups {
 		g := &x.Batch.Groups[i]
 		if _, rejoins := g.Rejoin(); rejoins || !h.rights.allows(g) {
@@ -192,6 +194,10 @@ func (h *history) run(
 					changes = append(changes, adminRequest{key: key, signer: request.Key(g.Signer()), op: r.Op})
 					break
 				}
+				if idempotency.ConcernsRetention(&r) {
+					retentions = append(retentions, adminRequest{key: key, op: r.Op})
+					break
+				}
 				if r.Kind == request.KindRead {
 					reads = append(reads, orderedRead{op: r.Op, outcome: m.outcome})
 					break
@@ -205,6 +211,9 @@ func (h *history) run(
 	}
 	for _, req := range changes {
 		h.rights.apply(req, h.answers[req.key])
+	}
+	for _, req := range retentions {
+		h.answers[req.key].value = h.keys.setRetention(x, req.key.client, req.op)
 	}
 	h.fire(&batch, x.Batch.Header.WallUS)
 	if len(ran)+len(batch.Timers) > 0 {

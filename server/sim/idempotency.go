@@ -2,8 +2,10 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -15,12 +17,15 @@ import (
 
 // In some scenarios, every request of the clients is an attempt at one of a few named writes. The checker does not
 // predict the verdicts, because a key may be forgotten at any time after its retention. It checks what callers are
-// promised instead (I70 to I72).
+// promised instead (I70 to I73).
 
 // keysPlan describes the clients' idempotency keys.
 type keysPlan struct {
 	keys   int // keys is the number of keys from which each client draws, or 0 if the clients use none.
 	limits rules.KeyLimits
+
+	// retentions lists what all clients but the first set their own retentions to, now and then.
+	retentions []time.Duration
 }
 
 // A namedWrite is a key within its scope.
@@ -34,17 +39,95 @@ type firstRun struct {
 	request requestKey
 	op      string
 	timeUS  int64
+
+	reprieveUS int64  // reprieveUS is the time until which a gap in service protects the key.
+	outlivedIn uint64 // outlivedIn is the first batch after which the key need not be remembered, or 0.
 }
 
 // keyHistory is the checker's record of the named writes.
 type keyHistory struct {
-	madeAtUS map[requestKey]int64 // madeAtUS holds the agreed time at which each attempt was made.
-	runs     map[namedWrite]firstRun
+	w          *world
+	runs       map[namedWrite]*firstRun
+	retentions map[string]idempotency.Retention // retentions holds those that have been set, by scope.
+	expiring   map[string]bool                  // expiring holds the scopes in which a key has outlived its retention.
+	lastUS     int64
+}
+
+func newKeyHistory(w *world) keyHistory {
+	return keyHistory{
+		w: w, runs: map[namedWrite]*firstRun{}, retentions: map[string]idempotency.Retention{}, expiring: map[string]bool{},
+	}
+}
+
+func (h *keyHistory) scopeOf(client string) string {
+	if !h.w.plan.Limits.Signed {
+		return ""
+	}
+	return client
+}
+
+func (h *keyHistory) retentionOf(scope string) idempotency.Retention {
+	r := h.retentions[scope]
+	r.Cluster = h.w.plan.keys.limits.WithDefaults().Retention
+	return r
+}
+
+// age notes which keys need not be remembered any more in a batch.
+func (h *keyHistory) age(x *consensus.Exec) {
+	const gap, reprieve = 20 * time.Second, 10 * time.Minute
+	afterGap := x.TimeUS-h.lastUS >= gap.Microseconds()
+	h.lastUS = x.TimeUS
+
+	for write, run := range h.runs { //maporder: each key is judged on its own
+		if run.outlivedIn != 0 {
+			continue
+		}
+		if afterGap && run.reprieveUS == 0 {
+			run.reprieveUS = x.TimeUS + reprieve.Microseconds()
+			h.w.cover.add("attempts: key reprieved")
+		}
+
+		if x.TimeUS >= max(run.timeUS+h.retentionOf(write.scope).InForce().Microseconds(), run.reprieveUS) {
+			run.outlivedIn = x.N
+			h.expiring[write.scope] = true
+		}
+	}
+}
+
+// setRetention executes a client's operation on its own retention, and returns the result.
+func (h *keyHistory) setRetention(x *consensus.Exec, client string, op []byte) []byte {
+	scope := h.scopeOf(client)
+	change, _ := idempotency.ParseRetentionOp(op)
+	before := h.retentionOf(scope)
+	if change.Changes != before.Changes {
+		h.w.cover.add("retentions: late change refused")
+		return []byte(rules.Refusal(rules.RetentionChanged.Err(scope)))
+	}
+
+	after := idempotency.Retention{Own: change.Own, Cluster: before.Cluster, Changes: before.Changes + 1}
+	h.retentions[scope] = after
+	if after.InForce() < before.InForce() {
+		h.w.cover.add("retentions: shortened")
+		for write, run := range h.runs { //maporder: each key is changed on its own
+			if write.scope == scope {
+				run.reprieveUS = 0
+			}
+		}
+		h.age(x)
+	}
+	return []byte(after.Result())
 }
 
 // makeAttempt turns a new request into an attempt, if the plan has keys.
 func (c *client) makeAttempt(r *operation) {
 	if c.w.plan.keys.keys == 0 {
+		return
+	}
+
+	hist := &c.w.check.history
+	if choices := c.w.plan.keys.retentions; len(choices) > 0 && c != c.w.clients[0] && c.w.rnd.IntN(6) == 0 {
+		changes := hist.keys.retentionOf(hist.keys.scopeOf(c.name)).Changes
+		r.op = idempotency.RetentionOp{Set: true, Own: choices[c.w.rnd.IntN(len(choices))], Changes: changes}.Bytes()
 		return
 	}
 
@@ -55,9 +138,7 @@ func (c *client) makeAttempt(r *operation) {
 	}
 
 	// A real client asks the replicas for a recent batch.
-	hist := &c.w.check.history
 	r.key = idempotency.Header{Key: idempotency.DigestOf(fmt.Sprint(key)), Since: uint64(len(hist.entries))}.Bytes()
-	hist.keys.madeAtUS[requestKey{client: c.name, number: r.number}] = hist.lastUS
 }
 
 // withheld reports whether a liar takes a new group, and never answers it. Its client then gives the attempts up.
@@ -70,6 +151,9 @@ func (c *client) withheld(g request.GroupView) bool {
 		for _, b := range l.behaviours {
 			if w, ok := b.(*withholding); ok {
 				limits := l.Plan.keys.limits
+				if choices := l.Plan.keys.retentions; len(choices) > 0 {
+					limits.Retention = slices.Max(choices)
+				}
 				delay := c.w.rnd.Int64N((limits.Retention + 3*limits.Grace()).Microseconds())
 				w.held = append(w.held, heldGroup{group: g, dueAt: c.w.now + delay})
 				c.outstanding = c.outstanding[:len(c.outstanding)-g.Count]
@@ -115,36 +199,35 @@ func (k *checker) verdictOn(
 	}
 
 	id := requestKey{client: string(g.Client), number: r.Number}
-	write := namedWrite{key: idempotency.HeaderOf(r).Key}
-	if k.w.plan.Limits.Signed {
-		write.scope = id.client
-	}
-
 	hist := &k.history.keys
+	header := idempotency.HeaderOf(r)
+	write := namedWrite{scope: hist.scopeOf(id.client), key: header.Key}
+
 	verdict := idempotency.VerdictOf(firstResult(out, g, r.Number))
-	first, ran := hist.runs[write]
+	first := hist.runs[write]
 	k.w.cover.add("attempts: " + [...]string{"executed", "repeated", "reused", "full", "stale"}[verdict.Code])
 
 	// The attempt must find its key if it was made during the retention. Only one that comes late may be stale instead.
-	keptUntilUS := first.timeUS + k.w.plan.keys.limits.Retention.Microseconds()
 	known := verdict.Code == idempotency.Repeated || verdict.Code == idempotency.Reused
 	switch {
 	case known:
-		k.checkKnown(x, id, r, verdict, first)
-	case ran && (x.TimeUS < keptUntilUS || (verdict.Code == 0 && hist.madeAtUS[id] < keptUntilUS)):
+		k.checkKnown(x, id, r, verdict, cmp.Or(first, &firstRun{}))
+	case first != nil && (first.outlivedIn == 0 || (verdict.Code == 0 && header.Since < first.outlivedIn)):
 		k.fail("I70", "batch %d does not know the key of %v, which was used at time %d", x.N, id, first.timeUS)
+	case verdict.Code == idempotency.Stale && !hist.expiring[write.scope]:
+		k.fail("I73", "batch %d finds %v stale, although none of that client's keys has expired", x.N, id)
 	case verdict.Code == 0:
-		if ran {
+		if first != nil {
 			k.w.cover.add("attempts: executed after expiry")
 		}
-		hist.runs[write] = firstRun{request: id, op: string(r.Op), timeUS: x.TimeUS}
+		hist.runs[write] = &firstRun{request: id, op: string(r.Op), timeUS: x.TimeUS}
 	}
 	return verdict.Code
 }
 
 // checkKnown checks a verdict which says that an attempt's key has been used (I71).
 func (k *checker) checkKnown(
-	x *consensus.Exec, id requestKey, r *request.Request, v idempotency.Verdict, first firstRun,
+	x *consensus.Exec, id requestKey, r *request.Request, v idempotency.Verdict, first *firstRun,
 ) {
 	o := k.history.answers[first.request]
 	switch {

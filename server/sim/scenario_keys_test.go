@@ -78,6 +78,27 @@ func TestAWithheldAttemptIsNotExecutedAfterItsKeyHasExpired(t *testing.T) {
 	}, "attempts: stale", "attempts: executed after expiry")
 }
 
+func TestRetentionsDifferAndChangeBesideALiarThatWithholdsAttempts(t *testing.T) {
+	t.Parallel()
+	runWithKeys(t, func(p *Plan) {
+		slowly(p)
+		p.keys.limits.Retention = time.Hour
+		p.keys.retentions = []time.Duration{0, time.Second, time.Second, 3 * time.Second, 8 * time.Second}
+		p.Liars = []LiarPlan{{Replica: 2, Behaviours: []string{withholdsAttempts}}}
+		p.Durable = true
+		p.Faults = []Fault{{Kind: Reboot, At: 40_000_000, Until: 41_000_000, Nodes: []int{3}}}
+	}, "attempts: stale", "attempts: executed after expiry", "retentions: shortened", "retentions: late change refused")
+}
+
+func TestAnOutageDoesNotUseUpTheRetention(t *testing.T) {
+	t.Parallel()
+	runWithKeys(t, func(p *Plan) {
+		slowly(p)
+		p.keys.keys, p.End, p.Durable = 30, 100_000_000, true
+		p.Faults = []Fault{{Kind: Reboot, At: 10_000_000, Until: 40_000_000, Nodes: []int{0, 1, 2, 3}}}
+	}, "attempts: key reprieved", "attempts: repeated")
+}
+
 func TestAFullTableRefusesNewKeysAndAnswersKnownOnes(t *testing.T) {
 	t.Parallel()
 	runWithKeys(t, func(p *Plan) {

@@ -58,9 +58,12 @@ func ParseShortage(b []byte) *Shortage {
 // leastShare is the smallest share, in bytes, that has room for the largest key beside another.
 const leastShare = 512
 
+// passes reports whether the retention suits the name's rate, and only the keys from before are in the way.
+func (s *Shortage) passes() bool { return s.Wait > 0 && s.HalfFill >= s.Retention }
+
 // Advice returns a retention under which the name's keys would fit, or 0 if no shorter retention would help.
 func (s *Shortage) Advice() time.Duration {
-	if s.Held == 0 || s.Share < leastShare {
+	if s.Held == 0 || s.Share < leastShare || s.passes() {
 		return 0
 	}
 	return Advise(s.HalfFill, s.Retention)
@@ -88,6 +91,8 @@ func (s *Shortage) Explain() string {
 	case advice > 0:
 		text += fmt.Sprintf(`; keys are remembered for %s, and %s can make room with "%s"`,
 			DurationText(s.Retention), who, RetentionCommand(s.Name, advice))
+	case s.passes():
+		text += ", so try again then"
 	case s.Share < leastShare:
 		text += `; other clients have filled the memory, and "pbft status" shows how to make room`
 	default:

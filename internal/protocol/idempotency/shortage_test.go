@@ -36,6 +36,7 @@ func TestARefusalNamesARemedyThatHelpsItsCaller(t *testing.T) {
 		`"pbft retention -- -x 1h"`:         func(s *Shortage) { s.Name = "-x" },
 		`"pbft retention 'a;$(b)' 1h"`:      func(s *Shortage) { s.Name = "a;$(b)" },
 		"expire in about 9 minutes":         func(s *Shortage) { s.Wait = 9 * time.Minute },
+		"so try again then":                 func(s *Shortage) { s.Retention, s.Wait = time.Hour, time.Minute },
 		"raise idempotency_memory":          func(s *Shortage) { s.Retention = 10 * time.Second },
 		"other clients have filled the mem": func(s *Shortage) { s.Share = 0 },
 	} {

@@ -49,4 +49,5 @@
 //	version6.go  the JSON form of the application kv (since version 6)
 //	version7.go  reads that are ordered as reads (since version 7)
 //	keys.go      the settings for idempotency keys (since version 7)
+//	version8.go  a retention of idempotency keys for each name (since version 8)
 package rules

@@ -3,6 +3,7 @@ package clienttable
 import (
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/message"
@@ -81,11 +82,12 @@ func (t *Table) authorizeAdmin(g *request.GroupView, latest *message.Params) boo
 		return adminRules.Allow(key, string(g.Client))
 	}
 
-	// Any other signer must be a holder of the admin right, who from version 1 on may only grant and revoke.
+	// Any other signer must be a holder of the admin right, who from version 1 on may only look after clients.
 	if !t.grants.holders[key] || !t.sparesAdmins(g, 0, latest) {
 		return false
 	}
-	return adminRules.Allow(key, string(g.Client)) && (adminRules.Version == 0 || g.OnlyGrants())
+	mayBeSent := adminRules.Version == 0 || idempotency.HolderMaySend(g, t.cfg.RulesVersion)
+	return adminRules.Allow(key, string(g.Client)) && mayBeSent
 }
 
 // sparesAdmins reports whether a holder's group leaves the administrators their client ids and numbers. added is the

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
@@ -12,40 +13,109 @@ import (
 // pageKeys is the maximum number of keys in a page. A look-up reads through one page.
 const pageKeys = 16
 
-// headKey names the mark that holds the head. The pages add their serial numbers to it.
-var headKey = []byte("K")
+// headKey names the mark that holds the head. An account adds its slot to that, and a page also its serial number.
+var headKey = []byte("Q")
 
-func pageKey(serial uint64) []byte {
-	return binary.BigEndian.AppendUint64(slices.Clip(headKey), serial)
-}
+func accountKey(slot uint64) []byte { return crypto.AppendU64(slices.Clip(headKey), slot) }
 
-// A head says which pages exist, and which of them have expired.
+func ownPageKey(slot, serial uint64) []byte { return crypto.AppendU64(accountKey(slot), serial) }
+
+// A head holds what belongs to no account.
 type head struct {
-	first, next uint64 // The serial numbers of the pages are in [first, next).
-
-	cutoffUS int64  // The pages up to this time have expired.
-	floor    uint64 // Attempts that predate this batch cannot add a key.
-
-	nextCutoffUS int64
-	nextFloor    uint64
-	notedUS      int64 // notedUS is the time of the batch nextFloor.
+	accounts  uint64 // accounts is the number of stored accounts, whose slots begin at 1.
+	resumedUS int64  // resumedUS is the time of the first batch after the latest gap.
 }
 
-func (h *head) bytes() (b []byte) {
-	for _, x := range []uint64{
-		h.first, h.next, uint64(h.cutoffUS), h.floor, uint64(h.nextCutoffUS), h.nextFloor, uint64(h.notedUS),
-	} {
+func (h *head) bytes() []byte { return appendNumbers(nil, h.accounts, uint64(h.resumedUS)) }
+
+func readHead(host Host) head {
+	b, _ := host.Mark(headKey) // A missing mark reads as zeros.
+	r := crypto.NewReader(b)
+	return head{accounts: r.U64(), resumedUS: int64(r.U64())}
+}
+
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, x := range numbers {
 		b = crypto.AppendU64(b, x)
 	}
 	return b
 }
 
-func readHead(marks Marks) head {
-	b, _ := marks.Mark(headKey) // A missing mark reads as zeros.
+// store writes an account's mark.
+func (t *Table) store(a *account) {
+	b := crypto.AppendString(make([]byte, 0, 256), a.name)
+	b = appendNumbers(b, a.first, a.next)
+	b = appendNumbers(b, uint64(a.retention/time.Second), a.changes, uint64(a.shortenedUS))
+	b = appendNumbers(b, uint64(a.cutoffUS), a.floor)
+
+	n := &a.notice
+	b = appendNumbers(b, n.batch, uint64(n.givenUS), uint64(n.cutoffUS), uint64(n.dueUS), n.extensions)
+
+	b = appendNumbers(b, uint64(a.reserved))
+	t.host.ForceMark(accountKey(a.slot), crypto.AppendString(b, a.organisation))
+}
+
+// loadAccount reads an account with its pages, and reports whether it exists.
+func (t *Table) loadAccount(slot uint64) bool {
+	b, ok := t.host.Mark(accountKey(slot))
+	if !ok {
+		return false
+	}
+
 	r := crypto.NewReader(b)
-	return head{
-		first: r.U64(), next: r.U64(), cutoffUS: int64(r.U64()), floor: r.U64(),
-		nextCutoffUS: int64(r.U64()), nextFloor: r.U64(), notedUS: int64(r.U64()),
+	a := t.account(string(r.Bytes()))
+	a.slot = slot
+	a.ledger = ledger{
+		first: r.U64(), next: r.U64(),
+		retention: time.Duration(r.U64()) * time.Second, changes: r.U64(), shortenedUS: int64(r.U64()),
+		cutoffUS: int64(r.U64()), floor: r.U64(),
+		notice: notice{
+			batch: r.U64(), givenUS: int64(r.U64()), cutoffUS: int64(r.U64()), dueUS: int64(r.U64()), extensions: r.U64(),
+		},
+		reserved: int(r.U64()), organisation: string(r.Bytes()),
+	}
+	t.reserve.add(a.organisation, a.reserved)
+
+	for serial := a.first; serial < a.next; serial++ {
+		p, ok := t.page(ownPageKey(slot, serial))
+		if !ok {
+			break // No replica writes such an account, but a backup could claim any number of pages.
+		}
+
+		bytes := 0
+		for e, encoded := range p.entries() {
+			t.pageOf[e.id] = ownRef(serial)
+			bytes += chargeFor(encoded)
+		}
+		a.push(bytes)
+		t.charge(a, bytes)
+	}
+
+	t.uncharge(a)
+	t.schedule(a)
+	return true
+}
+
+// A pageRef locates a page in as little memory as the index can afford. It holds the low bits of the page's serial
+// number, which tell apart more pages than the largest memory holds, and a bit that is set for a common page.
+type pageRef uint32
+
+const commonBit pageRef = 1 << 31
+
+func ownRef(serial uint64) pageRef    { return pageRef(serial) &^ commonBit }
+func commonRef(serial uint64) pageRef { return pageRef(serial) | commonBit }
+
+func (r pageRef) isCommon() bool { return r&commonBit != 0 }
+
+// serialFrom returns the page's serial number, given that of the first page of its queue.
+func (r pageRef) serialFrom(first uint64) uint64 {
+	return first + uint64((r-pageRef(first))&^commonBit)
+}
+
+// unindex removes a key from the index, unless it has been used again since it was stored in the given page.
+func (t *Table) unindex(key id, ref pageRef) {
+	if t.pageOf[key] == ref {
+		delete(t.pageOf, key)
 	}
 }
 
@@ -55,26 +125,40 @@ type entry struct {
 	record *idempotency.Record
 }
 
+func (e entry) append(b []byte) []byte { return e.record.Append(append(b, e.id[:]...)) }
+
+// A newEntry is a key of the current batch, with what it has been charged in advance.
+type newEntry struct {
+	entry
+	charge int
+	from   source
+}
+
 // A page is the value of a mark: the agreed time of a batch, followed by entries. It is valid until a mark changes.
 type page struct {
 	createdUS int64
 	encoded   []byte
 }
 
-func (t *Table) page(serial uint64) (p page, ok bool) {
-	b, _ := t.marks.Mark(pageKey(serial))
+// beginPage returns the encoding of an empty page, in the given buffer.
+func beginPage(buffer []byte, createdUS int64) []byte {
+	return crypto.AppendU64(buffer[:0], uint64(createdUS))
+}
+
+func (t *Table) page(key []byte) (p page, ok bool) {
+	b, _ := t.host.Mark(key)
 	if len(b) < 8 {
 		return page{}, false
 	}
 	return page{createdUS: int64(binary.BigEndian.Uint64(b)), encoded: b[8:]}, true
 }
 
-// entries yields each entry with the size of its encoding.
-func (p page) entries() iter.Seq2[entry, int] {
-	return func(yield func(entry, int) bool) {
+// entries yields each entry with its encoding.
+func (p page) entries() iter.Seq2[entry, []byte] {
+	return func(yield func(entry, []byte) bool) {
 		for b := p.encoded; len(b) > len(id{}); {
 			record, rest := idempotency.CutRecord(b[len(id{}):])
-			if record == nil || !yield(entry{id: id(b), record: record}, len(b)-len(rest)) {
+			if record == nil || !yield(entry{id: id(b), record: record}, b[:len(b)-len(rest)]) {
 				return
 			}
 			b = rest
@@ -82,19 +166,53 @@ func (p page) entries() iter.Seq2[entry, int] {
 	}
 }
 
-// writePages appends the keys of the current batch to the queue.
-func (t *Table) writePages(added []entry) {
+// find returns the record of a key, or nil if the page does not have it.
+func (p page) find(key id) *idempotency.Record {
+	for e := range p.entries() {
+		if e.id == key {
+			return e.record
+		}
+	}
+	return nil
+}
+
+// writePages appends the keys that the batch has added to an account's queue, and settles their charges.
+func (t *Table) writePages(a *account) {
 	var b []byte
-	for some := range slices.Chunk(added, pageKeys) {
-		b = binary.BigEndian.AppendUint64(b[:0], uint64(t.timeUS))
+	for some := range slices.Chunk(a.added, pageKeys) {
+		b = beginPage(b, t.timeUS)
+		bytes := 0
 		for _, e := range some {
 			start := len(b)
-			b = e.record.Append(append(b, e.id[:]...))
-			t.pageOf[e.id] = uint32(t.head.next)
-			t.charge(e.record.Client, len(b)-start+overhead-mostCharge(e.record.Client))
+			b = e.append(b)
+			charge := chargeFor(b[start:])
+			bytes += charge
+
+			t.pageOf[e.id] = ownRef(a.next)
+			t.refund(a, e.from, e.charge-charge)
 		}
 
-		t.marks.ForceMark(pageKey(t.head.next), b)
-		t.head.next++
+		t.host.ForceMark(ownPageKey(a.slot, a.next), b)
+		a.push(bytes)
+		a.next++
 	}
+	a.added = nil
+}
+
+// removeFirstPage removes the first page from an account's queue, and returns the number of its keys.
+func (t *Table) removeFirstPage(a *account) (keys int) {
+	if len(a.common) > 0 {
+		keys = t.leaveCommonPage(a)
+	} else {
+		key := a.pageKeyAt(0)
+		p, _ := t.page(key)
+		for e := range p.entries() {
+			t.unindex(e.id, ownRef(a.first))
+			keys++
+		}
+		t.host.DeleteMark(key)
+	}
+
+	a.pop()
+	return keys
 }

@@ -4,71 +4,162 @@ import (
 	"encoding/binary"
 
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// overhead is what a key is charged beyond its entry in a page, in bytes. It pays for the index, and for a part of the
-// page's own mark.
+// Four fifths of the memory are a pool for all names. The rest is a reserve for names that hold very little and find
+// no room in the pool. Each organisation has an equal part of the reserve, however many names it has, so it can lock
+// out nobody's quiet clients but its own. If clients do not sign, there is only one name, and it gets all the memory.
+
+// overhead is what a key is charged beyond its entry in a page, in bytes. It pays for the indexes, and for a part of
+// the page's own mark.
 const overhead = 56
 
-// mostCharge returns the highest possible charge for a key of a client, in bytes.
+// chargeFor returns the charge for an encoded entry, in bytes.
+func chargeFor(encoded []byte) int { return len(encoded) + overhead }
+
+// mostCharge returns the highest possible charge for a key of a client, in bytes, without the beginning of a result.
 func mostCharge(client string) int {
 	const numbers = 2*binary.MaxVarintLen64 + 2 // These are the batch, the request's number and two lengths.
 	return len(id{}) + len(idempotency.OpDigest{}) + numbers + len(client) + idempotency.MaxKept + overhead
 }
 
-// payer returns the name that is charged for the keys of a client.
-func (t *Table) payer(client string) string {
-	if !t.signed {
-		return ""
+// A source is the part of the memory that pays for a key.
+type source uint8
+
+const (
+	nowhere source = iota
+	fromPool
+	fromReserve
+)
+
+// A reserve counts the bytes that are drawn from the reserve.
+type reserve struct {
+	total int
+	used  map[string]int // used holds the bytes of each organisation, and under "" those of the names without one.
+}
+
+func (r *reserve) add(organisation string, bytes int) {
+	r.total += bytes
+	r.used[organisation] += bytes
+	if r.used[organisation] == 0 {
+		delete(r.used, organisation)
 	}
-	return request.OwnerOf(client)
 }
 
-func (t *Table) charge(client string, bytes int) {
-	name := t.payer(client)
-	t.bytes += bytes
-	t.shares[name] += bytes
-	if t.shares[name] == 0 {
-		delete(t.shares, name)
+func (t *Table) reserveBytes() int { return t.settings.Memory / 5 }
+
+// roomInPool returns how many more bytes an account may draw from the pool, which may be negative. It may have nine
+// tenths of what the others leave. A lone name thus gets most of the pool, and busy names tend towards equal shares.
+func (t *Table) roomInPool(a *account) int {
+	if !t.settings.Signed {
+		return t.settings.Memory - t.bytes
+	}
+
+	own := a.bytes - a.reserved
+	others := t.bytes - t.reserve.total - own
+	left := max(t.settings.Memory-t.reserveBytes()-others, 0)
+	return left - left/10 - own
+}
+
+// leastTiny is the number of bytes up to which a name counts as tiny, however small the memory is.
+const leastTiny = 2 << 10
+
+// roomInReserve returns how many more bytes an account may draw from the reserve, which may be negative.
+//
+// Half of an organisation's part is open to all its names that hold less than that. The other half is kept for the
+// tiny ones, so that a few busy names cannot lock out the quiet ones of their own organisation either.
+func (t *Table) roomInReserve(a *account) int {
+	if !t.settings.Signed {
+		return -a.bytes
+	}
+
+	part := t.reserveBytes() / (t.host.Organisations() + 1) // The names without an organisation get a part too.
+	tiny := max(part/16, leastTiny)
+	if room := max(part/2, tiny) - a.bytes; room <= 0 { // This spares the busy names the search for their organisation.
+		return room
+	}
+
+	// The account takes what it has drawn along to a new organisation.
+	organisation := t.host.OrganisationOf(a.name)
+	used := t.reserve.used[organisation]
+	if organisation != a.organisation {
+		used += a.reserved
+	}
+
+	inFirstHalf := part/2 - max(a.bytes, used)
+	ifTiny := min(tiny-a.bytes, part-used)
+
+	// The parts add up to more than the reserve for a while after an organisation has joined or left.
+	return min(max(inFirstHalf, ifTiny), t.reserveBytes()-t.reserve.total)
+}
+
+// sourceFor returns the part of the memory that has room for another key of an account.
+func (t *Table) sourceFor(a *account, charge int) source {
+	switch {
+	case charge <= t.roomInPool(a):
+		return fromPool
+	case charge <= t.roomInReserve(a):
+		return fromReserve
+	}
+	return nowhere
+}
+
+// shareOf returns the number of bytes that the other names leave to an account.
+func (t *Table) shareOf(a *account) int {
+	if t.isVersion7() {
+		return t.limit7(a.bytes)
+	}
+	return max(a.bytes+max(t.roomInPool(a), t.roomInReserve(a)), 0)
+}
+
+// draw charges an account for a new key.
+func (t *Table) draw(a *account, from source, bytes int) {
+	t.charge(a, bytes)
+	if from == fromReserve {
+		t.setReserved(a, t.host.OrganisationOf(a.name), a.reserved+bytes)
 	}
 }
 
-// limit returns the number of bytes that a name may use: four fifths of what the other names leave. A lone name thus
-// gets most of the memory, and busy names tend towards equal shares, but something always remains for a newcomer.
-func (t *Table) limit(name string, memory int) int {
-	if !t.signed {
-		return memory
+// refund returns what draw has charged in excess.
+func (t *Table) refund(a *account, from source, bytes int) {
+	t.charge(a, -bytes)
+	if from == fromReserve {
+		t.release(a, bytes)
+	}
+}
+
+// release pays the reserve back out of bytes that an account has freed. The reserve comes first, because it is scarce.
+func (t *Table) release(a *account, freed int) {
+	t.setReserved(a, a.organisation, max(a.reserved-freed, 0))
+}
+
+func (t *Table) setReserved(a *account, organisation string, bytes int) {
+	t.reserve.add(a.organisation, -a.reserved)
+	t.reserve.add(organisation, bytes)
+	a.organisation = organisation
+	a.reserved = bytes
+}
+
+// Rename lets what is drawn from the reserve follow the organisations to their new names, so that a new name gains
+// nothing. It may also be called between batches.
+func (t *Table) Rename(renamed map[string]string) {
+	if len(renamed) == 0 || t.reserve.total == 0 {
+		return
 	}
 
-	left := max(memory-(t.bytes-t.shares[name]), 0)
-	return left - left/5
-}
+	for _, a := range t.accounts { //maporder: each account is changed on its own
+		organisation, ok := renamed[a.organisation]
+		if !ok || a.reserved == 0 {
+			continue
+		}
+		if organisation == rules.Nobody {
+			organisation = ""
+		}
 
-// fits reports whether there is room for another key of a client.
-func (t *Table) fits(client string) bool {
-	name := t.payer(client)
-	return t.shares[name]+mostCharge(client) <= t.limit(name, t.limits.Memory)
-}
-
-// Usage says how full a table is.
-type Usage struct {
-	Keys    int           // Keys is the number of keys.
-	Fullest string        // Fullest is the name that uses the most, and is thus the closest to its limit.
-	Share   request.Quota // Share is measured in bytes, for that name.
-}
-
-// Usage returns how full the table is under the given limits.
-func (t *Table) Usage(limits rules.KeyLimits) Usage {
-	u := Usage{Keys: len(t.pageOf)}
-	for name, bytes := range t.shares { //maporder: ties are broken by name
-		if bytes > u.Share.Used || (bytes == u.Share.Used && name < u.Fullest) {
-			u.Fullest = name
-			u.Share.Used = bytes
+		t.setReserved(a, organisation, a.reserved)
+		if a.slot != 0 { // Otherwise the account is new, and Commit stores it.
+			t.store(a)
 		}
 	}
-
-	u.Share.Most = max(t.limit(u.Fullest, limits.WithDefaults().Memory), 1) // A limit of 0 would read as none.
-	return u
 }

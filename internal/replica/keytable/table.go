@@ -1,12 +1,23 @@
 // Package keytable remembers which request has executed the operation of each idempotency key (docs/internals/keys.md).
 //
-// The table is replicated state, so nothing that it stores or decides may change without a new version of the rules. It
-// is a queue of pages, oldest first, each of which holds some keys of one batch. The pages are marks in the
-// application's tree, so checkpoints, transfers and backups carry them. A mark is named after the page's place in the
-// queue, and not after a key, because a caller could otherwise aim all its keys at one bucket of the tree. The index
-// that finds a key's page is local, and [Load] rebuilds it.
+// The table is replicated state, so nothing that it stores or decides may change without a new version of the rules.
+// Each name has an account with a queue of pages, oldest first, and each page holds some keys of one batch. Accounts
+// and pages are marks in the application's tree, so checkpoints, transfers and backups carry them. A mark is named
+// after its place, and not after a key or a name, because a caller could otherwise aim all its keys at one bucket of
+// the tree. The indexes are local, and [Load] rebuilds them.
 //
 // For each batch, the engine calls [Table.Begin], then [Table.Admit] for every attempt, and finally [Table.Commit].
+//
+// # Files
+//
+//	table.go            the verdict on an attempt
+//	account.go          a name's queue of pages
+//	marks.go            how accounts and pages are stored
+//	expiry.go           retentions, and when keys are forgotten
+//	agenda.go           finding the accounts that have something to forget or to remove
+//	shares.go           how the names share the memory
+//	usage.go            how full the table is, and who is about to run out of room
+//	frozen_version7.go  the one queue that all names share under version 7, and what becomes of it
 package keytable
 
 import (
@@ -18,11 +29,26 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// Marks is where a table is stored.
-type Marks interface {
+// A Host stores a table, and tells it what the replicas have agreed on.
+type Host interface {
 	Mark(key []byte) ([]byte, bool)
 	ForceMark(key, value []byte)
 	DeleteMark(key []byte)
+
+	// Settings returns the settings of the current batch, or between batches those of the next.
+	Settings() Settings
+
+	// Organisations returns the number of organisations.
+	Organisations() int
+	// OrganisationOf returns the organisation of a scope, or "" if it belongs to none of them.
+	OrganisationOf(name string) string
+}
+
+// Settings are the agreed values that concern the table.
+type Settings struct {
+	rules.KeyLimits
+	Version uint64 // Version is the version of the rules.
+	Signed  bool   // Signed is set if clients have keys, and so have names that share the memory.
 }
 
 // An id stands for a key within its scope.
@@ -36,45 +62,87 @@ func idOf(scope string, key idempotency.Digest) id {
 
 // A Table holds the keys. It is not safe for concurrent use.
 type Table struct {
-	marks  Marks
-	signed bool // signed is set if clients have keys, and so have names that share the memory.
+	host     Host
+	settings Settings
 
-	head  head // head is the state apart from the pages.
-	saved head // saved is the head as it is in its mark.
+	head     head
+	saved    head // saved is the head as it is in its mark.
+	accounts map[string]*account
+	common   commonQueue
 
-	pageOf map[id]uint32  // pageOf holds the low bits of the serial number of each key's latest page.
-	bytes  int            // bytes is the total charge for all keys.
-	shares map[string]int // shares holds the part of bytes that each name is charged.
+	pageOf  map[id]pageRef // pageOf holds the latest page of each key.
+	bytes   int            // bytes is the total charge for the keys that have not been forgotten.
+	reserve reserve
+	agendas agendas
 
 	// These fields describe the batch that is being executed.
-	n      uint64
-	timeUS int64
-	limits rules.KeyLimits
-	added  []entry
-	adding map[id]*idempotency.Record
+	n       uint64
+	timeUS  int64
+	adding  map[id]*idempotency.Record
+	changed []*account // changed lists the accounts that Commit has to store.
 }
 
-// Load returns the table that is stored in marks, which is empty if none is.
-func Load(marks Marks, signed bool) *Table {
+// Load returns the table that a host stores, which is empty if it stores none.
+func Load(host Host) *Table {
 	t := &Table{
-		marks: marks, signed: signed,
-		pageOf: map[id]uint32{}, shares: map[string]int{}, adding: map[id]*idempotency.Record{},
+		host: host, accounts: map[string]*account{}, pageOf: map[id]pageRef{},
+		reserve: reserve{used: map[string]int{}}, agendas: newAgendas(), adding: map[id]*idempotency.Record{},
 	}
-	t.head = readHead(marks)
+	t.readSettings()
+	t.head = readHead(host)
 	t.saved = t.head
 
-	for serial := t.head.first; serial < t.head.next; serial++ {
-		p, ok := t.page(serial)
-		if !ok {
-			break // No replica writes such a table, but a backup could claim any number of pages.
-		}
-
-		for e, size := range p.entries() {
-			t.pageOf[e.id] = uint32(serial)
-			t.charge(e.record.Client, size+overhead)
+	// The common queue is the older one, so it comes first.
+	t.loadCommon()
+	for slot := uint64(1); slot <= t.head.accounts; slot++ {
+		if !t.loadAccount(slot) {
+			break // No replica writes such a table, but a backup could claim any number of accounts.
 		}
 	}
 	return t
+}
+
+func (t *Table) readSettings() {
+	t.settings = t.host.Settings()
+	t.settings.KeyLimits = t.settings.WithDefaults()
+}
+
+// isVersion7 reports whether the rules in force predate the accounts.
+func (t *Table) isVersion7() bool { return t.settings.Version < rules.RetentionsSince }
+
+// A Holder lets this module reach the table of an engine, which embeds it under an unexported alias. The engine's
+// package can be imported by other modules, so any name that it exported for the purpose would have to stay for ever.
+type Holder struct{ table *Table }
+
+// Hold returns a holder of t.
+func Hold(t *Table) Holder { return Holder{table: t} }
+
+func (h *Holder) held() *Table { return h.table }
+
+// Of returns the table of an engine. It is valid until the engine is next used.
+func Of(engine interface{ held() *Table }) *Table { return engine.held() }
+
+// A Batch describes the batch that is about to be executed.
+type Batch struct {
+	N          uint64
+	TimeUS     int64 // TimeUS is its agreed time.
+	PreviousUS int64 // PreviousUS is the agreed time before it.
+	Requests   int   // Requests is the number of its requests.
+}
+
+// Begin starts a batch, and forgets old keys.
+func (t *Table) Begin(b Batch) {
+	t.n = b.N
+	t.timeUS = b.TimeUS
+	t.readSettings()
+	if t.isVersion7() {
+		t.begin7(b.Requests)
+		return
+	}
+
+	t.noteGap(b.PreviousUS)
+	t.expire(max(minVisits, b.Requests))
+	t.sweep(max(minSweep, b.Requests))
 }
 
 // An Attempt is a request with an idempotency key, whose number is unused.
@@ -84,97 +152,116 @@ type Attempt struct {
 	Signer  []byte // Signer is nil unless clients have keys.
 }
 
-// Begin starts batch n, and forgets old keys. requests is the number of requests in the batch.
-func (t *Table) Begin(n uint64, timeUS int64, limits rules.KeyLimits, requests int) {
-	t.n = n
-	t.timeUS = timeUS
-	t.limits = limits.WithDefaults()
-	if t.head.first == t.head.next {
-		return
-	}
-
-	t.expire()
-	t.sweep(max(minSweep, requests))
-}
-
 // Admit decides on an attempt. If its operation is to be executed, the verdict's code is 0, and the caller must give
 // the verdict's record its result before it encodes any later verdict or calls Commit.
-func (t *Table) Admit(a Attempt) idempotency.Verdict {
-	header := idempotency.HeaderOf(a.Request)
-	key := idOf(idempotency.Scope(a.Client, a.Signer), header.Key)
-	op := idempotency.DigestOfOp(a.Request.Op)
+func (t *Table) Admit(x Attempt) idempotency.Verdict {
+	header := idempotency.HeaderOf(x.Request)
+	scope := idempotency.Scope(x.Client, x.Signer)
+	key := idOf(scope, header.Key)
+	op := idempotency.DigestOfOp(x.Request.Op)
 
 	if record := t.adding[key]; record != nil {
 		return record.Verdict(op)
 	}
-	record, createdUS := t.find(key)
-	if record != nil && !t.overdue(createdUS) {
+	if t.isVersion7() {
+		return t.admit7(x, key, op)
+	}
+	if record, _ := t.find(scope, key); record != nil {
 		return record.Verdict(op)
 	}
 
-	// Keys expire only as batches go by, so an idle cluster keeps them for too long. That must not show.
-	fits := t.fits(a.Client)
-	if record != nil || !fits {
-		t.catchUp()
+	// The result is not known yet, so the key is charged the most that it can take, and Commit corrects that.
+	a := t.account(scope)
+	charge := mostCharge(x.Client) + idempotency.MaxBeginning
+	from := t.sourceFor(a, charge)
+	if from == nowhere { // The account need not wait for its turn to forget what is due.
+		t.visit(a)
+		from = t.sourceFor(a, charge)
 	}
 
 	// An attempt that predates the expiry of any key may be a repeat of that key, which a faulty replica has held back.
 	// One that names a future batch could be held back until it looks new.
-	if header.Since < t.head.floor || header.Since >= t.n {
+	if header.Since < t.floorOf(a) || header.Since >= t.n {
 		return idempotency.Verdict{Code: idempotency.Stale}
 	}
-	if !fits {
-		return idempotency.Verdict{Code: idempotency.Full}
+	if from == nowhere {
+		return idempotency.Verdict{Code: idempotency.Full, Shortage: t.shortage(a, t.timeUS)}
 	}
 
-	record = &idempotency.Record{
-		Op: op, Client: a.Client, Result: request.Result{N: t.n, Number: a.Request.Number, Status: request.StatusOK},
-	}
-	t.added = append(t.added, entry{id: key, record: record})
-	t.adding[key] = record
-	t.charge(a.Client, mostCharge(a.Client)) // The result is not known yet. Commit corrects the charge.
+	record := t.newRecord(x, key, op)
+	a.added = append(a.added, newEntry{entry: entry{id: key, record: record}, charge: charge, from: from})
+	t.draw(a, from, charge)
+	t.touch(a)
 	return idempotency.Verdict{First: record}
+}
+
+// newRecord returns the record of an attempt that is executed, which later attempts of the batch then find.
+func (t *Table) newRecord(x Attempt, key id, op idempotency.OpDigest) *idempotency.Record {
+	record := &idempotency.Record{
+		Op: op, Client: x.Client, Result: request.Result{N: t.n, Number: x.Request.Number, Status: request.StatusOK},
+	}
+	t.adding[key] = record
+	return record
+}
+
+// touch makes Commit store an account.
+func (t *Table) touch(a *account) {
+	if !a.changed {
+		a.changed = true
+		t.changed = append(t.changed, a)
+	}
 }
 
 // Commit stores what the batch has changed.
 func (t *Table) Commit() {
-	if len(t.added) > 0 {
-		t.writePages(t.added)
+	for _, a := range t.changed {
+		if a.slot == 0 {
+			t.head.accounts++
+			a.slot = t.head.accounts
+		}
 
-		clear(t.added)
-		t.added = t.added[:0]
-		clear(t.adding)
+		t.writePages(a)
+		t.store(a)
+		t.schedule(a)
+		a.changed = false
 	}
+	t.changed = t.changed[:0]
+
+	t.commitCommon()
+	clear(t.adding)
 
 	if t.head != t.saved {
-		t.marks.ForceMark(headKey, t.head.bytes())
+		t.host.ForceMark(headKey, t.head.bytes())
 		t.saved = t.head
 	}
 }
 
 // Find returns the record of a key, or nil if the key is unknown. The record is valid until the state changes.
 func (t *Table) Find(scope string, key idempotency.Digest) *idempotency.Record {
-	record, _ := t.find(idOf(scope, key))
+	record, _ := t.find(scope, idOf(scope, key))
 	return record
 }
 
-// find returns the record of a key that has not expired, and the time of its batch.
-func (t *Table) find(key id) (record *idempotency.Record, createdUS int64) {
-	low, ok := t.pageOf[key]
+// find returns the record of a key that has not been forgotten, and the time of its batch.
+func (t *Table) find(scope string, key id) (record *idempotency.Record, createdUS int64) {
+	ref, ok := t.pageOf[key]
 	if !ok {
 		return nil, 0
 	}
+	if ref.isCommon() {
+		return t.findCommon(ref, key)
+	}
 
-	p, _ := t.page(t.head.first + uint64(low-uint32(t.head.first)))
-	if p.createdUS <= t.head.cutoffUS { // The page is only waiting to be swept.
+	a := t.accounts[scope]
+	if a == nil {
 		return nil, 0
 	}
-	for e := range p.entries() {
-		if e.id == key {
-			return e.record, p.createdUS
-		}
+
+	p, _ := t.page(ownPageKey(a.slot, ref.serialFrom(a.first)))
+	if p.createdUS <= a.cutoffUS { // The page is only waiting to be swept.
+		return nil, 0
 	}
-	return nil, 0
+	return p.find(key), p.createdUS
 }
 
 // agoUS returns the agreed time at d before the batch.

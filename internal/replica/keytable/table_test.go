@@ -2,7 +2,6 @@ package keytable
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,88 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
-	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
-
-type marks map[string][]byte
-
-func (m marks) Mark(key []byte) ([]byte, bool) { return m[string(key)], m[string(key)] != nil }
-func (m marks) ForceMark(key, value []byte)    { m[string(key)] = bytes.Clone(value) }
-func (m marks) DeleteMark(key []byte)          { delete(m, string(key)) }
-
-// executed is the code of an attempt that gets no verdict.
-const executed idempotency.Code = 0
-
-// A lab runs batches through a table. The result of an operation is the operation itself.
-type lab struct {
-	*Table
-	t      *testing.T
-	stored marks
-	limits rules.KeyLimits
-	batch  uint64
-	now    time.Duration
-}
-
-type try struct {
-	client, key, op string
-	since           uint64
-	signer          byte
-}
-
-func newLab(t *testing.T, limits rules.KeyLimits) *lab {
-	stored := marks{}
-	return &lab{Table: Load(stored, true), t: t, stored: stored, limits: limits, now: 500_000 * time.Hour}
-}
-
-// sign returns an attempt that is made now.
-func (l *lab) sign(client, key, op string) try {
-	return try{client: client, key: key, op: op, since: l.batch}
-}
-
-func (l *lab) run(tries ...try) (verdicts []idempotency.Verdict) {
-	l.batch++
-	l.now += time.Microsecond
-	l.Begin(l.batch, l.now.Microseconds(), l.limits, len(tries))
-	for i, x := range tries {
-		header := idempotency.Header{Key: idempotency.DigestOf(x.key), Since: x.since}
-		r := &request.Request{Number: uint64(i), Op: []byte(x.op), Key: header.Bytes()}
-		v := l.Admit(Attempt{Request: r, Client: x.client, Signer: bytes.Repeat([]byte{x.signer}, 32)})
-		if v.Code == executed {
-			v.First.Keep(crypto.ClusterID{}, r.Op)
-		}
-		verdicts = append(verdicts, v)
-	}
-	l.Commit()
-	return verdicts
-}
-
-func (l *lab) want(want idempotency.Code, x try) *idempotency.Record {
-	l.t.Helper()
-	v := l.run(x)[0]
-	if v.Code != want {
-		l.t.Fatalf("%+v got the verdict %d in batch %d, want %d", x, v.Code, l.batch, want)
-	}
-	return v.First
-}
-
-// busy lets time pass while the cluster keeps ordering batches.
-func (l *lab) busy(d time.Duration) {
-	for end := l.now + d; l.now < end; l.now += min(l.limits.Grace()/4, end-l.now) {
-		l.run()
-	}
-}
-
-// fill adds keys of a client until one is refused, and returns their number.
-func (l *lab) fill(client string) (added int) {
-	for l.run(l.sign(client, fmt.Sprint("key ", l.batch), "OK"))[0].Code == executed {
-		added++
-	}
-	return added
-}
 
 func TestARepeatGetsTheFirstResult(t *testing.T) {
 	l := newLab(t, rules.KeyLimits{})
@@ -123,85 +44,9 @@ func TestKeysBelongToANameOrToOneAdministrator(t *testing.T) {
 	l.want(idempotency.Repeated, try{client: "admin/own", key: "a", op: "pay", signer: 4})
 }
 
-func TestAKeyLastsForItsRetentionAndIsThenForgotten(t *testing.T) {
-	for name, pass := range map[string]func(*lab, time.Duration){
-		"busy": (*lab).busy,
-		"idle": func(l *lab, d time.Duration) { l.now += d },
-	} {
-		t.Run(name, func(t *testing.T) {
-			l := newLab(t, rules.KeyLimits{})
-			l.want(executed, l.sign("web", "a", "pay"))
-
-			pass(l, rules.DefaultKeyRetention)
-			withheld := l.sign("web", "a", "pay")
-			l.want(idempotency.Repeated, l.sign("web", "a", "pay"))
-
-			pass(l, 2*l.limits.Grace()+time.Second)
-			l.want(idempotency.Stale, withheld)
-			l.want(executed, l.sign("web", "a", "pay again"))
-			l.want(idempotency.Repeated, l.sign("web", "a", "pay again"))
-		})
-	}
-}
-
-func TestALoneWriterOfAQuietClusterIsNeverRefused(t *testing.T) {
-	l := newLab(t, rules.KeyLimits{})
-	for i := range 100 {
-		l.want(executed, l.sign("web", fmt.Sprint(i), "pay"))
-		l.now += time.Hour
-	}
-	if keys := l.Usage(l.limits).Keys; keys > 27 {
-		t.Errorf("%d keys are remembered, although one is added each hour", keys)
-	}
-}
-
-func TestAnAttemptMayTakeAGracePeriodWhileKeysExpire(t *testing.T) {
-	l := newLab(t, rules.KeyLimits{Retention: time.Minute})
-	for i := range 50 {
-		slow := l.sign("web", fmt.Sprint(i), "pay")
-		l.busy(l.limits.Grace() - time.Second)
-		l.want(executed, slow)
-	}
-}
-
-func TestShorteningTheRetentionFreesRoomAndAdmitsNoReplay(t *testing.T) {
-	l := newLab(t, rules.KeyLimits{Memory: 16 << 10})
-	l.want(executed, l.sign("web", "a", "pay"))
-	l.fill("web")
-	l.busy(time.Hour)
-	withheld := l.sign("web", "a", "pay")
-	l.want(idempotency.Repeated, l.sign("web", "a", "pay"))
-	l.want(idempotency.Full, l.sign("web", "new", "pay"))
-
-	l.limits.Retention = time.Minute
-	l.want(idempotency.Stale, withheld)
-	l.want(executed, l.sign("web", "new", "pay"))
-	if u := l.Usage(l.limits); u.Keys != 1 || len(l.stored) != 2 {
-		t.Errorf("the table still has %d marks: %+v", len(l.stored), u)
-	}
-}
-
 func TestAnAttemptFromTheFutureIsNotExecuted(t *testing.T) {
 	l := newLab(t, rules.KeyLimits{})
 	l.want(idempotency.Stale, try{client: "web", key: "a", op: "pay", since: l.batch + 1})
-}
-
-func TestALoneNameGetsMostOfTheMemoryAndTheOthersKeepAReserve(t *testing.T) {
-	const memory = 64 << 10
-	l := newLab(t, rules.KeyLimits{Memory: memory})
-	l.fill("hog")
-	if u := l.Usage(l.limits); u.Fullest != "hog" || u.Share.Used < memory*3/4 || u.Share.Used > memory*4/5 {
-		t.Errorf("a lone name has stopped at %+v", u)
-	}
-
-	for _, name := range []string{"second", "third"} {
-		if added := l.fill(name); added < 10 {
-			t.Errorf("%s could add only %d keys", name, added)
-		}
-	}
-	if l.bytes > memory {
-		t.Errorf("the keys take up %d bytes", l.bytes)
-	}
 }
 
 func TestAKeyWithAShortResultIsChargedAtMost120Bytes(t *testing.T) {
@@ -213,80 +58,117 @@ func TestAKeyWithAShortResultIsChargedAtMost120Bytes(t *testing.T) {
 	}
 }
 
-// A liar holds attempts back for any time, while the retention changes and the table is loaded afresh. A second table
-// that is never reloaded must stay equal.
+// A liar holds attempts back for any time, while the rules are raised, the retentions change and the table is loaded
+// afresh. A second table that is never reloaded must stay equal.
 func TestNoAttemptRepeatsAWriteThatHadToBeRememberedWhenItWasMade(t *testing.T) {
+	type write struct{ client, key string }
+	type attempt struct {
+		try
+		known bool // known is set if its key had to be remembered when it was made.
+		runs  int  // runs counts the executions of its key up to then.
+	}
+	names := []string{"north", "south", "east"}
+	steps := []time.Duration{0, 0, time.Second, time.Second, 4 * time.Second, 4 * time.Second, 15 * time.Second}
+
 	for seed := range uint64(longtest.Pick(20, 2000)) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		limits := rules.KeyLimits{Retention: time.Minute, Memory: 4 << 10}
-		l, twin := newLab(t, limits), newLab(t, limits)
+		l, twin := newLab7(t, limits), newLab7(t, limits)
+		both := func(f func(*lab)) { f(l); f(twin) }
 
-		type attempt struct {
-			try
-			known bool // known is set if its key had to be remembered when it was made.
-			epoch int  // epoch counts the executions of its key up to then.
-		}
 		var pending []attempt
-		last, runs, kept := map[string]time.Duration{}, map[string]int{}, map[string]bool{}
-		for range 300 {
-			key := fmt.Sprint(rnd.IntN(40))
-			pending = append(pending, attempt{l.sign("web", key, "pay"), kept[key], runs[key]})
+		last, runs, kept := map[write]time.Duration{}, map[write]int{}, map[write]bool{}
+		own := map[string]time.Duration{}
+		raiseAt := rnd.IntN(400)
+		for step := range 600 {
+			w := write{client: names[rnd.IntN(len(names))], key: fmt.Sprint(rnd.IntN(15))}
+			pending = append(pending, attempt{try: l.sign(w.client, w.key, "pay"), known: kept[w], runs: runs[w]})
 
-			if rnd.IntN(30) == 0 {
-				l.limits.Retention = time.Duration(1+rnd.IntN(200)) * time.Second
+			retention := time.Duration(rnd.IntN(200)) * time.Second
+			switch event := rnd.IntN(200); {
+			case step == raiseAt:
+				both(func(l *lab) { l.version = rules.RetentionsSince })
+			case event < 5:
+				both(func(l *lab) { l.limits.Retention = retention + time.Second })
+			case event < 15 && step > raiseAt:
+				both(func(l *lab) { l.set(w.client, retention) })
+				own[w.client] = retention
+			case event == 15:
+				both(func(l *lab) { l.now += 5 * retention })
+			case event > 180:
+				l.reload()
 			}
-			if rnd.IntN(10) == 0 {
-				l.Table = Load(l.stored, true)
-			}
-			l.now += []time.Duration{0, time.Second, 4 * time.Second, 40 * time.Second}[rnd.IntN(4)*rnd.IntN(4)/3]
+
+			pause := steps[rnd.IntN(len(steps))]
+			both(func(l *lab) { l.now += pause })
 
 			i := len(pending) - 1
 			if rnd.IntN(5) == 0 {
-				continue
-			} else if rnd.IntN(5) == 0 {
 				i = rnd.IntN(len(pending))
 			}
+			tries := []try{pending[i].try}
+			if rnd.IntN(5) == 0 {
+				tries = nil // The attempt is held back.
+			}
+
+			verdicts := l.run(tries...)
+			twin.run(tries...)
+			for w := range kept {
+				retention := idempotency.Retention{Own: own[w.client], Cluster: l.limits.Retention}.InForce()
+				kept[w] = kept[w] && l.now < last[w]+retention
+			}
+			if tries == nil {
+				continue
+			}
+
 			a := pending[i]
 			pending = slices.Delete(pending, i, i+1)
-
-			twin.limits, twin.now = l.limits, l.now
-			twin.run(a.try)
-			if l.run(a.try)[0].Code == executed {
-				if a.known || a.epoch != runs[a.key] {
+			if w := (write{client: a.client, key: a.key}); verdicts[0].Code == executed {
+				if a.known || a.runs != runs[w] {
 					t.Fatalf("seed %d: batch %d has executed %+v again", seed, l.batch, a)
 				}
-				last[a.key], kept[a.key] = l.now, true
-				runs[a.key]++
-			}
-			for key := range kept {
-				kept[key] = kept[key] && l.now < last[key]+l.limits.Retention
+				last[w] = l.now
+				kept[w] = true
+				runs[w]++
 			}
 		}
 
-		if !maps.EqualFunc(l.stored, twin.stored, bytes.Equal) || l.Usage(l.limits) != twin.Usage(l.limits) {
+		l.reload()
+		if !maps.EqualFunc(l.stored, twin.stored, bytes.Equal) || l.usage() != twin.usage() || l.bytes != twin.bytes {
 			t.Fatalf("seed %d: reloading has changed the table", seed)
 		}
 	}
 }
 
-// The marks are replicated state, so this digest must never change.
+// The marks and the verdicts are replicated state, so this digest must never change.
 func TestTheStoredFormNeverChanges(t *testing.T) {
-	l := newLab(t, rules.KeyLimits{Retention: time.Minute})
-	for i := range 30 {
+	l := newLab7(t, rules.KeyLimits{Retention: 5 * time.Minute, Memory: 64 << 10})
+	l.owners = map[string]string{"web0": "north", "web1": "north", "web2": "south"}
+	var all []byte
+	for i := range 120 {
 		var tries []try
-		for j := range i {
-			tries = append(tries, l.sign(fmt.Sprint("web/", j), fmt.Sprint(i, j), strings.Repeat("x", 2*j)))
+		for j := range i % 25 {
+			client := fmt.Sprintf("web%d/%d", j%(1+i/10), j)
+			tries = append(tries, l.sign(client, fmt.Sprint(i/2, j), strings.Repeat("x", 2*j)))
 		}
-		l.run(tries...)
+		for _, v := range l.run(tries...) {
+			all = append(all, v.Bytes()...)
+		}
+		all = append(all, l.digest()...)
+
 		l.now += 7 * time.Second
+		switch i {
+		case 20:
+			l.version = rules.RetentionsSince
+		case 30, 80:
+			l.set("web0", time.Duration(120-i)*time.Second)
+		case 70, 100:
+			l.now += 11 * time.Minute
+		}
 	}
 
-	digest := sha256.New()
-	for _, key := range slices.Sorted(maps.Keys(l.stored)) {
-		digest.Write(crypto.AppendBytes(crypto.AppendString(nil, key), l.stored[key]))
-	}
-	const want = "3070e99869cb6a6ab8e028975f962f870b1e6863f42028ee954cec6ac296f7b6"
-	if got := fmt.Sprintf("%x", digest.Sum(nil)); got != want {
+	const want = "24381087952206b732ad7841fbc0b7b9"
+	if got := fmt.Sprintf("%x", idempotency.DigestOfOp(all)); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
