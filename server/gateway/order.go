@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -200,8 +201,9 @@ func (s *Server) checkOp(field string, size int) error {
 // checkEncoding refuses text in a cluster that runs etcd. That application would ignore it, and say so only in a binary
 // result, which the sender would take for success.
 func (s *Server) checkEncoding(field string, r *request.Request) error {
-	forApplication := r.Kind == request.KindOperation || r.Kind == request.KindRead
-	if s.config().StateMachine != "etcd" || !forApplication || r.Retires() || op.KindOf(r.Op) != 0 {
+	forService := r.Retires() || idempotency.ConcernsRetention(r)
+	forApplication := (r.Kind == request.KindOperation || r.Kind == request.KindRead) && !forService
+	if s.config().StateMachine != "etcd" || !forApplication || op.KindOf(r.Op) != 0 {
 		return nil
 	}
 	return invalid(field, `is not an operation of the application etcd, which this cluster runs; `+

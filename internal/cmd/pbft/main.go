@@ -4,7 +4,7 @@
 //
 // Each subcommand is a method of program that returns a cobra command. Most of them run with a cluster, which knows the
 // members and holds the connections to them. The name of a command's file begins with its group in the help:
-//   - requests_*.go: submitting, reading and signing requests, their outcomes and proofs, and client ids.
+//   - requests_*.go: submitting, reading and signing requests, their outcomes and proofs, retentions, and client ids.
 //   - keys_*.go: this client's key, tokens, certificates, grants and spaces.
 //   - members_*.go: organisations, members, programs and proposals, and updating the configuration file.
 //   - operate_*.go: the status, the web page, handovers, backups and benchmarks.
@@ -175,7 +175,7 @@ func (p *program) command() *cobra.Command {
 
 	p.names.Root(cmd, programName)
 	cli.Group(cmd, "Requests", p.putCommand(), p.getCommand(), p.deleteCommand(), p.listCommand(), p.mirrorCommand(),
-		p.submitCommand(), p.signCommand(), p.outcomeCommand(), p.idsCommand(), p.retireCommand())
+		p.submitCommand(), p.signCommand(), p.outcomeCommand(), p.retentionCommand(), p.idsCommand(), p.retireCommand())
 	cli.Group(cmd, "Keys and rights", p.keyCommand(), p.tokenCommand(), p.certsCommand(),
 		p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.spaceCommand())
 	cli.Group(cmd, "Members and proposals", p.orgCommand(),

@@ -6,6 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
@@ -74,6 +77,12 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	defer cancel()
 	if r.Key != nil {
 		return d.attempt(ctx, s, g, r)
+	}
+
+	// One caller could otherwise have the others' repeats executed again, or even those of other clients.
+	if idempotency.ConcernsRetention(&r) {
+		return status.Error(codes.InvalidArgument, `a proxy's callers cannot set a retention: `+
+			`whoever has the proxy's key can do that with "pbft retention"`)
 	}
 
 	got, err := submit(ctx, s, g.Session, r)
