@@ -356,8 +356,31 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports idempotency keys at {{ $value | humanizePercentage }} of their memory."
           description: >-
-            New keys that do not fit are refused. Shorten idempotency_retention, or raise idempotency_memory; see
+            New keys that do not fit are refused. "pbft status" names the client, and a retention that would fit. See
             docs/retries.md.
+
+      # The command is left out of the alert's labels, so that new advice does not restart the alert. The description
+      # quotes it only if more than a third of the replicas give the same one.
+      - alert: PBFTIdempotencyKeysRunningOut
+        expr: |
+          quantile by (job, name) (0.5, min by (job, instance, name) (pbft_idempotency_seconds_left < Inf))
+            unless on (job, name) (
+              3 * count by (job, name) (group by (job, instance, name) (pbft_idempotency_seconds_left < Inf))
+                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            )
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            New idempotency keys {{ with $labels.name }}of {{ . }} {{ end }}
+            {{- if eq $value 0.0 }}are being refused{{ else }}will be refused in {{ $value | humanizeDuration }}{{ end }}.
+          description: >-
+            {{ $reports := printf "group by (instance, command) (pbft_idempotency_seconds_left{job=%q, name=%q, command!=''})"
+            $labels.job $labels.name -}}
+            {{ with printf "3 * count by (command) (%s) > scalar(count(group by (instance) (up{job=%q})))" $reports $labels.job
+            | query }}Run "{{ . | first | label "command" }}" with the client's or its administrator's key
+            {{- else }}Do what "pbft status" advises{{ end }}, or raise idempotency_memory. See docs/retries.md.
 
       - alert: PBFTTimersFailing
         expr: |

@@ -562,6 +562,41 @@ tests:
         eval_time: 65m
         exp_samples: [{labels: '{instance="c"}', value: 1}, {labels: '{instance="d"}', value: 1}]
 
+  - name: PBFTIdempotencyKeysRunningOut gives the time and the command of the honest replicas
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x10'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x10'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x10'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x10'}
+      - series: 'pbft_idempotency_seconds_left{job="pbft", instance="a", name="shop", command="pbft retention shop 1h"}'
+        values: '_x3 8400x6'
+      - series: 'pbft_idempotency_seconds_left{job="pbft", instance="b", name="shop", command="pbft retention shop 1h"}'
+        values: '_x3 8400x6'
+      - {series: 'pbft_idempotency_seconds_left{job="pbft", instance="c"}', values: 'Inf Inf Inf Inf Inf Inf Inf Inf'}
+      - series: 'pbft_idempotency_seconds_left{job="pbft", instance="d", name="shop", command="pbft retention shop 1s"}'
+        values: '1x10'
+      - series: 'pbft_idempotency_seconds_left{job="pbft", instance="d", name="shop", command="pbft retention shop 2s"}'
+        values: '1x10'
+      - {series: 'pbft_idempotency_seconds_left{job="pbft", instance="d", name="quiet"}', values: '0x10'}
+      - {series: 'up{job="pbft2", instance="e"}', values: '1x10'}
+      - {series: 'pbft_idempotency_seconds_left{job="pbft2", instance="e"}', values: '_x3 0x6'}
+    alert_rule_test:
+      - {alertname: PBFTIdempotencyKeysRunningOut, eval_time: 2m, exp_alerts: []}
+      - alertname: PBFTIdempotencyKeysRunningOut
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: pbft, name: shop, severity: warning}
+            exp_annotations:
+              summary: New idempotency keys of shop will be refused in 2h 20m 0s.
+              description: >-
+                Run "pbft retention shop 1h" with the client's or its administrator's key, or raise idempotency_memory.
+                See docs/retries.md.
+          - exp_labels: {job: pbft2, severity: warning}
+            exp_annotations:
+              summary: New idempotency keys are being refused.
+              description: Do what "pbft status" advises, or raise idempotency_memory. See docs/retries.md.
+
   - name: A cluster with one replica down is still available
     interval: 1m
     input_series:

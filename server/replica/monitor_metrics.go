@@ -300,7 +300,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		sizes                            *dto.Histogram
 		history                          *execution.HistoryStatus
 		ahead                            time.Duration
-		capacity                         execution.Capacity
+		capacity                         capacity
 		timers                           *pbftv1.TimerStatus
 	}
 
@@ -315,7 +315,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 			sizes:    snapshot(x.sizes),
 			history:  e.HistoryStatus(),
 			ahead:    m.r.timeAhead(e),
-			capacity: e.Capacity(),
+			capacity: capacityOf(e),
 			timers:   x.timerStatus(),
 		}
 	})

@@ -116,7 +116,7 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 		s.HistoryFirst = e.HistoryFirst()
 		s.Clients = uint64(e.Clients())
 		s.Saved = e.SavedN()
-		addCapacity(s, e.Capacity())
+		addCapacity(s, capacityOf(e))
 		s.NearlyFullSpaces = nearlyFullSpaces(e)
 		s.Program = programOf(e)
 		s.Timers = r.exec.timerStatus()

@@ -241,10 +241,13 @@ type GetStatusResponse struct {
 	Program *ProgramInfo `protobuf:"bytes,91,opt,name=program,proto3" json:"program,omitempty"`
 	// How the application's timers are doing. It is absent if there are none.
 	Timers *TimerStatus `protobuf:"bytes,95,opt,name=timers,proto3" json:"timers,omitempty"`
-	// The bytes that idempotency keys take up, for the name that is closest to its limit. It is absent if there are none.
+	// The bytes that idempotency keys take up, for the name that uses the most. It is absent if there are none.
 	IdempotencyUsage *Usage `protobuf:"bytes,96,opt,name=idempotency_usage,json=idempotencyUsage,proto3" json:"idempotency_usage,omitempty"`
 	// Present while requests keep waiting for a second or more under the current primary.
-	LongWaits     *LongWaits `protobuf:"bytes,97,opt,name=long_waits,json=longWaits,proto3" json:"long_waits,omitempty"`
+	LongWaits *LongWaits `protobuf:"bytes,97,opt,name=long_waits,json=longWaits,proto3" json:"long_waits,omitempty"`
+	// The names whose idempotency keys nearly fill their shares of the memory, or are going to. If there are many, those
+	// that hold the most are listed.
+	KeyWarnings   []*KeyWarning `protobuf:"bytes,98,rep,name=key_warnings,json=keyWarnings,proto3" json:"key_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -727,6 +730,96 @@ func (x *GetStatusResponse) GetLongWaits() *LongWaits {
 	return nil
 }
 
+func (x *GetStatusResponse) GetKeyWarnings() []*KeyWarning {
+	if x != nil {
+		return x.KeyWarnings
+	}
+	return nil
+}
+
+// KeyWarning describes a name that is running out of room for idempotency keys.
+type KeyWarning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The client's name, or empty if clients have no keys.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The bytes that its keys take up.
+	Used uint64 `protobuf:"varint,2,opt,name=used,proto3" json:"used,omitempty"`
+	// The bytes that are open to it.
+	Limit uint64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The number of seconds until new keys are refused. It is absent unless the share is full, or the name's recent rate
+	// would fill it.
+	LeftS *uint64 `protobuf:"varint,4,opt,name=left_s,json=leftS,proto3,oneof" json:"left_s,omitempty"`
+	// A retention under which the keys would fit, in seconds, or 0 if no shorter one would help.
+	AdvisedRetentionS uint64 `protobuf:"varint,5,opt,name=advised_retention_s,json=advisedRetentionS,proto3" json:"advised_retention_s,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *KeyWarning) Reset() {
+	*x = KeyWarning{}
+	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyWarning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyWarning) ProtoMessage() {}
+
+func (x *KeyWarning) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyWarning.ProtoReflect.Descriptor instead.
+func (*KeyWarning) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *KeyWarning) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KeyWarning) GetUsed() uint64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *KeyWarning) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *KeyWarning) GetLeftS() uint64 {
+	if x != nil && x.LeftS != nil {
+		return *x.LeftS
+	}
+	return 0
+}
+
+func (x *KeyWarning) GetAdvisedRetentionS() uint64 {
+	if x != nil {
+		return x.AdvisedRetentionS
+	}
+	return 0
+}
+
 // LongWaits describes requests that keep waiting, as one replica sees them.
 type LongWaits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -746,7 +839,7 @@ type LongWaits struct {
 
 func (x *LongWaits) Reset() {
 	*x = LongWaits{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +851,7 @@ func (x *LongWaits) String() string {
 func (*LongWaits) ProtoMessage() {}
 
 func (x *LongWaits) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[2]
+	mi := &file_pbft_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +864,7 @@ func (x *LongWaits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LongWaits.ProtoReflect.Descriptor instead.
 func (*LongWaits) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LongWaits) GetLongestMs() uint64 {
@@ -826,7 +919,7 @@ type TimerStatus struct {
 
 func (x *TimerStatus) Reset() {
 	*x = TimerStatus{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +931,7 @@ func (x *TimerStatus) String() string {
 func (*TimerStatus) ProtoMessage() {}
 
 func (x *TimerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[3]
+	mi := &file_pbft_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +944,7 @@ func (x *TimerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimerStatus.ProtoReflect.Descriptor instead.
 func (*TimerStatus) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TimerStatus) GetPending() uint64 {
@@ -909,7 +1002,7 @@ type HistoryStatus struct {
 
 func (x *HistoryStatus) Reset() {
 	*x = HistoryStatus{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1014,7 @@ func (x *HistoryStatus) String() string {
 func (*HistoryStatus) ProtoMessage() {}
 
 func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[4]
+	mi := &file_pbft_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1027,7 @@ func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStatus.ProtoReflect.Descriptor instead.
 func (*HistoryStatus) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *HistoryStatus) GetWanted() []*BatchRange {
@@ -1008,7 +1101,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1113,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[5]
+	mi := &file_pbft_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1126,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Usage) GetName() string {
@@ -1070,7 +1163,7 @@ type BatchRange struct {
 
 func (x *BatchRange) Reset() {
 	*x = BatchRange{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +1175,7 @@ func (x *BatchRange) String() string {
 func (*BatchRange) ProtoMessage() {}
 
 func (x *BatchRange) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[6]
+	mi := &file_pbft_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1188,7 @@ func (x *BatchRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRange.ProtoReflect.Descriptor instead.
 func (*BatchRange) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BatchRange) GetFirst() uint64 {
@@ -1129,7 +1222,7 @@ type StateTransfer struct {
 
 func (x *StateTransfer) Reset() {
 	*x = StateTransfer{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1141,7 +1234,7 @@ func (x *StateTransfer) String() string {
 func (*StateTransfer) ProtoMessage() {}
 
 func (x *StateTransfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[7]
+	mi := &file_pbft_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1154,7 +1247,7 @@ func (x *StateTransfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTransfer.ProtoReflect.Descriptor instead.
 func (*StateTransfer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StateTransfer) GetPieces() uint64 {
@@ -1199,7 +1292,7 @@ type Durations struct {
 
 func (x *Durations) Reset() {
 	*x = Durations{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +1304,7 @@ func (x *Durations) String() string {
 func (*Durations) ProtoMessage() {}
 
 func (x *Durations) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[8]
+	mi := &file_pbft_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +1317,7 @@ func (x *Durations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durations.ProtoReflect.Descriptor instead.
 func (*Durations) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Durations) GetCounts() []uint64 {
@@ -1262,7 +1355,7 @@ type CheckpointInfo struct {
 
 func (x *CheckpointInfo) Reset() {
 	*x = CheckpointInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1367,7 @@ func (x *CheckpointInfo) String() string {
 func (*CheckpointInfo) ProtoMessage() {}
 
 func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[9]
+	mi := &file_pbft_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1380,7 @@ func (x *CheckpointInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointInfo.ProtoReflect.Descriptor instead.
 func (*CheckpointInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CheckpointInfo) GetN() uint64 {
@@ -1372,7 +1465,7 @@ type PeerInfo struct {
 
 func (x *PeerInfo) Reset() {
 	*x = PeerInfo{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1477,7 @@ func (x *PeerInfo) String() string {
 func (*PeerInfo) ProtoMessage() {}
 
 func (x *PeerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[10]
+	mi := &file_pbft_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1490,7 @@ func (x *PeerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerInfo.ProtoReflect.Descriptor instead.
 func (*PeerInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PeerInfo) GetIndex() uint32 {
@@ -1518,7 +1611,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1623,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[11]
+	mi := &file_pbft_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1636,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Counter) GetName() string {
@@ -1573,7 +1666,7 @@ type ListLogRequest struct {
 
 func (x *ListLogRequest) Reset() {
 	*x = ListLogRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1678,7 @@ func (x *ListLogRequest) String() string {
 func (*ListLogRequest) ProtoMessage() {}
 
 func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[12]
+	mi := &file_pbft_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1691,7 @@ func (x *ListLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogRequest.ProtoReflect.Descriptor instead.
 func (*ListLogRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListLogRequest) GetFrom() uint64 {
@@ -1628,7 +1721,7 @@ type ListLogResponse struct {
 
 func (x *ListLogResponse) Reset() {
 	*x = ListLogResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1733,7 @@ func (x *ListLogResponse) String() string {
 func (*ListLogResponse) ProtoMessage() {}
 
 func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[13]
+	mi := &file_pbft_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1746,7 @@ func (x *ListLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogResponse.ProtoReflect.Descriptor instead.
 func (*ListLogResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListLogResponse) GetFirst() uint64 {
@@ -1689,7 +1782,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[14]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1794,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[14]
+	mi := &file_pbft_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1807,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LogEntry) GetHeader() *Header {
@@ -1777,7 +1870,7 @@ type LoggedRequest struct {
 
 func (x *LoggedRequest) Reset() {
 	*x = LoggedRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[15]
+	mi := &file_pbft_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1882,7 @@ func (x *LoggedRequest) String() string {
 func (*LoggedRequest) ProtoMessage() {}
 
 func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[15]
+	mi := &file_pbft_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1895,7 @@ func (x *LoggedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedRequest.ProtoReflect.Descriptor instead.
 func (*LoggedRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LoggedRequest) GetClient() string {
@@ -1875,7 +1968,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[16]
+	mi := &file_pbft_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1887,7 +1980,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[16]
+	mi := &file_pbft_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1900,7 +1993,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DumpRequest) GetFrom() uint64 {
@@ -1938,7 +2031,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[17]
+	mi := &file_pbft_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1950,7 +2043,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[17]
+	mi := &file_pbft_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1963,7 +2056,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DumpResponse) GetFirst() uint64 {
@@ -2018,7 +2111,7 @@ type DumpEntry struct {
 
 func (x *DumpEntry) Reset() {
 	*x = DumpEntry{}
-	mi := &file_pbft_v1_admin_proto_msgTypes[18]
+	mi := &file_pbft_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2123,7 @@ func (x *DumpEntry) String() string {
 func (*DumpEntry) ProtoMessage() {}
 
 func (x *DumpEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_admin_proto_msgTypes[18]
+	mi := &file_pbft_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2136,7 @@ func (x *DumpEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpEntry.ProtoReflect.Descriptor instead.
 func (*DumpEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_pbft_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DumpEntry) GetClient() string {
@@ -2079,7 +2172,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x15pbft/v1/program.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xe4\x12\n" +
+	"\x10GetStatusRequest\"\x9c\x13\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -2162,7 +2255,16 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\x06timers\x18_ \x01(\v2\x14.pbft.v1.TimerStatusR\x06timers\x12;\n" +
 	"\x11idempotency_usage\x18` \x01(\v2\x0e.pbft.v1.UsageR\x10idempotencyUsage\x121\n" +
 	"\n" +
-	"long_waits\x18a \x01(\v2\x12.pbft.v1.LongWaitsR\tlongWaits\"\xb0\x01\n" +
+	"long_waits\x18a \x01(\v2\x12.pbft.v1.LongWaitsR\tlongWaits\x126\n" +
+	"\fkey_warnings\x18b \x03(\v2\x13.pbft.v1.KeyWarningR\vkeyWarnings\"\xa1\x01\n" +
+	"\n" +
+	"KeyWarning\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\x04R\x05limit\x12\x1a\n" +
+	"\x06left_s\x18\x04 \x01(\x04H\x00R\x05leftS\x88\x01\x01\x12.\n" +
+	"\x13advised_retention_s\x18\x05 \x01(\x04R\x11advisedRetentionSB\t\n" +
+	"\a_left_s\"\xb0\x01\n" +
 	"\tLongWaits\x12\x1d\n" +
 	"\n" +
 	"longest_ms\x18\x01 \x01(\x04R\tlongestMs\x12\x13\n" +
@@ -2291,78 +2393,80 @@ func file_pbft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_pbft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_pbft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_pbft_v1_admin_proto_goTypes = []any{
 	(WaitCause)(0),            // 0: pbft.v1.WaitCause
 	(*GetStatusRequest)(nil),  // 1: pbft.v1.GetStatusRequest
 	(*GetStatusResponse)(nil), // 2: pbft.v1.GetStatusResponse
-	(*LongWaits)(nil),         // 3: pbft.v1.LongWaits
-	(*TimerStatus)(nil),       // 4: pbft.v1.TimerStatus
-	(*HistoryStatus)(nil),     // 5: pbft.v1.HistoryStatus
-	(*Usage)(nil),             // 6: pbft.v1.Usage
-	(*BatchRange)(nil),        // 7: pbft.v1.BatchRange
-	(*StateTransfer)(nil),     // 8: pbft.v1.StateTransfer
-	(*Durations)(nil),         // 9: pbft.v1.Durations
-	(*CheckpointInfo)(nil),    // 10: pbft.v1.CheckpointInfo
-	(*PeerInfo)(nil),          // 11: pbft.v1.PeerInfo
-	(*Counter)(nil),           // 12: pbft.v1.Counter
-	(*ListLogRequest)(nil),    // 13: pbft.v1.ListLogRequest
-	(*ListLogResponse)(nil),   // 14: pbft.v1.ListLogResponse
-	(*LogEntry)(nil),          // 15: pbft.v1.LogEntry
-	(*LoggedRequest)(nil),     // 16: pbft.v1.LoggedRequest
-	(*DumpRequest)(nil),       // 17: pbft.v1.DumpRequest
-	(*DumpResponse)(nil),      // 18: pbft.v1.DumpResponse
-	(*DumpEntry)(nil),         // 19: pbft.v1.DumpEntry
-	(ReplicaStatus)(0),        // 20: pbft.v1.ReplicaStatus
-	(*ProgramInfo)(nil),       // 21: pbft.v1.ProgramInfo
-	(*Exhibit)(nil),           // 22: pbft.v1.Exhibit
-	(*Header)(nil),            // 23: pbft.v1.Header
-	(RequestKind)(0),          // 24: pbft.v1.RequestKind
-	(ReplyStatus)(0),          // 25: pbft.v1.ReplyStatus
+	(*KeyWarning)(nil),        // 3: pbft.v1.KeyWarning
+	(*LongWaits)(nil),         // 4: pbft.v1.LongWaits
+	(*TimerStatus)(nil),       // 5: pbft.v1.TimerStatus
+	(*HistoryStatus)(nil),     // 6: pbft.v1.HistoryStatus
+	(*Usage)(nil),             // 7: pbft.v1.Usage
+	(*BatchRange)(nil),        // 8: pbft.v1.BatchRange
+	(*StateTransfer)(nil),     // 9: pbft.v1.StateTransfer
+	(*Durations)(nil),         // 10: pbft.v1.Durations
+	(*CheckpointInfo)(nil),    // 11: pbft.v1.CheckpointInfo
+	(*PeerInfo)(nil),          // 12: pbft.v1.PeerInfo
+	(*Counter)(nil),           // 13: pbft.v1.Counter
+	(*ListLogRequest)(nil),    // 14: pbft.v1.ListLogRequest
+	(*ListLogResponse)(nil),   // 15: pbft.v1.ListLogResponse
+	(*LogEntry)(nil),          // 16: pbft.v1.LogEntry
+	(*LoggedRequest)(nil),     // 17: pbft.v1.LoggedRequest
+	(*DumpRequest)(nil),       // 18: pbft.v1.DumpRequest
+	(*DumpResponse)(nil),      // 19: pbft.v1.DumpResponse
+	(*DumpEntry)(nil),         // 20: pbft.v1.DumpEntry
+	(ReplicaStatus)(0),        // 21: pbft.v1.ReplicaStatus
+	(*ProgramInfo)(nil),       // 22: pbft.v1.ProgramInfo
+	(*Exhibit)(nil),           // 23: pbft.v1.Exhibit
+	(*Header)(nil),            // 24: pbft.v1.Header
+	(RequestKind)(0),          // 25: pbft.v1.RequestKind
+	(ReplyStatus)(0),          // 26: pbft.v1.ReplyStatus
 }
 var file_pbft_v1_admin_proto_depIdxs = []int32{
-	20, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
-	10, // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
-	11, // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
-	12, // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
-	9,  // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
-	9,  // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
-	8,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
-	6,  // 7: pbft.v1.GetStatusResponse.state_usage:type_name -> pbft.v1.Usage
-	6,  // 8: pbft.v1.GetStatusResponse.client_usage:type_name -> pbft.v1.Usage
-	6,  // 9: pbft.v1.GetStatusResponse.id_usage:type_name -> pbft.v1.Usage
-	5,  // 10: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
-	21, // 11: pbft.v1.GetStatusResponse.program:type_name -> pbft.v1.ProgramInfo
-	4,  // 12: pbft.v1.GetStatusResponse.timers:type_name -> pbft.v1.TimerStatus
-	6,  // 13: pbft.v1.GetStatusResponse.idempotency_usage:type_name -> pbft.v1.Usage
-	3,  // 14: pbft.v1.GetStatusResponse.long_waits:type_name -> pbft.v1.LongWaits
-	0,  // 15: pbft.v1.LongWaits.cause:type_name -> pbft.v1.WaitCause
-	7,  // 16: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
-	7,  // 17: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
-	7,  // 18: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
-	7,  // 19: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
-	7,  // 20: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
-	7,  // 21: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
-	20, // 22: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
-	12, // 23: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
-	22, // 24: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
-	15, // 25: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
-	23, // 26: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
-	16, // 27: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
-	24, // 28: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
-	25, // 29: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
-	19, // 30: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
-	1,  // 31: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
-	13, // 32: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
-	17, // 33: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
-	2,  // 34: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
-	14, // 35: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
-	18, // 36: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
-	34, // [34:37] is the sub-list for method output_type
-	31, // [31:34] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	21, // 0: pbft.v1.GetStatusResponse.status:type_name -> pbft.v1.ReplicaStatus
+	11, // 1: pbft.v1.GetStatusResponse.checkpoint:type_name -> pbft.v1.CheckpointInfo
+	12, // 2: pbft.v1.GetStatusResponse.peers:type_name -> pbft.v1.PeerInfo
+	13, // 3: pbft.v1.GetStatusResponse.counters:type_name -> pbft.v1.Counter
+	10, // 4: pbft.v1.GetStatusResponse.turns:type_name -> pbft.v1.Durations
+	10, // 5: pbft.v1.GetStatusResponse.syncs:type_name -> pbft.v1.Durations
+	9,  // 6: pbft.v1.GetStatusResponse.state_transfer:type_name -> pbft.v1.StateTransfer
+	7,  // 7: pbft.v1.GetStatusResponse.state_usage:type_name -> pbft.v1.Usage
+	7,  // 8: pbft.v1.GetStatusResponse.client_usage:type_name -> pbft.v1.Usage
+	7,  // 9: pbft.v1.GetStatusResponse.id_usage:type_name -> pbft.v1.Usage
+	6,  // 10: pbft.v1.GetStatusResponse.history:type_name -> pbft.v1.HistoryStatus
+	22, // 11: pbft.v1.GetStatusResponse.program:type_name -> pbft.v1.ProgramInfo
+	5,  // 12: pbft.v1.GetStatusResponse.timers:type_name -> pbft.v1.TimerStatus
+	7,  // 13: pbft.v1.GetStatusResponse.idempotency_usage:type_name -> pbft.v1.Usage
+	4,  // 14: pbft.v1.GetStatusResponse.long_waits:type_name -> pbft.v1.LongWaits
+	3,  // 15: pbft.v1.GetStatusResponse.key_warnings:type_name -> pbft.v1.KeyWarning
+	0,  // 16: pbft.v1.LongWaits.cause:type_name -> pbft.v1.WaitCause
+	8,  // 17: pbft.v1.HistoryStatus.wanted:type_name -> pbft.v1.BatchRange
+	8,  // 18: pbft.v1.HistoryStatus.batches:type_name -> pbft.v1.BatchRange
+	8,  // 19: pbft.v1.HistoryStatus.results:type_name -> pbft.v1.BatchRange
+	8,  // 20: pbft.v1.HistoryStatus.events:type_name -> pbft.v1.BatchRange
+	8,  // 21: pbft.v1.HistoryStatus.unconfirmed:type_name -> pbft.v1.BatchRange
+	8,  // 22: pbft.v1.HistoryStatus.expected:type_name -> pbft.v1.BatchRange
+	21, // 23: pbft.v1.PeerInfo.status:type_name -> pbft.v1.ReplicaStatus
+	13, // 24: pbft.v1.PeerInfo.dissent:type_name -> pbft.v1.Counter
+	23, // 25: pbft.v1.PeerInfo.exhibit:type_name -> pbft.v1.Exhibit
+	16, // 26: pbft.v1.ListLogResponse.entries:type_name -> pbft.v1.LogEntry
+	24, // 27: pbft.v1.LogEntry.header:type_name -> pbft.v1.Header
+	17, // 28: pbft.v1.LogEntry.requests:type_name -> pbft.v1.LoggedRequest
+	25, // 29: pbft.v1.LoggedRequest.kind:type_name -> pbft.v1.RequestKind
+	26, // 30: pbft.v1.LoggedRequest.status:type_name -> pbft.v1.ReplyStatus
+	20, // 31: pbft.v1.DumpResponse.entries:type_name -> pbft.v1.DumpEntry
+	1,  // 32: pbft.v1.AdminService.GetStatus:input_type -> pbft.v1.GetStatusRequest
+	14, // 33: pbft.v1.AdminService.ListLog:input_type -> pbft.v1.ListLogRequest
+	18, // 34: pbft.v1.AdminService.Dump:input_type -> pbft.v1.DumpRequest
+	2,  // 35: pbft.v1.AdminService.GetStatus:output_type -> pbft.v1.GetStatusResponse
+	15, // 36: pbft.v1.AdminService.ListLog:output_type -> pbft.v1.ListLogResponse
+	19, // 37: pbft.v1.AdminService.Dump:output_type -> pbft.v1.DumpResponse
+	35, // [35:38] is the sub-list for method output_type
+	32, // [32:35] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_admin_proto_init() }
@@ -2374,13 +2478,14 @@ func file_pbft_v1_admin_proto_init() {
 	file_pbft_v1_peer_proto_init()
 	file_pbft_v1_program_proto_init()
 	file_pbft_v1_types_proto_init()
+	file_pbft_v1_admin_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_admin_proto_rawDesc), len(file_pbft_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -41,21 +41,6 @@ func clientLimit(c *Cluster) Problem {
 		used, limit, effect)
 }
 
-func idempotencyLimit(c *Cluster) Problem {
-	used, limit, yes := c.nearlyFull((*Claim).GetIdempotencyUsage)
-	if !yes {
-		return none
-	}
-
-	whose := "the idempotency keys"
-	if name, _ := Agreed(c, func(x *Claim) string { return x.GetIdempotencyUsage().GetName() }); name != "" {
-		whose += fmt.Sprintf(" of %.64q", name)
-	}
-	return warning("idempotency_limit", "%s take up %.0f%% of the memory that is open to them, and new keys that do not "+
-		"fit are refused; shorten idempotency_retention, or raise idempotency_memory (see docs/retries.md)",
-		whose, math.Floor(100*float64(used)/float64(max(limit, 1))))
-}
-
 func idLimit(c *Cluster) Problem {
 	var list []string
 	byName := make(map[string]map[*Claim]*pbftv1.Usage)
