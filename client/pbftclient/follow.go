@@ -12,7 +12,7 @@ import (
 )
 
 // ErrOtherHistory ends a feed whose follower has seen batches that the cluster no longer has, because it has been
-// restored from a backup, or sealed with a loss of batches.
+// restored from a backup, or because a seal has lost them or changed their results.
 var ErrOtherHistory = feed.ErrOtherHistory
 
 // A Position is a place in the log or among the application's events. It means the same at every replica. The
@@ -98,8 +98,8 @@ func (c *Client) FollowLog(ctx context.Context, from Position) iter.Seq2[Entry, 
 }
 
 // ResumeLog is like [Client.FollowLog], but begins after the entry whose Resume is given. It fails with
-// [ErrOtherHistory] if the cluster has dropped that entry's batch in a restore or a seal. It also accepts "" for the
-// beginning, "now" for the entries that are still to come, and a plain position such as "12.3".
+// [ErrOtherHistory] if a restore or a seal has dropped or changed that entry, or an earlier one. It also accepts "" for
+// the beginning, "now" for the entries that are still to come, and a plain position such as "12.3".
 func (c *Client) ResumeLog(ctx context.Context, resume string) iter.Seq2[Entry, error] {
 	return followFeed(ctx, c, feed.Log, resume, func(e *feed.Entry) Entry {
 		return Entry{

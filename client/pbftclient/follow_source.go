@@ -37,7 +37,9 @@ func (s feedSource) Members(ctx context.Context) (feed.Members, error) {
 	if c.outdated {
 		return feed.Members{}, markedError{error: invalid("%v", errOtherMembers), mark: ErrOutdatedConfig}
 	}
-	return feed.Members{Voters: c.voters, Epoch: c.epoch, Recheck: c.arrived}, nil
+
+	reconnected, _ := c.voters.Reached(func(i int) (uint64, bool) { return uint64(c.conns[i].reopenedAt), true })
+	return feed.Members{Voters: c.voters, Epoch: c.epoch, Reconnected: reconnected, Recheck: c.arrived}, nil
 }
 
 // Stream implements feed.Source.

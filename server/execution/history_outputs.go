@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -45,6 +46,8 @@ func (x *LogEntry) outputsCharge() int {
 type eventBuffer struct {
 	cluster crypto.ClusterID
 	data    []byte
+
+	fingerprint uint64 // see EventsFingerprint
 }
 
 // Emit implements statemachine.Emitter. It does nothing outside Apply, because only batches have events.
@@ -92,6 +95,11 @@ func (e *Engine) recordOutputs(entry *LogEntry, out *Output) {
 	results := &e.run.results
 	events := &e.run.events
 	changes, hasChanges := e.endChanges()
+
+	events.fingerprint = 0
+	if len(events.data) > 0 && e.cfg.RulesVersion >= rules.SealsSince {
+		events.fingerprint = uint64(len(events.data))<<32 | uint64(crc32.ChecksumIEEE(events.data))
+	}
 
 	// The answers to ordered reads are not kept. They follow the other results.
 	kept := e.run.writes()

@@ -3,9 +3,13 @@ package gateway
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"math"
 	"strings"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
@@ -92,6 +96,9 @@ func (s *Server) resume(ctx context.Context, kind feed.Kind, from feed.Cursor, s
 
 	// A replica stops for a seal or a restore, so it has to check a cursor only once.
 	answer, err := clusterSource{s}.Ask(ctx, pbftv1.Subject_SUBJECT_POSITION, []byte(from.String()))
+	if errors.Is(err, errCannotVouch) && kind == feed.Changes { // A mirror can simply start afresh.
+		return feed.OtherHistory(from)
+	}
 	if err != nil {
 		return err
 	}
@@ -121,7 +128,7 @@ func (c clusterSource) Ask(ctx context.Context, subject pbftv1.Subject, op []byt
 
 	for pauses := mirror.Pauses(); ; {
 		out, err := c.askOnce(ctx, subject, op)
-		if err == nil || !mirror.MayPass(err) {
+		if err == nil || !mirror.MayPass(err) || errors.Is(err, errCannotVouch) {
 			return out.GetAnswer(), err
 		}
 		if !pauses.Sleep(ctx) {
@@ -154,6 +161,24 @@ func (c clusterSource) askOnce(ctx context.Context, subject pbftv1.Subject, op [
 	if standing, _ := signedanswer.DecodeStanding(out.GetAnswer().GetResult()); standing != feed.Foreign {
 		return out, err
 	}
+	own := out.GetAnswer()
+
 	q.Own = false
-	return s.prove(ctx, q, 0)
+	out, err = s.prove(ctx, q, 0)
+	if errors.Is(err, errNoAgreement) && hasPassed(own) {
+		return nil, errCannotVouch
+	}
+	return out, err
+}
+
+// errCannotVouch is the error for a cursor that this replica finds foreign, although it is not behind, and others do
+// not. They may have seen that a seal changed nothing, while this replica only fetched the result.
+var errCannotVouch = status.Error(codes.Unavailable, "this replica cannot tell whether a seal has changed the entries "+
+	"before that position: continue at another replica, or at a proxy")
+
+// hasPassed reports whether an answer is about a cursor whose batch its only signer has executed.
+func hasPassed(own *pbftv1.Answer) bool {
+	cursor, err := feed.ParseCursor(string(own.GetOp()))
+	signatures := own.GetSignatures()
+	return err == nil && len(signatures) == 1 && signatures[0].GetN() >= cursor.Seen()
 }

@@ -3,9 +3,12 @@ package replica
 import (
 	"fmt"
 
+	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/seals"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -34,6 +37,14 @@ func (r *Replica) beginEpoch(store *storage.Storage, state *message.State) error
 	r.log.Info("a new epoch begins", "epoch", r.cfg.Epoch, "after", state.N, "state", own.Hex())
 	return store.Begin([]consensus.Record{{Kind: consensus.RecJoined},
 		{Kind: consensus.RecStable, N: state.N, Certificate: certificate}})
+}
+
+// recallSeals loads what this host knows about the cluster's seals.
+func (r *Replica) recallSeals(sm statemachine.StateMachine) {
+	r.seals = seals.Memory{Epoch: r.cfg.Epoch, Builtin: apps.IsBuiltin(sm, r.cfg.StateMachine)}
+	if r.disk != nil {
+		r.seals.Own = seals.Read(r.disk.dir)
+	}
 }
 
 // requireFirstState configures a replica that has no state to fetch the initial state of its epoch.

@@ -131,7 +131,7 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 
 	// Setting r.changed makes the replica withhold its results at once, beginning with the replies of this batch.
 	if known {
-		what := replay.ChangedAnswer(&earlier, blocks)
+		what := replay.ChangedAnswer(&earlier, r.exec.Engine, blocks)
 		if what != "" && r.changed.CompareAndSwap(nil, &what) {
 			// This server must not execute any of the answered batches again, so the state that replaces this one has
 			// to include them all.
@@ -139,10 +139,7 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 			r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { r.core.Distrust(n) }})
 		}
 	} else {
-		past.blocks = past.blocks[:0]
-		for i := range blocks {
-			past.blocks = append(past.blocks, replay.Fingerprint(&blocks[i]))
-		}
+		past.blocks = replay.AppendFingerprints(past.blocks[:0], r.exec.Engine, blocks)
 		past.answers.Add(&storage.Answers{N: e.N, View: e.View, Batch: e.Digest, Blocks: past.blocks})
 	}
 

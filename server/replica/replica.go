@@ -52,6 +52,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/seals"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/internal/replica/trace"
 	"github.com/pbft-go/pbft/internal/replica/waits"
@@ -202,6 +203,7 @@ type Replica struct {
 	runner     deployment.Runner // runner is the application if it runs programs, and otherwise nil.
 	backups    backupService
 	firstBreak firstBreak
+	seals      seals.Memory
 	complaints atomic.Uint64
 	skipped    atomic.Uint64 // skipped counts ordered groups whose clients lacked the right to submit them.
 }
@@ -304,6 +306,7 @@ func (r *Replica) build() error {
 	if err != nil {
 		return err
 	}
+	r.recallSeals(sm)
 
 	start := r.core.EpochStart()
 	departed, err := r.adoptEpoch(start)

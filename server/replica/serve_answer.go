@@ -120,7 +120,7 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 	case pbftv1.Subject_SUBJECT_KEY:
 		b.setAnswer(draft, question, "", execution.FindKey(engine, question.Op))
 	default:
-		result, err := pageAnswer(engine, question, read)
+		result, err := b.pageAnswer(engine, question, read)
 		if err != nil {
 			return err
 		}

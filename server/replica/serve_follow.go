@@ -105,7 +105,7 @@ func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position, tu
 
 	// A long queue must not retain pages that others have filled in, or that nobody awaits.
 	w := weak.Make(p)
-	if !p.names[name] && !x.askInBackground(x.Self, name, 0, func() { w.Value().fill(x.Engine) }) {
+	if !p.names[name] && !x.askInBackground(x.Self, name, 0, func() { w.Value().fill(x) }) {
 		return nil
 	}
 	p.names[name] = true
@@ -178,8 +178,9 @@ func (b served) page(
 }
 
 // fill reads the page from the history, unless p is nil or has been filled in. It runs on the executor.
-func (p *sharedPage) fill(e *execution.Engine) {
+func (p *sharedPage) fill(x *executor) {
 	if p != nil {
+		e := x.Engine
 		p.once.Do(func() {
 			defer close(p.done)
 			if p.kind == feed.Changes {
@@ -188,7 +189,7 @@ func (p *sharedPage) fill(e *execution.Engine) {
 				}
 			}
 
-			p.page, p.ok = e.Page(p.kind, p.from)
+			p.page, p.ok = x.r.seals.PageUpTo(e, p.kind, p.from, e.LastExecuted())
 			p.last = p.page.Next.Batch > e.LastExecuted()
 		})
 	}

@@ -14,24 +14,24 @@ import (
 
 // pageAnswer returns the result of a question about a feed, a position or the state. It runs on the executor, once the
 // replica has reached both the floor and the batch of read.
-func pageAnswer(e *execution.Engine, q *message.FetchSignature, read *driver.Read) ([]byte, error) {
+func (b served) pageAnswer(e *execution.Engine, q *message.FetchSignature, read *driver.Read) ([]byte, error) {
 	switch subject := pbftv1.Subject(q.Subject); {
 	case subject == pbftv1.Subject_SUBJECT_STATE:
-		return statePage(e, q.Op, read.At)
+		return b.statePage(e, q.Op, read.At)
 	case subject != pbftv1.Subject_SUBJECT_POSITION:
-		return feedPage(e, q)
+		return b.feedPage(e, q)
 	case len(q.Op) > 0:
 		cursor, err := feed.ParseCursor(string(q.Op))
-		return signedanswer.EncodeStanding(cursor, execution.Locate(e, cursor)), err
+		return signedanswer.EncodeStanding(cursor, b.seals.Locate(e, cursor)), err
 	case read.At > 0 && read.At >= read.From.N:
 		// Any batch from the floor on follows all writes that have been answered, and the signers agree on this one.
-		return signedanswer.EncodeNow(execution.CursorAfter(e, read.At)), nil
+		return signedanswer.EncodeNow(b.seals.CursorAfter(e, read.At)), nil
 	default:
-		return signedanswer.EncodeNow(execution.CursorAfter(e, e.LastExecuted())), nil
+		return signedanswer.EncodeNow(b.seals.CursorAfter(e, e.LastExecuted())), nil
 	}
 }
 
-func feedPage(e *execution.Engine, question *message.FetchSignature) ([]byte, error) {
+func (b served) feedPage(e *execution.Engine, question *message.FetchSignature) ([]byte, error) {
 	subject := pbftv1.Subject(question.Subject)
 	kind := signedanswer.Feeds[subject]
 	q, err := signedanswer.ParsePageQuery(subject, question.Op)
@@ -48,7 +48,7 @@ func feedPage(e *execution.Engine, question *message.FetchSignature) ([]byte, er
 	if question.Index == 0 && from.Batch < question.Batch {
 		last = question.Batch - 1
 	}
-	page, ok := execution.PageUpTo(e, kind, from, last)
+	page, ok := b.seals.PageUpTo(e, kind, from, last)
 	if !ok {
 		page = feed.Page{From: from, Next: from}
 	}
@@ -56,7 +56,12 @@ func feedPage(e *execution.Engine, question *message.FetchSignature) ([]byte, er
 		return signedanswer.EncodePage(page, page.Next), nil
 	}
 
-	switch standing := execution.Locate(e, q.From); {
+	// The signers may differ on what a seal has changed, but a mirror starts afresh in any case.
+	if kind == feed.Changes && page.Gap && b.seals.Precedes(e, from.Batch) {
+		return signedanswer.EncodeStamped(feed.SealedAt(from, feed.EraOf(b.cluster, b.seals.Epoch))), nil
+	}
+
+	switch standing := b.seals.Locate(e, q.From); {
 	case standing == feed.Foreign:
 		return signedanswer.EncodeStanding(q.From, standing), nil
 	case standing == feed.Trimmed && !page.Gap:
@@ -68,7 +73,7 @@ func feedPage(e *execution.Engine, question *message.FetchSignature) ([]byte, er
 }
 
 // statePage returns a page of the state after batch n.
-func statePage(e *execution.Engine, op []byte, n uint64) ([]byte, error) {
+func (b served) statePage(e *execution.Engine, op []byte, n uint64) ([]byte, error) {
 	q, err := signedanswer.ParseStateQuery(op)
 	if err == nil {
 		err = cannotMirror(execution.CheckMirror(e, q.Prefix))
@@ -77,7 +82,7 @@ func statePage(e *execution.Engine, op []byte, n uint64) ([]byte, error) {
 		return nil, err
 	}
 
-	if execution.Locate(e, q.After) != feed.Within {
+	if b.seals.Locate(e, q.After) != feed.Within {
 		return signedanswer.EncodeNoState(), nil
 	}
 	entries, known := execution.EntriesAt(e, n, q.Prefix, q.Start)
@@ -85,7 +90,7 @@ func statePage(e *execution.Engine, op []byte, n uint64) ([]byte, error) {
 		return nil, errNotCurrent
 	}
 
-	result, err := signedanswer.EncodeState(execution.CursorAfter(e, n), entries)
+	result, err := signedanswer.EncodeState(b.seals.CursorAfter(e, n), entries)
 	return result, cannotMirror(err)
 }
 

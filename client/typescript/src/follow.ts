@@ -112,7 +112,7 @@ export async function* follow<T>(
     if (state === PageState.OTHER_HISTORY) {
       throw new OtherHistoryError(
         `position ${position} belongs to another history: the cluster has been restored from a backup, ` +
-          "or sealed with a loss of batches, since. " +
+          "or sealed with a loss of batches or a change of their results, since. " +
           "Rebuild what you derived from the feed, or follow from a plain position",
       );
     }

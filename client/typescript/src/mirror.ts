@@ -163,7 +163,8 @@ class Copy {
     if (typeof start === "string") {
       yield* this.#entries(start);
     } else {
-      await this.#confirm(start);
+      // An earlier mark is checked along with the first page of changes.
+      if (start.batch >= at.batch) await this.#confirm(start);
       at = start;
     }
     if (at.batch >= this.#target.batch) yield [this.#synced(at)];
@@ -171,10 +172,12 @@ class Copy {
     const suffix = concat([toBytes(" "), this.prefix]);
     for (;;) {
       const page = await this.pager.page(Subject.CHANGES, resume(at), suffix);
+      // Only the gap that a seal leaves has a stamp.
+      if (page.state === PageState.GAP && page.next.stamp.some(Boolean)) throw new Restart("other_history");
       requireHistory(page.state);
 
-      // The changes began before the pages of entries, so they would not reveal that a seal has dropped the batches of
-      // those pages. The copy would then keep dropped writes, or wait for a batch that is gone.
+      // Replicas of release 0.8 leave no such gap, so their changes would not reveal that a seal has dropped the
+      // batches of the entries. The copy would then keep dropped writes, or wait for a batch that is gone.
       const idle = page.state === PageState.IDLE;
       const decisive = idle || page.next.batch >= this.#target.batch;
       if (this.syncedAt === undefined && decisive) await this.#confirm(this.#target);

@@ -23,6 +23,9 @@ func EraOf(c crypto.ClusterID, epoch uint64) Era {
 	return Era(binary.BigEndian.Uint32(c[:]))<<32 | Era(uint32(epoch))
 }
 
+// Precedes reports whether the era's epoch is earlier than the given one.
+func (e Era) Precedes(epoch uint64) bool { return uint32(e) < uint32(epoch) }
+
 // A Stamp describes a batch. Its time tells two histories apart if they have the same era, as when a cluster has begun
 // again from nothing. It is 0 if it is unknown.
 type Stamp struct {
@@ -116,12 +119,19 @@ type Standing int
 const (
 	Within  Standing = iota // The history has the batch that the cursor names.
 	Trimmed                 // The history no longer tells.
-	Foreign                 // The history has another batch of that number, or none yet.
+	Foreign                 // The history has another batch of that number, other results for it, or none yet.
 )
 
 // GapAt returns the page for a follower whose cursor is Trimmed. Even if the next batch is at hand, it may not be the
 // one that follows what the follower has seen, so the follower must be told of a gap.
 func GapAt(p Position) Page { return Page{From: p, Next: Position{Batch: p.Batch + 1}, Gap: true} }
+
+// SealedAt is like GapAt, for changes that precede the seal which began an era. It is the only gap with a stamp.
+func SealedAt(p Position, era Era) Page {
+	page := GapAt(p)
+	page.Stamp.Era = era
+	return page
+}
 
 // ErrOtherHistory matches the error for a cursor that is Foreign.
 var ErrOtherHistory = errors.New("belongs to another history")
@@ -129,6 +139,7 @@ var ErrOtherHistory = errors.New("belongs to another history")
 // OtherHistory returns that error.
 func OtherHistory(c Cursor) error {
 	return fmt.Errorf("position %v %w: the cluster has since been restored from a backup, or sealed with a loss of "+
-		"batches; rebuild what you have derived from the feed, or follow it from a plain position such as 1.0",
+		"batches or a change of their results; rebuild what you have derived from the feed, or follow it from a plain "+
+		"position such as 1.0",
 		c, ErrOtherHistory)
 }

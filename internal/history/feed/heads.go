@@ -71,7 +71,7 @@ func (h *Hub) watchHeads(w *headWatch) {
 
 // watchEpoch keeps w current for as long as the members stay the same. It reports true if they have changed.
 func (h *Hub) watchEpoch(w *headWatch) (again bool, err error) {
-	members, err := h.src.Members(h.ctx)
+	members, err := h.members(h.ctx)
 	if err != nil {
 		return false, err
 	}
@@ -94,7 +94,7 @@ func (h *Hub) watchEpoch(w *headWatch) (again bool, err error) {
 				h.publish(w, members, heads)
 			}
 		case <-recheck:
-			now, err := h.src.Members(ctx)
+			now, err := h.members(ctx)
 			if err != nil || !now.equal(&members) {
 				return err == nil, err
 			}
@@ -131,7 +131,7 @@ func (h *Hub) publish(w *headWatch, m Members, heads map[int]uint64) {
 	})
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if ok && (!w.known || head > w.head) {
+	if ok && m.term == h.term.number && (!w.known || head > w.head) {
 		w.head = head
 		w.known = true
 		close(w.changed)

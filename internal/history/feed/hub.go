@@ -34,13 +34,14 @@ type Hub struct {
 	mu      sync.Mutex
 	runs    []*run // runs is ordered by age, oldest first.
 	heads   *headWatch
+	term    term
 	streams sync.WaitGroup
 }
 
 // A run follows one feed from some position on.
 type run struct {
 	puller *puller
-	recent []Page   // recent holds the last confirmed pages, which are consecutive and stop at end.
+	recent []Page   // recent holds the last confirmed pages of this term, which are consecutive and stop at end.
 	bytes  int      // bytes is their total size.
 	end    Position // end is the first position that has not been confirmed.
 	users  int
@@ -78,11 +79,11 @@ func (h *Hub) Pages(ctx context.Context, kind Kind, from Position) iter.Seq2[Pag
 	return h.Resume(ctx, kind, Cursor{Position: from})
 }
 
-// Resume is like Pages for a cursor. Both end with ErrOtherHistory if the cluster has dropped a batch that the follower
-// has seen.
+// Resume is like Pages for a cursor. Both end with ErrOtherHistory if the cluster has dropped or changed a batch that
+// the follower has seen.
 func (h *Hub) Resume(ctx context.Context, kind Kind, from Cursor) iter.Seq2[Page, error] {
 	return func(yield func(Page, error) bool) {
-		f := follower{hub: h, kind: kind, at: from.Start(), stamp: from.Stamp, suspect: from.Stamped()}
+		f := follower{hub: h, kind: kind, at: from.Start(), stamp: from.Stamp}
 		defer func() {
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -109,8 +110,8 @@ type follower struct {
 	run  *run     // run is the run that served it last, or nil.
 
 	stamp   Stamp  // stamp completes at to a cursor.
-	suspect bool   // suspect is set if that cursor has to be located before the next page.
-	epoch   uint64 // epoch is the last one in which the follower has been kept waiting.
+	located uint64 // located is the term in which that cursor was last found to be in the history, or 0.
+	served  uint64 // served is the term of the page that next has last returned.
 }
 
 // skipGaps moves past any further gaps that follow immediately, and returns the new position.
@@ -120,7 +121,7 @@ func (f *follower) skipGaps(ctx context.Context) Position {
 	for {
 		at := f.at
 		page, err := f.next(ctx)
-		if err != nil || !page.Gap {
+		if err != nil || !page.Gap || f.served != f.located {
 			f.at = at // The run still has the page, and any error will recur.
 			return at
 		}
@@ -155,6 +156,7 @@ func (f *follower) next(ctx context.Context) (Page, error) {
 		case f.at.Before(r.end):
 			page := r.pageAt(f.at)
 			f.at = page.Next
+			f.served = h.term.number
 			return page, nil
 		case r.busy != nil:
 			h.await(ctx, r.busy, nil)
@@ -260,6 +262,11 @@ func (h *Hub) pull(ctx context.Context, r *run) error {
 	r.pulled = time.Now()
 	if err != nil {
 		return err
+	}
+
+	if r.puller.members.term != h.term.number {
+		h.remove(r) // Its followers start another run, and get the page again.
+		return nil
 	}
 
 	r.recent = append(r.recent, page)

@@ -1,19 +1,54 @@
 package feed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 )
 
 // Streams carry plain positions, so that followers can share them. Each follower therefore makes sure for itself that
-// its cursor is still in the cluster's history: when it begins, and whenever the era changes, as it does in a seal.
+// its cursor is still in the cluster's history: when it begins, and whenever there may have been a seal.
 
-// epochCheck is how often a follower that gets no pages looks for a new epoch. After a seal, it may be waiting far
-// beyond the head.
-const epochCheck = 2 * time.Second
+// termCheck is how often a follower that gets no pages looks for a new term. After a seal, it may be waiting far beyond
+// the head.
+const termCheck = 2 * time.Second
 
 var errNoPage = errors.New("no page has arrived")
+
+// A term is a period without a seal. It ends with the epoch, or once f+1 voters have connected again.
+type term struct {
+	number             uint64 // number counts the terms from 1.
+	epoch, reconnected uint64
+}
+
+// members returns the source's members. If they begin a term, the hub forgets what it knows about the history. The
+// caller must not hold h.mu.
+func (h *Hub) members(ctx context.Context) (Members, error) {
+	m, err := h.src.Members(ctx)
+	if err != nil {
+		return m, err
+	}
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	// Another call may have overtaken this one, so only later members count.
+	later := cmp.Or(cmp.Compare(m.Epoch, h.term.epoch), cmp.Compare(m.Reconnected, h.term.reconnected)) > 0
+	if later || h.term.number == 0 {
+		h.term = term{number: h.term.number + 1, epoch: m.Epoch, reconnected: m.Reconnected}
+		for _, r := range h.runs {
+			r.recent = nil
+			r.bytes = 0
+		}
+		if h.heads != nil {
+			h.heads.known = false
+		}
+	}
+
+	m.term = h.term.number
+	return m, nil
+}
 
 // Locate returns the standing of a cursor, or ErrOtherHistory if it is Foreign.
 func (h *Hub) Locate(ctx context.Context, c Cursor) (Standing, error) {
@@ -31,31 +66,23 @@ func (h *Hub) Locate(ctx context.Context, c Cursor) (Standing, error) {
 // nextInHistory is like next, but returns only a page that continues the follower's history.
 func (f *follower) nextInHistory(ctx context.Context) (Page, error) {
 	from := Cursor{Position: f.at, Stamp: f.stamp}
-	var page Page
-	for arrived := false; !arrived || f.suspect; {
-		if f.suspect {
-			standing, err := f.hub.Locate(ctx, from)
-			if err != nil {
-				return Page{}, err
-			}
-			f.suspect = false
-			if standing == Trimmed {
-				page = GapAt(from.Position)
-				arrived = true
-			}
-			continue
-		}
+	page, err := f.nextInTerm(ctx, from)
+	for errors.Is(err, errNoPage) {
+		f.at = from.Position
+		page, err = f.nextInTerm(ctx, from)
+	}
+	if err != nil {
+		return Page{}, err
+	}
 
-		var err error
-		page, err = f.nextSoon(ctx)
-		if errors.Is(err, errNoPage) {
-			err = f.watchEpoch(ctx)
-		} else {
-			arrived = true
-			f.suspect = page.Resume().Stamped() && page.Stamp.Era != f.stamp.Era
-		}
+	// If the source is a proxy, its streams outlive a seal, and another era may be the only sign of it.
+	if page.Resume().Stamped() && page.Stamp.Era != from.Stamp.Era {
+		standing, err := f.hub.Locate(ctx, from)
 		if err != nil {
 			return Page{}, err
+		}
+		if standing == Trimmed {
+			page = GapAt(from.Position)
 		}
 	}
 
@@ -64,29 +91,42 @@ func (f *follower) nextInHistory(ctx context.Context) (Page, error) {
 	return page, nil
 }
 
-// nextSoon is like next, but returns errNoPage after epochCheck if the follower has a history to lose.
+// nextInTerm locates the follower's cursor if a term has begun, and returns the next page of that term, or errNoPage.
+func (f *follower) nextInTerm(ctx context.Context, from Cursor) (Page, error) {
+	m, err := f.hub.members(ctx)
+	if err != nil {
+		return Page{}, err
+	}
+
+	if m.term != f.located {
+		standing, err := f.hub.Locate(ctx, from)
+		if err != nil {
+			return Page{}, err
+		}
+		f.located = m.term
+		if standing == Trimmed {
+			return GapAt(from.Position), nil
+		}
+	}
+
+	page, err := f.nextSoon(ctx)
+	if err == nil && f.served != f.located {
+		return Page{}, errNoPage
+	}
+	return page, err
+}
+
+// nextSoon is like next, but returns errNoPage after termCheck if the follower has a history to lose.
 func (f *follower) nextSoon(ctx context.Context) (Page, error) {
 	if f.stamp.Era == 0 {
 		return f.next(ctx)
 	}
 
-	soon, cancel := context.WithTimeout(ctx, epochCheck)
+	soon, cancel := context.WithTimeout(ctx, termCheck)
 	defer cancel()
 	page, err := f.next(soon)
 	if err != nil && soon.Err() != nil && ctx.Err() == nil { // Any other error will recur.
 		return Page{}, errNoPage
 	}
 	return page, err
-}
-
-// watchEpoch makes the cursor suspect, once for each epoch that has begun after it.
-func (f *follower) watchEpoch(ctx context.Context) error {
-	m, err := f.hub.src.Members(ctx)
-	if err != nil {
-		return err
-	}
-
-	f.suspect = m.Epoch != f.epoch && uint32(m.Epoch) != uint32(f.stamp.Era)
-	f.epoch = m.Epoch
-	return nil
 }

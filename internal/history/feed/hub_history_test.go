@@ -11,23 +11,41 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
-// sealable is a source whose batches up to 10 are of epoch 0. After a seal, those beyond kept are of epoch 1.
+// sealable is a source whose batches up to 10 are of epoch 0. After a seal, those beyond kept have been replaced.
 type sealable struct {
 	scripted
 	kept, head uint64
 	sealed     chan struct{}
-	epoch      atomic.Uint64
+	seals      atomic.Uint64
+
+	// reuse is set if the seal uses the epoch's number again.
+	reuse bool
+}
+
+func (s *sealable) seal() {
+	s.seals.Store(1)
+	close(s.sealed)
 }
 
 func (s *sealable) stampOf(n uint64) Stamp {
-	if s.epoch.Load() == 1 && n > s.kept {
-		return Stamp{Era: 1<<32 | 1, TimeUS: int64(n)}
+	// The null batches with which a seal ends are still of the earlier epoch.
+	if s.seals.Load() == 1 && n > s.kept {
+		return Stamp{Era: 1 << 32, TimeUS: 1000}
 	}
 	return Stamp{Era: 1 << 32, TimeUS: int64(n)}
 }
 
 func (s *sealable) Members(context.Context) (Members, error) {
-	return Members{Voters: quorum.Everybody(4), Epoch: s.epoch.Load()}, nil
+	m := Members{Voters: quorum.Everybody(4)}
+	switch {
+	case s.seals.Load() == 0:
+		m.Recheck = s.sealed
+	case s.reuse:
+		m.Reconnected = 1
+	default:
+		m.Epoch = 1
+	}
+	return m, nil
 }
 
 func (s *sealable) Locate(_ context.Context, c Cursor) (Standing, error) {
@@ -37,8 +55,16 @@ func (s *sealable) Locate(_ context.Context, c Cursor) (Standing, error) {
 	return Foreign, nil
 }
 
-func (s *sealable) Stream(ctx context.Context, _ Members, _ int, _ Kind, at Position, take func(Page) bool) error {
-	for n := at.Batch; n <= 10 || (receive(ctx, s.sealed) && n <= s.head); n++ {
+func (s *sealable) Stream(ctx context.Context, _ Members, _ int, kind Kind, at Position, take func(Page) bool) error {
+	last := uint64(10)
+	if s.seals.Load() == 1 {
+		last = s.head
+	}
+	if kind == Heads {
+		at.Batch = last
+	}
+
+	for n := at.Batch; n <= last; n++ {
 		if !take(Page{From: Position{Batch: n}, Next: Position{Batch: n + 1}, Stamp: s.stampOf(n)}) {
 			return nil
 		}
@@ -50,15 +76,18 @@ func (s *sealable) Stream(ctx context.Context, _ Members, _ int, _ Kind, at Posi
 func TestARunningFollowerEndsOnlyIfASealDropsWhatItHasSeen(t *testing.T) {
 	for _, test := range []struct {
 		kept, head, reached uint64
+		reuse               bool
 		want                error
 	}{
 		{kept: 10, head: 20, reached: 20, want: context.DeadlineExceeded},
 		{kept: 5, head: 20, reached: 10, want: ErrOtherHistory},
 		{kept: 5, head: 7, reached: 10, want: ErrOtherHistory}, // No page ever comes.
+		{kept: 10, head: 20, reached: 20, reuse: true, want: context.DeadlineExceeded},
+		{kept: 5, head: 20, reached: 10, reuse: true, want: ErrOtherHistory},
 	} {
 		testport.Bubble(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			s := &sealable{kept: test.kept, head: test.head, sealed: make(chan struct{})}
+			s := &sealable{kept: test.kept, head: test.head, reuse: test.reuse, sealed: make(chan struct{})}
 			hub := NewHub(ctx, s, context.DeadlineExceeded)
 			defer hub.Wait()
 			defer cancel()
@@ -73,12 +102,45 @@ func TestARunningFollowerEndsOnlyIfASealDropsWhatItHasSeen(t *testing.T) {
 				}
 
 				if reached = page.Next.Seen(); reached == 10 {
-					s.epoch.Store(1)
-					close(s.sealed)
+					s.seal()
 				}
 			}
 		})
 	}
+}
+
+func TestAHubServesNothingFromBeforeASeal(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		s := &sealable{kept: 5, head: 7, sealed: make(chan struct{})}
+		hub := NewHub(ctx, s, context.DeadlineExceeded)
+		defer hub.Wait()
+		defer cancel()
+
+		if _, err := hub.AwaitHead(ctx, 10); err != nil {
+			t.Fatal(err)
+		}
+
+		// The first follower keeps its run, and the pages in it, while the second one begins.
+		for page := range hub.Pages(ctx, Log, First) {
+			if page.Next.Seen() < 10 && page.Next != (Position{}) {
+				continue
+			}
+			s.seal()
+
+			for again, err := range hub.Pages(ctx, Log, Position{Batch: 6}) {
+				if err != nil || again.Stamp != s.stampOf(6) {
+					t.Errorf("got a page with the stamp %v, %v; want %v", again.Stamp, err, s.stampOf(6))
+				}
+				break
+			}
+			break
+		}
+
+		if head, err := hub.AwaitHead(ctx, 0); head != 7 {
+			t.Errorf("the head is %d, %v; want 7", head, err)
+		}
+	})
 }
 
 func TestALiarCannotChangeAStamp(t *testing.T) {

@@ -84,7 +84,7 @@ func receive(ctx context.Context, signal <-chan struct{}) bool {
 // next waits for the next confirmed page. After an error, it may be called again.
 func (p *puller) next(ctx context.Context) (Page, error) {
 	for {
-		m, err := p.hub.src.Members(ctx)
+		m, err := p.hub.members(ctx)
 		if err != nil {
 			return Page{}, err
 		}

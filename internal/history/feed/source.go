@@ -30,11 +30,18 @@ type Source interface {
 type Members struct {
 	Voters quorum.Voters
 	Epoch  uint64
+	// Reconnected grows whenever f+1 voters have connected again. Every seal makes them do so, even one that uses the
+	// number of the epoch again because no survivor knew of it.
+	Reconnected uint64
 	// Recheck is closed when the members may have changed, or a replica may have become reachable.
 	Recheck <-chan struct{}
+
+	term uint64 // term is set by Hub.members.
 }
 
-func (m *Members) equal(o *Members) bool { return m.Voters == o.Voters && m.Epoch == o.Epoch }
+func (m *Members) equal(o *Members) bool {
+	return m.Voters == o.Voters && m.Epoch == o.Epoch && m.term == o.term
+}
 
 // A stream that has failed is opened again after a pause, which doubles up to maxPause.
 const (

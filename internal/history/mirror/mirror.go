@@ -57,7 +57,7 @@ func (it *Item) Bytes() int {
 
 // A Source gives a mirror answers and pages that it can believe.
 type Source interface {
-	// Ask returns the answer to a question of SUBJECT_POSITION or SUBJECT_STATE. Any error ends the mirror.
+	// Ask returns the answer to a question of SUBJECT_POSITION, SUBJECT_STATE or SUBJECT_CHANGES.
 	Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error)
 	// Changes yields the pages of feed.Changes, as feed.Hub.Resume does.
 	Changes(ctx context.Context, from feed.Cursor) iter.Seq2[feed.Page, error]
@@ -91,6 +91,9 @@ func Now(ctx context.Context, src Source) (now feed.Cursor, cluster []byte, err 
 // quietPeriod is the least time between two marks if the second follows no change. Such marks only keep the caller's
 // mark from dropping out of the history, and each of them costs the caller a write.
 const quietPeriod = time.Second
+
+// explainWait is how long a mirror waits to learn the reason for a gap.
+const explainWait = 10 * time.Second
 
 var (
 	errTrimmed = errors.New("the changes are no longer kept")
@@ -231,10 +234,11 @@ func (r *run) follow(ctx context.Context, from feed.Cursor) error {
 // check returns an error unless a page of changes continues the copy.
 func (r *run) check(ctx context.Context, p *feed.Page) error {
 	if p.Gap {
-		return errTrimmed
+		return r.explainGap(ctx, p.From)
 	}
 
 	// A seal may have dropped the batch of the last entries, and kept the one from which the changes are followed.
+	// Replicas of release 0.8 report no gap in that case.
 	reaches := p.Next.Seen() >= r.target.Seen()
 	if !r.fresh || (!reaches && p.Stamp.Era == r.checked) {
 		return nil
@@ -254,6 +258,24 @@ func (r *run) check(ctx context.Context, p *feed.Page) error {
 	default:
 		return feed.OtherHistory(r.target)
 	}
+}
+
+// explainGap returns the error for a gap in the changes. Only a signed page says whether a seal has caused it.
+func (r *run) explainGap(ctx context.Context, at feed.Position) error {
+	ctx, cancel := context.WithTimeout(ctx, explainWait)
+	defer cancel()
+
+	from := feed.Cursor{Position: at}
+	answer, err := r.src.Ask(ctx, pbftv1.Subject_SUBJECT_CHANGES, []byte(from.String()+" "+r.prefix))
+	if err != nil { // The copy starts afresh in any case, and any lasting error will recur.
+		return errTrimmed
+	}
+
+	page, err := signedanswer.DecodePage(answer.GetResult(), from)
+	if err == nil && page.Gap && page.Stamp.Era != 0 {
+		return feed.OtherHistory(from)
+	}
+	return errTrimmed
 }
 
 // pass adds the changes of a page, with a Synced after each of their batches. It returns the new value of open.

@@ -8,6 +8,7 @@ package apps
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -95,6 +96,12 @@ func (t Table) Find(name string) (App, error) {
 	}
 	return App{}, fmt.Errorf("state_machine is %q, but this server runs only %s; "+
 		"use the server that was built for that application (docs/application.md)", name, list(t.Names()))
+}
+
+// IsBuiltin reports whether an application is the built-in one of the given name.
+func IsBuiltin(sm statemachine.StateMachine, name string) bool {
+	builtin, err := Builtin.Find(name)
+	return err == nil && reflect.TypeOf(builtin.New()) == reflect.TypeOf(sm)
 }
 
 // list joins words as in "a, b and c".

@@ -200,7 +200,7 @@ func (c *comparer) replay(w *testimony) (err error) {
 			return c.noteEnd(x.N, checker.Err())
 		}
 		c.noteChecked(x.N)
-		if c.answersDiffer(x, blocks) || (x.Checkpoint && c.votesDiffer(engine, agreed, x.N)) {
+		if c.answersDiffer(engine, x, blocks) || (x.Checkpoint && c.votesDiffer(engine, agreed, x.N)) {
 			break
 		}
 		if x.Checkpoint {
@@ -256,13 +256,13 @@ func (c *comparer) noteEnd(n uint64, reason error) error {
 }
 
 // answersDiffer compares the results of a batch with the replicas' fingerprints, which also survive a crash.
-func (c *comparer) answersDiffer(x *consensus.Exec, blocks []execution.Block) bool {
+func (c *comparer) answersDiffer(e *execution.Engine, x *consensus.Exec, blocks []execution.Block) bool {
 	for _, w := range c.witnesses {
 		earlier, ok := w.answers[x.N]
 		if !ok || earlier.Batch != x.Digest {
 			continue
 		}
-		if what := replay.ChangedAnswer(&earlier, blocks); what != "" {
+		if what := replay.ChangedAnswer(&earlier, e, blocks); what != "" {
 			c.result.Batch = x.N
 			c.result.Key = nil
 			c.result.Difference = fmt.Sprintf("batch %d is the first that is known to differ\n"+

@@ -110,11 +110,16 @@ func (f *founder) voteFor(dir string, app statemachine.StateMachine, s *Sealed) 
 	return nil
 }
 
+// checkpointAfter returns the first checkpoint of the new configuration that follows batch n.
+func (f *founder) checkpointAfter(n uint64) uint64 {
+	interval := uint64(f.cfg.CheckpointInterval)
+	return (n/interval + 1) * interval
+}
+
 // executeNull executes null batches of the given epoch, from the one after last up to the next checkpoint of the new
 // configuration, and saves the resulting state.
 func (f *founder) executeNull(e *execution.Engine, epoch, last uint64, timeUS int64) error {
-	interval := uint64(f.cfg.CheckpointInterval)
-	end := (last/interval + 1) * interval
+	end := f.checkpointAfter(last)
 	e.RequireSave(end)
 	for n := last + 1; n <= end; n++ {
 		e.Execute(&consensus.Exec{Epoch: epoch, N: n, TimeUS: timeUS,

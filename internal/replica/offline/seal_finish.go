@@ -42,6 +42,9 @@ type finisher struct {
 	halted  bool   // halted is set if the replica has halted, and has committed nothing since.
 	damaged bool   // damaged is set if the log has been salvaged.
 
+	// uncompared is the first batch of the replay for which there is neither a fingerprint nor a certificate, or 0.
+	uncompared uint64
+
 	// If proven is set, the state after batch provenUpTo does not rest on the word of whoever has supplied the data.
 	proven     bool
 	provenUpTo uint64
@@ -287,7 +290,9 @@ func (f *finisher) replay(core *consensus.Replica) error {
 		x.Checkpoint = x.N == proof.N()
 		blocks := e.Execute(x).Blocks
 		if earlier, ok := f.earlier[x.N]; ok && earlier.Batch == x.Digest {
-			f.noteChange(x.N, replay.ChangedAnswer(&earlier, blocks))
+			f.noteChange(x.N, replay.ChangedAnswer(&earlier, e, blocks))
+		} else if x.Batch != nil && f.uncompared == 0 {
+			f.uncompared = x.N
 		}
 
 		for e.Digesting() {
@@ -295,6 +300,8 @@ func (f *finisher) replay(core *consensus.Replica) error {
 		}
 		if x.Checkpoint && message.CheckpointDigest(f.old.Cluster, e.CheckpointState(x.N)) != proof.Votes[0].Digest {
 			f.noteChange(x.N, fmt.Sprintf("the state after batch %d is not the one that a quorum certified", x.N))
+		} else if x.Checkpoint {
+			f.uncompared = 0
 		}
 
 		if x.Checkpoint {
@@ -419,6 +426,10 @@ func (f *finisher) endEpoch(dir string) error {
 		if err := storage.MarkRemembers(dir, next.Digest()); err != nil {
 			return err
 		}
+	}
+
+	if err := f.noteSeal(dir, f.founder.checkpointAfter(f.report.Executed)); err != nil {
+		return err
 	}
 
 	e.RecordSeal(config.EncodeValues(next.Agreed()))

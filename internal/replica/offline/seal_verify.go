@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"reflect"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
@@ -24,8 +23,7 @@ import (
 // runsBuiltin reports whether the application is a built-in one, which always replays a log to the same state. Any
 // other may have changed, so that only the saved effects preserve its answers.
 func (f *finisher) runsBuiltin() bool {
-	builtin, err := apps.Builtin.Find(f.old.Config.StateMachine)
-	return err == nil && reflect.TypeOf(builtin.New()) == reflect.TypeOf(f.o.StateMachine)
+	return apps.IsBuiltin(f.o.StateMachine, f.old.Config.StateMachine)
 }
 
 // mayTrust reports whether the seal may take a copy's word for what it cannot verify. Without Live, the caller is older

@@ -3,20 +3,31 @@ package replay
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// Fingerprint returns what the answer log keeps of an answer.
-func Fingerprint(b *execution.Block) uint64 { return binary.BigEndian.Uint64(b.Digest[:]) }
+func fingerprint(b *execution.Block) uint64 { return binary.BigEndian.Uint64(b.Digest[:]) }
 
-// ChangedAnswer describes the first answer of a batch that differs from an earlier run. It returns
-// the empty string if there is none.
-func ChangedAnswer(earlier *storage.Answers, blocks []execution.Block) string {
+// AppendFingerprints appends what the answer log keeps of the batch that the engine has just executed.
+func AppendFingerprints(list []uint64, e *execution.Engine, blocks []execution.Block) []uint64 {
+	for i := range blocks {
+		list = append(list, fingerprint(&blocks[i]))
+	}
+	if events := execution.EventsFingerprint(e); events != 0 {
+		list = append(list, events)
+	}
+	return list
+}
+
+// ChangedAnswer describes the first way in which the batch that the engine has just executed differs from an earlier
+// run. It returns the empty string if there is none.
+func ChangedAnswer(earlier *storage.Answers, e *execution.Engine, blocks []execution.Block) string {
 	for i := range blocks {
 		b := &blocks[i]
-		if i < len(earlier.Blocks) && earlier.Blocks[i] == Fingerprint(b) {
+		if i < len(earlier.Blocks) && earlier.Blocks[i] == fingerprint(b) {
 			continue
 		}
 		which := fmt.Sprintf("request %d", b.Results[0].Number)
@@ -26,8 +37,14 @@ func ChangedAnswer(earlier *storage.Answers, blocks []execution.Block) string {
 		return fmt.Sprintf("batch %d gives a different answer than it did before, to %s of client %q",
 			earlier.N, which, b.Client)
 	}
-	if len(blocks) < len(earlier.Blocks) {
+
+	// A single further fingerprint is that of the events.
+	switch rest := earlier.Blocks[len(blocks):]; {
+	case slices.Equal(rest, AppendFingerprints(nil, e, nil)):
+		return ""
+	case len(rest) > 1:
 		return fmt.Sprintf("batch %d answers fewer clients than it did before", earlier.N)
+	default:
+		return fmt.Sprintf("batch %d gives a different answer than it did before, to the followers of its events", earlier.N)
 	}
-	return ""
 }

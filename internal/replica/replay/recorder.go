@@ -6,7 +6,7 @@
 // left as they are, and the replay passes through every checkpoint, so the replica can still serve the certified state
 // or roll back to it.
 //
-// A crash leaves no effects, but only a [Fingerprint] of each answer, with which [ChangedAnswer] compares the new ones.
+// A crash leaves no effects, but only a fingerprint of each answer, with which [ChangedAnswer] compares the new ones.
 package replay
 
 import (

@@ -124,7 +124,7 @@ class Follower(Generic[T]):
         if page.state == PageState.OTHER_HISTORY:
             raise OtherHistoryError(
                 f"position {position} belongs to another history: the cluster has been restored from a backup, "
-                "or sealed with a loss of batches, since. "
+                "or sealed with a loss of batches or a change of their results, since. "
                 "Rebuild what you derived from the feed, or follow from a plain position"
             )
         if page.state == PageState.IDLE:

@@ -159,7 +159,7 @@ class Mirror:
                 if self._reason:
                     async for items in self._copy(self._reason):
                         yield items
-                else:
+                elif self._at.batch >= self._target.batch:  # Otherwise the first page of changes checks the mark.
                     await self._confirm(self._at)
 
                 if self._at.batch >= self._target.batch:
@@ -195,10 +195,12 @@ class Mirror:
 
     async def _follow(self) -> list[Item]:
         page = await self.pager.page(Subject.CHANGES, self._at.resume, b" " + self._prefix)
+        if page.state == PageState.GAP and any(page.next.stamp):  # Only the gap that a seal leaves has a stamp.
+            raise _Restart("other_history")
         _require_history(page.state)
 
-        # The changes began before the pages of entries, so they would not reveal that a seal has dropped the batches
-        # of those pages. The copy would then keep dropped writes, or wait for a batch that is gone.
+        # Replicas of release 0.8 leave no such gap, so their changes would not reveal that a seal has dropped the
+        # batches of the entries. The copy would then keep dropped writes, or wait for a batch that is gone.
         idle = page.state == PageState.IDLE
         if self._synced_at is None and (idle or page.next.batch >= self._target.batch):
             await self._confirm(self._target)
