@@ -77,7 +77,7 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 			MaxGroupBytes: uint32(i.MaxGroupBytes), MaxOperationBytes: uint32(i.MaxOperationBytes), Normal: i.Normal,
 			Reads:  i.Reads,
 			Ticket: unlessZero(i.Ticket[:]), VoucherKey: unlessZero(i.VoucherKey[:]), ManyClients: i.ManyClients,
-			ReadsAt: i.ReadsAt, PastReads: i.PastReads, RollCalls: i.RollCalls,
+			ReadsAt: i.ReadsAt, PastReads: i.PastReads, RollCalls: i.RollCalls, VotersDigest: unlessZero(i.VotersDigest[:]),
 		}
 	}
 	for _, k := range m.Blocks {

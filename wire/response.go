@@ -65,6 +65,9 @@ func infoFields(c *protobuf.Coder, s *ServerInfo) {
 	c.Bool(15, &s.ReadsAt)
 	c.Bool(16, &s.PastReads)
 	c.Bool(17, &s.RollCalls)
+	if protobuf.Has(c, 18, &s.VotersDigest) {
+		c.Array(18, "voters_digest", s.VotersDigest[:])
+	}
 }
 
 func singleFields(c *protobuf.Coder, s *Single) {

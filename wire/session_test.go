@@ -170,7 +170,7 @@ func (s source) response() *SessionResponse {
 		m.Info = &ServerInfo{
 			s.IntN(65536), s.IntN(65536), s.u64(), s.u64(), crypto.ClusterID(s.digest()), s.u64(),
 			s.IntN(1 << 31), s.IntN(1 << 31), s.IntN(1 << 31), s.flag(), s.flag(), s.half(), [32]byte(s.digest()), s.flag(),
-			s.flag(), s.flag(), s.flag(),
+			s.flag(), s.flag(), s.flag(), s.digest(),
 		}
 	}
 	for range s.IntN(4) {

@@ -1,16 +1,18 @@
 package pbftclient
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
-// Every stream begins with a greeting, in which its replica names its epoch. A client that returns from one stream to
-// all of them thus hears from a quorum anyway, and needs no round if the epoch is unchanged. That matters because all
-// clients of a crowd may return at the same moment, for example when a replica restarts. client.md argues why it is
-// safe.
+// Every stream begins with a greeting, in which its replica names its epoch and the voters' keys. A client that returns
+// from one stream to all of them thus hears from a quorum anyway, and needs no round if those are unchanged. That
+// matters because all clients of a crowd may return at the same moment, for example when a replica restarts. client.md
+// argues why it is safe.
 
 // A reopening is a set of streams that the client has opened together. Only they can confirm each other: an older
 // stream may lead to a correct replica whose news of a later epoch has not got through.
@@ -23,10 +25,16 @@ type reopening struct {
 // drop takes a replica out of the reopening, because its stream has ended.
 func (r *reopening) drop(replica int) { r.streams = r.streams.Without(replica) }
 
-// agrees reports whether the replica claims to be in the client's cluster and epoch.
+// agrees reports whether the replica claims to be in the client's cluster and epoch, with the same voters.
 func (k *conn) agrees() bool {
 	c := k.c
-	return k.info.Cluster == c.cluster && k.info.Epoch == c.epoch && k.info.Replicas == c.n
+	sameEpoch := k.info.Cluster == c.cluster && k.info.Epoch == c.epoch && k.info.Replicas == c.n
+	if !sameEpoch || !c.membersCanChange() {
+		return sameEpoch
+	}
+
+	// The epoch's number does not suffice. A replica without data names that of its file, whatever keys the file lists.
+	return bytes.Equal(k.info.VotersDigest[:], signedanswer.VotersDigest(c.known.Named(c.cluster).Anchor()))
 }
 
 // welcomeBack handles the new stream of a replica that was missing when the client gave up its other streams. The

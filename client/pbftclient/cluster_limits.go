@@ -90,6 +90,9 @@ func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
 		return nil
 	}
 
+	if info.Normal {
+		c.unlearn(k, info.View)
+	}
 	c.learn(k, info.View)
 	c.wakeTarget()
 
@@ -129,12 +132,26 @@ func (c *Client) learn(k *conn, view uint64) {
 	k.view = view
 
 	// The view determines where requests go, so a faulty replica's claim alone must not move it.
-	reached, _ := c.voters.Reached(func(i int) (uint64, bool) { return c.conns[i].view, true })
-	if reached > c.view {
+	if reached := c.reachedView(); reached > c.view {
 		c.view = reached
 		c.wakeTarget()
 		c.retryLoop.hurry() // It redirects the requests that went to the previous primary.
 	}
+}
+
+// unlearn records the view in which a replica takes part, if it has reported a higher one before. A seal may begin with
+// a lower view, and the client would otherwise keep sending its requests to a backup.
+func (c *Client) unlearn(k *conn, view uint64) {
+	if view < k.view {
+		k.view = view
+		c.view = min(c.view, c.reachedView())
+	}
+}
+
+// reachedView returns the highest view that f+1 replicas have reported.
+func (c *Client) reachedView() uint64 {
+	reached, _ := c.voters.Reached(func(i int) (uint64, bool) { return c.conns[i].view, true })
+	return reached
 }
 
 // primaryOf returns the primary of a view in the client's epoch.

@@ -188,7 +188,8 @@ type Replica struct {
 	halted   chan struct{} // halted is closed by halt.
 	haltOnce sync.Once
 
-	stopping atomic.Bool
+	stopping       atomic.Bool
+	digestedVoters atomic.Pointer[digestedVoters]
 
 	// These parts are embedded, because the rest of the replica uses their fields throughout.
 	keyring

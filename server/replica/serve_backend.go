@@ -6,7 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -28,8 +31,9 @@ type served struct{ *Replica }
 // Info describes the replica to a client.
 func (b served) Info() wire.ServerInfo {
 	status, _ := b.effectiveStatus()
+	epoch := b.epochNumber()
 	return wire.ServerInfo{
-		Index: b.o.Index, Replicas: len(b.members()), Epoch: b.epochNumber(), View: b.view.Load(), Cluster: b.cluster,
+		Index: b.o.Index, Replicas: len(b.members()), Epoch: epoch, View: b.view.Load(), Cluster: b.cluster,
 		ClientWindow: uint64(b.config().ClientWindow), MaxGroup: request.MaxGroup, MaxGroupBytes: request.MaxGroupBytes,
 		MaxOperationBytes: b.gateway.MaxOperationBytes(),
 		Normal:            status == message.Normal,
@@ -37,7 +41,29 @@ func (b served) Info() wire.ServerInfo {
 		ReadsAt:           true,
 		PastReads:         b.readsPast,
 		RollCalls:         true,
+		VotersDigest:      b.votersDigest(epoch),
 	}
+}
+
+// digestedVoters holds the digest of a cluster's voters, which every call of Info needs.
+type digestedVoters struct {
+	of     *membership.Cluster
+	digest crypto.Digest
+}
+
+// votersDigest returns the digest of an epoch's voters, or zero if the replica is just entering another epoch.
+func (b served) votersDigest(epoch uint64) crypto.Digest {
+	known := b.known.Cluster()
+	if known.Epoch() != epoch {
+		return crypto.Digest{}
+	}
+
+	voters := b.digestedVoters.Load()
+	if voters == nil || voters.of != known {
+		voters = &digestedVoters{of: known, digest: crypto.Digest(signedanswer.VotersDigest(known.Anchor()))}
+		b.digestedVoters.Store(voters)
+	}
+	return voters.digest
 }
 
 // Accepts returns nil if the replica accepts requests, and otherwise the reason why it does not. Requests that arrive

@@ -107,12 +107,16 @@ func (r *retirement) change(edit func(*config.Config)) (settings []byte) {
 	return change.Settings
 }
 
-func (r *retirement) changeKeys() {
+func (r *retirement) changeKeys() { r.replaceKeys() }
+
+// replaceKeys gives the retired replicas new keys, and returns the resulting settings.
+func (r *retirement) replaceKeys() (settings []byte) {
 	files, lines := replicatest.MakeKeys(r.t, 4)
 	for _, i := range retired {
 		check(r.t, os.Rename(files[i], r.real.Keys[i]+".next"))
-		r.change(func(c *config.Config) { c.Nodes[i].Key = keyIn(lines[i]) })
+		settings = r.change(func(c *config.Config) { c.Nodes[i].Key = keyIn(lines[i]) })
 	}
+	return settings
 }
 
 func (r *retirement) changeMembers() {
@@ -279,6 +283,30 @@ func TestAStreamThatStayedOpenDoesNotConfirmRetiredKeys(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := prepareRetirement(t, pbftclient.OneStream)
 		r.cutOff((*retirement).changeKeys)
+		r.wantNoAnswers()
+	})
+}
+
+// Replica 3 loses its disk, and starts with a current file. Until it reaches its peers, it names the epoch of that file,
+// which is the one that the client knows.
+func TestAReplicaWithoutDataDoesNotConfirmRetiredKeys(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := prepareRetirement(t, pbftclient.OneStream)
+		r.cutOff(func(r *retirement) {
+			current, err := r.real.Config.WithShared(r.replaceKeys())
+			check(t, err)
+			r.real.Stop()
+			check(t, os.RemoveAll(r.real.DataDir(3)))
+			r.real.Config = current
+			r.real.Restart(3)
+		})
+
+		empty := r.fronts[3]
+		empty.server.Stop()
+		empty.start()
+		empty.standFor(r.real, 3)
+		empty.unblock()
 		r.wantNoAnswers()
 	})
 }

@@ -1504,7 +1504,10 @@ type ServerInfo struct {
 	// changed its state.
 	PastReads bool `protobuf:"varint,16,opt,name=past_reads,json=pastReads,proto3" json:"past_reads,omitempty"`
 	// Whether the replica takes part in roll calls.
-	RollCalls     bool `protobuf:"varint,17,opt,name=roll_calls,json=rollCalls,proto3" json:"roll_calls,omitempty"`
+	RollCalls bool `protobuf:"varint,17,opt,name=roll_calls,json=rollCalls,proto3" json:"roll_calls,omitempty"`
+	// The digest of the keys of the epoch's voters, 32 bytes, as in a signed answer. It is absent in
+	// release 0.8 and earlier.
+	VotersDigest  []byte `protobuf:"bytes,18,opt,name=voters_digest,json=votersDigest,proto3" json:"voters_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1656,6 +1659,13 @@ func (x *ServerInfo) GetRollCalls() bool {
 		return x.RollCalls
 	}
 	return false
+}
+
+func (x *ServerInfo) GetVotersDigest() []byte {
+	if x != nil {
+		return x.VotersDigest
+	}
+	return nil
 }
 
 // BlockReply holds the outcomes of all the requests of one session in one batch, or their digest.
@@ -2548,7 +2558,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\aunknown\x18\t \x01(\bR\aunknown\x12\x16\n" +
 	"\x06denied\x18\n" +
 	" \x01(\bR\x06denied\x12\x12\n" +
-	"\x04busy\x18\v \x01(\bR\x04busy\"\x84\x04\n" +
+	"\x04busy\x18\v \x01(\bR\x04busy\"\xa9\x04\n" +
 	"\n" +
 	"ServerInfo\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1a\n" +
@@ -2572,7 +2582,8 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\n" +
 	"past_reads\x18\x10 \x01(\bR\tpastReads\x12\x1d\n" +
 	"\n" +
-	"roll_calls\x18\x11 \x01(\bR\trollCalls\"\x89\x01\n" +
+	"roll_calls\x18\x11 \x01(\bR\trollCalls\x12#\n" +
+	"\rvoters_digest\x18\x12 \x01(\fR\fvotersDigest\"\x89\x01\n" +
 	"\n" +
 	"BlockReply\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\f\n" +
