@@ -81,7 +81,6 @@ func (s *saver) trimBefore(w *save) bool {
 // trimTo returns a save that only deletes the part of the history on disk that precedes the given spans.
 func (s *saver) trimTo(history []span) *PendingSave {
 	pending := &PendingSave{disk: s.disk, aside: true}
-	from := s.disk.history[0].first
 	to := s.disk.state.N + 1
 	if len(history) > 0 {
 		to = history[0].first
@@ -92,18 +91,14 @@ func (s *saver) trimTo(history []span) *PendingSave {
 	pending.disk.floor = max(s.disk.floor, s.disk.counted.Intersect(pending.disk.trimmed()).Bounds().Last+1)
 	pending.disk.segments = slices.DeleteFunc(slices.Clone(s.disk.segments), func(x segment) bool { return x.last < to })
 
+	// Each table is deleted from its very start, which makes the store remove the files at once, however small they are.
+	// That includes any keys and files that an older program has left before the history.
 	pending.save, pending.err = s.db.NewSave()
-	deleteFrom := func(table byte, first uint64) {
+	for _, table := range []byte{tableHistory, tableBodies, tableOutputs, tableLinks} {
 		if pending.err == nil {
-			pending.err = pending.save.DeleteRange(keyOf(nil, table, first), keyOf(nil, table, to))
+			pending.err = pending.save.DeleteRange([]byte{table}, keyOf(nil, table, to))
 		}
 	}
-	deleteFrom(tableHistory, from)
-	deleteFrom(tableBodies, from)
-
-	// An older program does not trim these tables, so they may have keys from before the history.
-	deleteFrom(tableOutputs, 0)
-	deleteFrom(tableLinks, 0)
 
 	if pending.err == nil {
 		pending.err = s.putPosition(pending)

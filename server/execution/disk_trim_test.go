@@ -3,7 +3,10 @@ package execution
 import (
 	"encoding/binary"
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // meter is a StateStore that tracks the bodies in the history on disk. It records their peak total size, including
@@ -22,13 +25,13 @@ func (m *meter) NewSave() (Save, error) {
 type meteredSave struct {
 	Save
 	m       *meter
-	gone    [][2]uint64
+	below   uint64 // The save deletes the bodies below this batch.
 	written map[uint64]int
 }
 
 func (s *meteredSave) DeleteRange(from, to []byte) error {
 	if from[0] == tableBodies {
-		s.gone = append(s.gone, [2]uint64{binary.BigEndian.Uint64(from[1:]), binary.BigEndian.Uint64(to[1:])})
+		s.below = binary.BigEndian.Uint64(to[1:])
 	}
 	return s.Save.DeleteRange(from, to)
 }
@@ -48,10 +51,8 @@ func (s *meteredSave) Put(key, value []byte) error {
 }
 
 func (s *meteredSave) Commit() error {
-	for _, r := range s.gone {
-		for n := r[0]; n < r[1]; n++ {
-			delete(s.m.held, n)
-		}
+	for n := range s.below {
+		delete(s.m.held, n)
 	}
 	for n, size := range s.written {
 		s.m.held[n] = size
@@ -128,4 +129,22 @@ func TestLoweringTheHistoryLimitTrimsAtOnce(t *testing.T) {
 		t.Errorf("the saved state is at %d, want it beyond %d", h.SavedN(), last)
 	}
 	h.crash()
+}
+
+func TestTrimmingTheHistoryLeavesNoFilesBehind(t *testing.T) {
+	h, _ := quietHost(t, func(c *Config) { c.HistoryKeep, c.SaveBytes, c.HistoryBytes = 2000, 1, 1 })
+	const trims = 60
+	for i := range uint64(trims) {
+		h.run("a", i, "put k v")
+	}
+	if h.saves < trims {
+		t.Fatalf("the state was saved only %d times, so the test proves nothing", h.saves)
+	}
+
+	// Three batches remain, in four tables, and the state takes a few more files.
+	testport.Until(t, "the database has fewer than 30 files", func() bool {
+		names, err := h.fs.List("db")
+		tables := slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".sst") })
+		return err == nil && len(tables) < 30
+	})
 }

@@ -16,6 +16,10 @@ const (
 
 	// cacheSize is the size of the block cache, in bytes. It is small because there are few reads between saves.
 	cacheSize = 4 << 20
+
+	// maxApart is the number of files in the top level at which they are compacted even if none overlaps another.
+	// Clients that come and go leave such files behind, and each of them takes a descriptor.
+	maxApart = 16
 )
 
 // sizes holds the settings that depend on Options.Small. files is the maximum number of open files, and the
@@ -49,6 +53,7 @@ func (d *DB) options() *pebble.Options {
 		DisableWAL: true, MemTableSize: uint64(size.memTable), CacheSize: size.cache, MaxOpenFiles: size.files,
 		CompactionConcurrencyRange: func() (int, int) { return 1, 1 },
 		L0CompactionThreshold:      4,
+		L0CompactionFileThreshold:  maxApart,
 		L0StopWritesThreshold:      1 << 10,
 		LBaseMaxBytes:              2 * size.file,
 		Logger:                     &logger{d},

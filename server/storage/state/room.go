@@ -11,12 +11,15 @@ import (
 // Deleted keys take up disk space until a compaction rewrites their files. A nearly full disk has no room for a
 // compaction, so files that contain only deleted keys are removed directly.
 
-// deleteFiles removes the files, or parts of files, in the key ranges that a save has deleted. It leaves small ranges
-// to be compacted, and finally enables compactions.
+// deleteFiles removes the files, or parts of files, in the key ranges that a save has deleted, and finally enables
+// compactions.
+//
+// Each removal costs a sync, and a save may delete thousands of small ranges, so those are left to be compacted. The
+// start of a table is always removed, because a save has only one such range, and no later key will overlap it.
 func (d *DB) deleteFiles(ranges []pebble.KeyRange) error {
 	for _, r := range ranges {
 		size, err := d.pebble.EstimateDiskUsage(r.Start, r.End)
-		if err == nil && size >= uint64(d.sizes.file/32) {
+		if err == nil && (isTableStart(r.Start) || size >= uint64(d.sizes.file/32)) {
 			err = d.pebble.Excise(context.Background(), r)
 		}
 		if err != nil {

@@ -151,7 +151,7 @@ func (w *writer) at(key []byte) (*table, error) {
 	// One file that both trimmed a table's start and added to its end would be merged with every file in between.
 	trims := false
 	if t.to != nil && bytes.Compare(key, t.to) >= 0 {
-		trims = len(t.from) == 1
+		trims = isTableStart(t.from)
 		if err := w.closeRange(t, t.to); err != nil {
 			return nil, err
 		}
@@ -172,6 +172,9 @@ func (w *writer) at(key []byte) (*table, error) {
 	t.last = append(t.last[:0], key...)
 	return t, nil
 }
+
+// isTableStart reports whether a key is the lowest one of its table.
+func isTableStart(key []byte) bool { return len(key) == 1 }
 
 // closeRange writes the deletion of the open range, up to the given key. Any remainder of the range stays open.
 func (w *writer) closeRange(t *table, to []byte) error {
