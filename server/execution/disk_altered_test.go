@@ -11,6 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/message"
@@ -122,4 +123,108 @@ func TestAnAlteredBatchDoesNotPassWithoutItsLink(t *testing.T) {
 	if !errors.Is(err, ErrHistory) || !strings.Contains(err.Error(), "batch 9 has lost its") || summary.Unproved != 1 {
 		t.Errorf("got %v and %d unproved batches, want an error about batch 9", err, summary.Unproved)
 	}
+}
+
+// wantWithdrawn checks that no way of reading the history reveals one of the batches from first to last, and that the
+// next batch is unaffected.
+func wantWithdrawn(t *testing.T, h *host, first, last uint64) {
+	t.Helper()
+	listed := h.Holdings()[archive.Batch].Intersect(archive.Span(first, last+1))
+	if listed.String() != fmt.Sprint(last+1) {
+		t.Errorf("of batches %d to %d, the replica lists %v, want only the last", first, last+1, listed)
+	}
+
+	page, _ := h.Page(feed.Log, feed.Position{Batch: first})
+	for way, begins := range map[string]uint64{
+		"a dump":             h.Dump(first, 1<<20).Begin,
+		"the log":            h.Log(first, 1)[0].Header.N,
+		"a backup or refill": slices.Collect(h.Records(first, last+1, false))[0].Header.N,
+		"a peer's catch-up":  h.Committed(1, first, last+1, 1)[0].N,
+		"a feed":             page.Next.Batch,
+	} {
+		if begins != last+1 {
+			t.Errorf("%s goes on with batch %d, want %d", way, begins, last+1)
+		}
+	}
+
+	for n := max(first, 6); n <= last; n++ { // From batch 6 on, batch n has request 4999+n.
+		if _, _, err := h.ReceiptIn(n, "a", 4999+n); err == nil {
+			t.Errorf("the replica would sign a receipt for batch %d", n)
+		}
+	}
+}
+
+// This is what replicas hold after they have all executed the same batches under the wrong settings.
+func TestAWholeWrongBranchIsWithdrawnEvenAfterARestart(t *testing.T) {
+	l := newRefillLab(t, rules.Latest, 100)
+	for i := range l.hosts {
+		l.alter(i, 9, forgeries["operation"], true)
+	}
+	l.erase(0, 12, 12, "hirl") // The links of batches 9 to 11 no longer lead to the wrong node.
+
+	l.pass(60)
+	for _, h := range l.hosts {
+		wantWithdrawn(t, h, 1, 32)
+		h.crash()
+		wantWithdrawn(t, h, 1, 32)
+	}
+}
+
+// The other replicas have not audited their copies yet, or run an earlier release.
+func TestNoWitnessesCanBringBackAWrongBranch(t *testing.T) {
+	for name, withheld := range map[string]bool{"an empty replica": false, "a replica that has withdrawn it": true} {
+		t.Run(name, func(t *testing.T) {
+			l := newRefillLab(t, rules.Latest, 100)
+			for i := range l.hosts {
+				l.alter(i, 9, forgeries["operation"], true)
+			}
+
+			if !withheld {
+				l.erase(0, 1, 32, "hirl")
+			}
+			for i := 1; i < 4; i++ {
+				if withheld { // Without the node at its top, nothing shows that the others' branch is wrong.
+					l.erase(i, 32, 32, "hirl")
+				}
+				l.hosts[i].saver.scrub.dueAt = math.MaxUint64
+			}
+
+			l.pass(60)
+			wantWithdrawn(t, l.hosts[0], 1, 32)
+		})
+	}
+}
+
+func TestAWithdrawnBatchReturnsOnceTheTreeProvesIt(t *testing.T) {
+	l := newRefillLab(t, rules.Latest, 100)
+	l.alter(0, 32, forgeries["time"], false)
+	for i := 1; i < 4; i++ {
+		l.erase(i, 1, 31, "hirl")
+	}
+
+	l.pass(60)
+	l.wantAll(0, append(readable, archive.Proof)...)
+}
+
+// The replica executes some batches wrongly, and fetches a later state before any checkpoint has shown that.
+func TestResultsThatATransferHasSkippedAreAuditedAfterTheRefill(t *testing.T) {
+	l := newRefillLab(t, rules.Latest, 100)
+	h := newHost(t, l.hosts[3].cfg, newEmitter)
+	l.hosts[3] = h
+	h.Refill(func(message.ReplicaID, message.Message) {}) // The audit after the start finds nothing.
+	for _, x := range l.truth.execs[:11] {
+		late := *x
+		late.TimeUS++
+		h.execute(&late)
+	}
+
+	r := newRing(t, 0, 0, puts)
+	for i := range l.hosts {
+		r.engines[i] = l.hosts[i].Engine
+	}
+	r.install(labBatches)
+	h.settle()
+
+	l.pass(60)
+	l.wantAll(3, append(readable, archive.Proof)...)
 }

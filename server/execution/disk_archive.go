@@ -87,7 +87,7 @@ func damagedHistory(format string, args ...any) error {
 // alteredHistory returns the error for batches that an audit has found fault with.
 func alteredHistory(batches archive.Ranges) error {
 	return damagedHistory("it contradicts the certified history tree at batch %v, although its checksums are valid, "+
-		"so it has been altered", batches)
+		"so it has been altered or was executed wrongly (see docs/disks.md)", batches)
 }
 
 var (
@@ -98,12 +98,11 @@ var (
 // scan calls f for each batch on disk in [from, to), in order, until f returns false. If bodies is set, it reads and
 // verifies each body; otherwise the entries have no bodies. Batches that cannot be read back are
 // reported and skipped, because the state does not depend on old batches. Refill fetches them from other replicas.
+//
+// It includes withdrawn batches, so whatever leaves the engine must be read through Engine.batchesIn.
 func (s *saver) scan(from, to uint64, bodies bool, f func(x *LogEntry) bool) error {
 	err := s.db.Scan(keyOf(nil, tableHistory, from), keyOf(nil, tableHistory, to), func(key, value []byte) error {
 		entry, err := parseEntry(&s.e.cfg, key, value)
-		if s.refuted.Contains(entry.Header.N) {
-			return nil
-		}
 		if err == nil && bodies && !entry.null {
 			err = s.addBody(entry)
 		}

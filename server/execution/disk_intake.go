@@ -15,6 +15,7 @@ type intake struct {
 	records map[uint64]*archive.Record
 	links   map[uint64][]byte // links holds reconstructed links, encoded.
 	batches archive.Ranges    // batches holds the numbers of the records.
+	proved  archive.Ranges    // proved holds those that were accepted as replacements for withdrawn batches.
 	bytes   int
 	steps   int // steps counts the calls to Refill that have found the intake waiting.
 }
@@ -89,6 +90,7 @@ func (s *saver) saveIntake(limit int64) *PendingSave {
 	}
 
 	if pending.err == nil {
+		pending.replaced = in.proved.Intersect(pending.gained[archive.Batch])
 		pending.err = s.putPosition(pending)
 	}
 	if pending.err != nil {
@@ -104,9 +106,9 @@ func (s *saver) saveOld(p *PendingSave, entry *LogEntry, body []byte) error {
 		return err
 	}
 
-	// Nothing may remain of a refuted batch, even where the new record has less.
+	// Nothing may remain of a withdrawn batch, even where the new record has less.
 	for table, value := range map[byte][]byte{tableOutputs: entry.outputs, tableLinks: entry.link} {
-		if value != nil || !s.refuted.Contains(n) {
+		if value != nil || !s.withdrawn.Contains(n) {
 			continue
 		}
 		if err := p.save.Delete(keyOf(nil, table, n)); err != nil {
@@ -149,7 +151,6 @@ func (e *Engine) ImportHistory(records []*archive.Record) error {
 		return err
 	}
 
-	s.disk = p.disk
-	s.held = s.heldAfter(p)
+	s.adopt(p)
 	return nil
 }

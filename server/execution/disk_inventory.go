@@ -24,7 +24,19 @@ func keepLimit(c *Config) int64 {
 
 // heldAfter returns what the disk will hold once p is durable.
 func (s *saver) heldAfter(p *PendingSave) archive.Holdings {
-	return s.held.Union(p.gained).Without(p.disk.trimmed())
+	return s.held.Union(p.gained).Without(p.disk.trimmed()).Without(s.withdrawnAfter(p))
+}
+
+// withdrawnAfter returns the batches that will still be withdrawn once p is durable.
+func (s *saver) withdrawnAfter(p *PendingSave) archive.Ranges {
+	return s.withdrawn.Minus(p.replaced).Minus(p.disk.trimmed())
+}
+
+// adopt updates the saver's picture of the disk, now that p is durable.
+func (s *saver) adopt(p *PendingSave) {
+	s.disk = p.disk
+	s.held = s.heldAfter(p)
+	s.withdrawn = s.withdrawnAfter(p)
 }
 
 // trimmed returns the batches that precede the history on disk.
@@ -39,12 +51,16 @@ func (p *position) trimmed() archive.Ranges {
 func (s *saver) putPosition(p *PendingSave) error {
 	disk := &p.disk
 	disk.counted = disk.counted.Union(p.gained[archive.Batch]).Minus(disk.trimmed())
+	disk.withdrawn = s.withdrawnAfter(p)
 
 	b := crypto.AppendU64(make([]byte, checksumBytes), disk.state.N)
 	b = crypto.AppendU64(crypto.AppendU64(b, uint64(keepLimit(&s.e.cfg))), disk.floor)
 	b = disk.counted.Append(b)
 	for _, batches := range s.heldAfter(p) {
 		b = batches.Append(b)
+	}
+	if len(disk.withdrawn) > 0 { // Older programs stop reading before this list.
+		b = disk.withdrawn.Append(b)
 	}
 
 	if err := disk.put(p.save, &s.e.cfg); err != nil {
@@ -77,6 +93,10 @@ func (s *saver) loadInventory() error {
 		disk.counted, _ = archive.ReadRanges(&in) // The checksum vouches for the lists.
 		for p := range s.held {
 			s.held[p], _ = archive.ReadRanges(&in)
+		}
+		if in.Len() > 0 {
+			disk.withdrawn, _ = archive.ReadRanges(&in)
+			s.withdrawn = disk.withdrawn
 		}
 	}
 

@@ -81,8 +81,9 @@ type position struct {
 	segments []segment // the log segments that the history refers to, in ascending order
 
 	// These fields are stored in the inventory.
-	counted archive.Ranges // the batches whose sizes are included in the spans, even if they are damaged
-	floor   uint64         // HistoryKeep leaves no room for the batches below this number
+	counted   archive.Ranges // the batches whose sizes are included in the spans, even if they are damaged
+	floor     uint64         // HistoryKeep leaves no room for the batches below this number
+	withdrawn archive.Ranges // the value of saver.withdrawn when the position was saved
 }
 
 // segment identifies a segment of the write-ahead log that holds bodies of the history. last is the highest batch

@@ -81,8 +81,9 @@ type saver struct {
 	// batch, or 0 if the database should.
 	lost func(segment uint64, err error)
 
-	held     archive.Holdings // the parts of the history that are intact on disk, as far as is known
-	refuted  archive.Ranges   // the batches on disk that contradict the history tree, and are therefore never read
+	held      archive.Holdings // the parts of the history that are intact on disk, as far as is known
+	withdrawn archive.Ranges   // the batches on disk that an audit has put in doubt; see disk_withdraw.go
+
 	scrub    scrub
 	intake   intake
 	refilled archive.Ranges // the batches that have been fetched but not reported yet
@@ -110,6 +111,7 @@ type PendingSave struct {
 	aside    bool             // the save changes only the history or fetched pieces, not the state on disk
 	links    bool             // the save has reconstructed links
 	gained   archive.Holdings // what the save adds to the history
+	replaced archive.Ranges   // the withdrawn batches that the save replaces with proved copies
 	save     Save
 	err      error
 }
@@ -182,11 +184,15 @@ func (e *Engine) Saved(p *PendingSave) {
 
 	s.pending = nil
 	s.taken = false
-	s.disk = p.disk
-	s.held = s.heldAfter(p)
+	s.adopt(p)
 	if p.aside {
 		s.refilled = s.refilled.Union(p.gained[archive.Batch])
-		s.reinstate(p.gained[archive.Batch])
+		s.noteReplaced(p.replaced)
+	}
+
+	// The batches that this replica had executed before a transfer may contradict the tree that it has fetched.
+	if p.full {
+		s.scrub.dueAt = 0
 	}
 
 	// The batches up to the saved state no longer have to stay in memory.
@@ -307,12 +313,10 @@ func (s *saver) abortSave(n uint64) {
 	s.unsaved = append(s.unsaved, s.e.history.from(s.disk.state.N+1)...)
 	s.unsaved = slices.DeleteFunc(s.unsaved, func(x *LogEntry) bool { return x.Header.N > n })
 
-	// The results and events of a wrong state must not be saved. The right ones have to be fetched.
+	// What a wrong state has computed must not be saved, not even which requests it has executed. The refill fetches
+	// those batches instead.
 	if s.e.Discarded() {
-		for _, x := range s.unsaved {
-			x.outputs = nil
-			x.link = nil
-		}
+		s.unsaved = nil
 	}
 
 	if s.gathering != nil {

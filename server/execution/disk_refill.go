@@ -80,7 +80,10 @@ func (s *saver) saveRefill() {
 
 	in := &s.intake
 	atLimit := in.bytes >= intakeBytes || in.steps >= intakeSteps
-	if atLimit || (in.bytes > 0 && s.e.refiller.Idle() && s.scrub.guesser == nil) {
+	complete := in.bytes > 0 && s.e.refiller.Idle() && s.scrub.guesser == nil
+
+	// Even an empty intake saves the inventory, so that a restart does not undo the verdict of an audit.
+	if atLimit || complete || !slices.Equal(s.withdrawn, s.disk.withdrawn) {
 		s.pending = s.saveIntake(keep)
 	}
 }
@@ -99,9 +102,10 @@ func (s *saver) endRefill() {
 		}
 	}
 
+	// Until the gap was filled, the batches before it could not be audited, and the links after it could not be guessed.
 	report(s.refilled, true)
-	if len(s.refilled) > 0 && s.lacksLinks() {
-		s.scrub.dueAt = 0 // The links after a gap could not be guessed until now.
+	if len(s.refilled) > 0 {
+		s.scrub.dueAt = 0
 	}
 	s.refilled = nil
 
@@ -145,7 +149,17 @@ func (e *Engine) HistoryStatus() *HistoryStatus {
 type historyStore struct{ *Engine }
 
 func (h historyStore) Frontier() *crypto.Frontier { return &h.frontier }
-func (h historyStore) Add(r *archive.Record)      { h.saver.intake.add(r) }
+func (h historyStore) Withdrawn() archive.Ranges  { return h.saver.withdrawn }
+
+// Add notes at once whether the record is a replacement. One that was accepted before its batch was withdrawn may lack
+// a proof, and so leaves the batch withdrawn.
+func (h historyStore) Add(r *archive.Record) {
+	in := &h.saver.intake
+	in.add(r)
+	if n := r.Header.N; h.saver.withdrawn.Contains(n) {
+		in.proved = in.proved.Union(archive.Span(n, n))
+	}
+}
 
 // Full also reports true while the state is being replaced, which is more urgent.
 func (h historyStore) Full() bool {

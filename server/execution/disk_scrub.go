@@ -9,16 +9,19 @@ import (
 )
 
 // A scrub reads the whole history on disk in small steps, and corrects the inventory. Without it, damage to batches
-// that nobody reads would accumulate until no copy was left. It runs after each start, whenever damage has been found,
-// and otherwise once a day. It also compares the history with its tree, because checksums reveal only accidents.
+// that nobody reads would accumulate until no copy was left. It runs after each start, state transfer and refill,
+// whenever damage has been found, and otherwise once a day. It also audits the history, because checksums reveal only
+// accidents.
 type scrub struct {
 	next, last uint64 // These are the batches that are still to be read. next is 0 between scrubs.
 	dueAt      uint64 // dueAt is the tick at which the next scrub begins.
 	suspect    bool   // suspect is set from the discovery of damage until its extent is known.
 	reading    bool   // reading is set during a step.
 
-	audit archive.Audit
-	tree  crypto.Frontier // tree is the history tree after batch last.
+	audit    archive.Audit
+	tree     crypto.Frontier  // tree is the history tree after batch last.
+	matching archive.Holdings // matching holds the withdrawn batches that agree with their own links.
+	replaced archive.Ranges   // replaced holds the batches that proved copies have replaced since the scrub began.
 
 	guesser *archive.Guesser // guesser is nil unless the scrub has batches without links to read.
 }
@@ -64,6 +67,7 @@ func (s *saver) scrubStep(busy bool) {
 		pass.next = 1
 		pass.last = s.disk.state.N
 		pass.tree = s.disk.frontier
+		pass.replaced = nil
 		pass.dueAt = e.tick + scrubTicks
 		if s.lacksLinks() {
 			pass.guesser = &archive.Guesser{Lookup: e.Lookup, MaxCached: e.cfg.MaxCachedResult}
@@ -85,8 +89,8 @@ func (s *saver) scrubStep(busy bool) {
 		}
 	}
 
-	pass.audit.Finish(&pass.tree)
-	s.refute()
+	s.reinstate(pass.audit.Finish(&pass.tree))
+	s.withdraw()
 
 	// If another scrub has been asked for in the meantime, the damage may lie in a part that this one had already read.
 	*pass = scrub{dueAt: pass.dueAt, suspect: pass.suspect && pass.dueAt == 0}
@@ -108,7 +112,9 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 		r := s.e.record(x)
 		found.Add(x.Header.N, r.Parts)
 		s.scrub.audit.Add(r)
-		if s.scrub.guesser != nil {
+		if s.withdrawn.Contains(x.Header.N) {
+			s.reconsider(r, x.batch)
+		} else if s.scrub.guesser != nil {
 			entries = append(entries, x)
 			records = append(records, r)
 		}
@@ -121,35 +127,13 @@ func (s *saver) reread(first, last uint64, budget int) uint64 {
 	})
 	s.scrub.reading = false
 	s.readErr = cmp.Or(s.readErr, err)
-	s.held = s.held.Without(archive.Span(first, last)).Union(found)
-	s.refute()
+	s.held = s.held.Without(archive.Span(first, last)).Union(found.Without(s.withdrawn))
+	s.withdraw()
 
 	if len(records) > 0 {
 		s.relink(entries, records)
 	}
 	return last
-}
-
-// refute withdraws the batches that the scrub's audit has found fault with, so that the replica fetches them instead of
-// vouching for them. They stay on the disk until then, because they could be all that is left of another history.
-func (s *saver) refute() {
-	altered := s.scrub.audit.Altered
-	if len(altered) == 0 {
-		return
-	}
-
-	s.scrub.audit.Altered = nil
-	s.refuted = s.refuted.Union(altered)
-	s.held = s.held.Without(altered)
-	s.lost(0, alteredHistory(altered))
-}
-
-// reinstate notes that some batches have been fetched. If one was refuted, its true link may refute others.
-func (s *saver) reinstate(fetched archive.Ranges) {
-	if len(s.refuted.Intersect(fetched)) > 0 {
-		s.refuted = s.refuted.Minus(fetched)
-		s.e.CheckHistory()
-	}
 }
 
 // relink reconstructs the missing links of some consecutive batches. A guess can be checked only once the later batches

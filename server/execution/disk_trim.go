@@ -132,8 +132,7 @@ func (e *Engine) TrimHistory() error {
 		return err
 	}
 
-	s.disk = p.disk
-	s.held = s.heldAfter(p)
+	s.adopt(p)
 	s.keepLogSegments()
 	return nil
 }

@@ -65,6 +65,7 @@
 //	disk_trim.go            limiting the size of the history on disk
 //	disk_inventory.go       which parts of the history are on disk
 //	disk_scrub.go           finding damage in the history
+//	disk_withdraw.go        withholding the batches that contradict the history tree
 //	disk_refill.go          fetching missing batches from other replicas
 //	disk_intake.go          saving those batches, and the history of a backup
 //

@@ -118,7 +118,7 @@ func (h *history) from(n uint64) []*LogEntry {
 }
 
 // batches yields, in order, the batches in memory or on disk whose numbers are at least from. It skips damaged
-// ones. If bodies is false, the entries may lack their bodies.
+// and withdrawn ones. If bodies is false, the entries may lack their bodies.
 func (e *Engine) batches(from uint64, bodies bool) iter.Seq[*LogEntry] {
 	return e.batchesIn(from, math.MaxUint64, bodies)
 }
@@ -135,8 +135,9 @@ func (e *Engine) batchesIn(from, last uint64, bodies bool) iter.Seq[*LogEntry] {
 			if len(held) > 0 {
 				to = min(to, held[0].Header.N)
 			}
-			if from < to {
-				err := s.scan(from, to, bodies, func(x *LogEntry) bool {
+			sound := archive.Span(from, to-1).Minus(s.withdrawn)
+			for i := 0; more && i < len(sound) && s.readErr == nil; i++ {
+				err := s.scan(sound[i].First, sound[i].Last+1, bodies, func(x *LogEntry) bool {
 					more = yield(x)
 					return more
 				})

@@ -197,8 +197,9 @@ func TestAReplicaWhoseStateWasWrongDoesNotVouchForItsResultsAfterwards(t *testin
 	h.Discard(4)
 	r.install(4)
 	h.settle()
-	p, _ := h.Page(feed.Log, feed.First)
-	if len(p.Entries) == 0 || slices.ContainsFunc(p.Entries, func(e feed.Entry) bool { return !e.NoResult }) {
-		t.Errorf("the log has %d entries, want some, and all without their results", len(p.Entries))
+
+	// Even the decision whether to execute a request depends on the state.
+	if p, _ := h.Page(feed.Log, feed.First); !p.Gap || p.Next.Batch != 5 {
+		t.Errorf("the log has %d entries before %v, want a gap up to batch 5", len(p.Entries), p.Next)
 	}
 }

@@ -253,6 +253,11 @@ func (r *Replica) fileLost(err error) {
 
 // batchLost logs the loss of a single batch, unless damage has been logged already.
 func (r *Replica) batchLost(err error) {
+	// An audit may have withdrawn batches that searches have read. Nothing is searched before the executor exists.
+	if r.exec != nil {
+		r.exec.finder.Forget()
+	}
+
 	if !r.disk.lost.Load() {
 		r.historyLost(err)
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/grpc/codes"
@@ -70,7 +71,9 @@ func (b served) ReceiptFor(
 ) (*pbftv1.Receipt, request.Result, error) {
 	found, err := b.exec.findReceipt(ctx, caller, client, number)
 	if err == nil && found.err != nil {
-		err = status.Error(codes.OutOfRange, found.err.Error()) // The batch is gone, so asking again would not help.
+		// Unless the replica is about to fetch the batch, asking again would not help.
+		n := found.result.N
+		err = cmp.Or(b.exec.checkRefilled(ctx, archive.Span(n, n)), status.Error(codes.OutOfRange, found.err.Error()))
 	}
 	if err != nil || found.result.Status != request.StatusOK {
 		return nil, found.result, err

@@ -14,8 +14,11 @@ type Audit struct {
 	// Altered holds the batches that contradict their own link, or whose node is not the one that their parent merged.
 	// Whoever alters a batch can recompute the links above it too, so it may be an ancestor that shows up here.
 	Altered Ranges
+	// Doubted holds those batches, and all that have a link and lie below a wrong node. Any of them may be a false one.
+	Doubted Ranges
 
-	open []branch // open holds the nodes whose parents have yet to come, in ascending order.
+	open   []branch // open holds the nodes whose parents have yet to come, in ascending order.
+	judged Ranges   // judged holds the batches so far that have a link.
 }
 
 // A branch is a node, with the batches whose links lead to it.
@@ -32,8 +35,10 @@ func (a *Audit) Add(r *Record) {
 	}
 
 	n := r.Header.N
+	a.judged.Add(Range{First: n, Last: n})
 	if r.contradictsLink() {
 		a.Altered = a.Altered.Union(Span(n, n))
+		a.Doubted = a.Doubted.Union(Span(n, n))
 	}
 
 	step := r.Step()
@@ -54,7 +59,10 @@ func (a *Audit) settle(n uint64, want crypto.Digest) Ranges {
 	case i < 0:
 		return nil
 	case a.open[i].node != want:
+		// This includes the batches that a gap has cut off from the node, since they are no likelier to be true.
+		below := Span(n-1<<Height(n)+1, n)
 		a.Altered = a.Altered.Union(Span(n, n))
+		a.Doubted = a.Doubted.Union(a.judged.Intersect(below))
 		return nil
 	}
 	return a.open[i].batches
@@ -70,6 +78,7 @@ func (a *Audit) Finish(tree *crypto.Frontier) (linked Ranges) {
 	}
 
 	a.open = nil
+	a.judged = nil
 	return linked
 }
 

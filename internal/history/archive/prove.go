@@ -53,24 +53,33 @@ func (s Step) node() crypto.Digest {
 // child returns the number of the node that is element i of Merged.
 func (s Step) child(i int) uint64 { return s.N - 1<<(len(s.Merged)-1-i) }
 
-// A Prover checks records against the history tree. It holds the nodes that are known to be in the tree, by number.
-type Prover map[uint64]crypto.Digest
+// A Prover checks records against the history tree.
+type Prover struct {
+	nodes   map[uint64]crypto.Digest // nodes holds the nodes that are known to be in the tree, by number.
+	doubted map[crypto.Digest]bool   // doubted holds the nodes that the steps place below a wrong one.
+}
 
 // NewProver returns a prover that trusts the peaks of f, and every node that the steps connect to them. False steps
-// have no effect. To prove the batches of a range, the steps must include theirs, and those of the last one's
-// ancestors. NewProver reorders the steps.
+// prove nothing. To prove the batches of a range, the steps must include theirs, and those of the last one's ancestors.
+// NewProver reorders the steps.
 func NewProver(f *crypto.Frontier, steps []Step) Prover {
-	p := make(Prover, len(steps))
+	p := Prover{nodes: make(map[uint64]crypto.Digest, len(steps)), doubted: make(map[crypto.Digest]bool)}
 	n := f.Size
 	for _, peak := range slices.Backward(f.Peaks) {
-		p[n] = peak
+		p.nodes[n] = peak
 		n &= n - 1
 	}
+
 	slices.SortFunc(steps, func(a, b Step) int { return cmp.Compare(b.N, a.N) })
 	for _, s := range steps {
-		if p.holds(s) {
+		switch {
+		case p.holds(s):
 			for i, peak := range s.Merged {
-				p[s.child(i)] = peak
+				p.nodes[s.child(i)] = peak
+			}
+		case p.isInWrongBranch(s):
+			for _, peak := range s.Merged {
+				p.doubted[peak] = true
 			}
 		}
 	}
@@ -78,8 +87,16 @@ func NewProver(f *crypto.Frontier, steps []Step) Prover {
 }
 
 func (p Prover) holds(s Step) bool {
-	node, ok := p[s.N]
+	node, ok := p.nodes[s.N]
 	return ok && node == s.node()
+}
+
+// isInWrongBranch reports whether the node of a step is wrong, or is unknown and lies below a wrong one.
+func (p Prover) isInWrongBranch(s Step) bool {
+	if node, known := p.nodes[s.N]; known {
+		return node != s.node()
+	}
+	return p.doubted[s.node()]
 }
 
 // Prove returns the parts of r that the tree covers. b is the result of r.Parse. If the record's link was a guess and
@@ -91,10 +108,15 @@ func (p Prover) Prove(r *Record, b *message.Batch) Parts {
 	return r.Covered(b)
 }
 
-// Refutes reports whether the tree shows that a record is false, however many replicas vouch for it.
+// Refutes reports whether the tree shows that a record is false or part of a wrong branch, however many replicas vouch
+// for it.
 func (p Prover) Refutes(r *Record) bool {
-	_, known := p[r.Header.N]
-	return known && r.Parts.Has(Proof) && (!p.holds(r.Step()) || r.contradictsLink())
+	if !r.Parts.Has(Proof) {
+		return false
+	}
+
+	step := r.Step()
+	return p.isInWrongBranch(step) || (p.holds(step) && r.contradictsLink())
 }
 
 // Covered returns the parts of r that are right if its link is. b is the result of r.Parse.

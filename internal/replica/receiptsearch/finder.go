@@ -7,6 +7,7 @@ package receiptsearch
 import (
 	"context"
 	"iter"
+	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/history/archive"
@@ -35,7 +36,8 @@ type History interface {
 type Finder struct {
 	use     func(func(History)) error
 	steps   *cputime.Scheduler
-	summary summary // Only the current step may use summary.
+	summary summary     // Only the current step may use summary.
+	stale   atomic.Bool // stale is set if the next step must begin a new summary.
 }
 
 // NewFinder returns a finder. The function use runs its argument on the goroutine that owns the history, and waits.
@@ -43,6 +45,10 @@ type Finder struct {
 func NewFinder(use func(func(History)) error, busyUntil func() time.Time) *Finder {
 	return &Finder{use: use, steps: cputime.NewScheduler(cputime.Limits{Share: searchShare, WantedUntil: busyUntil})}
 }
+
+// Forget makes later searches read the history again. Call it when batches that they may have read turn out to be
+// false, or else their summary would go on ruling out the true ones.
+func (f *Finder) Forget() { f.stale.Store(true) }
 
 // Find returns the last batch in the history that executed a request, or 0 if there is none.
 func (f *Finder) Find(ctx context.Context, caller, client string, number uint64) (uint64, error) {
@@ -114,6 +120,9 @@ func (f *Finder) run(ctx context.Context, caller string, s *search) error {
 // could avoid paying for it.
 func (f *Finder) step(s *search) (took time.Duration, err error) {
 	began := time.Now()
+	if f.stale.Swap(false) {
+		f.summary = summary{}
+	}
 	f.summary.trim(s.oldest)
 	next, ok := s.next()
 	took = time.Since(began)

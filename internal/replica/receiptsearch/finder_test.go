@@ -98,6 +98,15 @@ func TestTheHistoryIsReadOnlyOnce(t *testing.T) {
 	}
 }
 
+func TestASearchFindsARequestThatOnlyTheReplacementOfAFalseBatchHas(t *testing.T) {
+	l := newLab(t, 100, func(n uint64) request.Group { return signed("mallory", n, 1) })
+	l.want("alice", 100, 0, 100)
+
+	l.Forget()
+	l.group = evenNumbers
+	l.want("alice", 100, 50, 100)
+}
+
 func TestASearchSeesFilledGapsAndNoTrimmedBatches(t *testing.T) {
 	l := newLab(t, 100, evenNumbers)
 	l.held = l.held.Minus(archive.Span(40, 60))

@@ -35,6 +35,7 @@ type candidate struct {
 	*archive.Record
 	batch    *message.Batch
 	verified archive.Parts
+	proved   bool // proved is set if the history tree has verified the record, without the help of witnesses.
 	refuted  bool // refuted is set if the history tree contradicts the record, so that no witness can confirm it.
 	marks    archive.Marks
 	votes    [archive.NumParts]int
@@ -114,7 +115,8 @@ func (r *Refiller) receiveRecords(page *page, answer *message.HistoryAnswer, pos
 	for i := range page.candidates {
 		c := &page.candidates[i]
 		c.verified = prover.Prove(c.Record, c.batch)
-		c.refuted = c.verified == 0 && prover.Refutes(c.Record)
+		c.proved = c.verified != 0
+		c.refuted = !c.proved && prover.Refutes(c.Record)
 	}
 	if slices.ContainsFunc(page.candidates, func(c candidate) bool { return c.Parts&^c.verified != 0 }) {
 		r.callWitnesses(page, post)
@@ -229,6 +231,7 @@ func (r *Refiller) acceptIfSettled(page *page) {
 // accept stores the verified parts of the page.
 func (r *Refiller) accept(page *page) {
 	held := r.Store.Holdings()
+	withdrawn := r.Store.Withdrawn()
 	var failed archive.Ranges
 	for _, c := range slices.Backward(page.candidates) {
 		n := c.Header.N
@@ -236,7 +239,8 @@ func (r *Refiller) accept(page *page) {
 
 		// A copy that adds nothing counts as a failure. Otherwise its source would be asked for it again at once.
 		newParts := c.Parts &^ held.Of(n)
-		if c.Parts.Has(archive.Batch) && newParts != 0 {
+		trusted := c.proved || !withdrawn.Contains(n)
+		if trusted && c.Parts.Has(archive.Batch) && newParts != 0 {
 			page.kept += c.Size()
 			r.Store.Add(c.detached(r.Cluster))
 		} else {

@@ -34,6 +34,9 @@ type Store interface {
 
 	// Wanted returns the batches that the store should hold, except for those that it is still saving.
 	Wanted() archive.Ranges
+	// Withdrawn returns the batches that the store has found in a wrong branch of its history. Other replicas may hold
+	// the same branch, so only copies that the history tree proves may replace them.
+	Withdrawn() archive.Ranges
 	// Full reports whether the store has to save what it was given before it can take more.
 	Full() bool
 	// Add stores a verified record, which has every part that the store already holds of that batch.
