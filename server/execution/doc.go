@@ -31,6 +31,7 @@
 //	receipt.go              the content of receipts
 //	clients.go              queries about the client table
 //	keys.go                 idempotency keys
+//	keys_retention.go       who may set a name's retention for them
 //	cost.go                 the time that each name's requests take
 //
 // Administration:
