@@ -46,7 +46,7 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
         case "put":
             return plain(client.put(*argument))
         case "cas":
-            return client.cas(*argument)
+            return client.cas(*argument, **options)
         case "position":
             return client.position()
         case "keys":

@@ -15,6 +15,7 @@ const ESCAPE = 0xdc00;
 const LIST_NEEDS_JSON = "ERROR a key in this list contains a space";
 /** Only earlier rules, which take the JSON form for a malformed text command, give it these results. */
 const LACKS_JSON = /^ERROR (the command needs a key: put|unknown command: put|the key has )/;
+const REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key";
 
 type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
 type Submit = (op: Uint8Array, check: boolean) => Promise<Receipt>;
@@ -46,7 +47,7 @@ function checkEtcdResult(outcome: Receipt | Answer, check: boolean): void {
   const code = outcome.result?.[2];
   if (code === ETCD_MALFORMED) throw new ApplicationError(ETCD_IGNORES, outcome);
   if (code && check) {
-    throw new ApplicationError(`the application etcd has refused the operation with its error ${code}`, outcome);
+    throw refusal(`the application etcd has refused the operation with its error ${code}`, outcome);
   }
 }
 
@@ -56,7 +57,13 @@ function checkTextResult(application: string | undefined, outcome: Receipt | Ans
   // The result of a get is a stored value, which may itself begin with ERROR. In a program, it is an error.
   const isGet = application !== "program" && /^get [^ ]+$/.test(toText(outcome.op ?? new Uint8Array()));
   if (isGet && !outcome.text.startsWith("ERROR the values of this batch have ")) return;
-  throw new ApplicationError(`the application has refused the operation: ${printable(outcome.text)}`, outcome);
+  throw refusal(`the application has refused the operation: ${printable(outcome.text)}`, outcome);
+}
+
+/** Says if an earlier call has caused the error. Its cause may have been removed since. */
+function refusal(problem: string, outcome: Receipt | Answer): ApplicationError {
+  const isRepeated = "repeated" in outcome && outcome.repeated;
+  return new ApplicationError(isRepeated ? `${problem} (${REPLAYED})` : problem, outcome);
 }
 
 function checkUnicode(data: string | Uint8Array): void {
@@ -136,19 +143,38 @@ function decodeData(data: Data): Uint8Array {
   return typeof data === "string" ? toBytes(data) : fromBase64(data.base64);
 }
 
-/** Returns the result of an operation in the JSON form, or throws an error if it was refused. */
-function jsonResult(outcome: Receipt | Answer): JsonResult {
-  if (outcome.text === undefined) {
-    throw new ApplicationError("the operation was executed, but the replicas have not kept its result", outcome);
-  }
-  if (LACKS_JSON.test(outcome.text)) {
+/** Throws an error if the cluster has not understood an operation in the JSON form. */
+function checkJsonForm(outcome: Receipt | Answer): void {
+  if (LACKS_JSON.test(outcome.text ?? "")) {
     throw new ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md");
   }
+}
+
+/** Submits an operation in the JSON form. */
+async function submitJson(submit: Submit, op: Uint8Array): Promise<Receipt> {
+  try {
+    return await submit(op, true);
+  } catch (error) {
+    if (error instanceof ApplicationError) checkJsonForm(error.outcome);
+    throw error;
+  }
+}
+
+/**
+ * Returns the result of an operation in the JSON form, or throws an error if it was refused. If only the beginning of
+ * the result is left, so is only its status.
+ */
+function jsonResult(outcome: Receipt | Answer): JsonResult {
+  checkJsonForm(outcome);
   checkTextResult("kv", outcome);
+
+  const beginning = "beginning" in outcome ? outcome.beginning : undefined;
+  const status = beginning && /^{"status":"(OK|NOT_FOUND|MISMATCH)"/.exec(toText(beginning))?.[1];
+  if (status) return { status };
 
   let result;
   try {
-    result = JSON.parse(outcome.text) as JsonResult | null;
+    result = JSON.parse(outcome.text ?? "") as JsonResult | null;
   } catch {
     throw notKv(outcome);
   }
@@ -176,7 +202,7 @@ export async function putValue(submit: Submit, name: string | Uint8Array, data: 
   const key = checkedKey(name);
   const value = checkedValue(data);
   if (needsJson(key)) {
-    const receipt = await submit(jsonCommand("put", { key, value }), false);
+    const receipt = await submitJson(submit, jsonCommand("put", { key, value }));
     jsonResult(receipt);
     return receipt;
   }
@@ -188,7 +214,7 @@ export async function putValue(submit: Submit, name: string | Uint8Array, data: 
 
 export async function deleteKey(submit: Submit, name: string | Uint8Array): Promise<boolean> {
   const key = checkedKey(name);
-  if (needsJson(key)) return jsonResult(await submit(jsonCommand("delete", { key }), false)).status === "OK";
+  if (needsJson(key)) return jsonResult(await submitJson(submit, jsonCommand("delete", { key }))).status === "OK";
   return firstWord(await submit(textCommand("delete", key), true), "OK", "NOT_FOUND") === "OK";
 }
 
@@ -199,7 +225,7 @@ export async function swapValue(
   value: string | Uint8Array,
 ): Promise<boolean> {
   const fields = { key: checkedKey(key), old: old === null ? null : checkedValue(old), new: checkedValue(value) };
-  return jsonResult(await submit(jsonCommand("cas", fields), false)).status === "OK";
+  return jsonResult(await submitJson(submit, jsonCommand("cas", fields))).status === "OK";
 }
 
 export async function listKeys(read: Read, prefix: string | Uint8Array): Promise<string[]> {

@@ -14,10 +14,11 @@ import type { Answer, Receipt } from "./results.js";
 /** Idempotency keys need this version of the rules. */
 export const KEYS_SINCE = 7;
 export const NO_ROOM =
-  "the write was not executed, because the cluster has no room for another of this caller's idempotency keys; " +
-  "try again when older keys have expired, or have the administrators shorten idempotency_retention or raise " +
-  "idempotency_memory (see docs/retries.md)";
+  "the write was not executed, because the cluster is said to have no room for its idempotency key";
 
+const REST_IS_GONE = "... [the rest of this result is gone]";
+const MAX_KEPT = 40;
+const DIGEST = 32;
 const MAX_KEY = 255;
 const OP_DIGEST = 16;
 const ADMIN_FINGERPRINT = 10;
@@ -65,7 +66,9 @@ export async function firstReceipt(
   const number = varint(record);
   const client = toText(record.take(varint(record)));
   const size = varint(record); // Its lowest bit says that only the result's digest follows.
-  const kept = size % 2 ? undefined : record.take(size / 2);
+  const onlyDigest = size % 2 === 1;
+  const kept = record.take(onlyDigest ? DIGEST : size / 2);
+  const beginning = record.data.slice(record.offset, record.offset + MAX_KEPT); // It needs version 8 of the rules.
 
   let receipt: Receipt;
   try {
@@ -78,8 +81,17 @@ export async function firstReceipt(
     receipt = { client, number, kind: OPERATION, op, result: undefined, text: undefined, batch, epoch, signers, proof };
   }
 
-  const result = receipt.result ?? kept;
-  return { ...receipt, result, text: result && toText(result), repeated: true };
+  if (receipt.result) return { ...receipt, repeated: true };
+
+  const result = onlyDigest ? abridged(beginning) : kept;
+  const repeat = { ...receipt, result, text: result && toText(result), repeated: true };
+  return onlyDigest && beginning.length > 0 ? { ...repeat, beginning } : repeat;
+}
+
+/** Returns what stands in for a result. Callers look for an error there, but could mistake any other part for data. */
+function abridged(beginning: Uint8Array): Uint8Array | undefined {
+  const text = toText(beginning).replace(/\ufffd$/, ""); // The last character may have been cut in two.
+  return text.startsWith("ERROR") ? toBytes(text + REST_IS_GONE) : undefined;
 }
 
 /** Reads a number that has seven bits in each byte, beginning with the lowest. */

@@ -47,8 +47,8 @@ export class Delivery {
   hint = 0;
   /** Whether the execution is proven, which is possible even if no receipt is to be had. */
   executed = false;
-  /** Whether an endpoint has said that there is no room for the request's idempotency key. */
-  noRoom = false;
+  /** What an endpoint has said about a lack of room for the request's idempotency key. */
+  noRoom = "";
   readonly #op: Uint8Array;
   /** It is set by `run`, because a constructor cannot wait for a digest. */
   #session!: Session;
@@ -100,7 +100,7 @@ export class Delivery {
     }
 
     const own = response.string("client") === this.request.client && response.uint("number") === this.request.number;
-    if (response.flag("repeated") && !own) {
+    if (response.flag("repeated") && !(own && response.has("receipt"))) {
       const refusal = new RefusedError("ALREADY_EXISTS", "the request is said to be a repeat");
       return this.#investigate(endpoint, refusal, signal);
     }
@@ -116,7 +116,7 @@ export class Delivery {
 
   /** Looks behind a refusal. Whatever its reason, an earlier attempt may have been executed. */
   async #investigate(endpoint: Endpoint, refusal: RefusedError, signal: AbortSignal): Promise<Receipt | Loss> {
-    if (refusal.message.includes(KEYS_FULL)) this.noRoom = true;
+    if (refusal.message.includes(KEYS_FULL)) this.noRoom = refusal.message;
     else if (BUSY.includes(refusal.code)) throw refusal;
 
     try {

@@ -20,7 +20,7 @@ export interface Receipt {
   /** 1 for an operation of the application, 2 for a read that was ordered, and 3 for an administrator's request. */
   readonly kind: number;
   readonly op: Uint8Array;
-  /** The result, unless the receipt has only its digest. */
+  /** The result, unless it is gone. The application may then have refused the operation; see `beginning`. */
   readonly result: Uint8Array | undefined;
   /** The result, decoded as UTF-8. */
   readonly text: string | undefined;
@@ -35,6 +35,11 @@ export interface Receipt {
    * the history no longer has it, `proof` holds a signed answer instead, for `verifyAnswer`.
    */
   readonly repeated?: boolean;
+  /**
+   * The first 40 bytes of a result that is gone, if its idempotency key has kept them. If they begin with ERROR, so
+   * does `result`, which then ends with a remark that the rest is gone.
+   */
+  readonly beginning?: Uint8Array;
 }
 
 /** The verified result of a read. It reflects every write that was answered before the read began. */

@@ -102,22 +102,29 @@ export class Writer {
         return delivery.run(signal);
       });
     };
-    const ended = await numbers.hold(number, deliver).catch((cause: unknown) => {
-      if (isLostNumber(cause)) numbers.lose(false);
+
+    let ended;
+    try {
+      ended = await numbers.hold(number, deliver);
+    } catch (cause) {
+      let recalled;
+      if (isLostNumber(cause)) {
+        numbers.lose(false);
+        recalled = await this.#recall(delivery.request, signal);
+      }
       // Errors are not signed, so they prove nothing.
-      throw new UnknownOutcomeError(delivery.request, cause, delivery.executed);
-    });
-
-    if (typeof ended === "string") numbers.lose(ended === "taken");
-    else numbers.succeed(number, delivery.hint);
-
-    const outcome = typeof ended === "string" ? await this.#findFirst(delivery, ended, signal) : ended;
-    if (check && !outcome.result) {
-      const cause = new RefusedError("DATA_LOSS", "every endpoint has returned only a digest");
-      throw new UnknownOutcomeError(delivery.request, cause, true);
+      if (!recalled) throw new UnknownOutcomeError(delivery.request, cause, delivery.executed);
+      return this.#checked(delivery.request, recalled, check, kind);
     }
-    if (kind === OPERATION) checkResult(this.cluster.config.stateMachine, outcome, check);
-    return outcome;
+
+    if (typeof ended === "string") {
+      numbers.lose(ended === "taken");
+      return this.#checked(delivery.request, await this.#findFirst(delivery, ended, signal), check, kind);
+    }
+
+    numbers.succeed(number, delivery.hint);
+    const recalled = ended.result ? undefined : await this.#recall(delivery.request, signal);
+    return this.#checked(delivery.request, recalled ?? ended, check, kind);
   }
 
   async learnNumbers(signal: AbortSignal): Promise<void> {
@@ -130,6 +137,33 @@ export class Writer {
     }
     this.#signsOutcomes = subject === "SUBJECT_PROGRESS";
     this.numbers.learn(Number(next));
+  }
+
+  /** Returns a receipt, unless the caller could mistake it for that of a success. */
+  #checked(request: SignedRequest, receipt: Receipt, check: boolean, kind: number): Receipt {
+    const isBlank = !receipt.result && !receipt.beginning;
+    if (isBlank && (check || request.idempotency_key)) {
+      const cause = new RefusedError("DATA_LOSS", "only a digest is left, so the application may have refused it");
+      throw new UnknownOutcomeError(request, cause, true);
+    }
+    if (kind === OPERATION) checkResult(this.cluster.config.stateMachine, receipt, check);
+    return receipt;
+  }
+
+  /** Returns what the replicas have under a request's idempotency key, which may outlast the request's receipt. */
+  async #recall(request: SignedRequest, signal: AbortSignal): Promise<Receipt | undefined> {
+    if (!request.idempotency_key) return undefined;
+
+    const op = fromBase64(request.op);
+    try {
+      const answer = await askAbout(this, request.idempotency_key, signal);
+      if (!(await isOf(answer, op))) return undefined;
+
+      const first = await firstReceipt(this.cluster, answer, op, signal);
+      return { ...first, repeated: first.client !== request.client || first.number !== request.number };
+    } catch {
+      return undefined; // The caller has an outcome of its own to report.
+    }
   }
 
   /** Returns the receipt of an earlier request with the idempotency key of one that will never be executed. */
@@ -147,7 +181,9 @@ export class Writer {
         const problem = `the idempotency key "${key}" was already used for another operation`;
         throw new RefusedError("FAILED_PRECONDITION", `${problem}, so this one was not executed`);
       }
-      if (noRoom) throw Object.assign(new RefusedError("RESOURCE_EXHAUSTED", NO_ROOM), { retryable: true });
+      if (noRoom) {
+        throw Object.assign(new RefusedError("RESOURCE_EXHAUSTED", `${NO_ROOM}: ${noRoom}`), { retryable: true });
+      }
     }
 
     const reason =

@@ -5,11 +5,12 @@ from dataclasses import replace
 from ._answer import Question, Subject
 from ._cluster import Cluster
 from ._encoding import to_bytes
-from ._errors import ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
+from ._errors import ApplicationError, ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
 from ._gate import MAX_IN_FLIGHT, Gate
 from ._key import OPERATION, READ
 from ._kv import (
     LIST_NEEDS_JSON,
+    check_json_form,
     check_result,
     decode_data,
     encode_key,
@@ -88,10 +89,10 @@ class Calls:
     async def put(self, key: str | bytes, value: bytes, once: str | None, deadline: float) -> Receipt:
         key = encode_key(key)
         if needs_json(key):
-            receipt = await self._write(json_command("put", key=key, value=value), False, once, deadline)
+            receipt = await self._write(json_command("put", key=key, value=value), once, deadline)
             json_result(receipt)
         else:
-            receipt = await self._write(b"put %s %s" % (key, value), True, once, deadline)
+            receipt = await self._write(b"put %s %s" % (key, value), once, deadline)
             split_result(receipt, b"OK")
         return receipt
 
@@ -100,7 +101,7 @@ class Calls:
         if needs_json(key):
             return await self._succeeds(json_command("delete", key=key), once, deadline)
 
-        receipt = await self._write(b"delete " + key, True, once, deadline)
+        receipt = await self._write(b"delete " + key, once, deadline)
         return split_result(receipt, b"OK", b"NOT_FOUND")[0] == b"OK"
 
     async def cas(
@@ -131,13 +132,18 @@ class Calls:
         result = json_result(await self.read(json_command("list", prefix=prefix, after=after), False, deadline))
         return [decode_data(key) for key in result["keys"]], result["more"]
 
-    async def _write(self, op: bytes, check: bool, once: str | None, deadline: float) -> Receipt:
+    async def _write(self, op: bytes, once: str | None, deadline: float) -> Receipt:
         """Submit an operation of kv. The argument `once` is its idempotency key, if it has one."""
-        return await self.writer().submit(op, None, check, deadline, idempotency_key=once)
+        try:
+            return await self.writer().submit(op, None, True, deadline, idempotency_key=once)
+        except ApplicationError as error:
+            if op.startswith(b"{"):
+                check_json_form(error.outcome)
+            raise
 
     async def _succeeds(self, op: bytes, once: str | None, deadline: float) -> bool:
         """Submit an operation in the JSON form, and report whether its status is OK."""
-        receipt = await self._write(op, False, once, deadline)
+        receipt = await self._write(op, once, deadline)
         return bool(json_result(receipt)["status"] == "OK")
 
     async def _ask(self, op: bytes, deadline: float, can_order: bool) -> Answer:

@@ -12,6 +12,7 @@ from ._results import Answer, Receipt
 _MAX_KEY = 1024
 _ETCD_MALFORMED = 65  # This is ErrMalformed in internal/etcd/op.
 _ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd"
+_REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key"
 
 # A list in the text form gives this result if it cannot show a key.
 LIST_NEEDS_JSON = b"ERROR a key in this list contains a space"
@@ -39,7 +40,7 @@ def _check_etcd_result(outcome: Receipt | Answer, check: bool) -> None:
     if code == _ETCD_MALFORMED:
         raise ApplicationError(_ETCD_IGNORES, outcome)
     if code and check:
-        raise ApplicationError(f"the application etcd has refused the operation with its error {code}", outcome)
+        raise _refusal(f"the application etcd has refused the operation with its error {code}", outcome)
 
 
 def _check_text_result(application: str, outcome: Receipt | Answer) -> None:
@@ -48,7 +49,14 @@ def _check_text_result(application: str, outcome: Receipt | Answer) -> None:
     is_get = application != "program" and re.fullmatch(b"get [^ ]+", outcome.op)
     prefix = b"ERROR the values of this batch have " if is_get else b"ERROR "
     if outcome.result and outcome.result.startswith(prefix):
-        raise ApplicationError(f"the application has refused the operation: {printable(outcome.text or '')}", outcome)
+        raise _refusal(f"the application has refused the operation: {printable(outcome.text or '')}", outcome)
+
+
+def _refusal(problem: str, outcome: Receipt | Answer) -> ApplicationError:
+    """Say if an earlier call has caused the error. Its cause may have been removed since."""
+    if isinstance(outcome, Receipt) and outcome.repeated:
+        problem += f" ({_REPLAYED})"
+    return ApplicationError(problem, outcome)
 
 
 def encode_key(key: str | bytes, least: int = 1) -> bytes:
@@ -93,16 +101,26 @@ def decode_data(data: str | dict[str, str]) -> bytes:
     return data.encode() if isinstance(data, str) else base64.b64decode(data["base64"])
 
 
-def json_result(outcome: Receipt | Answer) -> dict[str, Any]:
-    """Return the result of an operation in the JSON form, or raise an error if it was refused."""
-    if outcome.result is None:
-        raise ApplicationError("the operation was executed, but the replicas have not kept its result", outcome)
-    if outcome.result.startswith(_LACKS_JSON):
+def check_json_form(outcome: Receipt | Answer) -> None:
+    """Raise an error if the cluster has not understood an operation in the JSON form."""
+    if (outcome.result or b"").startswith(_LACKS_JSON):
         raise ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md")
+
+
+def json_result(outcome: Receipt | Answer) -> dict[str, Any]:
+    """Return the result of an operation in the JSON form, or raise an error if it was refused.
+
+    If only the beginning of the result is left, so is only its status.
+    """
+    check_json_form(outcome)
     _check_text_result("kv", outcome)
 
+    beginning = outcome.beginning if isinstance(outcome, Receipt) else None
+    if status := re.match(b'{"status":"(OK|NOT_FOUND|MISMATCH)"', beginning or b""):
+        return {"status": status[1].decode()}
+
     try:
-        result = json.loads(outcome.result)
+        result = json.loads(outcome.result or b"")
     except ValueError:
         raise _not_kv(outcome) from None
     if not isinstance(result, dict) or result.get("status") not in ("OK", "NOT_FOUND", "MISMATCH"):

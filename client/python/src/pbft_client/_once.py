@@ -16,12 +16,11 @@ from ._results import Answer, Receipt
 from ._transport import Endpoint
 
 KEYS_SINCE = 7  # Idempotency keys need this version of the rules.
-NO_ROOM = (
-    "the write was not executed, because the cluster has no room for another of this caller's idempotency keys; "
-    "try again when older keys have expired, or have the administrators shorten idempotency_retention or raise "
-    "idempotency_memory (see docs/retries.md)"
-)
+NO_ROOM = "the write was not executed, because the cluster is said to have no room for its idempotency key"
 
+_REST_IS_GONE = b"... [the rest of this result is gone]"
+_MAX_KEPT = 40
+_DIGEST = 32
 _MAX_KEY = 255
 _OP_DIGEST = 16
 _ADMIN_FINGERPRINT = 10
@@ -58,7 +57,8 @@ async def first_receipt(cluster: Cluster, answer: Answer, op: bytes, deadline: f
     number = _varint(record)
     client = record.take(_varint(record)).decode()
     size, only_digest = divmod(_varint(record), 2)
-    kept = None if only_digest else record.take(size)
+    kept = record.take(_DIGEST if only_digest else size)
+    beginning = answer.result[_OP_DIGEST + record.offset :][:_MAX_KEPT]  # It needs version 8 of the rules.
 
     async def attempt(endpoint: Endpoint) -> Receipt:
         return await cluster.receipt_at(endpoint, client, number)
@@ -67,8 +67,20 @@ async def first_receipt(cluster: Cluster, answer: Answer, op: bytes, deadline: f
         receipt = await fullest_receipt(cluster, deadline, attempt)
     except RefusedError:  # The history no longer has it, but the answer proves the execution too.
         proof = await cluster.whole_proof(answer, deadline)
-        receipt = Receipt(client, number, OPERATION, op, kept, batch, answer.epoch, answer.signers, proof)
-    return replace(receipt, result=kept if receipt.result is None else receipt.result, repeated=True)
+        receipt = Receipt(client, number, OPERATION, op, None, batch, answer.epoch, answer.signers, proof)
+
+    if receipt.result is not None:
+        return replace(receipt, repeated=True)
+    if not only_digest:
+        return replace(receipt, result=kept, repeated=True)
+    return replace(receipt, result=_abridged(beginning), beginning=beginning or None, repeated=True)
+
+
+def _abridged(beginning: bytes) -> bytes | None:
+    """Return what stands in for a result. Callers look for an error there, but would take any other part for data."""
+    if not beginning.startswith(b"ERROR"):
+        return None
+    return beginning.decode(errors="ignore").encode() + _REST_IS_GONE
 
 
 def _varint(reader: Reader) -> int:

@@ -60,7 +60,7 @@ class Delivery:
         self.request = request
         self.executed = False  # Whether the execution is proven, which is possible even if no receipt is to be had.
         self.hint = 0  # The id's next number, according to the endpoint.
-        self.no_room = False  # Whether an endpoint has said that there is no room for the request's idempotency key.
+        self.no_room = ""  # What an endpoint has said about a lack of room for the request's idempotency key.
 
     async def sign_again(self) -> None:
         """Replace the signature of another key with ours."""
@@ -89,8 +89,8 @@ class Delivery:
         except RefusedError as refusal:
             return await self._investigate(endpoint, refusal)
 
-        identity = response.string("client"), response.uint("number")
-        if response.flag("repeated") and identity != (self.request["client"], self.request["number"]):
+        own = (response.string("client"), response.uint("number")) == (self.request["client"], self.request["number"])
+        if response.flag("repeated") and not (own and response.has("receipt")):
             return await self._investigate(
                 endpoint, RefusedError("ALREADY_EXISTS", "the request is said to be a repeat")
             )
@@ -105,7 +105,7 @@ class Delivery:
     async def _investigate(self, endpoint: Endpoint, refusal: RefusedError) -> Receipt | Loss:
         """Look behind a refusal. Whatever its reason, an earlier attempt may have been executed."""
         if _KEYS_FULL in str(refusal):
-            self.no_room = True
+            self.no_room = str(refusal)
         elif refusal.code in _BUSY:
             raise refusal
 

@@ -28,7 +28,7 @@ class Receipt:
     """1 for an operation of the application, 2 for a read that was ordered, and 3 for an administrator's request."""
     op: bytes
     result: bytes | None
-    """The result, unless the receipt has only its digest."""
+    """The result, unless it is gone. The application may then have refused the operation; see `beginning`."""
     batch: int
     """The batch that executed the request."""
     epoch: int
@@ -39,6 +39,11 @@ class Receipt:
     """Whether an earlier call with the same idempotency key has executed the operation. The receipt is that call's.
 
     If the history no longer has that receipt, `proof` holds a signed answer instead, for `verify_answer`.
+    """
+    beginning: bytes | None = None
+    """The first 40 bytes of a result that is gone, if its idempotency key has kept them.
+
+    If they begin with ERROR, so does `result`, which then ends with a remark that the rest is gone.
     """
 
     @property

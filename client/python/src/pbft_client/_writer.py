@@ -3,6 +3,8 @@
 import asyncio
 import secrets
 import time
+from contextlib import suppress
+from dataclasses import replace
 
 from ._answer import Question, Subject
 from ._cluster import Cluster
@@ -108,22 +110,46 @@ class Writer:
                     await self._waves.join(self._connections.inside)
                     outcome = await delivery.run(deadline)
         except PbftError as error:  # Errors are not signed, so they prove nothing.
+            recalled = None
             if is_lost_number(error):
                 self.numbers.lose(collided=False)
-            raise UnknownOutcomeError(delivery.request, error, executed=delivery.executed) from error
+                recalled = await self._recall(delivery.request, deadline)
+            if recalled is None:
+                raise UnknownOutcomeError(delivery.request, error, executed=delivery.executed) from error
+            return self._checked(delivery.request, recalled, check, kind)
 
         if isinstance(outcome, Loss):
             self.numbers.lose(collided=outcome is Loss.TAKEN)
             outcome = await self._find_first(delivery, outcome, deadline)
         else:
             self.numbers.succeed(number, delivery.hint)
+            if outcome.result is None:
+                outcome = await self._recall(delivery.request, deadline) or outcome
+        return self._checked(delivery.request, outcome, check, kind)
 
-        if check and outcome.result is None:
-            cause = RefusedError("DATA_LOSS", "every endpoint has returned only a digest")
-            raise UnknownOutcomeError(delivery.request, cause, executed=True) from cause
+    def _checked(self, request: SignedRequest, receipt: Receipt, check: bool, kind: int) -> Receipt:
+        """Return a receipt, unless the caller could mistake it for that of a success."""
+        is_blank = receipt.result is None and receipt.beginning is None
+        if is_blank and (check or request.get("idempotency_key")):
+            cause = RefusedError("DATA_LOSS", "only a digest is left, so the application may have refused it")
+            raise UnknownOutcomeError(request, cause, executed=True) from cause
         if kind == OPERATION:
-            check_result(self._cluster.config.state_machine, outcome, check)
-        return outcome
+            check_result(self._cluster.config.state_machine, receipt, check)
+        return receipt
+
+    async def _recall(self, request: SignedRequest, deadline: float) -> Receipt | None:
+        """Return what the replicas have under a request's idempotency key, which may outlast the request's receipt."""
+        key = request.get("idempotency_key")
+        if not key:
+            return None
+
+        op = from_base64(request["op"])
+        with suppress(PbftError):  # The caller has an outcome of its own to report.
+            answer = await ask_about(self._cluster, self._key, self._client, key, deadline)
+            if is_of(answer, op):
+                first = await first_receipt(self._cluster, answer, op, deadline)
+                return replace(first, repeated=(first.client, first.number) != (request["client"], request["number"]))
+        return None
 
     async def _find_first(self, delivery: Delivery, loss: Loss, deadline: float) -> Receipt:
         """Return the receipt of an earlier request with the idempotency key of one that will never be executed."""
@@ -143,7 +169,7 @@ class Writer:
                 )
                 raise RefusedError("FAILED_PRECONDITION", problem)
             if delivery.no_room:
-                full = RefusedError("RESOURCE_EXHAUSTED", NO_ROOM)
+                full = RefusedError("RESOURCE_EXHAUSTED", f"{NO_ROOM}: {delivery.no_room}")
                 full.retryable = True
                 raise full
 

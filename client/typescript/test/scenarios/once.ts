@@ -33,6 +33,26 @@ export const once: Scenarios = {
     assert.equal((await (await open()).submit("help", options)).text, text);
   },
 
+  async "a named write takes one call, like any other"(open, _cluster, t) {
+    const relay = await Relay.start(t);
+    const program = await open({ urls: [relay.url] });
+    const account = await openAccount(program);
+
+    relay.calls.length = 0;
+    for (let i = 0; i < 3; i++) await program.submit(`deposit ${account} 1`, { idempotencyKey: unique() });
+
+    // Every call has the members confirmed if that was last done some seconds ago.
+    const subjects = relay.calls.map(({ subject }) => subject).filter((subject) => subject !== "SUBJECT_NUMBERS");
+    assert.deepEqual(subjects, [undefined, undefined, undefined]);
+  },
+
+  async "a replayed error says that it is one"(open) {
+    const program = await open();
+    const options = { idempotencyKey: unique(), check: true };
+    await assert.rejects(program.submit("deposit north/nobody 1", options), { message: /^(?!.*new key).*ERROR/ });
+    await assert.rejects(program.submit("deposit north/nobody 1", options), { message: /ERROR.*use a new key/ });
+  },
+
   async "an idempotency key is refused for another operation, and if it is malformed"(open) {
     const program = await open();
     const account = await openAccount(program);
@@ -82,12 +102,31 @@ export const onceWithoutHistory: Scenarios = {
     const [op, options] = ["put once 1", { idempotencyKey: unique() }];
     const first = await before.submit(op, options);
 
+    // The results of these are too long to be kept with their keys.
+    const [refused, refusedKey] = ['{"op":"put","colour":"red"}', { idempotencyKey: unique() }];
+    const [lost, lostKey, swapKey] = ["cas long a b", { idempotencyKey: unique() }, { idempotencyKey: unique() }];
+    await before.put(["long", "v".repeat(5000)]);
+    await before.submit(refused, refusedKey);
+    await before.cas(["long", "a", "b"], swapKey);
+    const last = await before.submit(lost, lostKey);
+
     await eventually(async () => {
       for (let i = 0; i < 16; i++) await after.put(["filler", randomBytes(50_000).toString("hex")]);
-      await assert.rejects(before.receipt(first.number), { code: "OUT_OF_RANGE" });
+      await assert.rejects(before.receipt(last.number), { code: "OUT_OF_RANGE" });
     });
 
     const repeat = await after.submit(op, options);
     assert.deepEqual([repeat.text, repeat.batch, repeat.repeated], ["OK", first.batch, true]);
+
+    assert.match(
+      (await after.submit(refused, refusedKey)).text ?? "",
+      /^ERROR field .*the rest of this result is gone/,
+    );
+    await assert.rejects(after.submit(refused, { ...refusedKey, check: true }), { name: "ApplicationError" });
+    assert.equal(await after.cas(["long", "a", "b"], swapKey), false);
+
+    const { text, beginning } = await after.submit(lost, lostKey);
+    assert.ifError(text);
+    assert.ok(beginning);
   },
 };

@@ -54,7 +54,8 @@ async function nodeProgram(options: ConnectOptions) {
     read: client.read.bind(client),
     get: client.get.bind(client),
     put: ([key, value]: [string, string]) => client.put(key, value),
-    cas: ([key, old, value]: [string, string | undefined, string]) => client.cas(key, old, value),
+    cas: ([key, old, value]: [string, string | undefined, string], options: { idempotencyKey?: string } = {}) =>
+      client.cas(key, old, value, options),
     delete: client.delete.bind(client),
     list: client.list.bind(client),
     receipt: client.receipt.bind(client),
