@@ -117,10 +117,12 @@ func TestARepeatByNumberSaysThatItsResultIsGone(t *testing.T) {
 		r := startCluster(t, "rules_version: 8\nhistory_bytes: 3 MiB\nresult_cache: 1 MiB\n"+forgetful)
 		replica := namerAt(t, r.Addr(0))
 		const plain, keyed = `{"id":[7,1],"data":"cas k a b"}`, `{"id":[7,2],"data":"cas k a b"}`
+		const later = `{"id":[7,3],"data":"cas k a b"}`
 
 		r.want(t, exitOK, "put", "k", longValue)
 		wantAll(t, replica("/request", "", plain), longValue)
 		wantAll(t, replica("/request", "a", keyed), longValue)
+		wantAll(t, replica("/request", "", later), longValue)
 
 		fill := func(times int, op string) {
 			for range times {
@@ -132,7 +134,7 @@ func TestARepeatByNumberSaysThatItsResultIsGone(t *testing.T) {
 		// Large results displace these from the cache, so that they have to come from the history.
 		fill(1, put)
 		fill(6, "get filler")
-		wantAll(t, replica("/request", "", plain), longValue)
+		wantAll(t, replica("/request", "", later), longValue)
 
 		fill(32, put)
 		wantAll(t, replica("/request", "", plain), "status 410", "RESULT_GONE", "was executed")

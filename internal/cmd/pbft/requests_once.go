@@ -66,8 +66,8 @@ func (o *submitOptions) orderOnce(
 	return cmp.Or(r.FirstClient, s.ID()), r, err
 }
 
-// explainRepeat extends the application's error if an earlier command has caused it. The user may have removed the cause
-// since, and would otherwise think that this had not helped.
+// explainRepeat extends the application's error if an earlier command has caused it. The user may have removed the
+// cause since, and would otherwise think that this had not helped.
 func (o *submitOptions) explainRepeat(err error) error {
 	if c, ok := errors.AsType[coded](err); ok && c.code == exitApplication && o.repeated {
 		return fmt.Errorf("%w\n%s", err, idempotency.ExplainReplayed)

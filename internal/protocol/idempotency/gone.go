@@ -28,7 +28,7 @@ const restIsGone = "... [the rest of this result is gone]"
 func IsError(result []byte) bool { return bytes.HasPrefix(result, []byte("ERROR")) }
 
 // Abridged returns what stands in for a result of which only the beginning is left. Callers recognise a refusal by the
-// start of the result, so an error has to appear there. Any other beginning could be mistaken for data, so it gives nil.
+// start of the result, so an error has to appear there. Any other beginning would pass for data, so it gives nil.
 func Abridged(beginning []byte) []byte {
 	if !IsError(beginning) {
 		return nil

@@ -11,8 +11,8 @@ import (
 const recentFor = rules.MinKeyGrace / 10
 
 // A Recent remembers a batch that was executed a moment ago, so that a busy replica need not ask its executor for the
-// Header.Since of every caller. Clients would have to ask over the network, and so keep their batch for longer. A Recent
-// is safe for concurrent use.
+// Header.Since of every caller. Clients would have to ask over the network, and so keep their batch for longer.
+// A Recent is safe for concurrent use.
 type Recent struct {
 	mu    sync.Mutex
 	batch uint64

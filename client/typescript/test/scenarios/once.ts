@@ -3,9 +3,12 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 
+import { digest } from "../../src/crypto.js";
+import { fromHex, toBase64, toBytes } from "../../src/encoding.js";
+import { loadConfig } from "../../src/node.js";
 import { eventually, PROXY } from "../support/cluster.js";
 import { unique } from "../support/programs.js";
-import { honest, LIES, Relay } from "../support/relay.js";
+import { edit, honest, LIES, Relay } from "../support/relay.js";
 import { balance, openAccount, type Scenarios } from "../support/scenario.js";
 
 export const once: Scenarios = {
@@ -44,6 +47,21 @@ export const once: Scenarios = {
     // Every call has the members confirmed if that was last done some seconds ago.
     const subjects = relay.calls.map(({ subject }) => subject).filter((subject) => subject !== "SUBJECT_NUMBERS");
     assert.deepEqual(subjects, [undefined, undefined, undefined]);
+  },
+
+  async "the record of a key makes up for a result that a relay withholds"(open, cluster, t) {
+    const { clusterId } = await loadConfig(cluster.path("pbft.yaml"));
+    const hashed = toBase64(await digest("value", fromHex(clusterId), toBytes("OK")));
+    const relay = await Relay.start(t);
+    const program = await open({ urls: [relay.url] });
+    const account = await openAccount(program);
+
+    relay.otherwise = edit(({ result }) =>
+      result === btoa("OK") ? { result: "", tombstone: { digest: hashed } } : {},
+    );
+    const { text, repeated } = await program.submit(`deposit ${account} 1`, { idempotencyKey: account });
+    assert.deepEqual([text, repeated], ["OK", false]);
+    assert.ok(relay.calls.some(({ subject }) => subject === "SUBJECT_KEY"));
   },
 
   async "a replayed error says that it is one"(open) {
