@@ -163,6 +163,7 @@ var faults = []fault{
 		name: "bounded", what: "ten million puts on the same keys (--requests): disk and memory stay bounded",
 		long: true, bare: true, limit: boundedLimit, settings: shortHistory, ownLoad: testBounds,
 	},
+	steady,
 	{
 		name: "refill", what: "a backup fetches 1 GiB of history under load: traffic, memory and slowdown stay small",
 		long: true, bare: true, limit: refillLimit, settings: []string{"history_bytes: 64 MiB"}, ownLoad: testRefill,
