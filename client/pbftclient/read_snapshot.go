@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/mirror"
 )
 
 // A Snapshot is the result of a read as of the end of one batch.
@@ -87,19 +89,38 @@ func (s *Session) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, er
 //
 // Follow can track a statemachine.PastReader without gaps if the application has an operation that returns everything
 // since a cursor. The loop body advances the cursor, and query encodes it. For most applications, [Client.FollowEvents]
-// is simpler. The iteration ends after the first error.
+// is simpler. The iteration ends after the first error, which is [ErrOtherHistory] if it finds that a seal has taken the
+// cluster back before the last result.
 func (s *Session) Follow(ctx context.Context, after uint64, query func() []byte) iter.Seq2[Snapshot, error] {
 	return func(yield func(Snapshot, error) bool) {
-		for last := after; ; {
+		head, err := s.c.AwaitBatch(ctx, after+1)
+		for {
 			var got Snapshot
-			head, err := s.c.AwaitBatch(ctx, last+1)
 			if err == nil {
 				got, err = s.ReadAt(ctx, head, query())
 			}
 			if !yield(got, err) || err != nil {
 				return
 			}
-			last = head
+			head, err = s.c.awaitBatchAfter(ctx, head)
+		}
+	}
+}
+
+// awaitBatchAfter is like AwaitBatch for the successor of an executed batch, but fails if that one has been lost.
+func (c *Client) awaitBatchAfter(ctx context.Context, last uint64) (head uint64, err error) {
+	for head = last; ; {
+		head, err = c.feeds.AwaitOtherHead(ctx, head)
+		if err != nil {
+			return 0, fmt.Errorf("waiting for batch %d: %w", last+1, err)
+		}
+		if head > last {
+			return head, nil
+		}
+
+		// f+1 replicas may merely be behind, so it takes a quorum to tell.
+		if now, _, err := mirror.Now(ctx, feedSource{c}); err == nil && now.Seen() < last {
+			return 0, feed.OtherHistory(feed.Cursor{Position: feed.Position{Batch: last + 1}})
 		}
 	}
 }

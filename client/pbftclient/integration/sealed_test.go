@@ -259,6 +259,28 @@ func TestReplicasThatHaveFetchedASealedStateContinueNoContradictedFeed(t *testin
 	})
 }
 
+func TestAReaderOfSnapshotsEndsIfTheClusterGoesBack(t *testing.T) {
+	longtest.Slow(t)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		// A cluster that keeps no data loses all its batches in a restart, as a seal may lose some.
+		cluster := replicatest.Start(t, 4, "state_machine: kv\ndurability: memory")
+		client := cluster.Client("north")
+		_, err := client.Submit(deadline(t), []byte("put k lost"))
+		check(t, err)
+
+		for snapshot, err := range client.Follow(deadline(t), 0, func() []byte { return []byte("get k") }) {
+			if errors.Is(err, pbftclient.ErrOtherHistory) {
+				return
+			}
+			if err != nil || string(snapshot.Value) != "lost" {
+				t.Fatalf("got %q, %v; want the value, and then ErrOtherHistory", snapshot.Value, err)
+			}
+			cluster.RestartAll()
+		}
+	})
+}
+
 func TestAReplicasOwnStreamsNoticeASeal(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
@@ -49,6 +50,7 @@ type feed struct {
 	// mu guards the fields below, and the mutable fields of all watches and watch streams. It is not held during I/O.
 	mu     sync.Mutex
 	queued int                       // queued is the total size of the responses in the queues of all streams.
+	open   map[*watchStream]struct{} // open holds all streams.
 	asking map[*watchStream]struct{} // asking holds the streams that wait for a report of progress.
 
 	// An attached watch is joining until it has had all events before next. It then moves to the index, where only a page
@@ -81,6 +83,7 @@ func newFeed(s *store, header func(int64) *pb.ResponseHeader) *feed {
 		bulk:       newBulkEncodings(),
 		memory:     limit{max: maxWatchBytes},
 
+		open:     make(map[*watchStream]struct{}),
 		asking:   make(map[*watchStream]struct{}),
 		attached: watchSet{},
 		joining:  watchSet{},
@@ -92,7 +95,7 @@ func newFeed(s *store, header func(int64) *pb.ResponseHeader) *feed {
 func (f *feed) trackHead(ctx context.Context) {
 	for await(ctx, f.needed) {
 		for f.hasWatches() && ctx.Err() == nil {
-			head, err := f.store.client.AwaitBatch(ctx, f.head.Load()+1)
+			head, err := private.Of(f.store.client).Feeds().AwaitOtherHead(ctx, f.head.Load())
 			if err != nil { // With head at 0, run reads the latest state, which shows whether the error is permanent.
 				f.head.Store(0)
 				wait.Sleep(ctx, probeInterval)

@@ -179,6 +179,7 @@ func newProxy(life context.Context, s *store, o Options) *proxy {
 	p.passwordWarning.Interval = passwordInterval
 	p.stopping, p.endStreams = context.WithCancel(life)
 	p.feed = newFeed(s, p.header)
+	s.rewind = p.feed.rewind
 	p.monitor = service.NewMonitor(o.Client, p.problem, o.Logger)
 	s.dismisser.HangUpWith(p.guard.CloseAll)
 	return p

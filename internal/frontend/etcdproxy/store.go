@@ -53,6 +53,8 @@ type store struct {
 	reported             atomic.Int64              // reported is the highest revision that the proxy has reported.
 	compactions          atomic.Int64              // compactions counts this proxy's attempts to compact the store.
 
+	rewind func(revision, reported int64) // rewind is feed.rewind, or nil if there is no feed.
+
 	life  context.Context //nolint:containedctx // it ends the operations that outlast their callers
 	close context.CancelFunc
 
@@ -265,6 +267,7 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*o
 		return nil, err
 	}
 
+	reported := s.reported.Load()
 	call := session.Submit
 	if readOnly {
 		call = session.Read
@@ -280,7 +283,14 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*o
 	if r.Gone {
 		return nil, errResultGone
 	}
-	return decode(r.Value)
+	result, err := decode(r.Value)
+
+	// A write or a status follows everything that was reported before it, unless the cluster has lost that.
+	isCurrent := err == nil && result.Revision > 0 && (!readOnly || result.Kind == op.KindStatus)
+	if isCurrent && result.Revision < reported && s.rewind != nil {
+		s.rewind(result.Revision, reported)
+	}
+	return result, err
 }
 
 func decode(value []byte) (*op.Result, error) {

@@ -125,7 +125,7 @@ func (p *proxy) Watch(stream pb.Watch_WatchServer) error {
 		watches: make(map[int64]*watch),
 		behind:  watchSet{},
 	}
-	p.feed.streams.Add(1)
+	s.open()
 	defer s.close()
 
 	go p.feed.catchUp(ctx, s)
@@ -473,6 +473,14 @@ func (s *watchStream) flush(stream pb.Watch_WatchServer) error {
 	return nil
 }
 
+func (s *watchStream) open() {
+	s.feed.mu.Lock()
+	defer s.feed.mu.Unlock()
+
+	s.feed.open[s] = struct{}{}
+	s.feed.streams.Add(1)
+}
+
 func (s *watchStream) close() {
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()
@@ -480,6 +488,7 @@ func (s *watchStream) close() {
 	for _, w := range s.watches {
 		s.remove(w)
 	}
+	delete(s.feed.open, s)
 	delete(s.feed.asking, s)
 	s.feed.streams.Add(-1)
 	s.feed.queued -= s.queued

@@ -139,7 +139,8 @@ func (d *proxy) ClientInfo(ctx context.Context, client string) (low, next, last 
 	}
 	defer release()
 	next, err = s.NextNumber(ctx)
-	return next - min(next, uint64(d.o.Config.ClientWindow)), next, d.lastExecuted.Load(), explain(err)
+	last = private.Of(d.o.Client).RecentBatch()
+	return next - min(next, uint64(d.o.Config.ClientWindow)), next, last, explain(err)
 }
 
 // Unserved returns the error for something that only a replica can provide. Retrying does not help.

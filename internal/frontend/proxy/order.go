@@ -103,7 +103,6 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	}
 	switch {
 	case err == nil:
-		d.executed(got.N)
 		d.view.Store(got.View)
 	case errors.Is(err, pbftclient.ErrNumberReused):
 		used, _ := s.Outcome(ctx, r.Number) // The session does not matter, since only the batch number is needed.
@@ -128,7 +127,6 @@ func (d *proxy) attempt(ctx context.Context, s *pbftclient.Session, g *request.G
 		return d.asRefusal(s, r, err)
 	}
 
-	d.executed(result.N)
 	d.view.Store(view)
 	d.deliver(g, r, view, result)
 	return nil
@@ -173,13 +171,6 @@ func submit(ctx context.Context, s *pbftclient.Session, session uint64, r reques
 	return pbftclient.Result{
 		N: got.N, View: got.View, Value: got.Value, Gone: got.Gone, Digest: got.Digest, Size: got.Size,
 	}, err
-}
-
-// executed records that the cluster has executed batch n.
-func (d *proxy) executed(n uint64) {
-	for last := d.lastExecuted.Load(); n > last && !d.lastExecuted.CompareAndSwap(last, n); {
-		last = d.lastExecuted.Load()
-	}
 }
 
 // RelayAll implements gateway.Backend. The client library retries by itself.

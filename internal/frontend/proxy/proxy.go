@@ -128,11 +128,10 @@ type proxy struct {
 
 	dismisser *dismiss.Dismisser
 
-	accepted     atomic.Int64  // accepted is how long after began Accepts last succeeded.
-	stopping     atomic.Bool   // stopping is set once the proxy has been told to stop.
-	complaining  atomic.Bool   // complaining is set while a complaint is being passed on.
-	lastExecuted atomic.Uint64 // lastExecuted is the latest batch that has answered a request.
-	view         atomic.Uint64 // view is the cluster's view as of the latest answer.
+	accepted    atomic.Int64  // accepted is how long after began Accepts last succeeded.
+	stopping    atomic.Bool   // stopping is set once the proxy has been told to stop.
+	complaining atomic.Bool   // complaining is set while a complaint is being passed on.
+	view        atomic.Uint64 // view is the cluster's view as of the latest answer.
 
 	refusal  atomic.Pointer[pbftclient.RefusedError] // refusal is set while the cluster refuses the proxy's key.
 	ordering atomic.Pointer[error]                   // ordering is the result of the latest check of the cluster.

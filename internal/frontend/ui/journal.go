@@ -36,6 +36,8 @@ type journal struct {
 	current  bool             // current is set if the cluster had confirmed the members in states.
 	position *health.Position // position is the last position that f+1 voters agreed on.
 	stopped  bool             // stopped is set while there is no quorum.
+	broken   bool             // broken is set if there has been no quorum at some time since position was noted.
+	sealed   bool             // sealed is set if the last update has found an epoch that may have begun with a seal.
 	caught   quorum.Set       // caught holds the replicas that have been named as liars.
 	account  account
 }
@@ -126,6 +128,7 @@ func (j *journal) updateQuorum(s *snapshot) {
 	}
 	j.stopped = stopped
 	if stopped {
+		j.broken = true
 		j.say(s, levelBad, "Fewer than %d replicas can be seen to vote, which is not a quorum.", s.Voters.Quorum())
 	} else {
 		j.say(s, levelGood, "A quorum votes again.")
@@ -135,6 +138,7 @@ func (j *journal) updateQuorum(s *snapshot) {
 func (j *journal) updatePosition(s *snapshot) {
 	at := s.Position
 	old := j.position
+	j.sealed = false
 	if at == nil {
 		return
 	}
@@ -143,6 +147,7 @@ func (j *journal) updatePosition(s *snapshot) {
 		j.say(s, levelInfo, "The page started to watch the cluster. Replica %d is the primary of view %d.",
 			at.Primary, at.View)
 	case at.Epoch > old.Epoch:
+		j.sealed = j.broken
 		j.outdateViewChange()
 		j.say(s, levelInfo, "Epoch %d began in view %d, with replica %d as the primary. A new epoch lets a replica join, "+
 			"or puts new members or settings into effect. The numbers of views and batches jump when it begins.",
@@ -155,6 +160,7 @@ func (j *journal) updatePosition(s *snapshot) {
 		return // For a moment, the agreed position may come from replicas that lag.
 	}
 	j.position = at
+	j.broken = j.stopped
 }
 
 // outdateViewChange clears the ViewChange flag of all entries, so that the page does not announce a primary that has

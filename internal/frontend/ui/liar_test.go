@@ -221,6 +221,27 @@ func TestAViewChangeIsNoLongerNewsInTheNextEpoch(t *testing.T) {
 	}
 }
 
+func TestOnlyAnEpochThatFollowsAnOutageCountsAsASeal(t *testing.T) {
+	var j journal
+	for i, step := range []struct {
+		epoch           uint64
+		stopped, sealed bool
+	}{{}, {epoch: 1}, {stopped: true}, {epoch: 2, sealed: true}, {epoch: 2}, {stopped: true}, {epoch: 2}, {epoch: 3}} {
+		s := fourReplicas(t, func(*pbftv1.GetStatusResponse) {})
+		s.Position = &health.Position{Epoch: step.epoch}
+		if step.stopped {
+			s.Position = nil
+			for k := range s.Replicas {
+				s.Replicas[k] = health.Replica{Index: k, Err: errors.New("down")}
+			}
+		}
+
+		if j.update(s); j.sealed != step.sealed {
+			t.Errorf("at step %d, the journal suspects a seal: %t, want %t", i, j.sealed, step.sealed)
+		}
+	}
+}
+
 func TestAReplicaAnswersAgainEvenIfItIsFirstSeenStarting(t *testing.T) {
 	var j journal
 	const starting, normal = pbftv1.ReplicaStatus_REPLICA_STATUS_STARTING, pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL

@@ -105,6 +105,10 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	defer done()
 	s.watcher.view = new(*view)
 	s.watcher.polled = make(map[int]replica)
+	s.watcher.onSeal = func() {
+		s.traces.clear()
+		s.stopwatch.clear()
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	server := &http.Server{
 		Handler: s.handler(), BaseContext: func(net.Listener) context.Context { return ctx },

@@ -55,6 +55,13 @@ func (w *stopwatch) submitted(r ownRequest) {
 	w.requests = appendBounded(w.requests, r, keptRequests)
 }
 
+// clear forgets the requests, whose batches a seal may have replaced.
+func (w *stopwatch) clear() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.requests = nil
+}
+
 // find returns this program's last request in a batch, with its events, or nil if there is none.
 func (w *stopwatch) find(batch uint64) *ownRequest {
 	w.mu.Lock()

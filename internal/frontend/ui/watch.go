@@ -28,6 +28,8 @@ type watcher struct {
 	current bool
 	samples []sample
 	journal journal
+
+	onSeal func() // onSeal, if not nil, is called when the numbers of past batches may have come to mean other batches.
 }
 
 // A sample is one point in the charts. A nil value means that fewer than f+1 voters could provide it.
@@ -113,6 +115,9 @@ func (w *watcher) record() {
 	defer w.mu.Unlock()
 	w.samples = appendBounded(w.samples, point, keptSamples)
 	w.journal.update(s)
+	if w.journal.sealed && w.onSeal != nil {
+		w.onSeal()
+	}
 }
 
 // note adds an entry to the journal.

@@ -23,6 +23,16 @@ type headWatch struct {
 
 // AwaitHead waits until f+1 voters have executed batch n, and returns the newest batch that f+1 voters have executed.
 func (h *Hub) AwaitHead(ctx context.Context, n uint64) (uint64, error) {
+	return h.awaitHead(ctx, func(head uint64) bool { return head >= n })
+}
+
+// AwaitOtherHead waits until the newest batch that f+1 voters have executed is not the given one, and returns it. It
+// may be an earlier one after a seal that has lost batches, and for a moment after the voters have connected again.
+func (h *Hub) AwaitOtherHead(ctx context.Context, last uint64) (uint64, error) {
+	return h.awaitHead(ctx, func(head uint64) bool { return head != last })
+}
+
+func (h *Hub) awaitHead(ctx context.Context, wanted func(head uint64) bool) (uint64, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.ctx.Err() != nil {
@@ -41,7 +51,7 @@ func (h *Hub) AwaitHead(ctx context.Context, n uint64) (uint64, error) {
 	}()
 	for {
 		switch {
-		case w.known && w.head >= n:
+		case w.known && wanted(w.head):
 			return w.head, nil
 		case h.ctx.Err() != nil:
 			return 0, h.closed

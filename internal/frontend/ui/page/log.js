@@ -21,6 +21,7 @@ export class Log {
     this.shown = [];
     this.position = "1"; // the position from which the current page was requested
     this.executed = 0; // the last batch that has been executed
+    this.epoch = 0; // the last epoch that the replicas have agreed on
     this.head = 0; // the last batch that is known to hold a request
     this.following = true;
     this.submitting = false;
@@ -55,12 +56,16 @@ export class Log {
   /** @param {Overview} o */
   update(o) {
     // A cluster that keeps nothing on disk begins a new log when all its replicas restart.
-    const shrunk = this.following && o.executed !== null && o.executed < this.executed;
+    const shrunk = o.executed !== null && o.executed < this.executed;
+    // A seal, which begins an epoch, may have dropped or changed the lines that are shown.
+    const epoch = o.position?.epoch ?? this.epoch;
+    const outdated = this.following && (shrunk || epoch !== this.epoch);
+    this.epoch = epoch;
     this.executed = o.executed ?? this.executed;
     this.head = o.latest ?? this.executed;
     inputById("operation").placeholder = examples[o.application] ?? "";
     setText(byId("log-hint"), `Every line is confirmed by at least ${o.tolerated + 1} of ${o.voters} replicas.`);
-    if (shrunk || (!this.reading && o.executed !== null)) void this.follow();
+    if (o.executed !== null && (outdated || !this.reading)) void this.follow();
     byId("yours-box").hidden = o.yours.length === 0;
     refresh(byId("yours"), o.yours, () => o.yours.map((line) => this.yourRow(line)).reverse());
   }
