@@ -363,9 +363,11 @@ groups:
       # quotes it only if more than a third of the replicas give the same one.
       - alert: PBFTIdempotencyKeysRunningOut
         expr: |
-          quantile by (job, name) (0.5, min by (job, instance, name) (pbft_idempotency_seconds_left < Inf))
+          max by (job, name) (
+            quantile by (job, name) (0.5, min by (job, instance, name) (pbft_idempotency_seconds_left < 366 * 86400))
+          )
             unless on (job, name) (
-              3 * count by (job, name) (group by (job, instance, name) (pbft_idempotency_seconds_left < Inf))
+              3 * count by (job, name) (group by (job, instance, name) (pbft_idempotency_seconds_left < 366 * 86400))
                 <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
             )
         for: 1m

@@ -581,8 +581,9 @@ tests:
       - {series: 'pbft_idempotency_seconds_left{job="pbft", instance="d", name="quiet"}', values: '0x10'}
       - {series: 'up{job="pbft2", instance="e"}', values: '1x10'}
       - {series: 'pbft_idempotency_seconds_left{job="pbft2", instance="e"}', values: '_x3 0x6'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="PBFTIdempotencyKeysRunningOut"}', eval_time: 2m, exp_samples: []}
     alert_rule_test:
-      - {alertname: PBFTIdempotencyKeysRunningOut, eval_time: 2m, exp_alerts: []}
       - alertname: PBFTIdempotencyKeysRunningOut
         eval_time: 6m
         exp_alerts:
