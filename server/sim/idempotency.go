@@ -132,6 +132,9 @@ func (c *client) makeAttempt(r *operation) {
 	}
 
 	key := c.w.rnd.IntN(c.w.plan.keys.keys)
+	if len(c.w.plan.keys.retentions) > 0 && c == c.w.clients[0] {
+		key = int(r.number) // Its keys never expire, so only new ones can show that its attempts are found stale.
+	}
 	r.op = fmt.Appendf(nil, "put k%d named%d", key%6, key)
 	if c.w.rnd.IntN(10) == 0 {
 		r.op = append(r.op, "-by-mistake"...)
