@@ -10,7 +10,7 @@ import (
 // An automatic caller sends only its operation. It stores a request as the submission that an answer has told it to
 // retry, so it has nothing to store in advance.
 type automatic struct {
-	post    func(context.Context, endpoint, submission) answer
+	post    poster
 	proxied bool
 }
 

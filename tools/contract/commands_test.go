@@ -12,6 +12,7 @@ import (
 
 // These are exit codes of pbft.
 const (
+	exitRefused     = 3
 	exitUnknown     = 4
 	exitNumberTaken = 6
 )
@@ -32,7 +33,8 @@ func (j *job) pbft(ctx context.Context, command, flags string) answer {
 	}
 
 	a := answer{Verdict: failed, Message: fmt.Sprintf("%s: %v: %s", p, p.Cmd.ProcessState, &p.Stderr)}
-	switch p.Cmd.ProcessState.ExitCode() {
+	a.exitCode = p.Cmd.ProcessState.ExitCode()
+	switch a.exitCode {
 	case 0:
 		a.Verdict = executed
 		a.Result = p.Stdout.String()

@@ -5,6 +5,7 @@ package contract
 import (
 	"flag"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,38 +13,71 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
-// A tree is a directory that the script run has prepared. It holds the programs and libraries of one version.
+// The script run sets the first four flags.
 var (
-	headTree    = flag.String("head", "", "the `directory` with the version under test")
-	releaseTree = flag.String("release", "", "the `directory` with the latest release")
-	python      = flag.String("python", "/usr/bin/python3", "the `interpreter` for the Python library")
-	full        = flag.Bool("full", false, "include the slow situations")
-	jobCount    = flag.Int("jobs", 3, "the `number` of jobs at each entrance, at least 2")
+	source   = flag.String("source", "", "the `directory` with the sources under test")
+	bin      = flag.String("bin", "", "a `directory` with pbft and pbftd that were built from those sources")
+	release  = flag.String("release", "", "the `directory` with the sources of the latest release")
+	work     = flag.String("scratch", "", "the `directory` in which to build the programs")
+	full     = flag.Bool("full", false, "include what is too slow for the gate")
+	jobCount = flag.Int("jobs", 3, "the `number` of jobs at each entrance, at least 2")
 )
 
-// A mix says where the two sides come from. The proxy counts as a client.
+// A mix says which sources the two sides come from. The proxy counts as a client.
 type mix struct{ replicas, clients string }
 
-func TestEveryEntranceTellsTheTruth(t *testing.T) {
-	mix{replicas: *headTree, clients: *headTree}.test(t)
-}
+func current() mix { return mix{replicas: *source, clients: *source} }
+
+func TestEveryEntranceTellsTheTruth(t *testing.T) { current().test(t) }
 
 func TestCurrentClientsWorkWithReleasedReplicas(t *testing.T) {
-	mix{replicas: *releaseTree, clients: *headTree}.test(t)
+	mix{replicas: *release, clients: *source}.test(t)
 }
 
 func TestReleasedClientsWorkWithCurrentReplicas(t *testing.T) {
-	mix{replicas: *headTree, clients: *releaseTree}.test(t)
+	mix{replicas: *source, clients: *release}.test(t)
 }
 
-func (m mix) skipUnlessBuilt(t *testing.T) {
+func (m mix) skipWithoutSources(t *testing.T) {
 	if m.replicas == "" || m.clients == "" {
-		t.Skip(`this test needs the programs that "bash .ci/run all contract" builds`)
+		t.Skip(`run this test with "bash .ci/run all contract"`)
 	}
 }
 
+func skipInTheGate(t *testing.T) {
+	if !*full {
+		t.Skip("this test needs the flag -full")
+	}
+}
+
+// built holds the path of each program that a test has needed, by its sources and its name.
+var built = map[[2]string]string{}
+
+// program returns the path of a program, which it builds if no earlier test has done so.
+func program(t *testing.T, sources, name string) string {
+	if path, ok := built[[2]string{sources, name}]; ok {
+		return path
+	}
+
+	from := cluster.Source{Tree: sources}
+	scratch := filepath.Join(*work, "release")
+	if sources == *source {
+		scratch = filepath.Join(*work, "source")
+		if name == "pbft" || name == "pbftd" {
+			from.Prebuilt = *bin
+		}
+	}
+
+	programs, err := from.Programs(t.Context(), scratch, name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	built[[2]string{sources, name}] = programs[name]
+	return programs[name]
+}
+
 func (m mix) test(t *testing.T) {
-	m.skipUnlessBuilt(t)
+	m.skipWithoutSources(t)
 
 	for _, s := range situations {
 		if s.slow && (!*full || m.isMixed()) {
@@ -51,7 +85,7 @@ func (m mix) test(t *testing.T) {
 		}
 		t.Run(s.name, func(t *testing.T) {
 			t.Run("keys", func(t *testing.T) { m.testSituation(t, s, false) })
-			if !s.needsKeys && !m.isMixed() {
+			if s.hasEveryWay() && !s.needsKeys && !m.isMixed() {
 				t.Run("no-keys", func(t *testing.T) { m.testSituation(t, s, true) })
 			}
 		})
@@ -62,9 +96,18 @@ func (m mix) isMixed() bool { return m.replicas != m.clients }
 
 // testSituation takes all entrances through a situation together, so that they share the cluster and its outages.
 func (m mix) testSituation(t *testing.T, s situation, noKeys bool) {
-	l := newLab(t, m, cluster.Options{NoKeys: noKeys, Settings: []string{s.settings}})
+	o := cluster.Options{NoKeys: noKeys, Settings: []string{s.settings}}
+	if !noKeys { // Only administrators can deploy a program.
+		o.App = "program"
+	}
+
+	l := newLab(t, m, o)
+	if !noKeys {
+		l.deploy(journal)
+		l.addMirrors()
+	}
 	for _, e := range entrances {
-		if e.noKeys == noKeys {
+		if e.noKeys == noKeys && (e.isKeyed() || s.hasEveryWay()) {
 			l.addJobs(e, max(*jobCount, s.jobs, 2))
 		}
 	}
@@ -72,9 +115,17 @@ func (m mix) testSituation(t *testing.T, s situation, noKeys bool) {
 	s.run(l)
 	l.each((*job).finish)
 
-	logged := l.loggedResults()
+	turn := slices.IndexFunc(situations, func(other situation) bool { return other.name == s.name })
+	l.repeatElsewhere(turn)
+
+	log := l.dump()
 	for _, jobs := range l.jobs {
-		t.Run(jobs[0].entrance.name, func(t *testing.T) { compare(t, jobs, logged[jobs[0].op]) })
+		t.Run(jobs[0].entrance.name, func(t *testing.T) { compare(t, jobs, log.results()[jobs[0].op]) })
+	}
+	if !noKeys {
+		l.checkMirrors(log)
+		l.presentKey()
+		l.expectEverywhere("count", fmt.Sprint(len(log)))
 	}
 }
 

@@ -30,6 +30,7 @@ type endpoint struct {
 	addr    string
 	tls     *tls.Config
 	timeout time.Duration
+	key     string // key is the call's idempotency key, or "".
 
 	witnesses int // witnesses is the number of equal replies to a URL that confirm a result.
 }
@@ -40,6 +41,8 @@ type responseBody struct {
 	ID             []uint64
 	Final          bool
 	Retry          json.RawMessage
+	Repeated       bool
+	IdempotencyKey string `json:"idempotency_key"`
 }
 
 func (j *job) proxy() endpoint {
@@ -110,6 +113,9 @@ func (e endpoint) call(ctx context.Context, path string, body []byte) answer {
 	}
 	// The server is the one to time out, so that its own answer is tested.
 	request.Header.Set("Grpc-Timeout", fmt.Sprintf("%dm", e.timeout.Milliseconds()))
+	if e.key != "" {
+		request.Header.Set("Idempotency-Key", e.key)
+	}
 
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: e.tls, DisableKeepAlives: true}}
 	response, err := client.Do(request)
@@ -137,6 +143,8 @@ func (e endpoint) call(ctx context.Context, path string, body []byte) answer {
 		}
 	case http.StatusConflict:
 		a.Verdict = never
+	case http.StatusUnprocessableEntity:
+		a.reused = true
 	case http.StatusGatewayTimeout, http.StatusServiceUnavailable, http.StatusTooManyRequests:
 		a.Verdict = unknown
 		a.Request = string(a.body.Retry)
@@ -161,19 +169,24 @@ func callGRPC(ctx context.Context, to endpoint, s submission) answer {
 
 	ctx, cancel := context.WithTimeout(ctx, to.timeout)
 	defer cancel()
-	var trailer metadata.MD
-	reply, err := pbftv1.NewClientServiceClient(conn).Submit(ctx, &pbftv1.SubmitRequest{
-		Client:    s.Client,
-		Number:    s.Number,
-		Session:   s.Session,
-		Op:        s.Op,
-		Signature: s.Signature,
-		Since:     &s.Since,
-	}, grpc.Trailer(&trailer))
 
+	request := &pbftv1.SubmitRequest{
+		Client: s.Client, Number: s.Number, Session: s.Session, Op: s.Op, Signature: s.Signature,
+	}
+	if to.key != "" {
+		request.IdempotencyKey = &to.key
+	} else {
+		request.Since = &s.Since
+	}
+
+	var trailer metadata.MD
+	reply, err := pbftv1.NewClientServiceClient(conn).Submit(ctx, request, grpc.Trailer(&trailer))
 	switch status.Code(err) {
 	case codes.OK:
-		return answer{Verdict: executed, Result: string(reply.GetResult())}
+		body := responseBody{IdempotencyKey: reply.GetIdempotencyKey(), Repeated: reply.GetRepeated()}
+		return answer{Verdict: executed, Result: string(reply.GetResult()), body: body}
+	case codes.FailedPrecondition:
+		return answer{Verdict: failed, Message: err.Error(), reused: true}
 	case codes.AlreadyExists:
 		return answer{Verdict: never, Message: err.Error()}
 	case codes.DeadlineExceeded, codes.Unavailable, codes.ResourceExhausted:

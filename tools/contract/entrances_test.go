@@ -6,7 +6,25 @@ import "context"
 
 // entrances lists every way of sending a request.
 var entrances = []entrance{
-	// The original API has no field for a signature, so a cluster with keys offers it only through the proxy.
+	// The manual teaches these, which name each write with an idempotency key.
+	{name: "keyed-proxy-request", caller: viaProxy(postOriginal)},
+	{name: "keyed-proxy-v1-submit", caller: viaProxy(postJSON)},
+	{name: "keyed-proxy-grpc", caller: viaProxy(callGRPC)},
+	{name: "keyed-proxy-client-url", caller: viaProxy(postWithURL)},
+	{name: "keyed-pbft-submit", caller: keyed(submitWithKey)},
+	{name: "keyed-pbft-sign", caller: keyed(signWithKey)},
+	{name: "keyed-go", caller: keyed(goLibrary.submitWithKey)},
+	{name: "keyed-python", caller: keyed(pythonLibrary.submitWithKey)},
+	{name: "keyed-typescript", caller: keyed(typeScriptLibrary.submitWithKey)},
+
+	{name: "keyed-request", caller: atReplica(postOriginal), noKeys: true},
+	{name: "keyed-v1-submit", caller: atReplica(postJSON), noKeys: true},
+	{name: "keyed-grpc", caller: atReplica(callGRPC), noKeys: true},
+	{name: "keyed-client-url", caller: atReplica(postWithURL), noKeys: true},
+	{name: "keyed-go-unsigned", caller: keyed(goLibrary.submitWithKey), noKeys: true},
+
+	// The rest rely on numbers and sessions, which the programs of earlier releases use. The original API has no field
+	// for a signature, so a cluster with keys offers it only through the proxy.
 	{name: "request", caller: plain{post: postOriginal}, noKeys: true},
 	{name: "v1-submit", caller: plain{post: postJSON}},
 	{name: "v1-submit-sessions", caller: plain{post: postJSON, sessions: true}},
@@ -18,9 +36,9 @@ var entrances = []entrance{
 	{name: "pbft-submit", caller: submitCommand{}},
 	{name: "pbft-submit-number", caller: submitCommand{ownNumbers: true}},
 	{name: "pbft-sign", caller: signCommand{}},
-	{name: "go", caller: library("go")},
-	{name: "python", caller: library("python")},
-	{name: "typescript", caller: library("typescript")},
+	{name: "go", caller: goLibrary},
+	{name: "python", caller: pythonLibrary},
+	{name: "typescript", caller: typeScriptLibrary},
 
 	{name: "client-url", caller: plain{post: postWithURL}, noKeys: true},
 	{name: "proxy-client-url", caller: plain{post: postWithURL, proxied: true}},
@@ -44,8 +62,12 @@ type entrance struct {
 	noKeys bool
 }
 
-// A caller uses an entrance as the manual and the error messages say. It keeps nothing between calls, and crashes as
-// soon as its context ends.
+func (e entrance) isKeyed() bool {
+	_, ok := e.caller.(keyed)
+	return ok
+}
+
+// A caller uses an entrance as the manual and the error messages say. It crashes as soon as its context ends.
 type caller interface {
 	// prepare sends nothing. Its answer is unknown, with a request that the job can store to survive a crash.
 	prepare(ctx context.Context, j *job) answer
@@ -70,9 +92,13 @@ type answer struct {
 	Request string // Request holds all that a retry needs, in a form that only the caller understands.
 	Message string
 
-	body   responseBody // body is the response to a JSON call.
-	broken bool         // broken is set if the connection gave no answer from the server.
-	traced bool         // traced is set if the answer accounts for a call without a number.
+	repeated bool // repeated is set if an earlier call with the same idempotency key has executed the operation.
+	reused   bool // reused is set if the call has failed because its idempotency key belongs to another operation.
+
+	exitCode int          // exitCode is that of a command.
+	body     responseBody // body is the response to a JSON or gRPC call.
+	broken   bool         // broken is set if the connection gave no answer from the server.
+	traced   bool         // traced is set if the answer accounts for a call without a number.
 }
 
 func failure(err error) answer { return answer{Verdict: failed, Message: err.Error()} }

@@ -27,15 +27,17 @@ type job struct {
 	timeout  time.Duration
 	stored   string // stored is the request whose outcome the job does not know yet.
 	calls    int
+	instance int  // instance identifies the job's instance of a library, or is 0 if it has none.
 	numbered bool // numbered is true once the job has chosen a number itself.
 
 	// untraceable counts the calls without a number whose answers the job has not seen. Each may have been executed.
 	untraceable int
 
-	done    bool
-	results []string
-	problem string
-	diary   strings.Builder
+	done      bool
+	results   []string
+	confirmed string // confirmed is the request that has given the latest result. Only a keyed caller provides it.
+	problem   string
+	diary     strings.Builder
 }
 
 // client returns the client id as the replicas see it.
@@ -64,6 +66,7 @@ func (j *job) believe(a answer) {
 	switch a.Verdict {
 	case executed:
 		j.results = append(j.results, a.Result)
+		j.confirmed = a.Request
 		j.stored = ""
 		j.done = true
 	case never:
@@ -94,6 +97,16 @@ func (j *job) finish() {
 			time.Sleep(time.Duration(attempt) * 20 * time.Millisecond)
 		}
 	}
+}
+
+// insist repeats the job's stored request while its outcome is unknown, and returns the last answer.
+func (j *job) insist() answer {
+	a := j.call(j.lab.ctx)
+	for a.Verdict == unknown && j.calls < maxCalls {
+		time.Sleep(time.Duration(j.calls) * 20 * time.Millisecond)
+		a = j.call(j.lab.ctx)
+	}
+	return a
 }
 
 // timeOut makes a call that times out. On a slow machine, a short timeout may pass before the request exists, so the

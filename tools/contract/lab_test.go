@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -36,7 +35,6 @@ const (
 // A lab is a cluster, by default with the application "log", a proxy, and the jobs of one situation.
 type lab struct {
 	*cluster.Cluster
-	mix
 	t   *testing.T
 	ctx context.Context
 
@@ -45,31 +43,31 @@ type lab struct {
 	tls        *tls.Config   // tls is nil in a cluster without keys.
 	lastNumber atomic.Uint64 // lastNumber is the counter of the jobs that choose their own numbers.
 
+	mu      sync.Mutex // mu guards loaders.
+	loaders map[library]*cluster.Loader
+	// instances counts the instances of the libraries.
+	instances atomic.Int64
+
+	mirrors     []*mirror
+	stopMirrors func()
+	resets      []string // resets holds the reasons for which every mirror must have begun afresh.
+
 	avoided   int            // avoided is a replica that plain calls do not go to.
 	suspended cluster.Status // suspended describes the cluster just before its primary was suspended.
 }
 
 func newLab(t *testing.T, m mix, o cluster.Options) *lab {
+	m.skipWithoutSources(t)
+	o.Programs = m.programs(t, o)
+
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
-	l := &lab{mix: m, t: t, ctx: ctx, avoided: noReplica}
+	l := &lab{t: t, ctx: ctx, avoided: noReplica, loaders: map[library]*cluster.Loader{}, stopMirrors: func() {}}
 	l.lastNumber.Store(contestedNumber)
 
 	o.Dir = t.TempDir()
 	o.Settings = append(o.Settings, "allow_reply_hosts: [127.0.0.1]")
 	o.StartLimit = patience
-	o.Env = []string{"PYTHONFAULTHANDLER=1", "PYTHONPATH=" + filepath.Join(m.clients, "client/python/src")}
-	o.Programs = cluster.Programs{
-		"pbftd":      filepath.Join(m.replicas, "bin/pbftd"),
-		"pbft":       filepath.Join(m.clients, "bin/pbft"),
-		"go":         filepath.Join(m.clients, "bin/caller"),
-		"python":     *python,
-		"typescript": "node",
-	}
-
-	if o.App == "ledger" {
-		o.Programs["pbftd"] = filepath.Join(m.replicas, "bin/ledger")
-	}
 
 	var err error
 	l.Cluster, err = cluster.New(ctx, o)
@@ -84,6 +82,20 @@ func newLab(t *testing.T, m mix, o cluster.Options) *lab {
 	l.grantNewKey()
 	l.startProxy()
 	return l
+}
+
+// programs returns the programs that a cluster needs.
+func (m mix) programs(t *testing.T, o cluster.Options) cluster.Programs {
+	server := "pbftd"
+	if o.App == "ledger" {
+		server = "ledger"
+	}
+
+	all := cluster.Programs{"pbftd": program(t, m.replicas, server), "pbft": program(t, m.clients, "pbft")}
+	for _, name := range libraries {
+		all[string(name)] = program(t, m.clients, string(name))
+	}
+	return all
 }
 
 func (l *lab) trustReplicas() {
@@ -108,7 +120,7 @@ func (l *lab) startReplicas() {
 
 // restore replaces the cluster with one that begins with a backup, at the same addresses.
 func (l *lab) restore(backup string) {
-	l.killProxy()
+	l.stopCallers()
 	l.killReplicas()
 
 	var hosts []string
@@ -122,10 +134,31 @@ func (l *lab) restore(backup string) {
 
 	l.startReplicas()
 	l.trustReplicas()
+	l.resets = append(l.resets, "other_cluster")
+	l.startCallers()
+}
+
+// deploy has the cluster run a program.
+func (l *lab) deploy(source string) {
+	l.must(os.WriteFile(l.Path("main.star"), []byte(source), 0o600))
+	l.pbft("program", "propose", "main.star", "--reason", "a test")
+}
+
+// stopCallers kills the proxy, the libraries and their mirrors.
+func (l *lab) stopCallers() {
+	l.killProxy()
+	l.stopMirrors()
+	l.killLoaders()
+}
+
+// startCallers undoes stopCallers. A library starts when it is next called.
+func (l *lab) startCallers() {
 	l.startProxy()
+	l.startMirrors()
 }
 
 func (l *lab) close() {
+	l.stopMirrors()
 	l.Close()
 	if !l.t.Failed() {
 		return
@@ -244,20 +277,38 @@ func (l *lab) awaitPending(count int) {
 	}))
 }
 
-// loggedResults returns the results that the log holds for each operation.
-func (l *lab) loggedResults() map[string][]string {
+// A history is the cluster's log.
+type history []logEntry
+
+type logEntry struct {
+	Position, Op, Result string
+	batch                uint64
+}
+
+// results returns the results that the log holds for each operation.
+func (h history) results() map[string][]string {
+	results := map[string][]string{}
+	for _, e := range h {
+		results[e.Op] = append(results[e.Op], e.Result)
+	}
+	return results
+}
+
+// dump returns the complete log.
+func (l *lab) dump() (log history) {
 	// This write queues behind any request that a job has abandoned, and shows that the dump is complete.
 	last := fmt.Sprint("the end ", l.lastNumber.Add(1))
 	l.write(last)
 
-	results := map[string][]string{}
-	for len(results[last]) == 0 {
-		clear(results)
+	for len(log.results()[last]) == 0 {
+		log = nil
 		for line := range strings.Lines(l.pbft("dump", "--json")) {
-			var entry struct{ Op, Result string }
-			l.must(json.Unmarshal([]byte(line), &entry))
-			results[entry.Op] = append(results[entry.Op], entry.Result)
+			var e logEntry
+			l.must(json.Unmarshal([]byte(line), &e))
+			_, err := fmt.Sscanf(e.Position, "%d.", &e.batch)
+			l.must(err)
+			log = append(log, e)
 		}
 	}
-	return results
+	return log
 }

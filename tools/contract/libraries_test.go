@@ -4,43 +4,99 @@ package contract
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"path/filepath"
+	"strings"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
-// A library is the language of one of the programs in the directory caller. Each call runs in a new process:
-//
-//	caller prepare|send|read CLIENT OP MILLISECONDS STORED
-//
-// The program prints its answer as JSON. Any error that comes without advice ends it with an exit code other than 0.
+// A library is the name of the loader that runs it. The jobs share one process of each, which lives until the situation
+// stops the callers. Each job has its own instance of the library, and gets a new one when it crashes.
 type library string
 
-var scripts = map[library]string{
-	"python":     "tools/contract/caller/caller.py",
-	"typescript": "build/tools/contract/caller/caller.js",
+const (
+	goLibrary         library = "loader"
+	pythonLibrary     library = "loader-python"
+	typeScriptLibrary library = "loader-typescript"
+)
+
+var libraries = []library{goLibrary, pythonLibrary, typeScriptLibrary}
+
+// loader returns the running process of a library, which it starts if need be.
+func (l *lab) loader(name library) (*cluster.Loader, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if running := l.loaders[name]; running != nil && !running.MayEnd.Load() {
+		return running, nil
+	}
+
+	key := l.Path(keyFile)
+	if l.NoKeys {
+		key = ""
+	}
+	started, err := l.StartLoader(l.Programs[string(name)], l.Path("pbft.yaml"), key)
+	l.loaders[name] = started
+	return started, err
 }
 
-func (l library) prepare(ctx context.Context, j *job) answer { return l.run(ctx, j, "prepare") }
-func (l library) send(ctx context.Context, j *job) answer    { return l.run(ctx, j, "send") }
-
-func (l library) run(ctx context.Context, j *job, action string) (a answer) {
-	var args []string
-	if script, ok := scripts[l]; ok {
-		args = append(args, filepath.Join(j.lab.clients, script))
+func (l *lab) killLoaders() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, loader := range l.loaders {
+		if loader != nil {
+			loader.Kill()
+		}
 	}
-	args = append(args, action, j.client(), j.op, fmt.Sprint(j.timeout.Milliseconds()), j.stored)
+}
 
-	p, err := j.lab.run(ctx, string(l), args...)
+func (name library) prepare(ctx context.Context, j *job) answer {
+	return name.call(ctx, j, cluster.Operation{Action: cluster.Prepare})
+}
+
+func (name library) send(ctx context.Context, j *job) answer {
+	return name.call(ctx, j, cluster.Operation{Stored: j.stored})
+}
+
+func (name library) submitWithKey(ctx context.Context, j *job, key string) answer {
+	return name.call(ctx, j, cluster.Operation{Key: key})
+}
+
+func (name library) read(j *job) answer {
+	return name.call(j.lab.ctx, j, cluster.Operation{Read: true})
+}
+
+// call fills in the job's part of an operation, and carries it out.
+func (name library) call(ctx context.Context, j *job, op cluster.Operation) answer {
+	loader, err := j.lab.loader(name)
 	if err != nil {
 		return failure(err)
 	}
-	if p.Err != nil {
-		return failure(fmt.Errorf("%w: %s", p.Err, &p.Stderr))
+	defer context.AfterFunc(ctx, loader.Kill)()
+
+	if j.instance == 0 {
+		j.instance = j.lab.newInstance()
+	}
+	op.Connection = j.instance
+	op.Client = j.client()
+	op.Op = j.op
+	op.Timeout = j.timeout
+	if op, err = loader.Do(op); err != nil {
+		return failure(err)
 	}
 
-	if err := json.Unmarshal(p.Stdout.Bytes(), &a); err != nil {
-		return failure(err)
+	a := answer{Verdict: unknown, Result: op.Result, Request: op.Stored, Message: op.Error, repeated: op.Repeated}
+	switch {
+	case op.Known && op.Gone:
+		return failure(fmt.Errorf("the result of request %d is gone", op.Number))
+	case op.Known:
+		a.Verdict = executed
+	case op.Never:
+		a.Verdict = never
+	case op.Failed || (op.Unsent && !op.Read):
+		a.Verdict = failed
+		a.reused = strings.Contains(op.Error, "another operation")
 	}
 	return a
 }
+
+func (l *lab) newInstance() int { return int(l.instances.Add(1)) }

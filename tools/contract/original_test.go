@@ -4,7 +4,9 @@ package contract
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -37,7 +39,7 @@ func (e endpoint) order(ctx context.Context, s submission, replyURL string) answ
 	}
 
 	a := e.call(ctx, "/request", body)
-	if a.Request == "" {
+	if a.Request == "" || e.key != "" {
 		return a
 	}
 
@@ -55,18 +57,19 @@ func postWithURL(ctx context.Context, to endpoint, s submission) answer {
 	type reply struct {
 		Index          int
 		Status, Result string
-		Proposal       original
+		Proposal       struct{ ID json.RawMessage }
 	}
 	replies := make(chan reply, 64)
+	path := "/" + rand.Text() // An earlier listener may have had the same port.
 	listener := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var got reply
-		if json.NewDecoder(r.Body).Decode(&got) == nil && got.Status == "OK" {
+		if r.URL.Path == path && json.NewDecoder(r.Body).Decode(&got) == nil && got.Status == "OK" {
 			replies <- got
 		}
 	}))
 	defer listener.Close()
 
-	a := to.order(ctx, s, listener.URL+"/reply")
+	a := to.order(ctx, s, listener.URL+path)
 	if a.body.Status != "ACCEPTED" {
 		return a
 	}
@@ -79,8 +82,10 @@ func postWithURL(ctx context.Context, to endpoint, s submission) answer {
 		case <-ctx.Done():
 			return a
 		case r := <-replies:
-			if !slices.Equal(r.Proposal.ID, a.body.ID) { // An earlier listener may have had the same port.
-				continue
+			// The response to a repeat has no id if the client id of the first execution is not a number.
+			var id []uint64
+			if len(a.body.ID) > 0 && (json.Unmarshal(r.Proposal.ID, &id) != nil || !slices.Equal(id, a.body.ID)) {
+				return failure(fmt.Errorf("a reply has the id %s, but the response has %v", r.Proposal.ID, a.body.ID))
 			}
 
 			if senders[r.Result] == nil {
@@ -88,7 +93,7 @@ func postWithURL(ctx context.Context, to endpoint, s submission) answer {
 			}
 			senders[r.Result][r.Index] = true
 			if len(senders[r.Result]) == to.witnesses {
-				return answer{Verdict: executed, Result: r.Result}
+				return answer{Verdict: executed, Result: r.Result, Message: a.Message, body: a.body}
 			}
 		}
 	}

@@ -21,7 +21,7 @@ const contestedNumber = 1
 
 // A plain caller has no library, so it numbers and signs its requests itself.
 type plain struct {
-	post     func(context.Context, endpoint, submission) answer
+	post     poster
 	proxied  bool
 	sessions bool // sessions tells requests apart by a random session. Otherwise, the jobs must share a counter.
 }

@@ -54,30 +54,28 @@ var readers = []reader{
 	{name: "proxy-v1-read", needsKeys: true, read: func(j *job) answer { return readJSON(j, j.proxy()) }},
 	{name: "proxy-grpc", needsKeys: true, read: func(j *job) answer { return readGRPC(j, j.proxy()) }},
 	{name: "pbft-submit", read: func(j *job) answer { return j.pbft(j.lab.ctx, "submit", "--read") }},
-	{name: "go", read: library("go").read},
-	{name: "python", needsKeys: true, read: library("python").read},
-	{name: "typescript", needsKeys: true, read: library("typescript").read},
+	{name: "go", read: goLibrary.read},
+	{name: "python", needsKeys: true, read: pythonLibrary.read},
+	{name: "typescript", needsKeys: true, read: typeScriptLibrary.read},
 }
-
-func (l library) read(j *job) answer { return l.run(j.lab.ctx, j, "read") }
 
 // newReadLab starts a cluster of the version under test. source is its program, or "".
 func newReadLab(t *testing.T, o cluster.Options, source string) *lab {
-	m := mix{replicas: *headTree, clients: *headTree}
-	m.skipUnlessBuilt(t)
-
-	l := newLab(t, m, o)
+	l := newLab(t, current(), o)
 	if source != "" {
-		l.must(os.WriteFile(l.Path("main.star"), []byte(source), 0o600))
-		l.pbft("program", "propose", "main.star", "--reason", "a test")
+		l.deploy(source)
 	}
-
 	if !o.NoKeys {
-		key, err := tls.LoadX509KeyPair(l.Path(keyFile), l.Path(keyFile))
-		l.must(err)
-		l.tls.Certificates = []tls.Certificate{key}
+		l.presentKey()
 	}
 	return l
+}
+
+// presentKey has plain calls to a replica prove the jobs' key. A read needs that, because it has no signature.
+func (l *lab) presentKey() {
+	key, err := tls.LoadX509KeyPair(l.Path(keyFile), l.Path(keyFile))
+	l.must(err)
+	l.tls.Certificates = []tls.Certificate{key}
 }
 
 // readEverywhere sends a read through all entrances at once, and passes each answer to check. While an answer advises
@@ -121,6 +119,7 @@ type mistake struct {
 	setUp       []string
 	write       string
 	read, want  string // The read would show the write.
+	slow        bool   // slow keeps it out of the gate.
 }
 
 var mistakes = []mistake{
@@ -128,21 +127,33 @@ var mistakes = []mistake{
 	{app: "program", source: till, setUp: []string{"pay"}, write: "pay", read: "total", want: "I"},
 	{
 		app: "ledger", setUp: []string{"open shop/till", "deposit shop/till 1"}, write: "deposit shop/till 5",
-		read: "balance shop/till", want: "1, of which 0 reserved",
+		read: "balance shop/till", want: "1, of which 0 reserved", slow: true,
 	},
 }
 
 func TestAWriteThatIsSentAsAReadIsNeverExecuted(t *testing.T) {
 	for _, m := range mistakes {
-		for _, rules := range []string{"6", "7"} {
-			o := cluster.Options{App: m.app, Settings: []string{"rules_version: " + rules}}
-			t.Run(m.app+"/rules-"+rules+"/keys", func(t *testing.T) { m.test(t, o) })
-
-			if m.source == "" { // Only administrators can deploy a program.
-				o.NoKeys = true
-				t.Run(m.app+"/rules-"+rules+"/no-keys", func(t *testing.T) { m.test(t, o) })
+		t.Run(m.app, func(t *testing.T) {
+			if m.slow {
+				skipInTheGate(t)
 			}
-		}
+			m.testWithAndWithoutKeys(t)
+		})
+
+		t.Run(m.app+"-before-ordered-reads", func(t *testing.T) {
+			skipInTheGate(t)
+			m.testWithAndWithoutKeys(t, "rules_version: 6")
+		})
+	}
+}
+
+func (m mistake) testWithAndWithoutKeys(t *testing.T, settings ...string) {
+	o := cluster.Options{App: m.app, Settings: settings}
+	t.Run("keys", func(t *testing.T) { m.test(t, o) })
+
+	if m.source == "" { // Only administrators can deploy a program.
+		o.NoKeys = true
+		t.Run("no-keys", func(t *testing.T) { m.test(t, o) })
 	}
 }
 
@@ -151,7 +162,7 @@ func (m mistake) test(t *testing.T, o cluster.Options) {
 	for _, op := range m.setUp {
 		l.write(op)
 	}
-	logged := len(l.loggedResults()[m.write])
+	logged := len(l.dump().results()[m.write])
 
 	l.readEverywhere(m.write, callTimeout, maxCalls, func(r reader, a answer) {
 		if a.Verdict != failed || !strings.Contains(a.Message, "so it was not executed") {
@@ -168,13 +179,14 @@ func (m mistake) test(t *testing.T, o cluster.Options) {
 	})
 	l.signal(syscall.SIGCONT, 2, 3)
 
-	if now := len(l.loggedResults()[m.write]); now != logged {
+	if now := len(l.dump().results()[m.write]); now != logged {
 		t.Errorf("the write was executed %d times", now-logged)
 	}
 	l.expectEverywhere(m.read, m.want)
 }
 
 func TestAReadThatNeedsTheTimeLeavesTheLogOnceTheRulesAreRaised(t *testing.T) {
+	skipInTheGate(t)
 	l := newReadLab(t, cluster.Options{App: "program", Settings: []string{"rules_version: 6"}}, till)
 	l.write("pay")
 	readAndCount := func() int {
@@ -183,7 +195,7 @@ func TestAReadThatNeedsTheTimeLeavesTheLogOnceTheRulesAreRaised(t *testing.T) {
 				t.Errorf("%s: got %+v, want the result I", r.name, a)
 			}
 		})
-		return len(l.loggedResults()["total now"])
+		return len(l.dump().results()["total now"])
 	}
 
 	before := readAndCount()
@@ -210,7 +222,7 @@ func TestAReadThatNeedsTheTimeLeavesTheLogOnceTheRulesAreRaised(t *testing.T) {
 func (l *lab) write(op string) {
 	const unusedID = 1000
 	j := &job{lab: l, id: unusedID, op: op, timeout: callTimeout}
-	if a := library("go").send(l.ctx, j); a.Verdict != executed {
+	if a := goLibrary.send(l.ctx, j); a.Verdict != executed {
 		l.t.Fatalf("%s: got %+v", op, a)
 	}
 }

@@ -20,8 +20,8 @@ const keepPrimary = "view_change_timeout: 60"
 const shortCheckpoints = keepPrimary + "\nckpt_interval: 16"
 
 var situations = []situation{
-	{name: "equal-operations", run: equalOperations},
-	{name: "timeout", run: timeout, settings: keepPrimary},
+	{name: "equal-operations", run: equalOperations, everyWay: true},
+	{name: "timeout", run: timeout, settings: keepPrimary, everyWay: true},
 	{name: "crashed-caller", run: crashedCaller, settings: keepPrimary},
 	{name: "killed-primary", run: killedPrimary},
 	{name: "changed-key", run: changedKey, needsKeys: true},
@@ -43,7 +43,12 @@ type situation struct {
 	jobs      int    // jobs is the least number of jobs at each entrance.
 	needsKeys bool
 	slow      bool // slow keeps the situation out of the gate.
+	// everyWay has the gate include the entrances without idempotency keys, and the cluster without keys. The full test
+	// always does.
+	everyWay bool
 }
+
+func (s situation) hasEveryWay() bool { return s.everyWay || *full }
 
 func equalOperations(l *lab) {
 	l.each((*job).finish)
@@ -71,8 +76,8 @@ func crowdTimesOut(l *lab) {
 	}
 }
 
-// crashedCaller kills the first job of each entrance, and the proxy, while the cluster holds their requests. The other
-// jobs crash just before or just after their calls.
+// crashedCaller kills the first job of each entrance, the proxy and the mirrors, while the cluster holds the jobs'
+// requests. The other jobs crash just before or just after their calls.
 func crashedCaller(l *lab) {
 	l.each((*job).prepare)
 	primary := l.suspendPrimary()
@@ -85,20 +90,21 @@ func crashedCaller(l *lab) {
 	}
 	l.awaitPending(len(l.jobs))
 
-	l.killProxy()
+	l.stopCallers()
 	crash()
 	calls.Wait()
 
 	l.must(primary.Signal(syscall.SIGCONT))
-	l.startProxy()
+	l.startCallers()
 	l.each(loseAnswer)
 }
 
-// loseAnswer has every other job send its stored request, and crash before it can record the answer.
+// loseAnswer makes a job crash. Every other job first sends its stored request, but cannot record the answer.
 func loseAnswer(j *job) {
 	if j.index%2 == 1 {
 		j.call(j.lab.ctx)
 	}
+	j.instance = 0
 }
 
 // killedPrimary kills the primary while requests are waiting for it.
@@ -137,9 +143,9 @@ func changedKey(l *lab) {
 	l.each((*job).prepare)
 	l.each(loseAnswer)
 
-	l.killProxy()
+	l.stopCallers()
 	l.grantNewKey()
-	l.startProxy()
+	l.startCallers()
 }
 
 // closedNumbers lets another program use a far higher number under each client id, before the jobs retry.
