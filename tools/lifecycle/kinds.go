@@ -65,6 +65,11 @@ var kinds = []*kind{
 	{name: "seal", theme: hosts, plan: planSeal, run: (*run).seal, offline: true},
 	{name: "seal-lost-disks", theme: disks, plan: planSealLostDisks, run: (*run).sealLostDisks, offline: true},
 	{name: "seal-borrowed", theme: hosts, plan: planSealBorrowed, run: (*run).sealLostDisks, offline: true},
+	{
+		name: "seal-lagging", theme: disks, possible: isRaised, plan: planSealBorrowed, run: (*run).sealLagging,
+		offline: true,
+	},
+	{name: "seal-replay", theme: hosts, possible: runsTill, plan: planSealReplay, run: (*run).sealReplay, offline: true},
 	{name: "upgrade", theme: upgrading, possible: canUpgrade, plan: planUpgrade, run: (*run).upgrade, onRelease: true},
 	{name: "raise", theme: upgrading, possible: canRaise, plan: planRaise, run: (*run).raise, command: "member"},
 }
@@ -78,6 +83,8 @@ func canRevoke(m *model) bool  { return len(grantedGuests(m)) > 0 }
 func hasOldDisk(m *model) bool { return len(withOldDisk(m)) > 0 }
 func canUpgrade(m *model) bool { return m.released }
 func canRaise(m *model) bool   { return !m.raised }
+func isRaised(m *model) bool   { return m.raised }
+func runsTill(m *model) bool   { return m.machine == "till" }
 
 func grantedGuests(m *model) []string {
 	return slices.DeleteFunc(slices.Clone(guests), func(name string) bool { return m.grants[name].key == 0 })
@@ -238,6 +245,12 @@ func planSealLostDisks(p *planner, s *step) {
 func planSealBorrowed(p *planner, s *step) {
 	p.chooseTarget(s)
 	s.lost = s.before.indexes(s.target)
+	planSeal(p, s)
+}
+
+// planSealReplay plans a seal with a corrected server.
+func planSealReplay(p *planner, s *step) {
+	s.after.corrections++
 	planSeal(p, s)
 }
 

@@ -12,8 +12,9 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
-// thinkTime is the pause between two requests of the Go client.
-const thinkTime = 100 * time.Millisecond
+// thinkTime is a worker's pause after its first round in a step. The pauses then grow, so that a step which takes long
+// on a busy machine does not make the machine busier still.
+const thinkTime = 500 * time.Millisecond
 
 // The Go client has one session whose requests are numbered by the test, and one whose requests are numbered by the
 // library.
@@ -22,24 +23,10 @@ const (
 	plainSession    = libraryClient + "/plain"
 )
 
-// startLoader starts the Go client with the given configuration file, replacing any previous one. The load must be
-// paused.
-func (r *run) startLoader(ctx context.Context, m *model, file int) (err error) {
-	if r.loader != nil {
-		r.loader.Kill()
-	}
-	r.loader, err = r.cluster.StartLoader(r.program(m, "loader"), r.file(file), r.keyFiles[m.grants[libraryClient].key])
-	if err == nil {
-		r.watch("loader", r.loader.Process)
-		context.AfterFunc(ctx, r.loader.Kill)
-	}
-	return err
-}
-
 // ask sends a request through the Go client. The client never gives up, so the caller needs a watchdog. Aborting the
 // run kills the process, which makes this call return.
 func (r *run) ask(q cluster.Operation) (string, error) {
-	op, err := r.loader.Do(q)
+	op, err := r.goClient.current.Load().Do(q)
 	if err == nil && (!op.Known || op.Gone) {
 		reason := cmp.Or(op.Error, "the result is no longer kept")
 		err = fmt.Errorf("the Go client failed request %d of %s, %q: %s", q.Number, q.Client, q.Op, reason)
@@ -71,9 +58,9 @@ func (r *run) orderNow() error {
 	return r.order(numberedSession)
 }
 
-// read reads and checks a client's counter through the Go client. It does nothing unless the application is "kv".
+// read reads and checks a client's counter through the Go client. It does nothing if the application is "log".
 func (r *run) read(client string) error {
-	if r.ledger.machine != "kv" {
+	if !r.ledger.hasState() {
 		return nil
 	}
 	result, err := r.ask(cluster.Operation{Client: plainSession, Op: "get " + client, Read: true})
@@ -83,47 +70,87 @@ func (r *run) read(client string) error {
 	return r.ledger.checkCounter(client, result)
 }
 
-// generateLoad sends requests through the Go client whenever it can take the token from r.turn, until ctx ends.
-func (r *run) generateLoad(ctx context.Context) {
-	for n := 0; cluster.Sleep(ctx, thinkTime) == nil; n++ {
-		select {
-		case <-r.turn:
-		case <-ctx.Done():
-			return
-		}
-		session := []string{numberedSession, plainSession}[n%2]
-		err := r.order(session)
-		if err == nil {
-			err = r.read(session)
-		}
-		if err != nil {
-			r.abort(err)
-			return
-		}
-		r.turn <- struct{}{}
-	}
+// A worker repeats a round of requests in the background, unless it is paused.
+type worker struct {
+	name   string
+	turn   chan struct{} // turn holds a token between two rounds, unless the worker is paused.
+	paused bool          // paused is true while the driving goroutine has the token.
+	rounds int           // rounds counts the rounds since the last pause. It belongs to whoever has the token.
 }
 
-// pauseLoad waits for the request in flight to be answered, and keeps the load from sending another.
+// startWorker returns a worker that is paused. An error in a round fails the run.
+func (r *run) startWorker(ctx context.Context, name string, round func() error) *worker {
+	w := &worker{name: name, turn: make(chan struct{}, 1), paused: true}
+	r.background.Go(func() {
+		for {
+			select {
+			case <-w.turn:
+			case <-ctx.Done():
+				return
+			}
+
+			if err := round(); err != nil {
+				r.abort(err)
+				return
+			}
+			w.rounds++
+			pause := time.Duration(w.rounds) * thinkTime
+			w.turn <- struct{}{}
+			_ = cluster.Sleep(ctx, pause) // The next round notices that ctx has ended.
+		}
+	})
+	return w
+}
+
+// orderByNumber is one round of the load that uses no idempotency keys, and so works with every release.
+func (r *run) orderByNumber() error {
+	for _, session := range []string{numberedSession, plainSession} {
+		if err := r.order(session); err != nil {
+			return err
+		}
+		if err := r.read(session); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pauseLoad waits for the requests in flight to be answered, and keeps the load from sending others.
 func (r *run) pauseLoad(ctx context.Context) error {
-	if r.loadPaused {
-		return nil
+	for _, w := range append([]*worker{r.numbered}, r.writers...) {
+		if w.paused {
+			continue
+		}
+
+		select {
+		case <-w.turn:
+			w.paused = true
+			w.rounds = 0
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(r.patience):
+			return fmt.Errorf("%s got no answer within %v", w.name, r.patience)
+		}
 	}
-	select {
-	case <-r.turn:
-		r.loadPaused = true
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(r.patience):
-		return fmt.Errorf("the Go client got no answer within %v", r.patience)
-	}
+	return nil
 }
 
-func (r *run) resumeLoad() {
-	if r.loadPaused {
-		r.loadPaused = false
-		r.turn <- struct{}{}
+// resumeLoad resumes the load, unless the step is idle. While the whole cluster is stopped, only the keyed writers go
+// on, because the others could not repeat a request in a restored cluster.
+func (r *run) resumeLoad(s *step) {
+	if s.load == idle {
+		return
+	}
+
+	workers := r.writers
+	if !s.kind.offline {
+		workers = append([]*worker{r.numbered}, workers...)
+	}
+	for _, w := range workers {
+		if w.paused {
+			w.paused = false
+			w.turn <- struct{}{}
+		}
 	}
 }
 

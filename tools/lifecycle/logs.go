@@ -28,7 +28,7 @@ var (
 		`clock skew|not ready|took over as primary in time|were cut off|too few copies|lasted=`)
 )
 
-// A logFile is the log of the successive processes on a host, or of the Go client.
+// A logFile is the log of the successive processes on a host, or of a client or the proxy.
 type logFile struct {
 	checked int  // checked is the number of bytes that have been checked.
 	quiet   bool // quiet is set if the current process must not log unexpected warnings.

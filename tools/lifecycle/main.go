@@ -1,7 +1,8 @@
 //go:build linux
 
 // Command lifecycle takes clusters of real replica processes through random sequences of the operations in the manual.
-// After each operation, it checks that nothing was lost and nothing changed unexpectedly:
+// An application keeps running throughout. After each operation, the test checks that nothing was lost and nothing
+// changed unexpectedly:
 //
 //	go -C tools run ./lifecycle                        eight seeds
 //	go -C tools run ./lifecycle -first 1000 -for 30m   new seeds for half an hour
@@ -12,9 +13,13 @@
 //
 // A seed determines a plan (plan.go), which is a list of steps (step.go). Each step is one kind of operation
 // (kinds.go), and comes with a model of the cluster before and after it (model.go). A run (run.go) carries out the
-// steps (online.go, offline.go, recovery.go, mishaps.go, proposals.go, printed.go), compares the replicas with the
-// model (observe.go, facts.go), and checks their logs (logs.go) and the results of the load (load.go, ledger.go).
-// Before the first step, it checks that rebuilt hosts do not found the cluster again (rebuild.go).
+// steps (online.go, offline.go, recovery.go, mishaps.go, rewrites.go, proposals.go, printed.go), compares the replicas
+// with the model (observe.go, facts.go), and checks their logs (logs.go). Before the first step, it checks that rebuilt
+// hosts do not found the cluster again (rebuild.go).
+//
+// The application calls the cluster with three libraries and with curl (callers.go, curl.go). A ledger (ledger.go)
+// checks the answers to its writes and reads (application.go), and to those that use numbers (load.go). The log must
+// agree with the ledger (history.go), and the feeds and mirrors with the log (followers.go).
 package main
 
 import (
@@ -47,7 +52,7 @@ type options struct {
 	released        bool
 	keep, planOnly  bool
 
-	newPrograms, oldPrograms cluster.Programs
+	newPrograms, oldPrograms *programs
 }
 
 func parseFlags() (*options, error) {
@@ -61,7 +66,7 @@ func parseFlags() (*options, error) {
 	flag.StringVar(&o.bin, "bin", "", "`directory` with pbftd and pbft (default: build them)")
 	flag.StringVar(&o.old, "old", "", "`directory` with pbftd and pbft of the old release (default: build them)")
 	flag.StringVar(&o.release, "release", defaultRelease,
-		"`number` or commit of the old release, whose Go client is built, and its programs unless -old names them")
+		"`number` or commit of the old release, whose libraries are built, and its programs unless -old names them")
 	flag.BoolVar(&o.released, "released", false,
 		"test the programs of -old throughout, without the commands that they lack")
 	flag.BoolVar(&o.keep, "keep", false, "also keep the directories of seeds that pass")
@@ -96,30 +101,6 @@ func printPlans(o *options) {
 		first, steps := plan(o.first+n, o.steps, !o.released)
 		fmt.Printf("seed %d, state_machine %s\n%s", o.first+n, first.machine, describe(steps))
 	}
-}
-
-// program returns the path of a program in the version that a model runs.
-func (o *options) program(m *model, name string) string {
-	if m.released || o.released {
-		return o.oldPrograms[name]
-	}
-	return o.newPrograms[name]
-}
-
-// prepare finds or builds the programs that the seeds need.
-func (o *options) prepare(ctx context.Context, scratch string) (err error) {
-	names := []string{"pbftd", "pbft", "loader"}
-	if !o.released {
-		o.newPrograms, err = cluster.Source{Prebuilt: o.bin}.Programs(ctx, scratch, append(names, "forger")...)
-	}
-	needsOld := o.released
-	for n := range min(o.seeds, uint64(themes)) {
-		needsOld = needsOld || theme(o.first+n)%themes == upgrading
-	}
-	if err == nil && needsOld {
-		o.oldPrograms, err = cluster.Source{Prebuilt: o.old, Commit: o.release}.Programs(ctx, scratch, names...)
-	}
-	return err
 }
 
 func (o *options) runAll(ctx context.Context, scratch string) error {

@@ -150,7 +150,11 @@ func (r *run) follow(ctx context.Context, s *step, i int, command string) error 
 // took it over, they would be enough to convince the follower in checkHistory.
 func (r *run) alterCopy(ctx context.Context, s *step) error {
 	copied := r.cluster.Path("copy")
-	batch, err := r.execute(ctx, r.dir, r.newPrograms["forger"], copied)
+	forger, err := r.fixture(ctx, s.after, "forger")
+	if err != nil {
+		return err
+	}
+	batch, err := r.execute(ctx, r.dir, forger, copied)
 	if err != nil {
 		return err
 	}

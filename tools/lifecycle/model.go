@@ -5,6 +5,7 @@ package main
 import (
 	"maps"
 	"slices"
+	"strconv"
 )
 
 // A model describes what the cluster must look like between two steps. It is derived from the seed alone, so hosts and
@@ -25,12 +26,14 @@ type model struct {
 	// orgs maps the partners that joined as organisations to their replicas' indexes, or to -1 once those are gone.
 	orgs map[int]int
 
-	machine  string // machine is the application, "log" or "kv".
-	released bool   // released is true while the replicas run the programs of the release.
-	raised   bool   // raised is true if rules_version is the newest one, and not the one that the old release began with.
-	halfway  bool   // halfway is true while rules_version is 1, on the way from 0 to the newest.
-	saved    bool   // saved is true once a change of epoch has made the replicas save their history.
-	recorded bool   // recorded is true if a change since the last seal or restore has made the cluster record addresses.
+	machine     string // machine is the application: "log", "kv", or "till", which has a server of its own.
+	corrections int    // corrections counts the times that this server was replaced with one that pays more.
+
+	released bool // released is true while the replicas run the programs of the release.
+	raised   bool // raised is true if rules_version is the newest one, and not the one that the old release began with.
+	halfway  bool // halfway is true while rules_version is 1, on the way from 0 to the newest.
+	saved    bool // saved is true once a change of epoch has made the replicas save their history.
+	recorded bool // recorded is true if a change since the last seal or restore has made the cluster record addresses.
 
 	// firstFile is the oldest file from which a newcomer can reach the current epoch. Three things make older files
 	// useless: a seal or a restore, which begins a new chain of proofs; an upgrade, because the old release kept no
@@ -93,5 +96,8 @@ func (m *model) size() int   { return len(m.indexes()) }
 func (m *model) f() int      { return (m.size() - 1) / 3 }
 func (m *model) quorum() int { return quorumOf(m.size()) }
 func (m *model) admin() int  { return m.admins[len(m.admins)-1] }
+
+// amount returns what the server of the application "till" pays.
+func (m *model) amount() string { return strconv.Itoa(90 + 9*m.corrections) }
 
 func quorumOf(n int) int { return (n+(n-1)/3)/2 + 1 }

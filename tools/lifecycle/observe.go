@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	pollInterval = 100 * time.Millisecond
+	pollInterval = 250 * time.Millisecond
 	queryTimeout = 10 * time.Second // A query that takes longer than this is repeated.
 )
 

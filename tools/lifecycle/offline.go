@@ -195,20 +195,31 @@ func (r *run) lastBackup(s *step) string {
 	return filepath.Join(r.dir, "backups", fmt.Sprintf("before-%d.pbft", s.number))
 }
 
-// abandon takes a last backup of the cluster, and destroys it. It returns the backup.
+// abandon takes a last backup of the cluster, and destroys it. It returns the backup. Unless the step is idle, each
+// caller makes a write that the backup lacks, and keeps trying to make another.
 func (r *run) abandon(ctx context.Context, s *step) (backup string, err error) {
+	if err := r.pauseLoad(ctx); err != nil {
+		return "", err
+	}
+
 	backup = r.lastBackup(s)
 	args := []string{"backup", backup}
-	if !r.released {
+	if r.offersMirrors() {
 		args = append(args, "--history")
 	}
 	if _, err := r.insist(ctx, r.pbft(s.before, r.file(s.file), args...)...); err != nil {
 		return "", err
 	}
 
-	if err := r.stop(ctx, s.before, true, s.before.indexes()...); err != nil {
+	lost := len(r.callers)
+	if s.load == idle {
+		lost = 0
+	}
+	if err := r.loseWrites(ctx, s, lost); err != nil {
 		return "", err
 	}
+	r.resumeLoad(s)
+
 	for _, i := range s.before.indexes() {
 		if err := os.RemoveAll(r.onHost(s.before.members[i].host)); err != nil {
 			return "", err

@@ -45,10 +45,13 @@ type planner struct {
 func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
 	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0)), theme: theme(seed) % themes, used: map[*kind]bool{}, last: &step{}}
 	m := &model{
-		machine: pick(p, "log", "log", "kv"), admins: []int{p.newKey()},
+		machine: pick(p, "log", "kv", "kv", "till", "till"), admins: []int{p.newKey()},
 		settings: map[string]int{"ckpt_interval": pick(p, 4, 8), "max_batch_bytes": 512 << 10},
 		grants:   map[string]grant{libraryClient: {p.newKey(), "submit,read", 16}, commandClient: {p.newKey(), "submit", 16}},
 		released: upgrade && p.theme == upgrading,
+	}
+	if p.theme == upgrading && m.machine == "till" {
+		m.machine = "kv" // Not every release can build a server around an application.
 	}
 	p.several = (seed+seed/uint64(themes))%2 == 0
 	p.names = upgrade
@@ -110,7 +113,7 @@ func (p *planner) chooseKind(m *model) *kind {
 			}
 		case m.released && k.name == "upgrade":
 			weight = 20 * (len(p.history) - 1) // Let something happen on the old release first.
-		case !p.used[k] && k.theme == p.theme:
+		case !p.used[k] && (k.theme == p.theme || k.name == "seal-replay"): // Few plans have the server that it needs.
 			weight = 20
 		case !p.used[k]:
 			weight = 2
@@ -144,7 +147,9 @@ func (p *planner) chooseOutage(s *step) {
 func (p *planner) chooseClients(s *step) {
 	s.load = pick(p, "", "", "", idle, asleep)
 	if s.kind.offline {
-		s.load = idle
+		if s.load == asleep || s.kind.name == "seal-lagging" { // That seal counts batches, so it needs an idle cluster.
+			s.load = idle
+		}
 		s.file = p.usableFile(s, member{})
 		s.checkFile = s.number
 		return

@@ -111,6 +111,24 @@ func TestTheSeedsOfCICoverEverything(t *testing.T) {
 	}
 }
 
+func TestTheSeedOfTheGateUpgradesAndThenSealsBesideMirrors(t *testing.T) {
+	script, err := os.ReadFile("../../.ci/run")
+	if err != nil {
+		t.Fatal(err)
+	}
+	match := regexp.MustCompile(`lifecycle_from "\$latest" -first (\d+) -seeds 1 -steps (\d+)`).FindSubmatch(script)
+	if match == nil {
+		t.Fatal("the gate does not run one seed of the lifecycle test from the latest release")
+	}
+	seed, _ := strconv.ParseUint(string(match[1]), 10, 64) // The pattern matches only digits.
+	n, _ := strconv.Atoi(string(match[2]))
+
+	first, steps := plan(seed, n, true)
+	if !first.released || first.machine == "log" || !slices.ContainsFunc(steps, (*step).seals) {
+		t.Errorf("seed %d must begin with the release, have a state, and include a seal:\n%s", seed, describe(steps))
+	}
+}
+
 // uncovered returns the kinds of steps and the circumstances that a range of seeds lacks.
 func uncovered(first, seeds, n int) (missing []string) {
 	total := newTally()
@@ -126,7 +144,7 @@ func uncovered(first, seeds, n int) (missing []string) {
 	for _, name := range []string{
 		"f rises", "f falls", "replicas down", "long outage", "stale client file", "stale replica file", "newer replica file",
 		"several administrators", "--write", "seal after a write and SIGKILL", "all killed after a write", "member rekey",
-		"stale votes", "altered copy", "renumbering by proposal",
+		"stale votes", "writes waiting for a seal", "altered copy", "renumbering by proposal",
 		string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
 	} {
 		if total.circumstances[name] == 0 {

@@ -94,8 +94,10 @@ func (r *run) sendVote(m *model, from, to int) error {
 	return copyFile(r.onHost(m.members[from].host, vote), r.onHost(m.members[to].host, vote))
 }
 
-// finishAndStart has the hosts that have voted finish, and starts them.
+// finishAndStart has the hosts that have voted finish, and starts them. The writers are waiting for them meanwhile.
 func (r *run) finishAndStart(ctx context.Context, s *step, reports map[int]string) error {
+	r.resumeLoad(s)
+
 	m := s.after
 	fetching, err := r.finish(ctx, s, reports)
 	if err != nil {
@@ -170,8 +172,12 @@ func (r *run) finish(ctx context.Context, s *step, reports map[int]string) (outv
 	return outvoted, nil
 }
 
-// standstill waits until all replicas have executed the same batches.
+// standstill pauses the load, and waits until all replicas have executed the same batches.
 func (r *run) standstill(ctx context.Context, m *model) error {
+	if err := r.pauseLoad(ctx); err != nil {
+		return err
+	}
+
 	_, err := r.await(ctx, m, func(all []*observation) string {
 		for _, o := range all {
 			a := &o.status
@@ -186,7 +192,8 @@ func (r *run) standstill(ctx context.Context, m *model) error {
 	return err
 }
 
-// seal seals a cluster that has all its disks. A hasty seal may be refused, but it must not lose the last write.
+// seal seals a cluster that has all its disks. A hasty seal stops it under load, and may be refused, but it must not
+// lose the last write.
 func (r *run) seal(ctx context.Context, s *step) error {
 	if s.hasty() {
 		if err := r.orderNow(); err != nil {

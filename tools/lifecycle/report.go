@@ -35,6 +35,7 @@ func (t *tally) add(seed uint64, r *run, completed []*step, passed bool) {
 	t.seeds++
 	t.requests += r.ledger.count()
 	t.timeouts += r.timeouts.Load()
+	t.observed["calls repeated"] += int(r.repeats.Load())
 	for name, n := range r.observed {
 		t.observed[name] += n
 	}

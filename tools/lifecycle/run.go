@@ -18,7 +18,7 @@ import (
 )
 
 // A run carries out the plan of one seed in its own directory. A single goroutine drives it. The load and the
-// background commands run in other goroutines, and use only the ledger, the loader, the log and the counters.
+// background commands run in other goroutines, and use only the ledger, the callers, the log and the counters.
 type run struct {
 	*options
 	names
@@ -35,19 +35,28 @@ type run struct {
 	observed   map[string]int           // observed counts the events that depend on timing.
 	proposals  []proposal               // proposals holds what every replica must list.
 
+	goClient, python, typescript *library
+
+	processes []*cluster.Process // processes holds the running libraries and the proxy.
+	callers   []*caller          // callers is nil until the replicas' programs offer what the application needs.
+	numbered  *worker
+	writers   []*worker // writers holds a worker for each caller, once the rules have idempotency keys.
+
 	ledger     *ledger
-	loader     *cluster.Loader
-	turn       chan struct{} // turn holds a token while nobody uses the loader.
-	loadPaused bool          // loadPaused is true while the driving goroutine has the token.
+	history    *history // history is the log as it was last checked.
 	background sync.WaitGroup
 	timeouts   atomic.Int64 // timeouts counts the commands that were repeated.
+	repeats    atomic.Int64 // repeats counts the application's calls that were repeated.
 }
 
 func newRun(o *options, dir string, first *model) *run {
 	return &run{
 		options: o, dir: dir, names: names{keys: map[int]string{}},
 		keyFiles: map[int]string{}, replicas: map[int]*cluster.Process{}, logs: map[string]*logFile{},
-		ledger: newLedger(first.machine), turn: make(chan struct{}, 1), loadPaused: true, observed: map[string]int{},
+		ledger: newLedger(first.machine), observed: map[string]int{},
+		goClient:   &library{program: "loader"},
+		python:     &library{program: "loader-python"},
+		typescript: &library{program: "loader-typescript"},
 	}
 }
 
@@ -82,9 +91,8 @@ func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
 		err = r.rebuildHosts(ctx, first)
 	}
 	if err == nil {
-		err = r.startLoader(ctx, first, 0)
+		err = r.startApplication(ctx, first)
 	}
-	r.background.Go(func() { r.generateLoad(ctx) })
 	for i := 0; err == nil && i < len(steps); i++ {
 		err = r.step(ctx, steps[i])
 	}
@@ -93,6 +101,15 @@ func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
 	aborted := context.Cause(ctx)
 	logErr := r.checkLogs()
 	return cmp.Or(aborted, err, logErr)
+}
+
+func (r *run) startApplication(ctx context.Context, m *model) error {
+	if err := r.startProcesses(ctx, m, 0); err != nil {
+		return err
+	}
+	r.numbered = r.startWorker(ctx, "the Go client", r.orderByNumber)
+	r.growApplication(ctx, m)
+	return nil
 }
 
 func (r *run) step(ctx context.Context, s *step) error {
@@ -109,7 +126,8 @@ func (r *run) step(ctx context.Context, s *step) error {
 		{"in the check of the proposals", r.checkProposals},
 		{"in the backup", r.backUp},
 		{"in the check of the requests", r.audit},
-		{"in the check of the history", r.checkHistory},
+		{"in the check of the application", r.checkApplication},
+		{"after the upgrade of the application", r.upgradeApplication},
 	}
 	for _, phase := range phases {
 		if err := phase.do(ctx, s); err != nil {
@@ -130,27 +148,42 @@ func (r *run) prepare(ctx context.Context, s *step) error {
 			return err
 		}
 	}
-	if s.load != idle {
-		r.resumeLoad()
-	}
+	r.resumeLoad(s)
 	leaving := slices.DeleteFunc(r.running(s.before), func(i int) bool { return !slices.Contains(s.down, i) })
 	return r.stop(ctx, s.before, s.kill, leaving...)
 }
 
 // operate runs the operation while a short-lived command submits a request.
 func (r *run) operate(ctx context.Context, s *step) error {
+	if s.kind.offline {
+		return r.operateOffline(ctx, s)
+	}
 	if s.load == idle {
 		return s.kind.run(r, ctx, s)
 	}
 	if s.load == asleep {
-		_ = r.loader.Signal(syscall.SIGSTOP) // watch reports an unexpected exit.
-		defer func() { _ = r.loader.Signal(syscall.SIGCONT) }()
+		r.signalProcesses(syscall.SIGSTOP)
+		defer r.signalProcesses(syscall.SIGCONT)
 	}
 	wait := r.startSubmit(ctx, s.before, s.file, commandClient)
 	if err := s.kind.run(r, ctx, s); err != nil {
 		return err
 	}
 	return wait()
+}
+
+// operateOffline runs an operation that stops the whole cluster. The application keeps running through a seal. It needs
+// the new file, and so a restart, only if all addresses have changed.
+func (r *run) operateOffline(ctx context.Context, s *step) error {
+	if s.seals() {
+		r.expectRecovery()
+		return s.kind.run(r, ctx, s)
+	}
+
+	if err := s.kind.run(r, ctx, s); err != nil {
+		return err
+	}
+	return r.startProcesses(ctx, s.after, s.number)
 }
 
 // conclude checks the cluster, first without the replicas that were down and then with them.
@@ -214,21 +247,41 @@ func (r *run) audit(ctx context.Context, s *step) error {
 	if err := r.pauseLoad(ctx); err != nil {
 		return err
 	}
-	if s.kind.offline {
-		// Clients need the new file. The file that the new cluster lists must be correct too.
-		if err := r.startLoader(ctx, s.after, s.number); err != nil {
-			return err
-		}
+	if s.kind.offline { // The file that the new cluster lists must be correct too.
 		if err := r.list(ctx, s, s.number, filepath.Join(r.dir, "listed.yaml")); err != nil {
 			return err
 		}
 	}
-	if err := r.checkRequests(ctx, s); err != nil {
+	return r.checkRequests(ctx, s)
+}
+
+// checkApplication checks the callers, the log, the feeds and the mirrors. The load must be paused.
+func (r *run) checkApplication(ctx context.Context, s *step) error {
+	if s.kind.name == "upgrade" {
+		r.ledger.markEarly()
+	} else {
+		r.growApplication(ctx, s.after)
+	}
+
+	if err := r.checkCallers(ctx, s); err != nil {
 		return err
 	}
-	if s.before.released && !s.after.released {
-		r.ledger.markEarly()
-		return r.startLoader(ctx, s.after, s.number) // The application that uses the Go client is upgraded last.
+	return r.checkHistory(ctx, s.after, s.checkFile)
+}
+
+// upgradeApplication upgrades the clients and the proxy after the replicas. They continue from the resumes and the
+// marks of the old release.
+func (r *run) upgradeApplication(ctx context.Context, s *step) error {
+	if s.kind.name != "upgrade" {
+		return nil
 	}
-	return nil
+	if err := r.startProcesses(ctx, s.after, s.number); err != nil {
+		return err
+	}
+
+	r.growApplication(ctx, s.after)
+	if err := r.checkCallers(ctx, s); err != nil {
+		return err
+	}
+	return r.checkHistory(ctx, s.after, s.checkFile)
 }

@@ -46,7 +46,7 @@ type loadMode string
 
 const (
 	idle   loadMode = "idle cluster"     // No request is sent until the backup has been taken.
-	asleep loadMode = "suspended client" // The Go client misses the whole operation.
+	asleep loadMode = "suspended client" // The application misses the whole operation.
 )
 
 // movedSinceFile returns the replicas that have moved, together with their disks, since the file that the commands use
@@ -61,6 +61,8 @@ func (s *step) movedSinceFile() (moved []int) {
 	}
 	return moved
 }
+
+func (s *step) seals() bool { return strings.HasPrefix(s.kind.name, "seal") }
 
 // hasty reports whether the step is a seal for which the replicas stop directly after a write has been answered.
 func (s *step) hasty() bool { return s.kind.name == "seal" && (s.kill || s.number%2 == 0) }
@@ -115,6 +117,7 @@ func (s *step) circumstances() (names []string) {
 	add(s.before.partners != nil && s.kind.command != "", "several administrators")
 	add(s.hasty() && s.kill, "seal after a write and SIGKILL")
 	add(s.hasty() && !s.kill, "seal after a write and SIGTERM")
+	add(s.seals() && s.load != idle, "writes waiting for a seal")
 	add(s.staleVotes(), "stale votes")
 	add(s.altersCopy(), "altered copy")
 	add(s.renumbersByProposal(), "renumbering by proposal")

@@ -30,9 +30,9 @@ var recipes = map[string][]string{
 	"etcd-liar": {"tools/etcd", "-tags", "liar,pebblegozstd", "./internal/liar"},
 }
 
-// fixtures lists the programs that exist only for the tools, and are built if a directory with programs lacks them. The
-// loaders' sources are always the current ones, whichever client libraries they are built with.
-var fixtures = []string{"forger", "loader", "loader-python", "loader-typescript"}
+// fixtures lists the programs that exist only for the tools, and are built if a directory with programs lacks them. Except
+// for the forger, their sources are always the current ones, whichever release they are built with.
+var fixtures = []string{"forger", "loader", "loader-python", "loader-typescript", "till"}
 
 // formerNames holds the other names that prebuilt programs may have.
 var formerNames = map[string]string{"pbft": "client", "pbftd": "server", "liar": "liar-server"}
@@ -94,6 +94,8 @@ func (s Source) build(ctx context.Context, scratch, name, path string) error {
 		if _, err := os.Stat(filepath.Join(tree, "internal/history/mirror")); err == nil { // It came with release 0.8.
 			recipe = append(recipe, filepath.Join(loader, "recent.go"))
 		}
+	case "till":
+		recipe = []string{".", filepath.Join(root, "tools/lifecycle/till/main.go")}
 	}
 
 	build := []string{"-C", filepath.Join(tree, recipe[0]), "build", "-buildvcs=false", "-ldflags=-s -w", "-o", path}

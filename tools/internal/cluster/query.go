@@ -153,6 +153,7 @@ type Status struct {
 	Index                int
 	Epoch, View, Primary int
 	LastExecuted         int    `json:"last_executed"`
+	LowWatermark         int    `json:"low_watermark"`
 	Requests             uint64 `json:"executed_requests"`
 	MaxRulesVersion      int    `json:"max_rules_version"`
 	Peers                []struct{ Connected bool }
