@@ -219,11 +219,16 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, wai
 
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+	defer context.AfterFunc(s.leaving, cancel)() // Otherwise every idle follower would hold up a graceful stop.
+
 	_ = s.backend.Follow(ctx, kind, query.From.Position, func(p *feed.Page) error { // Any failure recurs in the draft.
 		q.Batch = p.Next.Batch
 		q.Index = p.Next.Index
 		return errEnoughSent
 	})
+	if s.leaving.Err() != nil {
+		return errStopping
+	}
 	return nil
 }
 
