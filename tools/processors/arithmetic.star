@@ -1,4 +1,4 @@
-# This program does the kinds of work in which processors tend to differ. All of it ends up in the state and the history.
+# This program does the kinds of work in which processors tend to differ, and keeps the results in its state.
 
 WORDS = ["Zürich", "ǅungla", "İzmir", "straße", "Ωμέγα", "東京", "apple", "Apple", "😀"]
 
