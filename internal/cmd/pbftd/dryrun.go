@@ -49,10 +49,11 @@ func (p *program) rehearseCluster(r *restoration, b *openBackup, dir string) (er
 		fmt.Fprintf(p.stdout, "  %d  %s\n", m.Index, m.Address)
 	}
 	fmt.Fprintf(p.stdout, "\nIt would begin with %s.\n%s\nThese settings would come from the backup:\n\n%s",
-		done.Backup, laterAnswersDropped, b.head.Header.DescribeSettings())
+		done.Backup, laterAnswersDropped, r.describeSettings(b))
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s would be the key of an additional administrator.\n", adminKey)
 	}
 	p.warnAll(done.Warnings)
+	p.adviseRestoreForKeys(done, dir, true)
 	return p.emitRestored(r, b, done, &cluster)
 }

@@ -282,7 +282,12 @@ func (r *recovery) restoreAlone(flags *pflag.FlagSet, backup, dir string) error 
 	given := slices.DeleteFunc([]string{"id", "epoch", "again", "index", "key", "data-dir"},
 		func(name string) bool { return !flags.Changed(name) })
 	for _, edit := range r.list {
-		given = append(given, edit.Name)
+		if edit.Name != "set" {
+			given = append(given, edit.Name)
+			continue
+		}
+		name, value, _ := strings.Cut(edit.Value, "=")
+		r.changes = append(r.changes, config.Value{Name: name, Value: value})
 	}
 	if len(given) > 0 {
 		return cli.Misused(fmt.Errorf("--%s applies to one host's vote, so it cannot be used with a directory", given[0]))
@@ -344,18 +349,26 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	}
 	fmt.Fprintf(r.stderr, "The new cluster begins with %s.\n%s\n", done.Backup, laterAnswersDropped)
 	r.warnAll(slices.Concat(done.Differences, done.Warnings))
-	line := "recover restore BACKUP --id " + hex.EncodeToString(next.ClusterID[:])
-	if r.from != r.config {
-		line += " --from OLD-CONFIG"
-	}
-	if !r.history {
-		line += " --history=false"
-	} else if r.bases != nil {
-		line += " --base EARLIER-BACKUPS"
-	}
-	r.command = strings.Replace(line, "BACKUP", escape.ShellWord(r.file), 1)
+
+	bases := escape.ShellWord(strings.Join(r.bases, ","))
+	r.command = r.describeRestore(next.ClusterID, escape.ShellWord(r.file), escape.ShellWord(r.from), bases)
+	line := r.describeRestore(next.ClusterID, "BACKUP", "OLD-CONFIG", "EARLIER-BACKUPS")
 	if err := r.vote(b, done.Replicas[0], h.Chain, line); err != nil {
 		return err
 	}
 	return r.emitRestored(&r.restoration, in, done, nil)
+}
+
+// describeRestore returns the command that votes for this restore, with the given words for its files.
+func (r *recovery) describeRestore(id crypto.ClusterID, backup, from, bases string) string {
+	line := "recover restore " + backup + " --id " + hex.EncodeToString(id[:])
+	if r.from != r.config {
+		line += " --from " + from
+	}
+	if !r.history {
+		line += " --history=false"
+	} else if r.bases != nil {
+		line += " --base " + bases
+	}
+	return line
 }

@@ -114,6 +114,9 @@ func (r *recovery) finish(files []string, fetch bool) error {
 	if r.host.service != nil {
 		fmt.Fprintln(r.stdout, "Start the replica with: systemctl start pbftd")
 	}
+	if hasState {
+		r.warnOfLapsedKeys()
+	}
 	return r.emit(clusterAsJSON(r.config, next))
 }
 

@@ -222,6 +222,7 @@ func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, co
 		return err
 	}
 
+	r.adviseVoteForKeys(s, p.Epoch)
 	fmt.Fprintf(r.stderr, "the new state is in %s, and \"recover finish\" will move it to %s\n", r.staged, r.live)
 	fmt.Fprintf(r.stderr, `replica %d votes to begin epoch %d at batch %d with state %s
 

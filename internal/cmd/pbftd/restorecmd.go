@@ -36,6 +36,7 @@ type restoration struct {
 	bases   []string
 	newer   []string
 	history bool
+	changes []config.Value // changes holds the agreed values that a whole cluster gets in place of the backup's.
 	dryRun  *bool
 	fill    func(statemachine.State) error // fill replaces the backup in an import.
 }
@@ -236,7 +237,7 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	}
 	p.printMade(dir, next.Nodes, admin, r.hosts != nil, next.StateMachine)
 	fmt.Fprintf(p.stdout, "\nThe new cluster begins with %s.\n%s\nThese settings come from the backup:\n\n%s",
-		done.Backup, laterAnswersDropped, b.head.Header.DescribeSettings())
+		done.Backup, laterAnswersDropped, r.describeSettings(b))
 	if next.StateMachine == "etcd" {
 		file := escape.ShellWord(filepath.Join(dir, defaultConfig))
 		fmt.Fprintf(p.stdout, "\nThe revision has gone back, so etcd's clients would miss changes. Before any proxy starts, "+
@@ -251,6 +252,7 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 			escape.ShellWord(filepath.Join(dir, dataName)))
 	}
 	p.warnAll(done.Warnings)
+	p.adviseRestoreForKeys(done, dir, false)
 	return p.emitRestored(r, b, done, new(clusterAsJSON(filepath.Join(dir, defaultConfig), next)))
 }
 
@@ -326,7 +328,22 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	next.Durability = config.Disk
 	next.ClusterState = fresh.ClusterState
 	next.FormerIDs = append([]crypto.ClusterID{b.head.Header.Cluster}, b.from.FormerIDs...)
+
+	for _, v := range r.changes {
+		if err := next.SetAgreed(v.Name, v.Value); err != nil {
+			return nil, cli.Misused(fmt.Errorf("--set: %w", err))
+		}
+	}
 	return next, nil
+}
+
+// describeSettings lists the settings in the backup, and those that a whole cluster gets instead.
+func (r *restoration) describeSettings(b *openBackup) string {
+	text := b.head.Header.DescribeSettings()
+	for _, v := range r.changes {
+		text += fmt.Sprintf("\nThe flag --set changes %s to %s.\n", v.Name, v.Value)
+	}
+	return text
 }
 
 // createCluster creates either all the files of a cluster, or none.

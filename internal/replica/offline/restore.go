@@ -60,7 +60,10 @@ type Restored struct {
 	Differences []string
 
 	// Warnings says what the restored history lacks, what the new cluster would not keep of it, and what is undone.
+	// It also says whether idempotency keys are about to expire.
 	Warnings []string
+
+	expiry *Expiry // expiry is that of each of the Replicas.
 }
 
 // Restore creates, from a backup, the data directories with which replicas begin a new cluster. Each directory must be
@@ -123,7 +126,7 @@ func (o RestoreOptions) found(done *Restored, in *backup.Reader, old *config.Con
 		if err != nil {
 			return nil, err
 		}
-		s := &Sealed{Dir: dirs[i].path}
+		s := &Sealed{Dir: dirs[i].path, expiry: done.expiry}
 		if err := f.voteFor(work, app, s); err != nil {
 			return nil, err
 		}
@@ -272,6 +275,11 @@ func (f *founder) writeState(
 	}
 	done.Backup = in.Describe()
 	done.Warnings = append(done.Warnings, undone...)
+
+	if expiry := expiryIn(e, in.Header.State.LastTimeUS, f.cfg); expiry.Warnings != nil {
+		done.expiry = &expiry
+		done.Warnings = append(done.Warnings, expiry.Warnings...)
+	}
 	return nil
 }
 

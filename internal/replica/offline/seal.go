@@ -64,6 +64,8 @@ type Sealed struct {
 	Settings  string // Settings has a line for each shared value that differs from the cluster's latest one.
 	Warnings  string // Warnings has a line for each weakness of the new configuration, and names dropped requests.
 	Fetched   bool   // Fetched is set if the replica had lost its data, so that the state may lack more than Lacks says.
+
+	expiry *Expiry // expiry is nil unless idempotency keys are in danger. As a pointer, it keeps Sealed comparable.
 }
 
 // BorrowData is the advice for a host that has no data of its own to seal.

@@ -93,6 +93,13 @@ func (f *finisher) build(work string) error {
 		return err
 	}
 
+	if expiry := expiryIn(f.engine, f.timeUS, f.o.Config); expiry.Warnings != nil {
+		f.report.expiry = &expiry
+		for _, warning := range expiry.Warnings {
+			f.warn("%s", warning)
+		}
+	}
+
 	// The vote loads the state again, and there may be no room for two copies.
 	f.engine = nil
 	return f.founder.voteFor(work, f.o.StateMachine, f.report)

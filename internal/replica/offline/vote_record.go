@@ -45,8 +45,8 @@ func (v *VoteRecord) Finish(epoch uint64, state crypto.Digest, first uint64, kee
 	v.Log = keep
 }
 
-// Merge adds what another copy of the record knows. A copy may have missed votes, and a release that did not find it may
-// have voted without knowing what it says, so neither copy need be the later one in all respects.
+// Merge adds what another copy of the record knows. A copy may have missed votes, and a release that did not find it
+// may have voted without it, so neither copy need be the later one in all respects.
 func (v *VoteRecord) Merge(other *VoteRecord) {
 	if other.Epoch > v.Epoch {
 		v.Epoch = other.Epoch
