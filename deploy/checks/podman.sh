@@ -58,12 +58,18 @@ echo 'data_dir: /home/founder/cluster/data' >>pbft.yaml
 create
 healthy
 pbft submit 'put colour green' >/dev/null
-prints 'cannot keep a founding record' podman logs pbft0
+podman logs pbft0 &>../first.log
+! grep 'founding record' ../first.log || fail "a replica warns, although its permission to found the cluster lapses"
 podman rm --all --force >/dev/null
+
+sed -i '/may be founded until/d' pbft.yaml
 create
 healthy
 prints '^green$' pbft get colour
 echo "ok: the data is in the volumes, even if data_dir belongs to another machine"
+
+prints 'cannot keep a founding record' podman logs pbft0
+echo "ok: a replica warns if nothing keeps it from founding its cluster again"
 
 pbft member remove 4 &>../remove.log
 idles pbft4 'was removed'
