@@ -183,3 +183,27 @@ func TestADamagedCopyOfARecordIsReportedAndKept(t *testing.T) {
 		t.Errorf("the damaged copy, which may have been the latest, was replaced with %s", text)
 	}
 }
+
+func TestAFailingDataDiskBlocksAVoteOnlyIfItHasTheOnlyRecord(t *testing.T) {
+	own := mustLoad(t, sample)
+	places := recordPlaces{host: []string{t.TempDir()}, data: t.TempDir()}
+	name := places.nameFor(own.ClusterID)
+
+	// Nothing can be looked up below a file, as on a dead disk.
+	dead := places
+	dead.data = filepath.Join(t.TempDir(), "dead")
+	writeText(t, dead.data, "")
+	if _, err := loadRecord(dead, own, own.ClusterID); err != nil {
+		t.Errorf("nothing suggests that the host has ever voted, but it cannot vote: %v", err)
+	}
+
+	writeText(t, filepath.Join(places.data, name), "{")
+	if _, err := loadRecord(places, own, own.ClusterID); err == nil {
+		t.Error("the host may vote, although its only record is unreadable")
+	}
+
+	writeText(t, filepath.Join(places.host[0], name), string(encodeRecord(&offline.VoteRecord{Epoch: 3})))
+	if r, err := loadRecord(places, own, own.ClusterID); err != nil || r.Epoch != 3 || r.unread == nil {
+		t.Errorf("got the record %+v (%v), want that beside the key, and a note of the damaged one", r, err)
+	}
+}

@@ -114,15 +114,25 @@ func (r *recovery) locate(flags *pflag.FlagSet) (err error) {
 	if r.held.Cluster != (crypto.ClusterID{}) && r.held.Replica != r.Index {
 		r.places.data = ""
 	}
-	r.past, err = loadRecord(r.places, r.own, r.own.ClusterID)
+	r.past, err = r.recordOf(r.own.ClusterID)
 	return err
+}
+
+// recordOf returns this host's record in a cluster.
+func (r *recovery) recordOf(cluster crypto.ClusterID) (*record, error) {
+	found, err := loadRecord(r.places, r.own, cluster)
+	if err == nil && found.unread != nil {
+		r.warnAll([]string{fmt.Sprintf("cannot look up this host's earlier votes in its data directory, so only the "+
+			"records outside it count: %v", found.unread)})
+	}
+	return found, err
 }
 
 // useRecordOf prepares to vote or to finish in a cluster.
 func (r *recovery) useRecordOf(cluster crypto.ClusterID) (err error) {
 	r.record = r.past
 	if cluster != r.own.ClusterID {
-		r.record, err = loadRecord(r.places, r.own, cluster)
+		r.record, err = r.recordOf(cluster)
 	}
 	return err
 }

@@ -20,6 +20,7 @@ type record struct {
 	offline.VoteRecord
 	name   string // name is that of its file in each of the places.
 	places recordPlaces
+	unread error // unread says why the copy in the data directory was left out, if it was.
 }
 
 // recordFile is the format of a record.
@@ -37,19 +38,39 @@ const recordNote = "This file keeps the replica's key from signing two first sta
 // loadRecord returns a replica's record for a cluster. own is its configuration.
 func loadRecord(places recordPlaces, own *config.Config, cluster crypto.ClusterID) (*record, error) {
 	r := &record{name: places.nameFor(cluster), places: places}
-	for _, dir := range places.readable() {
-		found, err := readRecord(filepath.Join(dir, r.name))
-		if err != nil {
-			return nil, fmt.Errorf("cannot read the record of this host's votes: %w. If it is damaged, delete it, and "+
-				"vote with an --epoch above that of all earlier votes", err)
-		}
-		r.Merge(&found)
+	if err := r.readCopies(); err != nil {
+		return nil, fmt.Errorf("cannot read the record of this host's votes: %w. If it is damaged, delete it or move its "+
+			"directory away, and vote with an --epoch above that of all earlier votes", err)
 	}
 
 	if own.ClusterID != cluster || own.Epoch < r.Finished { // The operator has gone back to an earlier configuration.
 		r.Log = nil
 	}
 	return r, nil
+}
+
+// readCopies merges the copies into r. A failing data disk must not block the recovery that it has caused, so it is an
+// error only if it holds the only copy.
+func (r *record) readCopies() error {
+	for _, dir := range r.places.readable() {
+		found, err := readRecord(filepath.Join(dir, r.name))
+		switch {
+		case err == nil:
+			r.Merge(&found)
+		case dir == r.places.data:
+			r.unread = err
+		default:
+			return err
+		}
+	}
+
+	if r.unread == nil || r.Epoch > 0 {
+		return nil
+	}
+	if _, err := os.Lstat(filepath.Join(r.places.data, r.name)); err == nil {
+		return r.unread
+	}
+	return nil
 }
 
 // readRecord returns the record in a file, or an empty one if the file does not exist.
