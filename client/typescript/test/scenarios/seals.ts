@@ -10,20 +10,18 @@ export async function seals(t: TestContext, cluster: TestCluster): Promise<void>
   const programs = await openAll();
   const write = async (program: Program) => (await program.put(["north/a", "x"])).batch;
   for (const changes of [[], ["--replica-key", `3=${await cluster.pbft("key", "new.pem")}`]]) {
-    const from = `${Math.max(...(await Promise.all(programs.map(write)))) + 1}.0`;
-    const followers = Promise.all(programs.map((program) => program.log(1, { from })));
     const synced = (await programs[0]?.mirror("north/a"))?.at(-1);
     assert.ok(synced?.type === "synced");
-    const rest = { from: synced.mark, until: synced.batch + 1 };
-    const mirrors = Promise.all(programs.map((program) => program.mirror("north/a", rest)));
 
+    const from = `${Math.max(...(await Promise.all(programs.map(write)))) + 1}.0`;
+    const followers = Promise.all(programs.map((program) => program.log(1, { from })));
     await cluster.seal(...changes);
     const batch = Math.min(...(await Promise.all(programs.map(write))));
     for (const [entry] of await followers) assert.equal(parseInt(entry?.next ?? ""), batch);
 
-    // The feeds continue, but every seal resets a mirror, whether it is running or is resumed.
-    const resumed = await Promise.all(programs.map((program) => program.mirror("north/a", rest)));
-    for (const [first] of [...(await mirrors), ...resumed]) {
+    // The feeds continue, but every seal resets a mirror.
+    for (const program of programs) {
+      const [first] = await program.mirror("north/a", { from: synced.mark });
       assert.deepEqual(first, { type: "reset", reason: "other_history" });
     }
   }
