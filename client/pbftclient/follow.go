@@ -12,7 +12,7 @@ import (
 )
 
 // ErrOtherHistory ends a feed whose follower has seen batches that the cluster no longer has, because it has been
-// restored from a backup, or because a seal has lost them or changed their results.
+// restored from a backup, or because a seal has lost them or may have changed their results.
 var ErrOtherHistory = feed.ErrOtherHistory
 
 // A Position is a place in the log or among the application's events. It means the same at every replica. The

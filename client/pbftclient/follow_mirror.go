@@ -50,8 +50,8 @@ type MirrorItem struct {
 //
 // The copy is exact at each [MirrorSynced], and only there, so apply the items between two of them in one transaction.
 // The first one includes every write that was answered before the iteration began. Pass the mark of the last one to
-// continue that copy, or "" if there is none. If the copy cannot be continued, because the history has been trimmed, the
-// cluster has been sealed, or the mark is that of another cluster or prefix, the iterator yields [MirrorReset] and
+// continue that copy, or "" if there is none. If the copy cannot be continued, because the history has been trimmed,
+// the cluster has been sealed, or the mark is that of another cluster or prefix, the iterator yields [MirrorReset] and
 // starts afresh.
 //
 // f+1 replicas confirm every entry and change, and that none is missing, unless Options.Keys is nil. The iterator

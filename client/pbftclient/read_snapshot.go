@@ -89,8 +89,8 @@ func (s *Session) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, er
 //
 // Follow can track a statemachine.PastReader without gaps if the application has an operation that returns everything
 // since a cursor. The loop body advances the cursor, and query encodes it. For most applications, [Client.FollowEvents]
-// is simpler. The iteration ends after the first error, which is [ErrOtherHistory] if it finds that a seal has taken the
-// cluster back before the last result.
+// is simpler. The iteration ends after the first error, which is [ErrOtherHistory] if it finds that a seal has taken
+// the cluster back before the last result.
 func (s *Session) Follow(ctx context.Context, after uint64, query func() []byte) iter.Seq2[Snapshot, error] {
 	return func(yield func(Snapshot, error) bool) {
 		head, err := s.c.AwaitBatch(ctx, after+1)

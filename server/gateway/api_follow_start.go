@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
@@ -158,10 +159,11 @@ func (c clusterSource) askOnce(ctx context.Context, subject pbftv1.Subject, op [
 	// A replica's stream is its own word. It cannot tell alone, however, whether a cursor is foreign or it is behind.
 	q.Own = true
 	out, err := s.prove(ctx, q, 0)
-	if standing, _ := signedanswer.DecodeStanding(out.GetAnswer().GetResult()); standing != feed.Foreign {
+	own := out.GetAnswer()
+	standing, _ := signedanswer.DecodeStanding(own.GetResult())
+	if err != nil || (standing != feed.Foreign && !s.mayMissSeal(op)) {
 		return out, err
 	}
-	own := out.GetAnswer()
 
 	q.Own = false
 	out, err = s.prove(ctx, q, 0)
@@ -171,8 +173,16 @@ func (c clusterSource) askOnce(ctx context.Context, subject pbftv1.Subject, op [
 	return out, err
 }
 
-// errCannotVouch is the error for a cursor that this replica finds foreign, although it is not behind, and others do
-// not. They may have seen that a seal changed nothing, while this replica only fetched the result.
+// mayMissSeal reports whether op is a cursor from before a seal that the state does not list. If this replica has only
+// fetched the sealed state, it then has no means of knowing that the seal has changed any results.
+func (s *Server) mayMissSeal(op []byte) bool {
+	cfg := s.config()
+	cursor, err := feed.ParseCursor(string(op))
+	return err == nil && cursor.Stamped() && cfg.RulesVersion < rules.SealsSince && cursor.Stamp.Era.Precedes(cfg.Epoch)
+}
+
+// errCannotVouch is the error for a cursor on which the others disagree with this replica, although it is not behind.
+// They may have seen what a seal has changed, while this replica has only fetched the result.
 var errCannotVouch = status.Error(codes.Unavailable, "this replica cannot tell whether a seal has changed the entries "+
 	"before that position: continue at another replica, or at a proxy")
 

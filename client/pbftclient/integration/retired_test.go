@@ -287,8 +287,8 @@ func TestAStreamThatStayedOpenDoesNotConfirmRetiredKeys(t *testing.T) {
 	})
 }
 
-// Replica 3 loses its disk, and starts with a current file. Until it reaches its peers, it names the epoch of that file,
-// which is the one that the client knows.
+// Replica 3 loses its disk, and starts with a current file. Until it reaches its peers, it names the epoch of that
+// file, which is the one that the client knows.
 func TestAReplicaWithoutDataDoesNotConfirmRetiredKeys(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"maps"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
@@ -60,8 +62,12 @@ type sealTrial struct {
 	written []string
 }
 
-func newSealTrial(t *testing.T, output string, o replicatest.Options) *sealTrial {
+const sealTrialInterval = 8
+
+func newSealTrial(t *testing.T, output, rulesVersion string, keys bool) *sealTrial {
 	x := &sealTrial{t: t, app: &correctable{output: output}}
+	settings := map[string]string{"rules_version": rulesVersion, "ckpt_interval": fmt.Sprint(sealTrialInterval)}
+	o := replicatest.Options{Keys: keys, Settings: settings}
 	x.cluster = replicatest.StartApp(t, func() statemachine.StateMachine { return x.app }, o)
 	x.client = x.cluster.Client("north")
 	return x
@@ -86,6 +92,18 @@ func (x *sealTrial) write(key string) (resume string) {
 	return entry.Resume
 }
 
+// reachCheckpoint writes until a batch ends with a checkpoint, and returns the resume of that batch's entry.
+func (x *sealTrial) reachCheckpoint() string {
+	for {
+		resume := x.write(fmt.Sprint("filler ", len(x.written)))
+		cursor, err := feed.ParseCursor(resume)
+		check(x.t, err)
+		if cursor.Batch%sealTrialInterval == 0 {
+			return resume
+		}
+	}
+}
+
 func (x *sealTrial) entryAfter(resume string) (entry pbftclient.Entry, err error) {
 	for entry, err = range x.client.ResumeLog(x.context(), resume) {
 		break
@@ -93,8 +111,9 @@ func (x *sealTrial) entryAfter(resume string) (entry pbftclient.Entry, err error
 	return entry, err
 }
 
-// seal stops the cluster, corrects the application, and executes the uncertified batches again in a seal.
-func (x *sealTrial) seal() {
+// seal stops the cluster, corrects the application, and executes the uncertified batches again in a seal. That is
+// either because the operators ask for a replay, or because the replicas have saved no effects, as after a crash.
+func (x *sealTrial) seal(replay bool) {
 	c := x.cluster
 	time.Sleep(time.Second) // All replicas must have executed the same batches.
 	next := *c.Config
@@ -105,7 +124,10 @@ func (x *sealTrial) seal() {
 
 	var votes []string
 	for i := range next.Nodes {
-		o := replica.SealOptions{Dir: c.DataDir(i), Config: &next, Index: i, StateMachine: x.app, Replay: true}
+		o := replica.SealOptions{Dir: c.DataDir(i), Config: &next, Index: i, StateMachine: x.app, Replay: replay}
+		if !replay {
+			check(x.t, os.RemoveAll(filepath.Join(o.Dir, "log", "effects")))
+		}
 		if c.Keys != nil {
 			o.KeyFile = c.Keys[i]
 		}
@@ -180,59 +202,71 @@ func (x *sealTrial) wantFeed(resume string, ends bool, op string) {
 	}
 }
 
-// followAcrossSeal checks running and resumed followers of a cluster whose seal changes one output of the application.
-func followAcrossSeal(t *testing.T, output, rulesVersion string) {
-	settings := map[string]string{"rules_version": rulesVersion}
-	x := newSealTrial(t, output, replicatest.Options{Keys: true, Settings: settings})
-	before := x.write("before")
+// A sealCase describes a seal that changes one output of the application.
+type sealCase struct {
+	output, rules string
+	replay        bool
+	ends          bool // ends is set if the seal must end a feed that has seen the uncertified batches.
+}
+
+// check checks running and resumed followers.
+func (c sealCase) check(t *testing.T) {
+	x := newSealTrial(t, c.output, c.rules, true)
+	before := x.reachCheckpoint()
 	x.write("bug")
 	after := x.write("after")
 
 	running := x.mirror(keptCopy{})
 	x.sync(running, "new")
 	stored := *running
-	feed, stop := iter.Pull2(x.client.ResumeLog(x.context(), before))
+	next, stop := iter.Pull2(x.client.ResumeLog(x.context(), before))
 	defer stop()
-	feed()
-	feed()
+	for range 2 {
+		_, err, _ := next()
+		check(t, err)
+	}
 
-	x.seal()
+	x.seal(c.replay)
 	x.write("later")
 	x.sync(running, "other_history")
 	x.sync(x.mirror(stored), "other_history")
 
-	changed := output == "result" || output == "event"
-	if entry, err, _ := feed(); changed != errors.Is(err, pbftclient.ErrOtherHistory) || changed == (err == nil) {
+	if entry, err, _ := next(); c.ends != errors.Is(err, pbftclient.ErrOtherHistory) || c.ends == (err == nil) {
 		t.Errorf("the running feed has %q, %v", entry.Op, err)
 	}
 	x.wantFeed(before, false, "bug")
-	x.wantFeed(after, changed, "later")
+	x.wantFeed(after, c.ends, "later")
 
 	// Whoever has read the batch since the seal may continue, and a second seal changes nobody's standing.
 	again, err := x.entryAfter(before)
 	check(t, err)
-	x.seal()
+	x.seal(c.replay)
 	x.write("last")
 	x.sync(running, "other_history")
 	x.wantFeed(before, false, "bug")
 	x.wantFeed(again.Resume, false, "after")
-	x.wantFeed(after, changed, "later")
+	x.wantFeed(after, c.ends, "later")
 }
 
 func TestASealResetsMirrorsAndEndsTheFeedsThatItContradicts(t *testing.T) {
 	t.Parallel()
-	testport.Simulate(t, func(t *testing.T) { followAcrossSeal(t, "result", "8") })
+	testport.Simulate(t, sealCase{output: "result", rules: "8", replay: true, ends: true}.check)
 }
 
 func TestFollowersAcrossOtherKindsOfSeal(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
-	for _, test := range []struct{ output, rules string }{
-		{"nothing", "8"}, {"event", "8"}, {"state", "8"}, {"result", "7"}, {"state", "7"},
+	for _, c := range []sealCase{
+		{output: "nothing", rules: "8"},
+		{output: "state", rules: "8"},
+		{output: "event", rules: "8", ends: true},
+		{output: "state", rules: "7"},
+		{output: "result", rules: "7", ends: true},
+		{output: "event", rules: "7", replay: true, ends: true},
 	} {
-		t.Run(test.output+" changes under version "+test.rules, func(t *testing.T) {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			t.Parallel()
-			testport.Simulate(t, func(t *testing.T) { followAcrossSeal(t, test.output, test.rules) })
+			testport.Simulate(t, c.check)
 		})
 	}
 }
@@ -241,10 +275,10 @@ func TestReplicasThatHaveFetchedASealedStateContinueNoContradictedFeed(t *testin
 	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		x := newSealTrial(t, "result", replicatest.Options{Keys: true})
-		before := x.write("before")
+		x := newSealTrial(t, "result", "8", true)
+		before := x.reachCheckpoint()
 		bug := x.write("bug")
-		x.seal()
+		x.seal(true)
 		running := x.mirror(keptCopy{})
 		x.sync(running, "new")
 
@@ -281,39 +315,51 @@ func TestAReaderOfSnapshotsEndsIfTheClusterGoesBack(t *testing.T) {
 	})
 }
 
+// checkOwnStreams checks the first response of a replica's own mirror, and of its feed after each of some cursors.
+func (x *sealTrial) checkOwnStreams(replica int, mark string, want map[string]codes.Code) {
+	conn := x.cluster.Conn(replica)
+	items, err := pbftv1.NewClusterServiceClient(conn).Mirror(x.context(), &pbftv1.MirrorRequest{From: mark})
+	check(x.t, err)
+	first, err := items.Recv()
+	check(x.t, err)
+	if first.GetItems()[0].GetKind() != pbftv1.MirrorItemKind(pbftclient.MirrorReset) {
+		x.t.Errorf("the mirror of replica %d begins with %v", replica, first)
+	}
+
+	for resume, code := range want { //maporder: each for itself
+		wanted := &pbftv1.FollowRequest{Feed: pbftv1.Feed_FEED_LOG, Resume: resume}
+		pages, err := pbftv1.NewFollowServiceClient(conn).Follow(x.context(), wanted)
+		check(x.t, err)
+		if _, err := pages.Recv(); status.Code(err) != code {
+			x.t.Errorf("the feed of replica %d after %s has the error %v; want %v", replica, resume, err, code)
+		}
+	}
+}
+
 func TestAReplicasOwnStreamsNoticeASeal(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
-	testport.Simulate(t, func(t *testing.T) {
-		x := newSealTrial(t, "result", replicatest.Options{})
-		before := x.write("before")
-		bug := x.write("bug")
-		stored := x.mirror(keptCopy{})
-		x.sync(stored, "new")
-		x.seal()
-		x.loseDisk(3)
 
-		for replica, want := range map[int][]codes.Code{ //maporder: each for itself
-			0: {codes.OK, codes.OutOfRange},
-			3: {codes.Unavailable, codes.OutOfRange},
-		} {
-			conn := x.cluster.Conn(replica)
-			items, err := pbftv1.NewClusterServiceClient(conn).Mirror(x.context(), &pbftv1.MirrorRequest{From: stored.mark})
-			check(t, err)
-			first, err := items.Recv()
-			check(t, err)
-			if reason := first.GetItems()[0].GetReason(); reason != "other_history" {
-				t.Errorf("the mirror of replica %d begins with %v", replica, first)
-			}
+	// These are the answers of a replica that has only fetched the sealed state.
+	for _, test := range []struct {
+		rules         string
+		kept, changed codes.Code
+	}{
+		{rules: "8", kept: codes.Unavailable, changed: codes.OutOfRange},
+		{rules: "7", kept: codes.OK, changed: codes.Unavailable},
+	} {
+		testport.Simulate(t, func(t *testing.T) {
+			x := newSealTrial(t, "result", test.rules, false)
+			before := x.reachCheckpoint()
+			bug := x.write("bug")
+			stored := x.mirror(keptCopy{})
+			x.sync(stored, "new")
+			x.seal(true)
+			x.loseDisk(3)
+			time.Sleep(time.Minute) // The replica refills its history.
 
-			for i, resume := range []string{before, bug} {
-				wanted := &pbftv1.FollowRequest{Feed: pbftv1.Feed_FEED_LOG, Resume: resume}
-				pages, err := pbftv1.NewFollowServiceClient(conn).Follow(x.context(), wanted)
-				check(t, err)
-				if _, err := pages.Recv(); status.Code(err) != want[i] {
-					t.Errorf("the feed of replica %d after %s has the error %v; want %v", replica, resume, err, want[i])
-				}
-			}
-		}
-	})
+			x.checkOwnStreams(0, stored.mark, map[string]codes.Code{before: codes.OK, bug: codes.OutOfRange})
+			x.checkOwnStreams(3, stored.mark, map[string]codes.Code{before: test.kept, bug: test.changed})
+		})
+	}
 }

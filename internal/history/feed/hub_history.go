@@ -99,7 +99,7 @@ func (f *follower) nextInTerm(ctx context.Context, from Cursor) (Page, error) {
 	}
 
 	if m.term != f.located {
-		standing, err := f.hub.Locate(ctx, from)
+		standing, err := f.locate(ctx, from)
 		if err != nil {
 			return Page{}, err
 		}
@@ -114,6 +114,30 @@ func (f *follower) nextInTerm(ctx context.Context, from Cursor) (Page, error) {
 		return Page{}, errNoPage
 	}
 	return page, err
+}
+
+// locate returns the standing of the follower's cursor. The replicas may never agree on what a seal has changed, but
+// they all report a gap in the changes before it. A mirror needs no more than that, so it does not wait for them.
+func (f *follower) locate(ctx context.Context, from Cursor) (Standing, error) {
+	if f.kind != Changes {
+		return f.hub.Locate(ctx, from)
+	}
+
+	for patience := termCheck; ; patience *= 2 {
+		soon, cancel := context.WithTimeout(ctx, patience)
+		standing, err := f.hub.Locate(soon, from)
+		late := err != nil && soon.Err() != nil && ctx.Err() == nil
+		cancel()
+		if !late {
+			return standing, err
+		}
+
+		page, err := f.nextSoon(ctx)
+		f.at = from.Position
+		if err == nil && page.Gap {
+			return Trimmed, nil
+		}
+	}
 }
 
 // nextSoon is like next, but returns errNoPage after termCheck if the follower has a history to lose.

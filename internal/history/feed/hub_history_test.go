@@ -143,6 +143,38 @@ func TestAHubServesNothingFromBeforeASeal(t *testing.T) {
 	})
 }
 
+// divided is a source whose replicas never agree on a cursor, and have no changes.
+type divided struct{ sealable }
+
+func (*divided) Locate(ctx context.Context, _ Cursor) (Standing, error) {
+	<-ctx.Done()
+	return 0, ctx.Err()
+}
+
+func (*divided) Stream(ctx context.Context, _ Members, _ int, _ Kind, at Position, take func(Page) bool) error {
+	if at.Batch <= 10 {
+		take(Page{From: at, Next: Position{Batch: 11}, Gap: true})
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestAMirrorReachesASealsGapAlthoughTheReplicasDifferOnItsCursor(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		hub := NewHub(ctx, &divided{}, context.DeadlineExceeded)
+		defer hub.Wait()
+		defer cancel()
+
+		for page, err := range hub.Resume(ctx, Changes, Cursor{Position: Position{Batch: 5}, Stamp: Stamp{Era: 1}}) {
+			if err != nil || !page.Gap {
+				t.Errorf("got %+v, %v; want a gap", page, err)
+			}
+			break
+		}
+	})
+}
+
 func TestALiarCannotChangeAStamp(t *testing.T) {
 	truth := Stamp{Era: 7, TimeUS: 100}
 	for _, lie := range []Stamp{{}, {Era: 8, TimeUS: 100}, {Era: 7, TimeUS: 101}} {

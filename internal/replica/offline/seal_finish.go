@@ -42,8 +42,8 @@ type finisher struct {
 	halted  bool   // halted is set if the replica has halted, and has committed nothing since.
 	damaged bool   // damaged is set if the log has been salvaged.
 
-	// uncompared is the first batch of the replay for which there is neither a fingerprint nor a certificate, or 0.
-	uncompared uint64
+	// reproduced is the last batch of the saved state, or of a later certified state that the replay has arrived at.
+	reproduced uint64
 
 	// If proven is set, the state after batch provenUpTo does not rest on the word of whoever has supplied the data.
 	proven     bool
@@ -154,6 +154,7 @@ func (f *finisher) load(app *replay.Recorder, db blockingDB) (loaded *execution.
 	f.epoch = first.Epoch
 	f.timeUS = loaded.LastTimeUS
 	f.report.Executed = loaded.N
+	f.reproduced = loaded.N
 	f.tail = &Tail{Epoch: first.Epoch, Committed: loaded.N}
 	f.proven = loaded.N == 0 && first.Epoch == 0 && f.o.Current != nil && f.o.Current.Digest() == first.Digest()
 	return loaded, save(f.engine, loaded.N)
@@ -291,8 +292,6 @@ func (f *finisher) replay(core *consensus.Replica) error {
 		blocks := e.Execute(x).Blocks
 		if earlier, ok := f.earlier[x.N]; ok && earlier.Batch == x.Digest {
 			f.noteChange(x.N, replay.ChangedAnswer(&earlier, e, blocks))
-		} else if x.Batch != nil && f.uncompared == 0 {
-			f.uncompared = x.N
 		}
 
 		for e.Digesting() {
@@ -300,8 +299,8 @@ func (f *finisher) replay(core *consensus.Replica) error {
 		}
 		if x.Checkpoint && message.CheckpointDigest(f.old.Cluster, e.CheckpointState(x.N)) != proof.Votes[0].Digest {
 			f.noteChange(x.N, fmt.Sprintf("the state after batch %d is not the one that a quorum certified", x.N))
-		} else if x.Checkpoint {
-			f.uncompared = 0
+		} else if x.Checkpoint && f.report.ChangedAt == 0 {
+			f.reproduced = x.N
 		}
 
 		if x.Checkpoint {

@@ -11,20 +11,18 @@ import (
 
 // This file records what a seal has left unchanged, so that the next epoch can tell which feeds may continue.
 
-// kept returns the batch up to which the replay is known to have given the same results and events as the earlier run.
-func (f *finisher) kept() uint64 {
-	kept := f.report.Executed
-	if f.report.ChangedAt != 0 {
-		kept = f.report.ChangedAt - 1
-	}
+// mayHaveChanged reports whether there is a sign that the application has been replaced, or is not deterministic.
+func (f *finisher) mayHaveChanged() bool {
+	return f.report.ChangedAt != 0 || (f.o.Replay && !f.runsBuiltin())
+}
 
-	// Other replicas may have answered a batch that this one has not. After a crash that is normal, so it counts only if
-	// there is a sign that the application has changed.
-	replaced := f.report.ChangedAt != 0 || (f.o.Replay && !f.runsBuiltin())
-	if replaced && f.uncompared != 0 {
-		kept = min(kept, f.uncompared-1)
+// kept returns the batch up to which followers have seen the same results and events as the sealed state has.
+func (f *finisher) kept() uint64 {
+	// Even if the replay matches this host's answers, other replicas may have shown different ones, or have got further.
+	if f.mayHaveChanged() {
+		return f.reproduced
 	}
-	return kept
+	return f.report.Executed
 }
 
 // noteSeal records the seal in the state and in the new directory. last is the last batch of the sealed state.
@@ -37,8 +35,8 @@ func (f *finisher) noteSeal(dir string, last uint64) error {
 	case next.RulesVersion >= rules.SealsSince:
 		execution.ListSeal(f.engine, next.Epoch, last)
 		own = append(own, seal)
-	case f.report.ChangedAt != 0:
-		// Under these rules, only the hosts that have seen the change know of it. A quorum must still agree on the
+	case f.mayHaveChanged():
+		// Under these rules, only the hosts that have sealed know of the change. A quorum must still agree on the
 		// current position, so the last batch, which is a null batch, keeps its era.
 		seal.Last--
 		own = append(own, seal)

@@ -84,11 +84,10 @@ func (m *Memory) Locate(e *execution.Engine, c feed.Cursor) feed.Standing {
 		c.Stamp.Era = execution.CursorAfter(e, n).Stamp.Era
 	}
 
-	standing := execution.Locate(e, c)
-	if standing == feed.Within && slices.ContainsFunc(later, func(s Seal) bool { return s.Kept < n }) {
+	if slices.ContainsFunc(later, func(s Seal) bool { return s.Kept < n }) {
 		return feed.Foreign
 	}
-	return standing
+	return execution.Locate(e, c)
 }
 
 // Precedes reports whether batch n is known to precede the last seal.
