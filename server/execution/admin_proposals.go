@@ -61,6 +61,7 @@ func (e *Engine) enact(
 
 	// effectOf compares the operation with the current state, so it has to run before the operation does.
 	before := e.latestSettings()
+	standingBefore := e.standingOf(op.Grant.Name)
 	switch {
 	case op.Change != nil:
 		result, err = e.change(op, exec, out)
@@ -83,6 +84,7 @@ func (e *Engine) enact(
 	e.renewAllowance(&op.Grant)
 	if op.Grant.Rights != 0 {
 		e.setOwner(op.Grant.Name, op.Organisation)
+		e.resetRetention(op.Grant.Name, standingBefore)
 	}
 
 	act.Reason = op.Reason

@@ -107,6 +107,7 @@ func (e *Engine) grantAsHolder(
 	result, err := e.changeGrant(grant, manager, exec.N, e.grantableIDs(&grant), out)
 	if err == nil && grant.Rights != 0 {
 		e.setOwner(grant.Name, owner)
+		e.resetRetention(grant.Name, before)
 	}
 
 	// A request that changes nothing leaves no act, or a holder could grow the trail without limit by repeating it.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -33,6 +34,8 @@ func (e *Engine) executeRetention(item *batchRequest, timeUS int64) (string, err
 	most := e.keyLimits().WithDefaults().Retention
 	switch _, changes := e.keys.Retention(name); {
 	case !op.Set:
+	case e.cfg.Limits.Signed && !e.hasSignedRetention(op, *item.signer):
+		return "", rules.RetentionUnsigned.Err()
 	case op.Own > most:
 		return "", rules.RetentionTooLong.Err(int64(op.Own/time.Second), int64(most/time.Second))
 	case op.Changes != changes:
@@ -47,6 +50,23 @@ func (e *Engine) executeRetention(item *batchRequest, timeUS int64) (string, err
 	own, changes := e.keys.Retention(name)
 	return idempotency.Retention{Own: own, Cluster: most, Changes: changes}.Result(), nil
 }
+
+func (e *Engine) hasSignedRetention(op idempotency.RetentionOp, signer publicKey) bool {
+	return crypto.Verify(signer[:], e.cfg.Cluster, idempotency.TagRetention, op.Unsigned(), op.Signature) == nil
+}
+
+// resetRetention gives a name the cluster's retention if a grant has passed it to somebody who may not know its own:
+// if the name had been revoked, or has changed its organisation. A new key alone is routine, and changes nothing.
+func (e *Engine) resetRetention(name string, before standing) {
+	own, _ := e.keys.Retention(name)
+	after := e.standingOf(name)
+	if own > 0 && after.isGranted() && (!before.isGranted() || before.organisation() != after.organisation()) {
+		e.keys.SetRetention(name, 0)
+	}
+}
+
+func (s standing) isGranted() bool      { return s[0] != "" }
+func (s standing) organisation() string { return s[4] }
 
 // retentionTarget returns the scope that an operation names, or the reason why its sender has no say over that.
 func (e *Engine) retentionTarget(name string, item *batchRequest, timeUS int64) (scope string, err error) {

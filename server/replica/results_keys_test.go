@@ -45,11 +45,19 @@ func (r *vectorRun) doForKeys(verb string, args []string) (result string) {
 			result = r.attempt(fmt.Sprint("key ", r.number), "put a 1", r.engine.LastExecuted())
 		}
 		return result
+	case "grant-to":
+		g := request.Grant{Name: args[1], Key: request.Key(vectorKey(r.atoi(args[2]))), Rights: request.RightSubmit, IDs: 4}
+		return r.order(request.KindConfig, request.Note{Organisation: args[0]}.Wrap(g.AppendOp(nil)))
 	case "retention":
 		op := idempotency.RetentionOp{Name: args[0], Set: len(args) > 1}
 		if op.Set {
 			op.Own = time.Duration(r.atoi(args[1])) * time.Second
 			op.Changes = uint64(r.atoi(args[2]))
+		}
+		if len(args) == 3 && r.file.Signed() {
+			signer := crypto.DevelopmentSigner(crypto.ClusterID{1}, r.signer)
+			signature := signer.Sign(r.file.ClusterID, idempotency.TagRetention, op.Unsigned())
+			op.Signature = signature[:]
 		}
 		return r.order(request.KindOperation, op.Bytes())
 	}

@@ -157,6 +157,7 @@ func (h *history) run(
 	var reads []orderedRead // These are answered after the operations.
 	var r request.Request
 	var changes, retentions []adminRequest // These take effect after the batch.
+	h.keys.followGrants(h.rights.grants)
 	h.keys.age(x)
 	for i := range x.Batch.Groups {
 		g := &x.Batch.Groups[i]

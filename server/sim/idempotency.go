@@ -3,10 +3,12 @@ package sim
 import (
 	"bytes"
 	"cmp"
+	"crypto/ed25519"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -50,12 +52,14 @@ type keyHistory struct {
 	runs       map[namedWrite]*firstRun
 	retentions map[string]idempotency.Retention // retentions holds those that have been set, by scope.
 	expiring   map[string]bool                  // expiring holds the scopes in which a key has outlived its retention.
+	revoked    map[string]bool                  // revoked holds the scopes that had no rights before the last batch.
 	lastUS     int64
 }
 
 func newKeyHistory(w *world) keyHistory {
 	return keyHistory{
-		w: w, runs: map[namedWrite]*firstRun{}, retentions: map[string]idempotency.Retention{}, expiring: map[string]bool{},
+		w: w, runs: map[namedWrite]*firstRun{}, retentions: map[string]idempotency.Retention{},
+		expiring: map[string]bool{}, revoked: map[string]bool{},
 	}
 }
 
@@ -70,6 +74,16 @@ func (h *keyHistory) retentionOf(scope string) idempotency.Retention {
 	r := h.retentions[scope]
 	r.Cluster = h.w.plan.keys.limits.WithDefaults().Retention
 	return r
+}
+
+// followGrants gives the cluster's retention to the names that the last batch has granted again after a revocation.
+func (h *keyHistory) followGrants(grants map[string]request.Grant) {
+	for name, g := range grants { //maporder: each name is changed on its own
+		if r := h.retentions[name]; h.revoked[name] && g.Rights != 0 && r.Own > 0 {
+			h.retentions[name] = idempotency.Retention{Changes: r.Changes + 1}
+		}
+		h.revoked[name] = g.Rights == 0
+	}
 }
 
 // age notes which keys need not be remembered any more in a batch.
@@ -127,7 +141,14 @@ func (c *client) makeAttempt(r *operation) {
 	hist := &c.w.check.history
 	if choices := c.w.plan.keys.retentions; len(choices) > 0 && c != c.w.clients[0] && c.w.rnd.IntN(6) == 0 {
 		changes := hist.keys.retentionOf(hist.keys.scopeOf(c.name)).Changes
-		r.op = idempotency.RetentionOp{Set: true, Own: choices[c.w.rnd.IntN(len(choices))], Changes: changes}.Bytes()
+		op := idempotency.RetentionOp{Set: true, Own: choices[c.w.rnd.IntN(len(choices))], Changes: changes}
+
+		// The engine verifies this signature itself, so it has to be a real one.
+		secret := c.w.keys.client(c.name)
+		signer := crypto.NewSigner(ed25519.NewKeyFromSeed(secret[8:]))
+		signature := signer.Sign(clusterID, idempotency.TagRetention, op.Unsigned())
+		op.Signature = signature[:]
+		r.op = op.Bytes()
 		return
 	}
 

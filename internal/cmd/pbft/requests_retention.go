@@ -13,6 +13,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
@@ -138,6 +139,9 @@ func (p *program) retention(ctx context.Context, c *cluster, op idempotency.Rete
 		after.Own = op.Own
 	default:
 		op.Changes = before.Changes
+		if op.Signature, err = c.signRetention(ctx, op); err != nil {
+			return err
+		}
 		if after, err = orderRetention(ctx, s, op); err != nil {
 			return err
 		}
@@ -162,6 +166,17 @@ func (c *cluster) retentionSession(name string) (*pbftclient.Session, error) {
 
 	// A holder of the admin right may lack the submit right, which it would need under its own name.
 	return c.session(request.AdminID(request.Key(keys.Public(c.key))))
+}
+
+// signRetention returns the signature of an operation that sets a retention, or nil if clients have no keys.
+func (c *cluster) signRetention(ctx context.Context, op idempotency.RetentionOp) ([]byte, error) {
+	if c.key == nil {
+		return nil, nil
+	}
+	if err := c.confirm(ctx); err != nil { // The file may not have the cluster's id.
+		return nil, err
+	}
+	return keys.Sign(ctx, c.key, crypto.SignedBytes(c.cfg.ClusterID, idempotency.TagRetention, op.Unsigned()))
 }
 
 // orderRetention orders an operation on a retention, and returns the retention afterwards.

@@ -26,10 +26,20 @@ type RetentionOp struct {
 	// Changes is how often the retention has been set before. It keeps a faulty replica from holding the request back,
 	// and undoing a later one with it.
 	Changes uint64
+
+	// Signature is the sender's, with TagRetention over Unsigned. It is needed to set a retention if clients have keys.
+	// The signature of the request would not do, because proxies and applications sign operations that others write.
+	Signature []byte
 }
 
+// TagRetention is the tag of RetentionOp.Signature.
+const TagRetention crypto.Tag = "pbft1/retention\x00"
+
 // Bytes returns the operation.
-func (x RetentionOp) Bytes() []byte {
+func (x RetentionOp) Bytes() []byte { return append(x.Unsigned(), x.Signature...) }
+
+// Unsigned returns the operation without its signature.
+func (x RetentionOp) Unsigned() []byte {
 	b := crypto.AppendString([]byte(retentionPrefix), x.Name)
 	if x.Set {
 		b = crypto.AppendU32(b, uint32(x.Own/time.Second))
@@ -47,7 +57,11 @@ func ParseRetentionOp(op []byte) (x RetentionOp, ok bool) {
 		x.Own = time.Duration(r.U32()) * time.Second
 		x.Changes = r.U64()
 	}
-	return x, r.Done() == nil && len(x.Name) <= request.MaxClientName
+
+	if r.Len() == crypto.SignatureSize {
+		x.Signature = op[len(op)-r.Len():]
+	}
+	return x, r.Err() == nil && r.Len() == len(x.Signature) && len(x.Name) <= request.MaxClientName
 }
 
 // ConcernsRetention reports whether a request reads or sets a retention.

@@ -12,8 +12,9 @@ const (
 	RetentionMalformed Text = "the operation on a retention is malformed"
 	RetentionTooLong   Text = "a retention of %d seconds exceeds the cluster's idempotency_retention of %d seconds: " +
 		"choose a shorter one, or have the administrators raise that setting"
-	RetentionChanged Text = "the retention of %q has been set since this request was made: review it and try again"
-	RetentionForeign Text = "the retention of %q is open only to its own key, to the holder of the admin right who " +
+	RetentionUnsigned Text = "an operation that sets a retention needs a signature of its own: use \"pbft retention\""
+	RetentionChanged  Text = "the retention of %q has been set since this request was made: review it and try again"
+	RetentionForeign  Text = "the retention of %q is open only to its own key, to the holder of the admin right who " +
 		"manages it, and to the administrators of its organisation"
 	RetentionUnknown  Text = "the name %q has never been granted"
 	RetentionNameless Text = "clients have no keys in this cluster, so they all share one retention: leave out the name %q"

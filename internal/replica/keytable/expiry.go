@@ -31,7 +31,7 @@ const (
 	// reprieve is how long the keys from before a gap last after it, whatever their retention.
 	reprieve = 10 * time.Minute
 	// maxExtensions is how often further gaps may extend a notice. A quiet cluster has gaps all the time.
-	maxExtensions = 1
+	maxExtensions = 3
 )
 
 // A notice announces that some keys of an account are about to be forgotten.
@@ -125,10 +125,9 @@ func (t *Table) endNotice(a *account) {
 	a.notice = notice{}
 	t.touch(a)
 
-	// A recovery may need a second attempt, and callers had no chance to repeat anything while the cluster was down
+	// A recovery may need several attempts, and callers had no chance to repeat anything while the cluster was down
 	// again. But nobody is kept waiting for room for that reason, or an idle cluster's full table would stay full.
-	isCrowded := t.bytes > t.settings.Memory/2
-	if endUS := t.reprieveEndUS(a); endUS > t.timeUS && n.extensions < maxExtensions && !isCrowded {
+	if endUS := t.reprieveEndUS(a); endUS > t.timeUS && n.extensions < maxExtensions && !t.isShortOfRoom() {
 		n.dueUS = endUS
 		n.extensions++
 		a.notice = n

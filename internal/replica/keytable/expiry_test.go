@@ -95,10 +95,11 @@ func TestKeysLastTenMinutesFromTheFirstBatchAfterAGap(t *testing.T) {
 	}
 }
 
-func TestKeysOutlastARecoveryThatNeedsASecondAttempt(t *testing.T) {
-	l := newLab(t, rules.KeyLimits{Retention: time.Minute})
+func TestKeysOutlastARecoveryThatNeedsSeveralAttempts(t *testing.T) {
+	l := newLab(t, rules.KeyLimits{Retention: time.Minute, Memory: 64 << 10})
 	l.want(executed, l.sign("shop", "a", "pay"))
-	for range 2 {
+	l.load("shop", 40, 10*time.Second) // That fills 60 % of the memory.
+	for range 4 {
 		l.now += time.Hour
 		l.run()
 	}
@@ -153,7 +154,7 @@ func TestALoneWriterOfAQuietClusterIsNeverRefused(t *testing.T) {
 	for i := range 100 {
 		l.want(executed, l.sign("web", fmt.Sprint(i), "pay"))
 		l.now += time.Hour
-		if keys := l.usage().Keys; keys > 28 {
+		if keys := l.usage().Keys; keys > 32 {
 			t.Fatalf("%d keys are remembered, although one is added each hour", keys)
 		}
 	}

@@ -62,6 +62,17 @@ func (t *Table) roomInPool(a *account) int {
 	return left - left/10 - own
 }
 
+// isShortOfRoom reports whether so little is free that some name may be refused.
+func (t *Table) isShortOfRoom() bool {
+	const margin = 512 // No key is charged more bytes.
+	if !t.settings.Signed {
+		return t.settings.Memory-t.bytes < margin
+	}
+
+	pool := t.settings.Memory - t.reserveBytes()
+	return pool-(t.bytes-t.reserve.total) < pool/10+margin
+}
+
 // leastTiny is the number of bytes up to which a name counts as tiny, however small the memory is.
 const leastTiny = 2 << 10
 

@@ -167,7 +167,7 @@ func TestTheStoredFormNeverChanges(t *testing.T) {
 		}
 	}
 
-	const want = "24381087952206b732ad7841fbc0b7b9"
+	const want = "576ec99f58e12a42287069ccd8e180c1"
 	if got := fmt.Sprintf("%x", idempotency.DigestOfOp(all)); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
