@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -72,6 +73,11 @@ func parseRetentionArgs(args []string) (op idempotency.RetentionOp, err error) {
 	}
 	if !op.Set || last == "default" {
 		return op, nil
+	}
+
+	// pbft.yaml reads a bare number as seconds. Here, somebody who meant hours would lose keys within moments.
+	if _, err := strconv.ParseFloat(strings.TrimSpace(last), 64); err == nil {
+		return op, fmt.Errorf("a retention needs a unit, such as 90s, 30m, 1h or 7d, got %.100q", last)
 	}
 
 	var setting config.Config

@@ -117,7 +117,7 @@ func TestWhoMaySetARetention(t *testing.T) {
 		shop.wants(t, exitOK, "shop: idempotency keys are remembered for 1h instead of 24h", "retention", "1h")
 		desk.wants(t, exitOK, "for 30m instead of 1h", "retention", "shop", "30 min")
 		north.wants(t, exitOK, "would be remembered for 24h", "retention", "shop", "default", "--dry-run")
-		north.wants(t, exitOK, "for 90s instead of 30m", "retention", "shop", "90")
+		north.wants(t, exitOK, "for 90s instead of 30m", "retention", "shop", "90s")
 
 		south.wants(t, exitApplication, "is open only to its own key", "retention", "shop", "1s")
 		desk.wants(t, exitApplication, "is open only to its own key", "retention", "other", "1s")
@@ -125,6 +125,7 @@ func TestWhoMaySetARetention(t *testing.T) {
 		north.wants(t, exitApplication, `"shpo" has never been granted`, "retention", "shpo", "1s")
 		shop.wants(t, exitApplication, "2d exceeds the cluster's idempotency_retention of 24h", "retention", "2d")
 		shop.wants(t, exitUsage, `such as 30m, 1h or 7d, got "1hr"`, "retention", "1hr")
+		shop.wants(t, exitUsage, `needs a unit, such as 90s, 30m, 1h or 7d, got "24"`, "retention", "shop", "24")
 
 		op := idempotency.RetentionOp{Set: true, Own: time.Second, Changes: 3}
 		body := fmt.Sprintf(`{"op":%q}`, base64.StdEncoding.EncodeToString(op.Bytes()))
