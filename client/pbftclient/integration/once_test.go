@@ -101,7 +101,7 @@ func TestAWriteWithAKeyAsksNothingFirst(t *testing.T) {
 				// Keys expire meanwhile, so the first attempt is stale, and its verdict dates the second.
 				for range 12 {
 					time.Sleep(11 * time.Second)
-					_, err := c.AdminClient().SubmitAsAdmin(deadline(t), []byte("y"))
+					_, err := c.Client("other").Submit(deadline(t), []byte("y"))
 					check(t, err)
 				}
 				wantCost("after a long pause", 2)
