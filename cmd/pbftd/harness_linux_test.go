@@ -37,8 +37,8 @@ var programsDir string
 
 func TestMain(m *testing.M) {
 	programsDir = must(os.MkdirTemp("", "pbft-programs-"))
-	defer os.RemoveAll(programsDir)
 	m.Run()
+	must(0, os.RemoveAll(programsDir))
 }
 
 var buildOnce = sync.OnceValues(func() ([]byte, error) {

@@ -178,7 +178,10 @@ func (c clusterSource) askOnce(ctx context.Context, subject pbftv1.Subject, op [
 func (s *Server) mayMissSeal(op []byte) bool {
 	cfg := s.config()
 	cursor, err := feed.ParseCursor(string(op))
-	return err == nil && cursor.Stamped() && cfg.RulesVersion < rules.SealsSince && cursor.Stamp.Era.Precedes(cfg.Epoch)
+	if err != nil || !cursor.Stamped() {
+		return false
+	}
+	return cfg.RulesVersion < rules.SealsSince && feed.IsBefore(cursor.Stamp.Era, cfg.Epoch)
 }
 
 // errCannotVouch is the error for a cursor on which the others disagree with this replica, although it is not behind.

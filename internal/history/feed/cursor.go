@@ -23,8 +23,8 @@ func EraOf(c crypto.ClusterID, epoch uint64) Era {
 	return Era(binary.BigEndian.Uint32(c[:]))<<32 | Era(uint32(epoch))
 }
 
-// Precedes reports whether the era's epoch is earlier than the given one.
-func (e Era) Precedes(epoch uint64) bool { return uint32(e) < uint32(epoch) }
+// IsBefore reports whether an era's epoch is earlier than the given one.
+func IsBefore(e Era, epoch uint64) bool { return uint32(e) < uint32(epoch) }
 
 // A Stamp describes a batch. Its time tells two histories apart if they have the same era, as when a cluster has begun
 // again from nothing. It is 0 if it is unknown.

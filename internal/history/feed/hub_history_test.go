@@ -122,7 +122,10 @@ func TestAHubServesNothingFromBeforeASeal(t *testing.T) {
 		}
 
 		// The first follower keeps its run, and the pages in it, while the second one begins.
-		for page := range hub.Pages(ctx, Log, First) {
+		for page, err := range hub.Pages(ctx, Log, First) {
+			if err != nil {
+				t.Fatal(err)
+			}
 			if page.Next.Seen() < 10 && page.Next != (Position{}) {
 				continue
 			}

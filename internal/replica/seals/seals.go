@@ -101,7 +101,7 @@ func (m *Memory) Precedes(e *execution.Engine, n uint64) bool {
 
 	// Earlier rules list no seals, but every seal ends with a null batch of the epoch before its own.
 	c := execution.CursorAfter(e, n)
-	return c.Stamped() && c.Stamp.Era.Precedes(m.Epoch)
+	return c.Stamped() && feed.IsBefore(c.Stamp.Era, m.Epoch)
 }
 
 // PageUpTo is like execution.PageUpTo, but allows for the seals.
