@@ -119,6 +119,28 @@ func TestRetiredKeysBelowAQuorumForgeNoEpoch(t *testing.T) {
 	}
 }
 
+func TestACurrentFileWitnessesTheChangeThatHasRetiredASigner(t *testing.T) {
+	proof := history("abcd", "Abcd")[0]
+	proof.Certificate.Votes = proof.Certificate.Votes[:3] // The retired key is one of only three signers.
+	if _, err := anchorOf("Abcd").Next(proof); !errors.Is(err, ErrUntrusted) {
+		t.Fatalf("got %v, want ErrUntrusted", err)
+	}
+
+	for file, want := range map[string]bool{"Abcd": true, "AbcD": false, "abcd": false} {
+		if got := anchorOf(file).Witnessed(proof); got != want {
+			t.Errorf("with the file %s, got %t, want %t", file, got, want)
+		}
+	}
+	if anchorOf("abcd").Witnessed(history("xyzd", "abcd")[0]) {
+		t.Error("a single member has witnessed an epoch")
+	}
+
+	proof.Certificate.Votes[1].Signature[0] ^= 1
+	if anchorOf("Abcd").Witnessed(proof) {
+		t.Error("a proof with an invalid signature counts as witnessed")
+	}
+}
+
 func TestAnOldProofDoesNotLeadBackToRetiredKeys(t *testing.T) {
 	// Three keys of the new file signed the first proof, but it leads to the retired key a.
 	c := history("abcd", "abcde", "Abcde")

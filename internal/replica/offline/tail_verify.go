@@ -37,9 +37,14 @@ func (t *Tail) believed(p proof) *Tail {
 // verifyTail returns what the log in a copy proves. tail is its whole tail, and stable its last certificate.
 func (f *finisher) verifyTail(log *logReader, tail *Tail, stable *message.Certificate) (proof, error) {
 	start := f.start
-	verifier := epochVerifier(cmp.Or(f.o.Current, f.o.Config), f.o.Dir, start)
-	if verifier == nil || verifier.Epoch != log.Position().Epoch {
-		return proof{}, nil
+	own := cmp.Or(f.o.Current, f.o.Config)
+	epoch := log.Position().Epoch
+	verifier := epochVerifier(own, f.o.Dir, start)
+	if verifier == nil || verifier.Epoch != epoch {
+		// A file from after a change of keys may list too few of that change's signers. Its host must still choose the
+		// same epoch as the survivors, so for that choice f+1 signers suffice, as they do for the state.
+		anchor := epochproof.NewAnchor(new(setup.Params(own)))
+		return proof{epoch: start != nil && start.Number() == epoch && anchor.Witnessed(start)}, nil
 	}
 
 	// The votes of an abandoned seal can be a certificate with this epoch's number, but only below its beginning.
