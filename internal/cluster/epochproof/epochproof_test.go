@@ -127,16 +127,16 @@ func TestACurrentFileWitnessesTheChangeThatHasRetiredASigner(t *testing.T) {
 	}
 
 	for file, want := range map[string]bool{"Abcd": true, "AbcD": false, "abcd": false} {
-		if got := anchorOf(file).Witnessed(proof); got != want {
+		if got := Witnessed(anchorOf(file), proof); got != want {
 			t.Errorf("with the file %s, got %t, want %t", file, got, want)
 		}
 	}
-	if anchorOf("abcd").Witnessed(history("xyzd", "abcd")[0]) {
+	if Witnessed(anchorOf("abcd"), history("xyzd", "abcd")[0]) {
 		t.Error("a single member has witnessed an epoch")
 	}
 
 	proof.Certificate.Votes[1].Signature[0] ^= 1
-	if anchorOf("Abcd").Witnessed(proof) {
+	if Witnessed(anchorOf("Abcd"), proof) {
 		t.Error("a proof with an invalid signature counts as witnessed")
 	}
 }

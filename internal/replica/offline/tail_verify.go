@@ -44,7 +44,7 @@ func (f *finisher) verifyTail(log *logReader, tail *Tail, stable *message.Certif
 		// A file from after a change of keys may list too few of that change's signers. Its host must still choose the
 		// same epoch as the survivors, so for that choice f+1 signers suffice, as they do for the state.
 		anchor := epochproof.NewAnchor(new(setup.Params(own)))
-		return proof{epoch: start != nil && start.Number() == epoch && anchor.Witnessed(start)}, nil
+		return proof{epoch: start != nil && start.Number() == epoch && epochproof.Witnessed(anchor, start)}, nil
 	}
 
 	// The votes of an abandoned seal can be a certificate with this epoch's number, but only below its beginning.
