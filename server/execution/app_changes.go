@@ -3,7 +3,6 @@ package execution
 import (
 	"bytes"
 	"encoding/binary"
-	"maps"
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -18,7 +17,8 @@ const (
 	// maxBatchChanges limits both the earlier and the new values that are noted for one batch, in bytes. The changes of a
 	// batch that exceeds it are lost.
 	maxBatchChanges = 66 << 20
-	// noteOverhead is the memory that a noted key takes besides its bytes and those of its value.
+	// noteOverhead is what a noted key counts besides its bytes and those of its value. Like maxBatchChanges, it must be
+	// the same in all releases, or they would not vouch for the changes of the same batches.
 	noteOverhead = 64
 
 	// The recent past is kept for pastTicks after a reader has asked for it, and within these limits.
@@ -33,16 +33,9 @@ type changeLog struct {
 	derived  bool     // whether the changes follow from the log, and need not be stored
 
 	noting  bool // whether the current batch's writes are noted
-	batch   overwrites
+	batch   notebook
 	written int // the size of the keys and values that it has written, if its changes are stored
 	past    recentPast
-}
-
-// overwrites holds what the keys that a batch has written held before it.
-type overwrites struct {
-	n     uint64
-	keys  map[string]version
-	bytes int
 }
 
 // A version is the content of a key at some point.
@@ -83,7 +76,7 @@ func (e *Engine) beginChanges(n uint64) {
 	}
 
 	c.noting = e.storesChanges() || c.past.until > 0
-	c.batch = overwrites{n: n}
+	c.batch.begin(n)
 	c.written = 0
 }
 
@@ -109,43 +102,36 @@ func (e *Engine) noteWrite(key []byte, size int) {
 		e.changes.written += len(key) + size
 	}
 
-	batch := &e.changes.batch
-	if _, noted := batch.keys[string(key)]; noted || batch.overflows() {
-		return
-	}
-	if batch.keys == nil {
-		batch.keys = make(map[string]version, len(e.run.batch.Ops))
-	}
-
-	value, exists := e.store.Get(key)
-	batch.keys[string(key)] = version{value: bytes.Clone(value), exists: exists}
-	batch.bytes += noteOverhead + len(key) + len(value)
+	e.changes.batch.note(key, e.store)
 }
-
-func (o *overwrites) overflows() bool { return o.bytes > maxBatchChanges }
 
 // endChanges returns the encoded changes of the batch that has just been executed, if the history is to keep them.
 func (e *Engine) endChanges() (changes []byte, known bool) {
 	c := &e.changes
-	batch := c.batch
-	c.batch = overwrites{}
+	batch := &c.batch
+	defer batch.end()
+
 	c.noting = false
 	if c.past.until > 0 {
-		c.past.add(batch)
+		c.past.add(&batch.overwrites)
 	}
 
 	if !e.storesChanges() || batch.overflows() {
 		return nil, false
 	}
-	return batch.changesIn(e.store, min(c.written+2*len(batch.keys), maxBatchChanges))
+	return batch.changesIn(e.store)
 }
 
-// changesIn encodes the keys that now have another content, in ascending order. size is an estimate of the result.
-func (o *overwrites) changesIn(store *merkle.Store, size int) (b []byte, known bool) {
-	b = make([]byte, 0, size)
-	for _, key := range slices.Sorted(maps.Keys(o.keys)) {
-		old := o.keys[key]
-		value, exists := store.Get([]byte(key))
+// changesIn encodes the keys that now have another content, in ascending order. The result is valid until the next
+// batch begins.
+func (o *notebook) changesIn(store *merkle.Store) (b []byte, known bool) {
+	slices.SortFunc(o.notes, func(x, y note) int { return bytes.Compare(o.keyOf(x), o.keyOf(y)) })
+
+	b = o.encoded[:0]
+	for _, n := range o.notes {
+		key := o.keyOf(n)
+		old := o.versionOf(n)
+		value, exists := store.Get(key)
 		if exists == old.exists && bytes.Equal(value, old.value) {
 			continue
 		}
@@ -161,6 +147,8 @@ func (o *overwrites) changesIn(store *merkle.Store, size int) (b []byte, known b
 			b = append(binary.AppendUvarint(b, uint64(2*len(key))), key...)
 		}
 	}
+
+	o.encoded = b
 	return b, true
 }
 
@@ -178,17 +166,17 @@ func cutChange(b []byte) (key []byte, now version, rest []byte) {
 	return key, now, rest[n+len(now.value):]
 }
 
-// add records a batch, and forgets the oldest ones that exceed the limits. A batch that has overflowed is among those.
-func (p *recentPast) add(batch overwrites) {
-	if len(batch.keys) == 0 {
+// add copies a batch, and forgets the oldest ones that exceed the limits. A batch that has overflowed is among those.
+func (p *recentPast) add(batch *overwrites) {
+	if len(batch.notes) == 0 {
 		return
 	}
 
-	p.batches = append(p.batches, batch)
-	p.bytes += batch.bytes
+	p.batches = append(p.batches, overwrites{n: batch.n, notes: slices.Clone(batch.notes), data: bytes.Clone(batch.data)})
+	p.bytes += batch.bytes()
 	for p.bytes > maxPastBytes || len(p.batches) > maxPastBatches {
 		oldest := takeFirst(&p.batches)
-		p.bytes -= oldest.bytes
+		p.bytes -= oldest.bytes()
 		p.first = oldest.n
 	}
 }

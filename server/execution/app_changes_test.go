@@ -70,6 +70,69 @@ func TestTheChangesOfABatchAreItsNetEffectInTheOrderOfTheKeys(t *testing.T) {
 	}
 }
 
+func TestEachKeyCountsOnceTowardsTheLimitOnTheChanges(t *testing.T) {
+	l := newLab(t, setter{}, withChanges)
+	l.store.Put([]byte("k"), make([]byte, 1000))
+
+	// The second and third round meet keys that were noted before the table grew.
+	var batch notebook
+	batch.begin(1)
+	for range 3 {
+		for i := range 5000 {
+			batch.note([]byte("k"), l.store)
+			batch.note(fmt.Appendf(nil, "%04d", i), l.store)
+		}
+	}
+
+	// This is the sum that release 0.8 compares with the limit.
+	if want := (64 + 1 + 1000) + 5000*(64+4); batch.bytes() != want {
+		t.Errorf("the batch counts %d bytes, want %d", batch.bytes(), want)
+	}
+}
+
+func TestABatchThatKeepsRewritingALargeValueHasItsChange(t *testing.T) {
+	large := make([]byte, 1<<20)
+	l := newLab(t, rewriter{value: large, times: 2 * maxBatchChanges / len(large)}, withChanges)
+	l.at(5_000_000, group(t, "c", 1, op{1, "k"}))
+	wantFollowed(t, l.Engine, feed.Changes, feed.First, "1.0 kput: last")
+}
+
+// A rewriter stores a value many times under the key in each operation, and finally stores "last".
+type rewriter struct {
+	setter
+	value []byte
+	times int
+}
+
+func (w rewriter) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	for _, op := range b.Ops {
+		for range w.times {
+			st.Put(op.Data, w.value)
+		}
+		st.Put(op.Data, []byte("last"))
+		r.Add(nil)
+	}
+}
+
+func TestRecordingChangesAllocatesNothingForEachKey(t *testing.T) {
+	l := newLab(t, setter{}, withChanges)
+	var keys [][]byte
+	for i := range 1000 {
+		keys = append(keys, fmt.Append(nil, i))
+	}
+
+	allocations := testing.AllocsPerRun(3, func() {
+		l.beginChanges(1)
+		for _, key := range keys {
+			l.noteWrite(key, 0)
+		}
+		l.endChanges()
+	})
+	if allocations > 5 {
+		t.Errorf("recording %d keys took %v allocations", len(keys), allocations)
+	}
+}
+
 func TestStoredChangesAreNoPartOfTheCertifiedHistory(t *testing.T) {
 	indexed := newLab(t, setter{}, withChanges)
 	plain := newLab(t, struct{ statemachine.StateMachine }{setter{}}, withChanges)
@@ -170,7 +233,7 @@ func TestTheChangesAndThePastOfKVEqualItsStates(t *testing.T) {
 func TestThePastIsBounded(t *testing.T) {
 	var past recentPast
 	for n := range uint64(100) {
-		past.add(overwrites{n: n + 1, keys: map[string]version{"k": {}}, bytes: maxPastBytes / 10})
+		past.add(&overwrites{n: n + 1, notes: make([]note, 1), data: make([]byte, maxPastBytes/10-noteOverhead)})
 	}
 	if past.bytes > maxPastBytes || past.first != 90 {
 		t.Errorf("the past has %d bytes from batch %d on", past.bytes, past.first)

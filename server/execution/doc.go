@@ -14,6 +14,7 @@
 //	execute.go              the steps of executing one batch
 //	app_state.go            the state as the application sees it
 //	app_changes.go          noting what it writes
+//	app_notes.go            the buffer that holds those notes
 //	app_host.go             what only programs can ask, such as the caller's organisation
 //	timers.go               firing the application's timers
 //	timers_cost.go          measuring what they use

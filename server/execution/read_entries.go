@@ -1,6 +1,7 @@
 package execution
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"iter"
@@ -56,7 +57,7 @@ func EntriesAt(e *Engine, n uint64, prefix string, start []byte) (iter.Seq2[[]by
 		return nil, false
 	}
 
-	earlier := past.versionsAt(n, prefix, string(start))
+	earlier := past.versionsAt(n, []byte(prefix), start)
 	return func(yield func(key, value []byte) bool) {
 		// The keys that have been written since are merged into those that the store has now.
 		written := slices.Sorted(maps.Keys(earlier))
@@ -65,7 +66,7 @@ func EntriesAt(e *Engine, n uint64, prefix string, start []byte) (iter.Seq2[[]by
 			return !earlier[key].exists || yield([]byte(key), earlier[key].value)
 		}
 
-		for key := range e.store.KeysIn(start, statemachine.PrefixEnd([]byte(prefix))) {
+		for key := range e.prefetched(e.store.KeysIn(start, statemachine.PrefixEnd([]byte(prefix)))) {
 			for len(written) > 0 && written[0] <= string(key) {
 				if !yieldWritten() {
 					return
@@ -87,16 +88,43 @@ func EntriesAt(e *Engine, n uint64, prefix string, start []byte) (iter.Seq2[[]by
 	}, true
 }
 
+// prefetched yields keys whose entries have been loaded into the processor's caches. Neighbouring keys lie in unrelated
+// buckets, so looking them up one by one would mostly mean waiting for memory.
+func (e *Engine) prefetched(keys iter.Seq[[]byte]) iter.Seq[[]byte] {
+	const atOnce = 16
+	return func(yield func([]byte) bool) {
+		group := make([][]byte, 0, atOnce)
+		flush := func() bool {
+			e.store.Prefetch(group)
+			for _, key := range group {
+				if !yield(key) {
+					return false
+				}
+			}
+			group = group[:0]
+			return true
+		}
+
+		for key := range keys {
+			group = append(group, key)
+			if len(group) == atOnce && !flush() {
+				return
+			}
+		}
+		flush()
+	}
+}
+
 // versionsAt returns what the keys with a prefix, from start on, held after batch n, if they have been written since.
-func (p *recentPast) versionsAt(n uint64, prefix, start string) map[string]version {
+func (p *recentPast) versionsAt(n uint64, prefix, start []byte) map[string]version {
 	versions := map[string]version{}
 	for _, batch := range slices.Backward(p.batches) {
 		if batch.n <= n {
 			break
 		}
-		for key, old := range batch.keys {
-			if key >= start && strings.HasPrefix(key, prefix) {
-				versions[key] = old
+		for _, written := range batch.notes {
+			if key := batch.keyOf(written); bytes.HasPrefix(key, prefix) && bytes.Compare(key, start) >= 0 {
+				versions[string(key)] = batch.versionOf(written)
 			}
 		}
 	}
