@@ -101,7 +101,7 @@ func (c *Client) FollowLog(ctx context.Context, from Position) iter.Seq2[Entry, 
 // [ErrOtherHistory] if a restore or a seal has dropped or changed that entry, or an earlier one. It also accepts "" for
 // the beginning, "now" for the entries that are still to come, and a plain position such as "12.3".
 func (c *Client) ResumeLog(ctx context.Context, resume string) iter.Seq2[Entry, error] {
-	return followFeed(ctx, c, feed.Log, resume, func(e *feed.Entry) Entry {
+	return followFeed(ctx, c, feed.Selection{Kind: feed.Log}, resume, func(e *feed.Entry) Entry {
 		return Entry{
 			Position: Position(e.Position), Resume: e.Resume().String(), Time: time.UnixMicro(e.TimeUS),
 			Client: e.Client, Number: e.Number, Op: e.Op, Result: e.Value, NoResult: e.NoResult, Omitted: omitted(e),
@@ -117,7 +117,14 @@ func (c *Client) FollowEvents(ctx context.Context, from Position) iter.Seq2[Even
 
 // ResumeEvents is like [Client.ResumeLog] for the events.
 func (c *Client) ResumeEvents(ctx context.Context, resume string) iter.Seq2[Event, error] {
-	return followFeed(ctx, c, feed.Events, resume, func(e *feed.Entry) Event {
+	return c.ResumeTopic(ctx, "", resume)
+}
+
+// ResumeTopic is like [Client.ResumeEvents], but yields only the events whose topics begin with prefix. The replicas
+// leave out the others. The client asks one replica at a time for their signed answer, so a faulty one can delay an
+// event by a little over a second.
+func (c *Client) ResumeTopic(ctx context.Context, prefix, resume string) iter.Seq2[Event, error] {
+	return followFeed(ctx, c, feed.Selection{Kind: feed.Events, Prefix: prefix}, resume, func(e *feed.Entry) Event {
 		return Event{
 			Position: Position(e.Position), Resume: e.Resume().String(), Time: time.UnixMicro(e.TimeUS),
 			Topic: e.Topic, Data: e.Value, Omitted: omitted(e),
@@ -144,7 +151,7 @@ func (c *Client) cursorFor(ctx context.Context, resume string) (feed.Cursor, err
 
 // followFeed yields the entries of a feed, converted to T.
 func followFeed[T any](
-	ctx context.Context, c *Client, kind feed.Kind, resume string, convert func(*feed.Entry) T,
+	ctx context.Context, c *Client, wanted feed.Selection, resume string, convert func(*feed.Entry) T,
 ) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
@@ -154,7 +161,7 @@ func followFeed[T any](
 			return
 		}
 
-		for page, err := range c.feeds.Resume(ctx, kind, from) {
+		for page, err := range c.feeds.Select(ctx, wanted, from) {
 			if err == nil && page.Gap {
 				err = &GapError{First: page.From.Batch, Last: page.Next.Batch - 1}
 			}

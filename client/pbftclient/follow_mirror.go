@@ -46,13 +46,17 @@ type MirrorItem struct {
 }
 
 // Mirror returns an iterator that keeps a copy of the entries whose keys begin with prefix. It yields the current
-// entries, and then waits for every put and delete. If the client has a key, it needs [RightBackup].
+// entries, and then waits for every put and delete. If the client has a key, it needs [RightBackup], or for the
+// application kv, [RightQuery].
 //
 // The copy is exact at each [MirrorSynced], and only there, so apply the items between two of them in one transaction.
 // The first one includes every write that was answered before the iteration began. Pass the mark of the last one to
 // continue that copy, or "" if there is none. If the copy cannot be continued, because the history has been trimmed,
 // the cluster has been sealed, or the mark is that of another cluster or prefix, the iterator yields [MirrorReset] and
 // starts afresh.
+//
+// While only other keys change, a [MirrorSynced] for the latest batch arrives about once a second. To wait until the
+// copy reflects a write, wait for one whose Batch is at least that write's [Result.N].
 //
 // f+1 replicas confirm every entry and change, and that none is missing, unless Options.Keys is nil. The iterator
 // continues through restarts, view changes and changes of the members, and the caller may be arbitrarily slow. An error
@@ -85,8 +89,8 @@ func (c *Client) Mirror(ctx context.Context, prefix, mark string) iter.Seq2[Mirr
 }
 
 // Changes implements mirror.Source.
-func (s feedSource) Changes(ctx context.Context, from feed.Cursor) iter.Seq2[feed.Page, error] {
-	return s.c.feeds.Resume(ctx, feed.Changes, from)
+func (s feedSource) Changes(ctx context.Context, wanted feed.Selection, from feed.Cursor) iter.Seq2[feed.Page, error] {
+	return s.c.feeds.Select(ctx, wanted, from)
 }
 
 // Locate implements feed.Source.
@@ -96,6 +100,34 @@ func (s feedSource) Locate(ctx context.Context, c feed.Cursor) (feed.Standing, e
 		return 0, err
 	}
 	return signedanswer.DecodeStanding(answer.GetResult())
+}
+
+// newQuestion returns a question of a client that has confirmed the members itself, and so needs no proofs of them.
+func newQuestion(subject pbftv1.Subject, op []byte) *pbftv1.ProveRequest {
+	q := &pbftv1.ProveRequest{
+		Subject: subject, Op: op, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
+	}
+	rand.Read(q.GetNonce())
+	return q
+}
+
+// Prove implements feed.Prover.
+func (s feedSource) Prove(ctx context.Context, wanted feed.Selection, from feed.Cursor) (feed.Page, error) {
+	s.hold()
+	defer s.release()
+
+	subject := pbftv1.Subject_SUBJECT_CHANGES
+	if wanted.Kind == feed.Events {
+		subject = pbftv1.Subject_SUBJECT_EVENTS
+	}
+	q := newQuestion(subject, signedanswer.PageOp(from, wanted.Prefix))
+	q.Number = wanted.Awaited
+
+	proof, err := s.c.relay(ctx, request.NameOf(s.c.ID()), q, nil)
+	if err != nil {
+		return feed.Page{}, err
+	}
+	return signedanswer.DecodePage(proof.GetAnswer().GetResult(), from)
 }
 
 // oldReleaseAttempts is how often a question is asked although f+1 replicas do not know its subject. During an upgrade,
@@ -111,12 +143,7 @@ func (s feedSource) Ask(ctx context.Context, subject pbftv1.Subject, op []byte) 
 			return nil, err
 		}
 
-		// The client has confirmed the members itself, so it needs no proofs of them.
-		q := &pbftv1.ProveRequest{
-			Subject: subject, Op: op, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
-		}
-		rand.Read(q.GetNonce())
-		proof, err := c.relay(ctx, request.NameOf(c.ID()), q, nil)
+		proof, err := c.relay(ctx, request.NameOf(c.ID()), newQuestion(subject, op), nil)
 
 		message := status.Convert(err).Message()
 		switch {

@@ -39,12 +39,14 @@ func (s feedSource) Members(ctx context.Context) (feed.Members, error) {
 	}
 
 	reconnected, _ := c.voters.Reached(func(i int) (uint64, bool) { return uint64(c.conns[i].reopenedAt), true })
-	return feed.Members{Voters: c.voters, Epoch: c.epoch, Reconnected: reconnected, Recheck: c.arrived}, nil
+	return feed.Members{
+		Voters: c.voters, Epoch: c.epoch, Reconnected: reconnected, Keyed: c.o.Keys != nil, Recheck: c.arrived,
+	}, nil
 }
 
 // Stream implements feed.Source.
 func (s feedSource) Stream(
-	ctx context.Context, m feed.Members, replica int, kind feed.Kind, from feed.Position, take func(feed.Page) bool,
+	ctx context.Context, m feed.Members, replica int, wanted feed.Selection, from feed.Position, take func(feed.Page) bool,
 ) error {
 	link, err := s.link(m.Epoch, replica)
 	if err != nil {
@@ -54,8 +56,9 @@ func (s feedSource) Stream(
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := pbftv1.NewFollowServiceClient(link).Follow(ctx, wire.FollowRequest(kind, from, streamBytes),
-		grpc.MaxCallRecvMsgSize(wire.MaxPageMessage))
+	in := wire.FollowRequest(wanted.Kind, from, streamBytes)
+	in.Prefix = []byte(wanted.Prefix)
+	stream, err := pbftv1.NewFollowServiceClient(link).Follow(ctx, in, grpc.MaxCallRecvMsgSize(wire.MaxPageMessage))
 
 	for err == nil {
 		var raw wire.Raw
@@ -64,7 +67,9 @@ func (s feedSource) Stream(
 		if err == nil {
 			page, err = wire.ParsePage(raw.Data, from)
 		}
-		if err == nil && !take(page) {
+
+		// Replicas of release 0.8 ignore the prefix, and their pages have to agree with those of the others.
+		if err == nil && !take(page.WithPrefix(wanted.Kind, wanted.Prefix)) {
 			break
 		}
 		from = page.Next
@@ -91,7 +96,17 @@ func (s feedSource) link(epoch uint64, replica int) (grpc.ClientConnInterface, e
 	return k.grpc, nil
 }
 
-// release notes that a stream of pages has ended. Another one usually follows, so the client keeps its streams for now.
+// hold keeps the client's streams to all replicas until release is called. They show when there may have been a seal.
+func (s feedSource) hold() {
+	c := s.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.useAllStreams("a feed needs them")
+	c.streams.feeds++
+}
+
+// release notes that a call for pages has ended. Another one usually follows, so the client keeps its streams for now.
 func (s feedSource) release() {
 	c := s.c
 	c.mu.Lock()

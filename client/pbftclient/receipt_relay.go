@@ -7,6 +7,8 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,7 +18,9 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -128,10 +132,13 @@ func (c *Client) fetchProof(
 	}
 
 	// The wait for a feed's next page says nothing about the cluster's speed.
-	if _, isPage := signedanswer.Feeds[q.GetSubject()]; !isPage {
+	patience := c.proofHedge()
+	if _, isPage := signedanswer.Feeds[q.GetSubject()]; isPage {
+		patience += feed.QuietPeriod
+	} else {
 		ask = c.timeProofs(ask)
 	}
-	return firstProof(ctx, view, c.proofHedge(), ask)
+	return firstProof(ctx, view, &c.pace.laggards, patience, ask)
 }
 
 // outcomeIn returns the valid outcome that accompanies the receipt in a response, or nil.
@@ -175,13 +182,32 @@ func checkProof(trusted epochproof.Anchor, name string, q *pbftv1.ProveRequest, 
 	return err
 }
 
+// avoidFor is how long a replica is not asked first after another has overtaken it.
+const avoidFor = 30 * time.Second
+
+// laggards holds the time until which each replica is avoided, or nil. It is safe for concurrent use.
+type laggards [protocol.MaxReplicas]atomic.Pointer[time.Time]
+
+// pick returns a random voter that has not been late recently, if there is one.
+func (l *laggards) pick(voters []int) int {
+	prompt := slices.DeleteFunc(slices.Clone(voters), func(i int) bool {
+		until := l[i].Load()
+		return until != nil && time.Now().Before(*until)
+	})
+	if len(prompt) == 0 {
+		prompt = voters
+	}
+	return prompt[rand.N(len(prompt))]
+}
+
 // firstProof asks a random voter, and one more whenever a call has failed or patience has passed. It stops at the
 // first proof, or at a refusal that f+1 of them give.
 func firstProof(
-	ctx context.Context, view *clusterview.View, patience time.Duration, ask clusterview.Query[*pbftv1.ProveResponse],
+	ctx context.Context, view *clusterview.View, late *laggards, patience time.Duration,
+	ask clusterview.Query[*pbftv1.ProveResponse],
 ) (last *pbftv1.ProveResponse, err error) {
 	voters := view.Known.Anchor().Voters
-	first := voters[rand.N(len(voters))]
+	first := late.pick(voters)
 	turn := make(chan struct{}, len(voters))
 	hedge := time.NewTicker(patience)
 	defer hedge.Stop()
@@ -202,8 +228,13 @@ func firstProof(
 	var refusals quorum.Tally[codes.Code]
 	var reasons quorum.Tally[string]
 	code := codes.Unavailable
+	firstHeard := false
 	for a := range quorum.Poll(ctx, view.Voters(), inTurn) {
+		firstHeard = firstHeard || a.Replica == first
 		if a.Err == nil && a.Value.GetReceipt().GetTombstone() == nil {
+			if !firstHeard {
+				late[first].Store(new(time.Now().Add(avoidFor)))
+			}
 			return a.Value, nil
 		}
 

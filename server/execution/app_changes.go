@@ -36,6 +36,7 @@ type changeLog struct {
 	batch   notebook
 	written int // the size of the keys and values that it has written, if its changes are stored
 	past    recentPast
+	readers readerDates
 }
 
 // A version is the content of a key at some point.

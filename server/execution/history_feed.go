@@ -54,6 +54,7 @@ type pageBuilder struct {
 	feed.Page
 	engine *Engine
 	kind   feed.Kind
+	visit  func(key []byte) // visit, if it is set, gets the key or the topic of each entry, in place of the page.
 
 	batch feed.Stamp // batch is the stamp of the batch that is being added.
 	bytes int        // bytes is the total size of the page's entries.
@@ -180,6 +181,8 @@ func (b *pageBuilder) addOperations(batch *LogEntry, results *archive.Values) bo
 // addEntry adds an entry, unless it precedes the start of the page. It reports false if the page was already full.
 func (b *pageBuilder) addEntry(entry *feed.Entry) bool {
 	switch {
+	case b.visit != nil:
+		b.visit(feed.LabelOf(b.kind, entry))
 	case entry.Before(b.From):
 	case b.bytes >= feed.PageBytes && len(b.Entries) > 0:
 		return false

@@ -73,7 +73,6 @@ var policies = map[string]policy{
 	pbftv1.ClusterService_AttestHistory_FullMethodName:  {right: request.RightHistory},
 	pbftv1.BackupService_PrepareBackup_FullMethodName:   {right: request.RightBackup},
 	pbftv1.BackupService_ReadBackup_FullMethodName:      {right: request.RightBackup},
-	pbftv1.ClusterService_Mirror_FullMethodName:         {right: rightToMirror},
 
 	pbftv1.CompatService_Order_FullMethodName:             {unsigned: true, large: true},
 	pbftv1.CompatService_RequestViewChange_FullMethodName: {right: request.RightSubmit, large: true, acts: true},

@@ -54,7 +54,11 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 		return invalid("feed", "must be FEED_LOG, FEED_EVENTS, FEED_HEADS or FEED_CHANGES, got %d", kind)
 	}
 
-	q := feedQuery{kind: kind, from: feed.Cursor{Position: wire.PositionOf(in.GetFrom())}}
+	q := feedQuery{kind: kind, prefix: string(in.GetPrefix()), from: feed.Cursor{Position: wire.PositionOf(in.GetFrom())}}
+	if q.prefix != "" && filters[kind] == "" {
+		return invalid("prefix", "applies only to FEED_EVENTS and FEED_CHANGES")
+	}
+
 	var err error
 	if q.heartbeat, err = heartbeatOf(in.GetHeartbeatSeconds()); err != nil {
 		return err
@@ -65,7 +69,7 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 		}
 	}
 
-	if err := f.s.may(out.Context(), rightToFollow(kind)); err != nil {
+	if err := f.s.may(out.Context(), f.s.rightToFollow(kind)); err != nil {
 		return err
 	}
 
@@ -105,14 +109,14 @@ func heartbeatOf(seconds uint32) (time.Duration, error) {
 }
 
 // rightToFollow returns a set of rights, any one of which allows a caller to follow the feed.
-func rightToFollow(kind feed.Kind) request.Rights {
+func (s *Server) rightToFollow(kind feed.Kind) request.Rights {
 	switch kind {
 	case feed.Heads:
 		return anyRight
 	case feed.Events:
 		return request.RightEvents
 	case feed.Changes:
-		return rightToMirror
+		return s.rightToMirror()
 	default:
 		return request.RightHistory
 	}

@@ -24,6 +24,7 @@ import (
 // A feedQuery is what a follower has asked for.
 type feedQuery struct {
 	kind      feed.Kind
+	prefix    string
 	from      feed.Cursor
 	fromNow   bool
 	heartbeat time.Duration
@@ -69,10 +70,12 @@ func (f *followService) feedOutflow(q feedQuery, send func(*feed.Page) error) ou
 			}
 		}
 
-		return f.s.resume(ctx, q.kind, from, func(p *feed.Page) error {
+		// The backend limits the length of a prefix, so it may select too much.
+		wanted := feed.Selection{Kind: q.kind, Prefix: q.prefix[:min(len(q.prefix), signedanswer.MaxPrefix)]}
+		return f.s.resume(ctx, wanted, from, func(p *feed.Page) error {
 			return pass(p.Bytes(), func() error {
 				reached = p.Resume()
-				return send(p)
+				return send(new(p.WithPrefix(q.kind, q.prefix)))
 			})
 		})
 	}
@@ -83,21 +86,29 @@ func (f *followService) feedOutflow(q feedQuery, send func(*feed.Page) error) ou
 		}
 		return send(&feed.Page{From: reached.Position, Next: reached.Position, Stamp: reached.Stamp})
 	}
-	return outflow{right: rightToFollow(q.kind), produce: produce, heartbeat: q.heartbeat, beat: beat}
+	return outflow{right: f.s.rightToFollow(q.kind), produce: produce, heartbeat: q.heartbeat, beat: beat}
 }
 
-// resume is like the backend's Follow, for a cursor.
-func (s *Server) resume(ctx context.Context, kind feed.Kind, from feed.Cursor, send func(*feed.Page) error) error {
+// follow passes the selected part of a feed to send, or all of it if the backend cannot filter.
+func (s *Server) follow(ctx context.Context, part feed.Selection, at feed.Position, send func(*feed.Page) error) error {
+	if replica, ok := s.backend.(backend.Selector); ok {
+		return replica.Select(ctx, part, at, send)
+	}
+	return s.backend.Follow(ctx, part.Kind, at, send)
+}
+
+// resume is like follow for a cursor.
+func (s *Server) resume(ctx context.Context, part feed.Selection, from feed.Cursor, send func(*feed.Page) error) error {
 	if resumer, ok := s.standIn.(backend.Resumer); ok {
-		return resumer.Resume(ctx, kind, from, send)
+		return resumer.Resume(ctx, part, from, send)
 	}
 	if !from.Stamped() {
-		return s.backend.Follow(ctx, kind, from.Position, send)
+		return s.follow(ctx, part, from.Position, send)
 	}
 
 	// A replica stops for a seal or a restore, so it has to check a cursor only once.
 	answer, err := clusterSource{s}.Ask(ctx, pbftv1.Subject_SUBJECT_POSITION, []byte(from.String()))
-	if errors.Is(err, errCannotVouch) && kind == feed.Changes { // A mirror can simply start afresh.
+	if errors.Is(err, errCannotVouch) && part.Kind == feed.Changes { // A mirror can simply start afresh.
 		return feed.OtherHistory(from)
 	}
 	if err != nil {
@@ -116,7 +127,7 @@ func (s *Server) resume(ctx context.Context, kind feed.Kind, from feed.Cursor, s
 		}
 		from.Position = gap.Next
 	}
-	return s.backend.Follow(ctx, kind, from.Position, send)
+	return s.follow(ctx, part, from.Position, send)
 }
 
 // A clusterSource implements mirror.Source on behalf of a stream's caller, whose rights the stream checks.

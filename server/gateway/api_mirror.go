@@ -16,14 +16,27 @@ import (
 	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
-// rightToMirror is needed for entries and changes. They bypass the application's checks of its readers, as a backup
-// does.
-const rightToMirror = request.RightBackup
+// rightToMirror returns the rights, any one of which lets a caller have entries and changes. Those bypass the
+// application's checks of its readers, as a backup does, but kv has no such checks. Its readers must not see the
+// changes from before their grants, whose dates the replica takes from the audit trail.
+func (s *Server) rightToMirror() request.Rights {
+	replica, ok := s.backend.(backend.Selector)
+	if ok && replica.RunsKV() && s.config().RulesVersion >= rules.AuditSince {
+		return request.RightQuery | request.RightBackup
+	}
+	return request.RightBackup
+}
 
 // Mirror streams the entries under a prefix, and then their changes.
 func (a api) Mirror(in *pbftv1.MirrorRequest, out grpc.ServerStreamingServer[pbftv1.MirrorResponse]) error {
+	if err := a.may(out.Context(), a.rightToMirror()); err != nil {
+		return err
+	}
+
 	heartbeat, err := heartbeatOf(in.GetHeartbeatSeconds())
 	if err != nil {
 		return err
@@ -102,16 +115,16 @@ func (s *Server) mirrorOutflow(r mirror.Request, heartbeat time.Duration, send f
 		return cmp.Or(err, errEnoughSent)
 	}
 	return outflow{
-		right: rightToMirror, finite: r.Once, produce: produce,
+		right: s.rightToMirror(), finite: r.Once, produce: produce,
 		heartbeat: heartbeat, beat: func() error { return send(nil) },
 	}
 }
 
 // Changes implements mirror.Source.
-func (c clusterSource) Changes(ctx context.Context, from feed.Cursor) iter.Seq2[feed.Page, error] {
+func (c clusterSource) Changes(ctx context.Context, s feed.Selection, from feed.Cursor) iter.Seq2[feed.Page, error] {
 	return func(yield func(feed.Page, error) bool) {
 		errStopped := errors.New("the mirror has stopped following")
-		err := c.s.resume(ctx, feed.Changes, from, func(p *feed.Page) error {
+		err := c.s.resume(ctx, s, from, func(p *feed.Page) error {
 			if !yield(*p, nil) {
 				return errStopped
 			}

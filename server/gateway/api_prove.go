@@ -20,8 +20,6 @@ import (
 const (
 	// proofAttempts is how many times signatures are gathered. An attempt can race with a write or with a new epoch.
 	proofAttempts = 5
-	// pageWait is how long a question about the end of a feed waits for the next batch.
-	pageWait = 5 * time.Second
 )
 
 // Prove returns an answer or a receipt that enough replicas have signed.
@@ -116,12 +114,12 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 	case pbftv1.Subject_SUBJECT_KEY:
 		return s.mayAskKey(ctx, in)
 	case pbftv1.Subject_SUBJECT_LOG, pbftv1.Subject_SUBJECT_EVENTS, pbftv1.Subject_SUBJECT_CHANGES:
-		return s.may(ctx, rightToFollow(signedanswer.Feeds[in.GetSubject()]))
+		return s.may(ctx, s.rightToFollow(signedanswer.Feeds[in.GetSubject()]))
 	case pbftv1.Subject_SUBJECT_STATE:
 		if _, err := signedanswer.ParseStateQuery(in.GetOp()); err != nil {
 			return invalid("op", "%v", err)
 		}
-		return s.may(ctx, rightToMirror)
+		return s.may(ctx, s.rightToMirror())
 	case pbftv1.Subject_SUBJECT_POSITION:
 		if _, err := feed.ParseCursor(string(in.GetOp())); err != nil && len(in.GetOp()) > 0 {
 			return invalid("op", "%v", err)
@@ -155,14 +153,12 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 		}
 	}
 
-	wait := pageWait
 	var race readRace
+	var failure error
 	for attempt := 1; ; attempt++ {
-		// Only the first attempt waits long for a page, or the waits could add up to more than the deadline.
-		if err := s.findPageEnd(ctx, &question, wait); err != nil {
+		if err := s.findPageEnd(ctx, &question, failure); err != nil {
 			return nil, err
 		}
-		wait = readTimeout
 		if err := s.pinBatch(ctx, &question); err != nil {
 			return nil, err
 		}
@@ -174,6 +170,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 
 		patience := time.Duration(attempt) * readTimeout
 		draft, err := s.signing.gather(ctx, question, in.GetOwn(), patience+readTrips*s.backend.RoundTrip())
+		failure = err
 		raced := errors.Is(err, errNoAgreement)
 		if in.GetSubject() == pbftv1.Subject_SUBJECT_READ || asksForNow(&question) {
 			question.Batch = race.next(ctx, s.backend, raced, draft)
@@ -203,34 +200,6 @@ var errKeepsRacing = status.Errorf(codes.FailedPrecondition, "no quorum signed t
 	"%s: order the read instead", proofAttempts, keepsRacing)
 
 const keepsRacing = "probably because the value is being written"
-
-// findPageEnd waits for the page that q asks about, if any, and records its end in q, so that signers who are further
-// ahead sign the same page. If no page comes, the signers are left to say that there is nothing new.
-func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, wait time.Duration) error {
-	kind, isPage := signedanswer.Feeds[pbftv1.Subject(q.Subject)]
-	if !isPage {
-		return nil
-	}
-
-	query, err := signedanswer.ParsePageQuery(pbftv1.Subject(q.Subject), q.Op)
-	if err != nil {
-		return invalid("op", "%v", err)
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	defer context.AfterFunc(s.leaving, cancel)() // Otherwise every idle follower would hold up a graceful stop.
-
-	_ = s.backend.Follow(ctx, kind, query.From.Position, func(p *feed.Page) error { // Any failure recurs in the draft.
-		q.Batch = p.Next.Batch
-		q.Index = p.Next.Index
-		return errEnoughSent
-	})
-	if s.leaving.Err() != nil {
-		return errStopping
-	}
-	return nil
-}
 
 func asksForNow(q *message.FetchSignature) bool {
 	return pbftv1.Subject(q.Subject) == pbftv1.Subject_SUBJECT_POSITION && len(q.Op) == 0

@@ -50,7 +50,7 @@ func heartbeatIn(query url.Values) time.Duration {
 // serveFeed streams a feed as one JSON object per line.
 func (f *followService) serveFeed(w http.ResponseWriter, r *http.Request, kind feed.Kind) {
 	query := r.URL.Query()
-	q := feedQuery{kind: kind, heartbeat: heartbeatIn(query)}
+	q := feedQuery{kind: kind, prefix: query.Get(filters[kind]), heartbeat: heartbeatIn(query)}
 	if query.Has("from") {
 		if err := q.parseStart(query.Get("from")); err != nil {
 			writeError(w, invalid("from", "%v", err))
@@ -59,12 +59,11 @@ func (f *followService) serveFeed(w http.ResponseWriter, r *http.Request, kind f
 	}
 
 	out := newLineWriter(w)
-	prefix := query.Get(filters[kind])
 	f.serveLines(out, r, f.feedOutflow(q, func(p *feed.Page) error {
 		if isHeartbeat(p) {
 			return out.write(fmt.Appendf(nil, `{"heartbeat":true,"next":"%v","resume":"%v"}`+"\n", p.Next, p.Resume()))
 		}
-		return out.write(wire.AppendFeedLines(nil, kind, new(p.WithPrefix(kind, prefix))))
+		return out.write(wire.AppendFeedLines(nil, kind, p))
 	}))
 }
 

@@ -72,7 +72,7 @@ func TestAnIdleFollowerDoesNotHoldUpAStoppingReplica(t *testing.T) {
 
 		began := time.Now()
 		question := &message.FetchSignature{Subject: int32(pbftv1.Subject_SUBJECT_LOG), Op: []byte("7.0")}
-		err := s.findPageEnd(t.Context(), question, pageWait)
+		err := s.findPageEnd(t.Context(), question, nil)
 		if waited := time.Since(began); !errors.Is(err, errStopping) || waited != stopAt {
 			t.Errorf("the wait for a page ended after %v with the error %v, want %v and %v", waited, err, stopAt, errStopping)
 		}

@@ -32,6 +32,8 @@ type signing struct {
 	drafter backend.Drafter // drafter is nil unless the backend is a replica.
 	key     atomic.Pointer[crypto.Signer]
 	callers callRate
+	prompt  callRate // prompt paces the pages that are not held back.
+	signers signerRanking
 	peers   [protocol.MaxReplicas]*rate.Limiter
 	awaited sync.Map // awaited maps the peerQuestion of each open question to a chan peerSignature.
 
@@ -50,7 +52,7 @@ type peerSignature struct {
 }
 
 func newSigning(s *Server) *signing {
-	g := &signing{s: s, callers: newCallRate(maxProofs)}
+	g := &signing{s: s, callers: newCallRate(maxProofs), prompt: newPromptRate()}
 	g.drafter, _ = s.backend.(backend.Drafter)
 	for i := range g.peers {
 		g.peers[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs)
@@ -107,22 +109,52 @@ type poll struct {
 	asked    int // asked counts the replicas that were asked, including this one.
 	arriving chan peerSignature
 	heard    []peerSignature
+
+	began  time.Time
+	trip   time.Duration // trip is the round trip, if any peers have been chosen.
+	chosen quorum.Set    // chosen holds the peers that were asked in place of others, until they have signed in time.
+	spared []int         // spared holds those others, until they are asked too.
 }
 
-// ask opens a question and, unless own is set, sends it to the peers.
+// ask opens a question and, unless own is set, sends it to as many peers as should work on it.
 func (g *signing) ask(q *message.FetchSignature, own bool) *poll {
-	p := &poll{members: *g.s.members.Load(), asked: 1}
+	p := &poll{members: *g.s.members.Load(), asked: 1, began: time.Now()}
 	q.ID = rand.Uint64()
+
+	enough := len(p.members)
+	sparing := isCostly(q)
+	if sparing {
+		enough = protocol.WeakQuorum(len(p.members))
+		p.members = g.signers.order(p.members, g.s.index)
+		p.trip = g.s.backend.RoundTrip()
+	}
 
 	// The channel has room for one signature from each member and for this replica's own, so take never blocks.
 	p.arriving = make(chan peerSignature, len(p.members)+1)
 	for _, peer := range p.members {
 		g.awaited.Store(peerQuestion{peer: peer, id: q.ID}, p.arriving)
-		if !own && peer != g.s.index && g.s.send(peer, q) {
+		switch {
+		case own || peer == g.s.index:
+		case sparing && p.asked >= enough:
+			p.spared = append(p.spared, peer)
+		case g.s.send(peer, q):
 			p.asked++
+			if sparing {
+				p.chosen = p.chosen.With(peer)
+			}
 		}
 	}
 	return p
+}
+
+// askSpared sends a question to the peers that have not had it.
+func (g *signing) askSpared(p *poll, q *message.FetchSignature) {
+	for _, peer := range p.spared {
+		if g.s.send(peer, q) {
+			p.asked++
+		}
+	}
+	p.spared = nil
 }
 
 // finish closes a question in the background, once its signatures have been compared with d, which may be nil.
@@ -186,34 +218,61 @@ func (g *signing) gather(
 		needed = min(voters.Quorum(), request.KeyHolders(draft.Anchor.Keys).WitnessesWithNewcomer())
 	}
 
+	if err := g.collect(ctx, poll, &q, draft, needed, patience); err != nil {
+		return draft, fmt.Errorf("%w; try another replica", err)
+	}
+	return draft, nil
+}
+
+// collect adds the needed number of signatures to a draft that has just been made.
+func (g *signing) collect(
+	ctx context.Context, p *poll, q *message.FetchSignature, draft *backend.Draft, needed int, patience time.Duration,
+) error {
+	// The peers have had the same work to do as this replica.
+	expected := 2*time.Since(p.began) + p.trip
+	var hedge <-chan time.Time
+	if len(p.spared) > 0 {
+		hedge = time.After(expected + hedgeSlack - time.Since(p.began))
+	}
+	defer func() { g.signers.demote(p.chosen) }()
+
 	// The round trip may be longer than measured, so there is no hurry unless a second attempt could end differently.
 	late := time.After(patience + time.Second)
 	failure := errFewSigners
-	for open := poll.asked; needed > 0 && open >= needed; open-- {
+	voters := quorum.NewVoters(draft.Anchor.Voters...)
+	for needed > 0 {
+		if p.asked-len(p.heard) < needed {
+			g.askSpared(p, q)
+		}
+		if p.asked-len(p.heard) < needed {
+			return failure
+		}
+
 		select {
-		case m := <-poll.arriving:
-			poll.heard = append(poll.heard, m)
+		case m := <-p.arriving:
+			p.heard = append(p.heard, m)
 			switch {
 			case !voters.Has(m.peer) || m.Bytes == [crypto.SignatureSize]byte{}:
 				// The replica has no vote, or had no answer to sign. Neither is a disagreement.
 			case g.addSignature(draft, m):
 				needed--
+				if time.Since(p.began) <= expected+promptSlack {
+					p.chosen = p.chosen.Without(m.peer)
+				}
 			default:
 				// The voter may have answered from another state, in which case a second attempt could succeed.
 				late = time.After(patience)
 				failure = errNoAgreement
 			}
+		case <-hedge:
+			g.askSpared(p, q)
 		case <-late:
-			open = 0
+			return failure
 		case <-ctx.Done():
-			open = 0
+			return failure
 		}
 	}
-
-	if needed > 0 {
-		return draft, fmt.Errorf("%w; try another replica", failure)
-	}
-	return draft, nil
+	return nil
 }
 
 var errFewSigners = errors.New("too few replicas sign its answer: they are down, behind, or run an earlier release")

@@ -210,7 +210,7 @@ func (x *executor) run() {
 	pause := digestPause
 	answered := 0
 	worked := time.Now() // when the last task other than a query ended
-	x.feeds.advance(x.Engine.LastExecuted())
+	x.feeds.advance(x.Engine)
 
 	for now := worked; ; {
 		x.mu.Lock()
@@ -233,7 +233,7 @@ func (x *executor) run() {
 				x.r.waits.Executed(int(x.Engine.ExecutedRequests() - before))
 				x.lastBatch.Store(now.Sub(x.began).Microseconds())
 			}
-			x.feeds.advance(x.Engine.LastExecuted())
+			x.feeds.advance(x.Engine)
 
 			// The queue needs each task's duration in order to share out the time between batches and queries, and
 			// among the callers.

@@ -71,9 +71,9 @@ func TestAFollowerDoesNotWaitForAnotherNamesBacklog(t *testing.T) {
 	x.keyed, x.r.exec = true, x
 	for i := range uint64(100) {
 		(*env)(x.r).Resend(&consensus.Resend{Peer: 0, Group: request.GroupView{Client: []byte("mallory/1")}})
-		x.sharePage("mallory", feed.Events, feed.Position{Batch: 100 - i}, time.Time{})
+		x.sharePage("mallory", pageName{kind: feed.Events, from: feed.Position{Batch: 100 - i}}, time.Time{})
 	}
-	p := x.sharePage("alice", feed.Events, feed.Position{Batch: 1}, time.Time{}) // Mallory asked for it last.
+	p := x.sharePage("alice", pageName{kind: feed.Events, from: feed.First}, time.Time{}) // Mallory asked for it last.
 	x.queue.Next()
 	second, _ := x.queue.Next()
 	second.Do()

@@ -42,11 +42,12 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 		read.At = question.Batch - 1
 	}
 
-	// Listing entries takes long, so it is background work, like the pages of a feed.
+	// Listing entries takes long, so it is background work, whether the page is signed or streamed.
 	owner := question.Caller
-	if subject == pbftv1.Subject_SUBJECT_STATE {
+	if subject == pbftv1.Subject_SUBJECT_STATE || signedanswer.Feeds[subject] != 0 {
 		owner = bulkLane(owner)
 	}
+	b.watchForPeer(asker, question)
 
 	read.Answer = func(_ []byte, reached bool) {
 		// A read names a batch only so that the signers agree. If the writes have paused, they will agree without it.
@@ -124,7 +125,12 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 		if err != nil {
 			return err
 		}
-		b.setAnswer(draft, question, "", result)
+
+		var caller string
+		if dependsOnCaller(engine, question) {
+			caller = question.Caller
+		}
+		b.setAnswer(draft, question, caller, result)
 	}
 	return nil
 }

@@ -10,7 +10,9 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/internal/replica/watchlist"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -27,6 +29,8 @@ const (
 // feeds holds the state that a replica's followers share. The zero value is ready for use.
 type feeds struct {
 	audience audience
+	topics   watchlist.List
+	keys     watchlist.List
 
 	mu    sync.Mutex
 	head  uint64        // head is the last batch that has been executed. Only the executor changes it.
@@ -34,10 +38,24 @@ type feeds struct {
 	pages []*sharedPage // pages holds the most recently requested pages, oldest first.
 }
 
+// A pageName says which page a follower wants.
+type pageName struct {
+	kind   feed.Kind
+	prefix string
+	from   feed.Position
+	reader string // reader is the follower's name if the page depends on it.
+}
+
+func nameOfPage(reader string, s feed.Selection, from feed.Position) pageName {
+	if s.Kind != feed.Changes {
+		reader = ""
+	}
+	return pageName{kind: s.Kind, prefix: s.Prefix, from: from, reader: request.NameOf(reader)}
+}
+
 // A sharedPage is a page that one follower has requested from the executor, and that other followers may reuse.
 type sharedPage struct {
-	kind  feed.Kind
-	from  feed.Position
+	pageName
 	asked time.Time
 	names map[string]bool // names holds the names that have asked for it. It is guarded by feeds.mu.
 	once  sync.Once
@@ -49,10 +67,17 @@ type sharedPage struct {
 }
 
 // advance publishes the last executed batch. The executor calls it after every task.
-func (f *feeds) advance(n uint64) {
+func (f *feeds) advance(e *execution.Engine) {
 	// This is the only goroutine that writes head, so it may read it without the lock.
+	n := e.LastExecuted()
 	if n == f.head {
 		return
+	}
+
+	for _, kind := range []feed.Kind{feed.Events, feed.Changes} {
+		f.watched(kind).Advance(n, func(batch uint64, visit func(label []byte)) (feed.Era, bool) {
+			return execution.VisitLabels(e, kind, batch, visit)
+		})
 	}
 
 	f.mu.Lock()
@@ -84,7 +109,7 @@ func (f *feeds) reached(n uint64) (head uint64, moved <-chan struct{}) {
 //
 // Pages from before the follower's turn are not reused. After a pause, it would otherwise get all the small pages that
 // prompt followers have left behind.
-func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position, turn time.Time) *sharedPage {
+func (x *executor) sharePage(name string, wanted pageName, turn time.Time) *sharedPage {
 	f := &x.feeds
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,10 +117,10 @@ func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position, tu
 	now := time.Now()
 	f.pages = slices.DeleteFunc(f.pages, func(p *sharedPage) bool { return now.Sub(p.asked) > sharePagesFor })
 	i := slices.IndexFunc(f.pages, func(p *sharedPage) bool {
-		return p.kind == kind && p.from == from && !p.asked.Before(turn)
+		return p.pageName == wanted && !p.asked.Before(turn)
 	})
 	if i < 0 {
-		p := &sharedPage{kind: kind, from: from, asked: now, names: map[string]bool{}, done: make(chan struct{})}
+		p := &sharedPage{pageName: wanted, asked: now, names: map[string]bool{}, done: make(chan struct{})}
 		excess := max(len(f.pages)+1-maxSharedPages, 0)
 		f.pages = slices.Delete(f.pages, 0, excess)
 		f.pages = append(f.pages, p)
@@ -114,6 +139,11 @@ func (x *executor) sharePage(name string, kind feed.Kind, from feed.Position, tu
 
 // Follow passes the pages of a feed to send, until send fails or ctx ends.
 func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
+	return b.Select(ctx, feed.Selection{Kind: kind}, from, send)
+}
+
+// Select is like Follow for a part of a feed.
+func (b served) Select(ctx context.Context, s feed.Selection, from feed.Position, send func(*feed.Page) error) error {
 	name := backend.Caller(ctx)
 	audience := &b.exec.feeds.audience
 	audience.add(name, 1)
@@ -129,7 +159,7 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 			continue
 		}
 
-		shared, err := b.page(ctx, kind, from, head, turn)
+		shared, err := b.page(ctx, nameOfPage(name, s, from), head, turn)
 		if err != nil {
 			return err
 		}
@@ -151,19 +181,23 @@ func (b served) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 		if pause := time.Until(turn); pause > 0 && !wait.Sleep(ctx, pause) {
 			return ctx.Err()
 		}
+
+		if s.Prefix != "" {
+			quiet, cancel := context.WithTimeout(ctx, feed.QuietPeriod)
+			b.AwaitEntry(quiet, s, from)
+			cancel()
+		}
 	}
 }
 
-// page returns the page that starts at from. That position must not be beyond head, the last executed batch.
-func (b served) page(
-	ctx context.Context, kind feed.Kind, from feed.Position, head uint64, turn time.Time,
-) (*sharedPage, error) {
-	if kind == feed.Heads {
-		page := feed.Page{From: from, Next: feed.Position{Batch: head + 1}}
+// page returns a page, which must not start beyond head, the last executed batch.
+func (b served) page(ctx context.Context, wanted pageName, head uint64, turn time.Time) (*sharedPage, error) {
+	if wanted.kind == feed.Heads {
+		page := feed.Page{From: wanted.from, Next: feed.Position{Batch: head + 1}}
 		return &sharedPage{page: page, asked: time.Now(), last: true}, nil
 	}
 
-	p := b.exec.sharePage(backend.Caller(ctx), kind, from, turn)
+	p := b.exec.sharePage(backend.Caller(ctx), wanted, turn)
 	if p == nil {
 		return nil, errStopping
 	}
@@ -189,7 +223,7 @@ func (p *sharedPage) fill(x *executor) {
 				}
 			}
 
-			p.page, p.ok = x.r.seals.PageUpTo(e, p.kind, p.from, e.LastExecuted())
+			p.page, p.ok = x.longPage(p.pageName, e.LastExecuted())
 			p.last = p.page.Next.Batch > e.LastExecuted()
 		})
 	}

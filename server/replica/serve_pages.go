@@ -7,6 +7,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -44,11 +45,14 @@ func (b served) feedPage(e *execution.Engine, question *message.FetchSignature) 
 
 	// A page is cut only between batches, for the reason that signedanswer.EncodePage gives.
 	from := q.From.Position
-	last := e.LastExecuted()
+	wanted := nameOfPage(question.Caller, feed.Selection{Kind: kind, Prefix: q.Prefix}, from)
+	var page feed.Page
+	var ok bool
 	if question.Index == 0 && from.Batch < question.Batch {
-		last = question.Batch - 1
+		page, ok = b.exec.longPage(wanted, question.Batch-1)
+	} else {
+		page, ok = b.exec.plainPage(wanted, e.LastExecuted())
 	}
-	page, ok := b.seals.PageUpTo(e, kind, from, last)
 	if !ok {
 		page = feed.Page{From: from, Next: from}
 	}
@@ -69,7 +73,18 @@ func (b served) feedPage(e *execution.Engine, question *message.FetchSignature) 
 	case kind == feed.Changes && page.Gap: // Each signer lacks other changes, and a mirror ignores where they resume.
 		page = feed.GapAt(from)
 	}
-	return signedanswer.EncodeStamped(page.WithPrefix(kind, q.Prefix)), nil
+	return signedanswer.EncodeStamped(page), nil
+}
+
+// dependsOnCaller reports whether a question is about changes that its caller may not see. The answer is then a gap
+// that names the caller, or a faulty replica could have it signed for one client, and pass it to another.
+func dependsOnCaller(e *execution.Engine, q *message.FetchSignature) bool {
+	if pbftv1.Subject(q.Subject) != pbftv1.Subject_SUBJECT_CHANGES {
+		return false
+	}
+
+	query, _ := signedanswer.ParsePageQuery(pbftv1.Subject_SUBJECT_CHANGES, q.Op) // feedPage has checked it.
+	return query.From.Batch < execution.FirstVisibleChange(e, request.NameOf(q.Caller))
 }
 
 // statePage returns a page of the state after batch n.

@@ -14,8 +14,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -24,9 +26,12 @@ import (
 type pageLiar struct {
 	pbftv1.UnimplementedClusterServiceServer
 	pbftv1.UnimplementedConfigurationServiceServer
-	conn *grpc.ClientConn
+	conn   *grpc.ClientConn
+	index  int
+	signer crypto.Signer
 
 	changes, entries atomic.Int64 // These count the false pages.
+	omissions        atomic.Int64 // omissions counts the signed pages from which it has left out changes.
 
 	mu       sync.Mutex
 	random   *rand.Rand
@@ -45,6 +50,8 @@ func (l *pageLiar) start(t *testing.T, c *replicatest.Cluster, i int) string {
 	}
 
 	l.conn = c.Conn(i)
+	l.index = i
+	l.signer = crypto.NewSigner(key)
 	f := &front{
 		replica: pbftv1.NewClientServiceClient(l.conn), feeds: pbftv1.NewFollowServiceClient(l.conn),
 		lock: make(chan struct{}, 1), lies: frontLies{page: l.falsify},
@@ -75,7 +82,7 @@ func (l *pageLiar) falsify(p *pbftv1.FollowResponse) {
 	l.changes.Add(1)
 	first := p.GetEntries()[0]
 	last := p.GetEntries()[len(p.GetEntries())-1]
-	switch l.roll(6) {
+	switch l.roll(7) {
 	case 0:
 		first.Value = []byte("altered")
 	case 1:
@@ -87,6 +94,8 @@ func (l *pageLiar) falsify(p *pbftv1.FollowResponse) {
 		first.Op, last.Op = last.GetOp(), first.GetOp()
 	case 4:
 		p.Resume = "1.0@0123456789abcdef0123456789abcdef"
+	case 5:
+		p.Entries = nil
 	default:
 		p.Entries = nil
 		p.Gap = true
@@ -100,6 +109,10 @@ func (l *pageLiar) GetConfiguration(
 }
 
 func (l *pageLiar) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
+	if in.GetSubject() == pbftv1.Subject_SUBJECT_CHANGES && l.roll(3) > 0 {
+		return l.omit(ctx, in)
+	}
+
 	lie := l.roll(4)
 	asked := &pbftv1.ProveRequest{Subject: in.GetSubject(), Op: in.GetOp(), Nonce: in.GetNonce(), Own: lie == 0}
 	out, err := pbftv1.NewClusterServiceClient(l.conn).Prove(ctx, asked)
@@ -108,6 +121,9 @@ func (l *pageLiar) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.
 	}
 	if in.GetSubject() == pbftv1.Subject_SUBJECT_STATE {
 		l.entries.Add(1)
+	}
+	if in.GetSubject() == pbftv1.Subject_SUBJECT_CHANGES {
+		l.changes.Add(1)
 	}
 
 	l.mu.Lock()
@@ -125,5 +141,52 @@ func (l *pageLiar) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.
 		out.Answer = l.previous
 		l.previous = a
 	}
+	return out, nil
+}
+
+// omit answers a question about changes with a page that calls their stretch empty, or lacks the first of them. The
+// liar signs that page, and adds what the others have signed: the true page, or a truly empty one for another prefix.
+func (l *pageLiar) omit(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
+	replica := pbftv1.NewClusterServiceClient(l.conn)
+	q, err := signedanswer.ParsePageQuery(in.GetSubject(), in.GetOp())
+	if err != nil {
+		return nil, err
+	}
+	out, err := replica.Prove(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	page, err := signedanswer.DecodePage(out.GetAnswer().GetResult(), q.From)
+	if err != nil || len(page.Entries) == 0 {
+		return out, nil
+	}
+
+	a := out.GetAnswer()
+	switch l.roll(4) {
+	case 0:
+		page.Entries = page.Entries[1:]
+		a.Result = signedanswer.EncodeStamped(page)
+	case 1:
+		page.Entries = nil
+		a.Result = signedanswer.EncodeStamped(page)
+	default:
+		other := &pbftv1.ProveRequest{
+			Subject: in.GetSubject(), Op: signedanswer.PageOp(q.From, q.Prefix+"nothing/"), Nonce: in.GetNonce(),
+			Number: page.Next.Seen(),
+		}
+		if out, err = replica.Prove(ctx, other); err != nil {
+			return nil, err
+		}
+		a = out.GetAnswer()
+		if l.roll(2) == 0 {
+			a.Op = in.GetOp()
+		}
+	}
+
+	cluster := crypto.ClusterID(a.GetClusterId())
+	signature := l.signer.Sign(cluster, signedanswer.Tag, signedanswer.Dated(signedanswer.Statement(cluster, a), 1, 1))
+	own := &pbftv1.AnswerSignature{Replica: uint32(l.index), N: 1, TimeUs: 1, Signature: signature[:]}
+	a.Signatures = append([]*pbftv1.AnswerSignature{own, own}, a.GetSignatures()...)
+	l.omissions.Add(1)
 	return out, nil
 }

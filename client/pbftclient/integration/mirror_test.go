@@ -238,13 +238,10 @@ func (x *mirrorTrial) run() {
 	x.startWriter()
 	x.follow("after a restore", "other_cluster", nil)
 
-	// The client asks a random replica for each page of the state, so it may take a few copies to meet the liar.
-	for x.liar.entries.Load() < 3 && !x.t.Failed() {
+	// The client asks a random replica for each page, so it may take a few copies to meet the liar.
+	for min(x.liar.entries.Load(), x.liar.changes.Load(), x.liar.omissions.Load()/2) < 3 && !x.t.Failed() {
 		x.mark = ""
 		x.follow("in a further copy", "new", nil)
-	}
-	if x.liar.changes.Load() == 0 {
-		x.t.Error("the liar has sent no changes")
 	}
 }
 

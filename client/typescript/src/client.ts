@@ -167,11 +167,9 @@ export class Client {
    *
    * @throws OtherHistoryError if a restore or a seal has dropped batches that came before `from`, or that were yielded.
    */
-  async *events(options: FollowOptions & { topic?: string } = {}): AsyncGenerator<FeedEvent | Gap, void> {
-    const items = this.#iterate(options, (pager) => follow(pager, Subject.EVENTS, options.from ?? "1.0", toEvent));
-    for await (const item of items) {
-      if (item.type === "gap" || item.topic.startsWith(options.topic ?? "")) yield item;
-    }
+  events(options: FollowOptions & { topic?: string } = {}): AsyncGenerator<FeedEvent | Gap, void> {
+    const { from, topic } = options;
+    return this.#iterate(options, (pager) => follow(pager, Subject.EVENTS, from ?? "1.0", toEvent, topic ?? ""));
   }
 
   /** Like `events`, but yields the executed operations with their results. */
@@ -180,10 +178,12 @@ export class Client {
   }
 
   /**
-   * Yields the entries whose keys have a prefix, and then every change to them. This needs the right "backup".
+   * Yields the entries whose keys have a prefix, and then every change to them. This needs the right "backup" or, for
+   * kv, any right that allows reading.
    *
    * Apply the items to your copy in order. At each "synced", and only then, the copy equals the state after one batch.
-   * The first one reflects every write that was answered before the iteration began.
+   * The first one reflects every write that was answered before the iteration began. While only other keys change, one
+   * for the latest batch follows about once a second, so you can wait for the batch of your own write.
    *
    * To continue a stored copy, pass its last mark as `from`. A fresh copy begins with a "reset", which can also come
    * later, if the changes are no longer available or a restore or a seal has dropped some.

@@ -10,6 +10,10 @@ import type { Endpoint } from "./transport.js";
 
 /** How long a replica holds the question for a page while there is nothing new. */
 export const LONG_POLL = 5000;
+/** The same for a question about changes or a topic. */
+const QUIET_PERIOD = 1000;
+/** How long all events are fetched after a replica has refused to filter them. */
+const UNFILTERED_PERIOD = 30_000;
 /** Every replica that runs this version of the rules can stamp its pages. */
 const STAMPS_SINCE = 7;
 
@@ -17,9 +21,20 @@ const STAMPS_SINCE = 7;
 export type Run = <T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>;
 type Attempt<T> = (endpoint: Endpoint, signal: AbortSignal) => Promise<T>;
 
+function pageOp(position: string, prefix: Uint8Array): Uint8Array {
+  const [place = "", stamp = ""] = position.split("@");
+  return concat([toBytes(`${place}@${stamp} `), prefix]);
+}
+
+/** Reports whether the replica that was asked, or too many of its peers, may not have understood the question. */
+function mayBeTooOld(error: unknown): boolean {
+  return isRefusal(error, "INVALID_ARGUMENT") || isRefusal(error, "UNAVAILABLE");
+}
+
 /** Asks the questions of one iteration. */
 export class Pager {
   #slow: Endpoint | undefined;
+  #filtersFrom = 0;
 
   constructor(
     readonly cluster: Cluster,
@@ -37,27 +52,33 @@ export class Pager {
     return this.ask(Subject.POSITION, toBytes(resume), (result) => parsePage(result, true));
   }
 
-  /** Waits for the page that begins at a position. */
-  page(subject: number, position: string, suffix: Uint8Array = new Uint8Array()): Promise<Page> {
-    const { executed } = this.cluster;
-    const [place = "", stamp = ""] = position.split("@");
-    const changes = subject === Subject.CHANGES;
+  /** Waits for the changes at a position. Up to the batch `awaited`, a page is not held back for lack of any. */
+  changes(position: string, prefix: Uint8Array, awaited: number): Promise<Page> {
+    const op = pageOp(position, prefix);
+    const attempt: Attempt<Page> = async (endpoint, signal) =>
+      parsePage(await this.#askAt(endpoint, Subject.CHANGES, op, signal, awaited), true);
+    return this.#call(attempt, { declines: true, patience: QUIET_PERIOD + PATIENCE }, this.#lags());
+  }
+
+  /** Waits for the page of the log or the events that begins at a position. It may have other topics too. */
+  page(subject: number, position: string, topic = ""): Promise<Page> {
+    const whole: Attempt<Page> = (endpoint, signal) => this.#wholePageAt(endpoint, subject, position, signal);
+    if (topic === "" || performance.now() < this.#filtersFrom) {
+      return this.#call(whole, { declines: false, patience: LONG_POLL + PATIENCE }, this.#lags());
+    }
 
     const attempt: Attempt<Page> = async (endpoint, signal) => {
       try {
-        const op = concat([toBytes(`${place}@${stamp}`), suffix]);
-        return parsePage(await this.#askAt(endpoint, subject, op, signal), true);
+        return parsePage(await this.#askAt(endpoint, subject, pageOp(position, toBytes(topic)), signal), true);
       } catch (error) {
-        // Refusals are not signed, so they must not cost a stamp unless some replicas may really lack stamps.
-        const optional = !stamp && !changes && (this.cluster.config.rulesVersion ?? 0) < STAMPS_SINCE;
-        const refused = isRefusal(error, "INVALID_ARGUMENT") || isRefusal(error, "UNAVAILABLE");
-        if (!optional || !refused) throw error;
+        if (!mayBeTooOld(error)) throw error;
       }
-      return parsePage(await this.#askAt(endpoint, subject, toBytes(place), signal), false);
-    };
 
-    const policy = { declines: changes, patience: LONG_POLL + PATIENCE };
-    return this.#call(attempt, policy, (page) => page.next.batch <= executed);
+      const page = await whole(endpoint, signal);
+      this.#filtersFrom = performance.now() + UNFILTERED_PERIOD;
+      return page;
+    };
+    return this.#call(attempt, { declines: false, patience: QUIET_PERIOD + PATIENCE }, this.#lags());
   }
 
   /** Waits for a number of milliseconds, unless the iteration ends first. */
@@ -69,9 +90,27 @@ export class Pager {
     });
   }
 
-  async #askAt(endpoint: Endpoint, subject: number, op: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    await this.cluster.reconfirmAt(endpoint, signal);
-    const answer = await this.cluster.askAt(endpoint, newQuestion(subject, op), signal);
+  async #wholePageAt(endpoint: Endpoint, subject: number, position: string, signal: AbortSignal): Promise<Page> {
+    const [place = "", stamp = ""] = position.split("@");
+    try {
+      return parsePage(await this.#askAt(endpoint, subject, toBytes(`${place}@${stamp}`), signal), true);
+    } catch (error) {
+      // Refusals are not signed, so they must not cost a stamp unless some replicas may really lack stamps.
+      const optional = !stamp && (this.cluster.config.rulesVersion ?? 0) < STAMPS_SINCE;
+      if (!optional || !mayBeTooOld(error)) throw error;
+    }
+    return parsePage(await this.#askAt(endpoint, subject, toBytes(place), signal), false);
+  }
+
+  /** Returns a test for a page that ends before the last batch that is known now. */
+  #lags(): (page: Page) => boolean {
+    const { executed } = this.cluster;
+    return (page) => page.next.batch <= executed;
+  }
+
+  async #askAt(to: Endpoint, subject: number, op: Uint8Array, signal: AbortSignal, number = 0): Promise<Uint8Array> {
+    await this.cluster.reconfirmAt(to, signal);
+    const answer = await this.cluster.askAt(to, newQuestion(subject, op, number), signal);
     return answer.result;
   }
 
@@ -93,12 +132,13 @@ export class Pager {
   }
 }
 
-/** Yields the items of the log or of the events, a page at a time. */
+/** Yields the items of the log, or of the events whose topics begin with `topic`, a page at a time. */
 export async function* follow<T>(
   pager: Pager,
   subject: number,
   from: string,
   convert: (entry: RawEntry) => T,
+  topic = "",
 ): AsyncGenerator<(T | Gap)[], never> {
   let position = from === "now" ? resume((await pager.position()).next) : String(from);
   if (!/^\d+(\.\d+)?(@([0-9a-fA-F]{32})?)?$/.test(position)) {
@@ -108,7 +148,7 @@ export async function* follow<T>(
   }
 
   for (;;) {
-    const { state, next, entries } = await pager.page(subject, position);
+    const { state, next, entries } = await pager.page(subject, position, topic);
     if (state === PageState.OTHER_HISTORY) {
       throw new OtherHistoryError(
         `position ${position} belongs to another history: the cluster has been restored from a backup, ` +
@@ -119,7 +159,7 @@ export async function* follow<T>(
     if (state === PageState.IDLE) continue;
 
     const gap: Gap = { type: "gap", position: position.replace(/@.*/, ""), next: plain(next), resume: resume(next) };
-    yield state === PageState.GAP ? [gap] : entries.map(convert);
+    yield state === PageState.GAP ? [gap] : entries.filter((entry) => entry.topic.startsWith(topic)).map(convert);
     position = resume(next);
   }
 }

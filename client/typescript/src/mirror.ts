@@ -14,7 +14,7 @@ import { platform } from "./platform.js";
 const MAX_PREFIX = 1024;
 /** A page of entries that is not the last is normally much larger than this. */
 const SHORT_PAGE = 128 << 10;
-/** While only other keys change, a new mark is reported at most this often. */
+/** While only other keys change, a new mark is reported about this often. */
 const QUIET_INTERVAL = 1000;
 const FIRST_PAUSE = 100;
 const LONGEST_PAUSE = 5000;
@@ -169,9 +169,9 @@ class Copy {
     }
     if (at.batch >= this.#target.batch) yield [this.#synced(at)];
 
-    const suffix = concat([toBytes(" "), this.prefix]);
     for (;;) {
-      const page = await this.pager.page(Subject.CHANGES, resume(at), suffix);
+      const awaited = this.syncedAt === undefined ? this.#target.batch - 1 : 0;
+      const page = await this.pager.changes(resume(at), this.prefix, awaited);
       // Only the gap that a seal leaves has a stamp.
       if (page.state === PageState.GAP && page.next.stamp.some(Boolean)) throw new Restart("other_history");
       requireHistory(page.state);
@@ -181,10 +181,10 @@ class Copy {
       const idle = page.state === PageState.IDLE;
       const decisive = idle || page.next.batch >= this.#target.batch;
       if (this.syncedAt === undefined && decisive) await this.#confirm(this.#target);
-      if (idle) continue;
 
-      at = page.next;
-      yield this.#itemsOf(page);
+      // If there is nothing new, the last page's mark may not have been due then, and no later one will replace it.
+      if (!idle) at = page.next;
+      yield idle ? this.#markIfNew(at) : this.#itemsOf(page);
     }
   }
 
@@ -219,8 +219,12 @@ class Copy {
 
     // The mark of a quiet prefix must advance too, or the history would be trimmed beyond it.
     const due = this.syncedAt === undefined || performance.now() - this.syncedAt >= QUIET_INTERVAL;
-    if (due && next.index === 0 && next.batch >= this.#target.batch) items.push(this.#synced(next));
+    if (due) items.push(...this.#markIfNew(next));
     return items;
+  }
+
+  #markIfNew(at: Position): Synced[] {
+    return at.index === 0 && at.batch >= this.#target.batch ? [this.#synced(at)] : [];
   }
 
   /** Reports the end of the last batch with changes, if it is earlier than the given one. */

@@ -35,7 +35,7 @@ const (
 	Subject_SUBJECT_NUMBERS Subject = 2
 	// A page of the log, from the position in op, such as "12.3".
 	Subject_SUBJECT_LOG Subject = 3
-	// A page of events, from the position in op.
+	// A page of events, from the position in op. A stamped position may be followed by a space and a prefix of topics.
 	Subject_SUBJECT_EVENTS Subject = 4
 	// The receipt for a request of the client id in op.
 	Subject_SUBJECT_RECEIPT Subject = 5
@@ -119,7 +119,7 @@ type ProveRequest struct {
 	Subject Subject `protobuf:"varint,1,opt,name=subject,proto3,enum=pbft.v1.Subject" json:"subject,omitempty"`
 	// The operation, client id or position, at most 4 KiB.
 	Op []byte `protobuf:"bytes,2,opt,name=op,proto3" json:"op,omitempty"`
-	// The number of the request, for a receipt.
+	// The number of the request, for a receipt. For a page, a batch up to which it is not to be held back.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
 	// 16 random bytes, which show that the answer is newer than the question.
 	Nonce []byte `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`

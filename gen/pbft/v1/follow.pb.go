@@ -36,7 +36,8 @@ const (
 	// A feed without entries, which only reports progress: the "next" field of each response names
 	// the first batch that has not been executed. The caller may have any right.
 	Feed_FEED_HEADS Feed = 3
-	// The puts and deletes of the application's keys. The caller needs the backup right.
+	// The puts and deletes of the application's keys. The caller needs the backup right or, for kv,
+	// the query right.
 	Feed_FEED_CHANGES Feed = 4
 )
 
@@ -156,7 +157,11 @@ type FollowRequest struct {
 	// Replaces "from" with the "resume" field of an earlier response, or with "now" for new entries
 	// only. The call fails with OUT_OF_RANGE if a restore or a seal has dropped the batches that the
 	// follower has seen. Releases before 0.8 ignore this field.
-	Resume        string `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"`
+	Resume string `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"`
+	// Selects the events whose topics, or the changes whose keys, begin with these bytes. While there
+	// are none, a response that reports the progress arrives about once a second. Releases before 0.9
+	// ignore this field.
+	Prefix        []byte `protobuf:"bytes,6,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -224,6 +229,13 @@ func (x *FollowRequest) GetResume() string {
 		return x.Resume
 	}
 	return ""
+}
+
+func (x *FollowRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
 }
 
 // FollowResponse covers a range of positions. The range begins where the previous response ended,
@@ -435,14 +447,15 @@ const file_pbft_v1_follow_proto_rawDesc = "" +
 	"\x14pbft/v1/follow.proto\x12\apbft.v1\":\n" +
 	"\fFeedPosition\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\rR\x05index\"\xc3\x01\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\"\xdb\x01\n" +
 	"\rFollowRequest\x12!\n" +
 	"\x04feed\x18\x01 \x01(\x0e2\r.pbft.v1.FeedR\x04feed\x12)\n" +
 	"\x04from\x18\x02 \x01(\v2\x15.pbft.v1.FeedPositionR\x04from\x12\x1f\n" +
 	"\vlimit_bytes\x18\x03 \x01(\rR\n" +
 	"limitBytes\x12+\n" +
 	"\x11heartbeat_seconds\x18\x04 \x01(\rR\x10heartbeatSeconds\x12\x16\n" +
-	"\x06resume\x18\x05 \x01(\tR\x06resume\"\x93\x01\n" +
+	"\x06resume\x18\x05 \x01(\tR\x06resume\x12\x16\n" +
+	"\x06prefix\x18\x06 \x01(\fR\x06prefix\"\x93\x01\n" +
 	"\x0eFollowResponse\x12,\n" +
 	"\aentries\x18\x01 \x03(\v2\x12.pbft.v1.FeedEntryR\aentries\x12)\n" +
 	"\x04next\x18\x02 \x01(\v2\x15.pbft.v1.FeedPositionR\x04next\x12\x10\n" +

@@ -48,6 +48,7 @@ func (p *program) dumpCommand() *cobra.Command {
 		"ask only the replica with this `INDEX`, and trust its answer (default: compare all voters)")
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "at the end, keep printing new entries until interrupted")
 	cmd.Flags().BoolVar(&f.events, "events", false, "print the application's events instead of the requests")
+	cmd.Flags().StringVar(&f.topic, "topic", "", "with --events, print only those whose topics begin with `PREFIX`")
 	cmd.Flags().StringVar(&f.from, "from", "",
 		"start at this `POSITION`: a line's resume, 12, 12.3, or \"now\" for new entries only (default: the beginning)")
 	f.json = cli.JSONFlag(cmd)

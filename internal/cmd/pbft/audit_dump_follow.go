@@ -40,6 +40,7 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 	if f.from == fromNow {
 		from = feed.Cursor{Position: feed.Position{Batch: last + 1}}
 	}
+	wanted := feed.Selection{Kind: kind, Prefix: f.topic, Awaited: last}
 	if f.follow {
 		last = math.MaxUint64
 	}
@@ -49,7 +50,7 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 		return err
 	}
 	var lines []byte
-	for page, err := range feeds.Resume(ctx, kind, from) {
+	for page, err := range feeds.Select(ctx, wanted, from) {
 		if f.follow && ctx.Err() != nil {
 			return nil // An interrupt is the usual way to stop following.
 		}
@@ -118,13 +119,15 @@ const fromNow = feed.Now
 type dumpFlags struct {
 	replica        int
 	oneReplica     bool // oneReplica is set if --replica is given.
-	from           string
+	from, topic    string
 	follow, events bool
 	json           *bool
 }
 
 // printsLines reports whether the flags ask for a feed, which has one JSON object per line.
-func (f *dumpFlags) printsLines() bool { return f.follow || f.events || *f.json || f.from != "" }
+func (f *dumpFlags) printsLines() bool {
+	return f.follow || f.events || *f.json || f.from != "" || f.topic != ""
+}
 
 // feed returns the feed that the flags ask for, and the position at which to begin.
 func (f *dumpFlags) feed() (feed.Kind, feed.Cursor, error) {
@@ -136,6 +139,9 @@ func (f *dumpFlags) feed() (feed.Kind, feed.Cursor, error) {
 	if f.oneReplica {
 		return kind, from, cli.Misused(errors.New("--replica cannot be combined with --json, --follow, --events or " +
 			"--from; to get one replica's own account, use its route /v1/follow/log or /v1/follow/events"))
+	}
+	if f.topic != "" && !f.events {
+		return kind, from, cli.Misused(errors.New("--topic only applies together with --events"))
 	}
 	if f.from == fromNow && !f.follow {
 		return kind, from, cli.Misused(errors.New("--from now only applies together with --follow"))

@@ -17,7 +17,7 @@ import (
 const mirrorHelp = `mirror prints the entries whose keys begin with PREFIX, or all of them, as one JSON
 object per line. It works while others write. With --follow, it goes on to print every
 put and delete. f+1 replicas confirm each line, and that none is missing, provided that
-the replicas have keys. A key needs the right backup.
+the replicas have keys. A key needs the right backup or, for kv, query or submit.
 
 A line's "type" says what to do with a copy of the entries:
   reset    empty it, because a fresh copy follows; "reason" says why

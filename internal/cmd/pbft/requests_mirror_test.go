@@ -4,8 +4,11 @@ package pbft
 
 import (
 	"bufio"
+	"crypto/ed25519"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -14,10 +17,15 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -71,6 +79,7 @@ func (r *running) checkMirrors(t *testing.T, addr string) {
 	wantLines(t, r.want(t, exitOK, "mirror", "a/", "--from", mark), "synced")
 	wantLines(t, r.want(t, exitOK, "mirror", "b/", "--from", mark), "reset other_prefix, put b/1 v, synced")
 	r.wants(t, exitUsage, "is not a mark", "mirror", "--from", "12.0")
+	r.wants(t, exitUsage, "together with --events", "dump", "--topic", "a")
 
 	base := "http://" + addr
 	wantLines(t, string(sure(io.ReadAll(openStream(t, base+"/v1/mirror?prefix=a/&once=true", http.StatusOK)))), copied)
@@ -110,21 +119,135 @@ func TestAClusterWithoutKeysCanBeMirrored(t *testing.T) {
 	})
 }
 
-func TestMirroringNeedsTheRightToBackUp(t *testing.T) {
+// wantNoMirror checks that a key is refused a mirror for lack of a right, by the command and through a proxy.
+func (r *running) wantNoMirror(t *testing.T, key, right string) {
+	t.Helper()
+	missing := "the " + right + " right is missing"
+	r.wants(t, exitRefused, missing, "--key", key, "mirror")
+
+	proxy := "http://" + r.serveProxy(t, key)
+	for _, path := range []string{"/v1/mirror", "/v1/follow/changes"} {
+		answer := sure((&http.Client{Transport: testport.Transport()}).Get(proxy + path))
+		if body := string(sure(io.ReadAll(answer.Body))); !strings.Contains(body, missing) {
+			t.Errorf("%s gave %s, want the missing right", path, body)
+		}
+		_ = answer.Body.Close()
+	}
+}
+
+func TestWhoeverMayReadKVMayMirrorIt(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "state_machine: kv", "rules_version: 7")
-		r.checkMirrors(t, r.serveProxy(t, r.grantKey(t, "copier", "--rights", "backup,history")))
+		r.checkMirrors(t, r.serveProxy(t, r.grantKey(t, "copier", "--rights", "query,history")))
 
-		reader := r.grantKey(t, "reader", "--rights", "submit,query,history,events")
-		r.wants(t, exitRefused, "backup", "--key", reader, "mirror")
-		proxy := "http://" + r.serveProxy(t, reader)
-		for _, path := range []string{"/v1/mirror", "/v1/follow/changes"} {
-			answer := sure((&http.Client{Transport: testport.Transport()}).Get(proxy + path))
-			if body := string(sure(io.ReadAll(answer.Body))); !strings.Contains(body, "backup") {
-				t.Errorf("%s gave %s, want the missing right", path, body)
+		for _, right := range []string{"query", "submit", "backup"} {
+			key := r.grantKey(t, "with-"+right, "--rights", right)
+			wantLines(t, r.want(t, exitOK, "--key", key, "mirror", "a/"), "reset new, put a/2 v, synced")
+		}
+		r.wantNoMirror(t, r.grantKey(t, "auditor", "--rights", "history,events,metrics"), "query")
+	})
+}
+
+func TestMirroringAProgramNeedsTheRightToBackUp(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: program", "rules_version: 7")
+		r.wantNoMirror(t, r.grantKey(t, "reader", "--rights", "submit,query,history,events"), "backup")
+		wantLines(t, r.want(t, exitOK, "--key", r.grantKey(t, "copier", "--rights", "backup"), "mirror"), "reset new, synced")
+	})
+}
+
+func TestAMarkDoesNotShowAReaderTheValuesFromBeforeItsGrant(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: kv", "rules_version: 7")
+		r.grantKey(t, "reader", "--rights", "query")
+		r.want(t, exitOK, "revoke", "reader")
+		_, old := summarise(t, r.want(t, exitOK, "mirror", "a/"))
+		r.want(t, exitOK, "put", "a/1", "secret")
+		r.want(t, exitOK, "put", "a/1", "public")
+
+		reader := r.grantKey(t, "reader", "--rights", "query")
+		mark := wantLines(t, r.want(t, exitOK, "--key", reader, "mirror", "a/", "--from", old),
+			"reset trimmed, put a/1 public, synced")
+		auditor := r.grantKey(t, "auditor", "--rights", "query,history")
+		wantLines(t, r.want(t, exitOK, "--key", auditor, "mirror", "a/", "--from", old),
+			"put a/1 secret, put a/1 public, synced")
+
+		// The reader's own marks stay valid, also if its grant changes in other ways.
+		r.want(t, exitOK, "put", "a/2", "later")
+		r.want(t, exitOK, "grant", "reader", "--update", "--rights", "submit")
+		wantLines(t, r.want(t, exitOK, "--key", reader, "mirror", "a/", "--from", mark), "put a/2 later, synced")
+
+		// A replica's own word is no way round, whether it is streamed or signed.
+		key := sure(keys.ReadKey(reader))
+		conn := r.connAs(t, 0, key)
+		stream := sure(pbftv1.NewFollowServiceClient(conn).Follow(t.Context(), &pbftv1.FollowRequest{
+			Feed: pbftv1.Feed_FEED_CHANGES,
+		}))
+		page := sure(stream.Recv())
+		for page.GetGap() {
+			page = sure(stream.Recv())
+		}
+		if entries := page.GetEntries(); len(entries) != 1 || string(entries[0].GetValue()) != "later" {
+			t.Errorf("the reader's changes begin with %v", entries)
+		}
+
+		q := &pbftv1.ProveRequest{
+			Subject: pbftv1.Subject_SUBJECT_CHANGES, Op: []byte("1.0"), Nonce: make([]byte, 16), Own: true,
+		}
+		answer := sure(pbftv1.NewClusterServiceClient(conn).Prove(t.Context(), q)).GetAnswer()
+		if !sure(signedanswer.DecodePage(answer.GetResult(), feed.Cursor{})).Gap || answer.GetCaller() != "reader" {
+			t.Errorf("got %v, want a gap that names the reader", answer)
+		}
+	})
+}
+
+// connAs returns a connection to replica i that shows a client's key.
+func (r *running) connAs(t *testing.T, i int, key ed25519.PrivateKey) *grpc.ClientConn {
+	certificate := sure(keys.Certificate(key, "127.0.0.1"))
+	secured := &tls.Config{Certificates: []tls.Certificate{certificate}, InsecureSkipVerify: true}
+	conn := sure(grpc.NewClient("passthrough:///"+r.Addr(i),
+		grpc.WithTransportCredentials(credentials.NewTLS(secured)), grpc.WithContextDialer(testport.Dial)))
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+func TestAProxyDownloadsOnlyWhatItsMirrorsWant(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const mirrors, seconds = 40, 3 // These are more than can have streams of their own.
+		r := startSigned(t, "state_machine: kv", "rules_version: 7")
+		proxy := "http://" + r.serveProxy(t, r.grantKey(t, "reader", "--rights", "query"))
+		var streams []*bufio.Reader
+		for i := range mirrors {
+			stream := openStream(t, fmt.Sprintf("%s/v1/mirror?prefix=%d/", proxy, i), http.StatusOK)
+			wantLines(t, sure(stream.ReadString('\n'))+sure(stream.ReadString('\n')), "reset new, synced")
+			streams = append(streams, stream)
+		}
+
+		sent := func() (bytes int) {
+			for _, port := range r.ClientTraffic() {
+				bytes += port.Out
 			}
-			_ = answer.Body.Close()
+			return bytes
+		}
+		writer := r.AdminClient()
+		before := sent()
+		for range 10 * seconds {
+			sure(writer.Submit(t.Context(), []byte("put other "+strings.Repeat("x", 20_000))))
+			time.Sleep(time.Second / 10)
+		}
+		if got, most := sent()-before, mirrors*(seconds+1)*1000; got > most {
+			t.Errorf("the replicas have sent %d bytes, want at most %d", got, most)
+		}
+
+		sure(writer.Submit(t.Context(), []byte("put 7/key value")))
+		for line := ""; !strings.Contains(line, "put"); {
+			if line = sure(streams[7].ReadString('\n')); !strings.Contains(line, "synced") {
+				wantLines(t, line, "put 7/key value")
+			}
 		}
 	})
 }

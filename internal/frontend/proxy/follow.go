@@ -15,15 +15,15 @@ var _ backend.Resumer = (*proxy)(nil)
 // The entries keep the cluster's client ids. If the proxy's name were stripped, its client "web/alice" would be
 // indistinguishable from the holder of the name "alice".
 func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
-	return d.Resume(ctx, kind, feed.Cursor{Position: from}, send)
+	return d.Resume(ctx, feed.Selection{Kind: kind}, feed.Cursor{Position: from}, send)
 }
 
 // Resume implements backend.Resumer.
-func (d *proxy) Resume(ctx context.Context, kind feed.Kind, from feed.Cursor, send func(*feed.Page) error) error {
-	if kind == feed.Heads {
+func (d *proxy) Resume(ctx context.Context, s feed.Selection, from feed.Cursor, send func(*feed.Page) error) error {
+	if s.Kind == feed.Heads {
 		return d.followHeads(ctx, from, send)
 	}
-	for page, err := range private.Of(d.o.Client).Feeds().Resume(ctx, kind, from) {
+	for page, err := range private.Of(d.o.Client).Feeds().Select(ctx, s, from) {
 		if err != nil {
 			return explain(err)
 		}

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 )
@@ -35,6 +36,21 @@ const (
 	Put    = "put"
 	Delete = "delete"
 )
+
+// A Selection is the part of a feed that a follower wants.
+type Selection struct {
+	Kind   Kind
+	Prefix string // Prefix selects events by their topics, and changes by their keys.
+
+	// Awaited is an executed batch that the follower is waiting to reach, or 0. Up to there, no page is held back.
+	Awaited uint64
+}
+
+// QuietPeriod is how long a replica holds back a page that has none of the selected entries.
+const QuietPeriod = time.Second
+
+// IsNarrow reports whether the selection is one for which pages are held back, and which a hub gets in signed pages.
+func (s Selection) IsNarrow() bool { return s.Kind == Changes || s.Prefix != "" }
 
 // A Position is a place in a feed: a batch, and an index among that batch's entries.
 type Position struct {
@@ -112,6 +128,14 @@ func (e *Entry) Bytes() int {
 	return entryOverhead + len(e.Client) + len(e.Op) + len(e.Topic) + len(e.Value)
 }
 
+// LabelOf returns what a prefix selects: the key of a change, or the topic of an event.
+func LabelOf(kind Kind, e *Entry) []byte {
+	if kind == Changes {
+		return e.Op
+	}
+	return []byte(e.Topic)
+}
+
 // isEvent reports whether the entry is an event or a change. An operation always has a client.
 func (e *Entry) isEvent() bool { return e.Client == "" }
 
@@ -178,11 +202,7 @@ func (p Page) WithPrefix(kind Kind, prefix string) Page {
 	all := p.Entries
 	p.Entries = nil
 	for i := range all {
-		wanted := strings.HasPrefix(all[i].Topic, prefix)
-		if kind == Changes {
-			wanted = bytes.HasPrefix(all[i].Op, []byte(prefix))
-		}
-		if wanted {
+		if bytes.HasPrefix(LabelOf(kind, &all[i]), []byte(prefix)) {
 			p.Entries = append(p.Entries, all[i])
 		}
 	}

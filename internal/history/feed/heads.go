@@ -123,9 +123,10 @@ func (h *Hub) watchEpoch(w *headWatch) (again bool, err error) {
 // once.
 func (h *Hub) streamHeads(ctx context.Context, m Members) <-chan report {
 	reports := make(chan report, m.Voters.Len())
+	start := func() Position { return Position{} }
 	for replica := range m.Voters.All() {
 		h.start(func() {
-			keepStreaming(ctx, h.src, m, replica, Heads, func() Position { return Position{} }, func(r report) bool {
+			keepStreaming(ctx, h.src, m, replica, Selection{Kind: Heads}, start, func(r report) bool {
 				return wait.Send(ctx, reports, r) == nil
 			})
 		})

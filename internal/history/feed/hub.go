@@ -2,6 +2,7 @@ package feed
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"sync"
@@ -9,11 +10,14 @@ import (
 )
 
 const (
-	// maxRuns limits the runs of one hub. Each has a stream to every replica, and a connection carries at most 256
-	// streams.
+	// maxRuns limits the runs of one hub that have a stream to every replica. A connection carries at most 256 streams.
 	maxRuns = 32
+	// askingRunsPerVoter limits the runs that ask for signed pages, each of which has a call open at one of the voters.
+	askingRunsPerVoter = 128
 	// recentBytes is the size of the pages that a run keeps for those of its followers that are a little behind.
 	recentBytes = 2 << 20
+	// recentAskedBytes is the same for a run that asks for signed pages, of which there can be many more.
+	recentAskedBytes = 64 << 10
 	// crowdedPause is how long a follower waits if all runs are in use, and none of them is at its position.
 	crowdedPause = 50 * time.Millisecond
 )
@@ -25,6 +29,8 @@ const (
 // fetched that nobody is ready for. A follower that falls behind its run starts another, and rejoins the older run when
 // it has caught up.
 //
+// A follower of a narrow selection gets its pages by the cheapest route that works and has room; see follower.route.
+//
 // A Hub is safe for concurrent use. mu guards the list of runs and their fields, but is not held during a pull.
 type Hub struct {
 	ctx    context.Context //nolint:containedctx // the streams outlive the calls that open them
@@ -35,18 +41,36 @@ type Hub struct {
 	runs    []*run // runs is ordered by age, oldest first.
 	heads   *headWatch
 	term    term
+	mayAsk  int // mayAsk is the number of runs that may ask for signed pages.
 	streams sync.WaitGroup
 }
 
 // A run follows one feed from some position on.
 type run struct {
-	puller *puller
+	route  route
+	puller pageSource
 	recent []Page   // recent holds the last confirmed pages of this term, which are consecutive and stop at end.
 	bytes  int      // bytes is their total size.
 	end    Position // end is the first position that has not been confirmed.
 	users  int
 	pulled time.Time     // pulled is when the last pull ended.
 	busy   chan struct{} // busy is nil unless a follower is pulling, and is closed when that pull ends.
+}
+
+// A route says which entries a run gets, and how.
+type route struct {
+	kind   Kind
+	prefix string
+	asks   bool // asks is set if the run asks one replica at a time, instead of comparing streams from all of them.
+}
+
+// A pageSource gets the confirmed pages of a run. Only one goroutine at a time may use it.
+type pageSource interface {
+	// next waits for the next page. After an error, it may be called again.
+	next(ctx context.Context) (Page, error)
+	// term returns the term in which the last page was requested.
+	term() uint64
+	close()
 }
 
 // NewHub returns a hub that works until ctx ends. From then on, its followers end with the error closed.
@@ -82,8 +106,13 @@ func (h *Hub) Pages(ctx context.Context, kind Kind, from Position) iter.Seq2[Pag
 // Resume is like Pages for a cursor. Both end with ErrOtherHistory if the cluster has dropped or changed a batch that
 // the follower has seen.
 func (h *Hub) Resume(ctx context.Context, kind Kind, from Cursor) iter.Seq2[Page, error] {
+	return h.Select(ctx, Selection{Kind: kind}, from)
+}
+
+// Select is like Resume for a part of a feed.
+func (h *Hub) Select(ctx context.Context, s Selection, from Cursor) iter.Seq2[Page, error] {
 	return func(yield func(Page, error) bool) {
-		f := follower{hub: h, kind: kind, at: from.Start(), stamp: from.Stamp}
+		f := follower{hub: h, Selection: s, at: from.Start(), stamp: from.Stamp}
 		defer func() {
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -94,20 +123,22 @@ func (h *Hub) Resume(ctx context.Context, kind Kind, from Cursor) iter.Seq2[Page
 			if err == nil && page.Gap {
 				page.Next = f.skipGaps(ctx)
 			}
-			if !yield(page, err) || err != nil {
+			if !yield(page.WithPrefix(s.Kind, s.Prefix), err) || err != nil {
 				return
 			}
 		}
 	}
 }
 
-// A follower is the state of one call of Pages.
+// A follower is the state of one call of Select.
 type follower struct {
-	hub  *Hub
-	kind Kind
-	at   Position
-	due  Position // due is the last position that execution was found to have reached.
-	run  *run     // run is the run that served it last, or nil.
+	Selection
+	hub *Hub
+	at  Position
+	due Position // due is the last position that execution was found to have reached.
+	run *run     // run is the run that served it last, or nil.
+
+	asksFrom time.Time // asksFrom is when it may try signed pages again.
 
 	stamp   Stamp  // stamp completes at to a cursor.
 	located uint64 // located is the term in which that cursor was last found to be in the history, or 0.
@@ -140,10 +171,11 @@ func (f *follower) next(ctx context.Context) (Page, error) {
 		if err := ctx.Err(); err != nil {
 			return Page{}, err
 		}
-		r := h.runAt(f.kind, f.at)
-		early := r == nil && len(h.runs) >= maxRuns/2 && f.due != f.at
+		way := f.route()
+		r := h.runAt(way, f.at)
+		early := r == nil && !way.asks && h.count(false) >= maxRuns/2 && f.due != f.at
 		if r == nil && !early {
-			r = h.startRun(f.kind, f.at)
+			r = h.startRun(way, f)
 		}
 		f.join(r)
 		switch {
@@ -161,11 +193,52 @@ func (f *follower) next(ctx context.Context) (Page, error) {
 		case r.busy != nil:
 			h.await(ctx, r.busy, nil)
 		default:
-			if err := h.pull(ctx, r); err != nil {
+			if err := h.pull(ctx, r); err != nil && !f.fallsBack(err) {
 				return Page{}, err
 			}
 		}
 	}
+}
+
+// route returns the follower's way to its next page. Signed pages carry each entry only once. Streams carry it once
+// for each voter, but they also work without keys and across gaps. If there is no room for either, the follower shares
+// the streams of the whole feed, which any number of followers can do.
+func (f *follower) route() route {
+	h := f.hub
+	asking := route{kind: f.Kind, prefix: f.Prefix, asks: true}
+	streaming := route{kind: f.Kind, prefix: f.Prefix}
+	mayAsk := f.IsNarrow() && !time.Now().Before(f.asksFrom)
+
+	switch {
+	case mayAsk && (h.runAt(asking, f.at) != nil || h.count(true) < h.mayAsk):
+		return asking
+	case h.runAt(streaming, f.at) != nil || h.count(false) < maxRuns/2:
+		return streaming
+	}
+	return route{kind: f.Kind}
+}
+
+// fallsBack reports whether an error only means that the follower has to use streams for a while.
+func (f *follower) fallsBack(err error) bool {
+	if !errors.Is(err, errUnproved) {
+		return false
+	}
+
+	f.asksFrom = time.Now().Add(askAgainAfter)
+	if errors.Is(err, ErrOtherHistory) { // The run's cursor need not be this follower's.
+		f.located = 0
+	}
+	return true
+}
+
+// count returns the number of runs that ask for signed pages, or of those that do not.
+func (h *Hub) count(asks bool) (n int) {
+	for _, r := range h.runs {
+		if r.route.asks == asks {
+			n++
+		}
+	}
+	return n
 }
 
 // awaitDue releases the hub's mutex until execution has reached the follower's position. Followers that wait for
@@ -203,32 +276,49 @@ func (f *follower) join(r *run) {
 }
 
 // runAt returns the oldest run that has, or is about to get, the page at a position, or nil.
-func (h *Hub) runAt(kind Kind, at Position) *run {
+func (h *Hub) runAt(way route, at Position) *run {
 	for _, r := range h.runs {
-		if r.puller.kind == kind && (at == r.end || (len(r.recent) > 0 && at.Before(r.end) && !at.Before(r.recent[0].From))) {
+		if r.route == way && (at == r.end || (len(r.recent) > 0 && at.Before(r.end) && !at.Before(r.recent[0].From))) {
 			return r
 		}
 	}
 	return nil
 }
 
-// startRun starts a run at a position. It returns nil if there is no room for another run.
-func (h *Hub) startRun(kind Kind, at Position) *run {
+// startRun starts a run at a follower's position. It returns nil if there is no room for another run.
+func (h *Hub) startRun(way route, f *follower) *run {
+	r := &run{route: way, end: f.at}
+	selected := Selection{Kind: way.kind, Prefix: way.prefix, Awaited: f.Awaited}
+	switch {
+	case way.asks:
+		r.puller = &asker{hub: h, selected: selected, at: Cursor{Position: f.at, Stamp: f.stamp}}
+	case h.makeRoom():
+		r.puller = newPuller(h, selected, f.at)
+	default:
+		return nil
+	}
+
+	h.runs = append(h.runs, r)
+	return r
+}
+
+// makeRoom reports whether there is room for another run with streams, if need be in place of an idle one.
+func (h *Hub) makeRoom() bool {
+	if h.count(false) < maxRuns {
+		return true
+	}
+
 	var idlest *run
 	for _, r := range h.runs {
-		if r.busy == nil && (idlest == nil || r.pulled.Before(idlest.pulled)) {
+		idle := !r.route.asks && r.busy == nil
+		if idle && (idlest == nil || r.pulled.Before(idlest.pulled)) {
 			idlest = r
 		}
 	}
-	if len(h.runs) == maxRuns {
-		if idlest == nil {
-			return nil
-		}
+	if idlest != nil {
 		h.remove(idlest) // Its followers start another run when they next need one.
 	}
-	r := &run{puller: newPuller(h, kind, at), end: at}
-	h.runs = append(h.runs, r)
-	return r
+	return idlest != nil
 }
 
 // remove closes a run that is not being pulled.
@@ -264,7 +354,7 @@ func (h *Hub) pull(ctx context.Context, r *run) error {
 		return err
 	}
 
-	if r.puller.members.term != h.term.number {
+	if r.puller.term() != h.term.number {
 		h.remove(r) // Its followers start another run, and get the page again.
 		return nil
 	}
@@ -273,7 +363,7 @@ func (h *Hub) pull(ctx context.Context, r *run) error {
 	r.bytes += page.Bytes()
 	r.end = page.Next
 
-	for r.bytes > recentBytes && len(r.recent) > 1 {
+	for len(r.recent) > 1 && (r.bytes > recentBytes || (r.route.asks && r.bytes > recentAskedBytes)) {
 		r.bytes -= r.recent[0].Bytes()
 		r.recent[0] = Page{}
 		r.recent = r.recent[1:]

@@ -46,6 +46,10 @@ func (h *Hub) members(ctx context.Context) (Members, error) {
 		}
 	}
 
+	if _, proves := h.src.(Prover); proves && m.Keyed {
+		h.mayAsk = askingRunsPerVoter * m.Voters.Len()
+	}
+
 	m.term = h.term.number
 	return m, nil
 }
@@ -119,7 +123,7 @@ func (f *follower) nextInTerm(ctx context.Context, from Cursor) (Page, error) {
 // locate returns the standing of the follower's cursor. The replicas may never agree on what a seal has changed, but
 // they all report a gap in the changes before it. A mirror needs no more than that, so it does not wait for them.
 func (f *follower) locate(ctx context.Context, from Cursor) (Standing, error) {
-	if f.kind != Changes {
+	if f.Kind != Changes {
 		return f.hub.Locate(ctx, from)
 	}
 

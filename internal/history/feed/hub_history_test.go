@@ -55,12 +55,14 @@ func (s *sealable) Locate(_ context.Context, c Cursor) (Standing, error) {
 	return Foreign, nil
 }
 
-func (s *sealable) Stream(ctx context.Context, _ Members, _ int, kind Kind, at Position, take func(Page) bool) error {
+func (s *sealable) Stream(
+	ctx context.Context, _ Members, _ int, wanted Selection, at Position, take func(Page) bool,
+) error {
 	last := uint64(10)
 	if s.seals.Load() == 1 {
 		last = s.head
 	}
-	if kind == Heads {
+	if wanted.Kind == Heads {
 		at.Batch = last
 	}
 
@@ -154,7 +156,9 @@ func (*divided) Locate(ctx context.Context, _ Cursor) (Standing, error) {
 	return 0, ctx.Err()
 }
 
-func (*divided) Stream(ctx context.Context, _ Members, _ int, _ Kind, at Position, take func(Page) bool) error {
+func (*divided) Stream(
+	ctx context.Context, _ Members, _ int, _ Selection, at Position, take func(Page) bool,
+) error {
 	if at.Batch <= 10 {
 		take(Page{From: at, Next: Position{Batch: 11}, Gap: true})
 	}

@@ -32,8 +32,10 @@ func (*endless) Locate(context.Context, Cursor) (Standing, error) { return Withi
 
 func (*endless) Verdict(quorum.Voters, map[int]error) error { return nil }
 
-func (s *endless) Stream(ctx context.Context, _ Members, _ int, kind Kind, at Position, take func(Page) bool) error {
-	if kind == Heads {
+func (s *endless) Stream(
+	ctx context.Context, _ Members, _ int, wanted Selection, at Position, take func(Page) bool,
+) error {
+	if wanted.Kind == Heads {
 		take(Page{From: at, Next: Position{Batch: s.last + 1}})
 		<-ctx.Done()
 		return ctx.Err()

@@ -13,9 +13,9 @@ import (
 // stream, so flow control holds back a replica that is faster than the others, or than the follower. Only one
 // goroutine at a time may use a puller.
 type puller struct {
-	hub  *Hub
-	kind Kind
-	at   atomic.Pointer[Position] // at is the first position that has not been returned. The streams read it.
+	hub      *Hub
+	selected Selection
+	at       atomic.Pointer[Position] // at is the first position that has not been returned. The streams read it.
 
 	// These fields are replaced whenever the members change.
 	members  Members
@@ -29,11 +29,13 @@ type puller struct {
 	opened   time.Time // opened is when the streams were started.
 }
 
-func newPuller(h *Hub, kind Kind, from Position) *puller {
-	p := &puller{hub: h, kind: kind}
+func newPuller(h *Hub, s Selection, from Position) *puller {
+	p := &puller{hub: h, selected: s}
 	p.at.Store(&from)
 	return p
 }
+
+func (p *puller) term() uint64 { return p.members.term }
 
 // close ends the streams.
 func (p *puller) close() {
@@ -66,7 +68,7 @@ func (p *puller) open(m Members) {
 			return wait.Send(ctx, reports, r) == nil && (r.page == nil || receive(ctx, proceed))
 		}
 		p.hub.start(func() {
-			keepStreaming(ctx, p.hub.src, m, replica, p.kind, func() Position { return *p.at.Load() }, deliver)
+			keepStreaming(ctx, p.hub.src, m, replica, p.selected, func() Position { return *p.at.Load() }, deliver)
 		})
 	}
 }

@@ -31,7 +31,9 @@ func (scripted) Verdict(voters quorum.Voters, failures map[int]error) error {
 	return nil
 }
 
-func (s scripted) Stream(ctx context.Context, _ Members, replica int, _ Kind, at Position, take func(Page) bool) error {
+func (s scripted) Stream(
+	ctx context.Context, _ Members, replica int, _ Selection, at Position, take func(Page) bool,
+) error {
 	if err := s[replica](ctx, at, take); err != nil {
 		return err
 	}

@@ -16,14 +16,20 @@ type Source interface {
 	Members(ctx context.Context) (Members, error)
 	// Stream passes one replica's pages to take, from the given position on, until take returns false or the stream ends.
 	// The pages must be consecutive, and must have passed Page.Check. Stream returns io.EOF if the replica has ended the
-	// stream cleanly.
-	Stream(ctx context.Context, m Members, replica int, kind Kind, from Position, take func(Page) bool) error
+	// stream cleanly. The pages must have only the selected entries.
+	Stream(ctx context.Context, m Members, replica int, s Selection, from Position, take func(Page) bool) error
 	// Verdict returns an error if the latest failures of the replicas' streams show that retrying is useless.
 	Verdict(voters quorum.Voters, failures map[int]error) error
 	// Outvoted reports replicas whose pages contradict what f+1 others have confirmed.
 	Outvoted(m Members, replicas quorum.Set)
 	// Locate returns the standing of a stamped cursor, once enough replicas agree on it.
 	Locate(ctx context.Context, c Cursor) (Standing, error)
+}
+
+// A Prover is a Source that can also get a page from a single replica, which has had it signed by others.
+type Prover interface {
+	// Prove returns the page at a cursor. It ends where it begins if there is nothing new.
+	Prove(ctx context.Context, s Selection, from Cursor) (Page, error)
 }
 
 // Members describes the voters of one epoch.
@@ -33,6 +39,8 @@ type Members struct {
 	// Reconnected grows whenever f+1 voters have connected again. Every seal makes them do so, even one that uses the
 	// number of the epoch again because no survivor knew of it.
 	Reconnected uint64
+	// Keyed is set if the voters have keys, without which their signatures prove nothing.
+	Keyed bool
 	// Recheck is closed when the members may have changed, or a replica may have become reachable.
 	Recheck <-chan struct{}
 
@@ -59,7 +67,8 @@ type report struct {
 // keepStreaming passes one replica's pages and failures to deliver, and reopens its stream whenever it ends, until ctx
 // ends or deliver returns false. start returns the first position that is still of interest.
 func keepStreaming(
-	ctx context.Context, src Source, m Members, replica int, kind Kind, start func() Position, deliver func(report) bool,
+	ctx context.Context, src Source, m Members, replica int, s Selection, start func() Position,
+	deliver func(report) bool,
 ) {
 	var next Position
 	backoff := wait.Backoff{First: firstPause, Max: maxPause}
@@ -68,7 +77,7 @@ func keepStreaming(
 			next = wanted
 		}
 		from := next
-		err := src.Stream(ctx, m, replica, kind, from, func(p Page) bool {
+		err := src.Stream(ctx, m, replica, s, from, func(p Page) bool {
 			next = p.Next
 			return deliver(report{replica: replica, page: &p})
 		})

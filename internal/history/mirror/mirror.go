@@ -59,8 +59,8 @@ func (it *Item) Bytes() int {
 type Source interface {
 	// Ask returns the answer to a question of SUBJECT_POSITION, SUBJECT_STATE or SUBJECT_CHANGES.
 	Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error)
-	// Changes yields the pages of feed.Changes, as feed.Hub.Resume does.
-	Changes(ctx context.Context, from feed.Cursor) iter.Seq2[feed.Page, error]
+	// Changes yields the pages of a selection of feed.Changes, as feed.Hub.Select does.
+	Changes(ctx context.Context, s feed.Selection, from feed.Cursor) iter.Seq2[feed.Page, error]
 }
 
 // MayPass reports whether a Source should ask again after an error from ClusterService.Prove.
@@ -88,10 +88,6 @@ func Now(ctx context.Context, src Source) (now feed.Cursor, cluster []byte, err 
 	return page.Resume(), answer.GetClusterId(), err
 }
 
-// quietPeriod is the least time between two marks if the second follows no change. Such marks only keep the caller's
-// mark from dropping out of the history, and each of them costs the caller a write.
-const quietPeriod = time.Second
-
 // explainWait is how long a mirror waits to learn the reason for a gap.
 const explainWait = 10 * time.Second
 
@@ -113,6 +109,12 @@ type run struct {
 
 	marked   feed.Position // marked is that of the last Synced, or zero if the copy has had none.
 	markedAt time.Time
+
+	// open is the last change that was passed on, until its batch is complete.
+	open *feed.Entry
+	// postponed is a cursor that the copy has reached without a change, and whose Synced is not due yet. Such marks are
+	// at least feed.QuietPeriod apart, because each of them costs the caller a write.
+	postponed *feed.Cursor
 
 	items []Item // items holds what has not been sent, and bytes is its size.
 	bytes int
@@ -150,6 +152,8 @@ func Run(ctx context.Context, src Source, request Request, send func([]Item) err
 func (r *run) attempt(ctx context.Context, reason string) (err error) {
 	r.marked = feed.Position{}
 	r.fresh = false
+	r.open = nil
+	r.postponed = nil
 	if r.target, r.cluster, err = Now(ctx, r.src); err != nil {
 		return err
 	}
@@ -179,27 +183,25 @@ func (r *run) copyEntries(ctx context.Context, reason string) error {
 	r.bytes = 0
 
 	first := r.target
-	q := signedanswer.StateQuery{Prefix: r.prefix, Start: []byte(r.prefix)}
+	pages, stop := readAhead(ctx, func(ctx context.Context) iter.Seq2[signedanswer.StatePage, error] {
+		return r.statePages(ctx, first)
+	})
+	defer stop()
+
 	for {
-		q.After = r.target
-		answer, err := r.src.Ask(ctx, pbftv1.Subject_SUBJECT_STATE, q.Op())
-		if err != nil {
-			return err
-		}
-		page, err := signedanswer.DecodeState(answer.GetResult(), &q)
-		if err != nil {
-			return err
+		next := <-pages
+		if next.err != nil {
+			return next.err
 		}
 
-		for key, value := range page.Entries {
+		for key, value := range next.page.Entries {
 			if err := r.add(Item{Kind: Put, Key: key, Value: value}); err != nil {
 				return err
 			}
 		}
 
-		r.target = page.At
-		q.Start = page.Next
-		if page.Next == nil {
+		if next.page.Next == nil {
+			r.target = next.page.At
 			r.fresh = r.target.Position != first.Position
 			r.checked = first.Stamp.Era
 			return nil
@@ -207,28 +209,61 @@ func (r *run) copyEntries(ctx context.Context, reason string) error {
 	}
 }
 
+// statePages yields the pages of the entries, none of which is older than the one before, or than the given cursor.
+func (r *run) statePages(ctx context.Context, after feed.Cursor) iter.Seq2[signedanswer.StatePage, error] {
+	return func(yield func(signedanswer.StatePage, error) bool) {
+		q := signedanswer.StateQuery{After: after, Prefix: r.prefix, Start: []byte(r.prefix)}
+		for {
+			var page signedanswer.StatePage
+			answer, err := r.src.Ask(ctx, pbftv1.Subject_SUBJECT_STATE, q.Op())
+			if err == nil {
+				page, err = signedanswer.DecodeState(answer.GetResult(), &q)
+			}
+			if !yield(page, err) || page.Next == nil {
+				return
+			}
+
+			q.After = page.At
+			q.Start = page.Next
+		}
+	}
+}
+
 // follow passes on the changes from a cursor.
 func (r *run) follow(ctx context.Context, from feed.Cursor) error {
-	if err := r.flush(); err != nil {
-		return err
-	}
+	wanted := feed.Selection{Kind: feed.Changes, Prefix: r.prefix, Awaited: r.target.Seen()}
+	pages, stop := readAhead(ctx, func(ctx context.Context) iter.Seq2[feed.Page, error] {
+		return r.src.Changes(ctx, wanted, from)
+	})
+	defer stop()
 
-	var open *feed.Entry // open is the last change that was passed on, until its batch is complete.
-	for page, err := range r.src.Changes(ctx, from) {
-		if err == nil {
-			err = r.check(ctx, &page)
+	for {
+		if err := r.flush(); err != nil {
+			return err
 		}
-		if err == nil {
-			open, err = r.pass(page.WithPrefix(feed.Changes, r.prefix), open)
+
+		var due <-chan time.Time
+		if r.postponed != nil {
+			due = time.After(feed.QuietPeriod - time.Since(r.markedAt))
 		}
-		if err == nil {
-			err = r.flush()
+
+		var err error
+		select {
+		case next := <-pages:
+			err = next.err
+			if err == nil {
+				err = r.check(ctx, &next.page)
+			}
+			if err == nil {
+				err = r.pass(&next.page)
+			}
+		case <-due:
+			err = r.sync(*r.postponed)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return ctx.Err()
 }
 
 // check returns an error unless a page of changes continues the copy.
@@ -266,7 +301,7 @@ func (r *run) explainGap(ctx context.Context, at feed.Position) error {
 	defer cancel()
 
 	from := feed.Cursor{Position: at}
-	answer, err := r.src.Ask(ctx, pbftv1.Subject_SUBJECT_CHANGES, []byte(from.String()+" "+r.prefix))
+	answer, err := r.src.Ask(ctx, pbftv1.Subject_SUBJECT_CHANGES, signedanswer.PageOp(from, r.prefix))
 	if err != nil { // The copy starts afresh in any case, and any lasting error will recur.
 		return errTrimmed
 	}
@@ -278,21 +313,13 @@ func (r *run) explainGap(ctx context.Context, at feed.Position) error {
 	return errTrimmed
 }
 
-// pass adds the changes of a page, with a Synced after each of their batches. It returns the new value of open.
-func (r *run) pass(p feed.Page, open *feed.Entry) (*feed.Entry, error) {
-	reach := func(batch uint64) error {
-		if open == nil || open.Batch == batch {
-			return nil
-		}
-		end := feed.Cursor{Position: feed.Position{Batch: open.Batch + 1}, Stamp: open.Stamp()}
-		open = nil
-		return r.sync(end)
-	}
-
+// pass adds the changes of a page, with a Synced after each of their batches.
+func (r *run) pass(p *feed.Page) error {
+	r.postponed = nil
 	for i := range p.Entries {
 		change := &p.Entries[i]
-		if err := reach(change.Batch); err != nil {
-			return nil, err
+		if err := r.reach(change.Batch); err != nil {
+			return err
 		}
 
 		item := Item{Kind: Delete, Key: change.Op}
@@ -300,24 +327,38 @@ func (r *run) pass(p feed.Page, open *feed.Entry) (*feed.Entry, error) {
 			item = Item{Kind: Put, Key: change.Op, Value: change.Value}
 		}
 		if err := r.add(item); err != nil {
-			return nil, err
+			return err
 		}
-		open = change
+		r.open = change
 	}
 
-	if err := reach(p.Next.Batch); err != nil {
-		return nil, err
+	if err := r.reach(p.Next.Batch); err != nil || p.Next.Index > 0 {
+		return err
 	}
 
-	due := r.marked == feed.Position{} || time.Since(r.markedAt) >= quietPeriod
-	if p.Next.Index == 0 && due {
-		return nil, r.sync(p.Resume())
+	if r.marked == (feed.Position{}) || time.Since(r.markedAt) >= feed.QuietPeriod {
+		return r.sync(p.Resume())
 	}
-	return open, nil
+	if p.Next != r.marked {
+		r.postponed = new(p.Resume())
+	}
+	return nil
+}
+
+// reach adds the Synced for the last change, unless that belongs to the given batch.
+func (r *run) reach(batch uint64) error {
+	open := r.open
+	if open == nil || open.Batch == batch {
+		return nil
+	}
+
+	r.open = nil
+	return r.sync(feed.Cursor{Position: feed.Position{Batch: open.Batch + 1}, Stamp: open.Stamp()})
 }
 
 // sync adds a Synced for a cursor between two batches, unless it is too early or has one already.
 func (r *run) sync(at feed.Cursor) error {
+	r.postponed = nil
 	if at.Before(r.target.Position) || at.Position == r.marked {
 		return nil
 	}

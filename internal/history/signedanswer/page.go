@@ -22,17 +22,30 @@ const (
 // A PageQuery is the op of a question about a page of a feed.
 type PageQuery struct {
 	From    feed.Cursor
-	Prefix  string // Prefix selects changes.
+	Prefix  string // Prefix selects changes, or events.
 	Stamped bool   // Stamped is set if the page is to end with its stamp, which the libraries of release 0.7 refuse.
+}
+
+// PageOp returns the op of a question about the changes or the events with a prefix.
+func PageOp(from feed.Cursor, prefix string) []byte {
+	cursor := from.String()
+	if !from.Stamped() {
+		cursor += "@"
+	}
+	return []byte(cursor + " " + prefix)
 }
 
 // ParsePageQuery decodes the op of a question whose subject is one of Feeds.
 func ParsePageQuery(subject pbftv1.Subject, op []byte) (q PageQuery, err error) {
 	from := string(op)
-	q.Stamped = strings.Contains(from, "@")
-	if subject == pbftv1.Subject_SUBJECT_CHANGES {
-		from, q.Prefix, _ = strings.Cut(from, " ")
-		q.Stamped = true
+	cursor, prefix, _ := strings.Cut(from, " ")
+	changes := subject == pbftv1.Subject_SUBJECT_CHANGES
+	q.Stamped = changes || strings.Contains(from, "@")
+
+	// A topic follows only a cursor, because a plain position may be surrounded by spaces.
+	if changes || (subject == pbftv1.Subject_SUBJECT_EVENTS && strings.Contains(cursor, "@")) {
+		from = cursor
+		q.Prefix = prefix
 	}
 
 	if q.From, err = feed.ParseCursor(from); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/feed"
@@ -73,6 +74,10 @@ func EncodeState(at feed.Cursor, entries iter.Seq2[[]byte, []byte]) ([]byte, err
 			return nil, fmt.Errorf("too many keys begin with the same %d bytes, such as %.40q; shorten them", maxStart, key)
 		}
 
+		// A list of this size will probably fill a page. Growing it step by step would allocate five times as much.
+		if len(list) >= feed.PageBytes/32 && cap(list) < feed.PageBytes {
+			list = slices.Grow(list, feed.PageBytes)
+		}
 		list = crypto.AppendBytes(crypto.AppendBytes(list, key), value)
 		last = append(last[:0], key...)
 		count++

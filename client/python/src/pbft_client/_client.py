@@ -119,10 +119,7 @@ class _Base:
         return Pager(lambda: self._calls.cluster, _seconds(timeout))
 
     def _events(self, start: str, topic: str, timeout: float) -> Follower[Event]:
-        def pick(entry: RawEntry) -> Event | None:
-            return entry.event() if entry.topic.startswith(topic) else None
-
-        return Follower(self._pager(timeout), Subject.EVENTS, start, pick)
+        return Follower(self._pager(timeout), Subject.EVENTS, start, RawEntry.event, topic)
 
     def _log(self, start: str, timeout: float) -> Follower[LogEntry]:
         return Follower(self._pager(timeout), Subject.LOG, start, RawEntry.operation)
@@ -262,10 +259,13 @@ class Client(_Base):
     def mirror(
         self, prefix: str | bytes = "", start: str | None = None, *, timeout: float = math.inf
     ) -> Iterator[Reset | Put | Delete | Synced]:
-        """Yield the entries whose keys have a prefix, and then every change to them. This needs the right "backup".
+        """Yield the entries whose keys have a prefix, and then every change to them.
+
+        This needs the right "backup" or, for kv, any right that allows reading.
 
         Apply the items to your copy in order. At each Synced, and only then, the copy equals the state after one batch.
-        The first Synced reflects every write that was answered before the iteration began.
+        The first Synced reflects every write that was answered before the iteration began. While only other keys
+        change, one for the latest batch follows about once a second, so you can wait for the batch of your own write.
 
         To continue a stored copy, pass the mark of its last Synced as `start`. A fresh copy begins with a Reset, which
         can also come later, if the changes are no longer available or a restore or a seal has dropped some.

@@ -16,9 +16,25 @@ from ._feed import Gap, Page, PageState, RawEntry, parse_page
 from ._transport import Endpoint
 
 _LONG_POLL = 5  # How long a replica holds the question for a page while there is nothing new.
+_QUIET_PERIOD = 1  # The same for a question about changes or a topic.
+_UNFILTERED_PERIOD = 30  # How long all events are fetched after a replica has refused to filter them.
 _STAMPS_SINCE = 7  # Every replica that runs this version of the rules can stamp its pages.
 
 T = TypeVar("T")
+
+
+def _page_op(position: str, prefix: bytes) -> bytes:
+    plain, _, stamp = position.partition("@")
+    return f"{plain}@{stamp} ".encode() + prefix
+
+
+def _parse_stamped(result: bytes) -> Page:
+    return parse_page(result, True)
+
+
+def _may_be_too_old(error: RefusedError) -> bool:
+    """Report whether the replica that was asked, or too many of its peers, may not have understood the question."""
+    return error.code in ("INVALID_ARGUMENT", "UNAVAILABLE")
 
 
 class Pager:
@@ -28,6 +44,7 @@ class Pager:
         self.cluster = cluster
         self._timeout = timeout
         self._slow: Endpoint | None = None
+        self._filters_from = 0.0
 
     async def ask(
         self, subject: Subject, op: bytes, parse: Callable[[bytes], T], is_short: Callable[[T], bool] = lambda _: False
@@ -37,34 +54,59 @@ class Pager:
 
     async def position(self, resume: str = "") -> Page:
         """Ask whether a position is in the cluster's history. Without one, the page's next position is the present."""
-        return await self.ask(Subject.POSITION, resume.encode(), lambda result: parse_page(result, True))
+        return await self.ask(Subject.POSITION, resume.encode(), _parse_stamped)
 
-    async def page(self, subject: Subject, position: str, suffix: bytes = b"") -> Page:
-        """Wait for the page that begins at a position."""
-        cluster = self.cluster()
-        executed = cluster.executed
-        plain, _, stamp = position.partition("@")
+    async def changes(self, position: str, prefix: bytes, awaited: int) -> Page:
+        """Wait for the changes at a position. Up to the batch `awaited`, a page is not held back for lack of any."""
+
+        async def attempt(endpoint: Endpoint) -> Page:
+            return await self._ask_at(endpoint, Subject.CHANGES, _page_op(position, prefix), _parse_stamped, awaited)
+
+        return await self._call(attempt, self._lags(), _QUIET_PERIOD + PATIENCE, declines=True)
+
+    async def page(self, subject: Subject, position: str, topic: str = "") -> Page:
+        """Wait for the page of the log or the events that begins at a position. It may have other topics too."""
+        if not topic or time.monotonic() < self._filters_from:
+            return await self._call(
+                lambda to: self._whole_page_at(to, subject, position), self._lags(), _LONG_POLL + PATIENCE, False
+            )
 
         async def attempt(endpoint: Endpoint) -> Page:
             try:
-                op = f"{plain}@{stamp}".encode() + suffix
-                return await self._ask_at(endpoint, subject, op, lambda result: parse_page(result, True))
+                op = _page_op(position, topic.encode(errors="replace"))
+                return await self._ask_at(endpoint, subject, op, _parse_stamped)
             except RefusedError as error:
-                # Refusals are not signed, so they must not cost a stamp unless some replicas may really lack stamps.
-                optional = not stamp and subject != Subject.CHANGES and cluster.config.rules_version < _STAMPS_SINCE
-                if not optional or error.code not in ("INVALID_ARGUMENT", "UNAVAILABLE"):
+                if not _may_be_too_old(error):
                     raise
-            return await self._ask_at(endpoint, subject, plain.encode(), lambda result: parse_page(result, False))
 
-        def is_short(page: Page) -> bool:
-            return page.next.batch <= executed
+            page = await self._whole_page_at(endpoint, subject, position)
+            self._filters_from = time.monotonic() + _UNFILTERED_PERIOD
+            return page
 
-        return await self._call(attempt, is_short, _LONG_POLL + PATIENCE, declines=subject == Subject.CHANGES)
+        return await self._call(attempt, self._lags(), _QUIET_PERIOD + PATIENCE, declines=False)
 
-    async def _ask_at(self, endpoint: Endpoint, subject: Subject, op: bytes, parse: Callable[[bytes], T]) -> T:
+    async def _whole_page_at(self, endpoint: Endpoint, subject: Subject, position: str) -> Page:
+        plain, _, stamp = position.partition("@")
+        try:
+            return await self._ask_at(endpoint, subject, f"{plain}@{stamp}".encode(), _parse_stamped)
+        except RefusedError as error:
+            # Refusals are not signed, so they must not cost a stamp unless some replicas may really lack stamps.
+            optional = not stamp and self.cluster().config.rules_version < _STAMPS_SINCE
+            if not optional or not _may_be_too_old(error):
+                raise
+        return await self._ask_at(endpoint, subject, plain.encode(), lambda result: parse_page(result, False))
+
+    def _lags(self) -> Callable[[Page], bool]:
+        """Return a test for a page that ends before the last batch that is known now."""
+        executed = self.cluster().executed
+        return lambda page: page.next.batch <= executed
+
+    async def _ask_at(
+        self, endpoint: Endpoint, subject: Subject, op: bytes, parse: Callable[[bytes], T], number: int = 0
+    ) -> T:
         cluster = self.cluster()
         await cluster.reconfirm_at(endpoint)
-        answer = await cluster.ask_at(endpoint, Question(subject, op))
+        answer = await cluster.ask_at(endpoint, Question(subject, op, number))
         return parse(answer.result)
 
     async def _call(
@@ -103,13 +145,16 @@ async def next_items(source: Source[T]) -> list[T] | None:
 
 
 class Follower(Generic[T]):
-    """Follows the log or the events. The function `pick` converts an entry, or returns None to skip it."""
+    """Follows the log, or the events whose topics begin with `topic`."""
 
-    def __init__(self, pager: Pager, subject: Subject, start: str, pick: Callable[[RawEntry], T | None]) -> None:
+    def __init__(
+        self, pager: Pager, subject: Subject, start: str, convert: Callable[[RawEntry], T], topic: str = ""
+    ) -> None:
         self.pager = pager
         self._subject = subject
         self._position = start
-        self._pick = pick
+        self._convert = convert
+        self._topic = topic
 
     async def step(self) -> list[T | Gap]:
         if self._position == "now":
@@ -120,7 +165,7 @@ class Follower(Generic[T]):
             got = printable(repr(position))
             raise ConfigError(f'a position must look like "12.3", or be "now" or the resume of an item, got {got}')
 
-        page = await self.pager.page(self._subject, position)
+        page = await self.pager.page(self._subject, position, self._topic)
         if page.state == PageState.OTHER_HISTORY:
             raise OtherHistoryError(
                 f"position {position} belongs to another history: the cluster has been restored from a backup, "
@@ -133,7 +178,7 @@ class Follower(Generic[T]):
         self._position = page.next.resume
         if page.state == PageState.GAP:
             return [Gap(position.partition("@")[0], page.next.plain, page.next.resume)]
-        return [item for item in map(self._pick, page.entries) if item is not None]
+        return [self._convert(entry) for entry in page.entries if entry.topic.startswith(self._topic)]
 
 
 class AsyncFeed(Generic[T]):

@@ -20,7 +20,7 @@ from ._follow import Pager
 
 _MAX_PREFIX = 1024
 _SHORT_PAGE = 128 << 10  # A page of entries that is not the last is normally much larger than this.
-_QUIET_INTERVAL = 1.0  # While only other keys change, a new mark is reported at most this often.
+_QUIET_INTERVAL = 1.0  # While only other keys change, a new mark is reported about this often.
 _FIRST_PAUSE = 0.1
 _LONGEST_PAUSE = 5.0
 
@@ -194,7 +194,8 @@ class Mirror:
             opening = []
 
     async def _follow(self) -> list[Item]:
-        page = await self.pager.page(Subject.CHANGES, self._at.resume, b" " + self._prefix)
+        awaited = self._target.batch - 1 if self._synced_at is None else 0
+        page = await self.pager.changes(self._at.resume, self._prefix, awaited)
         if page.state == PageState.GAP and any(page.next.stamp):  # Only the gap that a seal leaves has a stamp.
             raise _Restart("other_history")
         _require_history(page.state)
@@ -204,8 +205,8 @@ class Mirror:
         idle = page.state == PageState.IDLE
         if self._synced_at is None and (idle or page.next.batch >= self._target.batch):
             await self._confirm(self._target)
-        if idle:
-            return []
+        if idle:  # The last page's mark may not have been due then, and no later one will replace it.
+            return self._mark_if_new(self._at)
 
         self._at = page.next
         return self._items_of(page)
@@ -220,9 +221,10 @@ class Mirror:
 
         # The mark of a quiet prefix must advance too, or the history would be trimmed beyond it.
         due = self._synced_at is None or time.monotonic() - self._synced_at >= _QUIET_INTERVAL
-        if due and page.next.offset == 0 and page.next.batch >= self._target.batch:
-            items.append(self._synced(page.next))
-        return items
+        return items + self._mark_if_new(page.next) if due else items
+
+    def _mark_if_new(self, at: Position) -> list[Item]:
+        return [self._synced(at)] if at.offset == 0 and at.batch >= self._target.batch else []
 
     def _finish_before(self, batch: int) -> list[Synced]:
         """Report the end of the last batch with changes, if it is earlier than the given one."""

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 
 import { unique } from "../support/programs.js";
+import { Relay } from "../support/relay.js";
 import { balance, openAccount, ORDERED_READ, type Scenarios } from "../support/scenario.js";
 
 export const calls: Scenarios = {
@@ -91,5 +92,29 @@ export const calls: Scenarios = {
     const waiting = program.events(1, { from: transfer.next });
     await program.close();
     assert.deepEqual(await waiting, []);
+  },
+
+  async "the replicas filter a topic, unless they are too old for that"(open, _cluster, t) {
+    const writer = await open();
+    const [a, b] = [await openAccount(writer), await openAccount(writer)];
+    const from = await writer.position();
+    await writer.submit(`deposit ${a} 5`);
+    await writer.submit(`transfer ${a} ${b} 2`);
+
+    for (const old of [false, true]) {
+      const relay = await Relay.start(t);
+      let received = "";
+      relay.otherwise = async (call, forward) => {
+        if (call.subject !== "SUBJECT_EVENTS") return forward(call);
+        if (old && atob(call.op).includes(" ")) return { code: "INVALID_ARGUMENT" };
+        const reply = await forward(call);
+        received += atob(reply.answer?.result ?? "");
+        return reply;
+      };
+
+      const [event] = await (await open({ urls: [relay.url] })).events(1, { from, topic: "trans" });
+      assert.equal(event?.text, `${a} ${b} 2`);
+      assert.equal(received.includes("deposit"), old);
+    }
   },
 };

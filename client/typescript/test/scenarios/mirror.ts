@@ -24,8 +24,8 @@ class Truth {
   }
 
   /** Stores a value, or deletes the key. */
-  async write(name: string, value?: string): Promise<void> {
-    const key = this.prefix + name;
+  async write(name: string, value?: string, prefix = this.prefix): Promise<void> {
+    const key = prefix + name;
     const { batch } = await this.writer.submit(value ? `put ${key} ${value}` : `delete ${key}`, { check: true });
     this.#writes.push({ batch, key, value });
   }
@@ -42,6 +42,7 @@ class Truth {
   after(batch: number): Map<string, string> {
     const state = new Map<string, string>();
     for (const { key, value } of this.#writes.filter((write) => write.batch <= batch)) {
+      if (!key.startsWith(this.prefix)) continue;
       if (value) state.set(key, value);
       else state.delete(key);
     }
@@ -237,11 +238,56 @@ export const mirrors: Scenarios = {
     await assert.rejects((await open({ urls: [relay.url] })).mirror(""), { code: refusal.code, message: /no index/ });
   },
 
-  async "a mirror needs the right to take backups"(open, cluster) {
-    const name = unique().replace("/", "-");
-    await cluster.pbft("grant", name, "--key-file", `${name}.pem`, "--rights", "submit,history,events");
-    const program = await open({ key: cluster.path(`${name}.pem`), clientId: name });
-    await assert.rejects(program.mirror(""), { name: "RefusedError", code: "PERMISSION_DENIED", message: /backup/ });
+  async "a mirror of kv needs a right to read, and shows nothing from before its grant"(open, cluster) {
+    const truth = new Truth(await open());
+    const copy = new Copy(truth);
+    await copy.update(truth.writer);
+    await truth.write("key", "secret");
+    await truth.write("key", "public");
+
+    const openWith = async (rights: string) => {
+      const name = unique().replace("/", "-");
+      await cluster.pbft("grant", name, "--key-file", `${name}.pem`, "--rights", rights);
+      return open({ key: cluster.path(`${name}.pem`), clientId: name });
+    };
+    const auditor = await openWith("history,events");
+    await assert.rejects(auditor.mirror(""), { name: "RefusedError", code: "PERMISSION_DENIED", message: /query/ });
+
+    const reader = await openWith("query");
+    assert.deepEqual(await copy.update(reader), ["trimmed"]);
+    await truth.write("key", "later");
+    assert.deepEqual(await copy.update(reader), []);
+  },
+
+  async "a quiet mirror asks about once a second, and reaches a write that changed nothing"(open, _cluster, t) {
+    const truth = new Truth(await open());
+    const relay = await Relay.start(t);
+    const program = await open({ urls: [relay.url] });
+    const questions = () => relay.calls.filter((call) => isAbout(call, "CHANGES")).length;
+    await truth.write("key", "1");
+
+    const began = performance.now();
+    const until = truth.batch + 30;
+    const live = program.mirror(truth.prefix, { until });
+    await eventually(() => assert.ok(questions() > 0));
+    while (truth.batch < until) await truth.write("key", "1", `${unique()}/`);
+    assert.deepEqual(new Copy(truth).apply(await live), ["new"]);
+    assert.ok(questions() <= 3 + (performance.now() - began) / 1000, `${questions()} questions`);
+  },
+
+  async "a mirror reaches the last batch although the replicas do not hold its questions"(open, _cluster, t) {
+    const truth = new Truth(await open());
+    await truth.write("key", "1");
+
+    // Replicas of release 0.8 answer after every batch, as these do if the caller says that it is waiting.
+    const relay = await Relay.start(t);
+    relay.otherwise = async (call, forward) =>
+      forward(isAbout(call, "CHANGES") ? { ...call, token: "", number: Number.MAX_SAFE_INTEGER } : call);
+    const until = truth.batch + 3;
+    const live = (await open({ urls: [relay.url] })).mirror(truth.prefix, { until });
+    await eventually(() => assert.ok(relay.calls.some((call) => isAbout(call, "CHANGES"))));
+    while (truth.batch < until) await truth.write("key", "1", `${unique()}/`);
+    assert.deepEqual(new Copy(truth).apply(await live), ["new"]);
   },
 };
 
