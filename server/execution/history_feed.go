@@ -2,11 +2,13 @@ package execution
 
 import (
 	"bytes"
+	"iter"
 
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // maxPageRead limits the bytes of bodies and outputs that are read for one page, however few entries they yield. A
@@ -95,7 +97,9 @@ func (b *pageBuilder) addOutputs(batch *LogEntry) bool {
 	case b.kind == feed.Events:
 		return b.admits(events.Failed) && b.addEvents(batch, &events)
 	case b.needsBodies():
-		return b.admits(results.Failed) && (b.Gap || b.addOperations(batch, &results))
+		// Only the events say which keys have expired.
+		lacksExpiries := events.Failed && b.engine.cfg.RulesVersion >= rules.KVAtomicSince
+		return b.admits(results.Failed || lacksExpiries) && (b.Gap || b.addDerivedChanges(batch, &events, &results))
 	default:
 		changes, known := changesOf(outputs)
 		return b.admits(!known) && b.addChanges(batch, changes)
@@ -140,42 +144,72 @@ func (b *pageBuilder) addChanges(batch *LogEntry, changes []byte) bool {
 	return true
 }
 
-// addOperations adds the operations that a batch has executed or, for the changes of kv, what they have written.
+// addOperations adds the operations that a batch has executed.
 func (b *pageBuilder) addOperations(batch *LogEntry, results *archive.Values) bool {
-	var r request.Request
-	outcomes := batch.outcomes
-	index := uint32(0)
-	for i := 0; batch.batch != nil && i < len(batch.batch.Groups); i++ {
-		g := &batch.batch.Groups[i]
-		client := string(g.Client)
-		for cur := g.Cursor(); cur.Next(&r); outcomes = outcomes[1:] {
-			if outcomes[0] != executedOK || r.Kind != request.KindOperation {
-				continue
-			}
-
-			entry := feed.Entry{
-				Position: feed.Position{Batch: batch.Header.N, Index: index},
-				Client:   client, Number: r.Number, Op: r.Op,
-			}
-
-			// The results can only be read in sequence, so this includes those that precede the start of the page.
-			entry.Value, entry.Size, entry.Digest = results.Value()
-			entry.NoResult = results.Failed
-			if b.kind == feed.Changes {
-				verb, key, value := kvop.ChangeOf(entry.Op, entry.Value)
-				if verb == "" {
-					continue
-				}
-				entry = feed.Entry{Position: entry.Position, Topic: string(verb), Op: key, Value: value}
-			}
-
-			if !b.addEntry(&entry) {
-				return false
-			}
-			index++
+	for entry := range operationsOf(batch, results) {
+		if !b.addEntry(entry) {
+			return false
 		}
 	}
 	return true
+}
+
+// addDerivedChanges adds the changes of kv: first the expiries, and then what the operations have written.
+func (b *pageBuilder) addDerivedChanges(batch *LogEntry, events, results *archive.Values) bool {
+	position := feed.Position{Batch: batch.Header.N}
+	add := func(change kvop.Change) bool {
+		entry := feed.Entry{Position: position, Topic: string(change.Verb), Op: change.Key, Value: change.Value}
+		position.Index++
+		return b.addEntry(&entry)
+	}
+
+	for len(events.Rest) > 0 {
+		topic := events.Bytes()
+		key, _, _ := events.Value()
+		if string(topic) == kvop.ExpiredTopic && !add(kvop.Change{Verb: kvop.Delete, Key: key}) {
+			return false
+		}
+	}
+
+	var changes []kvop.Change
+	for entry := range operationsOf(batch, results) {
+		changes = kvop.AppendChanges(changes[:0], entry.Op, entry.Value)
+		for _, change := range changes {
+			if !add(change) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// operationsOf yields the operations that a batch has executed, as entries of the log. It reuses the entry. The results
+// can only be read in sequence, so it always begins with the first operation.
+func operationsOf(batch *LogEntry, results *archive.Values) iter.Seq[*feed.Entry] {
+	return func(yield func(*feed.Entry) bool) {
+		var r request.Request
+		var entry feed.Entry
+		outcomes := batch.outcomes
+		position := feed.Position{Batch: batch.Header.N}
+
+		for i := 0; batch.batch != nil && i < len(batch.batch.Groups); i++ {
+			g := &batch.batch.Groups[i]
+			client := string(g.Client)
+			for cur := g.Cursor(); cur.Next(&r); outcomes = outcomes[1:] {
+				if outcomes[0] != executedOK || r.Kind != request.KindOperation {
+					continue
+				}
+
+				entry = feed.Entry{Position: position, Client: client, Number: r.Number, Op: r.Op}
+				entry.Value, entry.Size, entry.Digest = results.Value()
+				entry.NoResult = results.Failed
+				if !yield(&entry) {
+					return
+				}
+				position.Index++
+			}
+		}
+	}
 }
 
 // addEntry adds an entry, unless it precedes the start of the page. It reports false if the page was already full.

@@ -2,26 +2,71 @@ package kvop
 
 import "bytes"
 
-var okJSON = OK.Append(nil)
+// ExpiredTopic is the topic of the event that announces an expiry, whose data is the key. A timer is no part of the
+// history, but this event is, so every change of the store follows from the certified history.
+//
+// Within a batch, a key's expiry always precedes its writes, because a write first deletes an entry that is overdue.
+const ExpiredTopic = "expired"
 
-// ChangeOf returns what an operation in either form has done to the store, given its result. The verb is Put, Delete,
-// or empty if it has written nothing. The slices may point into op.
-func ChangeOf(op, result []byte) (verb Verb, key, value []byte) {
-	var o Op
-	switch {
-	case string(result) == string(OK) && IsWrite(op) && !IsJSON(op):
-		o = parseText(op)
-	case bytes.Equal(result, okJSON) && IsJSON(op):
-		o, _ = Parse(op) // An operation that has succeeded is valid.
+// A Change is a write that an operation has made.
+type Change struct {
+	Verb       Verb // Verb is Put or Delete.
+	Key, Value []byte
+}
+
+var okBegin = OK.begin(nil)
+
+// AppendChanges appends the writes that an operation in either form has made, given its result. Their slices may point
+// into both.
+func AppendChanges(changes []Change, op, result []byte) []Change {
+	if string(result) == string(OK) && !IsJSON(op) && IsWrite(op) {
+		o := parseText(op)
+		return o.appendChange(changes, nil)
+	}
+	if !bytes.HasPrefix(result, okBegin) || !IsJSON(op) {
+		return changes
 	}
 
+	// An operation that has succeeded is valid, and means the same under all later rules.
+	o, _ := Parse(op)
+	if !o.Writes() {
+		return changes
+	}
+
+	s := scanner{in: result, at: len(okBegin)}
+	if o.Verb != Atomic {
+		s.take(`,"value":`)
+		return o.appendChange(changes, s.returned())
+	}
+
+	s.take(`,"values":[`)
+	for i := range o.Steps {
+		changes = o.Steps[i].appendChange(changes, s.returned())
+		s.take(",")
+	}
+	return changes
+}
+
+// returned reads a value in a result, or returns nil if there is none.
+func (s *scanner) returned() []byte {
+	if s.take("null") {
+		return nil
+	}
+	value, _ := s.data()
+	return value
+}
+
+// appendChange appends the write, if any, of an operation or a step that has succeeded with the given value.
+func (o *Op) appendChange(changes []Change, returned []byte) []Change {
 	switch o.Verb {
 	case Put, CAS:
-		return Put, o.Key, o.Value
+		return append(changes, Change{Verb: Put, Key: o.Key, Value: o.Value})
+	case Add:
+		return append(changes, Change{Verb: Put, Key: o.Key, Value: returned})
 	case Delete:
-		return Delete, o.Key, nil
+		return append(changes, Change{Verb: Delete, Key: o.Key})
 	default:
-		return "", nil, nil
+		return changes
 	}
 }
 

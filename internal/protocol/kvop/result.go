@@ -2,6 +2,7 @@ package kvop
 
 import (
 	"encoding/base64"
+	"fmt"
 	"iter"
 	"slices"
 	"strconv"
@@ -12,11 +13,12 @@ import (
 // with ERROR, which is how clients recognise it.
 type Status string
 
-// The statuses, which are the same as in the text form.
+// The statuses. The text form has the first three too.
 const (
 	OK       Status = "OK"
 	NotFound Status = "NOT_FOUND"
 	Mismatch Status = "MISMATCH"
+	BelowMin Status = "BELOW_MIN"
 )
 
 // ListNeedsJSON is the result of a list in the text form whose page has a key with a space. That key would be taken for
@@ -34,6 +36,35 @@ func (s Status) Append(b []byte) []byte { return append(s.begin(b), '}') }
 func (s Status) AppendWith(b, value []byte) []byte {
 	b = appendField(s.begin(b), "value", value)
 	return append(b, '}')
+}
+
+// AppendPlace appends the result of an Atomic that has failed at the condition or the step with the given index. It is
+// short enough for the record of an idempotency key.
+func (s Status) AppendPlace(b []byte, index int) []byte {
+	field := `,"step":`
+	if s == Mismatch {
+		field = `,"condition":`
+	}
+	return append(s.begin(b), field+strconv.Itoa(index)+"}"...)
+}
+
+// valuesBegin is the beginning of the result of an Atomic that has succeeded.
+const valuesBegin = `{"status":"OK","values":[`
+
+// AppendValues appends the result of an Atomic that has succeeded. A step without a value has nil.
+func AppendValues(b []byte, values [][]byte) []byte {
+	b = append(b, valuesBegin...)
+	for i, value := range values {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		if value == nil {
+			b = append(b, "null"...)
+		} else {
+			b = appendData(b, value)
+		}
+	}
+	return append(b, "]}"...)
 }
 
 func (s Status) begin(b []byte) []byte { return append(b, `{"status":"`+s+`"`...) }
@@ -59,6 +90,31 @@ func AppendPage(b []byte, keys iter.Seq[[]byte], limit int) []byte {
 	}
 
 	return append(b, `],"more":`+strconv.FormatBool(more)+`}`...)
+}
+
+// AppendEntries is like AppendPage, but adds the value of each key. A page has at least one entry, however large.
+func AppendEntries(b []byte, keys iter.Seq[[]byte], limit int, get func(key []byte) ([]byte, bool)) []byte {
+	var listed, values []byte
+	count := 0
+	more := false
+	for key := range keys {
+		value, _ := get(key)
+		fits := len(listed)+len(values)+len(key)+len(value) <= maxPageBytes
+		if count == limit || (count > 0 && !fits) {
+			more = true
+			break
+		}
+
+		if count > 0 {
+			listed = append(listed, ',')
+			values = append(values, ',')
+		}
+		listed = appendData(listed, key)
+		values = appendData(values, value)
+		count++
+	}
+
+	return fmt.Appendf(OK.begin(b), `,"keys":[%s],"values":[%s],"more":%t}`, listed, values, more)
 }
 
 func appendField(b []byte, name string, data []byte) []byte {
@@ -101,16 +157,25 @@ type Result struct {
 	Status Status `json:"status"`
 	Value  Data   `json:"value"`
 	Keys   []Data `json:"keys"`
+	Values []Data `json:"values"`
 	More   bool   `json:"more"`
+
+	Condition int `json:"condition"`
+	Step      int `json:"step"`
 }
 
-// Data is a key or a value in a Result.
+// Data is a key or a value in a Result. It is nil only if it is absent.
 type Data []byte
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (d *Data) UnmarshalJSON(in []byte) error {
 	s := scanner{in: in}
+	if s.take("null") {
+		*d = nil
+		return nil
+	}
+
 	data, err := s.data()
-	*d = slices.Clone(data)
+	*d = append(Data{}, data...)
 	return err
 }

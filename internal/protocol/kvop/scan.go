@@ -5,8 +5,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -64,12 +64,38 @@ func (s *scanner) expect(token string) error {
 	return nil
 }
 
-// finish reads the brace that ends an operation.
-func (s *scanner) finish() error {
-	if !s.take("}") {
-		return s.expected(`"," or "}"`)
+// object reads an object that has at least one field, and returns the names of its fields. value is called with each
+// name, and must read the value. It must refuse unknown names, which keeps their number small.
+func (s *scanner) object(value func(name string) error) (given []string, err error) {
+	if err := s.expect("{"); err != nil {
+		return nil, err
 	}
 
+	for more := true; more; more = s.take(",") {
+		name, err := s.name()
+		if err != nil {
+			return nil, err
+		}
+
+		// Parsers disagree on which of two such fields counts, so an auditor could misread the operation.
+		if slices.Contains(given, name) {
+			return nil, fmt.Errorf("the field %s appears twice", quote(name))
+		}
+		given = append(given, name)
+
+		if err := value(name); err != nil {
+			return nil, err
+		}
+	}
+
+	if !s.take("}") {
+		return nil, s.expected(`"," or "}"`)
+	}
+	return given, nil
+}
+
+// finish checks that nothing follows an operation.
+func (s *scanner) finish() error {
 	s.skipSpace()
 	if s.at < len(s.in) {
 		return s.expected("the end of the operation")
@@ -86,21 +112,14 @@ func (s *scanner) name() (string, error) {
 	return string(name), s.expect(":")
 }
 
-// limit reads the size of a page.
-func (s *scanner) limit() (int, error) {
-	s.skipSpace()
-	start := s.at
-	for s.at < len(s.in) && strings.IndexByte("0123456789+-.eE", s.in[s.at]) >= 0 {
-		s.at++
+func (s *scanner) boolean() (bool, error) {
+	if s.take("true") {
+		return true, nil
 	}
-
-	number := string(s.in[start:s.at])
-	n, err := strconv.Atoi(number)
-	if err != nil || n < 1 || n > MaxListed || strconv.Itoa(n) != number {
-		s.at = start
-		return 0, s.expected(fmt.Sprintf("a whole number from 1 to %d", MaxListed))
+	if s.take("false") {
+		return false, nil
 	}
-	return n, nil
+	return false, s.expected("true or false")
 }
 
 // key is like data, but checks the length.

@@ -1,5 +1,8 @@
 package rules
 
+// KVAtomicSince is the first version of the rules in which the application kv has atomic operations, add and expiry.
+const KVAtomicSince = 8
+
 // RetentionsSince is the first version of the rules in which each name has its own retention for idempotency keys, and
 // each organisation has a part of their memory reserved.
 const RetentionsSince = 8

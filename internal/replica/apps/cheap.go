@@ -1,10 +1,9 @@
 package apps
 
 import (
-	"bytes"
-
 	"github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 	"github.com/pbft-go/pbft/server/statemachine/log"
@@ -17,10 +16,7 @@ func Cheap(sm statemachine.StateMachine) func(operation []byte) bool {
 	case log.Log:
 		return func([]byte) bool { return true }
 	case *kv.KV, *kv.WithPast:
-		// A second "op" makes an operation invalid, so the prefix cannot disguise another verb.
-		return func(b []byte) bool {
-			return bytes.HasPrefix(b, []byte("put ")) || bytes.HasPrefix(b, []byte(`{"op":"put",`))
-		}
+		return kvop.IsPlainPut
 	case *app.App:
 		return func(b []byte) bool {
 			var o op.Op

@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 	"github.com/pbft-go/pbft/server/statemachine/log"
@@ -9,14 +10,17 @@ import (
 // Strict returns the application to pass to package orderedread in place of sm.
 //
 // The applications log and kv cannot have the method of statemachine.StrictReader themselves. Whatever embeds them
-// would inherit it, and have the reads refused that it has added to Apply.
+// would inherit it, and have the reads refused that it has added to Apply. For a similar reason, a store lets
+// its keys expire only once Strict has seen that nothing embeds it.
 func Strict(sm statemachine.StateMachine) statemachine.StateMachine {
 	switch sm := sm.(type) {
 	case log.Log:
 		return strictLog{sm}
 	case *kv.KV:
+		kvop.AllowExpiry(sm)
 		return strictKV{StateMachine: sm, Reader: sm}
 	case *kv.WithPast:
+		kvop.AllowExpiry(sm)
 		return strictKV{StateMachine: sm, Reader: sm}
 	}
 	return sm

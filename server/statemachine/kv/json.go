@@ -9,9 +9,12 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-var okJSON = kvop.OK.Append(nil)
+var (
+	okJSON       = kvop.OK.Append(nil)
+	notFoundJSON = kvop.NotFound.Append(nil)
+)
 
-// hasJSON reports whether the rules in force have the JSON form. Earlier rules take it for a malformed text command.
+// hasJSON reports whether the rules in force have the JSON form.
 func hasJSON(st statemachine.View) bool { return statemachine.RulesVersionOf(st) >= rules.KVJSONSince }
 
 // A jsonCommand is an operation in the JSON form.
@@ -20,18 +23,30 @@ type jsonCommand struct {
 	malformed error // If malformed is set, Op is zero.
 }
 
-func parseJSON(op []byte) *jsonCommand {
-	parsed, err := kvop.Parse(op)
+func parseJSON(op []byte, version uint64) *jsonCommand {
+	parse := kvop.Parse
+	if version < rules.KVAtomicSince {
+		parse = kvop.ParseVersion6
+	}
+
+	parsed, err := parse(op)
 	return &jsonCommand{Op: parsed, malformed: err}
 }
 
 // read appends the result of a command that does not write.
 func (c *jsonCommand) read(st statemachine.View, b []byte) []byte {
-	if c.malformed != nil {
+	limit := cmp.Or(c.Limit, kvop.MaxListed)
+	switch {
+	case c.malformed != nil:
 		return append(b, "ERROR "+c.malformed.Error()...)
-	}
-	if c.Verb == kvop.List {
-		return kvop.AppendPage(b, keysAfter(st, c.Key, c.After), cmp.Or(c.Limit, kvop.MaxListed))
+	case c.Verb == kvop.List && c.Values:
+		return kvop.AppendEntries(b, keysAfter(st, c.Key, c.After), limit, st.Get)
+	case c.Verb == kvop.List:
+		return kvop.AppendPage(b, keysAfter(st, c.Key, c.After), limit)
+	case c.Verb == kvop.Atomic:
+		p := newPlan(&c.Op)
+		p.evaluate(st)
+		return p.appendResult(b)
 	}
 
 	value, found := st.Get(c.Key)
@@ -41,40 +56,35 @@ func (c *jsonCommand) read(st statemachine.View, b []byte) []byte {
 	return kvop.OK.AppendWith(b, value)
 }
 
-func (c *jsonCommand) run(by *author, st statemachine.State, r *statemachine.Results) {
+func (c *jsonCommand) run(w *writer) {
 	switch {
 	case c.malformed != nil:
-		refuse(r, c.malformed)
-	case !c.Verb.Writes():
-		give(r, func(b []byte) []byte { return c.read(st, b) })
-	case !by.spaces.Allows(by.name, c.Key):
-		refuse(r, statemachine.ErrNotWriter)
+		w.refuse(c.malformed)
+	case !c.Writes():
+		w.give(func(b []byte) []byte { return c.read(w.st, b) })
+	case c.Verb == kvop.Atomic, c.Verb == kvop.Add, c.TTL > 0:
+		w.runAtomically(&c.Op)
 	case c.Verb == kvop.Put:
-		put(by, st, r, c.Key, c.Value, okJSON)
+		w.expireIfOverdue(c.Key)
+		w.put(c.Key, c.Value, okJSON)
 	case c.Verb == kvop.Delete:
-		c.delete(st, r)
+		w.expireIfOverdue(c.Key)
+		w.delete(c.Key, okJSON, notFoundJSON)
 	default:
-		c.compareAndSwap(by, st, r)
+		w.expireIfOverdue(c.Key)
+		c.compareAndSwap(w)
 	}
 }
 
-func (c *jsonCommand) delete(st statemachine.State, r *statemachine.Results) {
-	if _, found := st.Get(c.Key); !found {
-		r.Append(kvop.NotFound.Append)
-		return
-	}
-
-	st.Delete(c.Key)
-	r.Add(okJSON)
-}
-
-func (c *jsonCommand) compareAndSwap(by *author, st statemachine.State, r *statemachine.Results) {
-	switch value, found := st.Get(c.Key); {
+func (c *jsonCommand) compareAndSwap(w *writer) {
+	switch value, found := w.st.Get(c.Key); {
+	case !w.mayWrite(c.Key):
+		w.refuse(statemachine.ErrNotWriter)
 	case !found && !c.IfAbsent:
-		r.Append(kvop.NotFound.Append)
+		w.results.Add(notFoundJSON)
 	case found && (c.IfAbsent || !bytes.Equal(value, c.Old)):
-		give(r, func(b []byte) []byte { return kvop.Mismatch.AppendWith(b, value) })
+		w.give(func(b []byte) []byte { return kvop.Mismatch.AppendWith(b, value) })
 	default:
-		put(by, st, r, c.Key, c.Value, okJSON)
+		w.put(c.Key, c.Value, okJSON)
 	}
 }

@@ -21,6 +21,9 @@
 //
 //	{"op":"cas","key":"my key","old":null,"new":"my value"}
 //
+// From version 8 on, the JSON form can also add to an integer, and run several steps atomically if some conditions
+// hold. A put can then expire too, but not in an application that embeds the store, whose timers remain its own.
+//
 // If the cluster has spaces, a command that they forbid also changes nothing and returns an ERROR.
 package kv
 
@@ -29,6 +32,7 @@ import (
 	"strconv"
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -42,7 +46,10 @@ const (
 type KV struct {
 	commands [window]command
 	keys     [window][]byte
+	expirySwitch
 }
+
+type expirySwitch = kvop.ExpirySwitch
 
 // window is the number of commands whose keys are prefetched at once. It is small enough that their data fits
 // in a core's private cache.
@@ -66,26 +73,30 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 
 // apply is like Apply. Unless p is nil, it also lets p save the values that the commands may replace.
 func (kv *KV) apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results, p *past) {
-	allowJSON := hasJSON(st)
-	var by author
-	by.spaces, _ = statemachine.SpacesOf(st)
+	version := statemachine.RulesVersionOf(st)
+	w := writer{st: st, results: r, past: p, timeUS: b.TimeUS}
+	w.spaces, _ = statemachine.SpacesOf(st)
+	w.expiry = version >= rules.KVAtomicSince && kvop.AllowsExpiry(kv)
+
+	if w.expiry {
+		for _, timer := range b.Timers {
+			w.expire(timer.Key)
+		}
+	}
 
 	for ops := b.Ops; len(ops) > 0; {
 		n := min(window, len(ops))
 		for i := range n {
-			kv.commands[i].parse(ops[i].Data, allowJSON)
+			kv.commands[i].parse(ops[i].Data, version)
 			kv.keys[i] = kv.commands[i].key
 		}
 		st.Prefetch(kv.keys[:n])
 
 		for i := range n {
-			if len(by.spaces) > 0 {
-				by.name = ops[i].Caller()
+			if len(w.spaces) > 0 {
+				w.name = ops[i].Caller()
 			}
-			if p != nil && len(p.watched) > 0 {
-				p.remember(&kv.commands[i], st)
-			}
-			kv.commands[i].run(&by, st, r)
+			kv.commands[i].run(&w)
 		}
 		ops = ops[n:]
 	}
@@ -99,7 +110,7 @@ func (kv *KV) apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 // that changes nothing.
 func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
-	c.parse(op, hasJSON(st))
+	c.parse(op, statemachine.RulesVersionOf(st))
 	if result, ok = c.read(st, b); ok {
 		return result, true
 	}
@@ -113,7 +124,7 @@ func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok
 
 func (c *command) read(st statemachine.View, b []byte) (result []byte, ok bool) {
 	switch {
-	case c.json != nil && c.json.Verb.Writes():
+	case c.json != nil && c.json.Writes():
 		return b, false
 	case c.json != nil:
 		return c.json.read(st, b), true
@@ -145,14 +156,6 @@ func (c *command) read(st statemachine.View, b []byte) (result []byte, ok bool) 
 	}
 }
 
-// An author is the client that has submitted a command, together with the spaces that confine it.
-type author struct {
-	name   string
-	spaces statemachine.Spaces
-}
-
-func refuse(r *statemachine.Results, reason error) { r.AddString("ERROR " + reason.Error()) }
-
 // command is an operation that has been split at its first two spaces. In the JSON form, it has only key and json.
 type command struct {
 	name, key, rest []byte
@@ -160,9 +163,10 @@ type command struct {
 	json            *jsonCommand
 }
 
-func (c *command) parse(op []byte, allowJSON bool) {
-	if allowJSON && kvop.IsJSON(op) {
-		parsed := parseJSON(op)
+func (c *command) parse(op []byte, version uint64) {
+	// Earlier rules take the JSON form for a malformed text command.
+	if version >= rules.KVJSONSince && kvop.IsJSON(op) {
+		parsed := parseJSON(op, version)
 		*c = command{key: parsed.Key, json: parsed}
 		return
 	}
@@ -172,20 +176,24 @@ func (c *command) parse(op []byte, allowJSON bool) {
 	c.key, c.rest, c.more = bytes.Cut(c.rest, space)
 }
 
-func (c *command) run(by *author, st statemachine.State, r *statemachine.Results) {
+func (c *command) run(w *writer) {
 	switch {
 	case c.json != nil:
-		c.json.run(by, st, r)
-	case c.lists(st):
-		give(r, func(b []byte) []byte { return c.list(st, b) })
+		c.json.run(w)
+	case c.lists(w.st):
+		w.give(func(b []byte) []byte { return c.list(w.st, b) })
 	case c.mistake() != "":
-		r.AddString(c.mistake())
+		w.results.AddString(c.mistake())
 	case string(c.name) == "put":
-		put(by, st, r, c.key, c.rest, okText)
+		w.expireIfOverdue(c.key)
+		w.put(c.key, c.rest, okText)
+	case string(c.name) == "delete":
+		w.expireIfOverdue(c.key)
+		w.delete(c.key, okText, notFound)
 	case string(c.name) == "cas":
-		c.compareAndSwap(by, st, r)
+		c.compareAndSwap(w)
 	default:
-		c.getOrDelete(by, st, r)
+		c.get(w)
 	}
 }
 
@@ -217,62 +225,36 @@ func (c *command) mistake() string {
 	return ""
 }
 
-func (c *command) getOrDelete(by *author, st statemachine.State, r *statemachine.Results) {
-	value, found := st.Get(c.key)
-	switch {
-	case c.name[0] == 'd' && !by.spaces.Allows(by.name, c.key):
-		refuse(r, statemachine.ErrNotWriter)
-	case !found:
-		r.Add(notFound)
-	case c.name[0] == 'g':
-		give(r, func(b []byte) []byte { return append(b, value...) })
-	default:
-		st.Delete(c.key)
-		r.Add(okText)
+func (c *command) get(w *writer) {
+	value, found := w.st.Get(c.key)
+	if !found {
+		w.results.Add(notFound)
+		return
 	}
+	w.give(func(b []byte) []byte { return append(b, value...) })
 }
 
-func (c *command) compareAndSwap(by *author, st statemachine.State, r *statemachine.Results) {
+func (c *command) compareAndSwap(w *writer) {
 	before, after, _ := bytes.Cut(c.rest, space)
 
 	// A cas whose two values are equal changes nothing. Read answers it for everybody, so Apply must do the same.
 	reads := bytes.Equal(before, after)
-	value, found := st.Get(c.key)
+	if !reads {
+		w.expireIfOverdue(c.key)
+	}
+
+	value, found := w.st.Get(c.key)
 	switch {
-	case !reads && !by.spaces.Allows(by.name, c.key):
-		refuse(r, statemachine.ErrNotWriter)
+	case !reads && !w.mayWrite(c.key):
+		w.refuse(statemachine.ErrNotWriter)
 	case !found:
-		r.Add(notFound)
+		w.results.Add(notFound)
 	case !bytes.Equal(value, before):
-		give(r, func(b []byte) []byte { return append(append(b, mismatch...), value...) })
-	case reads && len(by.spaces) > 0:
-		// Writing the value back would be refused if the client is not one of the space's writers.
-		r.Add(okText)
+		w.give(func(b []byte) []byte { return append(append(b, mismatch...), value...) })
+	case reads && (len(w.spaces) > 0 || w.expiry):
+		// Writing the value back would cancel its expiry, or be refused if the client is not one of the space's writers.
+		w.results.Add(okText)
 	default:
-		put(by, st, r, c.key, after, okText)
+		w.put(c.key, after, okText)
 	}
-}
-
-// put stores a value, and adds either success or an error to the results.
-func put(by *author, st statemachine.State, r *statemachine.Results, key, value, success []byte) {
-	if err := by.spaces.CheckPut(st, by.name, key, value); err != nil {
-		refuse(r, err)
-		return
-	}
-	if !st.Put(key, value) {
-		r.AddString("ERROR the state is full: delete keys, or store less under them")
-		return
-	}
-	r.Add(success)
-}
-
-// give adds the result that f appends, or an error if the batch's results are already too large. All
-// replicas execute the same batch, so they all make the same decision.
-func give(r *statemachine.Results, f func(b []byte) []byte) {
-	if r.Size() >= MaxResults {
-		r.AddString("ERROR the values of this batch have " + strconv.Itoa(MaxResults) +
-			" bytes already: ask again, under a new number")
-		return
-	}
-	r.Append(f)
 }

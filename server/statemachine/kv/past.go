@@ -53,30 +53,47 @@ type version struct {
 	exists bool
 }
 
-// Get implements statemachine.View for the version's own key.
-func (v *version) Get([]byte) ([]byte, bool) { return v.value, v.exists }
-
 // ReadAt implements statemachine.PastReader.
 func (kv *WithPast) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
-	c.parse(op, hasJSON(st))
+	c.parse(op, statemachine.RulesVersionOf(st))
 	if c.lists(st) { // Earlier sets of keys are not kept.
 		return b, false
 	}
 
-	watched := kv.past.watch(c.key)
-	if watched == nil || n < watched.since {
-		return b, false
+	keys := [][]byte{c.key}
+	if c.json != nil {
+		keys = c.json.Keys()
 	}
 
-	// The first value that was overwritten after batch n is the one that the key had then. If there is none, the key
-	// has not changed since.
-	for i := range watched.earlier {
-		if v := &watched.earlier[i]; v.until > n {
-			return c.read(v, b)
+	// All keys are watched from now on, even if the first one already shows that this read must fail.
+	known := true
+	for _, key := range keys {
+		watched := kv.past.watch(key)
+		known = known && watched != nil && n >= watched.since
+	}
+	if !known {
+		return b, false
+	}
+	return c.read(pastView{past: &kv.past, n: n, now: st}, b)
+}
+
+// A pastView shows the watched keys as they were at the end of batch n.
+type pastView struct {
+	past *past
+	n    uint64
+	now  statemachine.View
+}
+
+// Get implements statemachine.View. The first value that was overwritten after batch n is the one that the key had
+// then. If there is none, the key has not changed since.
+func (v pastView) Get(key []byte) ([]byte, bool) {
+	for _, earlier := range v.past.watched[string(key)].earlier {
+		if earlier.until > v.n {
+			return earlier.value, earlier.exists
 		}
 	}
-	return c.read(st, b)
+	return v.now.Get(key)
 }
 
 // Restored implements statemachine.Restorer.
@@ -103,11 +120,13 @@ func (p *past) watch(key []byte) *watchedKey {
 	return watched
 }
 
-// remember saves the current value of a watched key before a command in the latest batch can change it.
-func (p *past) remember(c *command, st statemachine.View) {
-	watched := p.watched[string(c.key)]
-	onlyReads := string(c.name) == "get" || (c.json != nil && !c.json.Verb.Writes())
-	if watched == nil || onlyReads {
+// remember saves the current value of a key, if it is watched, before the latest batch changes it. p may be nil.
+func (p *past) remember(key []byte, st statemachine.View) {
+	if p == nil || len(p.watched) == 0 {
+		return
+	}
+	watched := p.watched[string(key)]
+	if watched == nil {
 		return
 	}
 
@@ -116,7 +135,7 @@ func (p *past) remember(c *command, st statemachine.View) {
 		return
 	}
 
-	value, exists := st.Get(c.key)
+	value, exists := st.Get(key)
 	if p.bytes+versionBytes+len(value) > maxPastBytes {
 		// Merely skipping this value would make ReadAt answer with a later one, so the key's whole past is given up.
 		p.forget(watched, p.last)

@@ -1,0 +1,136 @@
+package kvop
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+	"testing"
+)
+
+const (
+	badAmount = `field "amount": expected a whole number of at most 64 bits, without an exponent, at offset 10 of the JSON`
+	badTTL    = `field "ttl_seconds": expected a number of seconds above 0 and up to 3153600000, such as 30 or 0.5, ` +
+		`at offset 15 of the JSON`
+	badCondition = `a condition needs a "key", and either "value" or "exists"`
+	getK         = `{"key":"k","op":"get"}`
+)
+
+func withTTL(seconds string) string {
+	return `{"key":"k","op":"put","ttl_seconds":` + seconds + `,"value":""}`
+}
+
+// vectors8 is like vectors, for what version 8 of the rules has added.
+var vectors8 = [][2]string{
+	{`{"op":"add","key":"k","amount":"+9007199254740993"}`, `{"amount":9007199254740993,"key":"k","op":"add"}`},
+	{`{"op":"add","key":"k","amount":-5.0,"min":"-7"}`, `{"amount":-5,"key":"k","min":-7,"op":"add"}`},
+	{withTTL(`"30.0"`), withTTL("30")},
+	{withTTL("0.30000000000000004"), withTTL("0.300001")},
+	{withTTL("0.0000001"), withTTL("0.000001")},
+	{withTTL("3153600000"), withTTL("3153600000")},
+	{`{"op":"list","values":true,"limit":2}`, `{"after":"","limit":2,"op":"list","prefix":"","values":true}`},
+	{`{"op":"list","values":false}`, `{"op":"list","prefix":"","after":""}`},
+	{`{"op":"atomic","conditions":[ ],"steps":[{"op":"get","key":"k"}]}`, `{"op":"atomic","steps":[` + getK + `]}`},
+	{
+		`{"op":"atomic","conditions":[{"value":"","key":"a"}, {"key":"b","exists":false}]}`,
+		`{"conditions":[{"key":"a","value":""},{"exists":false,"key":"b"}],"op":"atomic"}`,
+	},
+
+	{`{"amount":1.5}`, badAmount},
+	{`{"amount":1e3}`, badAmount},
+	{`{"amount":+1}`, badAmount},
+	{`{"amount":01}`, badAmount},
+	{`{"amount":"1}`, badAmount},
+	{`{"amount":null}`, badAmount},
+	{`{"amount":9223372036854775808}`, badAmount},
+	{`{"ttl_seconds":0}`, badTTL},
+	{`{"ttl_seconds":-0.5}`, badTTL},
+	{`{"ttl_seconds":"30s"}`, badTTL},
+	{`{"ttl_seconds":3153600000.1}`, badTTL},
+	{`{"ttl_seconds":18446744074}`, badTTL},
+	{`{"op":"add","key":"k"}`, `add needs the field "amount"`},
+	{`{"op":"cas","ttl_seconds":1}`, `cas has no field "ttl_seconds"; it takes key, old, new`},
+	{`{"op":"txn"}`, `the field "op" must be put, get, delete, add, cas, list or atomic, got "txn"`},
+	{
+		`{"ttl":1}`, `field "ttl": no operation has it; the fields are op, key, value, old, new, prefix, after, limit, ` +
+			`values, ttl_seconds, amount, min, conditions and steps`,
+	},
+	{
+		strings.Replace(withTTL("1"), "k\"", strings.Repeat("k", 257)+`"`, 1),
+		"a key that expires may have at most 256 bytes, but this one has 257",
+	},
+
+	{`{"op":"atomic","steps":[]}`, `atomic needs at least one item in "conditions" or "steps"`},
+	{`{"steps":{}}`, `field "steps": expected "[" at offset 9 of the JSON`},
+	{`{"steps":[` + getK + `}`, `field "steps": expected "," or "]" at offset 32 of the JSON`},
+	{`{"steps":[` + strings.Repeat(getK+",", 100), `field "steps": it has more than 100 items; split the operation`},
+	{`{"steps":[` + getK + `,{"op":"put","key":"k"}]}`, `steps[1]: put needs the field "value"`},
+	{`{"steps":[{"op":"list"}]}`, `steps[0]: the field "op" must be put, get, delete or add, got "list"`},
+	{
+		`{"steps":[{"steps":[]}]}`,
+		`steps[0]: field "steps": no step has it; the fields are op, key, value, ttl_seconds, amount and min`,
+	},
+	{`{"conditions":[{"key":"k"}]}`, `conditions[0]: ` + badCondition},
+	{`{"conditions":[{"value":"","exists":true}]}`, `conditions[0]: ` + badCondition},
+	{`{"conditions":[{"key":"k","value":"","exists":false}]}`, `conditions[0]: ` + badCondition},
+	{`{"conditions":[{"absent":true}]}`, `conditions[0]: field "absent": ` + badCondition},
+	{`{"conditions":[{"key":"","exists":true}]}`, `conditions[0]: the key must not be empty`},
+	{`{"conditions":[{"exists":1}]}`, `conditions[0]: field "exists": expected true or false at offset 25 of the JSON`},
+	{
+		`{"conditions":[{"value":null}]}`,
+		`conditions[0]: field "value": to demand that the key is absent, write "exists":false`,
+	},
+}
+
+func TestTheOperationsOfVersion8AndTheirErrorsAreFrozen(t *testing.T) {
+	for _, v := range vectors8 {
+		o, err := Parse([]byte(v[0]))
+		got := string(o.Encode())
+		if err != nil {
+			got = err.Error()
+		}
+
+		if got != v[1] {
+			t.Errorf("%s\n got %s\nwant %s", v[0], got, v[1])
+		}
+	}
+}
+
+func TestOnlyAPutPassesForOne(t *testing.T) {
+	for op, want := range map[string]bool{
+		"put k v": true, `{"op":"put","key":"k","value":""}`: true, `{"key":"k","op":"put","value":""}`: true,
+		"get put ": false, getK: false, `{"key":"k\",\"op\":\"put\",","op":"get"}`: false,
+		`{"key":"\\","op":"get"}`: false,
+	} {
+		if got := IsPlainPut([]byte(op)); got != want {
+			t.Errorf("%s is taken for a put: %t", op, got)
+		}
+	}
+}
+
+// FuzzParseVersion8 checks that an accepted operation is JSON, survives its encoding, and means what it always has.
+func FuzzParseVersion8(f *testing.F) {
+	for _, v := range append(vectors8, vectors...) {
+		f.Add([]byte(v[0]))
+	}
+
+	f.Fuzz(func(t *testing.T, op []byte) {
+		got, err := Parse(op)
+		if old, oldErr := ParseVersion6(op); oldErr == nil && !bytes.Equal(old.Encode(), got.Encode()) {
+			t.Fatalf("got %s (%v), but version 6 has %s", got.Encode(), err, old.Encode())
+		}
+		if err != nil {
+			if len(err.Error()) > 300 {
+				t.Fatalf("the error is too long: %v", err)
+			}
+			return
+		}
+
+		if !json.Valid(bytes.TrimPrefix(op, []byte("\ufeff"))) {
+			t.Fatal("Parse accepted what is not JSON")
+		}
+		if again, err := Parse(got.Encode()); err != nil || !bytes.Equal(again.Encode(), got.Encode()) {
+			t.Fatalf("%s became %s (%v)", got.Encode(), again.Encode(), err)
+		}
+		AppendChanges(nil, op, []byte(valuesBegin+`"1",null]}`))
+	})
+}

@@ -1,0 +1,109 @@
+package kv
+
+import (
+	"errors"
+	"strconv"
+
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// A writer makes the changes of one batch, and collects its results.
+type writer struct {
+	st      statemachine.State
+	results *statemachine.Results
+	past    *past // past is nil unless the store keeps earlier values.
+	timeUS  int64
+	expiry  bool // expiry is set if keys can expire. Every timer then belongs to the entry with the same key.
+
+	spaces statemachine.Spaces
+	name   string // name is the client that has submitted the current command, if there are spaces.
+}
+
+// The texts of these errors are replicated state.
+var (
+	errFull      = errors.New("the state is full: delete keys, or store less under them")
+	errBatchFull = errors.New("the values of this batch have " + strconv.Itoa(MaxResults) +
+		" bytes already: ask again, under a new number")
+)
+
+func (w *writer) mayWrite(key []byte) bool { return w.spaces.Allows(w.name, key) }
+
+func (w *writer) refuse(reason error) { w.results.AddString("ERROR " + reason.Error()) }
+
+// isBatchFull reports whether the batch's results are too large for any further value. All replicas execute the same
+// batch, so they all make the same decision.
+func (w *writer) isBatchFull() bool { return w.results.Size() >= MaxResults }
+
+// give adds the result that f appends, or an error if the batch is full.
+func (w *writer) give(f func(b []byte) []byte) {
+	if w.isBatchFull() {
+		w.refuse(errBatchFull)
+		return
+	}
+	w.results.Append(f)
+}
+
+// put stores a value that does not expire, and adds either success or an error to the results.
+func (w *writer) put(key, value, success []byte) {
+	if err := w.spaces.CheckPut(w.st, w.name, key, value); err != nil {
+		w.refuse(err)
+		return
+	}
+
+	w.past.remember(key, w.st)
+	if !w.st.Put(key, value) {
+		w.refuse(errFull)
+		return
+	}
+
+	w.cancelExpiry(key)
+	w.results.Add(success)
+}
+
+// delete removes an entry, and adds success, absent or an error to the results.
+func (w *writer) delete(key, success, absent []byte) {
+	if !w.mayWrite(key) {
+		w.refuse(statemachine.ErrNotWriter)
+		return
+	}
+	if _, found := w.st.Get(key); !found {
+		w.results.Add(absent)
+		return
+	}
+
+	w.past.remember(key, w.st)
+	w.st.Delete(key)
+	w.cancelExpiry(key)
+	w.results.Add(success)
+}
+
+// expiresAt returns the time at which an entry expires, and reports whether it does.
+func (w *writer) expiresAt(key []byte) (atUS int64, ok bool) {
+	if !w.expiry {
+		return 0, false
+	}
+	return statemachine.TimerAt(w.st, key)
+}
+
+func (w *writer) cancelExpiry(key []byte) {
+	if w.expiry {
+		statemachine.CancelTimer(w.st, key)
+	}
+}
+
+// expireIfOverdue must be called for each key that a write names, before the write looks at it. Timers can be late, and
+// the holder of a lock must not be able to renew it after its time, nor keep others out.
+func (w *writer) expireIfOverdue(key []byte) {
+	if atUS, ok := w.expiresAt(key); ok && atUS <= w.timeUS {
+		w.cancelExpiry(key)
+		w.expire(key)
+	}
+}
+
+// expire deletes an entry whose timer is gone, and records that in the history.
+func (w *writer) expire(key []byte) {
+	w.past.remember(key, w.st)
+	w.st.Delete(key)
+	statemachine.Emit(w.st, kvop.ExpiredTopic, key)
+}
