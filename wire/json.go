@@ -60,29 +60,37 @@ func (Marshaler) Marshal(v any) ([]byte, error) {
 }
 
 // Unmarshal implements runtime.Marshaler. v must be a message.
-func (Marshaler) Unmarshal(b []byte, v any) error {
+func (Marshaler) Unmarshal(b []byte, v any) error { return unmarshal(b, v, nil) }
+
+func unmarshal(b []byte, v any, objects objectTaker) error {
 	m, ok := v.(proto.Message)
 	if !ok {
 		return fmt.Errorf("json: cannot decode into %T, which is not a protobuf message", v)
 	}
-
 	proto.Reset(m)
-	return newJSONReader(b).read(m.ProtoReflect())
+
+	r := newJSONReader(b)
+	r.objects = objects
+	return r.read(m.ProtoReflect())
 }
 
 // NewDecoder implements runtime.Marshaler. The decoder reads r to its end: an empty
 // body is an error, and so is anything after the message.
-func (m Marshaler) NewDecoder(r io.Reader) runtime.Decoder {
+func (Marshaler) NewDecoder(r io.Reader) runtime.Decoder {
 	return runtime.DecoderFunc(func(v any) error {
 		b, err := io.ReadAll(r)
 		if err != nil {
 			return err
 		}
 
-		err = m.Unmarshal(b, v)
-		if body, ok := r.(*Body); ok {
-			errors.As(err, &body.Err)
+		body, isBody := r.(*Body)
+		if !isBody {
+			return unmarshal(b, v, nil)
 		}
+
+		objects, _ := body.ReadCloser.(objectTaker)
+		err = unmarshal(b, v, objects)
+		errors.As(err, &body.Err)
 		return err
 	})
 }

@@ -23,6 +23,9 @@ import (
 type jsonReader struct {
 	src []byte
 	dec *json.Decoder
+
+	objects objectTaker // objects is nil unless the field "data" may be an object.
+	values  int         // values counts the values that have been read within that object.
 }
 
 func newJSONReader(src []byte) *jsonReader {
@@ -189,6 +192,9 @@ func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m proto
 	}
 	if fd.IsList() {
 		return r.list(path, t, fd, m)
+	}
+	if r.objects != nil && path == "data" && t == json.Delim('{') {
+		return r.objectAsText(path, fd, m)
 	}
 
 	v, err := r.value(path, t, fd, m.NewField(fd))

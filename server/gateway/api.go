@@ -68,7 +68,7 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 		return nil, a.adviseRetry(ctx, err, in, in)
 	}
 
-	out.Warning = warning
+	out.Warning = a.withRemedy(warning, in.GetOp(), out.GetResult())
 	if out.GetTombstone() != nil && in.GetKind() != pbftv1.RequestKind_REQUEST_KIND_READ {
 		out.Warning = new(idempotency.ExplainGone)
 	}

@@ -51,6 +51,7 @@ func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key stri
 		out.Session = identity.Short(first.session)
 	}
 	out.Result, _ = e.value()
+	out.Warning = a.withRemedy(out.Warning, in.GetOp(), out.GetResult())
 
 	if !in.GetProve() {
 		return out, nil
@@ -82,6 +83,7 @@ func (a api) orderOriginalKeyed(
 	}
 
 	out := a.executedOrder(&e)
+	out.Warning = a.withRemedy(out.Warning, submit.GetOp(), []byte(out.GetResult()))
 	out.IdempotencyKey = &key
 	out.Repeated = proto.Bool(first.repeated)
 

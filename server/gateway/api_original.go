@@ -16,7 +16,7 @@ import (
 
 var orderFields = fieldNames{number: "id[1]", op: "data", replyURL: "client_url", clientTime: "timestamp"}
 
-var errNoData = invalid("data", "is missing; it must be a string that holds the operation")
+var errNoData = invalid("data", "is missing; it must be a string or an object that holds the operation")
 
 // Order orders one request. It has the errors of Submit.
 func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderResponse, error) {
@@ -56,7 +56,7 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 
 	// A caller that has no result yet needs the whole identity, in case no reply arrives.
 	out.Id = in.GetId()
-	out.Warning = warning
+	out.Warning = a.withRemedy(warning, submit.GetOp(), []byte(out.GetResult()))
 	if out.Seq == nil {
 		out.Session = in.Session
 		out.Since = in.Since

@@ -37,7 +37,7 @@ func (a api) ReadText(ctx context.Context, in *pbftv1.ReadTextRequest) (*pbftv1.
 		return nil, err
 	}
 
-	out := &pbftv1.ReadTextResponse{Status: request.StatusOK.String()}
+	out := &pbftv1.ReadTextResponse{Status: request.StatusOK.String(), Warning: answer.Warning}
 	out.Result, out.ResultBase64 = textOrBase64(answer.GetResult())
 	return out, nil
 }
@@ -60,12 +60,13 @@ func (a api) checkAndRead(ctx context.Context, field string, in *pbftv1.ReadRequ
 	code := status.Code(err)
 	unexplained := !errors.Is(err, errNotARead) && (code == codes.FailedPrecondition || code == codes.Unauthenticated)
 	if unexplained && a.knownToWrite(waiting, in.GetOp()) {
-		return nil, errNotARead
+		return nil, a.notARead()
 	}
 
 	if err != nil {
 		return nil, a.explainRead(ctx, in.GetOp(), err)
 	}
+	out.Warning = a.withRemedy(nil, in.GetOp(), out.GetResult())
 	return out, nil
 }
 
@@ -130,7 +131,9 @@ func (s *Server) explainRead(ctx context.Context, op []byte, err error) error {
 	lacksJSON := s.hasReplica && s.hostsKV() && version < rules.KVJSONSince
 
 	switch code := status.Code(err); {
-	case errors.Is(err, errNotARead), errors.Is(err, errSubmitted):
+	case errors.Is(err, errNotARead):
+		return s.notARead()
+	case errors.Is(err, errSubmitted):
 		return err
 	case ctx.Err() != nil:
 		return errUnavailable(ctx, err)

@@ -46,6 +46,7 @@ type route struct {
 	plain  http.HandlerFunc  // plain is the handler, or nil if the route calls a service method.
 	stream http.HandlerFunc  // stream is like plain, but is called only after the checks of a service call.
 	legacy bool              // legacy is set if any Content-Type and any query are accepted.
+	object bool              // object is set if the field "data" may be an object.
 	params map[string]uint64 // params maps each path or query parameter to its maximum, or to anyText.
 }
 
@@ -65,8 +66,8 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 
 	calls, err := s.newCalls()
 	return &httpHandler{s: s, calls: calls, routes: map[string]route{
-		"/request": {method: http.MethodPost, rpc: pbftv1.CompatService_Order_FullMethodName, legacy: true},
-		"/read":    {method: http.MethodPost, rpc: pbftv1.ClusterService_ReadText_FullMethodName, legacy: true},
+		"/request": {method: http.MethodPost, rpc: pbftv1.CompatService_Order_FullMethodName, legacy: true, object: true},
+		"/read":    {method: http.MethodPost, rpc: pbftv1.ClusterService_ReadText_FullMethodName, legacy: true, object: true},
 		"/view_change_request": {method: http.MethodPost, rpc: pbftv1.CompatService_RequestViewChange_FullMethodName,
 			legacy: true},
 		"/v1/submit":           {method: http.MethodPost, rpc: pbftv1.ClientService_Submit_FullMethodName},
@@ -111,6 +112,7 @@ func (s *Server) newCalls() (*runtime.ServeMux, error) {
 		runtime.WithDisableHTTPMethodOverride(),
 		runtime.WithDisableChunkedEncoding(),
 		runtime.WithWriteContentLength(),
+		runtime.WithForwardResponseRewriter(resultAsObject),
 		runtime.WithErrorHandler(s.writeCallError),
 	)
 
@@ -134,6 +136,11 @@ type lines struct{ wire.Marshaler }
 
 // Marshal implements runtime.Marshaler.
 func (l lines) Marshal(v any) ([]byte, error) {
+	if o, ok := v.(objectResponse); ok {
+		b, err := l.Marshal(o.message)
+		return o.fill(b), err
+	}
+
 	b, err := l.Marshaler.Marshal(v)
 	return append(b, '\n'), err
 }
@@ -259,17 +266,22 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 		_ = conn.SetReadDeadline(time.Now()) // This fails only if the connection is already closed.
 	})
 	defer load.release()
-	r = r.WithContext(withLoad(backend.WithCaller(withKeyHeaders(ctx, w, r), who.name), load))
+	ctx = withLoad(backend.WithCaller(withKeyHeaders(ctx, w, r), who.name), load)
 
 	if r.Method == http.MethodPost {
 		body, ok := h.admitBody(w, r, rt, p, load)
 		if !ok {
 			return
 		}
-		r.Body = &wire.Body{ReadCloser: io.NopCloser(bytes.NewReader(body))}
+
+		content := io.NopCloser(bytes.NewReader(body))
+		if rt.object {
+			ctx, content = withObjects(ctx, content)
+		}
+		r.Body = &wire.Body{ReadCloser: content}
 	}
 
-	ctx, release, err := h.s.untilDismissed(r.Context(), rt.rpc)
+	ctx, release, err := h.s.untilDismissed(ctx, rt.rpc)
 	if err != nil {
 		writeError(w, err)
 		return

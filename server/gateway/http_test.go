@@ -127,7 +127,7 @@ func TestBadRequestsAreRefusedByFieldAndTheServerSurvives(t *testing.T) {
 			[]string{"extra", "unknown", "client_url"}},
 		{"duplicate", `{"id":[1,2],"data":"x","data":"y"}`, 400, "INVALID_ARGUMENT", []string{"data", "twice"}},
 		{"number as data", `{"id":[1,2],"data":7}`, 400, "INVALID_ARGUMENT", []string{"data", "7", "string"}},
-		{"object as data", `{"id":[1,2],"data":{}}`, 400, "INVALID_ARGUMENT", []string{"data", "object", "string"}},
+		{"list as data", `{"id":[1,2],"data":[]}`, 400, "INVALID_ARGUMENT", []string{"data", "list", "string"}},
 		{"null data", `{"id":[1,2],"data":null}`, 400, "INVALID_ARGUMENT", []string{"data", "missing", "string"}},
 		{"no UTF-8", "{\"id\":[1,2],\"data\":\"\xff\"}", 400, "INVALID_ARGUMENT", []string{"data", "UTF-8"}},
 		{"URL of a file", `{"id":[1,2],"client_url":"file:///etc/passwd","data":"x"}`, 400, "INVALID_ARGUMENT",

@@ -33,7 +33,8 @@ type OrderRequest struct {
 	ClientUrl *string `protobuf:"bytes,2,opt,name=client_url,json=clientUrl,proto3,oneof" json:"client_url,omitempty"`
 	// The client's clock, returned unchanged in replies.
 	Timestamp *float64 `protobuf:"fixed64,3,opt,name=timestamp,proto3,oneof" json:"timestamp,omitempty"`
-	// The operation. Required.
+	// The operation. Required. Over HTTP, it may also be a JSON object. A result that is a JSON
+	// object is then returned as an object too.
 	Data *string `protobuf:"bytes,4,opt,name=data,proto3,oneof" json:"data,omitempty"`
 	// As in SubmitRequest. It is needed to retry a request whose id the server has chosen.
 	Session *uint64 `protobuf:"varint,5,opt,name=session,proto3,oneof" json:"session,omitempty"`

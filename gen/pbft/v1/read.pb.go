@@ -102,7 +102,9 @@ type ReadResponse struct {
 	// The result.
 	Result []byte `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
 	// The signed answer, if the request asked for it.
-	Answer        *Answer `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	Answer *Answer `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	// Advice on the result, such as the version of the rules that the operation needs.
+	Warning       *string `protobuf:"bytes,3,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -151,10 +153,18 @@ func (x *ReadResponse) GetAnswer() *Answer {
 	return nil
 }
 
+func (x *ReadResponse) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
+}
+
 // ReadTextRequest is the body of POST /read.
 type ReadTextRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The operation. Required.
+	// The operation. Required. Over HTTP, it may also be a JSON object. A result that is a JSON
+	// object is then returned as an object too.
 	Data          *string `protobuf:"bytes,1,opt,name=data,proto3,oneof" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -205,7 +215,9 @@ type ReadTextResponse struct {
 	// The result, if it is valid UTF-8.
 	Result *string `protobuf:"bytes,2,opt,name=result,proto3,oneof" json:"result,omitempty"`
 	// The result in base64, if it is not valid UTF-8.
-	ResultBase64  *string `protobuf:"bytes,3,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
+	ResultBase64 *string `protobuf:"bytes,3,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
+	// As in ReadResponse.
+	Warning       *string `protobuf:"bytes,4,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -261,6 +273,13 @@ func (x *ReadTextResponse) GetResultBase64() string {
 	return ""
 }
 
+func (x *ReadTextResponse) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
+}
+
 var File_pbft_v1_read_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_read_proto_rawDesc = "" +
@@ -273,19 +292,25 @@ const file_pbft_v1_read_proto_rawDesc = "" +
 	"\fproofs_after\x18\x04 \x01(\x04H\x02R\vproofsAfter\x88\x01\x01B\b\n" +
 	"\x06_proveB\b\n" +
 	"\x06_nonceB\x0f\n" +
-	"\r_proofs_after\"O\n" +
+	"\r_proofs_after\"z\n" +
 	"\fReadResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12'\n" +
-	"\x06answer\x18\x02 \x01(\v2\x0f.pbft.v1.AnswerR\x06answer\"3\n" +
+	"\x06answer\x18\x02 \x01(\v2\x0f.pbft.v1.AnswerR\x06answer\x12\x1d\n" +
+	"\awarning\x18\x03 \x01(\tH\x00R\awarning\x88\x01\x01B\n" +
+	"\n" +
+	"\b_warning\"3\n" +
 	"\x0fReadTextRequest\x12\x17\n" +
 	"\x04data\x18\x01 \x01(\tH\x00R\x04data\x88\x01\x01B\a\n" +
-	"\x05_data\"\x8e\x01\n" +
+	"\x05_data\"\xb9\x01\n" +
 	"\x10ReadTextResponse\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\tR\x06status\x12\x1b\n" +
 	"\x06result\x18\x02 \x01(\tH\x00R\x06result\x88\x01\x01\x12(\n" +
-	"\rresult_base64\x18\x03 \x01(\tH\x01R\fresultBase64\x88\x01\x01B\t\n" +
+	"\rresult_base64\x18\x03 \x01(\tH\x01R\fresultBase64\x88\x01\x01\x12\x1d\n" +
+	"\awarning\x18\x04 \x01(\tH\x02R\awarning\x88\x01\x01B\t\n" +
 	"\a_resultB\x10\n" +
-	"\x0e_result_base642B\n" +
+	"\x0e_result_base64B\n" +
+	"\n" +
+	"\b_warning2B\n" +
 	"\vReadService\x123\n" +
 	"\x04Read\x12\x14.pbft.v1.ReadRequest\x1a\x15.pbft.v1.ReadResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
@@ -327,6 +352,7 @@ func file_pbft_v1_read_proto_init() {
 	}
 	file_pbft_v1_answer_proto_init()
 	file_pbft_v1_read_proto_msgTypes[0].OneofWrappers = []any{}
+	file_pbft_v1_read_proto_msgTypes[1].OneofWrappers = []any{}
 	file_pbft_v1_read_proto_msgTypes[2].OneofWrappers = []any{}
 	file_pbft_v1_read_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
