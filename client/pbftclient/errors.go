@@ -36,7 +36,8 @@ var (
 
 	// ErrNotARead means that an operation was sent as a read, but would change the state. It was not executed. The error
 	// is a *RefusedError.
-	ErrNotARead error = invalid("the operation is not a read, so it was not executed: send it with Submit")
+	ErrNotARead error = invalid("the operation is not a read, so it was not executed: send a write with Submit; " +
+		`the application "log" has no reads`)
 
 	// ErrKeyReused means that an idempotency key was already used for another operation. It comes with a
 	// *RefusedError.

@@ -3,10 +3,12 @@ package pbft
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 )
 
 // storeWriteHelp ends the help of put and delete.
@@ -17,6 +19,7 @@ of them begins with a dash. Retries and exit codes are as for submit.`
 
 func (p *program) putCommand() *cobra.Command {
 	var o submitOptions
+	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use:   "put KEY [VALUE]",
 		Short: "Store a value under a key",
@@ -25,15 +28,21 @@ value is all of standard input, which must not be empty. To store an empty value
 '' as VALUE.` + storeWriteHelp,
 		Example: p.names.Example("put colour green", "put --idempotency-key order-17 shape round"),
 		Args:    cli.Args(1, 2, "a key and a value, quoted if it has spaces"),
-		PreRunE: o.check,
-		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.put(ctx, c, &o, args) }),
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("ttl") && (ttl <= 0 || ttl > kvop.MaxTTL) {
+				return cli.Misused(fmt.Errorf("--ttl must be above 0 and at most 100 years, got %v", ttl))
+			}
+			return o.check(cmd, args)
+		},
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.put(ctx, c, &o, args, ttl) }),
 	}
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete the key after this `DURATION` (only in the application kv)")
 	o.define(cmd.Flags())
 	o.json = cli.JSONFlag(cmd)
 	return cmd
 }
 
-func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []string) error {
+func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []string, ttl time.Duration) error {
 	if err := checkKey(args[0]); err != nil {
 		return err
 	}
@@ -47,7 +56,7 @@ func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []
 		return err
 	}
 
-	if err := s.put(ctx, args[0], value); err != nil {
+	if err := s.put(ctx, args[0], value, ttl); err != nil {
 		return o.explainRepeat(err)
 	}
 	return p.report(*o.json, o.withRepeated(map[string]any{"status": "executed"}), []byte("OK\n"))

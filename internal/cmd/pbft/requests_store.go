@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
@@ -14,7 +15,7 @@ import (
 // A store translates get, put, delete and list into the operations of one application.
 type store interface {
 	get(ctx context.Context, key string) (value []byte, found bool, err error)
-	put(ctx context.Context, key string, value []byte) error
+	put(ctx context.Context, key string, value []byte, ttl time.Duration) error
 	delete(ctx context.Context, key string, isPrefix bool) (deleted int64, err error)
 
 	// list passes the keys with a prefix to each, a page at a time and in ascending order.

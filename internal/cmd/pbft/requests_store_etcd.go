@@ -2,8 +2,11 @@ package pbft
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -60,7 +63,11 @@ func (s etcdStore) get(ctx context.Context, key string) (value []byte, found boo
 	return value, found, err
 }
 
-func (s etcdStore) put(ctx context.Context, key string, value []byte) error {
+func (s etcdStore) put(ctx context.Context, key string, value []byte, ttl time.Duration) error {
+	if ttl != 0 {
+		return cli.Misused(errors.New(`--ttl needs the application kv; with etcd, use "etcdctl put --lease"`))
+	}
+
 	q := op.Request{Kind: op.Put, Span: op.Span{Key: []byte(key)}, Value: value}
 	_, err := s.execute(ctx, &op.Op{Kind: op.KindRequest, Request: q})
 	return err

@@ -6,21 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
-	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/client/pbftkv"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// These are the results of the kv state machine, or their prefixes.
+// These are the beginnings of errors of the application kv.
 const (
-	kvOK       = "OK"
-	kvMore     = "MORE"
-	kvNotFound = "NOT_FOUND"
-	kvMismatch = "MISMATCH "
-	kvError    = "ERROR "
-	kvTooMuch  = kvError + "the values of this batch have " // the only error that a get of a valid key can return
+	kvError   = "ERROR "
+	kvTooMuch = kvError + "the values of this batch have " // the only error that a get of a valid key can return
 )
 
 // isError reports whether an application's result is an error, which by convention starts with ERROR. A get needs
@@ -37,67 +37,102 @@ func (c *cluster) isError(op, result []byte) bool {
 	return bytes.HasPrefix(result, []byte(kvError))
 }
 
-// kvStore is the store of the application kv.
+// kvStore is the store of the application kv. It leaves the operations to package pbftkv, whose client it is.
 type kvStore struct{ storeAccess }
 
-// command returns the result of "VERB KEY", followed by any further arguments.
-func (s kvStore) command(ctx context.Context, verb, key string, args ...string) ([]byte, error) {
-	words := append([]string{verb, key}, args...)
-	return s.result(ctx, []byte(strings.Join(words, " ")))
+// Submit implements pbftkv.Client. The command's flags say how an operation is sent, so the other methods do the same.
+func (s kvStore) Submit(ctx context.Context, op []byte) (pbftclient.Result, error) {
+	if err := s.checkRules(ctx, op); err != nil {
+		return pbftclient.Result{}, err
+	}
+
+	value, err := s.result(ctx, op)
+	return pbftclient.Result{Value: value}, err
 }
 
-// kvFailure returns the error for a result that reports no success.
-func kvFailure(result []byte) error {
-	return coded{error: errors.New(escape.Printable(string(result))), code: exitApplication}
+// SubmitOnce implements pbftkv.Client.
+func (s kvStore) SubmitOnce(ctx context.Context, _ string, op []byte) (pbftclient.Result, error) {
+	return s.Submit(ctx, op)
+}
+
+// Read implements pbftkv.Client.
+func (s kvStore) Read(ctx context.Context, op []byte) (pbftclient.Result, error) {
+	return s.Submit(ctx, op)
+}
+
+// checkRules returns an error unless the cluster understands an operation, whose refusal would use up its idempotency
+// key.
+func (s kvStore) checkRules(ctx context.Context, op []byte) error {
+	if !kvop.IsJSON(op) {
+		return nil
+	}
+
+	version := uint64(rules.KVAtomicSince)
+	what := "--ttl needs"
+	if o, err := kvop.ParseVersion6(op); err == nil {
+		version = rules.KVJSONSince
+		what = fmt.Sprintf("the key %q contains a space, which needs", o.Key)
+	}
+
+	ctx, cancel := s.c.withTimeout(ctx, s.o.timeout)
+	defer cancel()
+	switch reached, err := s.c.hasRules(ctx, version); {
+	case err != nil:
+		return fmt.Errorf("asking for the cluster's version of the rules: %w", err)
+	case !reached:
+		return cli.Misused(fmt.Errorf("%s rules_version %d or later: see docs/upgrade.md", what, version))
+	}
+	return nil
+}
+
+// hasRules reports whether the cluster has reached a version of the rules.
+func (c *cluster) hasRules(ctx context.Context, version uint64) (bool, error) {
+	if c.key == nil {
+		versionOf := (*pbftv1.GetStatusResponse).GetRulesVersion
+		status, err := clusterview.AskAgreedOn(ctx, &c.View, clusterview.GetStatus, versionOf)
+		return status.GetRulesVersion() >= version, err
+	}
+
+	// Versions only rise, so the cluster need not be asked unless the file has an earlier one.
+	if c.cfg.RulesVersion < version {
+		if err := c.confirm(ctx); err != nil {
+			return false, err
+		}
+	}
+	return c.cfg.RulesVersion >= version, nil
+}
+
+// withExitCode gives an error of the application its exit code.
+func withExitCode(err error) error {
+	if _, refused := errors.AsType[*pbftkv.ApplicationError](err); refused {
+		return coded{error: err, code: exitApplication}
+	}
+	return err
 }
 
 func (s kvStore) get(ctx context.Context, key string) ([]byte, bool, error) {
-	if needsJSON(key) {
-		r, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Get, Key: []byte(key)})
-		return r.Value, r.Status == kvop.OK, err
-	}
-
 	// The proof of a plain get is easier to understand, so prefer it if it is unambiguous.
-	if s.o.proofFile != "" {
-		value, err := s.command(ctx, "get", key)
+	if s.o.proofFile != "" && !strings.Contains(key, " ") {
+		value, err := s.result(ctx, []byte("get "+key))
 		if err != nil {
 			return nil, false, err
 		}
-		if string(value) != kvNotFound && !bytes.HasPrefix(value, []byte(kvError)) {
+		if string(value) != string(kvop.NotFound) && !bytes.HasPrefix(value, []byte(kvError)) {
 			return value, true, nil
 		}
 	}
 
-	// This changes nothing and, unlike a get, has results that cannot be confused with a value.
-	result, err := s.command(ctx, "cas", key, kvNotFound, kvNotFound)
-	if err != nil {
-		return nil, false, err
-	}
-	if value, ok := bytes.CutPrefix(result, []byte(kvMismatch)); ok {
-		return value, true, nil
-	}
-
-	switch string(result) {
-	case kvOK:
-		return []byte(kvNotFound), true, nil
-	case kvNotFound:
-		return nil, false, nil
-	default:
-		return nil, false, kvFailure(result)
-	}
+	value, found, err := pbftkv.New(s).Get(ctx, key)
+	return value, found, withExitCode(err)
 }
 
-func (s kvStore) put(ctx context.Context, key string, value []byte) error {
-	if needsJSON(key) {
-		_, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Put, Key: []byte(key), Value: value})
-		return err
+func (s kvStore) put(ctx context.Context, key string, value []byte, ttl time.Duration) error {
+	if ttl == 0 {
+		return withExitCode(pbftkv.New(s).Put(ctx, key, value))
 	}
 
-	result, err := s.command(ctx, "put", key, string(value))
-	if err == nil && string(result) != kvOK {
-		return kvFailure(result)
-	}
-	return err
+	_, err := pbftkv.New(s).Atomic(ctx, nil, pbftkv.Put{Key: key, Value: value, TTL: ttl})
+	return withExitCode(err)
 }
 
 func (s kvStore) delete(ctx context.Context, key string, isPrefix bool) (int64, error) {
@@ -106,52 +141,27 @@ func (s kvStore) delete(ctx context.Context, key string, isPrefix bool) (int64, 
 			`"%s" shows the keys`, s.p.line("list", "--", key)))
 	}
 
-	if needsJSON(key) {
-		r, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Delete, Key: []byte(key)})
-		if err != nil || r.Status == kvop.NotFound {
-			return 0, err
-		}
-		return 1, nil
+	existed, err := pbftkv.New(s).Delete(ctx, key)
+	if !existed {
+		return 0, withExitCode(err)
 	}
-
-	switch result, err := s.command(ctx, "delete", key); {
-	case err != nil:
-		return 0, err
-	case string(result) == kvOK:
-		return 1, nil
-	case string(result) == kvNotFound:
-		return 0, nil
-	default:
-		return 0, kvFailure(result)
-	}
+	return 1, nil
 }
 
 func (s kvStore) list(ctx context.Context, prefix string, each func([][]byte) error) error {
-	if needsJSON(prefix) {
-		return s.listJSON(ctx, prefix, "", each)
-	}
-
-	for after := ""; ; {
-		result, err := s.command(ctx, "list", prefix, after)
+	var page [][]byte
+	for key, err := range pbftkv.New(s).Keys(ctx, prefix) {
 		if err != nil {
-			return err
+			return errors.Join(withExitCode(err), each(page))
 		}
 
-		words := bytes.Split(result, []byte(" "))
-		verdict := string(words[0])
-		switch {
-		case string(result) == kvop.ListNeedsJSON:
-			return s.listJSON(ctx, prefix, after, each)
-		case bytes.HasPrefix(result, []byte(kvTooMuch)):
-			return kvFailure(result)
-		case verdict != kvOK && verdict != kvMore:
-			return fmt.Errorf("%w\nlist needs rules_version %d or later: see docs/upgrade.md",
-				kvFailure(result), rules.RightsSince)
+		if page = append(page, []byte(key)); len(page) < kvop.MaxListed {
+			continue
 		}
-
-		if err := each(words[1:]); err != nil || verdict == kvOK {
+		if err := each(page); err != nil {
 			return err
 		}
-		after = string(words[len(words)-1])
+		page = nil
 	}
+	return each(page)
 }

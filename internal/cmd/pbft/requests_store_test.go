@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/etcd/op"
@@ -95,6 +96,26 @@ func TestKeysMayHaveSpacesOnceTheRulesAreRaised(t *testing.T) {
 		r.wants(t, exitOK, "0\n", "delete", "my key")
 		r.want(t, exitAbsent, reader, "get", "my key")
 		r.wants(t, exitOK, "own", reader, "get", "my")
+	})
+}
+
+func TestAKeyExpiresOnceTheRulesAreRaised(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		newKV := func() statemachine.StateMachine { return new(kv.WithPast) }
+		settings := map[string]string{"rules_version": "7", "state_machine": "kv"}
+		r := withFiles(t, replicatest.StartApp(t, newKV, replicatest.Options{Keys: true, Settings: settings}))
+
+		put := []string{"put", "lock", "mine", "--ttl", "1m", "--idempotency-key", "k"}
+		r.wants(t, exitUsage, "rules_version 8", put...)
+		r.wants(t, exitApplication, "rules_version 8", "submit", `{"op":"add","key":"n","amount":1}`)
+		r.wants(t, exitUsage, "above 0", "put", "lock", "mine", "--ttl", "0")
+
+		r.want(t, exitOK, "member", "set", "rules_version=8")
+		r.want(t, exitOK, put...)
+		r.wants(t, exitOK, "mine", "get", "lock")
+		time.Sleep(time.Minute + time.Second)
+		r.want(t, exitAbsent, "get", "lock")
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -125,6 +126,32 @@ var errNotARead = coded{
 	code:  exitRefused,
 }
 
+var errLogHasNoReads = coded{
+	error: errors.New(`the operation is not a read, because the application "log" has none, so it was not executed; ` +
+		`for a key-value store, create a cluster with "pbftd init DIR --app kv"`),
+	code: exitRefused,
+}
+
+// notARead returns the error for a read that would write. On a log, the usual advice would append the read to the log.
+func (c *cluster) notARead(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := c.withTimeout(ctx, timeout)
+	defer cancel()
+
+	if application, _ := c.application(ctx); application == "log" {
+		return errLogHasNoReads
+	}
+	return errNotARead
+}
+
+// errAnswered returns the error for an operation whose result is an error.
+func errAnswered(op, result []byte) error {
+	text := "the operation was executed, and the application answered with an error"
+	if remedy := kvop.Remedy(op, result); remedy != "" {
+		text += "\n" + remedy
+	}
+	return coded{error: errors.New(text), code: exitApplication}
+}
+
 func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
 	client, r, err := o.order(ctx, c, op)
 	if *o.json {
@@ -133,7 +160,7 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 		}
 	}
 	if errors.Is(err, pbftclient.ErrNotARead) {
-		return errNotARead
+		return c.notARead(ctx, o.timeout)
 	}
 	if errors.As(err, new(*pbftclient.RefusedError)) && c.key != nil && request.NameOf(client) != request.AdminClient &&
 		slices.Contains(c.cfg.Admins, c.publicKey()) {
@@ -161,10 +188,7 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 		if !*o.json && !cli.IsTerminal(p.stdout) && !bytes.HasSuffix(r.Value, []byte("\n")) && sameFile(p.stdout, p.stderr) {
 			fmt.Fprintln(p.stderr) // Otherwise the message would continue the result's line.
 		}
-		return coded{
-			error: errors.New("the operation was executed, and the application answered with an error"),
-			code:  exitApplication,
-		}
+		return errAnswered(op, r.Value)
 	}
 	return c.etcdFailure(r.Value)
 }

@@ -1,0 +1,192 @@
+// Package pbftkv is the Go client of the built-in key-value store, the application kv.
+//
+// A [Store] wraps a [pbftclient.Client]. It puts, gets, deletes and lists entries, and [Store.Atomic] changes several
+// of them together if some conditions hold. Keys and values may contain any bytes. docs/kv.md has recipes for a
+// transfer, a lock and a unique name.
+//
+// Like the client, a Store retries each call until its context ends, and executes a write at most once. To be able to
+// repeat a write after that, or after a crash, name it with [Store.Once].
+package pbftkv
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"strings"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
+)
+
+// A Client sends the operations of a Store. Both *pbftclient.Client and *pbftclient.Session implement it.
+type Client interface {
+	Read(ctx context.Context, op []byte) (pbftclient.Result, error)
+	Submit(ctx context.Context, op []byte) (pbftclient.Result, error)
+	SubmitOnce(ctx context.Context, key string, op []byte) (pbftclient.Result, error)
+}
+
+// A Store is the key-value store of a cluster. It is safe for concurrent use.
+//
+// Besides the errors of the client, its methods return an [*ApplicationError] if the store refuses an operation.
+type Store struct {
+	client         Client
+	idempotencyKey *string
+}
+
+// New returns the store of a cluster that runs the application kv.
+func New(c Client) *Store { return &Store{client: c} }
+
+// Once returns a Store for one write, which has the given idempotency key:
+//
+//	err := store.Once("invoice-481").Put(ctx, "paid", []byte("5"))
+//
+// However often that call is repeated, the write is executed only once, and has the same outcome. See
+// [pbftclient.Session.SubmitOnce].
+func (s *Store) Once(idempotencyKey string) *Store {
+	return &Store{client: s.client, idempotencyKey: &idempotencyKey}
+}
+
+// needsJSON reports whether the text form cannot express a key. That form is otherwise preferred, because every cluster
+// has it, it has room for larger values, and a repeat must match what an earlier release has sent.
+func needsJSON(key string) bool { return strings.Contains(key, " ") }
+
+// Get returns the value of a key, and reports whether the key exists.
+func (s *Store) Get(ctx context.Context, key string) (value []byte, found bool, err error) {
+	if needsJSON(key) {
+		r, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Get, Key: []byte(key)})
+		return r.Value, r.Status == kvop.OK, err
+	}
+
+	// This changes nothing and, unlike a get, has results that cannot be confused with a value.
+	const absent = string(kvop.NotFound)
+	r, err := s.read(ctx, text(kvop.CAS, key, absent, absent))
+	if err != nil {
+		return nil, false, err
+	}
+	if value, ok := bytes.CutPrefix(r.Value, []byte(kvop.Mismatch+" ")); ok {
+		return value, true, nil
+	}
+
+	found, err = succeeded(r)
+	if !found {
+		return nil, false, err
+	}
+	return []byte(absent), true, nil
+}
+
+// Put stores a value under a key, which then does not expire. For a key that does, pass a [Put] to [Store.Atomic].
+func (s *Store) Put(ctx context.Context, key string, value []byte) error {
+	if needsJSON(key) {
+		_, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Put, Key: []byte(key), Value: value})
+		return err
+	}
+
+	r, err := s.write(ctx, text(kvop.Put, key, string(value)))
+	if err == nil {
+		_, err = succeeded(r)
+	}
+	return err
+}
+
+// Delete removes a key, and reports whether it existed.
+func (s *Store) Delete(ctx context.Context, key string) (existed bool, err error) {
+	if needsJSON(key) {
+		r, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Delete, Key: []byte(key)})
+		return r.Status == kvop.OK, err
+	}
+
+	r, err := s.write(ctx, text(kvop.Delete, key))
+	if err != nil {
+		return false, err
+	}
+	return succeeded(r)
+}
+
+// Keys yields the keys that begin with a prefix, in ascending order. It reads them a page at a time, and the store may
+// change in between; [pbftclient.Client.Mirror] makes an exact copy. An error ends the iteration.
+func (s *Store) Keys(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for entry, err := range list(ctx, prefix, s.pageOfKeys) {
+			if !yield(entry.Key, err) {
+				return
+			}
+		}
+	}
+}
+
+// An Entry is a key with its value.
+type Entry struct {
+	Key   string
+	Value []byte
+}
+
+// Entries is like [Store.Keys], but yields the values too. It needs version 8 of the rules.
+func (s *Store) Entries(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
+	return list(ctx, prefix, s.pageOfEntries)
+}
+
+// A pager returns the entries with a prefix that follow a key, and reports whether there are more.
+type pager func(ctx context.Context, prefix, after string) (page []Entry, more bool, err error)
+
+func list(ctx context.Context, prefix string, next pager) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		for after := ""; ; {
+			page, more, err := next(ctx, prefix, after)
+			if err != nil {
+				yield(Entry{}, err)
+				return
+			}
+
+			for _, entry := range page {
+				if !yield(entry, nil) {
+					return
+				}
+				after = entry.Key
+			}
+			if !more {
+				return
+			}
+		}
+	}
+}
+
+func (s *Store) pageOfKeys(ctx context.Context, prefix, after string) (page []Entry, more bool, err error) {
+	inJSON := kvop.Op{Verb: kvop.List, Key: []byte(prefix), After: []byte(after)}
+	if needsJSON(prefix) || needsJSON(after) {
+		return s.pageInJSON(ctx, inJSON)
+	}
+
+	r, err := s.read(ctx, text(kvop.List, prefix, after))
+	if err != nil {
+		return nil, false, err
+	}
+	if string(r.Value) == kvop.ListNeedsJSON {
+		return s.pageInJSON(ctx, inJSON)
+	}
+
+	words := strings.Split(string(r.Value), " ")
+	more = words[0] == "MORE"
+	if !more && words[0] != string(kvop.OK) {
+		return nil, false, listFailure(r)
+	}
+	for _, key := range words[1:] {
+		page = append(page, Entry{Key: key})
+	}
+	return page, more, nil
+}
+
+func (s *Store) pageOfEntries(ctx context.Context, prefix, after string) (page []Entry, more bool, err error) {
+	return s.pageInJSON(ctx, kvop.Op{Verb: kvop.List, Key: []byte(prefix), After: []byte(after), Values: true})
+}
+
+func (s *Store) pageInJSON(ctx context.Context, op kvop.Op) (page []Entry, more bool, err error) {
+	r, err := s.sendJSON(ctx, op)
+	for i, key := range r.Keys {
+		entry := Entry{Key: string(key)}
+		if i < len(r.Values) {
+			entry.Value = r.Values[i]
+		}
+		page = append(page, entry)
+	}
+	return page, r.More, err
+}
