@@ -25,6 +25,15 @@ def mirror(client: Client, prefix: str, options: dict[str, Any]) -> list[dict[st
     return items
 
 
+def step_of(fields: dict[str, Any]) -> Any:
+    """Translate a step from TypeScript, which sends a large amount as text."""
+    if "ttlSeconds" in fields:
+        fields["ttl_seconds"] = fields.pop("ttlSeconds")
+    if isinstance(fields.get("amount"), str):
+        fields["amount"] = int(fields["amount"])
+    return fields
+
+
 def describe(error: BaseException) -> dict[str, Any]:
     cause = describe(error.__cause__) if error.__cause__ else None
     return {"name": type(error).__name__, "message": str(error), "cause": cause, **vars(error)}
@@ -44,7 +53,11 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
         case "get":
             return None if (value := client.get(argument)) is None else value.decode()
         case "put":
-            return plain(client.put(*argument))
+            return plain(client.put(*argument, ttl_seconds=options.get("ttlSeconds")))
+        case "atomic":
+            result = client.atomic([step_of(step) for step in argument], **options)
+            values = [None if value is None else value.decode() for value in result.values]
+            return {"values": values, "op": result.outcome.op.decode()}
         case "cas":
             return client.cas(*argument, **options)
         case "position":

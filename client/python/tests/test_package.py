@@ -41,6 +41,7 @@ class PackageTest(unittest.TestCase):
             pbft.RefusedError("NOT_FOUND", "no"),
             pbft.UnknownOutcomeError(request, refused),
             pbft.ApplicationError("no", pbft.Answer(b"ERROR no", 1, 0, (0, 1, 2), "{}")),
+            pbft.ConditionError(pbft.Answer(b"", 1, 0, (0, 1, 2), "{}"), step=1),
         ]
         plain = {getattr(pbft, name) for name in pbft.__all__ if name.endswith("Error")} - {type(e) for e in special}
         for error in special + [kind("no") for kind in plain]:

@@ -1,4 +1,5 @@
 import { Subject } from "./answer.js";
+import { type AtomicResult, putExpiring, runAtomically, type Step } from "./atomic.js";
 import { Cluster } from "./cluster.js";
 import type { Config } from "./config.js";
 import { toBytes, toText } from "./encoding.js";
@@ -10,10 +11,12 @@ import { OPERATION } from "./key.js";
 import { deleteKey, getValue, listKeys, putValue, swapValue } from "./kv.js";
 import { type Delete, mirror, type Put, type Reset, type Synced } from "./mirror.js";
 import type {
+  AtomicOptions,
   CallOptions,
   ClientOptions,
   FollowOptions,
   MirrorOptions,
+  PutOptions,
   SendOptions,
   SubmitOptions,
 } from "./options.js";
@@ -116,8 +119,10 @@ export class Client {
   }
 
   /** Stores a value in the kv application, and throws an ApplicationError if it refuses. */
-  put(key: string | Uint8Array, value: string | Uint8Array, options: CallOptions = {}): Promise<Receipt> {
-    return putValue((op, check) => this.submit(op, { ...options, check }), key, value);
+  put(key: string | Uint8Array, value: string | Uint8Array, options: PutOptions = {}): Promise<Receipt> {
+    const { ttlSeconds } = options;
+    const submit = (op: Uint8Array, check: boolean) => this.submit(op, { ...options, check });
+    return ttlSeconds === undefined ? putValue(submit, key, value) : putExpiring(submit, key, value, ttlSeconds);
   }
 
   /** Deletes a key of the kv application, and reports whether it existed. */
@@ -136,6 +141,22 @@ export class Client {
     options: CallOptions = {},
   ): Promise<boolean> {
     return swapValue((op, check) => this.submit(op, { ...options, check }), key, old ?? null, value);
+  }
+
+  /**
+   * Runs steps in the kv application if all conditions hold. Either all steps take effect or none does. If all steps
+   * are gets, this is a read.
+   *
+   * @throws ConditionError if a condition does not hold, or an add would fall below its min.
+   * @throws ApplicationError if the application has refused a step.
+   */
+  atomic(steps: readonly Step[], options: AtomicOptions = {}): Promise<AtomicResult> {
+    return runAtomically(
+      (op, check) => this.read(op, { ...options, check }),
+      (op, check) => this.submit(op, { ...options, check }),
+      steps,
+      options.conditions ?? [],
+    );
   }
 
   /** Returns the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read. */

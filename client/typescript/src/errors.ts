@@ -45,6 +45,22 @@ export class ApplicationError extends PbftError {
   }
 }
 
+/** An atomic operation has changed nothing, because a condition did not hold, or an add would fall below its min. */
+export class ConditionError extends ApplicationError {
+  override name = "ConditionError";
+
+  constructor(
+    outcome: Receipt | Answer,
+    /** The index of the condition, if that is the cause. */
+    readonly condition?: number,
+    /** The index of the step, if that is the cause. */
+    readonly step?: number,
+  ) {
+    const cause = step === undefined ? `condition ${condition} does not hold` : `step ${step} would fall below its min`;
+    super(`nothing has changed, because ${cause}`, outcome);
+  }
+}
+
 /** A quorum of the replicas, or every relay, has refused a call. Refusals are not signed. */
 export class RefusedError extends PbftError {
   override name = "RefusedError";

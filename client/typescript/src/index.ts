@@ -6,10 +6,12 @@
  */
 
 export { verifyAnswer } from "./answer.js";
+export type { AtomicResult, Condition, Step } from "./atomic.js";
 export { Client } from "./client.js";
 export { type Config, parseConfig, type Replica } from "./config.js";
 export {
   ApplicationError,
+  ConditionError,
   ConfigError,
   NumberTakenError,
   OtherHistoryError,
@@ -24,10 +26,12 @@ export type { FeedEvent, Gap, LogEntry } from "./feed.js";
 export { type Key, parseKey } from "./key.js";
 export type { Delete, Put, Reset, Synced } from "./mirror.js";
 export type {
+  AtomicOptions,
   CallOptions,
   ClientOptions,
   FollowOptions,
   MirrorOptions,
+  PutOptions,
   SendOptions,
   SubmitOptions,
 } from "./options.js";

@@ -15,10 +15,14 @@ const ESCAPE = 0xdc00;
 const LIST_NEEDS_JSON = "ERROR a key in this list contains a space";
 /** Only earlier rules, which take the JSON form for a malformed text command, give it these results. */
 const LACKS_JSON = /^ERROR (the command needs a key: put|unknown command: put|the key has )/;
+/** Only the rules before version 8 refuse one of these fields as unknown. */
+const LACKS_ATOMIC = /^ERROR field "(values|ttl_seconds|amount|min|conditions|steps)": no operation/;
+const NEEDS_8 =
+  "atomic, add, ttlSeconds and a list with values need a cluster with rules_version 8: see docs/upgrade.md";
 const REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key";
 
-type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
-type Submit = (op: Uint8Array, check: boolean) => Promise<Receipt>;
+export type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
+export type Submit = (op: Uint8Array, check: boolean) => Promise<Receipt>;
 
 /** A key or a value in the JSON form of docs/kv.md. */
 type Data = string | { base64: string };
@@ -28,6 +32,9 @@ interface JsonResult {
   value?: Data;
   keys?: Data[];
   more?: boolean;
+  values?: (Data | null)[];
+  condition?: number;
+  step?: number;
 }
 
 /** Refuses an operation that the application would ignore. Once it is signed, a refusal would prove nothing. */
@@ -57,7 +64,8 @@ function checkTextResult(application: string | undefined, outcome: Receipt | Ans
   // The result of a get is a stored value, which may itself begin with ERROR. In a program, it is an error.
   const isGet = application !== "program" && /^get [^ ]+$/.test(toText(outcome.op ?? new Uint8Array()));
   if (isGet && !outcome.text.startsWith("ERROR the values of this batch have ")) return;
-  throw refusal(`the application has refused the operation: ${printable(outcome.text)}`, outcome);
+  const remedy = application === "kv" && LACKS_ATOMIC.test(outcome.text) ? `; ${NEEDS_8}` : "";
+  throw refusal(`the application has refused the operation: ${printable(outcome.text)}${remedy}`, outcome);
 }
 
 /** Says if an earlier call has caused the error. Its cause may have been removed since. */
@@ -93,7 +101,7 @@ function decodeKeys(bytes: Uint8Array): string {
   return text;
 }
 
-function checkedKey(key: string | Uint8Array, least = 1): Uint8Array {
+export function checkedKey(key: string | Uint8Array, least = 1): Uint8Array {
   const bytes = encodeKey(key);
   if (bytes.length < least || bytes.length > MAX_KEY) {
     throw new ConfigError(`a key must have between ${least} and ${MAX_KEY} bytes, got ${bytes.length}`);
@@ -101,7 +109,7 @@ function checkedKey(key: string | Uint8Array, least = 1): Uint8Array {
   return bytes;
 }
 
-function checkedValue(value: string | Uint8Array): Uint8Array {
+export function checkedValue(value: string | Uint8Array): Uint8Array {
   checkUnicode(value);
   return toBytes(value);
 }
@@ -133,25 +141,28 @@ function jsonCommand(op: string, fields: Record<string, Uint8Array | null>): Uin
   return toBytes(JSON.stringify(command));
 }
 
-function encodeData(bytes: Uint8Array): Data {
+export function encodeData(bytes: Uint8Array): Data {
   // Bytes that are not UTF-8 have become U+FFFD, and control characters would grow sixfold in a string.
   const text = toText(bytes);
   return /[^\t\n\r -\ufffc]/.test(text) ? { base64: toBase64(bytes) } : text;
 }
 
-function decodeData(data: Data): Uint8Array {
+export function decodeData(data: Data): Uint8Array {
   return typeof data === "string" ? toBytes(data) : fromBase64(data.base64);
 }
 
 /** Throws an error if the cluster has not understood an operation in the JSON form. */
 function checkJsonForm(outcome: Receipt | Answer): void {
+  if (LACKS_ATOMIC.test(outcome.text ?? "")) throw new ConfigError(NEEDS_8);
   if (LACKS_JSON.test(outcome.text ?? "")) {
+    const isOld = /^{"op":"(?!atomic)/.test(toText(outcome.op ?? new Uint8Array()));
+    if (!isOld) throw new ConfigError(NEEDS_8);
     throw new ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md");
   }
 }
 
 /** Submits an operation in the JSON form. */
-async function submitJson(submit: Submit, op: Uint8Array): Promise<Receipt> {
+export async function submitJson(submit: Submit, op: Uint8Array): Promise<Receipt> {
   try {
     return await submit(op, true);
   } catch (error) {
@@ -164,7 +175,7 @@ async function submitJson(submit: Submit, op: Uint8Array): Promise<Receipt> {
  * Returns the result of an operation in the JSON form, or throws an error if it was refused. If only the beginning of
  * the result is left, so is only its status.
  */
-function jsonResult(outcome: Receipt | Answer): JsonResult {
+export function jsonResult(outcome: Receipt | Answer): JsonResult {
   checkJsonForm(outcome);
   checkTextResult("kv", outcome);
 
@@ -178,7 +189,7 @@ function jsonResult(outcome: Receipt | Answer): JsonResult {
   } catch {
     throw notKv(outcome);
   }
-  if (!result || !["OK", "NOT_FOUND", "MISMATCH"].includes(result.status)) throw notKv(outcome);
+  if (!result || !["OK", "NOT_FOUND", "MISMATCH", "BELOW_MIN"].includes(result.status)) throw notKv(outcome);
   return result;
 }
 

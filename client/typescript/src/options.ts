@@ -1,3 +1,4 @@
+import type { Condition } from "./atomic.js";
 import type { Config } from "./config.js";
 import type { Key } from "./key.js";
 
@@ -30,8 +31,8 @@ export interface CallOptions {
   /** Makes `submit`, `send` and `read` throw an ApplicationError if the result begins with ERROR. */
   check?: boolean | undefined;
   /**
-   * Names the write of `submit`, `put`, `delete` or `cas`. Calls with the same key, from any process of this name,
-   * execute it only once, and all get the first receipt. After a crash or a retryable error, simply repeat the call.
+   * Names the write of `submit`, `put`, `delete`, `cas` or `atomic`. Calls with the same key, from any process of this
+   * name, execute it only once, and all get the first receipt. After a crash or a retryable error, repeat the call.
    */
   idempotencyKey?: string | undefined;
 }
@@ -39,6 +40,16 @@ export interface CallOptions {
 export interface SubmitOptions extends CallOptions {
   /** The request's number. For each client id, either choose all numbers yourself or none. */
   number?: number | undefined;
+}
+
+export interface PutOptions extends CallOptions {
+  /** The time after which the key expires, in seconds. Without it, the key does not expire, even if it was going to. */
+  ttlSeconds?: number | undefined;
+}
+
+export interface AtomicOptions extends CallOptions {
+  /** The conditions that must all hold for the steps to run. */
+  conditions?: readonly Condition[] | undefined;
 }
 
 export interface SendOptions extends CallOptions {

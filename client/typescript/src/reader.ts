@@ -36,7 +36,7 @@ export class Reader {
   async read(op: Uint8Array, check: boolean, signal: AbortSignal): Promise<Answer> {
     const application = this.cluster.config.stateMachine;
     // This needs no quorum, nor replicas of any particular release.
-    if (application === "kv" && isKvWrite(op)) throw notARead();
+    if (application === "kv" && isKvWrite(op)) throw notARead(application);
 
     const answer = (await this.#tryRead(op, signal)) ?? (await this.#readDeclined(op, signal));
     checkResult(application, answer, check);
@@ -63,7 +63,7 @@ export class Reader {
   /** Throws an error if a quorum says that an operation would write. */
   async #refuseWrite(op: Uint8Array, signal: AbortSignal): Promise<void> {
     const answer = await this.#tryRead(askIfWrites(op), signal);
-    if (answer && equal(answer.result, WRITES)) throw notARead();
+    if (answer && equal(answer.result, WRITES)) throw notARead(this.cluster.config.stateMachine);
   }
 
   get #ordersReads(): boolean {
@@ -106,7 +106,7 @@ export class Reader {
     }
 
     const result = answerIn(receipt.result);
-    if (!result) throw notARead();
+    if (!result) throw notARead(this.cluster.config.stateMachine);
     return asAnswer(receipt, result);
   }
 

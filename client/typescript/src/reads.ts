@@ -30,7 +30,7 @@ export function isKvWrite(op: Uint8Array): boolean {
   const text = toText(op);
   if (text.trimStart().startsWith("{")) {
     try {
-      return ["put", "delete", "cas"].includes((JSON.parse(text) as { op: string }).op);
+      return ["put", "delete", "cas", "add"].includes((JSON.parse(text) as { op: string }).op);
     } catch {
       return false;
     }
@@ -52,6 +52,14 @@ function split(op: Uint8Array): Uint8Array[] {
   return [...words, op];
 }
 
-export function notARead(): RefusedError {
+export function notARead(application: string | undefined): RefusedError {
+  // On a log, the usual advice would append the read to it.
+  if (application === "log") {
+    return new RefusedError(
+      "FAILED_PRECONDITION",
+      'the operation is not a read, because the application "log" has none, so it was not executed; ' +
+        'for a key-value store, create a cluster with "pbftd init DIR --app kv"',
+    );
+  }
   return new RefusedError("FAILED_PRECONDITION", "the operation is not a read, so it was not executed: use submit");
 }

@@ -54,7 +54,7 @@ try {
   await inBothLanguages({ ...kv, ...mirrors, ...primaries });
   await test("a mirror in asyncio survives a cancelled wait", limit, () => asyncioMirror(cluster));
   await test("the requests that the releases have stored are executed once", limit, (t) => released(t, cluster));
-  await test("the manual's programs for kv print what it says", limit, () => manual(cluster, "north/colour"));
+  await test("the manual's programs for kv print what it says", limit, () => manual(cluster, "north/colour|atomic"));
   await test("the programs on the page about feeds print what it says", limit, () => manual(cluster, "", "feeds.md"));
   if (!process.env.QUICK) await test("a follower survives a seal, or says what to do", limit, (t) => seals(t, cluster));
 } finally {

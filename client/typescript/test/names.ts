@@ -63,7 +63,11 @@ function* describeValue(name: string, symbol: ts.Symbol): Generator<string, void
 function* describe(name: string, symbol: ts.Symbol): Generator<string, void> {
   if (symbol.flags & ts.SymbolFlags.Function) return yield* describeValue(name, symbol);
   const type = checker.getDeclaredTypeOfSymbol(symbol);
-  if (!type.isClassOrInterface()) throw new Error(`${name} is not a function, a class or an interface`);
+  if (type.isUnion()) {
+    for (const member of type.types) yield `${name}: may be ${show(member)}`;
+    return;
+  }
+  if (!type.isClassOrInterface()) throw new Error(`${name} is not a function, a class, an interface or a union`);
   const members = membersOf(type);
   for (const member of members) yield* describeValue(`${name}.${member.name}`, member);
   if (type.isClass()) {

@@ -8,10 +8,12 @@ Failed attempts are logged to the logger "pbft_client", at the level INFO, and a
 """
 
 from ._answer import verify_answer
+from ._atomic import AtomicResult, Condition, Step
 from ._client import AsyncClient, Client
 from ._config import Config, Replica
 from ._errors import (
     ApplicationError,
+    ConditionError,
     ConfigError,
     NumberTakenError,
     OtherHistoryError,
@@ -32,7 +34,10 @@ __all__ = [
     "Answer",
     "ApplicationError",
     "AsyncClient",
+    "AtomicResult",
     "Client",
+    "Condition",
+    "ConditionError",
     "Config",
     "ConfigError",
     "Delete",
@@ -50,6 +55,7 @@ __all__ = [
     "Replica",
     "Reset",
     "SignedRequest",
+    "Step",
     "Synced",
     "UnavailableError",
     "UnknownOutcomeError",

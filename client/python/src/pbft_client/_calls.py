@@ -1,8 +1,10 @@
 """The calls behind both public clients, which document them. They run on the loop of one process."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from ._answer import Question, Subject
+from ._atomic import AtomicResult, Condition, Step, atomic_command, atomic_result, expiring_put
 from ._cluster import Cluster
 from ._encoding import to_bytes
 from ._errors import ApplicationError, ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
@@ -52,7 +54,7 @@ class Calls:
     async def read(self, op: bytes, check: bool, deadline: float) -> Answer:
         application = self.cluster.config.state_machine
         if application == "kv" and is_kv_write(op):  # This needs no quorum, nor replicas of any particular release.
-            raise not_a_read()
+            raise not_a_read(application)
 
         answer = await self._try_read(op, deadline) or await self._read_declined(op, deadline)
         check_result(application, answer, check)
@@ -86,9 +88,14 @@ class Calls:
         word, value = split_result(answer, b"MISMATCH", b"OK", b"NOT_FOUND")
         return {b"MISMATCH": value, b"OK": b"NOT_FOUND"}.get(word)
 
-    async def put(self, key: str | bytes, value: bytes, once: str | None, deadline: float) -> Receipt:
+    async def put(
+        self, key: str | bytes, value: bytes, ttl_seconds: float | None, once: str | None, deadline: float
+    ) -> Receipt:
         key = encode_key(key)
-        if needs_json(key):
+        if ttl_seconds is not None:
+            receipt = await self._write(expiring_put(key, value, ttl_seconds), once, deadline)
+            json_result(receipt)
+        elif needs_json(key):
             receipt = await self._write(json_command("put", key=key, value=value), once, deadline)
             json_result(receipt)
         else:
@@ -110,6 +117,14 @@ class Calls:
         expected = None if old is None else to_bytes(old)
         op = json_command("cas", key=encode_key(key), old=expected, new=to_bytes(new))
         return await self._succeeds(op, once, deadline)
+
+    async def atomic(
+        self, steps: Sequence[Step], conditions: Sequence[Condition], once: str | None, deadline: float
+    ) -> AtomicResult:
+        op = atomic_command(steps, conditions)
+        if all(step["op"] == "get" for step in steps):
+            return atomic_result(await self.read(op, False, deadline))
+        return atomic_result(await self._write(op, once, deadline))
 
     async def keys(self, prefix: str | bytes, deadline: float) -> list[str]:
         prefix = encode_key(prefix, least=0)
@@ -169,7 +184,7 @@ class Calls:
         """Raise an error if a quorum says that an operation would write."""
         answer = await self._try_read(ASK_IF_WRITES + op, deadline)
         if answer and answer.result == WRITES:
-            raise not_a_read()
+            raise not_a_read(self.cluster.config.state_machine)
 
     async def _read_declined(self, op: bytes, deadline: float) -> Answer:
         """Answer a read that the replicas have declined to answer directly."""
@@ -203,7 +218,7 @@ class Calls:
         if receipt.result is None or receipt.result in (AGAIN, UNSUPPORTED):
             return None
         if (result := answer_in(receipt.result)) is None:
-            raise not_a_read()
+            raise not_a_read(self.cluster.config.state_machine)
         return Answer(result, receipt.batch, receipt.epoch, receipt.signers, receipt.proof, op)
 
     async def _submit_read(self, op: bytes, deadline: float) -> Answer:

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from typing import Any, TypeVar
 
 from ._answer import Subject
+from ._atomic import AtomicResult, Condition, Step
 from ._calls import Calls
 from ._cluster import Cluster
 from ._config import Config, as_config
@@ -161,8 +162,8 @@ class Client(_Base):
         """Have an operation executed exactly once, and return its receipt.
 
         Calls with the same `idempotency_key`, from any process of this name, execute it only once, and all get the
-        first receipt. After a crash or a retryable error, simply repeat such a call. `put`, `delete` and `cas` take a
-        key too.
+        first receipt. After a crash or a retryable error, simply repeat such a call. The writes of the kv application
+        take a key too.
 
         For each client id, either choose all numbers yourself or none.
 
@@ -205,10 +206,19 @@ class Client(_Base):
         return _block(self._calls.get(key, self._deadline(timeout)))
 
     def put(
-        self, key: str | bytes, value: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None
+        self,
+        key: str | bytes,
+        value: str | bytes,
+        *,
+        ttl_seconds: float | None = None,
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
     ) -> Receipt:
-        """Store a value in the kv application. Raise an ApplicationError if it refuses."""
-        return _block(self._calls.put(key, to_bytes(value), idempotency_key, self._deadline(timeout)))
+        """Store a value in the kv application. Raise an ApplicationError if it refuses.
+
+        The key expires after `ttl_seconds`. Without that, it does not expire, even if it was going to.
+        """
+        return _block(self._calls.put(key, to_bytes(value), ttl_seconds, idempotency_key, self._deadline(timeout)))
 
     def delete(self, key: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None) -> bool:
         """Delete a key of the kv application, and report whether it existed."""
@@ -228,6 +238,24 @@ class Client(_Base):
         If `old` is None, the key must not exist.
         """
         return _block(self._calls.cas(key, old, new, idempotency_key, self._deadline(timeout)))
+
+    def atomic(
+        self,
+        steps: Sequence[Step],
+        *,
+        conditions: Sequence[Condition] = (),
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
+    ) -> AtomicResult:
+        """Run steps in the kv application if all conditions hold. Either all steps take effect or none does.
+
+        The steps and conditions are dicts with the fields of docs/kv.md. If all steps are gets, this is a read.
+
+        Raises:
+            ConditionError: A condition does not hold, or an add would fall below its min.
+            ApplicationError: The application has refused a step.
+        """
+        return _block(self._calls.atomic(steps, conditions, idempotency_key, self._deadline(timeout)))
 
     def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
         """Return the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read."""
@@ -327,10 +355,17 @@ class AsyncClient(_Base):
         return await _schedule(self._calls.get(key, self._deadline(timeout)))
 
     async def put(
-        self, key: str | bytes, value: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None
+        self,
+        key: str | bytes,
+        value: str | bytes,
+        *,
+        ttl_seconds: float | None = None,
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
     ) -> Receipt:
         """See `Client.put`."""
-        return await _schedule(self._calls.put(key, to_bytes(value), idempotency_key, self._deadline(timeout)))
+        deadline = self._deadline(timeout)
+        return await _schedule(self._calls.put(key, to_bytes(value), ttl_seconds, idempotency_key, deadline))
 
     async def delete(
         self, key: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None
@@ -349,6 +384,17 @@ class AsyncClient(_Base):
     ) -> bool:
         """See `Client.cas`."""
         return await _schedule(self._calls.cas(key, old, new, idempotency_key, self._deadline(timeout)))
+
+    async def atomic(
+        self,
+        steps: Sequence[Step],
+        *,
+        conditions: Sequence[Condition] = (),
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
+    ) -> AtomicResult:
+        """See `Client.atomic`."""
+        return await _schedule(self._calls.atomic(steps, conditions, idempotency_key, self._deadline(timeout)))
 
     async def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
         """See `Client.list`."""

@@ -52,6 +52,19 @@ class ApplicationError(PbftError):
         self.outcome = outcome
 
 
+class ConditionError(ApplicationError):
+    """An atomic operation has changed nothing, because a condition did not hold, or an add would fall below its min.
+
+    Either the attribute `condition` or the attribute `step` is the index of the cause, and the other is None.
+    """
+
+    def __init__(self, outcome: Receipt | Answer, condition: int | None = None, step: int | None = None) -> None:
+        cause = f"condition {condition} does not hold" if step is None else f"step {step} would fall below its min"
+        super().__init__(f"nothing has changed, because {cause}", outcome)
+        self.condition = condition
+        self.step = step
+
+
 class RefusedError(PbftError):
     """A quorum of the replicas, or every relay, has refused a call. Refusals are not signed.
 

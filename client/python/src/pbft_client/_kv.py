@@ -18,6 +18,9 @@ _REPLAYED = "this error is repeated from the first call with this idempotency ke
 LIST_NEEDS_JSON = b"ERROR a key in this list contains a space"
 # Only earlier rules, which take the JSON form for a malformed text command, give it these results.
 _LACKS_JSON = (b"ERROR the command needs a key: put", b"ERROR unknown command: put", b"ERROR the key has ")
+# Only the rules before version 8 refuse one of these fields as unknown.
+_LACKS_ATOMIC = re.compile(b'ERROR field "(values|ttl_seconds|amount|min|conditions|steps)": no operation')
+_NEEDS_8 = "atomic, add, ttl_seconds and a list with values need a cluster with rules_version 8: see docs/upgrade.md"
 
 
 def check_operation(application: str, op: bytes) -> None:
@@ -49,7 +52,8 @@ def _check_text_result(application: str, outcome: Receipt | Answer) -> None:
     is_get = application != "program" and re.fullmatch(b"get [^ ]+", outcome.op)
     prefix = b"ERROR the values of this batch have " if is_get else b"ERROR "
     if outcome.result and outcome.result.startswith(prefix):
-        raise _refusal(f"the application has refused the operation: {printable(outcome.text or '')}", outcome)
+        remedy = f"; {_NEEDS_8}" if application == "kv" and _LACKS_ATOMIC.match(outcome.result) else ""
+        raise _refusal(f"the application has refused the operation: {printable(outcome.text or '')}{remedy}", outcome)
 
 
 def _refusal(problem: str, outcome: Receipt | Answer) -> ApplicationError:
@@ -86,7 +90,13 @@ def needs_json(key: bytes) -> bool:
 
 def json_command(op: str, **fields: bytes | None) -> bytes:
     """Return an operation in the JSON form of docs/kv.md."""
-    return json.dumps({"op": op, **fields}, default=_encode_data, ensure_ascii=False, separators=(",", ":")).encode()
+    command: dict[str, object] = {"op": op}
+    command.update(fields)
+    return encode_json(command).encode()
+
+
+def encode_json(value: object) -> str:
+    return json.dumps(value, default=_encode_data, ensure_ascii=False, separators=(",", ":"))
 
 
 def _encode_data(data: bytes) -> object:
@@ -103,7 +113,14 @@ def decode_data(data: str | dict[str, str]) -> bytes:
 
 def check_json_form(outcome: Receipt | Answer) -> None:
     """Raise an error if the cluster has not understood an operation in the JSON form."""
-    if (outcome.result or b"").startswith(_LACKS_JSON):
+    result = outcome.result or b""
+    lacks_json = result.startswith(_LACKS_JSON)
+
+    # Only the operations that version 8 has added do not always begin with this field.
+    is_new = outcome.op.startswith(b'{"op":"atomic"') or not outcome.op.startswith(b'{"op":')
+    if _LACKS_ATOMIC.match(result) or (lacks_json and is_new):
+        raise ConfigError(_NEEDS_8)
+    if lacks_json:
         raise ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md")
 
 
@@ -123,6 +140,6 @@ def json_result(outcome: Receipt | Answer) -> dict[str, Any]:
         result = json.loads(outcome.result or b"")
     except ValueError:
         raise _not_kv(outcome) from None
-    if not isinstance(result, dict) or result.get("status") not in ("OK", "NOT_FOUND", "MISMATCH"):
+    if not isinstance(result, dict) or result.get("status") not in ("OK", "NOT_FOUND", "MISMATCH", "BELOW_MIN"):
         raise _not_kv(outcome)
     return result

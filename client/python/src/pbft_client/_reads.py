@@ -29,12 +29,18 @@ def is_kv_write(op: bytes) -> bool:
     """Report whether an operation of the application kv would write. A cas in text with equal values does not."""
     if op.lstrip().startswith(b"{"):
         with suppress(ValueError):
-            return json.loads(op).get("op") in ("put", "delete", "cas")
+            return json.loads(op).get("op") in ("put", "delete", "cas", "add")
 
     verb, *words = op.split(b" ", 3)
     compares = len(words) == 3 and words[1] == words[2]
     return verb in (b"put", b"delete") or (verb == b"cas" and not compares)
 
 
-def not_a_read() -> RefusedError:
+def not_a_read(application: str) -> RefusedError:
+    if application == "log":  # The usual advice would append the read to the log.
+        return RefusedError(
+            "FAILED_PRECONDITION",
+            'the operation is not a read, because the application "log" has none, so it was not executed; '
+            'for a key-value store, create a cluster with "pbftd init DIR --app kv"',
+        )
     return RefusedError("FAILED_PRECONDITION", "the operation is not a read, so it was not executed: use submit")

@@ -45,6 +45,61 @@ export const kv: Scenarios = {
     await program.delete(key);
   },
 
+  async "an atomic operation takes effect as a whole, once, or not at all"(open) {
+    const [program, from, to] = [await open(), unique(), unique()];
+    const transfer = [
+      { op: "add", key: to, amount: 2 },
+      { op: "add", key: from, amount: -2, min: 0 },
+    ] as const;
+    await assert.rejects(program.atomic([...transfer]), { name: "ConditionError", step: 1 });
+
+    const conditions = [{ key: to, exists: false }];
+    const deposit = () =>
+      program.atomic([{ op: "add", key: from, amount: "9007199254740997" }, ...transfer], {
+        conditions,
+        idempotencyKey: from,
+      });
+    for (const { values } of [await deposit(), await deposit()]) {
+      assert.deepEqual(values, ["9007199254740997", "2", "9007199254740995"]);
+    }
+    await assert.rejects(program.atomic([...transfer], { conditions }), { name: "ConditionError", condition: 0 });
+
+    const read = await program.atomic([to, `${to}/none`].map((key) => ({ op: "get", key })));
+    assert.deepEqual(read.values, ["2", null]);
+    await assert.rejects(program.atomic([{ op: "delete", key: "web/a" }]), { message: /steps\[0]: permission denied/ });
+    await program.atomic([from, to].map((key) => ({ op: "delete", key })));
+  },
+
+  async "a key expires, and an operation has the bytes that POST /request gives it"(open) {
+    const [program, key] = [await open(), unique()];
+    const { op } = await program.atomic([{ op: "put", key, value: 'é"\n', ttlSeconds: 3600.1 }], {
+      conditions: [{ key, exists: false }],
+    });
+    const put = `{"key":"${key}","op":"put","ttl_seconds":3600.1,"value":"é\\"\\n"}`;
+    assert.equal(op, `{"conditions":[{"exists":false,"key":"${key}"}],"op":"atomic","steps":[${put}]}`);
+    assert.equal(await program.get(key), 'é"\n');
+
+    await program.put([key, "x"], { ttlSeconds: 0.000001 });
+    await program.atomic([{ op: "delete", key }], { conditions: [{ key, exists: false }] });
+  },
+
+  async "a bad step is named, and sends nothing"(open) {
+    const [program, key] = [await open(), unique()];
+    for (const step of [
+      { op: "add", key, amount: 1, minimum: 0 },
+      { op: "add", key, amount: 0.5 },
+      { op: "add", key, amount: "9223372036854775808" },
+      { op: "add", key, amount: 1, min: null },
+      { op: "put", key, value: "x", ttlSeconds: 0 },
+      { op: "put", key, value: 5 },
+      { op: "list", key },
+    ]) {
+      const steps = [{ op: "put", key, value: "x" }, step];
+      await assert.rejects(program.atomic(steps as never), { name: "ConfigError", message: /^steps\[1]: / });
+    }
+    assert.ifError(await program.get(key));
+  },
+
   async "mistakes are named, and send nothing"(open, cluster) {
     const [program, config] = [await open(), cluster.path("pbft.yaml")];
     for (const pair of [

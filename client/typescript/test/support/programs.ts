@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import type { TestContext } from "node:test";
 
+import type { AtomicOptions, PutOptions, Step } from "../../src/index.js";
 import type { MirrorItem } from "../../src/mirror.js";
 import { connect, type ConnectOptions, loadConfig, verifyAnswer, verifyReceipt } from "../../src/node.js";
 import { PATIENCE, PYTHON, type TestCluster } from "./cluster.js";
@@ -53,7 +54,11 @@ async function nodeProgram(options: ConnectOptions) {
     send: client.send.bind(client),
     read: client.read.bind(client),
     get: client.get.bind(client),
-    put: ([key, value]: [string, string]) => client.put(key, value),
+    put: ([key, value]: [string, string], options: PutOptions = {}) => client.put(key, value, options),
+    atomic: async (steps: Step[], options: AtomicOptions = {}) => {
+      const { values, outcome } = await client.atomic(steps, options);
+      return { values: values?.map((value) => value ?? null), op: new TextDecoder().decode(outcome.op) };
+    },
     cas: ([key, old, value]: [string, string | undefined, string], options: { idempotencyKey?: string } = {}) =>
       client.cas(key, old, value, options),
     delete: client.delete.bind(client),
@@ -99,6 +104,7 @@ function pythonProgram(options: ConnectOptions): Program {
     get: method("get"),
     put: method("put"),
     cas: method("cas"),
+    atomic: method("atomic"),
     delete: method("delete"),
     list: method("list"),
     receipt: method("receipt"),

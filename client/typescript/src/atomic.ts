@@ -1,0 +1,157 @@
+// The atomic operation of the kv application, as docs/kv.md defines it.
+
+import { toBytes, toText } from "./encoding.js";
+import { ConditionError, ConfigError } from "./errors.js";
+import {
+  checkedKey,
+  checkedValue,
+  decodeData,
+  encodeData,
+  jsonResult,
+  type Read,
+  type Submit,
+  submitJson,
+} from "./kv.js";
+import type { Answer, Receipt } from "./results.js";
+
+const MAX_ITEMS = 100;
+const MAX_TTL = 3_153_600_000;
+
+/** A condition of `Client.atomic`. */
+export type Condition =
+  { key: string | Uint8Array; value: string | Uint8Array } | { key: string | Uint8Array; exists: boolean };
+
+/**
+ * A step of `Client.atomic`. A put with `ttlSeconds` expires after that time. An add with `min` fails the operation if
+ * the sum would be lower. An integer beyond 2^53 must be a bigint or a string.
+ */
+export type Step =
+  | { op: "put"; key: string | Uint8Array; value: string | Uint8Array; ttlSeconds?: number }
+  | { op: "delete" | "get"; key: string | Uint8Array }
+  | { op: "add"; key: string | Uint8Array; amount: number | bigint | string; min?: number | bigint | string };
+
+/** The result of an atomic operation that has succeeded. */
+export interface AtomicResult {
+  /**
+   * For each step, the value of a get or the sum of an add, as text. The element is undefined for the other steps, and
+   * for an absent key. The list itself is undefined if a late repeat has found the values gone.
+   */
+  values: (string | undefined)[] | undefined;
+  /** The bytes of those values. */
+  valueBytes: (Uint8Array | undefined)[] | undefined;
+  /** The receipt, or the answer if the operation was a read. */
+  outcome: Receipt | Answer;
+}
+
+/** These are the sets of fields, in order, that each step and a condition may have. */
+const STEP_FORMS = new Map([
+  ["put", ["key, op, value", "key, op, ttlSeconds, value"]],
+  ["delete", ["key, op"]],
+  ["get", ["key, op"]],
+  ["add", ["amount, key, op", "amount, key, min, op"]],
+]);
+const CONDITION_FORMS = ["key, value", "exists, key"];
+
+function encodeInteger(name: string, value: unknown): string {
+  const isText = typeof value === "string" && /^[+-]?\d+$/.test(value);
+  if (isText || typeof value === "bigint" || Number.isSafeInteger(value)) {
+    const integer = BigInt(value as string | bigint | number);
+    if (integer === BigInt.asIntN(64, integer)) return String(integer);
+  }
+  throw new ConfigError(
+    `${name} must be an integer of at most 64 bits, and a bigint beyond 2^53, got ${String(value)}`,
+  );
+}
+
+function encodeSeconds(value: unknown): string {
+  if (typeof value !== "number" || !(value > 0 && value <= MAX_TTL)) {
+    throw new ConfigError(`ttlSeconds must be a number above 0 and up to ${MAX_TTL}, got ${String(value)}`);
+  }
+  const micros = Math.ceil(Math.round(value * 1e9) / 1000) || 1;
+  return String(micros / 1e6);
+}
+
+function encodeField(name: string, value: unknown): string {
+  switch (name) {
+    case "key":
+      return `"key":${JSON.stringify(encodeData(checkedKey(value as string)))}`;
+    case "value":
+      return `"value":${JSON.stringify(encodeData(checkedValue(value as string)))}`;
+    case "ttlSeconds":
+      return `"ttl_seconds":${encodeSeconds(value)}`;
+    case "amount":
+    case "min":
+      return `"${name}":${encodeInteger(name, value)}`;
+    case "exists":
+      if (typeof value !== "boolean") throw new ConfigError(`exists must be true or false, got ${String(value)}`);
+  }
+  return `"${name}":${JSON.stringify(value)}`;
+}
+
+/**
+ * Sorts the fields, as POST /request does. An idempotency key belongs to these bytes, so they must never change. A
+ * misspelt field is refused, since leaving it out could remove a safeguard.
+ */
+function encodeObject(item: object, forms: string[]): string {
+  const fields = item as Record<string, unknown>;
+  const names = Object.keys(fields).sort();
+  if (!forms.includes(names.join(", "))) {
+    throw new ConfigError(`the fields must be { ${forms.join(" } or { ")} }, got { ${names.join(", ")} }`);
+  }
+  return `{${names.map((name) => encodeField(name, fields[name])).join(",")}}`;
+}
+
+function encodeStep(step: Step): string {
+  const forms = STEP_FORMS.get(step.op);
+  if (!forms) throw new ConfigError(`op must be put, delete, get or add, got ${step.op}`);
+  return encodeObject(step, forms);
+}
+
+function encodeList<T>(kind: string, items: readonly T[], encode: (item: T) => string): string[] {
+  if (!Array.isArray(items)) throw new ConfigError(`the ${kind} must be an array`);
+  if (items.length > MAX_ITEMS) {
+    throw new ConfigError(`there are ${items.length} ${kind}, but the limit is ${MAX_ITEMS}: split the operation`);
+  }
+
+  const encoded = items.map((item: T, index) => {
+    try {
+      return encode(item);
+    } catch (error) {
+      throw new ConfigError(`${kind}[${index}]: ${(error as Error).message}`);
+    }
+  });
+  return encoded.length > 0 ? [`"${kind}":[${encoded.join(",")}]`] : [];
+}
+
+export async function runAtomically(
+  read: Read,
+  submit: Submit,
+  steps: readonly Step[],
+  conditions: readonly Condition[],
+): Promise<AtomicResult> {
+  const fields = [
+    ...encodeList("conditions", conditions, (condition) => encodeObject(condition, CONDITION_FORMS)),
+    '"op":"atomic"',
+    ...encodeList("steps", steps, encodeStep),
+  ];
+  if (fields.length === 1) throw new ConfigError("an atomic operation needs at least one step or condition");
+
+  const op = toBytes(`{${fields.join(",")}}`);
+  const outcome = steps.every((step) => step.op === "get") ? await read(op, false) : await submitJson(submit, op);
+  const result = jsonResult(outcome);
+  if (result.status !== "OK") throw new ConditionError(outcome, result.condition, result.step);
+
+  const valueBytes = result.values?.map((value) => (value === null ? undefined : decodeData(value)));
+  return { values: valueBytes?.map((value) => value && toText(value)), valueBytes, outcome };
+}
+
+export async function putExpiring(
+  submit: Submit,
+  key: string | Uint8Array,
+  value: string | Uint8Array,
+  ttlSeconds: number,
+): Promise<Receipt> {
+  const receipt = await submitJson(submit, toBytes(encodeStep({ op: "put", key, value, ttlSeconds })));
+  jsonResult(receipt);
+  return receipt;
+}
