@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -34,10 +35,38 @@ func (l *targetLoad) dialEtcd(ctx context.Context) (caller, error) {
 	switch {
 	case l.Reads:
 		return get, nil
+	case l.Counter:
+		return func(ctx context.Context, _, _ string) error { return increment(ctx, client) }, nil
 	case l.Watched:
 		return l.watched(ctx, put)
 	}
 	return put, nil
+}
+
+// increment adds 1 to the counter. An attempt that loses gets the current value with its answer, which saves a read.
+func increment(ctx context.Context, client *clientv3.Client) error {
+	current, err := client.Get(ctx, counterKey)
+	if err != nil {
+		return err
+	}
+
+	for found := current.Kvs; ; {
+		var count, revision int64
+		if len(found) > 0 {
+			count, _ = strconv.ParseInt(string(found[0].Value), 10, 64) // Only this function writes the key.
+			revision = found[0].ModRevision
+		}
+
+		r, err := client.Txn(ctx).
+			If(clientv3.Compare(clientv3.ModRevision(counterKey), "=", revision)).
+			Then(clientv3.OpPut(counterKey, strconv.FormatInt(count+1, 10))).
+			Else(clientv3.OpGet(counterKey)).
+			Commit()
+		if err != nil || r.Succeeded {
+			return err
+		}
+		found = r.Responses[0].GetResponseRange().Kvs
+	}
 }
 
 // watched watches all keys on a separate connection. The caller that it returns is done as soon as the event of its put

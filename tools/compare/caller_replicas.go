@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/client/pbftkv"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -76,8 +77,16 @@ func (l *targetLoad) dialReplicas(name string) (caller, error) {
 		return err
 	}
 
-	if l.Reads {
+	add := func(ctx context.Context, _, _ string) error {
+		_, err := pbftkv.New(client).Add(ctx, counterKey, 1)
+		return err
+	}
+
+	switch {
+	case l.Reads:
 		return get, nil
+	case l.Counter:
+		return add, nil
 	}
 	return put, nil
 }

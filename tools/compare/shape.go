@@ -12,6 +12,8 @@ import (
 
 const (
 	keyCount = 100_000
+	// counterKey is the key that a shape with Counter increments.
+	counterKey = "counter"
 	// operationBytes is the size of a put as the replicas receive it: "put k01234 " followed by the value. etcd gets a key
 	// and a value of the same sizes.
 	operationBytes = 64
@@ -25,6 +27,8 @@ type shape struct {
 	InFlight    int    `json:"in_flight"`
 	Connections int    `json:"connections"`
 	Reads       bool   `json:"reads"` // Reads selects linearizable reads instead of puts.
+	// Counter makes every request increment the same key: with add in kv, and with a loop of compare-and-swap in etcd.
+	Counter bool `json:"counter,omitempty"`
 	// Watched makes a put count as answered only once a watch on another connection has delivered its event.
 	Watched bool `json:"watched"`
 	// Proxied makes the replicas run the etcd application behind a proxy, so that both systems get the very same load.
@@ -68,6 +72,7 @@ var shapes = []shape{
 	{Name: "1 put, after that burst", InFlight: 1, Connections: 1},
 	{Name: "1 read", InFlight: 1, Connections: 1, Reads: true},
 	{Name: "200 reads, 200 connections", InFlight: 200, Connections: 200, Reads: true},
+	{Name: "200 increments of one key", InFlight: 200, Connections: 200, Counter: true},
 
 	{Name: "plain JSON, 1 connection", InFlight: 1, Connections: 1, Plain: plainJSON},
 	{Name: "plain JSON, 200 connections", InFlight: 200, Connections: 200, Plain: plainJSON},

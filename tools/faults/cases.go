@@ -164,6 +164,7 @@ var faults = []fault{
 		long: true, bare: true, limit: boundedLimit, settings: shortHistory, ownLoad: testBounds,
 	},
 	steady,
+	transfers,
 	{
 		name: "refill", what: "a backup fetches 1 GiB of history under load: traffic, memory and slowdown stay small",
 		long: true, bare: true, limit: refillLimit, settings: []string{"history_bytes: 64 MiB"}, ownLoad: testRefill,
