@@ -35,7 +35,7 @@ The command needs no approvals. It works with the client's own key, that of the 
 of the admin right who manages the client, or that of an administrator of the client's
 organisation. Without --key and admin.pem, it uses NAME.pem. NAME defaults to the
 key's own name. If clients have no keys, leave it out: all callers share one retention.`,
-		Example: p.names.Example("retention shop 1h"),
+		Example: p.names.Example("grant shop --key-file shop.pem", "retention shop 1h"),
 		Args:    cli.Args(0, 2, "a client's name, a duration, or both"),
 	}
 	o := defineChange(cmd)
