@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	permission "github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
@@ -29,6 +30,7 @@ const foundingText = "This replica has taken part in its cluster. If it loses it
 // founding tracks the writing of the founding record.
 type founding struct {
 	joined atomic.Uint64 // joined is the first batch of log records that shows the replica taking part, or 0.
+	over   atomic.Bool   // over is set once the replica has taken part.
 	once   sync.Once
 }
 
@@ -64,24 +66,39 @@ func (r *Replica) findFounding() string {
 	return ""
 }
 
-// recordFounding writes the founding record to the best place that accepts it. A failure does not stop the replica,
-// which may have nowhere to write but its data directory.
+// recordFounding writes the founding record, and warns if the replica could found its cluster again all the same. A
+// failure does not stop the replica, which may have nowhere to write but its data directory.
 func (r *Replica) recordFounding() {
-	var failed error
+	r.disk.founding.over.Store(true)
+	failed := r.placeFounding()
+
+	switch {
+	case failed != nil && permission.IsUnlimited(r.file):
+		r.log.Warn("cannot keep a founding record away from the data, so this replica could found its cluster again "+
+			"after losing its disk; add \"cluster_state: existing\" to its configuration (docs/founding.md)", "err", failed)
+	case r.hasFile() && foundsAtAnyDate(r.file):
+		r.log.Warn("the configuration permits founding the cluster at any date, so rebuilt hosts could begin a second "+
+			"history; run \"pbft member list --write\" beside it, which adds \"cluster_state: existing\"",
+			"file", r.file.File)
+	}
+}
+
+// foundsAtAnyDate reports whether an operator must be warned of a file's permission. Clusters without keys are for
+// trials, and are founded again on purpose.
+func foundsAtAnyDate(c *config.Config) bool { return c.Keyed() && permission.IsUnlimited(c) }
+
+// placeFounding writes the founding record to the best place that accepts it. It fails unless that is away from the
+// data.
+func (r *Replica) placeFounding() (failed error) {
 	paths := r.foundingPaths()
 	for i, path := range paths {
 		err := r.writeFounding(path)
 		if err == nil && i < len(paths)-1 { // The last place is probably on the same disk as the data.
-			return
+			return nil
 		}
 		failed = errors.Join(failed, err)
 	}
-
-	// The configuration may prevent a second founding even without the record.
-	if failed != nil && r.file.ClusterState != config.Existing && r.file.FoundUntil.IsZero() {
-		r.log.Warn("cannot keep a founding record away from the data, so this replica could found its cluster again "+
-			"after losing its disk; add \"cluster_state: existing\" to its configuration (docs/founding.md)", "err", failed)
-	}
+	return failed
 }
 
 // writeFounding creates a founding record, or renews its note about the disk.
@@ -148,7 +165,7 @@ func (r *Replica) checkFounding(at consensus.Position) error {
 	return nil
 }
 
-// checkPermission keeps an empty replica from founding its cluster once the permission to do so has lapsed.
+// checkPermission keeps an empty replica from founding its cluster unless it has a valid permission, or needs none.
 func (r *Replica) checkPermission(alone bool) error {
 	lapsed := r.lapsedError()
 	if lapsed == nil || alone {
@@ -161,17 +178,24 @@ func (r *Replica) checkPermission(alone bool) error {
 	return nil
 }
 
-// lapsedError returns an error if the last day on which the cluster may be founded is over.
+// lapsedError returns an error if the last day on which the cluster may be founded is over, or has been lost.
 func (r *Replica) lapsedError() error {
-	lastDay := r.file.FoundUntil
-	if lastDay.IsZero() || time.Now().Before(lastDay.AddDate(0, 0, 1)) {
+	var fate string
+	switch lastDay := r.file.FoundUntil; {
+	case permission.LacksPermission(r.file):
+		fate = "is missing, perhaps because a tool has dropped the comments of its configuration"
+	case lastDay.IsZero(), time.Now().Before(lastDay.AddDate(0, 0, 1)):
 		return nil
+	default:
+		fate = "ended on " + lastDay.Format(time.DateOnly)
 	}
 
-	return fmt.Errorf("replica %d has no data in %s, and the permission to found its cluster ended on %s. If the cluster "+
-		"has never run, append the line '%s' to %s on each host, and restart the replicas. If it has, check that the disk "+
-		"is mounted, and see docs/recovery.md if too many replicas have lost their data",
-		r.o.Index, r.dir, lastDay.Format(time.DateOnly), config.FoundingMark(time.Now().AddDate(0, 0, 1)),
+	tomorrow := time.Now().UTC().AddDate(0, 0, 1)
+	return fmt.Errorf("replica %d has no data in %s, and the permission to found its cluster %s. If the cluster has "+
+		"never run, restart each replica with PBFT_FOUND_UNTIL=%s in its environment or, if it has no such variable or "+
+		"flag yet, with the line '%s' appended to %s. If it has run, check that the disk is mounted, and see "+
+		"docs/recovery.md if too many replicas have lost their data",
+		r.o.Index, r.dir, fate, tomorrow.Format(time.DateOnly), config.FoundingMark(tomorrow),
 		cmp.Or(r.file.File, "the configuration"))
 }
 

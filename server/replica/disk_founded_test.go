@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
@@ -305,5 +306,60 @@ func TestTheFoundingRecordGoesToTheFirstPlaceThatAcceptsIt(t *testing.T) {
 				t.Error(err)
 			}
 		}
+	})
+}
+
+func TestAGeneratedFileThatHasLostItsPermissionFoundsNothing(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, shortEpochs)
+		l.file.ClusterID = founding.Guard(l.file.ClusterID)
+
+		together := l.options(l.file, 0, l.file.Nodes[0])
+		together.ReplicasInProcess = 4
+		if _, err := replica.New(together); !strings.Contains(fmt.Sprint(err), "PBFT_FOUND_UNTIL=2000-01-02") {
+			t.Errorf("running all replicas gives %v, want the variable to set", err)
+		}
+		l.start(0, 1, 2, 3)
+		l.wantNoVotes(0, 1, 2, 3)
+
+		l.stop(0, 1, 2, 3)
+		l.permitFounding(0)
+		l.start(0, 1, 2, 3)
+		l.wantAnswer("put a 1")
+
+		// Neither a restart nor a single rebuilt host needs the permission.
+		l.stop(0, 1, 2, 3)
+		l.file.FoundUntil = time.Time{}
+		l.loseDisks(3)
+		l.loseRecords(3)
+		l.start(0, 1, 2, 3)
+		l.await("replica 3 has rejoined", func() bool { return l.info(3).Status == message.Normal })
+
+		l.stop(3)
+		l.loseDisks(0, 1, 2)
+		l.loseRecords(0, 1, 2)
+		l.start(0, 1, 2)
+		l.wantNoVotes(0, 1, 2)
+	})
+}
+
+func TestAReplicaWarnsOnlyIfItsFileCouldFoundTheClusterAtAnyDate(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, "")
+		l.file.File = l.keys[0] // Any regular file will do.
+		wantWarnings := func(want int) {
+			t.Helper()
+			l.start(0, 1, 2, 3)
+			l.awaitVotes(0, 0, 1, 2, 3)
+			log := strings.Join(l.warnings.take(), "")
+			if got := strings.Count(log, "pbft member list --write"); got != want {
+				t.Errorf("got %d warnings, want %d:\n%s", got, want, log)
+			}
+			l.stop(0, 1, 2, 3)
+		}
+
+		wantWarnings(4)
+		l.permitFounding(-1)
+		wantWarnings(0)
 	})
 }

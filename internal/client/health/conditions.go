@@ -201,7 +201,7 @@ func staleFile(c *Cluster, r *Replica) Problem {
 		return none
 	}
 	p := warning("stale_file", "needs \"pbft member list --write\" on its host, "+
-		"because its configuration file is too old for a safe start after a lost disk")
+		"because its configuration file is not safe for a start after a lost disk")
 	p.Quote = why
 	return p
 }

@@ -10,12 +10,16 @@ import (
 	"strconv"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // minFounders is the size of the smallest cluster that tolerates a fault.
 const minFounders = 4
+
+// guardedSince is the version of the rules whose release began to give new clusters an id from Guard.
+const guardedSince = 8
 
 // fixed lists the configuration keys that are derived from the descriptions, and therefore cannot be set.
 var fixed = []string{"nodes", "admins", "client_auth", "epoch", "sealed", rules.OrganisationsName}
@@ -54,8 +58,18 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 		c.Certificates = append(c.Certificates, d.Certificates.PEM()...)
 	}
 
+	// Founders who ask for earlier rules may have an earlier release, and all must arrive at the same file.
+	version, err := strconv.Atoi(settings[rules.RulesVersionName])
+	if err != nil {
+		version = rules.Latest
+	}
+	id := crypto.ClusterID(noCluster.Hash(tagFounders, fields...))
+	if version >= guardedSince {
+		id = Guard(id)
+	}
+
 	values := map[string]string{
-		"cluster_id":           noCluster.Hash(tagFounders, fields...).Hex(),
+		"cluster_id":           fmt.Sprintf("%x", id[:]),
 		rules.RulesVersionName: fmt.Sprint(rules.Latest),
 		rules.AdminQuorumName:  strconv.Itoa(protocol.Quorum(len(all))),
 	}
@@ -69,14 +83,12 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 		}
 	}
 
-	// Founders who ask for earlier rules may have a release that lacks this key, and all must arrive at the same file.
-	if version, err := strconv.Atoi(settings[rules.RulesVersionName]); err != nil || version >= 3 {
+	if version >= 3 { // Earlier releases lack this key.
 		values["reply_policy"] = config.ReplyListed
 	}
 	maps.Copy(values, settings)
 
 	c.File = fileOf(all, values)
-	var err error
 	if c.Config, err = config.Parse("the new configuration", c.File); err != nil {
 		return nil, err
 	}

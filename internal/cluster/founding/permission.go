@@ -1,10 +1,41 @@
 package founding
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
 )
+
+// The permission to found a cluster is a comment, because the clients of earlier releases refuse a setting that they do
+// not know. Tools that rewrite YAML drop comments, so something else has to say that a permission is needed. The
+// cluster's id does that: every release accepts any id, and no tool can lose it without making another cluster.
+
+// guardedSuffix ends the id of a cluster that cannot be founded without a permission. A random id has it once in 2^48.
+const guardedSuffix = "permit"
+
+// Guard returns a variant of an id, whose cluster cannot be founded without a permission.
+func Guard(id crypto.ClusterID) crypto.ClusterID {
+	copy(id[len(id)-len(guardedSuffix):], guardedSuffix)
+	return id
+}
+
+// IsGuarded reports whether an id comes from Guard.
+func IsGuarded(id crypto.ClusterID) bool { return bytes.HasSuffix(id[:], []byte(guardedSuffix)) }
+
+// IsFirstFile reports whether nothing in a configuration shows that its cluster has run.
+func IsFirstFile(c *config.Config) bool { return c.ClusterState != config.Existing && c.Epoch == 0 }
+
+// LacksPermission reports whether a configuration needs a permission to found its cluster, and has lost it.
+func LacksPermission(c *config.Config) bool {
+	return IsFirstFile(c) && c.FoundUntil.IsZero() && IsGuarded(c.ClusterID)
+}
+
+// IsUnlimited reports whether a configuration lets replicas that have lost their disks found the cluster at any date.
+func IsUnlimited(c *config.Config) bool {
+	return IsFirstFile(c) && c.FoundUntil.IsZero() && !IsGuarded(c.ClusterID) && c.Durability == config.Disk
+}
 
 // permittedDays is how long a new cluster may wait for its first start. It leaves several organisations time to
 // compare their fingerprints.
@@ -14,12 +45,8 @@ const permittedDays = 7
 func LastDay() time.Time { return time.Now().UTC().AddDate(0, 0, permittedDays) }
 
 // Permit returns the text of a new configuration file, with a permission to found the cluster that lapses after the
-// given day. If that is zero, the permission does not lapse.
+// given day.
 func Permit(file []byte, lastDay time.Time) []byte {
-	if lastDay.IsZero() {
-		return file
-	}
-
 	const reason = "# After that day, a replica without data only joins the running cluster. Keep these lines.\n"
 	return append([]byte(config.FoundingMark(lastDay)+"\n"+reason), file...)
 }

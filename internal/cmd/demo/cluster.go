@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/frontend/ui"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -88,6 +89,7 @@ func (c *cluster) create(app apps.App) error {
 		text = fmt.Appendf(text, "  - {host: %s, port: %d, peer_port: %d, key: %s}\n",
 			host, ports[i], ports[replicas+i], crypto.FormatPublicKey(keys.Public(key)))
 	}
+	text = founding.Permit(text, founding.LastDay())
 	c.config, err = config.Parse(c.file, text)
 	if err != nil {
 		return err

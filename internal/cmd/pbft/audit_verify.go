@@ -146,7 +146,8 @@ func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 	unmarked := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing) && len(cfg.Joining) == 0
 	if unmarked && signatures < quorum.Everybody(cfg.NumReplicas()).WitnessesWithNewcomer() {
 		p.names.Notef(p.stderr, "warning: the receipt has no signature to spare, so it proves nothing "+
-			"if one of its signers had no vote yet; files from earlier releases do not mark such replicas")
+			"if one of its signers had no vote yet; a file marks such replicas with comments, which tools that rewrite "+
+			"YAML drop, and earlier releases did not write")
 	}
 }
 

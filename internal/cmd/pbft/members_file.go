@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
 )
@@ -99,6 +100,11 @@ func (p *program) refreshFile(ctx context.Context, c *cluster, shared, before *c
 	if len(changed) == 0 && !slices.Equal(c.file.Joining, next.Joining) {
 		changed = []string{"nodes"}
 	}
+	if len(changed) == 0 && write && c.file.Keyed() && founding.IsUnlimited(c.file) {
+		next.ClusterState = config.Existing
+		changed = []string{"cluster_state"}
+	}
+
 	switch {
 	case err != nil:
 		return err

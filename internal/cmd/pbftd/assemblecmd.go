@@ -81,9 +81,13 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	}
 	file := filepath.Join(dir, defaultConfig)
 	c.Config.FoundUntil = lastDayFor(file)
+	text := c.File
+	if !c.Config.FoundUntil.IsZero() {
+		text = founding.Permit(text, c.Config.FoundUntil)
+	}
 	if err := writeOnce(newFile{
 		name: file,
-		text: founding.Permit(c.File, c.Config.FoundUntil),
+		text: text,
 	}, newFile{
 		name: filepath.Join(dir, certificates),
 		text: c.Certificates,

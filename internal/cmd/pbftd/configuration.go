@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -122,6 +123,9 @@ func (p *program) printConfig(file string) error {
 	var b strings.Builder
 	for _, note := range cfg.Notes {
 		fmt.Fprintf(&b, "# note: %s\n", note)
+	}
+	if founding.LacksPermission(cfg) {
+		fmt.Fprintf(&b, "# note: %s", describePermission(cfg))
 	}
 	if _, err := p.apps.Find(cfg.StateMachine); err != nil {
 		p.names.Notef(p.stderr, "warning: %s: %v", file, err)

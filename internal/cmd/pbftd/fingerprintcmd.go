@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"gopkg.in/yaml.v3"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -183,6 +185,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 		fmt.Fprintf(&b, "     %s%s\n", owners.Label(key), yours[i == own.admin])
 	}
 
+	b.WriteString(describeApp(c.StateMachine))
 	b.WriteString("Settings that differ from their defaults:\n")
 	ofOneHost := map[bool]string{true: "  (not in the fingerprint)"}
 	for _, v := range settings {
@@ -197,23 +200,47 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	b.WriteString("Compare the whole fingerprint with every other organisation, by telephone or in person.\n")
 	if own.replica >= 0 && c.Epoch == 0 { // A later epoch needs an imported or recovered state first.
 		fmt.Fprintf(&b, "If everyone has the same one, start your replica: %s\n", p.startLine(file, own))
-		switch lastDay := c.FoundUntil; {
-		case lastDay.IsZero():
-		case time.Now().Before(lastDay.AddDate(0, 0, 1)):
-			fmt.Fprintf(&b, "The file permits founding the cluster until %s.\n", lastDay.Format(time.DateOnly))
-		default:
-			fmt.Fprintf(&b, "The permission to found the cluster ended on %s. If it has never run, see \"A late first "+
-				"start\" in docs/founding.md.\n", lastDay.Format(time.DateOnly))
-		}
+		b.WriteString(describePermission(c))
 	}
 
-	for _, warning := range p.warningsOf(c, own) {
+	for _, warning := range p.warningsOf(file, c, own) {
 		p.names.Notef(p.stderr, "warning: %s", warning)
 	}
 	if _, err := p.stdout.Write(b.Bytes()); err != nil {
 		return err
 	}
 	return p.emitFingerprint(file, c, own, settings, fingerprint)
+}
+
+// describePermission returns a line about the permission to found the cluster, or "" if there is nothing to say.
+func describePermission(c *config.Config) string {
+	const remedy = "If the cluster has never run, see \"A late first start\" in docs/founding.md.\n"
+	lastDay := c.FoundUntil.Format(time.DateOnly)
+
+	switch {
+	case founding.LacksPermission(c):
+		return "The file has lost the comment that permits founding the cluster. " + remedy
+	case founding.IsUnlimited(c):
+		return "The file permits founding the cluster at any date. Once it runs, add \"cluster_state: existing\".\n"
+	case c.FoundUntil.IsZero():
+		return ""
+	case time.Now().After(c.FoundUntil.AddDate(0, 0, 1)):
+		return fmt.Sprintf("The permission to found the cluster ended on %s. %s", lastDay, remedy)
+	case !founding.IsGuarded(c.ClusterID):
+		return fmt.Sprintf("The file permits founding the cluster until %s, or at any date if it loses its comments.\n",
+			lastDay)
+	}
+	return fmt.Sprintf("The file permits founding the cluster until %s.\n", lastDay)
+}
+
+// namesApp reports whether a configuration file has the key state_machine.
+func namesApp(file string) bool {
+	var keys map[string]yaml.Node
+	text, _ := os.ReadFile(file) // The file has just been loaded or written.
+	_ = yaml.Unmarshal(text, &keys)
+
+	_, named := keys["state_machine"]
+	return named
 }
 
 // startLine returns the command that starts this organisation's replica.
@@ -227,7 +254,7 @@ func (p *program) startLine(file string, own ownKeys) string {
 
 // warningsOf returns warnings about anything that could not be checked, that gives some party more power than a founder
 // should have, or that makes a replica's address unusable.
-func (p *program) warningsOf(c *config.Config, own ownKeys) (warnings []string) {
+func (p *program) warningsOf(file string, c *config.Config, own ownKeys) (warnings []string) {
 	warn := func(applies bool, format string, args ...any) {
 		if applies {
 			warnings = append(warnings, fmt.Sprintf(format, args...))
@@ -238,6 +265,9 @@ func (p *program) warningsOf(c *config.Config, own ownKeys) (warnings []string) 
 	warn(own.admin < 0 && !own.outsider, unchecked, filepath.Join(own.dir, adminKey), "administrator")
 	_, err := p.apps.Find(c.StateMachine)
 	warn(err != nil && !own.outsider, "this server cannot run the cluster: %v", err)
+	warn(c.StateMachine == defaultApp && founding.IsFirstFile(c) && !namesApp(file),
+		"%s, delete %s and %s before the first start, and assemble them with --set state_machine=kv",
+		unchosenApp, defaultConfig, certificates)
 	warn(len(c.Joining) > 0, "the comment \"# no vote yet\" marks %s, whose signatures would not count on receipts; "+
 		"a new cluster has no such comments", strings.Join(c.Joining, " and "))
 	return append(warnings, founding.Warnings(c)...)

@@ -69,19 +69,19 @@ func TestFourOrganisationsFoundACluster(t *testing.T) {
 	}
 }
 
-func TestNewClustersOnSeveralHostsMayBeFoundedForAWeek(t *testing.T) {
+func TestNewClustersMayBeFoundedForAWeek(t *testing.T) {
 	files := describeAll(t)
 	runs(t, exitOK, "permits founding the cluster until", append([]string{"assemble", "--dir", "a"}, files...)...)
 	runs(t, exitOK, "Created", "init", "hosts", "--hosts", "a.example,b.example,c.example,d.example")
 	runs(t, exitOK, "Created", "init", "trial")
 
-	for dir, limited := range map[string]bool{"a": true, "hosts": true, "trial": false} {
+	for _, dir := range []string{"a", "hosts", "trial"} {
 		cfg, err := config.Load(filepath.Join(dir, defaultConfig))
 		if err != nil {
 			t.Fatal(err)
 		}
 		days := time.Until(cfg.FoundUntil).Hours() / 24
-		if (limited && (days < 5 || days > 7)) || limited == cfg.FoundUntil.IsZero() {
+		if days < 5 || days > 7 {
 			t.Errorf("%s may be founded until %s", dir, cfg.FoundUntil)
 		}
 	}

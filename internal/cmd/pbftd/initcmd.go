@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -35,6 +34,18 @@ const (
 	adminKey     = "admin.pem"   // adminKey holds the private key of the first administrator.
 )
 
+// defaultApp is the application of a configuration that names none.
+const defaultApp = "log"
+
+// unchosenApp begins the warning for founders who may not know that they had a choice. The remedy completes it.
+const unchosenApp = "nobody has chosen an application, so the cluster gets \"" + defaultApp + "\" for good, which " +
+	"only appends operations to a list and has no reads; for a key-value store"
+
+// describeApp returns the line that tells founders which application their cluster runs.
+func describeApp(name string) string {
+	return fmt.Sprintf("Application: %s, which cannot be changed later\n", escape.Printable(name))
+}
+
 func (p *program) initCommand() *cobra.Command {
 	var hosts []string
 	var appName string
@@ -45,26 +56,29 @@ func (p *program) initCommand() *cobra.Command {
 private key for each replica, and the replicas' certificates for tools such as
 curl. It never overwrites a file. By default, the replicas run on this machine and
 keep their data in DIR. Unless DIR has a .gitignore, it gets one for the keys and data.
+Start the replicas within a week, after which the file no longer permits a first start.
 
 With --hosts, they run on those hosts instead. Copy ` + defaultConfig + ` and one replica's key
-file to each host, delete the key file here, and start the replicas within a week.
+file to each host, and delete the key file here.
 If several organisations run the replicas and no key may leave its host, use describe
 and assemble instead.
 
 Clients need keys too. ` + adminKey + ` is the key of the administrator, who grants access
 to other clients. The application that --app selects cannot be changed later.`,
 		Args: cli.Args(1, 1, "one directory"),
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			app, err := p.apps.Find(appName)
 			if err != nil {
 				return cli.Misused(fmt.Errorf("--app must be one of %s, got %q", strings.Join(p.apps.Names(), ", "), appName))
 			}
 
-			var lastDay time.Time // A cluster on this machine is for trials, and may be founded at any time.
-			if hosts != nil {
-				lastDay = founding.LastDay()
+			if err := p.initCluster(args[0], hosts, app); err != nil {
+				return err
 			}
-			return p.initCluster(args[0], hosts, app, lastDay)
+			if app.Name == defaultApp && !cmd.Flags().Changed("app") {
+				p.names.Notef(p.stderr, "warning: %s, create a cluster with --app kv instead", unchosenApp)
+			}
+			return nil
 		},
 	}
 	cmd.Flags().StringSliceVar(&hosts, "hosts", nil,
@@ -80,8 +94,8 @@ to other clients. The application that --app selects cannot be changed later.`,
 	return cmd
 }
 
-// initCluster creates the files of a cluster. lastDay is as for founding.Permit.
-func (p *program) initCluster(dir string, hosts []string, app apps.App, lastDay time.Time) error {
+// initCluster creates the files of a cluster.
+func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 	nodes, err := nodesOf(hosts)
 	if err != nil {
 		return cli.Misused(err)
@@ -119,7 +133,7 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App, lastDay 
 		return err
 	}
 	text := configOf(nodes, crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)), data)
-	text = founding.Permit(append(text, app.YAML()...), lastDay)
+	text = founding.Permit(append(text, app.YAML()...), founding.LastDay())
 	if err := keys.WriteNew(file, text, 0o644); err != nil {
 		return err
 	}
@@ -179,6 +193,8 @@ func nodesOf(hosts []string) ([]config.Node, error) {
 func configOf(nodes []config.Node, admin, data string) []byte {
 	var id crypto.ClusterID
 	_, _ = rand.Read(id[:]) // Read never fails.
+	id = founding.Guard(id)
+
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "# All replicas and clients have this file. It holds no secret.\ncluster_id: %x\n", id[:])
 	fmt.Fprintf(&b, "%s: %d\nnodes:\n", rules.RulesVersionName, rules.Latest)
@@ -231,6 +247,7 @@ func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts
 		etcdctlFlags = " --user root"
 	}
 
+	fmt.Fprint(p.stdout, "\n", describeApp(app))
 	if !hosts && app == "etcd" {
 		fmt.Fprintf(p.stdout, "\nStart it: %s etcd %s%s\nUse it:   etcdctl%s put colour green\n",
 			p.names.Self, escape.ShellWord(dir), proxyFlags, etcdctlFlags)

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -52,6 +51,7 @@ func (l *Local) Run(cmd *cobra.Command, names cli.Names) error {
 	}
 
 	o := &options{all: true, config: l.File(), logFormat: l.LogFormat, logLevel: l.LogLevel}
+	o.host.foundUntil = os.Getenv(cli.EnvName("found-until"))
 	cfg, err := o.loadConfig()
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (l *Local) create(p *program, data string) error {
 	if l.Hosts != nil { // init would take these for other machines, and leave out the path.
 		app.Settings = map[string]string{"data_dir": data}
 	}
-	return p.initCluster(l.Dir, l.Hosts, app, time.Time{})
+	return p.initCluster(l.Dir, l.Hosts, app)
 }
 
 // movedData returns data if that must override data_dir, and otherwise "". It must if the directory has been moved, or

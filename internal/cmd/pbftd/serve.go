@@ -50,6 +50,9 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 	if err := o.host.checkUser(); err != nil {
 		return err
 	}
+	if err := o.host.applyFoundUntil(cfg); err != nil {
+		return err
+	}
 	keepRulesOfData(cfg)
 
 	indices, err := o.chooseReplicas(cfg)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -31,12 +32,16 @@ func ReadConfig(path string, settings ...string) (Config, error) {
 	return f, nil
 }
 
-// Write writes the configuration to a file.
+// Write writes the configuration to a file. Parsing has dropped the permission to found the cluster, which is a
+// comment, so the file gets a new one.
 func (f Config) Write(path string) error {
 	text, err := yaml.Marshal(f)
 	if err != nil {
 		return err
 	}
+
+	lastDay := time.Now().AddDate(0, 0, 7).Format(time.DateOnly)
+	text = fmt.Appendf(text, "# may be founded until: %s\n", lastDay)
 	return os.WriteFile(path, text, 0o644)
 }
 
