@@ -1,23 +1,32 @@
-# This image contains nothing but the two programs. Build it from the root of the repository:
+# This image contains nothing but the two programs and the root certificates.
+# Build it from the root of the repository:
 #
 #   make release TARGETS=linux/amd64
 #   docker build -f deploy/Dockerfile -t pbft dist
 #
 # The programs come from the release, so that their checksums match those in dist/SHA256SUMS.
 FROM scratch
+
+# BuildKit and buildah set TARGETARCH, but Docker's classic builder does not. On arm64, give that one
+# --build-arg TARGETARCH=arm64.
 ARG TARGETARCH
+ARG RELEASE=linux_${TARGETARCH:-amd64}
 
 LABEL org.opencontainers.image.title="pbft" \
       org.opencontainers.image.description="A replicated state machine that tolerates Byzantine faults" \
       org.opencontainers.image.source="https://github.com/pbft-go/pbft" \
       org.opencontainers.image.licenses="Apache-2.0"
 
-COPY linux_${TARGETARCH}/pbftd linux_${TARGETARCH}/pbft /usr/bin/
-COPY linux_${TARGETARCH}/LICENSE linux_${TARGETARCH}/THIRD-PARTY-LICENSES /usr/share/doc/pbft/
+COPY ${RELEASE}/pbftd ${RELEASE}/pbft /usr/bin/
+COPY ${RELEASE}/LICENSE ${RELEASE}/THIRD-PARTY-LICENSES /usr/share/doc/pbft/
+
+# Replies to https:// URLs need the root certificates, whose terms are among the licences. The pattern
+# lets this file also build releases up to 0.8, which have none.
+COPY ${RELEASE}/THIRD-PARTY-LICENSES ${RELEASE}/*.crt /etc/ssl/certs/
 
 # The image has no shell, so COPY creates the data directory. A new volume inherits the directory's
 # owner.
-COPY --chown=65532:65532 linux_${TARGETARCH}/LICENSE /var/lib/pbft/.keep
+COPY --chown=65532:65532 ${RELEASE}/LICENSE /var/lib/pbft/.keep
 VOLUME /var/lib/pbft
 WORKDIR /var/lib/pbft
 USER 65532:65532

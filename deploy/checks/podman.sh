@@ -6,7 +6,7 @@ checks=$(dirname "$(realpath "$0")")
 source "$checks/common.sh"
 dist=$(realpath "$1")
 
-require podman buildah crun ip
+require podman buildah crun ip curl openssl
 isolate "$dist"
 
 store=(--root "$PWD/store" --runroot /run/store --storage-driver vfs)
@@ -27,7 +27,16 @@ PATH=$dist/linux_$arch:$PATH
 install -D "$dist/linux_$arch/pbft" probe/pbft
 podman run --rm "${nested[@]}" --rootfs "$PWD/probe" /pbft --version &>podman.log ||
   skip "podman cannot run containers here: $(cat podman.log)"
-buildah "${store[@]}" bud --isolation chroot -f "$checks/../Dockerfile" -t pbft "$dist" &>build.log
+
+# No public authority would certify a server of this check, so one more is added to the release's root certificates.
+roots=linux_$arch/ca-certificates.crt
+[ "$(grep -c BEGIN "$dist/$roots")" -gt 100 ] || fail "the release lacks the usual root certificates"
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=replies \
+  -addext subjectAltName=IP:127.0.0.1 -keyout replies.key -out replies.crt 2>/dev/null
+mkdir context
+cp -r "$dist/linux_$arch" context
+cat replies.crt >>"context/$roots"
+buildah "${store[@]}" bud --isolation chroot -f "$checks/../Dockerfile" -t pbft context &>build.log
 
 create() {
   for i in 0 1 2 3 4; do
@@ -62,14 +71,25 @@ podman logs pbft0 &>../first.log
 ! grep 'founding record' ../first.log || fail "a replica warns, although its permission to found the cluster lapses"
 podman rm --all --force >/dev/null
 
-sed -i '/may be founded until/d' pbft.yaml
+sed -i '/^#/d' pbft.yaml
 create
 healthy
 prints '^green$' pbft get colour
 echo "ok: the data is in the volumes, even if data_dir belongs to another machine"
 
-prints 'cannot keep a founding record' podman logs pbft0
-echo "ok: a replica warns if nothing keeps it from founding its cluster again"
+mkdir proxy
+pbft grant web "$(pbft key web.pem 2>/dev/null)" &>../grant.log
+install -m 644 pbft.yaml proxy
+install -m 640 -g 65532 web.pem proxy
+podman run -d --name proxy "${nested[@]}" --log-opt "path=$ISOLATED/proxy.log" -v "$PWD/proxy:/etc/pbft:ro" \
+  --entrypoint pbft pbft --key /etc/pbft/web.pem serve >/dev/null
+sleep infinity | openssl s_server -quiet -accept 127.0.0.1:8443 -cert ../replies.crt -key ../replies.key &>../replies.log &
+eventually curl -fsS http://127.0.0.1:8080/readyz
+curl -fsS -d '{"id":[1,1],"client_url":"https://127.0.0.1:8443/reply","data":"get colour"}' \
+  http://127.0.0.1:8080/request >/dev/null
+eventually grep -q green ../replies.log
+podman rm --force proxy >/dev/null
+echo "ok: a reply reaches an https:// URL"
 
 pbft member remove 4 &>../remove.log
 idles pbft4 'was removed'
@@ -90,3 +110,20 @@ kill -KILL "$(podman inspect --format '{{.State.Pid}}' pbft2)"
 eventually prints '^running 1$' podman inspect --format '{{.State.Status}} {{.RestartCount}}' pbft2
 eventually pbft submit 'put colour blue'
 echo "ok: a killed replica is restarted"
+
+# replace starts all replicas again, on empty volumes.
+replace() {
+  podman rm --all --force >/dev/null
+  podman volume rm --all >/dev/null
+  create
+}
+
+# The file has lost its comments above.
+replace
+eventually prints 'permission to found its cluster is missing' podman logs pbft0
+echo "ok: replicas that have lost their volumes and the permission do not found the cluster again"
+
+sed -i "s/^cluster_id:.*/cluster_id: $(openssl rand -hex 32)/" pbft.yaml
+replace
+eventually prints 'cannot keep a founding record' podman logs pbft0
+echo "ok: with a file that was written by hand, a replica warns that it could found its cluster again"

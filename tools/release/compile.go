@@ -71,6 +71,10 @@ func writeLicences(t target, dir string) error {
 			return err
 		}
 	}
+	if t.os == "linux" {
+		all.WriteString(rootsNotice)
+	}
+
 	own, err := os.ReadFile("LICENSE")
 	if err != nil {
 		return err

@@ -134,7 +134,10 @@ func (r *release) add(t target) error {
 	if err != nil || t.os != "linux" {
 		return err
 	}
-	return r.writePackage(t, programs)
+	if err := r.writePackage(t, programs); err != nil {
+		return err
+	}
+	return writeRoots(programs) // They come last, because the archive and the package use those of the system.
 }
 
 // checksums returns the contents of the checksum file for all files in dir.
