@@ -7,6 +7,7 @@ package deploy_test
 import (
 	"crypto/tls"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -277,7 +278,8 @@ func TestARollingUpdateWaitsUntilTheNewPodIsLinkedToEveryVoter(t *testing.T) {
 			}
 		}
 
-		want("at first", 2, readiness, http.StatusOK)
+		// Nobody asks while all replicas are linked.
+		time.Sleep(5 * time.Second)
 		c.StopReplica(1)
 		c.Restart(3)
 		want("with a bare quorum", 3, "/readyz", http.StatusOK)
@@ -286,6 +288,46 @@ func TestARollingUpdateWaitsUntilTheNewPodIsLinkedToEveryVoter(t *testing.T) {
 
 		c.Restart(1)
 		want("with all replicas", 3, readiness, http.StatusOK)
+	})
+}
+
+func TestARollingUpdateWaitsUntilAPodWithANewDiskHasItsHistory(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "durability: disk\nckpt_interval: 4")
+		client := c.Client("writer")
+		for range 40 {
+			if _, err := client.Submit(t.Context(), make([]byte, 100<<10)); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		c.StopReplica(3)
+		if err := os.RemoveAll(c.DataDir(3)); err != nil {
+			t.Fatal(err)
+		}
+		for _, node := range c.Config.Nodes { // The history takes far longer than the state.
+			testport.Shape(t, node.PeerAddr(), testport.Link{BytesPerSecond: 200 << 10})
+		}
+		c.Restart(3)
+
+		transport := testport.Transport()
+		defer transport.CloseIdleConnections()
+		var refusals string
+		testport.Until(t, "the pod is ready", func() bool {
+			resp, err := (&http.Client{Transport: transport}).Get(c.URL(3, "/readyz?linked"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			text, _ := io.ReadAll(resp.Body)
+			refusals += string(text)
+			return resp.StatusCode == http.StatusOK
+		})
+
+		held := c.Status(3).GetHistory().GetBatches()
+		if len(held) != 1 || held[0].GetFirst() != 1 || !strings.Contains(refusals, "fetching its history") {
+			t.Errorf("the pod is ready with the batches %v, and has never waited for the others", held)
+		}
 	})
 }
 

@@ -78,7 +78,8 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 6
           # Rolling updates and the disruption budget stop the next replica once this one is ready. A quorum is
-          # not enough for that, so "linked" makes a new pod wait until it has a link to every other voter.
+          # not enough for that, so "linked" makes a new pod wait until it has a link to every other voter,
+          # and all the history that it can fetch.
           # Four successes in a row show that it keeps up for about 15 seconds.
           readinessProbe:
             httpGet: {scheme: HTTPS, port: public, path: "/readyz?linked"}

@@ -14,6 +14,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -167,6 +168,7 @@ func (r *Replica) addPeers(s *pbftv1.GetStatusResponse, info *consensus.Info) {
 			View: last.View, Status: pbftv1.ReplicaStatus(last.Status), LastExecuted: last.LastExecuted, LowWatermark: last.H,
 			Rejected: rejected[p.Index] + p.Rejected, Equivocations: equivocations[p.Index],
 			Dropped: p.Dropped, QueuedBytes: uint64(p.QueuedBytes), LastError: p.LastError, Key: memberOf(cfg, p.Index).Key,
+			Unlinked: indexesIn(p.Unlinked),
 		})
 		r.dissent.book.Describe(s.Peers[len(s.Peers)-1])
 	}
@@ -176,6 +178,14 @@ func (r *Replica) addPeers(s *pbftv1.GetStatusResponse, info *consensus.Info) {
 	}
 	s.Counters = append(s.Counters, r.gateway.Counters()...)
 	slices.SortFunc(s.Counters, func(a, b *pbftv1.Counter) int { return strings.Compare(a.GetName(), b.GetName()) })
+}
+
+// indexesIn lists the replicas in a bitmap.
+func indexesIn(bitmap uint64) (indexes []uint32) {
+	for i := range quorum.Set(bitmap).All() {
+		indexes = append(indexes, uint32(i))
+	}
+	return indexes
 }
 
 // logEntry converts an executed batch to its API form.

@@ -122,7 +122,8 @@ type Options struct {
 //   - The log writer appends and syncs the write-ahead log, and reports durable records through the inbox.
 //   - The goroutines of the transport and the gateway put messages into the inbox and queries into the executor's
 //     queue. They may block on the event loop or the executor, but neither of those ever blocks on them.
-//   - Two monitors periodically check readiness and free disk space, and a third saves the evidence against peers.
+//   - Monitors periodically check readiness, free disk space and, after the start, the history. Another one saves the
+//     evidence against peers.
 //
 // The locks are all local: inbox.mu and executor.mu each guard a queue, eventLog.mu guards the event counters, and
 // disk.saving keeps the data directory from being closed while a state is being written.
@@ -170,6 +171,7 @@ type Replica struct {
 	dissent   dissenters
 	trace     *trace.Recorder
 	window    windowClock
+	arrival   arrival
 	waits     waits.Watch
 	loopState atomic.Pointer[loopState] // loopState is nil before the first tick.
 	space     diskSpace
@@ -182,7 +184,6 @@ type Replica struct {
 	readFrom atomic.Pointer[consensus.ReadFloor]
 	epoch    atomic.Pointer[message.EpochStart] // epoch is the current epoch's proof, or nil for the data's first epoch.
 	moved    atomic.Int64                       // moved is when this replica entered the epoch, in Unix nanoseconds.
-	linked   atomic.Bool                        // linked is set once served.Linked has succeeded.
 	status   atomic.Uint32                      // status holds a message.ReplicaStatus, which reason explains.
 	reason   atomic.Pointer[string]
 	halted   chan struct{} // halted is closed by halt.
@@ -381,6 +382,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	failed := make(chan error, 1)
 	wg.Go(r.exec.start)
 	wg.Go(func() { r.logReadiness(ctx) })
+	wg.Go(func() { r.awaitHistory(ctx) })
 	wg.Go(func() { r.watchDiskSpace(ctx) })
 	wg.Go(func() { r.storeEvidence(ctx) })
 

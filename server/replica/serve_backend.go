@@ -134,23 +134,6 @@ func (b served) Ready() error {
 	return nil
 }
 
-// Linked implements backend.Replica. Its success lasts, or one stopped replica would fail the probes of all the others.
-func (b served) Linked() error {
-	if b.linked.Load() {
-		return nil
-	}
-
-	voters := b.voters()
-	members := len(b.members())
-	if voters < members {
-		return fmt.Errorf("since its start, replica %d has not been linked to all %d voters, and now counts %d, "+
-			"including itself: run pbft status --wait to see which are missing", b.o.Index, members, voters)
-	}
-
-	b.linked.Store(true)
-	return nil
-}
-
 // connected returns the number of members that this replica has a link to, plus one for itself.
 func (r *Replica) connected() int {
 	up := 1

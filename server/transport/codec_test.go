@@ -42,7 +42,7 @@ func testDecoder() (*decoder, *[]error) {
 		refuse: func(err error) error { refused = append(refused, err); return nil },
 		pinged: func(uint64) {}, ponged: func(uint64) {}, relaysPaused: &atomic.Int64{},
 		rebuild:   func(*abridged) message.Message { return nil },
-		sendWhole: func(uint64) {}, verified: func(message.Message) {},
+		sendWhole: func(uint64) {}, verified: func(message.Message) {}, unlinked: func(uint64) {},
 	}, &refused
 }
 

@@ -33,6 +33,7 @@ type decoder struct {
 	verified     func(message.Message)
 	relaysPaused *atomic.Int64 // points to peer.relaysPaused
 	auth         *auth.Auth
+	unlinked     func(bitmap uint64) // called when the peer says which links it lacks
 	// refuse is called for each message that fails a check. If it returns an error, the
 	// stream ends.
 	refuse func(error) error
@@ -59,6 +60,7 @@ func newDecoder(l *link) *decoder {
 		refuse:       l.p.refuse,
 		relaysPaused: &l.p.relaysPaused,
 		auth:         t.o.Auth,
+		unlinked:     l.unlinked.Store,
 		rebuild:      l.rebuild,
 		sendWhole:    l.p.sendWhole,
 		verified:     t.votes.note,
@@ -103,6 +105,9 @@ func (d *decoder) frame(b []byte) ([]message.Message, error) {
 
 		case f.Key == fieldFrameEpoch<<3|protobuf.Varint && !sawMessage:
 			epoch = f.Num
+
+		case f.Key == fieldFrameUnlinked<<3|protobuf.Fixed64:
+			d.unlinked(f.Num)
 
 		case f.Key>>3 == fieldFrameEpoch || f.Key>>3 == fieldFrameHello:
 			// A late epoch would override the one that was checked, and only a stream's first frame may hold a hello.

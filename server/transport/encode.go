@@ -16,6 +16,7 @@ const (
 	fieldFrameEpoch    = 1
 	fieldFrameHello    = 2
 	fieldFrameMessages = 3
+	fieldFrameUnlinked = 4
 
 	// A Prepare and a Commit have the same fields.
 	fieldVoteView   = 1

@@ -42,6 +42,9 @@ type link struct {
 
 	delivering atomic.Int32 // number of readers that are in a call of Handler.Receive
 
+	told     uint64        // the value of Transport.unlinked that was last sent
+	unlinked atomic.Uint64 // the bitmap of the links that the peer says it lacks
+
 	mu sync.Mutex // guards the fields below, and the closing of the closed channel
 	// err is the reason why the link was closed, or nil while it is open.
 	err     error
@@ -94,6 +97,7 @@ func (l *link) start(connect stream, hello func(stream) error) {
 	if p.t.epoch.Load() != l.epoch {
 		l.close(errNewEpoch) // SetEpoch may have run before this link became the holder, and missed it.
 	}
+	p.t.noteLink(p, true)
 	p.t.h.Connected(p.index, true)
 
 	// The peer opens its Bulk stream as soon as it has the hello, so claimBulk must succeed by then.
@@ -114,6 +118,7 @@ func (l *link) finish() {
 	<-l.closed
 	p := l.p
 	p.link.CompareAndSwap(l, nil)
+	p.t.noteLink(p, false)
 	if l.dialled() {
 		l.cancel()
 	}
@@ -169,6 +174,12 @@ func (l *link) run(s stream, out *outbox) {
 func (l *link) write(s stream, out *outbox) error {
 	var buf []entry
 	for {
+		if out == l.connect {
+			if err := l.tellUnlinked(s); err != nil {
+				return err
+			}
+		}
+
 		urgent, entries := out.take(buf)
 		if len(urgent) == 0 && len(entries) == 0 {
 			select {

@@ -45,6 +45,7 @@ type PeerState struct {
 	Rejected    uint64            // messages that failed a check
 	Reasons     map[Reason]uint64 // Rejected, broken down by reason
 	LastError   string            // the most recent reason for a refused or broken link, or a rejected message
+	Unlinked    uint64            // a bitmap of the replicas to which the peer says that it has no link
 }
 
 // peer represents another replica, and holds the link to it if there is one.
@@ -123,6 +124,7 @@ func (p *peer) state() PeerState {
 			s.Address = l.remote
 		}
 		s.Connected = true
+		s.Unlinked = l.unlinked.Load()
 		s.QueuedBytes = l.connect.queued() + l.bulk.queued()
 	}
 

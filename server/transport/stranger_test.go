@@ -177,14 +177,47 @@ func TestPingIsAnsweredBeforeEverythingElse(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.send(call, ping)
+
+	var messages []*pbftv1.PeerMessage
+	for len(messages) == 0 { // The list of missing links has a frame of its own.
+		messages = nextFrame(t, call).GetMessages()
+	}
+	if messages[0].GetPong().GetNonce() != 5 {
+		t.Errorf("got %v, want a pong with nonce 5", messages)
+	}
+}
+
+func nextFrame(t *testing.T, call stream) *pbftv1.PeerFrame {
+	t.Helper()
 	var raw wire.Raw
 	if err := call.RecvMsg(&raw); err != nil {
 		t.Fatal(err)
 	}
-	w := &pbftv1.ConnectResponse{}
-	if err := proto.Unmarshal(raw.Data, w); err != nil || w.GetFrame().GetMessages()[0].GetPong().GetNonce() != 5 {
-		t.Errorf("got %v, %v; want a pong with nonce 5", w, err)
+
+	response := &pbftv1.ConnectResponse{}
+	if err := proto.Unmarshal(raw.Data, response); err != nil {
+		t.Fatal(err)
 	}
+	return response.GetFrame()
+}
+
+func TestAPeerIsToldOfEachChangeInTheMissingLinks(t *testing.T) {
+	n := alone(t)
+	call := dialStranger(t, n.addr).connect(false, helloOf(t, 1))
+	want := func(unlinked uint64) {
+		t.Helper()
+		if frame := nextFrame(t, call); frame.Unlinked == nil || frame.GetUnlinked() != unlinked {
+			t.Fatalf("got %v, want the missing links %04b", frame, unlinked)
+		}
+	}
+
+	want(0b1100)
+	dialStranger(t, n.addr).connect(false, helloOf(t, 2))
+	want(0b1000)
+	dialStranger(t, n.addr).connect(false, helloOf(t, 3))
+	want(0)
+	n.peers[2].disconnect(errStopping)
+	want(0b0100)
 }
 
 func TestBulkBelongsToTheConnectionOfItsLink(t *testing.T) {

@@ -101,6 +101,8 @@ type Transport struct {
 	epoch   atomic.Pointer[epoch]
 	leaving atomic.Bool // set by Leave
 
+	unlinked atomic.Uint64 // a bitmap of the peers to which there is no link
+
 	server      *grpc.Server
 	dialOptions []grpc.DialOption
 	serverCreds credentials.TransportCredentials // credentials of the peer port
@@ -179,6 +181,7 @@ func New(o Options, h Handler) (*Transport, error) {
 	for i, node := range o.Config.Nodes {
 		if i != o.Index && !node.Removed {
 			t.peers[i] = newPeer(t, message.ReplicaID(i), o.peerAddrs(i))
+			t.unlinked.Or(1 << i)
 		}
 	}
 

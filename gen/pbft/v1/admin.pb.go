@@ -235,7 +235,7 @@ type GetStatusResponse struct {
 	History *HistoryStatus `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
 	// The prefixes of the spaces that use more than 80 % of their quotas.
 	NearlyFullSpaces []string `protobuf:"bytes,80,rep,name=nearly_full_spaces,json=nearlyFullSpaces,proto3" json:"nearly_full_spaces,omitempty"`
-	// Why the configuration file on the replica's host is too old for a start without data, or empty if it is not.
+	// Why the configuration file on the replica's host is not safe for a start without data, or empty if it is.
 	StaleFile string `protobuf:"bytes,90,opt,name=stale_file,json=staleFile,proto3" json:"stale_file,omitempty"`
 	// The active program. It is absent unless the administrators have deployed one.
 	Program *ProgramInfo `protobuf:"bytes,91,opt,name=program,proto3" json:"program,omitempty"`
@@ -1458,7 +1458,9 @@ type PeerInfo struct {
 	Dissent []*Counter `protobuf:"bytes,21,rep,name=dissent,proto3" json:"dissent,omitempty"`
 	// Set if this replica has evidence against the peer. Only a small exhibit about views is shown in
 	// full; any other has just its subject.
-	Exhibit       *Exhibit `protobuf:"bytes,22,opt,name=exhibit,proto3" json:"exhibit,omitempty"`
+	Exhibit *Exhibit `protobuf:"bytes,22,opt,name=exhibit,proto3" json:"exhibit,omitempty"`
+	// The indexes of the replicas to which the peer says that it has no link. Releases up to 0.8 do not say.
+	Unlinked      []uint32 `protobuf:"varint,23,rep,packed,name=unlinked,proto3" json:"unlinked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1594,6 +1596,13 @@ func (x *PeerInfo) GetDissent() []*Counter {
 func (x *PeerInfo) GetExhibit() *Exhibit {
 	if x != nil {
 		return x.Exhibit
+	}
+	return nil
+}
+
+func (x *PeerInfo) GetUnlinked() []uint32 {
+	if x != nil {
+		return x.Unlinked
 	}
 	return nil
 }
@@ -2313,7 +2322,7 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\bapp_root\x18\x03 \x01(\fR\aappRoot\x12!\n" +
 	"\fclients_root\x18\x04 \x01(\fR\vclientsRoot\x12!\n" +
 	"\fhistory_root\x18\x05 \x01(\fR\vhistoryRoot\x12\x18\n" +
-	"\asigners\x18\x06 \x03(\rR\asigners\"\xee\x03\n" +
+	"\asigners\x18\x06 \x03(\rR\asigners\"\x8a\x04\n" +
 	"\bPeerInfo\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1c\n" +
@@ -2331,7 +2340,8 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"last_error\x18\f \x01(\tR\tlastError\x12\x10\n" +
 	"\x03key\x18\x14 \x01(\tR\x03key\x12*\n" +
 	"\adissent\x18\x15 \x03(\v2\x10.pbft.v1.CounterR\adissent\x12*\n" +
-	"\aexhibit\x18\x16 \x01(\v2\x10.pbft.v1.ExhibitR\aexhibit\"3\n" +
+	"\aexhibit\x18\x16 \x01(\v2\x10.pbft.v1.ExhibitR\aexhibit\x12\x1a\n" +
+	"\bunlinked\x18\x17 \x03(\rR\bunlinked\"3\n" +
 	"\aCounter\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value\":\n" +

@@ -399,7 +399,10 @@ type PeerFrame struct {
 	// Identifies the sender. It is set only in the first frame.
 	Hello *Hello `protobuf:"bytes,2,opt,name=hello,proto3" json:"hello,omitempty"`
 	// Messages in the order in which they were sent.
-	Messages      []*PeerMessage `protobuf:"bytes,3,rep,name=messages,proto3" json:"messages,omitempty"`
+	Messages []*PeerMessage `protobuf:"bytes,3,rep,name=messages,proto3" json:"messages,omitempty"`
+	// A bitmap of the replicas to which the sender has no link. It is sent on the Connect stream whenever it
+	// changes, and is 0 until then. Earlier releases neither send nor read it.
+	Unlinked      *uint64 `protobuf:"fixed64,4,opt,name=unlinked,proto3,oneof" json:"unlinked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -453,6 +456,13 @@ func (x *PeerFrame) GetMessages() []*PeerMessage {
 		return x.Messages
 	}
 	return nil
+}
+
+func (x *PeerFrame) GetUnlinked() uint64 {
+	if x != nil && x.Unlinked != nil {
+		return *x.Unlinked
+	}
+	return 0
 }
 
 // Hello introduces a replica.
@@ -3608,11 +3618,13 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\vBulkRequest\x12(\n" +
 	"\x05frame\x18\x01 \x01(\v2\x12.pbft.v1.PeerFrameR\x05frame\"8\n" +
 	"\fBulkResponse\x12(\n" +
-	"\x05frame\x18\x01 \x01(\v2\x12.pbft.v1.PeerFrameR\x05frame\"y\n" +
+	"\x05frame\x18\x01 \x01(\v2\x12.pbft.v1.PeerFrameR\x05frame\"\xa7\x01\n" +
 	"\tPeerFrame\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12$\n" +
 	"\x05hello\x18\x02 \x01(\v2\x0e.pbft.v1.HelloR\x05hello\x120\n" +
-	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\xfc\x02\n" +
+	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\x12\x1f\n" +
+	"\bunlinked\x18\x04 \x01(\x06H\x00R\bunlinked\x88\x01\x01B\v\n" +
+	"\t_unlinked\"\xfc\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4015,6 +4027,7 @@ func file_pbft_v1_peer_proto_init() {
 	}
 	file_pbft_v1_answer_proto_init()
 	file_pbft_v1_types_proto_init()
+	file_pbft_v1_peer_proto_msgTypes[4].OneofWrappers = []any{}
 	file_pbft_v1_peer_proto_msgTypes[7].OneofWrappers = []any{
 		(*PeerMessage_PrePrepare)(nil),
 		(*PeerMessage_Prepare)(nil),

@@ -11,7 +11,8 @@ import (
 // An operator who has only a replica's key cannot ask the other replicas, but can ask that one what it knows of them.
 
 // OwnProblems is like Problems, but goes by the word of replica r alone. If it returns only warnings, the replica is
-// ready, and has a link to every other voter, each of which has told it that it votes.
+// ready, and has a link to every other voter, each of which has told it that it votes. By their own word, those
+// voters could also carry on without it.
 func (c *Cluster) OwnProblems(r *Replica) (all []Problem) {
 	found := []Problem{unheard(c, r)}
 	if c.Claim(r.Index) != nil {
@@ -33,7 +34,7 @@ func (c *Cluster) OwnProblems(r *Replica) (all []Problem) {
 			all = append(all, p.about(r.Index, c.view.Found.Owners().Replica(r.Index)+" "))
 		}
 	}
-	return all
+	return append(all, c.gapsAround(r)...)
 }
 
 // otherVoters reports a replica whose peers are not the voters that the client knows.

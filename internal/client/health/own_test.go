@@ -1,10 +1,13 @@
 package health
 
 import (
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 func TestAnOperatorLearnsWhatTheirReplicaMisses(t *testing.T) {
@@ -62,5 +65,61 @@ func TestAnAddressThatEarlierReleasesHaveMerelyTriedIsIgnored(t *testing.T) {
 	})
 	if got := c.Dialled(3); got != "" {
 		t.Errorf("the address is %q, want none", got)
+	}
+}
+
+func TestAnOperatorLearnsOfALinkThatIsMissingBetweenTwoOthers(t *testing.T) {
+	for name, tt := range map[string]struct {
+		unlinked map[int][]uint32
+		want     string
+	}{
+		"both ends say so":             {map[int][]uint32{1: {3}, 3: {1}}, "replica 1 and replica 3 have no link"},
+		"one end is of an old release": {map[int][]uint32{3: {0}}, "replica 0 and replica 3 have no link"},
+		"the other end has no vote":    {map[int][]uint32{1: {4, 64, 1 << 31}}, ""},
+		"a liar denies its own links":  {map[int][]uint32{1: {1, 2}}, ""},
+	} {
+		c := fourReplicas(t, func(all []Replica) {
+			all[2].Claim.Replicas = 4
+			for i, peer := range all[2].Claim.GetPeers() {
+				peer.Status = pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL
+				peer.Unlinked = tt.unlinked[i]
+			}
+		})
+
+		got := c.OwnProblems(&c.Replicas[2])
+		if len(got) != min(len(tt.want), 1) {
+			t.Fatalf("%s: got the problems %q, want only %q", name, got, tt.want)
+		}
+		if tt.want != "" && (!strings.Contains(got[0].Text, tt.want) || got[0].Warning || got[0].Replica != -1) {
+			t.Errorf("%s: got %+v, want a problem that blames neither end: %q", name, got[0], tt.want)
+		}
+	}
+}
+
+func TestMissingLinksAreTolerableExactlyIfAQuorumIsLinkedThroughout(t *testing.T) {
+	const others = quorum.Set(1<<9 - 1)
+	random := rand.New(rand.NewPCG(1, 2))
+
+	for range 300 {
+		var g gaps
+		for range random.IntN(8) {
+			if a, b := random.IntN(9), random.IntN(9); a != b {
+				g[a] = g[a].With(b)
+				g[b] = g[b].With(a)
+			}
+		}
+
+		largest := 0
+		for set := range others + 1 {
+			if !slices.ContainsFunc(slices.Collect(set.All()), func(i int) bool { return g[i]&set != 0 }) {
+				largest = max(largest, set.Len())
+			}
+		}
+		for spare := range 4 {
+			if got := g.closedWithout(others, spare); got != (largest >= 9-spare) {
+				t.Fatalf("with the gaps %b and %d to spare, got %v, although the most that are linked are %d",
+					g[:9], spare, got, largest)
+			}
+		}
 	}
 }

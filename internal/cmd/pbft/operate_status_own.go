@@ -73,8 +73,8 @@ const ownPause = 250 * time.Millisecond
 // errNotOperator means that the client's key has been retired, or has a grant that shows it all replicas.
 var errNotOperator = errors.New("this key is not that of an operator")
 
-// awaitOwn waits until the operator's own replica is ready and linked to every other voter. If the deadline of ctx
-// comes first, it returns the last status, which is then not healthy.
+// awaitOwn waits until the operator's own replica is ready and linked to every other voter, and those could carry on
+// without it. If the deadline of ctx comes first, it returns the last status, which is then not healthy.
 func (c *cluster) awaitOwn(ctx context.Context, client *pbftclient.Client) (last *pbftclient.Status, err error) {
 	for {
 		s, err := client.Status(ctx)

@@ -5,6 +5,7 @@ package pbft
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -104,11 +105,35 @@ func TestTheListOfMembersDoesNotBlameReplicasForAnOperatorsKey(t *testing.T) {
 		r := startSigned(t)
 		r.StopReplica(3)
 		out := r.want(t, exitOK, "--key", r.Keys[1], "member", "list")
-		for text, want := range map[string]int{"refuses": 0, " hidden ": 2, " normal ": 1, " unreachable ": 1} {
+		for text, want := range map[string]int{"refuses": 0, " hidden ": 3, "no fault": 1, " normal ": 1, " unreachable ": 1} {
 			if strings.Count(out, text) != want {
 				t.Errorf("want %q %d times, got:\n%s", text, want, out)
 			}
 		}
 		r.wants(t, exitOK, `"refuses"`, "--key", r.Keys[1], "member", "list", "--json")
+	})
+}
+
+func TestAnOperatorIsHeldBackByABrokenLinkBetweenTwoOthers(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "durability: disk")
+		check := []string{"status", "--wait", "--timeout=20s", "--key"}
+
+		// Replicas 1 and 2 each dial an address at which the other does not listen.
+		shared := r.Config
+		for i, other := range map[int]int{1: 2, 2: 1} {
+			own := *shared
+			own.Nodes = slices.Clone(shared.Nodes)
+			own.Nodes[other].PeerPort = testport.Reserve(t)
+			r.Config = &own
+			r.Restart(i)
+			r.WaitReady(i)
+		}
+		r.Config = shared
+		r.wants(t, exitFailed, "replica 1 and replica 2 have no link", append(check, r.Keys[0])...)
+
+		r.Restart(2)
+		r.wants(t, exitOK, "replica 0 votes", append(check, r.Keys[0])...)
 	})
 }

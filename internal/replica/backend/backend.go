@@ -32,7 +32,8 @@ type Replica interface {
 	SpaceLister
 	ProgramFinder
 
-	// Linked returns an error until a call finds the replica linked to every other voter, and all of them voting.
+	// Linked returns an error until the replica has once been linked to every other voter, with all of them voting, and
+	// has then had all the history that it can fetch.
 	Linked() error
 	// RetryAfter returns how long it will take until the replica's queue has room again.
 	RetryAfter() time.Duration
