@@ -8,13 +8,16 @@
 # - The other alerts repeat what one replica or proxy says about itself.
 # - topk keeps one series of each instance, with the labels of its target. Otherwise two series that differ
 #   only in a label named severity would make the rule fail for all replicas.
+#
+# A job whose name begins with "pbft" holds replicas. The exceptions are pbft-etcd, pbft-proxy and pbft-app,
+# which are the names that service discovery gives to the proxies of the shipped manifests and units.
 groups:
   - name: pbft-cluster
     rules:
       - alert: PBFTClusterUnavailable
         expr: |
-          2 * count by (job) (group by (job, instance) (up{job=~"pbft.*"}) unless on (job, instance) pbft_ready == 1)
-            > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+          2 * count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}) unless on (job, instance) pbft_ready == 1)
+            > count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
         for: 1m
         labels:
           severity: critical
@@ -36,7 +39,7 @@ groups:
                 (max by (job, instance) (pbft_connected_voters) or sum by (job, instance) (pbft_peer_connected) + 1)
                   == max by (job, instance) (pbft_quorum)
               ))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 5m
         labels:
@@ -52,7 +55,7 @@ groups:
           topk by (job, instance) (1, increase(pbft_checkpoint_disagreements_total[10m]) > 0)
             unless on (job) (
               3 * count by (job) (group by (job, instance) (increase(pbft_checkpoint_disagreements_total[10m]) > 0))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         labels:
           severity: critical
@@ -67,7 +70,7 @@ groups:
           sum by (job, instance, peer) (pbft_peer_dissent_total) > 0
             unless on (job, peer) (
               3 * count by (job, peer) (group by (job, instance, peer) (pbft_peer_dissent_total > 0))
-                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         labels:
           severity: critical
@@ -83,7 +86,7 @@ groups:
               3 * count by (job, peer) (group by (job, instance, peer) (
                 increase(pbft_peer_equivocations_total[10m]) > 0
               ))
-                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         labels:
           severity: critical
@@ -95,7 +98,7 @@ groups:
       - alert: PBFTSlowPrimaryReplaced
         expr: |
           3 * count by (job) (group by (job, instance) (increase(pbft_view_changes_total{cause="too_slow"}[1h]) > 0))
-            > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            > count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
         labels:
           severity: info
         annotations:
@@ -105,7 +108,7 @@ groups:
       - alert: PBFTSlowPrimary
         expr: |
           3 * count by (job) (group by (job, instance) (pbft_long_wait_seconds{cause="slow_primary"} > 0))
-            > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            > count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
         for: 1m
         labels:
           severity: warning
@@ -122,12 +125,12 @@ groups:
           3 * count by (job) (group by (job, instance) (
             pbft_long_wait_seconds{cause=~"overloaded|slow_primary|unknown"} > 0
           ))
-            > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+            > count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             unless on (job) (
               3 * count by (job) (group by (job, instance) (
                 min_over_time(pbft_long_wait_seconds{cause="slow_primary"}[1m]) > 0
               ))
-                > count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                > count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 1m
         labels:
@@ -144,7 +147,7 @@ groups:
           max by (job) (pbft_open_proposals > 0)
             unless on (job) (
               3 * count by (job) (group by (job, instance) (pbft_open_proposals > 0))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         labels:
           severity: warning
@@ -155,7 +158,7 @@ groups:
   - name: pbft-replica
     rules:
       - alert: PBFTReplicaDown
-        expr: topk by (job, instance) (1, up{job=~"pbft.*"} == 0)
+        expr: topk by (job, instance) (1, up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"} == 0)
         for: 1m
         labels:
           severity: critical
@@ -302,7 +305,7 @@ groups:
               3 * count by (job) (group by (job, instance) (
                 pbft_application_bytes / pbft_application_limit_bytes >= 0.8
               ))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 1m
         labels:
@@ -316,7 +319,7 @@ groups:
           topk by (job, instance) (1, pbft_clients_reserved / pbft_clients_limit >= 0.8)
             unless on (job) (
               3 * count by (job) (group by (job, instance) (pbft_clients_reserved / pbft_clients_limit >= 0.8))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 1m
         labels:
@@ -331,7 +334,7 @@ groups:
           topk by (job, instance) (1, pbft_id_quotas_nearly_full > 0)
             unless on (job) (
               3 * count by (job) (group by (job, instance) (pbft_id_quotas_nearly_full > 0))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 1m
         labels:
@@ -348,7 +351,7 @@ groups:
               3 * count by (job) (group by (job, instance) (
                 pbft_idempotency_share_bytes / pbft_idempotency_share_limit_bytes >= 0.8
               ))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 1m
         labels:
@@ -368,7 +371,7 @@ groups:
           )
             unless on (job, name) (
               3 * count by (job, name) (group by (job, instance, name) (pbft_idempotency_seconds_left < 366 * 86400))
-                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 1m
         labels:
@@ -389,7 +392,7 @@ groups:
           topk by (job, instance) (1, pbft_timers_recent_faults > 0)
             unless on (job) (
               3 * count by (job) (group by (job, instance) (pbft_timers_recent_faults > 0))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 5m
         labels:
@@ -403,7 +406,7 @@ groups:
           topk by (job, instance) (1, pbft_timers_due_seconds > 0)
             unless on (job) (
               3 * count by (job) (group by (job, instance) (pbft_timers_due_seconds > 0))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 5m
         labels:
@@ -417,7 +420,7 @@ groups:
           topk by (job, instance) (1, pbft_timers_suspended > 0)
             unless on (job) (
               3 * count by (job) (group by (job, instance) (pbft_timers_suspended > 0))
-                <= count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 1m
         labels:
@@ -433,7 +436,7 @@ groups:
               3 * count by (job, prefix) (group by (job, instance, prefix) (
                 pbft_space_used_bytes > 0.8 * pbft_space_quota_bytes
               ))
-                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*"}))
+                <= on (job) group_left() count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 5m
         labels:
@@ -529,7 +532,7 @@ groups:
       # In a job with another name, a proxy is recognised for a day by the metrics that it has exported.
       - alert: PBFTProxyDown
         expr: |
-          up{job=~"proxy-pbft.*"} == 0
+          up{job=~"proxy-pbft.*|pbft-(etcd|proxy|app)"} == 0
             or (up{job!~"pbft.*"} == 0 and on (job, instance) count_over_time(pbft_proxy_ready[1d]))
         for: 1m
         labels:
@@ -539,7 +542,7 @@ groups:
           description: Callers that know no other proxy cannot use the cluster. Read its log, and start it.
 
       - alert: PBFTProxyNotReady
-        expr: pbft_proxy_ready{job!~"pbft.*"} == 0
+        expr: pbft_proxy_ready{job!~"pbft.*"} == 0 or pbft_proxy_ready{job=~"pbft-(etcd|proxy|app)"} == 0
         for: 1m
         labels:
           severity: critical
@@ -548,7 +551,9 @@ groups:
           description: GET /readyz on the proxy returns the reason.
 
       - alert: PBFTProxyRefusesConnections
-        expr: increase(pbft_proxy_connections_refused_total{job!~"pbft.*"}[5m]) > 0
+        expr: |
+          increase(pbft_proxy_connections_refused_total{job!~"pbft.*"}[5m]) > 0
+            or increase(pbft_proxy_connections_refused_total{job=~"pbft-(etcd|proxy|app)"}[5m]) > 0
         for: 10m
         labels:
           severity: warning
@@ -561,6 +566,8 @@ groups:
         expr: |
           pbft_proxy_users_unusable_lines{job!~"pbft.*"} > 0
             or pbft_proxy_users_file_unreadable{job!~"pbft.*"} == 1
+            or pbft_proxy_users_unusable_lines{job=~"pbft-(etcd|proxy|app)"} > 0
+            or pbft_proxy_users_file_unreadable{job=~"pbft-(etcd|proxy|app)"} == 1
         for: 1m
         labels:
           severity: warning
@@ -569,3 +576,19 @@ groups:
           description: >-
             Its log names the mistake. A user with an unusable line cannot log in, and nobody can be removed while the
             file is unreadable.
+
+      - alert: PBFTJobMisnamed
+        expr: |
+          3 * count by (job) (group by (job, instance) (
+            pbft_proxy_ready{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"} or pbft_ready{job=~"pbft-(etcd|proxy|app)"}
+          ))
+            > count by (job) (group by (job, instance) (up))
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The name of the job {{ $labels.job }} makes the alerts confuse replicas and proxies.
+          description: >-
+            Its other alerts may be false or missing. If it scrapes proxies, rename it to proxy-pbft. If it scrapes
+            replicas, rename it to pbft, or to another name that begins so, other than pbft-etcd, pbft-proxy and
+            pbft-app.

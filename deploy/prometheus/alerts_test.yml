@@ -792,3 +792,40 @@ tests:
         exp_samples:
           - {labels: '{instance="a"}', value: 1}
           - {labels: '{instance="b"}', value: 1}
+
+  - name: proxies in a job that is named after the shipped Service
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft-etcd", instance="a"}', values: '1x20'}
+      - {series: 'up{job="pbft-etcd", instance="b"}', values: '1x10 0x10'}
+      - {series: 'pbft_proxy_ready{job="pbft-etcd", instance="a"}', values: '1x10 0x10'}
+      - {series: 'pbft_proxy_ready{job="pbft-etcd", instance="b"}', values: '1x10 stale'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS)
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS)
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="PBFTProxyNotReady", instance="a"}', value: 1}
+          - {labels: '{alertname="PBFTProxyDown", instance="b"}', value: 1}
+
+  - name: PBFTJobMisnamed, but not because one replica poses as a proxy
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft-gateway", instance="a"}', values: '1x5'}
+      - {series: 'pbft_proxy_ready{job="pbft-gateway", instance="a"}', values: '1x5'}
+      - {series: 'up{job="pbft-etcd", instance="a"}', values: '1x5'}
+      - {series: 'pbft_ready{job="pbft-etcd", instance="a"}', values: '1x5'}
+      - {series: 'up{job="pbft", instance="a"}', values: '1x5'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x5'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x5'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x5'}
+      - {series: 'pbft_proxy_ready{job="pbft", instance="b", copy="1"}', values: '1x5'}
+      - {series: 'pbft_proxy_ready{job="pbft", instance="b", copy="2"}', values: '1x5'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="PBFTJobMisnamed", alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{job="pbft-gateway"}', value: 1}
+          - {labels: '{job="pbft-etcd"}', value: 1}
