@@ -186,18 +186,15 @@ func (s *Session) checkRightToOpen(ctx context.Context, timeout time.Duration) e
 	if err == nil && head > 0 { // A cluster without batches has granted no keys.
 		_, err = s.ReadAt(ctx, head, nil)
 	}
-	if errors.As(err, new(*RefusedError)) {
-		return notClaimable(s.id, "")
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		return notClaimable(s.id, refused.Message)
 	}
 	return nil
 }
 
-// notClaimable returns the error for an id that the key may not use. reason is what the replicas said, if anything.
+// notClaimable returns the error for an id that the key may not use. reason is what the replicas said.
 func notClaimable(id, reason string) error {
 	text := fmt.Sprintf("cannot claim the client id %q: the key needs the query or submit right, and the id must "+
-		"begin with the key's name and a slash", id)
-	if reason != "" {
-		text += "; the replicas say: " + reason
-	}
+		"begin with the key's name and a slash; the replicas say: %s", id, reason)
 	return &RefusedError{Reason: "UNAUTHENTICATED", Message: text}
 }

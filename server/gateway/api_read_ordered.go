@@ -118,6 +118,10 @@ func (a api) submitUnnumbered(
 		return out.GetN(), nil, err
 	}
 
+	// A proxy learns only now that its key may not read. A replica would have said so at once, with this code.
 	err = a.withIdentity(ctx, in, submitFields, send)
+	if request.Lacks(err, request.RightQuery) {
+		return nil, status.Error(codes.PermissionDenied, status.Convert(err).Message())
+	}
 	return out, err
 }

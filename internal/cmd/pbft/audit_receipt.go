@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -28,8 +29,9 @@ Receipts need replicas with keys. A replica signs one as long as the request is 
 history. The first search of a long history may take a while. A key with the history
 right can get the receipts of any client.
 
-Exit codes: 0 signed by at least f+1 replicas; 3 refused; 5 expired, and not in the
-history; 7 not executed so far. "` + p.names.Self + ` help all" lists the others.`,
+Exit codes: 0 signed by at least f+1 replicas; 3 refused; 4 no answer, or no quorum, for
+which receipt waits only if --timeout is given; 5 expired, and not in the history; 7 not
+executed so far. "` + p.names.Self + ` help all" lists the others.`,
 		Args: requestIDArgs,
 	}
 	p.runWithTimeout(cmd, time.Minute, "the replicas", p.receipt)
@@ -69,6 +71,26 @@ func parseRequestID(args []string) (client string, number uint64, err error) {
 	return args[0], number, nil
 }
 
+// checkQuorum fails at once if no quorum confirms the members, without which the client would trust no signature. A
+// user who has given --timeout is willing to wait for one, and only gets a warning.
+func (p *program) checkQuorum(ctx context.Context, c *cluster) error {
+	if !c.CanChange() {
+		return nil
+	}
+	if err := c.Resolve(ctx, clusterview.AskTimeout); err != nil {
+		return err
+	}
+
+	switch {
+	case c.Unconfirmed == nil, c.denied(), c.Found.Refused: // The client explains a refusal better.
+		return nil
+	case c.timeoutGiven:
+		p.warnUnconfirmed(c)
+		return nil
+	}
+	return coded{error: fmt.Errorf("there is no quorum, so no receipt can be made: %w", c.NeedQuorum()), code: exitUnknown}
+}
+
 // receipt prints a receipt with the signatures of f+1 replicas or more.
 func (p *program) receipt(ctx context.Context, c *cluster, args []string) error {
 	client, number, err := parseRequestID(args)
@@ -78,6 +100,10 @@ func (p *program) receipt(ctx context.Context, c *cluster, args []string) error 
 	if c.cfg == nil || !c.cfg.Keyed() {
 		return cli.Misused(errors.New("a receipt needs replicas with keys, and the configuration file that lists them (-c)"))
 	}
+	if err := p.checkQuorum(ctx, c); err != nil {
+		return err
+	}
+
 	s, err := c.session(client)
 	if err != nil {
 		return err

@@ -36,7 +36,8 @@ func (p *program) memberListCommand() *cobra.Command {
 configuration file. With --file, it prints a configuration file instead, with which a
 new host can join. With --write, it updates the configuration file in place, keeping
 its comments, its local settings and its own addresses. Both flags need a quorum of
-the replicas. On a host without an administrator's key, list uses the replica's key.`,
+the replicas. On a host without an administrator's key, list uses the replica's key,
+and shows the status of the other replicas as "hidden", because that key may not read it.`,
 		Args:   cli.Args(0, 0, "no arguments"),
 		PreRun: func(*cobra.Command, []string) { p.options.defaultToHostKey() },
 		RunE:   p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.listMembers(ctx, c, &o) }),
@@ -108,6 +109,7 @@ func membersTable(m *pbftclient.Membership, own int) []byte {
 	owner := ownerColumn(m.Replicas)
 	owners := founding.Owners(m.Config)
 	fmt.Fprintln(w, "INDEX\tADDRESS"+owner("ORGANISATION")+"\tPEER PORT\tVOTES\tSTATUS\tKEY")
+	footnote := ""
 	for _, r := range m.Replicas {
 		n := m.Config.Nodes[r.Index]
 		votes := "no"
@@ -115,12 +117,15 @@ func membersTable(m *pbftclient.Membership, own int) []byte {
 			votes = "yes"
 		}
 		if own >= 0 && r.Index != own && r.State == "refuses" {
-			r.State = "hidden" // Nothing is wrong: a replica's key may read only that replica's status.
+			r.State = "hidden"
+			footnote = "\nA hidden status is no fault: a replica's key may read only the status of that replica.\n"
 		}
 		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\n",
 			r.Index, n.Addr()+owner(r.Organisation), n.PeerPort, votes, r.State, n.Key)
 	}
 	_ = w.Flush() // Writing to memory cannot fail.
+	b.WriteString(footnote)
+
 	if m.Config.AdminQuorum > 1 || len(owners) > 0 {
 		fmt.Fprintf(&b, "\n%d of these administrators must approve a change:\n", m.Config.AdminQuorum)
 		for _, key := range m.Config.Admins {

@@ -95,7 +95,7 @@ func TestTheProxyReportsTheRealCause(t *testing.T) {
 		want("/request", `{"id":[3,0],"data":"a"}`, "401", "--ids")
 		want("/v1/submit", `{"client":"`+strings.Repeat("x", 62)+`"}`, "400", "in the cluster")
 		want("/v1/log", "", "403", "this needs read")
-		want("/v1/follow/events", "", "401", "this needs read")
+		want("/v1/follow/events", "", "403", "this needs read")
 		want("/v1/follow/log?from=x", "", "400", "such as 12.3")
 		for _, path := range []string{"/v1/grants", "/v1/status", "/v1/dump", "/v1/configuration",
 			"/v1/clients/1/receipts/0"} {
@@ -106,6 +106,7 @@ func TestTheProxyReportsTheRealCause(t *testing.T) {
 		want("/request", `{"id":[1,1],"data":"a"}`, "401", "pbft grant")
 		want("/v1/clients/1", "", "401", "pbft grant")
 		want("/v1/clients/1/outcomes/0", "", "401", "pbft grant")
+		want("/v1/follow/events", "", "401", "pbft grant")
 	})
 }
 

@@ -41,16 +41,32 @@ func unavailable(text string) error {
 }
 
 // explain converts a refusal by the cluster to a gRPC status that gives the reason. It returns other errors unchanged.
-func explain(err error) error {
+func explain(err error) error { return explainAs(denialCode(err), err) }
+
+// explainWrite is like explain. A write without its right counts as unauthenticated, as released clients expect.
+func explainWrite(err error) error { return explainAs(codes.Unauthenticated, err) }
+
+// explainAs is like explain, with the given code for a refusal that concerns the key.
+func explainAs(denial codes.Code, err error) error {
 	refused, ok := errors.AsType[*pbftclient.RefusedError](err)
 	if !ok {
 		return err
 	}
+
 	code := codes.InvalidArgument
 	if refused.Reason == "UNAUTHENTICATED" {
-		code = codes.Unauthenticated
+		code = denial
 	}
 	return status.Error(code, "the cluster refuses this proxy's request: "+refused.Message)
+}
+
+// denialCode returns the code with which a replica denies a read. The client's own errors have one reason for both an
+// unknown key and a missing right.
+func denialCode(err error) codes.Code {
+	if request.LacksRightToRead(err) {
+		return codes.PermissionDenied
+	}
+	return codes.Unauthenticated
 }
 
 func (d *proxy) Info() wire.ServerInfo {

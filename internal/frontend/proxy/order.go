@@ -140,7 +140,7 @@ func (d *proxy) asRefusal(s *pbftclient.Session, r request.Request, err error) e
 		d.warnings.Do(func() {
 			d.o.Logger.Warn("the cluster refused a request", "client", s.ID(), "number", r.Number, "err", err)
 		})
-		return explain(err)
+		return explainWrite(err)
 	case errors.Is(err, pbftclient.ErrNotSent):
 		return unavailable(err.Error())
 	default:

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -33,7 +32,7 @@ func AgreedLog(ctx context.Context, v *clusterview.View, from uint64, limit int)
 			return log, err
 		})
 	if err != nil && int(denied.Load()) >= v.Voters().Witnesses() {
-		return nil, status.Errorf(codes.PermissionDenied, "the cluster refuses this proxy's key: %v", err)
+		return nil, status.Errorf(denialCode(err), "the cluster refuses this proxy's key: %v", err)
 	}
 	return out, err
 }

@@ -54,7 +54,7 @@ func (d *proxy) RecentBatch() uint64 { return private.Of(d.o.Client).RecentBatch
 // Consult implements backend.StandIn.
 func (d *proxy) Consult(ctx context.Context) error {
 	_, err := private.Of(d.o.Client).Survey(ctx, d.o.Name)
-	return explain(err)
+	return explainWrite(err)
 }
 
 // checkClient returns a gRPC status unless the proxy can act for a caller's client id.
@@ -77,7 +77,7 @@ func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
 	claimed, release, err := d.o.Client.Claim(ctx, prefix)
 	switch {
 	case errors.Is(err, pbftclient.ErrNotSent), errors.As(err, new(*pbftclient.RefusedError)):
-		return backend.Series{}, explain(err)
+		return backend.Series{}, explainWrite(err)
 	case err != nil: // The name is too long for such an id, or the replicas are too old for claims.
 		return d.sharedSeries(ctx)
 	}
@@ -87,7 +87,7 @@ func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
 	found, err := private.Of(d.o.Client).Survey(ctx, claimed.ID())
 	if err != nil {
 		release()
-		return backend.Series{}, explain(err)
+		return backend.Series{}, explainWrite(err)
 	}
 
 	// The proxies with lower ranks may be about to use their ids for the first time too.
@@ -112,7 +112,7 @@ func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
 func (d *proxy) sharedSeries(ctx context.Context) (backend.Series, error) {
 	found, err := private.Of(d.o.Client).Survey(ctx, d.o.Name)
 	if err != nil {
-		return backend.Series{}, explain(err)
+		return backend.Series{}, explainWrite(err)
 	}
 
 	reserve := func(ctx context.Context) (uint64, error) {
@@ -123,7 +123,7 @@ func (d *proxy) sharedSeries(ctx context.Context) (backend.Series, error) {
 		defer release()
 
 		id, err := s.Prepare(ctx)
-		return id.Number, explain(err)
+		return id.Number, explainWrite(err)
 	}
 
 	// Every voter offers a number of its own, so each reservation uses up that many.

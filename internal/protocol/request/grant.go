@@ -52,6 +52,16 @@ func Lacks(err error, right Rights) bool {
 	return err != nil && strings.Contains(err.Error(), Missing(right))
 }
 
+// LacksRightToRead reports whether err is the cluster's refusal for lack of a right that only allows reading.
+func LacksRightToRead(err error) bool {
+	for i := range rightNames {
+		if right := Rights(1 << i); right&(RightRead|NarrowRights) != 0 && Lacks(err, right) {
+			return true
+		}
+	}
+	return false
+}
+
 // String lists the rights in the format of ParseRights.
 func (r Rights) String() string {
 	var names []string
