@@ -37,7 +37,7 @@ jobs:
           go-version: "1.26"
           check-latest: true
           cache-dependency-path: "**/go.sum"
-      - if: endsWith(matrix.command, 'compat')
+      - if: endsWith(matrix.command, 'compat') || contains(matrix.command, 'balancers')
         uses: mamba-org/setup-micromamba@v2
       # The examples run in namespaces of their own, which Ubuntu denies to ordinary users by default.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0

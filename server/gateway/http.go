@@ -23,6 +23,7 @@ import (
 	"github.com/pbft-go/pbft/docs"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/evict"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -182,7 +183,7 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// The caller should go to another proxy. If the connection were closed while it is idle, the next request might
 	// already be on its way.
 	if h.s.standIn != nil && (h.s.standIn.Stopping() || h.s.dismisser().CutOff() != nil) {
-		w.Header().Set("Connection", "close")
+		ingress.CloseAfter(w, r)
 	}
 
 	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 )
 
 // readBody reads a body of at most limit bytes, decompresses it if necessary, and counts it in l. On failure it
@@ -32,7 +33,7 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 		data, err = grpclimit.ReadAll(r.Body, limit, l.add)
 	}
 	if err != nil {
-		w.Header().Set("Connection", "close") // This avoids reading the rest of the body.
+		ingress.CloseAfter(w, r) // This avoids reading the rest of the body.
 	} else if packed {
 		data, err = l.unpack(data, limit)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/linger"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
@@ -183,6 +184,9 @@ func New(o Options, b Backend) (*Server, error) {
 		WriteTimeout: answerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		ConnContext: withTokens, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
+	if s.standIn != nil {
+		ingress.Configure(s.http)
+	}
 	return s, nil
 }
 
@@ -265,9 +269,18 @@ func (s *Server) Serve(ln net.Listener) error {
 	var wg sync.WaitGroup
 	wg.Go(s.watch)
 	wg.Go(s.reads.watch)
+
+	// A proxy may stand behind an ingress. A replica cannot, because its callers check its key.
+	grpcConns, httpConns := mux.GRPC, mux.HTTP
+	if s.standIn != nil {
+		port := ingress.Split(mux.GRPC, mux.HTTP)
+		grpcConns, httpConns = port.GRPC, port.HTTP
+		wg.Go(port.Serve)
+	}
+
 	failed := make(chan error, 3)
-	wg.Go(func() { failed <- s.grpc.Serve(grpcListener{Listener: mux.GRPC, s: s}) })
-	wg.Go(func() { failed <- s.http.Serve(mux.HTTP) })
+	wg.Go(func() { failed <- s.grpc.Serve(grpcListener{Listener: grpcConns, s: s}) })
+	wg.Go(func() { failed <- s.http.Serve(httpConns) })
 	wg.Go(func() { failed <- mux.Serve() })
 
 	var err error

@@ -19,7 +19,8 @@ const patience = 30 * time.Second
 // and then discards the rest. Such a response is held in memory until next returns, so it must be short.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ContentLength == 0 {
+		// HTTP/2 ends a request without closing its connection, and its callers wait for that end.
+		if r.ContentLength == 0 || r.ProtoMajor == 2 {
 			next.ServeHTTP(w, r)
 			return
 		}

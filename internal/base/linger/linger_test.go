@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
@@ -39,5 +40,17 @@ func TestARefusalReachesACallerThatSendsItsWholeRequestFirst(t *testing.T) {
 		}
 		response.Body.Close()
 		conn.Close()
+	}
+}
+
+// Such a caller stops sending, and waits for the end of the response.
+func TestARefusalOverHTTP2EndsWithoutTheRestOfTheRequest(t *testing.T) {
+	body := strings.NewReader("the rest")
+	request := httptest.NewRequest(http.MethodPost, "/", body)
+	request.ProtoMajor = 2
+
+	Handler(http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), request)
+	if body.Len() == 0 {
+		t.Error("the handler has waited for the rest of the request")
 	}
 }

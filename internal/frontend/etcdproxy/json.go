@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/localhttp"
 )
 
@@ -54,12 +55,27 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	})
 
 	return &http.Server{
-		Handler:           p.refuseForgeries(mux, checkHost),
+		Handler:           p.refuseForgeries(refuseGRPC(mux), checkHost),
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       bodyTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 	}, nil
+}
+
+// refuseGRPC explains the gRPC calls that package ingress cannot pass on, which would otherwise get 404.
+func refuseGRPC(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
+			next.ServeHTTP(w, r)
+			return
+		}
+		writeJSON(w, http.StatusHTTPVersionNotSupported, map[string]any{
+			"code": codes.Unimplemented,
+			"message": "pbft: gRPC needs HTTP/2, or HTTP/1.1 with the header \"TE: trailers\", and gRPC-Web is not " +
+				"served: configure the load balancer for gRPC, as in docs/balancers.md",
+		})
+	}
 }
 
 // newAPIMux returns etcd's generated JSON handlers, which make their calls on conn.
@@ -158,7 +174,7 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 		b.ReadCloser = r.Body
 		b.stream = http.NewResponseController(w)
 		_ = b.stream.EnableFullDuplex()
-		w.Header().Set("Connection", "close") // The generated handler may still be reading the body when it returns.
+		ingress.CloseAfter(w, r) // The generated handler may still be reading the body when it returns.
 	}
 
 	r.Body = b

@@ -36,6 +36,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/linger"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/service"
@@ -210,13 +211,16 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 			return err
 		}
 		webs[i].Handler = p.adviseBalancers(p.redirectPatroni(linger.Handler(webs[i].Handler)))
+		ingress.Configure(webs[i])
 
 		listeners[i] = service.NewDrainable(port.Listener)
 		port.Listener = listeners[i]
 		split := p.monitor.Split(port, maxConnections)
+		sorted := ingress.Split(split.GRPC, split.HTTP)
 		servers = append(servers, split.Serve,
-			func() error { return rpc.Serve(p.guard.Listener(split.GRPC)) },
-			func() error { return webs[i].Serve(split.HTTP) })
+			func() error { sorted.Serve(); return nil },
+			func() error { return rpc.Serve(p.guard.Listener(sorted.GRPC)) },
+			func() error { return webs[i].Serve(sorted.HTTP) })
 	}
 
 	errs := make([]error, len(servers))

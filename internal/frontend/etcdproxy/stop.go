@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 )
@@ -46,7 +47,7 @@ func (p *proxy) adviseBalancers(next http.Handler) http.HandlerFunc {
 		// A caller that should go to another proxy is told so now. If the connection were closed while it is idle, the
 		// next request might already be on its way.
 		if p.leaving.Load() || p.store.cutOff() != nil || mayBeBalanced(r) {
-			w.Header().Set("Connection", "close")
+			ingress.CloseAfter(w, r)
 		}
 		next.ServeHTTP(w, r)
 	}

@@ -65,8 +65,8 @@ func (c *Certificates) read() (*tls.Config, error) {
 		MinVersion:   max(c.MinVersion, tls.VersionTLS12),
 		MaxVersion:   c.MaxVersion,
 		CipherSuites: c.CipherSuites,
-		// JSON is served over HTTP/1.1 only, so that must be the preferred protocol for a client that offers both. gRPC
-		// clients offer only h2.
+		// curl and browsers offer both protocols, and only over HTTP/1.1 does each of their calls get a connection of its
+		// own (see mayBeBalanced). gRPC clients offer only h2, and package ingress serves gRPC over HTTP/1.1.
 		NextProtos: []string{"http/1.1", "h2"},
 	}
 	if c.CAFile != "" {

@@ -10,7 +10,7 @@ import (
 )
 
 // probeHandler serves Options.Probes. It has /livez too, so that the same probes suit both proxies.
-func (d *proxy) probeHandler(monitor *service.Monitor) http.Handler {
+func (d *proxy) probeHandler(monitor *service.Monitor) *http.ServeMux {
 	ok := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", ok)

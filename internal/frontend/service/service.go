@@ -11,6 +11,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/localhttp"
 	"github.com/pbft-go/pbft/internal/base/refusal"
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -21,9 +24,15 @@ const (
 	maxProbes = 128
 	// probeTimeout is how long such a connection may take to send a request, and how long it may be idle.
 	probeTimeout = 2 * time.Minute
+	// maxProbeStreams limits the requests in progress on such a connection, if it uses HTTP/2.
+	maxProbeStreams = 8
 	// maxProbeBytes limits the headers of a request on such a connection.
 	maxProbeBytes = 16 << 10
 )
+
+// onlyProbes explains a call for the API at a port for probes.
+const onlyProbes = "this port serves only the proxy's health paths, such as /readyz, and /metrics: " +
+	"send calls to its main port"
 
 // A Port is a listener of a proxy.
 type Port struct {
@@ -59,22 +68,32 @@ func (m *Monitor) Split(p Port, maxOpen int) *oneport.Mux {
 
 // ServeProbes serves the health paths and metrics in h until ctx ends, and closes the ports. Their callers need not be
 // authenticated, so h must neither reveal nor change any keys or values.
-func (m *Monitor) ServeProbes(ctx context.Context, ports []Port, h http.Handler) {
+func (m *Monitor) ServeProbes(ctx context.Context, ports []Port, h *http.ServeMux) {
 	web := &http.Server{ReadTimeout: probeTimeout, MaxHeaderBytes: maxProbeBytes}
+	ingress.AllowHTTP2(web, maxProbeStreams) // An ingress checks a backend over the protocol of its calls.
 	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r)); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
-		h.ServeHTTP(w, r)
+
+		switch _, pattern := h.Handler(r); {
+		case ingress.IsGRPC(r):
+			ingress.RefuseGRPC(w, codes.Unimplemented, onlyProbes)
+		case pattern == "":
+			http.Error(w, onlyProbes, http.StatusNotFound)
+		default:
+			h.ServeHTTP(w, r)
+		}
 	})
+
 	var running sync.WaitGroup
 	for _, p := range ports {
 		port := m.Split(p, maxProbes)
-		port.GRPC.Close()
-		// Both servers end only when their listeners are closed.
+		// The servers end only when their listeners are closed.
 		running.Go(func() { _ = port.Serve() })
 		running.Go(func() { _ = web.Serve(port.HTTP) })
+		running.Go(func() { _ = web.Serve(port.GRPC) })
 	}
 	<-ctx.Done()
 	Close(ports)

@@ -47,7 +47,11 @@ func TestRestartingTheProxiesFailsNoCall(t *testing.T) {
 			l.must(proxy.Wait(l.ctx, patience))
 		}
 		late := &pbftv1.SubmitRequest{Op: []byte("late")}
-		if err := overJSON(late); err == nil || !strings.Contains(err.Error(), "no proxy is ready") {
+		want := "no proxy is ready"
+		if l.balancer == "traefik" { // It has no way to change the text.
+			want = "no available server"
+		}
+		if err := overJSON(late); err == nil || !strings.Contains(err.Error(), want) {
 			l.t.Errorf("without proxies, a JSON call got the error %v", err)
 		}
 		if err := overGRPC(late); status.Code(err) != codes.Unavailable {

@@ -164,8 +164,14 @@ func TestCallersLeaveAProxyForEtcdThatIsCutOffAndKeepTheirLeases(t *testing.T) {
 // holdLease starts a caller that renews a lease as etcd's client does.
 func (s *stranding) holdLease(name string) {
 	leases := pb.NewLeaseClient(s.dial(etcdPort))
-	lease, err := leases.LeaseGrant(s.ctx, &pb.LeaseGrantRequest{TTL: int64(leaseTTL.Seconds())}, grpc.WaitForReady(true))
-	s.must(err)
+	grant := &pb.LeaseGrantRequest{TTL: int64(leaseTTL.Seconds())}
+
+	// The balancer may not have noticed yet that the proxy is back.
+	var lease *pb.LeaseGrantResponse
+	s.must(s.Await(s.ctx, func() (err error) {
+		lease, err = leases.LeaseGrant(s.ctx, grant, grpc.WaitForReady(true))
+		return err
+	}))
 
 	s.repeat(name, func(done func()) {
 		stream, err := leases.LeaseKeepAlive(s.calls)

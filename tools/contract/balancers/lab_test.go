@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,8 @@ import (
 var (
 	bin  = flag.String("bin", "", "the directory of pbft and pbftd")
 	root = flag.String("root", "/", "the directory into which the balancers' packages were unpacked")
+
+	traefik = flag.String("traefik", "traefik", "the path of Traefik, which Debian lacks")
 )
 
 // patience only turns a hang into a failure.
@@ -44,10 +47,14 @@ type lab struct {
 
 // behindEach runs a test behind each balancer.
 func behindEach(t *testing.T, app string, test func(*lab)) {
+	behind(t, []string{"nginx", "haproxy", "caddy", "traefik"}, app, test)
+}
+
+func behind(t *testing.T, balancers []string, app string, test func(*lab)) {
 	if *bin == "" {
 		t.Skip("run this test with: bash .ci/run balancers")
 	}
-	for _, balancer := range []string{"nginx", "haproxy"} {
+	for _, balancer := range balancers {
 		t.Run(balancer, func(t *testing.T) { test(newLab(t, app, balancer)) })
 	}
 }
@@ -61,9 +68,12 @@ func newLab(t *testing.T, app, balancer string) *lab {
 	l.Cluster, err = cluster.New(ctx, cluster.Options{
 		Dir: t.TempDir(), App: app, StartLimit: patience,
 		Programs: cluster.Programs{
-			"pbft":   filepath.Join(*bin, "pbft"),
-			"pbftd":  filepath.Join(*bin, "pbftd"),
-			balancer: filepath.Join(*root, "usr/sbin", balancer),
+			"pbft":    filepath.Join(*bin, "pbft"),
+			"pbftd":   filepath.Join(*bin, "pbftd"),
+			"nginx":   filepath.Join(*root, "usr/sbin/nginx"),
+			"haproxy": filepath.Join(*root, "usr/sbin/haproxy"),
+			"caddy":   filepath.Join(*root, "usr/bin/caddy"),
+			"traefik": *traefik,
 		},
 	})
 	l.must(err)
@@ -95,7 +105,9 @@ func (l *lab) call(port int, path string, body []byte, answer any) error {
 
 // start runs a server, and waits until it is ready at the given port.
 func (l *lab) start(port int, command string, args ...string) *cluster.Process {
-	p, err := l.Spawn(cluster.Clients, fmt.Sprint(command, port), l.Command(command, args...))
+	cmd := l.Command(command, args...)
+	cmd.Env = append(cmd.Environ(), "XDG_CONFIG_HOME="+l.Dir, "XDG_DATA_HOME="+l.Dir) // Caddy saves files there.
+	p, err := l.Spawn(cluster.Clients, fmt.Sprint(command, port), cmd)
 	l.must(err)
 	l.t.Cleanup(func() {
 		if l.t.Failed() {
@@ -105,9 +117,24 @@ func (l *lab) start(port int, command string, args ...string) *cluster.Process {
 
 	l.must(l.Await(l.ctx, func() error {
 		l.must(p.Check())
-		return l.call(port, "/readyz", nil, new(string))
+		return l.checkReady(port)
 	}))
 	return p
+}
+
+// checkReady uses a new connection, because Traefik never routes one that it has accepted before reading its routes.
+func (l *lab) checkReady(port int) error {
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
+	response, err := client.Get("http://" + l.at(port) + "/readyz")
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("/readyz at port %d answers %s", port, response.Status)
+	}
+	return nil
 }
 
 func (l *lab) startProxy(i int, more ...string) {
@@ -133,11 +160,20 @@ func (l *lab) startBalancer() {
 		port = etcdPort
 	}
 
-	if l.balancer == "haproxy" {
+	switch l.balancer {
+	case "haproxy":
 		l.start(port, "haproxy", "-db", "-f", l.configure("haproxy/haproxy.cfg", "user haproxy", ""))
-		return
+	case "caddy":
+		l.start(port, "caddy", "run", "--config", l.configure("caddy/Caddyfile", "default_bind", "admin off\ndefault_bind"))
+	case "traefik":
+		routes := l.configure("traefik/pbft.yml")
+		l.start(port, "traefik", "--configfile", l.configure("traefik/traefik.yml", "/etc/traefik/pbft.yml", routes))
+	default:
+		l.startNginx(port)
 	}
+}
 
+func (l *lab) startNginx(port int) {
 	temporary := ""
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		temporary += fmt.Sprintf("%s_temp_path %s;", kind, l.Path(kind))

@@ -100,7 +100,10 @@ func TestEtcdsJSONAPIRefusesLargeRequestsClosesAbandonedWatchesAndReusesNoConnec
 		l.checkTooLarge(etcdPort, "/v3/kv/put", "400") // This is etcd's status for a request that is too large.
 		l.checkAbandonedFeeds(etcdPort, http.MethodPost, "/v3/watch", `{"create_request":{"key":"aw=="}}`)
 
-		// curl repeats a request only on a connection that it has used before.
+		// curl repeats a request only if a connection that it has used before ends without an answer. Caddy always answers.
+		if l.balancer == "caddy" {
+			return
+		}
 		url := "http://" + l.at(etcdPort) + "/v3/kv/"
 		got := l.curlOutput("-d", `{"key":"aw=="}`, "-w", "[%{http_code} %{num_connects}]", url+"range", url+"put")
 		if strings.Count(got, "[200 1]") != 2 {

@@ -1,0 +1,18 @@
+# Traefik 3.6 or newer in front of two proxies of each kind; see docs/balancers.md. This file opens the
+# ports, and pbft.yml has the routes. Delete the part that you do not need from both.
+global:
+  checkNewVersion: false
+
+entryPoints:
+  # JSON and gRPC, from "pbft serve". Whoever reaches these ports acts with the proxies' key.
+  json:
+    address: 127.0.0.1:8000
+  grpc:
+    address: 127.0.0.1:8001
+  # etcd's API, from "pbft serve --etcd".
+  etcd:
+    address: 127.0.0.1:2300
+
+providers:
+  file:
+    filename: /etc/traefik/pbft.yml
