@@ -12,6 +12,7 @@
 //   - cluster.go, routes.go: Cluster, and the addresses at which to reach its replicas.
 //   - keeper.go: Keeper, which keeps a running replica's Cluster up to date.
 //   - resolve.go, report.go, verdict.go: Resolver, which finds and confirms the current epoch for a client.
+//   - sealed.go: how a Resolver finds the addresses, which a seal does not record.
 //   - outdated.go: how a Resolver recognises a file from before a restore or a seal.
 //   - latest.go, admins.go: what administrators need to know from a Resolution.
 //   - settings.go, values.go: the encodings of an epoch's settings.
@@ -20,6 +21,7 @@ package membership
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/pbft-go/pbft/config"
@@ -52,6 +54,9 @@ type Cluster struct {
 
 	unnamed bool // unnamed is set while the party does not know the cluster's id.
 	vouched bool // vouched is set if the anchor comes from a quorum's matching reports instead of a proof.
+
+	// located is the latest epoch for which the party has addresses without a record, from its file or from the voters'.
+	located uint64
 
 	// settings are the encoded shared values of the current epoch. They are nil as long as
 	// the party knows of no change.
@@ -93,6 +98,7 @@ func FromData(file, first *config.Config, chain epochproof.Chain) (*Cluster, err
 	}
 	c.file = own
 	c.anchor.Epoch = first.Epoch
+	c.located = first.Epoch
 	if len(chain) == 0 {
 		return c, nil
 	}
@@ -167,6 +173,11 @@ func (c *Cluster) with(anchor epochproof.Anchor, chain epochproof.Chain) *Cluste
 			next.record(m.Before.Settings)
 		}
 		next.record(m.Epoch.Settings)
+
+		// A proof lacks settings that an earlier one had only if a seal lies between them, which may have changed them.
+		if m.Epoch.Settings == nil {
+			next.settings = nil
+		}
 	}
 	return next
 }
@@ -209,6 +220,17 @@ func (c *Cluster) recordFirst(first, changed []byte) {
 			c.remember(i, r)
 		}
 	}
+}
+
+// fork returns a copy of c that can record addresses without modifying c.
+func (c *Cluster) fork() *Cluster {
+	next := *c
+	next.recorded = slices.Clone(c.recorded)
+	for i := range next.recorded {
+		next.recorded[i] = slices.Clip(next.recorded[i])
+	}
+	next.signed = maps.Clone(c.signed)
+	return &next
 }
 
 func (c *Cluster) remember(i int, r Replica) {

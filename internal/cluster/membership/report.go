@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -121,7 +120,7 @@ func (cl *claim) sameMembers(a epochproof.Anchor) bool {
 
 // believe returns the cluster as a claim describes it. A quorum of c's voters must have made that claim.
 func (c *Cluster) believe(cl *claim) *Cluster {
-	next := *c
+	next := c.fork()
 	next.vouched = true
 	next.anchor.Epoch = cl.epoch
 	next.anchor.Keys = cl.keys
@@ -129,20 +128,15 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 	next.anchor.Quorum = protocol.Quorum(len(cl.voters))
 
 	if cl.settings != nil {
-		next.recorded = slices.Clone(c.recorded)
-		for i := range next.recorded {
-			next.recorded[i] = slices.Clip(next.recorded[i]) // Appending must not modify c's slices.
-		}
-		next.signed = maps.Clone(c.signed)
 		next.record(cl.settings)
-		return &next
+		return next
 	}
 
-	// The cluster has not changed since it began or was sealed, so it has recorded no addresses.
+	// The cluster has not changed since it began or was sealed, so the claim has only the addresses in one voter's file.
 	replicas := slices.Clone(cl.replicas)
 	for i, r := range replicas {
-		if r != (Replica{}) && i < len(c.file) && c.file[i].Addr != "" && c.file[i].Key == r.Key {
-			replicas[i] = c.file[i]
+		if known, ok := c.lastSeen(i, r.Key); ok && r != (Replica{}) {
+			replicas[i] = known
 		}
 	}
 
@@ -150,9 +144,7 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 	next.current = replicas
 	next.settings = nil
 	next.chain = nil
-	next.recorded = nil
-	next.signed = nil
-	return &next
+	return next
 }
 
 // WithoutID returns a copy of c whose id is marked as unknown, so that a Resolver takes the id from the replicas. A

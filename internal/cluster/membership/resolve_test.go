@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -24,12 +25,13 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// In these tests, one letter stands for a replica. It names both its key and its host.
+// In these tests, one letter stands for a replica. It names both its key and its host. A capital letter stands for the
+// same replica after it has moved from port 1 to port 2.
 
 var testID = crypto.ClusterID{7}
 
 func signerOf(name rune) crypto.Signer {
-	seed := [ed25519.SeedSize]byte{byte(name)}
+	seed := [ed25519.SeedSize]byte{byte(unicode.ToLower(name))}
 	return crypto.NewSigner(ed25519.NewKeyFromSeed(seed[:]))
 }
 
@@ -37,7 +39,12 @@ func fileOf(t *testing.T, names string) *config.Config {
 	t.Helper()
 	text := fmt.Sprintf("cluster_id: '%x'\nnodes:\n", testID[:])
 	for _, name := range names {
-		text += fmt.Sprintf("- {host: %c.test, port: 1, key: %s}\n", name, crypto.FormatPublicKey(signerOf(name).Public()))
+		port := 1
+		if unicode.IsUpper(name) {
+			port = 2
+		}
+		key := crypto.FormatPublicKey(signerOf(name).Public())
+		text += fmt.Sprintf("- {host: %c.test, port: %d, key: %s}\n", unicode.ToLower(name), port, key)
 	}
 	file, err := config.Parse("test", []byte(text))
 	if err != nil {
@@ -86,24 +93,29 @@ func replicaAfter(t *testing.T, members ...string) (f fakeReplica) {
 		if m.NeedsFile() {
 			m.File = config.EncodeValues(old.Shared())
 		}
-		m.State = message.State{
-			Epoch: number - 1, N: m.Epoch.Boundary,
-			ConfigDigest:     before.ConfigDigest(testID, old.Digest()),
-			NextConfigDigest: m.Epoch.ConfigDigest(testID, crypto.Digest{}),
-		}
-		for index, name := range members[i] {
-			v := message.Checkpoint{
-				Epoch: number - 1, Replica: message.ReplicaID(index), Incarnation: 1,
-				N: m.State.N, Boundary: m.State.N, Digest: message.CheckpointDigest(testID, &m.State),
-			}
-			v.Signature = signerOf(name).Sign(testID, crypto.TagCheckpoint, v.AppendSigned(nil))
-			m.Certificate.Votes = append(m.Certificate.Votes, v)
-		}
+		certify(m, old, members[i])
 		f.chain, before, old, digest = append(f.chain, m), &m.Epoch, next, testID.ValueDigest(m.Epoch.Settings)
 	}
 	f.present = ConfigurationOf(old)
 	f.present.Epoch, f.present.Digest, f.present.Members = uint64(len(members)-1), digest[:], []uint32{0, 1, 2, 3}
 	return f
+}
+
+// certify completes a proof with its state and the signers' votes. old is the configuration of the epoch that it ends.
+func certify(m *message.EpochStart, old *config.Config, signers string) {
+	m.State = message.State{
+		Epoch: m.Number() - 1, N: m.Epoch.Boundary,
+		ConfigDigest:     m.Before.ConfigDigest(testID, old.Digest()),
+		NextConfigDigest: m.Epoch.ConfigDigest(testID, crypto.Digest{}),
+	}
+	for index, name := range signers {
+		v := message.Checkpoint{
+			Epoch: m.State.Epoch, Replica: message.ReplicaID(index), Incarnation: 1,
+			N: m.State.N, Boundary: m.State.N, Digest: message.CheckpointDigest(testID, &m.State),
+		}
+		v.Signature = signerOf(name).Sign(testID, crypto.TagCheckpoint, v.AppendSigned(nil))
+		m.Certificate.Votes = append(m.Certificate.Votes, v)
+	}
 }
 
 // A network maps a string of letters to the behaviour of the replicas that they name. All other replicas are down.

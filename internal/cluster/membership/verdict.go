@@ -48,12 +48,31 @@ func (s *search) agreed() *Cluster {
 		if c.unnamed && c.Voters().Vouch(s.where(sameID)) {
 			c = c.Named(cl.id)
 		}
-		same := s.count(func(r *report) bool { return r.present != nil && r.present.digest == cl.digest })
-		if same >= c.anchor.Quorum && !c.unnamed && cl.id == c.anchor.Cluster && c.isNews(cl) {
-			return c.believe(cl)
+
+		witnesses := s.witnessesOf(cl)
+		if len(witnesses) < c.anchor.Quorum || c.unnamed || cl.id != c.anchor.Cluster {
+			continue
 		}
+
+		next := c
+		if c.isNews(cl) {
+			next = c.believe(cl)
+		}
+		if next.lacksAddresses(cl) {
+			next = next.locate(c.commonAddresses(cl, witnesses))
+		}
+		return next
 	}
 	return c
+}
+
+// witnessesOf returns the claims that say the same as cl, by the index of their voter.
+func (s *search) witnessesOf(cl *claim) map[int]*claim {
+	witnesses := make(map[int]*claim)
+	for i := range s.where(func(r *report) bool { return r.present != nil && r.present.digest == cl.digest }).All() {
+		witnesses[i] = s.current[i].last.present
+	}
+	return witnesses
 }
 
 // isNews reports whether a claim would add to what the party knows.
