@@ -316,8 +316,8 @@ export class Cluster {
 
   async #askForMembers(endpoint: Endpoint, signal: AbortSignal): Promise<void> {
     await this.#reports.fetch(endpoint, signal).catch(() => undefined); // The unknown signers are the error to report.
-    const reported = this.#reports.agreed(this.members);
-    if (reported.epoch > this.#epoch) this.#adopt(reported);
+    const reported = this.#reports.news(this.members, this.#epoch);
+    if (reported) this.#adopt(reported);
   }
 
   /** Begins to probe all endpoints, for their distances and their chains, at most once for each epoch. */

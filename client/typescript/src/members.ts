@@ -24,7 +24,7 @@ export const maxFaulty = (n: number) => Math.floor((n - 1) / 3);
 export const quorum = (n: number) => Math.floor((n + maxFaulty(n)) / 2) + 1;
 
 const countVoters = (replicas: Replicas) => replicas.filter((replica) => replica?.votes).length;
-const sameKeys = (a: Replicas, b: Replicas) => a.length === b.length && a.every((x, i) => x?.key === b[i]?.key);
+export const sameKeys = (a: Replicas, b: Replicas) => a.length === b.length && a.every((x, i) => x?.key === b[i]?.key);
 
 /** The replicas that a client trusts, as of an epoch. It is immutable. */
 export class Members {

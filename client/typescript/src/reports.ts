@@ -1,19 +1,18 @@
 // Learns of members to which no proof leads, as after a seal, from a quorum of the known voters.
 
-import type { Config } from "./config.js";
+import type { Config, Replica } from "./config.js";
 import { rawKey } from "./crypto.js";
 import { equal, fromHex } from "./encoding.js";
 import { check } from "./errors.js";
 import { signToken, TOKEN_LIFETIME } from "./key.js";
-import { Members, quorum } from "./members.js";
+import { Members, quorum, sameKeys } from "./members.js";
 import type { ClientOptions } from "./options.js";
 import { replicasOf } from "./proof.js";
 import type { Endpoint, Transport } from "./transport.js";
 
 /** What each replica says the members are. Reports are not signed, so they count only on pinned connections. */
 export class Reports {
-  /** Each report is a Config in JSON. */
-  readonly #byKey = new Map<string, string>();
+  readonly #byKey = new Map<string, Config>();
 
   constructor(
     readonly transport: Transport,
@@ -31,13 +30,36 @@ export class Reports {
     const settings = new Map(present.messages("values").map((value) => [value.string("name"), value.string("value")]));
     const voters = present.uints("members");
     const replicas = replicasOf(settings).map((replica, i) => replica && { ...replica, votes: voters.includes(i) });
-    this.#byKey.set(endpoint.key, JSON.stringify({ ...config, epoch: present.uint("epoch"), replicas }));
+    this.#byKey.set(endpoint.key, { ...config, epoch: present.uint("epoch"), replicas });
   }
 
-  /** Returns the members that a quorum of the known voters has reported, or else the known ones. */
-  agreed(known: Members): Members {
+  /** Returns the members that a quorum of the known voters has reported, if they supersede those of an epoch. */
+  news(known: Members, epoch: number): Members | undefined {
     const reports = known.replicas.flatMap((replica) => (replica?.votes && this.#byKey.get(replica.key)) || []);
-    const agreed = reports.find((report) => reports.filter((other) => other === report).length >= quorum(known.voters));
-    return agreed ? Members.of(JSON.parse(agreed) as Config) : known;
+    for (const report of reports) {
+      const same = reports.filter((other) => claimOf(other) === claimOf(report));
+      if (same.length < quorum(known.voters) || !supersedes(report, known, epoch)) continue;
+
+      const replicas = report.replicas.map((_, i) => mostCommon(same.map((other) => other.replicas[i] ?? null)));
+      return Members.of({ ...report, replicas });
+    }
+    return undefined;
   }
+}
+
+/** Returns what correct reports have in common. After a seal, each has its own file's addresses, such as tunnels. */
+function claimOf({ epoch, replicas }: Config): string {
+  return JSON.stringify([epoch, replicas.map((replica) => replica && [replica.key, replica.votes])]);
+}
+
+function supersedes(report: Config, known: Members, epoch: number): boolean {
+  // A proof without settings names no keys, so it may have led the client past a seal that has changed one.
+  const assumed = known.chain.length > 0 && !known.chain.at(-1)?.epoch.settings;
+  return report.epoch > epoch || (report.epoch === epoch && assumed && !sameKeys(report.replicas, known.replicas));
+}
+
+/** Returns the entry with the most common address. */
+function mostCommon(entries: (Replica | null)[]): Replica | null {
+  const count = (a: Replica | null) => entries.filter((b) => a?.host === b?.host && a?.port === b?.port).length;
+  return entries.reduce((best, entry) => (count(entry) > count(best) ? entry : best));
 }

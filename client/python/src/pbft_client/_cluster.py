@@ -296,7 +296,7 @@ class Cluster:
     async def _ask_for_members(self, endpoint: Endpoint) -> None:
         with suppress(PbftError):  # The unknown signers are the error to report.
             await self._reports.fetch(endpoint)
-        if (reported := self._reports.agreed(self.members)).epoch > self._epoch:
+        if reported := self._reports.news(self.members, self._epoch):
             self._adopt(reported)
 
     def _survey(self, epoch: int) -> None:

@@ -30,7 +30,23 @@ class Reports:
         replicas = tuple(replace(replica, votes=i in voters) if replica else None for i, replica in enumerate(listed))
         self._by_key[endpoint.key] = Members(self._cluster, present.uint("epoch"), replicas)
 
-    def agreed(self, known: Members) -> Members:
-        """Return the members that a quorum of the known voters has reported, or else the known ones."""
+    def news(self, known: Members, epoch: int) -> Members | None:
+        """Return the members that a quorum of the known voters has reported, if they supersede those of an epoch."""
         reports = [self._by_key[key] for key in known.voters.values() if key in self._by_key]
-        return next((report for report in reports if reports.count(report) >= quorum(len(known.voters))), known)
+        for report in reports:
+            same = [other for other in reports if _claim(other) == _claim(report)]
+            if len(same) >= quorum(len(known.voters)) and _supersedes(report, known, epoch):
+                entries = zip(*(other.replicas for other in same))  # Each replica gets its most common address.
+                return replace(report, replicas=tuple(max(entry, key=entry.count) for entry in entries))
+        return None
+
+
+def _claim(report: Members) -> object:
+    """Return what correct reports have in common. After a seal, each has its own file's addresses, such as tunnels."""
+    return report.epoch, len(report.replicas), report.keys, report.voters
+
+
+def _supersedes(report: Members, known: Members, epoch: int) -> bool:
+    # A proof without settings names no keys, so it may have led the client past a seal that has changed one.
+    assumed = bool(known.chain) and not known.chain[-1].epoch.settings
+    return report.epoch > epoch or (report.epoch == epoch and assumed and report.keys != known.keys)

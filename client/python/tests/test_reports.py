@@ -1,0 +1,70 @@
+"""Tests how a client learns of the members after a seal. A letter names a replica's key, and a digit is its port."""
+
+import base64
+from dataclasses import replace
+from unittest import IsolatedAsyncioTestCase, mock
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from pbft_client._config import Replica
+from pbft_client._crypto import format_key
+from pbft_client._key import Key
+from pbft_client._members import Members
+from pbft_client._message import Message
+from pbft_client._reports import Reports
+from pbft_client._transport import Endpoint
+
+CLUSTER = bytes(32)
+
+
+def secret_of(name: str) -> Ed25519PrivateKey:
+    return Ed25519PrivateKey.from_private_bytes(name.encode() * 32)
+
+
+def key_of(name: str) -> str:
+    return format_key(secret_of(name).public_key())
+
+
+def entries(file: str) -> list[tuple[str, str]]:
+    return [(entry[0], entry[1]) for entry in file.split()]
+
+
+def members(epoch: int, file: str) -> Members:
+    return Members(CLUSTER, epoch, tuple(Replica(key_of(name), "h.test", int(port)) for name, port in entries(file)))
+
+
+def configuration(epoch: int, file: str) -> Message:
+    values = {"replicas": "4"}
+    for i, (name, port) in enumerate(entries(file)):
+        values |= {f"nodes[{i}].key": key_of(name), f"nodes[{i}].host": "h.test", f"nodes[{i}].port": port}
+    listed = [{"name": name, "value": value} for name, value in values.items()]
+    present = {"epoch": epoch, "members": [0, 1, 2, 3], "values": listed}
+    return Message({"cluster_id": base64.b64encode(CLUSTER).decode(), "present": present})
+
+
+async def news(known: Members, epoch: int, *files: str) -> Members | None:
+    """Return what a client makes of the first replicas' reports, given their epoch and their files."""
+    transport = mock.Mock(get=mock.AsyncMock(side_effect=[configuration(epoch, file) for file in files]))
+    reports = Reports(transport, Key(key_of("z"), secret_of("z").sign), CLUSTER)
+    for i in range(len(files)):
+        await reports.fetch(Endpoint("https://h.test", known.keys[i]))
+    return reports.news(known, known.epoch)
+
+
+class ReportsTest(IsolatedAsyncioTestCase):
+    known = members(5, "a1 b2 c3 d4")
+    sealed = "a1 b2 c3 e5"
+
+    async def test_the_replicas_files_may_have_tunnels(self) -> None:
+        found = await news(self.known, 6, "a1 b2 c3 e9", "a8 b2 c3 e5", self.sealed)
+        self.assertEqual(found, members(6, self.sealed))
+
+    async def test_a_quorum_must_report_the_same_keys(self) -> None:
+        self.assertIsNone(await news(self.known, 6, self.sealed, self.sealed, "a1 b2 c3 x5"))
+
+    async def test_only_a_proof_without_settings_can_hide_a_seal(self) -> None:
+        rejoined = replace(self.known, chain=(mock.Mock(epoch=mock.Mock(settings=None)),))
+        changed = replace(self.known, chain=(mock.Mock(epoch=mock.Mock(settings={"replicas": "4"})),))
+
+        self.assertEqual(await news(rejoined, 5, *[self.sealed] * 3), members(5, self.sealed))
+        for known, epoch in (rejoined, 4), (changed, 5), (self.known, 5):
+            self.assertIsNone(await news(known, epoch, *[self.sealed] * 3))

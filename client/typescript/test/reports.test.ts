@@ -1,0 +1,63 @@
+// Tests how a client learns of the members after a seal. A letter names a replica's key, and a digit is its port.
+
+import assert from "node:assert/strict";
+import { createPrivateKey, createPublicKey } from "node:crypto";
+import { test } from "node:test";
+
+import type { Config } from "../src/config.js";
+import { Members } from "../src/members.js";
+import { Message } from "../src/message.js";
+import { Reports } from "../src/reports.js";
+
+function keyOf(name: string): string {
+  const key = Buffer.concat([Buffer.from("302e020100300506032b657004220420", "hex"), Buffer.alloc(32, name)]);
+  const secret = createPrivateKey({ key, format: "der", type: "pkcs8" });
+  return createPublicKey(secret).export({ format: "der", type: "spki" }).toString("base64");
+}
+
+const replicasIn = (file: string) =>
+  file
+    .split(" ")
+    .map((entry) => ({ key: keyOf(entry.charAt(0)), host: "h.test", port: +entry.charAt(1), votes: true }));
+
+const config: Config = { clusterId: "00".repeat(32), epoch: 5, clientWindow: 1, replicas: replicasIn("a1 b2 c3 d4") };
+const sealed = "a1 b2 c3 e5";
+
+function configuration(epoch: number, file: string): Message {
+  const nodes = replicasIn(file).flatMap(({ key, host, port }, i) =>
+    Object.entries({ key, host, port }).map(([name, value]) => ({ name: `nodes[${i}].${name}`, value: `${value}` })),
+  );
+  const present = { epoch, members: [0, 1, 2, 3], values: [{ name: "replicas", value: "4" }, ...nodes] };
+  return new Message({ cluster_id: Buffer.alloc(32).toString("base64"), present });
+}
+
+/** Returns what a client makes of the first replicas' reports, given their epoch and their files. */
+async function news(known: Members, epoch: number, ...files: string[]) {
+  const responses = files.map((file) => configuration(epoch, file));
+  const get = () => Promise.resolve(responses.shift() ?? new Message({}));
+  const key = { publicKey: keyOf("z"), sign: () => Promise.resolve(new Uint8Array(64)) };
+  const reports = new Reports({ get, post: get, close: () => undefined }, { config, key });
+
+  for (const replica of replicasIn("a1 b2 c3")) {
+    await reports.fetch({ url: "https://h.test", key: replica.key }, new AbortController().signal);
+  }
+  return reports.news(known, known.epoch)?.replicas;
+}
+
+await test("the replicas' files may have tunnels", async () => {
+  assert.deepEqual(await news(Members.of(config), 6, "a1 b2 c3 e9", "a8 b2 c3 e5", sealed), replicasIn(sealed));
+});
+
+await test("a quorum must report the same keys", async () => {
+  assert.equal(await news(Members.of(config), 6, sealed, sealed, "a1 b2 c3 x5"), undefined);
+});
+
+await test("only a proof without settings can hide a seal", async () => {
+  const after = (settings?: object) => Object.assign(Members.of(config), { chain: [{ epoch: { settings } }] });
+  const files = [sealed, sealed, sealed];
+
+  assert.deepEqual(await news(after(), 5, ...files), replicasIn(sealed));
+  assert.equal(await news(after(), 4, ...files), undefined);
+  assert.equal(await news(after(new Map()), 5, ...files), undefined);
+  assert.equal(await news(Members.of(config), 5, ...files), undefined);
+});
