@@ -18,7 +18,7 @@ import (
 
 const scaleLimit = 3 * time.Minute
 
-// A scaleRun is a cluster with keys that runs kv.
+// A scaleRun is a cluster with keys that runs kv, unless its options name another application.
 type scaleRun struct {
 	*cluster.Cluster
 	b    *testing.B
@@ -32,7 +32,7 @@ func startScaleRun(b *testing.B, o cluster.Options) *scaleRun {
 
 	o.Dir = b.TempDir()
 	o.Programs = programs
-	o.App = "kv"
+	o.App = cmp.Or(o.App, "kv")
 	r.Cluster, err = cluster.New(b.Context(), o)
 	r.must(err)
 	b.Cleanup(r.Close)
