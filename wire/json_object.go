@@ -22,8 +22,14 @@ const (
 	maxObjectValues = 20_000
 )
 
-// objectAsText reads the rest of an object, and stores it in the string field fd of m.
-func (r *jsonReader) objectAsText(path string, fd protoreflect.FieldDescriptor, m protoreflect.Message) error {
+// objectAsText reads the object that starts with t, and stores it in the string field fd of m.
+func (r *jsonReader) objectAsText(
+	path string, t json.Token, fd protoreflect.FieldDescriptor, m protoreflect.Message,
+) error {
+	if t != json.Delim('{') {
+		return refuse(path, "must be a string or an object, got %s", describe(t))
+	}
+
 	text, err := r.appendObject(nil, path, 1)
 	if err != nil {
 		return err

@@ -26,7 +26,7 @@ func TestTheTextOfAnObjectIsFrozen(t *testing.T) {
 		`{"a":[{"b":1,"\u0062":2}]}`: "data.a[0].b: given twice",
 		`{"a":"\ud83d"}`:             `data.a: a \u escape is an unpaired surrogate`,
 		`{"a":1,}`:                   "data: malformed JSON after byte 14",
-		`[]`:                         "data: must be a string, got a list",
+		`[]`:                         "data: must be a string or an object, got a list",
 
 		`{"a":` + strings.Repeat("[", 16):       "data: is nested more than 16 deep; put such an operation into a string",
 		`{"a":[` + strings.Repeat("0,", 20_000): "data: has more than 20000 values; put so large an operation into a string",

@@ -193,8 +193,8 @@ func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m proto
 	if fd.IsList() {
 		return r.list(path, t, fd, m)
 	}
-	if r.objects != nil && path == "data" && t == json.Delim('{') {
-		return r.objectAsText(path, fd, m)
+	if _, isString := t.(string); !isString && r.objects != nil && path == "data" {
+		return r.objectAsText(path, t, fd, m)
 	}
 
 	v, err := r.value(path, t, fd, m.NewField(fd))

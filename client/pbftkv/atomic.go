@@ -90,22 +90,24 @@ func (r Result) Int(step int) (int64, error) {
 
 // A ConditionError means that a condition did not hold, so that nothing has changed.
 type ConditionError struct {
-	Index int    // Index is the position of the first such condition, from 0.
-	Key   string // Key is its key.
+	Index    int    // Index is the position of the first such condition, from 0.
+	Key      string // Key is its key.
+	Repeated bool   // Repeated is as in [ApplicationError].
 }
 
 func (e *ConditionError) Error() string {
-	return fmt.Sprintf("pbftkv: condition %d, on the key %q, does not hold", e.Index, e.Key)
+	return explainRepeat(fmt.Sprintf("pbftkv: condition %d, on the key %q, does not hold", e.Index, e.Key), e.Repeated)
 }
 
 // A BelowMinError means that an [Add] would have gone below its Min, so that nothing has changed.
 type BelowMinError struct {
-	Index int    // Index is the position of the step, from 0.
-	Key   string // Key is its key.
+	Index    int    // Index is the position of the step, from 0.
+	Key      string // Key is its key.
+	Repeated bool   // Repeated is as in [ApplicationError].
 }
 
 func (e *BelowMinError) Error() string {
-	return fmt.Sprintf("pbftkv: step %d would take the key %q below its minimum", e.Index, e.Key)
+	return explainRepeat(fmt.Sprintf("pbftkv: step %d would take the key %q below its Min", e.Index, e.Key), e.Repeated)
 }
 
 // Atomic runs the steps in order if all conditions hold, and otherwise returns a [*ConditionError]. Either all steps
@@ -126,9 +128,10 @@ func (s *Store) Atomic(ctx context.Context, conditions []Condition, steps ...Ste
 	case err != nil:
 		return Result{}, err
 	case r.Status == kvop.Mismatch && uint(r.Condition) < uint(len(op.Conditions)):
-		return Result{}, &ConditionError{Index: r.Condition, Key: string(op.Conditions[r.Condition].Key)}
+		key := string(op.Conditions[r.Condition].Key)
+		return Result{}, &ConditionError{Index: r.Condition, Key: key, Repeated: r.sent.Repeated}
 	case r.Status == kvop.BelowMin && uint(r.Step) < uint(len(op.Steps)):
-		return Result{}, &BelowMinError{Index: r.Step, Key: string(op.Steps[r.Step].Key)}
+		return Result{}, &BelowMinError{Index: r.Step, Key: string(op.Steps[r.Step].Key), Repeated: r.sent.Repeated}
 	case r.Status == kvop.OK && r.sent.Gone:
 		return Result{Repeated: r.sent.Repeated}, nil
 	case r.Status != kvop.OK || len(r.Values) != len(steps):
@@ -142,11 +145,25 @@ func (s *Store) Atomic(ctx context.Context, conditions []Condition, steps ...Ste
 	return out, nil
 }
 
-// Add adds an amount to the decimal integer under a key, and returns the sum. It takes an absent key for 0.
+// Add adds an amount to the decimal integer under a key, and returns the sum. It takes an absent key for 0. If a late
+// repeat finds the sum gone, the error is [pbftclient.ErrResultGone].
 func (s *Store) Add(ctx context.Context, key string, amount int64) (int64, error) {
-	r, err := s.Atomic(ctx, nil, Add{Key: key, Amount: amount})
-	if err != nil {
+	r, err := s.sendJSON(ctx, Add{Key: key, Amount: amount}.op())
+	switch {
+	case err != nil:
 		return 0, err
+	case r.sent.Gone:
+		return 0, pbftclient.ErrResultGone
 	}
-	return r.Int(0)
+	return strconv.ParseInt(string(r.Value), 10, 64)
+}
+
+// PutFor is like [Store.Put], but the key expires after ttl, which must be positive. It needs version 8 of the rules.
+func (s *Store) PutFor(ctx context.Context, key string, value []byte, ttl time.Duration) error {
+	if ttl <= 0 {
+		return fmt.Errorf("pbftkv: the time until a key expires must be positive, got %v", ttl)
+	}
+
+	_, err := s.sendJSON(ctx, Put{Key: key, Value: value, TTL: ttl}.op())
+	return err
 }

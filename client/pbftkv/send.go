@@ -34,10 +34,15 @@ func (e *ApplicationError) Error() string {
 	if e.advice != "" {
 		text += "; " + e.advice
 	}
-	if e.Repeated {
-		text += "; " + idempotency.ExplainReplayed
+	return explainRepeat(text, e.Repeated)
+}
+
+// explainRepeat extends the text of an error that an earlier call has caused, since the cause may be gone by now.
+func explainRepeat(text string, repeated bool) string {
+	if !repeated {
+		return text
 	}
-	return text
+	return text + "; " + idempotency.ExplainReplayed
 }
 
 const needsKV = `this call needs the application kv, which "pbftd init DIR --app kv" gives a new cluster`

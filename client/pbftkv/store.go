@@ -74,7 +74,7 @@ func (s *Store) Get(ctx context.Context, key string) (value []byte, found bool, 
 	return []byte(absent), true, nil
 }
 
-// Put stores a value under a key, which then does not expire. For a key that does, pass a [Put] to [Store.Atomic].
+// Put stores a value under a key, which then does not expire, even if it was going to.
 func (s *Store) Put(ctx context.Context, key string, value []byte) error {
 	if needsJSON(key) {
 		_, err := s.sendJSON(ctx, kvop.Op{Verb: kvop.Put, Key: []byte(key), Value: value})

@@ -110,6 +110,8 @@ func TestALockExpiresAndItsFencingNumberRises(t *testing.T) {
 
 		time.Sleep(2 * time.Second)
 		want(t, results(store.Get(ctx, "lock")), []byte(nil), false, nil)
+		_, err = lock("b")
+		wantError(t, err, "use a new key")
 		r, err := lock("c")
 		want(t, results(r.Int(1)), 1<<53+2, err)
 
@@ -176,7 +178,8 @@ func TestCurlSendsAndGetsObjects(t *testing.T) {
 
 	wantIn(t, post(t, c, "/request", "k", `{"data":{"op":"atomic","steps":[`+step+`]}}`), result, `"repeated":false`)
 	wantIn(t, post(t, c, "/request", "k", `{"data": {"steps": [ `+step+` ],`+"\n"+`"op": "atomic"}}`), result, `:true`)
-	want(t, results(pbftkv.New(c.Client("go")).Once("k").Add(t.Context(), "n", 1<<53+1)), 1<<53+1, nil)
+	r, err := pbftkv.New(c.Client("go")).Once("k").Atomic(t.Context(), nil, pbftkv.Add{Key: "n", Amount: 1<<53 + 1})
+	want(t, results(r.Repeated, err), true, nil)
 
 	wantIn(t, post(t, c, "/read", "", `{"data":{"op":"get","key":"n"}}`),
 		`{"status":"OK","result":{"status":"OK","value":"9007199254740993"}}`+"\n")

@@ -1,5 +1,7 @@
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 
+const REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key";
+
 /** The base class of this package's errors. */
 export class PbftError extends Error {
   override name = "PbftError";
@@ -57,7 +59,7 @@ export class ConditionError extends ApplicationError {
     readonly step?: number,
   ) {
     const cause = step === undefined ? `condition ${condition} does not hold` : `step ${step} would fall below its min`;
-    super(`nothing has changed, because ${cause}`, outcome);
+    super(explainRepeat(`nothing has changed, because ${cause}`, outcome), outcome);
   }
 }
 
@@ -106,6 +108,11 @@ function summarise(request: SignedRequest, executed: boolean): string {
   const name = `request ${request.number} of ${request.client}`;
   if (executed) return `${name} was executed, so do not repeat it, but its result is not available`;
   return `the outcome of ${name} is unknown`;
+}
+
+/** Says if an earlier call has caused a problem. Its cause may have been removed since. */
+export function explainRepeat(problem: string, outcome: Receipt | Answer): string {
+  return "repeated" in outcome && outcome.repeated ? `${problem} (${REPLAYED})` : problem;
 }
 
 /** Returns the error for a call whose signal has been aborted. */

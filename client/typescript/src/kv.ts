@@ -1,7 +1,7 @@
 // The commands and the results of the kv application, and the convention for an application's errors.
 
 import { concat, equal, fromBase64, printable, toBase64, toBytes, toText, u8 } from "./encoding.js";
-import { ApplicationError, ConfigError } from "./errors.js";
+import { ApplicationError, ConfigError, explainRepeat } from "./errors.js";
 import type { Answer, Receipt } from "./results.js";
 
 const MAX_KEY = 1024;
@@ -19,7 +19,6 @@ const LACKS_JSON = /^ERROR (the command needs a key: put|unknown command: put|th
 const LACKS_ATOMIC = /^ERROR field "(values|ttl_seconds|amount|min|conditions|steps)": no operation/;
 const NEEDS_8 =
   "atomic, add, ttlSeconds and a list with values need a cluster with rules_version 8: see docs/upgrade.md";
-const REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key";
 
 export type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
 export type Submit = (op: Uint8Array, check: boolean) => Promise<Receipt>;
@@ -68,10 +67,8 @@ function checkTextResult(application: string | undefined, outcome: Receipt | Ans
   throw refusal(`the application has refused the operation: ${printable(outcome.text)}${remedy}`, outcome);
 }
 
-/** Says if an earlier call has caused the error. Its cause may have been removed since. */
 function refusal(problem: string, outcome: Receipt | Answer): ApplicationError {
-  const isRepeated = "repeated" in outcome && outcome.repeated;
-  return new ApplicationError(isRepeated ? `${problem} (${REPLAYED})` : problem, outcome);
+  return new ApplicationError(explainRepeat(problem, outcome), outcome);
 }
 
 function checkUnicode(data: string | Uint8Array): void {
@@ -153,10 +150,10 @@ export function decodeData(data: Data): Uint8Array {
 
 /** Throws an error if the cluster has not understood an operation in the JSON form. */
 function checkJsonForm(outcome: Receipt | Answer): void {
-  if (LACKS_ATOMIC.test(outcome.text ?? "")) throw new ConfigError(NEEDS_8);
+  if (LACKS_ATOMIC.test(outcome.text ?? "")) throw refusal(NEEDS_8, outcome);
   if (LACKS_JSON.test(outcome.text ?? "")) {
     const isOld = /^{"op":"(?!atomic)/.test(toText(outcome.op ?? new Uint8Array()));
-    if (!isOld) throw new ConfigError(NEEDS_8);
+    if (!isOld) throw refusal(NEEDS_8, outcome);
     throw new ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md");
   }
 }

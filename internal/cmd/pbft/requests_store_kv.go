@@ -130,9 +130,7 @@ func (s kvStore) put(ctx context.Context, key string, value []byte, ttl time.Dur
 	if ttl == 0 {
 		return withExitCode(pbftkv.New(s).Put(ctx, key, value))
 	}
-
-	_, err := pbftkv.New(s).Atomic(ctx, nil, pbftkv.Put{Key: key, Value: value, TTL: ttl})
-	return withExitCode(err)
+	return withExitCode(pbftkv.New(s).PutFor(ctx, key, value, ttl))
 }
 
 func (s kvStore) delete(ctx context.Context, key string, isPrefix bool) (int64, error) {

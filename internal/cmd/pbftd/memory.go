@@ -91,7 +91,7 @@ func (l memoryLimit) fit(cfg *config.Config, replicas int, log *slog.Logger) {
 const timerFactor = 8
 
 // timerMemory returns the memory that a state full of timers takes, or 0 if there is no reason to expect more than
-// stateMemory. Later versions of the language count the index, and no other built-in application has many timers.
+// stateMemory. Later versions of the language count the index, kv bounds it, and etcd has only one timer.
 func timerMemory(cfg *config.Config) int64 {
 	if !rules.RunsPrograms(cfg.StateMachine, cfg.RulesVersion) || cfg.AppVersion > 0 {
 		return 0

@@ -1,6 +1,7 @@
 package kvop
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -26,8 +27,8 @@ func ParseInteger(digits []byte) (int64, bool) {
 func Sum(value []byte, amount int64) (int64, error) {
 	n, ok := ParseInteger(value)
 	if !ok {
-		shown := quote(string(value[:min(len(value), 2*maxQuoted)]))
-		return 0, fmt.Errorf("add needs a value that is a decimal integer of at most 64 bits, but the key holds %s", shown)
+		shown := appendData(nil, value[:min(len(value), maxQuoted)])
+		return 0, fmt.Errorf("add needs a value that is a decimal integer of at most 64 bits, but it begins with %s", shown)
 	}
 
 	sum := n + amount
@@ -86,13 +87,10 @@ func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") =
 // integer reads an amount or a bound.
 func (s *scanner) integer() (int64, error) {
 	s.skipSpace()
-	start := s.at
-
 	whole, fraction, ok := s.decimal()
 	n, fits := ParseInteger([]byte(whole))
 	if !ok || !fits || fraction != "" {
-		s.at = start
-		return 0, s.expected("a whole number of at most 64 bits, without an exponent,")
+		return 0, errors.New("it must be a whole number of at most 64 bits, without an exponent")
 	}
 	return n, nil
 }
@@ -105,7 +103,6 @@ func (s *scanner) ttl() (time.Duration, error) {
 	)
 
 	s.skipSpace()
-	start := s.at
 	whole, fraction, ok := s.decimal()
 	seconds, fits := ParseInteger([]byte(whole))
 	micros, _ := ParseInteger([]byte((fraction + "000000")[:places]))
@@ -116,8 +113,7 @@ func (s *scanner) ttl() (time.Duration, error) {
 	inRange := ok && fits && whole[0] != '-' && seconds <= maxSeconds
 	ttl := time.Duration(seconds)*time.Second + time.Duration(micros)*time.Microsecond
 	if !inRange || ttl == 0 || ttl > MaxTTL {
-		s.at = start
-		return 0, s.expected(fmt.Sprintf("a number of seconds above 0 and up to %d, such as 30 or 0.5,", maxSeconds))
+		return 0, fmt.Errorf("it must be a number above 0 and up to %d, such as 30 or 0.5, without an exponent", maxSeconds)
 	}
 	return ttl, nil
 }

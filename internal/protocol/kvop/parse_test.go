@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	badAmount = `field "amount": expected a whole number of at most 64 bits, without an exponent, at offset 10 of the JSON`
-	badTTL    = `field "ttl_seconds": expected a number of seconds above 0 and up to 3153600000, such as 30 or 0.5, ` +
-		`at offset 15 of the JSON`
+	badAmount = `field "amount": it must be a whole number of at most 64 bits, without an exponent`
+	badTTL    = `field "ttl_seconds": it must be a number above 0 and up to 3153600000, such as 30 or 0.5, ` +
+		`without an exponent`
 	badCondition = `a condition needs a "key", and either "value" or "exists"`
 	getK         = `{"key":"k","op":"get"}`
 )

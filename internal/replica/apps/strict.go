@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -17,13 +18,22 @@ func Strict(sm statemachine.StateMachine) statemachine.StateMachine {
 	case log.Log:
 		return strictLog{sm}
 	case *kv.KV:
-		kvop.AllowExpiry(sm)
+		kvop.AllowExpiry(sm, timerIndexBytes)
 		return strictKV{StateMachine: sm, Reader: sm}
 	case *kv.WithPast:
-		kvop.AllowExpiry(sm)
+		kvop.AllowExpiry(sm, timerIndexBytes)
 		return strictKV{StateMachine: sm, Reader: sm}
 	}
 	return sm
+}
+
+// timerIndexBytes implements kvop.IndexMeter. Only the state in an application's own test has no host.
+func timerIndexBytes(st statemachine.View) int {
+	hosted, ok := st.(deployment.Hosted)
+	if !ok {
+		return 0
+	}
+	return hosted.Host().TimerIndexBytes()
 }
 
 type strictLog struct{ log.Log }

@@ -72,12 +72,7 @@ func (m *Model) Apply(op *kvop.Op, timeUS int64) string {
 		return result
 	}
 
-	// A plain put must fit before the timer that it cancels is taken away.
-	size := next.size()
-	if _, expires := m.expiries[string(op.Key)]; expires && op.Verb == kvop.Put && op.TTL == 0 {
-		size += 16 + len(op.Key)
-	}
-	if size > m.Room {
+	if next.size() > m.Room {
 		return Refused
 	}
 

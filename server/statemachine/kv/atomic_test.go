@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/testing/kvmodel"
+	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -20,7 +21,7 @@ func atomic(conditions, steps string) string {
 
 func builtIn() *WithPast {
 	sm := new(WithPast)
-	kvop.AllowExpiry(sm)
+	kvop.AllowExpiry(sm, func(statemachine.View) int { return 0 })
 	return sm
 }
 
@@ -44,7 +45,7 @@ func TestTheResultsOfVersion8AreFrozen(t *testing.T) {
 
 		{
 			atomic("", transfer+`,{"op":"add","key":"c","amount":1}`),
-			`ERROR steps[2]: add needs a value that is a decimal integer of at most 64 bits, but the key holds ""`,
+			`ERROR steps[2]: add needs a value that is a decimal integer of at most 64 bits, but it begins with ""`,
 		},
 		{
 			`{"op":"add","key":"b","amount":9223372036854775804}`,
@@ -211,6 +212,22 @@ func TestWhatEachCommandDoesToAnExpiry(t *testing.T) {
 				t.Errorf("after %s at %d µs, the key expires: %t, and %q have expired", op, timeUS, expires, *st.expired)
 			}
 		}
+	}
+}
+
+func TestTheIndexOfExpiriesIsBounded(t *testing.T) {
+	sm, st := new(KV), stateUnder(8)
+	kvop.AllowExpiry(sm, func(statemachine.View) int { return merkle.TimerIndexBytes(st.Store) })
+	st.SetLimit(4000)
+	put := func(i int) string {
+		return apply(t, sm, st, fmt.Sprintf(`{"op":"put","key":"%04d","value":"","ttl_seconds":1}`, i))[0]
+	}
+
+	for i := range 10 {
+		put(i)
+	}
+	if renewed, added := put(9), put(10); renewed != done || added != "ERROR "+errTooManyExpiries.Error() {
+		t.Errorf("with a full index, a renewal gave %s, and a further key %s", renewed, added)
 	}
 }
 

@@ -11,9 +11,13 @@ import (
 
 // This file checks a plan against the spaces and the limits, and writes all of it or nothing.
 
-// errNoExpiry is replicated state.
-var errNoExpiry = errors.New("keys expire only in the built-in application kv, and this cluster has extended it; " +
-	"leave out ttl_seconds")
+// The texts of these errors are replicated state.
+var (
+	errNoExpiry = errors.New("keys expire only in the built-in application kv, and this cluster has extended it; " +
+		"leave out ttl_seconds")
+	errTooManyExpiries = errors.New("too many keys are waiting to expire: their index may take only a quarter of " +
+		"max_state_bytes; use shorter times, or have the administrators raise that setting")
+)
 
 // runAtomically executes an operation that writes, and needs a plan.
 func (w *writer) runAtomically(op *kvop.Op) {
@@ -77,6 +81,10 @@ func (w *writer) commit(p *plan) {
 
 	if e := w.overQuota(growing, others); e != nil {
 		p.fail(e.step, statemachine.ErrQuota)
+		return
+	}
+	if i := slices.IndexFunc(growing, func(e edit) bool { return e.ofTimer }); i >= 0 && w.isIndexFull() {
+		p.fail(growing[i].step, errTooManyExpiries)
 		return
 	}
 
@@ -162,6 +170,13 @@ func (w *writer) overQuota(growing, others []edit) *edit {
 		}
 	}
 	return nil
+}
+
+// isIndexFull reports whether there may be no further timers. Their index takes several times the memory that they
+// count towards the limit on the state, so any writer could otherwise exhaust the replicas' memory.
+func (w *writer) isIndexFull() bool {
+	_, limit := statemachine.Size(w.st)
+	return w.indexBytes(w.st) >= limit/4
 }
 
 // edit makes an edit in st, and reports whether there was room for it.

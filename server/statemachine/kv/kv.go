@@ -76,7 +76,8 @@ func (kv *KV) apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	version := statemachine.RulesVersionOf(st)
 	w := writer{st: st, results: r, past: p, timeUS: b.TimeUS}
 	w.spaces, _ = statemachine.SpacesOf(st)
-	w.expiry = version >= rules.KVAtomicSince && kvop.AllowsExpiry(kv)
+	w.indexBytes = kvop.MeterOf(kv)
+	w.expiry = version >= rules.KVAtomicSince && w.indexBytes != nil
 
 	if w.expiry {
 		for _, timer := range b.Timers {

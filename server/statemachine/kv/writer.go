@@ -14,7 +14,9 @@ type writer struct {
 	results *statemachine.Results
 	past    *past // past is nil unless the store keeps earlier values.
 	timeUS  int64
-	expiry  bool // expiry is set if keys can expire. Every timer then belongs to the entry with the same key.
+
+	indexBytes kvop.IndexMeter
+	expiry     bool // expiry is set if keys can expire. Every timer then belongs to the entry with the same key.
 
 	spaces statemachine.Spaces
 	name   string // name is the client that has submitted the current command, if there are spaces.
@@ -46,6 +48,11 @@ func (w *writer) give(f func(b []byte) []byte) {
 
 // put stores a value that does not expire, and adds either success or an error to the results.
 func (w *writer) put(key, value, success []byte) {
+	if _, expires := w.expiresAt(key); expires {
+		w.putOverExpiry(key, value, success)
+		return
+	}
+
 	if err := w.spaces.CheckPut(w.st, w.name, key, value); err != nil {
 		w.refuse(err)
 		return
@@ -56,8 +63,22 @@ func (w *writer) put(key, value, success []byte) {
 		w.refuse(errFull)
 		return
 	}
+	w.results.Add(success)
+}
 
-	w.cancelExpiry(key)
+// putOverExpiry is like put for a key that was going to expire. The value may use the room that the timer frees.
+func (w *writer) putOverExpiry(key, value, success []byte) {
+	p := newPlan(&kvop.Op{Verb: kvop.Put, Key: key, Value: value})
+	w.checkSteps(p)
+	if !p.failed() {
+		p.evaluate(w.st)
+		w.commit(p)
+	}
+
+	if p.err != nil {
+		w.refuse(p.err)
+		return
+	}
 	w.results.Add(success)
 }
 

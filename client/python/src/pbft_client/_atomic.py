@@ -104,6 +104,8 @@ def _check_fields(kind: str, item: Mapping[str, object]) -> None:
 
 
 def _encode_list(kind: str, items: Sequence[Mapping[str, object]]) -> str:
+    if not isinstance(items, list | tuple):
+        raise ConfigError(f"the {kind} must be a list, got a value of type {type(items).__name__}")
     if len(items) > _MAX_ITEMS:
         raise ConfigError(f"there are {len(items)} {kind}, but the limit is {_MAX_ITEMS}: split the operation")
 

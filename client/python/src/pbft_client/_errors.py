@@ -2,6 +2,8 @@
 
 from ._results import Answer, Receipt, SignedRequest
 
+_REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key"
+
 
 class PbftError(Exception):
     """The base class of this package's exceptions. They can be pickled, together with their causes.
@@ -60,7 +62,7 @@ class ConditionError(ApplicationError):
 
     def __init__(self, outcome: Receipt | Answer, condition: int | None = None, step: int | None = None) -> None:
         cause = f"condition {condition} does not hold" if step is None else f"step {step} would fall below its min"
-        super().__init__(f"nothing has changed, because {cause}", outcome)
+        super().__init__(explain_repeat(f"nothing has changed, because {cause}", outcome), outcome)
         self.condition = condition
         self.step = step
 
@@ -103,6 +105,11 @@ class UnknownOutcomeError(PbftError):
         self.request = request
         self.executed = executed
         self.retryable = not isinstance(cause, PbftError) or cause.retryable
+
+
+def explain_repeat(problem: str, outcome: Receipt | Answer) -> str:
+    """Say if an earlier call has caused the problem. Its cause may have been removed since."""
+    return f"{problem} ({_REPLAYED})" if isinstance(outcome, Receipt) and outcome.repeated else problem
 
 
 def unverified(error: VerificationError) -> VerificationError:

@@ -6,13 +6,12 @@ import re
 from typing import Any
 
 from ._encoding import printable, to_bytes
-from ._errors import ApplicationError, ConfigError
+from ._errors import ApplicationError, ConfigError, explain_repeat
 from ._results import Answer, Receipt
 
 _MAX_KEY = 1024
 _ETCD_MALFORMED = 65  # This is ErrMalformed in internal/etcd/op.
 _ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd"
-_REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key"
 
 # A list in the text form gives this result if it cannot show a key.
 LIST_NEEDS_JSON = b"ERROR a key in this list contains a space"
@@ -57,10 +56,7 @@ def _check_text_result(application: str, outcome: Receipt | Answer) -> None:
 
 
 def _refusal(problem: str, outcome: Receipt | Answer) -> ApplicationError:
-    """Say if an earlier call has caused the error. Its cause may have been removed since."""
-    if isinstance(outcome, Receipt) and outcome.repeated:
-        problem += f" ({_REPLAYED})"
-    return ApplicationError(problem, outcome)
+    return ApplicationError(explain_repeat(problem, outcome), outcome)
 
 
 def encode_key(key: str | bytes, least: int = 1) -> bytes:
@@ -119,7 +115,7 @@ def check_json_form(outcome: Receipt | Answer) -> None:
     # Only the operations that version 8 has added do not always begin with this field.
     is_new = outcome.op.startswith(b'{"op":"atomic"') or not outcome.op.startswith(b'{"op":')
     if _LACKS_ATOMIC.match(result) or (lacks_json and is_new):
-        raise ConfigError(_NEEDS_8)
+        raise _refusal(_NEEDS_8, outcome)
     if lacks_json:
         raise ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md")
 

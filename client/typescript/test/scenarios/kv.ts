@@ -51,7 +51,10 @@ export const kv: Scenarios = {
       { op: "add", key: to, amount: 2 },
       { op: "add", key: from, amount: -2, min: 0 },
     ] as const;
-    await assert.rejects(program.atomic([...transfer]), { name: "ConditionError", step: 1 });
+    for (const message of [/its min$/, /use a new key/]) {
+      const refused = program.atomic([...transfer], { idempotencyKey: to });
+      await assert.rejects(refused, { name: "ConditionError", step: 1, message });
+    }
 
     const conditions = [{ key: to, exists: false }];
     const deposit = () =>
