@@ -155,20 +155,26 @@ func TestAFollowerOfAPrefixDownloadsOnlyItsOwnEntries(t *testing.T) {
 				l := startQuietLab(t, test.keyed)
 				test.follow(l)
 
-				// A second of these is more than a page of the whole feed can hold, four times over.
-				writeOthers := func(seconds int) {
-					for range 20 * seconds {
-						l.write("other", 100_000)
-						time.Sleep(time.Second / 20)
+				// All replicas watch the prefix once they have signed that there is nothing new.
+				time.Sleep(3 * time.Second)
+
+				// A second of these writes would fill four pages of the whole feed.
+				before := l.downloaded()
+				exchanges := 0
+				for range 20 * seconds {
+					last := l.downloaded()
+					l.write("other", 100_000)
+					time.Sleep(time.Second / 20)
+					if l.downloaded() > last {
+						exchanges++
 					}
 				}
 
-				// All replicas watch the prefix once they have signed that there is nothing new.
-				time.Sleep(3 * time.Second)
-				before := l.downloaded()
-				writeOthers(seconds)
-				if got := l.downloaded() - before; got > (seconds+1)*1200 {
-					t.Errorf("%d quiet seconds took %d bytes", seconds, got)
+				// The client may also have had the members confirmed, which it does once for all its followers.
+				const page, confirmation = 500, 8000
+				most := test.copies * (seconds + 2)
+				if got := l.downloaded() - before; exchanges > most || got > most*page+confirmation {
+					t.Errorf("%d quiet seconds took %d exchanges and %d bytes", seconds, exchanges, got)
 				}
 
 				before = l.downloaded()
