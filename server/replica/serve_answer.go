@@ -126,9 +126,9 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 			return err
 		}
 
-		var caller string
-		if dependsOnCaller(engine, question) {
-			caller = question.Caller
+		caller, err := callerOfPage(engine, question)
+		if err != nil {
+			return err
 		}
 		b.setAnswer(draft, question, caller, result)
 	}

@@ -76,15 +76,21 @@ func (b served) feedPage(e *execution.Engine, question *message.FetchSignature) 
 	return signedanswer.EncodeStamped(page), nil
 }
 
-// dependsOnCaller reports whether a question is about changes that its caller may not see. The answer is then a gap
-// that names the caller, or a faulty replica could have it signed for one client, and pass it to another.
-func dependsOnCaller(e *execution.Engine, q *message.FetchSignature) bool {
+// callerOfPage returns the caller that an answer must name, or "" if it holds for everybody. A caller that may not see
+// the changes gets a gap in its own name, or a faulty replica could have that gap signed, and pass it to any client.
+func callerOfPage(e *execution.Engine, q *message.FetchSignature) (string, error) {
 	if pbftv1.Subject(q.Subject) != pbftv1.Subject_SUBJECT_CHANGES {
-		return false
+		return "", nil
 	}
 
 	query, _ := signedanswer.ParsePageQuery(pbftv1.Subject_SUBJECT_CHANGES, q.Op) // feedPage has checked it.
-	return query.From.Batch < execution.FirstVisibleChange(e, request.NameOf(q.Caller))
+	switch {
+	case query.From.Batch >= execution.FirstVisibleChange(e, request.NameOf(q.Caller)):
+		return "", nil
+	case q.Caller == "": // Only a faulty replica asks this, and every client would accept the answer.
+		return "", status.Error(codes.PermissionDenied, "a question about changes must name its caller")
+	}
+	return q.Caller, nil
 }
 
 // statePage returns a page of the state after batch n.

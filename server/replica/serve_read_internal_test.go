@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/cputime"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -97,4 +98,22 @@ func TestASmallReadDoesNotWaitForThePauseAfterItsOwnersBulkRead(t *testing.T) {
 			t.Errorf("the reads were answered after %v, want a pause only before the second page", answered)
 		}
 	})
+}
+
+func TestNoGapForLackOfARightIsSignedForEverybody(t *testing.T) {
+	params := message.Params{ClientWindow: 64, MaxClients: 8, Limits: message.Limits{Signed: true}}
+	e, err := execution.New(execution.Config{Params: params}, kv.New())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	question := &message.FetchSignature{Subject: int32(pbftv1.Subject_SUBJECT_CHANGES), Op: []byte("1.0@ a/")}
+	if _, err := callerOfPage(e, question); err == nil {
+		t.Error("a gap would be signed for no caller in particular")
+	}
+
+	question.Caller = "stranger"
+	if caller, err := callerOfPage(e, question); caller != "stranger" || err != nil {
+		t.Errorf("the gap would name %q (%v), want its caller", caller, err)
+	}
 }
