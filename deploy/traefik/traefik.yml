@@ -1,4 +1,4 @@
-# Traefik 3.6 or newer in front of two proxies of each kind; see docs/balancers.md. This file opens the
+# Traefik 3.7 or newer in front of two proxies of each kind; see docs/balancers.md. This file opens the
 # ports, and pbft.yml has the routes. Delete the part that you do not need from both.
 global:
   checkNewVersion: false

@@ -152,6 +152,10 @@ func (l *lab) restartProxy(i int) {
 	l.must(l.proxies[i].Signal(syscall.SIGTERM))
 	l.must(l.proxies[i].Wait(l.ctx, patience))
 	l.startProxy(i)
+
+	if l.balancer == "caddy" || l.balancer == "traefik" { // The manual asks for this pause.
+		time.Sleep(time.Second)
+	}
 }
 
 func (l *lab) startBalancer() {
