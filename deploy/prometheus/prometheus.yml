@@ -8,8 +8,8 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
-  # Use one job per cluster. The alerts and the dashboard expect its name to begin with "pbft",
-  # but take pbft-etcd, pbft-proxy and pbft-app for proxies.
+  # Use one job per cluster. The alerts and the dashboard expect its name to begin with "pbft".
+  # The names pbft-etcd, pbft-proxy and pbft-app are reserved for proxies.
   # If the replicas have no keys, delete scheme and tls_config.
   - job_name: pbft
     scheme: https

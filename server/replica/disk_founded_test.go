@@ -361,5 +361,7 @@ func TestAReplicaWarnsOnlyIfItsFileCouldFoundTheClusterAtAnyDate(t *testing.T) {
 		wantWarnings(4)
 		l.permitFounding(-1)
 		wantWarnings(0)
+		l.permitFounding(1000)
+		wantWarnings(4)
 	})
 }

@@ -32,9 +32,14 @@ func LacksPermission(c *config.Config) bool {
 	return IsFirstFile(c) && c.FoundUntil.IsZero() && IsGuarded(c.ClusterID)
 }
 
+// distantDays is how far ahead the last day may lie before it is as good as none.
+const distantDays = 90
+
 // IsUnlimited reports whether a configuration lets replicas that have lost their disks found the cluster at any date.
 func IsUnlimited(c *config.Config) bool {
-	return IsFirstFile(c) && c.FoundUntil.IsZero() && !IsGuarded(c.ClusterID) && c.Durability == config.Disk
+	needsNone := c.FoundUntil.IsZero() && !IsGuarded(c.ClusterID)
+	isDistant := c.FoundUntil.After(time.Now().AddDate(0, 0, distantDays))
+	return IsFirstFile(c) && c.Durability == config.Disk && (needsNone || isDistant)
 }
 
 // permittedDays is how long a new cluster may wait for its first start. It leaves several organisations time to

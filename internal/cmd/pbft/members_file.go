@@ -100,7 +100,10 @@ func (p *program) refreshFile(ctx context.Context, c *cluster, shared, before *c
 	if len(changed) == 0 && !slices.Equal(c.file.Joining, next.Joining) {
 		changed = []string{"nodes"}
 	}
-	if len(changed) == 0 && write && c.file.Keyed() && founding.IsUnlimited(c.file) {
+
+	// If the file has no date, the replica's environment may have a distant one.
+	mayFoundAgain := founding.IsUnlimited(c.file) || founding.LacksPermission(c.file)
+	if len(changed) == 0 && write && c.file.Keyed() && mayFoundAgain {
 		next.ClusterState = config.Existing
 		changed = []string{"cluster_state"}
 	}

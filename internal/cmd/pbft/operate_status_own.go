@@ -139,7 +139,7 @@ func (p *program) concludeOwn(c *cluster, s *pbftclient.Status, o *statusOptions
 	}
 
 	if len(problems) > 0 {
-		return fmt.Errorf("after %v, it is not safe to stop another replica\n%s", o.timeout, strings.Join(problems, "\n"))
+		return fmt.Errorf("after %v, it is not safe to stop any replica\n%s", o.timeout, strings.Join(problems, "\n"))
 	}
 	if !o.json {
 		p.names.Notef(p.stderr, "replica %d votes, and is linked to every other voter", s.Replicas[0].Index)

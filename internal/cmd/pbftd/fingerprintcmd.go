@@ -214,18 +214,19 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 
 // describePermission returns a line about the permission to found the cluster, or "" if there is nothing to say.
 func describePermission(c *config.Config) string {
-	const remedy = "If the cluster has never run, see \"A late first start\" in docs/founding.md.\n"
 	lastDay := c.FoundUntil.Format(time.DateOnly)
 
 	switch {
 	case founding.LacksPermission(c):
-		return "The file has lost the comment that permits founding the cluster. " + remedy
+		return "The file has lost the comment that permits founding the cluster, so a first start needs the date in " +
+			"PBFT_FOUND_UNTIL or --found-until.\n"
 	case founding.IsUnlimited(c):
 		return "The file permits founding the cluster at any date. Once it runs, add \"cluster_state: existing\".\n"
 	case c.FoundUntil.IsZero():
 		return ""
 	case time.Now().After(c.FoundUntil.AddDate(0, 0, 1)):
-		return fmt.Sprintf("The permission to found the cluster ended on %s. %s", lastDay, remedy)
+		return fmt.Sprintf("The permission to found the cluster ended on %s. If it has never run, see \"A late "+
+			"first start\" in docs/founding.md.\n", lastDay)
 	case !founding.IsGuarded(c.ClusterID):
 		return fmt.Sprintf("The file permits founding the cluster until %s, or at any date if it loses its comments.\n",
 			lastDay)
