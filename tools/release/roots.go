@@ -16,7 +16,8 @@ const rootsNotice = `
 ======== ` + rootsFile + ` ========
 
 The container image contains the root certificates of Mozilla's Network Security Services, from the module
-golang.org/x/crypto/x509roots/fallback. They are subject to the Mozilla Public License 2.0 (https://mozilla.org/MPL/2.0/).
+golang.org/x/crypto/x509roots/fallback. They are subject to the Mozilla Public License 2.0
+(https://mozilla.org/MPL/2.0/).
 `
 
 // writeRoots writes the root certificates to dir. They come from a pinned module instead of this machine, so that the

@@ -105,7 +105,8 @@ func TestTheListOfMembersDoesNotBlameReplicasForAnOperatorsKey(t *testing.T) {
 		r := startSigned(t)
 		r.StopReplica(3)
 		out := r.want(t, exitOK, "--key", r.Keys[1], "member", "list")
-		for text, want := range map[string]int{"refuses": 0, " hidden ": 3, "no fault": 1, " normal ": 1, " unreachable ": 1} {
+		counts := map[string]int{"refuses": 0, " hidden ": 3, "no fault": 1, " normal ": 1, " unreachable ": 1}
+		for text, want := range counts {
 			if strings.Count(out, text) != want {
 				t.Errorf("want %q %d times, got:\n%s", text, want, out)
 			}
