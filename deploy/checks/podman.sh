@@ -84,10 +84,13 @@ install -m 640 -g 65532 web.pem proxy
 podman run -d --name proxy "${nested[@]}" --log-opt "path=$ISOLATED/proxy.log" -v "$PWD/proxy:/etc/pbft:ro" \
   --entrypoint pbft pbft --key /etc/pbft/web.pem serve >/dev/null
 sleep infinity | openssl s_server -quiet -accept 127.0.0.1:8443 -cert ../replies.crt -key ../replies.key &>../replies.log &
-eventually curl -fsS http://127.0.0.1:8080/readyz
-curl -fsS -d '{"id":[1,1],"client_url":"https://127.0.0.1:8443/reply","data":"get colour"}' \
-  http://127.0.0.1:8080/request >/dev/null
-eventually grep -q green ../replies.log
+
+# A reply is posted only once, and the listener may not be up yet, so each attempt is a new request.
+replies() {
+  curl -fsS -d '{"id":[1,'"$SECONDS"'],"client_url":"https://127.0.0.1:8443/reply","data":"get colour"}' \
+    http://127.0.0.1:8080/request && sleep 1 && grep -q green ../replies.log
+}
+eventually replies
 podman rm --force proxy >/dev/null
 echo "ok: a reply reaches an https:// URL"
 
