@@ -64,7 +64,7 @@ func newLab(t *testing.T) *lab {
 	running.Go(func() { _ = l.grpc.Serve(l.port.GRPC) })
 	running.Go(func() { _ = web.Serve(l.port.HTTP) })
 	t.Cleanup(func() {
-		mux.Close()
+		_ = mux.Close()
 		l.grpc.Stop()
 		_ = web.Close()
 		running.Wait()
@@ -189,7 +189,7 @@ func TestAStreamOutlastsTheTimeoutsOfHTTPAndEndsWhileItsCallerIsStillSending(t *
 
 			// A call that the server refuses at once must end, although its request does not.
 			unending, feed := io.Pipe()
-			defer feed.Close()
+			defer func() { _ = feed.Close() }()
 			refused := l.caller(version).call("Unknown", io.MultiReader(bytes.NewReader([]byte(emptyCheck)), unending))
 			if got := refused.Header.Get("Grpc-Status"); got != "12" || refused.Close != (version == 1) {
 				t.Errorf("HTTP/%d: got the status %q and close %v, want UNIMPLEMENTED", version, got, refused.Close)

@@ -85,7 +85,7 @@ func (f *front) Close() error {
 // ends of HTTP/2 begin by writing.
 func (f *front) dial(context.Context, string, string) (net.Conn, error) {
 	pipe := bufconn.Listen(window)
-	defer pipe.Close()
+	defer func() { _ = pipe.Close() }()
 
 	go func() {
 		if conn, err := pipe.Accept(); err == nil {
@@ -125,7 +125,7 @@ func (f *front) relay(w http.ResponseWriter, r *http.Request) {
 	// Unlike the request's own body, a pipe can be closed while it is being read.
 	var hasEnded atomic.Bool
 	body, feed := io.Pipe()
-	defer body.Close()
+	defer func() { _ = body.Close() }()
 	go func() {
 		_, err := io.Copy(feed, r.Body)
 		hasEnded.Store(err == nil)
