@@ -79,6 +79,9 @@ linters:
       - path: client/pbftclient/ # Package private reaches these embedded fields through an unexported method.
         text: '(options|client|session)Part is unused'
         linters: [unused]
+      - path: server/statemachine/kv/kv\.go # Package kvop reaches this embedded field in the same way.
+        text: 'expirySwitch is unused'
+        linters: [unused]
       - path-except: server/consensus/
         linters: [forbidigo]
       - path: server/consensus/(assert|.*_test)\.go

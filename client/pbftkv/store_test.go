@@ -42,7 +42,7 @@ func start(t *testing.T, keys bool, settings ...string) *replicatest.Cluster {
 }
 
 // results returns the results of a call as one value.
-func results(all ...any) string { return fmt.Sprintf("%q", fmt.Sprint(all)) }
+func results(all ...any) string { return fmt.Sprintf("%q", fmt.Sprintln(all...)) }
 
 func want(t *testing.T, got string, values ...any) {
 	t.Helper()

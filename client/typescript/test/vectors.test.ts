@@ -13,7 +13,7 @@ import { Message } from "../src/message.js";
 import { signRequest } from "../src/request.js";
 
 function verify(vector: Message): Promise<unknown> {
-  const transport = { post: () => Promise.resolve(vector.message("response")), close: () => undefined };
+  const transport = { post: () => assert.fail("a vector needs no further call"), close: () => undefined };
   const cluster = new Cluster(
     { config: parseConfig(vector.string("config")), urls: [""] },
     vector.string("caller"),
@@ -21,10 +21,10 @@ function verify(vector: Message): Promise<unknown> {
   );
   const request = vector.message("request");
   const [subject, op, number] = [request.choice("subject", SUBJECTS), request.bytes("op"), request.uint("number")];
-  const { signal } = new AbortController();
+  const response = vector.message("response");
   return subject === Subject.RECEIPT
-    ? cluster.receiptAt({ url: "" }, { client: toText(op), number }, signal)
-    : cluster.askAt({ url: "" }, { subject, op, number, nonce: request.bytes("nonce") }, signal);
+    ? cluster.receiptIn(response, { client: toText(op), number })
+    : cluster.answerIn(response, { subject, op, number, nonce: request.bytes("nonce") }, "answer", Date.now());
 }
 
 await test("only valid answers are accepted", async () => {
