@@ -310,6 +310,9 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 	if k.wasUp {
 		k.reopenedAt = c.now()
 	}
+	if k.err != nil { // logOutage has reported this error.
+		c.log.Info("stream to replica is up", "replica", k.index, "addr", k.addr)
+	}
 	k.up = true
 	k.wasUp = true
 	k.err = nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -48,6 +49,8 @@ type topic struct {
 
 	mu    sync.Mutex
 	grace wait.Grace
+
+	unresolved atomic.Bool // unresolved is set if the last line that was logged did not come from resolve.
 }
 
 // say logs a line unless there have been too many.
@@ -65,7 +68,18 @@ func (t *topic) say(log *slog.Logger, level slog.Level, msg string, args ...any)
 	if suppressed > 0 {
 		args = append(args, "left_out", suppressed)
 	}
+	t.unresolved.Store(true)
 	log.Log(context.Background(), level, msg, args...)
+}
+
+// resolve logs that all is well. However many lines there have been, it never leaves a problem as the last word.
+func (t *topic) resolve(log *slog.Logger, msg string, args ...any) {
+	if t.unresolved.Load() {
+		log.Info(msg, args...)
+	} else {
+		t.say(log, slog.LevelInfo, msg, args...)
+	}
+	t.unresolved.Store(false)
 }
 
 // warnIfLasting logs a problem that correct replicas cause too, because they do not all learn of a change at the same

@@ -59,3 +59,18 @@ func TestHarmlessLinesDoNotCrowdOutAWarning(t *testing.T) {
 		t.Errorf("the log lacks the warning:\n%s", &out)
 	}
 }
+
+func TestTheEndOfAnOutageIsAlwaysLogged(t *testing.T) {
+	var out strings.Builder
+	var links topic
+	log := slog.New(slog.NewTextHandler(&out, nil))
+	for range 10 * logBurst {
+		links.say(log, slog.LevelInfo, "down")
+		links.say(log, slog.LevelInfo, "down")
+		links.resolve(log, "up")
+	}
+
+	if !strings.HasSuffix(out.String(), "msg=up\n") || strings.Count(out.String(), "\n") > 4*logBurst {
+		t.Errorf("the log is too long, or does not end with the link being up:\n%s", &out)
+	}
+}

@@ -91,7 +91,7 @@ func (l *link) cause() error {
 // anything else is sent, because an accepted link has yet to send its hello.
 func (l *link) start(connect stream, hello func(stream) error) {
 	p := l.p
-	p.links.say(p.t.log, slog.LevelInfo, "link to peer is up", "peer", int(p.index), "remote", l.remote)
+	p.links.resolve(p.t.log, "link to peer is up", "peer", int(p.index), "remote", l.remote)
 
 	p.link.Store(l) // This comes first, because the handler may send messages from Connected.
 	if p.t.epoch.Load() != l.epoch {
