@@ -93,6 +93,9 @@ func (r *Replica) measureStall() {
 	if held > slack {
 		r.noteStall(held - slack)
 	}
+	if r.timers.elapsed >= r.c.Timeout {
+		r.pace.thawsUntil = r.tick + r.timeout()
+	}
 }
 
 func (r *Replica) noteStall(ticks uint64) {

@@ -33,6 +33,9 @@ type pace struct {
 	trials   flow.Throttle // trials limits how often a trial of the links starts.
 	deposed  flow.Failures // deposed counts the primaries that were replaced for being too slow.
 	sawStart bool          // sawStart reports whether the current epoch began while this replica was running.
+
+	// thawsUntil is the tick until which the messages that arrive may have waited for this replica to resume.
+	thawsUntil uint64
 }
 
 // conduct is the record of one primary.
@@ -46,6 +49,7 @@ type conduct struct {
 	reviews flow.Throttle // reviews limits how often the need for leniency is reviewed.
 
 	work      work
+	laps      laps
 	witnesses witnesses
 	lag       lag
 }
@@ -154,6 +158,7 @@ func (r *Replica) timeRequests() {
 		p.debt -= min(p.debt, r.timers.elapsed*fine/forgiveness)
 	case r.isSaturated():
 		r.doubtLinks()
+		r.checkTurns()
 		return
 	case r.isOccupied() || r.waitsForCheckpoint():
 		return

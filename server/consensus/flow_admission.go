@@ -130,6 +130,10 @@ func (r *Replica) countService(e *Executed) {
 		// Any replica can sign requests to rejoin, so they do not show that the cluster is busy. Groups beyond a name's
 		// quota of ids do, because a client can keep a correct primary busy with them.
 		_, overQuota := slices.BinarySearch(e.OverQuota, i)
+		if !skipped || overQuota {
+			r.noteTurn(c.owner, s, len(g.Raw), fresh || overQuota)
+		}
+
 		switch _, rejoins := g.Rejoin(); {
 		case rejoins:
 			r.countFutile(c.owner, g)

@@ -87,6 +87,18 @@ func TestSection3_3_AQueuedProposalIsNotMistakenForClockSkew(t *testing.T) {
 	l.want(l.hear(0, &message.PrePrepare{Batch: old}), "clock skew")
 }
 
+func TestSection3_3_AFreezeIsNotMistakenForClockSkew(t *testing.T) {
+	l := newLab(t, 4, 3, roomy)
+	waiting, old := l.batch(1, "a", 1), l.batch(2, "a", 2)
+	l.c.tick += 1500
+	l.c.wallUS += 15e6
+	l.ticks(1)
+	l.wantNone(l.hear(0, &message.PrePrepare{Batch: waiting}), "clock skew")
+
+	l.pace.thawsUntil = l.tick
+	l.want(l.hear(0, &message.PrePrepare{Batch: old}), "clock skew")
+}
+
 func TestSection9_1_TheCheaperWayIsChosenEarly(t *testing.T) {
 	const gap, size = 1024, 30 << 10
 	for stateSize, wantState := range map[int]bool{10 << 20: true, 100 << 20: false} {

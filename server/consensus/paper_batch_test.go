@@ -1,7 +1,9 @@
 package consensus
 
 import (
+	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -58,6 +60,49 @@ func TestSection4_2_TheLastPipelineSlotWaitsForManyClients(t *testing.T) {
 		}
 		if l.lastProposed != c.proposed {
 			t.Errorf("%s: the primary proposed %d batches, want %d", name, l.lastProposed, c.proposed)
+		}
+	}
+}
+
+// The check of the turns relies on this (ext_pace_turns.go).
+func TestSection8_3_NobodyGetsASecondTurnBeforeASmallGroup(t *testing.T) {
+	for seed := range uint64(10) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		l := newLab(t, 4, 0, func(c *Config) { c.Pipeline, c.Window, c.WindowBytes = 1, 400, 1<<30 })
+		number := uint64(0)
+		send := func(client string, size int) {
+			number++
+			l.pend.addGroup(l.pend.client([]byte(client)), sizedGroup(client, number, size), []uint64{number}, -1)
+		}
+
+		waited := 0
+		for range 100 {
+			for range random.IntN(30) {
+				send(fmt.Sprint("busy", random.IntN(5)), random.IntN(quantum<<random.IntN(3)))
+			}
+			l.selectGroups()
+			send("victim", random.IntN(smallBytes-100))
+
+			others := map[string]*owner{}
+			l.pace.laps.since = 0
+			for served := false; !served; {
+				for _, g := range l.selectGroups() {
+					if served = served || string(g.Client) == "victim"; served {
+						break
+					}
+
+					// At worst, the first byte completes a quantum.
+					others[string(g.Client)] = cmp.Or(others[string(g.Client)], &owner{turns: turns{bytes: quantum - 1}})
+					l.noteTurn(others[string(g.Client)], &slot{acceptedAt: 1}, len(g.Raw), true)
+					waited++
+				}
+			}
+			if l.pace.laps.since != 0 {
+				t.Fatalf("seed %d: a backup would have seen a second turn", seed)
+			}
+		}
+		if waited == 0 {
+			t.Errorf("seed %d: the victim never had to wait", seed)
 		}
 	}
 }

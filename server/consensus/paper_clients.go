@@ -46,6 +46,7 @@ type owner struct {
 	account   cputime.Account
 	gauge     cputime.Gauge
 	work      cputime.Turn
+	turns     turns
 
 	selectedAt  uint64        // selectedAt is the tick at which one of its groups was last selected for a batch.
 	served      uint64        // served is the total size of its executed groups, in bytes (see countService).

@@ -116,9 +116,10 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 		// These objections are this replica's own, so the others may well accept the batch.
 		s := r.slot(n)
 
-		// If the others' votes overtook an old proposal, it was delayed in transit, and its age says nothing about clocks.
-		overtaken := s.missingBody == m.Batch.Digest || s.committed
-		if why == ClockSkew && (!overtaken || rules.ClockOf(m.Batch.Header.WallUS) > r.wallUS) {
+		// The age of a proposal says nothing about clocks if the others' votes have overtaken it in transit, or if it has
+		// waited while this replica was frozen.
+		delayed := s.missingBody == m.Batch.Digest || s.committed || r.tick < r.pace.thawsUntil
+		if why == ClockSkew && (!delayed || rules.ClockOf(m.Batch.Header.WallUS) > r.wallUS) {
 			r.event(Event{Kind: EvClockSkew, Replica: from, N: n})
 		}
 

@@ -16,21 +16,24 @@ func withCostlyClient(each int64, group int, liars ...LiarPlan) *world {
 	w := withDefaults(4, 10*millisecond, func(p *Plan) {
 		p.Limits.Signed, p.Liars, p.Clients = true, liars, []ClientPlan{steady(ModeStream), heavy}
 	})
-	w.at(1, func() {
-		for i, h := range w.hosts[:4] {
-			h.engine.MeasureCosts(func() int64 { return 0 })
-			check := h.loop.Filter
-			h.loop.Filter = func(in *consensus.Input) bool {
-				for k := 0; in.Kind == consensus.InExecuted && k < len(in.Executed.Costs); k++ {
-					if c := &in.Executed.Costs[k]; c.Owner == w.clients[1].name {
-						c.Took = each * int64(c.Requests) >> min(i, 1)
-					}
-				}
-				return check(in)
-			}
-		}
-	})
+	w.at(1, func() { w.makeCostly(1, each) })
 	return w
+}
+
+// makeCostly has the primary measure the given time for each request of a client, and the backups half of that.
+func (w *world) makeCostly(client int, each int64) {
+	for i, h := range w.hosts[:4] {
+		h.engine.MeasureCosts(func() int64 { return 0 })
+		check := h.loop.Filter
+		h.loop.Filter = func(in *consensus.Input) bool {
+			for k := 0; in.Kind == consensus.InExecuted && k < len(in.Executed.Costs); k++ {
+				if c := &in.Executed.Costs[k]; c.Owner == w.clients[client].name {
+					c.Took = each * int64(c.Requests) >> min(i, 1)
+				}
+			}
+			return check(in)
+		}
+	}
 }
 
 // Execution takes no simulated time here, so a client whose turns are short may get more than all of it.

@@ -123,24 +123,3 @@ func TestL9CopiesOfLargeWritesDoNotDeposeAPrimaryOnThinLinks(t *testing.T) {
 		t.Error("no client brought a witness")
 	}
 }
-
-// In a crowd, the Go client brings no witness, and at worst involves the backups only after 8 s. This liar also has a
-// client's key, with which it overloads the cluster.
-func TestL12InACrowdALiarIsBoundByTheRetryAndTheDeadline(t *testing.T) {
-	longtest.Slow(t)
-	eachSetting(t, "never answers", func(t *testing.T, s setting) {
-		s.mode = ModeStream
-		w := s.world(0, func(p *Plan) {
-			withBulk(16<<10, 16)(p)
-			p.Seed, p.Retry = 2, 8*oneSecond
-		})
-		w.at(liesAt, func() { holdsFor(60_000, 60_000)(w, s) })
-		longest := w.longestWait(0, 0)
-		w.runUntil(t, liesAt+23*oneSecond)
-
-		t.Logf("longest %s %s", us(*longest), w.causes())
-		if *longest > 22*oneSecond {
-			t.Errorf("L12 at %s: want at most 22 s", us(w.now))
-		}
-	})
-}

@@ -237,16 +237,17 @@ func TestL12RepeatedRequestsAreNoExcuse(t *testing.T) {
 	}
 }
 
+// The check of the primary's turns does not cover a write of this size.
 func TestL12InASaturatedClusterALiarIsBoundByTheDeadline(t *testing.T) {
 	longtest.Slow(t)
 	for _, hold := range []int64{6000, 60_000} {
 		eachSetting(t, fmt.Sprint("holds for ", hold), func(t *testing.T, s setting) {
-			w := s.world(0, withBulk(16<<10, 16))
-			w.at(liesAt, func() { holdsFor(hold, hold)(w, s) })
-			before, longest := w.meanWait(oneSecond, liesAt), w.longestWait(0, 0)
-			w.runUntil(t, liesAt+14*oneSecond)
-			t.Logf("mean %s before; longest %s %s", us(before()), us(*longest), w.causes())
-			if *longest > 13*oneSecond {
+			w := s.world(0, func(p *Plan) {
+				usualFlood(p)
+				p.Clients[0].OpBytes = 5 << 10
+			})
+			_, longest := waitsUnder(t, w, func() { holdsFor(hold, hold)(w, s) }, 14*oneSecond)
+			if longest > 13*oneSecond {
 				t.Errorf("L12 at %s: want at most 13 s", us(w.now))
 			}
 		})

@@ -21,6 +21,7 @@ type fault struct {
 	noKeys   bool     // noKeys runs the cluster without keys, TLS or signatures.
 	mounts   bool     // mounts gives mountedReplica its own file system.
 	lie      string   // lie names the behaviour of the faulty replicas; see server/replica/lie_on.go.
+	victim   string   // victim is the client id that a liar starves. If it is empty, that of the probe is.
 	liars    []int    // liars lists the faulty replicas. With two of them, the cluster has seven replicas.
 	banned   []int    // banned lists the liars whose links the others will cut.
 
@@ -112,6 +113,7 @@ var faults = []fault{
 	blockedReads.against("block-reads", goWriter, goReader, jsonReader),
 	blockedReads.against("block-reads-go", goReader),
 	blockedReads.against("block-reads-json", jsonReader),
+	floodingPrimary,
 	frozen.against("frozen", allWriters...),
 	deadLink.against("dead-link", allWriters...),
 	forgotten.against("forgotten", allWriters...),

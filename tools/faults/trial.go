@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -46,7 +47,7 @@ func runTrial(ctx context.Context, o *options, f *fault, r *result) error {
 
 	// A lie without liars is for whichever replica is the primary when the time comes, so each must be able to tell it.
 	programs := maps.Clone(o.programs)
-	env := []string{"PBFT_LIE=" + f.lie, "PBFT_VICTIM=" + probeClient(f.client(), 0)}
+	env := []string{"PBFT_LIE=" + f.lie, "PBFT_VICTIM=" + cmp.Or(f.victim, probeClient(f.client(), 0))}
 	if f.lie != "" && f.liars == nil {
 		programs["pbftd"] = programs["liar"]
 		env = append(env, "PBFT_LIE_CUE="+cuePrefix)
