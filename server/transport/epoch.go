@@ -123,8 +123,8 @@ func proofInHello(h *pbftv1.Hello) (epochproof.Chain, error) {
 // provenEpoch returns the latest epoch that the keeper knows. The transport may not have entered it yet.
 func (t *Transport) provenEpoch() uint64 { return t.o.Cluster.Cluster().Epoch() }
 
-// checkEpoch compares the epoch in a peer's hello with the link's epoch, and returns an error if they differ. If the
-// peer proves a later epoch, checkEpoch also notifies the handler, so that this replica follows.
+// checkEpoch learns what it can from the epoch in a peer's hello, and returns an error unless the peer is the member
+// that the link's epoch expects. If the peer proves a later epoch, the handler hears of it and follows.
 func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
 	proofs, err := proofInHello(h)
 	if err != nil {
@@ -135,7 +135,8 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 	theirs := epochNumber(proofs.Latest())
 	t.peers[from].epoch.Store(theirs)
 
-	// If only the sealed epochs differ, checkConfig reports that.
+	// A peer whose data began with another seal has another history, so its proofs are of no use here. If it is
+	// nevertheless in the same epoch, checkConfig reports the difference as one between the files.
 	sealed := sealedEpoch(h)
 	voters := t.seals.note(e, from, sealed)
 	if sealed != t.o.Config.Epoch && theirs != own {
@@ -144,6 +145,21 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 
 	// The keeper hears the proof first, because that may be all it needs to verify the peer's epoch.
 	t.hear(t.o.Verifier.Members[from].Key, theirs, proofs)
+	if err := t.requireSameEpoch(e, from, theirs); err != nil {
+		return err
+	}
+
+	if want := e.verifier.Members[from].Incarnation; h.GetIncarnation() != want {
+		return status.Errorf(codes.PermissionDenied, "replica %d has incarnation %d, but the epoch expects %d",
+			from, h.GetIncarnation(), want)
+	}
+	return nil
+}
+
+// requireSameEpoch returns nil if a peer in the epoch numbered theirs may use a link of e. Otherwise its error says
+// which of the two replicas has to catch up.
+func (t *Transport) requireSameEpoch(e *epoch, from message.ReplicaID, theirs uint64) error {
+	own := epochNumber(e.start)
 	unproven := theirs > t.provenEpoch()
 	joining := e.start == nil && t.o.Config.ClusterState == config.Existing
 
@@ -163,11 +179,6 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 	case theirs < own:
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one is in epoch %d; if the former "+
 			"does not catch up, check that its release supports epochs", from, theirs, own)
-	}
-
-	if want := e.verifier.Members[from].Incarnation; h.GetIncarnation() != want {
-		return status.Errorf(codes.PermissionDenied, "replica %d has incarnation %d, but the epoch expects %d",
-			from, h.GetIncarnation(), want)
 	}
 	return nil
 }

@@ -89,44 +89,72 @@ func (p *program) checkWrite(write bool) error {
 // date.
 func (p *program) refreshFile(ctx context.Context, c *cluster, shared, before *config.Config, write bool) error {
 	next, err := c.updatedFile(shared, before)
-	if err == nil && write {
-		err = c.checkAddresses(ctx, next)
-	}
 	if err != nil {
 		return err
 	}
-	name := p.options.config
-	changed, err := configfile.ChangedKeys(c.file, next)
-	if len(changed) == 0 && !slices.Equal(c.file.Joining, next.Joining) {
-		changed = []string{"nodes"}
+	if write {
+		return p.updateFile(ctx, c, next)
 	}
 
-	// If the file has no date, the replica's environment may have a distant one.
-	mayFoundAgain := founding.IsUnlimited(c.file) || founding.LacksPermission(c.file)
-	if len(changed) == 0 && write && c.file.Keyed() && mayFoundAgain {
-		next.ClusterState = config.Existing
-		changed = []string{"cluster_state"}
-	}
-
-	switch {
-	case err != nil:
+	outdated, err := outdatedKeys(c.file, next)
+	if err != nil {
 		return err
-	case len(changed) == 0 && write:
-		fmt.Fprintf(p.stderr, "%s: %s is up to date\n", p.names.Short, name)
-	case len(changed) == 0:
-	case write:
-		if err := p.keepFormerFile(c.file, next); err != nil {
-			return err
-		}
-		if err := p.writeFile(name, changed, next); err != nil {
-			return err
-		}
-		fmt.Fprintf(p.stderr, "%s: updated %s in %s\n", p.names.Short, strings.Join(changed, ", "), name)
-	default:
+	}
+	if len(outdated) > 0 {
 		fmt.Fprintf(p.stderr, "%s: %s is out of date (%s); \"%s\" updates it\n",
-			p.names.Short, name, strings.Join(changed, ", "), p.line("member", "list", "--write"))
+			p.names.Short, p.options.config, strings.Join(outdated, ", "), p.line("member", "list", "--write"))
 	}
 	return nil
+}
+
+// updateFile makes the caller's configuration file agree with next, and says what it has changed.
+func (p *program) updateFile(ctx context.Context, c *cluster, next *config.Config) error {
+	if err := c.checkAddresses(ctx, next); err != nil {
+		return err
+	}
+	outdated, err := outdatedKeys(c.file, next)
+	if err != nil {
+		return err
+	}
+	if len(outdated) == 0 && mayFoundAgain(c.file) {
+		next.ClusterState = config.Existing
+		outdated = []string{"cluster_state"}
+	}
+
+	name := p.options.config
+	if len(outdated) == 0 {
+		fmt.Fprintf(p.stderr, "%s: %s is up to date\n", p.names.Short, name)
+		return nil
+	}
+
+	if err := p.keepFormerFile(c.file, next); err != nil {
+		return err
+	}
+	if err := p.writeFile(name, outdated, next); err != nil {
+		return err
+	}
+	fmt.Fprintf(p.stderr, "%s: updated %s in %s\n", p.names.Short, strings.Join(outdated, ", "), name)
+	return nil
+}
+
+// outdatedKeys returns the keys of a configuration file that have other values in next.
+func outdatedKeys(file, next *config.Config) ([]string, error) {
+	changed, err := configfile.ChangedKeys(file, next)
+	if err != nil {
+		return nil, err
+	}
+
+	// Joining is not a key of its own. The file records it among the nodes.
+	if len(changed) == 0 && !slices.Equal(file.Joining, next.Joining) {
+		return []string{"nodes"}, nil
+	}
+	return changed, nil
+}
+
+// mayFoundAgain reports whether a replica that has lost its data might use the file to begin a second history. That
+// includes a file without a date, because the replica's environment may have a distant one.
+func mayFoundAgain(file *config.Config) bool {
+	return file.Keyed() && (founding.IsUnlimited(file) || founding.LacksPermission(file))
 }
 
 // writeFile changes some keys of a configuration file to their values in next.

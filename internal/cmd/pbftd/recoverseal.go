@@ -97,7 +97,8 @@ func (r *recovery) seal(o offline.SealOptions) error {
 		return refuseLoss(s)
 	}
 
-	commands := r.describeCommands(o, b.reach.origin)
+	r.noteOwnFlags(o, b.reach.origin)
+	commands := r.commandsForOthers(o, b.reach.origin)
 	proofs, _ := storage.ReadProofs(o.Dir) // Without them, the report shows the addresses that this host loses.
 	chain, _ := epochproof.ReadChain(new(crypto.NewReader(proofs)))
 	if err := r.vote(b, s, chain, commands...); err != nil {
@@ -201,32 +202,41 @@ func (r *recovery) warnOfOverlap(next *config.Config, s *offline.Sealed) {
 	}
 }
 
-// describeCommands completes r.command, and returns the commands with which the other hosts vote for the same state.
-func (r *recovery) describeCommands(o offline.SealOptions, from origin) []string {
+// noteOwnFlags records the flags with which this host has sealed, so that messages can show how to do so again. Those
+// in r.words change the plan, so every host must give them.
+func (r *recovery) noteOwnFlags(o offline.SealOptions, from origin) {
 	if o.Replay {
 		r.words = " --replay" + r.words
 	}
 
-	var limit string
-	if o.UpTo != nil {
-		limit = fmt.Sprintf(" --up-to %d", *o.UpTo)
-	}
 	if from == fetchedData {
 		r.command += " --borrowed"
 	}
-	r.command += limit
+	if o.UpTo != nil {
+		r.command += fmt.Sprintf(" --up-to %d", *o.UpTo)
+	}
 	if r.acceptLoss {
 		r.command += " --accept-loss"
 	}
-	if r.acceptLoss && limit != "" {
-		limit += " --accept-loss"
+}
+
+// commandsForOthers returns the commands with which the other hosts can vote for the same state as this one.
+func (r *recovery) commandsForOthers(o offline.SealOptions, from origin) []string {
+	// Every host drops the batches above a limit. Any other loss depends on the host's data, so each decides for itself.
+	var flags string
+	if o.UpTo != nil {
+		flags = fmt.Sprintf(" --up-to %d", *o.UpTo)
+		if r.acceptLoss {
+			flags += " --accept-loss"
+		}
 	}
 
-	commands := []string{"recover seal" + limit, "recover seal COPY" + limit}
+	ofOwnData := "recover seal" + flags
+	ofCopy := "recover seal COPY" + flags
 	if from == copiedData {
-		return commands[1:]
+		return []string{ofCopy}
 	}
-	return commands
+	return []string{ofOwnData, ofCopy}
 }
 
 // dropsBatches reports whether a sealed state lacks batches that may have been answered.

@@ -38,20 +38,29 @@ func (s *store) outlast(ctx context.Context) context.Context {
 	return context.WithValue(s.life, oldestAllowed{}, oldest)
 }
 
-// readLatest is like try, but settles for a serializable read as soon as the quorum is known to be lost.
+// readLatest makes a linearizable read while the cluster has a quorum. If the quorum is lost before or during that
+// read, it makes a serializable one instead of waiting for the quorum to return.
 func (s *store) readLatest(ctx context.Context, o *op.Op) (*op.Result, error) {
-	if present := s.quorum.whilePresent(); present.Err() == nil {
-		attempt, cancel := context.WithCancel(ctx)
-		defer cancel()
-		ignoreLoss := context.AfterFunc(present, cancel)
-		defer ignoreLoss()
-
-		if r, err := s.try(attempt, o); err == nil || present.Err() == nil {
+	quorum := s.quorum.whilePresent()
+	if quorum.Err() == nil {
+		r, err := s.tryWhile(ctx, quorum, o)
+		interrupted := err != nil && quorum.Err() != nil
+		if !interrupted {
 			return r, err
 		}
 	}
 
 	return s.try(s.staleIf(ctx, true), o)
+}
+
+// tryWhile is like try, but also gives up when the context called condition ends.
+func (s *store) tryWhile(ctx, condition context.Context, o *op.Op) (*op.Result, error) {
+	attempt, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop := context.AfterFunc(condition, cancel)
+	defer stop()
+
+	return s.try(attempt, o)
 }
 
 // notBefore returns a context in which reads, if they are serializable, reflect at least the given revision.

@@ -130,7 +130,7 @@ func (f *follower) locate(ctx context.Context, from Cursor) (Standing, error) {
 	for patience := termCheck; ; patience *= 2 {
 		soon, cancel := context.WithTimeout(ctx, patience)
 		standing, err := f.hub.Locate(soon, from)
-		late := err != nil && soon.Err() != nil && ctx.Err() == nil
+		late := err != nil && expiredAlone(soon, ctx)
 		cancel()
 		if !late {
 			return standing, err
@@ -144,17 +144,23 @@ func (f *follower) locate(ctx context.Context, from Cursor) (Standing, error) {
 	}
 }
 
-// nextSoon is like next, but returns errNoPage after termCheck if the follower has a history to lose.
+// nextSoon waits for the next page, but gives up with errNoPage after termCheck. The caller then looks for a seal,
+// after which the page might never come.
 func (f *follower) nextSoon(ctx context.Context) (Page, error) {
 	if f.stamp.Era == 0 {
-		return f.next(ctx)
+		return f.next(ctx) // The follower's cursor names no history, so no seal can invalidate it.
 	}
 
 	soon, cancel := context.WithTimeout(ctx, termCheck)
 	defer cancel()
 	page, err := f.next(soon)
-	if err != nil && soon.Err() != nil && ctx.Err() == nil { // Any other error will recur.
-		return Page{}, errNoPage
+	if err != nil && expiredAlone(soon, ctx) {
+		return Page{}, errNoPage // If the error had another cause, the next attempt will meet it again.
 	}
 	return page, err
+}
+
+// expiredAlone reports whether a context with a timeout has ended while its parent has not.
+func expiredAlone(child, parent context.Context) bool {
+	return child.Err() != nil && parent.Err() == nil
 }

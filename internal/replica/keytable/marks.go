@@ -176,27 +176,36 @@ func (p page) find(key id) *idempotency.Record {
 	return nil
 }
 
-// writePages appends the keys that the batch has added to an account's queue, and settles their charges.
+// writePages moves the keys that the batch has added to an account into new pages at the end of its queue.
 func (t *Table) writePages(a *account) {
-	var b []byte
-	for some := range slices.Chunk(a.added, pageKeys) {
-		b = beginPage(b, t.timeUS)
-		bytes := 0
-		for _, e := range some {
-			start := len(b)
-			b = e.append(b)
-			charge := chargeFor(b[start:])
-			bytes += charge
-
-			t.pageOf[e.id] = ownRef(a.next)
-			t.refund(a, e.from, e.charge-charge)
-		}
-
-		t.host.ForceMark(ownPageKey(a.slot, a.next), b)
-		a.push(bytes)
-		a.next++
+	var buffer []byte
+	for keys := range slices.Chunk(a.added, pageKeys) {
+		buffer = t.writePage(a, keys, buffer)
 	}
 	a.added = nil
+}
+
+// writePage appends one page to an account's queue, and indexes its keys. It encodes the page in buffer, which it
+// returns for reuse.
+func (t *Table) writePage(a *account, keys []newEntry, buffer []byte) []byte {
+	serial := a.next
+	encoded := beginPage(buffer, t.timeUS)
+	pageCharge := 0
+	for _, e := range keys {
+		start := len(encoded)
+		encoded = e.append(encoded)
+		t.pageOf[e.id] = ownRef(serial)
+
+		// The key was charged before its result was known, and therefore for the longest record.
+		charge := chargeFor(encoded[start:])
+		t.refund(a, e.from, e.charge-charge)
+		pageCharge += charge
+	}
+
+	t.host.ForceMark(ownPageKey(a.slot, serial), encoded)
+	a.push(pageCharge)
+	a.next++
+	return encoded
 }
 
 // removeFirstPage removes the first page from an account's queue, and returns the number of its keys.
