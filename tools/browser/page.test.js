@@ -196,6 +196,22 @@ test("events that a faulty replica invents cannot squeeze the votes out of a dia
   assert.ok(width > 80, `the prepare phase is ${width} pixels wide`);
 });
 
+test("the names of the lanes do not overlap at any width of a phone", async () => {
+  const crowded = await page.evaluate(async (module) => {
+    const { draw } = await import(module);
+    const lanes = [0, 1, 2, 3].map((id) => ({ id, role: "new primary", silent: false }));
+    const phases = [{ kind: "prepare", name: "Prepare", start: 0, end: 3000 }];
+    return Array.from({ length: 30 }, (_, i) => 280 + 8 * i).filter((width) => {
+      const picture = draw({ title: "", lanes, marks: [], arrows: [], phases }, width);
+      document.body.append(picture);
+      const boxes = [...picture.querySelectorAll("text.name")].map((name) => name.getBBox());
+      picture.remove();
+      return boxes.length !== 4 || boxes.slice(1).some((box, i) => box.x < boxes[i].x + boxes[i].width);
+    });
+  }, "/drawing.js");
+  assert.deepEqual(crowded, []);
+});
+
 test("the page fits a narrow screen", async () => {
   await page.setViewportSize({ width: 380, height: 800 });
   await see(page, "#request svg .name", /^R\d$/);

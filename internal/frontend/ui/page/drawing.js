@@ -240,7 +240,7 @@ function drawAxis(d, f) {
 function drawLanes(d, f) {
   return d.lanes.flatMap((lane) => {
     const at = f.across(lane.id);
-    const roomy = !f.upright || f.pitch > 62;
+    const roomy = !f.upright || f.pitch > 80; // "Replica 10" is 77 pixels wide in DejaVu Sans.
     const name = lane.id < 0 ? "Client" : roomy ? `Replica ${lane.id}` : `R${lane.id}`;
     const role = roomy ? lane.role : lane.role.replace(/ primary$|this client/, "");
     const anchor = { "text-anchor": f.upright ? "middle" : "start" };
