@@ -37,6 +37,7 @@ lint: ## run gofmt, buf lint and golangci-lint, which includes go vet
 	bash .ci/run format proto lint
 
 generate: ## regenerate gen, docs/api and wire/descriptor from proto
+	rm -f gen/pbft/v1/*.pb.go gen/pbft/v1/*.pb.gw.go
 	$(BUF) generate
 	$(BUF) build --as-file-descriptor-set --exclude-imports -o wire/descriptor/pbft.binpb
 

@@ -1,5 +1,4 @@
 version: v2
-clean: true
 plugins:
   - local: ["go", "tool", "protoc-gen-go"]
     out: gen
@@ -15,6 +14,7 @@ plugins:
     opt:
       - paths=source_relative
       - grpc_api_configuration=proto/pbft/v1/gateway.yaml
+      - omit_package_doc=true
   - local: ["go", "-C", "tools", "run", "./openapi"]
     out: docs/api
     strategy: all

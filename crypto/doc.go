@@ -1,4 +1,4 @@
-// Package crypto defines what clients and replicas must compute identically: canonical
+// Package crypto is an implementation detail that defines what clients and replicas must compute identically: canonical
 // encodings, digests, Merkle trees and Ed25519 signatures.
 //
 // The canonical encoding has a fixed field order. Integers are big-endian and of fixed width, a string is a u32

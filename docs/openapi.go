@@ -1,4 +1,4 @@
-// Package docs embeds the OpenAPI description that replicas serve. It is an implementation detail of the server.
+// Package docs is an implementation detail that embeds the OpenAPI description that replicas serve.
 package docs
 
 import _ "embed" // for the description

@@ -1,5 +1,6 @@
-// Package wire contains what the two ends of a connection have in common: message encodings and gRPC settings. It
-// neither signs nor verifies anything; package crypto defines the bytes that are signed.
+// Package wire is an implementation detail that contains what the two ends of a connection have in common: message
+// encodings and gRPC settings. It neither signs nor verifies anything; package crypto defines the bytes that are
+// signed.
 //
 // The files are:
 //   - session.go declares the messages of a session stream as plain structs.

@@ -3,9 +3,9 @@
 // to trust any single replica.
 //
 // Create a [Client] with [New], usually with the options that [FromConfig] takes from the cluster's
-// configuration file. [Client.SubmitOnce] and [Client.Read] are all that most programs need. A program that uses
-// several client ids opens a [Session] for each, and one that keeps very many requests in flight uses
-// [Session.Start].
+// configuration file. [Client.SubmitOnce] and [Client.Read] are all that most programs need, and
+// [github.com/pbft-go/pbft/client/pbftkv] builds their operations for the key-value store. A program that uses several
+// client ids opens a [Session] for each, and one that keeps very many requests in flight uses [Session.Start].
 //
 // # Outcomes
 //

@@ -2,7 +2,6 @@ package pbftclient_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 
@@ -50,7 +49,7 @@ func Example_keys() {
 
 	alice := connect("alice.pem")
 	defer alice.Close()
-	must(alice.Submit(ctx, []byte("put colour green")))
+	must(alice.SubmitOnce(ctx, "repaint-1", []byte("put colour green")))
 	r := must(alice.Read(ctx, []byte("get colour"))) // A read is usually answered without being ordered.
 	fmt.Printf("%s\n", r.Value)
 	// This prints:
@@ -58,32 +57,50 @@ func Example_keys() {
 	// green
 }
 
-// To restart safely under the same client id, a program chooses a number for each operation, and stores both before
-// sending the operation. After a crash, it repeats the unfinished operations. An operation that was already executed
-// returns its original result. The program must not call Submit under this id, because that would make its small
-// numbers expire.
-func ExampleSession_SubmitNumber() {
+// A write that has an idempotency key is executed once, however often it is sent. Choose the key before the first
+// attempt, for example from the id of an order, so that the program can repeat the write after an error or a crash.
+func ExampleClient_SubmitOnce() {
 	ctx := context.Background()
+	c := connect("admin.pem")
+	defer c.Close()
 
-	run := func(number uint64, op string) {
-		c := connect("admin.pem")
-		defer c.Close()
-		r, err := must(c.Session("admin/orders")).SubmitNumber(ctx, number, []byte(op))
-		if errors.Is(err, pbftclient.ErrNumberReused) {
-			fmt.Println(number, "belongs to another operation")
-			return
-		}
-		fmt.Printf("%d %s\n", number, must(r, err).Value)
+	must(c.SubmitOnce(ctx, "order-17-new", []byte("put order/17 new")))
+	for range 2 {
+		r := must(c.SubmitOnce(ctx, "order-17-paid", []byte("cas order/17 new paid")))
+		fmt.Printf("%s, repeated: %t\n", r.Value, r.Repeated)
 	}
-	run(1, "put order new")
-	run(2, "cas order new paid") // Suppose that the program crashes before it has stored this result.
-	run(2, "cas order new paid") // The cas is not executed again; the original result is returned.
-	run(2, "cas order paid sent")
 	// This prints:
-	// 1 OK
-	// 2 OK
-	// 2 OK
-	// 2 belongs to another operation
+	// OK, repeated: false
+	// OK, repeated: true
+}
+
+// A mirror keeps a copy of the entries under a prefix. The copy is exact at each MirrorSynced.
+func ExampleClient_Mirror() {
+	ctx := context.Background()
+	c := connect("admin.pem")
+	defer c.Close()
+	must(c.SubmitOnce(ctx, "delivery-1", []byte("put stock/apples 12")))
+
+	stock := map[string]string{}
+	for item, err := range c.Mirror(ctx, "stock/", "") {
+		if err != nil {
+			log.Fatal(err)
+		}
+
+		switch item.Kind {
+		case pbftclient.MirrorReset:
+			clear(stock)
+		case pbftclient.MirrorPut:
+			stock[string(item.Key)] = string(item.Value)
+		case pbftclient.MirrorDelete:
+			delete(stock, string(item.Key))
+		case pbftclient.MirrorSynced:
+			fmt.Println(stock)
+			return // A cache would stay in the loop, and receive every later change.
+		}
+	}
+	// This prints:
+	// map[stock/apples:12]
 }
 
 // A change is planned, checked by the replicas in a dry run, and then applied.

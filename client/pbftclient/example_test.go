@@ -11,26 +11,42 @@ import (
 	"github.com/pbft-go/pbft/config"
 )
 
+// A client needs the cluster's configuration file, and a key to which an administrator has granted rights. For the
+// built-in key-value store, package pbftkv builds the operations from any keys and values.
 func Example() {
-	cfg, err := config.Load("pbft.yaml")
+	cfg, _, err := config.LoadForClient("pbft.yaml")
 	if err != nil {
 		log.Fatal(err)
 	}
-	c, err := pbftclient.New(pbftclient.FromConfig(cfg))
+	o := pbftclient.FromConfig(cfg)
+	o.Key, o.ClientID, err = pbftclient.ReadKey("north.pem")
+	if err != nil {
+		log.Fatal(err)
+	}
+	c, err := pbftclient.New(o)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
+
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	r, err := c.Submit(ctx, []byte("put colour green"))
+
+	// The idempotency key names the write, so it is safe to repeat this call after an error.
+	r, err := c.SubmitOnce(ctx, "invoice-481", []byte("transfer north/anna south/bert 100"))
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Printf("%s, as part of batch %d\n", r.Value, r.N)
+	fmt.Printf("%s\n", r.Value)
+
+	r, err = c.Read(ctx, []byte("balance north/anna"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("%s\n", r.Value)
 }
 
-// This example shows how to handle each kind of error that Submit can return.
+// A write without an idempotency key cannot simply be repeated, so its caller must tell these errors apart.
 func ExampleSession_Submit() {
 	c, err := pbftclient.New(pbftclient.Options{
 		Replicas: []string{"a.example:30000", "b.example:30000", "c.example:30000", "d.example:30000"},

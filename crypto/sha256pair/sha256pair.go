@@ -1,5 +1,5 @@
-// Package sha256pair hashes several messages in parallel: two at a time with the SHA instructions of amd64 or,
-// where those are missing, eight at a time with AVX-512.
+// Package sha256pair is an implementation detail that hashes several messages in parallel: two at a time with the SHA
+// instructions of amd64 or, where those are missing, eight at a time with AVX-512.
 //
 // Each round of SHA-256 depends on the previous one. A processor's SHA instructions take four cycles for two rounds,
 // but could start two independent rounds after only two cycles, so a single message leaves the unit idle half of the

@@ -1,4 +1,4 @@
-// Package backup reads and writes backup files. It is an implementation detail, not a supported API.
+// Package backup is an implementation detail that reads and writes backup files.
 //
 // A backup holds the state at a checkpoint, the signatures of the quorum that certified it, and proofs of how the
 // cluster's keys had changed up to that point. It may also hold the history. backup-format.md describes the format.

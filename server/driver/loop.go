@@ -1,6 +1,7 @@
-// Package driver runs the consensus core and the execution engine of one replica, step by step. It decides in which
-// order effects are performed and what has to wait for what. It has no goroutines, clocks, disks or sockets of its
-// own. Package replica provides real ones and the simulator provides simulated ones, so both follow the same rules.
+// Package driver is an implementation detail that runs the consensus core and the execution engine of one replica, step
+// by step. It decides in which order effects are performed and what has to wait for what. It has no goroutines, clocks,
+// disks or sockets of its own. Package replica provides real ones and the simulator provides simulated ones, so both
+// follow the same rules.
 //
 // The package has two halves, which a real replica runs on separate goroutines:
 //

@@ -1,6 +1,7 @@
-// Package gateway implements a replica's public port. It serves gRPC, JSON over HTTP/1.1, health checks and reflection
-// on one listener, and it sends webhooks, which are POSTs to the reply URLs that requests name. [Server] describes the
-// goroutines, locks and invariants, and [Backend] is what it needs from the replica.
+// Package gateway is an implementation detail that provides a replica's public port. It serves gRPC, JSON over
+// HTTP/1.1, health checks and reflection on one listener, and it sends webhooks, which are POSTs to the reply URLs that
+// requests name. [Server] describes the goroutines, locks and invariants, and [Backend] is what it needs from the
+// replica.
 //
 // A service method or a session stream validates a request and encodes its group once, and Backend.Submit passes the
 // group to the core. Outcomes come back through DeliverBlock for session streams, through DeliverReply for callers that

@@ -1,5 +1,6 @@
-// Package logqueue makes logging asynchronous. A write to a log can block, for example on a pipe that nobody
-// reads, a stopped terminal or a hung disk, and a replica's event loop must not be held up by that.
+// Package logqueue is an implementation detail that makes logging asynchronous. A write to a log can block, for example
+// on a pipe that nobody reads, a stopped terminal or a hung disk, and a replica's event loop must not be held up by
+// that.
 //
 // This package is an implementation detail of the replica, not a supported API.
 package logqueue

@@ -1,6 +1,6 @@
-// Package sim simulates whole clusters deterministically. It runs the production consensus core, event loop,
-// execution engine and storage for 4 to 10 replicas and several clients, on networks, disks and clocks that
-// fail. Each run takes place in one goroutine and depends only on its seed, so every failure can be
+// Package sim is an implementation detail that simulates whole clusters deterministically. It runs the production
+// consensus core, event loop, execution engine and storage for 4 to 10 replicas and several clients, on networks, disks
+// and clocks that fail. Each run takes place in one goroutine and depends only on its seed, so every failure can be
 // reproduced.
 //
 // This package is an implementation detail of the tests, not a supported API.

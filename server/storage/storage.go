@@ -1,4 +1,4 @@
-// Package storage manages the data directory of a replica, which contains:
+// Package storage is an implementation detail that manages the data directory of a replica, which contains:
 //
 //	replica.yaml  the replica and cluster that the directory belongs to (marker.go)
 //	nodes.yaml    the replicas' addresses as of the last start (nodes.go)

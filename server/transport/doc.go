@@ -1,4 +1,4 @@
-// Package transport connects a replica to its peers.
+// Package transport is an implementation detail that connects a replica to its peers.
 //
 // Of each pair of replicas, the one with the larger index dials the other and opens two streams on one connection.
 // Connect carries votes and other small messages. Bulk carries bodies, state and large proposals, so that they do not

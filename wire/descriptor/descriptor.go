@@ -1,5 +1,6 @@
-// Package descriptor provides the API's protobuf descriptors together with their comments, which the generated Go code
-// lacks. They are served through gRPC reflection, so that "grpcurl describe" shows the comments.
+// Package descriptor is an implementation detail that provides the API's protobuf descriptors together with their
+// comments, which the generated Go code lacks. They are served through gRPC reflection, so that "grpcurl describe"
+// shows the comments.
 //
 // This package is an implementation detail, not a supported API.
 package descriptor

@@ -1,5 +1,6 @@
-// Package oneport serves gRPC and HTTP/1.1 on one listener, in plaintext or with TLS. It classifies each connection by
-// its first bytes. This lets gRPC use its own transport, which takes a third of the CPU time of gRPC over net/http.
+// Package oneport is an implementation detail that serves gRPC and HTTP/1.1 on one listener, in plaintext or with TLS.
+// It classifies each connection by its first bytes. This lets gRPC use its own transport, which takes a third of the
+// CPU time of gRPC over net/http.
 //
 // This package is an implementation detail, not a supported API.
 package oneport

@@ -1,6 +1,6 @@
-// Package protobuf encodes and decodes protobuf messages without generated types. Fields and the Append
-// functions are for messages on the hot path. Any other message is described to a Coder by a single function,
-// which then serves for both encoding and decoding.
+// Package protobuf is an implementation detail that encodes and decodes protobuf messages without generated types.
+// Fields and the Append functions are for messages on the hot path. Any other message is described to a Coder by a
+// single function, which then serves for both encoding and decoding.
 //
 // This package is an implementation detail of the replicas and the Go client, not a supported API.
 package protobuf

@@ -20,7 +20,7 @@ type layer struct {
 
 // layers lists the layers from the bottom up. Test files may import anything.
 var layers = []layer{
-	{"base", 0, []string{"crypto/...", "docs", "gen/...", "wire/..."}},
+	{"base", 0, []string{".", "crypto/...", "docs", "gen/...", "wire/..."}},
 	{"protocol", 1, []string{"config", "server/message", "server/statemachine/..."}},
 	{"cluster", 2, nil},
 	{"history", 3, []string{"wire"}},

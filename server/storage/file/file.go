@@ -1,6 +1,6 @@
-// Package file defines the file system interface on which durable storage is built, and implements it for the
-// operating system. It also provides atomic file replacement, lock files and the error that reports damaged
-// data. Package crashfs implements the same interface in memory, and simulates power failures.
+// Package file is an implementation detail that defines the file system interface on which durable storage is built,
+// and implements it for the operating system. It also provides atomic file replacement, lock files and the error that
+// reports damaged data. Package crashfs implements the same interface in memory, and simulates power failures.
 //
 //	file.go     the FS and File interfaces
 //	disk.go     Disk, the operating system's FS, and its directory operations
