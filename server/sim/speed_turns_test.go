@@ -211,7 +211,9 @@ func TestL9ABusyPrimaryServesInTurn(t *testing.T) {
 		{"timers", near, with(func(p *Plan) { p.Timers = TimersPlan{Longest: 200 * millisecond} }), nil},
 		{"lost messages", near, usualFlood, func(w *world) { w.plan.Net.Loss = 0.05 }},
 		{"the name also writes large values", near, usualFlood, sendsEvery(3*oneSecond, 0, 200<<10)},
-		{"a backup on a thin link", near, usualFlood, func(w *world) { w.net.up[2].rate, w.net.down[2].rate = 5*mbit, 5*mbit }},
+		{"a backup on a thin link", near, usualFlood, func(w *world) {
+			w.net.up[2].rate, w.net.down[2].rate = 5*mbit, 5*mbit
+		}},
 		{"a dead link", near, usualFlood, func(w *world) { w.breakLink(0, 2, 100*oneSecond, false) }},
 		{"slow disks", near, usualFlood, func(w *world) { w.plan.Disk = 300 * millisecond }},
 		{"slow execution", near, with(func(*Plan) {}), func(w *world) { w.plan.Exec = 300 * millisecond }},

@@ -188,13 +188,12 @@ func (t *Table) writePages(a *account) {
 // writePage appends one page to an account's queue, and indexes its keys. It encodes the page in buffer, which it
 // returns for reuse.
 func (t *Table) writePage(a *account, keys []newEntry, buffer []byte) []byte {
-	serial := a.next
 	encoded := beginPage(buffer, t.timeUS)
 	pageCharge := 0
 	for _, e := range keys {
 		start := len(encoded)
 		encoded = e.append(encoded)
-		t.pageOf[e.id] = ownRef(serial)
+		t.pageOf[e.id] = ownRef(a.next)
 
 		// The key was charged before its result was known, and therefore for the longest record.
 		charge := chargeFor(encoded[start:])
@@ -202,7 +201,7 @@ func (t *Table) writePage(a *account, keys []newEntry, buffer []byte) []byte {
 		pageCharge += charge
 	}
 
-	t.host.ForceMark(ownPageKey(a.slot, serial), encoded)
+	t.host.ForceMark(ownPageKey(a.slot, a.next), encoded)
 	a.push(pageCharge)
 	a.next++
 	return encoded
