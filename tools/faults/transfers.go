@@ -176,8 +176,9 @@ func (c bankCopy) apply(text []byte) (bankCopy, error) {
 	return c, nil
 }
 
-// followBank starts a mirror that continues a copy. await waits until the copy has the given entries.
-func (c *trial) followBank(name string, from bankCopy) (await func(context.Context, map[string]string) error, err error) {
+// followBank starts a mirror that continues a copy. The function that it returns waits until the copy has the given
+// entries.
+func (c *trial) followBank(name string, from bankCopy) (func(context.Context, map[string]string) error, error) {
 	out, err := os.Create(c.Path(name + ".jsonl"))
 	if err != nil {
 		return nil, err
@@ -224,7 +225,7 @@ func (c *trial) openBank(ctx context.Context, send sender, op operation) (bankCo
 	if err != nil {
 		return bankCopy{}, err
 	}
-	return bankCopy{}.apply([]byte(p.Stdout.String()))
+	return bankCopy{}.apply(p.Stdout.Bytes())
 }
 
 // run has transfers and reads go through each sender, for as long as inject runs.
