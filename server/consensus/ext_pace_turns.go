@@ -89,7 +89,7 @@ func (r *Replica) reviewTurns() bool {
 		case g.dueBatch == 0:
 			g.dueBatch = r.lastCommitted // On a thin link, the batch that has the group may still be on its way here.
 		case r.lastExec < g.dueBatch:
-		case g.offeredSince(servedAt):
+		case r.wasOfferedSince(g, servedAt):
 			return true
 		default:
 			r.offer(g)
@@ -110,11 +110,12 @@ func (r *Replica) isOwedATurn(g *group) bool {
 	return len(g.view.Raw) <= smallBytes && !mayBeInDebt && !mayBeResting && !rejoins
 }
 
-// offeredSince reports whether the primary has been offered g since the given time, by way of more than one replica. An
-// earlier offer may have been refused for lack of room, because the owner had other groups pending.
-func (g *group) offeredSince(at uint64) bool {
+// wasOfferedSince reports whether the primary has been offered g since the given time, by way of more than one replica.
+// An earlier offer may have been refused for lack of room, because the owner had other groups pending.
+func (r *Replica) wasOfferedSince(g *group, at uint64) bool {
 	if g.from >= 0 {
-		return max(g.timedSince, g.offeredAt) > at
+		relayedAt := g.relayedAt - min(g.relayedAt, r.timers.paused)
+		return max(relayedAt, g.offeredAt) > at
 	}
 	return g.offeredAt > at && g.broadcastAt != 0
 }

@@ -99,6 +99,19 @@ func TestSection3_3_AFreezeIsNotMistakenForClockSkew(t *testing.T) {
 	l.want(l.hear(0, &message.PrePrepare{Batch: old}), "clock skew")
 }
 
+// A replica that has restarted, or was cut off, is sent the proposals that it has missed.
+func TestSection3_3_AResentProposalIsNotMistakenForClockSkew(t *testing.T) {
+	l := newLab(t, 4, 3, roomy)
+	missed, old := l.batch(1, "a", 1), l.batch(2, "a", 2)
+	l.c.wallUS += 60e6
+	l.ticksInTouch(l.timeout() + 1)
+	l.do(Input{Kind: InConnected, From: 0})
+	l.wantNone(l.hear(0, &message.PrePrepare{Batch: missed}), "clock skew")
+
+	l.peers[0].linkedAt -= l.timeout() + 1
+	l.want(l.hear(0, &message.PrePrepare{Batch: old}), "clock skew")
+}
+
 func TestSection9_1_TheCheaperWayIsChosenEarly(t *testing.T) {
 	const gap, size = 1024, 30 << 10
 	for stateSize, wantState := range map[int]bool{10 << 20: true, 100 << 20: false} {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // An endless stream of clients sends one small request each, so that more than a batch of them is always waiting.
@@ -103,6 +104,31 @@ func TestSection8_3_NobodyGetsASecondTurnBeforeASmallGroup(t *testing.T) {
 		}
 		if waited == 0 {
 			t.Errorf("seed %d: the victim never had to wait", seed)
+		}
+	}
+}
+
+// The primary may have had no room for a group while its owner was being served.
+func TestSection8_3_AWitnessOffersAGroupAgainAfterItsOwnersTurn(t *testing.T) {
+	l := newLab(t, 4, 2, roomy)
+	l.run(1, 1)
+	l.ticksInTouch(10)
+	l.want(l.hear(1, &message.Relay{Group: sizedGroup("victim", 1, 10), Watch: true}), "send 0: relay victim")
+	g := l.pend.oldest()
+
+	l.ticks(1)
+	g.client.owner.turns.servedAt = l.serviceTime()
+	l.ticks(1)
+	l.startTiming(g)
+
+	for round, wantAccusation := range []bool{false, true} {
+		l.pace.laps.since = l.serviceTime() + l.timeout()
+		g.dueBatch = 1
+
+		var accuses bool
+		lines := l.act(func(r *Replica) { accuses = r.reviewTurns() })
+		if accuses != wantAccusation {
+			t.Fatalf("passed over %d times: accuses = %t, after %q", round+1, accuses, lines)
 		}
 	}
 }

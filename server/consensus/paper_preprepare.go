@@ -117,8 +117,11 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 		s := r.slot(n)
 
 		// The age of a proposal says nothing about clocks if the others' votes have overtaken it in transit, or if it has
-		// waited while this replica was frozen.
-		delayed := s.missingBody == m.Batch.Digest || s.committed || r.tick < r.pace.thawsUntil
+		// waited for this replica to resume or to reconnect.
+		overtaken := s.missingBody == m.Batch.Digest || s.committed
+		linkedAt := r.peers[from].linkedAt
+		isNewLink := linkedAt != 0 && r.tick < linkedAt+r.timeout()
+		delayed := overtaken || isNewLink || r.tick < r.pace.thawsUntil
 		if why == ClockSkew && (!delayed || rules.ClockOf(m.Batch.Header.WallUS) > r.wallUS) {
 			r.event(Event{Kind: EvClockSkew, Replica: from, N: n})
 		}

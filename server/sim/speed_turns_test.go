@@ -160,6 +160,25 @@ func sendsEvery(interval int64, replica, size int) func(*world) {
 	}
 }
 
+// burstsEvery has client 0 send many small groups at intervals, under another id, and through every backup.
+func burstsEvery(interval int64, count int) func(*world) {
+	return func(w *world) {
+		c, number := w.clients[0], uint64(0)
+		w.every(w.now, interval, func() {
+			for range count {
+				number++
+				c.sendGroup(1+int(number%3), c.signed(c.name+"/other", 1, number, 100), consensus.Source{})
+			}
+		})
+	}
+}
+
+// slowPrimary makes the primary execute far more slowly than the backups.
+func slowPrimary(w *world) {
+	w.plan.Exec = 4 * millisecond
+	w.hosts[0].slowdown = 30
+}
+
 // A backup accuses the primary throughout, so a single mistaken one would depose it.
 func wantPrimaryKept(t *testing.T, s setting, plan func(*Plan), begin func(*world), length int64) {
 	w := s.world(3, plan)
@@ -208,6 +227,10 @@ func TestL9ABusyPrimaryServesInTurn(t *testing.T) {
 		{"many names", near, flooding(24, 64<<10, 2, 20*mbit), nil},
 		{"a full window", near, with(func(p *Plan) { p.Interval, p.Window, p.Pipeline = 4, 8, 4 }), nil},
 		{"no room for more requests", near, with(func(p *Plan) { p.MaxPending = 16 }), sendsEvery(50*millisecond, 1, 100)},
+		{"no room for a burst", near, with(func(p *Plan) {
+			p.MaxPending = 128
+			p.Clients[0].Pause = 20 * oneSecond
+		}), burstsEvery(4*oneSecond, 80)},
 		{"timers", near, with(func(p *Plan) { p.Timers = TimersPlan{Longest: 200 * millisecond} }), nil},
 		{"lost messages", near, usualFlood, func(w *world) { w.plan.Net.Loss = 0.05 }},
 		{"the name also writes large values", near, usualFlood, sendsEvery(3*oneSecond, 0, 200<<10)},
@@ -217,6 +240,13 @@ func TestL9ABusyPrimaryServesInTurn(t *testing.T) {
 		{"a dead link", near, usualFlood, func(w *world) { w.breakLink(0, 2, 100*oneSecond, false) }},
 		{"slow disks", near, usualFlood, func(w *world) { w.plan.Disk = 300 * millisecond }},
 		{"slow execution", near, with(func(*Plan) {}), func(w *world) { w.plan.Exec = 300 * millisecond }},
+		{"the primary executes slowly", near, func(p *Plan) {
+			flooding(6, 2<<10, 16, 20*mbit)(p)
+			p.Clients[0].Pause = 20 * oneSecond
+		}, func(w *world) {
+			slowPrimary(w)
+			burstsEvery(2*oneSecond, 80)(w)
+		}},
 		{"starved event loops", near, with(func(*Plan) {}), func(w *world) { w.plan.LoopDelay = 100 * millisecond }},
 		{"the primary pauses", near, usualFlood, func(w *world) {
 			w.every(w.now, 3*oneSecond, func() { w.pauseFor(0, 600*millisecond) })
