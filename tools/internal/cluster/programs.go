@@ -30,8 +30,8 @@ var recipes = map[string][]string{
 	"etcd-liar": {"tools/etcd", "-tags", "liar,pebblegozstd", "./internal/liar"},
 }
 
-// fixtures lists the programs that exist only for the tools, and are built if a directory with programs lacks them. Except
-// for the forger, their sources are always the current ones, whichever release they are built with.
+// fixtures lists the programs that exist only for the tools, and are built if a directory with programs lacks them.
+// Except for the forger, their sources are always the current ones, whichever release they are built with.
 var fixtures = []string{"forger", "loader", "loader-python", "loader-typescript", "till"}
 
 // formerNames holds the other names that prebuilt programs may have.
