@@ -15,7 +15,7 @@ await test("a failed get of a program is not a stored value", () => {
 });
 
 await test("a cluster without the JSON form is named as the cause", async () => {
-  const answer = { text: "ERROR unknown command: put K V, get K, delete K, cas K OLD NEW" } as Answer;
-  const read = () => Promise.resolve(answer);
+  const text = "ERROR unknown command: put K V, get K, delete K, cas K OLD NEW";
+  const read = (op: Uint8Array) => Promise.resolve({ op, text } as unknown as Answer);
   await assert.rejects(getValue(read, "a b"), { name: "ConfigError", message: /rules_version 6/ });
 });
