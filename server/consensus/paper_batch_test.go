@@ -108,27 +108,48 @@ func TestSection8_3_NobodyGetsASecondTurnBeforeASmallGroup(t *testing.T) {
 	}
 }
 
-// The primary may have had no room for a group while its owner was being served.
-func TestSection8_3_AWitnessOffersAGroupAgainAfterItsOwnersTurn(t *testing.T) {
+// newWitness returns a backup that watches a small group at the request of another.
+func newWitness(t *testing.T) (*lab, *group) {
 	l := newLab(t, 4, 2, roomy)
 	l.run(1, 1)
 	l.ticksInTouch(10)
 	l.want(l.hear(1, &message.Relay{Group: sizedGroup("victim", 1, 10), Watch: true}), "send 0: relay victim")
-	g := l.pend.oldest()
+	return l, l.pend.oldest()
+}
 
+// passOver shows the backup that others have had two turns while g waited, and reports whether it accuses the primary.
+func (l *lab) passOver(g *group) (accuses bool) {
+	l.pace.laps.since = l.serviceTime() + l.timeout()
+	g.dueBatch = 1
+	l.act(func(r *Replica) { accuses = r.reviewTurns() })
+	return accuses
+}
+
+// The primary may have had no room for a group while its owner was being served.
+func TestSection8_3_AWitnessOffersAGroupAgainAfterItsOwnersTurn(t *testing.T) {
+	l, g := newWitness(t)
 	l.ticks(1)
-	g.client.owner.turns.servedAt = l.serviceTime()
+	l.noteTurn(g.client.owner, l.peek(1), 10, true)
 	l.ticks(1)
 	l.startTiming(g)
 
-	for round, wantAccusation := range []bool{false, true} {
-		l.pace.laps.since = l.serviceTime() + l.timeout()
-		g.dueBatch = 1
+	if l.passOver(g) {
+		t.Error("the witness accuses the primary without offering the group again")
+	}
+	if !l.passOver(g) {
+		t.Error("the witness does not accuse a primary that has ignored its offer")
+	}
+}
 
-		var accuses bool
-		lines := l.act(func(r *Replica) { accuses = r.reviewTurns() })
-		if accuses != wantAccusation {
-			t.Fatalf("passed over %d times: accuses = %t, after %q", round+1, accuses, lines)
+// A correct primary makes an owner sit out rounds after a large group.
+func TestSection8_3_AnOwnerInDebtIsNotOwedATurn(t *testing.T) {
+	l, g := newWitness(t)
+	l.noteTurn(g.client.owner, l.peek(1), 100*quantum, true)
+
+	for range 3 {
+		l.ticks(1)
+		if l.passOver(g) {
+			t.Fatal("the witness accuses the primary on behalf of an owner in debt")
 		}
 	}
 }

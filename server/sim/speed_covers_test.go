@@ -33,6 +33,7 @@ func TestL12ARepeatedRefusedGroupIsNoExcuse(t *testing.T) {
 		s := setting{4, nearby, ModeUnary}
 		w := s.world(0, withSecondClient)
 		w.clients[1].plan.Pause = oneSecond
+		w.silenceTurns(liesAt - oneSecond)
 		w.at(liesAt, func() { holdsFor(6000, 6000)(w, s) })
 		for id := range groups {
 			refused := w.clients[1].beyondQuota(id, 128, 64)

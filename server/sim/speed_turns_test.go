@@ -12,6 +12,15 @@ import (
 // These tests concern the check of a busy primary's turns (flow-control.md section 8.3). Client 0 makes small writes,
 // and the others flood the cluster. Run the tests with -v to see the figures in performance.md.
 
+// silenceTurns has client 0 make one large write at the given time. For the next 8 s, the check of the turns cannot
+// then hide a fault in the rest of the pace check.
+func (w *world) silenceTurns(at int64) {
+	w.at(at, func() {
+		c := w.clients[0]
+		c.sendGroup(0, c.signed(c.name+"/other", 1, 1, 5<<10), consensus.Source{})
+	})
+}
+
 // flooding adds clients that each keep a window of writes of the given size outstanding, on links of the given rate.
 func flooding(clients, size, window int, rate int64) func(*Plan) {
 	return func(p *Plan) {
@@ -101,7 +110,7 @@ func TestL12ALiarCannotHideItsVictimBehindALargeRequest(t *testing.T) {
 	}, 3*oneSecond)
 
 	if w.live.highestView() != 1 || longest > 2500*millisecond {
-		t.Errorf("L12: the view is %d, want 1 after at most 2.5 s", w.live.highestView())
+		t.Errorf("L12 at %s: the view is %d, want 1 after at most 2.5 s", us(w.now), w.live.highestView())
 	}
 }
 
@@ -190,7 +199,7 @@ func wantPrimaryKept(t *testing.T, s setting, plan func(*Plan), begin func(*worl
 	longest := w.longestWait(0, 0)
 	w.runUntil(t, length)
 	if w.live.highestView() > 0 || w.clients[0].answered == 0 {
-		t.Errorf("L9: a correct primary was deposed %s, or has answered nothing", w.causes())
+		t.Errorf("L9 at %s: a correct primary was deposed %s, or has answered nothing", us(w.now), w.causes())
 	}
 	t.Logf("longest %s", us(*longest))
 }
@@ -198,9 +207,9 @@ func wantPrimaryKept(t *testing.T, s setting, plan func(*Plan), begin func(*worl
 // A correct primary makes an owner sit out rounds after a large group.
 func TestL9AnOwnerInDebtIsNotPassedOver(t *testing.T) {
 	t.Parallel()
-	wantPrimaryKept(t, setting{4, nearby, ModeUnary}, flooding(2, 2<<10, 64, 10*mbit), func(w *world) {
+	wantPrimaryKept(t, setting{4, nearby, ModeUnary}, flooding(12, 2<<10, 16, 5*mbit), func(w *world) {
 		c := w.clients[0]
-		c.sendGroup(0, c.signed(c.name+"/other", 1, 1, 500<<10), consensus.Source{})
+		c.sendGroup(0, c.signed(c.name+"/other", 1, 1, 60<<10), consensus.Source{})
 	}, 7*oneSecond)
 }
 

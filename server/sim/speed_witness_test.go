@@ -217,6 +217,7 @@ func TestL12RepeatedRequestsAreNoExcuse(t *testing.T) {
 	s := setting{4, nearby, ModeUnary}
 	w := s.world(0, func(p *Plan) { p.Clients = append(p.Clients, manual) })
 	h, other := w.hosts[0], w.clients[1]
+	w.silenceTurns(oneSecond / 4)
 	w.at(oneSecond, func() {
 		holdsFor(7500, 7500)(w, s)
 		check := h.loop.Filter
