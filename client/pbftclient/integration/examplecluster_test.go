@@ -24,7 +24,8 @@ func runExampleCluster() (stop func()) {
 	admin := must(pbftclient.NewKey(filepath.Join(dir, "admin.pem"), "admin"))
 	files, lines := replicatest.MakeKeys(t, 4)
 	cluster := replicatest.StartWith(t, t.TempDir(), files, lines,
-		"state_machine: kv\nckpt_interval: 8\nmax_clients: 10000\nclient_auth: signature\nadmins: ["+admin+"]\n")
+		"state_machine: kv\nrules_version: 8\nckpt_interval: 8\nmax_clients: 10000\n"+
+			"client_auth: signature\nadmins: ["+admin+"]\n")
 	err := errors.Join(os.WriteFile(filepath.Join(dir, "pbft.yaml"), must(cluster.Config.YAML()), 0o600), os.Chdir(dir))
 	if err != nil {
 		log.Fatal(err)
