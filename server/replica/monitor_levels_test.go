@@ -149,11 +149,15 @@ func TestAPrimaryCannotHideAStallByHandingOver(t *testing.T) {
 func TestAWrongClockIsAWarning(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
+
+		// An old proposal proves nothing on a new link, or if the others' votes have overtaken it.
+		time.Sleep(2 * l.file.ViewChangeTimeout)
 		l.pass(func(to int, in *consensus.Input) bool {
-			if m, ok := in.Msg.(*message.PrePrepare); ok && to == 3 {
+			m, isProposal := in.Msg.(*message.PrePrepare)
+			if isProposal && to == 3 {
 				m.Batch.Header.WallUS -= time.Hour.Microseconds()
 			}
-			return true
+			return to != 3 || in.Msg == nil || isProposal
 		})
 		l.wantAnswer("put a 2")
 		l.wantWarning("clock skew to 0")
