@@ -74,7 +74,9 @@ func (l *targetLoad) run() (*figures, error) {
 type usage struct {
 	elapsed time.Duration
 	total   time.Duration // total is the CPU time of the system's processes and the load generator.
+	nodes   time.Duration // nodes is the CPU time of all replicas, or of all nodes of the other system.
 	primary time.Duration // primary is the CPU time of the primary, or of etcd's leader.
+	proxy   time.Duration // proxy is the CPU time of the proxy, if there is one.
 }
 
 // drive runs the workers through the warm-up and the load, and returns the usage of the latter.
@@ -113,7 +115,9 @@ func (t *target) usageDuring(f func() error) (usage, error) {
 	return usage{
 		elapsed: time.Since(since),
 		total:   after.total - before.total,
+		nodes:   after.nodes - before.nodes,
 		primary: after.primary - before.primary,
+		proxy:   after.proxy - before.proxy,
 	}, err
 }
 
@@ -126,7 +130,13 @@ func (t *target) cpuTime() (usage, error) {
 	for i, pid := range t.Processes {
 		used, _, err := cluster.Usage(pid)
 		errs = errors.Join(errs, err)
+
 		sum.total += used
+		if pid == t.Proxy {
+			sum.proxy = used
+		} else {
+			sum.nodes += used
+		}
 		if i == t.Primary {
 			sum.primary = used
 		}
@@ -198,7 +208,9 @@ func summarize(workers []*worker, used usage) *figures {
 	f.Latency.P50 = quantile(all, 0.5)
 	f.Latency.P99 = quantile(all, 0.99)
 	f.CPU.Total = microseconds(used.total) / float64(len(all))
+	f.CPU.Replicas = microseconds(used.nodes) / float64(len(all))
 	f.CPU.Primary = microseconds(used.primary) / float64(len(all))
+	f.CPU.Proxy = microseconds(used.proxy) / float64(len(all))
 	return f
 }
 

@@ -15,12 +15,13 @@ func TestSummarizeAddsUpAllWorkers(t *testing.T) {
 		w := []*worker{a, b}[i%2]
 		w.latencies = append(w.latencies, time.Duration(100-i)*time.Microsecond)
 	}
-	f := summarize([]*worker{a, b}, usage{elapsed: 2 * time.Second, total: 5 * time.Millisecond, primary: 2e6})
+	used := usage{elapsed: 2 * time.Second, total: 5 * time.Millisecond, nodes: 3e6, primary: 2e6, proxy: 1e6}
+	f := summarize([]*worker{a, b}, used)
 	if f.Requests != 100 || f.Throughput != 50 || f.Latency.P50 != 50 || f.Latency.P99 != 99 || f.CPU.Total != 50 {
 		t.Errorf("got the figures %+v, want 100 requests at 50/s, latencies of 50 and 99 µs, and 50 µs of CPU", f)
 	}
-	if f.CPU.Primary != 20 {
-		t.Errorf("the primary took %v µs per request, want 20", f.CPU.Primary)
+	if f.CPU.Replicas != 30 || f.CPU.Primary != 20 || f.CPU.Proxy != 10 {
+		t.Errorf("got %+v µs per request, want 30 in the nodes, 20 in the primary and 10 in the proxy", f.CPU)
 	}
 	if f.Errors != 4 || f.ErrorTexts["x"] != 3 {
 		t.Errorf("got %d errors (%v), want 4, of which 3 have the text x", f.Errors, f.ErrorTexts)

@@ -38,7 +38,8 @@
 //
 // Other work on the machine can affect a single measurement more than the difference between the two systems does. The
 // systems therefore take turns, and the table shows medians over all rounds, and ratios that are computed within each
-// round. It also shows the CPU time per request, summed over all of a system's processes and its load generator.
+// round. It also shows the CPU time per request, summed over all of a system's processes and its load generator, and
+// the parts of it that the proxy, the nodes and the primary take.
 //
 // The data is kept in a temporary directory; set TMPDIR to move it to another disk. To leave some CPUs free for other
 // work, run: taskset -c 0-3 go -C tools/compare run .

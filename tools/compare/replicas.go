@@ -43,6 +43,8 @@ func startProxied(ctx context.Context, c *cluster.Cluster) (system, error) {
 	if err := t.start(c, "proxy", c.AsClient("serve", "--etcd", t.Endpoint)); err != nil {
 		return nil, err
 	}
+	t.Proxy = t.Processes[replicas]
+
 	return t, c.Await(ctx, func() error {
 		if log := c.Procs[replicas].Log(); !strings.Contains(log, "Serving etcd's API") {
 			return fmt.Errorf("the proxy does not serve yet: %s", cluster.Tail(log))

@@ -29,7 +29,9 @@ type medians struct {
 	P50        float64 `json:"p50_us"`
 	P99        float64 `json:"p99_us"`
 	CPU        float64 `json:"cpu_us_per_request"`
+	Nodes      float64 `json:"nodes_cpu_us_per_request"`
 	Primary    float64 `json:"primary_cpu_us_per_request"`
+	Proxy      float64 `json:"proxy_cpu_us_per_request,omitempty"`
 }
 
 func mediansOf(rounds []*figures) medians {
@@ -44,7 +46,9 @@ func mediansOf(rounds []*figures) medians {
 		Throughput: of(throughput), P50: of(p50),
 		P99:     of(func(f *figures) float64 { return f.Latency.P99 }),
 		CPU:     of(func(f *figures) float64 { return f.CPU.Total }),
+		Nodes:   of(func(f *figures) float64 { return f.CPU.Replicas }),
 		Primary: of(func(f *figures) float64 { return f.CPU.Primary }),
+		Proxy:   of(func(f *figures) float64 { return f.CPU.Proxy }),
 	}
 }
 

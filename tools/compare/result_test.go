@@ -20,6 +20,7 @@ func measured(name string, rounds ...[2]float64) *result {
 		for system, v := range round {
 			f := &figures{Requests: uint64(v), Throughput: v}
 			f.Latency.P50, f.Latency.P99, f.CPU.Total, f.CPU.Primary = 1e6/v, 2e6/v, 3e6/v, 1.2e6/v
+			f.CPU.Replicas = 2.4e6 / v
 			r.Rounds[system] = append(r.Rounds[system], f)
 		}
 	}
@@ -45,15 +46,21 @@ func results() []*result {
 }
 
 func TestTable(t *testing.T) {
-	got := string(table(&options{rounds: 2, duration: time.Second}, results()))
-	_, got, _ = strings.Cut(got, "\n\n")
-	want := `IN FLIGHT                  SYSTEM  REQUESTS/S  P50   P99   CPU     PRIMARY  RATIO OF REQUESTS/S  RATIO OF P50
-1 put                      pbft    500         2.00  4.00  6000.0  2400.0   0.62 (0.62-0.62)     1.60 (1.60-1.60)
-                           etcd    800         1.25  2.50  3750.0  1500.0
-200 puts, 200 connections  pbft    5000        0.21  0.42  625.0   250.0    1.40 (0.80-2.00)     0.88 (0.50-1.25)
-                           etcd    4000        0.27  0.53  800.0   320.0
+	all := results()
+	all[1].Name = "200 puts"
+	all[1].Rounds[0][0].CPU.Proxy = 50
+	all[1].Rounds[0][1].CPU.Proxy = 70
 
-200 puts, 200 connections, etcd, round 2: 3 requests failed: map[too many requests:3]
+	got := string(table(&options{rounds: 2, duration: time.Second}, all))
+	got = got[strings.Index(got, "\nIN FLIGHT"):]
+	want := `
+IN FLIGHT  SYSTEM  REQUESTS/S  P50   P99   CPU     PROXY  NODES   PRIMARY  RATIO OF REQUESTS/S  RATIO OF P50
+1 put      pbft    500         2.00  4.00  6000.0  -      4800.0  2400.0   0.62 (0.62-0.62)     1.60 (1.60-1.60)
+           etcd    800         1.25  2.50  3750.0  -      3000.0  1500.0
+200 puts   pbft    5000        0.21  0.42  625.0   60.0   500.0   250.0    1.40 (0.80-2.00)     0.88 (0.50-1.25)
+           etcd    4000        0.27  0.53  800.0   -      640.0   320.0
+
+200 puts, etcd, round 2: 3 requests failed: map[too many requests:3]
 `
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)

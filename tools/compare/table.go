@@ -37,19 +37,26 @@ func table(o *options, results []*result) []byte {
 		}
 	}
 	fmt.Fprint(&b, "Latencies are in ms. CPU is the time of all processes, in µs per request.\n"+
-		"PRIMARY is the part of it that the primary or leader takes, which predicts the limit on separate hosts.\n"+
+		"PROXY and NODES are the parts of it that the proxy and all nodes take; the rest is the load generator's.\n"+
+		"PRIMARY is the part of NODES that the primary or leader takes, which predicts the limit on separate hosts.\n"+
 		"Each ratio divides pbft by the other system within a round, and shows the median (lowest-highest).\n\n")
 	var rows bytes.Buffer
 	w := tabwriter.NewWriter(&rows, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "IN FLIGHT\tSYSTEM\tREQUESTS/S\tP50\tP99\tCPU\tPRIMARY\tRATIO OF REQUESTS/S\tRATIO OF P50")
+	fmt.Fprintln(w, "IN FLIGHT\tSYSTEM\tREQUESTS/S\tP50\tP99\tCPU\tPROXY\tNODES\tPRIMARY\t"+
+		"RATIO OF REQUESTS/S\tRATIO OF P50")
 	var remarks []string
 	for _, r := range results {
 		ratios := fmt.Sprintf("\t%v\t%v", r.ratio(throughput), r.ratio(p50))
 		name := r.Name
 		for i, system := range r.names() {
 			m := mediansOf(r.Rounds[i])
-			fmt.Fprintf(w, "%s\t%s\t%.0f\t%.2f\t%.2f\t%.1f\t%.1f%s\n",
-				name, system, m.Throughput, m.P50/1000, m.P99/1000, m.CPU, m.Primary, ratios)
+			proxy := "-"
+			if m.Proxy > 0 {
+				proxy = fmt.Sprintf("%.1f", m.Proxy)
+			}
+
+			fmt.Fprintf(w, "%s\t%s\t%.0f\t%.2f\t%.2f\t%.1f\t%s\t%.1f\t%.1f%s\n",
+				name, system, m.Throughput, m.P50/1000, m.P99/1000, m.CPU, proxy, m.Nodes, m.Primary, ratios)
 			name = ""
 			ratios = "\t\t" // Empty cells keep the columns aligned.
 			remarks = append(remarks, failures(r, i)...)

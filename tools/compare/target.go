@@ -35,6 +35,7 @@ type target struct {
 	Certificate string // Certificate names the file for TLS, and is empty without TLS.
 	Processes   []int  // Processes holds the IDs of the system's processes, for measuring their CPU time.
 	Primary     int    // Primary is the index in Processes of the primary, or of etcd's leader.
+	Proxy       int    // Proxy is the ID of the process that is a proxy rather than a node, or zero if there is none.
 }
 
 // fill stores a value under every key.

@@ -25,6 +25,7 @@ type Report struct {
 		Total    float64 `json:"total"` // Total covers all processes, including the load generator.
 		Replicas float64 `json:"replicas,omitempty"`
 		Primary  float64 `json:"primary,omitempty"` // Primary is filled in by tools/compare.
+		Proxy    float64 `json:"proxy,omitempty"`   // Proxy is filled in by tools/compare.
 	} `json:"cpu_us_per_request"`
 }
 
