@@ -3,13 +3,9 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
@@ -75,33 +71,4 @@ func dialGRPC(address string, secure *tls.Config) (*grpc.ClientConn, error) {
 		security = credentials.NewTLS(secure)
 	}
 	return grpc.NewClient(address, grpc.WithTransportCredentials(security), grpc.WithNoProxy())
-}
-
-// jsonCaller returns a caller that posts what body returns to url, over HTTP/1.1.
-func (l *load) jsonCaller(url string, secure *tls.Config, body func(key, value string) any) caller {
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: l.Reconnects}}
-
-	return func(ctx context.Context, key, value string) error {
-		text, err := json.Marshal(body(key, value))
-		if err != nil {
-			return err
-		}
-		post, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(text))
-		if err != nil {
-			return err
-		}
-		post.Header.Set("Content-Type", "application/json")
-
-		response, err := client.Do(post)
-		if err != nil {
-			return err
-		}
-		defer response.Body.Close()
-
-		answer, err := io.ReadAll(response.Body)
-		if response.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s: %.200s", response.Status, answer)
-		}
-		return err
-	}
 }

@@ -7,9 +7,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"strings"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -101,30 +99,4 @@ func (t *target) watched(ctx context.Context, put caller) (caller, error) {
 			}
 		}
 	}, created.Err()
-}
-
-// dialPlainEtcd returns a caller that uses etcd's JSON gateway, or its generated stubs.
-func (l *targetLoad) dialPlainEtcd() (caller, error) {
-	secure, err := etcdTLS(l.Certificate)
-	if err != nil {
-		return nil, err
-	}
-	put := func(key, value string) *etcdserverpb.PutRequest {
-		return &etcdserverpb.PutRequest{Key: []byte(key), Value: []byte(value)}
-	}
-
-	if l.Plain == plainJSON {
-		return l.jsonCaller(l.HTTP+"/v3/kv/put", secure, func(key, value string) any { return put(key, value) }), nil
-	}
-
-	_, address, _ := strings.Cut(l.Endpoint, "://")
-	conn, err := dialGRPC(address, secure)
-	if err != nil {
-		return nil, err
-	}
-	stub := etcdserverpb.NewKVClient(conn)
-	return func(ctx context.Context, key, value string) error {
-		_, err := stub.Put(ctx, put(key, value))
-		return err
-	}, nil
 }

@@ -114,8 +114,7 @@ func (l *targetLoad) dialPlainReplica(name string) (caller, error) {
 	}
 
 	if l.Plain == plainJSON {
-		body := func(key, value string) any { return m.nextPut(key, value) }
-		return l.jsonCaller(scheme+primary.Addr()+"/v1/submit", secure, body), nil
+		return m.putWithJSON(l.dialJSON(scheme+primary.Addr(), secure)), nil
 	}
 
 	conn, err := dialGRPC(primary.Addr(), secure)
@@ -124,9 +123,26 @@ func (l *targetLoad) dialPlainReplica(name string) (caller, error) {
 	}
 	stub := pbftv1.NewClientServiceClient(conn)
 	return func(ctx context.Context, key, value string) error {
-		_, err := stub.Submit(ctx, m.nextPut(key, value))
-		return err
+		answer, err := stub.Submit(ctx, m.nextPut(key, value))
+		if err != nil {
+			return err
+		}
+		return checkPut(answer.GetStatus(), string(answer.GetResult()))
 	}, nil
+}
+
+// putWithJSON returns a caller that posts the member's puts to a replica.
+func (m *member) putWithJSON(replica *jsonClient) caller {
+	return func(ctx context.Context, key, value string) error {
+		var answer struct {
+			Status string
+			Result []byte
+		}
+		if err := replica.post(ctx, "/v1/submit", nil, m.nextPut(key, value), &answer); err != nil {
+			return err
+		}
+		return checkPut(replyStatus(answer.Status), string(answer.Result))
+	}
 }
 
 // nextPut returns a request with the next number. If the member has a key, it signs as docs/signing.md describes.
