@@ -5,12 +5,35 @@ package main
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 )
 
 // A call can succeed although its operation has failed, and a failure is often cheaper than the real work. These checks
 // keep such answers out of the figures.
+
+var errNoValue = errors.New("a key that was stored earlier has no value")
+
+// checkValue returns an error unless a read has returned a value of the kind that the loads store. kv reports a failure
+// in place of the value, as NOT_FOUND or as a sentence.
+func checkValue(value string) error {
+	if len(value) != valueBytes || strings.Contains(value, " ") {
+		return fmt.Errorf("a read returned %.200q, want a value of %d letters", value, valueBytes)
+	}
+	return nil
+}
+
+// checkFresh returns an error unless a put was executed for the first time, under the idempotency key that was sent.
+func checkFresh(sent, honoured string, repeated bool) error {
+	switch {
+	case honoured != sent:
+		return errors.New("the answer to a put does not name its idempotency key")
+	case repeated:
+		return errors.New("a put with a new idempotency key was answered as a repeat")
+	}
+	return nil
+}
 
 // checkPut returns an error unless the replicas have executed a put, and kv has accepted it.
 func checkPut(status pbftv1.ReplyStatus, result string) error {

@@ -17,6 +17,27 @@ import (
 // A caller makes one request of a load over its connection, and waits for the answer. A read ignores the value.
 type caller func(ctx context.Context, key, value string) error
 
+// An entrance is one connection to a system that is used without its client library.
+type entrance interface {
+	put(ctx context.Context, key, value string) error
+	get(ctx context.Context, key string) (value string, err error)
+}
+
+// callerOf returns a caller that makes the load's kind of request at an entrance.
+func (l *load) callerOf(e entrance) caller {
+	if !l.Reads {
+		return e.put
+	}
+
+	return func(ctx context.Context, key, _ string) error {
+		value, err := e.get(ctx, key)
+		if err != nil {
+			return err
+		}
+		return checkValue(value)
+	}
+}
+
 // dial returns a caller for each of the load's connections. They stay open until the load generator exits.
 func (l *targetLoad) dial(ctx context.Context) (callers []caller, err error) {
 	var validator *cometClient
@@ -29,6 +50,8 @@ func (l *targetLoad) dial(ctx context.Context) (callers []caller, err error) {
 	callers = make([]caller, l.Connections)
 	for i := range callers {
 		switch {
+		case l.Served && l.Proxy != 0:
+			callers[i], err = l.dialProxy()
 		case l.Dir != "" && l.Plain != "":
 			callers[i], err = l.dialPlainReplica(callerName(i))
 		case l.Dir != "":

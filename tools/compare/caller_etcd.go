@@ -25,7 +25,7 @@ func (l *targetLoad) dialEtcd(ctx context.Context) (caller, error) {
 	get := func(ctx context.Context, key, _ string) error {
 		r, err := client.Get(ctx, key) // Reads are linearizable by default.
 		if err == nil && len(r.Kvs) == 0 {
-			return errors.New("a key that was stored earlier has no value")
+			return errNoValue
 		}
 		return err
 	}

@@ -16,7 +16,7 @@ func (l *targetLoad) dialPlainEtcd() (caller, error) {
 		return nil, err
 	}
 	if l.Plain == plainJSON {
-		return etcdJSON{client: l.dialJSON(l.HTTP, secure)}.put, nil
+		return l.callerOf(etcdJSON{client: l.dialJSON(l.HTTP, secure)}), nil
 	}
 
 	_, address, _ := strings.Cut(l.Endpoint, "://")
@@ -24,7 +24,7 @@ func (l *targetLoad) dialPlainEtcd() (caller, error) {
 	if err != nil {
 		return nil, err
 	}
-	return etcdGRPC{stub: etcdserverpb.NewKVClient(conn)}.put, nil
+	return l.callerOf(etcdGRPC{stub: etcdserverpb.NewKVClient(conn)}), nil
 }
 
 // etcdJSON calls etcd's JSON gateway.
@@ -43,6 +43,18 @@ func (e etcdJSON) put(ctx context.Context, key, value string) error {
 	return checkRevision(answer.Header.Revision)
 }
 
+func (e etcdJSON) get(ctx context.Context, key string) (string, error) {
+	var answer struct{ Kvs []struct{ Value []byte } }
+	get := &etcdserverpb.RangeRequest{Key: []byte(key)} // Reads are linearizable by default.
+	if err := e.client.post(ctx, "/v3/kv/range", nil, get, &answer); err != nil {
+		return "", err
+	}
+	if len(answer.Kvs) == 0 {
+		return "", errNoValue
+	}
+	return string(answer.Kvs[0].Value), nil
+}
+
 // etcdGRPC calls etcd through its generated stubs.
 type etcdGRPC struct{ stub etcdserverpb.KVClient }
 
@@ -52,4 +64,15 @@ func (e etcdGRPC) put(ctx context.Context, key, value string) error {
 		return err
 	}
 	return checkRevision(answer.GetHeader().GetRevision())
+}
+
+func (e etcdGRPC) get(ctx context.Context, key string) (string, error) {
+	answer, err := e.stub.Range(ctx, &etcdserverpb.RangeRequest{Key: []byte(key)}) // Reads are linearizable by default.
+	if err != nil {
+		return "", err
+	}
+	if len(answer.GetKvs()) == 0 {
+		return "", errNoValue
+	}
+	return string(answer.GetKvs()[0].GetValue()), nil
 }

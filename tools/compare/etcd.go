@@ -32,29 +32,49 @@ const quota = 64 << 30
 const etcdFlags = `--name n%d --initial-cluster n0=%s,n1=%s,n2=%s --quota-backend-bytes %d --listen-client-http-urls %s
 	--listen-client-urls %[7]s --advertise-client-urls %[7]s --listen-peer-urls %[8]s --initial-advertise-peer-urls %[8]s`
 
-const etcdTLSFlags = ` --cert-file etcd.pem --key-file etcd.pem.key --trusted-ca-file etcd.pem --client-cert-auth
+const etcdClientTLSFlags = ` --cert-file etcd.pem --key-file etcd.pem.key --trusted-ca-file etcd.pem --client-cert-auth`
+
+const etcdPeerTLSFlags = `
 	--peer-cert-file etcd.pem --peer-key-file etcd.pem.key --peer-trusted-ca-file etcd.pem --peer-client-cert-auth`
 
-// startEtcd starts the nodes, all on one host.
+// startEtcd starts etcd with mutual TLS on all connections, unless the cluster has no keys.
 func startEtcd(ctx context.Context, c *cluster.Cluster) (system, error) {
+	return startEtcdNodes(ctx, c, !c.NoKeys)
+}
+
+// startEtcdForPlainText is like startEtcd, but the nodes use TLS only with each other.
+func startEtcdForPlainText(ctx context.Context, c *cluster.Cluster) (system, error) {
+	return startEtcdNodes(ctx, c, false)
+}
+
+// startEtcdNodes starts the nodes, all on one host.
+func startEtcdNodes(ctx context.Context, c *cluster.Cluster, clientTLS bool) (system, error) {
 	e := &etcd{http: map[string]string{}}
-	scheme := "http"
 	flags := etcdFlags
+
+	peerScheme := "http"
 	if !c.NoKeys {
-		scheme = "https"
-		flags += etcdTLSFlags
-		e.Certificate = c.Path("etcd.pem")
-		if err := writeCertificate(e.Certificate, c.Address(0)); err != nil {
+		peerScheme = "https"
+		flags += etcdPeerTLSFlags
+		if err := writeCertificate(c.Path("etcd.pem"), c.Address(0)); err != nil {
 			return nil, err
 		}
 	}
-	const client, http, peer = cluster.Port, cluster.Port + members, cluster.PeerPort // These are the ports of node 0.
-	url := func(port int) string { return fmt.Sprintf("%s://%s:%d", scheme, c.Address(0), port) }
+
+	clientScheme := "http"
+	if clientTLS {
+		clientScheme = "https"
+		flags += etcdClientTLSFlags
+		e.Certificate = c.Path("etcd.pem")
+	}
+
+	const client, http = cluster.Port, cluster.Port + members // These are the ports of node 0.
+	url := func(port int) string { return fmt.Sprintf("%s://%s:%d", clientScheme, c.Address(0), port) }
+	peer := func(i int) string { return fmt.Sprintf("%s://%s:%d", peerScheme, c.Address(0), cluster.PeerPort+i) }
 	for i := range members {
 		e.endpoints = append(e.endpoints, url(client+i))
 		e.http[url(client+i)] = url(http + i)
-		line := fmt.Sprintf(flags, i, url(peer), url(peer+1), url(peer+2), int64(quota),
-			url(http+i), url(client+i), url(peer+i))
+		line := fmt.Sprintf(flags, i, peer(0), peer(1), peer(2), int64(quota), url(http+i), url(client+i), peer(i))
 		if err := e.start(c, fmt.Sprint("n", i), c.Command("etcd", strings.Fields(line)...)); err != nil {
 			return nil, err
 		}

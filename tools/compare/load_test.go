@@ -51,3 +51,15 @@ func TestFlagsOutOfRangeAreRefused(t *testing.T) {
 		t.Error("an argument was accepted")
 	}
 }
+
+func TestTheProxyIsNotMeasuredWithoutKeys(t *testing.T) {
+	o := options{rounds: 1, duration: time.Second, only: "proxy", tls: true}
+	if err := o.check(nil); err != nil {
+		t.Error(err)
+	}
+
+	o.tls = false
+	if err := o.check(nil); err == nil {
+		t.Error("--only proxy was accepted with --tls=false")
+	}
+}

@@ -3,27 +3,35 @@
 // Command compare puts the same load on a cluster of this repository's replicas and on etcd or CometBFT, in turn, and
 // prints how they compare:
 //
-//	go -C tools/compare run .                              five rounds, about half an hour
+//	go -C tools/compare run .                              five rounds, about 45 minutes
 //	go -C tools/compare run . --only plain --tls=false     only JSON and unary gRPC, without keys
+//	go -C tools/compare run . --only proxy                 only JSON and unary gRPC through "pbft serve"
 //	go -C tools/compare run . --only clientv3              only the loads through etcd's API
 //	go -C tools/compare run . --only CometBFT              only the comparison with CometBFT
 //	go -C tools/compare run . --only consortium            only the banks that share the ledger program
 //	go -C tools/compare run . --only failover              only the pause after the leader is killed or frozen
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
 //	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
+//	go -C tools/compare run . --only proxy --bin /tmp/bin  with the pbftd, pbft and etcd in that directory
 //
 // Each cluster tolerates one faulty node: the four replicas tolerate one that lies, and the three etcd nodes tolerate
 // one that crashes. Both systems use their default settings, sync every write to disk, and use mutual TLS between nodes
 // and with clients. The replicas' clients also sign every request. Every node runs as a separate process on this
 // machine, and so does the load generator.
 //
-// There are four sets of loads. In the first, the replicas run kv, and each system is driven by its own Go client.
+// There are five sets of loads. In the first, the replicas run kv, and each system is driven by its own Go client.
 // Wherever a load has several connections to the replicas, each has a key of its own.
 //
 // The second set, whose names start with "plain", uses no client library. Each put is one call with JSON or unary gRPC,
 // which goes to the primary or to etcd's leader.
 //
-// In the third set, "clientv3", etcd's Go client drives both systems. The replicas then run the etcd application behind
+// The third set, "proxy", takes the path that the README teaches. Its callers post to /request and /read of one
+// "pbft serve", or call its unary methods Submit and Read, and each put has a new idempotency key. etcd's leader gets
+// the same puts and linearizable reads through its JSON gateway or its stubs. The proxy has no TLS, so the callers of
+// both systems use plain text, while the connections behind them keep it. Each connection has one call in flight. A put
+// counts only if it was executed for the first time, and a read only if it returns a value.
+//
+// In the fourth set, "clientv3", etcd's Go client drives both systems. The replicas run the etcd application behind
 // "pbft serve --etcd". The latency of a watched put is the time from sending it until a watch on another connection
 // delivers its event.
 //
@@ -52,6 +60,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -90,6 +99,8 @@ func (o *options) define(fs *flag.FlagSet) {
 
 func (o *options) check(args []string) error {
 	unplotted := len(mixesNamed(o.only)) + len(failoversNamed(o.only))
+	selected := shapesNamed(o.only)
+	onlyServed := len(selected) > 0 && !slices.ContainsFunc(selected, func(s shape) bool { return !s.Served })
 
 	switch {
 	case len(args) > 0:
@@ -101,9 +112,11 @@ func (o *options) check(args []string) error {
 			o.duration)
 	case o.warmup < 0:
 		return fmt.Errorf("--warmup must not be negative, got %v", o.warmup)
-	case len(shapesNamed(o.only)) == 0 && unplotted > 0 && o.plot != "":
+	case onlyServed && !o.tls:
+		return fmt.Errorf("--only %q selects loads through the proxy, which needs keys; omit --tls=false", o.only)
+	case len(selected) == 0 && unplotted > 0 && o.plot != "":
 		return fmt.Errorf("--plot compares two systems' throughput, which --only %q does not; omit one of them", o.only)
-	case len(shapesNamed(o.only))+unplotted == 0:
+	case len(selected)+unplotted == 0:
 		return fmt.Errorf("--only must be part of a load's name, such as %q; got %q", shapes[0].Name, o.only)
 	}
 	return nil

@@ -49,6 +49,11 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 	}
 	var all []*result
 	for i, kind := range slices.CompactFunc(shapesNamed(o.only), shape.sameSystems) {
+		if kind.Served && !o.tls {
+			progress("proxy: skipped, because a cluster without keys has no proxy for JSON and gRPC")
+			continue
+		}
+
 		results, err := o.compare(ctx, filepath.Join(dir, fmt.Sprint(i)), kind)
 		if err != nil {
 			return err
@@ -85,7 +90,7 @@ func (o *options) with(ctx context.Context, dir, app string, kind shape,
 	}
 	defer c.Close()
 	s, err := start(ctx, c)
-	if err == nil && !kind.Comet && kind.Plain == "" { // The loads of those two sets only write.
+	if err == nil && kind.needsValues() {
 		err = s.fill(ctx)
 	}
 	if err != nil {
@@ -104,10 +109,14 @@ func (o *options) compare(ctx context.Context, dir string, kind shape) (results 
 	app := "kv"
 	start := startReplicas
 	startOther := startEtcd
-	if kind.Proxied {
+	switch {
+	case kind.Proxied:
 		app = "etcd"
 		start = startProxied
-	} else if kind.Comet {
+	case kind.Served:
+		start = startServed
+		startOther = startEtcdForPlainText
+	case kind.Comet:
 		startOther = startComet
 	}
 	return results, o.with(ctx, filepath.Join(dir, kind.names()[1]), "", kind, startOther, func(other system) error {

@@ -37,6 +37,9 @@ type shape struct {
 	Comet   bool `json:"cometbft"` // Comet compares the replicas with CometBFT instead of etcd.
 	// Plain, if it is not empty, replaces the Go clients of both systems with single calls to one node.
 	Plain protocol `json:"plain,omitempty"`
+	// Served sends the Plain calls through "pbft serve", with an idempotency key for each put. That proxy has no TLS, so
+	// etcd's clients do without it too.
+	Served bool `json:"served,omitempty"`
 	// Reconnects makes each call with JSON open a new connection, as curl does.
 	Reconnects bool `json:"reconnects,omitempty"`
 	// Settle is added to the replicas' warm-up. A crowd of Go clients needs it to switch to one stream each.
@@ -61,8 +64,11 @@ func (s shape) names() [2]string {
 
 // sameSystems reports whether two shapes run on the same pair of clusters.
 func (s shape) sameSystems(t shape) bool {
-	return s.Proxied == t.Proxied && s.Comet == t.Comet && (s.Plain == "") == (t.Plain == "")
+	return s.Proxied == t.Proxied && s.Comet == t.Comet && s.Served == t.Served && (s.Plain == "") == (t.Plain == "")
 }
+
+// needsValues reports whether the set that a shape belongs to has reads, so that its systems must be filled first.
+func (s shape) needsValues() bool { return s.Served || (!s.Comet && s.Plain == "") }
 
 var shapes = []shape{
 	{Name: "1 put", InFlight: 1, Connections: 1},
@@ -81,6 +87,15 @@ var shapes = []shape{
 	{Name: "plain gRPC, 200 connections", InFlight: 200, Connections: 200, Plain: plainGRPC},
 	{Name: "plain gRPC, 2,000 connections", InFlight: 2000, Connections: 2000, Plain: plainGRPC},
 
+	servedShape("proxy JSON puts, 1 connection", shape{Connections: 1, Plain: plainJSON}),
+	servedShape("proxy JSON puts, 200 connections", shape{Connections: 200, Plain: plainJSON}),
+	servedShape("proxy JSON reads, 1 connection", shape{Connections: 1, Plain: plainJSON, Reads: true}),
+	servedShape("proxy JSON reads, 200 connections", shape{Connections: 200, Plain: plainJSON, Reads: true}),
+	servedShape("proxy gRPC puts, 1 connection", shape{Connections: 1, Plain: plainGRPC}),
+	servedShape("proxy gRPC puts, 200 connections", shape{Connections: 200, Plain: plainGRPC}),
+	servedShape("proxy gRPC reads, 1 connection", shape{Connections: 1, Plain: plainGRPC, Reads: true}),
+	servedShape("proxy gRPC reads, 200 connections", shape{Connections: 200, Plain: plainGRPC, Reads: true}),
+
 	{Name: "clientv3, 1 put", InFlight: 1, Connections: 1, Proxied: true},
 	{Name: "clientv3, 200 puts", InFlight: 200, Connections: 1, Proxied: true},
 	{Name: "clientv3, 1 read", InFlight: 1, Connections: 1, Reads: true, Proxied: true},
@@ -91,6 +106,14 @@ var shapes = []shape{
 	{Name: "CometBFT, 200 connections", InFlight: 200, Connections: 200, Comet: true},
 	{Name: "CometBFT, 1,000 writes", InFlight: 1000, Connections: 1, Comet: true},
 	{Name: "CometBFT, 10,000 writes", InFlight: 10_000, Connections: 1, Comet: true},
+}
+
+// servedShape completes a shape that goes through "pbft serve", with one call in flight on each connection.
+func servedShape(name string, s shape) shape {
+	s.Name = name
+	s.InFlight = s.Connections
+	s.Served = true
+	return s
 }
 
 // shapesNamed returns the shapes whose name contains text.

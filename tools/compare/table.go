@@ -5,6 +5,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -35,6 +36,9 @@ func table(o *options, results []*result) []byte {
 		if i == 0 || r.Comet != results[i-1].Comet {
 			fmt.Fprintln(&b, about(o, r.shape))
 		}
+	}
+	if slices.ContainsFunc(results, func(r *result) bool { return r.Served }) {
+		fmt.Fprintln(&b, `In the loads named "proxy", the callers of both systems use no TLS.`)
 	}
 	fmt.Fprint(&b, "Latencies are in ms. CPU is the time of all processes, in µs per request.\n"+
 		"PROXY and NODES are the parts of it that the proxy and all nodes take; the rest is the load generator's.\n"+

@@ -26,8 +26,7 @@ const (
 	askTimeout = 5 * time.Second
 )
 
-// A target is a system whose load comes from this program: etcd, the proxy for etcd's API, CometBFT, or the
-// replicas themselves.
+// A target is a system whose load comes from this program: etcd, a proxy, CometBFT, or the replicas themselves.
 type target struct {
 	Endpoint    string
 	HTTP        string // HTTP is the URL at which etcd accepts JSON.

@@ -1,0 +1,91 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+)
+
+// dialProxy returns a caller that sends JSON or unary gRPC to "pbft serve".
+func (l *targetLoad) dialProxy() (caller, error) {
+	if l.Plain == plainJSON {
+		return l.callerOf(proxyJSON{client: l.dialJSON("http://"+l.Endpoint, nil)}), nil
+	}
+
+	conn, err := dialGRPC(l.Endpoint, nil)
+	if err != nil {
+		return nil, err
+	}
+	stubs := proxyGRPC{writes: pbftv1.NewClientServiceClient(conn), reads: pbftv1.NewReadServiceClient(conn)}
+	return l.callerOf(stubs), nil
+}
+
+// proxyJSON calls the proxy as the README does with curl.
+type proxyJSON struct{ client *jsonClient }
+
+// jsonOperation is the body of a call of /request or /read.
+type jsonOperation struct {
+	Data string `json:"data"`
+}
+
+func (p proxyJSON) put(ctx context.Context, key, value string) error {
+	idempotencyKey := rand.Text()
+	header := http.Header{"Idempotency-Key": {idempotencyKey}}
+	put := jsonOperation{Data: string(putOperation(key, value))}
+
+	var answer struct {
+		Status         string
+		Result         string
+		IdempotencyKey string `json:"idempotency_key"`
+		Repeated       bool
+	}
+	if err := p.client.post(ctx, "/request", header, put, &answer); err != nil {
+		return err
+	}
+
+	if err := checkPut(replyStatus("REPLY_STATUS_"+answer.Status), answer.Result); err != nil {
+		return err
+	}
+	return checkFresh(idempotencyKey, answer.IdempotencyKey, answer.Repeated)
+}
+
+func (p proxyJSON) get(ctx context.Context, key string) (string, error) {
+	var answer struct{ Status, Result string }
+	if err := p.client.post(ctx, "/read", nil, jsonOperation{Data: "get " + key}, &answer); err != nil {
+		return "", err
+	}
+	if answer.Status != "OK" {
+		return "", fmt.Errorf("a read got the status %q, want OK", answer.Status)
+	}
+	return answer.Result, nil
+}
+
+// proxyGRPC calls the proxy through the generated stubs, as examples/stubs/go does.
+type proxyGRPC struct {
+	writes pbftv1.ClientServiceClient
+	reads  pbftv1.ReadServiceClient
+}
+
+func (p proxyGRPC) put(ctx context.Context, key, value string) error {
+	idempotencyKey := rand.Text()
+	put := &pbftv1.SubmitRequest{Op: putOperation(key, value), IdempotencyKey: &idempotencyKey}
+	answer, err := p.writes.Submit(ctx, put)
+	if err != nil {
+		return err
+	}
+
+	if err := checkPut(answer.GetStatus(), string(answer.GetResult())); err != nil {
+		return err
+	}
+	return checkFresh(idempotencyKey, answer.GetIdempotencyKey(), answer.GetRepeated())
+}
+
+func (p proxyGRPC) get(ctx context.Context, key string) (string, error) {
+	answer, err := p.reads.Read(ctx, &pbftv1.ReadRequest{Op: []byte("get " + key)})
+	return string(answer.GetResult()), err
+}

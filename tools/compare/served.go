@@ -1,0 +1,85 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pbft-go/pbft/client/pbftkv"
+	"github.com/pbft-go/pbft/tools/internal/cluster"
+)
+
+// served is a cluster of replicas that run kv, behind one proxy for JSON and gRPC.
+type served struct {
+	*cluster.Cluster
+	proxy *cluster.Process
+}
+
+// startServed starts the replicas and "pbft serve". The proxy has an ordinary grant and the default settings, as in
+// docs/proxy.md.
+func startServed(ctx context.Context, c *cluster.Cluster) (system, error) {
+	if err := c.Start(ctx); err != nil {
+		return nil, err
+	}
+	if err := c.Grant(ctx, "web"); err != nil {
+		return nil, err
+	}
+
+	endpoint := c.Endpoint(replicas)
+	proxy, err := c.Spawn(cluster.Clients, "proxy", c.AsClient("serve", "--listen", endpoint))
+	if err != nil {
+		return nil, err
+	}
+	c.Procs = append(c.Procs, proxy)
+
+	return &served{Cluster: c, proxy: proxy}, c.Await(ctx, func() error {
+		var text string
+		return c.Call(ctx, cluster.Caller{From: cluster.Clients, Endpoint: endpoint}, "/readyz", nil, &text)
+	})
+}
+
+// fill stores a value under every key, so that a read that finds none can count as a failure. It uses the Go client,
+// which is far faster than the proxy with many puts in flight.
+func (s *served) fill(ctx context.Context) error {
+	const inFlight, limit = 1000, time.Minute
+	tooSlow := fmt.Errorf("%d puts took more than %v; %s", keyCount, limit, slowDisk)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, tooSlow)
+	defer cancel()
+
+	admin, err := connectMember(s.Dir, "admin")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = admin.Close() }()
+
+	store := pbftkv.New(admin)
+	value := []byte(strings.Repeat("v", valueBytes))
+	var puts errgroup.Group
+	puts.SetLimit(inFlight)
+	for i := range keyCount {
+		puts.Go(func() error { return store.Put(ctx, key(i), value) })
+	}
+
+	if err := puts.Wait(); err != nil {
+		return errors.Join(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+// measure puts a load on the proxy.
+func (s *served) measure(ctx context.Context, l *load) (*figures, error) {
+	t, err := replicasTarget(ctx, s.Cluster)
+	if err != nil {
+		return nil, err
+	}
+
+	t.Endpoint = s.Endpoint(replicas)
+	t.Proxy = s.proxy.Cmd.Process.Pid
+	return t.measure(ctx, l)
+}
