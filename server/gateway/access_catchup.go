@@ -80,7 +80,7 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 	if askPeers && s.backend.Accepts() == nil && s.catchUps.peerRounds.Allow() {
 		// Any query will do. A peer answers only after it has sent its votes for the batches that it has executed.
 		round, cancel := context.WithTimeout(ctx, peerRoundTimeout)
-		_, _ = s.anyOutcome(round, request.AdminClient, rand.N[uint64](request.MaxNumber))
+		_, _ = s.role.anyOutcome(round, request.AdminClient, rand.N[uint64](request.MaxNumber))
 		cancel()
 	}
 

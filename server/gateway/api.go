@@ -50,13 +50,13 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 	switch {
 	case err != nil:
 		return nil, err
-	case key != "" && !a.relays(in):
+	case key != "" && !a.role.relays(in):
 		return a.submitKeyed(ctx, in, key)
 	}
 
 	submit := a.submitPlain
 	if in.GetProve() {
-		submit = a.submitProved
+		submit = a.role.submitProved
 	}
 
 	var out *pbftv1.SubmitResponse
@@ -101,7 +101,7 @@ func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1
 	out := &pbftv1.SubmitResponse{
 		Client: order.client, Session: cmp.Or(order.named, identity.Short(agreed.session)), Number: order.number,
 		Status: pbftv1.ReplyStatus(agreed.result.Status), N: agreed.result.N,
-		View: a.backend.Info().View, Replicas: a.witnesses(&agreed),
+		View: a.backend.Info().View, Replicas: a.role.witnesses(&agreed),
 		Result: agreed.result.Value, Tombstone: tombstoneOf(&agreed.result),
 	}
 	return out, nil
@@ -180,7 +180,7 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 
 	out := &pbftv1.GetOutcomeResponse{
 		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), identity.Short(found.session)), Number: in.GetNumber(),
-		Status: pbftv1.ReplyStatus(found.result.Status), N: found.result.N, Replicas: a.witnesses(&found.agreement),
+		Status: pbftv1.ReplyStatus(found.result.Status), N: found.result.N, Replicas: a.role.witnesses(&found.agreement),
 		Final: new(found.isFinal()), NumberOnly: &numberOnly,
 		Result: found.result.Value, Tombstone: tombstoneOf(&found.result),
 	}
@@ -276,7 +276,7 @@ func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbf
 	if err != nil {
 		return nil, err
 	}
-	if err := a.serves("grants"); err != nil {
+	if err := a.role.serves("grants"); err != nil {
 		return nil, err
 	}
 

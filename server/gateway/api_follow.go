@@ -127,8 +127,8 @@ func (s *Server) rightToFollow(kind feed.Kind) request.Rights {
 // and serve then waits for those goroutines.
 func (f *followService) serve(caller context.Context, flow outflow, interrupt func()) error {
 	s := f.s
-	round := s.dismisser().NextRound()
-	if reason := s.dismisser().CutOff(); reason != nil {
+	round := s.role.dismisser().NextRound()
+	if reason := s.role.dismisser().CutOff(); reason != nil {
 		return errFollowElsewhere(reason)
 	}
 

@@ -72,7 +72,7 @@ func (f *followService) feedOutflow(q feedQuery, send func(*feed.Page) error) ou
 
 		// The backend limits the length of a prefix, so it may select too much.
 		wanted := feed.Selection{Kind: q.kind, Prefix: q.prefix[:min(len(q.prefix), signedanswer.MaxPrefix)]}
-		return f.s.resume(ctx, wanted, from, func(p *feed.Page) error {
+		return f.s.role.resume(ctx, wanted, from, func(p *feed.Page) error {
 			return pass(p.Bytes(), func() error {
 				reached = p.Resume()
 				return send(new(p.WithPrefix(q.kind, q.prefix)))
@@ -97,11 +97,10 @@ func (s *Server) follow(ctx context.Context, part feed.Selection, at feed.Positi
 	return s.backend.Follow(ctx, part.Kind, at, send)
 }
 
-// resume is like follow for a cursor.
-func (s *Server) resume(ctx context.Context, part feed.Selection, from feed.Cursor, send func(*feed.Page) error) error {
-	if resumer, ok := s.standIn.(backend.Resumer); ok {
-		return resumer.Resume(ctx, part, from, send)
-	}
+func (r replicaRole) resume(
+	ctx context.Context, part feed.Selection, from feed.Cursor, send func(*feed.Page) error,
+) error {
+	s := r.s
 	if !from.Stamped() {
 		return s.follow(ctx, part, from.Position, send)
 	}
@@ -153,14 +152,17 @@ func (c clusterSource) askOnce(ctx context.Context, subject pbftv1.Subject, op [
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 
-	s := c.s
 	q := &pbftv1.ProveRequest{
 		Subject: subject, Op: op, Nonce: make([]byte, signedanswer.NonceSize), ProofsAfter: math.MaxUint64,
 	}
 	rand.Read(q.GetNonce())
+	return c.s.role.askForFollower(ctx, q)
+}
+
+func (r replicaRole) askForFollower(ctx context.Context, q *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
+	s := r.s
+	op := q.GetOp()
 	switch {
-	case s.standIn != nil:
-		return s.standIn.Relay(ctx, q, nil)
 	case s.signing.drafter == nil:
 		return nil, errNoReplica
 	case len(op) == 0:

@@ -77,11 +77,11 @@ func errResultGone(client string, r *request.Result) error {
 	return withDetails(codes.OutOfRange, text, info)
 }
 
-// fetchResult replaces the tombstone of an execution with the result, if this replica still has that. client is the
-// request's id. A proxy leaves this to its client.
-func (s *Server) fetchResult(ctx context.Context, client string, e *executedWrite) error {
+// fetchResult looks in this replica's client table, and then in its history.
+func (r replicaRole) fetchResult(ctx context.Context, client string, e *executedWrite) error {
+	s := r.s
 	wanted := e.result
-	if !wanted.Tombstone || s.standIn != nil {
+	if !wanted.Tombstone {
 		return nil
 	}
 

@@ -14,17 +14,9 @@ import (
 
 // This file builds the responses and the replies for requests with an idempotency key.
 
-// asCaller returns an id of the cluster as this server's callers know it.
-func (s *Server) asCaller(client string) string {
-	if s.standIn == nil {
-		return client
-	}
-	return s.standIn.CallerID(client)
-}
-
 // submitKeyed is the part of Submit for a request with an idempotency key.
 func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key string) (*pbftv1.SubmitResponse, error) {
-	if in.GetProve() && !a.canProve() {
+	if in.GetProve() && !a.role.canProve() {
 		return nil, errNoKeys
 	}
 
@@ -37,13 +29,13 @@ func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key stri
 	// A proof of the execution is worth having even without the result, and whoever verifies it sees the tombstone.
 	e := first.write()
 	if e.isBlank() && !in.GetProve() {
-		return nil, errResultGone(a.asCaller(first.client), &first.result)
+		return nil, errResultGone(a.role.asCaller(first.client), &first.result)
 	}
 
 	out := &pbftv1.SubmitResponse{
-		Client: a.asCaller(first.client), Session: first.named, Number: first.result.Number,
+		Client: a.role.asCaller(first.client), Session: first.named, Number: first.result.Number,
 		Status: pbftv1.ReplyStatus_REPLY_STATUS_OK, N: first.result.N,
-		View: a.backend.Info().View, Replicas: a.witnesses(&first.agreement),
+		View: a.backend.Info().View, Replicas: a.role.witnesses(&first.agreement),
 		IdempotencyKey: &key, Repeated: proto.Bool(first.repeated),
 		Tombstone: tombstoneOf(&first.result), ResultBeginning: e.beginning, Warning: e.warning(),
 	}
@@ -79,7 +71,7 @@ func (a api) orderOriginalKeyed(
 
 	e := first.write()
 	if e.isBlank() {
-		return nil, errResultGone(a.asCaller(first.client), &first.result)
+		return nil, errResultGone(a.role.asCaller(first.client), &first.result)
 	}
 
 	out := a.executedOrder(&e)
@@ -89,7 +81,7 @@ func (a api) orderOriginalKeyed(
 
 	// The first execution may have come from a caller of another API, whose id is no number.
 	out.Id = in.GetId()
-	if client, err := strconv.ParseUint(a.asCaller(first.client), 10, 64); err == nil && len(out.GetId()) == 0 {
+	if client, err := strconv.ParseUint(a.role.asCaller(first.client), 10, 64); err == nil && len(out.GetId()) == 0 {
 		out.Id = []uint64{client, first.result.Number}
 	}
 
@@ -119,7 +111,7 @@ func (a api) executedOrder(e *executedWrite) *pbftv1.OrderResponse {
 func (s *Server) postRepeat(item *post, p Posting, first *idempotency.Record) {
 	// An id that a server has chosen means nothing to the caller, who knows the write by that of its first execution.
 	if identity.IsAutomatic(p.Client) {
-		p.Client = s.asCaller(first.Client)
+		p.Client = s.role.asCaller(first.Client)
 		p.Number = first.Result.Number
 	}
 	p.N = first.Result.N
@@ -137,7 +129,7 @@ func (s *Server) postRepeat(item *post, p Posting, first *idempotency.Record) {
 		ctx, cancel := withWait(ctx)
 		defer cancel()
 
-		_ = s.fetchResult(ctx, first.Client, &e) // A reply that says that the result is gone is better than none.
+		_ = s.role.fetchResult(ctx, first.Client, &e) // A reply that says that the result is gone is better than none.
 		return p.body(s.index, &e)
 	}
 }

@@ -124,7 +124,7 @@ func (s *Server) mirrorOutflow(r mirror.Request, heartbeat time.Duration, send f
 func (c clusterSource) Changes(ctx context.Context, s feed.Selection, from feed.Cursor) iter.Seq2[feed.Page, error] {
 	return func(yield func(feed.Page, error) bool) {
 		errStopped := errors.New("the mirror has stopped following")
-		err := c.s.resume(ctx, s, from, func(p *feed.Page) error {
+		err := c.s.role.resume(ctx, s, from, func(p *feed.Page) error {
 			if !yield(*p, nil) {
 				return errStopped
 			}

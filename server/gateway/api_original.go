@@ -9,7 +9,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/server/consensus"
 )
 
 // This file implements the original API: POST /request and POST /view_change_request.
@@ -121,7 +120,7 @@ func (a api) orderOnce(
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 	e := executedWrite{result: agreed.result}
-	_ = a.fetchResult(ctx, o.client, &e)
+	_ = a.role.fetchResult(ctx, o.client, &e)
 	return a.executedOrder(&e), nil, nil
 }
 
@@ -140,11 +139,8 @@ func (s *Server) expectsReplies(ctx context.Context, o *order) bool {
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 
-	if s.standIn != nil {
-		next, refused := s.standIn.Prospects(ctx, o.client)
-		if refused || o.number >= next {
-			return !refused
-		}
+	if unused, refused := s.role.prospects(ctx, o.client); refused || o.number >= unused {
+		return !refused
 	}
 
 	_, _, result, err := s.backend.Lookup(ctx, o.client, o.group.Session, o.number)
@@ -155,18 +151,7 @@ func (s *Server) expectsReplies(ctx context.Context, o *order) bool {
 func (s *Server) accept(ctx context.Context, o *order) error {
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	if s.standIn == nil {
-		return s.admit(ctx, o)
-	}
-
-	// A stand-in learns that the cluster has admitted a request only from its result.
-	if err := s.checkLeap(ctx, o.client, o.number, o.op); err != nil {
-		return err
-	}
-	if reason := s.standIn.Forward(o.group, func(error) {}); reason != consensus.OK {
-		return s.refusalFor(reason).err()
-	}
-	return nil
+	return s.role.accept(ctx, o)
 }
 
 // acceptAndFollow is like accept, but also returns a function that waits for the outcome. The dispenser needs that, or

@@ -33,9 +33,13 @@ func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveR
 	case len(in.GetOp()) > message.MaxReadBytes:
 		return nil, status.Errorf(codes.FailedPrecondition,
 			"the operation has %d bytes, but the limit without ordering is %d: order it", len(in.GetOp()), message.MaxReadBytes)
-	case a.standIn != nil:
-		return a.standIn.Relay(ctx, in, nil)
-	case !a.canProve() && (a.signing.drafter == nil || !signedanswer.IsForMirrors(in.GetSubject())):
+	}
+	return a.role.proveQuestion(ctx, in)
+}
+
+func (r replicaRole) proveQuestion(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
+	a := api{Server: r.s}
+	if !r.canProve() && (a.signing.drafter == nil || !signedanswer.IsForMirrors(in.GetSubject())) {
 		return nil, errNoKeys
 	}
 
@@ -65,10 +69,6 @@ func (a api) Prove(ctx context.Context, in *pbftv1.ProveRequest) (*pbftv1.ProveR
 
 	// The right may have been revoked during the wait.
 	return out, a.mayAsk(ctx, in)
-}
-
-func (s *Server) canProve() bool {
-	return s.standIn != nil || (s.signing.drafter != nil && s.config().Keyed())
 }
 
 // withQuestionToken returns a context whose caller is the signer of a question's token, if it has one.
@@ -218,12 +218,6 @@ func (s *Server) pinBatch(ctx context.Context, q *message.FetchSignature) error 
 	return err
 }
 
-// relays reports whether this server is a proxy that passes a request on as its caller has signed it, instead of
-// signing it with its own key.
-func (s *Server) relays(in *pbftv1.SubmitRequest) bool {
-	return s.standIn != nil && in.GetProve() && len(in.GetSignature()) > 0
-}
-
 // receiptQuestion returns the question for the receipt of a request, on behalf of the caller that has sent in.
 func receiptQuestion(in *pbftv1.SubmitRequest, client string, number uint64) *pbftv1.ProveRequest {
 	return &pbftv1.ProveRequest{
@@ -232,29 +226,19 @@ func receiptQuestion(in *pbftv1.SubmitRequest, client string, number uint64) *pb
 	}
 }
 
-// submitProved is like Submit, but adds the receipt.
-func (a api) submitProved(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
-	if !a.canProve() {
+// submitWithReceipt is like submitPlain, but adds the receipt.
+func (a api) submitWithReceipt(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
+	if !a.role.canProve() {
 		return nil, errNoKeys
 	}
 
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	if a.relays(in) {
-		proof, err := a.standIn.Relay(ctx, receiptQuestion(in, in.GetClient(), in.GetNumber()), in)
-		r := proof.GetReceipt()
-		return &pbftv1.SubmitResponse{
-			Client: r.GetClient(), Session: in.GetSession(), Number: r.GetNumber(), Status: pbftv1.ReplyStatus_REPLY_STATUS_OK,
-			N: r.GetN(), Result: r.GetResult(), Tombstone: r.GetTombstone(), Receipt: r, Outcome: proof.GetAnswer(),
-			IdempotencyKey: in.IdempotencyKey,
-		}, err
-	}
-
 	out, err := a.submitPlain(ctx, in)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.addReceipt(ctx, in, out, a.idInCluster(in.GetClient())); err != nil {
+	if err := a.addReceipt(ctx, in, out, a.role.idInCluster(in.GetClient())); err != nil {
 		return nil, errNoProof(out, err)
 	}
 	return out, nil
@@ -270,31 +254,14 @@ func errNoProof(out *pbftv1.SubmitResponse, cause error) error {
 // addReceipt adds the receipt to the response for an executed request. client is that request's id in the cluster.
 func (a api) addReceipt(
 	ctx context.Context, in *pbftv1.SubmitRequest, out *pbftv1.SubmitResponse, client string,
-) (err error) {
+) error {
 	// The caller may have proven its key only by signing the request. The signature begins with the signer's key, and
 	// has now been verified. The proof is requested in that signer's name.
 	if a.auth != nil {
 		ctx = withKey(ctx, in.GetSignature()[:len(request.Key{})])
 	}
 
-	var proof *pbftv1.ProveResponse
-	question := receiptQuestion(in, client, out.GetNumber())
-	switch {
-	case a.standIn != nil:
-		proof, err = a.standIn.Relay(ctx, question, nil)
-	case out.GetRepeated():
-		// The first execution of an idempotency key may have left the history. Prove can tell, and prove cannot.
-		proof, err = a.Prove(ctx, question)
-	default:
-		// A receipt does not say which session used the number, so a caller that names one also gets the signed
-		// outcome.
-		var outcome sync.WaitGroup
-		if in.GetSession() != 0 && a.signsOutcomes() {
-			outcome.Go(func() { a.addOutcome(ctx, out) })
-		}
-		proof, err = a.prove(ctx, question, out.GetN())
-		outcome.Wait()
-	}
+	proof, err := a.role.proveReceipt(ctx, receiptQuestion(in, client, out.GetNumber()), in, out)
 	if err != nil {
 		return err
 	}
@@ -305,4 +272,22 @@ func (a api) addReceipt(
 		out.Outcome = nil
 	}
 	return nil
+}
+
+func (r replicaRole) proveReceipt(
+	ctx context.Context, q *pbftv1.ProveRequest, in *pbftv1.SubmitRequest, out *pbftv1.SubmitResponse,
+) (*pbftv1.ProveResponse, error) {
+	// The first execution of an idempotency key may have left the history. Prove can tell, and prove cannot.
+	a := api{Server: r.s}
+	if out.GetRepeated() {
+		return a.Prove(ctx, q)
+	}
+
+	// A receipt does not say which session used the number, so a caller that names one also gets the signed outcome.
+	var outcome sync.WaitGroup
+	defer outcome.Wait()
+	if in.GetSession() != 0 && a.signsOutcomes() {
+		outcome.Go(func() { a.addOutcome(ctx, out) })
+	}
+	return a.prove(ctx, q, out.GetN())
 }

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -92,7 +91,7 @@ func (a api) read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 
 // readUnordered answers a read without ordering it. It returns errNoAgreement if this server should order it instead.
 func (a api) readUnordered(ctx context.Context, op []byte) ([]byte, error) {
-	switch result, err := a.readQuorum(ctx, op); {
+	switch result, err := a.role.readQuorum(ctx, op); {
 	case err == nil:
 		return result, nil
 	case !errors.Is(err, errNoAgreement):
@@ -127,7 +126,7 @@ func (a api) readAsCaller(ctx context.Context, op []byte) ([]byte, error) {
 func (s *Server) explainRead(ctx context.Context, op []byte, err error) error {
 	repeat := func(why string) error { return later(codes.Unavailable, time.Second, "%s: repeat the read", why) }
 
-	version, _ := s.rulesInForce()
+	version, _ := s.role.rulesInForce()
 	lacksJSON := s.hasReplica && s.hostsKV() && version < rules.KVJSONSince
 
 	switch code := status.Code(err); {
@@ -159,19 +158,12 @@ var (
 		"the operation is not a read, so it was not executed: send it to POST /request, or to Submit (POST /v1/submit)")
 )
 
-// readQuorum returns the result that a quorum gives without ordering and without knowing the caller, if there is one.
-// It keeps asking while the replicas are merely busy, because ordering would need them too, and give them more work.
-func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
-	if s.standIn != nil {
-		if result, ok := s.standIn.TryRead(ctx, op); ok {
-			return result, nil
-		}
-		return nil, cmp.Or(ctx.Err(), errNoAgreement)
-	}
-
+// readQuorum keeps asking while the replicas are merely busy, because ordering would need them too, and give them more
+// work.
+func (r replicaRole) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	pauses := wait.Backoff{First: aBatch, Max: minOverloadPause}
 	for {
-		result, err := s.askQuorum(ctx, op)
+		result, err := r.s.askQuorum(ctx, op)
 		if !errors.Is(err, errAskAgain) {
 			return result, err
 		}

@@ -14,23 +14,15 @@ import (
 
 // This file orders the reads of callers that bring no identity, which is the last resort.
 
-// rulesInForce returns the version of the rules, and the epoch. A proxy's configuration does not follow the cluster's.
-func (s *Server) rulesInForce() (version, epoch uint64) {
-	if s.standIn != nil {
-		return s.standIn.Rules()
-	}
-	return s.config().RulesVersion, s.backend.Info().Epoch
-}
-
 // ordersReads reports whether the rules in force let a request be ordered as a read.
 func (s *Server) ordersReads() bool {
-	version, _ := s.rulesInForce()
+	version, _ := s.role.rulesInForce()
 	return version >= rules.OrderedReadsSince
 }
 
 // orderRead orders an operation as a read, if the rules and the application allow that.
 func (a api) orderRead(ctx context.Context, op []byte) ([]byte, error) {
-	version, epoch := a.rulesInForce()
+	version, epoch := a.role.rulesInForce()
 	if version < rules.OrderedReadsSince {
 		if a.knownToWrite(ctx, op) {
 			return nil, errNotARead

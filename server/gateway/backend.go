@@ -107,27 +107,3 @@ type Options struct {
 	// concurrent use, and are not collected before Serve.
 	Metrics prometheus.Collector
 }
-
-// serves returns nil if the backend is a replica, and an error if it is a stand-in. The argument names the requested
-// data, for use in that error.
-func (s *Server) serves(what string) error {
-	if s.standIn != nil {
-		return s.standIn.Unserved(what)
-	}
-	return nil
-}
-
-// submitGroup is like Backend.Submit, but reports the decision as a gRPC status, or nil.
-func (s *Server) submitGroup(g request.GroupView, src consensus.Source, decided func(refusal error)) consensus.Reason {
-	if s.standIn != nil {
-		return s.standIn.Forward(g, decided)
-	}
-
-	return s.backend.Submit(g, src, func(r consensus.Reason) {
-		if r == consensus.OK {
-			decided(nil)
-			return
-		}
-		decided(s.refusalFor(r).err())
-	})
-}

@@ -23,12 +23,15 @@ type completeBackend interface {
 
 // setBackend is the only place that asks what kind of backend b is.
 func (s *Server) setBackend(b Backend) {
+	s.role = replicaRole{s: s}
 	s.backend, s.hasReplica = b.(completeBackend)
 	if s.hasReplica {
 		return
 	}
 
-	s.standIn, _ = b.(backend.StandIn)
+	if cluster, ok := b.(backend.StandIn); ok {
+		s.role = proxyRole{s: s, cluster: cluster}
+	}
 	source, _ := b.(backend.Feed)
 	s.backend = adapter{Backend: b, feed: source, index: s.index}
 }

@@ -19,6 +19,7 @@
 //
 //	server.go, server_*.go     starting and stopping, TLS, health checks and metrics
 //	backend.go, backend_*.go   what the gateway needs from its replica
+//	role.go, role_*.go         what the gateways of a replica and of a proxy do differently
 //	api.go, api_*.go           the methods of the services
 //	order.go, order_*.go       numbering and ordering a single request, and deciding its outcome
 //	stream.go, stream_*.go     session streams, their sessions and their queues of replies

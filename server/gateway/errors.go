@@ -142,7 +142,7 @@ func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 	}
 }
 
-// forwardedRefusal translates the status with which a standIn refuses a group.
+// forwardedRefusal translates the status with which a proxy's client refuses a group.
 func forwardedRefusal(err error) coreRefusal {
 	s := status.Convert(err)
 	refusal := coreRefusal{code: s.Code(), reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID, text: s.Message()}

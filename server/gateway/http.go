@@ -182,7 +182,7 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	// The caller should go to another proxy. If the connection were closed while it is idle, the next request might
 	// already be on its way.
-	if h.s.standIn != nil && (h.s.standIn.Stopping() || h.s.dismisser().CutOff() != nil) {
+	if h.s.role.sendsAway() {
 		ingress.CloseAfter(w, r)
 	}
 

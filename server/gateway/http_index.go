@@ -38,29 +38,25 @@ type indexEntry struct {
 
 // serveIndex says what this server is, and lists its main routes.
 func (s *Server) serveIndex(w http.ResponseWriter, _ *http.Request) {
-	page := indexPage{
-		Service: "pbft",
-		About:   fmt.Sprintf("This is replica %d of a Byzantine-fault-tolerant replication service.", s.index),
-		Access:  "Callers need no key.",
-		GRPC:    "This port also serves gRPC, with reflection. Begin with pbft.v1.ClientService/Submit.",
-		Guide:   "docs/api.md",
-		Routes:  s.mainRoutes(),
-	}
-	switch {
-	case s.standIn != nil:
-		page.About = "This is a proxy (pbft serve) for a Byzantine-fault-tolerant replication service."
-		page.Access = "Callers need no key, because the proxy signs their requests with its own."
-	case s.auth != nil:
-		page.Access = "Writes need a signature (pbft sign), and queries a token (pbft token) or a client certificate. " +
-			"Callers without a key call the proxy (pbft serve), which also serves POST /request."
-	}
-
-	body, _ := json.MarshalIndent(page, "", "  ") // This cannot fail, because the examples are valid JSON.
+	body, _ := json.MarshalIndent(s.role.indexPage(), "", "  ") // This cannot fail, because the examples are valid JSON.
 	writeBody(w, http.StatusOK, append(body, '\n'))
 }
 
-// mainRoutes returns the routes that a newcomer needs, without those that this server always refuses.
-func (s *Server) mainRoutes() []indexEntry {
+func (r replicaRole) indexPage() indexPage {
+	page := r.s.newIndexPage(indexEntry{Route: "GET /v1/status", Purpose: "show this replica's state"})
+	page.About = fmt.Sprintf("This is replica %d of a Byzantine-fault-tolerant replication service.", r.s.index)
+
+	page.Access = "Callers need no key."
+	if r.s.auth != nil {
+		page.Access = "Writes need a signature (pbft sign), and queries a token (pbft token) or a client certificate. " +
+			"Callers without a key call the proxy (pbft serve), which also serves POST /request."
+	}
+	return page
+}
+
+// newIndexPage returns a page with the routes that a newcomer needs, without those that this server always refuses.
+// own lists the routes that only servers of its role have.
+func (s *Server) newIndexPage(own ...indexEntry) indexPage {
 	var routes []indexEntry
 	add := func(method, path, purpose string) {
 		routes = append(routes, indexEntry{Route: method + " " + path, Purpose: purpose, Example: s.validBody(path)})
@@ -75,12 +71,16 @@ func (s *Server) mainRoutes() []indexEntry {
 	add("GET", "/v1/clients/{client}", "find a client's next request number")
 	add("GET", "/v1/follow/log", "stream the executed operations")
 	add("GET", "/v1/mirror", "stream the entries under a prefix, and then their changes")
-	if s.standIn == nil {
-		add("GET", "/v1/status", "show this replica's state")
-	}
+	routes = append(routes, own...)
 	add("GET", "/readyz", "check that requests can be executed")
 	add("GET", "/openapi.json", "describe all routes")
-	return routes
+
+	return indexPage{
+		Service: "pbft",
+		GRPC:    "This port also serves gRPC, with reflection. Begin with pbft.v1.ClientService/Submit.",
+		Guide:   "docs/api.md",
+		Routes:  routes,
+	}
 }
 
 // validBody returns a body that this server accepts at a path, or nil if it has none to show.

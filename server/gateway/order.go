@@ -108,9 +108,7 @@ func (s *Server) newKeyedOrder(
 	}
 
 	// Nothing has been submitted yet, so a refusal still tells the caller for certain that this call had no effect.
-	if s.standIn != nil {
-		s.standIn.AwaitReplicas(ctx)
-	}
+	s.role.awaitReplicas(ctx)
 	if err := s.backend.Accepts(); backend.Refuses(err, &view) {
 		return nil, errNotReady(err)
 	}
@@ -132,7 +130,7 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 	if err := request.CheckClient(in.GetClient()); err != nil {
 		return r, invalid("client", "%v", err)
 	}
-	if s.auth == nil && message.Reserved(s.idInCluster(in.GetClient())) {
+	if s.auth == nil && message.Reserved(s.role.idInCluster(in.GetClient())) {
 		return r, invalid("client", "%q is reserved for the cluster's own requests; choose another client id", in.GetClient())
 	}
 	if err := checkNumber(names.number, r.Number); err != nil {
@@ -222,7 +220,7 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 	// The caller talks to this replica only. If the request was executed before, all
 	// replicas send their replies again.
 	src := consensus.Source{Alone: true, JSON: true, Known: o.known}
-	reason := s.submitGroup(o.group, src, func(refusal error) { decided <- refusal })
+	reason := s.role.submitGroup(o.group, src, func(refusal error) { decided <- refusal })
 	if reason != consensus.OK {
 		return s.refusalFor(reason).err()
 	}

@@ -3,7 +3,6 @@ package gateway
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -12,43 +11,14 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // This file orders the requests of callers that bring no identity. The server fills in a client id, a number and a
 // session, and the request then takes the same path as any other. A caller that is told this identity can therefore
 // retry the request at another server, which needs to know nothing about the first attempt.
 
-const (
-	// replicaIDs is the number of automatic client ids that a replica uses in rotation.
-	replicaIDs = 8
-
-	// maxHeadStart bounds the time by which an answer precedes the caller's deadline.
-	maxHeadStart = time.Second
-)
-
-// newDispenser returns the server's dispenser. It does not call the backend.
-func (s *Server) newDispenser() *dispenser {
-	d := &dispenser{window: uint64(s.config().ClientWindow), turn: make(chan struct{}, 1), moved: wait.NewBell()}
-	if s.standIn != nil {
-		d.open = s.standIn.OpenSeries
-		return d
-	}
-
-	opened := 0
-	d.keyless = true
-	d.open = func(ctx context.Context) (backend.Series, error) {
-		client := fmt.Sprint(identity.ReplicaStem(s.index), opened%replicaIDs)
-		_, next, _, err := s.backend.ClientInfo(ctx, client)
-		if err != nil {
-			return backend.Series{}, err
-		}
-
-		opened++
-		return backend.Series{Client: client, Next: next, Span: d.window / 2}, nil
-	}
-	return d
-}
+// maxHeadStart bounds the time by which an answer precedes the caller's deadline.
+const maxHeadStart = time.Second
 
 // checkUnnumbered validates a request that names no client, so that a hopeless one does not wait for a number.
 func (s *Server) checkUnnumbered(ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames) error {
@@ -70,9 +40,7 @@ func (s *Server) checkUnnumbered(ctx context.Context, in *pbftv1.SubmitRequest, 
 		return err
 	}
 
-	if s.standIn != nil {
-		s.standIn.AwaitReplicas(ctx)
-	}
+	s.role.awaitReplicas(ctx)
 	if err := s.backend.Accepts(); err != nil {
 		return errNotReady(err)
 	}

@@ -152,7 +152,7 @@ func TestARestartedReplicaLeavesItsEarlierNumbersOpen(t *testing.T) {
 	before := p.curl(t, "/v1/submit", `{"op":"aGk="}`)
 	number, _ := before.field(t, "number").(json.Number).Int64()
 
-	after, err := p.server.newDispenser().take(t.Context())
+	after, err := p.server.role.newDispenser().take(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

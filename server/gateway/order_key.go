@@ -57,7 +57,7 @@ func isKeyReused(s *status.Status) bool {
 
 // honoursKeys reports whether the rules in force have idempotency keys.
 func (s *Server) honoursKeys() bool {
-	version, _ := s.rulesInForce()
+	version, _ := s.role.rulesInForce()
 	return version >= rules.KeysSince
 }
 
@@ -74,13 +74,8 @@ func (a api) idempotencyKey(ctx context.Context, in *pbftv1.SubmitRequest) (key 
 		return "", nil, nil
 	}
 
-	// A proxy that has not heard from the cluster yet must not take it for one with earlier rules.
-	if a.standIn != nil && !a.honoursKeys() && a.standIn.RecentBatch() == 0 {
-		ctx, cancel := withHeadStart(ctx)
-		defer cancel()
-		if err := a.standIn.Consult(ctx); err != nil {
-			return "", nil, errNotSent(ctx, err)
-		}
+	if err := a.role.learnRules(ctx); err != nil {
+		return "", nil, err
 	}
 
 	switch {
@@ -116,7 +111,7 @@ func (s *Server) parseKey(in *pbftv1.SubmitRequest, headers []string) (string, e
 	}
 
 	// Whoever signs a key also puts it into the field. Ignoring the header would silently break its promise.
-	signed := len(in.GetSignature()) > 0 && (s.auth != nil || s.relays(in))
+	signed := len(in.GetSignature()) > 0 && (s.auth != nil || s.role.relays(in))
 	if signed && in.IdempotencyKey == nil {
 		return "", invalid(keyHeader, `is not covered by the request's signature; `+
 			`sign the request with "pbft sign --idempotency-key KEY", or leave the header out`)

@@ -142,7 +142,7 @@ func (c *keyedCall) attemptAutomatic(ctx context.Context, probe bool) (*keyedOut
 	}
 	var out *keyedOutcome
 	n, _, err := sendPatiently(ctx, func(ctx context.Context) (uint64, func() (uint64, error), error) {
-		since, err := c.recentBatch(ctx)
+		since, err := c.role.recentBatch(ctx)
 		if err != nil {
 			return 0, nil, err
 		}
@@ -260,7 +260,7 @@ func (c *keyedCall) newAttempt(ctx context.Context, in *pbftv1.SubmitRequest, si
 
 // newDatedAttempt is like newAttempt, for a request that its caller has not signed.
 func (c *keyedCall) newDatedAttempt(ctx context.Context, in *pbftv1.SubmitRequest) (*order, error) {
-	since, err := c.recentBatch(ctx)
+	since, err := c.role.recentBatch(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -270,26 +270,7 @@ func (c *keyedCall) newDatedAttempt(ctx context.Context, in *pbftv1.SubmitReques
 // attempt orders a request once. The outcome is never nil.
 func (c *keyedCall) attempt(ctx context.Context, o *order) (*keyedOutcome, error) {
 	agreed, err := c.awaitOutcome(ctx, o)
-	return &keyedOutcome{agreement: agreed, client: c.idInCluster(o.client), named: o.named}, err
-}
-
-// recentBatch returns a batch that has been executed. It asks no other server, so that a write with a key takes no more
-// round trips than one without.
-func (s *Server) recentBatch(ctx context.Context) (uint64, error) {
-	if s.standIn != nil {
-		return s.standIn.RecentBatch(), nil
-	}
-	if n, isRecent := s.recent.Batch(); isRecent {
-		return n, nil
-	}
-
-	_, _, n, err := s.backend.ClientInfo(ctx, "")
-	if err != nil {
-		return 0, errNotSent(ctx, err)
-	}
-
-	s.recent.Note(n)
-	return n, nil
+	return &keyedOutcome{agreement: agreed, client: c.role.idInCluster(o.client), named: o.named}, err
 }
 
 // errNotSent returns the error for a request that has failed before it was sent.
@@ -307,10 +288,8 @@ func errNotSent(ctx context.Context, err error) error {
 
 // wasExecuted reports whether this very request is known to have been executed. Its stored outcome will not say so.
 func (s *Server) wasExecuted(ctx context.Context, o *order) bool {
-	if s.standIn != nil { // A look-up is expensive for a proxy.
-		if next, _ := s.standIn.Prospects(ctx, o.client); o.number >= next {
-			return false
-		}
+	if unused, _ := s.role.prospects(ctx, o.client); o.number >= unused {
+		return false
 	}
 
 	_, _, result, err := s.backend.Lookup(ctx, o.client, o.group.Session, o.number)
@@ -347,7 +326,7 @@ func (c *keyedCall) conclude(ctx context.Context, out *keyedOutcome, v idempoten
 	}
 
 	first := repeatOf(v.First)
-	if err := c.fetchResult(ctx, v.First.Client, &first); err != nil {
+	if err := c.role.fetchResult(ctx, v.First.Client, &first); err != nil {
 		return nil, errNotFetched(err)
 	}
 	return &keyedOutcome{

@@ -97,19 +97,11 @@ func (a api) loggedSession(session uint64) uint64 {
 	return session
 }
 
-// idInCluster returns the id under which the log lists a caller's client id. They differ only at a proxy.
-func (s *Server) idInCluster(client string) string {
-	if s.standIn != nil {
-		return s.standIn.ClientID(client)
-	}
-	return client
-}
-
 // listedAs returns a client id as ListLog shows it. That is the cluster's id, except in the gRPC call for one batch,
 // with which released Go clients look for a reused number under the id that they gave to a proxy.
 func (a api) listedAs(client string, limit int) string {
 	if a.json || limit > 1 {
 		return client
 	}
-	return strings.TrimPrefix(client, a.idInCluster(""))
+	return strings.TrimPrefix(client, a.role.idInCluster(""))
 }

@@ -46,7 +46,7 @@ func (a api) adviseRetry(ctx context.Context, err error, in *pbftv1.SubmitReques
 		trailer.Set("pbft-"+name, value)
 	}
 	_ = grpc.SetTrailer(ctx, trailer) // This fails only if the caller has left.
-	fields["client_in_cluster"] = a.idInCluster(in.GetClient())
+	fields["client_in_cluster"] = a.role.idInCluster(in.GetClient())
 
 	advice := "post the body in the field retry of this response"
 	if !a.json {

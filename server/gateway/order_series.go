@@ -32,6 +32,11 @@ type dispenser struct {
 	current *series // current is nil if the next caller has to open a series.
 }
 
+// newDispenser returns a dispenser whose field open has yet to be set.
+func newDispenser(window int) *dispenser {
+	return &dispenser{window: uint64(window), turn: make(chan struct{}, 1), moved: wait.NewBell()}
+}
+
 // A series is the state of one client id. The dispenser's mutex guards it.
 type series struct {
 	backend.Series

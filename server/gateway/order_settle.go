@@ -52,7 +52,7 @@ func (v *verdict) isFinal() bool {
 func (s *Server) decide(ctx context.Context, q *inquiry, seen request.Status) (v verdict, err error) {
 	v.result = request.Result{Number: q.number, Status: seen}
 	if seen != request.StatusExpired {
-		if v.agreement, err = s.anyOutcome(ctx, q.client, q.number); err != nil {
+		if v.agreement, err = s.role.anyOutcome(ctx, q.client, q.number); err != nil {
 			return verdict{}, err
 		}
 	}
@@ -103,8 +103,7 @@ func (s *Server) settle(ctx context.Context, o *order, refusal *request.Result) 
 		ctx = withKey(ctx, o.group.Signer())
 	}
 
-	// If the request has no session, a proxy's client has compared the operations already.
-	if refusal.Status == request.StatusRejected && s.standIn != nil && o.named == 0 {
+	if s.role.isSettled(o, refusal) {
 		return agreement{}, s.outcomeError(ctx, refusal, o.client)
 	}
 
@@ -145,46 +144,35 @@ func (s *Server) operationOf(ctx context.Context, q *inquiry, used *verdict) ([]
 	if used.receipt != nil {
 		return used.receipt.GetOp(), nil
 	}
+	return s.role.operationIn(ctx, q, used.result.N)
+}
 
-	// A proxy's key may lack the right to read the log, but can always get the receipts of its own requests.
-	if s.standIn != nil {
-		receipt, err := s.provenReceipt(ctx, q)
-		return receipt.GetOp(), err
-	}
-
-	batch, err := s.backend.Log(ctx, used.result.N, 1)
+func (r replicaRole) operationIn(ctx context.Context, q *inquiry, n uint64) ([]byte, error) {
+	batch, err := r.s.backend.Log(ctx, n, 1)
 	if err != nil {
 		return nil, err
 	}
 	for _, entry := range batch.GetEntries() {
-		if entry.GetHeader().GetN() != used.result.N {
+		if entry.GetHeader().GetN() != n {
 			continue
 		}
-		for _, r := range entry.GetRequests() {
-			if r.GetExecuted() && r.GetClient() == q.client && r.GetNumber() == q.number {
-				return r.GetOp(), nil
+		for _, listed := range entry.GetRequests() {
+			if listed.GetExecuted() && listed.GetClient() == q.client && listed.GetNumber() == q.number {
+				return listed.GetOp(), nil
 			}
 		}
 	}
 
 	// The f+1 replicas that have reported the execution need not include this one.
-	if len(batch.GetEntries()) == 0 && used.result.N >= batch.GetFirst() {
+	if len(batch.GetEntries()) == 0 && n >= batch.GetFirst() {
 		return nil, errBehind
 	}
-	return nil, status.Errorf(codes.OutOfRange, "batch %d is not in this replica's history", used.result.N)
+	return nil, status.Errorf(codes.OutOfRange, "batch %d is not in this replica's history", n)
 }
 
 // anyOutcome queries the client tables of all replicas for a number under any session, until enough of them agree.
-func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (agreement, error) {
-	// A stand-in's answer is already confirmed, and its error carries the cause.
-	if s.standIn != nil {
-		_, session, r, err := s.backend.Lookup(ctx, client, 0, number)
-		if err != nil {
-			return agreement{}, errUnavailable(ctx, err)
-		}
-		return agreement{session: session, result: r}, nil
-	}
-
+func (r replicaRole) anyOutcome(ctx context.Context, client string, number uint64) (agreement, error) {
+	s := r.s
 	ask := func() { s.backend.FetchReplies(client, 0, number) }
 	begin := func() error {
 		ask()
@@ -201,7 +189,7 @@ func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (
 
 // closedOutcome returns the signed outcome of a closed number, whichever request has used it.
 func (s *Server) closedOutcome(ctx context.Context, q *inquiry) (verdict, error) {
-	query := signedanswer.OutcomeQuery{Client: s.idInCluster(q.client), Number: q.number}
+	query := signedanswer.OutcomeQuery{Client: s.role.idInCluster(q.client), Number: q.number}
 	if q.named != 0 { // Without a session, an earlier caller may have sent the same request at any time.
 		query.Since = q.since
 	}
@@ -232,7 +220,7 @@ func (s *Server) closedOutcome(ctx context.Context, q *inquiry) (verdict, error)
 // provenReceipt returns the receipt of the request that has used a number.
 func (s *Server) provenReceipt(ctx context.Context, q *inquiry) (*pbftv1.Receipt, error) {
 	proof, err := s.proveFact(ctx, &pbftv1.ProveRequest{
-		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(s.idInCluster(q.client)), Number: q.number,
+		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(s.role.idInCluster(q.client)), Number: q.number,
 	})
 	return proof.GetReceipt(), err
 }
@@ -242,12 +230,4 @@ func (s *Server) proveFact(ctx context.Context, q *pbftv1.ProveRequest) (*pbftv1
 	q.Nonce = make([]byte, signedanswer.NonceSize)
 	q.ProofsAfter = math.MaxUint64
 	return api{Server: s}.Prove(ctx, q)
-}
-
-// witnesses returns the replicas that have agreed on an outcome. A proxy lists none, because it would only name itself.
-func (s *Server) witnesses(a *agreement) []uint32 {
-	if s.standIn != nil {
-		return nil
-	}
-	return a.replicas
 }

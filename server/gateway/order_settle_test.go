@@ -38,7 +38,8 @@ func TestOnlyALastingFailureOfTheSearchMeansExpired(t *testing.T) {
 		codes.ResourceExhausted: {lookUp: codes.ResourceExhausted, write: codes.DeadlineExceeded},
 		codes.Unauthenticated:   {lookUp: codes.Unauthenticated, write: codes.DeadlineExceeded},
 	} {
-		s := &Server{backend: p.server.backend, standIn: unproven{code: failure}}
+		s := &Server{backend: p.server.backend}
+		s.role = proxyRole{s: s, cluster: unproven{code: failure}}
 
 		_, err := api{Server: s}.GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{Client: "a", Number: 1})
 		if status.Code(err) != want.lookUp {

@@ -21,12 +21,10 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
-	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/linger"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/voucher"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -75,8 +73,8 @@ type Server struct {
 	cluster crypto.ClusterID
 
 	backend    completeBackend
-	hasReplica bool            // hasReplica is false if backend is an adapter.
-	standIn    backend.StandIn // standIn is nil unless the backend passes requests on to a cluster.
+	hasReplica bool // hasReplica is false if backend is an adapter.
+	role       role
 
 	auth     *auth.Auth // auth is nil if clients have no keys.
 	tls      tlsPort
@@ -160,7 +158,7 @@ func New(o Options, b Backend) (*Server, error) {
 	s.rollCalls = &rollCalls{s: s, byID: map[uint64]*rollCall{}}
 	s.following = &followService{s: s}
 	s.signing = newSigning(s)
-	s.dispenser = s.newDispenser()
+	s.dispenser = s.role.newDispenser()
 
 	if err := s.newGRPC(); err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
@@ -184,9 +182,7 @@ func New(o Options, b Backend) (*Server, error) {
 		WriteTimeout: answerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		ConnContext: withTokens, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
-	if s.standIn != nil {
-		ingress.Configure(s.http)
-	}
+	s.role.configure(s.http)
 	return s, nil
 }
 
@@ -255,7 +251,7 @@ func (s *Server) newGRPC() error {
 func (s *Server) Serve(ln net.Listener) error {
 	open, silent := maxConns(openFiles(), max(cmp.Or(s.o.ReplicasInProcess, s.o.Together), 1))
 	s.maxOpen = open
-	s.dismisser().HangUpWith(s.limiter.CloseAll)
+	s.role.dismisser().HangUpWith(s.limiter.CloseAll)
 
 	// One address may take all of the slots for new connections, because a proxy or a busy program opens hundreds at once.
 	// Its connections are evicted as soon as another address needs a slot.
@@ -270,14 +266,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	wg.Go(s.watch)
 	wg.Go(s.reads.watch)
 
-	// A proxy may stand behind an ingress. A replica cannot, because its callers check its key.
-	grpcConns, httpConns := mux.GRPC, mux.HTTP
-	if s.standIn != nil {
-		port := ingress.Split(mux.GRPC, mux.HTTP)
-		grpcConns, httpConns = port.GRPC, port.HTTP
-		wg.Go(port.Serve)
-	}
-
+	grpcConns, httpConns := s.role.listeners(mux, &wg)
 	failed := make(chan error, 3)
 	wg.Go(func() { failed <- s.grpc.Serve(grpcListener{Listener: grpcConns, s: s}) })
 	wg.Go(func() { failed <- s.http.Serve(httpConns) })

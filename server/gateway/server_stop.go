@@ -2,15 +2,6 @@ package gateway
 
 import (
 	"context"
-	"time"
-)
-
-const (
-	// lastAnswerTime is how long before the end of a stop a proxy gives up its calls, so that their errors still reach the
-	// callers. Such an error holds the identity with which a write can be retried.
-	lastAnswerTime = 2 * time.Second
-	// finishInterval is how often a stopping proxy checks whether its work is done.
-	finishInterval = 10 * time.Millisecond
 )
 
 // Stop shuts the port down gracefully. Calls that wait for an outcome end with an error, except at a proxy, which first
@@ -19,17 +10,13 @@ func (s *Server) Stop(ctx context.Context) error {
 	// This comes first, because both servers wait for their calls, and a stream would not end by itself.
 	s.health.Shutdown()
 	s.leave()
-	if s.standIn == nil {
-		s.endCalls()
-	} else if deadline, ok := ctx.Deadline(); ok {
-		giveUp := time.AfterFunc(time.Until(deadline)-lastAnswerTime, s.endCalls)
-		defer giveUp.Stop()
-	}
+	cancel := s.role.limitCalls(ctx)
+	defer cancel()
 
 	err := s.stopServers(ctx)
 
 	// No call waits for a request with a reply URL, although it has been accepted.
-	s.finishOrders(ctx, s.poster.idle)
+	s.role.finishOrders(ctx, s.poster.idle)
 
 	s.endCalls()
 	s.streams.Wait()
@@ -59,24 +46,6 @@ func (s *Server) stopServers(ctx context.Context) error {
 		<-graceful
 	}
 	return err
-}
-
-// finishOrders waits until a proxy has no requests in progress, and delivered reports that their results have been
-// sent. It gives up when ctx ends or endCalls is called.
-func (s *Server) finishOrders(ctx context.Context, delivered func() bool) {
-	if s.standIn == nil {
-		return
-	}
-
-	for s.standIn.Busy() || !delivered() {
-		select {
-		case <-time.After(finishInterval):
-		case <-s.stopping:
-			return
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // endCalls ends streams and waiting calls.

@@ -48,7 +48,8 @@ func TestAStoppingProxyPostsTheRepliesThatItOwes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.standIn = &lateStandIn{finish: func() { s.PostReply(Posting{Client: "7", URL: []byte(receiver.URL)}) }}
+	late := &lateStandIn{finish: func() { s.PostReply(Posting{Client: "7", URL: []byte(receiver.URL)}) }}
+	s.role = proxyRole{s: s, cluster: late}
 
 	if err := s.Stop(t.Context()); err != nil || posts.Load() != 1 {
 		t.Errorf("%d replies were posted, want 1; error: %v", posts.Load(), err)

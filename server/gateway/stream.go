@@ -80,7 +80,7 @@ func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.Se
 	case <-g.Context().Done():
 		t.out.fail(status.FromContextError(g.Context().Err()).Err())
 	case <-s.leaving.Done():
-		s.finishOrders(g.Context(), t.out.idle)
+		s.role.finishOrders(g.Context(), t.out.idle)
 		t.out.fail(status.Error(codes.Unavailable, errStopping.Error()))
 	}
 	return t.out.cause()
@@ -336,20 +336,7 @@ func (t *stream) offer(o *offer) {
 		t.out.addRefusal(refusal)
 	}
 
-	var queued consensus.Reason
-	if t.s.standIn != nil {
-		queued = t.s.standIn.Forward(o.view, func(err error) {
-			if err != nil {
-				refuse(forwardedRefusal(err))
-			}
-		})
-	} else {
-		queued = t.s.backend.Submit(o.view, o.source, func(r consensus.Reason) {
-			if r != consensus.OK {
-				refuse(t.s.refusalFor(r))
-			}
-		})
-	}
+	queued := t.s.role.offerGroup(o.view, o.source, refuse)
 	if queued == consensus.OK {
 		return
 	}
@@ -376,7 +363,7 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 			"cluster",
 			len(in.Signature))
 	}
-	if !signed && message.Reserved(t.s.idInCluster(h.key.client)) {
+	if !signed && message.Reserved(t.s.role.idInCluster(h.key.client)) {
 		return request.GroupView{}, fmt.Errorf("client %q is reserved for the cluster's own requests; choose another "+
 			"client id", h.key.client)
 	}
@@ -471,7 +458,7 @@ func (t *stream) answer(ctx context.Context, q *wire.OutcomeQuery, client string
 	}
 
 	why := t.s.refusalFor(consensus.NotReady)
-	// These codes come from a standIn, or from the check of rights above.
+	// These codes come from a proxy's client, or from the check of rights above.
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument {
 		why = forwardedRefusal(err)
 		err = plain(err)

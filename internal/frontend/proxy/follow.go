@@ -5,10 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/history/feed"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 )
-
-var _ backend.Resumer = (*proxy)(nil)
 
 // Follow passes on the pages of a feed that f+1 replicas have confirmed, until send fails or ctx ends.
 //

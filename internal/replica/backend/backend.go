@@ -85,6 +85,7 @@ type Replica interface {
 // A StandIn is a backend that is not a replica, but passes requests on to a cluster.
 type StandIn interface {
 	Feed
+	Resumer
 
 	// AwaitReplicas waits briefly for connections that have only just been lost, or until ctx ends.
 	AwaitReplicas(ctx context.Context)
