@@ -64,6 +64,8 @@ func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, o
 // privateSession implements private.Session.
 type privateSession struct{ s *Session }
 
+func (p privateSession) Number() uint64 { return p.s.session }
+
 func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op []byte) (private.Result, error) {
 	place, err := p.s.reserve(ctx, number)
 	if err != nil {

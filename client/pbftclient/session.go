@@ -267,6 +267,11 @@ func (s *Session) enqueue(r *slot) {
 		// Nothing drains the queue while no replica is connected, so drop the requests that have ended.
 		s.queue = slices.DeleteFunc(s.queue, func(x uint64) bool { return s.out.at(x) == nil })
 	}
+
+	// Callers that choose their own numbers overtake each other, but only ascending numbers can share a group.
+	if n := len(s.queue); n > 0 && s.queue[n-1] > r.number {
+		s.progress.requeued = true
+	}
 	s.queue = append(s.queue, r.number)
 
 	if !s.listed {

@@ -69,12 +69,13 @@ type fieldNames struct{ number, op, replyURL, clientTime string }
 // newOrder validates a request and encodes its group. The group's origin is this replica,
 // so that the others send their replies here.
 func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames) (*order, error) {
-	return s.newKeyedOrder(ctx, in, names, nil)
+	return s.newKeyedOrder(ctx, in, names, nil, 0)
 }
 
-// newKeyedOrder is like newOrder. If key is not nil, it is the header of an attempt.
+// newKeyedOrder is like newOrder. If key is not nil, it is the header of an attempt. If session is not 0, the request
+// is ordered under it, and not under one that is derived from the operation.
 func (s *Server) newKeyedOrder(
-	ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames, key []byte,
+	ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames, key []byte, session uint64,
 ) (*order, error) {
 	req, err := s.checkSubmit(in, names)
 	if err != nil {
@@ -82,8 +83,11 @@ func (s *Server) newKeyedOrder(
 	}
 	req.Key = key
 
+	if session == 0 {
+		session = identity.Signed(s.cluster, in.GetSession(), req.Op)
+	}
 	group := request.Group{
-		Client: in.GetClient(), Session: identity.Signed(s.cluster, in.GetSession(), req.Op),
+		Client: in.GetClient(), Session: session,
 		Requests: []request.Request{req}, Signature: in.GetSignature(), Origin: uint16(s.index + 1),
 	}
 	view, err := request.ParseGroup(group.Append(nil))

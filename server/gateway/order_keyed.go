@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"math"
 
@@ -137,7 +138,7 @@ func (c *keyedCall) attemptAutomatic(ctx context.Context, probe bool) (*keyedOut
 	}
 
 	in := &pbftv1.SubmitRequest{
-		Client: t.client, Number: t.number, Session: t.session,
+		Client: t.client, Number: t.number, Session: cmp.Or(t.series.Session, t.session),
 		Op: c.in.GetOp(), ClientTime: c.in.ClientTime, ReplyUrl: c.in.GetReplyUrl(),
 	}
 	var out *keyedOutcome
@@ -150,7 +151,7 @@ func (c *keyedCall) attemptAutomatic(ctx context.Context, probe bool) (*keyedOut
 			since = math.MaxUint64 // No batch executes an attempt that claims to be from the future.
 		}
 
-		o, err := c.newAttempt(ctx, in, since)
+		o, err := c.newAttempt(ctx, in, since, t.series.Session)
 		if err != nil {
 			return 0, nil, err
 		}
@@ -175,7 +176,7 @@ func (c *keyedCall) attemptAutomatic(ctx context.Context, probe bool) (*keyedOut
 
 // underOwnNumber orders a request whose caller has chosen its identity, and may have signed it.
 func (c *keyedCall) underOwnNumber(ctx context.Context) (*keyedOutcome, error) {
-	o, err := c.newAttempt(ctx, c.in, c.in.GetSince())
+	o, err := c.newAttempt(ctx, c.in, c.in.GetSince(), 0)
 	if err != nil {
 		return nil, err
 	}
@@ -252,10 +253,10 @@ func (c *keyedCall) afterOwnNumber(
 	return lost, nil
 }
 
-// newAttempt validates a request, and encodes it with the key.
-func (c *keyedCall) newAttempt(ctx context.Context, in *pbftv1.SubmitRequest, since uint64) (*order, error) {
+// newAttempt validates a request, and encodes it with the key. session is as for newKeyedOrder.
+func (c *keyedCall) newAttempt(ctx context.Context, in *pbftv1.SubmitRequest, since, session uint64) (*order, error) {
 	header := idempotency.Header{Key: c.digest, Since: since}
-	return c.newKeyedOrder(ctx, in, c.names, header.Bytes())
+	return c.newKeyedOrder(ctx, in, c.names, header.Bytes(), session)
 }
 
 // newDatedAttempt is like newAttempt, for a request that its caller has not signed.
@@ -264,7 +265,7 @@ func (c *keyedCall) newDatedAttempt(ctx context.Context, in *pbftv1.SubmitReques
 	if err != nil {
 		return nil, err
 	}
-	return c.newAttempt(ctx, in, since)
+	return c.newAttempt(ctx, in, since, 0)
 }
 
 // attempt orders a request once. The outcome is never nil.

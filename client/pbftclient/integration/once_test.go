@@ -4,18 +4,13 @@ package integration_test
 
 import (
 	"crypto/rand"
-	"log/slog"
 	"testing"
 	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/private"
-	"github.com/pbft-go/pbft/internal/frontend/proxy"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -48,20 +43,10 @@ func throughGo(t *testing.T, c *datedCluster) func() {
 }
 
 func throughProxy(t *testing.T, c *datedCluster) func() {
-	o := proxy.Options{Client: c.client, Name: "admin", Config: c.Config, Logger: slog.New(slog.DiscardHandler)}
-	ln := testport.Listen(t)
-	ended := make(chan error)
-	go func() { ended <- proxy.Serve(t.Context(), ln, o) }()
-	t.Cleanup(func() { check(t, <-ended) })
-
-	conn, err := grpc.NewClient("passthrough:///"+ln.Addr().String(), grpc.WithContextDialer(testport.Dial),
-		grpc.WithTransportCredentials(insecure.NewCredentials()))
-	check(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
-
+	stub := serveProxy(t, c.Cluster, c.client)
 	return func() {
 		in := &pbftv1.SubmitRequest{Op: []byte("x"), IdempotencyKey: new(rand.Text())}
-		_, err := pbftv1.NewClientServiceClient(conn).Submit(deadline(t), in)
+		_, err := stub.Submit(deadline(t), in)
 		check(t, err)
 	}
 }

@@ -9,6 +9,9 @@ import (
 
 // A Session is the private part of a pbftclient.Session.
 type Session interface {
+	// Number returns the number that tells this session from the others of its client id.
+	Number() uint64
+
 	// OrderRead is like SubmitUnder, but sends a request of request.KindRead. It leaves the result for
 	// request.ParseReadResult, and does not find out what has become of a number that is used or closed.
 	OrderRead(ctx context.Context, number, session uint64, op []byte) (Result, error)

@@ -99,12 +99,23 @@ func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
 		return d.sharedSeries(ctx)
 	}
 
+	// Every request borrows the id. Holding it here spares a lone one from opening and closing it at all replicas.
+	_, giveBack, err := d.borrow(d.stem() + suffix)
+	if err != nil {
+		release()
+		return backend.Series{}, err
+	}
+
 	return backend.Series{
 		Client:  d.stem() + suffix,
+		Session: private.Of(claimed).Number(),
 		Next:    found.Next,
 		Since:   found.Executed,
 		Span:    uint64(d.o.Config.ClientWindow / 2),
-		Release: release,
+		Release: func() {
+			giveBack()
+			release()
+		},
 	}, nil
 }
 
