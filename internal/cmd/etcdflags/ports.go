@@ -15,12 +15,6 @@ import (
 	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
-// ballastBytes is the size of an allocation that the proxy never touches. Its only purpose is to make the garbage
-// collector run less often. The proxy's own heap is so small that it would be collected many times a second, and each
-// collection shrinks the stacks of the gRPC workers, which must then grow again. A higher GOGC would help too, but it
-// would multiply the memory that a large response needs.
-const ballastBytes = 32 << 20
-
 func parseAll(
 	texts []string, certified bool, parse func(string, bool) (etcdproxy.Address, error),
 ) (all []etcdproxy.Address, err error) {
@@ -215,6 +209,6 @@ func (p *Proxy) Serve(ctx context.Context) error {
 		go p.Users.Run(serving)
 	}
 
-	defer runtime.KeepAlive(make([]byte, ballastBytes))
+	defer runtime.KeepAlive(service.NewBallast())
 	return etcdproxy.Serve(ctx, p.ports, p.Options)
 }

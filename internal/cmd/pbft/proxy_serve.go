@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"regexp"
+	"runtime"
 	"sync"
 	"time"
 
@@ -132,6 +133,8 @@ func (p *program) serve(ctx context.Context, c *cluster, flags *serveOptions, pr
 	host, _, _ := net.SplitHostPort(flags.listen) // Listening has succeeded.
 	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)
 	replicas := &proxiedCluster{c: c}
+
+	defer runtime.KeepAlive(service.NewBallast())
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
 		Log: replicas.log, Complain: replicas.complain, Origins: flags.origins, Probes: probes,
