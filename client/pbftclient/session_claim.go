@@ -118,7 +118,7 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 	}
 
 	var undecidedSince time.Time
-	for {
+	for again := false; ; again = true {
 		view, err := c.votersView()
 		if err != nil {
 			return false, err
@@ -151,8 +151,9 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 			}
 		}
 
-		// The session may still be on its way. But if the key has no right to open it, waiting would never end.
-		if view.Voters().Vouch(unopened) {
+		// The session may still be on its way. But if the key has no right to open it, waiting would never end. The
+		// check has the replicas report every batch for a while, so it is not made for a session that is merely a little late.
+		if again && view.Voters().Vouch(unopened) {
 			if err := opened.checkRightToOpen(ctx, view.Timeout()); err != nil {
 				return false, err
 			}
