@@ -45,30 +45,44 @@ func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consen
 	default:
 		return consensus.Overloaded
 	}
+
 	size := int64(len(g.Raw) + requestCost*g.Count)
 	d.bytes.Add(size)
 	d.orders.Go(func() {
-		defer d.bytes.Add(-size)
-		defer func() { <-d.places }()
-		s, release, err := d.borrow(string(g.Client))
-		if err != nil {
-			decided(err)
-			return
-		}
-		defer release()
-		var first sync.Once
-		var all sync.WaitGroup
-		var r request.Request
-		for cur := g.Cursor(); cur.Next(&r); {
-			one := r
-			all.Go(func() {
-				refusal := d.order(s, &g, one)
-				first.Do(func() { decided(refusal) })
-			})
-		}
-		all.Wait()
+		d.orderAll(&g, decided)
+		<-d.places
+		d.bytes.Add(-size)
 	})
 	return consensus.OK
+}
+
+// orderAll does the work of Forward, and returns when all requests have finished.
+func (d *proxy) orderAll(g *request.GroupView, decided func(refusal error)) {
+	s, release, err := d.borrow(string(g.Client))
+	if err != nil {
+		decided(err)
+		return
+	}
+	defer release()
+
+	// The group of a unary or JSON caller has one request, which needs no further goroutine.
+	var r request.Request
+	cursor := g.Cursor()
+	if g.Count == 1 && cursor.Next(&r) {
+		decided(d.order(s, g, r))
+		return
+	}
+
+	var first sync.Once
+	var all sync.WaitGroup
+	for cursor.Next(&r) {
+		one := r
+		all.Go(func() {
+			refusal := d.order(s, g, one)
+			first.Do(func() { decided(refusal) })
+		})
+	}
+	all.Wait()
 }
 
 // order submits a request and delivers its outcome. It returns a gRPC status if the request was refused.
