@@ -27,11 +27,10 @@ test: ## run all tests, including the suites and the slow ones, with a sample of
 	go test -run . -timeout 30m ./...
 
 long: ## run all tests with the exhaustive sweeps in full, and then all cluster tests under the race detector
-	PBFT_LONG=1 go test -timeout 60m ./...
-	go test -race -run . -timeout 120m ./client/... ./internal/cmd/... ./internal/frontend/... ./server/pbftd ./server/replica/... ./server/storage/state
+	bash .ci/run sweeps longrace
 
 race: ## run the quick tests of concurrent code under the race detector
-	bash .ci/run all race
+	bash .ci/run race
 
 lint: ## run gofmt, buf lint and golangci-lint, which includes go vet
 	bash .ci/run format proto lint

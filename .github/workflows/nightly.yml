@@ -21,7 +21,8 @@ jobs:
           - bash .ci/run all versions format test suites samples seeds lint tidy proto generated breaking deploy mutations
           - bash .ci/run all released race lifecycle examples browser libraries contract etcd
           - bash .ci/run all vuln platforms processors tools package balancers stubs deployed fuzz slow
-          - make long
+          - bash .ci/run sweeps
+          - bash .ci/run longrace
           - sudo --preserve-env env "PATH=$PATH" bash .ci/run all systemd image growth
           - sudo --preserve-env env "PATH=$PATH" bash .ci/run faults
           - bash .ci/run compat

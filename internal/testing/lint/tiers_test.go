@@ -36,7 +36,7 @@ func TestTheWorkflowsRunEveryStep(t *testing.T) {
 
 	nightly := readFile(t, ".github/workflows/nightly.yml")
 	report(t, checkWorkflow(nightly, "bash .ci/run all", full))
-	report(t, checkWorkflow(nightly, "bash .ci/run", []string{"faults", "compat"}))
+	report(t, checkWorkflow(nightly, "bash .ci/run", []string{"sweeps", "longrace", "faults", "compat"}))
 }
 
 func TestTheGateRunsTheTestCommandOfTheREADME(t *testing.T) {
