@@ -22,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/gateway"
 )
@@ -56,6 +57,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	defer end()
 
 	d := &proxy{o: o, ctx: life, began: time.Now(), places: make(chan struct{}, maxOrders)}
+	d.stem = identity.ProxyStem(o.Name)
 	d.dismisser = dismiss.New(o.Logger)
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
@@ -125,6 +127,9 @@ type proxy struct {
 	bytes  atomic.Int64 // bytes is the memory of the groups in progress.
 	orders sync.WaitGroup
 	began  time.Time
+
+	// stem is the start of the proxy's automatic client ids. On its own, it stands for the shared id.
+	stem string
 
 	dismisser *dismiss.Dismisser
 

@@ -29,12 +29,9 @@ const (
 	prospectsTime = time.Second
 )
 
-// stem returns the start of the proxy's automatic client ids. On its own, it stands for the shared id.
-func (d *proxy) stem() string { return identity.ProxyStem(d.o.Name) }
-
 // ClientID implements backend.StandIn.
 func (d *proxy) ClientID(client string) string {
-	if client == d.stem() {
+	if client == d.stem {
 		return d.o.Name
 	}
 	return d.o.Name + "/" + client
@@ -43,7 +40,7 @@ func (d *proxy) ClientID(client string) string {
 // CallerID implements backend.StandIn.
 func (d *proxy) CallerID(id string) string {
 	if id == d.o.Name {
-		return d.stem()
+		return d.stem
 	}
 	return strings.TrimPrefix(id, d.o.Name+"/")
 }
@@ -59,7 +56,7 @@ func (d *proxy) Consult(ctx context.Context) error {
 
 // checkClient returns a gRPC status unless the proxy can act for a caller's client id.
 func (d *proxy) checkClient(client string) error {
-	if identity.IsAutomatic(client) && !strings.HasPrefix(client, d.stem()) {
+	if identity.IsAutomatic(client) && !strings.HasPrefix(client, d.stem) {
 		return status.Errorf(codes.InvalidArgument, "client %s was not chosen by a proxy with the name %q, so its request "+
 			"would be a new one here: retry it at a proxy with the same name as the first", client, d.o.Name)
 	}
@@ -73,7 +70,7 @@ func (d *proxy) checkClient(client string) error {
 
 // OpenSeries implements backend.StandIn.
 func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
-	prefix := d.o.Name + "/" + d.stem()
+	prefix := d.o.Name + "/" + d.stem
 	claimed, release, err := d.o.Client.Claim(ctx, prefix)
 	switch {
 	case errors.Is(err, pbftclient.ErrNotSent), errors.As(err, new(*pbftclient.RefusedError)):
@@ -100,14 +97,14 @@ func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
 	}
 
 	// Every request borrows the id. Holding it here spares a lone one from opening and closing it at all replicas.
-	_, giveBack, err := d.borrow(d.stem() + suffix)
+	_, giveBack, err := d.borrow(d.stem + suffix)
 	if err != nil {
 		release()
 		return backend.Series{}, err
 	}
 
 	return backend.Series{
-		Client:  d.stem() + suffix,
+		Client:  d.stem + suffix,
 		Session: private.Of(claimed).Number(),
 		Next:    found.Next,
 		Since:   found.Executed,
@@ -127,7 +124,7 @@ func (d *proxy) sharedSeries(ctx context.Context) (backend.Series, error) {
 	}
 
 	reserve := func(ctx context.Context) (uint64, error) {
-		s, release, err := d.borrow(d.stem())
+		s, release, err := d.borrow(d.stem)
 		if err != nil {
 			return 0, err
 		}
@@ -139,7 +136,7 @@ func (d *proxy) sharedSeries(ctx context.Context) (backend.Series, error) {
 
 	// Every voter offers a number of its own, so each reservation uses up that many.
 	span := max(d.o.Config.ClientWindow/(sharers*d.voters().Len()), 1)
-	return backend.Series{Client: d.stem(), Since: found.Executed, Span: uint64(span), Reserve: reserve}, nil
+	return backend.Series{Client: d.stem, Since: found.Executed, Span: uint64(span), Reserve: reserve}, nil
 }
 
 // Prospects implements backend.StandIn.
