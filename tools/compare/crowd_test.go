@@ -37,19 +37,22 @@ func measureCrowd(b *testing.B, event func(*scaleRun)) {
 	r := startScaleRun(b, cluster.Options{Replicas: 4, StartLimit: scaleLimit})
 	r.must(r.Grant(b.Context(), "crowd", "--ids", strconv.Itoa(*crowdSize+1)))
 
-	// The crowd must have connected, and settled on one stream each, before anything is measured.
+	last := r.Replicas - 1
+	executed := func() float64 { return r.metric(last, "pbft_executed_requests_total") }
+	idle := executed()
+
+	// The crowd must have settled on one stream each before anything is measured.
 	const warmup = 20 * time.Second
 	const duration = 20 * time.Second
 	load, err := r.StartBench("--workload kv-put --connections %d --clients %[1]d --outstanding %[1]d "+
 		"--warmup %v --duration %v", *crowdSize, warmup, duration)
 	r.must(err)
 
-	// The warm-up begins once the clients have connected, which the first puts show.
-	last := r.Replicas - 1
-	idle := r.metric(last, "pbft_application_bytes")
+	// The warm-up begins once every client has made one put. The count is doubled to allow for requests of the set-up
+	// that this replica had not executed yet.
 	r.must(cluster.Poll(b.Context(), 100*time.Millisecond, scaleLimit, func() (missing string, err error) {
-		if r.metric(last, "pbft_application_bytes") == idle {
-			missing = "the first put"
+		if executed() < idle+2*float64(*crowdSize) {
+			missing = "the beginning of the warm-up"
 		}
 		return missing, load.Check()
 	}))
@@ -64,6 +67,7 @@ func measureCrowd(b *testing.B, event func(*scaleRun)) {
 	r.must(report.Failure())
 
 	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(report.Start, "start-s")
 	b.ReportMetric(report.Latency.Max/1e6, "longest-s")
 	b.ReportMetric(report.Latency.P99/1e6, "p99-s")
 	b.ReportMetric(report.Latency.P50/1e6, "median-s")

@@ -120,7 +120,7 @@ const usualLoad = "--workload kv-put --keys 1000 "
 // to query replicas that do not answer.
 const benchTimeout = 30 * time.Second
 
-// startBench starts pbft bench without a warm-up, so that every request is counted.
+// startBench starts pbft bench without a warm-up, so that no wait is left out.
 func (c *trial) startBench(length time.Duration, rate float64, flags string) (err error) {
 	c.bench, err = c.StartBench("--duration %v --warmup 0s --rate %f %s", length, rate, flags)
 	return err
@@ -134,5 +134,8 @@ func (c *trial) finishBench(ctx context.Context, length time.Duration) (requests
 		err = report.Failure()
 	}
 	c.result.check(err)
-	return report.Requests, time.Duration(report.Latency.Max) * time.Microsecond
+
+	// The first requests are not among the latencies, but a fault may have delayed them too.
+	start := time.Duration(report.Start * float64(time.Second))
+	return report.Requests, max(start, time.Duration(report.Latency.Max)*time.Microsecond)
 }

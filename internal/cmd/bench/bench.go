@@ -53,20 +53,25 @@ func (b *Benchmark) Run(ctx context.Context, c Cluster) error {
 
 // runPoint measures and reports one load.
 func (b *Benchmark) runPoint(ctx context.Context, o *Options, c Cluster) error {
+	created := time.Now()
 	load, err := newLoad(ctx, o, c)
 	defer load.close(ctx)
 	if err != nil {
 		return err
 	}
-	if err := load.prepare(ctx); err != nil {
+	if err := load.start(b.stderr); err != nil {
 		return err
 	}
-	bar := newProgress(b.stderr, b.next(), o.warmup+o.duration)
+	starting := time.Since(created)
+
+	bar := newProgress(b.stderr, b.next(), (o.warmup + o.duration).Milliseconds())
 	r, err := measure(ctx, o, c, load, bar)
 	_ = bar.Finish()
 	if r == nil {
 		return err
 	}
+
+	r.StartSeconds = starting.Seconds()
 	if e := b.add(r); e != nil || err != nil {
 		return cmp.Or(err, e)
 	}
@@ -81,7 +86,7 @@ func (b *Benchmark) runPoint(ctx context.Context, o *Options, c Cluster) error {
 func measure(
 	ctx context.Context, o *Options, c Cluster, load *load, bar *progressbar.ProgressBar,
 ) (*Report, error) {
-	load.start(time.Now())
+	load.begin(time.Now())
 	if err := load.wait(o.warmup, bar); err != nil {
 		return nil, err
 	}

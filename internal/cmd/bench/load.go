@@ -73,8 +73,8 @@ func newLoad(ctx context.Context, o *Options, c Cluster) (*load, error) {
 	return l, nil
 }
 
-// start starts all clients.
-func (l *load) start(at time.Time) {
+// begin makes all clients send their requests.
+func (l *load) begin(at time.Time) {
 	for _, x := range l.workers {
 		l.wg.Go(func() { x.run(at) })
 	}
@@ -156,9 +156,9 @@ func (s *shard) record(d time.Duration, err error) {
 // progressStep is the interval at which the bar is updated.
 const progressStep = 100 * time.Millisecond
 
-// newProgress returns a progress bar that counts milliseconds. It is visible only if w is a terminal.
-func newProgress(w io.Writer, title string, total time.Duration) *progressbar.ProgressBar {
-	return progressbar.NewOptions64(total.Milliseconds(),
+// newProgress returns a progress bar that counts up to total. It is visible only if w is a terminal.
+func newProgress(w io.Writer, title string, total int64) *progressbar.ProgressBar {
+	return progressbar.NewOptions64(total,
 		progressbar.OptionSetWriter(w), progressbar.OptionSetVisibility(cli.IsTerminal(w)),
 		progressbar.OptionSetDescription(title), progressbar.OptionSetWidth(40),
 		progressbar.OptionClearOnFinish(), progressbar.OptionSetElapsedTime(false))

@@ -25,6 +25,7 @@ type Report struct {
 	Connections    int               `json:"connections"`
 	OperationBytes int               `json:"operation_bytes"`
 	TargetRate     float64           `json:"target_rate_per_s"` // 0 for a closed loop
+	StartSeconds   float64           `json:"start_s"`           // until every client id has had one answer
 	Seconds        float64           `json:"duration_s"`
 	Requests       uint64            `json:"requests"`
 	Errors         uint64            `json:"errors"`
@@ -84,6 +85,7 @@ func (r *Report) table() []byte {
 	fmt.Fprintf(w, "workload\t%s, %d bytes, %s\n", r.Workload, r.OperationBytes, loop)
 	fmt.Fprintf(w, "in flight\tat most %d, from %d client ids on %d connections\n", r.Outstanding, r.Clients,
 		r.Connections)
+	fmt.Fprintf(w, "start\t%.2f s, until every client id had an answer\n", r.StartSeconds)
 	fmt.Fprintf(w, "requests\t%d in %.1f s, %d errors\n", r.Requests, r.Seconds, r.Errors)
 	fmt.Fprintf(w, "throughput\t%.0f/s\n", r.Throughput)
 	l := r.Latency

@@ -79,7 +79,7 @@ func (x *worker) run(at time.Time) {
 func (x *worker) add(p *place, from time.Time) {
 	p.from = from
 	p.Op = x.ops.next(p.buf)
-	p.Read = x.ops.kind == "kv-get"
+	p.Read = x.ops.readsUnordered()
 	x.calls = append(x.calls, &p.Call)
 }
 

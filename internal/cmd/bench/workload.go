@@ -1,12 +1,9 @@
 package bench
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
-	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 )
@@ -84,6 +81,9 @@ func (w *workload) next(buf []byte) []byte {
 	return append(op, w.padding[len(op):]...)
 }
 
+// readsUnordered reports whether the operations are sent as reads, which the replicas answer without ordering them.
+func (w *workload) readsUnordered() bool { return w.kind == "kv-get" }
+
 // appendKey appends a random key number with leading zeros.
 func (w *workload) appendKey(op []byte) []byte {
 	x := w.random.IntN(w.keys)
@@ -101,8 +101,6 @@ const (
 	// tinyBytes is the largest result that counts as 0 KB. It is enough for the result OK from the kv state machine, and
 	// for any position in the log.
 	tinyBytes = 20
-	// prepareTimeout bounds the time for storing the values that are read later.
-	prepareTimeout = 30 * time.Second
 )
 
 // micro is one of the micro-benchmarks of the PBFT paper (OSDI'99, section 7.2), which are named after the sizes of the
@@ -160,41 +158,6 @@ func (m *micro) check(r *pbftclient.Result) error {
 		return fmt.Errorf("result of %d bytes, want %d: %.100q", len(r.Value), m.result, r.Value)
 	case m.result == 0 && len(r.Value) > tinyBytes:
 		return fmt.Errorf("result of %d bytes, want at most %d: %.100q", len(r.Value), tinyBytes, r.Value)
-	}
-	return nil
-}
-
-// prepare stores the values that the operations read, with all clients concurrently.
-func (l *load) prepare(ctx context.Context) error {
-	if l.o.micro == nil || l.o.micro.result == 0 {
-		return nil
-	}
-	limited, cancel := context.WithTimeout(ctx, prepareTimeout)
-	defer cancel()
-	value := letters(rand.New(rand.NewPCG(l.o.seed, 0)), l.o.micro.result)
-	done := make(chan error, len(l.workers)) // The buffer keeps callbacks from blocking after an early return.
-	for i, x := range l.workers {
-		x.s.Go(limited, append(fmt.Appendf(nil, "put k%04d ", i), value...), func(r pbftclient.Result, err error) {
-			if err == nil && !r.Gone && string(r.Value) != "OK" {
-				err = fmt.Errorf("the cluster answered %.100q, want OK", r.Value)
-			}
-			done <- err
-		})
-	}
-	for range l.workers {
-		err := <-done
-		if err == nil {
-			continue
-		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		what := fmt.Sprintf("storing the values of %d bytes that --workload %s reads", l.o.micro.result, l.o.workload)
-		if errors.As(err, new(*pbftclient.RefusedError)) {
-			return fmt.Errorf("%s: %w", what, err)
-		}
-		// The error is not wrapped, because the exit code should not describe the outcome of this put.
-		return errors.New(what + ": " + err.Error())
 	}
 	return nil
 }

@@ -32,19 +32,23 @@ By default, bench keeps a fixed number of requests in flight (a closed loop),
 which measures capacity. With --rate, it sends at a fixed rate (an open loop),
 and counts latency from the time at which each request should have been sent.
 
+Before the warm-up, bench gets one answer for each client id, and reports the
+time for that as the start. It gives up if no further id gets one within 30 s.
+
 A list of values in --outstanding or --rate describes a series of loads. Each is
 warmed up and measured in turn on the same cluster, and gives one line of output.
 Each load uses new client ids, unless the cluster has keys, in which case all
 loads and runs reuse the same ids. The memory reported for a load is the peak
-since the processes started.
+since the processes started. Only --json has all the figures of a series.
 
 The workloads 0/0, 4/0 and 0/4 are the micro-benchmarks of the PBFT paper, in
 which each client uses one key. 0/0 puts one byte, 4/0 is a put of 4096 bytes in
 total, and 0/4 gets a value of 4096 bytes. 0/4 stores that value before the load
 starts, and needs the application kv. A result of any other size is an error.
 
-Exit codes: 0 the measurement is complete; 1 no replica answered, or no request was
-answered; 3 requests were refused. "` + p.names.Self + ` help all" lists the others.`,
+Exit codes: 0 the measurement is complete; 1 no replica answered, a client could not
+start, or no request was answered; 3 requests were refused. "` + p.names.Self + ` help all" lists
+the others.`,
 		Example: p.names.Example("bench --workload kv-put"),
 		Args:    cli.Args(0, 0, "no arguments"),
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {

@@ -10,12 +10,13 @@ import (
 	"time"
 )
 
-// A Report is the part of the report of "pbft bench" that the tools use. Its times are in microseconds.
+// A Report is the part of the report of "pbft bench" that the tools use. Latencies and CPU times are in microseconds.
 type Report struct {
 	Requests   uint64         `json:"requests"`
 	Errors     int            `json:"errors"`
 	ErrorTexts map[string]int `json:"error_texts,omitempty"`
 	Throughput float64        `json:"throughput_per_s"`
+	Start      float64        `json:"start_s,omitempty"` // Start is the seconds until every client has had an answer.
 	Latency    struct {
 		P50 float64 `json:"p50"`
 		P99 float64 `json:"p99"`

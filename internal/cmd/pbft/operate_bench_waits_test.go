@@ -1,0 +1,75 @@
+//go:build !quick
+
+package pbft
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/cmd/bench"
+	"github.com/pbft-go/pbft/internal/testing/testport"
+)
+
+// benchDuring runs a benchmark while disturb runs, and returns its report.
+func (r *running) benchDuring(t *testing.T, flags string, disturb func()) bench.Report {
+	t.Helper()
+	b := newTestbed("")
+	args := append([]string{"bench", "-c", r.file, "--json", "-"}, strings.Fields(flags)...)
+	code := make(chan int, 1)
+	go func() { code <- b.main(args) }()
+
+	disturb()
+	if got := <-code; got != exitOK {
+		t.Fatalf("got exit code %d, want 0; stderr: %s", got, &b.stderr)
+	}
+
+	var report bench.Report
+	if err := json.Unmarshal(b.stdout.Bytes(), &report); err != nil {
+		t.Fatal(err)
+	}
+	return report
+}
+
+// longestWait returns the largest latency in a report.
+func longestWait(r *bench.Report) time.Duration {
+	return time.Duration(r.Latency.Max) * time.Microsecond
+}
+
+// delayPeers delays what the replicas send to each other from now on. They still answer clients at once.
+func (r *running) delayPeers(t *testing.T, delay time.Duration) {
+	for _, n := range r.Config.Nodes {
+		testport.Shape(t, n.PeerAddr(), testport.Link{Delay: delay})
+	}
+}
+
+func TestBenchReportsASlowStartApartFromTheLatencies(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const stall = time.Second
+		r := startCluster(t, "")
+		r.delayPeers(t, stall)
+
+		report := r.benchDuring(t, "--connections 3 --rate 20 --warmup 0s --duration 2s", func() {
+			time.Sleep(stall / 10)
+			r.delayPeers(t, 0)
+		})
+		if report.StartSeconds < stall.Seconds() || longestWait(&report) > stall/2 {
+			t.Errorf("want a stall of %v in the start, and not in the latencies, got %+v", stall, report)
+		}
+	})
+}
+
+func TestBenchSaysThatItsClientsCannotStart(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+		r.delayPeers(t, time.Minute)
+
+		out := r.want(t, exitFailed, "bench", "--clients", "3", "--duration", "1h")
+		if !strings.Contains(out, "0 of 3 client ids have started, and no request was answered within 30s") {
+			t.Errorf("want an error that says how many clients have started, got:\n%s", out)
+		}
+	})
+}
