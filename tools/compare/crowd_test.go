@@ -65,6 +65,9 @@ func measureCrowd(b *testing.B, event func(*scaleRun)) {
 	report, err := load.Report(b.Context(), scaleLimit)
 	r.must(err)
 	r.must(report.Failure())
+	if report.Unanswered > 0 {
+		b.Fatalf("%d puts were never answered, so the longest wait is over %.1f s", report.Unanswered, report.Latency.Max/1e6)
+	}
 
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(report.Start, "start-s")

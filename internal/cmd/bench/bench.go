@@ -90,15 +90,20 @@ func measure(
 	if err := load.wait(o.warmup, bar); err != nil {
 		return nil, err
 	}
+
 	begin := takeUsage(c.Replicas(ctx))
 	load.reset()
 	since := time.Now()
 	err := load.wait(o.duration, bar)
 	took := time.Since(since)
-	figures := load.figures()
-	if err != nil && (ctx.Err() == nil || figures.latency.TotalCount() == 0) {
+	load.endMeasurement()
+	if err != nil && (ctx.Err() == nil || load.figures().answered == 0) {
 		return nil, err
 	}
 	end := takeUsage(c.Replicas(context.WithoutCancel(ctx)))
+
+	// The figures are complete only once the requests in flight have ended.
+	load.close(ctx)
+	figures := load.figures()
 	return newReport(o, &figures, took, begin, end), err
 }

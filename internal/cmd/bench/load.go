@@ -6,23 +6,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/schollz/progressbar/v3"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
-const (
-	// shards is the number of histograms that the clients share; each takes 200 KB.
-	shards = 8
-	// maxLatency is the largest latency that the histograms can record, in microseconds.
-	maxLatency = int64(10 * time.Minute / time.Microsecond)
-	// drainTimeout bounds the wait for requests in flight at the end.
-	drainTimeout = 5 * time.Second
-	// maxErrorTexts is the maximum number of distinct error messages that a shard counts separately.
-	maxErrorTexts = 16
-)
+// drainTimeout bounds the wait for requests in flight at the end.
+const drainTimeout = 5 * time.Second
 
 // A load is a set of clients that keep requests in flight.
 type load struct {
@@ -33,22 +24,6 @@ type load struct {
 	workers []*worker
 	shards  [shards]shard
 	wg      sync.WaitGroup
-}
-
-// figures holds the measurements of a load.
-type figures struct {
-	latency *hdrhistogram.Histogram // latencies of the successful requests, in microseconds
-	errors  map[string]uint64       // number of failed requests, by error message
-}
-
-func newFigures() figures {
-	return figures{latency: hdrhistogram.New(1, maxLatency, 3), errors: map[string]uint64{}}
-}
-
-// shard holds the measurements of a subset of the clients, so that they do not all contend for one lock.
-type shard struct {
-	mu sync.Mutex
-	figures
 }
 
 // newLoad creates the clients. The caller must close the load even if newLoad returns an error.
@@ -97,7 +72,7 @@ func (l *load) wait(d time.Duration, bar *progressbar.ProgressBar) error {
 	}
 }
 
-// close ends the load. It waits for requests in flight, unless ctx has ended.
+// close ends the load. It waits for requests in flight, unless ctx has ended. Further calls do nothing.
 func (l *load) close(ctx context.Context) {
 	l.stop(nil)
 	drained := make(chan struct{})
@@ -110,47 +85,8 @@ func (l *load) close(ctx context.Context) {
 	for _, c := range l.clients {
 		_ = c.Close() // This ends the remaining requests.
 	}
+	l.clients = nil
 	<-drained
-}
-
-// reset discards the measurements taken so far.
-func (l *load) reset() {
-	for i := range l.shards {
-		s := &l.shards[i]
-		s.mu.Lock()
-		s.figures = newFigures()
-		s.mu.Unlock()
-	}
-}
-
-// figures returns the measurements since the last reset.
-func (l *load) figures() figures {
-	sum := newFigures()
-	for i := range l.shards {
-		s := &l.shards[i]
-		s.mu.Lock()
-		sum.latency.Merge(s.latency)
-		for text, n := range s.errors {
-			sum.errors[text] += n
-		}
-		s.mu.Unlock()
-	}
-	return sum
-}
-
-// record records the outcome of a request that took d.
-func (s *shard) record(d time.Duration, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err == nil {
-		_ = s.latency.RecordValue(min(max(d.Microseconds(), 1), maxLatency)) // The value is within range.
-		return
-	}
-	text := err.Error()
-	if s.errors[text] == 0 && len(s.errors) >= maxErrorTexts {
-		text = "other errors"
-	}
-	s.errors[text]++
 }
 
 // progressStep is the interval at which the bar is updated.

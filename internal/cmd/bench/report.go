@@ -27,7 +27,9 @@ type Report struct {
 	TargetRate     float64           `json:"target_rate_per_s"` // 0 for a closed loop
 	StartSeconds   float64           `json:"start_s"`           // until every client id has had one answer
 	Seconds        float64           `json:"duration_s"`
-	Requests       uint64            `json:"requests"`
+	Requests       uint64            `json:"requests"`   // answered during the measurement
+	Outlasting     uint64            `json:"outlasting"` // still waiting at its end
+	Unanswered     uint64            `json:"unanswered"` // outlasting, and given up on
 	Errors         uint64            `json:"errors"`
 	ErrorTexts     map[string]uint64 `json:"error_texts,omitempty"`
 	Throughput     float64           `json:"throughput_per_s"`
@@ -37,7 +39,7 @@ type Report struct {
 	ClientMemory   uint64            `json:"client_peak_memory_bytes"`
 }
 
-// latencies are percentiles in microseconds.
+// latencies are percentiles in microseconds. They include the requests that outlast the measurement.
 type latencies struct {
 	P50  int64 `json:"p50"`
 	P90  int64 `json:"p90"`
@@ -58,9 +60,11 @@ func newReport(o *Options, f *figures, took time.Duration, begin, end usage) *Re
 	r := &Report{
 		Workload: o.workload, Replicas: end.members, Answered: end.answered, Outstanding: o.outstanding,
 		Clients: o.clients, Connections: o.connections, OperationBytes: o.size, TargetRate: o.rate,
-		Seconds: took.Seconds(), Requests: uint64(f.latency.TotalCount()), ErrorTexts: f.errors,
-		Throughput:   float64(f.latency.TotalCount()) / took.Seconds(),
+		Seconds: took.Seconds(), Requests: f.answered, ErrorTexts: f.errors,
+		Throughput:   float64(f.answered) / took.Seconds(),
 		Latency:      latencies{P50: q(50), P90: q(90), P99: q(99), P999: q(99.9), Max: f.latency.Max()},
+		Outlasting:   f.outlasting,
+		Unanswered:   f.unanswered,
 		ClientMemory: end.clientB,
 	}
 	for _, n := range f.errors {
@@ -86,7 +90,8 @@ func (r *Report) table() []byte {
 	fmt.Fprintf(w, "in flight\tat most %d, from %d client ids on %d connections\n", r.Outstanding, r.Clients,
 		r.Connections)
 	fmt.Fprintf(w, "start\t%.2f s, until every client id had an answer\n", r.StartSeconds)
-	fmt.Fprintf(w, "requests\t%d in %.1f s, %d errors\n", r.Requests, r.Seconds, r.Errors)
+	fmt.Fprintf(w, "requests\t%d in %.1f s, %d errors, %d still in flight\n", r.Requests, r.Seconds, r.Errors,
+		r.Outlasting)
 	fmt.Fprintf(w, "throughput\t%.0f/s\n", r.Throughput)
 	l := r.Latency
 	fmt.Fprintf(w, "latency ms\tp50 %s  p90 %s  p99 %s  p99.9 %s  max %s\n",
@@ -118,6 +123,10 @@ func (r *Report) remarks() (all [][2]string) {
 		all = append(all, [2]string{
 			"not counted", fmt.Sprintf("CPU and memory of %d replica processes that started during the load", r.Started),
 		})
+	}
+	if r.Unanswered > 0 {
+		text := fmt.Sprintf("%d requests, whose latencies count only until the benchmark ended", r.Unanswered)
+		all = append(all, [2]string{"unanswered", text})
 	}
 	for _, text := range slices.Sorted(maps.Keys(r.ErrorTexts)) {
 		all = append(all, [2]string{"error", fmt.Sprintf("%d times %s", r.ErrorTexts[text], escape.Printable(text))})

@@ -56,7 +56,7 @@ func (p *place) answered(*pbftclient.Call) {
 	if err == nil {
 		err = x.l.o.micro.check(&p.Result)
 	}
-	x.shard.record(time.Since(p.from), err)
+	x.shard.record(p.from, err)
 	if err != nil && errors.As(err, new(*pbftclient.RefusedError)) {
 		x.l.stop(err) // All other requests would be refused as well.
 	}

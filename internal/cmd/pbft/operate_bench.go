@@ -35,6 +35,9 @@ and counts latency from the time at which each request should have been sent.
 Before the warm-up, bench gets one answer for each client id, and reports the
 time for that as the start. It gives up if no further id gets one within 30 s.
 
+Requests that are still in flight at the end count towards the latency, but not
+the throughput. bench waits 5 s for them, and reports the rest as unanswered.
+
 A list of values in --outstanding or --rate describes a series of loads. Each is
 warmed up and measured in turn on the same cluster, and gives one line of output.
 Each load uses new client ids, unless the cluster has keys, in which case all

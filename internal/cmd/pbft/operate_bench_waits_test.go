@@ -73,3 +73,46 @@ func TestBenchSaysThatItsClientsCannotStart(t *testing.T) {
 		}
 	})
 }
+
+// awaitLoad waits until a benchmark has run for a while.
+func (r *running) awaitLoad(t *testing.T) {
+	t.Helper()
+	testport.Until(t, "the benchmark is under way", func() bool { return r.Status(0).GetLastExecuted() >= 5 })
+}
+
+func TestBenchCountsAWaitThatOutlastsTheMeasurement(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const stall = 1500 * time.Millisecond
+		r := startCluster(t, "")
+
+		report := r.benchDuring(t, "--rate 20 --warmup 0s --duration 1s", func() {
+			r.awaitLoad(t)
+			r.delayPeers(t, stall)
+			time.Sleep(stall / 10)
+			r.delayPeers(t, 0)
+		})
+		if longestWait(&report) < stall*9/10 || report.Outlasting == 0 || report.Unanswered != 0 {
+			t.Errorf("want answers that have waited for a stall of %v, got %+v", stall, report)
+		}
+		if report.Requests > 10 || report.Errors != 0 {
+			t.Errorf("want no errors, and only the requests before the stall in the throughput, got %+v", report)
+		}
+	})
+}
+
+func TestBenchCountsRequestsThatAreNeverAnswered(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+
+		report := r.benchDuring(t, "--outstanding 4 --warmup 0s --duration 10s", func() {
+			r.awaitLoad(t)
+			r.StopReplica(2)
+			r.StopReplica(3)
+		})
+		if longestWait(&report) < 10*time.Second || report.Unanswered != 4 || report.Errors != 0 {
+			t.Errorf("want 4 unanswered requests that have waited for longer than the measurement, got %+v", report)
+		}
+	})
+}

@@ -13,6 +13,7 @@ import (
 // A Report is the part of the report of "pbft bench" that the tools use. Latencies and CPU times are in microseconds.
 type Report struct {
 	Requests   uint64         `json:"requests"`
+	Unanswered uint64         `json:"unanswered,omitempty"`
 	Errors     int            `json:"errors"`
 	ErrorTexts map[string]int `json:"error_texts,omitempty"`
 	Throughput float64        `json:"throughput_per_s"`
