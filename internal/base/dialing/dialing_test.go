@@ -108,6 +108,21 @@ func TestACrowdConnectsWithoutWastingAHandshake(t *testing.T) {
 	})
 }
 
+func TestANewcomerWaitsOnlyForThoseThatCameBeforeIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t)
+		n.crowd(50, "busy")
+		synctest.Wait()
+		newcomer := n.crowd(1, "busy")
+		synctest.Wait()
+		n.crowd(200, "busy")
+
+		// The server needs 5.1 s for the newcomer and those ahead of it, and 25 s for everybody.
+		time.Sleep(6 * time.Second)
+		wantState(t, newcomer, connectivity.Ready)
+	})
+}
+
 func TestAServerThatIsDownCostsACrowdLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
