@@ -62,6 +62,11 @@ func CancelTimer(st State, key []byte) {
 
 // TimerAt returns the time at which the timer with the given key is due, and reports whether there is such a timer.
 func TimerAt(st View, key []byte) (atUS int64, ok bool) {
+	// kv asks this for every put, and the runtime caches the result of this type assertion, but not of the generic one.
+	if s, direct := st.(Scheduler); direct {
+		return s.TimerAt(key)
+	}
+
 	if s, found := find[Scheduler](st); found {
 		return s.TimerAt(key)
 	}
