@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -57,6 +58,24 @@ func splitRequestID(args []string) []string {
 	return []string{args[0][:space], args[0][space+1:]}
 }
 
+// requestID is like parseRequestID, but also accepts the id in a proxy's response, which lacks the proxy's name. Taken
+// literally, it would belong to no request, and an executed write would be reported as not executed.
+func (c *cluster) requestID(args []string) (client string, number uint64, err error) {
+	client, number, err = parseRequestID(args)
+	if err != nil || !identity.IsFromProxy(client) {
+		return client, number, err
+	}
+
+	switch stem := identity.ProxyStem(c.name); {
+	case client == stem:
+		return c.name, number, nil
+	case strings.HasPrefix(client, stem):
+		return c.name + "/" + client, number, nil
+	}
+	return "", 0, cli.Misused(fmt.Errorf("client %s was chosen by a proxy, whose name is part of the id in the cluster: "+
+		"write NAME/%[1]s, or use the proxy's key", client))
+}
+
 // parseRequestID parses the arguments that requestIDArgs has accepted.
 func parseRequestID(args []string) (client string, number uint64, err error) {
 	args = splitRequestID(args)
@@ -93,7 +112,7 @@ func (p *program) checkQuorum(ctx context.Context, c *cluster) error {
 
 // receipt prints a receipt with the signatures of f+1 replicas or more.
 func (p *program) receipt(ctx context.Context, c *cluster, args []string) error {
-	client, number, err := parseRequestID(args)
+	client, number, err := c.requestID(args)
 	if err != nil {
 		return err
 	}

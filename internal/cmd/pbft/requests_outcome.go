@@ -41,7 +41,7 @@ with that --session will never be executed; 7 not executed.
 
 	p.runWithTimeout(cmd, 10*time.Second, "the replicas", func(ctx context.Context, c *cluster, args []string) error {
 		var err error
-		if id.Client, id.Number, err = parseRequestID(args); err != nil {
+		if id.Client, id.Number, err = c.requestID(args); err != nil {
 			return err
 		}
 		if err := checkSince(id.Session, id.Since); err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -44,6 +45,25 @@ func TestTheOutcomesOfAnotherClientNeedTheRightToRead(t *testing.T) {
 		}
 		if took := time.Since(began); took > 3*time.Second {
 			t.Errorf("the commands took %v, want at most 3s", took)
+		}
+	})
+}
+
+func TestAWriteCanBeLookedUpByTheIDInAProxysResponse(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		web := r.keyWith(t, "web", "submit")
+		shared := identity.ProxyStem("web")
+		claimed := shared + "0"
+		r.want(t, exitOK, web, "submit", "--client", "web/"+claimed, "--number", "1", "first")
+		r.want(t, exitOK, web, "submit", "--number", "2", "second")
+
+		for _, command := range []string{"outcome", "receipt"} {
+			r.want(t, exitOK, web, command, claimed, "1")
+			r.want(t, exitOK, web, command, shared, "2")
+			r.wants(t, exitUsage, "write NAME/"+claimed, command, claimed, "1")
+			r.want(t, exitOK, command, "web/"+claimed, "1")
 		}
 	})
 }

@@ -27,3 +27,6 @@ func ReplicaStem(index int) string { return fmt.Sprintf("%s%06d", automaticMark,
 func ProxyStem(name string) string {
 	return fmt.Sprint(automaticMark, 100_000+crc32.ChecksumIEEE([]byte(name))%900_000)
 }
+
+// IsFromProxy reports whether a client id has the form of those that proxies choose, as their callers see them.
+func IsFromProxy(client string) bool { return IsAutomatic(client) && client[len(automaticMark)] != '0' }
