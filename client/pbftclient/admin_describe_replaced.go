@@ -24,8 +24,8 @@ func compareGrants(now GrantInfo, g *Grant) (lines []string) {
 		return lines
 	}
 	if now.Rights == 0 {
-		return []string{fmt.Sprintf("warning: %s gains the rights %s, whichever it had before it was revoked",
-			quoteName(g.Name), g.Rights)}
+		return []string{fmt.Sprintf("warning: %s gains the rights %s, regardless of those that it had before it was "+
+			"revoked", quoteName(g.Name), g.Rights)}
 	}
 
 	var parts []string

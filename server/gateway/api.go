@@ -276,7 +276,7 @@ func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbf
 	if err != nil {
 		return nil, err
 	}
-	if err := a.role.serves("grants"); err != nil {
+	if err := a.role.checkServed("grants"); err != nil {
 		return nil, err
 	}
 

@@ -26,7 +26,7 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 	if err := a.maySee(ctx, in.GetClient()); err != nil {
 		return nil, err
 	}
-	if err := a.role.serves("receipts"); err != nil {
+	if err := a.role.checkServed("receipts"); err != nil {
 		return nil, err
 	}
 	if !a.config().Keyed() {

@@ -14,14 +14,16 @@ import (
 	"github.com/pbft-go/pbft/wire/oneport"
 )
 
-// A role holds everything that the gateway of a replica and that of a proxy do differently. A replica (replicaRole)
-// submits to its own core, and asks its peers. A proxy (proxyRole) leaves both to a Go client, whose answers the
-// cluster has confirmed already. setBackend chooses the role, and no other code asks which one it is.
+// A role holds what the gateway of a replica and that of a proxy both do, but in different ways. A replica
+// (replicaRole) submits to its own core, and asks its peers. A proxy (proxyRole) leaves both to a Go client, whose
+// answers the cluster has confirmed already. setBackend chooses the role. The features that need a local replica check
+// Server.hasReplica instead.
 type role interface {
 	translating
 	ordering
 	settling
 	reading
+	proving
 	serving
 }
 
@@ -33,7 +35,7 @@ type translating interface {
 	asCaller(client string) string
 	// rulesInForce returns the version of the rules, and the epoch. It asks nobody.
 	rulesInForce() (version, epoch uint64)
-	// learnRules makes sure that rulesInForce does not deny idempotency keys out of ignorance.
+	// learnRules asks the cluster for its rules, unless the server knows already whether they have idempotency keys.
 	learnRules(ctx context.Context) error
 }
 
@@ -46,8 +48,8 @@ type ordering interface {
 	// recentBatch returns a batch that has been executed. It asks no other server, so that a write with a key takes no
 	// more round trips than one without.
 	recentBatch(ctx context.Context) (uint64, error)
-	// prospects returns a number from which on those of a client are known to be unused, and whether the cluster is likely
-	// to refuse the client's requests. It is cheaper than a look-up.
+	// prospects returns a number such that a client has used neither it nor any higher one, and whether the cluster is
+	// likely to refuse the client's requests. It is cheaper than a look-up.
 	prospects(ctx context.Context, client string) (unused uint64, refused bool)
 
 	// submitGroup is like Backend.Submit, but reports the decision as a gRPC status, or nil.
@@ -60,7 +62,7 @@ type ordering interface {
 
 // settling finds out what has become of a request.
 type settling interface {
-	// isSettled reports whether a refusal is known not to conceal an earlier execution of the same request.
+	// isSettled reports whether a refusal proves that the request has never been executed.
 	isSettled(o *order, refusal *request.Result) bool
 	// anyOutcome returns the confirmed outcome of a number under any session.
 	anyOutcome(ctx context.Context, client string, number uint64) (agreement, error)
@@ -73,12 +75,19 @@ type settling interface {
 	witnesses(a *agreement) []uint32
 }
 
-// reading answers reads, questions that need a proof, and followers.
+// reading answers reads and followers.
 type reading interface {
 	// readQuorum returns the result that a quorum gives without ordering and without knowing the caller, or
 	// errNoAgreement.
 	readQuorum(ctx context.Context, op []byte) ([]byte, error)
+	// askForFollower answers a question on behalf of a stream's caller, whose rights the stream checks.
+	askForFollower(ctx context.Context, q *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error)
+	// resume passes the selected part of a feed to send, from a cursor on.
+	resume(ctx context.Context, part feed.Selection, from feed.Cursor, send func(*feed.Page) error) error
+}
 
+// proving gets answers and receipts signed.
+type proving interface {
 	// canProve reports whether the server can get answers signed.
 	canProve() bool
 	// proveQuestion answers a question of Prove whose size has been checked.
@@ -91,17 +100,12 @@ type reading interface {
 	proveReceipt(
 		ctx context.Context, q *pbftv1.ProveRequest, in *pbftv1.SubmitRequest, out *pbftv1.SubmitResponse,
 	) (*pbftv1.ProveResponse, error)
-
-	// askForFollower answers a question on behalf of a stream's caller, whose rights the stream checks.
-	askForFollower(ctx context.Context, q *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error)
-	// resume passes the selected part of a feed to send, from a cursor on.
-	resume(ctx context.Context, part feed.Selection, from feed.Cursor, send func(*feed.Page) error) error
 }
 
 // serving concerns the port itself.
 type serving interface {
-	// serves returns an error unless the server has the named data, which only a replica keeps.
-	serves(what string) error
+	// checkServed returns an error unless the server has the named data, which only a replica keeps.
+	checkServed(what string) error
 	// indexPage returns the page at the root.
 	indexPage() indexPage
 

@@ -38,7 +38,7 @@ func (p proxyRole) asCaller(client string) string    { return p.cluster.CallerID
 // rulesInForce ignores the proxy's configuration, which does not follow the cluster's.
 func (p proxyRole) rulesInForce() (version, epoch uint64) { return p.cluster.Rules() }
 
-// learnRules keeps a proxy that has not heard from the cluster yet from taking it for one with earlier rules.
+// learnRules waits for the cluster if the proxy has not heard from it yet. The proxy would otherwise refuse keys.
 func (p proxyRole) learnRules(ctx context.Context) error {
 	if p.s.honoursKeys() || p.cluster.RecentBatch() != 0 {
 		return nil
@@ -161,7 +161,7 @@ func (p proxyRole) resume(ctx context.Context, s feed.Selection, from feed.Curso
 	return p.cluster.Resume(ctx, s, from, send)
 }
 
-func (p proxyRole) serves(what string) error { return p.cluster.Unserved(what) }
+func (p proxyRole) checkServed(what string) error { return p.cluster.Unserved(what) }
 
 func (p proxyRole) indexPage() indexPage {
 	page := p.s.newIndexPage()

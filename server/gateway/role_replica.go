@@ -34,7 +34,7 @@ const replicaIDs = 8
 
 func (r replicaRole) newDispenser() *dispenser {
 	d := newDispenser(r.s.config().ClientWindow)
-	d.keyless = true
+	d.keyless = true // If clients have keys, a replica refuses the requests that would need an automatic identity.
 
 	opened := 0
 	d.open = func(ctx context.Context) (backend.Series, error) {
@@ -66,7 +66,7 @@ func (r replicaRole) recentBatch(ctx context.Context) (uint64, error) {
 	return n, nil
 }
 
-// prospects promises nothing, because a look-up costs a replica no more.
+// prospects always leaves the question to a look-up, which is just as cheap at a replica.
 func (replicaRole) prospects(context.Context, string) (unused uint64, refused bool) {
 	return math.MaxUint64, false
 }
@@ -102,9 +102,9 @@ func (r replicaRole) submitProved(ctx context.Context, in *pbftv1.SubmitRequest)
 	return api{Server: r.s}.submitWithReceipt(ctx, in)
 }
 
-func (replicaRole) serves(string) error { return nil }
+func (replicaRole) checkServed(string) error { return nil }
 
-// configure prepares for no ingress. A replica cannot stand behind one, because its callers check its key.
+// configure does nothing. A replica cannot stand behind an ingress, because its callers check its key.
 func (replicaRole) configure(*http.Server) {}
 
 func (replicaRole) listeners(mux *oneport.Mux, _ *sync.WaitGroup) (grpcConns, httpConns net.Listener) {

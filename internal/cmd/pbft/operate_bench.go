@@ -31,12 +31,15 @@ cluster with keys, bench needs the rights submit and metrics.
 By default, bench keeps a fixed number of requests in flight (a closed loop),
 which measures capacity. With --rate, it sends at a fixed rate (an open loop),
 and counts latency from the time at which each request should have been sent.
+Requests that are due but not yet sent at the end only lower the throughput.
 
 Before the warm-up, bench gets one answer for each client id, and reports the
-time for that as the start. It gives up if no further id gets one within 30 s.
+time for that as the start (start_s in the JSON). It gives up if no further id
+gets one within 30 s.
 
-Requests that are still in flight at the end count towards the latency, but not
-the throughput. bench waits 5 s for them, and reports the rest as unanswered.
+Requests that are still in flight at the end (outlasting in the JSON) count
+towards the latency, but not the throughput. bench waits at least 5 s for them,
+and those that get no answer are also reported as unanswered.
 
 A list of values in --outstanding or --rate describes a series of loads. Each is
 warmed up and measured in turn on the same cluster, and gives one line of output.
@@ -49,8 +52,9 @@ which each client uses one key. 0/0 puts one byte, 4/0 is a put of 4096 bytes in
 total, and 0/4 gets a value of 4096 bytes. 0/4 stores that value before the load
 starts, and needs the application kv. A result of any other size is an error.
 
-Exit codes: 0 the measurement is complete; 1 no replica answered, a client could not
-start, or no request was answered; 3 requests were refused. "` + p.names.Self + ` help all" lists
+Exit codes: 0 the measurement is complete, even if some requests are unanswered;
+1 too few replicas show their status, a client could not start, or no request was
+answered; 3 requests were refused. "` + p.names.Self + ` help all" lists
 the others.`,
 		Example: p.names.Example("bench --workload kv-put"),
 		Args:    cli.Args(0, 0, "no arguments"),
