@@ -67,7 +67,8 @@ type UnknownError struct {
 	Session uint64 // Session is the request's session; see RequestID.
 	Since   uint64 // Since is a batch that precedes the request; see RequestID.
 
-	state string
+	state   string
+	refusal *RefusedError // refusal is set if the replicas refuse the request now, but may have executed it before.
 }
 
 // ID returns the id of the request.

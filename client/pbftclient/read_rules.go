@@ -82,10 +82,16 @@ func (s *Session) orderRead(ctx context.Context, op []byte, submit func(request.
 	if !now.tooOld && !now.onlyApply {
 		r, err := submit(request.KindRead)
 		answer, verdict := request.ParseReadResult(r.Value)
+
+		// Whatever becomes of the request, it has no effect, so a refusal needs no proof that it was not executed.
 		unknown, unanswered := errors.AsType[*UnknownError](err)
+		if unanswered && unknown.refusal != nil {
+			err = unknown.refusal
+			unanswered = false
+		}
 
 		switch {
-		case unanswered: // Whatever becomes of the request, it has no effect.
+		case unanswered:
 			return Result{}, fmt.Errorf("%w: %w (%s)", ErrNotSent, unknown.Cause, unknown.state)
 		case request.Lacks(err, request.RightSubmit) && s.isKnownToWrite(ctx, op):
 			return Result{}, ErrNotARead

@@ -140,7 +140,7 @@ func (s *Session) endRefused(r *slot, refusal *RefusedError) *Call {
 func (s *Session) unknownAfter(number uint64, refusal *RefusedError) *UnknownError {
 	return &UnknownError{
 		Client: s.id, Number: number, state: "the replicas now refuse it: " + refusal.Message,
-		Cause: fmt.Errorf("the client lost its rights (%s)", refusal.Reason),
+		Cause: fmt.Errorf("the client lost its rights (%s)", refusal.Reason), refusal: refusal,
 	}
 }
 
