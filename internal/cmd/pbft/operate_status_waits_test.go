@@ -165,15 +165,17 @@ func TestAFloodDoesNotHideThatRequestsAreHeld(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startLabour(t, true, nil)
 		accomplice := r.Client("mallory")
-		r.Client("victim0")
-		r.Client("victim1")
+		victims := []*pbftclient.Client{r.Client("victim0"), r.Client("victim1")}
 		holdRequests(t)
 
 		// The accomplice has too many bytes outstanding to bring a witness against its own primary.
 		op := []byte("15ms" + strings.Repeat(" ", 8<<10))
 		keepCalling(t, 120, 500*time.Millisecond, func(ctx context.Context, _ int) { _, _ = accomplice.Submit(ctx, op) })
 		time.Sleep(5 * time.Second)
-		r.keepWriting(t, "victim", 2, 1, 0, time.Second)
+
+		// The backups would replace a primary that passes small requests over, so only larger ones need the warning.
+		large := []byte(strings.Repeat(" ", 8<<10))
+		keepCalling(t, len(victims), time.Second, func(ctx context.Context, i int) { _, _ = victims[i].Submit(ctx, large) })
 
 		text := r.wantProblems(t, 30*time.Second, "none overloaded")
 		r.wantView(t, 0)
