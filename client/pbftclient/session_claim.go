@@ -152,7 +152,7 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 		}
 
 		// The session may still be on its way. But if the key has no right to open it, waiting would never end. The
-		// check has the replicas report every batch for a while, so it is not made for a session that is merely a little late.
+		// check has the replicas report every batch for a while, so it is not made for a session that is merely late.
 		if again && view.Voters().Vouch(unopened) {
 			if err := opened.checkRightToOpen(ctx, view.Timeout()); err != nil {
 				return false, err

@@ -15,8 +15,8 @@ import (
 // A dispenser hands out client ids and request numbers. It is safe for concurrent use.
 //
 // Safety needs only that a series hands out no number twice, because every request also gets a random session, which
-// is its own or that of its series. The dispenser's job is to make lost numbers rare: it counts upwards under an id that
-// nobody else uses, and never gets so far ahead of an unfinished request that it would close that request's number.
+// is its own or that of its series. The dispenser's job is to make lost numbers rare: it counts upwards under an id
+// that nobody else uses, and never gets so far ahead of an unfinished request that it would close its number.
 // Callers wait for room in the order of their arrival, until their deadlines. The limits on calls and connections bound
 // their number.
 type dispenser struct {
