@@ -292,6 +292,18 @@ func TestARollingUpdateWaitsUntilTheNewPodIsLinkedToEveryVoter(t *testing.T) {
 }
 
 func TestARollingUpdateWaitsUntilAPodWithANewDiskHasItsHistory(t *testing.T) {
+	// Now and then, the history arrives before the replica has rejoined, and such a run proves nothing.
+	for range 5 {
+		if replaceDiskAndProbe(t) {
+			return
+		}
+	}
+	t.Error("the pod has never waited for its history")
+}
+
+// replaceDiskAndProbe checks that a replica with a new disk has its history once it is ready, and reports whether it
+// had to wait for that.
+func replaceDiskAndProbe(t *testing.T) (waited bool) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "durability: disk\nckpt_interval: 4")
 		client := c.Client("writer")
@@ -325,10 +337,12 @@ func TestARollingUpdateWaitsUntilAPodWithANewDiskHasItsHistory(t *testing.T) {
 		})
 
 		held := c.Status(3).GetHistory().GetBatches()
-		if len(held) != 1 || held[0].GetFirst() != 1 || !strings.Contains(refusals, "fetching its history") {
-			t.Errorf("the pod is ready with the batches %v, and has never waited for the others", held)
+		if len(held) != 1 || held[0].GetFirst() != 1 {
+			t.Errorf("the pod is ready with only the batches %v", held)
 		}
+		waited = strings.Contains(refusals, "fetching its history")
 	})
+	return waited
 }
 
 func TestARollingUpdatePausesEvenIfMinReadySecondsIsIgnored(t *testing.T) {
