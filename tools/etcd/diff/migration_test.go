@@ -195,7 +195,7 @@ func TestOrganisationsImportWithTheirOwnKeys(t *testing.T) {
 	}
 
 	s.run("pbftd import", outdated)
-	s.refuses("the same snapshot", "pbftd recover finish", votes)
+	s.refuses("A quorum agrees on another state", "pbftd recover finish", votes)
 	s.appendTo("all.vote", s.run("pbftd import", file))
 	s.refuses("--epoch 2", "pbftd recover finish", votes)
 	for _, o := range sites[1:] {
