@@ -4,6 +4,7 @@ package pbftd
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
@@ -157,13 +160,26 @@ func TestTheAdviceOfALateRestoreKeepsTheIdempotencyKeys(t *testing.T) {
 	})
 }
 
-// retain sets alice's own retention, which has been set the given number of times before.
-func (j *joint) retain(own time.Duration, changes uint64) {
+func (j *joint) clientWith(key ed25519.PrivateKey, id string) *pbftclient.Client {
+	options := pbftclient.FromConfig(j.Config)
+	options.ClientID = id
+	options.Key = key
+	client, err := pbftclient.New(options)
+	j.ok(err)
+	return client
+}
+
+// retain sets carol's own retention, which has been set the given number of times before.
+func (j *joint) retain(key ed25519.PrivateKey, own time.Duration, changes uint64) {
 	j.t.Helper()
-	client := j.Client(fmt.Sprint("alice/retention", changes))
+	client := j.clientWith(key, fmt.Sprint("carol/retention", changes))
 	defer client.Close()
 
-	result, err := client.Submit(j.t.Context(), idempotency.RetentionOp{Set: true, Own: own, Changes: changes}.Bytes())
+	op := idempotency.RetentionOp{Set: true, Own: own, Changes: changes}
+	signature := crypto.NewSigner(key).Sign(j.Config.ClusterID, idempotency.TagRetention, op.Unsigned())
+	op.Signature = signature[:]
+
+	result, err := client.Submit(j.t.Context(), op.Bytes())
 	j.ok(err)
 	if got, _ := idempotency.ParseRetention(string(result.Value)); got.InForce() != own {
 		j.t.Fatalf("got %q, want a retention of %v", result.Value, own)
@@ -174,16 +190,27 @@ func (j *joint) retain(own time.Duration, changes uint64) {
 func TestAClientCanSetTheRetentionThatALateSealAdvises(t *testing.T) {
 	longtest.Slow(t)
 	withRetention(t, "8", func(t *testing.T, j *joint) {
-		j.retain(30*time.Second, 0)
-		j.pay("alice")
+		// Setting a retention takes a signature, so this client needs a key that the test knows.
+		public, key, err := ed25519.GenerateKey(nil)
+		j.ok(err)
+		_, err = j.AdminClient().Grant(t.Context(), pbftclient.Grant{
+			Name: "carol", Key: [ed25519.PublicKeySize]byte(public), IDs: 4, Rights: pbftclient.RightSubmit,
+		})
+		j.ok(err)
+
+		j.retain(key, 30*time.Second, 0)
+		payer := j.clientWith(key, "carol")
+		_, err = payer.SubmitOnce(t.Context(), "invoice", []byte("put paid 1"))
+		j.ok(err)
+		j.ok(payer.Close())
 		j.halt()
 		time.Sleep(outage)
 
-		j.voteAsAdvised(j.vote(0, "pbft retention alice 2d", "seal"))
-		if report := j.finishAndStart(); !strings.Contains(report, "pbft retention alice 2d") {
+		j.voteAsAdvised(j.vote(0, "pbft retention carol 2d", "seal"))
+		if report := j.finishAndStart(); !strings.Contains(report, "pbft retention carol 2d") {
 			t.Fatalf("finish does not name the client's command:\n%s", report)
 		}
-		j.retain(48*time.Hour, 1)
+		j.retain(key, 48*time.Hour, 1)
 	})
 }
 
