@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"regexp"
+	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -133,6 +135,12 @@ func (d *DB) onCorruption(info pebble.DataCorruptionInfo) {
 		return
 	}
 
+	d.mendLater(func() error { return d.excise(&info) })
+}
+
+// mendLater calls mend on another goroutine, because Pebble may be holding its locks when it reports damage. The
+// database fails if mend does.
+func (d *DB) mendLater(mend func() error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.lost.closing {
@@ -145,7 +153,7 @@ func (d *DB) onCorruption(info pebble.DataCorruptionInfo) {
 		if !d.usable {
 			return
 		}
-		if err := d.excise(&info); err != nil {
+		if err := mend(); err != nil {
 			_ = d.fail(err)
 		}
 	})
@@ -153,13 +161,53 @@ func (d *DB) onCorruption(info pebble.DataCorruptionInfo) {
 
 // onBackgroundError is called by Pebble when background work fails.
 func (d *DB) onBackgroundError(err error) {
-	if info := pebble.ExtractDataCorruptionInfo(err); info != nil && d.expendable(info) {
+	info := pebble.ExtractDataCorruptionInfo(err)
+	if info != nil && d.expendable(info) {
 		return // onCorruption handles it
 	}
 	if d.lost.missing && errors.Is(err, fs.ErrNotExist) {
 		return // dropMissing handles it
 	}
+
+	// Pebble does not call onCorruption if it meets a damaged index while it is estimating sizes. Only the text of the
+	// error then tells which file it was.
+	named := fileNumber.FindStringSubmatch(err.Error())
+	if info == nil && pebble.IsCorruptionError(err) && named != nil {
+		d.mendLater(func() error { return d.traceDamage(named[1], err) })
+		return
+	}
+
 	_ = d.fail(fmt.Errorf("state: in the background: %w", plain(err)))
+}
+
+// fileNumber finds the number of a file in the text of an error.
+var fileNumber = regexp.MustCompile(`\bfile (\d+)\b`)
+
+// traceDamage calls onCorruption for each part of the numbered file that the database still uses.
+func (d *DB) traceDamage(number string, details error) error {
+	levels, err := d.pebble.SSTables()
+	if d.lost.missing && errors.Is(err, fs.ErrNotExist) {
+		return nil // Until the missing files have been dropped, the damage is left to whoever reads the file next.
+	}
+	if err != nil {
+		return fmt.Errorf("state: look for file %s, which is damaged: %w", number, err)
+	}
+
+	for _, table := range slices.Concat(levels...) {
+		if table.BackingSSTNum.String() != number {
+			continue
+		}
+
+		info := pebble.DataCorruptionInfo{Path: d.fs.PathJoin(d.o.Dir, number+tableExt), Details: details}
+		info.Bounds.Start = table.Smallest.UserKey
+		info.Bounds.End.Key = table.Largest.UserKey
+		if !table.Largest.IsExclusiveSentinel() {
+			// The zero value of a bound is exclusive, so it has to be the next possible key.
+			info.Bounds.End.Key = append(bytes.Clone(table.Largest.UserKey), 0)
+		}
+		d.onCorruption(info)
+	}
+	return nil
 }
 
 // onePerTable is a span policy that keeps Pebble from mixing the keys of different tables in one file.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -8,9 +9,11 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/server/storage/file"
 )
 
 // Readers, saves, trims and compactions can each be the first to meet a damaged file, and deleting one file means
@@ -113,4 +116,49 @@ func TestScanningPastADamagedFileLosesNoOtherKeys(t *testing.T) {
 		t.Errorf("the first scan found %q and the second %q, want %q", during, after, want)
 	}
 	must(t, d.Close())
+}
+
+// After opening, Pebble estimates in the background how much each deleted range would free. That reads the index of the
+// files beneath the range, and if it is damaged, the error does not say which keys are affected.
+func TestADamagedIndexThatOnlyAnEstimateReadsIsTracedToItsFile(t *testing.T) {
+	for _, expendable := range []string{"b", ""} {
+		mem, lost, failed := vfs.NewMem(), make(chan error, 1), make(chan error, 1)
+		o := Options{FS: mem, Dir: "db", Small: true, Expendable: []byte(expendable)}
+		o.Lost = func(err error) { lost <- err }
+		o.Failed = func(err error) { failed <- err }
+		d, err := Open(o)
+		must(t, err)
+		put(t, d, "a", "x", "b1", "x", "b3", "x", "b5", "x")
+		name, _ := fileOf(t, d, 'b')
+		s := begin(t, d)
+		must(t, s.DeleteRange([]byte("b2"), []byte("b4")), s.Commit(), d.Close())
+		ruinIndex(t, mem, "db/"+name)
+
+		d, err = Open(o)
+		must(t, err)
+		select {
+		case <-lost:
+			if got := content(t, d); expendable == "" || got != "a=x " {
+				t.Errorf("with the expendable tables %q, a file was deleted and %q remains", expendable, got)
+			}
+		case err := <-failed:
+			damage, ok := errors.AsType[*file.DamageError](err)
+			if expendable != "" || !ok || damage.Path != "db/"+name {
+				t.Errorf("with the expendable tables %q, damage to %s failed the database with: %v", expendable, name, err)
+			}
+		}
+		must(t, d.Close())
+	}
+}
+
+// ruinIndex alters the index block of a closed database's file.
+func ruinIndex(t *testing.T, mem *vfs.MemFS, name string) {
+	t.Helper()
+	content := contentOf(t, mem, name)
+	r, err := sstable.NewMemReader(content, sstable.ReaderOptions{})
+	must(t, err)
+	layout, err := r.Layout()
+	must(t, err, r.Close())
+	content[layout.Index[0].Offset] ^= 1
+	must(t, replace(mem, name, content))
 }

@@ -74,17 +74,20 @@ func (t tableFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if err != nil || filepath.Ext(name) != tableExt {
 		return f, err
 	}
-	return openTable{f}, nil
+	return openTable{File: f, name: filepath.Base(name)}, nil
 }
 
 // openTable is an sstable that is being read.
-type openTable struct{ vfs.File }
+type openTable struct {
+	vfs.File
+	name string
+}
 
 // ReadAt reports a file that was cut short while it was open as damaged. Pebble would take it for a failed disk.
 func (f openTable) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(b, offset)
 	if errors.Is(err, io.EOF) {
-		err = fmt.Errorf("the file was cut short: %w", pebble.ErrCorruption)
+		err = fmt.Errorf("file %s was cut short: %w", f.name, pebble.ErrCorruption)
 	}
 	return n, err
 }
