@@ -57,9 +57,11 @@ func (r *Replica) show(g *group) {
 		return
 	}
 
-	// Copies of a large group would compete with the original, so that gets time to cross the links first.
+	// Copies of a large group would compete with the original, so that gets time to cross the links first. An accusation
+	// has allowed for that time already, and would get no support if the witnesses missed the start of every wait.
 	size := len(g.view.Raw)
-	if size > smallBytes && r.waitOf(g) <= r.pace.allowed+r.grace(size+r.bytesUnderWay()) {
+	crossing := size > smallBytes && r.waitOf(g) <= r.pace.allowed+r.grace(size+r.bytesUnderWay())
+	if crossing && r.grounds.timer != TooSlow {
 		return
 	}
 

@@ -106,8 +106,9 @@ func eachDuel(t *testing.T, tactics []tactic, judge func(t *testing.T, size int,
 func TestL12AFaultyPrimaryIsReplacedOrCostsLittle(t *testing.T) {
 	longtest.Slow(t)
 	eachDuel(t, []tactic{
-		stalling(oneSecond, 3*oneSecond), stalling(1700*millisecond, 3*oneSecond), stalling(300*millisecond, oneSecond/2),
-		neglecting("leaves a backup out", -1), neglecting("trickles to a backup", oneSecond/2),
+		// The sample gives large values to every second tactic. With those, the short delays are the hardest to witness.
+		stalling(oneSecond, 3*oneSecond), stalling(300*millisecond, oneSecond/2), stalling(1700*millisecond, 3*oneSecond),
+		neglecting("trickles to a backup", oneSecond/2), neglecting("leaves a backup out", -1),
 	}, func(t *testing.T, size int, x tactic) {
 		if _, share := duel(t, 0, size, x); share < 0.6 {
 			t.Errorf("L12: the primary held the throughput to %.2f", share)
