@@ -7,6 +7,6 @@
 // SHA-256 of tag || cluster ID || fields. Golden vectors in testdata pin these encodings; changing any of them
 // means a new protocol version.
 //
-// This package is an implementation detail of the replicas and the Go client, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 // docs/encoding.md specifies the encodings for other implementations.
 package crypto

@@ -12,5 +12,5 @@
 //   - dump.go formats the entries of a dump.
 //   - follow.go encodes and formats the pages of a feed.
 //
-// This package is an implementation detail, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package wire

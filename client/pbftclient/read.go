@@ -120,7 +120,8 @@ func (c *Client) TryRead(ctx context.Context, op []byte) (r Result, ok bool, err
 	return c.first.TryRead(ctx, op)
 }
 
-// Read reads in the default session. See [Session.Read].
+// Read returns the result of an operation that does not change the state. The result reflects every write that was
+// answered before the call. Read uses the default session; [Session.Read] describes the errors.
 func (c *Client) Read(ctx context.Context, op []byte) (Result, error) { return c.first.Read(ctx, op) }
 
 // awaitReplicas waits until a new client is connected to a quorum, because it would otherwise have to order its

@@ -11,7 +11,8 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// SubmitOnce orders an operation under an idempotency key, in the default session. See [Session.SubmitOnce].
+// SubmitOnce executes a write that the caller has named with an idempotency key. It is safe to call it again with the
+// same key, because a repeat gets the first result. It uses the default session; [Session.SubmitOnce] has the details.
 func (c *Client) SubmitOnce(ctx context.Context, key string, op []byte) (Result, error) {
 	return c.first.SubmitOnce(ctx, key, op)
 }

@@ -45,8 +45,8 @@ type Delete struct{ Key string }
 // Get is the step that returns the value of a key, as the earlier steps have left it.
 type Get struct{ Key string }
 
-// Add is the step that adds to a decimal integer, and returns the sum. It takes an absent key for 0, and does not
-// change when a key expires.
+// Add is the step that adds to a decimal integer, and returns the sum. It treats an absent key as 0, and leaves the
+// key's expiry as it is.
 type Add struct {
 	Key    string
 	Amount int64
@@ -70,7 +70,7 @@ func (s Add) op() kvop.Op {
 // A Result is the result of an atomic operation that has succeeded.
 type Result struct {
 	// Values has one element for each step: the value of a Get, or the sum of an Add. An element is nil for the other
-	// steps, and for a key that is absent. Values itself is nil if a late repeat has found them gone.
+	// steps, and for a key that is absent. Values itself is nil for a repeat whose values the cluster no longer has.
 	Values [][]byte
 	// Repeated is set if an earlier call with the same idempotency key has executed the operation.
 	Repeated bool
@@ -145,8 +145,8 @@ func (s *Store) Atomic(ctx context.Context, conditions []Condition, steps ...Ste
 	return out, nil
 }
 
-// Add adds an amount to the decimal integer under a key, and returns the sum. It takes an absent key for 0. If a late
-// repeat finds the sum gone, the error is [pbftclient.ErrResultGone].
+// Add adds an amount to the decimal integer under a key, and returns the sum. It treats an absent key as 0. If the
+// call is a repeat, and the cluster no longer has the sum, the error is [pbftclient.ErrResultGone].
 func (s *Store) Add(ctx context.Context, key string, amount int64) (int64, error) {
 	r, err := s.sendJSON(ctx, Add{Key: key, Amount: amount}.op())
 	switch {

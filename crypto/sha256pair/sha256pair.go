@@ -11,7 +11,7 @@
 //
 // On other processors, or with the purego build tag, the messages are hashed one at a time by crypto/sha256.
 //
-// This package is an implementation detail of package crypto, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package sha256pair
 
 import "crypto/sha256"

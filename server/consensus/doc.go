@@ -6,7 +6,7 @@
 // clock, draws no random numbers, does no I/O, and never depends on map order. The same inputs produce the same
 // effects, byte for byte, so any run can be replayed from its inputs.
 //
-// This package is an implementation detail of the replica, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 //
 // # What the host must do
 //

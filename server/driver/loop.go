@@ -12,7 +12,7 @@
 //
 // None of these types is safe for concurrent use, so the host must guard the two queues with locks.
 //
-// This package is an implementation detail of the replica, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package driver
 
 import (

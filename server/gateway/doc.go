@@ -31,5 +31,5 @@
 //
 // The limits on gRPC's own buffers are enforced by package grpclimit.
 //
-// This package is an implementation detail, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package gateway

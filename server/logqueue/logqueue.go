@@ -2,7 +2,7 @@
 // on a pipe that nobody reads, a stopped terminal or a hung disk, and a replica's event loop must not be held up by
 // that.
 //
-// This package is an implementation detail of the replica, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package logqueue
 
 import (

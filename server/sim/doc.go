@@ -3,7 +3,7 @@
 // and clocks that fail. Each run takes place in one goroutine and depends only on its seed, so every failure can be
 // reproduced.
 //
-// This package is an implementation detail of the tests, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 //
 // # What a seed does
 //

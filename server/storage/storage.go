@@ -23,7 +23,7 @@
 //
 // docs/disks.md describes the directory for operators, and docs/log-format.md describes the log.
 //
-// This package is an implementation detail of the replica, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package storage
 
 import (

@@ -23,5 +23,5 @@
 //   - encode.go, decode.go, messages.go, state.go, size.go, abridge.go: the wire format and its size limits.
 //   - verified.go, reason.go, limiter.go: the signature cache, the reasons for refusals, and log rate limits.
 //
-// This package is an implementation detail of the replica, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package transport

@@ -2,7 +2,7 @@
 // comments, which the generated Go code lacks. They are served through gRPC reflection, so that "grpcurl describe"
 // shows the comments.
 //
-// This package is an implementation detail, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package descriptor
 
 import (

@@ -2,7 +2,7 @@
 // It classifies each connection by its first bytes. This lets gRPC use its own transport, which takes a third of the
 // CPU time of gRPC over net/http.
 //
-// This package is an implementation detail, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package oneport
 
 import (

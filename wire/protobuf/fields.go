@@ -2,7 +2,7 @@
 // Fields and the Append functions are for messages on the hot path. Any other message is described to a Coder by a
 // single function, which then serves for both encoding and decoding.
 //
-// This package is an implementation detail of the replicas and the Go client, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package protobuf
 
 import (

@@ -7,8 +7,8 @@
 //	cas K OLD NEW   OK, MISMATCH followed by the current value, or NOT_FOUND
 //	list P [AFTER]  OK, or MORE if others remain, followed by up to 1,000 keys with prefix P that sort after AFTER
 //
-// A value may itself be the text NOT_FOUND, which get returns as it is. The command "cas K NOT_FOUND NOT_FOUND"
-// distinguishes that from a missing key without changing anything.
+// A value may itself be the text NOT_FOUND, which get returns as it is. New programs should use the JSON form, which
+// distinguishes that from a missing key.
 //
 // Words are separated by a single space. V and NEW extend to the end of the operation, and may contain any bytes. A
 // command that is malformed, or for which the state has no room, changes nothing and returns ERROR followed by the

@@ -13,7 +13,7 @@
 //	lock.go     lock files
 //	damage.go   DamageError
 //
-// This package is an implementation detail of the replica, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package file
 
 import "errors"

@@ -12,7 +12,7 @@
 //	options.go     Pebble's options
 //	tables.go      the file systems that Pebble is given
 //
-// This package is an implementation detail of the replica, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package state
 
 import (

@@ -3,7 +3,7 @@
 // Section 5 of docs/internals/protocol.md explains why no vote may be lost, and docs/log-format.md describes the
 // format.
 //
-// This package is an implementation detail of the replica, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 //
 // # Guarantees
 //

@@ -5,7 +5,7 @@
 // A WriteSync that returned nil is durable. Power.Cut decides what is left of a write that failed or was
 // interrupted. Power.Kept decides which of the changes made to a directory since its last SyncDir survive.
 //
-// This package is an implementation detail of the tests and the simulator, not a supported API.
+// Its exported names remain so that programs keep compiling, but new programs should not use them.
 package crashfs
 
 import (
