@@ -37,7 +37,8 @@ func (h *host) blame(peer int, kind string, x *pbftv1.Exhibit) {
 
 // mayHaveForgottenAProposal reports whether a replica may propose a second batch for a number, because its disk has
 // lost the first. It is then one of the f faulty replicas, and cannot tell the Prepares for the first batch from false
-// ones. It blames their senders as soon as it records the second batch, which is before it has sent any vote.
+// ones. It blames their senders as soon as it records the second batch, which is before it has sent any vote. A
+// replica with an empty disk can do that too, if a quorum had received none of its votes and it takes itself for new.
 func (h *host) mayHaveForgottenAProposal() bool {
-	return h.votedAfterLoss || (h.lostPart && h.core.Info().Primary == h.id)
+	return h.votedAfterLoss || (!h.correct() && h.core.Info().Primary == h.id)
 }

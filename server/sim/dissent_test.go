@@ -115,15 +115,18 @@ func TestOnlyAPrimaryThatHasLostDataMayBlameCorrectVotes(t *testing.T) {
 		replica       int
 		kind          string
 		lost, allowed bool
+		wiped         bool
 	}{
 		{name: "a primary that has lost data", replica: 0, kind: evidence.Votes, lost: true, allowed: true},
-		{name: "the same, for another kind of lie", replica: 0, kind: evidence.Results, lost: true},
+		{name: "a primary that has lost all its data", replica: 0, kind: evidence.Votes, wiped: true, allowed: true},
+		{name: "a primary that has lost data, for another kind of lie", replica: 0, kind: evidence.Results, lost: true},
 		{name: "an intact primary", replica: 0, kind: evidence.Votes},
 		{name: "a backup that has lost data", replica: 2, kind: evidence.Votes, lost: true},
 	} {
 		l := newLab()
 		h := l.hosts[test.replica]
 		h.lostPart = test.lost
+		h.lostAll = test.wiped
 
 		h.blame(1, test.kind, nil)
 		if allowed := len(l.k.violations) == 0; allowed != test.allowed {
