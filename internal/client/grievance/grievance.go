@@ -8,7 +8,10 @@
 // The package has no clock, so the Go client and the simulator share it.
 package grievance
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 const (
 	// A request may take perByte for each byte that the client has outstanding beyond freeBytes. That is a rate of
@@ -49,13 +52,19 @@ type Grievance struct {
 	debt      time.Duration // debt is the time for which requests have been overdue.
 	checkedAt time.Duration
 
-	backlog   int // backlog is the most that has been outstanding during the wait of the oldest request.
-	backlogAt time.Duration
-	copied    int // copied is the size of the requests that have been copied since the last check.
+	backlog int    // backlog is the most that has been outstanding during the wait of the oldest request.
+	peaks   []peak // peaks holds that backlog, and the ever smaller ones that will succeed it.
+	copied  int    // copied is the size of the requests that have been copied since the last check.
 
 	term, showsUntil time.Duration
 	rest, restsUntil time.Duration
 	failures         int
+}
+
+// A peak is a backlog that no later check has matched.
+type peak struct {
+	at    time.Duration
+	bytes int
 }
 
 // Shows reports whether the client should send copies of its requests to a witness.
@@ -78,10 +87,7 @@ func (g *Grievance) Witness(voters int) int { return 1 + g.failures%(voters-1) }
 // Update takes a check into account. It reports whether the client should begin to show its requests.
 func (g *Grievance) Update(c Check) (begins bool) {
 	g.copied = 0
-	if c.Bytes >= g.backlog || c.Now-c.Wait > g.backlogAt {
-		g.backlog = c.Bytes
-		g.backlogAt = c.Now
-	}
+	g.measureBacklog(c)
 
 	allowed := c.Patience/50 + 3*c.RoundTrip + time.Duration(max(g.backlog-freeBytes, 0))*perByte
 	limit := c.Patience / 10
@@ -116,6 +122,19 @@ func (g *Grievance) Update(c Check) (begins bool) {
 
 	g.begin(c)
 	return true
+}
+
+// measureBacklog finds the largest backlog since the oldest request began. One peak would not be enough, because a
+// request that was made just after it may have waited behind nearly as much.
+func (g *Grievance) measureBacklog(c Check) {
+	// Backlogs are compared in whole KiB, and only up to the limit, so there are at most 130 peaks.
+	step := func(bytes int) int { return min(bytes>>10, maxBacklog>>10+1) }
+	g.peaks = slices.DeleteFunc(g.peaks, func(p peak) bool {
+		return p.at < c.Now-c.Wait || step(p.bytes) <= step(c.Bytes)
+	})
+
+	g.peaks = append(g.peaks, peak{at: c.Now, bytes: c.Bytes})
+	g.backlog = g.peaks[0].bytes
 }
 
 func (g *Grievance) begin(c Check) {

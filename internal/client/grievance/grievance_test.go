@@ -82,3 +82,32 @@ func TestCopiesAreLimitedBetweenChecksAndByTheBacklog(t *testing.T) {
 		t.Error("no request was copied after the backlog had gone")
 	}
 }
+
+// The last requests of a flood are made after its peak, but they still wait behind the rest.
+func TestTheTailOfAFloodIsNotHeldAgainstThePrimary(t *testing.T) {
+	var g Grievance
+	c := Check{Interval: 20 * ms, Patience: time.Second}
+	for ; c.Now < 2*time.Second; c.Now += c.Interval {
+		c.Bytes = (1000 - int(c.Now/(2*ms))) << 10 // The primary serves 1 KiB every 2 ms.
+		c.Wait = c.Now
+		if c.Bytes < 100<<10 {
+			c.Wait -= 100 * ms
+		}
+		if g.Update(c) {
+			t.Fatalf("a witness was brought after %v, with %d bytes left", c.Now, c.Bytes)
+		}
+	}
+}
+
+func TestTheRecordOfAShrinkingBacklogIsBounded(t *testing.T) {
+	var g Grievance
+	c := Check{Interval: 20 * ms, Patience: time.Second}
+	for c.Bytes = 1 << 20; c.Bytes > 0; c.Bytes -= 100 {
+		c.Now += c.Interval
+		c.Wait = c.Now
+		g.Update(c)
+	}
+	if len(g.peaks) > 130 {
+		t.Errorf("%d peaks are kept, want at most 130", len(g.peaks))
+	}
+}
