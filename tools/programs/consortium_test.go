@@ -19,6 +19,7 @@ const patience = 5 * time.Minute
 
 const (
 	exitOK      = 0
+	exitFailed  = 1
 	exitRefused = 8
 	exitWaiting = 10
 )

@@ -87,7 +87,17 @@ func (c *consortium) seal() {
 	c.must(os.CopyFS(c.Path("copy"), os.DirFS(c.Data(ahead))))
 	for i := range c.Replicas {
 		if states[i] != states[ahead] {
-			c.vote(i, "seal", "copy", "--borrowed", "--again")
+			c.vote(i, "seal", "copy", "--borrowed")
+		}
+	}
+
+	// A different vote takes a higher epoch, so finish tells the others to repeat theirs with that epoch.
+	votes := []string{voteOf(0), voteOf(1), voteOf(2), voteOf(3)}
+	advice := c.run(exitFailed, "pbftd", slices.Concat([]string{"recover", "finish"}, votes, flagsOf(0))...)
+	epoch := c.find(`repeat their command with --epoch (\d+)`, advice.stderr)
+	for i := range c.Replicas {
+		if states[i] == states[ahead] {
+			c.vote(i, "seal", "--epoch", epoch)
 		}
 	}
 	c.finish(0, 1, 2, 3)
@@ -112,10 +122,12 @@ func (c *consortium) handOutConfig() {
 func configOf(i int) string { return fmt.Sprintf("operator-%d.yaml", i) }
 func voteOf(i int) string   { return fmt.Sprintf("operator-%d.vote", i) }
 
+// flagsOf returns the flags that select the configuration and the replica of operator i.
+func flagsOf(i int) []string { return []string{"-c", configOf(i), "-i", strconv.Itoa(i)} }
+
 // recoverAs runs "pbftd recover" as the operator of replica i.
 func (c *consortium) recoverAs(i int, args ...string) output {
-	own := []string{"-c", configOf(i), "-i", strconv.Itoa(i)}
-	return c.run(exitOK, "pbftd", slices.Concat([]string{"recover"}, args, own)...)
+	return c.run(exitOK, "pbftd", slices.Concat([]string{"recover"}, args, flagsOf(i))...)
 }
 
 // vote saves an operator's vote for a recovery, and returns the command's report.
