@@ -137,9 +137,9 @@ func TestADamagedIndexThatOnlyAnEstimateReadsIsTracedToItsFile(t *testing.T) {
 		d, err = Open(o)
 		must(t, err)
 		select {
-		case <-lost:
+		case why := <-lost:
 			if got := content(t, d); expendable == "" || got != "a=x " {
-				t.Errorf("with the expendable tables %q, a file was deleted and %q remains", expendable, got)
+				t.Errorf("with the expendable tables %q, %q remains after a file was deleted: %v", expendable, got, why)
 			}
 		case err := <-failed:
 			damage, ok := errors.AsType[*file.DamageError](err)
