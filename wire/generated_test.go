@@ -173,6 +173,7 @@ func normalResponse(pb *pbftv1.SessionResponse) {
 	}
 	if i := pb.GetInfo(); i != nil {
 		i.Ticket, i.VoucherKey = unlessZero(i.GetTicket()), unlessZero(i.GetVoucherKey())
+		i.VotersDigest = unlessZero(i.GetVotersDigest())
 	}
 	for _, k := range pb.GetBlocks() {
 		if string(k.GetDigest()) == string(make([]byte, 32)) {
@@ -238,11 +239,9 @@ func requestBounds(pb *pbftv1.SessionRequest) error {
 	c.most("reads", len(pb.GetReads()), 4096)
 	for _, o := range pb.GetOpens() {
 		c.want(o.GetForm() >= 0 && o.GetForm() <= 2, "form")
-		c.most("tickets", len(o.GetTickets()), 64)
-		for _, t := range o.GetTickets() {
-			c.want(t.GetReplica() < 64 && len(t.GetTicket()) == 16, "ticket")
-		}
+		c.tickets(o.GetTickets())
 	}
+	c.tickets(pb.GetRollCall().GetTickets())
 	total := 0
 	for _, g := range pb.GetGroups() {
 		c.most("requests", len(g.GetRequests()), request.MaxGroup)
@@ -271,6 +270,7 @@ func responseBounds(pb *pbftv1.SessionResponse) error {
 	}
 	c.want(len(pb.GetInfo().GetTicket()) == 0 || len(pb.GetInfo().GetTicket()) == 16, "ticket")
 	c.digest(pb.GetInfo().GetVoucherKey(), true)
+	c.digest(pb.GetInfo().GetVotersDigest(), true)
 	c.most("index", int(pb.GetInfo().GetIndex()), 65535)
 	c.most("replicas", int(pb.GetInfo().GetReplicas()), 65535)
 	c.digest(pb.GetInfo().GetClusterId(), true)
@@ -295,6 +295,13 @@ func responseBounds(pb *pbftv1.SessionResponse) error {
 		}
 	}
 	return c.err
+}
+
+func (c *checker) tickets(tickets []*pbftv1.Ticket) {
+	c.most("tickets", len(tickets), 64)
+	for _, t := range tickets {
+		c.want(t.GetReplica() < 64 && len(t.GetTicket()) == 16, "ticket")
+	}
 }
 
 func (c *checker) status(s pbftv1.ReplyStatus) { c.want(s >= 1 && s <= 4, "status") }
