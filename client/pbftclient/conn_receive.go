@@ -103,9 +103,10 @@ func (k *conn) digest(in *wire.SessionResponse) {
 	k.owners = k.owners[:0]
 	k.digests = k.digests[:0]
 
-	// A digest covers the cluster id and the session number, and looking those up needs the mutex.
+	// A digest covers the cluster id and the session number, and looking those up needs the mutex. The client's own id
+	// comes first, because a replica has no limits while it is in a later epoch of another size.
 	k.c.mu.Lock()
-	cluster := k.limits.cluster
+	cluster := cmp.Or(k.c.cluster, k.limits.cluster)
 	for i := range in.Blocks {
 		k.owners = append(k.owners, k.c.ownerOf(&in.Blocks[i]))
 	}
