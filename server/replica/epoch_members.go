@@ -22,6 +22,7 @@ import (
 
 // An epochConfig is the configuration of the epoch that the core is in.
 type epochConfig struct {
+	epoch    uint64
 	cfg      *config.Config
 	settings []byte // settings is the encoded form of cfg, or nil before the cluster's first change.
 	members  []int  // members lists the replicas that vote.
@@ -42,7 +43,7 @@ func (r *Replica) epochConfig() *epochConfig {
 
 // first returns the configuration of the epoch that the data began with.
 func (r *Replica) first() *epochConfig {
-	return &epochConfig{cfg: r.cfg, members: setup.Members(r.cfg, nil)}
+	return &epochConfig{epoch: r.cfg.Epoch, cfg: r.cfg, members: setup.Members(r.cfg, nil)}
 }
 
 // leads reports whether this replica is the active primary of a cluster with more than one member.
@@ -80,7 +81,6 @@ func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
 // event loop call it.
 func (r *Replica) adoptEpoch(start *message.EpochStart) (*departure, error) {
 	next := r.first()
-	epoch := r.cfg.Epoch
 	if start != nil {
 		if err := r.known.Add(start); err != nil {
 			return nil, err
@@ -95,9 +95,9 @@ func (r *Replica) adoptEpoch(start *message.EpochStart) (*departure, error) {
 			}
 		}
 		next.members = setup.Members(next.cfg, &start.Epoch)
-		epoch = start.Number()
+		next.epoch = start.Number()
 
-		if d := r.departureFrom(next.cfg, epoch); d != nil {
+		if d := r.departureFrom(next.cfg, next.epoch); d != nil {
 			return d, nil
 		}
 	}
@@ -113,7 +113,7 @@ func (r *Replica) adoptEpoch(start *message.EpochStart) (*departure, error) {
 	case err == nil:
 	case r.mayBeLaterKey(key):
 		r.log.Info("this replica's key does not match its current epoch, so it asks its peers for a later epoch",
-			"epoch", epoch, "err", err)
+			"epoch", next.epoch, "err", err)
 	default:
 		return nil, err
 	}
@@ -139,10 +139,11 @@ func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport,
 func (e *env) BeginEpoch(start *message.EpochStart) {
 	r := (*Replica)(e)
 	before := r.epochConfig()
-	r.epoch.Store(start)
 	r.moved.Store(time.Now().UnixNano())
 
+	// The epoch is published after its configuration, so that nobody sees it with the members of the previous one.
 	departed, err := r.adoptEpoch(start)
+	r.epoch.Store(start)
 	r.watchEpoch(before.cfg)
 	switch {
 	case departed != nil:

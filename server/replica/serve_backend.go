@@ -31,10 +31,16 @@ type served struct{ *Replica }
 // Info describes the replica to a client.
 func (b served) Info() wire.ServerInfo {
 	status, _ := b.effectiveStatus()
+
+	// The configuration is ahead for a moment when an epoch begins. It stays behind if the replica has no part in that
+	// epoch, of which the clients must still hear.
 	epoch := b.epochNumber()
+	present := b.epochConfig()
+	epoch = max(epoch, present.epoch)
+
 	return wire.ServerInfo{
-		Index: b.o.Index, Replicas: len(b.members()), Epoch: epoch, View: b.view.Load(), Cluster: b.cluster,
-		ClientWindow: uint64(b.config().ClientWindow), MaxGroup: request.MaxGroup, MaxGroupBytes: request.MaxGroupBytes,
+		Index: b.o.Index, Replicas: len(present.members), Epoch: epoch, View: b.view.Load(), Cluster: b.cluster,
+		ClientWindow: uint64(present.cfg.ClientWindow), MaxGroup: request.MaxGroup, MaxGroupBytes: request.MaxGroupBytes,
 		MaxOperationBytes: b.gateway.MaxOperationBytes(),
 		Normal:            status == message.Normal,
 		Reads:             b.hasReads,
