@@ -5,7 +5,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -54,7 +56,7 @@ func (c *trial) record(ctx context.Context, w workload, stages ...stage) (ops []
 	return ops, times, err
 }
 
-// settle lets all replicas run for a while between two restarts.
+// settle lets all replicas and clients run undisturbed for a while.
 func settle(ctx context.Context, _ *trial, _ int) error { return cluster.Sleep(ctx, time.Second) }
 
 // testRollingRestarts restarts all replicas one after the other, as an operator does, and then goes on to testChanges.
@@ -85,8 +87,11 @@ func testRollingRestarts(ctx context.Context, c *trial) error {
 // testChanges grows a cluster from four replicas to seven and shrinks it again, replaces a host, rotates every
 // replica's key, and changes limits. before holds the values of the keys at the start.
 func testChanges(ctx context.Context, c *trial, before map[string]value) error {
+	// The clients connect before the first change. Otherwise their first wait would include both their handshakes and
+	// that change, which compete for the same processors.
 	began := time.Now()
 	ops, _, err := c.record(ctx, workload{seed: c.o.seed + 1, keys: 200, think: 2 * time.Millisecond},
+		stage{replicas: []int{0}, steps: []action{settle}},
 		stage{replicas: []int{4, 5, 6}, steps: []action{add, start, awaitVote}},
 		stage{replicas: []int{1, 5, 0}, steps: []action{remove}},
 		stage{replicas: []int{3}, steps: []action{replace, awaitVote}},
@@ -98,6 +103,7 @@ func testChanges(ctx context.Context, c *trial, before map[string]value) error {
 	c.limitPause("during a change, a client waited for", wait, changePause, began)
 	r.failures = slices.Concat(r.failures, failures(ops), checkLinear(before, ops))
 	r.note += fmt.Sprintf("; changes: %d operations, longest wait of a client %d ms", len(ops), wait.Milliseconds())
+	r.check(c.checkNobodyOutvoted())
 	if err != nil {
 		return err
 	}
@@ -106,6 +112,21 @@ func testChanges(ctx context.Context, c *trial, before map[string]value) error {
 	r.failures = append(r.failures, checkExecutedOnce(dump, slices.DeleteFunc(ops, hasNoKey))...)
 	c.checkMirror(ctx, dump)
 	return err
+}
+
+// checkNobodyOutvoted returns an error if a client of the loader has taken a replica for a liar.
+func (c *trial) checkNobodyOutvoted() error {
+	log, err := os.ReadFile(c.Path("loader.log"))
+	if err != nil {
+		return err
+	}
+
+	for line := range strings.Lines(string(log)) {
+		if strings.Contains(line, "outvoted a faulty replica") {
+			return fmt.Errorf("all replicas are correct, but a client has logged: %s", strings.TrimSpace(line))
+		}
+	}
+	return nil
 }
 
 func hasNoKey(op operation) bool { return op.Key == "" }
