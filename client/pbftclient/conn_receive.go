@@ -103,8 +103,8 @@ func (k *conn) digest(in *wire.SessionResponse) {
 	k.owners = k.owners[:0]
 	k.digests = k.digests[:0]
 
-	// A digest covers the cluster id and the session number, and looking those up needs the mutex. The client's own id
-	// comes first, because a replica has no limits while it is in a later epoch of another size.
+	// A digest covers the cluster id and the session number, and looking those up needs the mutex. The replica's limits
+	// supply the id only until the client has settled, because they are zero in a later epoch of another size.
 	k.c.mu.Lock()
 	cluster := cmp.Or(k.c.cluster, k.limits.cluster)
 	for i := range in.Blocks {
@@ -116,8 +116,13 @@ func (k *conn) digest(in *wire.SessionResponse) {
 	// results to the digest that the correct ones have sent.
 	for i := range in.Blocks {
 		block := &in.Blocks[i]
-		d := blockDigest{digest: block.Digest}
-		if s := k.owners[i]; s != nil && len(block.Results) > 0 {
+		var d blockDigest
+		switch s := k.owners[i]; {
+		case s == nil:
+			// The zero digest makes count ignore the block, even if its session has been opened by then.
+		case len(block.Results) == 0:
+			d.digest = block.Digest
+		default:
 			k.hasher.Reset(cluster)
 			size := 0
 			for j := range block.Results {

@@ -186,6 +186,35 @@ func TestBlocksWithoutABatchOrASessionAreIgnored(t *testing.T) {
 	}
 }
 
+// A message is hashed first and counted later, and a session may be opened in between. A liar that has foreseen the
+// true result of that session's first request attaches that result's digest to a false one.
+func TestResultsThatArriveBeforeTheirSessionAreNotTrusted(t *testing.T) {
+	c, _ := settled(t, 4)
+	truth := full(5, 7, "x")
+	truth.Handle = uint32(len(c.sessions))
+	const session = 42
+
+	lie := full(5, 7, "lie")
+	lie.Handle = truth.Handle
+	lie.Digest = request.BlockDigest(c.cluster, request.AppendResult(nil, session, &truth.Results[0]))
+	in := &wire.SessionResponse{Blocks: []wire.Block{lie}}
+	liar := c.conns[0]
+	liar.digest(in)
+
+	c.first = c.session("new")
+	c.first.session = session
+	call := c.first.testCall(t, 7)
+	if _, err := liar.count(in); err != nil {
+		t.Fatal(err)
+	}
+
+	c.say(t, 1, truth, false)
+	c.say(t, 2, truth, true)
+	if got := string(call.Result.Value); got != "x" {
+		t.Errorf("the client has accepted %q, want the result of the correct replicas", got)
+	}
+}
+
 func TestViewsMoveByMoreThanFReplicas(t *testing.T) {
 	c, _ := settled(t, 7)
 	for i, step := range []struct {
