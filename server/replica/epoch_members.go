@@ -141,7 +141,7 @@ func (e *env) BeginEpoch(start *message.EpochStart) {
 	before := r.epochConfig()
 	r.moved.Store(time.Now().UnixNano())
 
-	// The epoch is published after its configuration, so that nobody sees it with the members of the previous one.
+	// The epoch is published after its configuration, so that Info does not pair it with the previous members.
 	departed, err := r.adoptEpoch(start)
 	r.epoch.Store(start)
 	r.watchEpoch(before.cfg)

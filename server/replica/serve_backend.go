@@ -32,8 +32,8 @@ type served struct{ *Replica }
 func (b served) Info() wire.ServerInfo {
 	status, _ := b.effectiveStatus()
 
-	// The configuration is ahead for a moment when an epoch begins. It stays behind if the replica has no part in that
-	// epoch, of which the clients must still hear.
+	// When an epoch begins, the configuration is ahead of the number for a moment. A replica that leaves or halts keeps
+	// the old configuration instead, but must still announce the new epoch.
 	epoch := b.epochNumber()
 	present := b.epochConfig()
 	epoch = max(epoch, present.epoch)
