@@ -32,6 +32,12 @@ func TestAReplicaThatHasYetToJoinCannotDistortTheMetrics(t *testing.T) {
 			return len(peers) > joiner && peers[liar].LastExecuted == claimed && peers[joiner].LastExecuted == claimed
 		})
 
+		// The change has replaced all links, and those of the liars may be the first to come back.
+		l.await("replica 0 is in touch with the correct voters again", func() bool {
+			peers := l.info(0).Peers
+			return l.replicas[0].Connected() == 4 && peers[1].Status == message.Normal && peers[2].Status == message.Normal
+		})
+
 		registry := prometheus.NewRegistry()
 		registry.MustRegister(l.replicas[0].Collector(time.Minute))
 		families, err := registry.Gather()
