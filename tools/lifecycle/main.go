@@ -40,7 +40,7 @@ import (
 const maxSteps = (maxHost - minReplicas) / maxReplicas
 
 // defaultRelease is the release from which upgrades start, unless -release names another.
-const defaultRelease = "0.8"
+const defaultRelease = "0.9"
 
 type options struct {
 	seeds, first    uint64
