@@ -70,13 +70,77 @@ func TestTheRecordsOfAReleasesVotesAreHonoured(t *testing.T) {
 		l := open(t, "finished")
 		l.expectGreen()
 
-		var synced struct{ Mark string }
-		lines := strings.Split(strings.TrimSpace(string(l.read("mirror.json"))), "\n")
-		must(0, json.Unmarshal([]byte(lines[len(lines)-1]), &synced))
-		if out := l.output("pbft mirror --from " + synced.Mark); !strings.Contains(out, `"value":"green"`) {
+		mark := l.lastLine("mirror.json").Mark
+		if out := l.output("pbft mirror --from " + mark); !strings.Contains(out, `"value":"green"`) {
 			t.Errorf("a mirror from before the seal does not learn of the last write:\n%s", out)
 		}
 	})
+}
+
+func TestTheSealsOfVersion8OfTheRulesGoOn(t *testing.T) {
+	longtest.Slow(t)
+	programs := build(t)
+	reserveStoreAddresses(t)
+	open := func(t *testing.T, name string) *lab {
+		return &lab{T: t, programs: programs, dir: filepath.Join(unpackSample(t, "0.9-recovery.tgz"), name)}
+	}
+
+	t.Run("the second votes finish", func(t *testing.T) {
+		l := open(t, "voted")
+		l.finishSeal()
+		l.expectGreen()
+	})
+
+	t.Run("the record with the data remembers the votes", func(t *testing.T) {
+		l := open(t, "voted")
+		l.remove("voted-*", "data/voted-*", "data/recovering")
+		out := l.output("pbftd recover seal --index 0 --set max_clients=30000 >third")
+		if !strings.Contains(out, "votes to begin epoch 3 ") {
+			t.Errorf("the key has signed other states for epochs 1 and 2, but the command says:\n%s", out)
+		}
+	})
+
+	t.Run("the state lists the seal", func(t *testing.T) {
+		l := open(t, "sealed")
+		l.remove("data/*/seals")
+		l.expectGreen()
+
+		// The batches before the seal have its era in their cursors.
+		if log, want := l.output("pbft dump --json"), string(l.read("after.json")); !strings.HasPrefix(log, want) {
+			t.Errorf("the log is\n%s\nbut the release began it with\n%s", log, want)
+		}
+		if out := l.output("pbft dump --from " + l.lastLine("before.json").Resume); !strings.Contains(out, "green") {
+			t.Errorf("a feed from before the seal does not continue with the next write:\n%s", out)
+		}
+
+		for file, afresh := range map[string]bool{"mirror.json": true, "mirror-after.json": false} {
+			out := l.output("pbft mirror --from " + l.lastLine(file).Mark)
+			if strings.Contains(out, `"type":"reset"`) != afresh || !strings.Contains(out, `"value":"Basel"`) {
+				t.Errorf("want the last write, and a fresh copy to be %t, but %s continues with:\n%s", afresh, file, out)
+			}
+		}
+	})
+}
+
+// remove deletes everything that matches the patterns, each of which must match something.
+func (l *lab) remove(patterns ...string) {
+	for _, pattern := range patterns {
+		paths := must(filepath.Glob(filepath.Join(l.dir, pattern)))
+		if len(paths) == 0 {
+			l.Fatalf("the sample has no %s", pattern)
+		}
+
+		for _, path := range paths {
+			must(0, os.RemoveAll(path))
+		}
+	}
+}
+
+// lastLine returns the place at which the output of "pbft dump" or "pbft mirror" ends.
+func (l *lab) lastLine(file string) (line struct{ Resume, Mark string }) {
+	lines := strings.Split(strings.TrimSpace(string(l.read(file))), "\n")
+	must(0, json.Unmarshal([]byte(lines[len(lines)-1]), &line))
+	return line
 }
 
 // output runs a command that must succeed, and returns what it printed.
