@@ -427,6 +427,12 @@ func (y *Recovery) restoreStatus() {
 	mustRejoin := !y.joined && r.epoch.began != nil && !r.mayBeNew()
 	y.lost = y.lost || mustRejoin
 
+	// An invited replica joins only at a checkpoint, so one that has joined without any is a founder, whatever its file
+	// says by now. If all founders waited for a state, none would ever make one.
+	if y.joined && !y.lost && r.h == 0 {
+		r.c.Invited = false
+	}
+
 	switch {
 	case y.lost:
 		r.status = message.Learner

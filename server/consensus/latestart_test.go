@@ -248,3 +248,11 @@ func TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState(t *tes
 		t.Errorf("the replica has status %s and has not forwarded the request to replica %d", s.status, s.primary())
 	}
 }
+
+func TestSection5_6_AnInvitedReplicaThatJoinedAtACheckpointIsNoFounder(t *testing.T) {
+	stable := Record{Kind: RecStable, N: 64, Certificate: &message.Certificate{Votes: []message.Checkpoint{{N: 64}}}}
+	s := startWith(t, func(c *Config) { c.Invited = true }, Restored{}, stable, Record{Kind: RecJoined})
+	if s.mayReplay() {
+		t.Error("the replica has lost the state that it fetched, and would execute the first batches under its own file")
+	}
+}

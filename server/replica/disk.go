@@ -342,6 +342,8 @@ func (r *Replica) coreConfig(sm statemachine.StateMachine) consensus.Config {
 
 	c.Reconfigure = r.reconfigure
 	c.File = config.EncodeValues(r.cfg.Shared())
-	c.Invited = r.file.ClusterState == config.Existing
+
+	// Nobody could give a state to a replica without peers. If it has no data, checkAnyData refuses to start it.
+	c.Invited = r.file.ClusterState == config.Existing && c.N > 1
 	return c
 }

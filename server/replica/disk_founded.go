@@ -202,7 +202,7 @@ func (r *Replica) lapsedError() error {
 // checkAnyData returns an error if this process runs all replicas of a cluster that they must not found, and none of
 // them has data. They would wait for each other forever.
 func (r *Replica) checkAnyData() error {
-	refusal := r.lapsedError()
+	refusal := cmp.Or(r.existingError(), r.lapsedError())
 	if record := r.findFounding(); record != "" {
 		refusal = r.noDataError(record)
 	}
@@ -218,6 +218,16 @@ func (r *Replica) checkAnyData() error {
 		}
 	}
 	return refusal
+}
+
+// existingError returns an error if the configuration says that the cluster has run before.
+func (r *Replica) existingError() error {
+	if r.file.ClusterState != config.Existing {
+		return nil
+	}
+	return fmt.Errorf("replica %d has no data in %s, but %s says \"cluster_state: existing\". If the cluster has never "+
+		"run, remove that line. If it has, check that the disk is mounted, and see docs/recovery.md if the data is lost",
+		r.o.Index, r.dir, cmp.Or(r.file.File, "the configuration"))
 }
 
 func (r *Replica) lostDataError() error {

@@ -365,3 +365,65 @@ func TestAReplicaWarnsOnlyIfItsFileCouldFoundTheClusterAtAnyDate(t *testing.T) {
 		wantWarnings(4)
 	})
 }
+
+// endPermission does what the manual's "cluster_state: existing" does to the file.
+func (l *epochLab) endPermission() {
+	file := *l.file
+	file.ClusterState = config.Existing
+	l.file = &file
+}
+
+func TestAFounderThatHasKeptItsLogStaysAFounder(t *testing.T) {
+	for name, batches := range map[string]int{"before the first batch": 0, "before the first checkpoint": 3} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				l := newEpochLab(t, "")
+				l.start(0, 1, 2, 3)
+				l.awaitVotes(0, 0, 1, 2, 3)
+				for range batches {
+					l.wantAnswer("put a 1")
+				}
+
+				l.endPermission()
+				for i := range 4 {
+					l.stop(i)
+					l.start(i)
+					l.awaitVotes(0, i)
+				}
+
+				l.wantAnswer("put a 2")
+				for i := range 4 {
+					l.await(fmt.Sprintf("replica %d has executed the write", i), func() bool {
+						return l.info(i).LastExecuted > uint64(batches)
+					})
+				}
+			})
+		})
+	}
+}
+
+func TestASingleReplicaThatIsSaidToExistRunsOnlyWithItsData(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		four := newEpochLab(t, "")
+		node := four.file.Nodes[0]
+		line := fmt.Sprintf("port: %d, peer_port: %d, key: %s", node.Port, node.PeerPort, node.Key)
+		l := labOf(t, four.keys[:1], []string{line}, "")
+
+		l.start(0)
+		l.endPermission()
+		for range 2 { // The first restart comes before the first batch.
+			l.stop(0)
+			l.start(0)
+			l.wantAnswer("put a 1")
+		}
+
+		l.loseDisks(0)
+		l.loseRecords(0)
+		for range 2 { // The refusal must leave nothing behind that passes for data.
+			_, err := replica.New(l.options(l.file, 0, node))
+			if !strings.Contains(fmt.Sprint(err), "cluster_state: existing") {
+				t.Fatalf("a start without data gives %v, want a refusal that names the setting", err)
+			}
+		}
+	})
+}
