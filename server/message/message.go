@@ -168,6 +168,12 @@ type Status struct {
 	Stopping, SeenStopping bool
 	// LowDisk is set if the sender is low on disk space, or is a primary that suspends timers because others are.
 	LowDisk bool
+	// OwnDiskLow is set only if the sender's own disk is low.
+	OwnDiskLow bool
+	// MayNotFound is set if the sender does not vote, and must not help to found the cluster.
+	MayNotFound bool
+	// Stalled is set if the sender votes, but fails to execute.
+	Stalled bool
 
 	// Stamp is the sender's current tick plus one. Earlier releases, which do not understand Pace either, send 0.
 	Stamp uint64

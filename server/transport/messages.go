@@ -237,6 +237,9 @@ func replicaStatus(c *protobuf.Coder, m *message.Status) {
 	c.Bool(23, &m.Stopping)
 	c.Bool(24, &m.SeenStopping)
 	c.Bool(28, &m.LowDisk)
+	c.Bool(29, &m.OwnDiskLow)
+	c.Bool(30, &m.MayNotFound)
+	c.Bool(31, &m.Stalled)
 }
 
 func pace(c *protobuf.Coder, m *message.Pace) {

@@ -247,7 +247,15 @@ type GetStatusResponse struct {
 	LongWaits *LongWaits `protobuf:"bytes,97,opt,name=long_waits,json=longWaits,proto3" json:"long_waits,omitempty"`
 	// The names whose idempotency keys nearly fill their shares of the memory, or are going to. If there are many, those
 	// that hold the most are listed.
-	KeyWarnings   []*KeyWarning `protobuf:"bytes,98,rep,name=key_warnings,json=keyWarnings,proto3" json:"key_warnings,omitempty"`
+	KeyWarnings []*KeyWarning `protobuf:"bytes,98,rep,name=key_warnings,json=keyWarnings,proto3" json:"key_warnings,omitempty"`
+	// Set if the replica votes, but lacks a state or has executed nothing for too long although work is waiting.
+	Stalled bool `protobuf:"varint,99,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// The indexes of the voters, including this replica, whose own disks are low according to their recent reports. If
+	// there are more than max_faulty, the replica refuses new writes.
+	LowDisks []uint32 `protobuf:"varint,100,rep,packed,name=low_disks,json=lowDisks,proto3" json:"low_disks,omitempty"`
+	// The number of seconds by which this replica's clock is ahead of those of all but max_faulty other voters, or 0 if
+	// that is at most twice max_drift.
+	ClockAheadS   uint64 `protobuf:"varint,101,opt,name=clock_ahead_s,json=clockAheadS,proto3" json:"clock_ahead_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -735,6 +743,27 @@ func (x *GetStatusResponse) GetKeyWarnings() []*KeyWarning {
 		return x.KeyWarnings
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
+func (x *GetStatusResponse) GetLowDisks() []uint32 {
+	if x != nil {
+		return x.LowDisks
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetClockAheadS() uint64 {
+	if x != nil {
+		return x.ClockAheadS
+	}
+	return 0
 }
 
 // KeyWarning describes a name that is running out of room for idempotency keys.
@@ -1460,7 +1489,9 @@ type PeerInfo struct {
 	// full; any other has just its subject.
 	Exhibit *Exhibit `protobuf:"bytes,22,opt,name=exhibit,proto3" json:"exhibit,omitempty"`
 	// The indexes of the replicas to which the peer says that it has no link. Releases up to 0.8 do not say.
-	Unlinked      []uint32 `protobuf:"varint,23,rep,packed,name=unlinked,proto3" json:"unlinked,omitempty"`
+	Unlinked []uint32 `protobuf:"varint,23,rep,packed,name=unlinked,proto3" json:"unlinked,omitempty"`
+	// Set if the peer says that it votes, but fails to execute. Releases up to 0.9 do not say.
+	Stalled       bool `protobuf:"varint,24,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1605,6 +1636,13 @@ func (x *PeerInfo) GetUnlinked() []uint32 {
 		return x.Unlinked
 	}
 	return nil
+}
+
+func (x *PeerInfo) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
 }
 
 // Counter is a named count of events since the replica started.
@@ -2181,7 +2219,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x15pbft/v1/program.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\x9c\x13\n" +
+	"\x10GetStatusRequest\"\xf7\x13\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -2265,7 +2303,10 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\x11idempotency_usage\x18` \x01(\v2\x0e.pbft.v1.UsageR\x10idempotencyUsage\x121\n" +
 	"\n" +
 	"long_waits\x18a \x01(\v2\x12.pbft.v1.LongWaitsR\tlongWaits\x126\n" +
-	"\fkey_warnings\x18b \x03(\v2\x13.pbft.v1.KeyWarningR\vkeyWarnings\"\xa1\x01\n" +
+	"\fkey_warnings\x18b \x03(\v2\x13.pbft.v1.KeyWarningR\vkeyWarnings\x12\x18\n" +
+	"\astalled\x18c \x01(\bR\astalled\x12\x1b\n" +
+	"\tlow_disks\x18d \x03(\rR\blowDisks\x12\"\n" +
+	"\rclock_ahead_s\x18e \x01(\x04R\vclockAheadS\"\xa1\x01\n" +
 	"\n" +
 	"KeyWarning\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -2322,7 +2363,7 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\bapp_root\x18\x03 \x01(\fR\aappRoot\x12!\n" +
 	"\fclients_root\x18\x04 \x01(\fR\vclientsRoot\x12!\n" +
 	"\fhistory_root\x18\x05 \x01(\fR\vhistoryRoot\x12\x18\n" +
-	"\asigners\x18\x06 \x03(\rR\asigners\"\x8a\x04\n" +
+	"\asigners\x18\x06 \x03(\rR\asigners\"\xa4\x04\n" +
 	"\bPeerInfo\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1c\n" +
@@ -2341,7 +2382,8 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\x03key\x18\x14 \x01(\tR\x03key\x12*\n" +
 	"\adissent\x18\x15 \x03(\v2\x10.pbft.v1.CounterR\adissent\x12*\n" +
 	"\aexhibit\x18\x16 \x01(\v2\x10.pbft.v1.ExhibitR\aexhibit\x12\x1a\n" +
-	"\bunlinked\x18\x17 \x03(\rR\bunlinked\"3\n" +
+	"\bunlinked\x18\x17 \x03(\rR\bunlinked\x12\x18\n" +
+	"\astalled\x18\x18 \x01(\bR\astalled\"3\n" +
 	"\aCounter\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value\":\n" +

@@ -1384,7 +1384,14 @@ type Status struct {
 	SeenStopping bool `protobuf:"varint,24,opt,name=seen_stopping,json=seenStopping,proto3" json:"seen_stopping,omitempty"`
 	// Set if the sender's disk is low, or if it is the primary and has suspended the application's
 	// timers because of the others' disks.
-	LowDisk       bool `protobuf:"varint,28,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`
+	LowDisk bool `protobuf:"varint,28,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`
+	// Set only if the sender's own disk is low. Releases up to 0.9 do not say.
+	OwnDiskLow bool `protobuf:"varint,29,opt,name=own_disk_low,json=ownDiskLow,proto3" json:"own_disk_low,omitempty"`
+	// Set if the sender does not vote, and must not help to found the cluster, so that the receiver
+	// cannot count its seen_you towards being new.
+	MayNotFound bool `protobuf:"varint,30,opt,name=may_not_found,json=mayNotFound,proto3" json:"may_not_found,omitempty"`
+	// Set if the sender votes, but lacks a state or has executed nothing although work is waiting.
+	Stalled       bool `protobuf:"varint,31,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1590,6 +1597,27 @@ func (x *Status) GetSeenStopping() bool {
 func (x *Status) GetLowDisk() bool {
 	if x != nil {
 		return x.LowDisk
+	}
+	return false
+}
+
+func (x *Status) GetOwnDiskLow() bool {
+	if x != nil {
+		return x.OwnDiskLow
+	}
+	return false
+}
+
+func (x *Status) GetMayNotFound() bool {
+	if x != nil {
+		return x.MayNotFound
+	}
+	return false
+}
+
+func (x *Status) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
 	}
 	return false
 }
@@ -3689,7 +3717,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tsignature\x18! \x01(\v2\x16.pbft.v1.PeerSignatureH\x00R\tsignature\x12O\n" +
 	"\x14abridged_view_change\x18\" \x01(\v2\x1b.pbft.v1.AbridgedViewChangeH\x00R\x12abridgedViewChange\x12V\n" +
 	"\x17fetch_whole_view_change\x18# \x01(\v2\x1d.pbft.v1.FetchWholeViewChangeH\x00R\x14fetchWholeViewChangeB\t\n" +
-	"\amessage\"\xff\x05\n" +
+	"\amessage\"\xdf\x06\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x16.pbft.v1.ReplicaStatusR\x06status\x12\x17\n" +
@@ -3718,7 +3746,11 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\apatient\x18\x16 \x01(\bR\apatient\x12\x1a\n" +
 	"\bstopping\x18\x17 \x01(\bR\bstopping\x12#\n" +
 	"\rseen_stopping\x18\x18 \x01(\bR\fseenStopping\x12\x19\n" +
-	"\blow_disk\x18\x1c \x01(\bR\alowDisk\"\xd0\x01\n" +
+	"\blow_disk\x18\x1c \x01(\bR\alowDisk\x12 \n" +
+	"\fown_disk_low\x18\x1d \x01(\bR\n" +
+	"ownDiskLow\x12\"\n" +
+	"\rmay_not_found\x18\x1e \x01(\bR\vmayNotFound\x12\x18\n" +
+	"\astalled\x18\x1f \x01(\bR\astalled\"\xd0\x01\n" +
 	"\x04Pace\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\x12\x14\n" +
