@@ -168,10 +168,26 @@ func (r *Replica) isReadyToVoteAsNew() bool {
 
 // countUnseen returns how many replicas, including this one, have seen no vote from this replica.
 func (r *Replica) countUnseen() int {
-	// When a cluster is founded, nobody votes yet, so peers that are starting must count. Once it is known to have run,
-	// they must not, or replicas that all lost their data could declare each other new.
-	mayFound := !r.isInvited() && !r.rejoin.emptied && !r.restart.mayNotFound
-	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote && (p.takesPart() || mayFound) })
+	// When a cluster is founded, nobody votes yet, so peers that are starting must count. They do so only between
+	// replicas that may found it, or replicas that all lost their data could declare each other new.
+	counts := func(p *peer) bool {
+		foundTogether := r.mayFound() && !p.status.MayNotFound
+		return p.answered && !p.sawOwnVote && (p.takesPart() || foundTogether)
+	}
+	unseen := r.countPeers(counts)
+
+	// Peers can be voting without being a quorum. A replica that may not found the cluster would complete the founding
+	// by joining them, unless a correct one has executed a batch, which shows that a quorum has formed before.
+	hasRun := r.countPeers(func(p *peer) bool { return counts(p) && p.status.LastExecuted > 0 }) > r.f
+	if r.restart.mayNotFound && !hasRun {
+		return unseen
+	}
+	return 1 + unseen
+}
+
+// mayFound reports whether this replica, if it has no data, may take that for its cluster's first day.
+func (r *Replica) mayFound() bool {
+	return !r.isInvited() && !r.rejoin.emptied && !r.restart.mayNotFound
 }
 
 // LostData tells the core, before InStart, that this replica has taken part although its records do not show it. It

@@ -49,6 +49,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		SeenYou:           r.mayHaveSeen(to),
 		HighestVote:       r.peers[to].highestVote,
 		HighestViewChange: r.peers[to].highestViewChange,
+		MayNotFound:       !r.mayFound() && !r.takesPart(),
 
 		Rejoins:    true,
 		VCView:     r.views.asked,

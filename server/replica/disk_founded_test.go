@@ -402,6 +402,41 @@ func TestAFounderThatHasKeptItsLogStaysAFounder(t *testing.T) {
 	}
 }
 
+func TestAReplicaThatMayNotFoundDoesNotCompleteAFoundingQuorum(t *testing.T) {
+	for name, forbid := range map[string]func(*epochLab){
+		"its permission has lapsed":          func(l *epochLab) { l.permitFounding(-1) },
+		"its file says that the cluster ran": (*epochLab).endPermission,
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				l := labWithBalance(t, 1)
+				l.stop(3)
+				l.loseDisks(0, 1, 2)
+				l.loseRecords(0, 1, 2)
+
+				l.permitFounding(7)
+				l.start(0, 1)
+				forbid(l)
+				l.start(2)
+				l.wantNoVotes(0, 1, 2)
+			})
+		})
+	}
+}
+
+func TestALateFounderTakesThePlaceOfOneThatHasFailed(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, "")
+		l.start(0, 1, 2)
+		l.wantAnswer("put a 1")
+		l.stop(2)
+
+		l.permitFounding(-1)
+		l.start(3)
+		l.wantAnswer("put a 2")
+	})
+}
+
 func TestASingleReplicaThatIsSaidToExistRunsOnlyWithItsData(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		four := newEpochLab(t, "")
