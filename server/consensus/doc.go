@@ -97,6 +97,7 @@
 //	Barriers for reads                   ext_barrier.go
 //	Checkpoints on demand                ext_fill.go
 //	Stopping on a common batch           ext_stop.go
+//	Noticing that nothing is executed    ext_stall.go
 //
 // The prefix "flow" marks flow control.
 //

@@ -147,3 +147,17 @@ func (r *Replica) suspendsTimers() bool {
 func (r *Replica) reportsLowDisk() bool {
 	return r.wake.lowDisk || (r.isPrimary() && r.suspendsTimers())
 }
+
+// lowDisks returns Info.LowDisks. It leaves out a peer that has fallen silent, because the others may well carry on
+// without it.
+func (r *Replica) lowDisks() (voters uint64) {
+	for _, i := range r.members {
+		p := &r.peers[i]
+		low := p.status.OwnDiskLow && r.tick-p.heardAt <= r.idleSilence()
+		if i == int(r.c.Self) {
+			low = r.wake.lowDisk
+		}
+		voters |= bit(low, uint64(i))
+	}
+	return voters
+}

@@ -119,3 +119,22 @@ func (r *Replica) proposalClock() int64 {
 	quorumUS := clocks[len(clocks)-r.q]
 	return min(max(quorumUS, r.wallUS-r.c.MaxDriftUS), r.wallUS)
 }
+
+// clockLead returns Info.ClockLeadUS. Once all correct peers have been heard, faulty ones can neither cause a
+// lead nor hide one.
+func (r *Replica) clockLead() int64 {
+	var room [protocol.MaxReplicas]int64
+	origins := room[:0]
+	for _, i := range r.members {
+		if origin := slices.Max(r.peers[i].originUS[:]); origin > 0 {
+			origins = append(origins, origin)
+		}
+	}
+	if len(origins) <= r.f {
+		return 0
+	}
+
+	slices.Sort(origins)
+	ownOrigin := r.wallUS - int64(r.tick)*TickUS
+	return max(ownOrigin-origins[len(origins)-1-r.f], 0)
+}

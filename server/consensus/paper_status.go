@@ -59,6 +59,8 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		WallUS:     max(r.wallUS, 0),
 		Patient:    r.isPatient() && r.takesPart(),
 		LowDisk:    r.reportsLowDisk(),
+		OwnDiskLow: r.wake.lowDisk,
+		Stalled:    r.votesWithoutState() || r.stalledFor() > 0,
 
 		Stopping:     r.stopping,
 		SeenStopping: r.peers[to].status.Stopping,

@@ -48,6 +48,7 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 	r.timers.elapsed = tick - r.tick
 	r.tick = tick
 	r.wallUS = wallUS
+	r.trackStall()
 	if r.epoch.start != nil {
 		return // The epoch has ended, so nothing needs to be resent.
 	}

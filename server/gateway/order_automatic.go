@@ -11,6 +11,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 // This file orders the requests of callers that bring no identity. The server fills in a client id, a number and a
@@ -36,12 +37,13 @@ func (s *Server) checkUnnumbered(ctx context.Context, in *pbftv1.SubmitRequest, 
 		Client: identity.ReplicaStem(s.index),
 		Kind:   in.GetKind(), Op: in.GetOp(), ClientTime: in.ClientTime, ReplyUrl: in.GetReplyUrl(),
 	}
-	if _, err := s.checkSubmit(sample, names); err != nil {
+	r, err := s.checkSubmit(sample, names)
+	if err != nil {
 		return err
 	}
 
 	s.role.awaitReplicas(ctx)
-	if err := s.backend.Accepts(); err != nil {
+	if err := s.backend.Accepts(); backend.RefusesKind(err, r.Kind) {
 		return errNotReady(err)
 	}
 	return nil

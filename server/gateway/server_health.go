@@ -77,19 +77,20 @@ func (w healthWatch) Context() context.Context { return w.ctx }
 // backend is not ready, or nil. The others are healthy as long as the process runs. The health service notifies its
 // watchers only of changes.
 func (s *Server) setReady(reason error) {
-	set := func(ready bool, names ...string) {
-		state := healthv1.HealthCheckResponse_NOT_SERVING
-		if ready {
-			state = healthv1.HealthCheckResponse_SERVING
-		}
-		for _, name := range names {
-			s.health.SetServingStatus(name, state)
-		}
-	}
+	servesReads := reason == nil || backend.IsLowDisk(reason)
+	s.setServing(servesReads, pbftv1.ReadService_ServiceDesc.ServiceName, pbftv1.FollowService_ServiceDesc.ServiceName)
+	s.setServing(reason == nil,
+		"", pbftv1.ClientService_ServiceDesc.ServiceName, pbftv1.CompatService_ServiceDesc.ServiceName)
+}
 
-	_, lowDisk := errors.AsType[backend.LowDisk](reason)
-	set(reason == nil || lowDisk, pbftv1.ReadService_ServiceDesc.ServiceName, pbftv1.FollowService_ServiceDesc.ServiceName)
-	set(reason == nil, "", pbftv1.ClientService_ServiceDesc.ServiceName, pbftv1.CompatService_ServiceDesc.ServiceName)
+func (s *Server) setServing(serving bool, names ...string) {
+	state := healthv1.HealthCheckResponse_NOT_SERVING
+	if serving {
+		state = healthv1.HealthCheckResponse_SERVING
+	}
+	for _, name := range names {
+		s.health.SetServingStatus(name, state)
+	}
 }
 
 // An outage is a period in which the backend is not ready.
@@ -100,6 +101,8 @@ type outage struct {
 
 // checkReady passes the backend's readiness on to the health service and the followers.
 func (s *Server) checkReady() {
+	s.setServing(!backend.IsLowDisk(s.backend.Accepts()), backend.DiskService)
+
 	reason := s.backend.Ready()
 	s.setReady(reason)
 	if reason == nil {

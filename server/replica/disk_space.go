@@ -3,11 +3,12 @@ package replica
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -17,7 +18,8 @@ import (
 
 // A full disk halts its replica, and identical replicas fill their disks at the same time. Each replica therefore
 // watches its own free space, and refuses new requests while there is still room for everything that it must write
-// anyway. It also tells its core, which suspends the timers if too many disks are low.
+// anyway. It also tells its core, which tells the peers. If too many disks are low, the timers are suspended, and the
+// replicas that have room refuse writes too, since the others would have to record them.
 
 // spaceCheck is the result of one check of the free space.
 type spaceCheck struct {
@@ -114,6 +116,33 @@ func (r *Replica) updateSpace(space storage.Space) {
 // checkSpace returns an error while the disk is too full for new requests.
 func (r *Replica) checkSpace() error { return r.lastSpace().low }
 
+// checkDisks is like checkSpace, but also returns an error while too many of the voters' disks are low.
+func (r *Replica) checkDisks() error {
+	if err := r.checkSpace(); err != nil {
+		return err
+	}
+	if p := r.loopState.Load(); p != nil && tooManyLowDisks(&p.info) {
+		return backend.ErrLowDisks
+	}
+	return nil
+}
+
+// tooManyLowDisks reports whether more than f voters say that their own disks are low. At least one of them is then
+// telling the truth.
+func tooManyLowDisks(info *consensus.Info) bool {
+	return quorum.Set(info.LowDisks).Len() > protocol.MaxFaulty(len(info.Members))
+}
+
+// logLowDisks logs when this replica begins or ceases to refuse writes because of the voters' disks.
+func (r *Replica) logLowDisks(before, now *consensus.Info) {
+	switch was, is := tooManyLowDisks(before), tooManyLowDisks(now); {
+	case is && !was:
+		r.log.Warn("writes are refused, because too many replicas are low on disk space", "low", indexesIn(now.LowDisks))
+	case was && !is:
+		r.log.Info("enough replicas have disk space again")
+	}
+}
+
 // lastSpace returns the result of the latest check, or the zero value before the first one.
 func (r *Replica) lastSpace() (c spaceCheck) {
 	if p := r.space.last.Load(); p != nil {
@@ -147,8 +176,8 @@ func (r *Replica) shouldStepDown(now time.Time) bool {
 		space.rose = now
 	}
 
-	// If all disks are low, only the administrators cause batches, and another primary would not help.
-	leadsWhileLow := r.checkSpace() != nil && r.leads() && r.somePeerHasRoom(&published.info)
+	// If all replicas refuse writes, only administrators and readers cause batches, and another primary would not help.
+	leadsWhileLow := r.checkSpace() != nil && r.leads() && !tooManyLowDisks(&published.info)
 	since(&space.busy, now, leadsWhileLow && now.Sub(space.rose) <= maxPause)
 	if !progressed || space.busy.IsZero() || now.Sub(space.busy) < stepDownAfter {
 		return false
@@ -156,9 +185,4 @@ func (r *Replica) shouldStepDown(now time.Time) bool {
 
 	space.busy = time.Time{}
 	return true
-}
-
-// somePeerHasRoom reports whether any other member has not reported a low disk.
-func (r *Replica) somePeerHasRoom(info *consensus.Info) bool {
-	return slices.ContainsFunc(r.members(), func(i int) bool { return i != r.o.Index && !lastStatus(info, i).LowDisk })
 }

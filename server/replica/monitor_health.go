@@ -45,6 +45,7 @@ func (r *Replica) publish(now time.Time, info *consensus.Info) {
 		next.changing = last.changing
 		next.full = last.full
 		next.pursuit = last.pursuit
+		r.logLowDisks(&last.info, info)
 	}
 
 	next.pursuit.update(now, r.stallTimeout(), info, r.lagBehindMembers(*info))
@@ -129,6 +130,13 @@ func (r *Replica) stalled() error {
 	if !published.full.IsZero() && now.Sub(published.full) > limit {
 		return fmt.Errorf("replica %d has been waiting for a checkpoint after batch %d for %s; either too few replicas are "+
 			"voting, or their states differ", r.o.Index, published.info.LowWatermark, round(now.Sub(published.full)))
+	}
+
+	// The causes above are noticed sooner, and say more. This check of the outcome covers all others.
+	if info := &published.info; info.StalledFor > 0 {
+		return fmt.Errorf("replica %d has executed nothing for %s, although work is waiting (executed: %d, "+
+			"committed: %d, pending requests: %d); see docs/troubleshooting.md#nothing-is-executed",
+			r.o.Index, round(time.Duration(info.StalledFor)*tick), info.LastExecuted, info.LastCommitted, info.Pending)
 	}
 	return nil
 }

@@ -54,6 +54,9 @@ func (b served) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) {
 	s.NextKey, s.NextKeyError = r.nextKey()
 	s.StaleFile = r.staleFile()
 	s.LongWaits = r.waits.Status()
+	s.Stalled = info.NeedsState || info.StalledFor > 0
+	s.LowDisks = indexesIn(info.LowDisks)
+	s.ClockAheadS = uint64(r.clockAhead(&info).Seconds())
 
 	addUsage(s)
 	if d := r.disk; d != nil {
@@ -168,7 +171,7 @@ func (r *Replica) addPeers(s *pbftv1.GetStatusResponse, info *consensus.Info) {
 			View: last.View, Status: pbftv1.ReplicaStatus(last.Status), LastExecuted: last.LastExecuted, LowWatermark: last.H,
 			Rejected: rejected[p.Index] + p.Rejected, Equivocations: equivocations[p.Index],
 			Dropped: p.Dropped, QueuedBytes: uint64(p.QueuedBytes), LastError: p.LastError, Key: memberOf(cfg, p.Index).Key,
-			Unlinked: indexesIn(p.Unlinked),
+			Unlinked: indexesIn(p.Unlinked), Stalled: last.Stalled,
 		})
 		r.dissent.book.Describe(s.Peers[len(s.Peers)-1])
 	}

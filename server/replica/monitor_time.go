@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -11,6 +12,15 @@ import (
 // clocks and of a faulty primary's timestamps explains the difference.
 func (r *Replica) timeAhead(e *execution.Engine) time.Duration {
 	if ahead := time.Until(time.UnixMicro(e.TimeUS())); ahead > 2*r.config().MaxDrift {
+		return ahead
+	}
+	return 0
+}
+
+// clockAhead returns how far this replica's clock is ahead of the other voters', or 0 if the permitted drift explains
+// the difference. The agreed time cannot show that, because it stands still while the cluster is idle.
+func (r *Replica) clockAhead(info *consensus.Info) time.Duration {
+	if ahead := time.Duration(info.ClockLeadUS) * time.Microsecond; ahead > 2*r.config().MaxDrift {
 		return ahead
 	}
 	return 0

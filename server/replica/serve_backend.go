@@ -78,7 +78,7 @@ func (b served) Accepts() error {
 	if err := b.ordering(); err != nil {
 		return err
 	}
-	return b.checkSpace()
+	return b.checkDisks()
 }
 
 // ordering returns nil if admitted requests can be ordered, and otherwise the reason why they cannot.
@@ -118,14 +118,14 @@ func (b served) Ready() error {
 	if b.stopping.Load() {
 		return fmt.Errorf("replica %d is stopping", b.o.Index)
 	}
-	if err := b.Accepts(); err != nil {
+	if err := b.ordering(); err != nil {
 		return err
 	}
 	if err := b.stalled(); err != nil {
 		return err
 	}
 
-	// Accepts has only counted links, but a connected member may be a learner, which cannot help to form a quorum.
+	// ordering has only counted links, but a connected member may be a learner, which cannot help to form a quorum.
 	voters := b.voters()
 	quorum := b.quorum()
 	if voters < quorum && !b.isMoving() {
@@ -133,11 +133,18 @@ func (b served) Ready() error {
 			"is %d: run pbft status to see which ones are learners", b.o.Index, voters, len(b.members()), quorum)
 	}
 
-	if p := b.loopState.Load(); p != nil && p.pursuit.behind {
+	switch p := b.loopState.Load(); {
+	case p == nil:
+	case p.info.NeedsState:
+		return fmt.Errorf("replica %d votes, but can execute nothing until another replica gives it a state", b.o.Index)
+	case p.pursuit.behind:
 		return fmt.Errorf("replica %d is catching up: it has executed batch %d, but the others have reached batch %d",
 			b.o.Index, p.info.LastExecuted, p.pursuit.goal)
 	}
-	return nil
+
+	// This comes last, because it is the one reason that leaves the replica ready for reads. The others' disks do not
+	// count, since no other replica would serve a client any better.
+	return b.checkSpace()
 }
 
 // connected returns the number of members that this replica has a link to, plus one for itself.
@@ -151,9 +158,9 @@ func (r *Replica) connected() int {
 	return up
 }
 
-// Submit queues a client's group for the core, unless the replica's state is in doubt or it has no disk space for it.
+// Submit queues a client's group for the core, unless the replica's state is in doubt or disk space is short.
 func (b served) Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
-	if backend.Refuses(b.checkSpace(), &g) || b.withheld() != nil {
+	if backend.Refuses(b.checkDisks(), &g) || b.withheld() != nil {
 		b.events.refuse(consensus.NotReady)
 		return consensus.NotReady
 	}

@@ -6,23 +6,46 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// LowDisk is the error of a replica that could order requests, but has to save its disk space.
+// DiskService is the name under which gRPC's health service says whether a server refuses writes to save disk space.
+const DiskService = "disk_space"
+
+// LowDisk is the error of a server that could have requests ordered, but has to save disk space.
 type LowDisk struct{ Reason string }
 
 func (e LowDisk) Error() string { return e.Reason }
 
-// Refuses reports whether err, a backend's reason for not accepting requests, applies to g. Administration is exempt
-// from a low disk, because it may take a vote to stop whatever is filling the disk.
+// ErrLowDisks is the error of a server that refuses writes because the disks of more than f voters are low.
+var ErrLowDisks error = LowDisk{Reason: `the cluster refuses new writes, because too many replicas are low on disk ` +
+	`space; "pbft status" shows which ones (see docs/disks.md#a-full-disk)`}
+
+// IsLowDisk reports whether err is a [LowDisk].
+func IsLowDisk(err error) bool {
+	_, low := errors.AsType[LowDisk](err)
+	return low
+}
+
+// Refuses reports whether err, a backend's reason for not accepting requests, applies to g.
 func Refuses(err error, g *request.GroupView) bool {
-	if _, low := errors.AsType[LowDisk](err); !low {
-		return err != nil
+	if err == nil {
+		return false
 	}
 
 	var r request.Request
 	for cursor := g.Cursor(); cursor.Next(&r); {
-		if r.Kind != request.KindConfig {
+		if RefusesKind(err, r.Kind) {
 			return true
 		}
 	}
 	return g.Count == 0
+}
+
+// RefusesKind is like [Refuses], for one request. Administration is exempt from low disks, because it may take a vote
+// to stop whatever is filling them. A server that has room also orders reads, which is rarely necessary.
+func RefusesKind(err error, kind request.Kind) bool {
+	if !IsLowDisk(err) {
+		return err != nil
+	}
+
+	exempt := kind == request.KindConfig || (kind == request.KindRead && errors.Is(err, ErrLowDisks))
+	return !exempt
 }
