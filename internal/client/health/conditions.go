@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -15,13 +16,13 @@ import (
 // with the replica's name and address. Each kind of problem is also listed in docs/monitoring.md.
 var (
 	clusterConditions = []func(*Cluster) Problem{
-		noQuorum, unconfirmed, noPrimary, longWaits,
+		noQuorum, unconfirmed, noPrimary, noExecution, lowDisks, longWaits,
 		stateLimit, clientLimit, idLimit, idempotencyLimit, mixedVersions, scarceHistory, lostHistory, timeAhead,
 		quotaNearlyFull, mixedHistoryKeep, unsharedHistory, mixedAddresses, staleAddresses,
 		timersFailing, timersDue, timersSuspended,
 	}
 	replicaConditions = []func(*Cluster, *Replica) Problem{
-		unfit, diverged, equivocated, dissented, accuses, clockBehind, staleFile,
+		unfit, diverged, equivocated, dissented, accuses, clockBehind, clockAhead, staleFile,
 	}
 
 	none Problem
@@ -70,6 +71,33 @@ func noPrimary(c *Cluster) Problem {
 		return none
 	}
 	return problem("no_primary", "the replicas do not agree on who the primary is")
+}
+
+// noExecution needs the word of f+1 voters, and is silent if as many others are ready, since those can answer clients.
+func noExecution(c *Cluster) Problem {
+	if !c.Voters.Vouch(c.saying((*Claim).GetStalled)) || c.Voters.Vouch(c.saying(isReady)) {
+		return none
+	}
+	return problem("no_execution", "the replicas vote, but execute nothing (see docs/troubleshooting.md#nothing-is-executed)")
+}
+
+// isReady reports whether a replica claims to be ready.
+func isReady(x *Claim) bool {
+	return x.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && x.GetStatusReason() == ""
+}
+
+// lowDisks names the replicas that f+1 voters have heard to be low, if that many refuse writes.
+func lowDisks(c *Cluster) Problem {
+	refusing := c.saying(func(x *Claim) bool { return len(x.GetLowDisks()) >= c.Voters.Witnesses() })
+	if !c.Voters.Vouch(refusing) {
+		return none
+	}
+
+	low := c.Voters.Where(func(i int) bool {
+		return c.Voters.Vouch(c.saying(func(x *Claim) bool { return slices.Contains(x.GetLowDisks(), uint32(i)) }))
+	})
+	return problem("low_disks", "new writes are refused until enough replicas have disk space again; it is reported to "+
+		"be low at %s (see docs/disks.md#a-full-disk)", Names(low))
 }
 
 // settled reports whether exactly one position has the support of f+1 voters. If two have, a liar may have decided

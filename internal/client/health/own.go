@@ -11,8 +11,8 @@ import (
 // An operator who has only a replica's key cannot ask the other replicas, but can ask that one what it knows of them.
 
 // OwnProblems is like Problems, but goes by the word of replica r alone. If it returns only warnings, the replica is
-// ready, and has a link to every other voter, each of which has told it that it votes. By their own word, those
-// voters could also carry on without it.
+// ready, and has a link to every other voter, each of which has told it that it votes and executes. By their own
+// word, those voters could also carry on without it.
 func (c *Cluster) OwnProblems(r *Replica) (all []Problem) {
 	found := []Problem{unheard(c, r)}
 	if c.Claim(r.Index) != nil {
@@ -61,6 +61,8 @@ func missingVoter(c *Cluster, r *Replica, peer int) Problem {
 			cmp.Or(link.GetAddress(), c.view.Known.Replicas()[peer].PeerAddr))
 		p.Quote = link.GetLastError()
 		return p
+	case link.GetStalled():
+		return problem("not_ready", "cannot count on %s, which votes but executes nothing", name)
 	case status == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL:
 		return none
 	case status == 0:

@@ -32,6 +32,10 @@ func (c *Cluster) Verdict() (level, text string) {
 	case !v.Decide(active):
 		return Bad, fmt.Sprintf("Only %d of %d replicas can be seen to vote. Without a quorum, the cluster orders nothing.",
 			v.Count(active), v.Len())
+	case noExecution(c) != none:
+		return Bad, "The cluster executes nothing, although a quorum is voting."
+	case lowDisks(c) != none:
+		return Bad, "The cluster refuses new writes, because too many disks are low."
 	case !v.Decide(normal) || c.Position == nil:
 		return Warning, "The replicas are changing views. Requests wait until there is a new primary."
 	case c.Claim(c.Position.Primary) == nil:
@@ -39,8 +43,10 @@ func (c *Cluster) Verdict() (level, text string) {
 			"If it has failed, the others will replace it.", c.Position.Primary)
 	}
 
-	working := v.Count(v.Where(func(i int) bool { return normal.Has(i) && !c.LeftBehind(i) }))
+	working := v.Count(c.saying(isReady) & v.Where(func(i int) bool { return !c.LeftBehind(i) }))
 	switch {
+	case working < v.Quorum():
+		return Warning, fmt.Sprintf("A quorum is voting, but only %d of %d replicas are ready.", working, v.Len())
 	case working < v.Len() && working == v.Quorum():
 		return Warning, fmt.Sprintf("The cluster is working with %d of %d replicas. One more failure would stop it.",
 			working, v.Len())
@@ -50,10 +56,8 @@ func (c *Cluster) Verdict() (level, text string) {
 		return c.verdictOnLiars(liars)
 	case c.agreedWaits("") != nil:
 		return Warning, "The replicas are working, but requests keep waiting for a second or more."
-	case len(c.Problems()) > 0 && working == v.Len():
-		return Warning, "Every voting replica is working, but something needs attention."
 	case len(c.Problems()) > 0:
-		return Warning, "A quorum is voting, but something needs attention."
+		return Warning, "Every voting replica is working, but something needs attention."
 	case v.Len() == 1:
 		return Good, "The only replica is working."
 	}

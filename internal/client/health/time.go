@@ -30,6 +30,13 @@ func clockBehind(c *Cluster, r *Replica) Problem {
 	return none
 }
 
+func clockAhead(c *Cluster, r *Replica) Problem {
+	if own := c.Claim(r.Index).GetClockAheadS(); own > 0 {
+		return warning("clock_ahead", "says that its clock is %v ahead of the other replicas' clocks", seconds(own))
+	}
+	return none
+}
+
 func seconds(n uint64) time.Duration {
 	return time.Duration(min(n, math.MaxInt64/uint64(time.Second))) * time.Second
 }

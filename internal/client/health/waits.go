@@ -19,6 +19,10 @@ const (
 
 // longWaits reports the waits that f+1 voters see under the current primary.
 func longWaits(c *Cluster) Problem {
+	if noExecution(c) != none { // The advice about the load and the primary would be misleading.
+		return none
+	}
+
 	waits := c.agreedWaits("")
 	if waits == nil {
 		return c.waitsOfOneClient()
@@ -107,11 +111,11 @@ func (c *Cluster) describeWaits(w *pbftv1.LongWaits, primary int, signed bool) P
 	}
 
 	replace := c.howToReplace(primary, signed) + page
-	switch w.GetCause() {
-	case overloaded:
+	switch cause := w.GetCause(); {
+	case cause == overloaded && w.GetRequestsPerS() > 0:
 		return warning("overloaded", "%sThe cluster is overloaded, so reduce the load. The replicas cannot tell whether "+
 			"the primary, replica %d, also uses that load as a cover for delays. To find out, %s", facts, primary, replace)
-	case slowPrimary:
+	case cause == slowPrimary:
 		return warning("slow_primary", "%sThat load does not explain the waits: the primary, replica %d, is holding "+
 			"requests back, or its host or its links to the clients are too slow, unless the clients' own network is. "+
 			"To replace it, %s", facts, primary, replace)

@@ -67,6 +67,16 @@ type load struct {
 	burst, mean float64   // These are moving means of the share of the time for which it was busy.
 	burstAt     time.Time // burstAt is when it last had a burst of work.
 	rate        float64   // rate is a moving mean of the requests per second.
+	executedAt  time.Time // executedAt is when it last executed a request.
+}
+
+// reportedRate returns the requests per second, which is 0 exactly if nothing has been executed lately. A moving mean
+// alone would linger after the cluster has stopped, and would round a few expensive requests down to nothing.
+func (l *load) reportedRate(now time.Time) float64 {
+	if now.Sub(l.executedAt) >= meanTime {
+		return 0
+	}
+	return max(l.rate, 1)
 }
 
 // A spell is a series of long waits. Its cause and rate are those of the latest wait, because the calm after an
@@ -115,6 +125,9 @@ func (l *load) update(now time.Time, elapsed time.Duration, busy bool, executed 
 	weight := min(elapsed.Seconds()/meanTime.Seconds(), 1)
 	l.mean += (level - l.mean) * weight
 	l.rate += float64(executed)/meanTime.Seconds() - l.rate*weight
+	if executed > 0 {
+		l.executedAt = now
+	}
 
 	l.burst += (level - l.burst) * min(elapsed.Seconds()/burstTime.Seconds(), 1)
 	if l.burst > burstLevel {
@@ -168,7 +181,7 @@ func (w *Watch) extend(s *spell, at time.Time, wait time.Duration) {
 
 	s.longest = max(s.longest, wait)
 	s.cause = w.causeOf(s.longest)
-	s.rate = w.load.rate
+	s.rate = w.load.reportedRate(w.now)
 }
 
 // causeOf explains a wait. It blames the primary only if nothing else that this replica can see would explain it.
@@ -177,7 +190,7 @@ func (w *Watch) causeOf(wait time.Duration) pbftv1.WaitCause {
 	switch {
 	case allowance == 0: // Only a backup keeps account of the useful work.
 		return pbftv1.WaitCause_WAIT_CAUSE_UNSPECIFIED
-	case w.load.mean > 0.5:
+	case w.load.mean > 0.5 && w.load.reportedRate(w.now) > 0:
 		return pbftv1.WaitCause_WAIT_CAUSE_OVERLOADED
 	case w.now.Sub(w.load.burstAt) < spellTime, wait < 2*allowance:
 		return pbftv1.WaitCause_WAIT_CAUSE_UNSPECIFIED
