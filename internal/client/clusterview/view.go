@@ -149,11 +149,28 @@ func (v *View) Config(file *config.Config) (*config.Config, error) {
 	named := *file
 	named.ClusterID, _ = v.Known.ID()
 	cfg, err := v.Known.Config(&named)
+	if reported := v.reportedSettings(file); reported != nil {
+		cfg, err = named.WithShared(reported)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("this client does not understand the cluster's configuration, and may need an upgrade: %w",
 			err)
 	}
 	return cfg, nil
+}
+
+// reportedSettings returns the settings that f+1 voters report, if the cluster is in a later epoch than file. A proof
+// cannot always supply them, because an epoch that follows a seal has none.
+func (v *View) reportedSettings(file *config.Config) []byte {
+	if v.Found.Cluster == nil || v.Unconfirmed != nil || v.Known.Epoch() <= file.Epoch {
+		return nil
+	}
+
+	latest, err := v.Found.Latest()
+	if err != nil || latest.Pending {
+		return nil
+	}
+	return config.EncodeValues(latest.Config.Shared())
 }
 
 // canReuse reports whether the existing connection to a replica can be kept for its new endpoint. If the addresses have
