@@ -14,18 +14,15 @@ import (
 // CheckOrdering implements private.Client. A replica is ready only while it knows of a quorum that votes and makes
 // progress, so the word of one correct replica is enough. It may not have noticed yet that its peers hang, which is
 // why a quorum must answer too.
-func (p privateClient) CheckOrdering(ctx context.Context) error {
+func (p privateClient) CheckOrdering(ctx context.Context, service string) error {
 	view, err := p.c.votersView()
 	if err != nil {
 		return reasonOf(err)
 	}
-	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*healthv1.HealthCheckResponse, error) {
-		return healthv1.NewHealthClient(g).Check(ctx, &healthv1.HealthCheckRequest{})
-	}
 
 	voters := view.Voters()
 	var answered, ready quorum.Set
-	for a := range clusterview.Poll(ctx, view, ask) {
+	for a := range clusterview.Poll(ctx, view, healthOf(service)) {
 		if a.Err == nil {
 			answered = answered.With(a.Replica)
 		}
@@ -39,4 +36,37 @@ func (p privateClient) CheckOrdering(ctx context.Context) error {
 
 	return fmt.Errorf(`the cluster cannot order requests: %d of %d replicas answer and %d are ready, but a quorum is %d; `+
 		`"pbft status" shows why`, answered.Len(), voters.Len(), ready.Len(), voters.Quorum())
+}
+
+// Refuses implements private.Client.
+func (p privateClient) Refuses(ctx context.Context, service string) bool {
+	view, err := p.c.votersView()
+	if err != nil {
+		return false
+	}
+
+	voters := view.Voters()
+	var refusing, others quorum.Set
+	for a := range clusterview.Poll(ctx, view, healthOf(service)) {
+		if a.Value.GetStatus() == healthv1.HealthCheckResponse_NOT_SERVING {
+			refusing = refusing.With(a.Replica)
+		} else {
+			others = others.With(a.Replica)
+		}
+
+		switch {
+		case voters.Vouch(refusing):
+			return true
+		case voters.Len()-others.Len() < voters.Witnesses(): // The rest are too few to matter, and one may hang.
+			return false
+		}
+	}
+	return false
+}
+
+// healthOf returns the query for the health of one of a replica's services.
+func healthOf(service string) clusterview.Query[*healthv1.HealthCheckResponse] {
+	return func(ctx context.Context, g grpc.ClientConnInterface) (*healthv1.HealthCheckResponse, error) {
+		return healthv1.NewHealthClient(g).Check(ctx, &healthv1.HealthCheckRequest{Service: service})
+	}
 }

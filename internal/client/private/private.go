@@ -68,8 +68,11 @@ type Client interface {
 	Unusable() error
 
 	// CheckOrdering asks the replicas whether the cluster can order requests, and returns nil if so. It orders nothing,
-	// and needs no right.
-	CheckOrdering(ctx context.Context) error
+	// and needs no right. service is the name under which gRPC's health service reports the readiness in question.
+	CheckOrdering(ctx context.Context, service string) error
+
+	// Refuses reports whether f+1 voters say that the given service is not serving. It needs no right either.
+	Refuses(ctx context.Context, service string) bool
 
 	// CheckContact waits for signs of life from the replicas. It fails if a quorum of them stays silent for patience
 	// while the others send little, or if the client is unusable. It always takes a moment, so it can be called in a loop.

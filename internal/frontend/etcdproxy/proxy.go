@@ -141,8 +141,10 @@ func Serve(ctx context.Context, ports []service.Port, o Options) error {
 		}
 
 		background.Go(func() { s.awaitRules(ctx) })
+		background.Go(func() { p.watchKey(ctx) })
 		s.monitor(ctx)
 	})
+	background.Go(func() { s.disks.Run(o.Client, o.Logger) })
 	background.Go(func() { s.dismisser.Run(s.life, service.ContactCheck(o.Client, o.Config)) })
 	for _, port := range ports {
 		if port.Shutter != nil {

@@ -12,9 +12,11 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
 const (
@@ -32,6 +34,7 @@ type quorum struct {
 	present atomic.Pointer[context.Context] // present ends when the quorum is lost, and is replaced when it is back.
 	lose    context.CancelFunc              // lose ends present. Only record calls it.
 	latest  atomic.Pointer[error]           // latest is the result of problem.
+	unready atomic.Pointer[error]           // unready is the result of ordering.
 	checked chan struct{}                   // checked is closed once the first check has ended.
 }
 
@@ -48,6 +51,15 @@ func (q *quorum) problem() error {
 		return *err
 	}
 	return rpctypes.ErrGRPCNoLeader
+}
+
+// ordering returns nil unless the latest check has found too few replicas ready. A cluster that executes nothing may
+// still answer reads, so that makes the proxy unready, but does not count as the loss of the leader.
+func (q *quorum) ordering() error {
+	if err := q.unready.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // awaitCheck holds a call back while a new proxy finds out what the cluster runs, and under which rules.
@@ -82,11 +94,31 @@ func (s *store) monitor(ctx context.Context) {
 	for wait.Sleep(ctx, probeInterval) {
 		probe, cancel := context.WithTimeout(ctx, probeTimeouts*s.config.ViewChangeTimeout)
 		r, err := s.exchange(probe, statusOp, true)
+		if err == nil {
+			s.checkOrdering(probe)
+		}
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
 		s.record(ctx, r, cmp.Or(s.unusable(), err))
+	}
+}
+
+// checkOrdering asks whether the replicas are ready for reads. Their readiness for writes would also depend on their
+// disks, and low disks must not make a load balancer cut off the reads.
+func (s *store) checkOrdering(ctx context.Context) {
+	err := private.Of(s.client).CheckOrdering(ctx, pbftv1.ReadService_ServiceDesc.ServiceName)
+	s.quorum.unready.Store(&err)
+}
+
+// watchKey checks the proxy's rights at intervals until ctx ends. It is monitor that notices a key that is refused.
+func (p *proxy) watchKey(ctx context.Context) {
+	for {
+		_ = p.monitor.CheckKey(ctx, p.o.Name)
+		if !wait.Sleep(ctx, service.KeyInterval) {
+			return
+		}
 	}
 }
 
@@ -122,6 +154,9 @@ func (s *store) record(ctx context.Context, r *op.Result, err error) {
 		q.regain()
 	}
 
+	if q.ordering() != nil {
+		serving = healthv1.HealthCheckResponse_NOT_SERVING
+	}
 	q.health.SetServingStatus("", serving)
 	before := q.latest.Swap(&problem)
 	if before == nil {

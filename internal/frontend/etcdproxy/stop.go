@@ -1,6 +1,7 @@
 package etcdproxy
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -31,7 +32,7 @@ func (p *proxy) problem() error {
 		return service.ErrStopping
 	}
 	if p.store.quorum.problem() == nil { // The check of the quorum takes longer to fail.
-		return p.store.cutOff()
+		return cmp.Or(p.store.cutOff(), p.store.quorum.ordering())
 	}
 	return p.store.quorum.problem()
 }

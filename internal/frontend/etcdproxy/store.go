@@ -15,7 +15,9 @@ import (
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 
 const (
@@ -47,6 +49,7 @@ type store struct {
 	long    limit // long counts the long reads in progress.
 
 	dismisser *dismiss.Dismisser
+	disks     *service.DiskWatch
 
 	small, medium, large *lane
 	probed               atomic.Pointer[op.Result] // probed is the status that the latest successful probe returned.
@@ -86,6 +89,7 @@ func newStore(o Options) *store {
 		long:    limit{max: maxLongReads},
 
 		dismisser: dismiss.New(o.Logger),
+		disks:     service.NewDiskWatch(life),
 
 		small:  newLane(delay),
 		medium: newLane(delay),
@@ -124,7 +128,8 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 		// Only an ordered request shows whether the grant has a client id to spare. It also lets any later read that has to
 		// be ordered use this id, instead of taking up another one.
 		r, err := s.exchange(attempt, statusOp, false)
-		if readOnly && request.Lacks(err, request.RightSubmit) {
+		servesOnlyReads := readOnly && request.Lacks(err, request.RightSubmit)
+		if servesOnlyReads || backend.IsLowDisk(err) {
 			r, err = s.exchange(attempt, statusOp, true)
 		}
 		cancel()
@@ -268,7 +273,7 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*o
 	}
 
 	reported := s.reported.Load()
-	call := session.Submit
+	call := func(ctx context.Context, op []byte) (pbftclient.Result, error) { return s.submit(ctx, session, op) }
 	if readOnly {
 		call = session.Read
 	}
@@ -291,6 +296,25 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*o
 		s.rewind(result.Revision, reported)
 	}
 	return result, err
+}
+
+// submit is like session.Submit, but does not wait for low disks to have room again.
+func (s *store) submit(ctx context.Context, session *pbftclient.Session, encoded []byte) (pbftclient.Result, error) {
+	if err := s.disks.Err(); err != nil {
+		return pbftclient.Result{}, err
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	accepted := s.disks.WhileAccepted()
+	stop := context.AfterFunc(accepted, cancel)
+	defer stop()
+
+	r, err := session.Submit(ctx, encoded)
+	if cause := context.Cause(accepted); err != nil && backend.IsLowDisk(cause) {
+		return r, fmt.Errorf("%w; this write may have been executed", cause)
+	}
+	return r, err
 }
 
 func decode(value []byte) (*op.Result, error) {

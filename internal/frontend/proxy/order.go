@@ -12,7 +12,9 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/message"
@@ -85,9 +87,19 @@ func (d *proxy) orderAll(g *request.GroupView, decided func(refusal error)) {
 	all.Wait()
 }
 
+// lifeOf returns the context within which the proxy keeps trying a request. Low disks end it early, unless the request
+// is a read, or the 503 would make its caller repeat it as a second write.
+func (d *proxy) lifeOf(g *request.GroupView, r *request.Request) context.Context {
+	repeatable := r.Key != nil || !identity.IsAutomatic(string(g.Client))
+	if repeatable && r.Kind != request.KindRead {
+		return d.disks.WhileAccepted()
+	}
+	return d.ctx
+}
+
 // order submits a request and delivers its outcome. It returns a gRPC status if the request was refused.
 func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Request) error {
-	ctx, cancel := context.WithTimeout(d.ctx, orderTimeout)
+	ctx, cancel := context.WithTimeout(d.lifeOf(g, &r), orderTimeout)
 	defer cancel()
 	if r.Key != nil {
 		return d.attempt(ctx, s, g, r)
@@ -127,7 +139,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	case errors.Is(err, pbftclient.ErrExpired):
 		result = request.Result{Number: r.Number, Status: request.StatusExpired}
 	default:
-		return d.asRefusal(s, r, err)
+		return d.asRefusal(ctx, s, r, err)
 	}
 
 	d.deliver(g, r, got.View, result)
@@ -138,7 +150,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 func (d *proxy) attempt(ctx context.Context, s *pbftclient.Session, g *request.GroupView, r request.Request) error {
 	result, view, err := private.Of(s).Attempt(ctx, g.Session, &r)
 	if err != nil {
-		return d.asRefusal(s, r, err)
+		return d.asRefusal(ctx, s, r, err)
 	}
 
 	d.view.Store(view)
@@ -148,13 +160,15 @@ func (d *proxy) attempt(ctx context.Context, s *pbftclient.Session, g *request.G
 
 // asRefusal returns the gRPC status for a request that has failed, or nil if its outcome is unknown. The caller is then
 // left to time out.
-func (d *proxy) asRefusal(s *pbftclient.Session, r request.Request, err error) error {
+func (d *proxy) asRefusal(ctx context.Context, s *pbftclient.Session, r request.Request, err error) error {
 	switch {
 	case errors.As(err, new(*pbftclient.RefusedError)):
 		d.warnings.Do(func() {
 			d.o.Logger.Warn("the cluster refused a request", "client", s.ID(), "number", r.Number, "err", err)
 		})
 		return explainWrite(err)
+	case backend.IsLowDisk(context.Cause(ctx)):
+		return unavailable(context.Cause(ctx).Error() + "; this write may have been executed, so repeat the same call later")
 	case errors.Is(err, pbftclient.ErrNotSent):
 		return unavailable(err.Error())
 	default:

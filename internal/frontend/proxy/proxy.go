@@ -59,6 +59,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d := &proxy{o: o, ctx: life, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	d.stem = identity.ProxyStem(o.Name)
 	d.dismisser = dismiss.New(o.Logger)
+	d.disks = service.NewDiskWatch(life)
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
 	monitor := service.NewMonitor(o.Client, d.Ready, o.Logger)
@@ -70,12 +71,13 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	}
 	d.server = server
 
-	d.orders.Go(func() { d.watchKey(life) })
+	d.orders.Go(func() { d.watchKey(life, monitor) })
 	d.orders.Go(func() { d.watchOrdering(life) })
+	d.orders.Go(func() { d.disks.Run(o.Client, o.Logger) })
 	d.orders.Go(func() { d.dismisser.Run(life, service.ContactCheck(o.Client, o.Config)) })
 	d.orders.Go(func() { monitor.ServeProbes(life, o.Probes, d.probeHandler(monitor)) })
 	// Even without callers, the proxy must know when an outage began.
-	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.Accepts() }) })
+	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.reachable() }) })
 
 	port := service.NewDrainable(ln)
 	served := make(chan error, 1)
@@ -132,8 +134,9 @@ type proxy struct {
 	stem string
 
 	dismisser *dismiss.Dismisser
+	disks     *service.DiskWatch
 
-	accepted    atomic.Int64  // accepted is how long after began Accepts last succeeded.
+	accepted    atomic.Int64  // accepted is how long after began reachable last succeeded.
 	stopping    atomic.Bool   // stopping is set once the proxy has been told to stop.
 	complaining atomic.Bool   // complaining is set while a complaint is being passed on.
 	view        atomic.Uint64 // view is the cluster's view as of the latest answer.

@@ -21,21 +21,19 @@ const (
 	connectTime = 10 * time.Second
 	// reconnectTime is how long they wait later on. A change of the voters can end all streams at once.
 	reconnectTime = 2 * time.Second
-	// keyInterval is the time between two checks that the cluster still accepts the proxy's key.
-	keyInterval = 5 * time.Second
 	// readyInterval is the time between two checks that the cluster can order requests.
 	readyInterval = time.Second
 )
 
 // watchKey keeps d.refusal current until ctx ends. It polls the cluster instead of relying on callers' requests: a load
 // balancer sends none to a proxy that is not ready, so the proxy would never learn that its key was granted again.
-func (d *proxy) watchKey(ctx context.Context) {
+func (d *proxy) watchKey(ctx context.Context, monitor *service.Monitor) {
 	for {
-		err := d.checkKey(ctx)
+		err := monitor.CheckKey(ctx, d.o.Name)
 		if refused, ok := errors.AsType[*pbftclient.RefusedError](err); ok || err == nil {
 			d.refusal.Store(refused)
 		}
-		if !wait.Sleep(ctx, keyInterval) {
+		if !wait.Sleep(ctx, service.KeyInterval) {
 			return
 		}
 	}
@@ -45,7 +43,7 @@ func (d *proxy) watchKey(ctx context.Context) {
 // hang or have no vote.
 func (d *proxy) watchOrdering(ctx context.Context) {
 	for {
-		err := private.Of(d.o.Client).CheckOrdering(ctx)
+		err := private.Of(d.o.Client).CheckOrdering(ctx, "")
 		d.ordering.Store(&err)
 
 		pause := readyInterval
@@ -58,19 +56,6 @@ func (d *proxy) watchOrdering(ctx context.Context) {
 	}
 }
 
-// checkKey tests the proxy's key with a query that needs a grant but orders nothing.
-func (d *proxy) checkKey(ctx context.Context) error {
-	s, release, err := d.o.Client.Borrow(d.o.Name)
-	if err != nil {
-		return err
-	}
-	defer release()
-	ctx, cancel := context.WithTimeout(ctx, connectTime)
-	defer cancel()
-	_, err = s.NextNumber(ctx)
-	return err
-}
-
 // Stopping implements backend.StandIn.
 func (d *proxy) Stopping() bool { return d.stopping.Load() }
 
@@ -78,7 +63,7 @@ func (d *proxy) Stopping() bool { return d.stopping.Load() }
 func (d *proxy) Dismisser() *dismiss.Dismisser { return d.dismisser }
 
 // Busy implements backend.StandIn.
-func (d *proxy) Busy() bool { return d.bytes.Load() > 0 && d.Accepts() == nil }
+func (d *proxy) Busy() bool { return d.bytes.Load() > 0 && d.reachable() == nil }
 
 func (d *proxy) Ready() error {
 	if d.Stopping() {
@@ -114,9 +99,16 @@ func (d *proxy) connected() error {
 	return nil
 }
 
-// Accepts implements gateway.Backend. It fails while fewer than f+1 replicas are connected, except just after start-up,
-// so that callers do not wait for an answer that cannot come.
+// Accepts implements gateway.Backend. It fails if callers would wait for an answer that cannot come.
 func (d *proxy) Accepts() error {
+	if err := d.reachable(); err != nil {
+		return err
+	}
+	return d.disks.Err()
+}
+
+// reachable fails while fewer than f+1 replicas are connected, except just after start-up.
+func (d *proxy) reachable() error {
 	if err := private.Of(d.o.Client).Unusable(); err != nil {
 		return err
 	}
@@ -129,7 +121,7 @@ func (d *proxy) Accepts() error {
 
 // AwaitReplicas implements backend.StandIn.
 func (d *proxy) AwaitReplicas(ctx context.Context) {
-	for ctx.Err() == nil && d.Accepts() != nil && time.Since(d.began) < time.Duration(d.accepted.Load())+reconnectTime {
+	for ctx.Err() == nil && d.reachable() != nil && time.Since(d.began) < time.Duration(d.accepted.Load())+reconnectTime {
 		wait.Sleep(ctx, reconnectTime/100)
 	}
 }

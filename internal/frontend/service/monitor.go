@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,6 +24,8 @@ const WarnInterval = 10 * time.Second
 var (
 	readyMetric = prometheus.NewDesc("pbft_proxy_ready",
 		"Whether the cluster answers the proxy and accepts its key.", nil, nil)
+	mayWriteMetric = prometheus.NewDesc("pbft_proxy_may_write",
+		"Whether the proxy's key has the right to submit. It is absent until the cluster has answered.", nil, nil)
 	replicasMetric = prometheus.NewDesc("pbft_proxy_connected_replicas",
 		"Number of replicas to which the proxy is connected.", nil, nil)
 	dissentMetric = prometheus.NewDesc("pbft_peer_dissent_total",
@@ -38,6 +41,7 @@ type Monitor struct {
 	refused *prometheus.CounterVec
 	// Each reason has its own limit, so that a scanner does not hide an expired certificate.
 	warnings map[refusal.Reason]*rate.Sometimes
+	mayWrite atomic.Pointer[bool] // mayWrite is nil until CheckKey has had an answer.
 }
 
 // NewMonitor returns the monitor of a proxy. ready reports why the proxy cannot serve, and must not block.
@@ -79,6 +83,7 @@ func (m *Monitor) Registry() *prometheus.Registry {
 // Describe implements prometheus.Collector.
 func (m *Monitor) Describe(to chan<- *prometheus.Desc) {
 	to <- readyMetric
+	to <- mayWriteMetric
 	to <- replicasMetric
 	to <- dissentMetric
 	m.refused.Describe(to)
@@ -86,15 +91,23 @@ func (m *Monitor) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *Monitor) Collect(to chan<- prometheus.Metric) {
-	ready := 0.0
-	if m.ready() == nil {
-		ready = 1
+	to <- truth(readyMetric, m.ready() == nil)
+	if mayWrite := m.mayWrite.Load(); mayWrite != nil {
+		to <- truth(mayWriteMetric, *mayWrite)
 	}
-	to <- prometheus.MustNewConstMetric(readyMetric, prometheus.GaugeValue, ready)
 	to <- prometheus.MustNewConstMetric(replicasMetric, prometheus.GaugeValue, float64(m.client.Connected()))
 	for _, x := range m.client.Dissent() {
 		peer := strconv.Itoa(x.Replica)
 		to <- prometheus.MustNewConstMetric(dissentMetric, prometheus.CounterValue, float64(x.Count), peer, x.Kind)
 	}
 	m.refused.Collect(to)
+}
+
+// truth returns a gauge that is 1 if holds is true, and otherwise 0.
+func truth(desc *prometheus.Desc, holds bool) prometheus.Metric {
+	value := 0.0
+	if holds {
+		value = 1
+	}
+	return prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value)
 }
