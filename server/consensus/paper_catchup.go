@@ -344,9 +344,13 @@ func (r *Replica) replaceWindows(windows []Window) {
 		g := e.Value.(*group)
 		e = e.Next() // g may be removed from the list below.
 
+		// The windows say nothing of a barrier, or of a client that the table has forgotten. A primary that kept such a
+		// group would never propose it again, and would wait for it for ever.
+		skipped := g.proposed != 0 && g.proposed <= r.lastExec
+
 		r.dropIf(g.client, func(x uint64, of *group) bool {
 			// Where clients have keys, their rights may have changed in the new state, so they have to retry.
-			return of == g && (r.c.Limits.Signed || g.client.closed(x))
+			return of == g && (r.c.Limits.Signed || skipped || g.client.closed(x))
 		})
 	}
 }
