@@ -24,8 +24,19 @@ groups:
         annotations:
           summary: Most of the monitored replicas of {{ $labels.job }} are down or not ready.
           description: >-
-            The cluster has probably lost its quorum, and cannot order requests. Run "pbft status", and start any
-            stopped replicas.
+            The cluster has probably lost its quorum, or executes nothing for another reason. Run "pbft status", and
+            start any stopped replicas.
+
+      - alert: PBFTWritesRefused
+        expr: |
+          3 * count by (job) (group by (job, instance) (pbft_writes_refused > 0))
+            > count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The replicas of {{ $labels.job }} refuse new writes.
+          description: Too many disks are low. "pbft status" names them, and docs/disks.md says how to free some space.
 
       # Replicas of release 0.5 and earlier lack pbft_connected_voters, so their links are counted instead.
       - alert: PBFTNoFaultTolerance
@@ -518,7 +529,9 @@ groups:
           description: Look for a slow replica, or raise window_checkpoints.
 
       - alert: PBFTOverloaded
-        expr: topk by (job, instance) (1, rate(pbft_client_groups_rejected_total{reason="overloaded"}[5m]) > 0)
+        expr: |
+          topk by (job, instance) (1, rate(pbft_client_groups_rejected_total{reason="overloaded"}[5m]) > 0)
+            unless on (job, instance) pbft_ready == 0
         for: 10m
         labels:
           severity: warning

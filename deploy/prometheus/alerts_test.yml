@@ -418,6 +418,23 @@ tests:
         eval_time: 6m
         exp_samples: [{labels: '{instance="a"}', value: 1}]
 
+  - name: PBFTWritesRefused
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x10'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x10'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x10'}
+      - {series: 'up{job="pbft", instance="d"}', values: '1x10'}
+      - {series: 'pbft_writes_refused{job="pbft", instance="a"}', values: '1x10'}
+      - {series: 'pbft_writes_refused{job="pbft", instance="b"}', values: '0x5 1x4'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="PBFTWritesRefused", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (job) (ALERTS{alertname="PBFTWritesRefused", alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{job="pbft"}', value: 1}]
+
   - name: PBFTTimersSuspended
     interval: 1m
     input_series:
@@ -493,6 +510,8 @@ tests:
     input_series:
       - {series: 'pbft_client_groups_rejected_total{job="pbft", instance="a", reason="overloaded"}', values: '0+9x30'}
       - {series: 'pbft_client_groups_rejected_total{job="pbft", instance="b", reason="overloaded"}', values: '0 0 1x28'}
+      - {series: 'pbft_client_groups_rejected_total{job="pbft", instance="stalled", reason="overloaded"}', values: '0+9x30'}
+      - {series: 'pbft_ready{job="pbft", instance="stalled"}', values: '0x30'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PBFTOverloaded", alertstate="firing"})
         eval_time: 9m

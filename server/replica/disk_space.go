@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
@@ -66,6 +67,9 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 
 		// An error needs no report, because the next write will fail too.
 		space, err := r.disk.store.Space(toWrite)
+		if testhook.IsDiskFull(r.disk.dir) {
+			space.Free = 0
+		}
 		if err == nil {
 			r.updateSpace(space)
 			report := consensus.Input{Kind: consensus.InDiskSpace, LowDisk: r.checkSpace() != nil}
@@ -121,10 +125,16 @@ func (r *Replica) checkDisks() error {
 	if err := r.checkSpace(); err != nil {
 		return err
 	}
-	if p := r.loopState.Load(); p != nil && tooManyLowDisks(&p.info) {
+	if r.refusesWrites() {
 		return backend.ErrLowDisks
 	}
 	return nil
+}
+
+// refusesWrites reports whether too many of the voters' disks were low at the latest tick.
+func (r *Replica) refusesWrites() bool {
+	p := r.loopState.Load()
+	return p != nil && tooManyLowDisks(&p.info)
 }
 
 // tooManyLowDisks reports whether more than f voters say that their own disks are low. At least one of them is then

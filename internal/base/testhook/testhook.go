@@ -5,6 +5,7 @@ package testhook
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 )
 
@@ -14,6 +15,7 @@ type DialFunc func(ctx context.Context, addr string) (net.Conn, error)
 var (
 	dialer       atomic.Pointer[DialFunc]
 	segmentBytes atomic.Int64
+	fullDisks    sync.Map
 )
 
 // SetDialer makes the clients and replicas that are created from now on connect with d.
@@ -37,3 +39,12 @@ func UseSmallSegments() { segmentBytes.Store(512 << 10) }
 
 // SegmentBytes returns the segment size that a test has asked for, or 0 if none has.
 func SegmentBytes() int64 { return segmentBytes.Load() }
+
+// SetDiskFull decides whether the replica with the given data directory finds no free space on its disk.
+func SetDiskFull(dir string, full bool) { fullDisks.Store(dir, full) }
+
+// IsDiskFull returns what a test has last set for a data directory, or false.
+func IsDiskFull(dir string) bool {
+	full, _ := fullDisks.Load(dir)
+	return full == true
+}
