@@ -278,3 +278,17 @@ func TestSection5_6_AnInvitedReplicaThatJoinedAtACheckpointIsNoFounder(t *testin
 		t.Error("the replica has lost the state that it fetched, and would execute the first batches under its own file")
 	}
 }
+
+func TestSection5_6_AFounderDoesNotCountAPeerThatMayNotFound(t *testing.T) {
+	s := startWith(t, nil, Restored{})
+	s.hear(message.Status{Status: message.Starting}, 0)
+	s.hear(message.Status{Status: message.Starting, MayNotFound: true}, 2)
+	if s.status != message.Starting {
+		t.Errorf("the status is %s, want starting", s.status)
+	}
+
+	s.hear(message.Status{Status: message.Starting}, 3)
+	if s.status != message.Normal {
+		t.Errorf("with three founders, the status is %s, want normal", s.status)
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -93,6 +92,28 @@ func TestOnlyAdministrationIsAcceptedWhileTheDiskIsLow(t *testing.T) {
 	}
 }
 
+func TestAReplicaWithRoomRefusesOnlyWritesWhileMoreThanFDisksAreLow(t *testing.T) {
+	for lowDisks, refuses := range map[uint64]bool{0b0000: false, 0b0100: false, 0b0110: true, 0b1110: true} {
+		r, _ := low(t)
+		r.publish(time.Now(), &consensus.Info{Status: message.Normal, Members: []int{0, 1, 2, 3}, LowDisks: lowDisks})
+
+		for kind, op := range map[request.Kind][]byte{
+			request.KindOperation: nil, request.KindRead: nil, request.KindConfig: (&request.Grant{Name: "eve"}).AppendOp(nil),
+		} {
+			group := request.Group{Client: request.AdminClient, Requests: []request.Request{{Number: 1, Kind: kind, Op: op}}}
+			g, err := request.ParseGroup(group.Append(nil))
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			got := served{r}.Submit(g, consensus.Source{}, nil)
+			if want := refuses && kind == request.KindOperation; (got != consensus.OK) != want {
+				t.Errorf("with the low disks %04b, a request of kind %v got %v", lowDisks, kind, got)
+			}
+		}
+	}
+}
+
 // A primary whose disk is low gives up its view if, and only if, requests from the other replicas keep arriving.
 func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 	for name, tt := range map[string]struct {
@@ -100,7 +121,7 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 		view  uint64
 		looks string // one character per check; c means that a batch was committed since the previous one
 		want  bool
-		peers []message.Status
+		low   uint64
 	}{
 		"a primary that is low on space":             {free: 1, looks: "cccccc", want: true},
 		"a nearly idle primary that is low on space": {free: 1, looks: "c---c--c--c", want: true},
@@ -108,9 +129,7 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 		"a backup that is low on space":              {free: 1, view: 1, looks: "cccccccccccc"},
 		"all replicas are low on space":              {free: 1, looks: "ccccc----------"},
 		"a batch now and then":                       {free: 1, looks: "c-----c-----c-----c-----c"},
-		"votes while all are low on space": {
-			free: 1, looks: "cccccccccccc", peers: slices.Repeat([]message.Status{{LowDisk: true}}, 4),
-		},
+		"votes while all refuse writes":              {free: 1, looks: "cccccccccccc", low: 0b0011},
 	} {
 		r, _ := low(t)
 		r.view.Store(tt.view)
@@ -120,7 +139,9 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 			if look == 'c' {
 				committed++
 			}
-			r.publish(now, &consensus.Info{Status: message.Normal, LastCommitted: committed, Peers: tt.peers})
+			r.publish(now, &consensus.Info{
+				Status: message.Normal, LastCommitted: committed, LowDisks: tt.low, Members: []int{0, 1, 2, 3},
+			})
 			if r.shouldStepDown(now) {
 				yields++
 			}

@@ -11,7 +11,7 @@ import (
 // does so in phases. First every request must be answered (L1), and every timer must fire (L20). Then
 // every replica must catch up and vote (L3 to L5). Finally views must stop changing (L2), both with and without
 // requests, and the later requests must be answered too (L1). During all these phases, no window may stay full
-// (L6).
+// (L6), and in the end all replicas must be ready (L21).
 type liveness struct {
 	w     *world
 	phase phase
@@ -22,6 +22,7 @@ type liveness struct {
 	attempts  int
 	rested    bool    // rested means that a quiet phase has passed without a view change.
 	fullSince []int64 // fullSince holds when each replica's window became full, or zero if it is not full.
+	unreadyAt int64   // unreadyAt is when a correct replica was first unready, or zero if none has been.
 	inTime    int     // inTime is the number of requests answered before the faults ended.
 }
 
@@ -61,6 +62,7 @@ const calmRequests = 4
 func (l *liveness) check() {
 	w := l.w
 	l.checkWindows()
+	l.checkReadiness()
 	switch l.phase {
 	case loaded:
 		if w.now >= w.plan.End {
@@ -183,6 +185,7 @@ func (l *liveness) endCalm() {
 func (l *liveness) endQuiet() {
 	l.rested = l.viewsRest("without requests")
 	if l.rested {
+		l.checkIdleReadiness()
 		l.beginCalm()
 		return
 	}

@@ -120,7 +120,7 @@ func TestL9AnOperationThatOutlastsTheTimeoutCausesNoAccusation(t *testing.T) {
 	w := withDefaults(4, 25*millisecond, func(p *Plan) {
 		p.Exec, p.Clients = 5*oneSecond, []ClientPlan{steady(ModeUnary)}
 	})
-	w.runUntil(t, 30*oneSecond)
+	w.runWithStallsUntil(t, 30*oneSecond)
 	if accused := w.cover["event: primary accused"]; accused > 0 || w.clients[0].answered == 0 {
 		t.Errorf("L9: there were %d accusations %s and %d answers", accused, w.causes(), w.clients[0].answered)
 	}

@@ -45,8 +45,18 @@ func withDefaults(n int, delay int64, edit func(*Plan)) *world {
 	return newWorld(p, &o)
 }
 
-// runUntil runs the world until the given time, and reports any invariant that was violated.
+// runUntil runs the world until the given time, and reports any invariant that was violated. No correct replica may
+// become unready.
 func (w *world) runUntil(t *testing.T, end int64) {
+	t.Helper()
+	w.runWithStallsUntil(t, end)
+	if at := w.live.unreadyAt; at != 0 {
+		t.Errorf("L22 at %s: a correct replica has become unready", us(at))
+	}
+}
+
+// runWithStallsUntil is like runUntil, for a cluster that really executes nothing for five timeouts.
+func (w *world) runWithStallsUntil(t *testing.T, end int64) {
 	t.Helper()
 	w.at(end, func() { w.done = true })
 	w.live.phase = quiet + 1 // The tests judge progress themselves.

@@ -61,7 +61,7 @@ func TestALiarCannotKeepTheTimeoutDoubled(t *testing.T) {
 	})
 
 	wait := w.longestWait(0, 180*oneSecond)
-	w.runUntil(t, 200*oneSecond)
+	w.runWithStallsUntil(t, 200*oneSecond)
 	if *wait > oneSecond {
 		t.Errorf("three minutes after the disturbance began, a request still waited for %s", us(*wait))
 	}
@@ -84,7 +84,7 @@ func TestSlowLinksAndDisksKeepTheTimeoutThatTheyNeed(t *testing.T) {
 			answered = w.clients[0].answered
 		})
 
-		w.runUntil(t, 400*oneSecond)
+		w.runWithStallsUntil(t, 400*oneSecond)
 		t.Logf("%+v: settled in view %d", tt, view)
 		if w.live.highestView() != view || w.clients[0].answered == answered {
 			t.Errorf("%+v: the cluster went from view %d to %d, and from %d answers to %d (%s)",

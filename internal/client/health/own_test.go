@@ -19,6 +19,7 @@ func TestAnOperatorLearnsWhatTheirReplicaMisses(t *testing.T) {
 		"replica 2 has no link to replica 1":     func(x *Claim) { x.Peers[1].Index = 9 },
 		"replica 2 has not heard from replica 0": func(x *Claim) { x.Peers[0].Status = 0 },
 		"replica 1, which reports the status le": func(x *Claim) { x.Peers[1].Status = learner },
+		"replica 3, which votes but executes no": func(x *Claim) { x.Peers[3].Stalled = true },
 		"replica 2 is a learner":                 func(x *Claim) { x.Status = learner },
 		"replica 2 says that it is not ready":    func(x *Claim) { x.StatusReason = "it is catching up" },
 		"replica 2 is in epoch 0 with 5 voters":  func(x *Claim) { x.Replicas = 5 },

@@ -11,7 +11,8 @@ import (
 
 func TestItTakesSeveralReplicasToReportLongWaitsAndSeveralBackupsToExplainThem(t *testing.T) {
 	slow := &pbftv1.LongWaits{Cause: slowPrimary}
-	busy := &pbftv1.LongWaits{Cause: overloaded}
+	busy := &pbftv1.LongWaits{Cause: overloaded, RequestsPerS: 1}
+	stuck := &pbftv1.LongWaits{Cause: overloaded}
 	alice := &pbftv1.LongWaits{OnlyClient: "alice", Cause: slowPrimary}
 	bob := &pbftv1.LongWaits{OnlyClient: "bob"}
 
@@ -25,6 +26,7 @@ func TestItTakesSeveralReplicasToReportLongWaitsAndSeveralBackupsToExplainThem(t
 		"a backup runs an earlier release": {[4]*pbftv1.LongWaits{slow, nil, nil, slow}, "-1:slow_primary?"},
 		"the primary pleads overload":      {[4]*pbftv1.LongWaits{slow, busy, slow, busy}, "-1:slow_primary?"},
 		"a backup blames a busy primary":   {[4]*pbftv1.LongWaits{busy, {}, busy, slow}, "-1:overloaded?"},
+		"nothing is being executed":        {[4]*pbftv1.LongWaits{stuck, {}, stuck, stuck}, "-1:long_waits?"},
 		"the backups disagree":             {[4]*pbftv1.LongWaits{busy, busy, nil, slow}, "-1:long_waits?"},
 		"one client complains":             {[4]*pbftv1.LongWaits{bob, alice, alice, alice}, "-1:client_waits?"},
 		"a backup joins that client":       {[4]*pbftv1.LongWaits{slow, alice, alice, alice}, "-1:client_waits?"},

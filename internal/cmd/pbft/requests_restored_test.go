@@ -77,3 +77,19 @@ func TestABatchNumberFromALostHistoryDoesNotHideAnExecution(t *testing.T) {
 		})
 	}
 }
+
+func TestAfterASealCommandsGoByTheClustersRulesAndNotByAnOlderFile(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 8", "state_machine: kv", "durability: disk")
+		alice := r.grantAlice(t)
+		old := *r.Config
+		old.RulesVersion = 7
+
+		r.beginAgain(t, false)
+		if err := os.WriteFile(r.file, sure(old.YAML()), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		r.want(t, exitOK, alice, "put", "session", "valid", "--ttl", "1m")
+		r.want(t, exitOK, alice, "retention", "alice", "1m")
+	})
+}

@@ -21,6 +21,7 @@ func play(script func(second int, s *Sample, report func(string, time.Duration))
 		script(second, &s, w.Report)
 		for range 100 {
 			now = now.Add(10 * time.Millisecond)
+			w.Executed(1)
 			w.Tick(now, s)
 		}
 
@@ -92,4 +93,21 @@ func when(waited bool) time.Duration {
 		return long
 	}
 	return 0
+}
+
+func TestAClusterIsOverloadedOnlyWhileItExecutesSomething(t *testing.T) {
+	for every, want := range map[int]string{8: "WAIT_CAUSE_OVERLOADED at 1", 1000: "WAIT_CAUSE_UNSPECIFIED at 0"} {
+		var w Watch
+		w.Executed(100)
+		for second := range 60 {
+			if second%every == 0 {
+				w.Executed(1)
+			}
+			w.Tick(time.Unix(int64(second), 0), Sample{Current: true, Allowance: time.Millisecond, Wait: long, Busy: true})
+		}
+
+		if got := fmt.Sprint(w.Status().GetCause(), " at ", w.Status().GetRequestsPerS()); got != want {
+			t.Errorf("with a request every %d s, the waits are %s a second, want %s", every, got, want)
+		}
+	}
 }
