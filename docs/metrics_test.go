@@ -73,7 +73,9 @@ func TestTheManualMatchesAScrape(t *testing.T) {
 // gatherProxy returns the metrics that both proxies have, and those about users.
 func gatherProxy(t *testing.T) families {
 	client, metrics := replicatest.Start(t, 1, "").Client("proxy"), families{}
-	registry := service.NewMonitor(client, func() error { return nil }, slog.Default()).Registry()
+	monitor := service.NewMonitor(client, func() error { return nil }, slog.New(slog.DiscardHandler))
+	check(t, monitor.CheckKey(t.Context(), "proxy"))
+	registry := monitor.Registry()
 	registry.MustRegister(users.Health{})
 	all, err := registry.Gather()
 	check(t, err)
