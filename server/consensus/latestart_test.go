@@ -256,8 +256,10 @@ func TestSection5_6_ALapsedReplicaCountsItselfOnlyInAClusterThatHasRun(t *testin
 		idle, executing []message.ReplicaID
 		want            message.ReplicaStatus
 	}{
-		"two peers have just begun":     {idle: []message.ReplicaID{0, 2}, want: message.Starting},
-		"one of them claims a batch":    {idle: []message.ReplicaID{0}, executing: []message.ReplicaID{2}, want: message.Starting},
+		"two peers have just begun": {idle: []message.ReplicaID{0, 2}, want: message.Starting},
+		"one of them claims a batch": {
+			idle: []message.ReplicaID{0}, executing: []message.ReplicaID{2}, want: message.Starting,
+		},
 		"both have executed a batch":    {executing: []message.ReplicaID{0, 2}, want: message.Normal},
 		"a quorum has begun without it": {idle: []message.ReplicaID{0, 2, 3}, want: message.Normal},
 	} {

@@ -78,7 +78,8 @@ func noExecution(c *Cluster) Problem {
 	if !c.Voters.Vouch(c.saying((*Claim).GetStalled)) || c.Voters.Vouch(c.saying(isReady)) {
 		return none
 	}
-	return problem("no_execution", "the replicas vote, but execute nothing (see docs/troubleshooting.md#nothing-is-executed)")
+	return problem("no_execution",
+		"the replicas vote, but execute nothing (see docs/troubleshooting.md#nothing-is-executed)")
 }
 
 // isReady reports whether a replica claims to be ready.
