@@ -3,6 +3,7 @@ import unittest
 
 from pbft_client import VerificationError
 from pbft_client._http import Response, read_response
+from pbft_client._intake import Intake
 
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"
@@ -12,7 +13,7 @@ async def read(data: bytes) -> Response:
     stream = asyncio.StreamReader()
     stream.feed_data(data)
     stream.feed_eof()
-    response = await read_response(stream)
+    response = await read_response(stream, Intake().share(""))
     assert stream.at_eof(), "the rest would be taken for the next response"
     return response
 
@@ -36,3 +37,10 @@ class ResponseTest(unittest.IsolatedAsyncioTestCase):
         ):
             with self.subTest(data), self.assertRaises(VerificationError):
                 await read(data)
+
+    async def test_a_response_may_have_many_chunks_only_if_they_are_large(self) -> None:
+        chunk = b"100\r\n%s\r\n" % bytes(256)
+        self.assertEqual((await read(CHUNKED + chunk * 2000 + b"0\r\n\r\n")).body, bytes(512_000))
+        for data in b"1\r\na\r\n" * 2000 + b"0\r\n\r\n", b"0\r\n" + b"A: b\r\n" * 2000 + b"\r\n":
+            with self.assertRaises(VerificationError):
+                await read(CHUNKED + data)

@@ -4,24 +4,15 @@ import base64
 from dataclasses import replace
 from unittest import IsolatedAsyncioTestCase, mock
 
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from fakes import KEY, key_of
+from pbft_client import VerificationError
 from pbft_client._config import Replica
-from pbft_client._crypto import format_key
-from pbft_client._key import Key
 from pbft_client._members import Members
 from pbft_client._message import Message
 from pbft_client._reports import Reports
 from pbft_client._transport import Endpoint
 
 CLUSTER = bytes(32)
-
-
-def secret_of(name: str) -> Ed25519PrivateKey:
-    return Ed25519PrivateKey.from_private_bytes(name.encode() * 32)
-
-
-def key_of(name: str) -> str:
-    return format_key(secret_of(name).public_key())
 
 
 def entries(file: str) -> list[tuple[str, str]]:
@@ -32,10 +23,10 @@ def members(epoch: int, file: str) -> Members:
     return Members(CLUSTER, epoch, tuple(Replica(key_of(name), "h.test", int(port)) for name, port in entries(file)))
 
 
-def configuration(epoch: int, file: str) -> Message:
+def configuration(epoch: int, file: str, host: str = "h.test") -> Message:
     values = {"replicas": "4"}
     for i, (name, port) in enumerate(entries(file)):
-        values |= {f"nodes[{i}].key": key_of(name), f"nodes[{i}].host": "h.test", f"nodes[{i}].port": port}
+        values |= {f"nodes[{i}].key": key_of(name), f"nodes[{i}].host": host, f"nodes[{i}].port": port}
     listed = [{"name": name, "value": value} for name, value in values.items()]
     present = {"epoch": epoch, "members": [0, 1, 2, 3], "values": listed}
     return Message({"cluster_id": base64.b64encode(CLUSTER).decode(), "present": present})
@@ -44,7 +35,7 @@ def configuration(epoch: int, file: str) -> Message:
 async def news(known: Members, epoch: int, *files: str) -> Members | None:
     """Return what a client makes of the first replicas' reports, given their epoch and their files."""
     transport = mock.Mock(get=mock.AsyncMock(side_effect=[configuration(epoch, file) for file in files]))
-    reports = Reports(transport, Key(key_of("z"), secret_of("z").sign), CLUSTER)
+    reports = Reports(transport, KEY, CLUSTER)
     for i in range(len(files)):
         await reports.fetch(Endpoint("https://h.test", known.keys[i]))
     return reports.news(known, known.epoch)
@@ -60,6 +51,18 @@ class ReportsTest(IsolatedAsyncioTestCase):
 
     async def test_a_quorum_must_report_the_same_keys(self) -> None:
         self.assertIsNone(await news(self.known, 6, self.sealed, self.sealed, "a1 b2 c3 x5"))
+
+    async def test_a_report_counts_only_on_a_pinned_connection(self) -> None:
+        transport = mock.Mock(get=mock.AsyncMock(return_value=configuration(6, self.sealed)))
+        reports = Reports(transport, KEY, CLUSTER)
+        for i in range(4):
+            await reports.fetch(Endpoint(f"https://h.test:{i}"))
+        self.assertIsNone(reports.news(self.known, 5))
+
+    async def test_a_report_cannot_fill_the_memory_with_a_host(self) -> None:
+        transport = mock.Mock(get=mock.AsyncMock(return_value=configuration(6, self.sealed, "h" * 1025)))
+        with self.assertRaises(VerificationError):
+            await Reports(transport, KEY, CLUSTER).fetch(Endpoint("https://h.test", self.known.keys[0]))
 
     async def test_only_a_proof_without_settings_can_hide_a_seal(self) -> None:
         rejoined = replace(self.known, chain=(mock.Mock(epoch=mock.Mock(settings=None)),))

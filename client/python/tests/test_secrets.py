@@ -39,7 +39,7 @@ class SecretsTest(unittest.TestCase):
         self.assert_discreet(caught.exception)
 
     def test_no_error_shows_a_key_that_is_passed_in_the_wrong_place(self) -> None:
-        client = self.enterContext(Client(self.config))
+        client = self.enterContext(Client(self.config, timeout=0.1))
         for text in PEM, json.dumps(PEM), PEM.replace("\n", " "), BODY, WRAPPED:
             for path in text, Path(text), text.encode():
                 self.assert_fails_discreetly(Client, self.config, path)

@@ -1,12 +1,32 @@
 import asyncio
+import ssl
+import subprocess
+import tempfile
 import unittest
 from contextlib import closing, suppress
 from unittest.mock import patch
 
-from pbft_client._transport import Endpoint, Transport
+from fakes import key_of
+from pbft_client._transport import Endpoint, Transport, UnexpectedKeyError
 
 
 class TransportTest(unittest.IsolatedAsyncioTestCase):
+    async def test_a_server_with_another_key_is_refused(self) -> None:
+        async def serve(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            writer.write(b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\n{}")
+
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        with tempfile.NamedTemporaryFile() as pem:
+            command = "openssl req -x509 -newkey ed25519 -nodes -keyout - -subj /CN=pbft".split()
+            pem.write(subprocess.run(command, capture_output=True, check=True).stdout)
+            pem.flush()
+            context.load_cert_chain(pem.name)
+
+        server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context)
+        endpoint = Endpoint(f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}", key_of("a"))
+        with closing(server), closing(Transport(direct=True)) as pool, self.assertRaises(UnexpectedKeyError):
+            await pool.post(endpoint, "/", {})
+
     async def test_forgotten_connections_cost_only_one_attempt(self) -> None:
         restarts = 0
         dropped = asyncio.Event()

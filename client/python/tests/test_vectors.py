@@ -21,28 +21,29 @@ from pbft_client._request import sign_request
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
-def verify(case: Message) -> None:
+async def verify(case: Message) -> None:
     config = Config.parse(case.string("config"))
     cluster = Cluster(config, Members.of(config), None, case.string("caller"), ())
     request, response = case.message("request"), case.message("response")
     subject = Subject(request.choice("subject", SUBJECTS))
     question = Question(subject, request.binary("op"), request.uint("number"), request.binary("nonce"))
     if subject == Subject.RECEIPT:
-        cluster.receipt_in(response, question.op.decode(), question.number)
+        await cluster.receipt_in(response, question.op.decode(), question.number)
     else:
-        cluster.answer_in(response, question, asked_at=time.time())
+        await cluster.answer_in(response, question, asked_at=time.time())
 
 
 class VectorTest(unittest.IsolatedAsyncioTestCase):
-    def test_only_valid_answers_are_accepted(self) -> None:
+    async def test_only_valid_answers_are_accepted(self) -> None:
         cases = Message(json.loads((DOCS / "answers.json").read_bytes())).messages("cases")
         self.assertEqual({case.flag("valid") for case in cases}, {True, False})
         for case in cases:
             with self.subTest(case.string("name")):
                 if case.flag("valid"):
-                    verify(case)
+                    await verify(case)
                 else:
-                    self.assertRaises(VerificationError, verify, case)
+                    with self.assertRaises(VerificationError):
+                        await verify(case)
 
     async def test_signatures_are_those_of_the_manual(self) -> None:
         manual = re.sub(r"\s", "", (DOCS / "signing.md").read_text(encoding="utf-8"))

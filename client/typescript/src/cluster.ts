@@ -7,13 +7,15 @@ import { Lineage } from "./lineage.js";
 import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
 import type { ClientOptions } from "./options.js";
-import { parseChain, withChain } from "./proof.js";
+import { Pacer } from "./pacer.js";
+import { chainSteps, withChain } from "./proof.js";
 import { Ranking } from "./ranking.js";
 import { checkReceipt } from "./receipt.js";
 import { parseRelays } from "./relays.js";
 import { Reports } from "./reports.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
-import { type Endpoint, fetchTransport, idOf, type Transport, UnexpectedKeyError } from "./transport.js";
+import { type Endpoint, fetchTransport, idOf, nameOf, type Transport, UnexpectedKeyError } from "./transport.js";
+import type { Turns } from "./turns.js";
 
 /** For how many milliseconds a quorum's answer counts as confirming the members. */
 const CONFIRMATION_LIFETIME = 5000;
@@ -40,8 +42,8 @@ type RequestId = Pick<SignedRequest, "client" | "number">;
 interface Policy {
   /** How many times as long as a probe an attempt should take, or 0 if that cannot be said. */
   cost?: number;
-  /** The call begins with the endpoint that follows this one. */
-  after?: Endpoint | undefined;
+  /** The series of calls to which this one belongs, if a valid answer may turn out to be useless. */
+  turns?: Turns | undefined;
   /** Whether a long wait is reported, because the call may have no timeout. */
   warns?: boolean;
   patience?: number;
@@ -61,6 +63,7 @@ export class Cluster {
   #endpoints: Endpoint[];
   readonly #relays: number;
   readonly #ranking = new Ranking();
+  readonly #pacer = new Pacer();
   readonly #lineage: Lineage;
   readonly #reports: Reports;
   /** The last epoch for which all endpoints have been probed. */
@@ -84,7 +87,7 @@ export class Cluster {
     const relays = parseRelays(options.urls ?? [], transport === fetchTransport);
     this.#relays = relays.length;
     this.#endpoints = this.direct ? this.#replicaEndpoints() : relays;
-    this.#lineage = new Lineage(this.members, relays.length);
+    this.#lineage = new Lineage(this.members, relays.length, this.#pacer);
     this.#reports = new Reports(transport, options);
     if (this.direct) this.#refreshLater(0);
   }
@@ -116,11 +119,8 @@ export class Cluster {
     if (this.direct) this.#survey(0);
     const witnesses = this.#relays || maxFaulty(this.members.voters) + 1;
     const failover = new Failover({
-      endpoints: () => {
-        const ranked = this.#ranking.order(this.#endpoints);
-        const start = policy.after ? ranked.indexOf(policy.after) + 1 : 0;
-        return [...ranked.slice(start), ...ranked.slice(0, start)];
-      },
+      endpoints: () => this.#ranking.order(this.#endpoints),
+      turns: policy.turns,
       patience: policy.patience ?? this.#hedges.stretch(PATIENCE),
       hedges: this.#hedges,
       witnesses,
@@ -179,7 +179,7 @@ export class Cluster {
       if (this.#surveying === 0) break;
       await this.#surveyWaiters.wait(signal).catch(() => undefined); // The result is valid in any case.
     }
-    return withChain(verified, await this.#lineage.encode(verified.epoch, "number" in verified));
+    return withChain(verified, await this.#lineage.encode(verified.epoch, "number" in verified, signal));
   }
 
   /** Makes a call whose response may have only f+1 signatures. */
@@ -193,16 +193,23 @@ export class Cluster {
 
   async askAt(endpoint: Endpoint, question: Question, signal: AbortSignal): Promise<Answer> {
     const at = Date.now();
-    return this.answerIn(await this.#prove(endpoint, question, signal), question, "answer", at);
+    return this.answerIn(await this.#prove(endpoint, question, signal), question, "answer", signal, at);
   }
 
   async receiptAt(endpoint: Endpoint, id: RequestId, signal: AbortSignal): Promise<Receipt> {
-    return this.receiptIn(await this.#prove(endpoint, newQuestion(Subject.RECEIPT, id.client, id.number), signal), id);
+    const response = await this.#prove(endpoint, newQuestion(Subject.RECEIPT, id.client, id.number), signal);
+    return this.receiptIn(response, id, signal);
   }
 
   /** Verifies an answer. `askedAt` is when the question's nonce was sent, provided that it is a fresh one. */
-  async answerIn(response: Message, question: Question, field: string, askedAt?: number): Promise<Answer> {
-    const { members, document } = await this.#open(response, field);
+  async answerIn(
+    response: Message,
+    question: Question,
+    field: string,
+    signal: AbortSignal,
+    askedAt?: number,
+  ): Promise<Answer> {
+    const { members, document } = await this.#open(response, field, signal);
     const answer = await checkAnswer(members, document, question, this.name);
     if (askedAt !== undefined && answer.signers.length >= quorum(members.voters) && answer.epoch >= this.#epoch) {
       // The answer to a long poll must not replace a more recent confirmation.
@@ -212,11 +219,13 @@ export class Cluster {
     return this.#accept(answer, members);
   }
 
-  async receiptIn(response: Message, { client, number }: RequestId): Promise<Receipt> {
-    const { members, document } = await this.#open(response, "receipt");
-    const receipt = await checkReceipt(members, document);
-    check(receipt.client === client && receipt.number === number, "the receipt is for another request");
-    return this.#accept(receipt, members);
+  async receiptIn(response: Message, { client, number }: RequestId, signal: AbortSignal): Promise<Receipt> {
+    const { members, document } = await this.#open(response, "receipt", signal);
+    // This comes first, because the client id would be hashed for every signature, however long it is.
+    const named = document.string("client") === client && document.uint("number") === number;
+    check(named, "the receipt is for another request");
+
+    return this.#accept(await checkReceipt(members, document), members);
   }
 
   get #epoch(): number {
@@ -231,15 +240,26 @@ export class Cluster {
   }
 
   /** Returns the document in a field of a response, and the members that must have signed it. */
-  async #open(response: Message, field: string) {
+  async #open(response: Message, field: string, signal: AbortSignal) {
     check(response.has(field), `the response has no ${field}`);
     const document = response.message(field);
     const signers = document.messages("signatures").map((signature) => signature.uint("replica"));
     check(new Set(signers).size === signers.length, `the ${field} repeats a signer`); // Invalid ones are expensive.
-    const [reached, epoch] = [await this.members.follow(document), document.uint("epoch")];
-    if (reached.epoch > this.members.epoch) this.#adopt(reached);
+
+    const epoch = document.uint("epoch");
+    if (epoch > this.members.epoch) {
+      for (const { size, proofs } of chainSteps(document.string("chain"))) {
+        await this.#pacer.run(size, signal, () => this.#follow(proofs, epoch));
+      }
+    }
     check(epoch >= this.#epoch, `the ${field} is from epoch ${epoch}, but epoch ${this.#epoch} has begun`);
     return { members: this.members, document };
+  }
+
+  /** Adopts what a part of a chain proves, so that an attempt which runs out of time has not been in vain. */
+  async #follow(proofs: readonly Uint8Array[], epoch: number): Promise<void> {
+    const reached = await this.members.follow(proofs, epoch);
+    if (reached.epoch > this.members.epoch) this.#adopt(reached);
   }
 
   #accept<T extends Receipt | Answer>(verified: T, signers: Members): T {
@@ -287,7 +307,7 @@ export class Cluster {
     const progress = this.#progress;
     const response = await this.#prove(endpoint, question, signal, { proofs_after: this.#lineage.settled });
     const duration = performance.now() - began;
-    const { epoch, batch } = await this.answerIn(response, question, "answer", at);
+    const { epoch, batch } = await this.answerIn(response, question, "answer", signal, at);
 
     // Every quorum includes a replica that has the batch, unless a seal has lost it. That seal has also used the
     // epoch's number again, which happens if no survivor knew of the epoch.
@@ -298,8 +318,7 @@ export class Cluster {
     if (!this.#endpoints.map(idOf).includes(idOf(endpoint))) return;
     this.#ranking.probed(endpoint, duration);
     if (this.#lineage.settled < epoch) {
-      const chain = parseChain(document.bytes("chain"));
-      await this.#lineage.hear(endpoint.key ?? endpoint.url, epoch, chain);
+      await this.#lineage.hear(nameOf(endpoint), epoch, document.string("chain"), signal);
     }
   }
 
@@ -355,9 +374,9 @@ export class Cluster {
       await work(chore.signal);
       return true;
     } catch {
-      chore.abort();
       return false;
     } finally {
+      chore.abort(); // This returns the room that its responses have taken.
       this.#chores.delete(chore);
       clearTimeout(timer);
     }

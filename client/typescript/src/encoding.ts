@@ -1,10 +1,21 @@
 // The canonical encoding of docs/encoding.md, and conversions between bytes and text.
 
-import { check, ConfigError, VerificationError } from "./errors.js";
+import { check, ConfigError } from "./errors.js";
 import { hasSecret } from "./secrets.js";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+const INVALID = -1;
+const PADDING = -2;
+const SPACE = -3;
+/** The meaning of each ASCII character in base64: a digit's value, or one of the constants above. */
+const BASE64 = Int8Array.from({ length: 128 }, (_, code) => {
+  const character = String.fromCharCode(code);
+  if (character === "=") return PADDING;
+  if (" \t\n\f\r".includes(character)) return SPACE;
+  return "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".indexOf(character);
+});
 
 /** Returns a copy of the bytes, or the UTF-8 encoding of the text. */
 export function toBytes(data: string | Uint8Array): Uint8Array {
@@ -23,7 +34,7 @@ export function toText(data: Uint8Array): string {
 
 /** Makes a text from a server or from the caller safe for a log or a terminal. */
 export function printable(text: string): string {
-  const shown = text.slice(0, 500);
+  const shown = [...text.slice(0, 500)].join(""); // A mere slice would keep the whole text.
   if (hasSecret(shown)) return "[not shown, because it may hold a key or a password]";
   return shown.replace(/\p{C}/gu, " ");
 }
@@ -42,16 +53,30 @@ export function toBase64(data: Uint8Array): string {
   return btoa(binary);
 }
 
+/** Accepts what atob does. That function takes Node.js 20 several seconds for a large value. */
 export function fromBase64(text: string): Uint8Array {
-  let binary: string;
-  try {
-    binary = atob(text);
-  } catch {
-    throw new VerificationError("a value is not valid base64");
+  const bytes = new Uint8Array(Math.floor((text.length * 3) / 4));
+  let size = 0;
+  let digits = 0;
+  let padding = 0;
+  let bits = 0;
+  for (let i = 0; i < text.length; i++) {
+    const value = BASE64[text.charCodeAt(i)] ?? INVALID;
+    if (value >= 0 && padding === 0) {
+      // Each digit but the first of four completes a byte.
+      bits = (bits << 6) | value;
+      const place = digits++ & 3;
+      if (place > 0) bytes[size++] = bits >> (6 - 2 * place);
+    } else if (value === PADDING) {
+      padding++;
+    } else {
+      check(value === SPACE, "a value is not valid base64");
+    }
   }
-  const bytes = new Uint8Array(binary.length);
-  for (let i = 0; i < bytes.length; i++) bytes[i] = binary.charCodeAt(i);
-  return bytes;
+
+  const complete = padding === 0 ? digits % 4 !== 1 : padding <= 2 && (digits + padding) % 4 === 0;
+  check(complete, "a value is not valid base64");
+  return size === bytes.length ? bytes : bytes.slice(0, size);
 }
 
 export function equal(a: Uint8Array, b: Uint8Array): boolean {
@@ -89,10 +114,13 @@ export function sized(data: string | Uint8Array): Uint8Array {
 export class Reader {
   offset = 0;
 
-  constructor(readonly data: Uint8Array) {}
+  constructor(
+    readonly data: Uint8Array,
+    readonly size = data.length,
+  ) {}
 
   take(size: number): Uint8Array {
-    check(size <= this.data.length - this.offset, "the canonical bytes end early");
+    check(size <= this.size - this.offset, "the canonical bytes end early");
     this.offset += size;
     return this.since(this.offset - size);
   }
@@ -113,13 +141,41 @@ export class Reader {
     return this.take(this.uint(4));
   }
 
-  list<T>(limit: number, item: () => T): T[] {
+  /** Reads the length of a list. */
+  count(limit: number): number {
     const length = this.uint(4);
     check(length <= limit, `a list has ${length} items, but at most ${limit} are allowed`);
-    return Array.from({ length }, item);
+    return length;
+  }
+
+  list<T>(limit: number, item: () => T): T[] {
+    return Array.from({ length: this.count(limit) }, item);
   }
 
   end(): void {
-    check(this.offset === this.data.length, "the canonical bytes have trailing data");
+    check(this.offset === this.size, "the canonical bytes have trailing data");
+  }
+}
+
+/** Decodes base64 only as it is read, so that a long text costs neither one long pause nor a copy. */
+export class Base64Reader extends Reader {
+  constructor(
+    readonly text: string,
+    readonly largest: number,
+  ) {
+    const padding = text.slice(-2).split("=").length - 1;
+    super(new Uint8Array(), Math.floor(((text.length - padding) * 3) / 4));
+  }
+
+  /** Returns a copy, so a part that is kept does not keep the whole. */
+  override since(offset: number): Uint8Array {
+    const size = this.offset - offset;
+    check(size <= this.largest, `a field has ${size} bytes, but at most ${this.largest} are allowed`);
+
+    // Four characters stand for three bytes.
+    const digits = this.text.slice(Math.floor(offset / 3) * 4, Math.ceil(this.offset / 3) * 4);
+    const data = fromBase64(digits).slice(offset % 3, (offset % 3) + size);
+    check(data.length === size, "a value is not valid base64");
+    return data;
   }
 }

@@ -1,8 +1,9 @@
 // Tries endpoints in turn until one of them gives a verified answer. All times are in milliseconds.
 
-import { describe, OutdatedConfigError, RefusedError, unavailable, UnknownSignersError } from "./errors.js";
+import { describe, OutdatedConfigError, PbftError, RefusedError, unavailable, UnknownSignersError } from "./errors.js";
 import type { Ranking } from "./ranking.js";
-import { type Endpoint, idOf } from "./transport.js";
+import { type Endpoint, idOf, nameOf } from "./transport.js";
+import type { Turns } from "./turns.js";
 
 const FIRST_PAUSE = 50;
 const LONGEST_PAUSE = 1000;
@@ -17,6 +18,8 @@ const WARNING_INTERVAL = 30_000;
 const BUSY_PATIENCE = 3000;
 /** The cluster counts as slow once this many calls in a row have been slow. */
 const RECENT_CALLS = 3;
+/** The reason with which the signal of a finished attempt is aborted. Creating one each time would be costly. */
+const ENDED = new Error("the attempt has ended");
 
 /** Limits how often a client duplicates attempts that are merely slow, since that makes an overload worse. */
 export class HedgeBudget {
@@ -54,6 +57,7 @@ export interface Plan<T> {
   witnesses: number;
   ranking: Ranking;
   warn(message: string): void;
+  turns?: Turns | undefined;
 }
 
 interface Progress {
@@ -84,21 +88,28 @@ export class Failover<T> {
     const ticker = setInterval(wake, FIRST_PAUSE);
     try {
       while (!this.#outcome) {
-        const current = this.plan.endpoints().map((endpoint) => this.#progressOf(endpoint));
+        const current = this.#endpoints().map((endpoint) => this.#progressOf(endpoint));
         this.#checkRefusals(current);
         this.#checkTime(current, signal);
         this.#step(current);
         await new Promise<void>((resolve) => (this.#wake = resolve));
       }
-      for (const endpoint of this.#tried) {
-        if (endpoint === this.#outcome.endpoint) break;
-        this.plan.ranking.avoid(endpoint);
-      }
-      return this.#outcome.value;
+
+      const { value, endpoint: winner } = this.#outcome;
+      const tried = [...this.#tried];
+      const overtaken = tried.slice(0, tried.indexOf(winner));
+      for (const endpoint of overtaken) this.plan.ranking.avoid(endpoint);
+      this.plan.turns?.answered([...overtaken, winner]);
+      return value;
     } finally {
       clearInterval(ticker);
       for (const { running } of this.#progress.values()) running?.abort();
     }
+  }
+
+  #endpoints(): Endpoint[] {
+    const ranked = this.plan.endpoints();
+    return this.plan.turns?.order(ranked, this.plan.witnesses - 1) ?? ranked;
   }
 
   #progressOf(endpoint: Endpoint): Progress {
@@ -158,19 +169,25 @@ export class Failover<T> {
       const value = await this.plan.attempt(progress.endpoint, running.signal);
       this.#outcome ??= { value, endpoint: progress.endpoint };
     } catch (error) {
-      running.abort();
+      detach(error);
       progress.error = error;
       progress.due = performance.now() + Math.min(FIRST_PAUSE * 2 ** progress.failures++, LONGEST_PAUSE);
       this.#nextStart = 0;
     }
+    running.abort(ENDED); // This returns the room that its responses have taken.
     progress.running = undefined;
     this.#wake();
   }
 }
 
+/** Reduces the stack trace of an error to text. It refers to the objects in its frames, such as a response. */
+function detach(error: unknown): void {
+  if (error instanceof PbftError) Reflect.set(error, "stack", error.stack);
+}
+
 /** Counts endpoints. A replica counts once, even if it has two addresses. */
 function count(some: Progress[]): number {
-  return new Set(some.map(({ endpoint }) => endpoint.key ?? endpoint.url)).size;
+  return new Set(some.map(({ endpoint }) => nameOf(endpoint))).size;
 }
 
 function report(all: Progress[]): string {

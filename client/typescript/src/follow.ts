@@ -7,6 +7,7 @@ import { ConfigError, isRefusal, OtherHistoryError } from "./errors.js";
 import { type Gap, type Page, PageState, parsePage, plain, type RawEntry, resume } from "./feed.js";
 import { Waiters } from "./gate.js";
 import type { Endpoint } from "./transport.js";
+import { Turns } from "./turns.js";
 
 /** How long a replica holds the question for a page while there is nothing new. */
 export const LONG_POLL = 5000;
@@ -33,7 +34,7 @@ function mayBeTooOld(error: unknown): boolean {
 
 /** Asks the questions of one iteration. */
 export class Pager {
-  #slow: Endpoint | undefined;
+  readonly #turns = new Turns();
   #filtersFrom = 0;
 
   constructor(
@@ -57,14 +58,14 @@ export class Pager {
     const op = pageOp(position, prefix);
     const attempt: Attempt<Page> = async (endpoint, signal) =>
       parsePage(await this.#askAt(endpoint, Subject.CHANGES, op, signal, awaited), true);
-    return this.#call(attempt, { declines: true, patience: QUIET_PERIOD + PATIENCE }, this.#lags());
+    return this.#poll(attempt, QUIET_PERIOD, { declines: true });
   }
 
   /** Waits for the page of the log or the events that begins at a position. It may have other topics too. */
   page(subject: number, position: string, topic = ""): Promise<Page> {
     const whole: Attempt<Page> = (endpoint, signal) => this.#wholePageAt(endpoint, subject, position, signal);
     if (topic === "" || performance.now() < this.#filtersFrom) {
-      return this.#call(whole, { declines: false, patience: LONG_POLL + PATIENCE }, this.#lags());
+      return this.#poll(whole, LONG_POLL, { declines: false });
     }
 
     const attempt: Attempt<Page> = async (endpoint, signal) => {
@@ -78,7 +79,7 @@ export class Pager {
       this.#filtersFrom = performance.now() + UNFILTERED_PERIOD;
       return page;
     };
-    return this.#call(attempt, { declines: false, patience: QUIET_PERIOD + PATIENCE }, this.#lags());
+    return this.#poll(attempt, QUIET_PERIOD, { declines: false });
   }
 
   /** Waits for a number of milliseconds, unless the iteration ends first. */
@@ -102,10 +103,16 @@ export class Pager {
     return parsePage(await this.#askAt(endpoint, subject, toBytes(place), signal), false);
   }
 
-  /** Returns a test for a page that ends before the last batch that is known now. */
-  #lags(): (page: Page) => boolean {
+  /** Asks for a page that the replicas hold back for a period while there is nothing new. */
+  #poll(attempt: Attempt<Page>, period: number, { declines }: { declines: boolean }): Promise<Page> {
     const { executed } = this.cluster;
-    return (page) => page.next.batch <= executed;
+    const began = performance.now();
+    const isShort = (page: Page) => {
+      // A replica that says "nothing new" without waiting would keep the client asking at full speed.
+      const hasty = page.state === PageState.IDLE && performance.now() - began < period / 2;
+      return hasty || page.next.batch <= executed;
+    };
+    return this.#call(attempt, { declines, patience: period + PATIENCE }, isShort);
   }
 
   async #askAt(to: Endpoint, subject: number, op: Uint8Array, signal: AbortSignal, number = 0): Promise<Uint8Array> {
@@ -119,15 +126,12 @@ export class Pager {
     policy: { declines: boolean; patience?: number },
     isShort?: (value: T) => boolean,
   ): Promise<T> {
-    const served = async (endpoint: Endpoint, signal: AbortSignal) => {
-      return { value: await attempt(endpoint, signal), endpoint };
-    };
-    const { value, endpoint } = await this.run((signal) =>
-      this.cluster.call(signal, served, { ...policy, after: this.#slow, warns: true }),
-    );
+    const turns = this.#turns;
+    const value = await this.run((signal) => this.cluster.call(signal, attempt, { ...policy, turns, warns: true }));
 
     // Short pages must not let one replica hold us back.
-    this.#slow = isShort?.(value) ? endpoint : undefined;
+    if (isShort?.(value)) turns.useless();
+    else turns.useful();
     return value;
   }
 }

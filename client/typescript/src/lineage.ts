@@ -1,11 +1,36 @@
 // Collects the whole chain of proofs, so that the founding file verifies whatever the client saves.
 
 import { toBase64 } from "./encoding.js";
+import { VerificationError } from "./errors.js";
+import { Gate } from "./gate.js";
 import { maxFaulty, type Members, quorum } from "./members.js";
-import { encodeChain, isComplete, merge, type Proof } from "./proof.js";
+import type { Pacer } from "./pacer.js";
+import { chainSteps, encodeChain, isComplete, merge, parseProof, peek, type Proof } from "./proof.js";
 
-/** A proof's state commits to everything in it but the votes. */
-const stateOf = (proof: Proof) => toBase64(proof.state.encoded);
+/** Even a call whose time has run out gets this many milliseconds to check the proofs for its result. */
+const GRACE = 1000;
+
+/** A proof that is not confirmed. It stays encoded, because decoding can make it ten times as large. */
+interface Claim {
+  /** The proof's state, in base64. It commits to everything in the proof but the votes. */
+  state: string;
+  encoded: Uint8Array;
+}
+
+/** Runs work with a signal that is aborted a little later than the given one. */
+async function withGrace<T>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const later = new AbortController();
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const expire = () => (timer = setTimeout(() => later.abort(), GRACE));
+  if (signal.aborted) expire();
+  signal.addEventListener("abort", expire);
+  try {
+    return await work(later.signal);
+  } finally {
+    signal.removeEventListener("abort", expire);
+    clearTimeout(timer);
+  }
+}
 
 /**
  * The proofs from the cluster's first epoch onwards. They are only passed on, and never decide whom to trust.
@@ -18,12 +43,16 @@ export class Lineage {
   settled = 0;
   #chain: readonly Proof[] = [];
   #members: Members;
-  readonly #shown = new Map<string, { epoch: number; proofs: Map<string, Proof> }>();
-  readonly #encoded = new Map<string, Promise<string>>();
+  /** Each source has at most one claim for each epoch that has really begun. */
+  readonly #shown = new Map<string, { epoch: number; claims: Map<number, Claim> }>();
+  readonly #encoded = new Map<string, string>();
+  /** Concurrent calls must not each check the same proofs. */
+  readonly #checking = new Gate(() => 1);
 
   constructor(
     members: Members,
     readonly relays: number,
+    readonly pacer: Pacer,
   ) {
     this.#members = members;
   }
@@ -35,30 +64,45 @@ export class Lineage {
     this.#add(members.chain);
   }
 
-  /** Records the chain that a voter or a relay has shown along with a verified answer. */
-  async hear(source: string, epoch: number, proofs: Iterable<Proof>): Promise<void> {
-    const relevant = [...proofs].filter((proof) => proof.epoch.number <= epoch);
-    this.#shown.set(source, { epoch, proofs: new Map(relevant.map((proof) => [stateOf(proof), proof])) });
-    this.#add(await this.#agreed(this.#witnesses));
-    const known = new Set(this.#chain.map(stateOf));
-    // A chain stays incomplete if the cluster has been sealed, or if no replica has kept its beginning.
-    const exhausted = [...this.#shown.values()].filter(
-      (shown) => shown.epoch >= epoch && [...shown.proofs.keys()].every((state) => known.has(state)),
-    );
-    if (exhausted.length >= (this.relays || quorum(this.#members.voters))) this.settled = Math.max(this.settled, epoch);
+  /** Records the chain, in base64, that a voter or a relay has shown along with a verified answer. */
+  async hear(source: string, epoch: number, chain: string, signal: AbortSignal): Promise<void> {
+    const members = this.#members;
+    const claims = new Map<number, Claim>();
+    const note = (encoded: Uint8Array) => {
+      const { number, state } = peek(encoded);
+      if (number <= epoch) claims.set(number, { state: toBase64(state), encoded });
+    };
+
+    for (const { size, proofs } of chainSteps(chain)) await this.pacer.run(size, signal, () => proofs.forEach(note));
+    if (members !== this.#members) return; // The source may have been retired in the meantime.
+    this.#shown.set(source, { epoch, claims });
+    this.#encoded.clear();
+
+    await this.#checking.enter(signal, () => this.#confirm(epoch, signal));
   }
 
   /** Returns the chain up to an epoch, in base64. A receipt needs only the changes of keys and voters. */
-  encode(epoch: number, abridged: boolean): Promise<string> {
+  async encode(epoch: number, abridged: boolean, signal: AbortSignal): Promise<string> {
     const id = `${epoch} ${abridged}`;
-    const encoded = this.#encoded.get(id) ?? this.#encode(epoch, abridged);
-    this.#encoded.set(id, encoded);
-    return encoded;
+    const unconfirmed: Proof[] = [];
+    const complete = async (signal: AbortSignal) => {
+      if (this.#encoded.has(id)) return;
+
+      await this.#confirm(epoch, signal); // A probe may have run out of time for this.
+      // If too few endpoints can be reached, their word is better than no chain at all.
+      if (this.#shown.size < this.#witnesses) await this.#collect(this.#shown.size, unconfirmed, signal);
+      this.#encoded.set(id, this.#encode(unconfirmed, epoch, abridged));
+    };
+
+    if (!this.#encoded.has(id)) {
+      await withGrace(signal, (later) => this.#checking.enter(later, () => complete(later))).catch((error: unknown) => {
+        if (!signal.aborted) throw error; // Otherwise the result is valid in any case.
+      });
+    }
+    return this.#encoded.get(id) ?? this.#encode(unconfirmed, epoch, abridged);
   }
 
-  async #encode(epoch: number, abridged: boolean): Promise<string> {
-    // If too few endpoints can be reached, their word is better than no chain at all.
-    const unconfirmed = this.#shown.size < this.#witnesses ? await this.#agreed(this.#shown.size) : [];
+  #encode(unconfirmed: readonly Proof[], epoch: number, abridged: boolean): string {
     const chain = merge(this.#chain, unconfirmed).filter(
       (proof) => proof.epoch.number <= epoch && (!abridged || this.#members.changesVoters(proof)),
     );
@@ -69,18 +113,47 @@ export class Lineage {
     return (this.relays ? Math.floor(this.relays / 2) : maxFaulty(this.#members.voters)) + 1;
   }
 
-  /** Returns the new proofs that enough sources have shown. */
-  async #agreed(needed: number): Promise<Proof[]> {
-    const [known, all] = [new Set(this.#chain.map((proof) => proof.epoch.number)), [...this.#shown.values()]];
-    const agreed = [];
-    for (const [state, proof] of all.flatMap(({ proofs }) => [...proofs])) {
-      const witnesses = all.filter(({ proofs }) => proofs.has(state)).length;
-      if (!known.has(proof.epoch.number) && witnesses >= needed && (await this.#members.isConsistent(proof))) {
-        known.add(proof.epoch.number);
+  /** Adds the proofs that enough sources have shown, and notes if there is no more to learn up to an epoch. */
+  async #confirm(epoch: number, signal: AbortSignal): Promise<void> {
+    const agreed: Proof[] = [];
+    try {
+      await this.#collect(this.#witnesses, agreed, signal);
+    } finally {
+      if (agreed.length > 0) this.#add(agreed); // A long chain may need several calls.
+    }
+
+    // A chain stays incomplete if the cluster has been sealed, or if no replica has kept its beginning.
+    const known = new Set(this.#chain.map((proof) => toBase64(proof.state.encoded)));
+    const exhausted = [...this.#shown.values()].filter(
+      (shown) => shown.epoch >= epoch && [...shown.claims.values()].every(({ state }) => known.has(state)),
+    );
+    if (exhausted.length >= (this.relays || quorum(this.#members.voters))) this.settled = Math.max(this.settled, epoch);
+  }
+
+  /** Appends the new proofs that enough sources have shown to a list. */
+  async #collect(needed: number, agreed: Proof[], signal: AbortSignal): Promise<void> {
+    const known = new Set(this.#chain.map((proof) => proof.epoch.number));
+    const sources = Array.from(this.#shown.values(), ({ claims }) => claims);
+    for (const [number, { state, encoded }] of sources.flatMap((claims) => [...claims])) {
+      if (known.has(number) || sources.filter((other) => other.get(number)?.state === state).length < needed) continue;
+
+      const proof = await this.pacer.run(encoded.length, signal, () => this.#decode(encoded));
+      if (proof) {
+        known.add(number);
         agreed.push(proof);
       }
     }
-    return agreed;
+  }
+
+  /** Returns a proof, unless it is malformed or inconsistent. */
+  async #decode(encoded: Uint8Array): Promise<Proof | undefined> {
+    try {
+      const proof = parseProof(encoded);
+      return (await this.#members.isConsistent(proof)) ? proof : undefined;
+    } catch (error) {
+      if (!(error instanceof VerificationError)) throw error;
+      return undefined;
+    }
   }
 
   #add(proofs: readonly Proof[]): void {

@@ -2,15 +2,15 @@
 
 import { checkConfig, type Config, MAX_REPLICAS, type Replica } from "./config.js";
 import { digest, rawKey, tagged, verify } from "./crypto.js";
-import { fromHex, u32 } from "./encoding.js";
+import { fromHex, Reader, u32 } from "./encoding.js";
 import { check, VerificationError } from "./errors.js";
 import type { Message } from "./message.js";
 import {
   checkDigests,
   type Epoch,
   merge,
-  parseChain,
   parseProof,
+  peek,
   type Proof,
   replicasOf,
   type Settings,
@@ -57,11 +57,13 @@ export class Members {
     return this.replicas.filter(Boolean).length;
   }
 
-  /** Follows the chain in an answer or a receipt towards that document's epoch. It throws if a proof is forged. */
-  async follow(document: Message): Promise<Members> {
+  /** Follows some proofs of a chain towards an epoch. It throws if one is forged. */
+  async follow(proofs: Iterable<Uint8Array>, epoch: number): Promise<Members> {
     let reached: Members | undefined;
-    for (const proof of parseChain(document.bytes("chain"))) {
-      if (proof.epoch.number <= document.uint("epoch")) reached = await (reached ?? this).#next(proof);
+    for (const encoded of proofs) {
+      const from = reached ?? this;
+      const { number } = peek(encoded);
+      if (from.epoch < number && number <= epoch) reached = await from.#next(parseProof(encoded));
     }
     return reached ?? this;
   }
@@ -69,7 +71,7 @@ export class Members {
   /** Like `follow`, but skips an invalid proof, as `pbft verify` does. The signers may be known without it. */
   async followSaved(document: Message): Promise<Members> {
     let reached: Members | undefined;
-    for (const encoded of splitChain(document.bytes("chain"))) {
+    for (const encoded of splitChain(new Reader(document.bytes("chain")))) {
       try {
         const proof = parseProof(encoded);
         if (proof.epoch.number <= document.uint("epoch")) reached = await (reached ?? this).#next(proof);
@@ -136,7 +138,9 @@ export class Members {
     if (known.length < needed || !(sameKeys(this.replicas, before) || sameKeys(this.replicas, after))) return this;
 
     await this.#checkVotes(proof, before);
-    return new Members(this.cluster, proof.epoch.number, after, merge(this.chain, [proof]));
+    // Only the last proof can become redundant.
+    const chain = [...this.chain.slice(0, -1), ...merge(this.chain.slice(-1), [proof])];
+    return new Members(this.cluster, proof.epoch.number, after, chain);
   }
 
   async #checkVotes(proof: Proof, before: Replicas): Promise<void> {

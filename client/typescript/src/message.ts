@@ -3,6 +3,20 @@ import { check, VerificationError } from "./errors.js";
 
 /** Each value takes far more memory than its text. This is plenty for the signatures of the largest cluster. */
 const MAX_VALUES = 4096;
+/** One character beyond ASCII can make a whole string take twice its length. Only names and errors have any. */
+const MAX_WIDE_TEXT = 16384;
+
+/** Returns the total length of the names and strings in a value that are not purely ASCII. */
+function wideText(root: unknown): number {
+  let total = 0;
+  const pending = [root];
+  while (pending.length > 0) {
+    const value = pending.pop();
+    if (typeof value === "object" && value !== null) pending.push(...Object.entries(value).flat());
+    else if (typeof value === "string" && /[\u0080-\uffff]/.test(value)) total += value.length;
+  }
+  return total;
+}
 
 /** A JSON object from an untrusted source. As in protobuf, a missing field has the zero value of its type. */
 export class Message {
@@ -15,11 +29,17 @@ export class Message {
 
   static parse(text: string): Message {
     check(text.split(/[,[{]/, MAX_VALUES).length < MAX_VALUES, `the JSON has ${MAX_VALUES} values or more`);
+    let message;
     try {
-      return new Message(JSON.parse(text));
-    } catch (cause) {
-      throw new VerificationError("expected a JSON object", { cause });
+      message = new Message(JSON.parse(text));
+    } catch {
+      throw new VerificationError("expected a JSON object"); // The parser's error would keep the whole text.
     }
+
+    if (text.length > MAX_WIDE_TEXT) {
+      check(wideText(message.fields) <= MAX_WIDE_TEXT, "the JSON has too much text that is not in ASCII");
+    }
+    return message;
   }
 
   has(name: string): boolean {

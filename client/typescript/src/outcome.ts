@@ -10,6 +10,7 @@ import type { Message } from "./message.js";
 import { hasOtherSigner, type Session, signedSession, signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
 import type { Endpoint } from "./transport.js";
+import type { Turns } from "./turns.js";
 
 /** A write takes about as long as this many probes. */
 const WRITE_COST = 3;
@@ -69,10 +70,10 @@ export class Delivery {
     }
   }
 
-  async run(signal: AbortSignal): Promise<Receipt | Loss> {
+  async run(signal: AbortSignal, turns?: Turns): Promise<Receipt | Loss> {
     this.#session = await signedSession(this.cluster.members.cluster, this.request, this.#op);
     try {
-      return await fullestReceipt(this.cluster, signal, (to, signal) => this.#attempt(to, signal), WRITE_COST);
+      return await fullestReceipt(this.cluster, signal, (to, signal) => this.#attempt(to, signal), WRITE_COST, turns);
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
 
@@ -105,7 +106,7 @@ export class Delivery {
       return this.#investigate(endpoint, refusal, signal);
     }
 
-    const receipt = await this.cluster.receiptIn(response, this.request);
+    const receipt = await this.cluster.receiptIn(response, this.request, signal);
     this.hint = response.uint("next");
     if (this.#session.unique && (this.known.strict || response.has("outcome"))) {
       const loss = await this.#loss(endpoint, signal, response);
@@ -162,7 +163,7 @@ export class Delivery {
     const op = (since: number) => concat([u64(request.number), u64(since), toBytes(request.client)]);
     if (response?.has("outcome")) {
       const implied = { subject: Subject.OUTCOME, op: op(0), number: 0, nonce: new Uint8Array(16) };
-      return (await cluster.answerIn(response, implied, "outcome")).result;
+      return (await cluster.answerIn(response, implied, "outcome", signal)).result;
     }
 
     const since = this.#session.unique ? (request.since ?? 0) : 0;
@@ -184,6 +185,7 @@ export async function fullestReceipt<T extends Receipt | Loss>(
   signal: AbortSignal,
   attempt: Plan<T>["attempt"],
   cost = 0,
+  turns?: Turns,
 ): Promise<T> {
   let lastResort: T | undefined;
   const insist = async (endpoint: Endpoint, signal: AbortSignal) => {
@@ -193,7 +195,7 @@ export async function fullestReceipt<T extends Receipt | Loss>(
     lastResort = found;
     throw new RefusedError("DATA_LOSS", "the receipt lacks the result");
   };
-  const outcome = await cluster.call<T>(signal, insist, { cost }).catch((error: unknown) => {
+  const outcome = await cluster.call<T>(signal, insist, { cost, turns }).catch((error: unknown) => {
     if (lastResort) return lastResort;
     throw error;
   });

@@ -2,14 +2,19 @@
 
 import { MAX_REPLICAS, type Replica } from "./config.js";
 import { digest, isPublicKey } from "./crypto.js";
-import { concat, equal, Reader, sized, toText, u32 } from "./encoding.js";
+import { Base64Reader, concat, equal, Reader, sized, toText, u32 } from "./encoding.js";
 import { check } from "./errors.js";
+import { STEP_BYTES } from "./pacer.js";
 
 const WITH_SETTINGS = 2 ** 31;
 const MAX_SETTINGS = 4096;
 const MAX_CHAIN_BYTES = 32 << 20;
 const MAX_SETTINGS_BYTES = 32768;
 const MAX_PROOFS = 65536;
+/** The limits on settings and replicas keep every proof below this. */
+const MAX_PROOF_BYTES = 128 << 10;
+/** Each incarnation is followed by a nonce and a time, which only replicas need. */
+const INCARNATION_SIZE = 4 + 8 + 8;
 
 export type Settings = ReadonlyMap<string, string>;
 
@@ -48,18 +53,33 @@ export function parseProof(encoded: Uint8Array): Proof {
   return { before, epoch, state, votes, original, encoded };
 }
 
-/** Decodes the field `chain` of a signed document, one proof at a time. */
-export function* parseChain(encoded: Uint8Array): Generator<Proof, void> {
-  for (const proof of splitChain(encoded)) yield parseProof(proof);
+/** Returns the epoch that a proof claims to begin, and its state. This skips the settings, which are slow to read. */
+export function peek(encoded: Uint8Array): { number: number; state: Uint8Array } {
+  const r = new Reader(encoded);
+  if (r.uint(1)) skipEpoch(r);
+  return { number: skipEpoch(r), state: readState(r).encoded };
 }
 
-export function splitChain(encoded: Uint8Array): Uint8Array[] {
-  if (encoded.length === 0) return [];
-  check(encoded.length <= MAX_CHAIN_BYTES, `the chain of proofs exceeds the limit of ${MAX_CHAIN_BYTES} bytes`);
-  const r = new Reader(encoded);
-  const proofs = r.list(MAX_PROOFS, () => r.sized());
+/** Yields the proofs in the field `chain` of a signed document, without decoding them. */
+export function* splitChain(r: Reader): Generator<Uint8Array, void> {
+  if (r.size === 0) return;
+  check(r.size <= MAX_CHAIN_BYTES, `the chain of proofs exceeds the limit of ${MAX_CHAIN_BYTES} bytes`);
+  for (let left = r.count(MAX_PROOFS); left > 0; left--) yield r.sized();
   r.end();
-  return proofs;
+}
+
+/** Yields the proofs of a chain in groups that each make one step of a Pacer, together with the groups' sizes. */
+export function* chainSteps(base64: string): Generator<{ size: number; proofs: Uint8Array[] }, void> {
+  let step = { size: 0, proofs: [] as Uint8Array[] };
+  for (const proof of splitChain(new Base64Reader(base64, MAX_PROOF_BYTES))) {
+    step.size += 4 + proof.length;
+    step.proofs.push(proof);
+    if (step.size >= STEP_BYTES) {
+      yield step;
+      step = { size: 0, proofs: [] };
+    }
+  }
+  if (step.size > 0) yield step;
 }
 
 export function encodeChain(proofs: readonly Proof[]): Uint8Array {
@@ -98,10 +118,19 @@ function readEpoch(r: Reader): Epoch {
   const [number, boundary, config, count] = [r.uint(8), r.uint(8), r.take(32), r.uint(4)];
   const length = count % WITH_SETTINGS;
   check(length <= MAX_REPLICAS, `an epoch lists ${length} replicas, but at most ${MAX_REPLICAS} are allowed`);
-  // Each incarnation is followed by a nonce and a time, which only replicas need.
-  const incarnations = Array.from({ length }, () => new Reader(r.take(4 + 8 + 8)).uint(4));
+  const incarnations = Array.from({ length }, () => new Reader(r.take(INCARNATION_SIZE)).uint(4));
   const settings = count >= WITH_SETTINGS ? parseSettings(r.sized()) : undefined;
   return { number, boundary, config, incarnations, settings, encoded: r.since(start) };
+}
+
+/** Moves past an epoch, and returns its number. */
+function skipEpoch(r: Reader): number {
+  const number = r.uint(8);
+  r.take(8 + 32);
+  const count = r.uint(4);
+  r.take((count % WITH_SETTINGS) * INCARNATION_SIZE);
+  if (count >= WITH_SETTINGS) r.sized();
+  return number;
 }
 
 function readState(r: Reader) {

@@ -10,6 +10,8 @@ import type { ClientOptions } from "./options.js";
 import { replicasOf } from "./proof.js";
 import type { Endpoint, Transport } from "./transport.js";
 
+const MAX_HOST = 1024;
+
 /** What each replica says the members are. Reports are not signed, so they count only on pinned connections. */
 export class Reports {
   readonly #byKey = new Map<string, Config>();
@@ -30,6 +32,10 @@ export class Reports {
     const settings = new Map(present.messages("values").map((value) => [value.string("name"), value.string("value")]));
     const voters = present.uints("members");
     const replicas = replicasOf(settings).map((replica, i) => replica && { ...replica, votes: voters.includes(i) });
+    check(
+      replicas.every((replica) => !replica || replica.host.length <= MAX_HOST),
+      "a replica's host is too long",
+    );
     this.#byKey.set(endpoint.key, { ...config, epoch: present.uint("epoch"), replicas });
   }
 

@@ -1,11 +1,13 @@
 import { once } from "node:events";
 import type { IncomingMessage, RequestOptions } from "node:http";
 import { Agent, request } from "node:https";
+import { PassThrough, pipeline } from "node:stream";
 import type { TLSSocket } from "node:tls";
 
 import { Gate } from "./gate.js";
+import { Intake } from "./intake.js";
 import type { Message } from "./message.js";
-import { type Endpoint, readResponse, type Transport, UnexpectedKeyError } from "./transport.js";
+import { type Endpoint, parseResponse, type Transport, UnexpectedKeyError } from "./transport.js";
 
 /** A handshake costs more than a call, so a burst of calls mostly waits for connections to be free. */
 const MAX_DIALING = 4;
@@ -17,6 +19,12 @@ const LINGER = 10_000;
  */
 const SUSPICIOUS_SILENCE = 500;
 
+/** Returns the pieces of a body. A stream would join tiny chunks, and so hide what it has cost to read them. */
+function piecesOf(response: IncomingMessage): AsyncIterable<Uint8Array> {
+  if (!response.headers["transfer-encoding"]) return response;
+  return pipeline(response, new PassThrough({ objectMode: true }), () => undefined);
+}
+
 /** Calls replicas directly, and recognises them by their keys, so it needs no certificates when members change. */
 export class PinnedTransport implements Transport {
   #closed = false;
@@ -24,6 +32,7 @@ export class PinnedTransport implements Transport {
   readonly #dialing = new Map<string, Gate>();
   readonly #urls = new WeakMap<object, string>(); // Where each socket leads.
   readonly #heard = new Map<string, number>(); // When each URL last responded.
+  readonly #intake = new Intake();
   readonly #agent = new Agent({
     keepAlive: true,
     minVersion: "TLSv1.3",
@@ -69,16 +78,19 @@ export class PinnedTransport implements Transport {
     signal.throwIfAborted();
     if (this.#closed) throw new Error("the client is closed");
     const call = request(endpoint.url, { ...options, agent: this.#agent });
+    const share = this.#intake.share(endpoint.url, signal);
     const began = performance.now();
     let linger: NodeJS.Timeout | undefined;
     const abort = () => {
       call.socket?.unref();
-      linger = setTimeout(() => call.destroy(), LINGER).unref();
+      // A large response would go on holding bytes for which nobody is charged.
+      linger = setTimeout(() => call.destroy(), share.large ? 0 : LINGER).unref();
       const silentSince = Math.max(began, this.#heard.get(endpoint.url) ?? began);
       if (performance.now() - silentSince >= SUSPICIOUS_SILENCE) this.#discardIdle(endpoint);
     };
     signal.addEventListener("abort", abort);
     call.on("error", () => undefined); // Errors are reported through the response.
+    call.on("information", () => call.destroy()); // No replica sends interim responses, and they need never end.
     call.once("socket", (socket: TLSSocket) => {
       this.#urls.set(socket, endpoint.url);
       const send = () => {
@@ -92,7 +104,7 @@ export class PinnedTransport implements Transport {
     try {
       const [response] = (await once(call, "response")) as [IncomingMessage];
       this.#heard.set(endpoint.url, performance.now());
-      return await readResponse(response.statusCode ?? 0, response);
+      return parseResponse(response.statusCode ?? 0, await share.receive(piecesOf(response)));
     } finally {
       clearTimeout(linger);
       signal.removeEventListener("abort", abort);

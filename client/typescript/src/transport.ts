@@ -1,8 +1,8 @@
-import { concat, printable, toText } from "./encoding.js";
+import { printable, toText } from "./encoding.js";
 import { check, PbftError, RefusedError } from "./errors.js";
+import { Intake } from "./intake.js";
 import { Message } from "./message.js";
 
-const MAX_RESPONSE = 96 << 20;
 const TOO_LARGE = 413;
 const DENIALS: Record<number, string> = { 401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED" };
 
@@ -16,6 +16,8 @@ export interface Endpoint {
 }
 
 export const idOf = ({ url, key = "" }: Endpoint) => key + url;
+/** Identifies the sender. A replica has one name, even if it has two addresses. */
+export const nameOf = ({ url, key }: Endpoint) => key ?? url;
 
 /** Carries calls to endpoints. */
 export interface Transport {
@@ -28,12 +30,14 @@ export interface Transport {
 /** The server at a replica's address has another key, perhaps because the replica has been replaced. */
 export class UnexpectedKeyError extends PbftError {}
 
+const intake = new Intake();
+
 /** Calls relays with fetch, which verifies their certificates in the usual way. */
 export const fetchTransport: Transport = {
   async post({ url, authorization }, path, body, signal) {
     const headers = { "Content-Type": "application/json", ...(authorization && { authorization }) };
     const response = await fetch(url + path, { method: "POST", headers, body, signal, redirect: "error" });
-    return readResponse(response.status, chunksOf(response));
+    return parseResponse(response.status, await intake.share(url, signal).receive(chunksOf(response)));
   },
   close: () => undefined,
 };
@@ -45,16 +49,8 @@ async function* chunksOf(response: Response): AsyncGenerator<Uint8Array> {
 }
 
 /** Returns the message in a response, or throws the error in it. */
-export async function readResponse(status: number, body: AsyncIterable<Uint8Array>): Promise<Message> {
-  let data = new Uint8Array(0);
-  let size = 0;
-  for await (const chunk of body) {
-    check(size + chunk.length <= MAX_RESPONSE, `the response exceeds the limit of ${MAX_RESPONSE} bytes`);
-    if (size + chunk.length > data.length) data = concat([data, new Uint8Array(size + chunk.length)]);
-    data.set(chunk, size);
-    size += chunk.length;
-  }
-  const text = toText(data.subarray(0, size));
+export function parseResponse(status: number, body: Uint8Array): Message {
+  const text = toText(body);
   if (status === 200) return Message.parse(text);
   if (status === TOO_LARGE) {
     // The server would name its limit on bodies, which is not the one to aim for.

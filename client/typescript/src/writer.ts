@@ -12,6 +12,7 @@ import { signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
 import { hasSecret } from "./secrets.js";
 import type { Endpoint } from "./transport.js";
+import { Turns } from "./turns.js";
 
 /** Replicas sign outcomes from this version of the rules onwards. */
 const OUTCOMES_SINCE = 4;
@@ -22,6 +23,7 @@ interface Manner {
   isNew?: boolean;
   signAgain?: boolean;
   kind?: number;
+  couriers?: Turns;
 }
 
 /** Signs and submits the requests of one client id. The argument `chosen` is the caller's own number, if any. */
@@ -31,6 +33,8 @@ export class Writer {
   readonly #preparing = new Gate(() => 1);
   readonly #connections = new Gate(() => MAX_IN_FLIGHT);
   readonly #waves = new Waves();
+  /** A faulty replica can have f+1 sign a next number that is far too low. */
+  readonly #informants = new Turns();
   #signsOutcomes = false;
   #honoursKeys = false;
 
@@ -59,9 +63,11 @@ export class Writer {
     checkNumber(chosen);
     if (idempotencyKey !== undefined) await this.#allowKey(idempotencyKey, chosen, signal);
 
+    // A faulty replica can hold each request back until other processes have closed its number.
+    const manner = { check, isNew: true, kind, couriers: new Turns() };
     const under = (number: number) =>
       this.numbers.hold(number, async () =>
-        this.send(await this.#sign(op, number, chosen, kind, idempotencyKey), { check, isNew: true, kind }, signal),
+        this.send(await this.#sign(op, number, chosen, kind, idempotencyKey), manner, signal),
       );
     if (chosen !== undefined) {
       return this.numbers.hold(chosen, () => this.#prepare(false, signal).then(() => under(chosen)));
@@ -83,7 +89,7 @@ export class Writer {
 
   async send(
     request: SignedRequest,
-    { check, isNew, signAgain, kind = OPERATION }: Manner,
+    { check, isNew, signAgain, kind = OPERATION, couriers }: Manner,
     signal: AbortSignal,
   ): Promise<Receipt> {
     const { number } = request;
@@ -99,7 +105,7 @@ export class Writer {
       await numbers.awaitTurn(number, signal);
       return this.#connections.enter(signal, async () => {
         await this.#waves.join(this.#connections.inside);
-        return delivery.run(signal);
+        return delivery.run(signal, couriers);
       });
     };
 
@@ -109,7 +115,7 @@ export class Writer {
     } catch (cause) {
       let recalled;
       if (isLostNumber(cause)) {
-        numbers.lose(false);
+        this.#lose(false);
         recalled = await this.#recall(delivery.request, signal);
       }
       // Errors are not signed, so they prove nothing.
@@ -118,25 +124,32 @@ export class Writer {
     }
 
     if (typeof ended === "string") {
-      numbers.lose(ended === "taken");
+      this.#lose(ended === "taken");
+      if (ended === "closed") couriers?.useless();
       return this.#checked(delivery.request, await this.#findFirst(delivery, ended, signal), check, kind);
     }
 
     numbers.succeed(number, delivery.hint);
+    this.#informants.useful();
     const recalled = ended.result ? undefined : await this.#recall(delivery.request, signal);
     return this.#checked(delivery.request, recalled ?? ended, check, kind);
   }
 
   async learnNumbers(signal: AbortSignal): Promise<void> {
-    const { subject, result } = await this.cluster.call(signal, (endpoint, signal) =>
-      this.#numbersAt(endpoint, signal),
-    );
+    const attempt = (endpoint: Endpoint, signal: AbortSignal) => this.#numbersAt(endpoint, signal);
+    const { subject, result } = await this.cluster.call(signal, attempt, { turns: this.#informants });
     const next = new DataView(result.slice(-8).buffer).getBigUint64(0);
     if (next > Number.MAX_SAFE_INTEGER - 2 * this.numbers.window) {
       throw new ConfigError(`${this.client} has used up its numbers or has been retired: use another client id`);
     }
     this.#signsOutcomes = subject === "SUBJECT_PROGRESS";
     this.numbers.learn(Number(next));
+  }
+
+  /** Records a lost number. Unless a write has succeeded since, the last report of the next number was useless. */
+  #lose(collided: boolean): void {
+    this.numbers.lose(collided);
+    this.#informants.useless();
   }
 
   /** Returns a receipt, unless the caller could mistake it for that of a success. */

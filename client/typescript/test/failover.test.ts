@@ -5,12 +5,16 @@ import * as http from "node:http";
 import * as https from "node:https";
 import type { AddressInfo, Socket } from "node:net";
 import { test, type TestContext } from "node:test";
+import { setImmediate } from "node:timers/promises";
 
+import { VerificationError } from "../src/errors.js";
 import { Failover, HedgeBudget } from "../src/failover.js";
+import { Share } from "../src/intake.js";
 import { Ranking } from "../src/ranking.js";
 import { PinnedTransport } from "../src/tls.js";
-import { type Endpoint, fetchTransport } from "../src/transport.js";
+import { type Endpoint, fetchTransport, UnexpectedKeyError } from "../src/transport.js";
 import { PATIENCE, PORT } from "./support/cluster.js";
+import { keyOf } from "./support/fakes.js";
 
 type Behaviour = (response: http.ServerResponse, connection: Socket) => void;
 
@@ -103,4 +107,45 @@ await test("forgotten connections cost only one attempt", { timeout: PATIENCE },
   forgotten = true;
   await assert.rejects(call(attempt.signal));
   assert.ok((await call(t.signal)).flag("alive"));
+});
+
+function postTo(t: TestContext, endpoint: Endpoint, signal = t.signal) {
+  const transport = new PinnedTransport();
+  t.after(() => transport.close());
+  return transport.post(endpoint, "/", "{}", signal);
+}
+
+await test("a server with another key is refused", { timeout: PATIENCE }, async (t) => {
+  const { url } = await serve(t, "https", (response) => response.end("{}"));
+  await assert.rejects(postTo(t, { url, key: keyOf("a") }), UnexpectedKeyError);
+});
+
+await test("a replica cannot send a response in tiny chunks", { timeout: PATIENCE }, async (t) => {
+  const endpoint = await serve(t, "https", (response) => {
+    for (let i = 0; i < 2000; i++) response.write(" ");
+    response.end("{}");
+  });
+  await assert.rejects(postTo(t, endpoint), VerificationError);
+});
+
+await test("a replica cannot send interim responses", { timeout: PATIENCE }, async (t) => {
+  const endpoint = await serve(t, "https", (response) => {
+    response.writeProcessing();
+    response.end("{}");
+  });
+  await assert.rejects(postTo(t, endpoint));
+});
+
+await test("a large response that is abandoned does not linger", { timeout: PATIENCE }, async (t) => {
+  const { mock: receive } = t.mock.method(Share.prototype, "receive");
+  const endpoint = await serve(t, "https", (response) => response.write(Buffer.alloc(1 << 20)));
+  const attempt = new AbortController();
+  const abandoned = assert.rejects(postTo(t, endpoint, attempt.signal));
+  while (!(receive.calls[0]?.this as Share | undefined)?.large) await setImmediate();
+
+  const { mock: timers } = t.mock.method(globalThis, "setTimeout");
+  attempt.abort();
+  assert.equal(timers.calls[0]?.arguments[1], 0);
+  await abandoned;
+  await assert.rejects(async () => receive.calls[0]?.result);
 });

@@ -1,19 +1,14 @@
 // Tests how a client learns of the members after a seal. A letter names a replica's key, and a digit is its port.
 
 import assert from "node:assert/strict";
-import { createPrivateKey, createPublicKey } from "node:crypto";
 import { test } from "node:test";
 
 import type { Config } from "../src/config.js";
+import { VerificationError } from "../src/errors.js";
 import { Members } from "../src/members.js";
 import { Message } from "../src/message.js";
 import { Reports } from "../src/reports.js";
-
-function keyOf(name: string): string {
-  const key = Buffer.concat([Buffer.from("302e020100300506032b657004220420", "hex"), Buffer.alloc(32, name)]);
-  const secret = createPrivateKey({ key, format: "der", type: "pkcs8" });
-  return createPublicKey(secret).export({ format: "der", type: "spki" }).toString("base64");
-}
+import { KEY, keyOf } from "./support/fakes.js";
 
 const replicasIn = (file: string) =>
   file
@@ -23,21 +18,22 @@ const replicasIn = (file: string) =>
 const config: Config = { clusterId: "00".repeat(32), epoch: 5, clientWindow: 1, replicas: replicasIn("a1 b2 c3 d4") };
 const sealed = "a1 b2 c3 e5";
 
-function configuration(epoch: number, file: string): Message {
-  const nodes = replicasIn(file).flatMap(({ key, host, port }, i) =>
+function configuration(epoch: number, file: string, host = "h.test"): Message {
+  const nodes = replicasIn(file).flatMap(({ key, port }, i) =>
     Object.entries({ key, host, port }).map(([name, value]) => ({ name: `nodes[${i}].${name}`, value: `${value}` })),
   );
   const present = { epoch, members: [0, 1, 2, 3], values: [{ name: "replicas", value: "4" }, ...nodes] };
   return new Message({ cluster_id: Buffer.alloc(32).toString("base64"), present });
 }
 
+function reportsOf(responses: Message[]): Reports {
+  const get = () => Promise.resolve(responses.shift() ?? new Message({}));
+  return new Reports({ get, post: get, close: () => undefined }, { config, key: KEY });
+}
+
 /** Returns what a client makes of the first replicas' reports, given their epoch and their files. */
 async function news(known: Members, epoch: number, ...files: string[]) {
-  const responses = files.map((file) => configuration(epoch, file));
-  const get = () => Promise.resolve(responses.shift() ?? new Message({}));
-  const key = { publicKey: keyOf("z"), sign: () => Promise.resolve(new Uint8Array(64)) };
-  const reports = new Reports({ get, post: get, close: () => undefined }, { config, key });
-
+  const reports = reportsOf(files.map((file) => configuration(epoch, file)));
   for (const replica of replicasIn("a1 b2 c3")) {
     await reports.fetch({ url: "https://h.test", key: replica.key }, new AbortController().signal);
   }
@@ -50,6 +46,17 @@ await test("the replicas' files may have tunnels", async () => {
 
 await test("a quorum must report the same keys", async () => {
   assert.equal(await news(Members.of(config), 6, sealed, sealed, "a1 b2 c3 x5"), undefined);
+});
+
+await test("a report counts only on a pinned connection", async (t) => {
+  const reports = reportsOf(config.replicas.map(() => configuration(6, sealed)));
+  for (const i of config.replicas.keys()) await reports.fetch({ url: `https://h.test:${i}` }, t.signal);
+  assert.equal(reports.news(Members.of(config), 5), undefined);
+});
+
+await test("a report cannot fill the memory with a host", async (t) => {
+  const reports = reportsOf([configuration(6, sealed, "h".repeat(1025))]);
+  await assert.rejects(reports.fetch({ url: "https://h.test", key: keyOf("a") }, t.signal), VerificationError);
 });
 
 await test("only a proof without settings can hide a seal", async () => {

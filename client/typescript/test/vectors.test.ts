@@ -22,9 +22,10 @@ function verify(vector: Message): Promise<unknown> {
   const request = vector.message("request");
   const [subject, op, number] = [request.choice("subject", SUBJECTS), request.bytes("op"), request.uint("number")];
   const response = vector.message("response");
+  const { signal } = new AbortController();
   return subject === Subject.RECEIPT
-    ? cluster.receiptIn(response, { client: toText(op), number })
-    : cluster.answerIn(response, { subject, op, number, nonce: request.bytes("nonce") }, "answer", Date.now());
+    ? cluster.receiptIn(response, { client: toText(op), number }, signal)
+    : cluster.answerIn(response, { subject, op, number, nonce: request.bytes("nonce") }, "answer", signal, Date.now());
 }
 
 await test("only valid answers are accepted", async () => {

@@ -7,22 +7,25 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple, TypeVar
 
 from ._answer import Question, Subject, check_answer
 from ._config import Config
 from ._errors import PbftError, RefusedError, UnknownSignersError, VerificationError, check
-from ._failover import Attempt, Failover, HedgeBudget, Plan, log
+from ._failover import Attempt, Failover, HedgeBudget, Plan, detach, log
 from ._key import Key
 from ._lineage import Lineage
 from ._members import Members, max_faulty, quorum
 from ._message import Message
-from ._proof import parse_chain, with_chain
+from ._pacer import Pacer
+from ._proof import chain_steps, with_chain
 from ._ranking import Ranking
 from ._receipt import check_receipt
 from ._reports import Reports
 from ._results import Answer, Receipt
 from ._transport import Endpoint, Transport, UnexpectedKeyError
+from ._turns import Turns
 
 PATIENCE = 1.0
 _CONFIRMATION_LIFETIME = 5  # For how many seconds a quorum's answer counts as confirming the members.
@@ -73,7 +76,8 @@ class Cluster:
         self._reconfirming: dict[Endpoint, asyncio.Lock] = {}
         self._progress = _Progress()
         self._hedges, self._ranking = HedgeBudget(), Ranking()
-        self._lineage = Lineage(members, len(self._relays))
+        self._pacer = Pacer()
+        self._lineage = Lineage(members, len(self._relays), self._pacer)
         self._reports = Reports(self._transport, key, members.cluster)
         self._refresher: asyncio.Task[None] | None = None
         self._probes: set[asyncio.Task[bool]] = set()
@@ -100,21 +104,16 @@ class Cluster:
         cost: int = 0,
         patience: float | None = None,
         declines: bool = False,
-        after: Endpoint | None = None,
+        turns: Turns | None = None,
     ) -> T:
         """Make attempts until one succeeds.
 
         Args:
             cost: How many times as long as a probe an attempt should take, or 0 if that cannot be said.
             declines: Whether the call ends once a correct endpoint has declined it with FAILED_PRECONDITION.
-            after: Begin with the endpoint that follows this one.
+            turns: The series of calls to which this one belongs, if a valid answer may turn out to be useless.
         """
         witnesses = len(self._relays) or max_faulty(len(self.members.voters)) + 1
-
-        def endpoints() -> list[Endpoint]:
-            ranked = self._ranking.order(self._endpoints)
-            start = ranked.index(after) + 1 if after and after in ranked else 0
-            return ranked[start:] + ranked[:start]
 
         def refusals_needed(code: str) -> float:
             if code == "FAILED_PRECONDITION" and declines:
@@ -142,7 +141,15 @@ class Cluster:
             self._survey(0)
         patience = patience or self._hedges.stretch(PATIENCE)
         plan = Plan(
-            endpoints, observed, refusals_needed, witnesses, patience, self._hedges, self._ranking, lambda: self.closed
+            endpoints=lambda: self._ranking.order(self._endpoints),
+            attempt=observed,
+            refusals_needed=refusals_needed,
+            witnesses=witnesses,
+            patience=patience,
+            hedges=self._hedges,
+            ranking=self._ranking,
+            closed=lambda: self.closed,
+            turns=turns,
         )
         self._calls += bool(cost)
         try:
@@ -182,7 +189,8 @@ class Cluster:
             if not self._probes:
                 break
             await asyncio.wait(self._probes, timeout=deadline - time.monotonic(), return_when=asyncio.FIRST_COMPLETED)
-        return with_chain(verified.proof, self._lineage.encode(verified.epoch, isinstance(verified, Receipt)))
+        chain = await self._lineage.encode(verified.epoch, isinstance(verified, Receipt), deadline)
+        return with_chain(verified.proof, chain)
 
     async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
         """Make a call whose response may have only f+1 signatures."""
@@ -194,15 +202,17 @@ class Cluster:
 
     async def ask_at(self, endpoint: Endpoint, question: Question) -> Answer:
         at = time.time()
-        return self.answer_in(await self._prove(endpoint, question), question, asked_at=at)
+        return await self.answer_in(await self._prove(endpoint, question), question, asked_at=at)
 
     async def receipt_at(self, endpoint: Endpoint, client: str, number: int) -> Receipt:
         response = await self._prove(endpoint, Question(Subject.RECEIPT, client.encode(), number))
-        return self.receipt_in(response, client, number)
+        return await self.receipt_in(response, client, number)
 
-    def answer_in(self, response: Message, question: Question, field: str = "answer", asked_at: float = 0) -> Answer:
+    async def answer_in(
+        self, response: Message, question: Question, field: str = "answer", asked_at: float = 0
+    ) -> Answer:
         """Verify an answer. asked_at is when the question's nonce was sent, or 0 if that is not a fresh one."""
-        document = self._open(response, field)
+        document = await self._open(response, field)
         answer = check_answer(self.members, document, question, self.name)
         if asked_at and len(answer.signers) >= quorum(len(self.members.voters)):
             # The answer to a long poll must not replace a more recent confirmation.
@@ -211,10 +221,13 @@ class Cluster:
         self._accept(answer)
         return answer
 
-    def receipt_in(self, response: Message, client: str, number: int) -> Receipt:
-        document = self._open(response, "receipt")
+    async def receipt_in(self, response: Message, client: str, number: int) -> Receipt:
+        document = await self._open(response, "receipt")
+        # This comes first, because the client id would be hashed for every signature, however long it is.
+        named = document.string("client"), document.uint("number")
+        check(named == (client, number), "the receipt is for another request")
+
         receipt = check_receipt(self.members, document)
-        check((receipt.client, receipt.number) == (client, number), "the receipt is for another request")
         self._accept(receipt)
         return receipt
 
@@ -227,17 +240,25 @@ class Cluster:
         # This is the wall clock, because the monotonic one may stand still while the machine sleeps.
         return at - _CONFIRMATION_LIFETIME < self._confirmation.at < time.time() + _CONFIRMATION_LIFETIME
 
-    def _open(self, response: Message, field: str) -> Message:
+    async def _open(self, response: Message, field: str) -> Message:
         """Return the document in a field, after following its chain."""
         check(response.has(field), f"the response has no {field}")
         document = response.message(field)
         signers = [signature.uint("replica") for signature in document.messages("signatures")]
         check(len(set(signers)) == len(signers), f"the {field} repeats a signer")  # Invalid signatures are expensive.
-        reached, epoch = self.members.follow(document), document.uint("epoch")
-        if reached is not self.members:
-            self._adopt(reached)
+
+        epoch = document.uint("epoch")
+        if epoch > self.members.epoch:
+            for size, proofs in chain_steps(document.string("chain")):
+                await self._pacer.run(size, partial(self._follow, proofs, epoch))
         check(epoch >= self._epoch, f"the {field} is from epoch {epoch}, but epoch {self._epoch} has begun")
         return document
+
+    def _follow(self, proofs: list[bytes], epoch: int) -> None:
+        """Adopt what a part of a chain proves, so that an attempt which runs out of time has not been in vain."""
+        reached = self.members.follow(proofs, epoch)
+        if reached is not self.members:
+            self._adopt(reached)
 
     def _accept(self, verified: Receipt | Answer) -> None:
         # An epoch without a proof, as after a seal, may have retired keys that we count. Only a quorum can tell.
@@ -269,7 +290,7 @@ class Cluster:
         progress = self._progress
         response = await self._prove(endpoint, question, proofs_after=self._lineage.settled)
         duration = time.monotonic() - began
-        answer = self.answer_in(response, question, asked_at=at)
+        answer = await self.answer_in(response, question, asked_at=at)
 
         # Every quorum includes a replica that has the batch, unless a seal has lost it. That seal has also used the
         # epoch's number again, which happens if no survivor knew of the epoch.
@@ -281,8 +302,7 @@ class Cluster:
         if endpoint in self._endpoints:
             self._ranking.probed(endpoint, duration)
             if self._lineage.settled < answer.epoch:
-                chain = parse_chain(document.binary("chain"))
-                self._lineage.hear(endpoint.key or endpoint.url, answer.epoch, chain)
+                await self._lineage.hear(endpoint.name, answer.epoch, document.string("chain"))
 
     async def _meet_stranger(self, endpoint: Endpoint, error: UnexpectedKeyError) -> None:
         """A stranger may be the replica's successor. A harmless question lets it prove that."""
@@ -313,6 +333,7 @@ class Cluster:
             async with asyncio.timeout(_PROBE_TIMEOUT):
                 await self._probe(endpoint)
         except Exception as error:
+            detach(error)
             log.debug("%s: %r", endpoint.url, error)
             return False
         return True
@@ -321,7 +342,9 @@ class Cluster:
         """Probe the replicas in turn. An idle client could otherwise lose a cluster whose addresses all change."""
         for turn in itertools.count():
             await asyncio.sleep(_REFRESH_INTERVAL)
-            if not await self._try_probe(self._endpoints[turn % len(self._endpoints)]) and not self.confirmed:
+            # The probe needs a task of its own, because its response is charged until that ends.
+            probe = asyncio.create_task(self._try_probe(self._endpoints[turn % len(self._endpoints)]))
+            if not await probe and not self.confirmed:
                 with suppress(PbftError):  # The next call will report it.
                     await self.confirm(time.monotonic() + _PROBE_TIMEOUT)
 

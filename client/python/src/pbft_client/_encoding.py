@@ -54,10 +54,11 @@ class Reader:
 
     def __init__(self, data: bytes) -> None:
         self._data = data
+        self.size = len(data)
         self.offset = 0
 
     def take(self, size: int) -> bytes:
-        check(size <= len(self._data) - self.offset, "the canonical bytes end early")
+        check(size <= self.size - self.offset, "the canonical bytes end early")
         self.offset += size
         return self.since(self.offset - size)
 
@@ -82,7 +83,27 @@ class Reader:
         return range(length)
 
     def end(self) -> None:
-        check(self.offset == len(self._data), "the canonical bytes have trailing data")
+        check(self.offset == self.size, "the canonical bytes have trailing data")
+
+
+class Base64Reader(Reader):
+    """Decodes base64 only as it is read, so that a long text costs neither one long pause nor a copy."""
+
+    def __init__(self, text: str, largest: int) -> None:
+        super().__init__(b"")
+        self._text = text
+        self._largest = largest
+        self.size = (len(text) - text[-2:].count("=")) * 3 // 4
+
+    def since(self, offset: int) -> bytes:
+        size = self.offset - offset
+        check(size <= self._largest, f"a field has {size} bytes, but at most {self._largest} are allowed")
+
+        # Four characters stand for three bytes.
+        digits = self._text[offset // 3 * 4 : (self.offset + 2) // 3 * 4]
+        data = from_base64(digits)[offset % 3 :][:size]
+        check(len(data) == size, "a value is not valid base64")
+        return data
 
 
 def printable(text: str) -> str:

@@ -13,6 +13,7 @@ from ._encoding import printable
 from ._errors import OutdatedConfigError, RefusedError, UnavailableError, UnknownSignersError
 from ._ranking import Ranking
 from ._transport import Endpoint
+from ._turns import Turns
 
 _FIRST_PAUSE = 0.05
 _LONGEST_PAUSE = 1.0
@@ -64,6 +65,7 @@ class Plan(Generic[T]):
     hedges: HedgeBudget
     ranking: Ranking
     closed: Callable[[], bool]
+    turns: Turns | None = None
 
 
 @dataclass
@@ -92,7 +94,7 @@ class Failover(Generic[T]):
         known: dict[Endpoint, _Progress] = {}
         try:
             while not self._outcome:
-                current = [known.get(e) or known.setdefault(e, _Progress(e)) for e in self._plan.endpoints()]
+                current = [known.get(e) or known.setdefault(e, _Progress(e)) for e in self._endpoints()]
                 self._check_refusals(current)
                 self._check_time(current, deadline)
                 self._step(current)
@@ -101,11 +103,19 @@ class Failover(Generic[T]):
             for progress in known.values():
                 if progress.running:
                     progress.running.cancel()
+                    progress.running = None  # A cycle through the task's traceback would keep its response.
+
         value, winner = self._outcome
-        for progress in known.values():
-            if progress.first_tried < winner.first_tried:
-                self._plan.ranking.avoid(progress.endpoint)
+        overtaken = [p.endpoint for p in known.values() if p.first_tried < winner.first_tried]
+        for endpoint in overtaken:
+            self._plan.ranking.avoid(endpoint)
+        if self._plan.turns:
+            self._plan.turns.answered([*overtaken, winner.endpoint])
         return value
+
+    def _endpoints(self) -> list[Endpoint]:
+        plan = self._plan
+        return plan.turns.order(plan.endpoints(), plan.witnesses - 1) if plan.turns else plan.endpoints()
 
     async def _sleep(self, deadline: float) -> None:
         now = time.monotonic()
@@ -170,6 +180,7 @@ class Failover(Generic[T]):
         self._wake.set()
 
     def _fail(self, progress: _Progress, error: Exception) -> None:
+        detach(error)
         log.info("%s: %r", progress.endpoint.url, error)
         progress.running, progress.error = None, error
         progress.failures += 1
@@ -178,9 +189,14 @@ class Failover(Generic[T]):
         self._next_start = 0
 
 
+def detach(error: Exception) -> None:
+    """Drop an error's traceback and causes, which would keep the whole response that has led to it."""
+    error.__traceback__ = error.__cause__ = error.__context__ = None
+
+
 def _count(some: list[_Progress]) -> int:
     """Count endpoints. A replica counts once, even if it has two addresses."""
-    return len({p.endpoint.key or p.endpoint.url for p in some})
+    return len({p.endpoint.name for p in some})
 
 
 def _report(current: list[_Progress]) -> str:

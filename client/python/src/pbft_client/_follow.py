@@ -14,6 +14,7 @@ from ._errors import ConfigError, OtherHistoryError, RefusedError, UnavailableEr
 from ._failover import Attempt
 from ._feed import Gap, Page, PageState, RawEntry, parse_page
 from ._transport import Endpoint
+from ._turns import Turns
 
 _LONG_POLL = 5  # How long a replica holds the question for a page while there is nothing new.
 _QUIET_PERIOD = 1  # The same for a question about changes or a topic.
@@ -43,7 +44,7 @@ class Pager:
     def __init__(self, cluster: Callable[[], Cluster], timeout: float) -> None:
         self.cluster = cluster
         self._timeout = timeout
-        self._slow: Endpoint | None = None
+        self._turns = Turns()
         self._filters_from = 0.0
 
     async def ask(
@@ -62,14 +63,12 @@ class Pager:
         async def attempt(endpoint: Endpoint) -> Page:
             return await self._ask_at(endpoint, Subject.CHANGES, _page_op(position, prefix), _parse_stamped, awaited)
 
-        return await self._call(attempt, self._lags(), _QUIET_PERIOD + PATIENCE, declines=True)
+        return await self._poll(attempt, _QUIET_PERIOD, declines=True)
 
     async def page(self, subject: Subject, position: str, topic: str = "") -> Page:
         """Wait for the page of the log or the events that begins at a position. It may have other topics too."""
         if not topic or time.monotonic() < self._filters_from:
-            return await self._call(
-                lambda to: self._whole_page_at(to, subject, position), self._lags(), _LONG_POLL + PATIENCE, False
-            )
+            return await self._poll(lambda to: self._whole_page_at(to, subject, position), _LONG_POLL, declines=False)
 
         async def attempt(endpoint: Endpoint) -> Page:
             try:
@@ -83,7 +82,7 @@ class Pager:
             self._filters_from = time.monotonic() + _UNFILTERED_PERIOD
             return page
 
-        return await self._call(attempt, self._lags(), _QUIET_PERIOD + PATIENCE, declines=False)
+        return await self._poll(attempt, _QUIET_PERIOD, declines=False)
 
     async def _whole_page_at(self, endpoint: Endpoint, subject: Subject, position: str) -> Page:
         plain, _, stamp = position.partition("@")
@@ -96,10 +95,17 @@ class Pager:
                 raise
         return await self._ask_at(endpoint, subject, plain.encode(), lambda result: parse_page(result, False))
 
-    def _lags(self) -> Callable[[Page], bool]:
-        """Return a test for a page that ends before the last batch that is known now."""
+    async def _poll(self, attempt: Attempt[Page], period: float, declines: bool) -> Page:
+        """Ask for a page that the replicas hold back for a period while there is nothing new."""
         executed = self.cluster().executed
-        return lambda page: page.next.batch <= executed
+        began = time.monotonic()
+
+        def is_short(page: Page) -> bool:
+            # A replica that says "nothing new" without waiting would keep the client asking at full speed.
+            hasty = page.state == PageState.IDLE and time.monotonic() - began < period / 2
+            return hasty or page.next.batch <= executed
+
+        return await self._call(attempt, is_short, period + PATIENCE, declines)
 
     async def _ask_at(
         self, endpoint: Endpoint, subject: Subject, op: bytes, parse: Callable[[bytes], T], number: int = 0
@@ -112,14 +118,12 @@ class Pager:
     async def _call(
         self, attempt: Attempt[T], is_short: Callable[[T], bool], patience: float | None, declines: bool
     ) -> T:
-        async def served(endpoint: Endpoint) -> tuple[T, Endpoint]:
-            return await attempt(endpoint), endpoint
-
         deadline = time.monotonic() + self._timeout + _LONG_POLL
-        value, endpoint = await self.cluster().call(
-            deadline, served, patience=patience, declines=declines, after=self._slow
-        )
-        self._slow = endpoint if is_short(value) else None  # Short pages must not let one replica hold us back.
+        value = await self.cluster().call(deadline, attempt, patience=patience, declines=declines, turns=self._turns)
+        if is_short(value):  # Short pages must not let one replica hold us back.
+            self._turns.useless()
+        else:
+            self._turns.useful()
         return value
 
 

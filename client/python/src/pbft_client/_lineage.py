@@ -1,16 +1,31 @@
 """Collects the whole chain of proofs, so that the founding file verifies whatever the client saves."""
 
+import asyncio
+import time
 from collections.abc import Iterable
+from contextlib import suppress
+from functools import partial
 from typing import NamedTuple
 
 from ._encoding import to_base64
+from ._errors import VerificationError
 from ._members import Members, max_faulty, quorum
-from ._proof import Proof, encode_chain, is_complete, merge
+from ._pacer import Pacer
+from ._proof import Proof, chain_steps, encode_chain, is_complete, merge, parse_proof, peek
+
+_GRACE = 1  # Even a call whose time has run out gets this many seconds to check the proofs for its result.
+
+
+class _Claim(NamedTuple):
+    """A proof that is not confirmed. It stays encoded, because decoding can make it ten times as large."""
+
+    state: bytes  # It commits to everything in the proof but the votes.
+    encoded: bytes
 
 
 class _Shown(NamedTuple):
     epoch: int
-    proofs: dict[bytes, Proof]  # The keys are the proofs' states, which commit to everything but the votes.
+    claims: dict[int, _Claim]  # There is at most one for each epoch that has really begun.
 
 
 class Lineage:
@@ -20,13 +35,15 @@ class Lineage:
     a receipt. Each must therefore come from f+1 voters, or from a majority of the relays.
     """
 
-    def __init__(self, members: Members, relays: int) -> None:
+    def __init__(self, members: Members, relays: int, pacer: Pacer) -> None:
         self.chain: tuple[Proof, ...] = ()
         self.settled = 0  # There is nothing more to learn about the epochs up to this one.
         self._relays = relays
         self._shown: dict[str, _Shown] = {}
         self._encoded: dict[tuple[int, bool], str] = {}
         self._members = members
+        self._pacer = pacer
+        self._checking = asyncio.Lock()  # Concurrent calls must not each check the same proofs.
 
     def advance(self, members: Members) -> None:
         """Add the proofs that the client has followed."""
@@ -34,40 +51,88 @@ class Lineage:
         self._shown.clear()  # Their sources may have been retired.
         self._add(members.chain)
 
-    def hear(self, source: str, epoch: int, proofs: Iterable[Proof]) -> None:
-        """Record the chain that a voter or a relay has shown along with a verified answer."""
-        self._shown[source] = _Shown(epoch, {p.state.encoded: p for p in proofs if p.epoch.number <= epoch})
-        self._add(self._agreed(self._witnesses))
-        known = {proof.state.encoded for proof in self.chain}
-        # A chain stays incomplete if the cluster has been sealed, or if no replica has kept its beginning.
-        exhausted = sum(shown.epoch >= epoch and shown.proofs.keys() <= known for shown in self._shown.values())
-        if exhausted >= (self._relays or quorum(len(self._members.voters))):
-            self.settled = max(self.settled, epoch)
+    async def hear(self, source: str, epoch: int, chain: str) -> None:
+        """Record the chain, in base64, that a voter or a relay has shown along with a verified answer."""
+        members = self._members
+        claims: dict[int, _Claim] = {}
 
-    def encode(self, epoch: int, abridged: bool) -> str:
+        def note(proofs: list[bytes]) -> None:
+            for encoded in proofs:
+                number, state = peek(encoded)
+                if number <= epoch:
+                    claims[number] = _Claim(state, encoded)
+
+        for size, proofs in chain_steps(chain):
+            await self._pacer.run(size, partial(note, proofs))
+        if members is not self._members:  # The source may have been retired in the meantime.
+            return
+        self._shown[source] = _Shown(epoch, claims)
+        self._encoded.clear()
+
+        async with self._checking:
+            await self._confirm(epoch)
+
+    async def encode(self, epoch: int, abridged: bool, deadline: float) -> str:
         """Return the chain up to an epoch, in base64. A receipt needs only the changes of keys and voters."""
-        if (epoch, abridged) not in self._encoded:
-            # If too few endpoints can be reached, their word is better than no chain at all.
-            unconfirmed = self._agreed(len(self._shown)) if len(self._shown) < self._witnesses else []
-            chain = [p for p in merge(self.chain, unconfirmed) if p.epoch.number <= epoch]
-            chain = [p for p in chain if not abridged or self._members.changes_voters(p)]
-            self._encoded[epoch, abridged] = to_base64(encode_chain(chain)) if chain else ""
-        return self._encoded[epoch, abridged]
+        key = epoch, abridged
+        if key in self._encoded:
+            return self._encoded[key]
+
+        unconfirmed: list[Proof] = []
+        with suppress(TimeoutError):  # The result is valid in any case.
+            async with asyncio.timeout_at(max(deadline, time.monotonic() + _GRACE)), self._checking:
+                if key not in self._encoded:
+                    await self._confirm(epoch)  # A probe may have run out of time for this.
+                    # If too few endpoints can be reached, their word is better than no chain at all.
+                    if len(self._shown) < self._witnesses:
+                        await self._collect(len(self._shown), unconfirmed)
+                    self._encoded[key] = self._encode(unconfirmed, epoch, abridged)
+                return self._encoded[key]
+        return self._encode(unconfirmed, epoch, abridged)
+
+    def _encode(self, unconfirmed: list[Proof], epoch: int, abridged: bool) -> str:
+        chain = [p for p in merge(self.chain, unconfirmed) if p.epoch.number <= epoch]
+        chain = [p for p in chain if not abridged or self._members.changes_voters(p)]
+        return to_base64(encode_chain(chain)) if chain else ""
 
     @property
     def _witnesses(self) -> int:
         return self._relays // 2 + 1 if self._relays else max_faulty(len(self._members.voters)) + 1
 
-    def _agreed(self, needed: int) -> list[Proof]:
-        """Return the new proofs that enough sources have shown."""
-        known, agreed = {proof.epoch.number for proof in self.chain}, []
-        for shown in self._shown.values():
-            for state, proof in shown.proofs.items():
-                witnesses = sum(state in other.proofs for other in self._shown.values())
-                if proof.epoch.number not in known and witnesses >= needed and self._members.is_consistent(proof):
-                    known.add(proof.epoch.number)
+    async def _confirm(self, epoch: int) -> None:
+        """Add the proofs that enough sources have shown, and note if there is no more to learn up to an epoch."""
+        agreed: list[Proof] = []
+        try:
+            await self._collect(self._witnesses, agreed)
+        finally:  # A long chain may need several calls.
+            if agreed:
+                self._add(agreed)
+
+        # A chain stays incomplete if the cluster has been sealed, or if no replica has kept its beginning.
+        known = {proof.state.encoded for proof in self.chain}
+        current = [shown for shown in self._shown.values() if shown.epoch >= epoch]
+        exhausted = sum(all(claim.state in known for claim in shown.claims.values()) for shown in current)
+        if exhausted >= (self._relays or quorum(len(self._members.voters))):
+            self.settled = max(self.settled, epoch)
+
+    async def _collect(self, needed: int, agreed: list[Proof]) -> None:
+        """Append the new proofs that enough sources have shown to a list."""
+        known = {proof.epoch.number for proof in self.chain}
+        sources = [shown.claims for shown in self._shown.values()]
+        for claims in sources:
+            for number, claim in claims.items():
+                if number in known or sum(number in s and s[number].state == claim.state for s in sources) < needed:
+                    continue
+                if proof := await self._pacer.run(len(claim.encoded), partial(self._decode, claim)):
+                    known.add(number)
                     agreed.append(proof)
-        return agreed
+
+    def _decode(self, claim: _Claim) -> Proof | None:
+        """Return a proof, unless it is malformed or inconsistent."""
+        with suppress(VerificationError):
+            proof = parse_proof(claim.encoded)
+            return proof if self._members.is_consistent(proof) else None
+        return None
 
     def _add(self, proofs: Iterable[Proof]) -> None:
         self.chain = merge(self.chain, proofs)

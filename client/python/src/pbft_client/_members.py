@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 from ._config import MAX_REPLICAS, Config, Replica
 from ._crypto import digest, raw_key, tagged, verify
-from ._encoding import u32
+from ._encoding import Reader, u32
 from ._errors import VerificationError, check
 from ._message import Message
-from ._proof import Epoch, Proof, Settings, check_digests, merge, parse_chain, parse_proof, replicas_of, split_chain
+from ._proof import Epoch, Proof, Settings, check_digests, merge, parse_proof, peek, replicas_of, split_chain
 
 
 def max_faulty(n: int) -> int:
@@ -52,18 +52,19 @@ class Members:
         """The digest of the voters' indexes and keys, which every answer signs."""
         return digest("voters", self.cluster, *(u32(i) + raw_key(key) for i, key in self.voters.items()))
 
-    def follow(self, document: Message) -> Members:
-        """Follow the chain in an answer or a receipt towards its epoch. Raise an error if a proof is forged."""
+    def follow(self, proofs: Iterable[bytes], epoch: int) -> Members:
+        """Follow some proofs of a chain towards an epoch. Raise an error if one is forged."""
         reached = self
-        for proof in parse_chain(document.binary("chain")):
-            if reached.epoch < proof.epoch.number <= document.uint("epoch"):
-                reached = reached._next(proof)
+        for encoded in proofs:
+            number, _ = peek(encoded)
+            if reached.epoch < number <= epoch:
+                reached = reached._next(parse_proof(encoded))
         return reached
 
     def follow_saved(self, document: Message) -> Members:
         """Like `follow`, but skip an invalid proof, as `pbft verify` does. The signers may be known without it."""
         reached, epoch = self, document.uint("epoch")
-        for encoded in split_chain(document.binary("chain")):
+        for encoded in split_chain(Reader(document.binary("chain"))):
             with suppress(VerificationError):
                 proof = parse_proof(encoded)
                 if reached.epoch < proof.epoch.number <= epoch:
@@ -114,7 +115,8 @@ class Members:
             return self
 
         before._check_votes(proof)
-        return replace(after, epoch=proof.epoch.number, chain=merge(self.chain, [proof]))
+        chain = self.chain[:-1] + merge(self.chain[-1:], [proof])  # Only the last proof can become redundant.
+        return replace(after, epoch=proof.epoch.number, chain=chain)
 
     def _check_votes(self, proof: Proof) -> None:
         voters, previous = self.voters, -1

@@ -11,10 +11,36 @@ from ._errors import VerificationError, check
 
 # Each value takes far more memory than its text. This is plenty for the signatures of the largest cluster.
 _MAX_VALUES = 4096
+# One character beyond ASCII can make a whole string take four times its length. Only names and errors have any.
+_MAX_WIDE_TEXT = 16384
+_MAX_DIGITS = 20  # The time that it takes to convert an integer grows with the square of its length.
 
 T = TypeVar("T")
 
 to_json = json.JSONEncoder(separators=(",", ":"), default=to_base64).encode
+
+
+def _parse_int(digits: str) -> int:
+    check(len(digits) <= _MAX_DIGITS, f"the JSON has a number of more than {_MAX_DIGITS} digits")
+    return int(digits)
+
+
+_decode = json.JSONDecoder(parse_int=_parse_int).decode
+
+
+def _wide_text(root: object) -> int:
+    """Return the total length of the names and strings in a value that are not purely ASCII."""
+    total = 0
+    pending = [root]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, dict):
+            pending += [*value, *value.values()]
+        elif isinstance(value, list):
+            pending += value
+        elif isinstance(value, str) and not value.isascii():
+            total += len(value)
+    return total
 
 
 class Message:
@@ -27,11 +53,16 @@ class Message:
 
     @classmethod
     def parse(cls, text: str | bytes) -> Message:
-        check(sum(map(to_bytes(text).count, b",[{")) < _MAX_VALUES, f"the JSON has {_MAX_VALUES} values or more")
+        data = to_bytes(text) if isinstance(text, str) else text
+        check(sum(map(data.count, b",[{")) < _MAX_VALUES, f"the JSON has {_MAX_VALUES} values or more")
         try:
-            return cls(json.loads(text))
+            message = cls(_decode(data.decode()))
         except (ValueError, RecursionError) as error:
             raise VerificationError("expected a JSON object") from error
+
+        if len(data) > _MAX_WIDE_TEXT:
+            check(_wide_text(message.fields) <= _MAX_WIDE_TEXT, "the JSON has too much text that is not in ASCII")
+        return message
 
     def has(self, name: str) -> bool:
         return self.fields.get(name) is not None

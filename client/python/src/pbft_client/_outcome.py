@@ -14,6 +14,7 @@ from ._message import Message
 from ._request import has_other_signer, signed_session, with_signature
 from ._results import Receipt, SignedRequest
 from ._transport import Endpoint
+from ._turns import Turns
 
 _WRITE_COST = 3  # A write takes about as long as this many probes.
 _NEVER, _EXECUTED = u8(0), u8(1)
@@ -67,9 +68,9 @@ class Delivery:
         if self._has_other_signer():
             self.request = await with_signature(self._key, self._cluster.members.cluster, self.request)
 
-    async def run(self, deadline: float) -> Receipt | Loss:
+    async def run(self, deadline: float, turns: Turns | None) -> Receipt | Loss:
         try:
-            return await fullest_receipt(self._cluster, deadline, self._attempt, _WRITE_COST)
+            return await fullest_receipt(self._cluster, deadline, self._attempt, _WRITE_COST, turns)
         except RefusedError as error:
             if error.code == "ALREADY_EXISTS" and self._cluster.direct:
                 return Loss.TAKEN  # A quorum has said so, over connections that are pinned to its keys.
@@ -95,7 +96,7 @@ class Delivery:
                 endpoint, RefusedError("ALREADY_EXISTS", "the request is said to be a repeat")
             )
 
-        receipt = self._cluster.receipt_in(response, self.request["client"], self.request["number"])
+        receipt = await self._cluster.receipt_in(response, self.request["client"], self.request["number"])
         self.hint = response.uint("next")
         if self._unique and (self._strict or response.has("outcome")):
             if loss := await self._loss(endpoint, response):
@@ -153,7 +154,7 @@ class Delivery:
         client = self.request["client"].encode()
         if response.has("outcome"):
             question = Question(Subject.OUTCOME, number + u64(0) + client, nonce=bytes(16))
-            return self._cluster.answer_in(response, question, "outcome").result
+            return (await self._cluster.answer_in(response, question, "outcome")).result
 
         since = int(self.request.get("since") or 0) if self._unique else 0
         answer = await self._cluster.ask_at(endpoint, Question(Subject.OUTCOME, number + u64(since) + client))
@@ -166,7 +167,9 @@ class Delivery:
         return has_other_signer(self._key, self._cluster.members.cluster, self.request)
 
 
-async def fullest_receipt(cluster: Cluster, deadline: float, attempt: Attempt[T], cost: int = 0) -> Receipt | T:
+async def fullest_receipt(
+    cluster: Cluster, deadline: float, attempt: Attempt[T], cost: int = 0, turns: Turns | None = None
+) -> Receipt | T:
     """Anybody can replace the result in a receipt with its digest, so return such a receipt only as a last resort."""
     last_resort: Receipt | None = None
 
@@ -180,7 +183,7 @@ async def fullest_receipt(cluster: Cluster, deadline: float, attempt: Attempt[T]
         return found
 
     try:
-        outcome: Receipt | T = await cluster.call(deadline, insist, cost=cost)
+        outcome: Receipt | T = await cluster.call(deadline, insist, cost=cost, turns=turns)
     except PbftError:
         if last_resort is None:
             raise

@@ -8,15 +8,18 @@ from typing import NamedTuple
 
 from ._config import MAX_REPLICAS, Replica
 from ._crypto import digest, is_public_key
-from ._encoding import Reader, sized, u32
+from ._encoding import Base64Reader, Reader, sized, u32
 from ._errors import check
 from ._message import Message
+from ._pacer import STEP_BYTES
 
 _WITH_SETTINGS = 1 << 31
 _MAX_SETTINGS = 4096
 _MAX_CHAIN_BYTES = 32 << 20
 _MAX_SETTINGS_BYTES = 32768
 _MAX_PROOFS = 65536
+_MAX_PROOF_BYTES = 128 << 10  # The limits on settings and replicas keep every proof below this.
+_INCARNATION_SIZE = 4 + 8 + 8  # Each is followed by a nonce and a time, which only replicas need.
 
 Settings = dict[str, str]
 
@@ -71,19 +74,37 @@ def parse_proof(encoded: bytes) -> Proof:
     return Proof(before, epoch, state, votes, original, encoded)
 
 
-def parse_chain(encoded: bytes) -> Iterator[Proof]:
-    """Decode the field `chain` of a signed document, one proof at a time."""
-    return map(parse_proof, split_chain(encoded))
-
-
-def split_chain(encoded: bytes) -> list[bytes]:
-    if not encoded:
-        return []
-    check(len(encoded) <= _MAX_CHAIN_BYTES, f"the chain of proofs exceeds the limit of {_MAX_CHAIN_BYTES} bytes")
+def peek(encoded: bytes) -> tuple[int, bytes]:
+    """Return the epoch that a proof claims to begin, and its state. This skips the settings, which are slow to read."""
     r = Reader(encoded)
-    proofs = [r.sized() for _ in r.items(_MAX_PROOFS)]
+    if r.uint(1):
+        _skip_epoch(r)
+    return _skip_epoch(r), _read_state(r).encoded
+
+
+def split_chain(r: Reader) -> Iterator[bytes]:
+    """Yield the proofs in the field `chain` of a signed document, without decoding them."""
+    if r.size == 0:
+        return
+    check(r.size <= _MAX_CHAIN_BYTES, f"the chain of proofs exceeds the limit of {_MAX_CHAIN_BYTES} bytes")
+    for _ in r.items(_MAX_PROOFS):
+        yield r.sized()
     r.end()
-    return proofs
+
+
+def chain_steps(base64: str) -> Iterator[tuple[int, list[bytes]]]:
+    """Yield the proofs of a chain in groups that each make one step of a Pacer, together with the groups' sizes."""
+    size = 0
+    group: list[bytes] = []
+    for proof in split_chain(Base64Reader(base64, _MAX_PROOF_BYTES)):
+        size += 4 + len(proof)
+        group.append(proof)
+        if size >= STEP_BYTES:
+            yield size, group
+            size = 0
+            group = []
+    if group:
+        yield size, group
 
 
 def encode_chain(proofs: Sequence[Proof]) -> bytes:
@@ -117,10 +138,20 @@ def _read_epoch(r: Reader) -> Epoch:
     number, boundary, config = r.uint(8), r.uint(8), r.take(32)
     has_settings, length = divmod(r.uint(4), _WITH_SETTINGS)
     check(length <= MAX_REPLICAS, f"an epoch lists {length} replicas, but at most {MAX_REPLICAS} are allowed")
-    # Each incarnation is followed by a nonce and a time, which only replicas need.
-    incarnations = [Reader(r.take(4 + 8 + 8)).uint(4) for _ in range(length)]
+    incarnations = [Reader(r.take(_INCARNATION_SIZE)).uint(4) for _ in range(length)]
     settings = _parse_settings(r.sized()) if has_settings else None
     return Epoch(number, boundary, config, incarnations, settings, r.since(start))
+
+
+def _skip_epoch(r: Reader) -> int:
+    """Move past an epoch, and return its number."""
+    number = r.uint(8)
+    r.take(8 + 32)
+    has_settings, length = divmod(r.uint(4), _WITH_SETTINGS)
+    r.take(length * _INCARNATION_SIZE)
+    if has_settings:
+        r.sized()
+    return number
 
 
 def _read_state(r: Reader) -> State:

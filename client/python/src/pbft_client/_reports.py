@@ -10,6 +10,8 @@ from ._members import Members, quorum
 from ._proof import replicas_of
 from ._transport import Endpoint, Transport
 
+_MAX_HOST = 1024
+
 
 class Reports:
     """What each replica says the members are. Reports are not signed, so they count only on pinned connections."""
@@ -26,6 +28,7 @@ class Reports:
         check(response.binary("cluster_id") == self._cluster, "it belongs to another cluster")
         present = response.message("present")
         listed = replicas_of({value.string("name"): value.string("value") for value in present.messages("values")})
+        check(all(len(replica.host) <= _MAX_HOST for replica in listed if replica), "a replica's host is too long")
         voters = present.uints("members")
         replicas = tuple(replace(replica, votes=i in voters) if replica else None for i, replica in enumerate(listed))
         self._by_key[endpoint.key] = Members(self._cluster, present.uint("epoch"), replicas)

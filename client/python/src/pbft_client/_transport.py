@@ -19,6 +19,7 @@ from ._encoding import printable
 from ._errors import PbftError, RefusedError, check
 from ._gate import MAX_IN_FLIGHT
 from ._http import Response, encode_request, read_response
+from ._intake import Intake, Share
 from ._message import Message, to_json
 from ._runtime import in_thread, runtime
 
@@ -42,6 +43,11 @@ class Endpoint(NamedTuple):
     key: str | None = None  # Pinning a replica's key keeps operations private. Answers are verified in any case.
     authorization: str | None = None  # This header carries a relay's password.
 
+    @property
+    def name(self) -> str:
+        """What identifies the sender. A replica has one name, even if it has two addresses."""
+        return self.key or self.url
+
     def __repr__(self) -> str:
         return f"Endpoint({self.url!r})"
 
@@ -59,6 +65,7 @@ class Transport:
         self._dialing: dict[Endpoint, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_DIALING))
         self._heard: dict[Endpoint, float] = {}  # When each endpoint last responded.
         self._exchanges: set[asyncio.Task[Response]] = set()
+        self._intake = Intake()
         self._closed = False
 
     async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
@@ -77,14 +84,18 @@ class Transport:
         """Return the message in the response, or raise the error in it."""
         began = time.monotonic()
         abandoned = asyncio.Event()
-        exchange = asyncio.create_task(self._send(endpoint, call, abandoned))
+        share = self._intake.share(endpoint.url)
+        exchange = asyncio.create_task(self._send(endpoint, call, share, abandoned))
         self._exchanges.add(exchange)
         exchange.add_done_callback(self._forget)
         try:
             await asyncio.wait([exchange])
         except asyncio.CancelledError:
             abandoned.set()
-            asyncio.get_running_loop().call_later(_LINGER, exchange.cancel)
+            if share.large:  # It would go on holding bytes for which nobody is charged.
+                exchange.cancel()
+            else:
+                asyncio.get_running_loop().call_later(_LINGER, exchange.cancel)
             if time.monotonic() - max(began, self._heard.get(endpoint, began)) >= _SUSPICIOUS_SILENCE:
                 self._discard(endpoint)
             raise
@@ -98,7 +109,7 @@ class Transport:
         if not exchange.cancelled():
             exchange.exception()  # Otherwise asyncio would log the error of an abandoned call.
 
-    async def _send(self, endpoint: Endpoint, call: bytes, abandoned: asyncio.Event) -> Response:
+    async def _send(self, endpoint: Endpoint, call: bytes, share: Share, abandoned: asyncio.Event) -> Response:
         if not (connection := self._take(endpoint)):
             async with self._dialing[endpoint]:
                 if abandoned.is_set() or self._closed:
@@ -107,7 +118,7 @@ class Transport:
         reader, writer = connection
         try:
             writer.write(call)
-            response = await read_response(reader)
+            response = await read_response(reader, share)
         except (Exception, asyncio.CancelledError) as error:
             writer.transport.abort()
             if isinstance(error, OSError | EOFError):

@@ -20,6 +20,7 @@ from ._request import sign_request, with_signature
 from ._results import Receipt, SignedRequest
 from ._secrets import has_secret
 from ._transport import Endpoint
+from ._turns import Turns
 
 _NUMBER_LIMIT = 1 << 53
 _OUTCOMES_SINCE = 4  # Replicas sign outcomes from this version of the rules onwards.
@@ -46,6 +47,7 @@ class Writer:
         self._preparing = Gate(lambda: 1)
         self._connections = Gate(lambda: MAX_IN_FLIGHT)
         self._waves = Waves()
+        self._informants = Turns()  # A faulty replica can have f+1 sign a next number that is far too low.
         self._signs_outcomes = False
         self._honours_keys = False
 
@@ -74,6 +76,7 @@ class Writer:
                 await self._prepare(False, deadline)
                 return await self.send(request, check, deadline, kind=kind)
         losses = 0
+        couriers = Turns()  # A faulty replica can hold each request back until other processes have closed its number.
         while True:
             async with self._numbering.enter(deadline):  # Each loss may leave less room.
                 await self._prepare(True, deadline)
@@ -81,7 +84,7 @@ class Writer:
                 try:
                     with self.numbers.hold(number):
                         request = await self._sign(op, number, None, kind, idempotency_key)
-                        return await self.send(request, check, deadline, new=True, kind=kind)
+                        return await self.send(request, check, deadline, new=True, kind=kind, couriers=couriers)
                 except NumberTakenError:
                     losses += 1
                 pause = secrets.randbelow(2 ** min(losses, 9)) / 1000
@@ -96,6 +99,7 @@ class Writer:
         new: bool = False,
         sign_again: bool = False,
         kind: int = OPERATION,
+        couriers: Turns | None = None,
     ) -> Receipt:
         number = request["number"]
         strict = self._signs_outcomes or self._must_sign_outcomes or request.get("since") is not None
@@ -108,24 +112,32 @@ class Writer:
                 await self.numbers.await_turn(number, deadline)
                 async with self._connections.enter(deadline):
                     await self._waves.join(self._connections.inside)
-                    outcome = await delivery.run(deadline)
+                    outcome = await delivery.run(deadline, couriers)
         except PbftError as error:  # Errors are not signed, so they prove nothing.
             recalled = None
             if is_lost_number(error):
-                self.numbers.lose(collided=False)
+                self._lose(collided=False)
                 recalled = await self._recall(delivery.request, deadline)
             if recalled is None:
                 raise UnknownOutcomeError(delivery.request, error, executed=delivery.executed) from error
             return self._checked(delivery.request, recalled, check, kind)
 
         if isinstance(outcome, Loss):
-            self.numbers.lose(collided=outcome is Loss.TAKEN)
+            self._lose(collided=outcome is Loss.TAKEN)
+            if couriers and outcome is Loss.CLOSED:
+                couriers.useless()
             outcome = await self._find_first(delivery, outcome, deadline)
         else:
             self.numbers.succeed(number, delivery.hint)
+            self._informants.useful()
             if outcome.result is None:
                 outcome = await self._recall(delivery.request, deadline) or outcome
         return self._checked(delivery.request, outcome, check, kind)
+
+    def _lose(self, collided: bool) -> None:
+        """Record a lost number. Unless a write has succeeded since, the last report of the next number was useless."""
+        self.numbers.lose(collided)
+        self._informants.useless()
 
     def _checked(self, request: SignedRequest, receipt: Receipt, check: bool, kind: int) -> Receipt:
         """Return a receipt, unless the caller could mistake it for that of a success."""
@@ -194,7 +206,7 @@ class Writer:
         self._honours_keys = True
 
     async def learn_numbers(self, deadline: float) -> None:
-        self._signs_outcomes, number = await self._cluster.call(deadline, self._next_number_at)
+        self._signs_outcomes, number = await self._cluster.call(deadline, self._next_number_at, turns=self._informants)
         if number >= _NUMBER_LIMIT - 2 * self._cluster.config.client_window:
             raise ConfigError(f"{self._client} has used up its numbers or has been retired: use another client id")
         self.numbers.learn(number)

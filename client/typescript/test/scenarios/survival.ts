@@ -3,8 +3,8 @@ import { copyFile } from "node:fs/promises";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { fromBase64 } from "../../src/encoding.js";
-import { parseChain } from "../../src/proof.js";
+import { fromBase64, Reader } from "../../src/encoding.js";
+import { parseProof, splitChain } from "../../src/proof.js";
 import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js";
 import { forge } from "../support/forge.js";
 import { LANGUAGES, opener, type Program } from "../support/programs.js";
@@ -112,7 +112,7 @@ export const afterChanges: Scenarios = {
     // Each replica may have collected other signatures and votes.
     const unsigned = (proof: string) => {
       const document = JSON.parse(proof) as { chain: string };
-      const chain = Array.from(parseChain(fromBase64(document.chain)), ({ state }) => state);
+      const chain = Array.from(splitChain(new Reader(fromBase64(document.chain))), (proof) => parseProof(proof).state);
       return { ...document, signatures: [], chain };
     };
     for (const options of [{ config: posed }, { config: current, urls: [PROXY] }]) {
