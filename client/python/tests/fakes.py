@@ -146,6 +146,11 @@ class ClusterTest(IsolatedAsyncioTestCase):
         self.enterContext(mock.patch.object(Ranking, "order", lambda _, endpoints: endpoints))
         self.enterContext(mock.patch("pbft_client._cluster.PATIENCE", 3600))
         self.enterContext(mock.patch("pbft_client._follow.PATIENCE", 3600))
+        self.enterContext(mock.patch.multiple("pbft_client._failover", _ATTEMPT_TIMEOUT=3600, _LONGEST_ATTEMPT=3600))
+
+        # This is the wall clock, by which the members' confirmation expires. Only a test advances it.
+        self.clock = self.enterContext(mock.patch("pbft_client._cluster.time", monotonic=time.monotonic)).time
+        self.clock.return_value = 1000
 
     def connect(self, relays: int = 0, keys: str = FOUNDERS) -> Cluster:
         config = config_of(keys)

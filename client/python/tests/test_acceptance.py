@@ -1,8 +1,5 @@
 """Tests what a client believes, against endpoints that can sign anything with too few keys, or with the wrong ones."""
 
-import time
-from unittest import mock
-
 from fakes import BATCH, KEY, NEXT, ClusterTest, Json, answer, chain, deadline, executed, proof
 from pbft_client import PbftError, Receipt, RefusedError, UnknownOutcomeError, VerificationError
 from pbft_client._answer import Question, Subject
@@ -44,11 +41,8 @@ class WriteTest(ClusterTest):
         self.assertEqual(await self.send(), "NumberTakenError")
 
     async def test_a_late_response_needs_a_new_confirmation(self) -> None:
-        clock = self.enterContext(mock.patch("pbft_client._cluster.time", monotonic=time.monotonic))
-        clock.time.return_value = 1000
-
         def late(call: Json) -> Json:
-            clock.time.return_value += 5
+            self.clock.return_value += 5
             return executed(call)
 
         self.lie("WRITE", late)
@@ -61,7 +55,7 @@ class WriteTest(ClusterTest):
         body = await question.encode(cluster.members.cluster, None)
         for signers in 2, 3:
             response = self.parse({"answer": answer(body, u64(NEXT), [BATCH] * signers)})
-            await cluster.answer_in(response, question, asked_at=time.time())
+            await cluster.answer_in(response, question, asked_at=self.clock())
             self.assertEqual(cluster.confirmed, signers == 3)
 
     async def test_one_signature_does_not_close_a_number(self) -> None:
@@ -124,3 +118,8 @@ class ReadTest(ClusterTest):
         await cluster.ask_at(self.endpoint(0), Question(Subject.READ, b"op"))
         with self.assertRaises(VerificationError):
             await cluster.ask_at(self.endpoint(1), Question(Subject.READ, b"op"))
+
+    async def test_an_old_proof_does_not_lead_back_to_a_retired_key(self) -> None:
+        self.lie("READ", lambda call: {"answer": answer(call, b"", epoch=1) | {"chain": chain([proof(1)])}})
+        with self.assertRaises(VerificationError):
+            await self.connect(keys="abce").ask_at(self.endpoint(0), Question(Subject.READ, b"op"))

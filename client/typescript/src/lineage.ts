@@ -96,7 +96,7 @@ export class Lineage {
 
     if (!this.#encoded.has(id)) {
       await withGrace(signal, (later) => this.#checking.enter(later, () => complete(later))).catch((error: unknown) => {
-        if (!signal.aborted) throw error; // Otherwise the result is valid in any case.
+        if (!signal.aborted) throw error; // Running out of time is no error: the result is valid in any case.
       });
     }
     return this.#encoded.get(id) ?? this.#encode(unconfirmed, epoch, abridged);

@@ -158,3 +158,10 @@ await test("an earlier epoch is refused", async (t) => {
   await fake.read(cluster);
   await assert.rejects(fake.read(cluster, 1), VerificationError);
 });
+
+await test("an old proof does not lead back to a retired key", async (t) => {
+  const fake = new FakeCluster(t);
+  const proofs = chain([proof(1)]);
+  fake.lie("READ", (call) => ({ answer: { ...answer(call, OP, undefined, FOUNDERS, 1), chain: proofs } }));
+  await assert.rejects(fake.read(fake.connect({ keys: "abce" })), VerificationError);
+});

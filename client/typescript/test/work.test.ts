@@ -25,8 +25,12 @@ function show(fake: FakeCluster, proofs: Uint8Array[], epoch: number, keys = FOU
   fake.lie("READ", (call) => ({ answer: { ...answer(call, toBytes(""), undefined, keys, epoch), chain: encoded } }));
 }
 
-/** Returns a function that says how many proofs have been decoded. Each has three lists: two of settings, and votes. */
+/**
+ * Makes every rest last one turn of the event loop, and returns a function that says how many proofs have been decoded.
+ * Each has three lists: two of settings, and the votes.
+ */
 function countParsed(t: TestContext): () => number {
+  t.mock.method(globalThis, "setTimeout", (wake: () => void) => void setImmediate().then(wake));
   const { mock } = t.mock.method(Reader.prototype, "list");
   return () => mock.callCount() / 3;
 }
@@ -48,7 +52,7 @@ await test("junk chains are read one step at a time", async (t) => {
   const cluster = fake.connect({ relays: 1 });
   const parsed = countParsed(t);
   const reads = Promise.all(Array.from({ length: 4 }, () => fake.read(cluster)));
-  assert.ok((await mostInOneTurn(parsed, reads)) <= 4); // A timer that is overdue may fire in the same turn.
+  assert.ok((await mostInOneTurn(parsed, reads)) <= 2);
   assert.deepEqual([parsed(), cluster.members.epoch], [40, 0]);
 });
 
@@ -100,7 +104,7 @@ await test("earlier proofs are checked in steps, and only once", async (t) => {
   await lineage.hear("a", 10, chain(genuine(10)), t.signal);
   const parsed = countParsed(t);
   const calls = Promise.all(Array.from({ length: 3 }, () => lineage.encode(10, false, t.signal)));
-  assert.ok((await mostInOneTurn(parsed, calls)) <= 4);
+  assert.ok((await mostInOneTurn(parsed, calls)) <= 2);
   assert.deepEqual([(await calls)[0] === chain(genuine(10)), parsed()], [true, 10]);
 });
 
