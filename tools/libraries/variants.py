@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from py_compile import PycInvalidationMode
@@ -153,6 +153,9 @@ class TypeScript:
         return run(["node", "--test-reporter=tap", pattern, f"build/test/{file}.test.js"], self._copy)[1]
 
 
+LIBRARIES: dict[str, Callable[[Path], Library]] = {"python": Python, "typescript": TypeScript}
+
+
 def survives(library: Library, variant: Variant, path: Path, text: str) -> bool:
     original = path.read_bytes()
     path.write_text(text, encoding="utf-8")
@@ -188,14 +191,14 @@ def check(language: str, library: Library, names: list[str], quick: bool) -> boo
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true")
-    parser.add_argument("language", choices=["python", "typescript"])
+    parser.add_argument("language", choices=LIBRARIES)
     parser.add_argument("names", nargs="*")
     arguments = parser.parse_args()
 
     with tempfile.TemporaryDirectory(prefix="pbft-variants-") as folder:
         copy = Path(folder)
         (copy / "docs").symlink_to(ROOT / "docs")  # The tests read the vectors there.
-        library: Library = Python(copy) if arguments.language == "python" else TypeScript(copy)
+        library = LIBRARIES[arguments.language](copy)
         try:
             sys.exit(0 if check(arguments.language, library, arguments.names, arguments.quick) else 1)
         except Unusable as error:

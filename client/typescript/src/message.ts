@@ -12,7 +12,7 @@ function wideText(root: unknown): number {
   const pending = [root];
   while (pending.length > 0) {
     const value = pending.pop();
-    if (typeof value === "object" && value !== null) pending.push(...Object.entries(value).flat());
+    if (typeof value === "object" && value !== null) pending.push(...Object.entries(value).flat<unknown[]>());
     else if (typeof value === "string" && /[\u0080-\uffff]/.test(value)) total += value.length;
   }
   return total;
