@@ -11,7 +11,7 @@
 // reason, this package shares no validation code with packages config and crypto, which are free to change. Nor
 // does it rely on library behaviour that could differ between releases of Go.
 //
-// Versions 2 to 8 only add to version 1, so the code here is what a cluster under the newest rules runs. Two frozen
+// Versions 2 to 9 only add to version 1, so the code here is what a cluster under the newest rules runs. Two frozen
 // packages hold what a reader can skip: v0 validates settings under version 0, and unicode15 pins the Unicode tables.
 //
 // Execution depends on this package in two main ways: [ReadChange] validates the settings of a change, and every
@@ -50,4 +50,5 @@
 //	version7.go  reads that are ordered as reads (since version 7)
 //	keys.go      the settings for idempotency keys (since version 7)
 //	version8.go  a retention of idempotency keys for each name (since version 8)
+//	version9.go  limits that keep neighbours apart, and counters that expire (since version 9)
 package rules

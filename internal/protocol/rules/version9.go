@@ -1,0 +1,21 @@
+package rules
+
+// StrictTurnsSince is the first version of the rules under which every primary orders a small group before the later
+// numbers of its client id, so that the backups may insist on it.
+const StrictTurnsSince = 9
+
+// KVExpiringCountersSince is the first version of the rules in which add takes ttl_seconds in the application kv, and
+// in which null stands for an optional list or page field that is absent.
+const KVExpiringCountersSince = 9
+
+// KVChargedExpirySince is the first version of the rules in which the built-in application kv counts a timer's place in
+// the index towards the quota of its space and the limit on the state.
+const KVChargedExpirySince = 9
+
+// SmallResultsSince is the first version of the rules in which the other results of a batch never fail an operation
+// whose own result is small.
+const SmallResultsSince = 9
+
+// ShortGraceSince is the first version of the rules in which an idle time does not keep idempotency keys for much
+// longer than their retention.
+const ShortGraceSince = 9
