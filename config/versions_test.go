@@ -51,9 +51,9 @@ func TestSetAgreedOnlyRaisesVersions(t *testing.T) {
 }
 
 func TestSettingsOfNewerRulesAreReadIfTheyUseNothingNew(t *testing.T) {
-	c := parse(t, nodesOnly(4)+"rules_version: 9\n")
-	if got, err := ParseShared(c.ClusterID, EncodeValues(c.Shared())); err != nil || got.RulesVersion != 9 {
-		t.Errorf("got %v, want rules_version 9", err)
+	c := parse(t, nodesOnly(4)+"rules_version: 999\n")
+	if got, err := ParseShared(c.ClusterID, EncodeValues(c.Shared())); err != nil || got.RulesVersion != 999 {
+		t.Errorf("got %v, want rules_version 999", err)
 	}
 	_, err := ParseShared(c.ClusterID, EncodeValues(append(c.Shared(), Value{"novelty", "1"})))
 	if err == nil || !strings.Contains(err.Error(), "replace it with a newer release") {
