@@ -99,7 +99,11 @@ func (b *pageBuilder) addOutputs(batch *LogEntry) bool {
 	case b.needsBodies():
 		// Only the events say which keys have expired.
 		lacksExpiries := events.Failed && b.engine.cfg.RulesVersion >= rules.KVAtomicSince
-		return b.admits(results.Failed || lacksExpiries) && (b.Gap || b.addDerivedChanges(batch, &events, &results))
+		if results.Failed || lacksExpiries {
+			return b.admits(true)
+		}
+		changes, known := deriveChanges(batch, &events, &results)
+		return b.admits(!known) && b.addDerivedChanges(batch, changes)
 	default:
 		changes, known := changesOf(outputs)
 		return b.admits(!known) && b.addChanges(batch, changes)
@@ -154,30 +158,31 @@ func (b *pageBuilder) addOperations(batch *LogEntry, results *archive.Values) bo
 	return true
 }
 
-// addDerivedChanges adds the changes of kv: first the expiries, and then what the operations have written.
-func (b *pageBuilder) addDerivedChanges(batch *LogEntry, events, results *archive.Values) bool {
-	position := feed.Position{Batch: batch.Header.N}
-	add := func(change kvop.Change) bool {
-		entry := feed.Entry{Position: position, Topic: string(change.Verb), Op: change.Key, Value: change.Value}
-		position.Index++
-		return b.addEntry(&entry)
-	}
-
+// deriveChanges returns the changes of kv: first the expiries, and then what the operations have written. If the writes
+// of an operation are not known, the batch becomes a gap, after which a mirror starts afresh instead of going wrong.
+func deriveChanges(batch *LogEntry, events, results *archive.Values) (changes []kvop.Change, known bool) {
 	for len(events.Rest) > 0 {
 		topic := events.Bytes()
 		key, _, _ := events.Value()
-		if string(topic) == kvop.ExpiredTopic && !add(kvop.Change{Verb: kvop.Delete, Key: key}) {
-			return false
+		if string(topic) == kvop.ExpiredTopic {
+			changes = append(changes, kvop.Change{Verb: kvop.Delete, Key: key})
 		}
 	}
 
-	var changes []kvop.Change
 	for entry := range operationsOf(batch, results) {
-		changes = kvop.AppendChanges(changes[:0], entry.Op, entry.Value)
-		for _, change := range changes {
-			if !add(change) {
-				return false
-			}
+		if changes, known = kvop.AppendChanges(changes, entry.Op, entry.Value); !known {
+			return nil, false
+		}
+	}
+	return changes, true
+}
+
+func (b *pageBuilder) addDerivedChanges(batch *LogEntry, changes []kvop.Change) bool {
+	for i, change := range changes {
+		position := feed.Position{Batch: batch.Header.N, Index: uint32(i)}
+		entry := feed.Entry{Position: position, Topic: string(change.Verb), Op: change.Key, Value: change.Value}
+		if !b.addEntry(&entry) {
+			return false
 		}
 	}
 	return true

@@ -17,20 +17,23 @@ type Change struct {
 var okBegin = OK.begin(nil)
 
 // AppendChanges appends the writes that an operation in either form has made, given its result. Their slices may point
-// into both.
-func AppendChanges(changes []Change, op, result []byte) []Change {
+// into both. It reports false if it does not know what a successful operation has done.
+func AppendChanges(changes []Change, op, result []byte) (_ []Change, known bool) {
 	if string(result) == string(OK) && !IsJSON(op) && IsWrite(op) {
 		o := parseText(op)
 		return o.appendChange(changes, nil)
 	}
 	if !bytes.HasPrefix(result, okBegin) || !IsJSON(op) {
-		return changes
+		return changes, true
 	}
 
 	// An operation that has succeeded is valid, and means the same under all later rules.
-	o, _ := Parse(op)
+	o, err := Parse(op)
+	if err != nil {
+		return changes, false
+	}
 	if !o.Writes() {
-		return changes
+		return changes, true
 	}
 
 	s := scanner{in: result, at: len(okBegin)}
@@ -41,10 +44,12 @@ func AppendChanges(changes []Change, op, result []byte) []Change {
 
 	s.take(`,"values":[`)
 	for i := range o.Steps {
-		changes = o.Steps[i].appendChange(changes, s.returned())
+		if changes, known = o.Steps[i].appendChange(changes, s.returned()); !known {
+			return changes, false
+		}
 		s.take(",")
 	}
-	return changes
+	return changes, true
 }
 
 // returned reads a value in a result, or returns nil if there is none.
@@ -57,16 +62,16 @@ func (s *scanner) returned() []byte {
 }
 
 // appendChange appends the write, if any, of an operation or a step that has succeeded with the given value.
-func (o *Op) appendChange(changes []Change, returned []byte) []Change {
+func (o *Op) appendChange(changes []Change, returned []byte) (_ []Change, known bool) {
 	switch o.Verb {
 	case Put, CAS:
-		return append(changes, Change{Verb: Put, Key: o.Key, Value: o.Value})
+		return append(changes, Change{Verb: Put, Key: o.Key, Value: o.Value}), true
 	case Add:
-		return append(changes, Change{Verb: Put, Key: o.Key, Value: returned})
+		return append(changes, Change{Verb: Put, Key: o.Key, Value: returned}), true
 	case Delete:
-		return append(changes, Change{Verb: Delete, Key: o.Key})
+		return append(changes, Change{Verb: Delete, Key: o.Key}), true
 	default:
-		return changes
+		return changes, !o.Writes()
 	}
 }
 

@@ -58,6 +58,7 @@ func (o *Op) appendSorted(b []byte) []byte {
 			b = fmt.Appendf(b, `,"min":%d`, *o.Min)
 		}
 		b = append(b, verb...)
+		b = o.appendTTL(b)
 	case List:
 		b = appendField(b, "after", o.After)
 		if o.Limit > 0 {
@@ -69,9 +70,7 @@ func (o *Op) appendSorted(b []byte) []byte {
 	default:
 		b = appendField(b, "key", o.Key)
 		b = append(b, verb...)
-		if o.TTL != 0 {
-			b = append(b, `,"ttl_seconds":`+seconds(o.TTL)...)
-		}
+		b = o.appendTTL(b)
 		if o.Verb == Put {
 			b = appendField(b, "value", o.Value)
 		}
@@ -79,6 +78,13 @@ func (o *Op) appendSorted(b []byte) []byte {
 
 	b[start] = '{'
 	return append(b, '}')
+}
+
+func (o *Op) appendTTL(b []byte) []byte {
+	if o.TTL == 0 {
+		return b
+	}
+	return append(b, `,"ttl_seconds":`+seconds(o.TTL)...)
 }
 
 func (c *Condition) append(b []byte) []byte {

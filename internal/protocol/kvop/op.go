@@ -1,8 +1,8 @@
 // Package kvop defines the JSON form of the operations and results of the application kv (docs/kv.md).
 //
 // Which operations are valid, the errors for all others, and the bytes of every result are replicated state since
-// version 6 of the rules, which version 8 has extended. They must not change with the release of Go, so replicas do not
-// use encoding/json for them.
+// version 6 of the rules, which later versions have extended. They must not change with the release of Go, so replicas
+// do not use encoding/json for them.
 package kvop
 
 import (
@@ -43,7 +43,7 @@ type Op struct {
 	Verb  Verb
 	Key   []byte        // Key is the key or, for List, the prefix.
 	Value []byte        // Value is what Put or CAS stores.
-	TTL   time.Duration // TTL is the time after which the entry of a Put expires, or 0.
+	TTL   time.Duration // TTL is the time after which the entry expires that a Put writes or an Add creates, or 0.
 
 	Old      []byte // Old is the value that CAS expects.
 	IfAbsent bool   // IfAbsent makes CAS expect that the key does not exist.
@@ -72,15 +72,15 @@ func (c *Condition) Holds(value []byte, exists bool) bool {
 	return exists == c.Exists && (!c.HasValue || bytes.Equal(value, c.Value))
 }
 
-// Writes reports whether the operation can change the store.
+// Writes reports whether the operation can change the store. Only the verbs that are known to be reads cannot.
 func (o *Op) Writes() bool {
 	switch o.Verb {
-	case Put, Delete, CAS, Add:
-		return true
+	case Get, List:
+		return false
 	case Atomic:
 		return slices.ContainsFunc(o.Steps, func(step Op) bool { return step.Writes() })
 	default:
-		return false
+		return true
 	}
 }
 

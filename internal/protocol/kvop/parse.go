@@ -5,72 +5,23 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// A form lists the fields that a verb has besides "op". The required ones come first.
-type form struct {
-	fields   []string
-	required int
-}
-
-// A grammar describes the operations that one version of the rules accepts.
-type grammar struct {
-	forms  map[Verb]form
-	fields []string // fields lists the fields of all forms.
-	verbs  string   // verbs lists the keys of forms, for an error.
-}
-
-var version6 = grammar{
-	forms: map[Verb]form{
-		Put:    {fields: []string{"key", "value"}, required: 2},
-		Get:    {fields: []string{"key"}, required: 1},
-		Delete: {fields: []string{"key"}, required: 1},
-		CAS:    {fields: []string{"key", "old", "new"}, required: 3},
-		List:   {fields: []string{"prefix", "after", "limit"}},
-	},
-	fields: []string{"op", "key", "value", "old", "new", "prefix", "after", "limit"},
-	verbs:  "put, get, delete, cas or list",
-}
-
-// newFields lists the fields that version 8 has added. Each of its new operations has at least one of them.
-var newFields = []string{"values", "ttl_seconds", "amount", "min", "conditions", "steps"}
-
-var version8 = grammar{
-	forms: map[Verb]form{
-		Put:    {fields: []string{"key", "value", "ttl_seconds"}, required: 2},
-		Get:    version6.forms[Get],
-		Delete: version6.forms[Delete],
-		CAS:    version6.forms[CAS],
-		List:   {fields: []string{"prefix", "after", "limit", "values"}},
-		Add:    {fields: []string{"key", "amount", "min"}, required: 2},
-		Atomic: {fields: []string{"conditions", "steps"}},
-	},
-	fields: slices.Concat(version6.fields, newFields),
-	verbs:  "put, get, delete, add, cas, list or atomic",
-}
-
-// stepGrammar has no lists among its fields, so parsing never recurses more than once.
-var stepGrammar = grammar{
-	forms: map[Verb]form{
-		Put:    version8.forms[Put],
-		Get:    version8.forms[Get],
-		Delete: version8.forms[Delete],
-		Add:    version8.forms[Add],
-	},
-	fields: []string{"op", "key", "value", "ttl_seconds", "amount", "min"},
-	verbs:  "put, get, delete or add",
-}
-
 // Parse decodes and validates an operation under the latest rules. The result may point into op.
-func Parse(op []byte) (Op, error) { return version8.parse(op) }
+func Parse(op []byte) (Op, error) { return ParseUnder(rules.Latest, op) }
 
 // ParseVersion6 is like Parse, but follows versions 6 and 7 of the rules.
 func ParseVersion6(op []byte) (Op, error) { return version6.parse(op) }
 
+// ParseUnder is like Parse, but follows the given version of the rules, which must have the JSON form.
+func ParseUnder(version uint64, op []byte) (Op, error) { return grammarOf(version).parse(op) }
+
 func (g *grammar) parse(op []byte) (Op, error) {
 	s := newScanner(op)
 	var o Op
-	given, err := s.object(func(name string) error { return g.parseField(&s, &o, name) })
+	given, err := g.parseFields(&s, &o)
 	if err != nil {
 		return Op{}, err
 	}
@@ -84,9 +35,42 @@ func (g *grammar) parse(op []byte) (Op, error) {
 	return o, nil
 }
 
+// parseFields reads an object into o, and returns the names of the fields that count as given.
+func (g *grammar) parseFields(s *scanner, o *Op) ([]string, error) {
+	var absent []string
+	given, err := s.object(func(name string) error {
+		if slices.Contains(g.nullable, name) && s.takeNull() {
+			absent = append(absent, name)
+			return nil
+		}
+		return g.parseField(s, o, name)
+	})
+	return slices.DeleteFunc(given, func(name string) bool { return slices.Contains(absent, name) }), err
+}
+
+var (
+	errNull         = errors.New("it must not be null")
+	errNullOptional = fmt.Errorf("%w; give a number, or leave the field out", errNull)
+)
+
+// refuseNull returns an error if the next value is null and the grammar names that. Earlier grammars go on to say what
+// they have expected.
+func (g *grammar) refuseNull(s *scanner, name string) error {
+	switch {
+	case !g.namesNull || name == "old" || !s.takeNull():
+		return nil
+	case name == "min" || name == "ttl_seconds":
+		return errNullOptional
+	}
+	return errNull
+}
+
 func (g *grammar) parseField(s *scanner, o *Op, name string) (err error) {
 	if !slices.Contains(g.fields, name) {
 		return inField(name, g.errUnknownField())
+	}
+	if err := g.refuseNull(s, name); err != nil {
+		return inField(name, err)
 	}
 
 	switch name {
@@ -117,23 +101,21 @@ func (g *grammar) parseField(s *scanner, o *Op, name string) (err error) {
 		o.Min = new(int64)
 		*o.Min, err = s.integer()
 	case "conditions":
-		o.Conditions, err = parseList(s, name, MaxConditions, parseCondition)
+		o.Conditions, err = parseList(s, name, MaxConditions, g.parseCondition)
 		return err
 	case "steps":
-		o.Steps, err = parseList(s, name, MaxSteps, parseStep)
+		o.Steps, err = parseList(s, name, MaxSteps, g.steps.parseStep)
 		return err
+	default:
+		panic("kvop: the grammar has the field " + name + ", but the parser does not")
 	}
 	return inField(name, err)
 }
 
 func (g *grammar) errUnknownField() error {
-	kind := "operation"
-	if g == &stepGrammar {
-		kind = "step"
-	}
-
 	last := len(g.fields) - 1
-	return fmt.Errorf("no %s has it; the fields are %s and %s", kind, strings.Join(g.fields[:last], ", "), g.fields[last])
+	return fmt.Errorf("no %s has it; the fields are %s and %s",
+		g.noun, strings.Join(g.fields[:last], ", "), g.fields[last])
 }
 
 // inField adds the name of a field to an error, unless that is nil.
@@ -204,20 +186,28 @@ func parseList[T any](s *scanner, name string, most int, parseItem func(*scanner
 	return items, nil
 }
 
-func parseStep(s *scanner) (Op, error) {
+func (g *grammar) parseStep(s *scanner) (Op, error) {
+	if err := g.refuseNull(s, ""); err != nil {
+		return Op{}, err
+	}
+
 	var step Op
-	given, err := s.object(func(name string) error { return stepGrammar.parseField(s, &step, name) })
+	given, err := g.parseFields(s, &step)
 	if err != nil {
 		return Op{}, err
 	}
-	return step, stepGrammar.check(&step, given)
+	return step, g.check(&step, given)
 }
 
 var errNoTest = errors.New(`a condition needs a "key", and either "value" or "exists"`)
 
-func parseCondition(s *scanner) (Condition, error) {
+func (g *grammar) parseCondition(s *scanner) (Condition, error) {
 	var c Condition
-	given, err := s.object(func(name string) error { return inField(name, c.parseField(s, name)) })
+	if err := g.refuseNull(s, ""); err != nil {
+		return c, err
+	}
+
+	given, err := s.object(func(name string) error { return inField(name, g.parseTest(s, &c, name)) })
 	switch {
 	case err != nil:
 		return c, err
@@ -229,7 +219,20 @@ func parseCondition(s *scanner) (Condition, error) {
 	return c, nil
 }
 
-func (c *Condition) parseField(s *scanner, name string) (err error) {
+// parseTest reads a field of a condition.
+func (g *grammar) parseTest(s *scanner, c *Condition, name string) (err error) {
+	const absence = `to demand that the key is absent, write "exists":false`
+
+	if !slices.Contains([]string{"key", "exists", "value"}, name) {
+		return errNoTest
+	}
+	switch err := g.refuseNull(s, name); {
+	case err != nil && name == "value":
+		return fmt.Errorf("%w; %s", err, absence)
+	case err != nil:
+		return err
+	}
+
 	switch name {
 	case "key":
 		c.Key, err = s.key()
@@ -237,13 +240,11 @@ func (c *Condition) parseField(s *scanner, name string) (err error) {
 		c.Exists, err = s.boolean()
 	case "value":
 		if s.take("null") {
-			return errors.New(`to demand that the key is absent, write "exists":false`)
+			return errors.New(absence)
 		}
 		c.Exists = true
 		c.HasValue = true
 		c.Value, err = s.data()
-	default:
-		err = errNoTest
 	}
 	return err
 }

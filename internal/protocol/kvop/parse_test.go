@@ -12,6 +12,7 @@ const (
 	badTTL    = `field "ttl_seconds": it must be a number above 0 and up to 3153600000, such as 30 or 0.5, ` +
 		`without an exponent`
 	badCondition = `a condition needs a "key", and either "value" or "exists"`
+	notNull      = "it must not be null"
 	getK         = `{"key":"k","op":"get"}`
 )
 
@@ -81,17 +82,127 @@ var vectors8 = [][2]string{
 	},
 }
 
+// vectors9 lists operations with their outcomes under version 9 of the rules, and their errors under version 8.
+var vectors9 = [][3]string{
+	{
+		`{"op":"add","ttl_seconds":1.5,"key":"k","amount":1,"min":0}`,
+		`{"amount":1,"key":"k","min":0,"op":"add","ttl_seconds":1.5}`,
+		`add has no field "ttl_seconds"; it takes key, amount, min`,
+	},
+	{
+		`{"op":"atomic","steps":[{"op":"add","key":"k","amount":1,"ttl_seconds":2}]}`,
+		`{"op":"atomic","steps":[{"amount":1,"key":"k","op":"add","ttl_seconds":2}]}`,
+		`steps[0]: add has no field "ttl_seconds"; it takes key, amount, min`,
+	},
+	{
+		`{"conditions": null,"op":"atomic","steps":[` + getK + `]}`, `{"op":"atomic","steps":[` + getK + `]}`,
+		`field "conditions": expected "[" at offset 15 of the JSON`,
+	},
+	{
+		`{"steps":null,"op":"atomic","conditions":[{"exists":true,"key":"k"}]}`,
+		`{"conditions":[{"exists":true,"key":"k"}],"op":"atomic"}`, `field "steps": expected "[" at offset 9 of the JSON`,
+	},
+	{
+		`{"after":null,"limit":null,"op":"list","prefix":null,"values":null}`, `{"op":"list","prefix":"","after":""}`,
+		`field "after": ` + notData,
+	},
+	{`{"op":"get","key":"k","prefix":null}`, `{"op":"get","key":"k"}`, `field "prefix": ` + notData},
+
+	{`{"after":null,"after":"k"}`, `the field "after" appears twice`, `field "after": ` + notData},
+	{
+		`{"op":"atomic","steps":null}`, `atomic needs at least one item in "conditions" or "steps"`,
+		`field "steps": expected "[" at offset 23 of the JSON`,
+	},
+	{`{"op":null}`, `field "op": ` + notNull, `field "op": expected a string in double quotes at offset 6 of the JSON`},
+	{`{"key": null}`, `field "key": ` + notNull, `field "key": ` + notData},
+	{`{"value":null}`, `field "value": ` + notNull, `field "value": ` + notData},
+	{`{"amount":null}`, `field "amount": ` + notNull, badAmount},
+	{`{"ttl_seconds":null}`, `field "ttl_seconds": ` + notNull + "; give a number, or leave the field out", badTTL},
+	{
+		`{"steps":[{"min":null}]}`, `steps[0]: field "min": ` + notNull + "; give a number, or leave the field out",
+		"steps[0]: " + strings.Replace(badAmount, "amount", "min", 1),
+	},
+	{`{"steps":[null]}`, "steps[0]: " + notNull, `steps[0]: expected "{" at offset 10 of the JSON`},
+	{`{"conditions":[null]}`, "conditions[0]: " + notNull, `conditions[0]: expected "{" at offset 15 of the JSON`},
+	{
+		`{"conditions":[{"exists":null}]}`, `conditions[0]: field "exists": ` + notNull,
+		`conditions[0]: field "exists": expected true or false at offset 25 of the JSON`,
+	},
+	{
+		`{"conditions":[{"value":null}]}`,
+		`conditions[0]: field "value": ` + notNull + `; to demand that the key is absent, write "exists":false`,
+		`conditions[0]: field "value": to demand that the key is absent, write "exists":false`,
+	},
+}
+
+// outcome returns the canonical encoding of an operation under a version of the rules, or its error.
+func outcome(version uint64, op string) string {
+	o, err := ParseUnder(version, []byte(op))
+	if err != nil {
+		return err.Error()
+	}
+	return string(o.Encode())
+}
+
 func TestTheOperationsOfVersion8AndTheirErrorsAreFrozen(t *testing.T) {
 	for _, v := range vectors8 {
-		o, err := Parse([]byte(v[0]))
-		got := string(o.Encode())
-		if err != nil {
-			got = err.Error()
-		}
-
-		if got != v[1] {
+		if got := outcome(8, v[0]); got != v[1] {
 			t.Errorf("%s\n got %s\nwant %s", v[0], got, v[1])
 		}
+	}
+}
+
+func TestTheOperationsOfVersion9AndTheirErrorsAreFrozen(t *testing.T) {
+	for _, v := range vectors9 {
+		if got := [3]string{v[0], outcome(9, v[0]), outcome(8, v[0])}; got != v {
+			t.Errorf("\n got %s\nwant %s", got, v)
+		}
+	}
+
+	for _, v := range vectors8 {
+		if got := outcome(9, v[0]); got != v[1] && !strings.Contains(v[0], "null") {
+			t.Errorf("%s\n got %s\nwant %s", v[0], got, v[1])
+		}
+	}
+}
+
+func TestEarlierRulesGetTheRemedyForWhatVersion9Accepts(t *testing.T) {
+	for _, v := range vectors9 {
+		remedy := func(result string, kept int) string {
+			return Remedy([]byte(v[0]), []byte(result[:min(len(result), kept)]))
+		}
+		if got := remedy("ERROR "+v[1], 1000) + remedy("ERROR steps[0]: add needs a value that is", 1000); got != "" {
+			t.Errorf("under version 9, %s has the remedy %q", v[0], got)
+		}
+
+		if got := remedy("ERROR "+v[2], 1000); strings.Contains(v[1], notNull) && got != v[1] {
+			t.Errorf("under version 8, %s has the remedy %q, which does not name null", v[0], got)
+		}
+		if !strings.HasPrefix(v[1], "{") {
+			continue
+		}
+
+		for _, result := range []string{lacksJSON[0], "ERROR " + outcome(7, v[0]), "ERROR " + v[2]} {
+			for _, kept := range []int{shortestKept, 1000} {
+				got := remedy(result, kept)
+				if !strings.Contains(got, "rules_version 9") || strings.Contains(got, "null") != strings.Contains(v[0], "null") {
+					t.Errorf("%s with the result %s has the remedy %q", v[0], result, got)
+				}
+			}
+		}
+	}
+}
+
+func TestAnUnknownVerbIsNeitherAReadNorIgnored(t *testing.T) {
+	unknown := Op{Verb: "append", Key: []byte("k")}
+	if atomic := (Op{Verb: Atomic, Steps: []Op{unknown}}); !unknown.Writes() || !atomic.Writes() {
+		t.Error("it is taken for a read")
+	}
+
+	_, parsed := unknown.appendChange(nil, nil)
+	_, unparsed := AppendChanges(nil, unknown.Encode(), OK.Append(nil))
+	if parsed || unparsed {
+		t.Errorf("its changes count as known: %t if the grammar has it, and %t otherwise", parsed, unparsed)
 	}
 }
 
@@ -107,16 +218,21 @@ func TestOnlyAPutPassesForOne(t *testing.T) {
 	}
 }
 
-// FuzzParseVersion8 checks that an accepted operation is JSON, survives its encoding, and means what it always has.
-func FuzzParseVersion8(f *testing.F) {
+// FuzzParseLatest checks that an accepted operation is JSON, survives its encoding, and means what it always has.
+func FuzzParseLatest(f *testing.F) {
 	for _, v := range append(vectors8, vectors...) {
+		f.Add([]byte(v[0]))
+	}
+	for _, v := range vectors9 {
 		f.Add([]byte(v[0]))
 	}
 
 	f.Fuzz(func(t *testing.T, op []byte) {
 		got, err := Parse(op)
-		if old, oldErr := ParseVersion6(op); oldErr == nil && !bytes.Equal(old.Encode(), got.Encode()) {
-			t.Fatalf("got %s (%v), but version 6 has %s", got.Encode(), err, old.Encode())
+		for _, g := range grammars {
+			if old, oldErr := g.parse(op); oldErr == nil && !bytes.Equal(old.Encode(), got.Encode()) {
+				t.Fatalf("got %s (%v), but version %d has %s", got.Encode(), err, g.since, old.Encode())
+			}
 		}
 		if err != nil {
 			if len(err.Error()) > 300 {
@@ -131,6 +247,8 @@ func FuzzParseVersion8(f *testing.F) {
 		if again, err := Parse(got.Encode()); err != nil || !bytes.Equal(again.Encode(), got.Encode()) {
 			t.Fatalf("%s became %s (%v)", got.Encode(), again.Encode(), err)
 		}
-		AppendChanges(nil, op, []byte(valuesBegin+`"1",null]}`))
+		if _, known := AppendChanges(nil, op, []byte(valuesBegin+`"1",null]}`)); !known {
+			t.Fatal("the operation's changes cannot be derived")
+		}
 	})
 }

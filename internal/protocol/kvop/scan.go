@@ -57,6 +57,16 @@ func (s *scanner) take(token string) bool {
 	return s.takeHere(token)
 }
 
+// takeNull consumes null if it comes next. Unlike take, it consumes nothing otherwise, so the offsets in errors stay.
+func (s *scanner) takeNull() bool {
+	ahead := *s
+	if !ahead.take("null") {
+		return false
+	}
+	*s = ahead
+	return true
+}
+
 func (s *scanner) expect(token string) error {
 	if !s.take(token) {
 		return s.expected(quote(token))

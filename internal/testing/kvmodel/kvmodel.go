@@ -5,13 +5,12 @@ package kvmodel
 import (
 	"fmt"
 	"maps"
-	"math"
 	"math/big"
-	"math/rand/v2"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // The keys that Random uses consist of Prefix and a number below Keys.
@@ -26,18 +25,19 @@ const Refused = "ERROR"
 // A Model is a store whose entries and timers may take up Room bytes.
 type Model struct {
 	Room     int
+	Rules    uint64 // Rules is the version of the rules, which is at least 8.
 	Values   map[string]string
 	expiries map[string]int64
 }
 
-// New returns an empty model.
+// New returns an empty model under the latest rules.
 func New(room int) *Model {
-	return &Model{Room: room, Values: map[string]string{}, expiries: map[string]int64{}}
+	return &Model{Room: room, Rules: rules.Latest, Values: map[string]string{}, expiries: map[string]int64{}}
 }
 
 // Clone returns a copy of m.
 func (m *Model) Clone() *Model {
-	return &Model{Room: m.Room, Values: maps.Clone(m.Values), expiries: maps.Clone(m.expiries)}
+	return &Model{Room: m.Room, Rules: m.Rules, Values: maps.Clone(m.Values), expiries: maps.Clone(m.expiries)}
 }
 
 // Expire deletes a key if it is due at the given time.
@@ -60,6 +60,10 @@ func (m *Model) size() (bytes int) {
 
 // Apply executes an operation from Random at the given time, and returns its result.
 func (m *Model) Apply(op *kvop.Op, timeUS int64) string {
+	if _, err := kvop.ParseUnder(m.Rules, op.Encode()); err != nil {
+		return Refused
+	}
+
 	if op.Writes() {
 		for _, key := range op.Keys() {
 			m.Expire(string(key), timeUS)
@@ -82,10 +86,50 @@ func (m *Model) Apply(op *kvop.Op, timeUS int64) string {
 
 // run changes m even if the operation fails.
 func (m *Model) run(op *kvop.Op, timeUS int64) string {
-	if op.Verb != kvop.Atomic {
+	switch op.Verb {
+	case kvop.Atomic:
+		return m.runAtomic(op, timeUS)
+	case kvop.List:
+		return m.list(op)
+	case kvop.CAS:
+		return m.compareAndSwap(op, timeUS)
+	default:
 		return m.runAlone(op, timeUS)
 	}
+}
 
+func (m *Model) list(op *kvop.Op) string {
+	var keys, values []string
+	more := false
+	for _, key := range slices.Sorted(maps.Keys(m.Values)) {
+		if !strings.HasPrefix(key, string(op.Key)) || key <= string(op.After) {
+			continue
+		}
+		if more = op.Limit > 0 && len(keys) == op.Limit; more {
+			break
+		}
+		keys = append(keys, fmt.Sprintf("%q", key))
+		values = append(values, fmt.Sprintf("%q", m.Values[key]))
+	}
+
+	page := `"keys":[` + strings.Join(keys, ",") + "]"
+	if op.Values {
+		page += `,"values":[` + strings.Join(values, ",") + "]"
+	}
+	return fmt.Sprintf(`{"status":"OK",%s,"more":%t}`, page, more)
+}
+
+func (m *Model) compareAndSwap(op *kvop.Op, timeUS int64) string {
+	switch value, exists := m.Values[string(op.Key)]; {
+	case !exists && !op.IfAbsent:
+		return `{"status":"NOT_FOUND"}`
+	case exists && (op.IfAbsent || value != string(op.Old)):
+		return fmt.Sprintf(`{"status":"MISMATCH","value":%q}`, value)
+	}
+	return m.runAlone(&kvop.Op{Verb: kvop.Put, Key: op.Key, Value: op.Value}, timeUS)
+}
+
+func (m *Model) runAtomic(op *kvop.Op, timeUS int64) string {
 	for i, c := range op.Conditions {
 		value, exists := m.Values[string(c.Key)]
 		if exists != c.Exists || (c.HasValue && value != string(c.Value)) {
@@ -144,11 +188,16 @@ func (m *Model) step(op *kvop.Op, timeUS int64) (value, failure string) {
 		if op.TTL > 0 {
 			m.expiries[key] = timeUS + op.TTL.Microseconds()
 		}
-	default:
-		if !exists {
-			old = "0"
+	case kvop.Add:
+		if exists {
+			return m.add(op, old)
 		}
-		return m.add(op, old)
+		if op.TTL > 0 {
+			m.expiries[key] = timeUS + op.TTL.Microseconds()
+		}
+		return m.add(op, "0")
+	default:
+		panic("kvmodel: the model lacks the verb " + op.Verb)
 	}
 	return "null", ""
 }
@@ -169,49 +218,4 @@ func (m *Model) add(op *kvop.Op, old string) (value, failure string) {
 // Matches reports whether a real result is the one that Apply has returned.
 func Matches(got []byte, want string) bool {
 	return string(got) == want || (want == Refused && strings.HasPrefix(string(got), "ERROR "))
-}
-
-// Random returns an operation on a few keys, which expire within five seconds if they do.
-func Random(r *rand.Rand) *kvop.Op {
-	if r.IntN(3) == 0 {
-		return new(randomStep(r))
-	}
-
-	op := &kvop.Op{Verb: kvop.Atomic}
-	for range r.IntN(5) / 2 {
-		c := kvop.Condition{Key: randomKey(r), Exists: r.IntN(3) > 0}
-		if c.Exists && r.IntN(3) == 0 {
-			c.HasValue = true
-			c.Value = randomValue(r)
-		}
-		op.Conditions = append(op.Conditions, c)
-	}
-	for range 1 + r.IntN(4) {
-		op.Steps = append(op.Steps, randomStep(r))
-	}
-	return op
-}
-
-func randomKey(r *rand.Rand) []byte { return fmt.Append(nil, Prefix, r.IntN(Keys)) }
-
-func randomValue(r *rand.Rand) []byte {
-	values := []string{"", "0", "0", "9", "-1", "99", fmt.Sprint(int64(math.MaxInt64)), strings.Repeat("x", 40)}
-	return []byte(values[r.IntN(len(values))])
-}
-
-func randomStep(r *rand.Rand) kvop.Op {
-	verbs := []kvop.Verb{kvop.Put, kvop.Put, kvop.Get, kvop.Delete, kvop.Add}
-	op := kvop.Op{Verb: verbs[r.IntN(len(verbs))], Key: randomKey(r)}
-
-	switch op.Verb {
-	case kvop.Put:
-		op.Value = randomValue(r)
-		op.TTL = time.Duration(max(r.IntN(10)-4, 0)) * time.Second
-	case kvop.Add:
-		op.Amount = r.Int64N(21) - 10
-		if r.IntN(2) == 0 {
-			op.Min = new(int64)
-		}
-	}
-	return op
 }

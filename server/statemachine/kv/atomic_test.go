@@ -9,7 +9,9 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/testing/kvmodel"
+	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -215,6 +217,35 @@ func TestWhatEachCommandDoesToAnExpiry(t *testing.T) {
 	}
 }
 
+func TestAnAddSetsAnExpiryOnlyIfItCreatesTheKey(t *testing.T) {
+	const take = `{"op":"add","key":"k","amount":-1,"min":-2,"ttl_seconds":10}`
+	sm, st := builtIn(), stateUnder(9)
+	for _, step := range []struct {
+		second     int64
+		op, result string
+		expires    int64
+	}{
+		{1, strings.Replace(take, "-1", "-3", 1), `{"status":"BELOW_MIN"}`, 0},
+		{2, take, `{"status":"OK","value":"-1"}`, 12},
+		{3, take, `{"status":"OK","value":"-2"}`, 12},
+		{11, take, `{"status":"BELOW_MIN"}`, 12},
+		{12, take, `{"status":"OK","value":"-1"}`, 22}, // The timer is late.
+		{13, atomic("", `{"op":"delete","key":"k"},`+take+","+take), `{"status":"OK","values":[null,"-1","-2"]}`, 23},
+		{14, atomic("", `{"op":"put","key":"k","value":"5"},`+take), `{"status":"OK","values":[null,"4"]}`, 0},
+		{15, take, `{"status":"OK","value":"3"}`, 0},
+	} {
+		var r statemachine.Results
+		sm.Apply(batchAt(1, step.second*1e6, nil, step.op), st, &r)
+		if atUS, _ := st.TimerAt([]byte("k")); string(r.Get(0)) != step.result || atUS != step.expires*1e6 {
+			t.Errorf("%+v gave %s, and the key expires at %d µs", step, r.Get(0), atUS)
+		}
+	}
+
+	if got := apply(t, New(), st, take)[0]; got != "ERROR "+errNoExpiry.Error() {
+		t.Errorf("a store whose keys cannot expire gave %s", got)
+	}
+}
+
 func TestTheIndexOfExpiriesIsBounded(t *testing.T) {
 	sm, st := new(KV), stateUnder(8)
 	kvop.AllowExpiry(sm, func(statemachine.View) int { return merkle.TimerIndexBytes(st.Store) })
@@ -263,12 +294,16 @@ func entriesOf(st statemachine.View) map[string]string {
 }
 
 // derive applies the changes of a batch to a copy, as a mirror gets them.
-func derive(copied map[string]string, expired []string, b *statemachine.Batch, r *statemachine.Results) {
+func derive(t *testing.T, copied map[string]string, expired []string, b *statemachine.Batch, r *statemachine.Results) {
 	for _, key := range expired {
 		delete(copied, key)
 	}
 	for i, op := range b.Ops {
-		for _, change := range kvop.AppendChanges(nil, op.Data, r.Get(i)) {
+		changes, known := kvop.AppendChanges(nil, op.Data, r.Get(i))
+		if !known {
+			t.Fatalf("the changes of %s cannot be derived", op.Data)
+		}
+		for _, change := range changes {
 			delete(copied, string(change.Key))
 			if change.Verb == kvop.Put {
 				copied[string(change.Key)] = string(change.Value)
@@ -281,9 +316,10 @@ func derive(copied map[string]string, expired []string, b *statemachine.Batch, r
 func TestRandomOperationsMatchTheModel(t *testing.T) {
 	const room = 130
 	seen := map[string]int{}
-	for seed := range uint64(20) {
+	for seed := range uint64(longtest.Pick(20, 2000)) {
 		random := rand.New(rand.NewPCG(seed, 119))
-		st := recordingState{ruledState: stateUnder(8), expired: new([]string)}
+		version := max(rules.Latest-seed/2%2, rules.KVAtomicSince)
+		st := recordingState{ruledState: stateUnder(version), expired: new([]string)}
 		if seed%2 == 0 {
 			st.SetLimit(room)
 		} else {
@@ -291,6 +327,7 @@ func TestRandomOperationsMatchTheModel(t *testing.T) {
 		}
 
 		sm, model, copied := builtIn(), kvmodel.New(room), map[string]string{}
+		model.Rules = version
 		models := []*kvmodel.Model{model.Clone()}
 		for n := uint64(1); n <= 100; n++ {
 			timeUS := int64(n) * 500_000
@@ -320,7 +357,7 @@ func TestRandomOperationsMatchTheModel(t *testing.T) {
 			seen["fired"] += len(b.Timers)
 			seen["overdue"] += len(*st.expired) - len(b.Timers)
 
-			derive(copied, *st.expired, b, &r)
+			derive(t, copied, *st.expired, b, &r)
 			if got := entriesOf(st); !maps.Equal(got, model.Values) || !maps.Equal(copied, got) {
 				t.Fatalf("seed %d, batch %d: the store has %v and its mirror %v, want %v", seed, n, got, copied, model.Values)
 			}
@@ -347,7 +384,7 @@ func readAtSomeBatch(t *testing.T, random *rand.Rand, sm *WithPast, st statemach
 	if !ok {
 		return 0
 	}
-	if want := models[n].Apply(op, 0); string(got) != want {
+	if want := models[n].Apply(op, 0); !kvmodel.Matches(got, want) {
 		t.Fatalf("%s as of batch %d\n got %s\nwant %s", op.Encode(), n, got, want)
 	}
 	return 1

@@ -24,13 +24,17 @@ type jsonCommand struct {
 }
 
 func parseJSON(op []byte, version uint64) *jsonCommand {
-	parse := kvop.Parse
-	if version < rules.KVAtomicSince {
-		parse = kvop.ParseVersion6
-	}
-
-	parsed, err := parse(op)
+	parsed, err := kvop.ParseUnder(version, op)
 	return &jsonCommand{Op: parsed, malformed: err}
+}
+
+// writes reports whether the command can change the store.
+func (c *jsonCommand) writes() bool { return c.malformed == nil && c.Writes() }
+
+// unknownVerb stops a replica whose grammar has accepted a verb that it cannot execute, which no input can cause. Any
+// result would become replicated state.
+func unknownVerb(verb kvop.Verb) {
+	panic("kv: the verb " + verb + " is not implemented (a bug: please report it)")
 }
 
 // read appends the result of a command that does not write.
@@ -47,6 +51,8 @@ func (c *jsonCommand) read(st statemachine.View, b []byte) []byte {
 		p := newPlan(&c.Op)
 		p.evaluate(st)
 		return p.appendResult(b)
+	case c.Verb != kvop.Get:
+		unknownVerb(c.Verb)
 	}
 
 	value, found := st.Get(c.Key)
@@ -70,9 +76,11 @@ func (c *jsonCommand) run(w *writer) {
 	case c.Verb == kvop.Delete:
 		w.expireIfOverdue(c.Key)
 		w.delete(c.Key, okJSON, notFoundJSON)
-	default:
+	case c.Verb == kvop.CAS:
 		w.expireIfOverdue(c.Key)
 		c.compareAndSwap(w)
+	default:
+		unknownVerb(c.Verb)
 	}
 }
 

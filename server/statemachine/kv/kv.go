@@ -22,7 +22,8 @@
 //	{"op":"cas","key":"my key","old":null,"new":"my value"}
 //
 // From version 8 on, the JSON form can also add to an integer, and run several steps atomically if some conditions
-// hold. A put can then expire too, but not in an application that embeds the store, whose timers remain its own.
+// hold. A put can then expire too, but not in an application that embeds the store, whose timers remain its own. From
+// version 9 on, so can a key that an add creates.
 //
 // If the cluster has spaces, a command that they forbid also changes nothing and returns an ERROR.
 package kv
@@ -125,7 +126,7 @@ func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok
 
 func (c *command) read(st statemachine.View, b []byte) (result []byte, ok bool) {
 	switch {
-	case c.json != nil && c.json.Writes():
+	case c.json != nil && c.json.writes():
 		return b, false
 	case c.json != nil:
 		return c.json.read(st, b), true

@@ -65,8 +65,10 @@ func (p *plan) evaluate(st statemachine.View) {
 			p.set(write{key: step.Key})
 		case kvop.Add:
 			p.add(step, st)
-		default:
+		case kvop.Get:
 			got += p.get(step, st)
+		default:
+			unknownVerb(step.Verb)
 		}
 
 		if got > kvop.MaxGot {
@@ -143,7 +145,11 @@ func (p *plan) add(step *kvop.Op, st statemachine.View) {
 	}
 
 	w := write{key: step.Key, value: strconv.AppendInt(nil, sum, 10), exists: true, keepsExpiry: true}
-	if earlier := p.written(step.Key); earlier != nil {
+	switch earlier := p.written(step.Key); {
+	case !exists && step.TTL > 0: // Only the add that creates a key sets its expiry, so a limiter's window does not slide.
+		w.keepsExpiry = false
+		w.ttl = step.TTL
+	case earlier != nil:
 		w.keepsExpiry = earlier.keepsExpiry
 		w.ttl = earlier.ttl
 	}

@@ -1,0 +1,148 @@
+package kvop
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+)
+
+// This file lists the operations that each version of the rules accepts. A released grammar must never change, so a new
+// verb or field needs a new one. It may reuse the forms of earlier grammars, but has its own steps.
+
+// A form lists the fields that a verb has besides "op". The required ones come first.
+type form struct {
+	fields   []string
+	required int
+}
+
+// A grammar describes either the operations that one version of the rules accepts, or their steps.
+type grammar struct {
+	forms  map[Verb]form
+	fields []string // fields lists the fields of all forms.
+	verbs  string   // verbs lists the keys of forms, for an error.
+	noun   string   // noun is what an error calls the things that the grammar describes.
+
+	// steps describes the steps of an Atomic. It has no lists among its fields, so parsing recurses only once.
+	steps *grammar
+
+	// namesNull makes a null that is refused get an error of its own. In the fields that nullable lists, null means
+	// that the field is absent. These are only fields whose loss is harmless, because JavaScript writes NaN as null.
+	namesNull bool
+	nullable  []string
+}
+
+// grammars lists the grammars from the oldest to the newest, each with the first version of the rules that has it. Each
+// accepts all that the one before it does, with the same meaning.
+var grammars = []struct {
+	since uint64
+	*grammar
+}{
+	{rules.KVJSONSince, &version6},
+	{rules.KVAtomicSince, &version8},
+	{rules.KVExpiringCountersSince, &version9},
+}
+
+func grammarOf(version uint64) *grammar {
+	for _, g := range slices.Backward(grammars) {
+		if g.since <= version {
+			return g.grammar
+		}
+	}
+	return grammars[0].grammar
+}
+
+var version6 = grammar{
+	forms: map[Verb]form{
+		Put:    {fields: []string{"key", "value"}, required: 2},
+		Get:    {fields: []string{"key"}, required: 1},
+		Delete: {fields: []string{"key"}, required: 1},
+		CAS:    {fields: []string{"key", "old", "new"}, required: 3},
+		List:   {fields: []string{"prefix", "after", "limit"}},
+	},
+	fields: []string{"op", "key", "value", "old", "new", "prefix", "after", "limit"},
+	verbs:  "put, get, delete, cas or list",
+	noun:   "operation",
+}
+
+// fieldsSince8 lists the fields that version 8 has added. Each of its new operations has at least one of them.
+var fieldsSince8 = []string{"values", "ttl_seconds", "amount", "min", "conditions", "steps"}
+
+var version8 = grammar{
+	forms: map[Verb]form{
+		Put:    steps8.forms[Put],
+		Get:    version6.forms[Get],
+		Delete: version6.forms[Delete],
+		CAS:    version6.forms[CAS],
+		List:   {fields: []string{"prefix", "after", "limit", "values"}},
+		Add:    steps8.forms[Add],
+		Atomic: {fields: []string{"conditions", "steps"}},
+	},
+	fields: slices.Concat(version6.fields, fieldsSince8),
+	verbs:  "put, get, delete, add, cas, list or atomic",
+	noun:   "operation",
+	steps:  &steps8,
+}
+
+var steps8 = grammar{
+	forms: map[Verb]form{
+		Put:    {fields: []string{"key", "value", "ttl_seconds"}, required: 2},
+		Get:    version6.forms[Get],
+		Delete: version6.forms[Delete],
+		Add:    {fields: []string{"key", "amount", "min"}, required: 2},
+	},
+	fields: []string{"op", "key", "value", "ttl_seconds", "amount", "min"},
+	verbs:  "put, get, delete or add",
+	noun:   "step",
+}
+
+var version9 = grammar{
+	forms: map[Verb]form{
+		Put:    version8.forms[Put],
+		Get:    version8.forms[Get],
+		Delete: version8.forms[Delete],
+		CAS:    version8.forms[CAS],
+		List:   version8.forms[List],
+		Add:    steps9.forms[Add],
+		Atomic: version8.forms[Atomic],
+	},
+	fields:    version8.fields,
+	verbs:     version8.verbs,
+	noun:      "operation",
+	steps:     &steps9,
+	namesNull: true,
+	nullable:  []string{"conditions", "steps", "prefix", "after", "limit", "values"},
+}
+
+var steps9 = grammar{
+	forms: map[Verb]form{
+		Put:    steps8.forms[Put],
+		Get:    steps8.forms[Get],
+		Delete: steps8.forms[Delete],
+		Add:    {fields: []string{"key", "amount", "min", "ttl_seconds"}, required: 2},
+	},
+	fields:    steps8.fields,
+	verbs:     steps8.verbs,
+	noun:      "step",
+	namesNull: true,
+}
+
+// A Form describes a verb of the newest grammar, so that tests can cover it without a list of their own.
+type Form struct {
+	Verb               Verb
+	Required, Optional []string // These are the names of the fields besides "op".
+}
+
+// Forms returns the forms of the operations and of the steps under the latest rules, sorted by their verbs.
+func Forms() (operations, steps []Form) {
+	newest := grammarOf(rules.Latest)
+	return newest.sortedForms(), newest.steps.sortedForms()
+}
+
+func (g *grammar) sortedForms() (forms []Form) {
+	for _, verb := range slices.Sorted(maps.Keys(g.forms)) {
+		fields, required := slices.Clone(g.forms[verb].fields), g.forms[verb].required
+		forms = append(forms, Form{Verb: verb, Required: fields[:required:required], Optional: fields[required:]})
+	}
+	return forms
+}
