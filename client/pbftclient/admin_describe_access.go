@@ -21,8 +21,8 @@ func spacesOf(ctx context.Context, v *clusterview.View) spaceSource {
 		if latest, err := v.Found.Latest(); err == nil && latest.Config.RulesVersion < rules.SpacesSince {
 			return nil, nil
 		}
-		all, _, err := askSpaces(ctx, v, "")
-		return all, err
+		list, err := askSpaces(ctx, v, "")
+		return list.spaces, err
 	})
 }
 

@@ -191,6 +191,7 @@ func planEdit(ctx context.Context, view *clusterview.View, names namesSource, ed
 	plan.Changes = append(plan.Changes, describeClients(grantsOf(ctx, view), m.Config, &next, plan.note.Organisation)...)
 	plan.Changes = append(plan.Changes, founding.AuthorWarnings(m.Config, &next, m.own, plan.note.Organisation)...)
 	plan.Changes = append(plan.Changes, m.keyWarnings(&next)...)
+	plan.Changes = append(plan.Changes, m.chargeWarnings(ctx, &next)...)
 	plan.Changes = append(plan.Changes, m.indispensableWarnings(&next)...)
 	plan.Changes = append(plan.Changes, names.warnings(m.Config, &next)...)
 

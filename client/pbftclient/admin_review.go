@@ -116,7 +116,7 @@ func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 		case proposal.Space != nil:
 			review.Changes = a.describeSpace(ctx, proposal.Space, proposal.State == ProposalOpen)
 		case proposal.Change != nil:
-			a.reviewChange(review, a.base(proposal.Change, history), grants)
+			a.reviewChange(ctx, review, a.base(proposal.Change, history), grants)
 		default:
 			reviewGrant(review, grants)
 			if proposal.State == ProposalOpen {
@@ -129,7 +129,7 @@ func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
 }
 
 // reviewChange describes a change of the members or settings. base may be nil.
-func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource) {
+func (a *agenda) reviewChange(ctx context.Context, r *Review, base *config.Config, grants grantSource) {
 	if base != nil {
 		r.Organisations = founding.Owners(base)
 	}
@@ -140,7 +140,7 @@ func (a *agenda) reviewChange(r *Review, base *config.Config, grants grantSource
 	case base != nil && r.State == ProposalOpen:
 		r.Changes = slices.Concat(describeChange(base, next), describeClients(grants, base, next, r.Organisation),
 			founding.AuthorWarnings(base, next, r.Author, r.Organisation), a.keyWarnings(next),
-			a.indispensableWarnings(next), a.names.warnings(base, next))
+			a.chargeWarnings(ctx, next), a.indispensableWarnings(next), a.names.warnings(base, next))
 	default:
 		r.Changes = append(describeChange(base, next), founding.Revocation(r.Organisation)...)
 	}

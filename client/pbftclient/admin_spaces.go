@@ -35,15 +35,26 @@ func (adm *admin) spaces(ctx context.Context) ([]SpaceInfo, error) {
 		if err := v.Confirm(ctx); err != nil {
 			return nil, cmp.Or(needQuorum(v), err)
 		}
-		all, _, err := askSpaces(ctx, v, "")
-		return all, err
+		list, err := askSpaces(ctx, v, "")
+		return list.spaces, err
 	})
 }
 
-// askSpaces also returns the number of keys outside firstPrefix, or -1 if they were not counted. The numbers differ
-// between correct replicas while clients write. Taking the highest that f+1 members of a quorum have reached gives one
-// that lies between those of two correct replicas.
-func askSpaces(ctx context.Context, view *clusterview.View, firstPrefix string) ([]SpaceInfo, int, error) {
+// A spaceList is what the replicas report about the spaces.
+type spaceList struct {
+	spaces  []SpaceInfo
+	outside int // outside is the number of keys outside a planned first space, or -1 if they were not counted.
+
+	// These are the bytes that each space and the state would use once the rules charge the keys that expire. They are 0
+	// where that would add nothing.
+	raised      []int
+	raisedState int
+}
+
+// askSpaces returns the spaces on which a quorum agrees. The numbers differ between correct replicas while clients
+// write. Taking the highest that f+1 members of the quorum have reached gives one that lies between those of two correct
+// replicas.
+func askSpaces(ctx context.Context, view *clusterview.View, firstPrefix string) (spaceList, error) {
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListSpacesResponse, error) {
 		const limit = 2 << 20 // The longest list takes about half of this.
 		in := &pbftv1.ListSpacesRequest{FirstPrefix: firstPrefix}
@@ -57,7 +68,7 @@ func askSpaces(ctx context.Context, view *clusterview.View, firstPrefix string) 
 		for a := range clusterview.Poll(ctx, view, ask) {
 			if a.Err != nil {
 				if err := replies.fail(view.Voters(), a.Replica, a.Err); err != nil {
-					return nil, 0, err
+					return spaceList{}, err
 				}
 				continue
 			}
@@ -87,20 +98,23 @@ func askSpaces(ctx context.Context, view *clusterview.View, firstPrefix string) 
 				})
 				return int(n)
 			}
+			list := spaceList{spaces: all, outside: -1, raised: make([]int, len(all))}
+			list.raisedState = reached((*pbftv1.ListSpacesResponse).GetRaisedStateBytes)
 			for k := range all {
 				all[k].Used = reached(func(x *pbftv1.ListSpacesResponse) uint64 { return x.GetSpaces()[k].GetUsedBytes() })
+				list.raised[k] = reached(func(x *pbftv1.ListSpacesResponse) uint64 { return raisedBytes(x.GetSpaces()[k]) })
 			}
 
 			counted := view.Voters().Where(func(i int) bool { return answers[i].GetCounted() })
-			if same&^counted != 0 {
-				return all, -1, nil
+			if same&^counted == 0 {
+				list.outside = reached((*pbftv1.ListSpacesResponse).GetKeysOutside)
 			}
-			return all, reached((*pbftv1.ListSpacesResponse).GetKeysOutside), nil
+			return list, nil
 		}
 
 		if round == rehearsalRounds || sleep(ctx, changePause) != nil {
 			disagreement := &quorum.Disagreement{Needed: view.Voters().Quorum(), Failures: replies.failures}
-			return nil, 0, cmp.Or[error](ctx.Err(), disagreement)
+			return spaceList{}, cmp.Or[error](ctx.Err(), disagreement)
 		}
 	}
 }
@@ -151,7 +165,8 @@ func (a *agenda) describeSpace(ctx context.Context, space *Space, pending bool) 
 		return lines
 	}
 
-	now, outside, err := askSpaces(ctx, a.view, space.Prefix)
+	list, err := askSpaces(ctx, a.view, space.Prefix)
+	now, outside := list.spaces, list.outside
 	grants, grantsErr := askGrants(ctx, a.view)
 	switch i := slices.IndexFunc(now, func(x SpaceInfo) bool { return x.Prefix == space.Prefix }); {
 	case err != nil || grantsErr != nil:

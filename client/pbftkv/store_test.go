@@ -248,7 +248,7 @@ func copyOf(t *testing.T, client *pbftclient.Client, copied map[string]string, m
 // In the end, any two replicas include one that has got the history by a refill, so the log and the mirror rely on it.
 func TestRandomOperationsMatchTheModelAcrossRestartsAndStateTransfers(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
-		const room = 130
+		const room = 300
 		c := start(t, true, "ckpt_interval", "8")
 		client := c.Client("alice")
 		c.SetSpace(statemachine.Space{Prefix: kvmodel.Prefix, Writers: []string{"alice"}, Quota: room})

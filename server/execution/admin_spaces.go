@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -189,13 +190,21 @@ func (e *Engine) Meter() (statemachine.View, statemachine.SpaceMeter) {
 	if m, ok := app.(statemachine.SpaceMeter); ok && e.CheckVersions() == nil {
 		return e.appState(), m
 	}
-	return e.appState(), storeMeter{e.store}
+	return e.appState(), storeMeter{store: e.store, chargesIndex: e.chargesExpiry()}
 }
 
 // storeMeter measures the spaces of an application whose keys are those of the state.
-type storeMeter struct{ store *merkle.Store }
+type storeMeter struct {
+	store        *merkle.Store
+	chargesIndex bool // chargesIndex is set if a timer's place in the index counts towards the quota.
+}
 
-func (m storeMeter) SpaceUsage(_ statemachine.View, i int) int { return m.store.SpaceBytes(i) }
+func (m storeMeter) SpaceUsage(_ statemachine.View, i int) int {
+	if m.chargesIndex {
+		return m.store.SpaceBytes(i) + kvop.SpaceIndexBytes(m.store, i)
+	}
+	return m.store.SpaceBytes(i)
+}
 
 func (m storeMeter) KeysOutside(_ statemachine.View, prefix string) int {
 	return merkle.KeysOutside(m.store, []byte(prefix))

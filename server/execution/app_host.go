@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -89,9 +90,18 @@ func (h *programHost) Timers() iter.Seq2[[]byte, int64] { return h.engine.store.
 
 func (h *programHost) TimerIndexBytes() int { return merkle.TimerIndexBytes(h.engine.store) }
 
+func (h *programHost) SpaceIndexBytes(space int) int {
+	return kvop.SpaceIndexBytes(h.engine.store, space)
+}
+
+// chargesExpiry reports whether the application is kv, and charges its expiring keys for their places in the index.
+func (e *Engine) chargesExpiry() bool {
+	return RunsKV(e) && e.cfg.RulesVersion >= rules.KVChargedExpirySince
+}
+
 // chargedBytes returns the size that counts towards max_state_bytes.
 func (e *Engine) chargedBytes() int {
-	if e.Program().Language >= deployment.ChargedTimersSince {
+	if e.chargesExpiry() || e.Program().Language >= deployment.ChargedTimersSince {
 		return e.store.Size() + merkle.TimerIndexBytes(e.store)
 	}
 	return e.store.Size()

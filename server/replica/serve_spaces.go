@@ -5,6 +5,8 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -20,6 +22,7 @@ const (
 func (b served) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpacesResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListSpacesResponse {
 		out := &pbftv1.ListSpacesResponse{Spaces: spacesOf(e)}
+		forecastCharges(e, out)
 
 		// Keys are counted only for a caller that is about to create the first space.
 		began := time.Now()
@@ -32,6 +35,20 @@ func (b served) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpa
 		}
 		return out
 	})
+}
+
+// forecastCharges adds what the keys of kv that expire are going to be charged, if the rules do not charge them yet.
+func forecastCharges(e *execution.Engine, out *pbftv1.ListSpacesResponse) {
+	st, _ := e.Meter()
+	hosted, ok := st.(deployment.Hosted)
+	if !ok || !execution.RunsKV(e) || e.Timers() == 0 || statemachine.RulesVersionOf(st) >= rules.KVChargedExpirySince {
+		return
+	}
+
+	out.RaisedStateBytes = uint64(e.StateBytes() + hosted.Host().TimerIndexBytes())
+	for i, space := range out.GetSpaces() {
+		space.UnchargedBytes = uint64(hosted.Host().SpaceIndexBytes(i))
+	}
 }
 
 func spacesOf(e *execution.Engine) (all []*pbftv1.Space) {

@@ -34,10 +34,12 @@ type Space struct {
 	QuotaBytes uint64 `protobuf:"varint,3,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
 	// Whether the writers may compact etcd's history and raise its revision.
 	Compact bool `protobuf:"varint,4,opt,name=compact,proto3" json:"compact,omitempty"`
-	// The size of the space's entries.
-	UsedBytes     uint64 `protobuf:"varint,5,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The bytes that count towards the quota.
+	UsedBytes uint64 `protobuf:"varint,5,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	// What raising rules_version to 9 would add to used_bytes, for the keys of kv that expire.
+	UnchargedBytes uint64 `protobuf:"varint,6,opt,name=uncharged_bytes,json=unchargedBytes,proto3" json:"uncharged_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Space) Reset() {
@@ -105,6 +107,13 @@ func (x *Space) GetUsedBytes() uint64 {
 	return 0
 }
 
+func (x *Space) GetUnchargedBytes() uint64 {
+	if x != nil {
+		return x.UnchargedBytes
+	}
+	return 0
+}
+
 // ListSpacesRequest asks for all spaces.
 type ListSpacesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -159,9 +168,12 @@ type ListSpacesResponse struct {
 	// Whether keys_outside is set. It is not if there are spaces, or if the replica has counted too often lately.
 	Counted bool `protobuf:"varint,2,opt,name=counted,proto3" json:"counted,omitempty"`
 	// The number of keys that do not begin with first_prefix.
-	KeysOutside   uint64 `protobuf:"varint,3,opt,name=keys_outside,json=keysOutside,proto3" json:"keys_outside,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeysOutside uint64 `protobuf:"varint,3,opt,name=keys_outside,json=keysOutside,proto3" json:"keys_outside,omitempty"`
+	// The bytes that would count towards max_state_bytes under rules_version 9. It is 0 unless raising the version would
+	// add to them.
+	RaisedStateBytes uint64 `protobuf:"varint,4,opt,name=raised_state_bytes,json=raisedStateBytes,proto3" json:"raised_state_bytes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListSpacesResponse) Reset() {
@@ -215,11 +227,18 @@ func (x *ListSpacesResponse) GetKeysOutside() uint64 {
 	return 0
 }
 
+func (x *ListSpacesResponse) GetRaisedStateBytes() uint64 {
+	if x != nil {
+		return x.RaisedStateBytes
+	}
+	return 0
+}
+
 var File_pbft_v1_space_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_space_proto_rawDesc = "" +
 	"\n" +
-	"\x13pbft/v1/space.proto\x12\apbft.v1\"\x93\x01\n" +
+	"\x13pbft/v1/space.proto\x12\apbft.v1\"\xbc\x01\n" +
 	"\x05Space\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x18\n" +
 	"\awriters\x18\x02 \x03(\tR\awriters\x12\x1f\n" +
@@ -227,13 +246,15 @@ const file_pbft_v1_space_proto_rawDesc = "" +
 	"quotaBytes\x12\x18\n" +
 	"\acompact\x18\x04 \x01(\bR\acompact\x12\x1d\n" +
 	"\n" +
-	"used_bytes\x18\x05 \x01(\x04R\tusedBytes\"6\n" +
+	"used_bytes\x18\x05 \x01(\x04R\tusedBytes\x12'\n" +
+	"\x0funcharged_bytes\x18\x06 \x01(\x04R\x0eunchargedBytes\"6\n" +
 	"\x11ListSpacesRequest\x12!\n" +
-	"\ffirst_prefix\x18\x01 \x01(\tR\vfirstPrefix\"y\n" +
+	"\ffirst_prefix\x18\x01 \x01(\tR\vfirstPrefix\"\xa7\x01\n" +
 	"\x12ListSpacesResponse\x12&\n" +
 	"\x06spaces\x18\x01 \x03(\v2\x0e.pbft.v1.SpaceR\x06spaces\x12\x18\n" +
 	"\acounted\x18\x02 \x01(\bR\acounted\x12!\n" +
-	"\fkeys_outside\x18\x03 \x01(\x04R\vkeysOutsideB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\fkeys_outside\x18\x03 \x01(\x04R\vkeysOutside\x12,\n" +
+	"\x12raised_state_bytes\x18\x04 \x01(\x04R\x10raisedStateBytesB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var (
 	file_pbft_v1_space_proto_rawDescOnce sync.Once

@@ -28,6 +28,8 @@ type Host interface {
 	Timers() iter.Seq2[[]byte, int64]
 	// TimerIndexBytes returns the memory that the timers need beyond their part of statemachine.Size.
 	TimerIndexBytes() int
+	// SpaceIndexBytes returns the part of TimerIndexBytes that belongs to the timers of a space.
+	SpaceIndexBytes(space int) int
 }
 
 // Hosted is implemented by every state that a replica passes to its application.

@@ -22,6 +22,11 @@ func Remedy(op, result []byte) string {
 		return ""
 	}
 
+	const manual = "see docs/upgrade.md"
+	if isIndexFull(result) {
+		return "the keys of other clients may be the cause, which rules_version 9 prevents: " + manual
+	}
+
 	begins := func(beginning string) bool { return bytes.HasPrefix(result, []byte(beginning)) }
 	refuses := func(field string) bool { return begins(`ERROR field "` + field + `": no operation`) }
 	precedes8 := slices.ContainsFunc(lacksJSON, begins) || slices.ContainsFunc(fieldsSince8, refuses)
@@ -31,7 +36,6 @@ func Remedy(op, result []byte) string {
 	o, err9 := version9.parse(op)
 	precedes9 := precedes8 || isResultOf(err6, result) || isResultOf(err8, result)
 
-	const manual = "see docs/upgrade.md"
 	switch {
 	case precedes9 && err8 != nil && err9 == nil && o.hasExpiringAdd():
 		return "add with ttl_seconds needs a cluster with rules_version 9 or later: " + manual
@@ -45,6 +49,15 @@ func Remedy(op, result []byte) string {
 		return err9.Error()
 	}
 	return ""
+}
+
+// isIndexFull reports whether a refusal is TooManyExpiries, for a step or alone.
+func isIndexFull(refusal []byte) bool {
+	reason := bytes.TrimPrefix(refusal, []byte("ERROR "))
+	if bytes.HasPrefix(reason, []byte("steps[")) {
+		_, reason, _ = bytes.Cut(reason, []byte("]: "))
+	}
+	return len(refusal) >= shortestKept && len(reason) > 0 && bytes.HasPrefix([]byte(TooManyExpiries), reason)
 }
 
 // isResultOf reports whether a result is the refusal for err, or what an idempotency key keeps of it.

@@ -28,12 +28,15 @@ func Strict(sm statemachine.StateMachine) statemachine.StateMachine {
 }
 
 // timerIndexBytes implements kvop.IndexMeter. Only the state in an application's own test has no host.
-func timerIndexBytes(st statemachine.View) int {
+func timerIndexBytes(st statemachine.View, space int) int {
 	hosted, ok := st.(deployment.Hosted)
-	if !ok {
+	switch {
+	case !ok:
 		return 0
+	case space == kvop.WholeState:
+		return hosted.Host().TimerIndexBytes()
 	}
-	return hosted.Host().TimerIndexBytes()
+	return hosted.Host().SpaceIndexBytes(space)
 }
 
 type strictLog struct{ log.Log }

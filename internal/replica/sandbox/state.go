@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
@@ -32,6 +33,9 @@ func (s *state) KeysDescending(start, end []byte) iter.Seq[[]byte] {
 
 // TimerIndexBytes implements deployment.Host.
 func (s *state) TimerIndexBytes() int { return merkle.TimerIndexBytes(s.Store) }
+
+// SpaceIndexBytes implements deployment.Host.
+func (s *state) SpaceIndexBytes(space int) int { return kvop.SpaceIndexBytes(s.Store, space) }
 
 // Emit implements statemachine.Emitter.
 func (s *state) Emit(topic string, data []byte) {

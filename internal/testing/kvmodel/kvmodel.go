@@ -54,6 +54,9 @@ func (m *Model) size() (bytes int) {
 	}
 	for key := range m.expiries {
 		bytes += 16 + len(key)
+		if m.Rules >= rules.KVChargedExpirySince {
+			bytes += 96 + len(key)
+		}
 	}
 	return bytes
 }

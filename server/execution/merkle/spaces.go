@@ -2,8 +2,10 @@ package merkle
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -12,6 +14,7 @@ type spaceIndex struct {
 	list       statemachine.Spaces
 	generation uint64
 	used       []int // the wire size of each space; nil until SpaceBytes is called
+	indexed    []int // each space's part of TimerIndexBytes; nil while used is
 
 	// shares holds the wire sizes of the large shares that shareBytes has been asked about.
 	shares map[share]int
@@ -35,6 +38,7 @@ func (s *Store) Spaces() (statemachine.Spaces, uint64) { return s.spaces.list, s
 func (s *Store) SpaceBytes(space int) int {
 	if s.spaces.used == nil {
 		s.spaces.used = make([]int, len(s.spaces.list))
+		s.spaces.indexed = make([]int, len(s.spaces.list))
 		for i := range s.buckets {
 			s.buckets[i].eachFrom(nil, func(key []byte, size int) bool {
 				s.spaces.count(i, key, size)
@@ -45,13 +49,29 @@ func (s *Store) SpaceBytes(space int) int {
 	return s.spaces.used[space]
 }
 
+// spaceMeter gives the embedded field an unexported name.
+type spaceMeter = kvop.SpaceMeter
+
+// indexBytesOf returns a space's part of TimerIndexBytes.
+func (s *Store) indexBytesOf(space int) int {
+	s.SpaceBytes(space) // This measures the spaces if necessary.
+	return s.spaces.indexed[space]
+}
+
 // count records that the entry for key in bucket i grows by the given number of bytes.
 func (x *spaceIndex) count(i int, key []byte, grow int) {
 	if x.used == nil || grow == 0 {
 		return
 	}
-	if space := x.list.Find(key); space >= 0 && !IsMark(i, key) {
-		x.used[space] += grow
+
+	space := x.list.Find(key)
+	if space < 0 || IsMark(i, key) {
+		return
+	}
+
+	x.used[space] += grow
+	if IsTimer(i, key) { // A timer has a fixed size, so it has been created or removed.
+		x.indexed[space] += cmp.Compare(grow, 0) * (kvop.IndexOverhead + len(key))
 	}
 }
 

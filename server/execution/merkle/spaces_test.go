@@ -81,5 +81,8 @@ func TestTheSizeOfASpaceFollowsWritesAndUndoing(t *testing.T) {
 		if i > 100 && s.SpaceBytes(0) != s.Size() {
 			t.Fatalf("after step %d, the only space has %d bytes, want %d", i, s.SpaceBytes(0), s.Size())
 		}
+		if i > 100 && s.indexBytesOf(0) != TimerIndexBytes(s) {
+			t.Fatalf("after step %d, it has %d bytes of the index, want %d", i, s.indexBytesOf(0), TimerIndexBytes(s))
+		}
 	}
 }

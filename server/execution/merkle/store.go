@@ -35,6 +35,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 )
 
 // The application's state is a fixed set of buckets. The hash of a key determines its bucket, and a bucket keeps
@@ -109,6 +110,7 @@ type Store struct {
 
 	spaces     spaceIndex
 	unrationed bool // see SetRationing
+	spaceMeter
 
 	entry   []byte // scratch space for Put
 	ahead   []int  // scratch space for Prefetch
@@ -123,10 +125,12 @@ const MaxBucket = 64 << 20
 func New(c crypto.ClusterID) *Store {
 	v := &values{}
 	buckets := make([]chunk, NumBuckets)
-	return &Store{
+	s := &Store{
 		buckets: buckets, dirty: newBitset(), patched: newBitset(),
 		tree: newBucketTree(c, v), versions: versions{values: v, buckets: buckets}, values: v, limit: math.MaxInt,
 	}
+	s.spaceMeter = kvop.NewSpaceMeter(s.indexBytesOf)
+	return s
 }
 
 // SetLimit sets the maximum for Size, in bytes.

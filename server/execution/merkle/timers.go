@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -118,10 +119,6 @@ type timerIndex struct {
 	bytes  int // see TimerIndexBytes
 }
 
-// timerIndexOverhead is what the index needs for a timer, besides a copy of its key. Programs are charged for it, so it
-// must never change.
-const timerIndexOverhead = 96
-
 // TimerIndexBytes returns the memory that the timers of s need beyond their part of Store.Size. It depends only on the
 // timers, and so is the same on every replica.
 func TimerIndexBytes(s *Store) int { return s.timers.bytes }
@@ -141,7 +138,7 @@ func (x *timerIndex) add(t *timer) {
 		x.byKey = make(map[string]*timer)
 	}
 	x.byKey[t.key] = t
-	x.bytes += timerIndexOverhead + len(t.key)
+	x.bytes += kvop.IndexOverhead + len(t.key)
 	heap.Push(&x.byTime, t)
 }
 
@@ -149,7 +146,7 @@ func (x *timerIndex) add(t *timer) {
 func (x *timerIndex) remove(t *timer) {
 	if t != nil {
 		delete(x.byKey, t.key)
-		x.bytes -= timerIndexOverhead + len(t.key)
+		x.bytes -= kvop.IndexOverhead + len(t.key)
 		heap.Remove(&x.byTime, t.position)
 	}
 }

@@ -23,7 +23,13 @@ func atomic(conditions, steps string) string {
 
 func builtIn() *WithPast {
 	sm := new(WithPast)
-	kvop.AllowExpiry(sm, func(statemachine.View) int { return 0 })
+	kvop.AllowExpiry(sm, func(st statemachine.View, space int) int {
+		store := st.(interface{ store() *merkle.Store }).store()
+		if space == kvop.WholeState {
+			return merkle.TimerIndexBytes(store)
+		}
+		return kvop.SpaceIndexBytes(store, space)
+	})
 	return sm
 }
 
@@ -246,22 +252,6 @@ func TestAnAddSetsAnExpiryOnlyIfItCreatesTheKey(t *testing.T) {
 	}
 }
 
-func TestTheIndexOfExpiriesIsBounded(t *testing.T) {
-	sm, st := new(KV), stateUnder(8)
-	kvop.AllowExpiry(sm, func(statemachine.View) int { return merkle.TimerIndexBytes(st.Store) })
-	st.SetLimit(4000)
-	put := func(i int) string {
-		return apply(t, sm, st, fmt.Sprintf(`{"op":"put","key":"%04d","value":"","ttl_seconds":1}`, i))[0]
-	}
-
-	for i := range 10 {
-		put(i)
-	}
-	if renewed, added := put(9), put(10); renewed != done || added != "ERROR "+errTooManyExpiries.Error() {
-		t.Errorf("with a full index, a renewal gave %s, and a further key %s", renewed, added)
-	}
-}
-
 func TestAnApplicationThatEmbedsTheStoreKeepsItsTimers(t *testing.T) {
 	for _, sm := range []statemachine.StateMachine{new(struct{ KV }), new(struct{ WithPast })} {
 		st := stateUnder(8)
@@ -314,12 +304,15 @@ func derive(t *testing.T, copied map[string]string, expired []string, b *statema
 
 // Timers are often late here, as they are in a cluster whose primary holds them back.
 func TestRandomOperationsMatchTheModel(t *testing.T) {
-	const room = 130
 	seen := map[string]int{}
 	for seed := range uint64(longtest.Pick(20, 2000)) {
 		random := rand.New(rand.NewPCG(seed, 119))
 		version := max(rules.Latest-seed/2%2, rules.KVAtomicSince)
 		st := recordingState{ruledState: stateUnder(version), expired: new([]string)}
+		room := 130
+		if version >= rules.KVChargedExpirySince {
+			room = 300
+		}
 		if seed%2 == 0 {
 			st.SetLimit(room)
 		} else {
@@ -327,6 +320,9 @@ func TestRandomOperationsMatchTheModel(t *testing.T) {
 		}
 
 		sm, model, copied := builtIn(), kvmodel.New(room), map[string]string{}
+		if version < rules.KVChargedExpirySince { // The model does not know the separate limit on the index.
+			kvop.AllowExpiry(sm, func(statemachine.View, int) int { return 0 })
+		}
 		model.Rules = version
 		models := []*kvmodel.Model{model.Clone()}
 		for n := uint64(1); n <= 100; n++ {

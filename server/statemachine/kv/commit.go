@@ -11,13 +11,9 @@ import (
 
 // This file checks a plan against the spaces and the limits, and writes all of it or nothing.
 
-// The texts of these errors are replicated state.
-var (
-	errNoExpiry = errors.New("keys expire only in the built-in application kv, and this cluster has extended it; " +
-		"leave out ttl_seconds")
-	errTooManyExpiries = errors.New("too many keys are waiting to expire: their index may take only a quarter of " +
-		"max_state_bytes; use shorter times, or have the administrators raise that setting")
-)
+// The text of errNoExpiry is replicated state.
+var errNoExpiry = errors.New("keys expire only in the built-in application kv, and this cluster has extended it; " +
+	"leave out ttl_seconds")
 
 // runAtomically executes an operation that writes, and needs a plan.
 func (w *writer) runAtomically(op *kvop.Op) {
@@ -62,8 +58,9 @@ func (w *writer) checkSteps(p *plan) {
 // An edit changes either the entry of a write, or its timer. The state can refuse only one that grows.
 type edit struct {
 	*write
-	ofTimer bool
-	growth  int
+	ofTimer     bool
+	growth      int // growth is what the edit adds to the state's own size.
+	indexGrowth int // indexGrowth is what it adds to the charge for the index.
 }
 
 // commit makes the writes of a plan, or fails the plan.
@@ -79,12 +76,7 @@ func (w *writer) commit(p *plan) {
 		}
 	}
 
-	if e := w.overQuota(growing, others); e != nil {
-		p.fail(e.step, statemachine.ErrQuota)
-		return
-	}
-	if i := slices.IndexFunc(growing, func(e edit) bool { return e.ofTimer }); i >= 0 && w.isIndexFull() {
-		p.fail(growing[i].step, errTooManyExpiries)
+	if w.checkRoom(p, growing, others); p.failed() {
 		return
 	}
 
@@ -135,48 +127,11 @@ func (w *writer) editsOf(p *plan) []edit {
 		expires := x.ttl > 0
 		if !x.keepsExpiry && (hadTimer || expires) {
 			growth = sizeOf(x.key, timerValue, expires) - sizeOf(x.key, timerValue, hadTimer)
-			edits = append(edits, edit{write: x, ofTimer: true, growth: growth})
+			indexGrowth := w.indexChargeOf(x.key, expires) - w.indexChargeOf(x.key, hadTimer)
+			edits = append(edits, edit{write: x, ofTimer: true, growth: growth, indexGrowth: indexGrowth})
 		}
 	}
 	return edits
-}
-
-// sizeOf returns what an entry or a timer counts towards the limits.
-func sizeOf(key []byte, valueSize int, exists bool) int {
-	if !exists {
-		return 0
-	}
-	return statemachine.EntryOverhead + len(key) + valueSize
-}
-
-// overQuota returns the first of the growing edits for which its space has no room, or nil. As with a single put, edits
-// that add no bytes to a space in total are allowed even if it is over its quota.
-func (w *writer) overQuota(growing, others []edit) *edit {
-	if len(w.spaces) == 0 {
-		return nil
-	}
-
-	added := make(map[int]int)
-	for _, e := range others {
-		added[w.spaces.Find(e.key)] += e.growth
-	}
-
-	for i, e := range growing {
-		space := w.spaces.Find(e.key)
-		added[space] += e.growth
-		room := max(w.spaces[space].Quota-statemachine.SpaceBytes(w.st, space), 0)
-		if added[space] > room {
-			return &growing[i]
-		}
-	}
-	return nil
-}
-
-// isIndexFull reports whether there may be no further timers. Their index takes several times the memory that they
-// count towards the limit on the state, so any writer could otherwise exhaust the replicas' memory.
-func (w *writer) isIndexFull() bool {
-	_, limit := statemachine.Size(w.st)
-	return w.indexBytes(w.st) >= limit/4
 }
 
 // edit makes an edit in st, and reports whether there was room for it.

@@ -21,6 +21,8 @@ type ruledState struct {
 
 func (s ruledState) RulesVersion() uint64 { return s.version }
 
+func (s ruledState) store() *merkle.Store { return s.Store }
+
 func stateUnder(version uint64, spaces ...statemachine.Space) ruledState {
 	st := ruledState{Store: merkle.New(crypto.ClusterID{}), version: version}
 	st.SetSpaces(spaces, 1)

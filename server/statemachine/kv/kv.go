@@ -79,6 +79,7 @@ func (kv *KV) apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	w.spaces, _ = statemachine.SpacesOf(st)
 	w.indexBytes = kvop.MeterOf(kv)
 	w.expiry = version >= rules.KVAtomicSince && w.indexBytes != nil
+	w.chargesIndex = w.expiry && version >= rules.KVChargedExpirySince
 
 	if w.expiry {
 		for _, timer := range b.Timers {

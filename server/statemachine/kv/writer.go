@@ -15,8 +15,9 @@ type writer struct {
 	past    *past // past is nil unless the store keeps earlier values.
 	timeUS  int64
 
-	indexBytes kvop.IndexMeter
-	expiry     bool // expiry is set if keys can expire. Every timer then belongs to the entry with the same key.
+	indexBytes   kvop.IndexMeter
+	expiry       bool // expiry is set if keys can expire. Every timer then belongs to the entry with the same key.
+	chargesIndex bool // chargesIndex is set if a timer's place in the index counts towards the limits.
 
 	spaces statemachine.Spaces
 	name   string // name is the client that has submitted the current command, if there are spaces.
@@ -53,7 +54,7 @@ func (w *writer) put(key, value, success []byte) {
 		return
 	}
 
-	if err := w.spaces.CheckPut(w.st, w.name, key, value); err != nil {
+	if err := w.checkPut(key, value); err != nil {
 		w.refuse(err)
 		return
 	}
