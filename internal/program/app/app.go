@@ -108,6 +108,9 @@ func (a *App) AnswerRead(reads *statemachine.Batch, i int, st statemachine.View,
 	return append(b, c.Result...), request.Answered
 }
 
+// MayBeSmall implements orderedread.Measurer. Only running the program can tell, and its fuel bounds that work.
+func (*App) MayBeSmall([]byte, statemachine.View) bool { return true }
+
 // Writes implements orderedread.Answerer.
 func (a *App) Writes(op []byte, st statemachine.View, timeUS int64) bool {
 	c := a.newCall(a.active(st), Apply, string(op))

@@ -75,7 +75,7 @@ func (o *Op) appendChange(changes []Change, returned []byte) (_ []Change, known 
 	}
 }
 
-// parseText splits a valid write in the text form.
+// parseText splits an operation in the text form, without validating it.
 func parseText(op []byte) (o Op) {
 	space := []byte(" ")
 	verb, rest, _ := bytes.Cut(op, space)

@@ -23,6 +23,10 @@ func Remedy(op, result []byte) string {
 	}
 
 	const manual = "see docs/upgrade.md"
+	if bytes.HasPrefix(result, []byte(batchFull[:shortestKept])) {
+		return "nothing has changed, so send the operation again, with a new idempotency key if it has one; " +
+			"from rules_version 9 on, this happens only to results above 4 KiB"
+	}
 	if isIndexFull(result) {
 		return "the keys of other clients may be the cause, which rules_version 9 prevents: " + manual
 	}

@@ -16,6 +16,10 @@ const KVChargedExpirySince = 9
 // whose own result is small.
 const SmallResultsSince = 9
 
+// SmallResult is the size up to which a result is small, in bytes. Together with max_batch, it bounds what a batch can
+// return beyond its limits on results.
+const SmallResult = 4 * kib
+
 // ShortGraceSince is the first version of the rules in which an idle time does not keep idempotency keys for much
 // longer than their retention.
 const ShortGraceSince = 9

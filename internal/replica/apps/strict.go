@@ -49,3 +49,6 @@ type strictKV struct {
 }
 
 func (strictKV) StrictReadsSince() uint64 { return 0 }
+
+// MayBeSmall implements orderedread.Measurer.
+func (strictKV) MayBeSmall(op []byte, st statemachine.View) bool { return kvop.MayBeSmall(op, st) }

@@ -7,6 +7,7 @@ package orderedread
 
 import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -47,6 +48,13 @@ type Answerer interface {
 	Writes(op []byte, st statemachine.View, timeUS int64) bool
 }
 
+// A Measurer is a built-in application whose small answers are given even if the batch has no room for others.
+type Measurer interface {
+	// MayBeSmall reports false if the answer to op is sure to exceed rules.SmallResult. Unless it does, the work for that
+	// answer must be bounded.
+	MayBeSmall(op []byte, st statemachine.View) bool
+}
+
 // Apply has app execute the operations of a batch, and then answers its reads.
 func Apply(app statemachine.StateMachine, b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	tail := TailOf(st)
@@ -76,12 +84,20 @@ func Apply(app statemachine.StateMachine, b *statemachine.Batch, st statemachine
 		}
 
 		verdict := request.Again
-		if r.Size()-start < limit {
+		if hasRoom := r.Size()-start < limit; hasRoom || mayBeSmall(app, op.Data, st) {
 			served[op.Caller()] = true
 			answer, verdict = answerRead(app, &reads, i, st, answer[:0])
+			if !hasRoom && len(answer) > rules.SmallResult {
+				verdict = request.Again
+			}
 		}
 		r.Append(func(b []byte) []byte { return request.AppendReadResult(b, answer, verdict) })
 	}
+}
+
+func mayBeSmall(app statemachine.StateMachine, op []byte, st statemachine.View) bool {
+	m, measures := app.(Measurer)
+	return measures && statemachine.RulesVersionOf(st) >= rules.SmallResultsSince && m.MayBeSmall(op, st)
 }
 
 func answerRead(

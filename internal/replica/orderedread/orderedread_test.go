@@ -148,6 +148,43 @@ func (s onlyReads) OrderedReads() orderedread.Tail {
 	return orderedread.Tail{Reads: s.count, Alone: true}
 }
 
+type ruledReads struct {
+	onlyReads
+	version uint64
+}
+
+func (s ruledReads) RulesVersion() uint64 { return s.version }
+
+func TestFromVersion9ASmallAnswerIsGivenHoweverFullTheBatchIs(t *testing.T) {
+	store := execution.NewStore(crypto.ClusterID{})
+	store.Put([]byte("huge"), make([]byte, 2*orderedread.MaxResults))
+	store.Put([]byte("quotes"), []byte(strings.Repeat(`"`, 3000)))
+	store.Put([]byte("small"), []byte("v"))
+
+	var ops []statemachine.Op
+	for _, op := range []string{
+		"get huge", "get huge", `{"op":"get","key":"quotes"}`, `{"op":"list","values":true}`,
+		"get small", "get quotes", "list ", "cas small a a", `{"op":"list","prefix":"s","values":true}`, `{"op":`,
+	} {
+		ops = append(ops, statemachine.Op{Client: "c", Data: []byte(op)})
+	}
+
+	for version, want := range map[uint64]string{8: "ynnnnnnnnn", 9: "ynnnyyyyyy"} {
+		var r statemachine.Results
+		st := ruledReads{onlyReads: onlyReads{Store: store, count: len(ops)}, version: version}
+		orderedread.Apply(apps.Strict(kv.New()), &statemachine.Batch{Ops: ops}, st, &r)
+
+		var got strings.Builder
+		for i := range ops {
+			_, verdict := request.ParseReadResult(r.Get(i))
+			got.WriteString(map[request.Verdict]string{request.Answered: "y", request.Again: "n"}[verdict])
+		}
+		if got.String() != want || r.Size() > 2*orderedread.MaxResults+4000 {
+			t.Errorf("version %d answered the reads as %s in %d bytes, want %s", version, &got, r.Size(), want)
+		}
+	}
+}
+
 func TestABusyNameCannotShutOutAQuietOneButManyNamesMeetALimit(t *testing.T) {
 	const size = 1 << 20
 	const fitting = orderedread.MaxResults / size

@@ -29,14 +29,14 @@ func (w *writer) runAtomically(op *kvop.Op) {
 		return
 	}
 
-	// The value of an add is no longer than its step, so others' large results need not fail a transfer.
+	// The value of an add is no longer than its step, so only an operation that gets values can find the batch full.
+	p.evaluate(w.st)
 	gets := slices.ContainsFunc(p.steps, func(step kvop.Op) bool { return step.Verb == kvop.Get })
-	if gets && w.isBatchFull() {
+	if gets && !w.hasRoomFor(p.mayBeSmall, p.appendResult) {
 		w.refuse(errBatchFull)
 		return
 	}
 
-	p.evaluate(w.st)
 	if !p.failed() {
 		w.commit(p)
 	}

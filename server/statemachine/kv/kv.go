@@ -14,7 +14,7 @@
 // command that is malformed, or for which the state has no room, changes nothing and returns ERROR followed by the
 // reason. Once the results of a batch have reached MaxResults bytes, any further command that would return a value
 // gets an ERROR too. Otherwise a few bytes of commands could ask for gigabytes. This does not concern commands that
-// are sent as reads.
+// are sent as reads nor, from version 9 of the rules on, those whose own result has at most 4 KiB.
 //
 // The JSON form needs version 6 of the rules. It takes any bytes as keys and values, and its results are never
 // ambiguous. docs/kv.md defines it. This command creates a key only if it is absent:
@@ -40,7 +40,7 @@ import (
 // Limits on commands and their results.
 const (
 	MaxKey     = kvop.MaxKey // maximum length of a key, in bytes
-	MaxResults = 16 << 20    // size of a batch's results, in bytes, at which no further values are returned
+	MaxResults = 16 << 20    // size of a batch's results, in bytes, at which no further large results are given
 )
 
 // KV is the key-value store application.
@@ -80,6 +80,7 @@ func (kv *KV) apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	w.indexBytes = kvop.MeterOf(kv)
 	w.expiry = version >= rules.KVAtomicSince && w.indexBytes != nil
 	w.chargesIndex = w.expiry && version >= rules.KVChargedExpirySince
+	w.sparesSmall = version >= rules.SmallResultsSince
 
 	if w.expiry {
 		for _, timer := range b.Timers {
@@ -184,7 +185,8 @@ func (c *command) run(w *writer) {
 	case c.json != nil:
 		c.json.run(w)
 	case c.lists(w.st):
-		w.give(func(b []byte) []byte { return c.list(w.st, b) })
+		page := kvop.Op{Verb: kvop.List, Key: c.key, After: c.rest}
+		w.give(func() bool { return page.MayBeSmall(w.st) }, func(b []byte) []byte { return c.list(w.st, b) })
 	case c.mistake() != "":
 		w.results.AddString(c.mistake())
 	case string(c.name) == "put":
@@ -234,7 +236,7 @@ func (c *command) get(w *writer) {
 		w.results.Add(notFound)
 		return
 	}
-	w.give(func(b []byte) []byte { return append(b, value...) })
+	w.giveValue(value, func(b []byte) []byte { return append(b, value...) })
 }
 
 func (c *command) compareAndSwap(w *writer) {
@@ -253,7 +255,7 @@ func (c *command) compareAndSwap(w *writer) {
 	case !found:
 		w.results.Add(notFound)
 	case !bytes.Equal(value, before):
-		w.give(func(b []byte) []byte { return append(append(b, mismatch...), value...) })
+		w.giveValue(value, func(b []byte) []byte { return append(append(b, mismatch...), value...) })
 	case reads && (len(w.spaces) > 0 || w.expiry):
 		// Writing the value back would cancel its expiry, or be refused if the client is not one of the space's writers.
 		w.results.Add(okText)

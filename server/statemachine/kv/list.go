@@ -2,7 +2,6 @@ package kv
 
 import (
 	"bytes"
-	"iter"
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -30,7 +29,7 @@ func (c *command) list(st statemachine.View, b []byte) []byte {
 	}
 
 	page := [][]byte{okText}
-	for key := range keysAfter(st, c.key, c.rest) {
+	for key := range kvop.KeysAfter(st, c.key, c.rest) {
 		if len(page) > kvop.MaxListed {
 			page[0] = []byte("MORE")
 			break
@@ -41,11 +40,4 @@ func (c *command) list(st statemachine.View, b []byte) []byte {
 		page = append(page, key)
 	}
 	return append(b, bytes.Join(page, space)...)
-}
-
-// keysAfter returns the keys that have a prefix and sort after a given key.
-func keysAfter(st statemachine.View, prefix, after []byte) iter.Seq[[]byte] {
-	// Appending a zero byte gives the first possible key after it.
-	start := max(string(prefix), string(after)+"\x00")
-	return statemachine.Keys(st, []byte(start), statemachine.PrefixEnd(prefix))
 }

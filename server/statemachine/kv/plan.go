@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -19,6 +20,7 @@ type plan struct {
 	steps  []kvop.Op
 	values [][]byte // values holds what each step returns, or nil. They may point into the state.
 	writes []write  // writes has one element for each key that is written.
+	got    int      // got is the total size of the values that the steps get.
 
 	// If the operation has failed, either status or err is set, and at is the index of the condition or the step.
 	status kvop.Status
@@ -55,7 +57,6 @@ func (p *plan) evaluate(st statemachine.View) {
 	}
 
 	p.values = make([][]byte, len(p.steps))
-	got := 0
 	for i := 0; i < len(p.steps) && !p.failed(); i++ {
 		p.at = i
 		switch step := &p.steps[i]; step.Verb {
@@ -66,19 +67,22 @@ func (p *plan) evaluate(st statemachine.View) {
 		case kvop.Add:
 			p.add(step, st)
 		case kvop.Get:
-			got += p.get(step, st)
+			p.got += p.get(step, st)
 		default:
 			unknownVerb(step.Verb)
 		}
 
-		if got > kvop.MaxGot {
+		if p.got > kvop.MaxGot {
 			p.err = fmt.Errorf("the operation gets %d bytes of values, but the limit is %d; get fewer keys at once",
-				got, kvop.MaxGot)
+				p.got, kvop.MaxGot)
 		}
 	}
 }
 
 func (p *plan) failed() bool { return p.status != "" || p.err != nil }
+
+// mayBeSmall reports false if the result is sure to be large.
+func (p *plan) mayBeSmall() bool { return p.failed() || p.got <= rules.SmallResult }
 
 // fail records that a step cannot be executed.
 func (p *plan) fail(step int, err error) {

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -18,6 +19,7 @@ type writer struct {
 	indexBytes   kvop.IndexMeter
 	expiry       bool // expiry is set if keys can expire. Every timer then belongs to the entry with the same key.
 	chargesIndex bool // chargesIndex is set if a timer's place in the index counts towards the limits.
+	sparesSmall  bool // sparesSmall is set if a batch that is full still gives small results.
 
 	spaces statemachine.Spaces
 	name   string // name is the client that has submitted the current command, if there are spaces.
@@ -34,17 +36,28 @@ func (w *writer) mayWrite(key []byte) bool { return w.spaces.Allows(w.name, key)
 
 func (w *writer) refuse(reason error) { w.results.AddString("ERROR " + reason.Error()) }
 
-// isBatchFull reports whether the batch's results are too large for any further value. All replicas execute the same
-// batch, so they all make the same decision.
+// isBatchFull reports whether the batch's results are too large for a further large one. All replicas execute the
+// same batch, so they all make the same decision.
 func (w *writer) isBatchFull() bool { return w.results.Size() >= MaxResults }
 
-// give adds the result that f appends, or an error if the batch is full.
-func (w *writer) give(f func(b []byte) []byte) {
-	if w.isBatchFull() {
+// give adds the result that f appends, or an error if the batch has no room for it. mayBeSmall reports false if the
+// result is sure to be large, and must be much cheaper than f in that case.
+func (w *writer) give(mayBeSmall func() bool, f func(b []byte) []byte) {
+	if !w.hasRoomFor(mayBeSmall, f) {
 		w.refuse(errBatchFull)
 		return
 	}
 	w.results.Append(f)
+}
+
+// giveValue is like give, for a result that holds one value.
+func (w *writer) giveValue(value []byte, f func(b []byte) []byte) {
+	w.give(func() bool { return len(value) <= rules.SmallResult }, f)
+}
+
+// hasRoomFor reports whether the batch has room for a result. The arguments are those of give.
+func (w *writer) hasRoomFor(mayBeSmall func() bool, f func(b []byte) []byte) bool {
+	return !w.isBatchFull() || (w.sparesSmall && mayBeSmall() && len(f(nil)) <= rules.SmallResult)
 }
 
 // put stores a value that does not expire, and adds either success or an error to the results.

@@ -1,0 +1,86 @@
+package kvop
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// A batch whose results have reached their limit still gives small ones. Encoding each result to find its size would
+// let a few bytes of operations cost minutes, so the keys and values that it would return are measured first.
+
+// MayBeSmall is like Op.MayBeSmall, for an operation in either form. The refusal of a malformed one is small.
+func MayBeSmall(op []byte, st statemachine.View) bool {
+	if IsJSON(op) {
+		o, err := ParseUnder(statemachine.RulesVersionOf(st), op)
+		return err != nil || o.MayBeSmall(st)
+	}
+
+	o := parseText(op)
+	if o.Verb == List {
+		o.After = o.Value
+	}
+	return o.MayBeSmall(st)
+}
+
+// MayBeSmall reports false if reading with the operation would return more than rules.SmallResult bytes of keys and
+// values. It copies no value. A write is answered briefly if it is sent as a read, so for that it reports true.
+func (o *Op) MayBeSmall(st statemachine.View) bool {
+	switch {
+	case o.Verb == List:
+		return o.pageMayBeSmall(st)
+	case o.Verb == Atomic && !o.Writes():
+		return o.getsMayBeSmall(st)
+	case o.Verb == Get, o.Verb == CAS:
+		value, _ := st.Get(o.Key)
+		return len(value) <= rules.SmallResult || (o.Verb == CAS && bytes.Equal(value, o.Old))
+	}
+	return true
+}
+
+func (o *Op) pageMayBeSmall(st statemachine.View) bool {
+	count := 0
+	size := 0
+	for key := range KeysAfter(st, o.Key, o.After) {
+		size += len(key)
+		if o.Values {
+			value, _ := st.Get(key)
+			size += len(value)
+		}
+
+		// A page ends before an entry that does not fit into it.
+		if count == cmp.Or(o.Limit, MaxListed) || (count > 0 && size > maxPageBytes) {
+			break
+		}
+		if size > rules.SmallResult {
+			return false
+		}
+		count++
+	}
+	return true
+}
+
+func (o *Op) getsMayBeSmall(st statemachine.View) bool {
+	for i := range o.Conditions {
+		if c := &o.Conditions[i]; !c.Holds(st.Get(c.Key)) {
+			return true
+		}
+	}
+
+	size := 0
+	for i := range o.Steps {
+		value, _ := st.Get(o.Steps[i].Key)
+		size += len(value)
+	}
+	return size <= rules.SmallResult || size > MaxGot // Beyond MaxGot, the result is an error.
+}
+
+// KeysAfter returns the keys that have a prefix and sort after a given key.
+func KeysAfter(st statemachine.View, prefix, after []byte) iter.Seq[[]byte] {
+	// Appending a zero byte gives the first possible key after it.
+	start := max(string(prefix), string(after)+"\x00")
+	return statemachine.Keys(st, []byte(start), statemachine.PrefixEnd(prefix))
+}
