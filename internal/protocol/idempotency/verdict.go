@@ -245,10 +245,12 @@ func (d *decoder) take(n uint64) []byte {
 	return b
 }
 
-// ExplainReused is what every entrance says about the verdict Reused.
+// ExplainReused is what every entrance says about the verdict Reused. A true repeat gets that verdict too if its bytes
+// differ, so the text must not simply advise a new key.
 func ExplainReused(key string) string {
 	return fmt.Sprintf("the idempotency key %q was already used for another operation, so this one was not executed; "+
-		"give each write a key of its own", key)
+		"an earlier write under this key was executed, so only a different write needs a new key, and a repeat under a "+
+		"new key would be executed twice (see docs/retries.md)", key)
 }
 
 // ExplainFull is what every entrance says about the verdict Full if it has no Shortage.
