@@ -17,7 +17,10 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
-var retentionAdvice = regexp.MustCompile(`pbft (retention [^"\\]+)`)
+var (
+	retentionAdvice = regexp.MustCompile(`pbft (retention [^"\\]+)`)
+	refusedName     = regexp.MustCompile(`idempotency key of \\"([^\\]+)`)
+)
 
 // adviceIn returns the arguments of the command that a message recommends.
 func adviceIn(t *testing.T, message string) []string {
@@ -63,7 +66,14 @@ func TestObeyingTheRefusalOfAKeyMakesRoom(t *testing.T) {
 					time.Sleep(time.Second)
 				}
 
-				r.wants(t, exitOK, "instead of 24h", adviceIn(t, response)...)
+				// The memory is too small for the reprieve after an idle time, so a shorter retention is only a stopgap.
+				wantAll(t, response, "no retention fits", "makes room for now")
+				name := ""
+				if match := refusedName.FindStringSubmatch(response); match != nil {
+					name = match[1]
+				}
+
+				r.wants(t, exitOK, "instead of 24h", adviceIn(t, idempotency.RetentionCommand(name, 10*time.Second))...)
 				time.Sleep(25 * time.Second)
 				wantAll(t, call("/request", "new", unnumberedDeposit), firstCall)
 			})

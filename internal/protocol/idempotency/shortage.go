@@ -59,9 +59,9 @@ func ParseShortage(b []byte) *Shortage {
 const leastShare = 512
 
 // passes reports whether the retention suits the name's rate, and only the keys from before are in the way.
-func (s *Shortage) passes() bool { return s.Wait > 0 && s.HalfFill >= s.Retention }
+func (s *Shortage) passes() bool { return s.Wait > 0 && fits(s.Retention, s.HalfFill) }
 
-// Advice returns a retention under which the name's keys would fit, or 0 if no shorter retention would help.
+// Advice returns a retention under which the name's keys would fit, or 0 if no shorter retention would.
 func (s *Shortage) Advice() time.Duration {
 	if s.Held == 0 || s.Share < leastShare || s.passes() {
 		return 0
@@ -96,9 +96,25 @@ func (s *Shortage) Explain() string {
 	case s.Share < leastShare:
 		text += `; other clients have filled the memory, and "pbft status" shows how to make room`
 	default:
-		text += "; write more slowly, or have the administrators raise " + rules.KeyMemoryName
+		text += "; no retention fits this rate, because keys can last 20 minutes longer once the cluster has been idle, " +
+			"so write more slowly, or have the administrators raise " + rules.KeyMemoryName + s.stopgap()
 	}
 	return text + " (see docs/retries.md)"
+}
+
+// stopgap says what a shorter retention can still do if none fits, or returns "" if it can do nothing.
+func (s *Shortage) stopgap() string {
+	if s.Retention <= advised[0] {
+		return ""
+	}
+
+	text := `; shortening the retention with "pbft retention" makes room for now`
+	for _, d := range slices.Backward(advised) {
+		if d < s.Retention && d <= s.HalfFill && d+2*(rules.KeyLimits{Retention: d}).Grace() <= 2*s.HalfFill {
+			return text + ", and " + DurationText(d) + " is enough for as long as the writes never pause"
+		}
+	}
+	return text
 }
 
 // advised lists the retentions that are recommended. They are few, so that the advice stays the same while a rate
@@ -112,11 +128,21 @@ var advised = []time.Duration{
 
 const day = 24 * time.Hour
 
-// Advise returns a round retention for a name that fills half of its share in the given time. The other half is left
-// for the grace periods and for growth. The result is below the current retention, or 0 if that is short already.
+// Lifetime returns how long a key can last under a retention if the cluster is idle now and then. The table cannot tell
+// that from an outage, so a key can wait for one reprieve to get its notice, and for another to be forgotten.
+func Lifetime(retention time.Duration) time.Duration { return retention + 2*rules.KeyReprieve }
+
+// fits reports whether a retention suits a name that fills half of its share in the given time. The keys may take half
+// of the share during their retention, and three quarters during their lifetime. The rest is left for growth.
+func fits(retention, halfFill time.Duration) bool {
+	return retention <= halfFill && Lifetime(retention) <= halfFill+halfFill/2
+}
+
+// Advise returns the longest round retention below the current one that fits a name which fills half of its share in
+// the given time, or 0 if there is none.
 func Advise(halfFill, current time.Duration) time.Duration {
 	for _, d := range slices.Backward(advised) {
-		if d < current && d <= max(halfFill, advised[0]) {
+		if d < current && fits(d, halfFill) {
 			return d
 		}
 	}

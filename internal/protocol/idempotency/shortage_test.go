@@ -31,13 +31,16 @@ func TestARefusalNamesARemedyThatHelpsItsCaller(t *testing.T) {
 	for want, edit := range map[string]func(*Shortage){
 		`"pbft retention shop 1h"`:          func(*Shortage) {},
 		`"pbft retention shop 30m"`:         func(s *Shortage) { s.Retention = time.Hour },
-		`"pbft retention shop 10s"`:         func(s *Shortage) { s.HalfFill = 0 },
+		`"pbft retention shop 10m"`:         func(s *Shortage) { s.HalfFill = 20 * time.Minute },
+		"no retention fits":                 func(s *Shortage) { *s = Shortage{Share: 600, Retention: 1, HalfFill: 9, Wait: 1} },
+		"makes room for now (see":           func(s *Shortage) { s.HalfFill = 0 },
+		"5m is enough for as long as":       func(s *Shortage) { s.HalfFill = 9 * time.Minute },
 		`"pbft retention 1h"`:               func(s *Shortage) { s.Name = "" },
 		`"pbft retention -- -x 1h"`:         func(s *Shortage) { s.Name = "-x" },
 		`"pbft retention 'a;$(b)' 1h"`:      func(s *Shortage) { s.Name = "a;$(b)" },
 		"expire in about 9 minutes":         func(s *Shortage) { s.Wait = 9 * time.Minute },
 		"so try again then":                 func(s *Shortage) { s.Retention, s.Wait = time.Hour, time.Minute },
-		"raise idempotency_memory":          func(s *Shortage) { s.Retention = 10 * time.Second },
+		"raise idempotency_memory":          func(s *Shortage) { s.HalfFill = 13 * time.Minute },
 		"other clients have filled the mem": func(s *Shortage) { s.Share = 0 },
 	} {
 		s := sampleShortage()

@@ -36,6 +36,9 @@ const (
 	maxKeyGrace = 10 * time.Minute
 )
 
+// KeyReprieve is how long the keys from before a gap in service last after it, whatever their retention.
+const KeyReprieve = 10 * time.Minute
+
 // KeyLimits holds the settings for idempotency keys. A field that is zero has its default.
 type KeyLimits struct {
 	Retention time.Duration // Retention is how long a key is remembered, in whole seconds.

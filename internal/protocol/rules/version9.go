@@ -20,6 +20,6 @@ const SmallResultsSince = 9
 // return beyond its limits on results.
 const SmallResult = 4 * kib
 
-// ShortGraceSince is the first version of the rules in which an idle time does not keep idempotency keys for much
-// longer than their retention.
-const ShortGraceSince = 9
+// IdleKeysSince is the first version of the rules that extends the reprieve of idempotency keys only if their name has
+// room for that, and that allows for the name's pauses when it reports a shortage.
+const IdleKeysSince = 9

@@ -29,7 +29,7 @@ const (
 	// one that is down. The pause is longer than callers wait after the verdict Full, so that they cause no gaps.
 	minGap = 2 * rules.MinKeyGrace
 	// reprieve is how long the keys from before a gap last after it, whatever their retention.
-	reprieve = 10 * time.Minute
+	reprieve = rules.KeyReprieve
 	// maxExtensions is how often further gaps may extend a notice. A quiet cluster has gaps all the time.
 	maxExtensions = 3
 )
@@ -127,7 +127,7 @@ func (t *Table) endNotice(a *account) {
 
 	// A recovery may need several attempts, and callers had no chance to repeat anything while the cluster was down
 	// again. But nobody is kept waiting for room for that reason, or an idle cluster's full table would stay full.
-	if endUS := t.reprieveEndUS(a); endUS > t.timeUS && n.extensions < maxExtensions && !t.isShortOfRoom() {
+	if endUS := t.reprieveEndUS(a); endUS > t.timeUS && n.extensions < maxExtensions && t.hasRoomToExtend(a, n) {
 		n.dueUS = endUS
 		n.extensions++
 		a.notice = n
@@ -143,6 +143,21 @@ func (t *Table) endNotice(a *account) {
 	a.cutoffUS = cutoffUS
 	a.floor = n.batch
 	t.release(a, t.uncharge(a))
+}
+
+// hasRoomToExtend reports whether a notice may last for another reprieve.
+func (t *Table) hasRoomToExtend(a *account, n notice) bool {
+	if t.isShortOfRoom() {
+		return false
+	}
+	if t.settings.Version < rules.IdleKeysSince {
+		return true
+	}
+
+	// A periodic job causes a gap each time, so its keys would outlast their retention by up to eight reprieves. The name
+	// must have room to go on writing as it has, during both the extension and the next notice. After a real outage, it
+	// has written little since the notice was given.
+	return a.bytes+2*t.bytesSince(a, n.givenUS-1) <= t.shareOf(a)
 }
 
 // sweep removes forgotten pages, but begins no further one once it has removed the given number of keys.

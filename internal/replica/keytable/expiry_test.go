@@ -96,16 +96,18 @@ func TestKeysLastTenMinutesFromTheFirstBatchAfterAGap(t *testing.T) {
 }
 
 func TestKeysOutlastARecoveryThatNeedsSeveralAttempts(t *testing.T) {
-	l := newLab(t, rules.KeyLimits{Retention: time.Minute, Memory: 64 << 10})
-	l.want(executed, l.sign("shop", "a", "pay"))
-	l.load("shop", 40, 10*time.Second) // That fills 60 % of the memory.
-	for range 4 {
-		l.now += time.Hour
-		l.run()
-	}
+	for _, newLab := range []func(*testing.T, rules.KeyLimits) *lab{newLab, newLab9} {
+		l := newLab(t, rules.KeyLimits{Retention: time.Minute, Memory: 64 << 10})
+		l.want(executed, l.sign("shop", "a", "pay"))
+		l.load("shop", 40, 10*time.Second) // That fills 60 % of the memory.
+		for range 4 {
+			l.now += time.Hour
+			l.write("shop")
+		}
 
-	l.busy(reprieve - time.Second)
-	l.want(idempotency.Repeated, l.sign("shop", "a", "pay"))
+		l.busy(reprieve - time.Second)
+		l.want(idempotency.Repeated, l.sign("shop", "a", "pay"))
+	}
 }
 
 func TestLengtheningARetentionAfterAGapSavesTheKeys(t *testing.T) {

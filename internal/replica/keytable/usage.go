@@ -10,10 +10,11 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// shortage describes the share of an account. It follows the verdict Full, and so is part of the rules. The rest of
-// this file only informs people.
+// shortage describes the share of an account. It follows the verdict Full, and so is part of the rules, together with
+// the functions that it calls. The rest of this file only informs people.
 func (t *Table) shortage(a *account, nowUS int64) *idempotency.Shortage {
 	share := t.shareOf(a)
 	s := &idempotency.Shortage{Name: a.name, Held: uint64(a.bytes), Share: uint64(share), Retention: t.retentionOf(a)}
@@ -21,7 +22,11 @@ func (t *Table) shortage(a *account, nowUS int64) *idempotency.Shortage {
 	if a.holdsKeys() {
 		newest := len(a.ends) - 1
 		half := sort.Search(newest, func(i int) bool { return i >= a.forgotten && a.bytesFrom(i) <= share/2 })
-		s.HalfFill = between(t.createdUS(a, half), t.createdUS(a, newest)).Truncate(time.Second)
+		s.HalfFill = between(t.createdUS(a, half), t.createdUS(a, newest))
+		if t.settings.Version >= rules.IdleKeysSince {
+			s.HalfFill = t.withoutPause(s.HalfFill, a, half)
+		}
+		s.HalfFill = s.HalfFill.Truncate(time.Second)
 	}
 	if a.notice.isGiven() {
 		s.Wait = max(between(nowUS, a.notice.dueUS).Truncate(time.Second), time.Second)
@@ -31,8 +36,33 @@ func (t *Table) shortage(a *account, nowUS int64) *idempotency.Shortage {
 
 func between(fromUS, toUS int64) time.Duration { return time.Duration(toUS-fromUS) * time.Microsecond }
 
-// lifeOf returns the longest time for which a cluster without gaps keeps a key of an account.
-func (t *Table) lifeOf(a *account) time.Duration { return t.retentionOf(a) + 2*t.graceOf(a) }
+// withoutPause shortens the time in which an account fills half of its share by a little more than one of its pauses,
+// from a given page on. An idle cluster forgets nothing, so the keys of a periodic job wait for its next run to get
+// their notice, and for the one after that to go.
+func (t *Table) withoutPause(halfFill time.Duration, a *account, first int) time.Duration {
+	// Following the half that took longer leads to a pause between two runs, without reading all pages.
+	last := len(a.ends) - 1
+	span := func(from, to int) time.Duration { return between(t.createdUS(a, from), t.createdUS(a, to)) }
+	for last-first > 1 {
+		if middle := (first + last) / 2; span(first, middle) > span(middle, last) {
+			last = middle
+		} else {
+			first = middle
+		}
+	}
+
+	pause := span(first, last)
+	return max(halfFill-pause-pause/4, 0)
+}
+
+// lifeOf returns the longest time for which the table keeps a key of an account, as things are at a given time.
+func (t *Table) lifeOf(a *account, nowUS int64) time.Duration {
+	idle := idempotency.Lifetime(t.retentionOf(a))
+	if resumedUS := t.head.resumedUS; resumedUS > a.shortenedUS && between(resumedUS, nowUS) < idle {
+		return idle
+	}
+	return t.retentionOf(a) + 2*t.graceOf(a)
+}
 
 // bytesSince returns the charge for the keys that an account has added after a time, and has not removed yet.
 func (t *Table) bytesSince(a *account, timeUS int64) int { return a.bytesFrom(t.pagesUpTo(a, timeUS)) }
@@ -40,7 +70,7 @@ func (t *Table) bytesSince(a *account, timeUS int64) int { return a.bytesFrom(t.
 // currentBytes is like account.bytes, but leaves out the keys that are overdue. They go only as batches are executed,
 // so a warning about them would last for as long as a cluster is idle.
 func (t *Table) currentBytes(a *account, nowUS int64) int {
-	return min(a.bytes, t.bytesSince(a, nowUS-t.lifeOf(a).Microseconds()))
+	return min(a.bytes, t.bytesSince(a, nowUS-t.lifeOf(a, nowUS).Microseconds()))
 }
 
 // Usage says how full a table is.
@@ -75,7 +105,7 @@ type Warning struct {
 	RunsOut bool          // RunsOut is set if the share is full, or if the name's recent rate would fill it.
 	Left    time.Duration // Left is then the time until that happens.
 
-	Advice time.Duration // Advice is a retention that would fit, or 0 if no shorter one would help.
+	Advice time.Duration // Advice is a retention that would fit, or 0 if no shorter one would.
 }
 
 // Warnings returns the warnings at a time, at most for the given number of names. Those that hold the most come first.
@@ -132,7 +162,7 @@ var ratePeriods = []time.Duration{time.Minute, 5 * time.Minute, 30 * time.Minute
 // its keys expire. Otherwise it returns 0. The rate is read from the pages, so all replicas find the same one, and find
 // it again after a restart.
 func (t *Table) excessiveRate(a *account, share int, nowUS int64) float64 {
-	tolerable := float64(share) / t.lifeOf(a).Seconds()
+	tolerable := float64(share) / t.lifeOf(a, nowUS).Seconds()
 
 	for _, period := range ratePeriods {
 		if float64(a.bytesFrom(0)) < tolerable*sustainedPeriods*period.Seconds() {
