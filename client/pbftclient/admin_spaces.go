@@ -45,15 +45,15 @@ type spaceList struct {
 	spaces  []SpaceInfo
 	outside int // outside is the number of keys outside a planned first space, or -1 if they were not counted.
 
-	// These are the bytes that each space and the state would use once the rules charge the keys that expire. They are 0
+	// These are the bytes that each space and the state would use once the rules charge the index of timers. They are 0
 	// where that would add nothing.
 	raised      []int
 	raisedState int
 }
 
 // askSpaces returns the spaces on which a quorum agrees. The numbers differ between correct replicas while clients
-// write. Taking the highest that f+1 members of the quorum have reached gives one that lies between those of two correct
-// replicas.
+// write. Taking the highest that f+1 members of the quorum have reached gives one that lies between those of two
+// correct replicas.
 func askSpaces(ctx context.Context, view *clusterview.View, firstPrefix string) (spaceList, error) {
 	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListSpacesResponse, error) {
 		const limit = 2 << 20 // The longest list takes about half of this.

@@ -190,7 +190,7 @@ func (e *Engine) Meter() (statemachine.View, statemachine.SpaceMeter) {
 	if m, ok := app.(statemachine.SpaceMeter); ok && e.CheckVersions() == nil {
 		return e.appState(), m
 	}
-	return e.appState(), storeMeter{store: e.store, chargesIndex: e.chargesExpiry()}
+	return e.appState(), storeMeter{store: e.store, chargesIndex: e.chargesSpaces()}
 }
 
 // storeMeter measures the spaces of an application whose keys are those of the state.

@@ -99,6 +99,12 @@ func (e *Engine) chargesExpiry() bool {
 	return RunsKV(e) && e.cfg.RulesVersion >= rules.KVChargedExpirySince
 }
 
+// chargesSpaces reports whether a timer's place in the index counts towards the quota of its space.
+func (e *Engine) chargesSpaces() bool {
+	inProgram := e.cfg.RulesVersion >= rules.ChargedSpacesSince && e.Program().Language >= deployment.ChargedTimersSince
+	return inProgram || e.chargesExpiry()
+}
+
 // chargedBytes returns the size that counts towards max_state_bytes.
 func (e *Engine) chargedBytes() int {
 	if e.chargesExpiry() || e.Program().Language >= deployment.ChargedTimersSince {

@@ -37,15 +37,20 @@ func (b served) Spaces(ctx context.Context, firstPrefix string) (*pbftv1.ListSpa
 	})
 }
 
-// forecastCharges adds what the keys of kv that expire are going to be charged, if the rules do not charge them yet.
+// forecastCharges adds what the index of timers is going to be charged, if the rules do not charge it yet.
 func forecastCharges(e *execution.Engine, out *pbftv1.ListSpacesResponse) {
 	st, _ := e.Meter()
 	hosted, ok := st.(deployment.Hosted)
-	if !ok || !execution.RunsKV(e) || e.Timers() == 0 || statemachine.RulesVersionOf(st) >= rules.KVChargedExpirySince {
+	version := statemachine.RulesVersionOf(st)
+	inKV := version < rules.KVChargedExpirySince && execution.RunsKV(e)
+	inProgram := version < rules.ChargedSpacesSince && e.Program().Language >= deployment.ChargedTimersSince
+	if !ok || e.Timers() == 0 || (!inKV && !inProgram) {
 		return
 	}
 
-	out.RaisedStateBytes = uint64(e.StateBytes() + hosted.Host().TimerIndexBytes())
+	if inKV { // A program's state is charged for the index already.
+		out.RaisedStateBytes = uint64(e.StateBytes() + hosted.Host().TimerIndexBytes())
+	}
 	for i, space := range out.GetSpaces() {
 		space.UnchargedBytes = uint64(hosted.Host().SpaceIndexBytes(i))
 	}

@@ -36,7 +36,7 @@ type Space struct {
 	Compact bool `protobuf:"varint,4,opt,name=compact,proto3" json:"compact,omitempty"`
 	// The bytes that count towards the quota.
 	UsedBytes uint64 `protobuf:"varint,5,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
-	// What raising rules_version to 9 would add to used_bytes, for the keys of kv that expire.
+	// What raising rules_version to 9 would add to used_bytes, for the index of the space's timers.
 	UnchargedBytes uint64 `protobuf:"varint,6,opt,name=uncharged_bytes,json=unchargedBytes,proto3" json:"uncharged_bytes,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

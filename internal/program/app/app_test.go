@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/program/deployment"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/replica/sandbox"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -74,6 +75,52 @@ def apply(op):
 	const want = "north/2 0 2030-01-01T00:00:00Z 64 0"
 	if calls, ordered := box.Read(op("look")); !ordered || calls[0].Result != want || box.Store.Size() != size {
 		t.Errorf("got %+v, want %q from an unchanged state", calls, want)
+	}
+}
+
+type ruled struct {
+	activated
+	deployment.Hosted
+	version uint64
+}
+
+func (s ruled) RulesVersion() uint64 { return s.version }
+
+type indexHost struct {
+	deployment.Host
+	store *merkle.Store
+}
+
+func (h indexHost) TimerIndexBytes() int          { return merkle.TimerIndexBytes(h.store) }
+func (h indexHost) SpaceIndexBytes(space int) int { return kvop.SpaceIndexBytes(h.store, space) }
+
+type hostOf struct{ store *merkle.Store }
+
+func (h hostOf) Host() deployment.Host { return indexHost{store: h.store} }
+
+func TestFromVersion9TheIndexOfASpacesTimersCountsTowardsItsQuota(t *testing.T) {
+	// Each session takes 14 bytes for its entry, 21 for its timer, and 101 in the index.
+	for version, want := range map[uint64]int{8: 39, 9: 10} {
+		st := ruled{version: version, activated: activate(`
+def timer(key): pbft.delete(key)
+def apply(key):
+    pbft.check_space(key, "v")
+    pbft.put(key, "v")
+    pbft.set_timer(key, pbft.time_us() + 1000000)
+`)}
+		st.Hosted = hostOf{store: st.Store}
+		st.SetSpaces(statemachine.Spaces{{Prefix: "n/", Writers: []string{"north"}, Quota: 10 * 136}}, 1)
+
+		batch := &statemachine.Batch{N: 2, TimeUS: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro()}
+		for i := range 50 {
+			batch.Ops = append(batch.Ops, op(fmt.Sprintf("n/%03d", i)))
+		}
+
+		var results statemachine.Results
+		new(app.App).Apply(batch, st, &results)
+		if got := merkle.CountTimers(st.Store); got != want || !strings.Contains(string(results.Get(49)), "quota") {
+			t.Errorf("version %d has stored %d sessions, want %d; the last gave %s", version, got, want, results.Get(49))
+		}
 	}
 }
 

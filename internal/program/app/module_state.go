@@ -5,7 +5,9 @@ import (
 	"iter"
 	"math"
 
+	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/program/script"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -112,6 +114,27 @@ func (c *call) keys(start, end []byte, reverse bool) iter.Seq[[]byte] {
 	return statemachine.Keys(c.reading(), start, end)
 }
 
+// A chargedView is a view in which each space also holds its timers' places in the index.
+type chargedView struct {
+	statemachine.View
+	host deployment.Host
+}
+
+func (v chargedView) Spaces() (statemachine.Spaces, uint64) { return statemachine.SpacesOf(v.View) }
+
+func (v chargedView) SpaceBytes(i int) int {
+	return statemachine.SpaceBytes(v.View, i) + v.host.SpaceIndexBytes(i)
+}
+
+// quotaView returns the view against which quotas are checked. If they left out the index, the timers of one space
+// could fill the state.
+func (c *call) quotaView() statemachine.View {
+	if c.language < deployment.ChargedTimersSince || statemachine.RulesVersionOf(c.view) < rules.ChargedSpacesSince {
+		return c.view
+	}
+	return chargedView{View: c.view, host: c.host()}
+}
+
 // checkSpace fails unless the spaces let the caller store a value under a key or, without a value, delete the key.
 func (c *call) checkSpace(args script.Args) script.Value {
 	key := c.bytes("the key", args.String(0), maxKey, hashPrice)
@@ -120,7 +143,7 @@ func (c *call) checkSpace(args script.Args) script.Value {
 
 	if args.Given(1) {
 		value := c.bytes("the value", c.content("value", args.Value(1)), maxValue, copyPrice)
-		c.check(spaces.CheckPut(c.view, c.who(), key, value))
+		c.check(spaces.CheckPut(c.quotaView(), c.who(), key, value))
 	} else if !spaces.Allows(c.who(), key) {
 		c.check(statemachine.ErrNotWriter)
 	}

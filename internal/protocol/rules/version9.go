@@ -12,6 +12,10 @@ const KVExpiringCountersSince = 9
 // the index towards the quota of its space and the limit on the state.
 const KVChargedExpirySince = 9
 
+// ChargedSpacesSince is the first version of the rules in which a timer's place in the index counts towards the quota
+// of its space, in a program whose language counts it towards the limit on the state.
+const ChargedSpacesSince = 9
+
 // SmallResultsSince is the first version of the rules in which the other results of a batch never fail an operation
 // whose own result is small.
 const SmallResultsSince = 9

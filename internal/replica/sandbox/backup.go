@@ -45,6 +45,7 @@ func FromBackup(file io.Reader) (*Sandbox, error) {
 	}
 	s.Store.SetLimit(cfg.MaxStateBytes)
 	s.state.n = in.Header.State.N
+	s.state.rules = cfg.RulesVersion
 	s.timeUS = in.Header.State.LastTimeUS
 	s.AppVersion = cfg.AppVersion
 	s.loadHistory()

@@ -1,10 +1,12 @@
 package sandbox
 
 import (
+	"cmp"
 	"iter"
 
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
@@ -15,6 +17,7 @@ type state struct {
 	*callers
 
 	history deployment.History
+	rules   uint64  // the version of the rules in a backup, or 0 for the latest
 	n       uint64  // the sequence number of the latest batch
 	reader  string  // the caller of the latest read
 	events  []Event // the events of the call in progress
@@ -22,6 +25,9 @@ type state struct {
 
 // Caller implements statemachine.CallerView.
 func (s *state) Caller() string { return s.reader }
+
+// RulesVersion returns the version of the rules, for statemachine.RulesVersionOf.
+func (s *state) RulesVersion() uint64 { return cmp.Or(s.rules, rules.Latest) }
 
 // Host implements deployment.Hosted.
 func (s *state) Host() deployment.Host { return s }

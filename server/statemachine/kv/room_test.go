@@ -54,7 +54,8 @@ func TestVersion8BoundsTheIndexForAllSpacesTogether(t *testing.T) {
 func TestExpiringKeysAreChargedToTheirOwnSpace(t *testing.T) {
 	st := twoSpaces(9, 20*expiringBytes)
 	for _, prefix := range []string{"n/", "s/"} {
-		if stored, refusal := fillWithExpiring(t, st, prefix); stored != 20 || refusal != "ERROR "+statemachine.ErrQuota.Error() {
+		stored, refusal := fillWithExpiring(t, st, prefix)
+		if stored != 20 || refusal != "ERROR "+statemachine.ErrQuota.Error() {
 			t.Errorf("after %d keys in %s, the next gave %s", stored, prefix, refusal)
 		}
 	}
@@ -96,8 +97,8 @@ func TestWhatTheRaiseMakesTooFullCanDeleteAndRenewButNotGrow(t *testing.T) {
 			{"put n/002 for ever", "OK"},
 			{"delete n/003", "OK"},
 
-			{atomic("", `{"op":"delete","key":"n/004"},{"op":"delete","key":"n/005"},{"op":"delete","key":"n/006"},`+
-				`{"op":"delete","key":"n/007"},{"op":"delete","key":"n/008"}`), `{"status":"OK","values":[null,null,null,null,null]}`},
+			{"delete n/004", "OK"}, {"delete n/005", "OK"}, {"delete n/006", "OK"}, {"delete n/007", "OK"},
+			{"delete n/008", "OK"},
 			{expiring("n/003"), done},
 		} {
 			if got := apply(t, builtIn(), st, step[0])[0]; got != step[1] {
