@@ -70,6 +70,24 @@ func TestTheChangesOfABatchAreItsNetEffectInTheOrderOfTheKeys(t *testing.T) {
 	}
 }
 
+// agreeable passes for kv, but claims to have executed any operation.
+type agreeable struct{ hostedKV }
+
+func (*agreeable) Apply(b *statemachine.Batch, _ statemachine.State, r *statemachine.Results) {
+	for range b.Ops {
+		r.AddString(`{"status":"OK"}`)
+	}
+}
+
+func TestABatchWithAWriteThatCannotBeDerivedIsAGapInTheChanges(t *testing.T) {
+	const put = `{"op":"put","key":"k","value":"v"}`
+	l := newLab(t, &agreeable{}, withChanges)
+	l.at(5_000_000, group(t, "c", 1, op{1, put}))
+	l.at(6_000_000, group(t, "c", 1, op{2, put}, op{3, `{"op":"append","key":"k","value":"w"}`}))
+	l.at(7_000_000, group(t, "c", 1, op{4, put}))
+	wantFollowed(t, l.Engine, feed.Changes, feed.First, "1.0 kput: v", "gap to 3.0", "3.0 kput: v")
+}
+
 func TestEachKeyCountsOnceTowardsTheLimitOnTheChanges(t *testing.T) {
 	l := newLab(t, setter{}, withChanges)
 	l.store.Put([]byte("k"), make([]byte, 1000))

@@ -226,3 +226,17 @@ func TestARateThatOnlyTheReprievesMakeExcessiveRaisesAWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestTheNoticesAndShortagesOfVersion9NeverChange(t *testing.T) {
+	l := newLab9(t, rules.KeyLimits{Retention: time.Minute, Memory: 64 << 10})
+	for range 200 {
+		l.now += time.Minute
+		l.job("web", 10)
+	}
+
+	got := fmt.Sprintf("%x %s", l.job("web", 500).Append(nil), l.digest())
+	const want = "c4ef02d3f0023c990a77776562 8d0e997ca80d5ec1facded3186e42c953cdb9408099b801648153a9cf8a9d84b"
+	if got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
