@@ -32,7 +32,7 @@ func TestARefusalNamesARemedyThatHelpsItsCaller(t *testing.T) {
 		`"pbft retention shop 1h"`:          func(*Shortage) {},
 		`"pbft retention shop 30m"`:         func(s *Shortage) { s.Retention = time.Hour },
 		`"pbft retention shop 10m"`:         func(s *Shortage) { s.HalfFill = 20 * time.Minute },
-		"no retention fits":                 func(s *Shortage) { *s = Shortage{Share: 600, Retention: 1, HalfFill: 9, Wait: 1} },
+		"no retention fits":                 func(s *Shortage) { s.Retention, s.HalfFill, s.Wait = 1, 9, 1 },
 		"makes room for now (see":           func(s *Shortage) { s.HalfFill = 0 },
 		"5m is enough for as long as":       func(s *Shortage) { s.HalfFill = 9 * time.Minute },
 		`"pbft retention 1h"`:               func(s *Shortage) { s.Name = "" },

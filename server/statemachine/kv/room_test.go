@@ -75,7 +75,7 @@ func TestWhatTheRaiseMakesTooFullCanDeleteAndRenewButNotGrow(t *testing.T) {
 	for st, full := range map[ruledState]error{twoSpaces(8, 1000): statemachine.ErrQuota, limited: errFull} {
 		fillWithExpiring(t, st, "n/")
 		apply(t, builtIn(), st, "put n/plain 1")
-		if full == errFull {
+		if st == limited {
 			apply(t, builtIn(), st, "put n/large "+strings.Repeat("x", 3350))
 		}
 
