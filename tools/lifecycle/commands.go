@@ -72,9 +72,14 @@ func (r *run) capture(ctx context.Context, dir string, line ...string) (stdout, 
 }
 
 // insist runs a command, and repeats it for as long as it times out. The command must be safe to repeat.
-func (r *run) insist(ctx context.Context, line ...string) (out string, err error) {
+func (r *run) insist(ctx context.Context, line ...string) (string, error) {
+	return r.insistIn(ctx, r.dir, line...)
+}
+
+// insistIn is like insist, but runs the command in the given directory.
+func (r *run) insistIn(ctx context.Context, dir string, line ...string) (out string, err error) {
 	err = cluster.Poll(ctx, pollInterval, r.patience, func() (string, error) {
-		out, err = r.execute(ctx, r.dir, line...)
+		out, err = r.execute(ctx, dir, line...)
 		if timedOut(err) {
 			r.timeouts.Add(1)
 			return err.Error(), nil

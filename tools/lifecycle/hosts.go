@@ -43,6 +43,9 @@ func (r *run) onHost(host int, path ...string) string {
 // file returns the path of the file that describes the cluster after step n.
 func (r *run) file(n int) string { return filepath.Join(r.dir, "files", fmt.Sprintf("%d.yaml", n)) }
 
+// hostFile returns the path of the configuration file on the host of replica i.
+func (r *run) hostFile(m *model, i int) string { return r.onHost(m.members[i].host, "pbft.yaml") }
+
 // copyFile copies a file, and creates the directory for the copy if necessary.
 func copyFile(from, to string) error {
 	text, err := os.ReadFile(from)
@@ -68,14 +71,29 @@ func (r *run) running(m *model) []int {
 
 // start starts replicas with the files and the programs that the model gives them.
 func (r *run) start(m *model, indexes ...int) error {
+	for _, i := range indexes {
+		if err := copyFile(r.file(m.members[i].file), r.hostFile(m, i)); err != nil {
+			return err
+		}
+	}
+	return r.startAsIs(m, indexes...)
+}
+
+// restartAsIs stops replicas at the same time, and starts them with the files that their hosts have.
+func (r *run) restartAsIs(ctx context.Context, m *model, kill bool, indexes ...int) error {
+	if err := r.stop(ctx, m, kill, indexes...); err != nil {
+		return err
+	}
+	return r.startAsIs(m, indexes...)
+}
+
+// startAsIs is like start, but leaves the files on the hosts as they are.
+func (r *run) startAsIs(m *model, indexes ...int) error {
 	if err := r.checkLogs(); err != nil { // What is expected of a log changes with its process.
 		return err
 	}
 	for _, i := range indexes {
 		host := m.members[i].host
-		if err := copyFile(r.file(m.members[i].file), r.onHost(host, "pbft.yaml")); err != nil {
-			return err
-		}
 		p, err := r.spawn(m, i)
 		if err != nil {
 			return err

@@ -148,7 +148,7 @@ var limits = []struct {
 	{"max_cached_result", []int{2 << 10, 8 << 10}},
 	{"max_state_bytes", []int{64 << 20, 4 << 30}},
 	{"max_batch", []int{1024, 4096}},
-	{"window_bytes", []int{128 << 20, 192 << 20}},
+	{"window_bytes", []int{320 << 20, 384 << 20}}, // The default ckpt_interval needs 256 MiB for batches of 1 MiB.
 	{"ckpt_interval", []int{4, 6, 8}},
 	{"window_checkpoints", []int{5, 6}},
 }
@@ -165,8 +165,11 @@ func (p *planner) changeLimit(s *step, i int) {
 		func(v int) bool { return v == s.before.settings[name] })...))
 }
 
+// keeps reports whether the plan must leave limits[i] at its default.
+func (p *planner) keeps(i int) bool { return p.keepsInterval && limits[i].name == "ckpt_interval" }
+
 func planSet(p *planner, s *step) {
-	for _, i := range p.Perm(len(limits))[:1+p.IntN(2)] {
+	for _, i := range slices.DeleteFunc(p.Perm(len(limits)), p.keeps)[:1+p.IntN(2)] {
 		p.changeLimit(s, i)
 	}
 	if size := s.before.settings["max_batch_bytes"]; size < 1<<20 && p.chance(4) {
@@ -227,7 +230,11 @@ func planSeal(p *planner, s *step) {
 	}
 
 	if p.chance(2) {
-		p.changeLimit(s, p.IntN(len(limits)))
+		i := p.IntN(len(limits))
+		if p.keeps(i) {
+			i = (i + 1) % len(limits)
+		}
+		p.changeLimit(s, i)
 	}
 	if p.chance(3) {
 		s.after.admins = []int{p.newKey()}
@@ -254,7 +261,8 @@ func planSealReplay(p *planner, s *step) {
 	planSeal(p, s)
 }
 
-func planUpgrade(_ *planner, s *step) {
+func planUpgrade(p *planner, s *step) {
+	s.revives = p.revives
 	s.after.released = false
 	s.after.firstFile = s.number
 }

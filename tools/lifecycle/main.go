@@ -15,7 +15,8 @@
 // (kinds.go), and comes with a model of the cluster before and after it (model.go). A run (run.go) carries out the
 // steps (online.go, offline.go, recovery.go, mishaps.go, rewrites.go, proposals.go, printed.go), compares the replicas
 // with the model (observe.go, facts.go), and checks their logs (logs.go). Before the first step, it checks that rebuilt
-// hosts do not found the cluster again (rebuild.go).
+// hosts do not found the cluster again (rebuild.go). The operators also edit their files as the checklist for
+// production says (checklist.go), and after every step, a write must succeed or readiness must fall (readiness.go).
 //
 // The application calls the cluster with three libraries and with curl (callers.go, curl.go). A ledger (ledger.go)
 // checks the answers to its writes and reads (application.go), and to those that use numbers (load.go). The log must
@@ -99,7 +100,8 @@ func main() {
 func printPlans(o *options) {
 	for n := range o.seeds {
 		first, steps := plan(o.first+n, o.steps, !o.released)
-		fmt.Printf("seed %d, state_machine %s\n%s", o.first+n, first.machine, describe(steps))
+		fmt.Printf("seed %d, state_machine %s, ckpt_interval %d\n%v%s",
+			o.first+n, first.machine, first.interval(), planOpening(o.first+n, first, !o.released), describe(steps))
 	}
 }
 
@@ -133,18 +135,19 @@ func (o *options) runAll(ctx context.Context, scratch string) error {
 // runSeed runs one seed, and reports its outcome.
 func runSeed(ctx context.Context, o *options, seed uint64, total *tally) {
 	first, steps := plan(seed, o.steps, !o.released)
+	edits := planOpening(seed, first, !o.released)
 	dir, err := os.MkdirTemp("", fmt.Sprintf("lifecycle-%d-", seed))
 	r := newRun(o, dir, first)
 	begin := time.Now()
 	if err == nil {
-		err = r.carryOut(ctx, first, steps)
+		err = r.carryOut(ctx, first, edits, steps)
 	}
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
 		total.add(seed, r, steps[:max(0, r.stepNumber-1)], false)
-		fmt.Printf("FAIL seed %d, step %d: %v\n%slogs: %s\nrepeat: %s\n\n",
-			seed, r.stepNumber, err, describe(steps[:r.stepNumber]), dir, o.repeat(seed, r.stepNumber))
+		fmt.Printf("FAIL seed %d, step %d: %v\n%v%slogs: %s\nrepeat: %s\n\n",
+			seed, r.stepNumber, err, edits, describe(steps[:r.stepNumber]), dir, o.repeat(seed, r.stepNumber))
 		return
 	default:
 		total.add(seed, r, steps, true)

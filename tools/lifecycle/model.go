@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -96,6 +97,11 @@ func (m *model) size() int   { return len(m.indexes()) }
 func (m *model) f() int      { return (m.size() - 1) / 3 }
 func (m *model) quorum() int { return quorumOf(m.size()) }
 func (m *model) admin() int  { return m.admins[len(m.admins)-1] }
+
+// defaultInterval is the ckpt_interval of a cluster that sets none.
+const defaultInterval = 128
+
+func (m *model) interval() int { return cmp.Or(m.settings["ckpt_interval"], defaultInterval) }
 
 // amount returns what the server of the application "till" pays.
 func (m *model) amount() string { return strconv.Itoa(90 + 9*m.corrections) }

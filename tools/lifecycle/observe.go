@@ -48,8 +48,11 @@ type epoch struct {
 func (r *run) get(ctx context.Context, replica member, key int, path string, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	from := cluster.Caller{Endpoint: r.endpoint(replica.host), ReplicaKey: r.keys[replica.key], KeyFile: r.keyFiles[key]}
-	return r.cluster.Call(ctx, from, path, nil, answer)
+	return r.cluster.Call(ctx, r.callerOf(replica, key), path, nil, answer)
+}
+
+func (r *run) callerOf(replica member, key int) cluster.Caller {
+	return cluster.Caller{Endpoint: r.endpoint(replica.host), ReplicaKey: r.keys[replica.key], KeyFile: r.keyFiles[key]}
 }
 
 // observe queries replica i of a model. It asks for the status first, so the other answers are at least as recent.

@@ -22,7 +22,36 @@ import (
 // begin with version 0, so that the longest way up is tested too.
 const keptRules = 3
 
-// initialize creates the first cluster, starts it, and grants access to the clients that generate the load.
+// open takes a seed up to its first step.
+func (r *run) open(ctx context.Context, m *model, o opening) error {
+	if err := r.initialize(ctx, m); err != nil {
+		return err
+	}
+	if err := r.applyEdit(ctx, m, o.unused); err != nil {
+		return err
+	}
+	if err := r.watchReadiness(ctx, m, func() error { return r.admitClients(ctx, m) }); err != nil {
+		return err
+	}
+
+	if o.young != nil {
+		if err := r.applyEdit(ctx, m, o.young); err != nil {
+			return err
+		}
+		if err := r.checkService(ctx, &step{after: m}); err != nil {
+			return err
+		}
+	}
+
+	if !m.released && !r.released {
+		if err := r.rebuildHosts(ctx, m); err != nil {
+			return err
+		}
+	}
+	return r.startApplication(ctx, m)
+}
+
+// initialize creates the first cluster, and starts it. It orders nothing.
 func (r *run) initialize(ctx context.Context, m *model) error {
 	made := filepath.Join(r.dir, "made-0")
 	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "init", made, "--hosts", r.endpoints(m)); err != nil {
@@ -66,9 +95,14 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	if err != nil {
 		return err
 	}
+	r.newest = all[0].status.MaxRulesVersion
 	r.defaults = all[0].facts()
 	maps.DeleteFunc(r.defaults, func(name, _ string) bool { return strings.HasPrefix(name, "replica ") })
+	return nil
+}
 
+// admitClients grants access to the clients that generate the load.
+func (r *run) admitClients(ctx context.Context, m *model) error {
 	for _, name := range []string{libraryClient, commandClient} {
 		args, err := r.grantArgs(ctx, m, name)
 		if err != nil {

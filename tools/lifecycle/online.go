@@ -230,6 +230,10 @@ func (r *run) mountOldDisk(_ context.Context, s *step) error {
 // upgrade restarts one replica after the other with the new program. The commands of both
 // versions must work at every stage.
 func (r *run) upgrade(ctx context.Context, s *step) error {
+	if s.revives && r.offersMirrors() { // Some releases before 0.8 do not know cluster_state.
+		return r.reviveByUpgrade(ctx, s)
+	}
+
 	for _, i := range s.before.indexes() {
 		if err := r.stop(ctx, s.before, false, i); err != nil {
 			return err

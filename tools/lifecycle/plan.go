@@ -27,6 +27,17 @@ const (
 	commandClient = "cli"
 )
 
+// The edits have random numbers of their own, so that a change to them leaves the rest of every plan as it is.
+const (
+	stepStream = iota
+	editStream
+	openingStream
+)
+
+// keepsInterval reports whether a seed keeps the default ckpt_interval, as a new operator would. The others choose a
+// short one, so that they pass many checkpoints.
+func keepsInterval(seed uint64) bool { return seed%3 == 0 }
+
 // A planner draws the steps of a seed. A shorter plan is a prefix of a longer one.
 type planner struct {
 	*rand.Rand
@@ -39,11 +50,18 @@ type planner struct {
 	names    bool // names is false if the whole run uses a release, which has no organisations.
 	lastHost int
 	lastKey  int
+
+	edits         *rand.Rand
+	keepsInterval bool
+	revives       bool // revives is true if the cluster is upgraded before its first checkpoint, after an edit.
 }
 
 // plan returns the initial model of a seed, and its first n steps. If upgrade is false, the plan includes no upgrade.
 func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
-	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0)), theme: theme(seed) % themes, used: map[*kind]bool{}, last: &step{}}
+	p := &planner{
+		Rand: rand.New(rand.NewPCG(seed, stepStream)), edits: rand.New(rand.NewPCG(seed, editStream)),
+		theme: theme(seed) % themes, keepsInterval: keepsInterval(seed), used: map[*kind]bool{}, last: &step{},
+	}
 	m := &model{
 		machine: pick(p, "log", "kv", "kv", "till", "till"), admins: []int{p.newKey()},
 		settings: map[string]int{"ckpt_interval": pick(p, 4, 8), "max_batch_bytes": 512 << 10},
@@ -52,6 +70,10 @@ func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
 	}
 	if p.theme == upgrading && m.machine == "till" {
 		m.machine = "kv" // Not every release can build a server around an application.
+	}
+	if p.keepsInterval {
+		delete(m.settings, "ckpt_interval")
+		p.revives = seed/uint64(themes)%2 == 0
 	}
 	p.several = (seed+seed/uint64(themes))%2 == 0
 	p.names = upgrade
@@ -91,6 +113,7 @@ func (p *planner) next() *step {
 		p.chooseRestart(s)
 	}
 	p.history = append(p.history, s.after)
+	p.chooseEdit(s)
 	p.last = s
 	p.used[s.kind] = true
 	if size := s.after.size(); size == minReplicas || size == maxReplicas {
@@ -104,6 +127,9 @@ func (p *planner) chooseKind(m *model) *kind {
 	for _, k := range kinds {
 		if (m.released && !k.onRelease) || (k.possible != nil && !k.possible(m)) {
 			continue
+		}
+		if m.released && p.revives && k.command == "member" {
+			continue // A change of epoch makes a checkpoint.
 		}
 		weight := 1
 		switch {

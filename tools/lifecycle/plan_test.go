@@ -50,6 +50,10 @@ func TestPlansStayWithinWhatTheClusterTolerates(t *testing.T) {
 			return "the target is down"
 		case s.linger && slices.ContainsFunc(s.restart, func(i int) bool { return slices.Contains(s.down, i) }):
 			return "a replica that stays down is restarted"
+		case s.edit != nil && (s.linger || s.after.released):
+			return "an edit needs a replica that is down, or meets the old release"
+		case s.revives && s.before.saved:
+			return "the cluster is too old for an edit to stop it"
 		case !s.after.released && len(s.restart) == 0:
 			return "nothing is restarted"
 		case s.lost != nil && s.before.size()-len(s.lost) >= s.before.quorum():
@@ -83,6 +87,44 @@ func TestPlansUseOnlyFilesThatCanWork(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+func TestAThirdOfTheSeedsKeepTheDefaultIntervalThroughout(t *testing.T) {
+	kept := 0
+	for seed := range uint64(99) {
+		_, steps := plan(seed, maxSteps, true)
+		if !slices.ContainsFunc(steps, func(s *step) bool { return s.after.interval() != defaultInterval }) {
+			kept++
+		}
+	}
+	if kept != 33 {
+		t.Errorf("%d of 99 seeds keep the default ckpt_interval, want 33", kept)
+	}
+}
+
+func TestEveryChoreMeetsAClusterOfEveryAgeWithBothKindsOfRestart(t *testing.T) {
+	type trial struct {
+		age   string
+		chore chore
+		kill  bool
+	}
+	seen := map[trial]bool{}
+	note := func(age string, e *edit) {
+		for i := 0; e != nil && i < len(e.chores); i++ {
+			seen[trial{age: age, chore: e.chores[i], kill: e.kill}] = true
+		}
+	}
+
+	for seed := range uint64(200) {
+		first, steps := plan(seed, 4, true)
+		o := planOpening(seed, first, true)
+		note("unused", o.unused)
+		note("young", o.young)
+		note("old", steps[3].edit)
+	}
+	if want := 3 * 4 * 2; len(seen) != want {
+		t.Errorf("the seeds try %d combinations, want %d: %v", len(seen), want, seen)
+	}
 }
 
 func TestTheSeedsOfCICoverEverything(t *testing.T) {
@@ -145,6 +187,7 @@ func uncovered(first, seeds, n int) (missing []string) {
 		"f rises", "f falls", "replicas down", "long outage", "stale client file", "stale replica file", "newer replica file",
 		"several administrators", "--write", "seal after a write and SIGKILL", "all killed after a write", "member rekey",
 		"stale votes", "writes waiting for a seal", "altered copy", "renumbering by proposal",
+		"edit and kill of all", "edit and rolling restart",
 		string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
 	} {
 		if total.circumstances[name] == 0 {

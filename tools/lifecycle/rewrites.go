@@ -145,7 +145,7 @@ func (r *run) awaitCheckpoint(ctx context.Context, m *model) (uint64, error) {
 
 	all, err := r.await(ctx, m, func(all []*observation) string {
 		for _, o := range all {
-			if o.status.LastExecuted >= o.status.LowWatermark+m.settings["ckpt_interval"] {
+			if o.status.LastExecuted >= o.status.LowWatermark+m.interval() {
 				return fmt.Sprintf("replica %d has executed batch %d, but its last stable checkpoint is %d",
 					o.index, o.status.LastExecuted, o.status.LowWatermark)
 			}

@@ -63,7 +63,7 @@ func newRun(o *options, dir string, first *model) *run {
 func (r *run) logf(format string, args ...any) { r.log.Printf(format, args...) }
 
 // carryOut runs a plan. After a failure, r.stepNumber is the number of the failed step, or 0 if the setup failed.
-func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
+func (r *run) carryOut(ctx context.Context, first *model, o opening, steps []*step) error {
 	for _, name := range []string{"files", "backups"} {
 		if err := os.MkdirAll(filepath.Join(r.dir, name), 0o755); err != nil {
 			return err
@@ -86,13 +86,7 @@ func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
 	ctx, r.abort = context.WithCancelCause(ctx)
 	defer r.background.Wait()
 	defer r.abort(nil)
-	err = r.initialize(ctx, first)
-	if err == nil && !first.released && !r.released {
-		err = r.rebuildHosts(ctx, first)
-	}
-	if err == nil {
-		err = r.startApplication(ctx, first)
-	}
+	err = r.open(ctx, first, o)
 	for i := 0; err == nil && i < len(steps); i++ {
 		err = r.step(ctx, steps[i])
 	}
@@ -125,6 +119,8 @@ func (r *run) step(ctx context.Context, s *step) error {
 		{"after the restart", r.restart},
 		{"in the check of the proposals", r.checkProposals},
 		{"in the backup", r.backUp},
+		{"in the edit", func(ctx context.Context, s *step) error { return r.applyEdit(ctx, s.after, s.edit) }},
+		{"in the write after the step", r.checkService},
 		{"in the check of the requests", r.audit},
 		{"in the check of the application", r.checkApplication},
 		{"after the upgrade of the application", r.upgradeApplication},

@@ -20,6 +20,9 @@ type step struct {
 	lost   []int    // lost holds the replicas that lose their disks before a seal.
 	byKey  bool     // byKey is true if "member key" replaces a lost key, and false if "member replace" does.
 
+	// revives is true if the operators first make an edit that stops a young cluster of the old release.
+	revives bool
+
 	// These fields describe the circumstances of the operation.
 	down   []int    // down holds the replicas that are stopped throughout the operation.
 	linger bool     // linger is true if they stay down until the next step.
@@ -33,6 +36,7 @@ type step struct {
 	kill      bool  // kill is true if this step stops replicas with SIGKILL instead of SIGTERM.
 	copyDisk  int   // copyDisk is the replica whose disk is copied during the restart, or -1.
 	checkFile int   // checkFile is the file that the checks use.
+	edit      *edit // edit is what the operators then change in their files, or nil.
 }
 
 type slowness string
@@ -123,6 +127,9 @@ func (s *step) circumstances() (names []string) {
 	add(s.renumbersByProposal(), "renumbering by proposal")
 	add(s.blackout(), "all killed after a write")
 	add(s.rekeys(), "member rekey")
+	add(s.revives, "upgrade of a stopped cluster")
+	add(s.edit != nil && s.edit.kill, "edit and kill of all")
+	add(s.edit != nil && !s.edit.kill, "edit and rolling restart")
 	add(s.write, "--write")
 	add(s.slow != "", string(s.slow))
 	add(s.load != "", string(s.load))
@@ -154,6 +161,7 @@ func (s *step) String() string {
 	add(s.altersCopy(), "from an altered copy")
 	add(s.renumbersByProposal(), "recorded by one proposal")
 	add(s.rekeys(), "by member rekey")
+	add(s.revives, "after cluster_state has stopped it")
 	add(s.fetches(), "fetching the state")
 	add(s.byKey, "by member key")
 	add(s.write, "--write")
@@ -164,6 +172,7 @@ func (s *step) String() string {
 	add(len(s.restart) > 0 && s.kill, "kill %v", s.restart)
 	add(len(s.restart) > 0 && !s.kill, "restart %v", s.restart)
 	add(s.copyDisk >= 0, "copy disk %d", s.copyDisk)
+	add(s.edit != nil, "%v", s.edit)
 	add(true, "check with file %d", s.checkFile)
 	var hosts []string
 	for _, i := range s.after.indexes() {

@@ -153,6 +153,8 @@ type Status struct {
 	Index                int
 	Epoch, View, Primary int
 	LastExecuted         int    `json:"last_executed"`
+	LastCommitted        int    `json:"last_committed"`
+	Pending              int    `json:"pending_requests"`
 	LowWatermark         int    `json:"low_watermark"`
 	Requests             uint64 `json:"executed_requests"`
 	MaxRulesVersion      int    `json:"max_rules_version"`

@@ -1,0 +1,254 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/tools/internal/cluster"
+)
+
+// This file holds the edits that the manual's checklist for production asks every operator to make in pbft.yaml.
+
+// A chore is one change to the file on a replica's host.
+type chore string
+
+const (
+	addExisting chore = "cluster_state: existing"
+	listWrite   chore = "member list --write"
+	dropDate    chore = "no founding date"
+	tuneHost    chore = "local settings"
+)
+
+// localSettings holds the local settings that the checklist names, with values that differ from those of the first
+// file.
+var localSettings = []string{"view_change_timeout: 2", "history_keep: all", "primary_term: 30"}
+
+// An edit has every operator do the same chores, and restart. The edited files stay in use until the plan next gives
+// their hosts a file.
+type edit struct {
+	chores []chore
+	kill   bool // kill is true if all replicas are killed at once, instead of being restarted in turn.
+
+	// The operators in outdated first fetch the current file, because the commands cannot work with theirs.
+	outdated []int
+	file     int
+}
+
+func (e *edit) String() string {
+	how := "a rolling restart"
+	if e.kill {
+		how = "a kill of all"
+	}
+	return fmt.Sprintf("edit %q and %s", e.chores, how)
+}
+
+// An opening holds the edits that come before the steps of a seed. Either may be nil.
+type opening struct {
+	unused *edit // unused comes before the first batch.
+	young  *edit // young comes after the first grants, which with the default interval precede the first checkpoint.
+}
+
+func (o opening) String() (text string) {
+	if o.unused != nil {
+		text += fmt.Sprintf("   0. before the first batch, %v\n", o.unused)
+	}
+	if o.young != nil {
+		text += fmt.Sprintf("   0. after the first grants, %v\n", o.young)
+	}
+	return text
+}
+
+// planOpening gives both edits to the seeds that keep the default interval, and the first to half of the others.
+func planOpening(seed uint64, first *model, upgrade bool) (o opening) {
+	if first.released || !upgrade {
+		return o // The releases up to 0.9 do not survive these edits.
+	}
+
+	random := rand.New(rand.NewPCG(seed, openingStream))
+	if keepsInterval(seed) || random.IntN(2) == 0 {
+		o.unused = drawEdit(random)
+	}
+	if keepsInterval(seed) {
+		o.young = drawEdit(random)
+	}
+	return o
+}
+
+func drawEdit(random *rand.Rand) *edit {
+	choices := [][]chore{
+		{addExisting},
+		{listWrite},
+		{dropDate},
+		{tuneHost},
+		{dropDate, listWrite}, // Without a date, the command adds cluster_state even if nothing else is out of date.
+		{tuneHost, addExisting},
+	}
+	return &edit{chores: choices[random.IntN(len(choices))], kill: random.IntN(3) == 0}
+}
+
+// chooseEdit ends one step in four with an edit. The check of a rolling restart needs all replicas to be up.
+func (p *planner) chooseEdit(s *step) {
+	if p.edits.IntN(4) != 0 || s.linger || s.after.released || !p.names {
+		return
+	}
+
+	s.edit = drawEdit(p.edits)
+	s.edit.file = s.number
+	for _, i := range s.after.indexes() {
+		r := s.after.members[i]
+		if r.file < s.after.firstFile || !p.history[r.file].member(i).sameEntry(r) {
+			s.edit.outdated = append(s.edit.outdated, i)
+		}
+	}
+}
+
+// applyEdit carries out an edit, unless it is nil, and checks the cluster afterwards.
+func (r *run) applyEdit(ctx context.Context, m *model, e *edit) error {
+	if e == nil {
+		return nil
+	}
+	r.logf("--- %v", e)
+	if err := r.noteAge(ctx, m); err != nil {
+		return err
+	}
+
+	for _, i := range m.indexes() {
+		if err := r.editHost(ctx, m, e, i); err != nil {
+			return fmt.Errorf("%v, at replica %d: %w", e, i, err)
+		}
+	}
+	if e.kill {
+		if err := r.restartAsIs(ctx, m, true, m.indexes()...); err != nil {
+			return err
+		}
+	}
+
+	_, err := r.settle(ctx, m)
+	return err
+}
+
+// noteAge counts the edits that meet a cluster before its first batch or its first checkpoint.
+func (r *run) noteAge(ctx context.Context, m *model) error {
+	all, err := r.settle(ctx, m)
+	if err != nil {
+		return err
+	}
+
+	switch status := all[0].status; {
+	case status.LastExecuted == 0:
+		r.observed["edits before the first batch"]++
+	case status.LowWatermark == 0:
+		r.observed["edits before the first checkpoint"]++
+	}
+	return nil
+}
+
+// editHost takes the turn of one operator.
+func (r *run) editHost(ctx context.Context, m *model, e *edit, i int) error {
+	if slices.Contains(e.outdated, i) {
+		if err := copyFile(r.file(e.file), r.hostFile(m, i)); err != nil {
+			return err
+		}
+	}
+	for _, c := range e.chores {
+		if err := r.doChore(ctx, m, i, c); err != nil {
+			return err
+		}
+	}
+	if e.kill {
+		return nil
+	}
+
+	if err := r.awaitLinks(ctx, m, i); err != nil {
+		return err
+	}
+	if err := r.restartAsIs(ctx, m, false, i); err != nil {
+		return err
+	}
+	return r.awaitLinks(ctx, m, i)
+}
+
+func (r *run) doChore(ctx context.Context, m *model, i int, c chore) error {
+	file := r.hostFile(m, i)
+	if c == listWrite {
+		host := r.onHost(m.members[i].host)
+		if _, err := r.insistIn(ctx, host, r.program(m, "pbft"), "member", "list", "--write"); err != nil {
+			return err
+		}
+		return r.checkFile(file, m, false)
+	}
+
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, editText(text, c), 0o600)
+}
+
+// editText does a chore in an editor, which unlike [cluster.Config] leaves the comments as they are.
+func editText(text []byte, c chore) []byte {
+	var settings []string
+	switch c {
+	case dropDate:
+		return permissionLine.ReplaceAll(text, nil)
+	case tuneHost:
+		settings = localSettings
+	default:
+		settings = []string{string(c)}
+	}
+
+	for _, line := range settings {
+		name, _, _ := strings.Cut(line, ":")
+		text = regexp.MustCompile(`(?m)^`+name+`:.*\n`).ReplaceAll(text, nil)
+		text = fmt.Appendln(text, line)
+	}
+	return text
+}
+
+// reviveByUpgrade adds cluster_state to the files of a young cluster, which stops it under releases 0.8 and 0.9, and
+// then upgrades it. The write that has been waiting must be answered, although the line stays in the files.
+func (r *run) reviveByUpgrade(ctx context.Context, s *step) error {
+	all := s.before.indexes()
+	for _, i := range all {
+		if err := r.doChore(ctx, s.before, i, addExisting); err != nil {
+			return err
+		}
+	}
+
+	// After a graceful stop, the replicas would begin with the state that they have saved.
+	if err := r.restartAsIs(ctx, s.before, true, all...); err != nil {
+		return err
+	}
+
+	wait := r.startSubmit(ctx, s.before, s.file, commandClient+"/upgrade")
+	if err := cluster.Sleep(ctx, unattended); err != nil {
+		return err
+	}
+	stopped, err := r.await(ctx, s.before, func([]*observation) string { return "" })
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(stopped, func(o *observation) bool { return o.status.LastExecuted > 0 }) {
+		r.observed["stopped clusters upgraded"]++
+	}
+
+	for _, i := range all {
+		if err := r.restartAsIs(ctx, s.after, false, i); err != nil {
+			return err
+		}
+		if err := r.awaitLinks(ctx, s.after, i); err != nil {
+			return fmt.Errorf("after the upgrade of replica %d: %w", i, err)
+		}
+	}
+	if err := r.watchReadiness(ctx, s.after, wait); err != nil {
+		return err
+	}
+	return r.publish(ctx, s)
+}
