@@ -49,6 +49,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		SeenYou:           r.mayHaveSeen(to),
 		HighestVote:       r.peers[to].highestVote,
 		HighestViewChange: r.peers[to].highestViewChange,
+		MayNotFound:       !r.mayFound() && !r.takesPart(),
 
 		Rejoins:    true,
 		VCView:     r.views.asked,
@@ -58,6 +59,8 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		WallUS:     max(r.wallUS, 0),
 		Patient:    r.isPatient() && r.takesPart(),
 		LowDisk:    r.reportsLowDisk(),
+		OwnDiskLow: r.wake.lowDisk,
+		Stalled:    r.votesWithoutState() || r.stalledFor() > 0,
 
 		Stopping:     r.stopping,
 		SeenStopping: r.peers[to].status.Stopping,
