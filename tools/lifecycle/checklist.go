@@ -185,6 +185,7 @@ func (r *run) doChore(ctx context.Context, m *model, i int, c chore) error {
 		return r.checkFile(file, m, false)
 	}
 
+	r.hasTerms = r.hasTerms || c == tuneHost
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err

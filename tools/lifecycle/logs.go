@@ -68,6 +68,8 @@ func (r *run) checkLogs() error {
 			case !l.quiet:
 			case l.mayLose && lossWarning.MatchString(line):
 				l.mayLose = false
+			case r.hasTerms && strings.Contains(line, "passed_over") && strings.Contains(line, " level=WARN "):
+				r.observed["warning passed_over"]++ // A primary without the setting overstays the others' term.
 			case timeout != "" && strings.Contains(line, " level=WARN "):
 				r.logf("%s: %s", name, line)
 				r.observed["warning "+strings.Trim(timeout, `=: "`)]++

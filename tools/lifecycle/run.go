@@ -34,6 +34,7 @@ type run struct {
 	launched   int                      // launched counts the commands that have a log of their own.
 	observed   map[string]int           // observed counts the events that depend on timing.
 	proposals  []proposal               // proposals holds what every replica must list.
+	hasTerms   bool                     // hasTerms is true once any host has set primary_term.
 
 	goClient, python, typescript *library
 
