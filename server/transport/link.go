@@ -180,7 +180,13 @@ func (l *link) write(s stream, out *outbox) error {
 			}
 		}
 
+		// The peer keeps a closed link until finish has run, so the queue may already hold messages of the next epoch.
+		// They must not leave in a frame that names this one.
 		urgent, entries := out.take(buf)
+		if err := l.cause(); err != nil {
+			return err
+		}
+
 		if len(urgent) == 0 && len(entries) == 0 {
 			select {
 			case <-out.bell:
