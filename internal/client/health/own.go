@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -20,7 +21,7 @@ func (c *Cluster) OwnProblems(r *Replica) (all []Problem) {
 		for peer := range c.Voters.All() {
 			found = append(found, missingVoter(c, r, peer))
 		}
-		found = append(found, lacksHistory(r), staleFile(c, r))
+		found = append(found, lacksHistory(r), lowPeers(c, r), clockBehind(c, r), clockAhead(c, r), staleFile(c, r))
 	}
 
 	if p := staleAddresses(c); p != none {
@@ -71,6 +72,20 @@ func missingVoter(c *Cluster, r *Replica, peer int) Problem {
 		word := strings.ToLower(strings.TrimPrefix(fmt.Sprint(status), "REPLICA_STATUS_"))
 		return problem("not_ready", "cannot count on the vote of %s, which reports the status %s", name, word)
 	}
+}
+
+// lowPeers is only a warning, because the remedy for a low disk may be a restart with a smaller history_keep.
+func lowPeers(c *Cluster, r *Replica) Problem {
+	low := c.Voters.Where(func(i int) bool { return slices.Contains(r.Claim.GetLowDisks(), uint32(i)) })
+	const page = " (see docs/disks.md#a-full-disk)"
+
+	switch {
+	case c.Voters.Vouch(low):
+		return warning("low_disks", "refuses new writes, because disk space is low at %s"+page, Names(low))
+	case low.Without(r.Index) != 0:
+		return warning("low_disks", "has heard that disk space is low at %s"+page, Names(low))
+	}
+	return none
 }
 
 // lacksHistory is only a warning, because one replica cannot tell whether waiting would close the gap.

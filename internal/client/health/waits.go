@@ -87,7 +87,7 @@ func (c *Cluster) agreedWaits(onlyClient string) *pbftv1.LongWaits {
 // there are none.
 func (c *Cluster) OwnWaits(i int) Problem {
 	x := c.Claim(i)
-	if x.GetLongWaits() == nil {
+	if x.GetLongWaits() == nil || x.GetStalled() {
 		return none
 	}
 	return c.describeWaits(x.GetLongWaits(), int(x.GetPrimary()), clientsSign(x)).about(-1, "")
