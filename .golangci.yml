@@ -23,7 +23,7 @@ linters:
     depguard:
       rules:
         core:
-          files: ["**/server/consensus/*.go", "**/server/message/*.go", "!$test"]
+          files: ["**/server/consensus/*.go", "**/server/message/*.go", "**/internal/client/replies/*.go", "!$test"]
           deny: # a package is denied with all below it
             - {pkg: context, desc: &pure "the same inputs must give the same effects: take what it gives as part of an input"}
             - {pkg: crypto/rand, desc: *pure}

@@ -190,6 +190,7 @@ type Client struct {
 	recent      recentBatch         // dates the attempts of SubmitOnce
 	streams     streams
 	readRules   readRules
+	held        ledgers
 	dissent     dissenters
 	pace        pacing
 }

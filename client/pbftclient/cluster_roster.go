@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -148,11 +149,7 @@ func (c *Client) replace(endpoint membership.Endpoint) {
 		}
 		s.opening[index] = false
 
-		s.release(old)
-
-		if index < len(s.tally.rings) {
-			s.tally.rings[index] = nil
-		}
+		s.blocks.DropIf(func(from replies.Sender) bool { return from.Replica == index })
 		s.out.each(func(r *slot) {
 			if r.votes != nil {
 				r.votes.drop(index)

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dialing"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/voucher"
@@ -65,7 +65,6 @@ type conn struct {
 	cancel context.CancelFunc  // ends the current stream
 	view   uint64              // the highest view that the replica has reported
 	limits clusterLimits       // the limits that the replica reports; zero before its first message
-	held   int                 // the size of the replica's results that await confirmation, in bytes
 	opens  []*Session          // queued sessions to open
 	closes []uint32            // queued handles of sessions to close
 	asks   []wire.OutcomeQuery // queued outcome queries
@@ -102,24 +101,18 @@ type conn struct {
 	frame   frame
 
 	// These buffers are used only by the reader.
-	raw     wire.Raw
-	in      wire.SessionResponse
-	owners  []*Session // the session of each block in the current message
-	hasher  request.BlockHasher
-	digests []blockDigest
-	ended   []*Call
+	raw    wire.Raw
+	in     wire.SessionResponse
+	owners []*Session // the session of each block in the current message
+	hasher request.BlockHasher
+	blocks []replies.BlockVote // the vote in each of those blocks
+	ended  []*Call
 }
 
 // outstanding identifies an outstanding request.
 type outstanding struct {
 	s      *Session
 	number uint64
-}
-
-// blockDigest is the digest and the size of a block's results.
-type blockDigest struct {
-	digest crypto.Digest
-	size   int
 }
 
 func newConn(c *Client, e membership.Endpoint) (*conn, error) {

@@ -38,10 +38,9 @@ func (c *Client) Dissent() (all []Dissent) {
 type dissenters struct {
 	book evidence.Book
 
-	// last is the latest accepted block. It outlasts its session, which may be closed before a false reply arrives.
-	last    blockVote
+	// session and last identify the latest accepted block. The session may be closed before a false reply arrives.
 	session *Session
-	heard   quorum.Set // heard holds the replicas that have sent that block.
+	last    uint64
 
 	proving int              // proving counts the inquiries that are under way.
 	resting map[inquiry]bool // resting holds those, and the ones that ended within proofPause.
@@ -58,21 +57,9 @@ func (c *Client) outvoted(replicas quorum.Set, kind string) {
 	}
 }
 
-// judgeBlock compares a replica's block with the accepted one. Both must have arrived during the replica's current
-// stream, because a cluster that has started afresh, or has been sealed, may use a batch number again.
-func (s *Session) judgeBlock(k *conn, vote, accepted *blockVote) {
-	if d := &s.c.dissent; d.session == s && d.last.n == accepted.n {
-		d.heard = d.heard.With(k.index)
-	}
-
-	if vote.digest != accepted.digest && min(vote.at, accepted.at) >= k.reopenedAt {
-		s.falseResult(k.index, accepted.number)
-	}
-}
-
 // ownerOf returns the session of a block, which may be closed if the block is the latest accepted one.
 func (c *Client) ownerOf(b *wire.Block) *Session {
-	if d := &c.dissent; d.session != nil && d.session.handle == b.Handle && d.last.n == b.N {
+	if d := &c.dissent; d.session != nil && d.session.handle == b.Handle && d.last == b.N {
 		return d.session
 	}
 	return c.at(b.Handle)
@@ -115,7 +102,9 @@ func (c *Client) linger() {
 	for began := time.Now(); time.Since(began) < forEvidence; time.Sleep(time.Millisecond) {
 		c.mu.Lock()
 		d := &c.dissent
-		unheard := c.voters.Where(func(i int) bool { return d.session != nil && c.conns[i].up && !d.heard.Has(i) })
+		unheard := c.voters.Where(func(i int) bool {
+			return d.session != nil && c.conns[i].up && !d.session.blocks.Heard(d.last).Has(i)
+		})
 		done := d.proving == 0 && (unheard == 0 || time.Since(began) >= forReplies)
 		c.mu.Unlock()
 

@@ -31,7 +31,7 @@ func TestAFalseBlockCountsAfterItsSessionButNotAfterItsStream(t *testing.T) {
 	c, s := settled(t, 4)
 	c.say(t, 0, full(5, 7, "x"), true)
 	c.say(t, 1, full(5, 7, "x"), true)
-	c.dissent.last.at, c.conns[2].reopenedAt = 1, 2
+	c.conns[2].reopenedAt = c.clock + 1
 	c.sessions = c.sessions[:s.handle]
 	c.say(t, 2, full(5, 7, "after a seal"), true)
 	c.say(t, 3, full(5, 7, "lie"), true)

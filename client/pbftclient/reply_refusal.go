@@ -121,8 +121,7 @@ func (s *Session) hasNotReported(k *conn, req *slot) bool {
 		return false
 	}
 
-	pending := func(b blockVote) bool { return b.n != 0 && !b.done && b.at >= req.begun }
-	return k.index >= len(s.tally.rings) || !slices.ContainsFunc(s.tally.rings[k.index], pending)
+	return !s.blocks.Unconfirmed(k.index, req.begun)
 }
 
 // endRefused ends a request that was sent but that the replicas will not answer. The error is a *RefusedError

@@ -2,11 +2,13 @@ package pbftclient
 
 import (
 	"context"
+	"math"
 	"testing"
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
@@ -24,7 +26,7 @@ func settled(t testing.TB, n int) (*Client, *Session) {
 		t.Fatal(err)
 	}
 	c := &Client{
-		o: o, roster: roster{voters: quorum.Everybody(n)}, log: o.Logger,
+		o: o, began: time.Now(), roster: roster{voters: quorum.Everybody(n)}, log: o.Logger,
 		sessionTable: newSessionTable(), retryLoop: newRetryLoop(),
 	}
 	c.ctx, c.cancel = context.WithCancel(t.Context())
@@ -50,7 +52,7 @@ func (s *Session) testCall(t testing.TB, number uint64) *Call {
 
 func TestRequestAheadOfThePrimaryIsSentAgainAtOnceButNotForEver(t *testing.T) {
 	c, s := settled(t, 4)
-	c.members, c.began = []int{0, 1, 2, 3}, time.Now()
+	c.members = []int{0, 1, 2, 3}
 	s.testCall(t, 1)
 	primary := c.conns[0]
 	primary.gather()
@@ -93,6 +95,8 @@ func (c *Client) say(t testing.TB, i int, b wire.Block, inFull bool) int {
 	return len(ended)
 }
 
+func (s *Session) isStarved() bool { return s.blocks.Starved(math.MaxInt64) }
+
 func TestBlocksCountOncePerReplica(t *testing.T) {
 	for n, f := range map[int]int{1: 0, 4: 1, 5: 1, 7: 2, 10: 3} {
 		c, s := settled(t, n)
@@ -114,9 +118,9 @@ func TestBlocksCountOncePerReplica(t *testing.T) {
 		for i := range n {
 			c.say(t, i, full(5, 7, "x"), false)
 		}
-		if s.tally.starved != 0 || c.conns[0].held != 0 {
-			t.Errorf("n = %d: after late digests, the starved batch is %d and %d bytes are held, want 0 and 0",
-				n, s.tally.starved, c.conns[0].held)
+		if s.isStarved() || c.held.blocks.Held(0) != 0 {
+			t.Errorf("n = %d: after late digests, a batch is starved (%t) or %d bytes are held",
+				n, s.isStarved(), c.held.blocks.Held(0))
 		}
 	}
 }
@@ -130,13 +134,13 @@ func TestAReplicaThatChangesItsMindHasOneVote(t *testing.T) {
 	if c.say(t, 1, full(5, 7, "x"), false) != 0 {
 		t.Error("a retracted answer was counted")
 	}
-	if s.tally.starved != 0 {
+	if s.isStarved() {
 		t.Error("a single digest marked the batch as starved")
 	}
-	if c.say(t, 2, full(5, 7, "x"), false) != 0 || s.tally.starved != 5 {
-		t.Errorf("with f+1 digests and no results, the starved batch is %d, want 5", s.tally.starved)
+	if c.say(t, 2, full(5, 7, "x"), false) != 0 || !s.isStarved() {
+		t.Error("with f+1 digests and no results, the batch is not starved")
 	}
-	if c.say(t, 0, full(5, 7, "x"), true) != 1 || s.tally.starved != 0 {
+	if c.say(t, 0, full(5, 7, "x"), true) != 1 || s.isStarved() {
 		t.Error("the results arrived, but were not accepted")
 	}
 }
@@ -148,20 +152,20 @@ func TestHeldResultsAreBounded(t *testing.T) {
 	c, s := settled(t, 4)
 	c.first = s
 	big := string(make([]byte, 4<<20))
-	for n := range uint64(3 * recent) {
+	for n := range uint64(3 * replies.Recent) {
 		s.testCall(t, n)
 		c.say(t, 3, full(n+1, n, big), true)
-		if held := c.conns[3].held; held > maxHeld {
-			t.Fatalf("%d bytes are held, want at most %d", held, maxHeld)
+		if held := c.held.blocks.Held(3); held > replies.Allowance {
+			t.Fatalf("%d bytes are held, want at most %d", held, replies.Allowance)
 		}
 	}
-	if c.conns[3].held < maxHeld/2 {
-		t.Errorf("only %d bytes are held, which is too few to test the limit", c.conns[3].held)
+	if c.held.blocks.Held(3) < replies.Allowance/2 {
+		t.Errorf("only %d bytes are held, which is too few to test the limit", c.held.blocks.Held(3))
 	}
-	for n := range uint64(3 * recent) {
+	for n := range uint64(3 * replies.Recent) {
 		c.say(t, 3, full(n+1, n, "small"), true)
 	}
-	if held := c.conns[3].held; held > recent*200 {
+	if held := c.held.blocks.Held(3); held > replies.Recent*200 {
 		t.Errorf("%d bytes are still held after small results have replaced the large ones", held)
 	}
 }

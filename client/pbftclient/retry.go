@@ -164,9 +164,11 @@ func (s *Session) checkDeadlines(timing *timeouts, ended []*Call) []*Call {
 	c := s.c
 	s.checkQueries(timing.now)
 	if s.out.count == 0 {
+		s.checkBlocks(timing, timing.now)
 		return ended
 	}
 
+	oldest := timing.now
 	target, _ := c.target()
 	s.out.each(func(req *slot) {
 		if err := req.ctx.Err(); err != nil {
@@ -178,6 +180,7 @@ func (s *Session) checkDeadlines(timing *timeouts, ended []*Call) []*Call {
 		if req.elsewhere || req.unsignedIn != nil {
 			return
 		}
+		oldest = min(oldest, req.begun)
 		c.oldest = min(c.oldest, req.begun)
 		timing.backlog.add(req)
 		if c.inTransit(req, timing, target) {
@@ -202,10 +205,7 @@ func (s *Session) checkDeadlines(timing *timeouts, ended []*Call) []*Call {
 		}
 	})
 
-	// The source gets some time to deliver results that others have confirmed, since they are larger than digests.
-	if blocks := &s.tally; blocks.starved != 0 && time.Duration(timing.now-blocks.since) > c.o.Retry/2+c.roundTrip() {
-		s.moveSource()
-	}
+	s.checkBlocks(timing, oldest)
 	return ended
 }
 
@@ -297,7 +297,7 @@ func (s *Session) sendElsewhere(k *conn) {
 // slow that f+1 others have answered without it.
 func (s *Session) moveSource() {
 	c := s.c
-	s.tally.starved = 0
+	s.blocks.ResetStarved()
 
 	old := s.source
 	for i := 1; i < len(c.conns); i++ {

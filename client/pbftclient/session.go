@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -40,7 +41,7 @@ type Session struct {
 	users   int           // the reference count of a temporary session
 	counted bool          // set once this package has chosen a number
 	chosen  bool          // set once the caller has chosen a number
-	tally   tally
+	blocks  replies.Blocks
 	asked   int // the number of outstanding requests whose slot.votes is not nil
 	queries []*query
 	owed    owedAnswers

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -172,20 +173,11 @@ func (c *Client) closeSingle(s *Session) {
 	delete(c.singles, s.handle)
 	delete(c.singleOf, singleKey{client: s.id, session: s.session})
 
-	// Unconfirmed results count against their replica's allowance (maxHeld), which would otherwise shrink for good.
+	// Unconfirmed results count against their replica's allowance, which would otherwise shrink for good.
+	s.blocks.DropIf(func(replies.Sender) bool { return true })
 	for _, k := range c.conns {
-		s.release(k)
 		if k.up {
 			k.closes = append(k.closes, s.handle)
-		}
-	}
-}
-
-// release frees the results that a replica sent to the session.
-func (s *Session) release(k *conn) {
-	if t := &s.tally; k.index < len(t.rings) {
-		for i := range t.rings[k.index] {
-			s.c.release(k, &t.rings[k.index][i])
 		}
 	}
 }

@@ -1,0 +1,132 @@
+// Package replies decides when a client may believe what the replicas have told it. Up to f of them may lie, so the
+// rules are these:
+//
+//   - The results of a batch need the same digest from f+1 voters (blocks.go).
+//   - The outcome of one request needs f+1 voters too, but "not executed" and a refusal need a quorum (request.go).
+//   - A read needs a quorum, or f+1 voters as of a batch that a quorum has shown to be recent enough (read.go).
+//
+// Two types make those rules hard to break. A Vote is either a digest, or a value that this package has copied and
+// hashed itself, so a value cannot travel under another's digest. A count holds one vote for each replica, and is the
+// only holder of unconfirmed values, which it charges to their senders (count.go).
+//
+// The caller authenticates each sender, and matches each reply to its question. The package uses no clocks, locks,
+// goroutines or I/O, so the Go client and the simulator run the same code. Its types are not safe for concurrent use,
+// and their zero values are empty.
+package replies
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// A Vote is what one replica says on one question. Votes agree if their keys are equal, and a key always includes the
+// digest of the value. The zero Vote says nothing, and is never counted.
+//
+// A vote shares no memory with the message that brought it. A liar could otherwise pad that message, and have one byte
+// keep megabytes alive, even after the result had proved true and was in the caller's hands.
+type Vote[K comparable, V any] struct {
+	key   K
+	full  bool // full is set if the vote includes the value.
+	value V
+	size  int // size is the memory that the value occupies, in bytes.
+}
+
+// These are the kinds of votes.
+type (
+	// A BlockVote is for the results of one session in one batch.
+	BlockVote = Vote[crypto.Digest, []request.Result]
+	// A ReadVote is for the result of a read.
+	ReadVote = Vote[crypto.Digest, []byte]
+	// A ResultVote is for the outcome of one request.
+	ResultVote = Vote[outcome, []byte]
+	// A RefusalVote is for the reason why a request or a query is refused.
+	RefusalVote = Vote[reason, string]
+)
+
+// IsZero reports whether the vote says nothing.
+func (v Vote[K, V]) IsZero() bool { return v.key == *new(K) }
+
+// resultBytes is an upper bound for the size of a request.Result without its value.
+const resultBytes = 96
+
+// OfBlock returns the vote for a block. The digest that the replica claims counts only if there are no results.
+func OfBlock(
+	h *request.BlockHasher, cluster crypto.ClusterID, session uint64, claimed crypto.Digest, results []request.Result,
+) BlockVote {
+	if len(results) == 0 {
+		return OfBlockDigest(claimed)
+	}
+
+	size := 0
+	for i := range results {
+		size += len(results[i].Value)
+	}
+	values := slices.Grow([]byte{}, size)
+	results = slices.Clone(results)
+
+	// Whatever the digest does not cover is cleared.
+	h.Reset(cluster)
+	for i := range results {
+		r := &results[i]
+		if r.Tombstone {
+			r.Value = nil
+		} else {
+			values = append(values, r.Value...)
+			r.Value = slices.Clip(values[len(values)-len(r.Value):])
+			r.Digest = crypto.Digest{}
+			r.Size = 0
+		}
+		h.Add(session, r)
+	}
+	return BlockVote{key: h.Sum(), full: true, value: results, size: cap(results)*resultBytes + cap(values)}
+}
+
+// OfBlockDigest returns the vote of a replica that has sent, or vouched for, only the digest of a block.
+func OfBlockDigest(d crypto.Digest) BlockVote { return BlockVote{key: d} }
+
+// OfRead returns the vote for an answer to a read. The result counts only if the replica claims no digest.
+func OfRead(cluster crypto.ClusterID, claimed crypto.Digest, result []byte) ReadVote {
+	if !claimed.IsZero() {
+		return ReadVote{key: claimed}
+	}
+
+	value := bytes.Clone(result)
+	return ReadVote{key: cluster.ValueDigest(value), full: true, value: value, size: cap(value)}
+}
+
+// An outcome is everything about a request on which the replicas must agree.
+type outcome struct {
+	request.Outcome
+	session, number uint64
+}
+
+// OfResult returns the vote for the outcome of a request under a session. A tombstone is a vote without the value, so a
+// replica that has dropped the value agrees with one that still has it.
+func OfResult(cluster crypto.ClusterID, session uint64, r *request.Result) ResultVote {
+	key := outcome{Outcome: request.OutcomeOf(cluster, r), session: session, number: r.Number}
+	if r.Tombstone {
+		return ResultVote{key: key}
+	}
+
+	value := bytes.Clone(r.Value)
+	return ResultVote{key: key, full: true, value: value, size: cap(value)}
+}
+
+// A reason is the code of a refusal, and the digest of its text.
+type reason struct {
+	code int32
+	text crypto.Digest
+}
+
+// MaxReason is the length to which the text of a refusal is truncated, in bytes.
+const MaxReason = 2048
+
+// OfRefusal returns the vote for a final refusal.
+func OfRefusal(cluster crypto.ClusterID, code int32, text string) RefusalVote {
+	kept := append([]byte(nil), text[:min(len(text), MaxReason)]...)
+	key := reason{code: code, text: cluster.ValueDigest(kept)}
+	return RefusalVote{key: key, full: true, value: string(kept), size: cap(kept)}
+}
