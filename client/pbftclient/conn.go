@@ -101,12 +101,13 @@ type conn struct {
 	frame   frame
 
 	// These buffers are used only by the reader.
-	raw    wire.Raw
-	in     wire.SessionResponse
-	owners []*Session // the session of each block in the current message
-	hasher request.BlockHasher
-	blocks []replies.BlockVote // the vote in each of those blocks
-	ended  []*Call
+	raw     wire.Raw
+	in      wire.SessionResponse
+	owners  []*Session // the session of each block in the current message
+	hasher  request.BlockHasher
+	blocks  []replies.BlockVote // the vote in each of those blocks
+	answers []replies.ReadVote  // the vote in each answer to a read
+	ended   []*Call
 }
 
 // outstanding identifies an outstanding request.
@@ -236,8 +237,7 @@ func (k *conn) stream() error {
 	return err
 }
 
-// read returns the next message. The next call overwrites the message and its lists of reads and vouchers, but
-// the results in it remain valid.
+// read returns the next message. The next call overwrites it.
 func (k *conn) read(stream grpc.ClientStream) (*wire.SessionResponse, error) {
 	// Clearing the buffers before the wait keeps an idle stream from holding its previous message in memory.
 	k.raw = wire.Raw{}

@@ -183,7 +183,7 @@ func (c *Client) loseFormer() {
 
 	for _, r := range c.reads {
 		if r.through == state.move.former {
-			r.answers = r.answers[:0]
+			r.answers.Clear()
 			r.excused = 0
 			c.askThrough(r)
 			state.through.wakeUp()

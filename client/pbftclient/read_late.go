@@ -36,6 +36,11 @@ const (
 
 	// Results of mediumResult bytes can fill a link without any large message, so each counts as sending for a moment.
 	mediumResult = 1 << 10
+
+	// A useless first answer adds uselessCost to its replica's doubt, and any other takes off one. Above maxDoubt, the
+	// replica becomes the last choice. That takes three useless answers in a row, or more than a quarter in the long run.
+	uselessCost = 3
+	maxDoubt    = 2 * uselessCost
 )
 
 // readProgress is what shows whether a replica is working on the client's reads. The bytes are those of the whole
@@ -48,6 +53,7 @@ type readProgress struct {
 	sendingUntil int64 // sendingUntil is until when the replica counts as sending.
 	answeredAt   int64 // answeredAt is when the replica last answered a read that was still pending.
 	owedSince    int64 // owedSince is when the replica's present silence was first noticed, or 0.
+	doubt        int   // doubt grows with the replica's useless answers; see uselessCost.
 }
 
 // hedgeAfter returns how long a read waits for the nearest quorum before it asks the other replicas.
@@ -125,7 +131,7 @@ func (c *Client) isLate(r *reading, sending quorum.Set) bool {
 
 	// The next reads ask other replicas, so one that abuses the wait for its queue rarely gets the chance.
 	c.markSlow(owing, age-r.waited)
-	if most, _ := r.agreed(); most < len(r.answers) || !c.isQueued(r, sending&owing) {
+	if most, _ := r.answers.Leading(); most != r.answers.Answered() || !c.isQueued(r, sending&owing) {
 		c.askOthers(r)
 	}
 	return false
@@ -178,5 +184,24 @@ func (c *Client) markSlow(replicas quorum.Set, delay time.Duration) {
 	penalty := slowFor * max(delay, c.hedgeAfter())
 	for i := range replicas.All() {
 		c.conns[i].slowUntil = max(c.conns[i].slowUntil, c.now()+int64(penalty))
+	}
+}
+
+// rateAnswers makes a replica the last choice if its first answers keep being useless. However promptly it gives them,
+// each costs a further round trip. Single ones are forgiven, because a write makes correct replicas differ too.
+func (c *Client) rateAnswers(r *reading) {
+	useless := r.answers.Useless(c.voters)
+	for i := range r.answers.Answered().All() {
+		p := &c.conns[i].reading
+		if useless.Has(i) {
+			p.doubt += uselessCost
+		} else {
+			p.doubt = max(p.doubt-1, 0)
+		}
+
+		if p.doubt > maxDoubt {
+			p.doubt = maxDoubt
+			c.markSlow(quorum.SetOf(i), 0)
+		}
 	}
 }

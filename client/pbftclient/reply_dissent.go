@@ -3,7 +3,6 @@ package pbftclient
 import (
 	"time"
 
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
@@ -63,27 +62,6 @@ func (c *Client) ownerOf(b *wire.Block) *Session {
 		return d.session
 	}
 	return c.at(b.Handle)
-}
-
-// judgeRead compares the answers to a read that has succeeded. Only answers as of the same batch have to agree.
-func (c *Client) judgeRead(r *reading) {
-	if r.pinning == nil && len(r.answers) <= c.quorum() {
-		return // They are all equal.
-	}
-
-	var count quorum.Read[crypto.Digest]
-	if r.pinning != nil {
-		count = r.pinning.count
-	}
-	for _, a := range r.answers {
-		if a.hasN {
-			count.AddPast(a.replica, a.n, a.digest)
-		}
-	}
-
-	for i := range count.Outvoted(c.voters).All() {
-		c.falseRead(i, r.op)
-	}
 }
 
 // Outvoted implements feed.Source.

@@ -68,10 +68,13 @@ func TestReplicasThatHaveChangedTheirMembersAgreeWithThoseThatHaveNot(t *testing
 }
 
 func TestOnlyReadsOfTheSameBatchAreCompared(t *testing.T) {
-	c, _ := settled(t, 4)
-	c.judgeRead(&reading{answers: []readAnswer{
-		{replica: 0, hasN: true, n: 5}, {replica: 1, hasN: true, n: 5},
-		{replica: 2, hasN: true, n: 4, digest: crypto.Digest{1}}, {replica: 3, hasN: true, n: 5, digest: crypto.Digest{1}},
-	}})
-	wantDissent(t, c, Dissent{3, "results", 1})
+	c, s := readingClient(t)
+	id := s.testRead(t)
+	c.askOthers(c.reads[id])
+
+	for i, a := range []wire.ReadAnswer{{N: 5, Result: valueAt(4)}, {N: 4, Result: valueAt(4)}, {N: 5}, {N: 5}} {
+		a.ID = id
+		c.hear(i, wire.SessionResponse{Reads: []wire.ReadAnswer{a}})
+	}
+	wantDissent(t, c, Dissent{0, "results", 1})
 }

@@ -167,6 +167,15 @@ func readingClient(t *testing.T) (*Client, *Session) {
 	return c, s
 }
 
+// testRead begins a read that is never ordered, and returns its id. No other read may be pending.
+func (s *Session) testRead(t *testing.T) uint64 {
+	t.Helper()
+	if err := s.beginRead(t.Context(), &Call{Done: func(*Call) {}}, readGoal{kind: orFail}); err != nil {
+		t.Fatal(err)
+	}
+	return slices.Collect(maps.Keys(s.c.reads))[0]
+}
+
 func valueAt(n uint64) []byte { return fmt.Append(nil, "after batch ", n) }
 
 // answerRead lets a correct replica answer its next query, if it has one and is not asked about a batch after latest.
