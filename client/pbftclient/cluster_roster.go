@@ -152,14 +152,14 @@ func (c *Client) replace(endpoint membership.Endpoint) {
 		s.blocks.DropIf(func(from replies.Sender) bool { return from.Replica == index })
 		s.out.each(func(r *slot) {
 			if r.votes != nil {
-				r.votes.drop(index)
+				r.votes.Drop(index)
 			}
 			if r.sent && r.to == index {
 				r.markLost()
 			}
 		})
 		for _, q := range s.queries {
-			q.votes.drop(index)
+			q.votes.Drop(index)
 		}
 
 		if s.source == index {

@@ -299,6 +299,7 @@ func (s *Session) end(req *slot, result Result, err error) *Call {
 
 	// Removing the request clears its slot, so everything that reads the slot comes first.
 	if req.votes != nil {
+		req.votes.Clear()
 		s.asked--
 	}
 	s.observe(req, err)

@@ -3,6 +3,8 @@ package pbftclient
 import (
 	"context"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/client/replies"
 )
 
 // A window holds a session's outstanding requests in a ring buffer, indexed by number. All of their numbers fit
@@ -40,11 +42,12 @@ type slot struct {
 
 	unsignedIn *frame // the message with its only copy, while that waits for Options.Signer
 
-	queued bool   // set while it is in the session's queue
-	sent   bool   // set once it has been sent to any replica
-	shown  bool   // set once a copy has been queued for a witness
-	to     int    // the replica to which it was last sent individually
-	votes  *votes // the individual replies and refusals; nil until Session.ask is called
+	queued bool // set while it is in the session's queue
+	sent   bool // set once it has been sent to any replica
+	shown  bool // set once a copy has been queued for a witness
+	to     int  // the replica to which it was last sent individually
+
+	votes *replies.Request // the individual replies and refusals; nil until Session.ask is called
 }
 
 // size returns the approximate size of the request in a message.
@@ -73,6 +76,17 @@ func (w *window) at(x uint64) *slot {
 		return s
 	}
 	return nil
+}
+
+// clip returns the part [from, to) of the numbers from first to last that may be outstanding. A faulty replica could
+// name a range that takes for ever to walk.
+func (w *window) clip(first, last uint64) (from, to uint64) {
+	from = max(first, w.low)
+	to = w.high
+	if last < to {
+		to = last + 1
+	}
+	return from, max(from, to)
 }
 
 // fits reports whether x and all outstanding numbers lie within a range of span numbers.
