@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 )
@@ -29,9 +30,12 @@ type client struct {
 
 	lastValue string // lastValue is the last short result, which the next cas operation expects.
 
-	views  []uint64         // views holds the highest view that each replica has reported.
-	view   uint64           // view is the highest view that f+1 replicas claim to have reached.
-	blocks map[uint64]tally // blocks tallies the blocks of results received, by sequence number.
+	views []uint64 // views holds the highest view that each replica has reported.
+	view  uint64   // view is the highest view that f+1 replicas claim to have reached.
+
+	blocks replies.Blocks
+	ledger replies.Ledger
+	hasher request.BlockHasher
 }
 
 // operation is an outstanding request.
@@ -48,13 +52,13 @@ type operation struct {
 	resendAt int64 // resendAt is when to resend a refused request to the primary, or zero.
 	tries    int
 	refusals int
-	replies  tally
+	replies  replies.Request
 }
 
 func newClient(w *world, i int) *client {
 	c := &client{
 		w: w, index: i, node: w.plan.slots() + i, name: fmt.Sprint("c", i), plan: w.plan.Clients[i],
-		session: 1000 + uint64(i), next: uint64(i) * 1000, views: make([]uint64, w.plan.slots()), blocks: map[uint64]tally{},
+		session: 1000 + uint64(i), next: uint64(i) * 1000, views: make([]uint64, w.plan.slots()),
 	}
 	c.remaining = c.plan.Requests
 	return c

@@ -5,37 +5,19 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/client/replies"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// tally holds each replica's latest reply about one request or block.
-type tally []reply
+// The simulator's clients decide with package replies, as the Go client does. They do not follow the members, so they
+// count every replica that the run may have, and allow for the most liars that any of its epochs tolerates.
+func (p *Plan) everybody() quorum.Voters { return quorum.Everybody(p.slots()) }
 
-type reply struct {
-	from    int
-	outcome request.Outcome // outcome has only its Digest set in a reply about a block.
-	results []request.Result
-}
-
-// add records r, replacing any earlier reply from the same replica. It returns the updated tally and all
-// replies with the same outcome, including r.
-func (t tally) add(r reply) (_ tally, equal []reply) {
-	t = append(slices.DeleteFunc(t, func(o reply) bool { return o.from == r.from }), r)
-	for _, o := range t {
-		if o.outcome == r.outcome {
-			equal = append(equal, o)
-		}
-	}
-	return t, equal
-}
-
-// addResult records a replica's reply about one request. It returns the updated tally, the number of replicas
-// that sent the same outcome, and the result. The result is a tombstone only if none of them sent the value.
-func (t tally) addResult(from int, r request.Result) (_ tally, senders int, result *request.Result) {
-	t, equal := t.add(reply{from: from, outcome: request.OutcomeOf(clusterID, &r), results: []request.Result{r}})
-	complete := slices.IndexFunc(equal, func(o reply) bool { return !o.results[0].Tombstone })
-	return t, len(equal), &equal[max(complete, 0)].results[0]
+// sender identifies a replica as the source of a vote that has just arrived.
+func (w *world) sender(replica int, l *replies.Ledger) replies.Sender {
+	return replies.Sender{Replica: replica, At: w.now * 1000, Ledger: l}
 }
 
 // receive handles an answer from a replica.
@@ -79,18 +61,11 @@ func (c *client) onBlock(from int, a *Answer) {
 	if (c.plan.Mode != ModeStream && c.plan.Mode != ModeFlood) || a.Session != c.session {
 		return
 	}
-	var equal []reply
-	c.blocks[a.N], equal = c.blocks[a.N].add(reply{
-		from:    from,
-		outcome: request.Outcome{Digest: a.Digest},
-		results: a.Results,
-	})
-	complete := slices.IndexFunc(equal, func(r reply) bool { return blockDigest(a.Session, r.results) == a.Digest })
-	if len(equal) <= c.w.plan.maxF() || complete < 0 {
-		return
-	}
-	for i := range equal[complete].results {
-		c.accept(&equal[complete].results[i], a.Session, len(equal), -1)
+
+	vote := replies.OfBlock(&c.hasher, clusterID, a.Session, a.Digest, a.Results)
+	verdict := c.blocks.Add(c.w.plan.everybody(), c.w.sender(from, &c.ledger), a.N, vote)
+	for i := range verdict.Results {
+		c.accept(&verdict.Results[i], a.Session, verdict.Agreeing.Len(), -1)
 	}
 }
 
@@ -110,11 +85,10 @@ func (c *client) onSingle(from int, a *Answer) {
 	if r == nil || a.Session != r.group.Session || a.Results[0].Status == request.StatusNotExecuted {
 		return
 	}
-	var senders int
-	var result *request.Result
-	r.replies, senders, result = r.replies.addResult(from, a.Results[0])
-	if senders > c.w.plan.maxF() {
-		c.accept(result, a.Session, senders, -1)
+
+	vote := replies.OfResult(clusterID, a.Session, &a.Results[0])
+	if won, confirmed := r.replies.Add(c.w.plan.everybody(), c.w.sender(from, &c.ledger), vote); confirmed {
+		c.accept(&won.Result, a.Session, won.Agreeing.Len(), -1)
 	}
 }
 
@@ -125,6 +99,7 @@ func (c *client) accept(res *request.Result, session uint64, senders, gateway in
 		return
 	}
 	c.outstanding = slices.DeleteFunc(c.outstanding, func(o *operation) bool { return o == r })
+	r.replies.Clear()
 	c.answered++
 	c.w.strain.noteAnswer(c, r)
 	if !res.Tombstone && len(res.Value) < 64 && !bytes.Contains(res.Value, []byte(" ")) {

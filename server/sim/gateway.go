@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -86,7 +87,8 @@ func (h *host) refuse(g *request.GroupView, why consensus.Reason) {
 type caller struct {
 	client          string
 	session, number uint64
-	replies         tally
+	replies         replies.Request
+	ledger          replies.Ledger
 	delay           int64
 }
 
@@ -152,13 +154,12 @@ func (h *host) deliverReply(from int, m *message.Reply) {
 	if c == nil || m.Result.Status == request.StatusNotExecuted {
 		return // The request may still be in flight.
 	}
-	var senders int
-	var result *request.Result
-	c.replies, senders, result = c.replies.addResult(from, m.Result)
-	if senders > h.w.plan.maxF() {
+
+	vote := replies.OfResult(clusterID, m.Session, &m.Result)
+	if won, confirmed := c.replies.Add(h.w.plan.everybody(), h.w.sender(from, &c.ledger), vote); confirmed {
 		h.removeCaller(c)
 		agreed := *a
-		agreed.Results = []request.Result{*result}
+		agreed.Results = []request.Result{won.Result}
 		agreed.Agreed = true
 		h.sendAnswer(&agreed)
 	}

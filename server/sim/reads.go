@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/client/replies"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -22,7 +25,7 @@ type reader struct {
 	id      int    // id identifies the current read.
 	key     string // key is the key being read.
 	after   uint64 // after is the value of checker.answeredUpTo when the read began.
-	answers []readAnswer
+	answers readCounts
 	done    bool
 }
 
@@ -32,6 +35,22 @@ type readAnswer struct {
 	epoch uint64
 	value string
 }
+
+// readCounts holds the answers to one read. A reader does not follow the members, so it counts each epoch separately.
+type readCounts struct {
+	epochs map[uint64]*replies.Read
+	ledger replies.Ledger
+}
+
+func (c *readCounts) in(epoch uint64, needsBatch bool) *replies.Read {
+	return cached(&c.epochs, epoch, func() *replies.Read { return &replies.Read{Epoch: epoch, NeedsBatch: needsBatch} })
+}
+
+func readVote(value string) replies.ReadVote {
+	return replies.OfRead(clusterID, crypto.Digest{}, []byte(value))
+}
+
+func (w *world) voters(epoch uint64) quorum.Voters { return quorum.NewVoters(w.members(epoch)...) }
 
 // These are the coverage counts for barriers.
 const (
@@ -88,7 +107,7 @@ func (r *reader) issue() {
 	r.id++
 	r.key = fmt.Sprintf("k%d", r.rnd.IntN(6))
 	r.after = r.w.check.answeredUpTo
-	r.answers = nil
+	r.answers = readCounts{}
 	r.done = false
 	for _, h := range r.w.hosts {
 		id := r.id
@@ -170,17 +189,12 @@ func (r *reader) receive(id int, a readAnswer) {
 	if id != r.id || r.done {
 		return
 	}
-	r.answers = append(r.answers, a)
-	equal := uint64(0)
-	for _, o := range r.answers {
-		if o.epoch == a.epoch && o.value == a.value {
-			equal |= 1 << o.from
-		}
-	}
-	count := r.w.countMembers(a.epoch, equal)
-	if count >= r.w.quorum(a.epoch) {
+
+	from := r.w.sender(a.from, &r.answers.ledger)
+	answer := replies.Answer{Vote: readVote(a.value), Epoch: a.epoch}
+	if result, confirmed := r.answers.in(a.epoch, false).Add(r.w.voters(a.epoch), from, answer); confirmed {
 		r.done = true
-		r.w.check.read(r.key, a.value, r.after)
+		r.w.check.read(r.key, string(result.Value), r.after)
 	}
 }
 

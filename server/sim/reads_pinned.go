@@ -4,15 +4,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/server/driver"
 )
 
 // pinnedStream is the random stream of pinned reads.
 const pinnedStream = 413
 
-// A pinnedRead is one read that finds out which batch its result reflects, as pbftclient's ReadLatest does. It decides
-// with quorum.Read, which is the rule that the real client uses.
+// A pinnedRead is one read that finds out which batch its result reflects, as pbftclient's ReadLatest does.
 type pinnedRead struct {
 	w     *world
 	delay func() int64 // delay draws the latency of a message.
@@ -21,15 +20,9 @@ type pinnedRead struct {
 	after uint64    // after is the value of checker.answeredUpTo when the read began.
 	lie   readerLie // lie is how the liars treat this read.
 
-	epochs map[uint64]*pinnedCount // epochs holds the answers, grouped by the epoch in each initial answer.
-	done   bool
-}
-
-// pinnedCount holds the answers that count towards the members of one epoch.
-type pinnedCount struct {
-	quorum.Read[string]
-	pinned bool
-	at     uint64 // at is the batch that the replicas were last asked about, if pinned is set.
+	answers  readCounts        // answers groups the answers by the epoch in each initial one.
+	pinnedTo map[uint64]uint64 // pinnedTo holds the batch that the replicas were last asked about for each epoch.
+	done     bool
 }
 
 // A readerLie is a way in which the liars answer a pinned read (B33).
@@ -61,12 +54,13 @@ func (w *world) readPinned(node int, key string, delay func() int64) {
 	draw := rand.NewPCG(w.plan.Seed, pinnedStream+uint64(w.now)<<16).Uint64()
 	r := &pinnedRead{
 		w: w, delay: delay, node: node, key: key, after: w.check.answeredUpTo,
-		lie: readerLie(draw % uint64(readerLies)), epochs: map[uint64]*pinnedCount{},
+		lie: readerLie(draw % uint64(readerLies)), pinnedTo: map[uint64]uint64{},
 	}
 	for _, h := range w.hosts {
 		r.ask(h, driver.Read{}, func(epoch, n uint64, value string) {
-			cached(&r.epochs, epoch, func() *pinnedCount { return new(pinnedCount) }).AddCurrent(h.id, n, value)
-			r.settle(epoch)
+			answer := replies.Answer{Vote: readVote(value), Epoch: epoch, HasN: true, N: n}
+			result, confirmed := r.answers.in(epoch, true).Add(w.voters(epoch), w.sender(h.id, &r.answers.ledger), answer)
+			r.settle(epoch, result, confirmed)
 		})
 	}
 }
@@ -134,34 +128,33 @@ func (r *pinnedRead) answerFalsely(h *host, q *driver.Read, answer func(epoch, n
 	answer(last.core.Epoch(), n, value)
 }
 
-// settle accepts a result if the answers for an epoch are sufficient. Otherwise it asks all replicas about the batch
+// settle accepts a result if the answers for an epoch have confirmed it. Otherwise it asks all replicas about the batch
 // that those answers point to.
-func (r *pinnedRead) settle(epoch uint64) {
-	count := r.epochs[epoch]
-	voters := quorum.NewVoters(r.w.members(epoch)...)
-	if n, value, ok := count.Latest(voters); ok {
+func (r *pinnedRead) settle(epoch uint64, result replies.Result, confirmed bool) {
+	at, pinned := r.pinnedTo[epoch]
+	if confirmed {
 		r.done = true
-		r.w.check.pinnedRead(r.key, value, n, r.after)
-		if count.pinned {
+		r.w.check.pinnedRead(r.key, string(result.Value), result.N, r.after)
+		if pinned {
 			r.w.cover.add("reads as of a batch")
 		}
-		if count.pinned && len(r.w.plan.Liars) > 0 {
+		if pinned && len(r.w.plan.Liars) > 0 {
 			r.w.cover.add("reads as of a batch, liars " + readerLieNames[r.lie])
 		}
 		return
 	}
 
-	n, known := count.Batch(voters)
-	if !known || (count.pinned && n >= count.at) {
+	count := r.answers.in(epoch, true)
+	n, known := count.Floor(r.w.voters(epoch))
+	if !known || (pinned && n >= at) {
 		return
 	}
 
-	count.pinned = true
-	count.at = n
+	r.pinnedTo[epoch] = n
 	for _, h := range r.w.hosts {
 		r.ask(h, driver.Read{Pinned: true, At: n}, func(_, n uint64, value string) {
-			count.AddPast(h.id, n, value)
-			r.settle(epoch)
+			result, confirmed := count.AddPinned(r.w.voters(epoch), r.w.sender(h.id, &r.answers.ledger), n, readVote(value))
+			r.settle(epoch, result, confirmed)
 		})
 	}
 }
