@@ -111,19 +111,27 @@ func (a Anchor) Enter(m *message.EpochStart) (Anchor, error) {
 // Follow moves the anchor along a chain from any source, as far as it can be verified. It
 // returns the proofs that it accepted, and skips the others.
 func (a Anchor) Follow(c Chain) (Anchor, Chain) {
-	var accepted Chain
-	for _, m := range c.After(a.Epoch) {
-		next, err := a.Next(m)
+	a, accepted, _ := a.FollowSome(c, len(c))
+	return a, accepted
+}
+
+// FollowSome is like Follow, but pauses once it has skipped the given number of proofs, and returns the rest of the
+// chain too. Anybody can make up proofs that have to be skipped, and each takes some parsing.
+func (a Anchor) FollowSome(c Chain, skips int) (_ Anchor, accepted, rest Chain) {
+	for rest = c.After(a.Epoch); len(rest) > 0 && skips > 0; rest = rest[1:] {
+		next, err := a.Next(rest[0])
 		switch {
 		case err == nil:
 			a = next
-			accepted = append(accepted, m)
-		case !errors.Is(err, ErrUntrusted):
+			accepted = append(accepted, rest[0])
+		case errors.Is(err, ErrUntrusted):
+			skips--
+		default:
 			// Continuing would let a faulty source make us verify any number of signatures.
-			return a, accepted
+			return a, accepted, nil
 		}
 	}
-	return a, accepted
+	return a, accepted, rest
 }
 
 func sameKeys(a, b []crypto.PublicKey) bool {

@@ -17,6 +17,7 @@
 //   - latest.go, admins.go: what administrators need to know from a Resolution.
 //   - settings.go, values.go: the encodings of an epoch's settings.
 //   - dial.go, pool.go, handshake.go, hop_*.go: a client's connections, and their round trips.
+//   - decode.go: the limits on what a client decodes of a replica's response.
 package membership
 
 import (
@@ -152,7 +153,11 @@ func publicKeys(id crypto.ClusterID, replicas []Replica) ([]crypto.PublicKey, er
 // Follow returns the cluster that results from applying as many of the proofs as can be verified. The proofs
 // may come from anybody. If none of them is accepted, Follow returns c itself.
 func (c *Cluster) Follow(proofs epochproof.Chain) *Cluster {
-	anchor, accepted := c.anchor.Follow(proofs)
+	return c.after(c.anchor.Follow(proofs))
+}
+
+// after returns the cluster that has accepted some proofs, which lead to the given anchor.
+func (c *Cluster) after(anchor epochproof.Anchor, accepted epochproof.Chain) *Cluster {
 	if len(accepted) == 0 {
 		return c
 	}

@@ -127,6 +127,7 @@ func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 	ch := &channel{resolver: manual.NewBuilderWithScheme("replica")}
 	ch.resolve(addrs)
 	options := slices.Concat(d.Options, dialing.InTurn(), ch.watchdog.options())
+	options = append(options, grpc.WithChainUnaryInterceptor(decodeCarefully))
 	transport := insecure.NewCredentials()
 	if secure != nil {
 		transport = credentials.NewTLS(secure)

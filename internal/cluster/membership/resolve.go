@@ -13,6 +13,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dialing"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 )
 
 const (
@@ -22,6 +23,10 @@ const (
 
 	// askTimeout is the timeout for one question, after which it is assumed to be lost and is repeated.
 	askTimeout = 30 * time.Second
+
+	// skipsPerTurn is how many useless proofs of one source the search examines before it turns to the other sources. It
+	// cannot give up on that source, because a correct one sends such proofs too if the client's file is newer than they.
+	skipsPerTurn = 8
 )
 
 var (
@@ -135,6 +140,9 @@ type source struct {
 type delivery struct {
 	from *source
 	report
+
+	rest    epochproof.Chain // rest holds the report's proofs that have yet to be examined.
+	checked *Cluster         // checked is the last state with which those proofs were found not to conflict.
 }
 
 // run keeps asking until the epoch is confirmed and the grace period is over, or until the search has failed.
@@ -162,7 +170,7 @@ func (s *search) run(ctx context.Context) error {
 			if ctx.Err() != nil { // The report would only repeat the context's error.
 				return err
 			}
-			if err := s.take(d); err != nil {
+			if err := s.take(ctx, d); err != nil {
 				return err
 			}
 		case <-giveUp:
@@ -210,12 +218,16 @@ func (s *search) askAll(ctx context.Context) {
 			asked := time.Now()
 			r := s.ask(ctx, src, after)
 			r.at = asked.Add(min(time.Since(asked), askTimeout))
-
-			select {
-			case s.reports <- delivery{from: src, report: r}:
-			case <-ctx.Done():
-			}
+			s.deliver(ctx, delivery{from: src, report: r, rest: r.proofs})
 		})
+	}
+}
+
+// deliver waits for the search to take a delivery. Those that are waiting already go first.
+func (s *search) deliver(ctx context.Context, d delivery) {
+	select {
+	case s.reports <- d:
+	case <-ctx.Done():
 	}
 }
 
@@ -280,36 +292,66 @@ func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 	return r
 }
 
-// take records a report, and learns from it.
-func (s *search) take(d delivery) error {
+// take learns from a report, and records it. If its proofs need another turn, the report is delivered again instead.
+func (s *search) take(ctx context.Context, d delivery) error {
 	before := s.cluster
-	src := d.from
-	took := time.Since(src.since)
-	if !src.heard && d.err == nil {
-		s.quickest = min(cmp.Or(s.quickest, took), took)
-	}
-	src.last = d.report
-	src.heard = true
-	src.busy = false
-	src.last.proofs = nil
-	if err := s.follow(d); err != nil {
+	if err := s.follow(&d); err != nil {
 		return err
 	}
-	if s.cluster == before {
-		s.cluster = s.agreed()
+
+	if len(d.rest) > 0 {
+		s.wg.Go(func() { s.deliver(ctx, d) })
+	} else {
+		s.record(d.from, d.report)
+		if s.cluster == before {
+			s.cluster = s.agreed()
+		}
 	}
+
 	if s.cluster != before && s.Learned != nil {
 		s.Learned(s.cluster)
 	}
 	return nil
 }
 
-// follow applies the valid proofs in a report. It fails if one of them contradicts a proof that was accepted earlier.
-func (s *search) follow(d delivery) error {
+// record makes a report the latest one of its source, which can then be asked again.
+func (s *search) record(src *source, r report) {
+	took := time.Since(src.since)
+	if !src.heard && r.err == nil {
+		s.quickest = min(cmp.Or(s.quickest, took), took)
+	}
+
+	src.last = r
+	src.last.proofs = nil
+	src.heard = true
+	src.busy = false
+}
+
+// follow gives the remaining proofs of a delivery one turn, and applies the valid ones.
+func (s *search) follow(d *delivery) error {
 	c := s.cluster.Named(d.id)
-	if len(d.proofs) == 0 || c.anchor.Cluster != d.id {
+	if len(d.rest) == 0 || c.anchor.Cluster != d.id {
+		d.rest = nil
 		return nil
 	}
+
+	if d.checked != s.cluster {
+		if err := s.conflict(c, d); err != nil {
+			return err
+		}
+		d.checked = s.cluster
+	}
+
+	anchor, accepted, rest := c.anchor.FollowSome(d.rest, skipsPerTurn)
+	d.rest = rest
+	if len(accepted) > 0 {
+		s.cluster = c.after(anchor, accepted)
+	}
+	return nil
+}
+
+// conflict returns an error if a delivery has a valid proof that contradicts one that c has accepted.
+func (s *search) conflict(c *Cluster, d *delivery) error {
 	for _, m := range d.proofs {
 		own := c.chain.Until(m.Number()).Latest()
 		if own == nil || own.Number() != m.Number() || own.Digest(d.id) == m.Digest(d.id) {
@@ -322,9 +364,6 @@ func (s *search) follow(d delivery) error {
 				ErrConflict, d.from.Index, d.from.Addrs[0], m.Number())
 		}
 		break // Otherwise a faulty replica could make the client verify any number of signatures.
-	}
-	if next := c.Follow(d.proofs); next != c {
-		s.cluster = next
 	}
 	return nil
 }

@@ -127,6 +127,10 @@ func (n network) resolve(t *testing.T, file *config.Config) (Resolution, error) 
 	if err != nil {
 		t.Fatal(err)
 	}
+	return n.resolveFrom(t, first.WithoutID())
+}
+
+func (n network) resolveFrom(t *testing.T, first *Cluster) (Resolution, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	return Resolver{Grace: 100 * time.Millisecond, Conn: func(e Endpoint) grpc.ClientConnInterface {
@@ -136,7 +140,7 @@ func (n network) resolve(t *testing.T, file *config.Config) (Resolution, error) 
 			}
 		}
 		return fakeReplica{}
-	}}.Resolve(ctx, first.WithoutID())
+	}}.Resolve(ctx, first)
 }
 
 func TestResolveBelievesProofsAndQuorumsOnly(t *testing.T) {
@@ -283,4 +287,42 @@ func TestAHostsFileIsStaleWithItsOwnRetiredKeyOrMoreThanF(t *testing.T) {
 			t.Errorf("replica %d with the file %s: got %q, want stale = %t", c.own, c.file, why, c.stale)
 		}
 	}
+}
+
+// Anybody can make a chain that is consistent in itself. Here, parsing any settings takes a millisecond.
+func TestAChainOfJunkDoesNotHoldUpTheOtherReplicas(t *testing.T) {
+	junk := replicaAfter(t, slices.Repeat([]string{"wxyz", "vxyz"}, 200)...)
+	correct := replicaAfter(t, "abcd", "abed")
+	correct.delay = 5 * time.Millisecond
+
+	testport.Bubble(t, func(t *testing.T) {
+		first, err := FromFile(fileOf(t, "abcd"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		settle := first.anchor.Settle
+		first.anchor.Settle = func(settings []byte) (message.Params, error) {
+			time.Sleep(time.Millisecond)
+			return settle(settings)
+		}
+
+		began := time.Now()
+		found, err := network{"a": junk, "bde": correct}.resolveFrom(t, first)
+		if took := time.Since(began); err != nil || found.Cluster.Epoch() != 1 || took > 400*time.Millisecond {
+			t.Errorf("got epoch %d and %v after %v, want epoch 1 long before the junk has been parsed",
+				found.Cluster.Epoch(), err, took)
+		}
+	})
+}
+
+func TestANewFileSkipsAnyNumberOfOlderProofs(t *testing.T) {
+	members := append(slices.Repeat([]string{"wxyz", "vxyz"}, 2*skipsPerTurn), "abcd", "efgh")
+	current := replicaAfter(t, members...)
+
+	testport.Bubble(t, func(t *testing.T) {
+		found, err := network{"aefg": current}.resolve(t, fileOf(t, "abcd"))
+		if want := uint64(len(members) - 1); err != nil || found.Cluster.Epoch() != want {
+			t.Errorf("got epoch %d and %v, want epoch %d", found.Cluster.Epoch(), err, want)
+		}
+	})
 }
