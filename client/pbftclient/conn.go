@@ -89,6 +89,7 @@ type conn struct {
 
 	trips     roundTrips
 	slowUntil int64 // until this time, the replica is the last choice for reads
+	oversized bool  // set once the replica has sent a page above the usual limit; see feedSource.pageLimit
 
 	voucherKey voucher.Key   // the key of the last ticket that was given to the primary, or zero
 	suspended  bool          // set while the client relies on the replica's vouchers instead of a stream

@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"context"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -18,6 +19,9 @@ import (
 // streamBytes is the amount of data after which a replica ends a stream of pages, so that the client has to ask for
 // more. gRPC would otherwise buffer a whole flow-control window from each replica for a follower that is slow.
 const streamBytes = 2 << 20
+
+// pageSlack is what a page may hold besides one operation of the maximum size: its other entries, and a large result.
+const pageSlack = 6 << 20
 
 // feedSource connects a feed.Hub to the client's replicas.
 type feedSource struct{ c *Client }
@@ -58,7 +62,7 @@ func (s feedSource) Stream(
 	defer cancel()
 	in := wire.FollowRequest(wanted.Kind, from, streamBytes)
 	in.Prefix = []byte(wanted.Prefix)
-	stream, err := pbftv1.NewFollowServiceClient(link).Follow(ctx, in, grpc.MaxCallRecvMsgSize(wire.MaxPageMessage))
+	stream, err := pbftv1.NewFollowServiceClient(link).Follow(ctx, in, grpc.MaxCallRecvMsgSize(s.pageLimit()))
 
 	for err == nil {
 		var raw wire.Raw
@@ -74,7 +78,29 @@ func (s feedSource) Stream(
 		}
 		from = page.Next
 	}
+
+	if status.Code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "larger than max") {
+		s.c.mu.Lock()
+		s.c.conns[replica].oversized = true
+		s.c.mu.Unlock()
+	}
 	return err
+}
+
+// pageLimit returns the size limit for a page. Each stream holds one unconfirmed page, so this is what a faulty replica
+// can make it hold. The history may have larger operations than the cluster allows now, so the limit is lifted if there
+// is no quorum without the replicas that have exceeded it.
+func (s feedSource) pageLimit() int {
+	c := s.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	oversized := c.voters.Where(func(i int) bool { return c.conns[i].oversized })
+	up := c.voters.Where(func(i int) bool { return c.conns[i].up })
+	if oversized != 0 && !c.voters.Decide(up&^oversized) {
+		return wire.MaxPageMessage
+	}
+	return c.limits.operation + pageSlack
 }
 
 // link returns the connection to a replica. As with replies, pages count only once the replica's session stream has

@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -104,6 +105,9 @@ func (s *signingCluster) receipt(number uint64, result string, signers ...int) *
 	return x
 }
 
+// padding is more than the size of any genuine receipt in these tests.
+const padding = 1 << 10
+
 // falseReceipts returns what the liar can pass off as a receipt for request 7, whose result is "x". signers are those
 // of a genuine one.
 func (s *signingCluster) falseReceipts(signers ...int) []*pbftv1.Receipt {
@@ -120,16 +124,20 @@ func (s *signingCluster) falseReceipts(signers ...int) []*pbftv1.Receipt {
 	impersonating := s.receipt(7, "lie", liar, liar)
 	impersonating.Signatures[1].Replica = 1
 
+	padded := s.receipt(7, "x", signers...)
+	padded.Signatures = append(padded.Signatures, &pbftv1.ReceiptSignature{Signature: make([]byte, padding)})
+
 	return []*pbftv1.Receipt{
-		altered, stripped, besideTombstone, impersonating, nil,
+		altered, stripped, besideTombstone, impersonating, padded, nil,
 		s.receipt(7, "lie", liar), s.receipt(7, "lie", liar, liar), s.receipt(8, "another request's", signers...),
 	}
 }
 
 // checkReceipt returns an error unless x proves that request 7 had the result "x".
 func (s *signingCluster) checkReceipt(x *pbftv1.Receipt) error {
-	if _, err := verifySigners(s.view.Known.Anchor(), x); err != nil || x.GetNumber() != 7 || string(x.GetResult()) != "x" {
-		return fmt.Errorf("it has accepted the receipt %v (%v)", x, err)
+	_, err := verifySigners(s.view.Known.Anchor(), x)
+	if err != nil || x.GetNumber() != 7 || string(x.GetResult()) != "x" || proto.Size(x) > padding {
+		return fmt.Errorf("it has accepted the receipt %v: %w", x, cmp.Or(err, errWrongProof))
 	}
 	return nil
 }
@@ -175,7 +183,7 @@ func TestNoOrderOfResponsesLetsALiarChooseAProof(t *testing.T) {
 			lie := &pbftv1.ProveResponse{Answer: pick(random, lies...), Receipt: pick(random, nil, nil, genuine)}
 			proof, err := s.askProof(t, random, q, truth, lie)
 			if err != nil || !bytes.Equal(proof.GetAnswer().GetResult(), []byte("x")) {
-				return true, fmt.Errorf("the proof is %v (%v)", proof, err)
+				return true, fmt.Errorf("the proof is %v: %w", proof, cmp.Or(err, errWrongProof))
 			}
 			return true, nil
 		})
@@ -224,5 +232,28 @@ func TestNoOrderOfSignaturesLetsALiarChooseAReceipt(t *testing.T) {
 			}
 			return false, nil
 		})
+	})
+}
+
+// The liar refuses just before the client would have asked another replica anyway.
+func TestAReplicaThatHasNoProofLosesItsTurn(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		s := newSigningCluster(t)
+		q := newQuestion(pbftv1.Subject_SUBJECT_READ, []byte("get a"))
+		truth := &pbftv1.ProveResponse{Answer: s.answer(q, "x", 1, 2, 3)}
+		s.responses = [4]proto.Message{nil, truth, truth, truth}
+		s.errs[liar] = status.Error(codes.NotFound, "not yet")
+		s.delays[liar] = minProofHedge - time.Millisecond
+
+		c, _ := settled(t, 4)
+		began := time.Now()
+		for range 100 {
+			if _, err := c.fetchProof(t.Context(), s.view, "me", q, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if lost := time.Since(began); lost > s.delays[liar] {
+			t.Errorf("the liar has delayed 100 proofs by %v, want at most one delay of %v", lost, s.delays[liar])
+		}
 	})
 }
