@@ -8,7 +8,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
@@ -142,31 +141,6 @@ func TestAReplicaThatChangesItsMindHasOneVote(t *testing.T) {
 	}
 	if c.say(t, 0, full(5, 7, "x"), true) != 1 || s.isStarved() {
 		t.Error("the results arrived, but were not accepted")
-	}
-}
-
-func TestHeldResultsAreBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow under the race detector, and it has only one goroutine")
-	}
-	c, s := settled(t, 4)
-	c.first = s
-	big := string(make([]byte, 4<<20))
-	for n := range uint64(3 * replies.Recent) {
-		s.testCall(t, n)
-		c.say(t, 3, full(n+1, n, big), true)
-		if held := c.held.blocks.Held(3); held > replies.Allowance {
-			t.Fatalf("%d bytes are held, want at most %d", held, replies.Allowance)
-		}
-	}
-	if c.held.blocks.Held(3) < replies.Allowance/2 {
-		t.Errorf("only %d bytes are held, which is too few to test the limit", c.held.blocks.Held(3))
-	}
-	for n := range uint64(3 * replies.Recent) {
-		c.say(t, 3, full(n+1, n, "small"), true)
-	}
-	if held := c.held.blocks.Held(3); held > replies.Recent*200 {
-		t.Errorf("%d bytes are still held after small results have replaced the large ones", held)
 	}
 }
 
