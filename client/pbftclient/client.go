@@ -139,9 +139,10 @@ type Client struct {
 	// Throughout this package, a point in time of type int64 is a reading of Client.now.
 	//
 	// Files. The name of a file begins with its subject. A request passes through submit_*.go, session*.go, conn*.go
-	// and reply_*.go, and retry*.go decides when and where to send it again. Reads are in read*.go, outcome queries in
-	// outcome*.go, receipts in receipt*.go, and the feeds in follow*.go. cluster_*.go tracks the members and the
-	// limits, and asks all replicas at once. Administration and status are the job of the type admin, in admin*.go.
+	// and reply_*.go, and retry*.go decides when and where to send it again. Package replies decides what to believe.
+	// Reads are in read*.go, outcome queries in outcome*.go, receipts in receipt*.go, and the feeds in follow*.go.
+	// cluster_*.go tracks the members and the limits, and asks all replicas at once. Administration and status are the
+	// job of the type admin, in admin*.go.
 	// client*.go sets the client up and passes calls on to its parts, and errors.go declares its errors.
 
 	clientPart // the API for the rest of this module; see client_private.go

@@ -1,6 +1,7 @@
 // Command mutate tests the tests of safety. It switches off one rule at a time, and expects the
 // simulator to report a broken invariant or a failed assertion. For a rule that the simulator
-// does not run, such as those of a seal, it expects a named test to fail with a given message.
+// does not run, such as those of a seal or of the Go client, it expects a named test to fail with
+// a given message.
 //
 //	go run ./server/sim/mutate              all mutations
 //	go run ./server/sim/mutate m17 m18      some of them
