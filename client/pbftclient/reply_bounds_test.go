@@ -25,7 +25,7 @@ func liveHeap() int {
 	return int(stats.HeapAlloc)
 }
 
-// A waitingClient has any number of calls of each kind, and the liar can send a value to every one.
+// A waitingClient is a client with pending calls, to each of which the liar can send a value.
 type waitingClient struct {
 	*Client
 	s     *Session
@@ -37,12 +37,14 @@ var ways = map[string]func(t *testing.T, w *waitingClient, i uint64, value []byt
 	"block": func(t *testing.T, w *waitingClient, i uint64, value []byte) wire.SessionResponse {
 		s := w.session(string(rune('a' + i)))
 		w.calls = append(w.calls, s.testCall(t, i))
-		return wire.SessionResponse{Blocks: []wire.Block{{Handle: s.handle, N: 5, Results: []request.Result{okResult(i, value)}}}}
+		block := wire.Block{Handle: s.handle, N: 5, Results: []request.Result{okResult(i, value)}}
+		return wire.SessionResponse{Blocks: []wire.Block{block}}
 	},
 	"single reply": func(t *testing.T, w *waitingClient, i uint64, value []byte) wire.SessionResponse {
 		w.calls = append(w.calls, w.s.testCall(t, i))
 		w.s.ask(w.s.out.at(i))
-		return wire.SessionResponse{Singles: []wire.Single{{Client: w.s.id, Session: w.s.session, Result: okResult(i, value)}}}
+		single := wire.Single{Client: w.s.id, Session: w.s.session, Result: okResult(i, value)}
+		return wire.SessionResponse{Singles: []wire.Single{single}}
 	},
 	"outcome": func(_ *testing.T, w *waitingClient, i uint64, value []byte) wire.SessionResponse {
 		w.s.queries = append(w.s.queries, &query{number: i, done: make(chan struct{})})
@@ -180,9 +182,8 @@ func TestOneMessageOfRefusalsWalksTheWindowOnlyABoundedNumberOfTimes(t *testing.
 	// The client remembers the reason of the last refusal that it has looked at.
 	refusals := make([]wire.Refusal, wire.MaxItems)
 	for i := range refusals {
-		refusals[i] = wire.Refusal{
-			Last: math.MaxUint64, Reason: pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, Message: string(make([]byte, min(i, 1000))),
-		}
+		text := string(make([]byte, min(i, 1000)))
+		refusals[i] = wire.Refusal{Last: math.MaxUint64, Reason: pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, Message: text}
 	}
 	c.hear(3, wire.SessionResponse{Refusals: refusals})
 

@@ -281,10 +281,10 @@ func TestNoOrderOfAnswersLetsALiarChooseAnOutcome(t *testing.T) {
 			c.hear(i, wire.SessionResponse{Singles: []wire.Single{{Client: s.id, Replica: random.IntN(4), Result: said}}})
 		}
 
-		if o := q.answer; q.err != nil || !o.Executed || o.N != 5 || string(o.Value) != "x" {
-			return true, fmt.Errorf("the outcome is %+v, %v", o, q.err)
+		if o := q.answer; q.err == nil && (!o.Executed || o.N != 5 || string(o.Value) != "x") {
+			return true, fmt.Errorf("the outcome is %+v", o)
 		}
-		return true, nil
+		return true, q.err
 	})
 }
 
@@ -317,7 +317,7 @@ func TestNoOrderOfRefusalsLetsALiarDenyAnExecution(t *testing.T) {
 
 		refused, isRefused := errors.AsType[*RefusedError](call.Err)
 		if isRefused && (wasExecuted || refused.Message != "no rights") {
-			return true, fmt.Errorf("the error is %q, and the request was executed: %t", refused, wasExecuted)
+			return true, fmt.Errorf("the request was executed (%t), and the error is: %w", wasExecuted, refused)
 		}
 		return isRefused, nil
 	})

@@ -208,7 +208,7 @@ func play(t *testing.T, script []byte, verdicts map[string]int) {
 	w.f = protocol.MaxFaulty(w.voters.Len())
 
 	// Some replicas have spent their allowance on other questions.
-	spent := quorum.Set(w.choose(256) & w.choose(256))
+	spent := quorum.Set(w.choose(256) * w.choose(2))
 	for i := range spent.All() {
 		w.ledger.held[i] = Allowance
 	}

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"bytes"
-	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -40,7 +39,7 @@ func receive(t *testing.T, response []byte, out proto.Message) error {
 		t.Fatal(err)
 	}
 	defer func() { _ = link.Close() }()
-	return link.Invoke(context.Background(), "/any/Call", new(pbftv1.GetStatusRequest), out, grpc.MaxCallRecvMsgSize(8<<20))
+	return link.Invoke(t.Context(), "/any/Call", new(pbftv1.GetStatusRequest), out, grpc.MaxCallRecvMsgSize(8<<20))
 }
 
 func field(number protowire.Number, value []byte) []byte {
