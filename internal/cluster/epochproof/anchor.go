@@ -111,13 +111,13 @@ func (a Anchor) Enter(m *message.EpochStart) (Anchor, error) {
 // Follow moves the anchor along a chain from any source, as far as it can be verified. It
 // returns the proofs that it accepted, and skips the others.
 func (a Anchor) Follow(c Chain) (Anchor, Chain) {
-	a, accepted, _ := a.FollowSome(c, len(c))
+	a, accepted, _ := FollowSome(a, c, len(c))
 	return a, accepted
 }
 
-// FollowSome is like Follow, but pauses once it has skipped the given number of proofs, and returns the rest of the
+// FollowSome is like a.Follow, but pauses once it has skipped the given number of proofs, and returns the rest of the
 // chain too. Anybody can make up proofs that have to be skipped, and each takes some parsing.
-func (a Anchor) FollowSome(c Chain, skips int) (_ Anchor, accepted, rest Chain) {
+func FollowSome(a Anchor, c Chain, skips int) (_ Anchor, accepted, rest Chain) {
 	for rest = c.After(a.Epoch); len(rest) > 0 && skips > 0; rest = rest[1:] {
 		next, err := a.Next(rest[0])
 		switch {

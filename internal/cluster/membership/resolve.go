@@ -342,7 +342,7 @@ func (s *search) follow(d *delivery) error {
 		d.checked = s.cluster
 	}
 
-	anchor, accepted, rest := c.anchor.FollowSome(d.rest, skipsPerTurn)
+	anchor, accepted, rest := epochproof.FollowSome(c.anchor, d.rest, skipsPerTurn)
 	d.rest = rest
 	if len(accepted) > 0 {
 		s.cluster = c.after(anchor, accepted)
