@@ -188,6 +188,7 @@ type Client struct {
 	outstanding int                 // the number of outstanding requests in all sessions
 	questions   int                 // the number of pending outcome queries in all sessions
 	reads       map[uint64]*reading // the pending reads, by id
+	ranking     []*conn             // a scratch buffer for ranked
 	recent      recentBatch         // dates the attempts of SubmitOnce
 	streams     streams
 	readRules   readRules

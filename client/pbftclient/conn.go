@@ -104,8 +104,7 @@ type conn struct {
 	// These buffers are used only by the reader.
 	raw     wire.Raw
 	in      wire.SessionResponse
-	owners  []*Session // the session of each block in the current message
-	hasher  request.BlockHasher
+	owners  []*Session          // the session of each block in the current message
 	blocks  []replies.BlockVote // the vote in each of those blocks
 	answers []replies.ReadVote  // the vote in each answer to a read
 	ended   []*Call

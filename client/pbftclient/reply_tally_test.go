@@ -257,3 +257,41 @@ func BenchmarkRequest(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/batch, "ns/request")
 }
+
+func BenchmarkRead(b *testing.B) {
+	c, s := settled(b, 4)
+	c.members = []int{0, 1, 2, 3}
+	c.reads = map[uint64]*reading{}
+	for _, k := range c.conns {
+		k.normal = true
+		k.info = &wire.ServerInfo{Reads: true, ReadsAt: true, PastReads: true}
+	}
+
+	calls := make([]Call, 64)
+	value := make([]byte, 64)
+	digest := c.cluster.ValueDigest(value)
+	var in wire.SessionResponse
+
+	for b.Loop() {
+		for i := range calls {
+			calls[i].Done = func(*Call) {}
+			if err := s.beginRead(b.Context(), &calls[i], readGoal{kind: orFail}); err != nil {
+				b.Fatal(err)
+			}
+		}
+
+		for _, k := range c.conns {
+			in.Reads = in.Reads[:0]
+			for _, q := range k.reads {
+				answer := wire.ReadAnswer{ID: q.ID, N: 5, Result: value}
+				if q.Digest {
+					answer = wire.ReadAnswer{ID: q.ID, N: 5, Digest: digest}
+				}
+				in.Reads = append(in.Reads, answer)
+			}
+			k.reads = k.reads[:0]
+			_ = k.receive(&in) // Only a description of the replica can fail.
+		}
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(calls)), "ns/read")
+}

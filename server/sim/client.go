@@ -35,7 +35,6 @@ type client struct {
 
 	blocks replies.Blocks
 	ledger replies.Ledger
-	hasher request.BlockHasher
 }
 
 // operation is an outstanding request.

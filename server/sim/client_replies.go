@@ -62,10 +62,12 @@ func (c *client) onBlock(from int, a *Answer) {
 		return
 	}
 
-	vote := replies.OfBlock(&c.hasher, clusterID, a.Session, a.Digest, a.Results)
+	vote := replies.OfBlock(clusterID, a.Session, a.Digest, a.Results)
 	verdict := c.blocks.Add(c.w.plan.everybody(), c.w.sender(from, &c.ledger), a.N, vote)
-	for i := range verdict.Results {
-		c.accept(&verdict.Results[i], a.Session, verdict.Agreeing.Len(), -1)
+	for list := verdict.Results; len(list) > 0; {
+		var result request.Result
+		list = list.Next(&result)
+		c.accept(&result, a.Session, verdict.Agreeing.Len(), -1)
 	}
 }
 

@@ -22,7 +22,7 @@ type Blocks struct {
 
 type openBlock struct {
 	n     uint64
-	votes count[crypto.Digest, []request.Result]
+	votes count[crypto.Digest]
 
 	starved bool  // starved is set if the digest is confirmed, but nobody has sent the results.
 	since   int64 // since is when that began.
@@ -38,9 +38,9 @@ type acceptedBlock struct {
 
 // A BlockVerdict is what one vote has brought about.
 type BlockVerdict struct {
-	Results   []request.Result // Results is nil unless the vote has confirmed its block.
-	Agreeing  quorum.Set       // Agreeing holds the replicas that have confirmed Results.
-	Contested bool             // Contested is set if the vote contradicts another one for a block that was still open.
+	Results   List       // Results is nil unless the vote has confirmed its block.
+	Agreeing  quorum.Set // Agreeing holds the replicas that have confirmed Results.
+	Contested bool       // Contested is set if the vote contradicts another one for a block that was still open.
 	Lies      []Lie
 }
 
@@ -69,9 +69,13 @@ func (b *Blocks) Add(voters quorum.Voters, from Sender, n uint64, v BlockVote) (
 
 	confirmed := voters.Vouch(equal)
 	if confirmed && hasResults {
+		var first request.Result
+		List(results).Next(&first)
+		done := acceptedBlock{n: n, digest: v.key, number: first.Number, at: from.At}
+
 		verdict.Results = results
 		verdict.Agreeing = equal
-		verdict.Lies = b.accept(block, acceptedBlock{n: n, digest: v.key, number: results[0].Number, at: from.At})
+		verdict.Lies = b.accept(block, done)
 		return verdict
 	}
 

@@ -1,8 +1,6 @@
 package replies
 
 import (
-	"slices"
-
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -28,39 +26,45 @@ type Sender struct {
 }
 
 // A count holds each replica's latest vote on one question.
-type count[K comparable, V any] struct{ ballots []ballot[K, V] }
+type count[K comparable] struct{ ballots []ballot[K] }
 
 // A ballot is a vote together with its sender.
-type ballot[K comparable, V any] struct {
-	Vote[K, V]
+type ballot[K comparable] struct {
+	Vote[K]
 	Sender
 	trimmed bool // trimmed is set if the sender has sent the value, but had no allowance left.
+
+	// A first answer to a read may say which batch it reflects.
+	hasN bool
+	n    uint64
 }
 
 // add records a vote in place of the replica's previous one, and returns the replicas that agree with it. Once the
 // caller has looked for a verdict, it must call trim.
-func (c *count[K, V]) add(from Sender, v Vote[K, V]) quorum.Set {
-	if old := c.of(from.Replica); old != nil && old.key == v.key && old.full {
-		v = old.Vote // The replica may have sent the value first, and then a digest or a voucher.
+func (c *count[K]) add(from Sender, v Vote[K]) quorum.Set {
+	if old := c.of(from.Replica); old != nil {
+		if old.key == v.key && old.full {
+			v = old.Vote // The replica may have sent the value first, and then a digest or a voucher.
+		}
+		c.drop(from.Replica)
 	}
-	c.drop(from.Replica)
 
-	from.Ledger.held[from.Replica] += v.size
-	c.ballots = append(c.ballots, ballot[K, V]{Vote: v, Sender: from})
+	from.Ledger.held[from.Replica] += cap(v.value)
+	c.ballots = append(c.ballots, ballot[K]{Vote: v, Sender: from})
 	return c.saying(v.key)
 }
 
 // trim reduces a replica's vote to its digest if the value has exceeded the replica's allowance.
-func (c *count[K, V]) trim(replica int) {
+func (c *count[K]) trim(replica int) {
 	if b := c.of(replica); b != nil && b.Ledger.held[replica] > Allowance {
-		b.Ledger.held[replica] -= b.size
-		b.Vote = Vote[K, V]{key: b.key}
+		b.Ledger.held[replica] -= cap(b.value)
+		b.Vote = Vote[K]{key: b.key}
 		b.trimmed = true
 	}
 }
 
 // of returns a replica's ballot, or nil.
-func (c *count[K, V]) of(replica int) *ballot[K, V] {
+func (c *count[K]) of(replica int) *ballot[K] {
 	for i := range c.ballots {
 		if c.ballots[i].Replica == replica {
 			return &c.ballots[i]
@@ -70,7 +74,7 @@ func (c *count[K, V]) of(replica int) *ballot[K, V] {
 }
 
 // where returns the replicas whose ballots satisfy a condition.
-func (c *count[K, V]) where(holds func(*ballot[K, V]) bool) (s quorum.Set) {
+func (c *count[K]) where(holds func(*ballot[K]) bool) (s quorum.Set) {
 	for i := range c.ballots {
 		if holds(&c.ballots[i]) {
 			s = s.With(c.ballots[i].Replica)
@@ -80,35 +84,39 @@ func (c *count[K, V]) where(holds func(*ballot[K, V]) bool) (s quorum.Set) {
 }
 
 // saying returns the replicas that have voted for a key.
-func (c *count[K, V]) saying(key K) quorum.Set {
-	return c.where(func(b *ballot[K, V]) bool { return b.key == key })
+func (c *count[K]) saying(key K) quorum.Set {
+	return c.where(func(b *ballot[K]) bool { return b.key == key })
 }
 
 // heard returns the replicas that have voted.
-func (c *count[K, V]) heard() quorum.Set { return c.where(func(*ballot[K, V]) bool { return true }) }
+func (c *count[K]) heard() quorum.Set { return c.where(func(*ballot[K]) bool { return true }) }
 
 // valueOf returns the value behind a key. It may come from anybody, even a liar, because it was hashed here.
-func (c *count[K, V]) valueOf(key K) (value V, ok bool) {
+func (c *count[K]) valueOf(key K) (value []byte, ok bool) {
 	for i := range c.ballots {
 		if b := &c.ballots[i]; b.full && b.key == key {
 			return b.value, true
 		}
 	}
-	return value, false
+	return nil, false
 }
 
 // dropIf forgets the ballots that satisfy a condition, and refunds their senders.
-func (c *count[K, V]) dropIf(holds func(Sender) bool) {
-	c.ballots = slices.DeleteFunc(c.ballots, func(b ballot[K, V]) bool {
-		if !holds(b.Sender) {
-			return false
+func (c *count[K]) dropIf(holds func(Sender) bool) {
+	kept := c.ballots[:0]
+	for i := range c.ballots {
+		if b := &c.ballots[i]; holds(b.Sender) {
+			b.Ledger.held[b.Replica] -= cap(b.value)
+		} else {
+			kept = append(kept, *b)
 		}
-		b.Ledger.held[b.Replica] -= b.size
-		return true
-	})
+	}
+
+	clear(c.ballots[len(kept):])
+	c.ballots = kept
 }
 
-func (c *count[K, V]) drop(replica int) {
+func (c *count[K]) drop(replica int) {
 	c.dropIf(func(s Sender) bool { return s.Replica == replica })
 }
-func (c *count[K, V]) clear() { c.dropIf(func(Sender) bool { return true }) }
+func (c *count[K]) clear() { c.dropIf(func(Sender) bool { return true }) }

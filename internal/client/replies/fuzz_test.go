@@ -113,7 +113,7 @@ func (w *world) sendBlock(from Sender) {
 		w.reported = w.reported.With(from.Replica)
 	}
 
-	verdict := w.blocks.Add(w.voters, from, n, OfBlock(new(request.BlockHasher), cluster, session, claimed, results))
+	verdict := w.blocks.Add(w.voters, from, n, OfBlock(cluster, session, claimed, results))
 	for _, lie := range verdict.Lies {
 		if !w.lies(Sender{Replica: lie.Replica}) {
 			w.t.Fatalf("the correct replica %d is accused of a lie", lie.Replica)
@@ -121,7 +121,7 @@ func (w *world) sendBlock(from Sender) {
 	}
 	if verdict.Results != nil {
 		w.accepted = w.accepted || n == answered
-		w.judge("block", reflect.DeepEqual(verdict.Results, []request.Result{resultAt(n)}), verdict)
+		w.judge("block", reflect.DeepEqual(verdict.Results.all(), []request.Result{resultAt(n)}), verdict)
 	}
 }
 

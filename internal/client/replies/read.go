@@ -17,11 +17,12 @@ type Read struct {
 	NeedsBatch, Given bool
 	At                uint64
 
-	answered quorum.Set                   // answered holds the replicas that have given a first answer of any kind.
-	withheld quorum.Set                   // withheld holds those that sent only a digest, although asked for more.
-	first    count[crypto.Digest, []byte] // first holds the first answers that have a result.
-	pinned   []count[crypto.Digest, []byte]
+	answered quorum.Set           // answered holds the replicas that have given a first answer of any kind.
+	withheld quorum.Set           // withheld holds those that sent only a digest, although asked for more.
+	first    count[crypto.Digest] // first holds the first answers that have a result.
+	pinned   []count[crypto.Digest]
 	batches  quorum.Read[crypto.Digest]
+	counted  int // counted is how many of the first answers have been added to batches.
 }
 
 // An Answer is a replica's first answer to a read.
@@ -56,16 +57,29 @@ func (r *Read) Add(voters quorum.Voters, from Sender, a Answer) (_ Result, confi
 	if a.InFull && !a.Vote.full {
 		r.withheld = r.withheld.With(from.Replica)
 	}
-	if a.HasN {
-		r.batches.AddCurrent(from.Replica, a.N, a.Vote.key)
-	}
+	ballot := r.first.of(from.Replica)
+	ballot.hasN = a.HasN
+	ballot.n = a.N
 
 	// Unlike a write, a read needs a quorum. Only that is sure to include a correct replica that has seen any given
 	// earlier write.
 	if value, ok := r.valueOf(a.Vote.key); ok && voters.Decide(equal) && !r.NeedsBatch {
 		return Result{Value: value}, true
 	}
+	if !voters.Decide(r.answered) {
+		return Result{}, false
+	}
 	return r.byBatch(voters)
+}
+
+// dated returns the answers by batch. Most reads end with a quorum of equal answers, and never need that.
+func (r *Read) dated() *quorum.Read[crypto.Digest] {
+	for ; r.counted < len(r.first.ballots); r.counted++ {
+		if b := &r.first.ballots[r.counted]; b.hasN {
+			r.batches.AddCurrent(b.Replica, b.n, b.key)
+		}
+	}
+	return &r.batches
 }
 
 // AddPinned counts a replica's answer as of batch n, and returns the result if it is confirmed now. The caller must
@@ -78,7 +92,7 @@ func (r *Read) AddPinned(voters quorum.Voters, from Sender, n uint64, v ReadVote
 
 	// A replica may be asked about several batches, so each query has a count of its own, which only holds the value.
 	if v.full {
-		r.pinned = append(r.pinned, count[crypto.Digest, []byte]{})
+		r.pinned = append(r.pinned, count[crypto.Digest]{})
 		query := &r.pinned[len(r.pinned)-1]
 		query.add(from, v)
 		defer query.trim(from.Replica)
@@ -99,9 +113,9 @@ func (r *Read) byBatch(voters quorum.Voters) (_ Result, confirmed bool) {
 // agreedBatch returns a digest that f+1 voters have given as of the same batch, if that batch is recent enough.
 func (r *Read) agreedBatch(voters quorum.Voters) (n uint64, digest crypto.Digest, ok bool) {
 	if r.Given {
-		return r.batches.From(voters, r.At)
+		return r.dated().From(voters, r.At)
 	}
-	return r.batches.Latest(voters)
+	return r.dated().Latest(voters)
 }
 
 func (r *Read) valueOf(digest crypto.Digest) (value []byte, ok bool) {
@@ -122,7 +136,8 @@ func (r *Read) Clear() {
 	r.pinned = nil
 	r.answered = 0
 	r.withheld = 0
-	r.batches.Reset()
+	r.batches = quorum.Read[crypto.Digest]{}
+	r.counted = 0
 }
 
 // The remaining methods tell the caller whom to ask next. No result depends on them.
@@ -131,13 +146,13 @@ func (r *Read) Clear() {
 func (r *Read) Answered() quorum.Set { return r.answered }
 
 // Dated returns the replicas whose first answers have said which batch they reflect.
-func (r *Read) Dated() quorum.Set { return r.batches.Heard() }
+func (r *Read) Dated() quorum.Set { return r.dated().Heard() }
 
 // AnsweredAt returns the replicas that have given a result as of batch n.
-func (r *Read) AnsweredAt(n uint64) quorum.Set { return r.batches.Answered(n) }
+func (r *Read) AnsweredAt(n uint64) quorum.Set { return r.dated().Answered(n) }
 
 // Floor returns the batch to which the read should be pinned, or false until a quorum has named its batches.
-func (r *Read) Floor(voters quorum.Voters) (uint64, bool) { return r.batches.Batch(voters) }
+func (r *Read) Floor(voters quorum.Voters) (uint64, bool) { return r.dated().Batch(voters) }
 
 // Agreed returns a batch as of which the result's digest is confirmed.
 func (r *Read) Agreed(voters quorum.Voters) (n uint64, ok bool) {
@@ -147,7 +162,7 @@ func (r *Read) Agreed(voters quorum.Voters) (n uint64, ok bool) {
 
 // Leading returns the largest set of replicas whose first answers are equal, and whether their result has arrived.
 func (r *Read) Leading() (most quorum.Set, hasValue bool) {
-	for i := range r.first.ballots {
+	for i := 0; i < len(r.first.ballots)-most.Len(); i++ {
 		digest := r.first.ballots[i].key
 		if equal := r.first.saying(digest); equal.Len() > most.Len() {
 			most = equal
@@ -158,7 +173,12 @@ func (r *Read) Leading() (most quorum.Set, hasValue bool) {
 }
 
 // Outvoted returns the replicas whose result as of some batch differs from the one that f+1 voters have given.
-func (r *Read) Outvoted(voters quorum.Voters) quorum.Set { return r.batches.Outvoted(voters) }
+func (r *Read) Outvoted(voters quorum.Voters) quorum.Set {
+	if most, _ := r.Leading(); most == r.answered && r.counted == 0 && !r.Given {
+		return 0 // All answers are equal.
+	}
+	return r.dated().Outvoted(voters)
+}
 
 // Useless returns the replicas whose first answers did not help: they withheld the result, or a quorum of the others
 // agreed without them.

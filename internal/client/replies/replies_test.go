@@ -1,8 +1,9 @@
 package replies
 
 import (
+	"reflect"
+	"slices"
 	"testing"
-	"unsafe"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
@@ -17,16 +18,27 @@ var (
 )
 
 func blockOf(results ...request.Result) BlockVote {
-	return OfBlock(new(request.BlockHasher), cluster, session, crypto.Digest{}, results)
+	return OfBlock(cluster, session, crypto.Digest{}, results)
+}
+
+func (l List) all() (results []request.Result) {
+	for len(l) > 0 {
+		results = append(results, request.Result{})
+		l = l.Next(&results[len(results)-1])
+	}
+	return results
 }
 
 func (l *Ledger) from(replica int) Sender { return Sender{Replica: replica, Ledger: l} }
 
-func TestEmptyResultsAreChargedToo(t *testing.T) {
-	const many = 1 << 12
-	least := many * int(unsafe.Sizeof(request.Result{}))
-	if size := blockOf(make([]request.Result, many)...).size; size < least {
-		t.Errorf("%d results are charged as %d bytes, want at least %d", many, size, least)
+func TestAListHoldsOnlyWhatItsDigestCovers(t *testing.T) {
+	want := []request.Result{resultAt(1), tombstoneOf(resultAt(2)), {Status: request.StatusExpired, Value: []byte{}}}
+	sent := slices.Clone(want)
+	sent[0].Size = 9
+	sent[1].Value = []byte("lie")
+
+	if got := List(blockOf(sent...).value).all(); !reflect.DeepEqual(got, want) {
+		t.Errorf("the results are %+v, want %+v", got, want)
 	}
 }
 
@@ -38,7 +50,7 @@ func TestAReplicaDisplacesOnlyItsOwnBlocks(t *testing.T) {
 		b.Add(four, l.from(0), n, blockOf(resultAt(0)))
 	}
 
-	if want := Recent * blockOf(resultAt(0)).size; len(b.open) != Recent+1 || l.Held(0) != want {
+	if want := Recent * cap(blockOf(resultAt(0)).value); len(b.open) != Recent+1 || l.Held(0) != want {
 		t.Errorf("%d blocks are open and %d bytes are held, want %d and %d", len(b.open), l.Held(0), Recent+1, want)
 	}
 	if b.Add(four, l.from(2), 5, OfBlockDigest(blockOf(resultAt(5)).key)).Results == nil {

@@ -7,8 +7,8 @@ import (
 
 // A Request counts the individual replies about one request: its outcomes, and the final refusals.
 type Request struct {
-	outcomes count[outcome, []byte]
-	refusals count[reason, string]
+	outcomes count[outcome]
+	refusals count[reason]
 
 	unexecuted quorum.Set // unexecuted holds the replicas that have answered NOT_EXECUTED to a retry.
 	proving    quorum.Set // proving holds the refusing replicas that would have reported an execution.
@@ -33,7 +33,7 @@ func (r *Request) Add(voters quorum.Voters, from Sender, v ResultVote) (_ Outcom
 	// A value that was dropped here is not gone. Without this, a liar's tombstone could deprive the caller of it.
 	value, hasValue := r.outcomes.valueOf(key)
 	if !hasValue {
-		equal &^= r.outcomes.where(func(b *ballot[outcome, []byte]) bool { return b.trimmed })
+		equal &^= r.outcomes.where(func(b *ballot[outcome]) bool { return b.trimmed })
 	}
 
 	// One correct replica is enough to show that something has happened. It takes a quorum to show that nothing has,
@@ -50,7 +50,7 @@ func (r *Request) Add(voters quorum.Voters, from Sender, v ResultVote) (_ Outcom
 	}
 
 	// The other statuses depend on a replica's progress, so correct replicas can disagree about them.
-	outvoted := r.outcomes.where(func(b *ballot[outcome, []byte]) bool {
+	outvoted := r.outcomes.where(func(b *ballot[outcome]) bool {
 		return b.key != key && b.key.N == key.N && b.key.Status == request.StatusOK && key.Status == request.StatusOK
 	})
 	return Outcome{Result: result, Agreeing: equal, Outvoted: outvoted}, true
@@ -120,10 +120,10 @@ func (r *Request) Reason(voters quorum.Voters) (code int32, text string) {
 	for _, b := range r.refusals.ballots {
 		said, kept := r.refusals.valueOf(b.key)
 		if !kept {
-			said = "the client had no room to keep the reason"
+			said = []byte("the client had no room to keep the reason")
 		}
 		codes.Add(b.Replica, b.key.code)
-		texts.Add(b.Replica, said)
+		texts.Add(b.Replica, string(said))
 	}
 
 	code, _ = codes.Agreed(voters)

@@ -16,6 +16,7 @@ package replies
 
 import (
 	"bytes"
+	"encoding/binary"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -27,61 +28,69 @@ import (
 //
 // A vote shares no memory with the message that brought it. A liar could otherwise pad that message, and have one byte
 // keep megabytes alive, even after the result had proved true and was in the caller's hands.
-type Vote[K comparable, V any] struct {
+type Vote[K comparable] struct {
 	key   K
 	full  bool // full is set if the vote includes the value.
-	value V
-	size  int // size is the memory that the value occupies, in bytes.
+	value []byte
 }
 
 // These are the kinds of votes.
 type (
 	// A BlockVote is for the results of one session in one batch.
-	BlockVote = Vote[crypto.Digest, []request.Result]
+	BlockVote = Vote[crypto.Digest]
 	// A ReadVote is for the result of a read.
-	ReadVote = Vote[crypto.Digest, []byte]
+	ReadVote = Vote[crypto.Digest]
 	// A ResultVote is for the outcome of one request.
-	ResultVote = Vote[outcome, []byte]
+	ResultVote = Vote[outcome]
 	// A RefusalVote is for the reason why a request or a query is refused.
-	RefusalVote = Vote[reason, string]
+	RefusalVote = Vote[reason]
 )
 
 // IsZero reports whether the vote says nothing.
-func (v Vote[K, V]) IsZero() bool { return v.key == *new(K) }
+func (v Vote[K]) IsZero() bool { return v.key == *new(K) }
 
-// resultBytes is an upper bound for the size of a request.Result without its value.
-const resultBytes = 96
-
-// OfBlock returns the vote for a block. The digest that the replica claims counts only if there are no results.
-func OfBlock(
-	h *request.BlockHasher, cluster crypto.ClusterID, session uint64, claimed crypto.Digest, results []request.Result,
-) BlockVote {
+// OfBlock returns the vote for a block. The digest that the replica claims counts only if there are no results. The
+// value is the canonical list of the results, so it holds exactly what the digest covers.
+func OfBlock(cluster crypto.ClusterID, session uint64, claimed crypto.Digest, results []request.Result) BlockVote {
 	if len(results) == 0 {
 		return OfBlockDigest(claimed)
 	}
 
+	const header = 30 // That is what precedes a value in the list. Tombstones are longer, but rare.
 	size := 0
 	for i := range results {
-		size += len(results[i].Value)
+		size += header + len(results[i].Value)
 	}
-	values := slices.Grow([]byte{}, size)
-	results = slices.Clone(results)
 
-	// Whatever the digest does not cover is cleared.
-	h.Reset(cluster)
+	list := slices.Grow([]byte(nil), size)
 	for i := range results {
-		r := &results[i]
-		if r.Tombstone {
-			r.Value = nil
-		} else {
-			values = append(values, r.Value...)
-			r.Value = slices.Clip(values[len(values)-len(r.Value):])
-			r.Digest = crypto.Digest{}
-			r.Size = 0
-		}
-		h.Add(session, r)
+		list = request.AppendResult(list, session, &results[i])
 	}
-	return BlockVote{key: h.Sum(), full: true, value: results, size: cap(results)*resultBytes + cap(values)}
+	return BlockVote{key: request.BlockDigest(cluster, list), full: true, value: list}
+}
+
+// A List is the canonical list of a block's results.
+type List []byte
+
+// Next decodes the first result into r, and returns the rest of the list. The value is a part of the list. OfBlock has
+// encoded it with request.AppendResult, so it needs no checks.
+func (l List) Next(r *request.Result) List {
+	*r = request.Result{}
+	r.N = binary.BigEndian.Uint64(l)
+	r.Number = binary.BigEndian.Uint64(l[16:])
+	r.Status = request.Status(l[24])
+	r.Tombstone = l[25] != 0
+	l = l[26:]
+
+	if r.Tombstone {
+		r.Digest = crypto.Digest(l)
+		r.Size = binary.BigEndian.Uint64(l[32:])
+		return l[40:]
+	}
+
+	end := 4 + int(binary.BigEndian.Uint32(l))
+	r.Value = l[4:end:end]
+	return l[end:]
 }
 
 // OfBlockDigest returns the vote of a replica that has sent, or vouched for, only the digest of a block.
@@ -94,7 +103,7 @@ func OfRead(cluster crypto.ClusterID, claimed crypto.Digest, result []byte) Read
 	}
 
 	value := bytes.Clone(result)
-	return ReadVote{key: cluster.ValueDigest(value), full: true, value: value, size: cap(value)}
+	return ReadVote{key: cluster.ValueDigest(value), full: true, value: value}
 }
 
 // An outcome is everything about a request on which the replicas must agree.
@@ -110,9 +119,7 @@ func OfResult(cluster crypto.ClusterID, session uint64, r *request.Result) Resul
 	if r.Tombstone {
 		return ResultVote{key: key}
 	}
-
-	value := bytes.Clone(r.Value)
-	return ResultVote{key: key, full: true, value: value, size: cap(value)}
+	return ResultVote{key: key, full: true, value: bytes.Clone(r.Value)}
 }
 
 // A reason is the code of a refusal, and the digest of its text.
@@ -128,5 +135,5 @@ const MaxReason = 2048
 func OfRefusal(cluster crypto.ClusterID, code int32, text string) RefusalVote {
 	kept := append([]byte(nil), text[:min(len(text), MaxReason)]...)
 	key := reason{code: code, text: cluster.ValueDigest(kept)}
-	return RefusalVote{key: key, full: true, value: string(kept), size: cap(kept)}
+	return RefusalVote{key: key, full: true, value: kept}
 }

@@ -18,12 +18,6 @@ type pastAnswer[S comparable] struct {
 	from   Set
 }
 
-// Reset forgets all answers, but keeps their memory.
-func (r *Read[S]) Reset() {
-	r.first.votes = r.first.votes[:0]
-	r.answers = r.answers[:0]
-}
-
 // AddCurrent records that a replica's current state reflects batch n and gives this result.
 func (r *Read[S]) AddCurrent(replica int, n uint64, result S) {
 	r.first.Add(replica, n)

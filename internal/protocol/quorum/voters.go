@@ -121,7 +121,7 @@ func (v Voters) Reached(of func(replica int) (uint64, bool)) (uint64, bool) {
 // only until the other voters have answered. Covering returns false if fewer than a quorum have reported a
 // number.
 func (v Voters) Covering(of func(replica int) (uint64, bool)) (uint64, bool) {
-	numbers := v.appendSorted(make([]uint64, 0, protocol.MaxReplicas), of)
+	numbers := v.appendSorted(nil, of)
 	if len(numbers) < v.Quorum() {
 		return 0, false
 	}

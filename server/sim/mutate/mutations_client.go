@@ -40,11 +40,11 @@ var clientMutations = []mutation{
 		{requestRepliesFile, "if !voters.Vouch(equal) ||", "if equal == 0 ||"},
 	}},
 	{id: "c3", what: "results are trusted beside any digest", scenario: writeSteps, patches: []patch{
-		{voteFile, "\treturn BlockVote{key: h.Sum(),", "\tif !claimed.IsZero() {\n\t\treturn BlockVote{key: claimed, full: true, value: results}\n\t}\n\treturn BlockVote{key: h.Sum(),"},
+		{voteFile, "\treturn BlockVote{key: request.BlockDigest(", "\tif !claimed.IsZero() {\n\t\treturn BlockVote{key: claimed, full: true, value: list}\n\t}\n\treturn BlockVote{key: request.BlockDigest("},
 	}},
 	{id: "c4", what: "results that arrive before their session are trusted beside any digest", scenario: writeSteps, patches: []patch{
-		{receiveFile, "\t\tvar vote replies.BlockVote\n", "\t\tvote := replies.OfBlock(&k.hasher, cluster, 0, in.Blocks[i].Digest, in.Blocks[i].Results)\n"},
-		{voteFile, "\treturn BlockVote{key: h.Sum(),", "\tif session == 0 {\n\t\treturn BlockVote{key: claimed, full: true, value: results}\n\t}\n\treturn BlockVote{key: h.Sum(),"},
+		{receiveFile, "\t\tvar vote replies.BlockVote\n", "\t\tvote := replies.OfBlock(cluster, 0, in.Blocks[i].Digest, in.Blocks[i].Results)\n"},
+		{voteFile, "\treturn BlockVote{key: request.BlockDigest(", "\tif session == 0 {\n\t\treturn BlockVote{key: claimed, full: true, value: list}\n\t}\n\treturn BlockVote{key: request.BlockDigest("},
 	}},
 	{id: "c5", what: "the MAC of a voucher for a block is not checked", scenario: writeSteps, patches: []patch{
 		{voucherFile, " && v.MAC.Equal(k.voucherKey.Block(v.Epoch, v.N, s.id, s.session, v.Digest))", ""},
@@ -68,7 +68,7 @@ var clientMutations = []mutation{
 		{readRepliesFile, " || a.Epoch != r.Epoch", ""},
 	}},
 	{id: "c14", what: "a pinned read ignores the floor", scenario: readSteps, patches: []patch{
-		{readRepliesFile, "r.batches.Latest(voters)", "r.batches.From(voters, 0)"},
+		{readRepliesFile, "r.dated().Latest(voters)", "r.dated().From(voters, 0)"},
 	}},
 	{id: "c15", what: "the MAC of a voucher for a read is not checked", scenario: readSteps, patches: []patch{
 		{voucherFile, " && v.MAC.Equal(k.voucherKey.Read(v.Epoch, read.id, read.op, v.Digest))", ""},
