@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dialing"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/voucher"
@@ -65,7 +65,6 @@ type conn struct {
 	cancel context.CancelFunc  // ends the current stream
 	view   uint64              // the highest view that the replica has reported
 	limits clusterLimits       // the limits that the replica reports; zero before its first message
-	held   int                 // the size of the replica's results that await confirmation, in bytes
 	opens  []*Session          // queued sessions to open
 	closes []uint32            // queued handles of sessions to close
 	asks   []wire.OutcomeQuery // queued outcome queries
@@ -90,6 +89,7 @@ type conn struct {
 
 	trips     roundTrips
 	slowUntil int64 // until this time, the replica is the last choice for reads
+	oversized bool  // set once the replica has sent a page above the usual limit; see feedSource.pageLimit
 
 	voucherKey voucher.Key   // the key of the last ticket that was given to the primary, or zero
 	suspended  bool          // set while the client relies on the replica's vouchers instead of a stream
@@ -104,9 +104,9 @@ type conn struct {
 	// These buffers are used only by the reader.
 	raw     wire.Raw
 	in      wire.SessionResponse
-	owners  []*Session // the session of each block in the current message
-	hasher  request.BlockHasher
-	digests []blockDigest
+	owners  []*Session          // the session of each block in the current message
+	blocks  []replies.BlockVote // the vote in each of those blocks
+	answers []replies.ReadVote  // the vote in each answer to a read
 	ended   []*Call
 }
 
@@ -114,12 +114,6 @@ type conn struct {
 type outstanding struct {
 	s      *Session
 	number uint64
-}
-
-// blockDigest is the digest and the size of a block's results.
-type blockDigest struct {
-	digest crypto.Digest
-	size   int
 }
 
 func newConn(c *Client, e membership.Endpoint) (*conn, error) {
@@ -243,8 +237,7 @@ func (k *conn) stream() error {
 	return err
 }
 
-// read returns the next message. The next call overwrites the message and its lists of reads and vouchers, but
-// the results in it remain valid.
+// read returns the next message. The next call overwrites it.
 func (k *conn) read(stream grpc.ClientStream) (*wire.SessionResponse, error) {
 	// Clearing the buffers before the wait keeps an idle stream from holding its previous message in memory.
 	k.raw = wire.Raw{}
