@@ -55,7 +55,7 @@ fuzz: ## run every fuzz target on FUZZTIME new inputs (default: 500000x)
 sim: ## simulate SEEDS=20000 clusters starting at seed FIRST=0, or run for a time with FOR=10m; READS=1 selects the seeds with liars and reads
 	go run ./server/sim/explore $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),20000)) -first $(or $(FIRST),0) $(if $(READS),-reads)
 
-mutations: ## disable each safety rule in turn, and check that the simulator or the seal's tests notice
+mutations: ## disable each safety rule in turn, and check that the simulator or a named test notices
 	go run ./server/sim/mutate
 
 faults: ## kill, stop and cut off real replicas under load (needs Linux and root)

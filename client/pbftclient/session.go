@@ -9,9 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -321,13 +323,25 @@ func (s *Session) giveUp(r *slot, cause error) *Call {
 	s.c.gaveUp = cmp.Or(s.c.gaveUp, s.c.now())
 	s.c.countLost(r.begun)
 
-	state := s.c.state()
-	for _, k := range s.c.conns {
-		if k.notReady != "" && k.notReadyAt >= r.begun {
+	return s.end(r, Result{}, &UnknownError{Client: s.id, Number: r.number, Cause: cause, state: s.c.stateSince(r.begun)})
+}
+
+// stateSince is like state, but adds the reasons that replicas have given since a time for accepting no requests. If a
+// quorum has refused, a reason on which f+1 agree takes the place of the client's own guesses.
+func (c *Client) stateSince(begun int64) string {
+	state := c.state()
+	var reasons quorum.Tally[string]
+	for _, k := range c.conns {
+		if k.notReady != "" && k.notReadyAt >= begun {
+			reasons.Add(k.index, k.notReady)
 			state += fmt.Sprintf("; replica %d says %q", k.index, k.notReady)
 		}
 	}
-	return s.end(r, Result{}, &UnknownError{Client: s.id, Number: r.number, Cause: cause, state: state})
+
+	if agreed, ok := reasons.Agreed(c.voters); ok && c.voters.Decide(reasons.Heard()) {
+		return "the replicas say: " + escape.Printable(agreed)
+	}
+	return state
 }
 
 // abandon ends a call whose caller has stopped waiting, and returns it. It returns nil if the call is not pending.

@@ -77,7 +77,7 @@ func TestLowDisksStopWritesButNeitherAdministratorsNorThePrimary(t *testing.T) {
 
 				l.setDisksFull(true, low[0])
 				executed := l.info(1).LastExecuted
-				if err := l.submit("put a 2"); !strings.Contains(fmt.Sprint(err), "low on disk space") {
+				if err := l.submit("put a 2"); !strings.Contains(fmt.Sprint(err), "(the replicas say: the cluster refuses") {
 					t.Errorf("a write got %v, want the reason for the refusal", err)
 				}
 				if info := l.info(1); info.View != 0 || info.LastExecuted != executed {
