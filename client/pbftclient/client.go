@@ -81,6 +81,7 @@ type Options struct {
 // addresses may have changed since the cluster was created, so the client asks the replicas for the id instead.
 func FromConfig(c *config.Config) Options {
 	o := Options{Retry: c.ClientRetry, Signed: c.Signed(), FormerIDs: c.FormerIDs}
+	private.Set(&o, private.Shared{Backdating: c.MaxDrift + c.ViewChangeTimeout})
 	if !c.Derived() {
 		id := c.ClusterID
 		o.ClusterID = &id

@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"context"
+	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
@@ -54,6 +55,8 @@ func (p privateClient) Rules() (version, epoch uint64) {
 	return p.c.confirm.standing.version, p.c.epoch
 }
 
+func (p privateClient) Backdating() time.Duration { return p.c.o.shared().Backdating }
+
 func (p privateClient) RecentBatch() uint64 { return p.c.knownBatch() }
 
 func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, ok bool) {
@@ -65,6 +68,8 @@ func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, o
 type privateSession struct{ s *Session }
 
 func (p privateSession) Number() uint64 { return p.s.session }
+
+func (p privateSession) Backdating() time.Duration { return p.s.c.o.shared().Backdating }
 
 func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op []byte) (private.Result, error) {
 	place, err := p.s.reserve(ctx, number)

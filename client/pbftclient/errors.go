@@ -39,8 +39,9 @@ var (
 	ErrNotARead error = invalid("the operation is not a read, so it was not executed: send a write with Submit; " +
 		`the application "log" has no reads`)
 
-	// ErrKeyReused means that an idempotency key was already used for another operation. It comes with a
-	// *RefusedError.
+	// ErrKeyReused means that an earlier write with this idempotency key was executed, and that this call has another
+	// operation. Only a different write needs a new key: a repeat that is merely spelt differently would be executed
+	// twice. The error comes with a *RefusedError.
 	ErrKeyReused = errors.New("pbftclient: the idempotency key belongs to another operation")
 
 	// ErrKeysFull means that the cluster has no room for another idempotency key until older ones have expired. It comes

@@ -46,13 +46,17 @@ type Delete struct{ Key string }
 type Get struct{ Key string }
 
 // Add is the step that adds to a decimal integer, and returns the sum. It treats an absent key as 0, and leaves the
-// key's expiry as it is.
+// expiry of an existing key as it is.
 type Add struct {
 	Key    string
 	Amount int64
 
 	// Min, if it is set, makes the whole operation fail with a [*BelowMinError] if the sum would be lower.
 	Min *int64
+
+	// TTL, unless it is 0, is the time after which the key expires if this step creates it. It needs version 9 of the
+	// rules.
+	TTL time.Duration
 }
 
 func (s Put) op() kvop.Op {
@@ -64,7 +68,7 @@ func (s Delete) op() kvop.Op { return kvop.Op{Verb: kvop.Delete, Key: []byte(s.K
 func (s Get) op() kvop.Op { return kvop.Op{Verb: kvop.Get, Key: []byte(s.Key)} }
 
 func (s Add) op() kvop.Op {
-	return kvop.Op{Verb: kvop.Add, Key: []byte(s.Key), Amount: s.Amount, Min: s.Min}
+	return kvop.Op{Verb: kvop.Add, Key: []byte(s.Key), Amount: s.Amount, Min: s.Min, TTL: s.TTL}
 }
 
 // A Result is the result of an atomic operation that has succeeded.
@@ -148,10 +152,20 @@ func (s *Store) Atomic(ctx context.Context, conditions []Condition, steps ...Ste
 // Add adds an amount to the decimal integer under a key, and returns the sum. It treats an absent key as 0. If the
 // call is a repeat, and the cluster no longer has the sum, the error is [pbftclient.ErrResultGone].
 func (s *Store) Add(ctx context.Context, key string, amount int64) (int64, error) {
-	r, err := s.sendJSON(ctx, Add{Key: key, Amount: amount}.op())
+	return s.AddWith(ctx, Add{Key: key, Amount: amount})
+}
+
+// AddWith is like [Store.Add], for an addition that may have a Min or a TTL. This admits five calls in a minute, and
+// returns a [*BelowMinError] for any more:
+//
+//	_, err := store.AddWith(ctx, pbftkv.Add{Key: "limit/ann", Amount: -1, Min: new(int64(-5)), TTL: time.Minute})
+func (s *Store) AddWith(ctx context.Context, add Add) (int64, error) {
+	r, err := s.sendJSON(ctx, add.op())
 	switch {
 	case err != nil:
 		return 0, err
+	case r.Status == kvop.BelowMin:
+		return 0, &BelowMinError{Key: add.Key, Repeated: r.sent.Repeated}
 	case r.sent.Gone:
 		return 0, pbftclient.ErrResultGone
 	}

@@ -55,22 +55,22 @@ func ExampleStore_Atomic_transfer() {
 	}
 }
 
-// The lock expires if its holder dies, and each holder gets a higher fencing number.
-func ExampleStore_Atomic_lock() {
+// The lock renews itself, and its context ends if that fails.
+func ExampleStore_Lock() {
 	var store *pbftkv.Store // See the package's example.
 	ctx := context.Background()
-	holder := []byte("job-17")
 
-	r, err := store.Once("lock-job-17").Atomic(ctx, []pbftkv.Condition{pbftkv.Absent("lock/report")},
-		pbftkv.Put{Key: "lock/report", Value: holder, TTL: 30 * time.Second},
-		pbftkv.Add{Key: "fence/report", Amount: 1})
+	lock, err := store.Lock(ctx, "lock/report", pbftkv.LockOptions{})
 	if err != nil {
-		log.Fatal(err) // A *ConditionError means that somebody else holds the lock.
-	}
-	fmt.Println(r.Int(1))
-
-	stillHeld := []pbftkv.Condition{pbftkv.HasValue("lock/report", holder)}
-	if _, err := store.Atomic(ctx, stillHeld, pbftkv.Delete{Key: "lock/report"}); err != nil {
 		log.Fatal(err)
+	}
+
+	// The condition refuses the write if the lock has passed on, however late the write arrives.
+	stillHeld := []pbftkv.Condition{pbftkv.HasValue("lock/report", []byte(lock.Token()))}
+	_, err = store.Atomic(lock.Context(), stillHeld, pbftkv.Put{Key: "report", Value: []byte("done")})
+	fmt.Println(lock.Fence(), err)
+
+	if err := lock.Unlock(ctx); err != nil {
+		log.Print(err)
 	}
 }

@@ -37,6 +37,15 @@ func (e *ApplicationError) Error() string {
 	return explainRepeat(text, e.Repeated)
 }
 
+// An invalidError describes a mistake in a call's arguments. It matches pbftclient.ErrInvalid.
+type invalidError string
+
+func (e invalidError) Error() string { return "pbftkv: " + string(e) }
+
+func (invalidError) Is(target error) bool { return target == pbftclient.ErrInvalid }
+
+func invalid(format string, args ...any) error { return invalidError(fmt.Sprintf(format, args...)) }
+
 // explainRepeat extends the text of an error that an earlier call has caused, since the cause may be gone by now.
 func explainRepeat(text string, repeated bool) string {
 	if !repeated {

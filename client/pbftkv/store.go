@@ -1,8 +1,8 @@
 // Package pbftkv is the Go client of the built-in key-value store, the application kv.
 //
 // A [Store] wraps a [pbftclient.Client]. It puts, gets, deletes and lists entries, and [Store.Atomic] changes several
-// of them together if some conditions hold. Keys and values may contain any bytes. docs/kv.md has recipes for a
-// transfer, a lock and a unique name.
+// of them together if some conditions hold. Keys and values may contain any bytes. [Store.Lock] takes a lock that
+// renews itself. docs/kv.md has recipes for a transfer, a rate limit, a queue and a unique name.
 //
 // Like the client, a Store retries each call until its context ends, and executes a write at most once. To be able to
 // repeat a write after that, or after a crash, name it with [Store.Once].
@@ -125,6 +125,27 @@ func (s *Store) Entries(ctx context.Context, prefix string) iter.Seq2[Entry, err
 	return list(ctx, prefix, s.pageOfEntries)
 }
 
+// PageOptions select a page of [Store.Page]. The zero value selects the first 1,000 keys.
+type PageOptions struct {
+	After  string // After is the key after which the page begins.
+	Limit  int    // Limit is the most entries that the page has. Its default and maximum is 1,000.
+	Values bool   // Values adds the values to the entries. It needs version 8 of the rules.
+}
+
+// Page returns the first entries whose keys begin with a prefix, in ascending order, and reports whether more follow.
+// It is a single read, so a page may end early if it nears 1 MiB. Pass its last key as After to get the next page.
+func (s *Store) Page(ctx context.Context, prefix string, o PageOptions) (page []Entry, more bool, err error) {
+	switch {
+	case o.Limit < 0 || o.Limit > kvop.MaxListed:
+		return nil, false, invalid("the limit of a page must be between 1 and %d, got %d", kvop.MaxListed, o.Limit)
+	case o.Limit == 0 && !o.Values:
+		return s.pageOfKeys(ctx, prefix, o.After)
+	}
+
+	op := kvop.Op{Verb: kvop.List, Key: []byte(prefix), After: []byte(o.After), Limit: o.Limit, Values: o.Values}
+	return s.pageInJSON(ctx, op)
+}
+
 // A pager returns the entries with a prefix that follow a key, and reports whether there are more.
 type pager func(ctx context.Context, prefix, after string) (page []Entry, more bool, err error)
 
@@ -176,7 +197,7 @@ func (s *Store) pageOfKeys(ctx context.Context, prefix, after string) (page []En
 }
 
 func (s *Store) pageOfEntries(ctx context.Context, prefix, after string) (page []Entry, more bool, err error) {
-	return s.pageInJSON(ctx, kvop.Op{Verb: kvop.List, Key: []byte(prefix), After: []byte(after), Values: true})
+	return s.Page(ctx, prefix, PageOptions{After: after, Values: true})
 }
 
 func (s *Store) pageInJSON(ctx context.Context, op kvop.Op) (page []Entry, more bool, err error) {

@@ -352,3 +352,29 @@ func TestReadsOfSeveralKeysAreLinearizableBesideTransfers(t *testing.T) {
 		}
 	})
 }
+
+func TestALimiterAndAQueueTakeOneCall(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		ctx, store := t.Context(), pbftkv.New(start(t, true).Client("alice"))
+		admit := pbftkv.Add{Key: "limit", Amount: -1, Min: new(int64(-2)), TTL: time.Minute}
+		for range 2 {
+			want(t, results(store.AddWith(ctx, admit)), -1, nil)
+			time.Sleep(40 * time.Second)
+			want(t, results(store.AddWith(ctx, admit)), -2, nil)
+			want(t, results(store.AddWith(ctx, admit)), 0, &pbftkv.BelowMinError{Key: "limit"})
+			time.Sleep(21 * time.Second)
+		}
+
+		for _, key := range []string{"q/1", "q/2", "q/3"} {
+			want(t, results(store.Put(ctx, key, []byte("x"))), nil)
+		}
+		want(t, results(store.Page(ctx, "q/", pbftkv.PageOptions{After: "q/1", Limit: 1, Values: true})),
+			[]pbftkv.Entry{{Key: "q/2", Value: []byte("x")}}, true, nil)
+		want(t, results(store.Page(ctx, "q/", pbftkv.PageOptions{After: "q/2"})), []pbftkv.Entry{{Key: "q/3"}}, false, nil)
+		_, _, err := store.Page(ctx, "q/", pbftkv.PageOptions{Limit: -1})
+		wantError(t, err, "between 1 and 1000")
+
+		_, err = pbftkv.New(start(t, false, "rules_version", "8").Client("bob")).AddWith(ctx, admit)
+		wantError(t, err, "rules_version 9")
+	})
+}

@@ -46,6 +46,10 @@ type Shared struct {
 
 	// Linger makes Close wait a moment for late replies, which may be false.
 	Linger bool
+
+	// Backdating is how far into the past a faulty primary can date a batch, going by the configuration file. It is 0 if
+	// the options do not come from one.
+	Backdating time.Duration
 }
 
 // Client is the private part of a pbftclient.Client.
@@ -53,6 +57,9 @@ type Client interface {
 	// Rules returns the latest version of the rules that the replicas have confirmed, or 0 if the client has no key, and
 	// the client's epoch.
 	Rules() (version, epoch uint64)
+
+	// Backdating returns Shared.Backdating.
+	Backdating() time.Duration
 
 	// RecentBatch returns a batch that f+1 replicas have confirmed since the last seal, or 0. It asks nobody.
 	RecentBatch() uint64

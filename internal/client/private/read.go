@@ -2,6 +2,7 @@ package private
 
 import (
 	"context"
+	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -11,6 +12,9 @@ import (
 type Session interface {
 	// Number returns the number that tells this session from the others of its client id.
 	Number() uint64
+
+	// Backdating returns Shared.Backdating.
+	Backdating() time.Duration
 
 	// OrderRead is like SubmitUnder, but sends a request of request.KindRead. It leaves the result for
 	// request.ParseReadResult, and does not find out what has become of a number that is used or closed.

@@ -71,7 +71,10 @@ func (c *cluster) knowsID() bool {
 // clientOptions returns the options for a pbftclient, which finds the current members by itself.
 func (c *cluster) clientOptions() pbftclient.Options {
 	o := c.separateOptions()
-	private.Set(&o, private.Shared{Pool: &c.pool, Linger: true})
+	shared := private.Of(&o)
+	shared.Pool = &c.pool
+	shared.Linger = true
+	private.Set(&o, shared)
 	return o
 }
 

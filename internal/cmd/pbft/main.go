@@ -4,7 +4,7 @@
 //
 // Each subcommand is a method of program that returns a cobra command. Most of them run with a cluster, which knows the
 // members and holds the connections to them. The name of a command's file begins with its group in the help:
-//   - requests_*.go: submitting, reading and signing requests, their outcomes and proofs, retentions, and client ids.
+//   - requests_*.go: the store, locks, requests with their outcomes and proofs, retentions, and client ids.
 //   - keys_*.go: this client's key, tokens, certificates, grants and spaces.
 //   - members_*.go: organisations, members, programs and proposals, and updating the configuration file.
 //   - operate_*.go: the status, the web page, handovers, backups and benchmarks.
@@ -35,6 +35,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/supervisor"
 )
 
 // programName is shown by --version.
@@ -42,6 +43,8 @@ const programName = "pbft client"
 
 // Main runs the program and returns its exit code.
 func Main(names cli.Names) int {
+	supervisor.TakeOver()
+
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // SIGHUP is ignored if the process was started by nohup.
@@ -81,6 +84,10 @@ func (p *program) main(args []string) int {
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)
 	cmd, err := cmd.ExecuteContextC(ctx)
+	if code, ok := errors.AsType[passedOn](err); ok {
+		return int(code)
+	}
+
 	err = cli.Suggest(cmd, err)
 	if errors.Is(err, pbftclient.ErrInvalid) {
 		err = cli.Misused(err)
@@ -134,9 +141,11 @@ const exitCodesHelp = `Exit codes:
   6    another request used or closed the number, and this one was not executed
   7    the request that was asked about has not been executed so far
   8    the request was executed, and the application or the cluster's rules
-       answered with an error
+       answered with an error; or a condition, a min or a lock was in the way
   9    the key that was asked for does not exist
   10   the change is a proposal, and is waiting for other administrators
+  11   lock may have lost its lock while the command ran; otherwise it exits
+       with the code of that command
   130  SIGINT (143 for SIGTERM); requests already sent may still be executed`
 
 func (p *program) command() *cobra.Command {
@@ -174,8 +183,9 @@ func (p *program) command() *cobra.Command {
 	cmd.Flags().IntVar(&count, "num_messages", 10, "with -id, send `COUNT` messages (also -nm)")
 
 	p.names.Root(cmd, programName)
-	cli.Group(cmd, "Requests", p.putCommand(), p.getCommand(), p.deleteCommand(), p.listCommand(), p.mirrorCommand(),
-		p.submitCommand(), p.signCommand(), p.outcomeCommand(), p.retentionCommand(), p.idsCommand(), p.retireCommand())
+	cli.Group(cmd, "Requests", p.putCommand(), p.getCommand(), p.deleteCommand(), p.addCommand(), p.listCommand(),
+		p.mirrorCommand(), p.lockCommand(), p.submitCommand(), p.signCommand(), p.outcomeCommand(), p.retentionCommand(),
+		p.idsCommand(), p.retireCommand())
 	cli.Group(cmd, "Keys and rights", p.keyCommand(), p.tokenCommand(), p.certsCommand(),
 		p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.spaceCommand())
 	cli.Group(cmd, "Members and proposals", p.orgCommand(),
@@ -216,6 +226,7 @@ const (
 	exitApplication = 8
 	exitAbsent      = 9
 	exitProposed    = 10
+	exitLockLost    = supervisor.ExitLost
 	exitSignal      = 128 // plus the signal's number, as a shell reports it
 )
 
@@ -226,6 +237,11 @@ type coded struct {
 }
 
 func (c coded) Unwrap() error { return c.error }
+
+// passedOn is the exit code of another program, which has spoken for itself.
+type passedOn int
+
+func (code passedOn) Error() string { return fmt.Sprint("exit code ", int(code)) }
 
 // signalled returns the error with which a signal cancels the command's context.
 func signalled(s os.Signal) error {

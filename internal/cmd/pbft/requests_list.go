@@ -3,6 +3,7 @@ package pbft
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,10 +12,20 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pbft-go/pbft/client/pbftkv"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
+// A selection says which entries list prints.
+type selection struct {
+	prefix string
+	after  string
+	limit  int // limit is 0 if there is none.
+	values bool
+}
+
 func (p *program) listCommand() *cobra.Command {
+	var q selection
 	o := submitOptions{read: true}
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
@@ -23,41 +34,62 @@ func (p *program) listCommand() *cobra.Command {
 on each line. A key is shown in quotes, with escapes, if it is not printable text or
 itself begins with a quote. --json gives the exact bytes.
 
+With --values, each key is followed by a tab and its value, which is quoted in the same
+way. To page through the keys, use --limit, and pass the last key to --after.
+
 The cluster must run the application kv or etcd. With etcd, the list is as of one
 revision. kv lists 1,000 keys at a time, and the store may change in between.`,
-		Example: p.names.Example("list", "list weather/"),
+		Example: p.names.Example("list", "list weather/", "list --limit 1 --values"),
 		Args:    cli.Args(0, 1, "a prefix"),
-		PreRunE: o.check,
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("limit") && q.limit < 1 {
+				return cli.Misused(fmt.Errorf("--limit must be at least 1, got %d", q.limit))
+			}
+			return o.check(cmd, args)
+		},
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			s, err := p.openStore(ctx, c, &o, "list")
 			if err != nil {
 				return err
 			}
 
-			var prefix string
 			if len(args) == 1 {
-				prefix = args[0]
+				q.prefix = args[0]
 			}
-			return s.list(ctx, prefix, func(keys [][]byte) error { return p.printKeys(keys, *o.json) })
+			return s.list(ctx, q, func(page []pbftkv.Entry) error { return p.printEntries(page, q.values, *o.json) })
 		}),
 	}
+	cmd.Flags().StringVar(&q.after, "after", "", "begin after this `KEY`")
+	cmd.Flags().IntVar(&q.limit, "limit", 0, "print at most this `NUMBER` of keys (default: all)")
+	cmd.Flags().BoolVar(&q.values, "values", false, "print the values too")
 	cmd.Flags().DurationVar(&o.timeout, "timeout", 10*time.Second, "wait this `DURATION` for each page of keys")
 	o.json = cli.JSONFlag(cmd)
 	return cmd
 }
 
-// listedKeyJSON is one line of list --json. The text is omitted unless the key is valid UTF-8.
+// listedKeyJSON is one line of list --json. A text is omitted unless it is valid UTF-8.
 type listedKeyJSON struct {
 	Text   *string `json:"key,omitempty"`
 	Base64 []byte  `json:"key_base64"`
+
+	Value       *string `json:"value,omitempty"`
+	ValueBase64 *string `json:"value_base64,omitempty"`
 }
 
-func (p *program) printKeys(keys [][]byte, asJSON bool) error {
+func (p *program) printEntries(entries []pbftkv.Entry, withValues, asJSON bool) error {
 	var page bytes.Buffer
-	for _, key := range keys {
+	for _, entry := range entries {
+		line := keyLine(entry.Key)
+		fields := listedKeyJSON{Text: cli.Text([]byte(entry.Key)), Base64: []byte(entry.Key)}
+		if withValues {
+			line += "\t" + keyLine(string(entry.Value))
+			fields.Value = cli.Text(entry.Value)
+			fields.ValueBase64 = new(base64.StdEncoding.EncodeToString(entry.Value))
+		}
+
 		if !asJSON {
-			fmt.Fprintln(&page, keyLine(string(key)))
-		} else if err := cli.WriteJSON(&page, listedKeyJSON{Text: cli.Text(key), Base64: key}); err != nil {
+			fmt.Fprintln(&page, line)
+		} else if err := cli.WriteJSON(&page, fields); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -29,10 +30,7 @@ value is all of standard input, which must not be empty. To store an empty value
 		Example: p.names.Example("put colour green", "put --idempotency-key order-17 shape round"),
 		Args:    cli.Args(1, 2, "a key and a value, quoted if it has spaces"),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
-			if cmd.Flags().Changed("ttl") && (ttl <= 0 || ttl > kvop.MaxTTL) {
-				return cli.Misused(fmt.Errorf("--ttl must be above 0 and at most 100 years, got %v", ttl))
-			}
-			return o.check(cmd, args)
+			return cmp.Or(checkTTL(cmd, ttl), o.check(cmd, args))
 		},
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.put(ctx, c, &o, args, ttl) }),
 	}
@@ -40,6 +38,13 @@ value is all of standard input, which must not be empty. To store an empty value
 	o.define(cmd.Flags())
 	o.json = cli.JSONFlag(cmd)
 	return cmd
+}
+
+func checkTTL(cmd *cobra.Command, ttl time.Duration) error {
+	if cmd.Flags().Changed("ttl") && (ttl <= 0 || ttl > kvop.MaxTTL) {
+		return cli.Misused(fmt.Errorf("--ttl must be above 0 and at most 100 years, got %v", ttl))
+	}
+	return nil
 }
 
 func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []string, ttl time.Duration) error {

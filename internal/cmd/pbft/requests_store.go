@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftkv"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
@@ -18,8 +19,8 @@ type store interface {
 	put(ctx context.Context, key string, value []byte, ttl time.Duration) error
 	delete(ctx context.Context, key string, isPrefix bool) (deleted int64, err error)
 
-	// list passes the keys with a prefix to each, a page at a time and in ascending order.
-	list(ctx context.Context, prefix string, each func(keys [][]byte) error) error
+	// list passes the entries of a selection to each, a page at a time and in ascending order.
+	list(ctx context.Context, q selection, each func([]pbftkv.Entry) error) error
 }
 
 // A storeAccess sends the operations of a store as the command's flags say.

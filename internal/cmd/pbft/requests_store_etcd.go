@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftkv"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -86,13 +87,19 @@ func (s etcdStore) delete(ctx context.Context, key string, isPrefix bool) (int64
 	return r.Deleted, nil
 }
 
-func (s etcdStore) list(ctx context.Context, prefix string, each func([][]byte) error) error {
-	return s.scan(ctx, op.Request{Kind: op.Range, Span: prefixSpan(prefix), KeysOnly: true}, func(pairs []op.Pair) error {
-		keys := make([][]byte, len(pairs))
+func (s etcdStore) list(ctx context.Context, q selection, each func([]pbftkv.Entry) error) error {
+	span := prefixSpan(q.prefix)
+	if q.after != "" && q.after >= q.prefix {
+		span.Key = []byte(q.after + "\x00")
+	}
+
+	request := op.Request{Kind: op.Range, Span: span, KeysOnly: !q.values, Limit: int64(q.limit)}
+	return s.scan(ctx, request, func(pairs []op.Pair) error {
+		page := make([]pbftkv.Entry, len(pairs))
 		for i := range pairs {
-			keys[i] = pairs[i].Key
+			page[i] = pbftkv.Entry{Key: string(pairs[i].Key), Value: pairs[i].Value}
 		}
-		return each(keys)
+		return each(page)
 	})
 }
 

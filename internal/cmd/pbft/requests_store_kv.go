@@ -67,22 +67,37 @@ func (s kvStore) checkRules(ctx context.Context, op []byte) error {
 		return nil
 	}
 
-	version := uint64(rules.KVAtomicSince)
-	what := "--ttl needs"
-	if o, err := kvop.ParseVersion6(op); err == nil {
-		version = rules.KVJSONSince
-		what = fmt.Sprintf("the key %q contains a space, which needs", o.Key)
-	}
-
+	what, version := requirement(op)
 	ctx, cancel := s.c.withTimeout(ctx, s.o.timeout)
 	defer cancel()
 	switch reached, err := s.c.hasRules(ctx, version); {
 	case err != nil:
 		return fmt.Errorf("asking for the cluster's version of the rules: %w", err)
 	case !reached:
-		return cli.Misused(fmt.Errorf("%s rules_version %d or later: see docs/upgrade.md", what, version))
+		return cli.Misused(fmt.Errorf("%s needs rules_version %d or later: see docs/upgrade.md", what, version))
 	}
 	return nil
+}
+
+// requirement returns the version of the rules that an operation in the JSON form needs, and what the user has asked
+// for that needs it.
+func requirement(op []byte) (what string, version uint64) {
+	switch o, _ := kvop.Parse(op); { // Package pbftkv sends nothing that it cannot parse.
+	case o.Verb == kvop.Add && o.TTL > 0:
+		return "add with --ttl", rules.KVExpiringCountersSince
+	case o.Verb == kvop.Add:
+		return "add", rules.KVAtomicSince
+	case o.TTL > 0:
+		return "--ttl", rules.KVAtomicSince
+	case o.Values:
+		return "--values", rules.KVAtomicSince
+	case o.Limit > 0:
+		return "--limit", rules.KVJSONSince
+	case o.Verb == kvop.List:
+		return "a key that contains a space", rules.KVJSONSince
+	default:
+		return fmt.Sprintf("the key %q contains a space, which", o.Key), rules.KVJSONSince
+	}
 }
 
 // hasRules reports whether the cluster has reached a version of the rules.
@@ -146,20 +161,18 @@ func (s kvStore) delete(ctx context.Context, key string, isPrefix bool) (int64, 
 	return 1, nil
 }
 
-func (s kvStore) list(ctx context.Context, prefix string, each func([][]byte) error) error {
-	var page [][]byte
-	for key, err := range pbftkv.New(s).Keys(ctx, prefix) {
+func (s kvStore) list(ctx context.Context, q selection, each func([]pbftkv.Entry) error) error {
+	for {
+		o := pbftkv.PageOptions{After: q.after, Limit: min(q.limit, kvop.MaxListed), Values: q.values}
+		page, more, err := pbftkv.New(s).Page(ctx, q.prefix, o)
 		if err != nil {
-			return errors.Join(withExitCode(err), each(page))
+			return withExitCode(err)
 		}
-
-		if page = append(page, []byte(key)); len(page) < kvop.MaxListed {
-			continue
-		}
-		if err := each(page); err != nil {
+		if err := each(page); err != nil || !more || len(page) == 0 || len(page) == q.limit {
 			return err
 		}
-		page = nil
+
+		q.after = page[len(page)-1].Key
+		q.limit = max(q.limit-len(page), 0)
 	}
-	return each(page)
 }

@@ -24,6 +24,8 @@ import (
 // and reports it when it is exceeded.
 const maxStdin = 64 << 20
 
+const clientUsage = "the client `ID` (default: the name in the key file, or a random id if there is no key)"
+
 // submitOptions are the flags of submit.
 type submitOptions struct {
 	client      string
@@ -33,6 +35,7 @@ type submitOptions struct {
 	since       uint64
 	key         string // key is the idempotency key, or empty.
 	read        bool
+	fail        bool
 	json        *bool
 	timeout     time.Duration
 	proofFile   string
@@ -56,7 +59,8 @@ each command is a new request. docs/numbers.md explains --number, --session and 
 
 Exit codes: 0 executed; 3 refused; 4 the outcome is unknown; 5 expired, and may
 have been executed; 6 never executed, because its number is used or closed;
-8 executed, but the result begins with ERROR. "` + p.names.Self + ` help all" lists the others.`,
+8 executed, but the result begins with ERROR, or with --fail, a condition or a min
+of kv does not hold. "` + p.names.Self + ` help all" lists the others.`,
 		Example: p.names.Example("submit --idempotency-key order-18 'put size 3'"),
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
@@ -74,14 +78,15 @@ have been executed; 6 never executed, because its number is used or closed;
 	cmd.Flags().StringVar(&o.proofFile, "proof", "", proofUsage)
 	o.json = cli.JSONFlag(cmd)
 	cmd.Flags().BoolVar(&o.read, "read", false, "treat OP as a read, which is faster, and is refused if it would write")
+	cmd.Flags().BoolVar(&o.fail, "fail", false, "exit with 8 if an operation of kv changes nothing because of a "+
+		"condition or a min")
 	return cmd
 }
 
 func (o *submitOptions) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
 	fs.StringVar(&o.key, keyFlag, "", "a `KEY` that names this write, so that repeating the command does not repeat it")
-	fs.StringVar(&o.client, "client", "", "the client `ID` (default: the name in the key file, or a random id if there "+
-		"is no key)")
+	fs.StringVar(&o.client, "client", "", clientUsage)
 	fs.Uint64Var(&o.number, "number", 0, "the request's `NUMBER`, which this client may use only once (default: "+
 		"a free one)")
 	defineRetryFlags(fs, &o.session, &o.since)
@@ -176,19 +181,25 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 		return fmt.Errorf("the operation was executed, but its proof was not saved: %s\n\"%s\" prints it",
 			err.Error(), p.line("receipt", client, r.Number))
 	}
-	if r.Gone && !c.isError(op, r.Value) { // The beginning of an error is as good as all of it.
+
+	failure := o.unmet(c, op, &r)
+	if c.isError(op, r.Value) {
+		failure = errAnswered(op, r.Value)
+	}
+	if r.Gone && failure == nil { // The beginning of an error is as good as all of it.
 		return errGone(client, &r)
 	}
+
 	if !*o.json {
 		if err := p.printResult(r.Value); err != nil {
 			return err
 		}
 	}
-	if c.isError(op, r.Value) {
+	if failure != nil {
 		if !*o.json && !cli.IsTerminal(p.stdout) && !bytes.HasSuffix(r.Value, []byte("\n")) && sameFile(p.stdout, p.stderr) {
 			fmt.Fprintln(p.stderr) // Otherwise the message would continue the result's line.
 		}
-		return errAnswered(op, r.Value)
+		return failure
 	}
 	return c.etcdFailure(r.Value)
 }

@@ -17,13 +17,13 @@ import (
 
 func TestEveryCommandThatReportsHasJSONAndEveryChangeADryRun(t *testing.T) {
 	root := newTestbed("").command()
-	// The last four are only groups of commands.
-	servers := []string{"help", "serve", "ui", "member", "org", "space", "program"}
+	// The output of lock is its command's, and the last four are only groups of commands.
+	servers := []string{"help", "serve", "ui", "lock", "member", "org", "space", "program"}
 	clitest.RequireFlag(t, root, "json", servers...)
 	clitest.RequireFlag(t, root, "dry-run", append(servers, "submit", "get", "sign", "outcome", "receipt", "verify",
 		"status", "dump", "backup", "backup verify", "key", "grants", "member list", "proposals", "ids", "certs", "token",
 		"audit", "evidence", "space list", "org list", "bench", "version", "put", "delete", "list", "program show",
-		"mirror")...)
+		"mirror", "add")...)
 }
 
 // json runs a command with --json, checks its exit code and the form of its output, and returns the first value.

@@ -16,7 +16,7 @@ func TestATypoGetsASuggestion(t *testing.T) {
 		"prop":                 `did you mean "proposals"?`,
 		"hlep":                 `did you mean "help"?`,
 		"snapshot save file":   `did you mean "backup"?`,
-		"add":                  `did you mean "member add" or "org add"?`,
+		"set":                  `did you mean "put" or "member set" or "space set"?`,
 		"members list":         `did you mean "member"?`,
 		"member lsit":          `did you mean "list"?`,
 		"org ls":               `did you mean "list"?`,

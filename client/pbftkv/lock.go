@@ -1,0 +1,187 @@
+package pbftkv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+)
+
+// ErrLockLost means that a lock has expired or was deleted, or that it could not be renewed in time and so may expire.
+var ErrLockLost = errors.New("pbftkv: the lock may have been lost")
+
+// errUnlocked ends the context of a lock that its holder has released.
+var errUnlocked = fmt.Errorf("pbftkv: the lock was released: %w", context.Canceled)
+
+const (
+	// clockCheck is how often a holder reads the clocks. A timer alone would be late after the machine has slept.
+	clockCheck = 100 * time.Millisecond
+	// renewalPause is the time between a renewal that has failed and the next attempt.
+	renewalPause = 500 * time.Millisecond
+)
+
+// A Lock is a lock that this process has taken with [Store.Lock] or [Store.TryLock]. It renews itself until it is
+// released or lost, and is never held again after that. It is safe for concurrent use.
+//
+// A process can be paused just after it has checked the lock. Send [Lock.Fence] with whatever the lock protects, so
+// that the receiver can refuse a former holder. docs/kv.md lists the other cases in which only that helps.
+type Lock struct {
+	terms lockTerms
+	token string
+	fence int64
+
+	ctx context.Context
+	end context.CancelCauseFunc
+
+	mu       sync.Mutex
+	sent     time.Time // sent is when the last successful write was first sent.
+	failure  error     // failure says why the latest renewal has failed, or is nil.
+	released bool      // released is set once the key is known not to hold the token.
+}
+
+// hold returns the lock that a write has taken, and keeps renewing it. It takes only the values from ctx.
+func hold(ctx context.Context, terms lockTerms, token string, fence int64, sent time.Time) *Lock {
+	l := &Lock{terms: terms, token: token, fence: fence, sent: sent}
+	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
+
+	go l.watch()
+	go l.keep()
+	return l
+}
+
+// Fence returns the fencing number, which is higher than that of every earlier holder.
+func (l *Lock) Fence() int64 { return l.fence }
+
+// Token returns the value that the lock's key has while this holder has it. With [HasValue], it makes a write to the
+// store depend on the lock.
+func (l *Lock) Token() string { return l.token }
+
+// Held reads the clock, and reports whether the lock is still held. It does not ask the cluster.
+func (l *Lock) Held() bool { return l.Remaining() > 0 }
+
+// Remaining returns how long the lock will be held if no further renewal succeeds, or 0 if it is not held.
+func (l *Lock) Remaining() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.remaining()
+}
+
+// Context returns a context that is cancelled as soon as the lock is no longer held. Unless the lock was released,
+// its [context.Cause] matches [ErrLockLost].
+func (l *Lock) Context() context.Context { return l.ctx }
+
+// Unlock stops the renewals, and deletes the key if it still belongs to this holder. It returns an error that matches
+// [ErrLockLost] if the lock was not held to the end. After any other error, the key expires by itself.
+//
+// Unlock keeps trying for two seconds after ctx has ended, so that a cancelled task still frees its lock.
+func (l *Lock) Unlock(ctx context.Context) error {
+	l.mu.Lock()
+	wasHeld := l.remaining() > 0
+	l.end(errUnlocked)
+	released := l.released
+	l.mu.Unlock()
+
+	var err error
+	if !released {
+		err = l.terms.release(ctx, l.token)
+	}
+	_, notOurs := errors.AsType[*ConditionError](err)
+	if err == nil || notOurs {
+		l.mu.Lock()
+		l.released = true
+		l.mu.Unlock()
+	}
+
+	switch cause := context.Cause(l.ctx); {
+	case errors.Is(cause, ErrLockLost):
+		return cause
+	case notOurs && wasHeld:
+		return l.errNotOurs()
+	case notOurs: // An earlier call has deleted the key.
+		return nil
+	}
+	return err
+}
+
+// remaining implements Remaining, and ends the lock if its time is up. The caller must hold l.mu.
+func (l *Lock) remaining() time.Duration {
+	if l.ctx.Err() != nil {
+		return 0
+	}
+	if left := l.terms.safe - age(l.sent); left > 0 {
+		return left
+	}
+
+	err := fmt.Errorf("%w: %q was not renewed within %v", ErrLockLost, l.terms.key, l.terms.safe)
+	if l.failure != nil {
+		err = fmt.Errorf("%w: %w", err, l.failure)
+	}
+	l.end(err)
+	return 0
+}
+
+// age returns the time since t by whichever clock has advanced further. The monotonic clock may stand still while the
+// machine sleeps, and the wall clock may be set back.
+func age(t time.Time) time.Duration {
+	now := time.Now()
+	return max(now.Sub(t), now.Round(0).Sub(t.Round(0)))
+}
+
+func (l *Lock) errNotOurs() error {
+	return fmt.Errorf("%w: %q has expired, or somebody has deleted or overwritten it", ErrLockLost, l.terms.key)
+}
+
+// watch ends the lock when its time is up, even if nobody asks.
+func (l *Lock) watch() {
+	for left := l.Remaining(); left > 0; left = l.Remaining() {
+		pause(l.ctx, min(left, clockCheck))
+	}
+}
+
+// keep renews the lock whenever a third of its safe time has passed, which leaves the rest for a change of primary.
+func (l *Lock) keep() {
+	due := l.terms.safe * 2 / 3
+	for left := l.Remaining(); left > 0; left = l.Remaining() {
+		if left > due {
+			pause(l.ctx, min(left-due, clockCheck))
+		} else if !l.renew() {
+			pause(l.ctx, renewalPause)
+		}
+	}
+}
+
+// renew makes one renewal, and reports whether it has succeeded.
+func (l *Lock) renew() bool {
+	sent := time.Now()
+	err := l.terms.renew(l.ctx, l.token)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.remaining() == 0 { // A late answer must not revive a lock that has lapsed.
+		return false
+	}
+
+	l.failure = err
+	switch _, notOurs := errors.AsType[*ConditionError](err); {
+	case err == nil:
+		l.sent = sent
+	case notOurs:
+		l.end(l.errNotOurs())
+	case errors.Is(err, pbftclient.ErrClosed):
+		l.end(fmt.Errorf("%w: %w", ErrLockLost, pbftclient.ErrClosed))
+	}
+	return err == nil
+}
+
+// pause waits for some time, and reports false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

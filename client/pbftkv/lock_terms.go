@@ -1,0 +1,140 @@
+package pbftkv
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
+)
+
+// LockOptions adjust a lock. The zero value has the defaults.
+type LockOptions struct {
+	// TTL is how long the lock outlasts a holder that has crashed. The default is 30 seconds.
+	//
+	// A faulty primary can make the key expire early by a margin of max_drift + view_change_timeout + 250 ms. The
+	// holder subtracts that margin, and TTL must be at least twice as long. The two settings are those that
+	// [pbftclient.FromConfig] was given, and otherwise their defaults, which make a margin of 7.25 seconds.
+	TTL time.Duration
+
+	// Counter is the key that counts the fencing numbers. The default is the lock's key followed by "/fence".
+	Counter string
+}
+
+const (
+	defaultLockTTL = 30 * time.Second
+
+	// earlyTimers is how far a faulty primary can set the agreed time ahead.
+	earlyTimers = 250 * time.Millisecond
+	// defaultBackdating is the sum of the defaults of max_drift and view_change_timeout.
+	defaultBackdating = 7 * time.Second
+
+	// releaseGrace is how long a caller whose context has ended still waits for a release.
+	releaseGrace = 2 * time.Second
+)
+
+// lockTerms describe a lock, and send the operations of the recipe in docs/kv.md.
+type lockTerms struct {
+	store   *Store
+	key     string
+	counter string
+	ttl     time.Duration
+	safe    time.Duration // safe is how long the key certainly lasts after a write was first sent.
+}
+
+// lockTerms applies the defaults to the options, and checks them.
+func (s *Store) lockTerms(key string, o LockOptions) (lockTerms, error) {
+	margin := cmp.Or(backdating(s.client), defaultBackdating) + earlyTimers
+	t := lockTerms{store: s, key: key, counter: cmp.Or(o.Counter, key+"/fence"), ttl: cmp.Or(o.TTL, defaultLockTTL)}
+	t.safe = t.ttl - margin
+
+	switch {
+	case s.idempotencyKey != nil: // Two callers with one idempotency key would both be told that they have the lock.
+		return t, invalid("a lock takes no idempotency key: use the Store from New, not the one from Once")
+	case key == "" || len(key) > kvop.MaxExpiringKey:
+		return t, invalid("the key of a lock must have 1 to %d bytes, got %d", kvop.MaxExpiringKey, len(key))
+	case t.counter == key || len(t.counter) > kvop.MaxKey:
+		return t, invalid("the counter of a lock must be another key of at most %d bytes", kvop.MaxKey)
+	case t.ttl < 2*margin:
+		return t, invalid("a lock's time to live must be at least %v, got %v: a faulty primary can shorten it by %v, "+
+			"which is max_drift + view_change_timeout + 250 ms", 2*margin, t.ttl, margin)
+	case t.ttl > kvop.MaxTTL:
+		return t, invalid("a lock's time to live must be at most 100 years, got %v", t.ttl)
+	}
+	return t, nil
+}
+
+// backdating returns how far a faulty primary can backdate a write by a client's configuration, or 0 if it has none.
+func backdating(c Client) time.Duration {
+	switch c := c.(type) {
+	case private.Holder[private.Client]:
+		return private.Of(c).Backdating()
+	case private.Holder[private.Session]:
+		return private.Of(c).Backdating()
+	}
+	return 0
+}
+
+// holder reads the token of the current holder, which is nil if the lock is free. Every cluster that can have a lock
+// answers this read, and no other does.
+func (t *lockTerms) holder(ctx context.Context) ([]byte, error) {
+	r, err := t.store.Atomic(ctx, nil, Get{Key: t.key})
+	if refused, ok := errors.AsType[*ApplicationError](err); ok {
+		refused.advice = cmp.Or(refused.advice, needsKV)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(r.Values) == 0 {
+		return nil, pbftclient.ErrResultGone
+	}
+	return r.Values[0], nil
+}
+
+// take creates the key, and returns the fencing number. It returns a *ConditionError if the key exists.
+func (t *lockTerms) take(ctx context.Context, token string) (fence int64, err error) {
+	r, err := t.store.Atomic(ctx, []Condition{Absent(t.key)}, t.put(token), Add{Key: t.counter, Amount: 1})
+	if err != nil {
+		return 0, err
+	}
+	return r.Int(1)
+}
+
+// renew restarts the key's time to live. It returns a *ConditionError if the key does not hold the token.
+func (t *lockTerms) renew(ctx context.Context, token string) error {
+	_, err := t.store.Atomic(ctx, []Condition{HasValue(t.key, []byte(token))}, t.put(token))
+	return err
+}
+
+func (t *lockTerms) put(token string) Put { return Put{Key: t.key, Value: []byte(token), TTL: t.ttl} }
+
+// release deletes the key. It returns a *ConditionError if the key does not hold the token.
+//
+// The end of ctx only limits the wait. The write goes on for as long as it could be of use, or until the client closes.
+func (t *lockTerms) release(ctx context.Context, token string) error {
+	done := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.ttl)
+		defer cancel()
+		_, err := t.store.Atomic(ctx, []Condition{HasValue(t.key, []byte(token))}, Delete{Key: t.key})
+		done <- err
+	}()
+
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+	}
+
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(releaseGrace):
+		return fmt.Errorf("pbftkv: the cluster has not confirmed the release of %q, which expires within %v: %w",
+			t.key, t.ttl, ctx.Err())
+	}
+}

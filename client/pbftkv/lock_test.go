@@ -1,0 +1,214 @@
+//go:build !quick
+
+package pbftkv_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/client/pbftkv"
+	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/log"
+)
+
+// shortest is the least time to live that the default settings allow, and margin is what its holder subtracts.
+const (
+	margin   = 7250 * time.Millisecond
+	shortest = 2 * margin
+)
+
+var short = pbftkv.LockOptions{TTL: shortest}
+
+// A tampered client passes each write through a function, which may delay it or hide its outcome.
+type tampered struct {
+	*pbftclient.Client
+	submit func(ctx context.Context, op []byte) (pbftclient.Result, error)
+}
+
+func (c tampered) Submit(ctx context.Context, op []byte) (pbftclient.Result, error) {
+	return c.submit(ctx, op)
+}
+
+func lockClient(t *testing.T) *pbftclient.Client {
+	return start(t, true, "max_drift", "5").Client("alice")
+}
+
+func mustLock(t *testing.T, store *pbftkv.Store, o pbftkv.LockOptions) *pbftkv.Lock {
+	t.Helper()
+	l, err := store.Lock(t.Context(), "lock", o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Unlock(t.Context()) })
+	return l
+}
+
+func wantIs(t *testing.T, err, target error) {
+	t.Helper()
+	if !errors.Is(err, target) {
+		t.Errorf("got %v, want %v", err, target)
+	}
+}
+
+func TestALockRenewsItselfWhileItsWaitersWriteNothing(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		ctx, client := t.Context(), lockClient(t)
+		first := mustLock(t, pbftkv.New(client), short)
+
+		var writes atomic.Int64
+		count := func(ctx context.Context, op []byte) (pbftclient.Result, error) {
+			writes.Add(1)
+			return client.Submit(ctx, op)
+		}
+		waiting := pbftkv.New(tampered{Client: client, submit: count})
+		_, err := waiting.TryLock(ctx, "lock", short)
+		wantIs(t, err, pbftkv.ErrLocked)
+
+		time.Sleep(shortest)
+		patience, cancel := context.WithTimeout(ctx, 3*time.Second)
+		defer cancel()
+		var waiters sync.WaitGroup
+		for range 100 {
+			waiters.Go(func() {
+				_, err := waiting.Lock(patience, "lock", short)
+				wantIs(t, err, pbftkv.ErrLocked)
+				wantIs(t, err, context.DeadlineExceeded)
+			})
+		}
+		waiters.Wait()
+		want(t, results(first.Held(), first.Fence(), writes.Load()), true, 1, 0)
+
+		var released time.Time
+		waiters.Go(func() {
+			time.Sleep(time.Second)
+			released = time.Now()
+			want(t, results(first.Unlock(first.Context()), first.Held(), first.Unlock(ctx)), nil, false, nil)
+		})
+		second := mustLock(t, waiting, short)
+		waiters.Wait()
+		want(t, results(second.Fence(), time.Since(released) < time.Second), 2, true)
+		want(t, results(waiting.Get(ctx, "lock/fence")), []byte("2"), true, nil)
+		want(t, results(waiting.Get(ctx, "lock")), []byte(second.Token()), true, nil)
+	})
+}
+
+func TestAHolderCountsFromWhenItsLastWriteWasSent(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		client := lockClient(t)
+		var sent []time.Time
+		store := pbftkv.New(tampered{Client: client, submit: func(ctx context.Context, op []byte) (pbftclient.Result, error) {
+			if bytes.Contains(op, []byte("delete")) {
+				return client.Submit(ctx, op)
+			}
+
+			// One renewal is answered slowly, and the next too late.
+			sent = append(sent, time.Now())
+			r, err := client.Submit(ctx, op)
+			time.Sleep([]time.Duration{0, 2 * time.Second, 5 * time.Second}[len(sent)-1])
+			return r, err
+		}})
+
+		l := mustLock(t, store, short)
+		<-l.Context().Done()
+		lost := time.Now()
+		time.Sleep(time.Second)
+
+		want(t, results(l.Held(), l.Remaining()), false, time.Duration(0))
+		wantIs(t, context.Cause(l.Context()), pbftkv.ErrLockLost)
+		wantIs(t, l.Unlock(t.Context()), pbftkv.ErrLockLost)
+		want(t, results(lost.Sub(sent[1])), shortest-margin)
+	})
+}
+
+func TestAFormerHolderLeavesItsSuccessorsLockAlone(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		ctx, store := t.Context(), pbftkv.New(lockClient(t))
+		o := pbftkv.LockOptions{Counter: "count"}
+		for _, notices := range []bool{false, true} {
+			first := mustLock(t, store, o)
+			want(t, results(store.Delete(ctx, "lock")), true, nil)
+			second := mustLock(t, store, o)
+
+			if notices {
+				<-first.Context().Done()
+				wantError(t, context.Cause(first.Context()), "deleted or overwritten")
+			}
+			wantIs(t, first.Unlock(ctx), pbftkv.ErrLockLost)
+			want(t, results(second.Fence()-first.Fence(), second.Unlock(ctx)), 1, nil)
+		}
+		want(t, results(store.Get(ctx, "count")), []byte("4"), true, nil)
+	})
+}
+
+func TestAnAttemptWithAnUnknownOutcomeIsReleased(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		client := lockClient(t)
+		var unanswered atomic.Bool
+		store := pbftkv.New(tampered{Client: client, submit: func(ctx context.Context, op []byte) (pbftclient.Result, error) {
+			r, err := client.Submit(ctx, op)
+			if unanswered.Swap(false) {
+				<-ctx.Done()
+				return pbftclient.Result{}, &pbftclient.UnknownError{Cause: ctx.Err()}
+			}
+			return r, err
+		}})
+
+		// A caller that gives up leaves the lock free.
+		unanswered.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := store.Lock(ctx, "lock", short)
+		wantIs(t, err, pbftclient.ErrOutcomeUnknown)
+		want(t, results(store.Get(t.Context(), "lock")), []byte(nil), false, nil)
+
+		// One that goes on does not wait for its own key to expire.
+		unanswered.Store(true)
+		began := time.Now()
+		l := mustLock(t, store, short)
+		want(t, results(l.Fence(), time.Since(began) < margin), 3, true)
+	})
+}
+
+func TestALockThatCouldNotBeSafeIsRefused(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		ctx, store := t.Context(), pbftkv.New(lockClient(t))
+		drifting := start(t, false, "max_drift", "20").Client("alice")
+		session, _ := drifting.Session("bob")
+
+		refuses := func(store *pbftkv.Store, key string, o pbftkv.LockOptions, text string) {
+			t.Helper()
+			_, err := store.Lock(ctx, key, o)
+			wantIs(t, err, pbftclient.ErrInvalid)
+			wantError(t, err, text)
+		}
+		refuses(store, "lock", pbftkv.LockOptions{TTL: shortest - 1}, "at least 14.5s")
+		refuses(pbftkv.New(drifting), "lock", pbftkv.LockOptions{}, "at least 44.5s, got 30s")
+		refuses(pbftkv.New(session), "lock", pbftkv.LockOptions{}, "at least 44.5s, got 30s")
+		refuses(store.Once("task-17"), "lock", short, "no idempotency key")
+		refuses(store, "", short, "1 to 256 bytes")
+		refuses(store, "lock", pbftkv.LockOptions{Counter: "lock"}, "another key")
+	})
+}
+
+func TestALockFailsAtOnceWhereThereCanBeNone(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		newLog := func() statemachine.StateMachine { return new(log.Log) }
+		other := replicatest.StartApp(t, newLog, replicatest.Options{Settings: map[string]string{"max_drift": "5"}})
+		for cluster, remedy := range map[*replicatest.Cluster]string{
+			other: "--app kv",
+			start(t, true, "max_drift", "5", "rules_version", "7"): "rules_version 8",
+			start(t, true, "max_drift", "5", "rules_version", "4"): "rules_version 8",
+		} {
+			_, err := pbftkv.New(cluster.Client("alice")).Lock(t.Context(), "lock", short)
+			wantError(t, err, remedy)
+		}
+	})
+}

@@ -1,0 +1,149 @@
+package pbftkv
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+)
+
+// ErrLocked means that somebody else holds a lock.
+var ErrLocked = errors.New("pbftkv: somebody else holds the lock")
+
+// pollPause is the least time between a waiter's reads. Up to as much again is added at random, so that the first
+// waiter to find the lock free has usually taken it before the others look.
+const pollPause = 350 * time.Millisecond
+
+// Lock waits until it has taken the lock with the given key, or until ctx ends. The caller must call [Lock.Unlock]:
+//
+//	lock, err := store.Lock(ctx, "lock/report", pbftkv.LockOptions{})
+//	if err != nil {
+//		return err
+//	}
+//	defer lock.Unlock(ctx)
+//	return writeReport(lock.Context(), lock.Fence())
+//
+// ctx limits only the wait. If it ends during a write, Lock takes up to two more seconds to release what that write may
+// have taken. Waiters only read while the lock is held, and get it in no particular order. A lock is not reentrant.
+//
+// Locks need version 8 of the rules. Invalid options cause an error that matches [pbftclient.ErrInvalid].
+func (s *Store) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
+	return s.acquire(ctx, key, o, (*waiter).wait)
+}
+
+// TryLock is like [Store.Lock], but returns an error that matches [ErrLocked] if somebody else holds the lock.
+func (s *Store) TryLock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
+	return s.acquire(ctx, key, o, (*waiter).try)
+}
+
+// A waiter is one call that wants a lock.
+type waiter struct {
+	terms lockTerms
+
+	// prefix begins all its tokens. A write that the waiter has given up on can still take the lock, at any time.
+	prefix string
+	// doubtful is the token of the latest such write, or empty.
+	doubtful string
+}
+
+func (s *Store) acquire(
+	ctx context.Context, key string, o LockOptions, get func(*waiter, context.Context) (*Lock, error),
+) (*Lock, error) {
+	terms, err := s.lockTerms(key, o)
+	if err != nil {
+		return nil, err
+	}
+
+	w := &waiter{terms: terms, prefix: rand.Text() + "-"}
+	l, err := get(w, ctx)
+	if err != nil && w.doubtful != "" {
+		ended, cancel := context.WithCancel(ctx)
+		cancel()
+		_ = terms.release(ended, w.doubtful) // If this fails too, the key expires.
+	}
+	return l, err
+}
+
+// wait tries until it has the lock, or until trying again is of no use.
+func (w *waiter) wait(ctx context.Context) (*Lock, error) {
+	var locked error // locked is set while the latest answer says that somebody else has the lock.
+	for {
+		l, err := w.try(ctx)
+		switch {
+		case err == nil:
+			return l, nil
+		case errors.Is(err, ErrLocked):
+			locked = err
+		case ctx.Err() != nil && locked != nil && w.doubtful == "":
+		case ctx.Err() == nil && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, pbftclient.ErrResultGone)):
+			locked = nil
+		default:
+			return nil, err
+		}
+
+		if !pause(ctx, pollPause+mathrand.N(pollPause)) {
+			if locked != nil {
+				err = locked
+			}
+			return nil, fmt.Errorf("%w: %w", err, ctx.Err())
+		}
+	}
+}
+
+// try takes the lock if a read shows that it is free.
+func (w *waiter) try(ctx context.Context) (*Lock, error) {
+	holder, err := w.terms.holder(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	locked := fmt.Errorf("%w %q", ErrLocked, w.terms.key)
+	if bytes.HasPrefix(holder, []byte(w.prefix)) {
+		w.doubtful = string(holder)
+		err = w.terms.release(ctx, w.doubtful)
+	} else if holder != nil {
+		return nil, locked
+	}
+
+	var l *Lock
+	if err == nil {
+		l, err = w.take(ctx)
+	}
+	if _, taken := errors.AsType[*ConditionError](err); taken {
+		return nil, locked
+	}
+	return l, err
+}
+
+// take makes one attempt with a fresh token.
+func (w *waiter) take(ctx context.Context) (*Lock, error) {
+	// A slower write would leave the holder too little time for its first renewal.
+	limit := w.terms.safe / 2
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+
+	token := w.prefix + rand.Text()
+	sent := time.Now()
+	fence, err := w.terms.take(ctx, token)
+	if err == nil && age(sent) > limit {
+		err = fmt.Errorf("pbftkv: taking the lock %q took more than %v: %w", w.terms.key, limit, context.DeadlineExceeded)
+	}
+
+	if err != nil {
+		if mayHaveWritten(err) {
+			w.doubtful = token
+		}
+		return nil, err
+	}
+	return hold(ctx, w.terms, token, fence, sent), nil
+}
+
+func mayHaveWritten(err error) bool {
+	return !errors.Is(err, pbftclient.ErrNotSent) && !errors.As(err, new(*pbftclient.RefusedError)) &&
+		!errors.As(err, new(*ConditionError)) && !errors.As(err, new(*ApplicationError))
+}

@@ -1,0 +1,214 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/client/pbftkv"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/supervisor"
+)
+
+const (
+	// lockCallTimeout limits the calls of lock that do not wait for another holder.
+	lockCallTimeout = 10 * time.Second
+	// maxLockGrace is the longest time between SIGTERM and SIGKILL. The grace comes out of the time that a renewal has.
+	maxLockGrace = 2 * time.Second
+)
+
+// lockOptions are the flags of lock.
+type lockOptions struct {
+	pbftkv.LockOptions
+	client  string
+	try     bool
+	timeout time.Duration // timeout is 0 if there is no limit.
+}
+
+func (p *program) lockCommand() *cobra.Command {
+	var o lockOptions
+	cmd := &cobra.Command{
+		Use:   "lock KEY -- COMMAND [ARG...]",
+		Short: "Run a command while holding a lock",
+		Long: `lock waits until it has the lock KEY, runs COMMAND, and releases the lock. Meanwhile,
+it renews the lock and passes signals on. COMMAND finds its fencing number in
+$PBFT_FENCE, and the value of KEY in $PBFT_LOCK_TOKEN. docs/kv.md says when you need them.
+
+If the lock cannot be renewed, COMMAND and all the processes that it has started get
+SIGTERM, and up to 2 seconds later SIGKILL, before anybody else can take the lock. The
+same happens to processes that outlive COMMAND, and if this program is killed or stopped.
+
+The cluster must run the application kv. This command needs Linux or macOS.
+
+Exit codes: that of COMMAND, or 128 plus the signal that ended it; 8 somebody else holds
+the lock, and --try or --timeout ended the wait; 11 the lock may have been lost while
+COMMAND ran; 126 COMMAND cannot be run; 127 it was not found.`,
+		Example: p.names.Example("lock lock/report -- printenv PBFT_FENCE"),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
+				return cli.Misused(errors.New("lock takes a key, then --, and then a command with its arguments"))
+			}
+			return nil
+		},
+		PreRunE: o.check,
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+			return p.lock(ctx, c, &o, args[0], args[1:])
+		}),
+	}
+
+	fs := cmd.Flags()
+	fs.SortFlags = false
+	fs.BoolVar(&o.try, "try", false, "do not wait if somebody else holds the lock")
+	fs.DurationVar(&o.timeout, "timeout", 0, "wait at most this `DURATION` for the lock (default: no limit, or with "+
+		"--try 10s for the replicas)")
+	fs.DurationVar(&o.TTL, "ttl", 30*time.Second, "the `DURATION` for which the lock outlasts a holder that has crashed")
+	fs.StringVar(&o.Counter, "counter", "", "the `KEY` that counts the fencing numbers (default: the lock's key followed "+
+		"by /fence)")
+	fs.StringVar(&o.client, "client", "", clientUsage)
+	return cmd
+}
+
+// check validates the flags without contacting the cluster.
+func (o *lockOptions) check(cmd *cobra.Command, _ []string) error {
+	switch {
+	case !supervisor.Supported:
+		return cli.Misused(fmt.Errorf("lock cannot stop a command's processes on %s: use a library's lock", runtime.GOOS))
+	case o.TTL <= 0:
+		return cli.Misused(fmt.Errorf("--ttl must be positive, got %v", o.TTL))
+	case cmd.Flags().Changed("counter") && o.Counter == "":
+		return cli.Misused(errors.New("--counter must not be empty"))
+	case timeoutGiven(cmd):
+		return checkTimeout(o.timeout)
+	}
+	return nil
+}
+
+func (p *program) lock(ctx context.Context, c *cluster, o *lockOptions, key string, command []string) error {
+	if _, err := exec.LookPath(command[0]); err != nil { // This should not come to light only after a long wait.
+		return coded{error: err, code: supervisor.StartFailure(err)}
+	}
+	lock, err := p.takeLock(ctx, c, o, key)
+	if err != nil {
+		return err
+	}
+
+	code, err := supervisor.Run(ctx, supervisor.Job{
+		Args:  command,
+		Env:   append(os.Environ(), fmt.Sprint("PBFT_FENCE=", lock.Fence()), "PBFT_LOCK_TOKEN="+lock.Token()),
+		Stdin: p.stdin, Stdout: p.stdout, Stderr: p.stderr,
+		Remaining: lock.Remaining, Grace: min(lock.Remaining()/8, maxLockGrace),
+	})
+	if errors.Is(err, supervisor.ErrAbandoned) {
+		return fmt.Errorf("%w; the lock is left to expire", err)
+	}
+
+	ctx, cancel := c.withTimeout(ctx, lockCallTimeout)
+	defer cancel()
+	if code == exitLockLost {
+		cancel() // The cluster is probably out of reach, and the key is about to expire anyway.
+	}
+	switch released := lock.Unlock(ctx); {
+	case err != nil:
+		return err
+	case errors.Is(released, pbftkv.ErrLockLost):
+		p.names.Notef(p.stderr, "%s", withoutPackage(released))
+		code = exitLockLost
+	case released != nil && code != exitLockLost:
+		p.names.Notef(p.stderr, "warning: the lock is left to expire: %s", withoutPackage(released))
+	}
+
+	if code != exitOK {
+		return passedOn(code)
+	}
+	return nil
+}
+
+// withoutPackage removes the name of package pbftkv from the beginning of an error's text.
+func withoutPackage(err error) error {
+	if text, found := strings.CutPrefix(err.Error(), "pbftkv: "); found {
+		return reworded{error: err, text: text}
+	}
+	return err
+}
+
+type reworded struct {
+	error
+	text string
+}
+
+func (r reworded) Error() string { return r.text }
+
+func (r reworded) Unwrap() error { return r.error }
+
+// takeLock takes a lock as the flags say.
+func (p *program) takeLock(ctx context.Context, c *cluster, o *lockOptions, key string) (*pbftkv.Lock, error) {
+	cancel := func() {}
+	if o.timeout > 0 {
+		ctx, cancel = context.WithTimeout(ctx, o.timeout)
+	} else if o.try {
+		ctx, cancel = c.withTimeout(ctx, lockCallTimeout)
+	}
+	defer cancel()
+
+	// The library would find this out too, but another application could take its first read for a write.
+	if c.key != nil && c.cfg.StateMachine != "kv" {
+		return nil, notKV(c.cfg.StateMachine, "lock", "")
+	}
+	client, err := c.lockClient(o.client)
+	if err != nil {
+		return nil, err
+	}
+
+	take := pbftkv.New(client).Lock
+	if o.try {
+		take = pbftkv.New(client).TryLock
+	}
+	lock, err := take(ctx, key, o.LockOptions)
+	if errors.Is(err, pbftkv.ErrLocked) {
+		return nil, coded{error: fmt.Errorf("somebody else holds the lock %q", key), code: exitApplication}
+	}
+	if err != nil {
+		return nil, withoutPackage(withExitCode(err))
+	}
+	return lock, nil
+}
+
+// A lockClient numbers its writes as the other commands do. Unlike theirs, its calls may run concurrently.
+type lockClient struct {
+	*pbftclient.Client
+	submit func(context.Context, []byte) (pbftclient.Result, error)
+}
+
+// Submit implements pbftkv.Client.
+func (l lockClient) Submit(ctx context.Context, op []byte) (pbftclient.Result, error) {
+	return l.submit(ctx, op)
+}
+
+// lockClient returns a client for the given client id, which may be empty as for session.
+func (c *cluster) lockClient(id string) (_ lockClient, err error) {
+	o := c.clientOptions()
+	if o.ClientID, err = c.id(id); err != nil {
+		return lockClient{}, err
+	}
+	client, err := c.client(o)
+	if err != nil {
+		return lockClient{}, err
+	}
+
+	switch {
+	case c.key == nil && id == "":
+		return lockClient{Client: client, submit: client.Submit}, nil
+	case c.isAdmin() && id == "":
+		return lockClient{Client: client, submit: client.SubmitAsAdmin}, nil
+	}
+	session, err := client.Session(client.ID())
+	return lockClient{Client: client, submit: session.SubmitShared}, err
+}

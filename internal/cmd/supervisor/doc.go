@@ -1,0 +1,51 @@
+// Package supervisor runs the command of "pbft lock", and stops all its processes by a deadline that keeps moving.
+//
+// The process that holds the lock can be killed or frozen like any other, and its command must not run on without the
+// lock. The command is therefore the child of a second process of the same program, the supervisor. The holder sends
+// it signals and deadlines through a pipe. The supervisor stops the command when the last deadline is near, or when
+// the pipe is closed, and exits once no process of the command is left.
+//
+// The holder, the supervisor and the command each have a process group, so that a signal for the holder's group
+// reaches the command once, and the supervisor never.
+//
+// This package is an implementation detail of the pbft command, not a supported API.
+package supervisor
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os/exec"
+	"time"
+)
+
+// These exit codes take the place of the command's own. The last two are those of a shell.
+const (
+	ExitLost        = 11 // ExitLost means that the command was stopped because its time was up.
+	ExitNotRunnable = 126
+	ExitNotFound    = 127
+)
+
+// StartFailure returns the exit code for a command that could not be started.
+func StartFailure(err error) int {
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
+		return ExitNotFound
+	}
+	return ExitNotRunnable
+}
+
+// ErrAbandoned means that the supervisor was killed, so that processes of the command may still be running.
+var ErrAbandoned = errors.New("the process that supervised the command was killed, so parts of it may still be running")
+
+// A Job is a command that may run for a limited time.
+type Job struct {
+	Args           []string // Args holds the command and its arguments.
+	Env            []string
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+
+	// Remaining returns how much longer the command may run, or 0 once it must stop. It is called several times a second.
+	Remaining func() time.Duration
+	// Grace is the time between SIGTERM and SIGKILL.
+	Grace time.Duration
+}

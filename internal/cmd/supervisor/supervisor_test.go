@@ -1,0 +1,156 @@
+//go:build !quick && linux
+
+package supervisor
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// asHolder is the first argument of a test's process that runs a script for as long as it lives.
+const asHolder = "holder"
+
+func TestMain(m *testing.M) {
+	TakeOver()
+	if os.Args[0] == asHolder {
+		job := script(os.Args[1], os.Stdout)
+		job.Remaining = func() time.Duration { return 3 * time.Second }
+		code, _ := Run(context.Background(), job)
+		os.Exit(code)
+	}
+	m.Run()
+}
+
+func script(text string, out io.Writer) Job {
+	return Job{
+		Args: []string{"sh", "-c", text}, Stdout: out, Grace: 100 * time.Millisecond,
+		Remaining: func() time.Duration { return time.Hour },
+	}
+}
+
+// stubborn starts processes that ignore SIGTERM, some of which leave the group or their parent. They all keep standard
+// output open, so its end shows that they are gone.
+const stubborn = `trap '' TERM; sleep 600 & setsid sleep 600 & (setsid sleep 600 &); echo started; `
+
+// awaitEnd reads to the end of the output of a script.
+func awaitEnd(t *testing.T, out *os.File) {
+	t.Helper()
+	_ = out.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, err := io.Copy(io.Discard, out); err != nil {
+		t.Fatalf("processes of the command are still running: %v", err)
+	}
+}
+
+// startHolder starts a process that runs a script, and waits for the script's first line.
+func startHolder(t *testing.T, text string) (holder *exec.Cmd, out *os.File) {
+	t.Helper()
+	out, in, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	holder = &exec.Cmd{Path: "/proc/self/exe", Args: []string{asHolder, text}, Stdout: in}
+	if err := holder.Start(); err != nil {
+		t.Fatal(err)
+	}
+	_ = in.Close()
+	t.Cleanup(func() {
+		_ = holder.Process.Kill()
+		_ = holder.Wait()
+		_ = out.Close()
+	})
+
+	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
+		t.Fatal(err)
+	}
+	return holder, out
+}
+
+func TestTheCommandsStreamsAndExitCodeArePassedOn(t *testing.T) {
+	for text, want := range map[string]string{
+		"cat":              "0 input",
+		"echo $A; exit 42": "42 b\n",
+		"kill -USR1 $$":    "138 ",
+		stubborn:           "0 started\n",
+	} {
+		var out bytes.Buffer
+		job := script(text, &out)
+		job.Stdin = strings.NewReader("input")
+		job.Env = append(os.Environ(), "A=b")
+		code, err := Run(t.Context(), job)
+		if got := fmt.Sprint(code, " ", &out); got != want || err != nil {
+			t.Errorf("%s: got %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
+// A cue is an output that notes whether anything has been written to it.
+type cue struct {
+	text    bytes.Buffer
+	written atomic.Bool
+}
+
+func (c *cue) Write(b []byte) (int, error) {
+	c.written.Store(true)
+	return c.text.Write(b)
+}
+
+func TestACommandThatEndsWellAfterItsLockWasLostHasStillFailed(t *testing.T) {
+	var out cue
+	job := script(`trap 'echo cleaned; exit 0' TERM; echo started; while :; do sleep 1; done`, &out)
+	job.Grace = time.Minute
+	job.Remaining = func() time.Duration {
+		if out.written.Load() {
+			return 0
+		}
+		return time.Hour
+	}
+
+	if code, err := Run(t.Context(), job); code != ExitLost || err != nil || out.text.String() != "started\ncleaned\n" {
+		t.Errorf("got the code %d, the error %v and the output %q", code, err, &out.text)
+	}
+}
+
+func TestSignalsReachTheCommand(t *testing.T) {
+	holder, _ := startHolder(t, `trap 'exit 43' TERM; echo started; while :; do sleep 1; done`)
+	_ = holder.Process.Signal(syscall.SIGTERM)
+	if _ = holder.Wait(); holder.ProcessState.ExitCode() != 43 {
+		t.Errorf("got %v, want the code 43", holder.ProcessState)
+	}
+}
+
+func TestNoProcessOutlivesAHolderThatIsKilled(t *testing.T) {
+	holder, out := startHolder(t, stubborn+"wait")
+	_ = holder.Process.Kill()
+	awaitEnd(t, out)
+}
+
+func TestTheCommandIsStoppedWhileItsHolderIsFrozen(t *testing.T) {
+	pids := t.TempDir() + "/pid"
+	holder, _ := startHolder(t, "echo $$ >"+pids+"; "+stubborn+"wait")
+	_ = holder.Process.Signal(syscall.SIGSTOP)
+
+	pid, _ := os.ReadFile(pids)
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(tick) {
+		if _, err := os.Stat("/proc/" + strings.TrimSpace(string(pid))); err != nil {
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatal("the command is still running")
+		}
+	}
+
+	_ = holder.Process.Signal(syscall.SIGCONT)
+	if _ = holder.Wait(); holder.ProcessState.ExitCode() != ExitLost {
+		t.Errorf("got %v, want the code %d", holder.ProcessState, ExitLost)
+	}
+}
