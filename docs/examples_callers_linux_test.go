@@ -70,7 +70,7 @@ func followThePagesThatUseTheDemo(t *testing.T) {
 	banner := s.run("pbftd demo")
 	s.run("cd " + demoDir.FindStringSubmatch(banner)[1])
 
-	for _, page := range []string{"retries.md", "kv.md", "numbers.md", "clients.md", "feeds.md"} {
+	for _, page := range []string{"retries.md", "kv.md", "numbers.md", "clients.md", "feeds.md", "scripting.md"} {
 		s.follow(page, func(string) {})
 	}
 }

@@ -25,6 +25,8 @@ var (
 	// optional matches the programs whose examples are skipped on a machine that lacks them.
 	optional = regexp.MustCompile(`(?m)^ *(etcdctl|grpcurl) `)
 	oneWord  = regexp.MustCompile(`^\w+\n?$`)
+	// assignment matches a command that keeps the output of another in a variable.
+	assignment = regexp.MustCompile(`^(\w+)=\$\(([^()]*)\)$`)
 	// varying matches the parts of a page's output that differ from run to run: ports, temporary paths and omissions.
 	varying = regexp.MustCompile(`\d{4,}|/tmp/\S+|…`)
 )
@@ -81,6 +83,7 @@ type shell struct {
 	dir   string
 	zsh   bool              // zsh selects an interactive zsh with its default options, instead of bash.
 	adapt *strings.Replacer // adapt replaces what the page tells the reader to replace.
+	env   []string          // env holds the variables that earlier commands have assigned.
 	jobs  []job             // jobs holds the commands that are still running.
 }
 
@@ -118,6 +121,10 @@ func (s *shell) run(command string) string {
 			rest = filepath.Join(s.dir, rest)
 		}
 		s.dir = rest
+		return ""
+	case assignment.MatchString(command):
+		parts := assignment.FindStringSubmatch(command)
+		s.env = append(s.env, parts[1]+"="+strings.TrimSpace(s.run(parts[2]+" 2>/dev/null")))
 		return ""
 	case optional.MatchString(command):
 		program = optional.FindStringSubmatch(command)[1]
@@ -173,6 +180,7 @@ func (s *shell) start(command string) job {
 		cmd.Env = append(os.Environ(), "PS1=", "PS2=")
 	}
 	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, out, out
+	cmd.Env = append(cmd.Environ(), s.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	check(s.t, cmd.Start())
 	j := job{cmd.Process.Pid, func() string { return read(s.t, out.Name()) }, make(chan error, 1)}

@@ -7,7 +7,9 @@ import threading
 from dataclasses import asdict
 from typing import Any
 
-from pbft_client import Client, Config, Synced, verify_answer, verify_receipt
+from pbft_client import Client, Config, Lock, Synced, verify_answer, verify_receipt
+
+locks: dict[str, Lock] = {}
 
 
 def plain(result: Any) -> dict[str, Any]:
@@ -58,6 +60,17 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
             result = client.atomic([step_of(step) for step in argument], **options)
             values = [None if value is None else value.decode() for value in result.values]
             return {"values": values, "op": result.outcome.op.decode()}
+        case "add":
+            return str(client.add(*argument, **step_of(options)))
+        case "page":
+            page = client.page(argument, **options)
+            return {"keys": page.keys, "values": [value.decode() for value in page.values], "more": page.more}
+        case "lock":
+            lock = client.lock(argument, **step_of(options))
+            locks[lock.token] = lock
+            return {"fence": lock.fence, "token": lock.token}
+        case "release":
+            return locks[argument].release()
         case "cas":
             return client.cas(*argument, **options)
         case "position":

@@ -78,7 +78,7 @@ def flatten(node: ast.ClassDef, module: list[ast.stmt]) -> tuple[list[str], list
 def describe_class(name: str, node: ast.ClassDef, module: list[ast.stmt]) -> Iterator[str]:
     bases, body = flatten(node, module)
     fields = [member for member in body if isinstance(member, ast.AnnAssign)]
-    required = ", ".join(ast.unparse(field.target) for field in fields if not has_default(field))
+    required = ", ".join(filter(is_public, (ast.unparse(field.target) for field in fields if not has_default(field))))
     yield f"{name}: {decorators(node)}class({', '.join(bases)})" + (required and f" that requires {required}")
     for i, field in enumerate(fields):
         if is_public(ast.unparse(field.target)):

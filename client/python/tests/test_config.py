@@ -25,10 +25,15 @@ class ConfigTest(unittest.TestCase):
     def test_a_saved_file_loads_unchanged(self) -> None:
         with tempfile.TemporaryDirectory() as directory:
             path = Path(directory, "members.yaml")
-            for config in Config.parse(FILE), Config.parse(FILE + "epoch: 7\nclient_window: 64"):
+            for config in Config.parse(FILE), Config.parse(FILE + "epoch: 7\nclient_window: 64\nmax_drift: 20 ms"):
                 config.save(path)
                 self.assertEqual(Config.load(path), config)
             self.assertEqual(list(path.parent.iterdir()), [path])
+
+    def test_times_are_read_as_the_replicas_read_them(self) -> None:
+        times = {"": 5, "9": 9, ".5": 0.5, "500 ms": 0.5, "2 seconds": 2, "'1 min'": 60, "1m30s": 90, "0x10": 3600}
+        for text, seconds in times.items():
+            self.assertEqual(Config.parse(f"{FILE}max_drift: {text}\nloss%: 0").max_drift, seconds, text)
 
     def test_files_load_as_windows_saves_them(self) -> None:
         pem = Ed25519PrivateKey.generate().private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()

@@ -1,11 +1,13 @@
 // The atomic operation of the kv application, as docs/kv.md defines it.
 
-import { toBytes, toText } from "./encoding.js";
-import { ConditionError, ConfigError } from "./errors.js";
+import { toBase64, toBytes, toText } from "./encoding.js";
+import { ConditionError, ConfigError, RefusedError, UnknownOutcomeError } from "./errors.js";
 import {
   checkedKey,
   checkedValue,
+  type Data,
   decodeData,
+  decodeKeys,
   encodeData,
   jsonResult,
   type Read,
@@ -22,13 +24,20 @@ export type Condition =
   { key: string | Uint8Array; value: string | Uint8Array } | { key: string | Uint8Array; exists: boolean };
 
 /**
- * A step of `Client.atomic`. A put with `ttlSeconds` expires after that time. An add with `min` fails the operation if
- * the sum would be lower. An integer beyond 2^53 must be a bigint or a string.
+ * A step of `Client.atomic`. A put with `ttlSeconds` expires after that time, and so does the key that such an add
+ * creates. An add with `min` fails the operation if the sum would be lower. An integer beyond 2^53 must be a bigint or
+ * a string.
  */
 export type Step =
   | { op: "put"; key: string | Uint8Array; value: string | Uint8Array; ttlSeconds?: number }
   | { op: "delete" | "get"; key: string | Uint8Array }
-  | { op: "add"; key: string | Uint8Array; amount: number | bigint | string; min?: number | bigint | string };
+  | {
+      op: "add";
+      key: string | Uint8Array;
+      amount: number | bigint | string;
+      min?: number | bigint | string;
+      ttlSeconds?: number;
+    };
 
 /** The result of an atomic operation that has succeeded. */
 export interface AtomicResult {
@@ -48,7 +57,10 @@ const STEP_FORMS = new Map([
   ["put", ["key, op, value", "key, op, ttlSeconds, value"]],
   ["delete", ["key, op"]],
   ["get", ["key, op"]],
-  ["add", ["amount, key, op", "amount, key, min, op"]],
+  [
+    "add",
+    ["amount, key, op", "amount, key, min, op", "amount, key, op, ttlSeconds", "amount, key, min, op, ttlSeconds"],
+  ],
 ]);
 const CONDITION_FORMS = ["key, value", "exists, key"];
 
@@ -63,7 +75,7 @@ function encodeInteger(name: string, value: unknown): string {
   );
 }
 
-function encodeSeconds(value: unknown): string {
+export function encodeSeconds(value: unknown): string {
   if (typeof value !== "number" || !(value > 0 && value <= MAX_TTL)) {
     throw new ConfigError(`ttlSeconds must be a number above 0 and up to ${MAX_TTL}, got ${String(value)}`);
   }
@@ -113,7 +125,8 @@ function encodeList<T>(kind: string, items: readonly T[], encode: (item: T) => s
     throw new ConfigError(`there are ${items.length} ${kind}, but the limit is ${MAX_ITEMS}: split the operation`);
   }
 
-  const encoded = items.map((item: T, index) => {
+  // Unlike map, this does not skip the holes of a sparse array.
+  const encoded = Array.from(items as T[], (item, index) => {
     try {
       return encode(item);
     } catch (error) {
@@ -139,10 +152,36 @@ export async function runAtomically(
   const op = toBytes(`{${fields.join(",")}}`);
   const outcome = steps.every((step) => step.op === "get") ? await read(op, false) : await submitJson(submit, op);
   const result = jsonResult(outcome);
-  if (result.status !== "OK") throw new ConditionError(outcome, result.condition, result.step);
+  if (result.status !== "OK") {
+    // The caller may have changed its lists in the meantime.
+    const sent = JSON.parse(toText(op)) as Partial<Record<"conditions" | "steps", { key: Data }[]>>;
+    const cause = result.step === undefined ? sent.conditions?.[result.condition ?? 0] : sent.steps?.[result.step];
+    throw new ConditionError(outcome, result.condition, result.step, cause && decodeKeys(decodeData(cause.key)));
+  }
 
   const valueBytes = result.values?.map((value) => (value === null ? undefined : decodeData(value)));
   return { values: valueBytes?.map((value) => value && toText(value)), valueBytes, outcome };
+}
+
+export async function addTo(
+  submit: Submit,
+  key: string | Uint8Array,
+  amount: number | bigint | string,
+  { min, ttlSeconds }: { min?: number | bigint | string | undefined; ttlSeconds?: number | undefined },
+): Promise<bigint> {
+  const optional = { ...(min !== undefined && { min }), ...(ttlSeconds !== undefined && { ttlSeconds }) };
+  const op = toBytes(encodeStep({ op: "add", key, amount, ...optional }));
+  const name = decodeKeys(checkedKey(key));
+
+  const receipt = await submitJson(submit, op);
+  const { status, value } = jsonResult(receipt);
+  if (status !== "OK") throw new ConditionError(receipt, undefined, 0, name);
+  if (typeof value === "string") return BigInt(value);
+
+  // A late repeat has found only the beginning of a long sum.
+  const request = { client: receipt.client, number: receipt.number, session: 0, op: toBase64(op), signature: "" };
+  const cause = new RefusedError("DATA_LOSS", "the add has succeeded, but its sum is no longer kept");
+  throw new UnknownOutcomeError(request, cause, true);
 }
 
 export async function putExpiring(

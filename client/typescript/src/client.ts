@@ -1,34 +1,42 @@
 import { Subject } from "./answer.js";
-import { type AtomicResult, putExpiring, runAtomically, type Step } from "./atomic.js";
+import { addTo, type AtomicResult, putExpiring, runAtomically, type Step } from "./atomic.js";
 import { Cluster } from "./cluster.js";
 import type { Config } from "./config.js";
-import { toBytes, toText } from "./encoding.js";
+import { toText } from "./encoding.js";
 import { ConfigError, PbftError } from "./errors.js";
 import { type FeedEvent, type Gap, type LogEntry, toEvent, toLogEntry } from "./feed.js";
 import { follow, LONG_POLL, Pager } from "./follow.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import { OPERATION } from "./key.js";
-import { deleteKey, getValue, listKeys, putValue, swapValue } from "./kv.js";
+import { checkedValue, deleteKey, getValue, listKeys, putValue, type Submit, swapValue } from "./kv.js";
+import { type Lock, takeLock } from "./lock.js";
 import { type Delete, mirror, type Put, type Reset, type Synced } from "./mirror.js";
 import type {
+  AddOptions,
   AtomicOptions,
   CallOptions,
   ClientOptions,
   FollowOptions,
+  LockOptions,
   MirrorOptions,
+  PageOptions,
   PutOptions,
   SendOptions,
   SubmitOptions,
 } from "./options.js";
 import { fullestReceipt } from "./outcome.js";
+import { type Page, readPage } from "./page.js";
 import { Reader } from "./reader.js";
 import { clientOf } from "./request.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
+import { checkOptions } from "./safeguards.js";
 import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
 import { checkClientId, checkNumber, Writer } from "./writer.js";
 
 const DEFAULT_TIMEOUT = 30_000;
 const MAX_TIMER = 2 ** 31 - 1;
+/** These options name a write. */
+const NAMING = ["idempotencyKey", "number"] as const;
 
 /** A client that believes only what enough replicas have signed. Any number of calls may run at the same time. */
 export class Client {
@@ -38,6 +46,7 @@ export class Client {
   readonly #writers = new Map<string, Writer>();
   readonly #calls = new Set<AbortController>();
   readonly #reading = new Gate(() => MAX_IN_FLIGHT);
+  readonly #lockQueues = new Map<string, Gate>();
   #closed = false;
 
   static {
@@ -74,28 +83,29 @@ export class Client {
    * @throws ApplicationError if the application has ignored it, or if `check` is set and the result begins with ERROR.
    * @throws UnknownOutcomeError if it may have been executed. After any other error, this call has not executed it.
    */
-  submit(op: string | Uint8Array, options: SubmitOptions = {}): Promise<Receipt> {
-    const { number, check, idempotencyKey } = options;
-    return this.#call(options, (signal) =>
-      this.#writer().submit(toBytes(op), number, !!check, signal, OPERATION, idempotencyKey),
-    );
+  async submit(op: string | Uint8Array, options: SubmitOptions = {}): Promise<Receipt> {
+    const checked = checkOptions("submit", options, ...NAMING);
+    return this.#submitter(checked)(checkedValue(op), !!checked.check);
   }
 
   /** Numbers and signs an operation without sending it, so that a program can store the request first. */
-  sign(op: string | Uint8Array, options: SubmitOptions = {}): Promise<SignedRequest> {
-    return this.#call(options, (signal) => {
-      if (options.idempotencyKey !== undefined) throw new ConfigError("sign takes no idempotencyKey: use submit");
-      return this.#writer().sign(toBytes(op), options.number, signal);
-    });
+  async sign(op: string | Uint8Array, options: SubmitOptions = {}): Promise<SignedRequest> {
+    const { number, idempotencyKey } = checkOptions("sign", options, ...NAMING);
+    if (idempotencyKey !== undefined) throw new ConfigError("sign takes no idempotencyKey: use submit");
+    return this.#call(options, (signal) => this.#writer().sign(checkedValue(op), number, signal));
   }
 
   /**
    * Sends a signed request, which may have been sent before, and returns its receipt. It throws the same errors as
    * `submit`, or a NumberTakenError if the request can never be executed.
    */
-  send(request: SignedRequest, options: SendOptions = {}): Promise<Receipt> {
-    const manner = { check: !!options.check, signAgain: !!options.signAgain };
-    return this.#call(options, (signal) => this.#writer(clientOf(request)).send(request, manner, signal));
+  async send(request: SignedRequest, options: SendOptions = {}): Promise<Receipt> {
+    const { check, signAgain, idempotencyKey } = checkOptions("send", options, "signAgain", "idempotencyKey");
+    const writer = this.#writer(clientOf(request));
+    if (idempotencyKey !== undefined && idempotencyKey !== request.idempotency_key) {
+      throw new ConfigError("send cannot give a request another idempotencyKey than it was signed with: use submit");
+    }
+    return this.#call(options, (signal) => writer.send(request, { check: !!check, signAgain: !!signAgain }, signal));
   }
 
   /**
@@ -104,7 +114,7 @@ export class Client {
    * @throws RefusedError with the code FAILED_PRECONDITION if the operation would write.
    */
   read(op: string | Uint8Array, options: CallOptions = {}): Promise<Answer> {
-    return this.#call(options, (signal) => this.#reader.read(toBytes(op), !!options.check, signal));
+    return this.#call(options, (signal) => this.#reader.read(checkedValue(op), !!options.check, signal));
   }
 
   /** Returns the value of a key of the kv application as text, or undefined if there is none. */
@@ -119,28 +129,39 @@ export class Client {
   }
 
   /** Stores a value in the kv application, and throws an ApplicationError if it refuses. */
-  put(key: string | Uint8Array, value: string | Uint8Array, options: PutOptions = {}): Promise<Receipt> {
+  async put(key: string | Uint8Array, value: string | Uint8Array, options: PutOptions = {}): Promise<Receipt> {
+    const submit = this.#submitter(checkOptions("put", options, ...NAMING, "ttlSeconds"));
     const { ttlSeconds } = options;
-    const submit = (op: Uint8Array, check: boolean) => this.submit(op, { ...options, check });
     return ttlSeconds === undefined ? putValue(submit, key, value) : putExpiring(submit, key, value, ttlSeconds);
   }
 
   /** Deletes a key of the kv application, and reports whether it existed. */
-  delete(key: string | Uint8Array, options: CallOptions = {}): Promise<boolean> {
-    return deleteKey((op, check) => this.submit(op, { ...options, check }), key);
+  async delete(key: string | Uint8Array, options: CallOptions = {}): Promise<boolean> {
+    return deleteKey(this.#submitter(checkOptions("delete", options, ...NAMING)), key);
   }
 
   /**
    * Stores a value in the kv application only if the key's value is `old`, and reports whether it was. If `old` is
    * undefined or null, the key must not exist.
    */
-  cas(
+  async cas(
     key: string | Uint8Array,
     old: string | Uint8Array | null | undefined,
     value: string | Uint8Array,
     options: CallOptions = {},
   ): Promise<boolean> {
-    return swapValue((op, check) => this.submit(op, { ...options, check }), key, old ?? null, value);
+    return swapValue(this.#submitter(checkOptions("cas", options, ...NAMING)), key, old ?? null, value);
+  }
+
+  /**
+   * Adds to the decimal integer under a key of the kv application, and returns the sum. An absent key counts as 0. An
+   * amount beyond 2^53 must be a bigint or a string.
+   *
+   * @throws ConditionError if the sum would be lower than `min`.
+   */
+  async add(key: string | Uint8Array, amount: number | bigint | string, options: AddOptions = {}): Promise<bigint> {
+    const submit = this.#submitter(checkOptions("add", options, ...NAMING, "min", "ttlSeconds"));
+    return addTo(submit, key, amount, options);
   }
 
   /**
@@ -150,10 +171,11 @@ export class Client {
    * @throws ConditionError if a condition does not hold, or an add would fall below its min.
    * @throws ApplicationError if the application has refused a step.
    */
-  atomic(steps: readonly Step[], options: AtomicOptions = {}): Promise<AtomicResult> {
+  async atomic(steps: readonly Step[], options: AtomicOptions = {}): Promise<AtomicResult> {
+    const checked = checkOptions("atomic", options, ...NAMING, "conditions");
     return runAtomically(
-      (op, check) => this.read(op, { ...options, check }),
-      (op, check) => this.submit(op, { ...options, check }),
+      (op, check) => this.read(op, { ...checked, check }),
+      this.#submitter(checked),
       steps,
       options.conditions ?? [],
     );
@@ -162,6 +184,30 @@ export class Client {
   /** Returns the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read. */
   list(prefix: string | Uint8Array = "", options: CallOptions = {}): Promise<string[]> {
     return this.#call(options, (signal) => listKeys((op, check) => this.#reader.read(op, check, signal), prefix));
+  }
+
+  /**
+   * Returns up to `limit` keys of the kv application that have a prefix and follow `after`, in order. This is a single
+   * read, so the page ends early if it nears 1 MiB.
+   */
+  async page(prefix: string | Uint8Array = "", options: PageOptions = {}): Promise<Page> {
+    const checked = checkOptions("page", options, "after", "limit", "values");
+    return readPage((op, check) => this.read(op, { ...checked, check }), prefix, checked);
+  }
+
+  /**
+   * Takes a lock in the kv application, which then renews itself until you release it. Waiters only read while the lock
+   * is held. Different clients get it in no particular order. It is not reentrant.
+   *
+   * @throws LockedError if somebody else holds the lock, and `wait` is false or the timeout has passed.
+   */
+  async lock(key: string | Uint8Array, options: LockOptions = {}): Promise<Lock> {
+    const checked = checkOptions("lock", options, "ttlSeconds", "counter", "wait");
+    this.#writer(); // A client without a key should not learn that only after a long wait.
+
+    const timeout = this.#cluster.options.timeout ?? DEFAULT_TIMEOUT;
+    const calls = { atomic: this.atomic.bind(this), call: this.#call.bind(this) };
+    return takeLock({ config: this.config, timeout, queues: this.#lockQueues, ...calls }, key, checked);
   }
 
   /** Returns the receipt for an earlier request of this client id, or of another one. */
@@ -239,6 +285,13 @@ export class Client {
     } catch (error) {
       if (!ended()) throw error;
     }
+  }
+
+  /** Returns a function that submits operations with options that have been checked. */
+  #submitter(options: SubmitOptions): Submit {
+    const { number, idempotencyKey } = options;
+    return (op, check) =>
+      this.#call(options, (signal) => this.#writer().submit(op, number, check, signal, OPERATION, idempotencyKey));
   }
 
   #writer(id = this.clientId): Writer {

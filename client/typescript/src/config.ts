@@ -3,6 +3,11 @@ import { ConfigError } from "./errors.js";
 import { hasSecret } from "./secrets.js";
 
 export const MAX_REPLICAS = 64;
+export const DEFAULT_MAX_DRIFT = 5;
+export const DEFAULT_VIEW_CHANGE_TIMEOUT = 2;
+
+const LONGEST_SETTING = 3600;
+const AMOUNT = /\+?((?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?)(ms(?:ec)?|milliseconds?|s[a-z]*|m[a-z]*|h[a-z]*|$)/g;
 
 /** A member of a cluster. */
 export interface Replica {
@@ -25,6 +30,10 @@ export interface Config {
   readonly rulesVersion?: number;
   /** The name of the cluster's application, if it is known. */
   readonly stateMachine?: string;
+  /** The replicas' max_drift in seconds, by default 5. A faulty primary can shorten a lock by this much. */
+  readonly maxDrift?: number;
+  /** The replicas' view_change_timeout in seconds, by default 2. A faulty primary can shorten a lock by this too. */
+  readonly viewChangeTimeout?: number;
   /** The replicas by index, with null for those that have been removed. */
   readonly replicas: readonly (Replica | null)[];
 }
@@ -48,12 +57,16 @@ export function parseConfig(text: string): Config {
     return { key, host: node.get("host") ?? "", port: Number(node.get("port")), votes: !joining.includes(key) };
   });
   const stateMachine = /^\s*["']?([\w.-]+)/.exec(section("state_machine") ?? "")?.[1];
+  const maxDrift = parseSeconds(section("max_drift"));
+  const viewChangeTimeout = parseSeconds(section("view_change_timeout"));
   return checkConfig({
     clusterId: unquote(section("cluster_id") ?? ""),
     epoch: Number(unquote(section("epoch") ?? "0")),
     clientWindow: Number(unquote(section("client_window") ?? "1024")),
     rulesVersion: Number(unquote(section("rules_version") ?? "0")),
     ...(stateMachine && { stateMachine }),
+    ...(maxDrift !== undefined && { maxDrift }),
+    ...(viewChangeTimeout !== undefined && { viewChangeTimeout }),
     replicas,
   });
 }
@@ -71,6 +84,24 @@ function parseStored(json: string): Config {
 
 function unquote(value: string): string {
   return value.trim().replace(/^(["'])(.*)\1$/, "$2");
+}
+
+/**
+ * Reads a time such as 5, 500 ms or 1m30s. Only locks need it, so an unknown spelling is no error. It counts as the
+ * most that the replicas allow.
+ */
+function parseSeconds(value = ""): number | undefined {
+  // The section lasts until the next key that consists of a word, so it may include one such as loss%.
+  const text = unquote(value.split(/\n(?=\S)/, 1).join("")).replaceAll(" ", "");
+  if (["", "~", "null"].includes(text)) return undefined;
+  if (text.replace(AMOUNT, "")) return LONGEST_SETTING;
+
+  let seconds = 0;
+  for (const [, amount, unit = ""] of text.matchAll(AMOUNT)) {
+    const scale = /^(ms|milli)/.test(unit) ? 0.001 : ({ m: 60, h: 3600 }[unit.charAt(0)] ?? 1);
+    seconds += Number(amount) * scale;
+  }
+  return seconds;
 }
 
 function parseNodes(text: string): Map<string, string>[] {
@@ -102,6 +133,11 @@ export function checkConfig(config: Config): Config {
   );
   demand(Number.isSafeInteger(config.epoch) && config.epoch >= 0, `epoch must be a whole number, got ${config.epoch}`);
   demand(Number.isSafeInteger(config.rulesVersion ?? 0), "rules_version must be a whole number");
+  const times = [config.maxDrift ?? 0, config.viewChangeTimeout ?? 0];
+  demand(
+    times.every((time) => Number.isFinite(time) && time >= 0),
+    "max_drift and view_change_timeout must be numbers of seconds, and not negative",
+  );
   demand(config.clientWindow >= 1, `client_window must be at least 1, got ${config.clientWindow}`);
   demand(
     config.replicas.some((replica) => replica?.votes) && config.replicas.length <= MAX_REPLICAS,

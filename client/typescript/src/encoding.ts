@@ -20,12 +20,24 @@ const BASE64 = Int8Array.from({ length: 128 }, (_, code) => {
 /** Returns a copy of the bytes, or the UTF-8 encoding of the text. */
 export function toBytes(data: string | Uint8Array): Uint8Array {
   if (typeof data === "string") return encoder.encode(data);
-  // Uint8Array would silently turn a number or a plain object into zeros or into nothing.
-  const value = Object(data) as object;
-  if (!("length" in value || "byteLength" in value)) {
-    throw new ConfigError(`expected a string or a Uint8Array, got a value of type ${typeof data}`);
+  if (data instanceof Uint8Array) return new Uint8Array(data);
+  return foreignBytes(data);
+}
+
+/** Accepts the other containers of bytes. Uint8Array would silently turn anything else into zeros or into nothing. */
+function foreignBytes(data: unknown): Uint8Array {
+  const kind = Object.prototype.toString.call(data).slice("[object ".length, -1);
+  if (kind.endsWith("ArrayBuffer")) return new Uint8Array(data as ArrayBuffer).slice();
+  if (kind === "Int8Array") return new Uint8Array(data as Int8Array);
+  if (!kind.endsWith("Array")) throw new ConfigError(`expected a string or a Uint8Array, got a value of type ${kind}`);
+
+  const elements = Array.from(data as ArrayLike<unknown>);
+  const index = elements.findIndex((element) => typeof element !== "number" || element !== (element & 255));
+  if (index >= 0) {
+    const remedy = "join the parts of a key into a string, and encode a value, for example with JSON.stringify";
+    throw new ConfigError(`an array must consist of bytes from 0 to 255, but element ${index} is not one: ${remedy}`);
   }
-  return new Uint8Array(data);
+  return Uint8Array.from(elements as number[]);
 }
 
 export function toText(data: Uint8Array): string {

@@ -57,10 +57,22 @@ export class ConditionError extends ApplicationError {
     readonly condition?: number,
     /** The index of the step, if that is the cause. */
     readonly step?: number,
+    /** The key of that condition or step. */
+    readonly key?: string,
   ) {
-    const cause = step === undefined ? `condition ${condition} does not hold` : `step ${step} would fall below its min`;
+    const where = key === undefined ? "" : `, on the key ${JSON.stringify(key)},`;
+    const cause =
+      step === undefined
+        ? `condition ${condition}${where} does not hold`
+        : `step ${step}${where} would fall below its min`;
     super(explainRepeat(`nothing has changed, because ${cause}`, outcome), outcome);
   }
+}
+
+/** Somebody else holds a lock. */
+export class LockedError extends PbftError {
+  override name = "LockedError";
+  override retryable = true;
 }
 
 /** A quorum of the replicas, or every relay, has refused a call. Refusals are not signed. */

@@ -13,6 +13,7 @@ export {
   ApplicationError,
   ConditionError,
   ConfigError,
+  LockedError,
   NumberTakenError,
   OtherHistoryError,
   OutdatedConfigError,
@@ -24,16 +25,21 @@ export {
 } from "./errors.js";
 export type { FeedEvent, Gap, LogEntry } from "./feed.js";
 export { type Key, parseKey } from "./key.js";
+export type { Lock } from "./lock.js";
 export type { Delete, Put, Reset, Synced } from "./mirror.js";
 export type {
+  AddOptions,
   AtomicOptions,
   CallOptions,
   ClientOptions,
   FollowOptions,
+  LockOptions,
   MirrorOptions,
+  PageOptions,
   PutOptions,
   SendOptions,
   SubmitOptions,
 } from "./options.js";
+export type { Page } from "./page.js";
 export { verifyReceipt } from "./receipt.js";
 export type { Answer, Receipt, SignedRequest } from "./results.js";

@@ -19,12 +19,15 @@ const LACKS_JSON = /^ERROR (the command needs a key: put|unknown command: put|th
 const LACKS_ATOMIC = /^ERROR field "(values|ttl_seconds|amount|min|conditions|steps)": no operation/;
 const NEEDS_8 =
   "atomic, add, ttlSeconds and a list with values need a cluster with rules_version 8: see docs/upgrade.md";
+/** Only version 8 of the rules refuses this field of an add. */
+const LACKS_EXPIRING_ADD = /^ERROR (steps\[\d+]: )?add has no field "ttl_/;
+const NEEDS_9 = "add with ttlSeconds needs a cluster with rules_version 9: see docs/upgrade.md";
 
 export type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
 export type Submit = (op: Uint8Array, check: boolean) => Promise<Receipt>;
 
 /** A key or a value in the JSON form of docs/kv.md. */
-type Data = string | { base64: string };
+export type Data = string | { base64: string };
 
 interface JsonResult {
   status: string;
@@ -63,8 +66,18 @@ function checkTextResult(application: string | undefined, outcome: Receipt | Ans
   // The result of a get is a stored value, which may itself begin with ERROR. In a program, it is an error.
   const isGet = application !== "program" && /^get [^ ]+$/.test(toText(outcome.op ?? new Uint8Array()));
   if (isGet && !outcome.text.startsWith("ERROR the values of this batch have ")) return;
-  const remedy = application === "kv" && LACKS_ATOMIC.test(outcome.text) ? `; ${NEEDS_8}` : "";
+  const remedy = application === "kv" && isTooNew(outcome) ? `; ${remedyFor(outcome)}` : "";
   throw refusal(`the application has refused the operation: ${printable(outcome.text)}${remedy}`, outcome);
+}
+
+/** Reports whether the cluster's rules have refused a field that later ones accept. */
+function isTooNew({ text = "" }: Receipt | Answer): boolean {
+  return LACKS_ATOMIC.test(text) || LACKS_EXPIRING_ADD.test(text);
+}
+
+/** Names the rules that an operation needs, which the cluster has found too new. */
+function remedyFor({ op = new Uint8Array(), text = "" }: Receipt | Answer): string {
+  return toText(op).includes('"op":"add","ttl_seconds":') || LACKS_EXPIRING_ADD.test(text) ? NEEDS_9 : NEEDS_8;
 }
 
 function refusal(problem: string, outcome: Receipt | Answer): ApplicationError {
@@ -84,7 +97,7 @@ function encodeKey(key: string | Uint8Array): Uint8Array {
   return concat(parts.map(toBytes));
 }
 
-function decodeKeys(bytes: Uint8Array): string {
+export function decodeKeys(bytes: Uint8Array): string {
   let text = toText(bytes);
   if (!text.includes("\ufffd")) return text;
   text = "";
@@ -150,11 +163,11 @@ export function decodeData(data: Data): Uint8Array {
 
 /** Throws an error if the cluster has not understood an operation in the JSON form. */
 function checkJsonForm(outcome: Receipt | Answer): void {
-  if (LACKS_ATOMIC.test(outcome.text ?? "")) throw refusal(NEEDS_8, outcome);
+  if (isTooNew(outcome)) throw refusal(remedyFor(outcome), outcome);
   if (LACKS_JSON.test(outcome.text ?? "")) {
     const isOld = /^{"op":"(?!atomic)/.test(toText(outcome.op ?? new Uint8Array()));
-    if (!isOld) throw refusal(NEEDS_8, outcome);
-    throw new ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md");
+    if (!isOld) throw refusal(remedyFor(outcome), outcome);
+    throw new ConfigError("cas, page and keys with a space need a cluster with rules_version 6: see docs/upgrade.md");
   }
 }
 

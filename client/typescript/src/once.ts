@@ -34,6 +34,15 @@ export function checkIdempotencyKey(key: unknown): void {
   }
 }
 
+/** A repeat that is spelt differently gets this too, and a new key would have it executed twice. */
+export function explainReused(key: string): string {
+  return (
+    `the idempotency key "${key}" was already used for another operation, so this one was not executed; an earlier ` +
+    "write under this key was executed, so only a different write needs a new key, and a repeat under a new key " +
+    "would be executed twice (see docs/retries.md)"
+  );
+}
+
 /** Returns the replicas' answer about an idempotency key. Its result is empty if they do not know the key. */
 export async function askAbout(
   { cluster, key, client }: { cluster: Cluster; key: Key; client: string },

@@ -31,8 +31,9 @@ export interface CallOptions {
   /** Makes `submit`, `send` and `read` throw an ApplicationError if the result begins with ERROR. */
   check?: boolean | undefined;
   /**
-   * Names the write of `submit`, `put`, `delete`, `cas` or `atomic`. Calls with the same key, from any process of this
-   * name, execute it only once, and all get the first receipt. After a crash or a retryable error, repeat the call.
+   * Names the write of `submit`, `put`, `delete`, `cas`, `add` or `atomic`. Calls with the same key, from any process
+   * of this name, execute it only once, and all get the first receipt. After a crash or a retryable error, repeat the
+   * call.
    */
   idempotencyKey?: string | undefined;
 }
@@ -45,6 +46,41 @@ export interface SubmitOptions extends CallOptions {
 export interface PutOptions extends CallOptions {
   /** The time after which the key expires, in seconds. Without it, the key does not expire, even if it was going to. */
   ttlSeconds?: number | undefined;
+}
+
+export interface AddOptions extends CallOptions {
+  /** The lowest sum at which the call may succeed. */
+  min?: number | bigint | string | undefined;
+  /** The time after which the key expires if this call creates it, in seconds. An existing key keeps its expiry. */
+  ttlSeconds?: number | undefined;
+}
+
+export interface PageOptions extends Pick<CallOptions, "timeout" | "signal"> {
+  /** The key after which the page begins. */
+  after?: string | Uint8Array | undefined;
+  /** The most keys that the page has. The default and maximum is 1,000. */
+  limit?: number | undefined;
+  /** Adds the values to the page. */
+  values?: boolean | undefined;
+}
+
+export interface LockOptions {
+  /**
+   * How long the lock outlasts a holder that has crashed, in seconds. The default is 30. It must be at least twice the
+   * sum of max_drift, view_change_timeout and 250 ms, by which a faulty primary can shorten it.
+   */
+  ttlSeconds?: number | undefined;
+  /** The key that counts the fencing numbers. The default is the lock's key followed by "/fence". */
+  counter?: string | Uint8Array | undefined;
+  /** Whether to wait while somebody else holds the lock, which is the default. */
+  wait?: boolean | undefined;
+  /**
+   * How long the call may take, in milliseconds. If it waits, there is no limit by default. It takes up to two seconds
+   * more to release what a write with an unknown outcome may have taken.
+   */
+  timeout?: number | undefined;
+  /** Ends the wait. It has no effect once the lock has been taken. */
+  signal?: AbortSignal | undefined;
 }
 
 export interface AtomicOptions extends CallOptions {

@@ -6,7 +6,7 @@ import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
 import { type Key, OPERATION } from "./key.js";
 import { checkOperation, checkResult } from "./kv.js";
 import { Numbers } from "./numbers.js";
-import { askAbout, checkIdempotencyKey, firstReceipt, isOf, KEYS_SINCE, NO_ROOM } from "./once.js";
+import { askAbout, checkIdempotencyKey, explainReused, firstReceipt, isOf, KEYS_SINCE, NO_ROOM } from "./once.js";
 import { Delivery, isLostNumber, type Loss } from "./outcome.js";
 import { signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
@@ -190,10 +190,7 @@ export class Writer {
       const answer = await askAbout(this, key, signal).catch(unknown);
       if (await isOf(answer, op)) return firstReceipt(this.cluster, answer, op, signal).catch(unknown);
 
-      if (answer.result.length > 0) {
-        const problem = `the idempotency key "${key}" was already used for another operation`;
-        throw new RefusedError("FAILED_PRECONDITION", `${problem}, so this one was not executed`);
-      }
+      if (answer.result.length > 0) throw new RefusedError("FAILED_PRECONDITION", explainReused(key));
       if (noRoom) {
         throw Object.assign(new RefusedError("RESOURCE_EXHAUSTED", `${NO_ROOM}: ${noRoom}`), { retryable: true });
       }

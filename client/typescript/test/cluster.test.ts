@@ -16,6 +16,7 @@ import { released } from "./scenarios/released.js";
 import { seals } from "./scenarios/seals.js";
 import { forking, sharing } from "./scenarios/sharing.js";
 import { sqlite } from "./scenarios/sqlite.js";
+import { store } from "./scenarios/store.js";
 import { afterChanges, survival } from "./scenarios/survival.js";
 import { PATIENCE, TestCluster } from "./support/cluster.js";
 import { LANGUAGES, opener } from "./support/programs.js";
@@ -51,10 +52,12 @@ try {
   await cluster.start();
   for (const name of ["north", "web"])
     await cluster.pbft("space", "set", `${name}/`, "--write", name, "--quota", "10MiB");
-  await inBothLanguages({ ...kv, ...mirrors, ...primaries });
+  await inBothLanguages({ ...kv, ...store, ...mirrors, ...primaries });
   await test("a mirror in asyncio survives a cancelled wait", limit, () => asyncioMirror(cluster));
   await test("the requests that the releases have stored are executed once", limit, (t) => released(t, cluster));
-  await test("the manual's programs for kv print what it says", limit, () => manual(cluster, "north/colour|atomic"));
+  await test("the manual's programs for kv print what it says", limit, () =>
+    manual(cluster, "north/colour|atomic|lock\\(|page\\("),
+  );
   await test("the programs on the page about feeds print what it says", limit, () => manual(cluster, "", "feeds.md"));
   if (!process.env.QUICK) await test("a follower survives a seal, or says what to do", limit, (t) => seals(t, cluster));
 } finally {

@@ -20,6 +20,14 @@ await test("removed and joining replicas keep their indexes, in each style of YA
   }
 });
 
+await test("times are read as the replicas read them", () => {
+  const times = { "9": 9, ".5 # s": 0.5, "500 ms": 0.5, "2 seconds": 2, "'1 min'": 60, "1m30s": 90, "0x10": 3600 };
+  for (const [text, seconds] of Object.entries(times)) {
+    const config = parseConfig(`${flow}max_drift: ${text}\r\nloss%: 0\n`);
+    assert.equal(parseConfig(JSON.stringify(config)).maxDrift, seconds, text);
+  }
+});
+
 await test("unusable files are refused", async () => {
   for (const text of ["", flow.replace(b, a), flow.replace(a, "none"), flow.replace(" b,", " *b,"), flow + block]) {
     assert.throws(() => parseConfig(text), ConfigError, text);

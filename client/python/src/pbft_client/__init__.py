@@ -15,6 +15,7 @@ from ._errors import (
     ApplicationError,
     ConditionError,
     ConfigError,
+    LockedError,
     NumberTakenError,
     OtherHistoryError,
     OutdatedConfigError,
@@ -26,7 +27,9 @@ from ._errors import (
 )
 from ._feed import Event, Gap, LogEntry
 from ._key import Key
+from ._lock import AsyncLock, Lock
 from ._mirror import Delete, Put, Reset, Synced
+from ._page import Page
 from ._receipt import verify_receipt
 from ._results import Answer, Receipt, SignedRequest
 
@@ -34,6 +37,7 @@ __all__ = [
     "Answer",
     "ApplicationError",
     "AsyncClient",
+    "AsyncLock",
     "AtomicResult",
     "Client",
     "Condition",
@@ -44,10 +48,13 @@ __all__ = [
     "Event",
     "Gap",
     "Key",
+    "Lock",
+    "LockedError",
     "LogEntry",
     "NumberTakenError",
     "OtherHistoryError",
     "OutdatedConfigError",
+    "Page",
     "PbftError",
     "Put",
     "Receipt",

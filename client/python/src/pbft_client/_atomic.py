@@ -1,14 +1,15 @@
 """The atomic operation of the kv application, as docs/kv.md defines it."""
 
+import json
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NotRequired, TypedDict
 
-from ._encoding import to_bytes
-from ._errors import ConditionError, ConfigError
-from ._kv import decode_data, encode_json, encode_key, json_result
-from ._results import Answer, Receipt
+from ._encoding import to_base64, to_bytes
+from ._errors import ConditionError, ConfigError, RefusedError, UnknownOutcomeError
+from ._kv import decode_data, decode_key, encode_json, encode_key, json_result
+from ._results import Answer, Receipt, SignedRequest
 
 _MAX_ITEMS = 100
 _MAX_TTL = 3_153_600_000
@@ -30,7 +31,7 @@ class Step(TypedDict):
     key: str | bytes
     value: NotRequired[str | bytes]
     ttl_seconds: NotRequired[float]
-    """For a put, the time after which the key expires."""
+    """The time after which the key expires. For an add, it applies only if that creates the key."""
     amount: NotRequired[int]
     min: NotRequired[int]
     """For an add, the lowest sum at which the operation may succeed."""
@@ -54,24 +55,27 @@ _FORMS = {
     "put": ({"op", "key", "value"}, {"ttl_seconds"}),
     "delete": ({"op", "key"}, set[str]()),
     "get": ({"op", "key"}, set[str]()),
-    "add": ({"op", "key", "amount"}, {"min"}),
+    "add": ({"op", "key", "amount"}, {"min", "ttl_seconds"}),
 }
 
 
+def encode_seconds(value: object) -> str:
+    if not isinstance(value, int | float) or isinstance(value, bool) or not 0 < value <= _MAX_TTL:
+        raise ConfigError(f"ttl_seconds must be a number above 0 and up to {_MAX_TTL}, got {value!r}")
+    seconds, micros = divmod(math.ceil(round(value * 1e9) / 1000) or 1, 1_000_000)
+    return f"{seconds}.{micros:06}".rstrip("0").removesuffix(".")
+
+
 def _encode_field(name: str, value: Any) -> str:
-    is_number = isinstance(value, int | float) and not isinstance(value, bool)
     match name:
         case "key":
             return encode_json(encode_key(value))
         case "value":
             return encode_json(to_bytes(value))
         case "ttl_seconds":
-            if not (is_number and 0 < value <= _MAX_TTL):
-                raise ConfigError(f"ttl_seconds must be a number above 0 and up to {_MAX_TTL}, got {value!r}")
-            seconds, micros = divmod(math.ceil(round(value * 1e9) / 1000) or 1, 1_000_000)
-            return f"{seconds}.{micros:06}".rstrip("0").removesuffix(".")
+            return encode_seconds(value)
         case "amount" | "min":
-            if not (is_number and isinstance(value, int) and int(value) in _INT64):
+            if not isinstance(value, int) or isinstance(value, bool) or int(value) not in _INT64:
                 raise ConfigError(f"{name} must be an int of at most 64 bits, got {value!r}")
         case "exists":
             if not isinstance(value, bool):
@@ -99,11 +103,14 @@ def _check_fields(kind: str, item: Mapping[str, object]) -> None:
         raise ConfigError(f'"op" must be put, delete, get or add, got {verb!r}')
     required, optional = _FORMS[verb]
     if not required <= set(item) <= required | optional:
-        also = "".join(f", and may have {name!r}" for name in optional)
+        also = f", and may have {sorted(optional)}" if optional else ""
         raise ConfigError(f"{verb} needs the fields {sorted(required)}{also}; got {list(item)}")
 
 
-def _encode_list(kind: str, items: Sequence[Mapping[str, object]]) -> str:
+def _encode_list(kind: str, items: Sequence[Mapping[str, object]] | None) -> list[str]:
+    """Return the field for a list, unless that is empty."""
+    if items is None:
+        return []
     if not isinstance(items, list | tuple):
         raise ConfigError(f"the {kind} must be a list, got a value of type {type(items).__name__}")
     if len(items) > _MAX_ITEMS:
@@ -116,27 +123,50 @@ def _encode_list(kind: str, items: Sequence[Mapping[str, object]]) -> str:
             encoded.append(_encode_object(item))
         except ConfigError as error:
             raise ConfigError(f"{kind}[{index}]: {error}") from None
-    return f'"{kind}":[{",".join(encoded)}]'
+    return [f'"{kind}":[{",".join(encoded)}]'] if encoded else []
 
 
 def atomic_command(steps: Sequence[Step], conditions: Sequence[Condition]) -> bytes:
-    if not steps and not conditions:
+    fields = [*_encode_list("conditions", conditions), '"op":"atomic"', *_encode_list("steps", steps)]
+    if len(fields) == 1:
         raise ConfigError("an atomic operation needs at least one step or condition")
-
-    before = _encode_list("conditions", conditions) + "," if conditions else ""
-    after = "," + _encode_list("steps", steps) if steps else ""
-    return ("{" + before + '"op":"atomic"' + after + "}").encode()
+    return ("{" + ",".join(fields) + "}").encode()
 
 
 def expiring_put(key: bytes, value: bytes, ttl_seconds: float) -> bytes:
     return _encode_object({"op": "put", "key": key, "value": value, "ttl_seconds": ttl_seconds}).encode()
 
 
+def add_command(key: str | bytes, amount: int, least: int | None, ttl_seconds: float | None) -> bytes:
+    optional = {name: value for name, value in [("min", least), ("ttl_seconds", ttl_seconds)] if value is not None}
+    return _encode_object({"op": "add", "key": key, "amount": amount, **optional}).encode()
+
+
+def add_result(receipt: Receipt) -> int:
+    """Return the sum of an add that has succeeded, and otherwise raise an error."""
+    result = json_result(receipt)
+    if result["status"] != "OK":
+        raise _unmet(receipt, None, 0)
+
+    if "value" not in result:  # A late repeat has found only the beginning of a long sum.
+        op = to_base64(receipt.op)
+        request = SignedRequest(client=receipt.client, number=receipt.number, session=0, op=op, signature="")
+        cause = RefusedError("DATA_LOSS", "the add has succeeded, but its sum is no longer kept")
+        raise UnknownOutcomeError(request, cause, executed=True) from cause
+    return int(result["value"])
+
+
+def _unmet(outcome: Receipt | Answer, condition: int | None, step: int | None) -> ConditionError:
+    op = json.loads(outcome.op)
+    cause = op["conditions"][condition] if step is None else op.get("steps", [op])[step]
+    return ConditionError(outcome, condition, step, decode_key(decode_data(cause["key"])))
+
+
 def atomic_result(outcome: Receipt | Answer) -> AtomicResult:
     """Return the result of an operation that has succeeded, and otherwise raise an error."""
     result = json_result(outcome)
     if result["status"] != "OK":
-        raise ConditionError(outcome, result.get("condition"), result.get("step"))
+        raise _unmet(outcome, result.get("condition"), result.get("step"))
 
     values = tuple(None if value is None else decode_data(value) for value in result.get("values", ()))
     return AtomicResult(values, outcome)

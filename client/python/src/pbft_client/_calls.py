@@ -2,9 +2,10 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from weakref import WeakValueDictionary
 
 from ._answer import Question, Subject
-from ._atomic import AtomicResult, Condition, Step, atomic_command, atomic_result, expiring_put
+from ._atomic import AtomicResult, Condition, Step, add_command, add_result, atomic_command, atomic_result, expiring_put
 from ._cluster import Cluster
 from ._encoding import to_bytes
 from ._errors import ApplicationError, ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
@@ -15,6 +16,7 @@ from ._kv import (
     check_json_form,
     check_result,
     decode_data,
+    decode_key,
     encode_key,
     json_command,
     json_result,
@@ -22,6 +24,7 @@ from ._kv import (
     split_result,
 )
 from ._outcome import fullest_receipt, is_lost_number
+from ._page import Page, page_command, page_result
 from ._reads import (
     AGAIN,
     ASK_IF_WRITES,
@@ -43,6 +46,7 @@ class Calls:
         self.cluster, self._client_id = cluster, client_id
         self._writers: dict[str, Writer] = {}
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
+        self.lock_queues: WeakValueDictionary[bytes, Gate] = WeakValueDictionary()  # The waiters, by the lock's key.
         self._strict_from = 0  # Before this epoch, the application is known not to tell reads from writes.
 
     def writer(self, client: str | None = None) -> Writer:
@@ -118,6 +122,11 @@ class Calls:
         op = json_command("cas", key=encode_key(key), old=expected, new=to_bytes(new))
         return await self._succeeds(op, once, deadline)
 
+    async def add(
+        self, key: str | bytes, amount: int, least: int | None, ttl: float | None, once: str | None, deadline: float
+    ) -> int:
+        return add_result(await self._write(add_command(key, amount, least, ttl), once, deadline))
+
     async def atomic(
         self, steps: Sequence[Step], conditions: Sequence[Condition], once: str | None, deadline: float
     ) -> AtomicResult:
@@ -133,7 +142,10 @@ class Calls:
         while more:
             page, more = await self._keys_after(prefix, keys[-1] if keys else b"", deadline)
             keys += page
-        return [key.decode(errors="surrogateescape") for key in keys]
+        return [decode_key(key) for key in keys]
+
+    async def page(self, prefix: str | bytes, after: str | bytes, limit: int, values: bool, deadline: float) -> Page:
+        return page_result(await self.read(page_command(prefix, after, limit, values), False, deadline))
 
     async def _keys_after(self, prefix: bytes, after: bytes, deadline: float) -> tuple[list[bytes], bool]:
         """Return a page of keys, and whether more follow."""

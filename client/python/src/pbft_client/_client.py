@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 import os
 import time
 import weakref
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
-from typing import Any, TypeVar
+from collections.abc import AsyncIterator, Iterator, Sequence
+from typing import TypeVar
 
 from ._answer import Subject
 from ._atomic import AtomicResult, Condition, Step
@@ -19,13 +18,16 @@ from ._encoding import printable, to_bytes
 from ._errors import ConfigError
 from ._feed import Event, Gap, LogEntry, RawEntry
 from ._follow import AsyncFeed, Follower, Pager, Source, next_items
+from ._holder import Holder
 from ._key import Key
+from ._lock import Lock, PendingLock, take_async_lock, take_lock
 from ._members import Members
 from ._mirror import Delete, Mirror, Put, Reset, Synced
+from ._page import Page
 from ._relays import parse_relays
 from ._request import client_of
 from ._results import Answer, Receipt, SignedRequest
-from ._runtime import Runtime, runtime
+from ._runtime import Runtime, block, runtime, schedule
 from ._writer import check_client_id
 
 _DEFAULT_TIMEOUT = 30.0
@@ -33,29 +35,17 @@ _DEFAULT_TIMEOUT = 30.0
 T = TypeVar("T")
 
 
-def _block(call: Coroutine[Any, Any, T]) -> T:
-    future = asyncio.run_coroutine_threadsafe(call, runtime().loop)
-    try:
-        return future.result()
-    finally:
-        future.cancel()  # The wait may have been interrupted.
-
-
-def _schedule(call: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
-    return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, runtime().loop))
-
-
 def _iterate(source: Source[T]) -> Iterator[T]:
-    while (items := _block(next_items(source))) is not None:
+    while (items := block(next_items(source))) is not None:
         yield from items
 
 
 def _iterate_async(source: Source[T]) -> AsyncIterator[T]:
-    return AsyncFeed(lambda: _schedule(next_items(source)))
+    return AsyncFeed(lambda: schedule(next_items(source)))
 
 
 def _seconds(timeout: object) -> float:
-    if not isinstance(timeout, int | float) or math.isnan(timeout):
+    if not isinstance(timeout, int | float) or isinstance(timeout, bool) or math.isnan(timeout):
         raise ConfigError(f"timeout must be a number of seconds, got {printable(repr(timeout))}")
     return timeout
 
@@ -116,6 +106,11 @@ class _Base:
     def _deadline(self, timeout: float | None) -> float:
         return time.monotonic() + _seconds(self._timeout if timeout is None else timeout)
 
+    def _lock_deadline(self, wait: bool, timeout: float | None) -> float:
+        if not isinstance(wait, bool):
+            raise ConfigError(f"wait must be True or False, got {printable(repr(wait))}: limit the wait with timeout")
+        return math.inf if wait and timeout is None else self._deadline(timeout)
+
     def _pager(self, timeout: float) -> Pager:
         return Pager(lambda: self._calls.cluster, _seconds(timeout))
 
@@ -171,7 +166,7 @@ class Client(_Base):
             ApplicationError: The application has ignored it, or `check` is set and the result begins with ERROR.
             UnknownOutcomeError: It may have been executed. After any other PbftError, this call has not executed it.
         """
-        return _block(
+        return block(
             self._calls.writer(self.client_id).submit(
                 to_bytes(op), number, check, self._deadline(timeout), idempotency_key=idempotency_key
             )
@@ -179,7 +174,7 @@ class Client(_Base):
 
     def sign(self, op: str | bytes, *, number: int | None = None, timeout: float | None = None) -> SignedRequest:
         """Number and sign an operation without sending it, so that a program can store the request first."""
-        return _block(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
+        return block(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
 
     def send(
         self, request: SignedRequest, *, check: bool = False, sign_again: bool = False, timeout: float | None = None
@@ -192,18 +187,18 @@ class Client(_Base):
         executed at most once. Use it after a change of key, and only for requests from a store that you trust.
         """
         writer = self._calls.writer(client_of(request))
-        return _block(writer.send(request, check, self._deadline(timeout), sign_again=sign_again))
+        return block(writer.send(request, check, self._deadline(timeout), sign_again=sign_again))
 
     def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
         """Return the current result of a read-only operation.
 
         Raise a RefusedError with the code FAILED_PRECONDITION if the operation would write.
         """
-        return _block(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
+        return block(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
 
     def get(self, key: str | bytes, *, timeout: float | None = None) -> bytes | None:
         """Return the value of a key of the kv application, or None if there is none."""
-        return _block(self._calls.get(key, self._deadline(timeout)))
+        return block(self._calls.get(key, self._deadline(timeout)))
 
     def put(
         self,
@@ -218,11 +213,11 @@ class Client(_Base):
 
         The key expires after `ttl_seconds`. Without that, it does not expire, even if it was going to.
         """
-        return _block(self._calls.put(key, to_bytes(value), ttl_seconds, idempotency_key, self._deadline(timeout)))
+        return block(self._calls.put(key, to_bytes(value), ttl_seconds, idempotency_key, self._deadline(timeout)))
 
     def delete(self, key: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None) -> bool:
         """Delete a key of the kv application, and report whether it existed."""
-        return _block(self._calls.delete(key, idempotency_key, self._deadline(timeout)))
+        return block(self._calls.delete(key, idempotency_key, self._deadline(timeout)))
 
     def cas(
         self,
@@ -237,7 +232,26 @@ class Client(_Base):
 
         If `old` is None, the key must not exist.
         """
-        return _block(self._calls.cas(key, old, new, idempotency_key, self._deadline(timeout)))
+        return block(self._calls.cas(key, old, new, idempotency_key, self._deadline(timeout)))
+
+    def add(
+        self,
+        key: str | bytes,
+        amount: int,
+        *,
+        min: int | None = None,
+        ttl_seconds: float | None = None,
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Add to the decimal integer under a key of the kv application, and return the sum. An absent key counts as 0.
+
+        If this creates the key, it expires after `ttl_seconds`. An existing key keeps its expiry.
+
+        Raises:
+            ConditionError: The sum would be lower than `min`.
+        """
+        return block(self._calls.add(key, amount, min, ttl_seconds, idempotency_key, self._deadline(timeout)))
 
     def atomic(
         self,
@@ -255,19 +269,61 @@ class Client(_Base):
             ConditionError: A condition does not hold, or an add would fall below its min.
             ApplicationError: The application has refused a step.
         """
-        return _block(self._calls.atomic(steps, conditions, idempotency_key, self._deadline(timeout)))
+        return block(self._calls.atomic(steps, conditions, idempotency_key, self._deadline(timeout)))
 
     def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
         """Return the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read."""
-        return _block(self._calls.keys(prefix, self._deadline(timeout)))
+        return block(self._calls.keys(prefix, self._deadline(timeout)))
+
+    def page(
+        self,
+        prefix: str | bytes = "",
+        *,
+        after: str | bytes = "",
+        limit: int = 1000,
+        values: bool = False,
+        timeout: float | None = None,
+    ) -> Page:
+        """Return up to `limit` keys of the kv application that have a prefix and follow `after`, in order.
+
+        This is a single read, so the page ends early if it nears 1 MiB. The limit can be at most 1,000.
+        """
+        return block(self._calls.page(prefix, after, limit, values, self._deadline(timeout)))
+
+    def lock(
+        self,
+        key: str | bytes,
+        *,
+        ttl_seconds: float = 30,
+        counter: str | bytes | None = None,
+        wait: bool = True,
+        timeout: float | None = None,
+    ) -> Lock:
+        """Take a lock in the kv application, which then renews itself. Use it in a `with` statement, or release it.
+
+        Waiters only read while the lock is held. Different clients get it in no particular order. It is not reentrant.
+
+        Args:
+            ttl_seconds: How long the lock outlasts a holder that has crashed. It must be at least twice the sum of
+                max_drift, view_change_timeout and 250 ms, by which a faulty primary can shorten it.
+            counter: The key that counts the fencing numbers. The default is the lock's key followed by "/fence".
+            wait: Whether to wait while somebody else holds the lock.
+            timeout: How long the call may take, in seconds. If it waits, there is no limit by default. It takes up to
+                two seconds more to release what a write with an unknown outcome may have taken.
+
+        Raises:
+            LockedError: Somebody else holds the lock.
+        """
+        holder = Holder(self._calls, key, ttl_seconds, counter)
+        return take_lock(holder, wait, self._lock_deadline(wait, timeout), self._deadline)
 
     def receipt(self, number: int, *, client_id: str | None = None, timeout: float | None = None) -> Receipt:
         """Return the receipt for an earlier request of this client id, or of another one."""
-        return _block(self._calls.receipt(client_id or self.client_id, number, self._deadline(timeout)))
+        return block(self._calls.receipt(client_id or self.client_id, number, self._deadline(timeout)))
 
     def position(self, *, timeout: float | None = None) -> str:
         """Return a position in both feeds that follows all that this client has seen, and precedes all future items."""
-        return _block(self._calls.position(self._deadline(timeout)))
+        return block(self._calls.position(self._deadline(timeout)))
 
     def events(self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf) -> Iterator[Event | Gap]:
         """Yield each event whose topic begins with `topic` exactly once and in order, and wait for more at the end.
@@ -329,7 +385,7 @@ class AsyncClient(_Base):
         timeout: float | None = None,
     ) -> Receipt:
         """See `Client.submit`."""
-        return await _schedule(
+        return await schedule(
             self._calls.writer(self.client_id).submit(
                 to_bytes(op), number, check, self._deadline(timeout), idempotency_key=idempotency_key
             )
@@ -337,22 +393,22 @@ class AsyncClient(_Base):
 
     async def sign(self, op: str | bytes, *, number: int | None = None, timeout: float | None = None) -> SignedRequest:
         """See `Client.sign`."""
-        return await _schedule(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
+        return await schedule(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
 
     async def send(
         self, request: SignedRequest, *, check: bool = False, sign_again: bool = False, timeout: float | None = None
     ) -> Receipt:
         """See `Client.send`."""
         writer = self._calls.writer(client_of(request))
-        return await _schedule(writer.send(request, check, self._deadline(timeout), sign_again=sign_again))
+        return await schedule(writer.send(request, check, self._deadline(timeout), sign_again=sign_again))
 
     async def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
         """See `Client.read`."""
-        return await _schedule(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
+        return await schedule(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
 
     async def get(self, key: str | bytes, *, timeout: float | None = None) -> bytes | None:
         """See `Client.get`."""
-        return await _schedule(self._calls.get(key, self._deadline(timeout)))
+        return await schedule(self._calls.get(key, self._deadline(timeout)))
 
     async def put(
         self,
@@ -365,13 +421,13 @@ class AsyncClient(_Base):
     ) -> Receipt:
         """See `Client.put`."""
         deadline = self._deadline(timeout)
-        return await _schedule(self._calls.put(key, to_bytes(value), ttl_seconds, idempotency_key, deadline))
+        return await schedule(self._calls.put(key, to_bytes(value), ttl_seconds, idempotency_key, deadline))
 
     async def delete(
         self, key: str | bytes, *, idempotency_key: str | None = None, timeout: float | None = None
     ) -> bool:
         """See `Client.delete`."""
-        return await _schedule(self._calls.delete(key, idempotency_key, self._deadline(timeout)))
+        return await schedule(self._calls.delete(key, idempotency_key, self._deadline(timeout)))
 
     async def cas(
         self,
@@ -383,7 +439,20 @@ class AsyncClient(_Base):
         timeout: float | None = None,
     ) -> bool:
         """See `Client.cas`."""
-        return await _schedule(self._calls.cas(key, old, new, idempotency_key, self._deadline(timeout)))
+        return await schedule(self._calls.cas(key, old, new, idempotency_key, self._deadline(timeout)))
+
+    async def add(
+        self,
+        key: str | bytes,
+        amount: int,
+        *,
+        min: int | None = None,
+        ttl_seconds: float | None = None,
+        idempotency_key: str | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """See `Client.add`."""
+        return await schedule(self._calls.add(key, amount, min, ttl_seconds, idempotency_key, self._deadline(timeout)))
 
     async def atomic(
         self,
@@ -394,19 +463,44 @@ class AsyncClient(_Base):
         timeout: float | None = None,
     ) -> AtomicResult:
         """See `Client.atomic`."""
-        return await _schedule(self._calls.atomic(steps, conditions, idempotency_key, self._deadline(timeout)))
+        return await schedule(self._calls.atomic(steps, conditions, idempotency_key, self._deadline(timeout)))
 
     async def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
         """See `Client.list`."""
-        return await _schedule(self._calls.keys(prefix, self._deadline(timeout)))
+        return await schedule(self._calls.keys(prefix, self._deadline(timeout)))
+
+    async def page(
+        self,
+        prefix: str | bytes = "",
+        *,
+        after: str | bytes = "",
+        limit: int = 1000,
+        values: bool = False,
+        timeout: float | None = None,
+    ) -> Page:
+        """See `Client.page`."""
+        return await schedule(self._calls.page(prefix, after, limit, values, self._deadline(timeout)))
+
+    def lock(
+        self,
+        key: str | bytes,
+        *,
+        ttl_seconds: float = 30,
+        counter: str | bytes | None = None,
+        wait: bool = True,
+        timeout: float | None = None,
+    ) -> PendingLock:
+        """See `Client.lock`. Use the result in an `async with` statement, or await it to get an AsyncLock."""
+        holder = Holder(self._calls, key, ttl_seconds, counter)
+        return PendingLock(take_async_lock(holder, wait, self._lock_deadline(wait, timeout), self._deadline))
 
     async def receipt(self, number: int, *, client_id: str | None = None, timeout: float | None = None) -> Receipt:
         """See `Client.receipt`."""
-        return await _schedule(self._calls.receipt(client_id or self.client_id, number, self._deadline(timeout)))
+        return await schedule(self._calls.receipt(client_id or self.client_id, number, self._deadline(timeout)))
 
     async def position(self, *, timeout: float | None = None) -> str:
         """See `Client.position`."""
-        return await _schedule(self._calls.position(self._deadline(timeout)))
+        return await schedule(self._calls.position(self._deadline(timeout)))
 
     def events(self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf) -> AsyncIterator[Event | Gap]:
         """See `Client.events`. Cancelling the wait for an item neither loses it nor ends the iteration."""

@@ -18,6 +18,9 @@ from ._secrets import has_secret, with_path
 
 MAX_REPLICAS = 64
 
+_LONGEST_SETTING = 3600.0
+_AMOUNT = re.compile(r"\+?((?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?)(ms(?:ec)?|milliseconds?|s[a-z]*|m[a-z]*|h[a-z]*|$)")
+
 
 @dataclass(frozen=True)
 class Replica:
@@ -46,12 +49,18 @@ class Config:
     """The cluster has reached at least this version of the rules."""
     state_machine: str = ""
     """The name of the cluster's application, if it is known."""
+    max_drift: float = 5.0
+    """The replicas' setting, in seconds. A faulty primary can shorten a lock by this much."""
+    view_change_timeout: float = 2.0
+    """The replicas' setting, in seconds. A faulty primary can shorten a lock by this much too."""
 
     def __post_init__(self) -> None:
         if not re.fullmatch("[0-9a-fA-F]{64}", self.cluster_id):
             raise ConfigError('cluster_id must have 64 hexadecimal digits; "pbftd config" prints it')
         if self.client_window < 1:
             raise ConfigError(f"client_window must be at least 1, got {self.client_window}")
+        if not (self.max_drift >= 0 and self.view_change_timeout >= 0):
+            raise ConfigError("max_drift and view_change_timeout must be numbers of seconds, and not negative")
         if not any(replica and replica.votes for replica in self.replicas) or len(self.replicas) > MAX_REPLICAS:
             raise ConfigError(f"nodes must list between 1 and {MAX_REPLICAS} replicas that vote")
         keys = set()
@@ -90,6 +99,8 @@ class Config:
                 client_window=file.uint("client_window") if file.has("client_window") else cls.client_window,
                 rules_version=file.uint("rules_version"),
                 state_machine=file.string("state_machine"),
+                max_drift=_seconds(file.fields.get("max_drift"), cls.max_drift),
+                view_change_timeout=_seconds(file.fields.get("view_change_timeout"), cls.view_change_timeout),
             )
         except VerificationError as error:
             raise ConfigError(f"cannot parse the configuration: {error}") from error
@@ -103,6 +114,8 @@ class Config:
         values = {"cluster_id": self.cluster_id, "epoch": self.epoch, "client_window": self.client_window}
         if self.state_machine:
             values["state_machine"] = self.state_machine
+        for name in "max_drift", "view_change_timeout":
+            values[name] = getattr(self, name)
 
         temporary = Path(f"{os.fspath(path)}.{secrets.token_hex(8)}")
         try:
@@ -114,6 +127,23 @@ class Config:
             os.replace(temporary, path)
         finally:
             temporary.unlink(missing_ok=True)
+
+
+def _seconds(value: object, default: float) -> float:
+    """Read a time such as 5, 500 ms or 1m30s.
+
+    Only locks need it, so an unknown spelling is no error. It counts as the most that the replicas allow.
+    """
+    if value in (None, "", "~", "null"):
+        return default
+    text = str(value).replace(" ", "")
+    if _AMOUNT.sub("", text):
+        return _LONGEST_SETTING
+
+    def scale(unit: str) -> float:
+        return 0.001 if unit.startswith(("ms", "milli")) else {"m": 60, "h": 3600}.get(unit[:1], 1)
+
+    return sum(float(amount) * scale(unit) for amount, unit in _AMOUNT.findall(text))
 
 
 def _parse_yaml(text: str) -> object:

@@ -8,7 +8,14 @@ from ._secrets import has_secret
 
 def to_bytes(data: str | bytes, errors: str = "strict") -> bytes:
     try:
-        return data.encode(errors=errors) if isinstance(data, str) else memoryview(data).tobytes()
+        if isinstance(data, str):
+            return data.encode(errors=errors)
+
+        # NumPy's numbers and arrays of numbers have buffers too, whose bytes depend on their type and on the machine.
+        view = memoryview(data)
+        if view.ndim == 0 or not view.format.endswith(("B", "b", "c", "s")):
+            raise TypeError
+        return view.tobytes()
     except TypeError:
         raise ConfigError(f"expected str or bytes, got a value of type {type(data).__name__}") from None
     except UnicodeEncodeError as error:

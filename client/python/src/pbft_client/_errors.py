@@ -57,14 +57,28 @@ class ApplicationError(PbftError):
 class ConditionError(ApplicationError):
     """An atomic operation has changed nothing, because a condition did not hold, or an add would fall below its min.
 
-    Either the attribute `condition` or the attribute `step` is the index of the cause, and the other is None.
+    Either the attribute `condition` or the attribute `step` is the index of the cause, and the other is None. The
+    attribute `key` is the key of that condition or step.
     """
 
-    def __init__(self, outcome: Receipt | Answer, condition: int | None = None, step: int | None = None) -> None:
-        cause = f"condition {condition} does not hold" if step is None else f"step {step} would fall below its min"
+    def __init__(
+        self, outcome: Receipt | Answer, condition: int | None = None, step: int | None = None, key: str | None = None
+    ) -> None:
+        where = "" if key is None else f", on the key {key!r},"
+        cause = f"condition {condition}{where} does not hold"
+        if step is not None:
+            cause = f"step {step}{where} would fall below its min"
+
         super().__init__(explain_repeat(f"nothing has changed, because {cause}", outcome), outcome)
         self.condition = condition
         self.step = step
+        self.key = key
+
+
+class LockedError(PbftError):
+    """Somebody else holds a lock."""
+
+    retryable = True
 
 
 class RefusedError(PbftError):

@@ -20,6 +20,9 @@ _LACKS_JSON = (b"ERROR the command needs a key: put", b"ERROR unknown command: p
 # Only the rules before version 8 refuse one of these fields as unknown.
 _LACKS_ATOMIC = re.compile(b'ERROR field "(values|ttl_seconds|amount|min|conditions|steps)": no operation')
 _NEEDS_8 = "atomic, add, ttl_seconds and a list with values need a cluster with rules_version 8: see docs/upgrade.md"
+# Only version 8 of the rules refuses this field of an add.
+_LACKS_EXPIRING_ADD = re.compile(rb'ERROR (steps\[\d+]: )?add has no field "ttl_')
+_NEEDS_9 = "add with ttl_seconds needs a cluster with rules_version 9: see docs/upgrade.md"
 
 
 def check_operation(application: str, op: bytes) -> None:
@@ -51,8 +54,15 @@ def _check_text_result(application: str, outcome: Receipt | Answer) -> None:
     is_get = application != "program" and re.fullmatch(b"get [^ ]+", outcome.op)
     prefix = b"ERROR the values of this batch have " if is_get else b"ERROR "
     if outcome.result and outcome.result.startswith(prefix):
-        remedy = f"; {_NEEDS_8}" if application == "kv" and _LACKS_ATOMIC.match(outcome.result) else ""
+        is_too_new = _LACKS_ATOMIC.match(outcome.result) or _LACKS_EXPIRING_ADD.match(outcome.result)
+        remedy = f"; {_remedy(outcome)}" if application == "kv" and is_too_new else ""
         raise _refusal(f"the application has refused the operation: {printable(outcome.text or '')}{remedy}", outcome)
+
+
+def _remedy(outcome: Receipt | Answer) -> str:
+    """Name the rules that an operation needs, which the cluster has found too new."""
+    is_expiring_add = b'"op":"add","ttl_seconds":' in outcome.op or _LACKS_EXPIRING_ADD.match(outcome.result or b"")
+    return _NEEDS_9 if is_expiring_add else _NEEDS_8
 
 
 def _refusal(problem: str, outcome: Receipt | Answer) -> ApplicationError:
@@ -64,6 +74,10 @@ def encode_key(key: str | bytes, least: int = 1) -> bytes:
     if not least <= len(encoded) <= _MAX_KEY:
         raise ConfigError(f"a key must have between {least} and {_MAX_KEY} bytes, got {len(encoded)}")
     return encoded
+
+
+def decode_key(key: bytes) -> str:
+    return key.decode(errors="surrogateescape")
 
 
 def split_result(outcome: Receipt | Answer, *expected: bytes) -> tuple[bytes, bytes]:
@@ -114,10 +128,10 @@ def check_json_form(outcome: Receipt | Answer) -> None:
 
     # Only the operations that version 8 has added do not always begin with this field.
     is_new = outcome.op.startswith(b'{"op":"atomic"') or not outcome.op.startswith(b'{"op":')
-    if _LACKS_ATOMIC.match(result) or (lacks_json and is_new):
-        raise _refusal(_NEEDS_8, outcome)
+    if _LACKS_ATOMIC.match(result) or _LACKS_EXPIRING_ADD.match(result) or (lacks_json and is_new):
+        raise _refusal(_remedy(outcome), outcome)
     if lacks_json:
-        raise ConfigError("cas, and keys with a space, need a cluster with rules_version 6: see docs/upgrade.md")
+        raise ConfigError("cas, page and keys with a space need a cluster with rules_version 6: see docs/upgrade.md")
 
 
 def json_result(outcome: Receipt | Answer) -> dict[str, Any]:

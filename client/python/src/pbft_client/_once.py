@@ -33,6 +33,15 @@ def check_idempotency_key(key: object) -> None:
         raise ConfigError(f"idempotency_key must have 1 to {_MAX_KEY} bytes, got {len(key.encode())}")
 
 
+def explain_reused(key: str) -> str:
+    """A repeat that is spelt differently gets this too, and a new key would have it executed twice."""
+    return (
+        f"the idempotency key {key!r} was already used for another operation, so this one was not executed; an earlier "
+        "write under this key was executed, so only a different write needs a new key, and a repeat under a new key "
+        "would be executed twice (see docs/retries.md)"
+    )
+
+
 async def ask_about(cluster: Cluster, key: Key, client: str, idempotency_key: str, deadline: float) -> Answer:
     """Return the replicas' answer about an idempotency key. Its result is empty if they do not know the key."""
     scope = client.partition("/")[0]

@@ -7,9 +7,9 @@ import selectors
 import socket
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 T = TypeVar("T")
 
@@ -69,6 +69,20 @@ def runtime() -> Runtime:
         else:
             new.loop.close()
     return _runtimes[pid]
+
+
+def block(call: Coroutine[Any, Any, T]) -> T:
+    """Run a call on the loop of this process, and wait for its result."""
+    future = asyncio.run_coroutine_threadsafe(call, runtime().loop)
+    try:
+        return future.result()
+    finally:
+        future.cancel()  # The wait may have been interrupted.
+
+
+def schedule(call: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+    """Like `block`, for a caller that has a loop of its own."""
+    return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, runtime().loop))
 
 
 def _abandon_inherited() -> None:

@@ -14,7 +14,7 @@ from ._gate import MAX_IN_FLIGHT, Gate, Waves
 from ._key import OPERATION, Key
 from ._kv import check_operation, check_result
 from ._numbers import Numbers
-from ._once import KEYS_SINCE, NO_ROOM, ask_about, check_idempotency_key, first_receipt, is_of
+from ._once import KEYS_SINCE, NO_ROOM, ask_about, check_idempotency_key, explain_reused, first_receipt, is_of
 from ._outcome import Delivery, Loss, is_lost_number
 from ._request import sign_request, with_signature
 from ._results import Receipt, SignedRequest
@@ -27,7 +27,7 @@ _OUTCOMES_SINCE = 4  # Replicas sign outcomes from this version of the rules onw
 
 
 def check_number(number: int) -> None:
-    if not isinstance(number, int) or not 0 <= number < _NUMBER_LIMIT:
+    if not isinstance(number, int) or isinstance(number, bool) or not 0 <= number < _NUMBER_LIMIT:
         raise ConfigError(f"a request number must be a whole number below 2^53, got {printable(repr(number))}")
 
 
@@ -176,10 +176,7 @@ class Writer:
                 raise UnknownOutcomeError(request, error) from error
 
             if answer.result:
-                problem = (
-                    f"the idempotency key {key!r} was already used for another operation, so this one was not executed"
-                )
-                raise RefusedError("FAILED_PRECONDITION", problem)
+                raise RefusedError("FAILED_PRECONDITION", explain_reused(key))
             if delivery.no_room:
                 full = RefusedError("RESOURCE_EXHAUSTED", f"{NO_ROOM}: {delivery.no_room}")
                 full.retryable = True

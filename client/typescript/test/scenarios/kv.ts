@@ -53,7 +53,7 @@ export const kv: Scenarios = {
     ] as const;
     for (const message of [/its min$/, /use a new key/]) {
       const refused = program.atomic([...transfer], { idempotencyKey: to });
-      await assert.rejects(refused, { name: "ConditionError", step: 1, message });
+      await assert.rejects(refused, { name: "ConditionError", step: 1, key: from, message });
     }
 
     const conditions = [{ key: to, exists: false }];
@@ -65,7 +65,11 @@ export const kv: Scenarios = {
     for (const { values } of [await deposit(), await deposit()]) {
       assert.deepEqual(values, ["9007199254740997", "2", "9007199254740995"]);
     }
-    await assert.rejects(program.atomic([...transfer], { conditions }), { name: "ConditionError", condition: 0 });
+    await assert.rejects(program.atomic([...transfer], { conditions }), {
+      name: "ConditionError",
+      condition: 0,
+      key: to,
+    });
 
     const read = await program.atomic([to, `${to}/none`].map((key) => ({ op: "get", key })));
     assert.deepEqual(read.values, ["2", null]);

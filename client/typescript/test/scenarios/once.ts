@@ -80,6 +80,7 @@ export const once: Scenarios = {
     await assert.rejects(program.submit(`deposit ${account} 2`, options), {
       name: "RefusedError",
       code: "FAILED_PRECONDITION",
+      message: /earlier write under this key was executed, so only a different write needs a new key/,
     });
     for (const idempotencyKey of ["", "a\nb", "k".repeat(256)]) {
       await assert.rejects(program.submit(`deposit ${account} 4`, { idempotencyKey }), { name: "ConfigError" });

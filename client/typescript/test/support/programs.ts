@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import type { TestContext } from "node:test";
 
-import type { AtomicOptions, PutOptions, Step } from "../../src/index.js";
+import type { AddOptions, AtomicOptions, Lock, LockOptions, PageOptions, PutOptions, Step } from "../../src/index.js";
 import type { MirrorItem } from "../../src/mirror.js";
 import { connect, type ConnectOptions, loadConfig, verifyAnswer, verifyReceipt } from "../../src/node.js";
 import { PATIENCE, PYTHON, type TestCluster } from "./cluster.js";
@@ -48,6 +48,7 @@ async function untilSynced(batch: number, mirror: AsyncIterable<MirrorItem>): Pr
 
 async function nodeProgram(options: ConnectOptions) {
   const client = await connect(options);
+  const locks = new Map<string, Lock>();
   return {
     submit: client.submit.bind(client),
     sign: client.sign.bind(client),
@@ -61,6 +62,18 @@ async function nodeProgram(options: ConnectOptions) {
     },
     cas: ([key, old, value]: [string, string | undefined, string], options: { idempotencyKey?: string } = {}) =>
       client.cas(key, old, value, options),
+    add: async ([key, amount]: [string, number], options: AddOptions = {}) =>
+      String(await client.add(key, amount, options)),
+    page: async (prefix: string, options: PageOptions = {}) => {
+      const { keys, values, more } = await client.page(prefix, options);
+      return { keys, values, more };
+    },
+    lock: async (key: string, options: LockOptions = {}) => {
+      const lock = await client.lock(key, options);
+      locks.set(lock.token, lock);
+      return { fence: Number(lock.fence), token: lock.token };
+    },
+    release: async (token: string) => locks.get(token)?.release(),
     delete: client.delete.bind(client),
     list: client.list.bind(client),
     receipt: client.receipt.bind(client),
@@ -105,6 +118,10 @@ function pythonProgram(options: ConnectOptions): Program {
     put: method("put"),
     cas: method("cas"),
     atomic: method("atomic"),
+    add: method("add"),
+    page: method("page"),
+    lock: method("lock"),
+    release: method("release"),
     delete: method("delete"),
     list: method("list"),
     receipt: method("receipt"),

@@ -1,0 +1,39 @@
+"""One page of a list in the kv application."""
+
+from dataclasses import dataclass
+
+from ._encoding import printable
+from ._errors import ConfigError
+from ._kv import decode_data, decode_key, encode_json, encode_key, json_result
+from ._results import Answer
+
+MAX_LISTED = 1000
+
+
+@dataclass(frozen=True)
+class Page:
+    """The result of `Client.page`."""
+
+    keys: tuple[str, ...]
+    values: tuple[bytes, ...]
+    """The value of each key, if they were asked for. Otherwise the tuple is empty."""
+    more: bool
+    """Whether further keys follow. To get them, pass the last key as `after`."""
+
+
+def page_command(prefix: str | bytes, after: str | bytes, limit: int, values: bool) -> bytes:
+    if not isinstance(limit, int) or isinstance(limit, bool) or not 1 <= limit <= MAX_LISTED:
+        raise ConfigError(f"limit must be an int between 1 and {MAX_LISTED}, got {printable(repr(limit))}")
+    if not isinstance(values, bool):
+        raise ConfigError(f"values must be True or False, got {printable(repr(values))}")
+
+    fields = {"op": "list", "prefix": encode_key(prefix, least=0), "after": encode_key(after, least=0), "limit": limit}
+    if values:  # By the order of the fields, an error can tell which rules the operation needs.
+        fields = dict(sorted(fields.items()), values=True)
+    return encode_json(fields).encode()
+
+
+def page_result(answer: Answer) -> Page:
+    result = json_result(answer)
+    keys = tuple(decode_key(decode_data(key)) for key in result["keys"])
+    return Page(keys, tuple(map(decode_data, result.get("values", ()))), result["more"])

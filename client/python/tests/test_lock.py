@@ -1,0 +1,161 @@
+import asyncio
+import math
+import time
+import unittest
+from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
+from typing import Any
+from unittest import mock
+
+from pbft_client import ConditionError, ConfigError, LockedError, UnavailableError, UnknownOutcomeError
+from pbft_client._holder import Holder
+from pbft_client._lock import PendingLock, take_async_lock, take_lock
+
+PATIENCE = 120
+SAFE = 22.75  # This is how long a lock with the default settings is held without a renewal.
+NOTHING: Any = {"client": "a", "number": 1}
+
+
+class FakeCalls:
+    """Holds one lock, which never expires. The clocks move only when the test says so."""
+
+    def __init__(self) -> None:
+        config = SimpleNamespace(state_machine="kv", max_drift=5, view_change_timeout=2)
+        self.cluster = SimpleNamespace(config=config, closed=False)
+        self.holder: bytes | None = None
+        self.fence = 0
+        self.reads = 0
+        self.writes = 0
+        self.lock_queues: dict[bytes, object] = {}
+        self.clocks = {"monotonic": 0.0, "time": 0.0}
+        self.answer: Callable[[], Awaitable[None]] | None = None  # It runs before the next write is answered.
+
+    def writer(self) -> None:
+        pass
+
+    async def atomic(self, steps: list[Any], conditions: list[Any], *_: object) -> SimpleNamespace:
+        if not conditions:
+            self.reads += 1
+            return SimpleNamespace(values=(self.holder,))
+
+        self.writes += 1
+        expected = conditions[0].get("value")
+        if self.holder != (expected.encode() if isinstance(expected, str) else expected):
+            raise ConditionError(NOTHING, 0)
+        self.holder = steps[0]["value"].encode() if "value" in steps[0] else None
+        self.fence += len(steps) - 1
+
+        answer, self.answer = self.answer, None
+        if answer:
+            await answer()
+        return SimpleNamespace(values=(None, b"%d" % self.fence))
+
+    def advance(self, seconds: float) -> None:
+        self.clocks = {name: value + seconds for name, value in self.clocks.items()}
+
+
+async def no_answer() -> None:
+    raise UnknownOutcomeError(NOTHING, UnavailableError("no answer"))
+
+
+def until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+
+
+class LockTest(unittest.TestCase):
+    def setUp(self) -> None:
+        calls = self.calls = FakeCalls()
+        clocks = SimpleNamespace(monotonic=lambda: calls.clocks["monotonic"], time=lambda: calls.clocks["time"])
+        self.enterContext(mock.patch("pbft_client._holder.time", clocks))
+        self.enterContext(mock.patch("pbft_client._holder.log"))
+        self.addCleanup(setattr, calls.cluster, "closed", True)
+
+    def arguments(self, wait: bool = True, ttl_seconds: float = 30) -> tuple[Holder, bool, float, Any]:
+        calls: Any = self.calls
+        return Holder(calls, "k", ttl_seconds, None), wait, math.inf, lambda _: 1e6
+
+    def test_a_lock_renews_itself_and_its_waiters_write_nothing(self) -> None:
+        with take_lock(*self.arguments()) as lock:
+            self.assertRaises(LockedError, take_lock, *self.arguments(wait=False))
+            for writes in range(2, 5):
+                self.calls.advance(SAFE * 0.4)
+                until(lambda: self.calls.writes == writes)
+            self.assertTrue(lock.held())
+        self.assertEqual((lock.fence, lock.lost.is_set(), lock.release(), self.calls.holder), (1, True, False, None))
+
+    def test_a_holder_counts_from_when_its_write_was_sent(self) -> None:
+        async def slowly() -> None:
+            self.calls.advance(5)
+
+        self.calls.answer = slowly
+        lock = take_lock(*self.arguments())
+        lost = lock.lost
+
+        self.calls.answer = lambda: asyncio.sleep(PATIENCE)
+        self.calls.advance(SAFE - 5.5)
+        self.assertTrue(lock.held())
+        self.calls.advance(0.5)
+        self.assertTrue(lost.wait(PATIENCE))
+
+    def test_either_clock_ends_a_lock_for_good(self) -> None:
+        for clock in "monotonic", "time":
+            lock = take_lock(*self.arguments())
+            self.calls.clocks[clock] += SAFE
+            self.assertFalse(lock.held())
+            self.calls.clocks[clock] -= SAFE
+            self.assertEqual((lock.held(), lock.release(), self.calls.holder), (False, False, None))
+
+    def test_a_holder_notices_that_its_key_is_gone_and_leaves_the_next_ones_alone(self) -> None:
+        lock = take_lock(*self.arguments())
+        self.calls.holder = b"other"
+        self.calls.advance(SAFE / 2)
+        self.assertTrue(lock.lost.wait(PATIENCE))
+        self.assertEqual((lock.release(), self.calls.holder), (False, b"other"))
+
+    def test_an_attempt_with_an_unknown_outcome_is_released(self) -> None:
+        self.calls.answer = no_answer
+        self.assertRaises(UnknownOutcomeError, take_lock, *self.arguments(wait=False))
+        until(lambda: self.calls.holder is None)
+
+        self.calls.answer = no_answer
+        self.assertEqual(take_lock(*self.arguments()).fence, 3)
+
+    def test_a_cancelled_attempt_is_released_and_the_loss_of_a_lock_wakes_its_task(self) -> None:
+        async def main() -> None:
+            self.calls.answer = lambda: asyncio.sleep(PATIENCE)
+            attempt = asyncio.create_task(PendingLock(take_async_lock(*self.arguments())))
+            while self.calls.holder is None:
+                await asyncio.sleep(0.01)
+            attempt.cancel()
+
+            async with PendingLock(take_async_lock(*self.arguments())) as lock:
+                lost = lock.lost
+                self.calls.advance(SAFE)
+                await lost.wait()
+            self.assertEqual((attempt.cancelled(), lock.fence), (True, 2))
+
+        asyncio.run(asyncio.wait_for(main(), PATIENCE))
+
+    def test_only_one_of_a_clients_waiters_reads(self) -> None:
+        async def main() -> None:
+            self.calls.holder = b"other"
+            with mock.patch("pbft_client._holder._POLL_PAUSE", PATIENCE):
+                waiters = [asyncio.create_task(take_async_lock(*self.arguments())) for _ in range(100)]
+                with self.assertRaises(LockedError):  # This call reaches the client's loop after all the others.
+                    await asyncio.create_task(take_async_lock(*self.arguments(wait=False)))
+
+            self.assertEqual((self.calls.reads, self.calls.writes), (2, 0))
+            for waiter in reversed(waiters):
+                waiter.cancel()
+
+        asyncio.run(main())
+
+    def test_a_lock_that_could_not_be_safe_is_refused(self) -> None:
+        self.assertRaisesRegex(ConfigError, "at least 14.5,", self.arguments, ttl_seconds=14)
+        self.calls.cluster.config.max_drift = 20
+        self.assertRaisesRegex(ConfigError, "at least 44.5,", self.arguments)
+        self.calls.cluster.config.state_machine = "etcd"
+        self.assertRaisesRegex(ConfigError, "--app kv", self.arguments)

@@ -1,0 +1,368 @@
+// Takes, renews and releases a lock by the recipe in docs/kv.md.
+
+import { type AtomicResult, type Condition, encodeSeconds, type Step } from "./atomic.js";
+import { type Config, DEFAULT_MAX_DRIFT, DEFAULT_VIEW_CHANGE_TIMEOUT } from "./config.js";
+import { concat, equal, printable, toBytes, toHex, toText } from "./encoding.js";
+import {
+  ConditionError,
+  ConfigError,
+  describe,
+  LockedError,
+  PbftError,
+  unavailable,
+  UnknownOutcomeError,
+} from "./errors.js";
+import { Gate } from "./gate.js";
+import { checkedKey } from "./kv.js";
+import type { AtomicOptions, LockOptions } from "./options.js";
+
+/** A key that expires can be no longer. */
+const MAX_KEY = 256;
+const DEFAULT_TTL_SECONDS = 30;
+
+// The following times are in milliseconds.
+
+/** A faulty primary can set the agreed time this far ahead. */
+const EARLY_TIMERS = 250;
+/** Up to as much again is added at random, so that waiters rarely find the lock free together. */
+const POLL_PAUSE = 350;
+/** A timer alone would be late after the machine has slept. */
+const CLOCK_CHECK = 100;
+const RENEWAL_PAUSE = 500;
+/** How long a caller that does not have the lock still waits for a release. */
+const RELEASE_GRACE = 2000;
+
+/**
+ * A lock that `Client.lock` has taken. It renews itself until it is released or lost, for which the event loop must not
+ * be blocked for long.
+ *
+ * A process can be paused just after it has checked the lock. Send `fence` with whatever the lock protects, so that
+ * the receiver can refuse a former holder.
+ */
+export interface Lock {
+  /** The fencing number, which is higher than that of every earlier holder. */
+  readonly fence: bigint;
+  /** The value of the lock's key. As a condition of `atomic`, it makes a write depend on the lock. */
+  readonly token: string;
+  /** Is aborted as soon as the lock may be lost, or is released. Its reason says why. */
+  readonly signal: AbortSignal;
+  /** Reads the clock, and reports whether the lock is still held. Once this is false, it stays so. */
+  held(): boolean;
+  /**
+   * Frees the lock if it is still this holder's, and reports whether it was held until now. If the cluster cannot be
+   * reached, the lock expires by itself, so that is no error.
+   */
+  release(): Promise<boolean>;
+}
+
+/** What a lock needs from its client. */
+export interface Store {
+  config: Config;
+  /** The client's usual timeout. */
+  timeout: number;
+  /** The client's waiters, by the lock's key in hexadecimal. */
+  queues: Map<string, Gate>;
+  atomic(steps: Step[], options: AtomicOptions): Promise<AtomicResult>;
+  /** Runs work with a signal that is aborted by the timeout, by the caller, and when the client is closed. */
+  call<T>(options: LockOptions, work: (signal: AbortSignal) => Promise<T>): Promise<T>;
+}
+
+/** Returns a function that tells the time since now, by whichever clock has advanced further. */
+function stopwatch(): () => number {
+  // The monotonic clock may stand still while the machine sleeps, and the wall clock may be set back.
+  const monotonic = performance.now();
+  const wall = Date.now();
+  return () => Math.max(performance.now() - monotonic, Date.now() - wall);
+}
+
+/** Waits for some time, or until the signal is aborted. */
+function pause(time: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const end = () => {
+      clearTimeout(timer);
+      signal.removeEventListener("abort", end);
+      resolve();
+    };
+    const timer = setTimeout(end, Math.min(time, 2 ** 31 - 1));
+    signal.addEventListener("abort", end);
+    if (signal.aborted) end();
+  });
+}
+
+function randomText(bytes: number): string {
+  return toHex(crypto.getRandomValues(new Uint8Array(bytes)));
+}
+
+/** Describes a lock, and sends its operations. */
+class Terms {
+  readonly key: Uint8Array;
+  readonly name: string;
+  /** How long the key certainly lasts after a write was first sent. */
+  readonly safe: number;
+  readonly #counter: Uint8Array;
+  readonly #ttlSeconds: number;
+
+  constructor(
+    readonly store: Store,
+    key: string | Uint8Array,
+    { counter, ttlSeconds = DEFAULT_TTL_SECONDS }: LockOptions,
+  ) {
+    const { stateMachine, maxDrift, viewChangeTimeout } = store.config;
+    if (stateMachine && stateMachine !== "kv") {
+      const remedy = 'create another cluster with "pbftd init DIR --app kv"';
+      throw new ConfigError(`a lock needs the application kv, but the cluster runs "${stateMachine}": ${remedy}`);
+    }
+
+    this.key = checkedKey(key);
+    this.name = `"${printable(toText(this.key))}"`;
+    this.#counter = counter === undefined ? concat([this.key, toBytes("/fence")]) : checkedKey(counter);
+    if (this.key.length > MAX_KEY) {
+      throw new ConfigError(`the key of a lock must have at most ${MAX_KEY} bytes, got ${this.key.length}`);
+    }
+    if (equal(this.#counter, this.key)) throw new ConfigError("the counter of a lock must be another key");
+
+    encodeSeconds(ttlSeconds);
+    const backdating = (maxDrift ?? DEFAULT_MAX_DRIFT) + (viewChangeTimeout ?? DEFAULT_VIEW_CHANGE_TIMEOUT);
+    const margin = Math.round(backdating * 1000) + EARLY_TIMERS;
+    if (!(ttlSeconds >= (2 * margin) / 1000)) {
+      throw new ConfigError(
+        `the ttlSeconds of a lock must be at least ${(2 * margin) / 1000}, got ${ttlSeconds}: a faulty primary can ` +
+          `shorten it by ${margin / 1000} s, which is max_drift + view_change_timeout + 250 ms`,
+      );
+    }
+    this.#ttlSeconds = ttlSeconds;
+    this.safe = ttlSeconds * 1000 - margin;
+  }
+
+  /** Reads the token of the current holder. */
+  async holder(signal: AbortSignal): Promise<string | undefined> {
+    const { values } = await this.store.atomic([{ op: "get", key: this.key }], { signal, timeout: Infinity });
+    return values?.[0];
+  }
+
+  /** Creates the key and returns the fencing number, or throws a ConditionError. */
+  async take(token: string, signal: AbortSignal, timeout: number): Promise<bigint> {
+    const steps: Step[] = [this.#put(token), { op: "add", key: this.#counter, amount: 1 }];
+    const conditions = [{ key: this.key, exists: false }];
+    const { values } = await this.store.atomic(steps, { conditions, signal, timeout });
+    if (!values?.[1]) throw new LockedError(`the fencing number of the lock ${this.name} is no longer kept`);
+    return BigInt(values[1]);
+  }
+
+  /** Restarts the key's time to live, or throws a ConditionError. */
+  async renew(token: string, signal: AbortSignal): Promise<void> {
+    await this.store.atomic([this.#put(token)], { conditions: this.#holds(token), signal, timeout: Infinity });
+  }
+
+  /** Deletes the key, or throws a ConditionError. */
+  async delete(token: string, signal?: AbortSignal): Promise<void> {
+    const timeout = this.#ttlSeconds * 1000;
+    await this.store.atomic([{ op: "delete", key: this.key }], { conditions: this.#holds(token), signal, timeout });
+  }
+
+  /**
+   * Deletes the key, and reports whether it is known not to have held the token. The patience only limits the wait:
+   * the write goes on for as long as it could be of use.
+   */
+  async release(token: string, patience: number): Promise<{ disproved: boolean }> {
+    const done = new AbortController();
+    const outcome = { disproved: false };
+    void this.delete(token)
+      .catch((error: unknown) => (outcome.disproved = error instanceof ConditionError)) // Otherwise the key expires.
+      .finally(() => done.abort());
+
+    await pause(patience, done.signal);
+    return outcome;
+  }
+
+  #put(token: string): Step {
+    return { op: "put", key: this.key, value: token, ttlSeconds: this.#ttlSeconds };
+  }
+
+  #holds(token: string): Condition[] {
+    return [{ key: this.key, value: token }];
+  }
+}
+
+/** One call that wants a lock. */
+class Waiter {
+  /** A write that has been given up on can still take the lock at any time. Its token is known by this prefix. */
+  readonly #prefix = `${randomText(8)}-`;
+  /** The token of the latest such write. */
+  doubtful: string | undefined;
+  /** Why it does not have the lock yet. */
+  #failure: PbftError | undefined;
+
+  constructor(readonly terms: Terms) {}
+
+  /** Lets one of the client's waiters ask at a time. The reads of many would delay the holder's own writes. */
+  async wait(signal: AbortSignal, caller?: AbortSignal): Promise<Lock> {
+    const { queues } = this.terms.store;
+    const id = toHex(this.terms.key);
+    const queue = queues.get(id) ?? new Gate(() => 1);
+    queues.set(id, queue);
+
+    if (queue.inside > 0) this.#failure = new LockedError(`earlier calls are waiting for the lock ${this.terms.name}`);
+    try {
+      return await queue.enter(signal, () => this.#persist(signal));
+    } catch (error) {
+      const isTimeout = signal.aborted && !caller?.aborted && !(signal.reason instanceof PbftError);
+      throw isTimeout && this.#failure ? this.#failure : error;
+    } finally {
+      if (queue.inside === 0 && queues.get(id) === queue) queues.delete(id);
+    }
+  }
+
+  /** Tries until it has the lock, or until trying again is of no use. */
+  async #persist(signal: AbortSignal): Promise<Lock> {
+    while (!signal.aborted) {
+      try {
+        return await this.try(signal);
+      } catch (error) {
+        const isGone = error instanceof UnknownOutcomeError && error.executed;
+        if (!(error instanceof PbftError && (error.retryable || isGone))) throw error;
+
+        // A read that the timeout has cut short says less than the one before it.
+        const isCutShort = signal.reason !== undefined && !this.doubtful;
+        if (!(isCutShort && this.#failure instanceof LockedError)) this.#failure = error;
+      }
+      await pause(POLL_PAUSE * (1 + Math.random()), signal);
+    }
+    throw unavailable(signal);
+  }
+
+  /** Takes the lock if a read shows that it is free. */
+  async try(signal: AbortSignal): Promise<Lock> {
+    const locked = () => new LockedError(`somebody else holds the lock ${this.terms.name}`);
+    const holder = await this.terms.holder(signal);
+    if (holder !== undefined && !holder.startsWith(this.#prefix)) throw locked();
+
+    try {
+      if (holder !== undefined) await this.terms.delete(holder, signal);
+      return await this.#take(signal);
+    } catch (error) {
+      throw error instanceof ConditionError ? locked() : error;
+    }
+  }
+
+  /** Makes one attempt with a fresh token. */
+  async #take(signal: AbortSignal): Promise<Lock> {
+    // A slower write would leave the holder too little time for its first renewal.
+    const limit = this.terms.safe / 2;
+    const token = this.#prefix + randomText(16);
+    const age = stopwatch();
+
+    try {
+      const fence = await this.terms.take(token, signal, limit);
+      if (age() <= limit) return new Holder(this.terms, token, fence, age);
+      throw new LockedError(`taking the lock ${this.terms.name} took more than ${limit} ms, so it was given up`);
+    } catch (error) {
+      if (error instanceof UnknownOutcomeError || error instanceof LockedError) this.doubtful = token;
+      throw error;
+    }
+  }
+}
+
+class Holder implements Lock {
+  readonly #terms: Terms;
+  readonly #end = new AbortController();
+  /** Tells the time since the last successful write was first sent. */
+  #age: () => number;
+  /** Why the latest renewal has failed. */
+  #failure: unknown;
+  #released = false;
+
+  constructor(
+    terms: Terms,
+    readonly token: string,
+    readonly fence: bigint,
+    age: () => number,
+  ) {
+    this.#terms = terms;
+    this.#age = age;
+    void terms.store.call({ timeout: Infinity }, (closed) => this.#watch(closed));
+    void this.#keep();
+  }
+
+  /** Vue wraps objects in proxies, which lack their private fields, but it leaves those with a tag alone. */
+  readonly [Symbol.toStringTag] = "Lock";
+
+  get signal(): AbortSignal {
+    this.held();
+    return this.#end.signal;
+  }
+
+  held(): boolean {
+    if (!this.#end.signal.aborted && this.#age() >= this.#terms.safe) {
+      const why = this.#failure === undefined ? "" : `: ${describe(this.#failure)}`;
+      this.#stop(`may have been lost, because it was not renewed within ${this.#terms.safe} ms${why}`);
+    }
+    return !this.#end.signal.aborted;
+  }
+
+  async release(): Promise<boolean> {
+    const wasHeld = this.held();
+    const isFirst = !this.#released;
+    this.#released = true;
+    this.#stop("was released");
+    if (!isFirst) return false;
+
+    const { disproved } = await this.#terms.release(this.token, wasHeld ? this.#terms.store.timeout : RELEASE_GRACE);
+    return wasHeld && !disproved;
+  }
+
+  #stop(why: string): void {
+    this.#end.abort(new PbftError(`the lock ${this.#terms.name} ${why}`));
+  }
+
+  /** Ends the lock when its time is up, even if nobody asks, or when the client is closed. */
+  async #watch(closed: AbortSignal): Promise<void> {
+    const close = () => this.#stop("is left to expire, because the client is closed");
+    closed.addEventListener("abort", close);
+    if (closed.aborted) close();
+
+    while (this.held()) await pause(Math.min(this.#terms.safe - this.#age(), CLOCK_CHECK), this.#end.signal);
+  }
+
+  /** Renews the lock whenever a third of its safe time has passed, which leaves the rest for a change of primary. */
+  async #keep(): Promise<void> {
+    const { signal } = this.#end;
+    while (this.held()) {
+      const early = this.#terms.safe / 3 - this.#age();
+      if (early > 0) await pause(Math.min(early, CLOCK_CHECK), signal);
+      else if (!(await this.#renew())) await pause(RENEWAL_PAUSE, signal);
+    }
+  }
+
+  /** Makes one renewal, and reports whether it has succeeded. */
+  async #renew(): Promise<boolean> {
+    const age = stopwatch();
+    try {
+      await this.#terms.renew(this.token, this.#end.signal);
+    } catch (error) {
+      this.#failure = error;
+      if (error instanceof ConditionError) this.#stop("has expired, or somebody has deleted or overwritten it");
+      return false;
+    }
+
+    this.#failure = undefined;
+    if (this.held()) this.#age = age; // A late answer must not revive a lock that has lapsed.
+    return true;
+  }
+}
+
+export async function takeLock(store: Store, key: string | Uint8Array, options: LockOptions): Promise<Lock> {
+  const { wait = true, signal } = options;
+  if (typeof wait !== "boolean") {
+    throw new ConfigError(`wait must be true or false, got ${String(wait)}: limit the wait with timeout`);
+  }
+
+  const waiter = new Waiter(new Terms(store, key, options));
+  const timeout = options.timeout ?? (wait ? Infinity : store.timeout);
+  try {
+    return await store.call({ timeout, signal }, (ended) => (wait ? waiter.wait(ended, signal) : waiter.try(ended)));
+  } catch (error) {
+    if (waiter.doubtful) await waiter.terms.release(waiter.doubtful, RELEASE_GRACE);
+    throw error;
+  }
+}

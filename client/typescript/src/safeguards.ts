@@ -1,0 +1,62 @@
+// Refuses the options of a write if ignoring one of them would drop a safeguard. JavaScript has no compiler that would.
+
+import { printable } from "./encoding.js";
+import { ConfigError } from "./errors.js";
+
+/** The patterns match an option's name as lower-case words, such as "if not exists" for ifNotExists. */
+const SAFEGUARDS = [
+  {
+    what: "an idempotency key",
+    patterns: [/i[dn]+e[mn]+p[oe]|\bidem|\bdedup|^once\b/],
+    advice: "submit, put, delete, cas, add and atomic take idempotencyKey",
+  },
+  {
+    what: "an expiry",
+    patterns: [/\bttl|ttl\b|expir|^exp$|^(ex|px)( ?at)?$/, /^(lease|life ?(time|span)|max ?age|time ?to ?live|valid )/],
+    advice: "put, add, lock and the steps of atomic take ttlSeconds",
+  },
+  {
+    what: "a condition",
+    patterns: [
+      /\b(pre)?cond(s?\b|i?t)|exists?\b|^(only ?)?if(\b|no|match|absent)/,
+      /^(unless|when|where|nx|xx|cas|checks|guards?|compare|versionstamp)$/,
+      /^(expect(ed)?|prev(ious)?|old|min(imum)?|max(imum)?)( ?value| ?version)?$/,
+    ],
+    advice: "atomic takes conditions, and add takes min",
+  },
+];
+
+/** Every call has these options. */
+const COMMON = ["timeout", "signal", "check"];
+
+function wordsOf(name: string): string {
+  const parted = name.replace(/([a-z\d])([A-Z])/g, "$1 $2").toLowerCase();
+  return parted.replace(/[^a-z]+/g, " ").trim();
+}
+
+/**
+ * Returns a plain copy of the options that a method obeys, including those that are inherited. Any other option is
+ * ignored, unless it looks like a condition, an expiry or an idempotency key.
+ */
+export function checkOptions<T extends object>(method: string, options: T, ...own: string[]): T {
+  const given = options as Record<string, unknown>;
+  const kind = Object.prototype.toString.call(options).slice("[object ".length, -1);
+  if (kind !== "Object") {
+    throw new ConfigError(`the options of ${method} must be an object such as { timeout: 5000 }, got ${kind}`);
+  }
+  if (typeof given.check === "object" && given.check !== null) {
+    throw new ConfigError("check must be true or false: atomic takes conditions");
+  }
+
+  const obeyed = [...COMMON, ...own];
+  for (const name in given) {
+    if (obeyed.includes(name) || given[name] === undefined) continue;
+    const words = wordsOf(name);
+    const meant = SAFEGUARDS.find(({ patterns }) => patterns.some((pattern) => pattern.test(words)));
+    if (meant) {
+      const problem = `${method} would ignore the option "${printable(name)}", which looks like ${meant.what}`;
+      throw new ConfigError(`${problem}: ${meant.advice}`);
+    }
+  }
+  return Object.fromEntries(obeyed.map((name) => [name, given[name]])) as T;
+}
