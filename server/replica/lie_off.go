@@ -3,6 +3,8 @@
 package replica
 
 import (
+	"time"
+
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 )
@@ -16,4 +18,5 @@ type liar struct{ demoLiar }
 func testLie() string                    { return "" }
 func (*Replica) postLies(consensus.Send) {}
 func (l *liar) init(r *Replica)          { l.replica = r }
+func (*liar) wallUS(now time.Time) int64 { return now.UnixMicro() }
 func (*liar) corrupt(*driver.Loop)       {}

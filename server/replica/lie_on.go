@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"sync/atomic"
+	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -33,6 +34,8 @@ import (
 //	hold        as primary, holds each request back for almost two seconds (lie_hold.go)
 //	shy         acts like hold, but serves at once whatever the other replicas have seen
 //	reads       answers no reads and, as primary, keeps one backup from answering (lie_reads.go)
+//	backdate    as primary, dates its batches almost as early as the others accept, while a file
+//	            named "backdate" exists in its working directory
 //
 // If PBFT_LIE_CUE is set, the replica behaves well until a file exists whose name is that value followed by its index.
 //
@@ -87,6 +90,19 @@ func testLie() string {
 		return ""
 	}
 	return os.Getenv("PBFT_LIE")
+}
+
+// wallUS returns the time that the core takes for the wall clock.
+func (l *liar) wallUS(now time.Time) int64 {
+	if testLie() != "backdate" {
+		return now.UnixMicro()
+	}
+
+	if _, err := os.Stat("backdate"); err == nil {
+		cfg := l.replica.cfg
+		now = now.Add(-cfg.MaxDrift - cfg.ViewChangeTimeout*2/3) // The rest of the timeout is left for the transit.
+	}
+	return now.UnixMicro()
 }
 
 // corrupt puts the liar between the core and the rest of the replica.

@@ -25,6 +25,8 @@ type fault struct {
 	liars    []int    // liars lists the faulty replicas. With two of them, the cluster has seven replicas.
 	banned   []int    // banned lists the liars whose links the others will cut.
 
+	// programs lists the fixtures that the case needs besides the usual programs.
+	programs []string
 	// bare leaves out the mirror and the application, whose work would distort what the case measures.
 	bare bool
 	// rate is the load in requests per second. Zero selects the --rate flag.
@@ -167,6 +169,8 @@ var faults = []fault{
 	},
 	steady,
 	transfers,
+	locks,
+	backdatedLocks,
 	{
 		name: "refill", what: "a backup fetches 1 GiB of history under load: traffic, memory and slowdown stay small",
 		long: true, bare: true, limit: refillLimit, settings: []string{"history_bytes: 64 MiB"}, ownLoad: testRefill,

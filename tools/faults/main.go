@@ -3,7 +3,7 @@
 // Command faults starts clusters of replica processes, puts them under load, injects faults, and reports whether the
 // service survived. A cluster has four replicas, one of which may be Byzantine, or seven replicas, two of which are:
 //
-//	go -C tools run ./faults                    all cases except the long ones, about 25 minutes
+//	go -C tools run ./faults                    all cases except the long ones, about 30 minutes
 //	go -C tools run ./faults kill loss          only these two cases
 //	go -C tools run ./faults crash --rounds 5   kill replicas at random, sometimes all at once
 //	go -C tools run ./faults liar-victim        one Byzantine replica out of four, for five minutes
@@ -132,6 +132,11 @@ func runAll(ctx context.Context, o *options, chosen []fault, scratch string) (er
 	if slices.ContainsFunc(chosen, func(f fault) bool { return f.lie != "" }) {
 		names = append(names, "liar")
 	}
+	for _, f := range chosen {
+		names = append(names, f.programs...)
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
 	o.programs, err = cluster.Source{Prebuilt: o.bin}.Programs(ctx, scratch, names...)
 	if err != nil {
 		return err

@@ -32,7 +32,9 @@ var recipes = map[string][]string{
 
 // fixtures lists the programs that exist only for the tools, and are built if a directory with programs lacks them.
 // Except for the forger, their sources are always the current ones, whichever release they are built with.
-var fixtures = []string{"forger", "loader", "loader-python", "loader-typescript", "till"}
+var fixtures = []string{
+	"forger", "loader", "loader-python", "loader-typescript", "holder", "holder-python", "holder-typescript", "till",
+}
 
 // formerNames holds the other names that prebuilt programs may have.
 var formerNames = map[string]string{"pbft": "client", "pbftd": "server", "liar": "liar-server"}
@@ -87,13 +89,15 @@ func (s Source) build(ctx context.Context, scratch, name, path string) error {
 	loader := filepath.Join(root, "tools/internal/cluster/loader")
 	recipe := recipes[name]
 	switch name {
-	case "loader-python", "loader-typescript":
+	case "loader-python", "loader-typescript", "holder-python", "holder-typescript":
 		return System(ctx, "bash", filepath.Join(loader, "run"), "build", tree, filepath.Dir(path), name)
 	case "loader":
 		recipe = []string{".", filepath.Join(loader, "main.go")}
 		if _, err := os.Stat(filepath.Join(tree, "internal/history/mirror")); err == nil { // It came with release 0.8.
 			recipe = append(recipe, filepath.Join(loader, "recent.go"))
 		}
+	case "holder":
+		recipe = []string{".", filepath.Join(root, "tools/faults/holder/main.go")}
 	case "till":
 		recipe = []string{".", filepath.Join(root, "tools/lifecycle/till/main.go")}
 	}
