@@ -1,0 +1,264 @@
+//go:build !quick
+
+package liar_test
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/grpclog"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/testing/liar"
+	"github.com/pbft-go/pbft/internal/testing/testdisk"
+	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/replica"
+)
+
+const (
+	user = "user" // user is the name of the key that all clients under test share.
+	// leaver is the correct replica that lags, and is later removed. The liar is replica 0, the primary, or replica 1.
+	leaver = 3
+)
+
+func TestMain(m *testing.M) {
+	testdisk.Cheapen()
+	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard)) // It reports every caller that leaves.
+	os.Exit(m.Run())
+}
+
+// A cluster has real replicas, whose recorded addresses are those of a liar's fronts. Package replicatest cannot
+// arrange that, and clients would learn their way round the liar from the first change of members.
+type cluster struct {
+	t      *testing.T
+	dir    string
+	truth  *register
+	liar   *liar.Liar
+	config *config.Config
+	nodes  []*node
+
+	adminKey, userKey ed25519.PrivateKey
+}
+
+// A node is one replica.
+type node struct {
+	key    ed25519.PrivateKey
+	behind string // behind is the address at which the real replica listens.
+	stop   func()
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func (c *cluster) check(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// startCluster starts four replicas. It completes the liar's options itself.
+func startCluster(t *testing.T, o liar.Options) *cluster {
+	c := &cluster{t: t, dir: t.TempDir(), truth: new(register)}
+	c.adminKey = must(keys.MakeKey(c.keyFile(request.AdminClient)))
+	c.userKey = must(keys.MakeKey(c.keyFile(user)))
+
+	text := fmt.Sprintf("cluster_id: a%063d\nclient_auth: signature\nadmins: [%s]\nstate_machine: register\n"+
+		"rules_version: %d\nckpt_interval: 16\nview_change_timeout: 10\nmax_drift: 3600\ndata_dir: %s\nnodes:\n",
+		o.Seed, crypto.FormatPublicKey(keys.Public(c.adminKey)), rules.Latest, t.TempDir())
+	for range 4 {
+		n := c.addNode()
+		text += fmt.Sprintf("  - {host: %s, port: %d, peer_port: %d, key: %s}\n", n.Host, n.Port, n.PeerPort, n.Key)
+	}
+	c.config = must(config.Parse("", []byte(text)))
+
+	o.Cluster = c.config.ClusterID
+	o.Caller = c.userKey
+	c.liar = liar.New(o)
+	t.Cleanup(c.stop)
+	c.startAll()
+
+	c.administer(func(ctx context.Context, admin *pbftclient.Client) {
+		_, err := admin.Grant(ctx, pbftclient.Grant{
+			Name: user, Key: [ed25519.PublicKeySize]byte(keys.Public(c.userKey)), IDs: 64,
+			Rights: pbftclient.RightSubmit | pbftclient.RightRead | pbftclient.RightBackup,
+		})
+		c.check(err)
+	})
+	c.awaitCalm()
+	return c
+}
+
+func (c *cluster) keyFile(name any) string { return filepath.Join(c.dir, fmt.Sprint(name, ".pem")) }
+
+// addNode makes the key and reserves the ports of the next replica, and returns its entry in the configuration.
+func (c *cluster) addNode() config.Node {
+	key := must(keys.MakeKey(c.keyFile(len(c.nodes))))
+	c.nodes = append(c.nodes, &node{key: key, behind: testport.Addr(testport.Reserve(c.t)), stop: func() {}})
+	return config.Node{
+		Host: "127.0.0.1", Port: testport.Reserve(c.t), PeerPort: testport.Reserve(c.t),
+		Key: crypto.FormatPublicKey(keys.Public(key)),
+	}
+}
+
+// members returns the indexes of the replicas that have not been removed.
+func (c *cluster) members() (all []int) {
+	for i, n := range c.config.Nodes {
+		if !n.Removed {
+			all = append(all, i)
+		}
+	}
+	return all
+}
+
+func (c *cluster) startAll() {
+	for _, i := range c.members() {
+		c.start(i, c.config)
+	}
+}
+
+// start starts a replica and its front.
+func (c *cluster) start(i int, cfg *config.Config) {
+	n := c.nodes[i]
+	listen := func(addr string) net.Listener { return testport.ListenOn(c.t, addr) }
+	log := slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
+	r, err := replica.New(replica.Options{
+		Config: cfg, Index: i, StateMachine: c.truth, KeyFile: c.keyFile(i), Logger: log.With("replica", i),
+		PublicListener: listen(n.behind), PeerListener: listen(cfg.Nodes[i].PeerAddr()),
+	})
+	c.check(err)
+
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := r.Run(ctx); err != nil {
+			c.t.Logf("replica %d has stopped: %v", i, err) // A replica that has been removed stops by itself.
+		}
+	})
+
+	stopFront := c.liar.Front(c.t, listen(cfg.Nodes[i].Addr()), i, n.key, n.behind)
+	n.stop = func() {
+		stopFront()
+		cancel()
+		running.Wait()
+	}
+}
+
+func (c *cluster) stop() {
+	var stopping sync.WaitGroup
+	for _, n := range c.nodes {
+		stopping.Go(n.stop)
+	}
+	stopping.Wait()
+}
+
+// administer calls f with an administrator's client, which goes round the fronts and so hears no lies.
+func (c *cluster) administer(f func(context.Context, *pbftclient.Client)) {
+	o := pbftclient.FromConfig(c.config)
+	o.Key = c.adminKey
+	o.ClientID = request.AdminClient
+	for _, i := range c.members() {
+		o.Replicas[i] = c.nodes[i].behind
+	}
+	admin := must(pbftclient.New(o))
+	defer admin.Close()
+
+	ctx, cancel := context.WithTimeout(c.t.Context(), testport.Patience)
+	defer cancel()
+	f(ctx, admin)
+}
+
+// awaitCalm waits until all members vote and have executed the same batches, and returns their epoch.
+func (c *cluster) awaitCalm() (epoch uint64) {
+	c.administer(func(ctx context.Context, admin *pbftclient.Client) {
+		testport.Until(c.t, "all replicas have executed the same batches", func() bool {
+			m, err := admin.Membership(ctx)
+			if err != nil || m.Pending || len(m.Voters) != len(c.members()) {
+				return false
+			}
+
+			epoch = m.Epoch
+			return !slices.ContainsFunc(m.Replicas, func(r pbftclient.ReplicaStatus) bool {
+				return r.Err != nil || r.Claim.GetEpoch() != epoch ||
+					r.Claim.GetLastExecuted() != m.Replicas[0].Claim.GetLastExecuted()
+			})
+		})
+	})
+	return epoch
+}
+
+// change orders an edit of the configuration, and waits for its epoch.
+func (c *cluster) change(edit func(*config.Config)) {
+	c.administer(func(ctx context.Context, admin *pbftclient.Client) {
+		before, err := admin.Membership(ctx)
+		c.check(err)
+		change, err := admin.PlanChange(ctx, func(next *config.Config) error {
+			edit(next)
+			return nil
+		})
+		c.check(err)
+
+		_, err = admin.Reconfigure(ctx, change)
+		c.check(err)
+		c.check(admin.AwaitEpoch(ctx, before.Epoch+1))
+		c.config = must(c.config.WithShared(change.Settings))
+	})
+}
+
+// replaceLeaver adds a replica, and then removes a correct one.
+func (c *cluster) replaceLeaver() {
+	added := c.addNode()
+	c.change(func(next *config.Config) { next.Nodes = append(next.Nodes, added) })
+
+	joining := *c.config
+	joining.Joining = []string{added.Key}
+	joining.ClusterState = config.Existing
+	c.start(len(c.nodes)-1, &joining)
+	c.awaitCalm()
+
+	c.change(func(next *config.Config) { next.Nodes[leaver] = config.Node{Removed: true} })
+	c.nodes[leaver].stop()
+}
+
+// seal stops the cluster and seals it, without losing a batch. The caller starts it again.
+func (c *cluster) seal() {
+	next := *c.config
+	next.Epoch = c.awaitCalm() + 1
+	next.DataDir = c.t.TempDir()
+	c.stop()
+
+	var votes []string
+	for _, i := range c.members() {
+		sealed, err := replica.Seal(replica.SealOptions{
+			Dir: must(c.config.LocateData(i)), Config: &next, Index: i, KeyFile: c.keyFile(i), StateMachine: c.truth,
+		})
+		c.check(err)
+		votes = append(votes, sealed.Vote)
+	}
+	next.Sealed = votes
+	c.config = &next
+}
+
+// lag delays what the leaver hears from its peers. It needs the simulated network.
+func (c *cluster) lag(delay time.Duration) {
+	testport.Shape(c.t, c.config.Nodes[leaver].PeerAddr(), testport.Link{Delay: delay})
+}

@@ -1,0 +1,205 @@
+//go:build linux && !quick
+
+package liar_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/testing/liar"
+)
+
+var loaders = flag.String("loaders", "", "the directory with the programs loader-python and loader-typescript")
+
+const (
+	// residentBound limits how much a library's process may grow. A library keeps nothing of a response that it has
+	// rejected, so this is room for the responses that are being read, and for garbage.
+	residentBound = 768 << 20
+
+	// freezeBound limits the CPU time for which a library may leave a call unanswered that needs no replica. Its unit is
+	// the CPU time that the same process has needed to start, so it depends on neither the machine's speed nor its load.
+	freezeBound = 10
+
+	// libraryDistance is how much further away the correct replicas are than the liar. The libraries must notice it.
+	libraryDistance = 30 * time.Millisecond
+)
+
+func TestALiarCanNeitherDeceiveStopNorExhaustThePythonLibrary(t *testing.T) {
+	tryLibrary(t, "loader-python")
+}
+
+func TestALiarCanNeitherDeceiveStopNorExhaustTheTypeScriptLibrary(t *testing.T) {
+	tryLibrary(t, "loader-typescript")
+}
+
+// tryLibrary runs the trials of a library. They run on the real clock and mostly wait, so several run at once.
+func tryLibrary(t *testing.T, name string) {
+	if *loaders == "" {
+		t.Skip("this test needs -loaders; run: bash .ci/run liar")
+	}
+
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		if plan := liar.PlanOf(seed); plan[liar.Repeat] == 1 || plan[liar.Flood] == 1 {
+			t.Skipf("the libraries have no streams for the plan %v", plan)
+		}
+		t.Parallel()
+
+		x := newTrial(t, seed, libraryDistance)
+		x.patience = 2 * time.Minute
+		x.allowance = residentBound / 4
+		x.launch = func(file *config.Config, id string) program {
+			return x.launchLibrary(filepath.Join(*loaders, name), file, id)
+		}
+		x.run(func(program) {})
+	})
+}
+
+// A libraryProgram runs the library for Python or TypeScript.
+type libraryProgram struct {
+	*loader
+	x            *trial
+	stopWatching func()
+}
+
+func (x *trial) launchLibrary(path string, file *config.Config, id string) program {
+	text := fmt.Sprintf("cluster_id: %x\nepoch: %d\nrules_version: %d\nnodes:\n",
+		file.ClusterID[:], file.Epoch, file.RulesVersion)
+	for _, n := range file.Nodes {
+		if n.Removed {
+			text += "  - {removed: true}\n"
+		} else {
+			text += fmt.Sprintf("  - {host: %s, port: %d, key: %s}\n", n.Host, n.Port, n.Key)
+		}
+	}
+	name := filepath.Join(x.t.TempDir(), "pbft.yaml")
+	x.fail("writing a file", os.WriteFile(name, []byte(text), 0o600))
+
+	p := &libraryProgram{loader: startLoader(path, name, x.keyFile(user), id), x: x}
+	ctx, cancel := context.WithCancel(x.ctx)
+	var watching sync.WaitGroup
+	p.stopWatching = func() {
+		cancel()
+		watching.Wait()
+	}
+
+	x.step("starting "+id, func(starting context.Context) error {
+		if err := p.ping(starting); err != nil {
+			return err
+		}
+		cpu, memory, err := p.usage()
+		watching.Go(func() { x.fail("the process of "+id, p.watch(ctx, cpu, memory)) })
+		return err
+	})
+	return p
+}
+
+// ping makes a call whose deadline has passed, which the library can answer by itself.
+func (p *libraryProgram) ping(ctx context.Context) error {
+	line, err := p.do(ctx, operation{Action: "prepare", Op: "ping", Timeout: 1}, nil)
+	if line.Error != "" {
+		return nil
+	}
+	return err
+}
+
+// watch checks, until ctx ends, that the process stays responsive and small. The arguments are its usage at the start.
+func (p *libraryProgram) watch(ctx context.Context, startCPU time.Duration, startMemory int) error {
+	var longest time.Duration
+	var grown int
+	defer func() {
+		p.x.t.Logf("DEBUG %s: start %v, longest %v, grown %d MiB", p.client, startCPU, longest, grown>>20)
+	}()
+	for ; ; time.Sleep(100 * time.Millisecond) {
+		before, _, _ := p.usage() // The second call reports any error.
+		err := p.ping(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+
+		after, memory, err := p.usage()
+		longest = max(longest, after-before)
+		grown = memory - startMemory
+		switch {
+		case err != nil:
+			return err
+		case after-before > freezeBound*startCPU:
+			return fmt.Errorf("FROZEN: it has computed for %v before it noticed a deadline, but needs only %v to start",
+				after-before, startCPU)
+		case memory-startMemory > residentBound:
+			return fmt.Errorf("MEMORY: it has grown by %d MiB, but the bound is %d MiB",
+				(memory-startMemory)>>20, residentBound>>20)
+		}
+	}
+}
+
+func (p *libraryProgram) close() {
+	p.stopWatching()
+	p.kill()
+}
+
+func (p *libraryProgram) use(ctx context.Context, _ int, random *rand.Rand) error {
+	op := p.x.newOp()
+	call, times, name := operation{Op: op}, 2, "send"
+	switch random.IntN(3) {
+	case 0:
+		times, name = 1, "submit"
+	case 1:
+		call.Key, name = op, "submit with a key"
+	default:
+		signed, err := p.do(ctx, operation{Action: "prepare", Op: op}, nil)
+		if err != nil {
+			return fmt.Errorf("sign: %w", err)
+		}
+		call.Stored = signed.Stored
+	}
+
+	for range times {
+		r, err := p.do(ctx, call, nil)
+		if err == nil {
+			err = p.x.truth.checkWrite(op, r.Batch, r.Result)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+
+	if random.IntN(3) == 0 {
+		return p.position(ctx)
+	}
+	return p.read(ctx)
+}
+
+// position checks that the present position of the feeds lies after every write that has been answered.
+func (p *libraryProgram) position(ctx context.Context) error {
+	last := p.x.truth.facts()[p.x.truth.floor()-1].batch
+	r, err := p.do(ctx, operation{Action: "position"}, nil)
+	if err == nil && batchOf(r.Result) <= last {
+		return falsehood("the position is %q, but batch %d has been executed", r.Result, last)
+	}
+	return err
+}
+
+func (p *libraryProgram) read(ctx context.Context) error {
+	return p.x.truth.checkRead(func() (string, error) {
+		r, err := p.do(ctx, operation{Op: countOp, Read: true}, nil)
+		return r.Result, err
+	})
+}
+
+func (*libraryProgram) feeds() []string { return []string{"log", "mirror"} }
+
+func (p *libraryProgram) follow(ctx context.Context, feed string, see func(item) error) error {
+	_, err := p.do(ctx, operation{Action: feed, Op: copied}, see)
+	return err
+}
