@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -99,9 +100,23 @@ func (f *front) handshake(key ed25519.PrivateKey) (func(net.Conn) (net.Conn, err
 	}
 
 	return func(raw net.Conn) (net.Conn, error) {
+		if f.lies {
+			raw = counted{Conn: raw, sent: &f.l.sent}
+		}
 		conn := tls.Server(raw, c)
 		return conn, conn.Handshake()
 	}, err
+}
+
+// A counted is a connection that counts the bytes that are written to it.
+type counted struct {
+	net.Conn
+	sent *atomic.Int64
+}
+
+func (c counted) Write(b []byte) (int, error) {
+	c.sent.Add(int64(len(b)))
+	return c.Conn.Write(b)
 }
 
 // connect prepares the connection to the real replica.

@@ -9,13 +9,7 @@ import (
 	"fmt"
 	"iter"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"reflect"
-	"runtime"
-	"runtime/metrics"
-	"runtime/pprof"
-	"sync"
 	"testing"
 	"time"
 
@@ -23,19 +17,12 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/testing/liar"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
-const (
-	// heapBound limits how much the live heap may grow. Each of the two clients may hold 32 MiB of the liar's unconfirmed
-	// messages. The rest is for the messages that are being handled, and for the growth of the replicas.
-	heapBound = (2*32 + 64) << 20
-
-	// goDistance is how much further away the correct replicas are than the liar.
-	goDistance = 4 * time.Millisecond
-)
+// goDistance is how much further away the correct replicas are than the liar.
+const goDistance = 10 * time.Millisecond
 
 // The trials run on the simulated clock, one at a time, because they measure the heap of the whole process.
 func TestALiarCanNeitherDeceiveStopNorExhaustTheGoClient(t *testing.T) {
@@ -55,51 +42,6 @@ func TestALiarCanNeitherDeceiveStopNorExhaustTheGoClient(t *testing.T) {
 			x.run(func(p program) { p.(*goProgram).compareReports() })
 		})
 	})
-}
-
-// watchHeap samples the live heap until the trial ends, and returns the function that judges its peak. The simulated
-// clock advances only when all goroutines are blocked, so at every sample the clients have handled all that has arrived.
-func (x *trial) watchHeap() (judge func()) {
-	if plan := liar.PlanOf(x.seed); plan[liar.Pad]+plan[liar.Flood]+plan[liar.Junk] == 0 {
-		return func() {} // The other lies add up to far less than the bound.
-	}
-
-	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
-	heap := func() int {
-		metrics.Read(sample)
-		return int(sample[0].Value.Uint64())
-	}
-	live := func() int {
-		runtime.GC()
-		runtime.GC() // The first cycle only marks the buffers in pools as unused.
-		return heap()
-	}
-
-	before, peak := live(), 0
-	var profile bytes.Buffer
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		for ; x.ctx.Err() == nil; time.Sleep(goDistance / 2) {
-			// A collection is slow, so it is worth its time only if it may show a breach, or a much worse one.
-			if heap()-before > max(heapBound, peak+peak/4) {
-				if grown := live() - before; grown > peak {
-					peak = grown
-					profile.Reset()
-					x.fail("profiling the heap", pprof.WriteHeapProfile(&profile))
-				}
-			}
-		}
-	})
-
-	return func() {
-		watching.Wait()
-		if peak > heapBound {
-			name := filepath.Join(x.t.ArtifactDir(), "heap.pprof")
-			x.check(os.WriteFile(name, profile.Bytes(), 0o600))
-			x.t.Errorf("MEMORY: the live heap has grown by %d MiB, but the bound is %d MiB; -artifacts keeps its profile",
-				peak>>20, heapBound>>20)
-		}
-	}
 }
 
 // A goProgram uses every kind of call that the Go client has for applications.

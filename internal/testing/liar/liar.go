@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -107,6 +108,7 @@ type Liar struct {
 	o    Options
 	plan Plan
 	junk []junkChain // junk holds chains of proofs, if the plan needs them. It never changes.
+	sent atomic.Int64
 
 	// mu guards the fields below. It is held while a lie is made up, but never while the liar waits or sends.
 	mu        sync.Mutex
@@ -137,6 +139,9 @@ func (l *Liar) Allow(bytes int) {
 	defer l.mu.Unlock()
 	l.allowance = bytes
 }
+
+// Sent returns the number of bytes that the faulty replica has sent to clients.
+func (l *Liar) Sent() int64 { return l.sent.Load() }
 
 // Told returns how often each kind of lie has been told.
 func (l *Liar) Told() map[Tactic]int {

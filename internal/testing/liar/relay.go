@@ -193,7 +193,7 @@ func (f *front) onResponse(m method, out proto.Message, err error) []move {
 		l.overhear(out)
 	}
 	if f.lies {
-		time.Sleep(l.o.Distance / 4) // The liar listens to the others first.
+		time.Sleep(l.o.Distance / 10) // The liar listens to the others first.
 	}
 
 	l.mu.Lock()
