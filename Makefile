@@ -9,7 +9,7 @@ export GOFLAGS := -tags=pebblegozstd -trimpath $(shell go env GOFLAGS)
 
 .DEFAULT_GOAL := help
 .PHONY: help build release quick test long race lint generate api breaking vuln fuzz sim mutations faults
-.PHONY: browser pictures platforms lifecycle wan libraries contract etcd-diff etcd-faults etcd-compat compare ci ci-all run
+.PHONY: browser pictures platforms lifecycle wan libraries contract liar etcd-diff etcd-faults etcd-compat compare ci ci-all run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -81,6 +81,9 @@ libraries: ## lint, type-check and test the client libraries for TypeScript and 
 
 contract: ## check that every way of sending a request tells the truth, also beside the latest release (needs Linux)
 	bash .ci/run all contract
+
+liar: ## set a faulty replica against the three clients; CLIENT=Python selects one, and RANGE=0-51 the seeds (needs Linux)
+	LIAR_CLIENT=$(CLIENT) LIAR_SEEDS=$(RANGE) bash .ci/run liar
 
 etcd-diff: ## compare this service's answers through etcd's API with those of etcd itself, for SEEDS=10 new seeds (needs Linux)
 	go -C tools/etcd test -count=1 -v -timeout 0 ./diff -run Proxy -seed 0 -seeds $(or $(SEEDS),10) -ops 4000

@@ -21,6 +21,7 @@ jobs:
           - bash .ci/run all versions format test suites samples seeds lint tidy proto generated breaking deploy mutations
           - bash .ci/run all released race lifecycle examples browser libraries contract etcd
           - bash .ci/run all vuln platforms processors tools package balancers stubs deployed fuzz slow
+          - bash .ci/run all liar
           - bash .ci/run sweeps
           - bash .ci/run longrace
           - sudo --preserve-env env "PATH=$PATH" bash .ci/run all systemd image growth

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/message"
@@ -23,8 +24,8 @@ const (
 	paddingBytes = 4<<20 - 64<<10
 	// junkBytes is just below the limit on a chain of proofs.
 	junkBytes = 31 << 20
-	// floodLength is the number of messages in a flood. It exceeds the number of batches that a session keeps votes for.
-	floodLength = 40
+	// floodLength is the number of messages in a flood. Several fit into an allowance, so they reach several sessions.
+	floodLength = 16
 
 	// These fields hold proofs of epochs, as one string or as a list.
 	chainField  = "chain"
@@ -84,8 +85,12 @@ func split(m proto.Message) (parts []proto.Message) {
 }
 
 // flood returns padded copies of a message in which all counters lie far ahead, where nobody will confirm or refute
-// them.
+// them. Answers to reads would be wasted, since those that nobody has asked for are not kept.
 func (l *Liar) flood(m proto.Message) (all []proto.Message) {
+	if len(partsOf[*pbftv1.ReadAnswer](m)) > 0 {
+		return nil
+	}
+
 	ahead := 1<<40 + l.random.Uint64N(1<<20)
 	for i := uint64(0); i < floodLength && l.allowance >= paddingBytes; i++ {
 		next := proto.Clone(m)
