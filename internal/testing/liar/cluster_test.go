@@ -32,7 +32,7 @@ import (
 
 const (
 	user = "user" // user is the name of the key that all clients under test share.
-	// leaver is the correct replica that lags, and is later removed. The liar is replica 0, the primary, or replica 1.
+	// leaver is the correct replica that lags, and is later removed. The liar is any of those before it.
 	leaver = 3
 )
 

@@ -133,11 +133,12 @@ func (f *front) connect(key ed25519.PrivateKey, addr string) error {
 	return err
 }
 
-// A method is a method of any service.
+// A method is a method of any service, as one call uses it.
 type method struct {
 	protoreflect.MethodDescriptor
 	path          string
 	input, output protoreflect.MessageType
+	sessions      map[uint32]uint64 // sessions holds those that one call has opened, by handle. The liar's mutex guards it.
 }
 
 func methodAt(path string) (m method, err error) {
@@ -148,7 +149,7 @@ func methodAt(path string) (m method, err error) {
 		return m, status.Errorf(codes.Unimplemented, "there is no method %s", path)
 	}
 
-	m = method{MethodDescriptor: descriptor, path: path}
+	m = method{MethodDescriptor: descriptor, path: path, sessions: map[uint32]uint64{}}
 	if m.input, err = protoregistry.GlobalTypes.FindMessageByName(m.Input().FullName()); err != nil {
 		return m, err
 	}

@@ -31,6 +31,7 @@ func TestALiarCanNeitherDeceiveStopNorExhaustTheGoClient(t *testing.T) {
 		testport.Simulate(t, func(t *testing.T) {
 			x := newTrial(t, seed, goDistance)
 			x.patience = time.Minute
+			x.usesEach = 8
 			x.allowance = 2 * heapBound
 
 			random := x.random("client")

@@ -54,6 +54,7 @@ func tryLibrary(t *testing.T, name string) {
 
 		x := newTrial(t, seed, libraryDistance)
 		x.patience = 2 * time.Minute
+		x.usesEach = 3
 		x.allowance = residentBound / 4
 		x.launch = func(file *config.Config, id string) program {
 			return x.launchLibrary(filepath.Join(*loaders, name), file, id)
@@ -150,34 +151,55 @@ func (p *libraryProgram) close() {
 
 func (p *libraryProgram) use(ctx context.Context, _ int, random *rand.Rand) error {
 	op := p.x.newOp()
-	call, times, name := operation{Op: op}, 2, "send"
+	name, call := "submit", operation{Op: op}
+	var first outcome
+	var err error
 	switch random.IntN(3) {
 	case 0:
-		times, name = 1, "submit"
+		name = "sign and send"
+		call, first, err = p.signAndSend(ctx, op)
 	case 1:
-		call.Key, name = op, "submit with a key"
+		name = "submit with a key"
+		call.Key = op
+		fallthrough
 	default:
-		signed, err := p.do(ctx, operation{Action: "prepare", Op: op}, nil)
-		if err != nil {
-			return fmt.Errorf("sign: %w", err)
-		}
-		call.Stored = signed.Stored
+		first, err = p.do(ctx, call, nil)
 	}
 
-	for range times {
-		r, err := p.do(ctx, call, nil)
-		if err == nil {
-			err = p.x.truth.checkWrite(op, r.Batch, r.Result)
+	if err == nil {
+		err = p.x.truth.checkWrite(op, first.Batch, first.Result)
+	}
+	if err == nil && call.Key+call.Stored != "" { // The write has a name, so a repeat must get the same result.
+		var again outcome
+		if again, err = p.do(ctx, call, nil); err == nil {
+			err = p.x.truth.checkWrite(op, again.Batch, again.Result)
 		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
 	}
 
 	if random.IntN(3) == 0 {
 		return p.position(ctx)
 	}
 	return p.read(ctx)
+}
+
+// signAndSend sends a stored request. If that is proven to have lost its number, it makes a new one, as the error says.
+func (p *libraryProgram) signAndSend(ctx context.Context, op string) (call operation, r outcome, err error) {
+	for losses := 0; ; losses++ {
+		if r, err = p.do(ctx, operation{Action: "prepare", Op: op}, nil); err == nil {
+			call = operation{Op: op, Stored: r.Stored}
+			r, err = p.do(ctx, call, nil)
+		}
+
+		switch {
+		case err == nil:
+			return call, r, nil
+		case !r.Never:
+			return call, r, fmt.Errorf("after %d lost numbers: %w", losses, err)
+		}
+	}
 }
 
 // position checks that the present position of the feeds lies after every write that has been answered.

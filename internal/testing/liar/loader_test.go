@@ -35,6 +35,7 @@ type outcome struct {
 	Item                  *item
 	Result, Stored, Error string
 	Batch                 uint64
+	Never                 bool
 }
 
 // A loader is a process that runs one instance of a library.

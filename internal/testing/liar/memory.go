@@ -1,6 +1,8 @@
 package liar
 
 import (
+	"fmt"
+
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -16,6 +18,7 @@ type memory struct {
 	latest   map[protoreflect.FullName]protoreflect.Message // latest holds the last message of each type, at any depth.
 	values   map[string][]protoreflect.Value                // values holds the values of fields, by place.key.
 	settings map[setting]bool                               // settings holds the values of the true configurations.
+	answers  map[string]proto.Message                       // answers holds the last response to each question. It grows until the test ends.
 }
 
 type setting struct{ name, value string }
@@ -26,6 +29,7 @@ func newMemory() memory {
 		latest:   map[protoreflect.FullName]protoreflect.Message{},
 		values:   map[string][]protoreflect.Value{},
 		settings: map[setting]bool{},
+		answers:  map[string]proto.Message{},
 	}
 }
 
@@ -60,6 +64,21 @@ func (l *Liar) recall(d protoreflect.MessageDescriptor) proto.Message {
 		return nil
 	}
 	return proto.Clone(pick(l, earlier...))
+}
+
+// exchange remembers the true response to a request, and returns the previous one, or nil. Requests count as
+// the same if they differ only in what makes them fresh.
+func (l *Liar) exchange(in, out proto.Message) (previous proto.Message) {
+	question := string(in.ProtoReflect().Descriptor().FullName())
+	for _, p := range placesIn(in) {
+		if name := p.field.Name(); p.isSingle() && p.field.Message() == nil && name != "nonce" && name != "token" {
+			question += fmt.Sprintf(" %s=%v", name, p.get())
+		}
+	}
+
+	previous = l.memory.answers[question]
+	l.memory.answers[question] = proto.Clone(out)
+	return previous
 }
 
 // A place is one field of a message, at any depth.

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
@@ -41,7 +40,7 @@ func (f *front) unary(ctx context.Context, m method, in proto.Message) (proto.Me
 	if len(moves) == 0 || f.carriesOut() {
 		out := m.newOutput()
 		err := f.replica.Invoke(ctx, m.path, in, out, grpc.Trailer(&trailer))
-		moves = append(moves, f.onResponse(m, out, err)...)
+		moves = append(moves, f.onResponse(m, in, out, err)...)
 	}
 
 	if len(moves) == 0 {
@@ -132,7 +131,7 @@ func (f *front) passResponses(m method, client grpc.ServerStream, replica grpc.C
 			return
 		}
 
-		for _, next := range f.onResponse(m, out, nil) {
+		for _, next := range f.onResponse(m, nil, out, nil) {
 			enqueue(next)
 		}
 	}
@@ -172,6 +171,10 @@ func (f *front) onRequest(m method, in proto.Message) (proto.Message, []move) {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	for _, open := range partsOf[*pbftv1.Open](in) {
+		m.sessions[open.GetHandle()] = open.GetSession()
+	}
+
 	var moves []move
 	if l.tries(Invent) {
 		if early := l.invent(m.Output(), in); early != nil {
@@ -186,8 +189,9 @@ func (f *front) onRequest(m method, in proto.Message) (proto.Message, []move) {
 	return in, moves
 }
 
-// onResponse returns what to do in place of passing on a replica's response or error. A unary call takes the first move.
-func (f *front) onResponse(m method, out proto.Message, err error) []move {
+// onResponse returns what to do in place of passing on a replica's response or error. A unary call takes the first
+// move. On a stream, the request in is nil.
+func (f *front) onResponse(m method, in, out proto.Message, err error) []move {
 	l := f.l
 	if err == nil {
 		l.overhear(out)
@@ -198,6 +202,11 @@ func (f *front) onResponse(m method, out proto.Message, err error) []move {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	var stale proto.Message
+	if in != nil && err == nil {
+		stale = l.exchange(in, out)
+	}
+
 	switch {
 	case !f.lies:
 		return []move{{wait: l.o.Distance + l.upTo(4*l.o.Distance), message: out, err: err}}
@@ -215,7 +224,7 @@ func (f *front) onResponse(m method, out proto.Message, err error) []move {
 	}
 
 	var moves []move
-	for _, lie := range l.liesFor(m.Output(), out) {
+	for _, lie := range l.liesFor(m, out, stale) {
 		moves = append(moves, l.deliver(m, lie)...)
 	}
 	return moves
@@ -229,8 +238,9 @@ func (l *Liar) refusal() codes.Code {
 	return codes.Code(1 + l.random.IntN(int(codes.Unauthenticated)))
 }
 
-// liesFor returns what to say in place of a true response, which it may modify.
-func (l *Liar) liesFor(output protoreflect.MessageDescriptor, truth proto.Message) []proto.Message {
+// liesFor returns what to say in place of a true response, which it may modify. stale is an earlier response to the
+// same question, or nil.
+func (l *Liar) liesFor(m method, truth, stale proto.Message) []proto.Message {
 	l.spoil(Understate, truth, l.understate)
 	l.spoil(Withhold, truth, l.withhold)
 
@@ -238,8 +248,13 @@ func (l *Liar) liesFor(output protoreflect.MessageDescriptor, truth proto.Messag
 	switch {
 	case l.uses(Alter):
 		lie = l.falsify(truth)
+		if session, ok := truth.(*pbftv1.SessionResponse); ok && l.oneIn(3) {
+			lie = l.disguise(session, m.sessions)
+		}
 	case l.uses(Replay):
-		lie = l.recall(output)
+		if lie = stale; stale == nil || l.oneIn(4) {
+			lie = l.recall(m.Output())
+		}
 	default:
 		return []proto.Message{truth}
 	}

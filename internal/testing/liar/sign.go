@@ -9,6 +9,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/wire"
 )
 
 // sign adds the liar's signature to the answers and receipts in a message: once, three times, or in everybody's name.
@@ -38,6 +39,36 @@ func (l *Liar) sign(m proto.Message) {
 			r.Signatures = append(r.Signatures, &pbftv1.ReceiptSignature{Replica: uint32(i), Signature: signature})
 		}
 	}
+}
+
+// disguise returns a message with false results beside the digests of the true ones. sessions maps handles to sessions.
+func (l *Liar) disguise(truth *pbftv1.SessionResponse, sessions map[uint32]uint64) proto.Message {
+	lie := proto.CloneOf(truth)
+	var parsed wire.SessionResponse
+	if encoded, err := proto.Marshal(truth); err != nil || parsed.Parse(encoded) != nil {
+		return lie
+	}
+
+	for i, block := range lie.GetBlocks() {
+		var encoded []byte
+		for j, r := range block.GetResults() {
+			encoded = request.AppendResult(encoded, sessions[block.GetHandle()], &parsed.Blocks[i].Results[j])
+			r.Outcome = &pbftv1.Result_Result{Result: []byte("lie")}
+		}
+		if encoded != nil {
+			digest := request.BlockDigest(l.o.Cluster, encoded)
+			block.Digest = digest[:]
+		}
+	}
+
+	for _, read := range lie.GetReads() {
+		if len(read.GetDigest()) == 0 {
+			digest := l.o.Cluster.ValueDigest(read.GetResult())
+			read.Digest = digest[:]
+		}
+		read.Result = []byte("lie")
+	}
+	return lie
 }
 
 // signAnswer completes the signature s of an answer, with the key of the given replica.

@@ -52,7 +52,6 @@ type program interface {
 
 const (
 	callers   = 3  // callers is the number of concurrent callers in the veteran.
-	usesEach  = 3  // usesEach is the number of writes by each caller in a round.
 	burstSize = 48 // burstSize is the number of reads that begin at the same moment.
 )
 
@@ -63,6 +62,7 @@ type trial struct {
 	seed      uint64
 	liarIndex int
 	patience  time.Duration // patience is how long a call may take. It only turns a hang into a failure.
+	usesEach  int           // usesEach is the number of writes by each caller in a round.
 	allowance int           // allowance is how many bytes of padding and junk the liar may send in each round.
 	launch    func(file *config.Config, id string) program
 
@@ -78,7 +78,7 @@ type trial struct {
 // newTrial starts a cluster. The caller must set the fields that depend on the client.
 func newTrial(t *testing.T, seed uint64, distance time.Duration) *trial {
 	x := &trial{seed: seed, followers: map[string]*follower{}}
-	x.liarIndex = x.random("liar").IntN(2)
+	x.liarIndex = x.random("liar").IntN(leaver)
 	o := liar.Options{Seed: seed, Index: x.liarIndex, Distance: distance}
 	t.Logf("replica %d lies: %v", o.Index, liar.PlanOf(seed))
 
@@ -183,7 +183,7 @@ func (x *trial) play(round string, file *config.Config, meanwhile func()) {
 }
 
 func (x *trial) use(who string, p program, caller int, random *rand.Rand) {
-	for range usesEach {
+	for range x.usesEach {
 		x.step(who, func(ctx context.Context) error { return p.use(ctx, caller, random) })
 	}
 }

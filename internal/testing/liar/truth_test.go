@@ -50,7 +50,7 @@ func (g *register) Apply(b *statemachine.Batch, st statemachine.State, r *statem
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	count, _ := countIn(st, "count")
+	count, _ := countIn(st, countOp)
 	for _, op := range b.Ops {
 		if string(op.Data) == countOp { // A read is ordered if the replicas do not agree on it.
 			r.Add(fmt.Append(nil, count))
@@ -62,7 +62,7 @@ func (g *register) Apply(b *statemachine.Batch, st statemachine.State, r *statem
 		}
 		count++
 		text := fmt.Append(nil, count)
-		for _, key := range []string{"count", fmt.Sprint("at/", b.N), keyOf(count)} {
+		for _, key := range []string{countOp, fmt.Sprint("at/", b.N), keyOf(count)} {
 			st.Put([]byte(key), text)
 		}
 		statemachine.Emit(st, keyOf(count), text)
@@ -70,9 +70,10 @@ func (g *register) Apply(b *statemachine.Batch, st statemachine.State, r *statem
 	}
 }
 
+// Read returns the number under a key. It takes any key, so that a liar can get the answer to a wrong question signed.
 func (*register) Read(op []byte, st statemachine.View, b []byte) ([]byte, bool) {
-	count, _ := countIn(st, "count")
-	return fmt.Append(b, count), string(op) == countOp
+	count, _ := countIn(st, string(op))
+	return fmt.Append(b, count), true
 }
 
 func (*register) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) ([]byte, bool) {

@@ -16,7 +16,8 @@ import (
 // true. The real replica behind the liar would never ask them to, so the liar signs in their place. It uses the keys of
 // correct replicas for nothing else.
 func (l *Liar) understate(m proto.Message) {
-	lower := func(n uint64) uint64 { return n - min(n, 1<<(11+l.random.IntN(40))) }
+	// A client could make up for a small difference by trial and error.
+	lower := func(n uint64) uint64 { return n - min(n, 1<<(30+l.random.IntN(20))) }
 
 	for _, a := range partsOf[*pbftv1.Answer](m) {
 		if a.GetSubject() != pbftv1.Subject_SUBJECT_PROGRESS || len(a.GetResult()) != 8 {
