@@ -138,7 +138,9 @@ type method struct {
 	protoreflect.MethodDescriptor
 	path          string
 	input, output protoreflect.MessageType
-	sessions      map[uint32]uint64 // sessions holds those that one call has opened, by handle. The liar's mutex guards it.
+
+	// sessions holds the sessions that the call has opened, by handle. The liar's mutex guards it.
+	sessions map[uint32]uint64
 }
 
 func methodAt(path string) (m method, err error) {

@@ -20,8 +20,8 @@ import (
 var loaders = flag.String("loaders", "", "the directory with the programs loader-python and loader-typescript")
 
 const (
-	// residentBound limits how much a library's process may grow. A library keeps nothing of a response that it has
-	// rejected, so this is room for the responses that are being read, and for garbage.
+	// residentBound limits how much a library's process may grow. It may hold 128 MiB of one replica's responses. The
+	// rest is room for decoding a response, which takes several times its size, and for garbage.
 	residentBound = 768 << 20
 
 	// freezeBound limits the CPU time for which a library may leave a call unanswered that needs no replica. Its unit is
@@ -113,11 +113,6 @@ func (p *libraryProgram) ping(ctx context.Context) error {
 
 // watch checks, until ctx ends, that the process stays responsive and small. The arguments are its usage at the start.
 func (p *libraryProgram) watch(ctx context.Context, startCPU time.Duration, startMemory int) error {
-	var longest time.Duration
-	var grown int
-	defer func() {
-		p.x.t.Logf("DEBUG %s: start %v, longest %v, grown %d MiB", p.client, startCPU, longest, grown>>20)
-	}()
 	for ; ; time.Sleep(100 * time.Millisecond) {
 		before, _, _ := p.usage() // The second call reports any error.
 		err := p.ping(ctx)
@@ -129,8 +124,6 @@ func (p *libraryProgram) watch(ctx context.Context, startCPU time.Duration, star
 		}
 
 		after, memory, err := p.usage()
-		longest = max(longest, after-before)
-		grown = memory - startMemory
 		switch {
 		case err != nil:
 			return err

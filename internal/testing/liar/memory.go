@@ -18,7 +18,9 @@ type memory struct {
 	latest   map[protoreflect.FullName]protoreflect.Message // latest holds the last message of each type, at any depth.
 	values   map[string][]protoreflect.Value                // values holds the values of fields, by place.key.
 	settings map[setting]bool                               // settings holds the values of the true configurations.
-	answers  map[string]proto.Message                       // answers holds the last response to each question. It grows until the test ends.
+
+	// answers holds the last response to each question. Only the length of a test bounds it.
+	answers map[string]proto.Message
 }
 
 type setting struct{ name, value string }
