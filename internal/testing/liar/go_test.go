@@ -189,7 +189,7 @@ var goLooks = []struct {
 		return w.check(pbftclient.Result{N: o.N, Value: o.Value}, err)
 	}},
 	{"Outcome of an unused number", func(ctx context.Context, w written) error {
-		o, err := w.Outcome(ctx, w.Number+1<<40)
+		o, err := w.Outcome(ctx, 1<<52) // Numbers come from the clock, so no id gets this far.
 		if err == nil && (o.Status != "NOT_EXECUTED" || o.Lost) {
 			return falsehood("it is %+v", o)
 		}
