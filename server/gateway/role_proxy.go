@@ -173,9 +173,10 @@ func (p proxyRole) indexPage() indexPage {
 // configure prepares for an ingress, behind which a proxy may stand.
 func (proxyRole) configure(server *http.Server) { ingress.Configure(server) }
 
-func (proxyRole) listeners(mux *oneport.Mux, running *sync.WaitGroup) (grpcConns, httpConns net.Listener) {
+func (p proxyRole) listeners(mux *oneport.Mux, running *sync.WaitGroup) (grpcConns, httpConns net.Listener) {
 	port := ingress.Split(mux.GRPC, mux.HTTP)
 	running.Go(port.Serve)
+	p.dismisser().HangUpWith(func() int { return p.s.limiter.CloseAll() + port.CloseUndecided() })
 	return port.GRPC, port.HTTP
 }
 

@@ -251,7 +251,6 @@ func (s *Server) newGRPC() error {
 func (s *Server) Serve(ln net.Listener) error {
 	open, silent := maxConns(openFiles(), max(cmp.Or(s.o.ReplicasInProcess, s.o.Together), 1))
 	s.maxOpen = open
-	s.role.dismisser().HangUpWith(s.limiter.CloseAll)
 
 	// One address may take all of the slots for new connections, because a proxy or a busy program opens hundreds at once.
 	// Its connections are evicted as soon as another address needs a slot.

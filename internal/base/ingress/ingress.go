@@ -7,7 +7,9 @@
 //
 // A [Port] therefore gives the connections of an ingress to the HTTP server, which passes their gRPC calls on to the
 // gRPC server over a connection in memory. The limits and the stop of that server thus apply to them as to any other.
-// Connections that carry only gRPC still reach it directly, which takes far less CPU time.
+//
+// A connection whose first call is gRPC without the header X-Forwarded-For still reaches that server directly, which
+// takes far less CPU time, and can carry nothing else. Only that call decides, however late it comes.
 package ingress
 
 import (
@@ -15,15 +17,21 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc/codes"
 )
 
 const (
-	// maxMixed bounds the HTTP/2 connections that a port gives to the HTTP server. Further ones serve only gRPC.
-	maxMixed = 64
-	// maxStreams bounds the calls on each of them. An ingress opens another connection when it needs more.
+	// maxStreams bounds the calls on an HTTP/2 connection of the HTTP server. An ingress opens another when it needs more.
 	maxStreams = 250
-	// window is the number of bytes that are buffered for each direction of a call.
-	window = 32 << 10
+	// maxBodies bounds those calls on all connections that have a body, and so a window. Further ones are refused.
+	maxBodies = 64 * maxStreams
+	// window is the number of bytes that are buffered for each direction of a call. It cannot be smaller, because a caller
+	// may send 65,535 bytes before it has seen the server's settings (RFC 9113, section 6.9.2).
+	window = 64 << 10
+
+	tooManyBodies = "the proxy has too many calls over HTTP/2 in progress, and has not served this one"
 )
 
 // A Port sorts the connections from package oneport once more.
@@ -33,7 +41,9 @@ type Port struct {
 
 	fromHTTP2, fromHTTP1 net.Listener
 	grpc, http           *queue
-	mixed                chan struct{} // mixed holds an element for each HTTP/2 connection of the HTTP server.
+
+	mu        sync.Mutex
+	undecided map[net.Conn]context.CancelFunc // undecided holds the HTTP/2 connections that have made no call yet.
 }
 
 // Split returns a port for the listeners of a oneport.Mux. No connections are accepted until Serve is called.
@@ -41,7 +51,7 @@ func Split(http2, http1 net.Listener) *Port {
 	p := &Port{
 		fromHTTP2: http2, fromHTTP1: http1,
 		grpc: newQueue(http2.Addr()), http: newQueue(http1.Addr()),
-		mixed: make(chan struct{}, maxMixed),
+		undecided: make(map[net.Conn]context.CancelFunc),
 	}
 	p.GRPC = p.grpc
 	p.HTTP = p.http
@@ -68,29 +78,36 @@ func (p *Port) Serve() {
 
 // sort gives an HTTP/2 connection to one of the two servers.
 func (p *Port) sort(conn net.Conn) {
-	keep := context.AfterFunc(p.grpc.ended, func() { conn.Close() })
-	rewound, isMixed := peek(conn)
-	if !keep() {
-		return
-	}
+	ctx, sendAway := context.WithCancel(p.grpc.ended)
+	defer sendAway()
+	p.mu.Lock()
+	p.undecided[conn] = sendAway
+	p.mu.Unlock()
 
-	if !isMixed || !p.reserve() {
+	rewound, isMixed, err := peek(ctx, conn)
+
+	p.mu.Lock()
+	delete(p.undecided, conn)
+	p.mu.Unlock()
+
+	switch {
+	case err != nil: // The connection has been closed.
+	case isMixed:
+		p.http.put(newFront(rewound, p.grpc))
+	default:
 		p.grpc.put(rewound)
-		return
 	}
-	f := newFront(rewound, p.grpc)
-	context.AfterFunc(f.closed, func() { <-p.mixed })
-	p.http.put(f)
 }
 
-// reserve reports whether there is room for another mixed connection, and if so takes it.
-func (p *Port) reserve() bool {
-	select {
-	case p.mixed <- struct{}{}:
-		return true
-	default:
-		return false
+// CloseUndecided closes the HTTP/2 connections that neither server has been given yet, and returns their number.
+func (p *Port) CloseUndecided() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for _, sendAway := range p.undecided {
+		sendAway()
 	}
+	return len(p.undecided)
 }
 
 // Configure prepares a server for the listener Port.HTTP. Its handler must have been set.
@@ -106,13 +123,36 @@ func Configure(web *http.Server) {
 	}
 
 	next := web.Handler
-	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	web.Handler = limitBodies(maxBodies, func(w http.ResponseWriter, r *http.Request) {
 		if f, ok := r.Context().Value(frontKey{}).(*front); ok && canRelay(r) {
 			f.relay(w, r)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// limitBodies lets only so many calls over HTTP/2 have a body at once. That bounds the buffers without limiting the
+// connections, most of which are idle.
+func limitBodies(most int64, next http.HandlerFunc) http.HandlerFunc {
+	var bodies atomic.Int64
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.ProtoMajor != 2 || r.ContentLength == 0 {
+			next(w, r)
+			return
+		}
+
+		defer bodies.Add(-1)
+		switch {
+		case bodies.Add(1) <= most:
+			next(w, r)
+		case IsGRPC(r):
+			RefuseGRPC(w, codes.Unavailable, tooManyBodies)
+		default:
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, tooManyBodies, http.StatusServiceUnavailable)
+		}
+	}
 }
 
 // AllowHTTP2 lets a server accept HTTP/2 too, with the given number of calls on a connection. Any TLS has been removed

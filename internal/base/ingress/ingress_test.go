@@ -7,8 +7,10 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,6 +38,8 @@ type lab struct {
 	addr string
 	port *Port
 	grpc *grpc.Server
+
+	mixed atomic.Int64 // mixed counts the connections that the HTTP server has been given.
 }
 
 func newLab(t *testing.T) *lab {
@@ -54,8 +58,16 @@ func newLab(t *testing.T) *lab {
 	web := &http.Server{ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute}
 	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		CloseAfter(w, r)
+		if _, err := io.Copy(io.Discard, r.Body); err != nil {
+			t.Errorf("reading a body: %v", err)
+		}
 		fmt.Fprint(w, r.Proto)
 	})
+	web.ConnState = func(_ net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			l.mixed.Add(1)
+		}
+	}
 	Configure(web)
 
 	var running sync.WaitGroup
@@ -152,7 +164,7 @@ func TestOneConnectionOfAnIngressCarriesChecksAndCallsInAnyOrder(t *testing.T) {
 				if got := c.probe(); got != "HTTP/2.0" {
 					t.Errorf("a health check got %q", got)
 				}
-				time.Sleep(2 * peekTime)
+				time.Sleep(2 * frameTime)
 			}
 			if len(c.conns) != 1 {
 				t.Errorf("the ingress needed %d connections, want 1", len(c.conns))
@@ -225,7 +237,7 @@ func TestPagesAndCallersWithoutTrailersDoNotReachTheGRPCServer(t *testing.T) {
 func TestAGRPCClientReachesItsServerDirectlyEvenIfItBeginsIdle(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		l := newLab(t)
-		for _, idle := range []time.Duration{0, peekTime / 2, 2 * peekTime} {
+		for _, idle := range []time.Duration{0, frameTime / 2, 2 * frameTime} {
 			conn, err := grpc.NewClient("passthrough:///"+l.addr, grpc.WithContextDialer(testport.Dial),
 				grpc.WithTransportCredentials(insecure.NewCredentials()))
 			if err != nil {
@@ -237,32 +249,42 @@ func TestAGRPCClientReachesItsServerDirectlyEvenIfItBeginsIdle(t *testing.T) {
 
 			began := time.Now()
 			_, err = healthv1.NewHealthClient(conn).Check(t.Context(), &healthv1.HealthCheckRequest{})
-			if err != nil || len(l.port.mixed) > 0 || time.Since(began) > time.Second {
-				t.Errorf("after %v: got %v in %v, with %d mixed connections", idle, err, time.Since(began), len(l.port.mixed))
+			if err != nil || l.mixed.Load() > 0 || time.Since(began) > time.Second {
+				t.Errorf("after %v: got %v in %v, with %d mixed connections", idle, err, time.Since(began), l.mixed.Load())
 			}
 		}
 	})
 }
 
-func TestMixedConnectionsAreLimitedAndFurtherOnesServeOnlyGRPC(t *testing.T) {
+func TestTheNumberOfConnectionsDoesNotDecideHowOneIsRouted(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		l := newLab(t)
-		first := l.caller(2)
-		first.probe()
-		for range maxMixed - 1 {
-			l.caller(2).probe()
-		}
-
-		late := l.caller(2)
-		late.wantCheck()
-		if got := late.probe(); got == "HTTP/2.0" {
-			t.Error("the HTTP server has taken one connection too many")
-		}
-
-		first.transport.CloseIdleConnections()
-		time.Sleep(time.Second)
-		if got := l.caller(2).probe(); got != "HTTP/2.0" {
-			t.Errorf("after a connection has ended, a health check got %q", got)
+		for i := range 100 {
+			if got := l.caller(2).probe(); got != "HTTP/2.0" {
+				t.Fatalf("connection %d: a health check got %q", i, got)
+			}
 		}
 	})
+}
+
+func TestOnlySoManyCallsOverHTTP2HaveABodyAtOnce(t *testing.T) {
+	var limited http.HandlerFunc
+	call := func(body string) int {
+		r := httptest.NewRequest(http.MethodPost, "/"+body, strings.NewReader(body))
+		r.ProtoMajor = 2
+		w := httptest.NewRecorder()
+		limited(w, r)
+		return w.Code
+	}
+	limited = limitBodies(1, func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/outer" && (call("inner") != http.StatusServiceUnavailable || call("") != http.StatusOK) {
+			t.Error("at the limit, exactly the calls with a body must be refused")
+		}
+	})
+
+	for range 2 {
+		if got := call("outer"); got != http.StatusOK {
+			t.Errorf("below the limit, got %d", got)
+		}
+	}
 }

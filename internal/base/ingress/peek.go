@@ -1,7 +1,8 @@
 package ingress
 
 import (
-	"bytes"
+	"context"
+	"errors"
 	"io"
 	"net"
 	"strings"
@@ -12,11 +13,13 @@ import (
 )
 
 const (
-	// peekTime is how long a connection may take to bring its first call. An ingress connects only when it has one, so a
-	// connection that stays idle belongs to a gRPC client.
-	peekTime = 5 * time.Second
-	// maxPeeked bounds what is read meanwhile. It allows for a full window of data, and for the headers of many calls.
-	maxPeeked = 128 << 10
+	// frameTime is how long a frame may take once it has begun. Between two frames, a connection may be idle for ever.
+	frameTime = 5 * time.Second
+	// maxPrelude bounds what is kept of the frames before the first call, and maxPeeked also allows for its headers.
+	maxPrelude = 4 << 10
+	maxPeeked  = 128 << 10
+	// farewellTime is how long a caller that is sent away has to read the notice.
+	farewellTime = 250 * time.Millisecond
 
 	// These are HTTP/2's initial limits on a frame and on the table of headers (RFC 9113, section 6.5.2).
 	maxFrame    = 16 << 10
@@ -26,61 +29,131 @@ const (
 	forwardedFor = "X-Forwarded-For"
 )
 
-// peek reads an HTTP/2 connection up to its first call, and reports whether it may carry anything other than gRPC. It
-// returns a connection that begins again from the start. Whatever is malformed is left for the gRPC server to refuse.
-func peek(conn net.Conn) (rewound net.Conn, isMixed bool) {
-	var read bytes.Buffer
+var errLongPrelude = errors.New("too much was sent before the first call")
 
-	// An error here means that the connection is broken, which its server will find out.
-	_ = conn.SetDeadline(time.Now().Add(peekTime))
-	isMixed = readFirstCall(conn, &read)
-	_ = conn.SetDeadline(time.Time{})
+// A peeker stands in for the server of an HTTP/2 connection until the first call shows which one that is.
+type peeker struct {
+	conn    net.Conn
+	frames  *http2.Framer
+	read    []byte // read holds what the server must see.
+	inFrame bool
 
-	return &replaying{Conn: conn, first: read.Bytes()}, isMixed
+	// owed is set until the caller has acknowledged the peeker's settings, and answered counts the caller's settings that
+	// the peeker has acknowledged.
+	owed     bool
+	answered int
 }
 
-// readFirstCall does the work of peek, and appends to read what the server must see.
-func readFirstCall(conn net.Conn, read *bytes.Buffer) (isMixed bool) {
-	in := io.TeeReader(io.LimitReader(conn, maxPeeked), read)
-	frames := http2.NewFramer(conn, in)
-	frames.SetMaxReadFrameSize(maxFrame)
-	frames.MaxHeaderListSize = maxPeeked
-	frames.ReadMetaHeaders = hpack.NewDecoder(headerTable, nil)
+// peek reads an HTTP/2 connection up to its first call, and reports whether it may carry anything other than gRPC. It
+// returns a connection that begins again from the start. If it fails, or ctx ends first, it closes the connection.
+func peek(ctx context.Context, conn net.Conn) (rewound net.Conn, isMixed bool, err error) {
+	p := &peeker{conn: conn, owed: true}
+	p.frames = http2.NewFramer(conn, p)
+	p.frames.SetMaxReadFrameSize(maxFrame)
+	p.frames.MaxHeaderListSize = maxPeeked
+	p.frames.ReadMetaHeaders = hpack.NewDecoder(headerTable, nil)
 
+	// Here and below, a deadline can fail only if the connection is broken, which the next read finds out.
+	interrupted := make(chan struct{})
+	keep := context.AfterFunc(ctx, func() {
+		_ = conn.SetDeadline(time.Now())
+		close(interrupted)
+	})
+
+	isMixed, err = p.awaitCall(ctx)
+	if !keep() {
+		<-interrupted
+		err = ctx.Err()
+	}
+	if err != nil {
+		p.sendAway()
+		return nil, false, err
+	}
+
+	_ = conn.SetDeadline(time.Time{})
+	return &replaying{Conn: conn, first: p.read, owed: p.owed, answered: p.answered}, isMixed, nil
+}
+
+// awaitCall does the work of peek.
+func (p *peeker) awaitCall(ctx context.Context) (isMixed bool, err error) {
 	// gRPC's clients make no call until they have the server's settings. These change nothing, and the real ones follow.
-	if frames.WriteSettings() != nil {
-		return false
+	_ = p.conn.SetDeadline(time.Now().Add(frameTime))
+	if err := p.frames.WriteSettings(); err != nil {
+		return false, err
 	}
-	if _, err := io.CopyN(io.Discard, in, int64(len(http2.ClientPreface))); err != nil {
-		return false
+	if _, err := io.CopyN(io.Discard, p, int64(len(http2.ClientPreface))); err != nil {
+		return false, err
 	}
 
-	// The HTTP server would take the acknowledgement of those settings for an error, so it has to be removed.
-	for acknowledged := false; !isMixed || !acknowledged; {
-		before := read.Len()
-		frame, err := frames.ReadFrame()
+	for len(p.read) <= maxPrelude {
+		// The check comes second, because the new deadline may have replaced that of an interruption.
+		p.inFrame = false
+		_ = p.conn.SetDeadline(time.Time{})
+		if err := ctx.Err(); err != nil {
+			return false, err
+		}
+
+		before := len(p.read)
+		frame, err := p.frames.ReadFrame()
+		if errors.As(err, new(http2.StreamError)) { // Either server can refuse a malformed call.
+			return true, nil
+		}
 		if err != nil {
-			return false
+			return false, err
 		}
 
-		switch frame := frame.(type) {
-		case *http2.SettingsFrame:
-			if frame.IsAck() {
-				read.Truncate(before)
-				acknowledged = true
-			}
-		case *http2.MetaHeadersFrame:
-			if !isMixed && isDirectGRPC(frame) {
-				return false
-			}
-			isMixed = true
-		case *http2.PingFrame:
-			if !isMixed { // The caller may be waiting for the answer.
-				return false
-			}
+		if call, ok := frame.(*http2.MetaHeadersFrame); ok {
+			return !isDirectGRPC(call), nil
+		}
+		if err := p.answer(frame, before); err != nil {
+			return false, err
 		}
 	}
-	return true
+	return false, errLongPrelude
+}
+
+// answer replies to a frame that cannot wait for the first call. The frame begins at the given offset in p.read.
+func (p *peeker) answer(frame http2.Frame, offset int) error {
+	switch frame := frame.(type) {
+	case *http2.SettingsFrame:
+		if !frame.IsAck() {
+			p.answered++
+			return p.frames.WriteSettingsAck()
+		}
+		p.read = p.read[:offset]
+		p.owed = false
+	case *http2.PingFrame:
+		p.read = p.read[:offset]
+		if !frame.IsAck() {
+			return p.frames.WritePing(true, frame.Data)
+		}
+	}
+	return nil
+}
+
+// Read reads from the connection, and keeps a copy.
+func (p *peeker) Read(b []byte) (int, error) {
+	if len(p.read)+len(b) > maxPeeked {
+		return 0, errLongPrelude
+	}
+
+	n, err := p.conn.Read(b)
+	p.read = append(p.read, b[:n]...)
+	if n > 0 && !p.inFrame {
+		p.inFrame = true
+		_ = p.conn.SetDeadline(time.Now().Add(frameTime))
+	}
+	return n, err
+}
+
+// sendAway closes the connection. It first says that no call was served, so that one on its way may be repeated.
+func (p *peeker) sendAway() {
+	defer p.conn.Close()
+
+	_ = p.conn.SetDeadline(time.Now().Add(farewellTime))
+	if p.frames.WriteGoAway(0, http2.ErrCodeNo, nil) == nil {
+		_, _ = io.Copy(io.Discard, p.conn) // Closing a connection with unread data resets it, and the notice could be lost.
+	}
 }
 
 // isDirectGRPC reports whether a call comes from a gRPC client itself.
@@ -94,24 +167,4 @@ func isDirectGRPC(call *http2.MetaHeadersFrame) (direct bool) {
 		}
 	}
 	return direct
-}
-
-// replaying is a connection that first replays what has been read from it.
-type replaying struct {
-	net.Conn
-	first []byte
-}
-
-// Read implements net.Conn.
-func (c *replaying) Read(p []byte) (int, error) {
-	if len(c.first) == 0 {
-		return c.Conn.Read(p)
-	}
-
-	n := copy(p, c.first)
-	c.first = c.first[n:]
-	if len(c.first) == 0 {
-		c.first = nil // An empty slice would keep the buffer alive.
-	}
-	return n, nil
 }

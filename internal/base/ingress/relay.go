@@ -20,6 +20,9 @@ import (
 const (
 	grpcType = "application/grpc"
 
+	// pipeBytes is the size of the buffer for each direction of a connection in memory.
+	pipeBytes = 32 << 10
+
 	// interrupted explains a call whose connection in memory has ended.
 	interrupted = "the proxy has ended the call, because it is stopping, has lost the cluster or is overloaded"
 )
@@ -84,7 +87,7 @@ func (f *front) Close() error {
 // dial opens a connection to the gRPC server, which lasts at most as long as f. net.Pipe would not do, because both
 // ends of HTTP/2 begin by writing.
 func (f *front) dial(context.Context, string, string) (net.Conn, error) {
-	pipe := bufconn.Listen(window)
+	pipe := bufconn.Listen(pipeBytes)
 	defer func() { _ = pipe.Close() }()
 
 	go func() {

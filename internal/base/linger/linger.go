@@ -1,7 +1,8 @@
 // Package linger makes sure that an HTTP caller which is refused while it is still sending gets the response.
 //
 // Closing a connection with unread data resets it. The sender then fails before it has read the response, and a load
-// balancer reports 502, which makes a refusal look like an unknown outcome.
+// balancer reports 502, which makes a refusal look like an unknown outcome. HTTP/2 resets only the call, but curl then
+// drops the response too.
 package linger
 
 import (
@@ -12,20 +13,23 @@ import (
 	"time"
 )
 
-// patience is how long a refused caller may go on sending. Most stop as soon as they have the response.
-const patience = 30 * time.Second
+const (
+	// patience is how long a refused caller may go on sending. Most stop as soon as they have the response.
+	patience = 30 * time.Second
+	// pause is the silence after which a caller over HTTP/2 is taken to be waiting for the response.
+	pause = time.Second
+)
 
 // Handler wraps next. If next responds with an error before it has read the whole request, Handler sends the response,
-// and then discards the rest. Such a response is held in memory until next returns, so it must be short.
+// and discards the rest. Such a response is held in memory until next returns, so it must be short.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// HTTP/2 ends a request without closing its connection, and its callers wait for that end.
-		if r.ContentLength == 0 || r.ProtoMajor == 2 {
+		if r.ContentLength == 0 {
 			next.ServeHTTP(w, r)
 			return
 		}
 
-		held := &response{ResponseWriter: w, request: body{ReadCloser: r.Body}}
+		held := &response{ResponseWriter: w, request: body{ReadCloser: r.Body}, isHTTP2: r.ProtoMajor == 2}
 		call := r.WithContext(r.Context()) // Modify a copy, because net/http still uses the original.
 		call.Body = &held.request
 		next.ServeHTTP(held, call)
@@ -57,12 +61,21 @@ func (*body) Close() error { return nil }
 type response struct {
 	http.ResponseWriter
 	request body
+	isHTTP2 bool
 	begun   bool
 	refusal int // refusal is the status that is held back, or 0.
 	text    []byte
 }
 
 func (r *response) Unwrap() http.ResponseWriter { return r.ResponseWriter }
+
+// EnableFullDuplex is what http.ResponseController calls. Over HTTP/2, the request of such a call need never end.
+func (r *response) EnableFullDuplex() error {
+	if r.isHTTP2 {
+		r.request.ended.Store(true)
+	}
+	return http.NewResponseController(r.ResponseWriter).EnableFullDuplex()
+}
 
 func (r *response) WriteHeader(code int) {
 	if r.begun {
@@ -99,15 +112,30 @@ func (r *response) FlushError() error {
 // finish sends the refusal, and reads until the caller stops sending. The call has failed, so errors do not matter.
 func (r *response) finish() {
 	control := http.NewResponseController(r.ResponseWriter)
-	_ = control.SetReadDeadline(time.Now().Add(patience))
+	deadline := time.Now().Add(patience)
 
+	// Over HTTP/2 the response must come last, because some callers stop sending when they see it, and wait for its end.
+	if r.isHTTP2 {
+		piece := make([]byte, 16<<10)
+		for err := error(nil); err == nil && time.Now().Before(deadline); {
+			_ = control.SetReadDeadline(time.Now().Add(pause))
+			_, err = r.request.Read(piece)
+		}
+		r.send()
+		return
+	}
+
+	_ = control.SetReadDeadline(deadline)
+	r.send()
+	_ = control.Flush()
+	_, _ = io.Copy(io.Discard, &r.request)
+}
+
+func (r *response) send() {
 	// Without a length, a caller that has stopped sending would wait for the end of the response, and the server for the
 	// end of the request.
 	r.Header().Del("Transfer-Encoding")
 	r.Header().Set("Content-Length", strconv.Itoa(len(r.text)))
 	r.ResponseWriter.WriteHeader(r.refusal)
 	_, _ = r.ResponseWriter.Write(r.text)
-	_ = control.Flush()
-
-	_, _ = io.Copy(io.Discard, &r.request)
 }

@@ -43,14 +43,41 @@ func TestARefusalReachesACallerThatSendsItsWholeRequestFirst(t *testing.T) {
 	}
 }
 
-// Such a caller stops sending, and waits for the end of the response.
-func TestARefusalOverHTTP2EndsWithoutTheRestOfTheRequest(t *testing.T) {
-	body := strings.NewReader("the rest")
-	request := httptest.NewRequest(http.MethodPost, "/", body)
-	request.ProtoMajor = 2
+// curl drops a response whose stream is reset while it is still sending.
+func TestARefusalOverHTTP2FollowsTheRestOfTheRequestUnlessTheCallIsDuplex(t *testing.T) {
+	for _, duplex := range []bool{false, true} {
+		body := strings.NewReader("the rest")
+		request := httptest.NewRequest(http.MethodPost, "/", body)
+		request.ProtoMajor = 2
 
-	Handler(http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), request)
-	if body.Len() == 0 {
-		t.Error("the handler has waited for the rest of the request")
+		response := httptest.NewRecorder()
+		Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if duplex {
+				_ = http.NewResponseController(w).EnableFullDuplex() // The recorder does not support it.
+			}
+			http.NotFound(w, r)
+		})).ServeHTTP(response, request)
+
+		if (body.Len() > 0) != duplex || response.Code != http.StatusNotFound {
+			t.Errorf("duplex %v: got %d, with %d bytes unread", duplex, response.Code, body.Len())
+		}
+	}
+}
+
+func TestARefusalOverHTTP2ReachesACallerThatHasPaused(t *testing.T) {
+	server := httptest.NewUnstartedServer(Handler(http.NotFoundHandler()))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	defer server.Close()
+
+	unending, feed := io.Pipe()
+	defer func() { _ = feed.Close() }()
+	response, err := server.Client().Post(server.URL, "text/plain", unending)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusNotFound || response.ProtoMajor != 2 {
+		t.Errorf("got %s over %s", response.Status, response.Proto)
 	}
 }

@@ -41,6 +41,13 @@ func (p *proxy) newProbeMux() *http.ServeMux {
 	return mux
 }
 
+// isProbe reports whether a request is a health check.
+func isProbe(r *http.Request) bool {
+	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	return reads && (first == "health" || first == "livez" || first == "readyz")
+}
+
 // checkHealth returns the store's status if the cluster answers a read of the given kind.
 func (p *proxy) checkHealth(ctx context.Context, serializable bool) (*op.Result, error) {
 	if err := p.problem(); err != nil && !serializable {

@@ -113,7 +113,9 @@ func (p *proxy) refuseForgeries(next http.Handler, checkHost bool) http.HandlerF
 		if err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r)); err != nil {
 			return err
 		}
-		if !checkHost || p.o.Users != nil { // A page that points its own name at the proxy still has no token.
+		// A page that points its own name at the proxy still has no token. A health check has the name that its balancer
+		// knows the proxy by.
+		if !checkHost || p.o.Users != nil || isProbe(r) {
 			return nil
 		}
 		return localhttp.CheckHost(r, hosts)

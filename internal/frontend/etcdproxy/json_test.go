@@ -84,6 +84,12 @@ func TestWebPagesCannotUseTheProxy(t *testing.T) {
 		p.want(403, "rebound.example", "/v3/kv/put", put, "Host", "rebound.example")
 		p.want(200, `"revision":"2"`, "/v3/kv/put", put, "Host", "LocalHost:2379")
 		p.want(200, "true", "/health", "", "Sec-Fetch-Site", "none")
+
+		// A balancer's checks have the name by which it knows the proxy.
+		for _, path := range []string{"/health", "/livez", "/readyz", "/readyz/linearizable_read"} {
+			p.want(200, "", path, "", "Host", "proxy-a.example.com")
+		}
+		p.want(403, "rebound.example", "/metrics", "", "Host", "rebound.example")
 	})
 }
 

@@ -184,7 +184,6 @@ func newProxy(life context.Context, s *store, o Options) *proxy {
 	p.feed = newFeed(s, p.header)
 	s.rewind = p.feed.rewind
 	p.monitor = service.NewMonitor(o.Client, p.problem, o.Logger)
-	s.dismisser.HangUpWith(p.guard.CloseAll)
 	return p
 }
 
@@ -204,6 +203,7 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 	pipeGuard := grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes)
 	servers := []func() error{func() error { return rpc.Serve(pipeGuard.Listener(pipe)) }}
 
+	hangUp := p.guard.CloseAll
 	webs := make([]*http.Server, len(ports))
 	listeners := make([]*service.Drainable, len(ports))
 	for i, port := range ports {
@@ -219,11 +219,15 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 		port.Listener = listeners[i]
 		split := p.monitor.Split(port, maxConnections)
 		sorted := ingress.Split(split.GRPC, split.HTTP)
+		others := hangUp
+		hangUp = func() int { return others() + sorted.CloseUndecided() }
 		servers = append(servers, split.Serve,
 			func() error { sorted.Serve(); return nil },
 			func() error { return rpc.Serve(p.guard.Listener(sorted.GRPC)) },
 			func() error { return webs[i].Serve(sorted.HTTP) })
 	}
+
+	p.store.dismisser.HangUpWith(hangUp)
 
 	errs := make([]error, len(servers))
 	var running sync.WaitGroup

@@ -16,7 +16,7 @@ import (
 // logOf returns what a proxy logs from its start until use has returned.
 func (l *lab) logOf(o Options, use func(*running)) string {
 	var log strings.Builder
-	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	o.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	p := must(l.tryStart(o))(l.t)
 	use(p)
 	p.stop()
