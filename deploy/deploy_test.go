@@ -26,8 +26,8 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
-	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -177,7 +177,7 @@ func startProxy(t *testing.T) string {
 		defer client.Close()
 		ended <- etcdproxy.Serve(t.Context(), nil, etcdproxy.Options{
 			Client: client, Config: c.Config, Logger: slog.New(slog.DiscardHandler),
-			Probes: []service.Port{{Listener: probes}}, Ready: func() { close(ready) },
+			Probes: []door.Port{{Listener: probes}}, Ready: func() { close(ready) },
 		})
 	}()
 	select {

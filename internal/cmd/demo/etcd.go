@@ -13,8 +13,8 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
-	proxyservice "github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -44,7 +44,7 @@ func (o *options) addEtcd(cmd *cobra.Command) error {
 	case cmd.Flags().Changed("app") && o.app != etcdproxy.Application:
 		return cli.Misused(errors.New("--etcd runs the etcd application, so it cannot be combined with another --app"))
 	}
-	address, err := etcdproxy.ParseAddress(o.etcd, false)
+	address, err := door.ParseAddress(o.etcd, false)
 	if err != nil {
 		return cli.Misused(fmt.Errorf("--etcd must be a loopback address such as %s, or unix:PATH, got %q",
 			defaultEtcdAddress, o.etcd))
@@ -57,7 +57,7 @@ func (o *options) addEtcd(cmd *cobra.Command) error {
 }
 
 func openEtcd(
-	ctx context.Context, c *cluster, address etcdproxy.Address, stderr io.Writer,
+	ctx context.Context, c *cluster, address door.Address, stderr io.Writer,
 ) (run func() error, hint string, err error) {
 	ln, err := address.Listen(net.Listen)
 	if err != nil {
@@ -78,7 +78,7 @@ func openEtcd(
 			return err
 		}
 		defer client.Close()
-		return etcdproxy.Serve(ctx, []proxyservice.Port{{Listener: ln}}, etcdproxy.Options{
+		return etcdproxy.Serve(ctx, []door.Port{{Listener: ln}}, etcdproxy.Options{
 			Client: client, Name: request.AdminClient, Config: c.config, URL: url,
 			Logger: slog.New(slog.NewTextHandler(stderr, nil)),
 		})

@@ -19,6 +19,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 )
 
@@ -43,7 +44,7 @@ type Flags struct {
 
 	set                               *pflag.FlagSet
 	options                           etcdproxy.Options
-	certificates                      etcdproxy.Certificates
+	certificates                      door.Certificates
 	passwords                         passwordFlags
 	listenHTTP, listenProbes, ciphers []string
 	listenReady                       []string
@@ -51,7 +52,7 @@ type Flags struct {
 	clientAuth                        bool
 
 	// Check sets the remaining fields.
-	api, ready, probes []etcdproxy.Address
+	api, ready, probes []door.Address
 	tls                *tls.Config
 }
 
@@ -150,7 +151,7 @@ func FlagError(_ *cobra.Command, err error) error {
 
 // CheckUnused replaces Check for a proxy that does not serve etcd's API. It allows only the ports for probes.
 func (f *Flags) CheckUnused() (err error) {
-	f.probes, err = parseAll(f.listenProbes, false, etcdproxy.ParseProbeAddress)
+	f.probes, err = parseAll(f.listenProbes, false, door.ParseProbeAddress)
 	f.set.VisitAll(func(flag *pflag.Flag) {
 		if flag.Changed && flag.Name != probesFlag {
 			err = fmt.Errorf("--%s works only together with --etcd or --%s", flag.Name, ListenFlag)

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/internal/etcd/users"
-	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 )
 
 const (
@@ -46,12 +46,12 @@ func (p *passwordFlags) check(fs *pflag.FlagSet) error {
 }
 
 // parseAddress parses an address of etcd's API, and checks that it is safe to serve.
-func (p *passwordFlags) parseAddress(text string, certified bool) (etcdproxy.Address, error) {
+func (p *passwordFlags) parseAddress(text string, certified bool) (door.Address, error) {
 	if p.file == "" {
-		return etcdproxy.ParseAddress(text, certified)
+		return door.ParseAddress(text, certified)
 	}
 
-	a, err := etcdproxy.ParseAnyAddress(text, certified)
+	a, err := door.ParseAnyAddress(text, certified)
 	if err == nil && a.IsExposed() && !p.plaintext {
 		err = fmt.Errorf("passwords and auth tokens would cross the network to %s unencrypted: use https with "+
 			"--cert-file and --key-file or, if you trust that network, add --%s", text, plaintextFlag)

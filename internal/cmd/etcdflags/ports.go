@@ -11,13 +11,14 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
 func parseAll(
-	texts []string, certified bool, parse func(string, bool) (etcdproxy.Address, error),
-) (all []etcdproxy.Address, err error) {
+	texts []string, certified bool, parse func(string, bool) (door.Address, error),
+) (all []door.Address, err error) {
 	for _, text := range texts {
 		a, err := parse(strings.TrimSpace(text), certified)
 		if err != nil {
@@ -31,25 +32,25 @@ func parseAll(
 }
 
 // isRepeated reports whether an address is among the others. Port 0 stands for a new port each time.
-func isRepeated(a etcdproxy.Address, others []etcdproxy.Address) bool {
+func isRepeated(a door.Address, others []door.Address) bool {
 	return slices.Contains(others, a) && (a.Network == "unix" || !strings.HasSuffix(a.Addr, ":0"))
 }
 
 // parseAPI parses the addresses of etcd's API. Certificates normally apply to sockets too. But if some URL asks for TLS
 // by its scheme, then the list is written as for etcd, where unix:// means plaintext.
-func (f *Flags) parseAPI(texts []string, certified bool) ([]etcdproxy.Address, error) {
+func (f *Flags) parseAPI(texts []string, certified bool) ([]door.Address, error) {
 	explicit := slices.ContainsFunc(texts, func(text string) bool {
 		scheme, _, _ := strings.Cut(strings.TrimSpace(text), ":")
 		return scheme == "https" || scheme == "unixs"
 	})
-	return parseAll(texts, certified, func(text string, certified bool) (etcdproxy.Address, error) {
+	return parseAll(texts, certified, func(text string, certified bool) (door.Address, error) {
 		plain := explicit && strings.HasPrefix(text, "unix://")
 		return f.passwords.parseAddress(text, certified && !plain)
 	})
 }
 
 // isOpenSocket reports whether an address is a socket that does not require the proxy's TLS.
-func (f *Flags) isOpenSocket(a etcdproxy.Address) bool {
+func (f *Flags) isOpenSocket(a door.Address) bool {
 	return f.tls != nil && a.Network == "unix" && !a.Secure
 }
 
@@ -61,22 +62,22 @@ func (f *Flags) checkAddresses() (err error) {
 		return err
 	case len(f.Listen) == 0:
 		return fmt.Errorf("--%s needs at least one URL, such as http://127.0.0.1:2379", ListenFlag)
-	case certified && !slices.ContainsFunc(f.api, func(a etcdproxy.Address) bool { return a.Secure }):
+	case certified && !slices.ContainsFunc(f.api, func(a door.Address) bool { return a.Secure }):
 		return fmt.Errorf("%q asks for plaintext, but certificates are given: use https", f.Listen[0])
 	}
 	if f.ready, err = f.parseAPI(f.listenReady, certified); err != nil {
 		return fmt.Errorf("--%s: %w", readyFlag, err)
 	}
-	if i := slices.IndexFunc(f.ready, func(a etcdproxy.Address) bool { return isRepeated(a, f.api) }); i >= 0 {
+	if i := slices.IndexFunc(f.ready, func(a door.Address) bool { return isRepeated(a, f.api) }); i >= 0 {
 		return fmt.Errorf("--%s needs addresses of its own, but %s is already served: choose another port",
 			readyFlag, f.ready[i].Addr)
 	}
 
-	if f.probes, err = parseAll(f.listenProbes, certified, etcdproxy.ParseProbeAddress); err != nil {
+	if f.probes, err = parseAll(f.listenProbes, certified, door.ParseProbeAddress); err != nil {
 		return fmt.Errorf("--%s: %w", probesFlag, err)
 	}
 	// The ports of the API serve the probes anyway.
-	f.probes = slices.DeleteFunc(f.probes, func(a etcdproxy.Address) bool { return isRepeated(a, f.api) })
+	f.probes = slices.DeleteFunc(f.probes, func(a door.Address) bool { return isRepeated(a, f.api) })
 
 	var distinct []string
 	for _, text := range f.options.Advertised {
@@ -99,7 +100,7 @@ func checkAdvertised(text string) error {
 	if !isWeb && !strings.HasPrefix(text, "unix:") && !strings.HasPrefix(text, "unixs:") {
 		return errors.New("a URL must consist of a scheme, a host and a port, such as https://etcd.example.org:2379")
 	}
-	_, err = etcdproxy.ParseProbeAddress(text, true)
+	_, err = door.ParseProbeAddress(text, true)
 	return err
 }
 
@@ -111,7 +112,7 @@ type Proxy struct {
 	// Key is the key of the proxy's client, or nil if clients have no keys.
 	Key keys.Signer
 
-	ports   []service.Port
+	ports   []door.Port
 	guessed bool // guessed is set if the member list may name an address that callers cannot use.
 }
 
@@ -139,24 +140,24 @@ func (f *Flags) Open(listen func(network, addr string) (net.Listener, error)) (p
 }
 
 // OpenProbes opens only the ports for probes.
-func (f *Flags) OpenProbes(listen func(network, addr string) (net.Listener, error)) ([]service.Port, error) {
+func (f *Flags) OpenProbes(listen func(network, addr string) (net.Listener, error)) ([]door.Port, error) {
 	return f.open(f.probes, 0, listen)
 }
 
 // open opens a port for each address. The last few, whose number is shuttered, can refuse connections for a while.
 func (f *Flags) open(
-	addresses []etcdproxy.Address, shuttered int, listen func(network, addr string) (net.Listener, error),
-) (ports []service.Port, err error) {
+	addresses []door.Address, shuttered int, listen func(network, addr string) (net.Listener, error),
+) (ports []door.Port, err error) {
 	for i, a := range addresses {
-		var port service.Port
+		var port door.Port
 		if i < len(addresses)-shuttered {
 			port.Listener, err = a.Listen(listen)
 		} else {
-			port.Shutter, err = service.NewShutter(func() (net.Listener, error) { return a.Listen(listen) })
+			port.Shutter, err = door.NewShutter(func() (net.Listener, error) { return a.Listen(listen) })
 			port.Listener = port.Shutter
 		}
 		if err != nil {
-			service.Close(ports)
+			door.Close(ports)
 			return nil, err
 		}
 
@@ -188,7 +189,7 @@ func ownURL(advertised, endpoints []string) string {
 }
 
 // Close closes the ports.
-func (p *Proxy) Close() { service.Close(slices.Concat(p.ports, p.Probes)) }
+func (p *Proxy) Close() { door.Close(slices.Concat(p.ports, p.Probes)) }
 
 // Serve runs the proxy until ctx ends, and closes the ports. See etcdproxy.Serve.
 func (p *Proxy) Serve(ctx context.Context) error {

@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/proxy"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -76,7 +77,7 @@ etcd's environment variables can set them too. See docs/etcd.md.`,
 			if err != nil {
 				return fmt.Errorf("%w (choose another address with --listen-metrics-urls)", err)
 			}
-			defer service.Close(probes)
+			defer door.Close(probes)
 			return p.serve(ctx, c, &o, probes)
 		}),
 	}
@@ -84,7 +85,7 @@ etcd's environment variables can set them too. See docs/etcd.md.`,
 	cmd.Flags().StringVar(&o.name, "client", "",
 		"the `NAME` that was granted to the key (default: the one in the key file)")
 	cmd.Flags().StringSliceVar(&o.origins, "origin", nil, "let web pages from this `ORIGIN` use the proxy and its key")
-	cmd.Flags().DurationVar(&o.stopDelay, "stop-delay", service.StopDelay,
+	cmd.Flags().DurationVar(&o.stopDelay, "stop-delay", door.StopDelay,
 		"when told to stop, fail /readyz but take calls for this `DURATION`")
 	etcd.define(cmd.Flags())
 	cmd.SetFlagErrorFunc(etcdflags.FlagError)
@@ -98,7 +99,7 @@ func (p *program) patientListen(ctx context.Context) late.ListenFunc {
 
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
 
-func (p *program) serve(ctx context.Context, c *cluster, flags *serveOptions, probes []service.Port) error {
+func (p *program) serve(ctx context.Context, c *cluster, flags *serveOptions, probes []door.Port) error {
 	for _, origin := range flags.origins {
 		if !webOrigin.MatchString(origin) {
 			return cli.Misused(fmt.Errorf("--origin must be a scheme, a host and perhaps a port, in lower case and "+

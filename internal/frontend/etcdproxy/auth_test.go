@@ -27,6 +27,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -203,7 +204,7 @@ func TestARemovedUserStopsWaitingForLocksAndElections(t *testing.T) {
 func TestAPasswordReplacesAClientCertificate(t *testing.T) {
 	withKeys(t, 2, func(t *testing.T, l *lab) {
 		server := selfSigned(t)
-		l.tls = must((&Certificates{CertFile: server, KeyFile: server}).Load(slog.Default()))(t)
+		l.tls = must((&door.Certificates{CertFile: server, KeyFile: server}).Load(slog.Default()))(t)
 		p, _ := l.startWithUsers(Options{})
 
 		c := &tls.Config{RootCAs: x509.NewCertPool()}

@@ -22,7 +22,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/etcd/op"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -163,7 +163,7 @@ func BenchmarkCalls(b *testing.B) {
 	defer client.Close()
 	ln := testport.Listen(b)
 	options := Options{Client: client, Name: o.ClientID, Config: c.Config, Logger: slog.New(slog.DiscardHandler)}
-	go func() { _ = Serve(b.Context(), []service.Port{{Listener: ln}}, options) }() // If it fails, so do the calls.
+	go func() { _ = Serve(b.Context(), []door.Port{{Listener: ln}}, options) }() // If it fails, so do the calls.
 	conn, err := grpc.NewClient(ln.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		b.Fatal(err)

@@ -39,6 +39,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/linger"
 	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
@@ -65,7 +66,7 @@ type Options struct {
 	// Advertised lists the endpoints of all members, including URL. If it is empty, the proxy is the only member.
 	Advertised []string
 	// Probes lists further ports, which serve only the health paths and metrics.
-	Probes []service.Port
+	Probes []door.Port
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
 	StopDelay time.Duration
 	// ReadOnly makes the proxy refuse every call that could change the store.
@@ -117,8 +118,8 @@ type proxy struct {
 // Serve serves etcd's API on the ports until ctx ends, and closes them. It fails if the cluster runs another
 // application or refuses the client's key. If the cluster is unreachable, Serve waits for it, and meanwhile answers
 // the health paths.
-func Serve(ctx context.Context, ports []service.Port, o Options) error {
-	defer service.Close(slices.Concat(ports, o.Probes))
+func Serve(ctx context.Context, ports []door.Port, o Options) error {
+	defer door.Close(slices.Concat(ports, o.Probes))
 
 	s := newStore(o)
 	defer s.close()
@@ -153,7 +154,7 @@ func Serve(ctx context.Context, ports []service.Port, o Options) error {
 	}
 	background.Go(func() { p.feed.run(s.life) })
 	background.Go(func() { p.feed.trackHead(s.life) })
-	background.Go(func() { p.monitor.ServeProbes(s.life, o.Probes, p.newProbeMux()) })
+	background.Go(func() { door.ServeProbes(s.life, p.monitor, o.Probes, p.newProbeMux()) })
 
 	err := p.serve(ctx, ports, stop)
 	stop()
@@ -188,7 +189,7 @@ func newProxy(life context.Context, s *store, o Options) *proxy {
 }
 
 // serve runs the gRPC and HTTP servers until ctx ends or one of them fails, in which case it calls stop.
-func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) error {
+func (p *proxy) serve(ctx context.Context, ports []door.Port, stop func()) error {
 	pipe := bufconn.Listen(pipeBytes)
 	conn, err := dialPipe(pipe)
 	if err != nil {
@@ -205,7 +206,7 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 
 	hangUp := p.guard.CloseAll
 	webs := make([]*http.Server, len(ports))
-	listeners := make([]*service.Drainable, len(ports))
+	listeners := make([]*door.Drainable, len(ports))
 	for i, port := range ports {
 		checkHost := port.TLS == nil && port.Addr().Network() != "unix"
 		webs[i], err = p.newHTTPServer(ctx, conn, checkHost)
@@ -215,9 +216,9 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 		webs[i].Handler = p.adviseBalancers(p.redirectPatroni(linger.Handler(webs[i].Handler)))
 		ingress.Configure(webs[i])
 
-		listeners[i] = service.NewDrainable(port.Listener)
+		listeners[i] = door.NewDrainable(port.Listener)
 		port.Listener = listeners[i]
-		split := p.monitor.Split(port, maxConnections)
+		split := door.Split(p.monitor, port, maxConnections)
 		sorted := ingress.Split(split.GRPC, split.HTTP)
 		others := hangUp
 		hangUp = func() int { return others() + sorted.CloseUndecided() }

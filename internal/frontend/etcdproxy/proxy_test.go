@@ -25,7 +25,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -115,7 +115,7 @@ func (l *lab) tryStart(o Options) (*running, error) {
 	o.Client, o.Name, o.Config, o.URL = l.client(), l.name, l.Config, cmp.Or(o.URL, "http://"+ln.Addr().String())
 	o.Logger, o.Ready = cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), func() { close(ready) }
 	ctx, cancel := context.WithCancel(context.Background())
-	go func() { ended <- Serve(ctx, []service.Port{{Listener: ln, TLS: l.tls}}, o) }()
+	go func() { ended <- Serve(ctx, []door.Port{{Listener: ln, TLS: l.tls}}, o) }()
 	select {
 	case err := <-ended:
 		cancel()

@@ -19,7 +19,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -27,7 +27,7 @@ import (
 // probePort adds a port for probes to o, and returns a client of it.
 func probePort(t *testing.T, o *Options) *running {
 	ln := testport.Listen(t)
-	o.Probes = append(o.Probes, service.Port{Listener: ln})
+	o.Probes = append(o.Probes, door.Port{Listener: ln})
 	return &running{t: t, addr: ln.Addr().String()}
 }
 
@@ -40,7 +40,7 @@ func TestAProxyThatStartsDuringAnOutageIsAliveButNotReady(t *testing.T) {
 		o := Options{Client: l.client(), Name: l.name, Config: l.Config, Logger: slog.New(slog.DiscardHandler)}
 		ln, probes, ended := testport.Listen(t), probePort(t, &o), make(chan error)
 		ctx, stop := context.WithCancel(t.Context())
-		go func() { ended <- Serve(ctx, []service.Port{{Listener: ln}}, o) }()
+		go func() { ended <- Serve(ctx, []door.Port{{Listener: ln}}, o) }()
 		api := &running{t: t, addr: ln.Addr().String()}
 		for _, p := range []*running{api, probes, api} {
 			began := time.Now()
@@ -68,7 +68,7 @@ func TestRefusedCallersAreCountedAndLoggedAtALimitedRate(t *testing.T) {
 		file, log := selfSigned(t), must(os.Create(filepath.Join(t.TempDir(), "log")))(t)
 		defer func() { _ = log.Close() }()
 		o := Options{Logger: slog.New(slog.NewTextHandler(log, nil))}
-		l.tls = must((&Certificates{CertFile: file, KeyFile: file, CAFile: file}).Load(o.Logger))(t)
+		l.tls = must((&door.Certificates{CertFile: file, KeyFile: file, CAFile: file}).Load(o.Logger))(t)
 		probes := probePort(t, &o)
 		p := must(l.tryStart(o))(t)
 		time.Sleep(certificateLife + time.Second)
@@ -122,7 +122,8 @@ func TestRevokedCertificatesAndOtherHostsAreRefused(t *testing.T) {
 			"valid": {list(), "127.0.0.1"}, "other host": {list(), "a.example"}, "revoked": {revoked, "127.0.0.1"},
 			"revoked in PEM": {append(asPEM(list()), asPEM(revoked)...), "127.0.0.1"},
 		} {
-			all := Certificates{CertFile: file, KeyFile: file, CAFile: file, CRLFile: file + name, Hostnames: []string{c.host}}
+			all := door.Certificates{CertFile: file, KeyFile: file, CAFile: file, CRLFile: file + name}
+			all.Hostnames = []string{c.host}
 			must(0, os.WriteFile(all.CRLFile, c.crl, 0o600))(t)
 			l.tls = must(all.Load(slog.Default()))(t)
 			if got := l.start().accepts(file); got != (name == "valid") {

@@ -13,15 +13,15 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 )
 
-// This file stops the proxy, in the steps that package service describes.
+// This file stops the proxy, in the steps that package door describes.
 
 const (
-	// webStopTimeout is the part of service.StopTimeout that JSON calls get. They need the gRPC server, which therefore
+	// webStopTimeout is the part of door.StopTimeout that JSON calls get. They need the gRPC server, which therefore
 	// takes new calls until they have ended, and must have time left to finish those.
-	webStopTimeout = service.StopTimeout * 2 / 3
+	webStopTimeout = door.StopTimeout * 2 / 3
 	// briefCall is the age below which a stream, or a call that waits for a lock, is expected to end by itself.
 	briefCall = 2 * time.Second
 )
@@ -29,7 +29,7 @@ const (
 // problem returns the reason why the proxy is not ready, or nil.
 func (p *proxy) problem() error {
 	if p.leaving.Load() {
-		return service.ErrStopping
+		return door.ErrStopping
 	}
 	if p.store.quorum.problem() == nil { // The check of the quorum takes longer to fail.
 		return cmp.Or(p.store.cutOff(), p.store.quorum.ordering())
@@ -70,12 +70,12 @@ func mayBeBalanced(r *http.Request) bool {
 }
 
 // leave sends the callers to other proxies, and closes the listeners.
-func (p *proxy) leave(listeners []*service.Drainable) {
+func (p *proxy) leave(listeners []*door.Drainable) {
 	p.leaving.Store(true)
 	p.store.quorum.health.Shutdown()
 
 	if p.store.probed.Load() != nil { // A proxy that has never been ready has no callers to send away.
-		service.Drain(p.o.StopDelay, listeners...)
+		door.Drain(p.o.StopDelay, listeners...)
 	}
 	for _, ln := range listeners {
 		_ = ln.Close() // Nothing can be done about an error.
@@ -87,7 +87,7 @@ func (p *proxy) finish(webs []*http.Server, rpc *grpc.Server) {
 	p.endStreams()
 
 	// Closing the store cuts off the calls that remain.
-	deadline := time.AfterFunc(service.StopTimeout, p.store.close)
+	deadline := time.AfterFunc(door.StopTimeout, p.store.close)
 	defer deadline.Stop()
 	unregister := context.AfterFunc(p.store.life, rpc.Stop)
 	defer unregister()
@@ -113,7 +113,7 @@ func (p *proxy) interruptOnStop(call context.Context, interrupt func()) (unregis
 		case "Watch", "Observe":
 			patience = 0
 		case "RangeStream", "Snapshot":
-			patience = service.StopTimeout
+			patience = door.StopTimeout
 		}
 
 		if wait.Sleep(call, patience) {

@@ -21,6 +21,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -41,7 +42,7 @@ type Options struct {
 	// Origins lists the web origins whose pages may call the proxy.
 	Origins []string
 	// Probes lists further ports, which serve only the health paths and metrics.
-	Probes []service.Port
+	Probes []door.Port
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
 	StopDelay time.Duration
 
@@ -75,11 +76,11 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d.orders.Go(func() { d.watchOrdering(life) })
 	d.orders.Go(func() { d.disks.Run(o.Client, o.Logger) })
 	d.orders.Go(func() { d.dismisser.Run(life, service.ContactCheck(o.Client, o.Config)) })
-	d.orders.Go(func() { monitor.ServeProbes(life, o.Probes, d.probeHandler(monitor)) })
+	d.orders.Go(func() { door.ServeProbes(life, monitor, o.Probes, d.probeHandler(monitor)) })
 	// Even without callers, the proxy must know when an outage began.
 	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.reachable() }) })
 
-	port := service.NewDrainable(ln)
+	port := door.NewDrainable(ln)
 	served := make(chan error, 1)
 	go func() { served <- d.server.Serve(monitor.Watch(port)) }()
 	select {
@@ -87,10 +88,10 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	case <-ctx.Done():
 		d.stopping.Store(true)
 		d.server.Changed()
-		service.Drain(o.StopDelay, port)
+		door.Drain(o.StopDelay, port)
 	}
 
-	late, cancel := context.WithTimeout(life, service.StopTimeout)
+	late, cancel := context.WithTimeout(life, door.StopTimeout)
 	defer cancel()
 	stopped := d.server.Stop(late)
 

@@ -10,6 +10,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -67,7 +68,7 @@ func (d *proxy) Busy() bool { return d.bytes.Load() > 0 && d.reachable() == nil 
 
 func (d *proxy) Ready() error {
 	if d.Stopping() {
-		return service.ErrStopping
+		return door.ErrStopping
 	}
 	if err := private.Of(d.o.Client).Unusable(); err != nil {
 		return err

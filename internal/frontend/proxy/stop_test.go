@@ -20,7 +20,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -77,7 +77,7 @@ func runProxy(t *testing.T, routed bool, test func(*testing.T, *running)) {
 
 		o := Options{
 			Client: client, Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler),
-			StopDelay: service.StopDelay,
+			StopDelay: door.StopDelay,
 		}
 
 		ln := testport.Listen(t)
@@ -144,7 +144,7 @@ func TestAStoppingProxyIsNotReadyButFinishesItsCalls(t *testing.T) {
 		var callers sync.WaitGroup
 		defer callers.Wait()
 		r.stop()
-		time.Sleep(service.StopDelay / 2)
+		time.Sleep(door.StopDelay / 2)
 
 		r.want(t, "GET", "/readyz", "", "503", "stopping")
 		callers.Go(func() { r.want(t, "POST", "/request", `{"data":"a"}`, "200 OK") })

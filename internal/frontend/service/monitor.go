@@ -1,3 +1,5 @@
+// Package service holds what both proxies need in order to run unattended: the metrics on which the alerts rely, the
+// log of refused connections, and the check of their contact with the cluster.
 package service
 
 import (
@@ -67,6 +69,11 @@ func (m *Monitor) Watch(ln net.Listener) net.Listener {
 		}
 		m.warn(reason, "refused a connection", details...)
 	}}
+}
+
+// AcceptFailed logs a temporary error of a listener.
+func (m *Monitor) AcceptFailed(err error) {
+	m.warn(refusal.Limit, "cannot accept a connection", "err", err)
 }
 
 func (m *Monitor) warn(reason refusal.Reason, message string, details ...any) {

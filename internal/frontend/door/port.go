@@ -1,6 +1,6 @@
-// Package service holds what both proxies need in order to run unattended: ports that report the connections that they
-// refuse, the metrics on which the alerts rely, separate ports for probes and Prometheus, and a graceful stop.
-package service
+// Package door is the front door of both proxies: it opens their ports, secures them with TLS, answers probes, and
+// drains the ports when a proxy stops.
+package door
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/localhttp"
-	"github.com/pbft-go/pbft/internal/base/refusal"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/wire/oneport"
 )
 
@@ -51,11 +51,11 @@ func Close(ports []Port) {
 }
 
 // Split separates the gRPC and HTTP connections of a port, of which at most maxOpen may be open.
-func (m *Monitor) Split(p Port, maxOpen int) *oneport.Mux {
+func Split(m *service.Monitor, p Port, maxOpen int) *oneport.Mux {
 	pending := min(maxOpen, oneport.DefaultMax)
 	o := oneport.Options{
 		MaxOpen: maxOpen, Max: pending, MaxSource: pending, // Usually all callers have the same address.
-		AcceptFailed: func(err error) { m.warn(refusal.Limit, "cannot accept a connection", "err", err) },
+		AcceptFailed: m.AcceptFailed,
 	}
 	if p.TLS != nil {
 		o.Secure = func(raw net.Conn) (net.Conn, error) {
@@ -68,7 +68,7 @@ func (m *Monitor) Split(p Port, maxOpen int) *oneport.Mux {
 
 // ServeProbes serves the health paths and metrics in h until ctx ends, and closes the ports. Their callers need not be
 // authenticated, so h must neither reveal nor change any keys or values.
-func (m *Monitor) ServeProbes(ctx context.Context, ports []Port, h *http.ServeMux) {
+func ServeProbes(ctx context.Context, m *service.Monitor, ports []Port, h *http.ServeMux) {
 	web := &http.Server{ReadTimeout: probeTimeout, MaxHeaderBytes: maxProbeBytes}
 	ingress.AllowHTTP2(web, maxProbeStreams) // An ingress checks a backend over the protocol of its calls.
 	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -89,7 +89,7 @@ func (m *Monitor) ServeProbes(ctx context.Context, ports []Port, h *http.ServeMu
 
 	var running sync.WaitGroup
 	for _, p := range ports {
-		port := m.Split(p, maxProbes)
+		port := Split(m, p, maxProbes)
 		// The servers end only when their listeners are closed.
 		running.Go(func() { _ = port.Serve() })
 		running.Go(func() { _ = web.Serve(port.HTTP) })

@@ -1,4 +1,4 @@
-package etcdproxy
+package door
 
 import (
 	"fmt"

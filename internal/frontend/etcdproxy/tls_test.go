@@ -13,7 +13,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"runtime"
 	"testing"
 	"time"
 
@@ -21,41 +20,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
-
-func TestOnlyClientCertificatesOpenTheProxyToOtherMachines(t *testing.T) {
-	for text, want := range map[string]Address{
-		"127.0.0.1:2379": {"tcp", "127.0.0.1:2379", false}, "[::1]:0": {"tcp", "[::1]:0", false},
-		"http://localhost:2379/": {"tcp", "localhost:2379", false},
-		"unix:etcd.sock":         {"unix", "etcd.sock", false}, "unix:///run/etcd.sock": {"unix", "/run/etcd.sock", false},
-		":2379": {}, "0.0.0.0:2379": {}, "[::]:2379": {}, "192.0.2.1:2379": {}, "localhost.example:2379": {},
-		"https://127.0.0.1:2379": {}, "127.0.0.1": {}, "127.0.0.1:65536": {}, "unix:": {}, "unix:@abstract": {}, "": {},
-	} {
-		if got, err := ParseAddress(text, false); got != want || (err == nil) != (want != Address{}) {
-			t.Errorf("%q: got %v and %v, want %v", text, got, err, want)
-		}
-	}
-	must(ParseAddress("https://0.0.0.0:2379", true))(t)
-}
-
-func TestOnlyAnAbandonedSocketIsReplaced(t *testing.T) {
-	if runtime.GOOS == "windows" {
-		t.Skip("sockets are not ordinary files here")
-	}
-	t.Chdir(t.TempDir()) // The path of a socket must be short.
-	socket, file := Address{"unix", "socket", false}, Address{"unix", "file", false}
-	must(0, os.WriteFile(file.Addr, nil, 0o600))(t)
-	first := must(socket.Listen(net.Listen))(t)
-	for _, a := range []Address{socket, file} {
-		if _, err := a.Listen(net.Listen); err == nil {
-			t.Errorf("the %s was replaced", a.Addr)
-		}
-	}
-	first.(*net.UnixListener).SetUnlinkOnClose(false)
-	first.Close()
-	must(socket.Listen(net.Listen))(t).Close()
-}
 
 const certificateLife = time.Minute
 
@@ -76,7 +43,7 @@ func selfSigned(t *testing.T) (file string) {
 func TestCallersNeedACertificateFromTheAuthority(t *testing.T) {
 	withoutKeys(t, func(t *testing.T, l *lab) {
 		server, friend, stranger := selfSigned(t), selfSigned(t), selfSigned(t)
-		l.tls = must((&Certificates{CertFile: server, KeyFile: server, CAFile: friend}).Load(slog.Default()))(t)
+		l.tls = must((&door.Certificates{CertFile: server, KeyFile: server, CAFile: friend}).Load(slog.Default()))(t)
 		p := l.start()
 		if _, err := p.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}); err == nil {
 			t.Error("a put in plaintext was accepted")
@@ -103,17 +70,4 @@ func TestCallersNeedACertificateFromTheAuthority(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestRenewedCertificatesApplyOnceTheyAreValid(t *testing.T) {
-	file, renewed := selfSigned(t), selfSigned(t)
-	c := must((&Certificates{CertFile: file, KeyFile: file, CAFile: file}).Load(slog.Default()))(t)
-	want := must((&Certificates{CertFile: renewed, KeyFile: renewed, CAFile: renewed}).read())(t)
-	for _, text := range [][]byte{must(os.ReadFile(renewed))(t), []byte("half written")} {
-		must(0, os.WriteFile(file, text, 0o600))(t)
-		got := must(c.GetConfigForClient(nil))(t)
-		if !got.Certificates[0].Leaf.Equal(want.Certificates[0].Leaf) || !got.ClientCAs.Equal(want.ClientCAs) {
-			t.Errorf("with %.20q in the file, the renewed certificates are not in use", text)
-		}
-	}
 }
