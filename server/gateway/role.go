@@ -2,16 +2,12 @@ package gateway
 
 import (
 	"context"
-	"net"
-	"net/http"
-	"sync"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 // A role holds what the gateway of a replica and that of a proxy both do, but in different ways. A replica
@@ -109,10 +105,8 @@ type serving interface {
 	// indexPage returns the page at the root.
 	indexPage() indexPage
 
-	// configure adapts the HTTP server before it serves.
-	configure(server *http.Server)
-	// listeners returns the connections for the gRPC server and for the HTTP server. It may add goroutines to running.
-	listeners(mux *oneport.Mux, running *sync.WaitGroup) (grpcConns, httpConns net.Listener)
+	// attach is called once the servers exist. A proxy hands them to its door, instead of calling Server.Serve.
+	attach()
 	// dismisser returns what sends callers away while the server is cut off from the cluster, or nil.
 	dismisser() *dismiss.Dismisser
 	// sendsAway reports whether callers should take their next requests to another server.

@@ -3,8 +3,6 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"net"
-	"net/http"
 	"sync"
 	"time"
 
@@ -15,7 +13,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 const (
@@ -30,6 +27,13 @@ const (
 type proxyRole struct {
 	s       *Server
 	cluster backend.StandIn
+	door    frontDoor
+}
+
+// A frontDoor owns the ports of a proxy. Package door, which is in a higher layer, describes it.
+type frontDoor interface {
+	// Attach receives the servers that the door is to run.
+	Attach(ingress.Servers)
 }
 
 func (p proxyRole) idInCluster(client string) string { return p.cluster.ClientID(client) }
@@ -170,14 +174,18 @@ func (p proxyRole) indexPage() indexPage {
 	return page
 }
 
-// configure prepares for an ingress, behind which a proxy may stand.
-func (proxyRole) configure(server *http.Server) { ingress.Configure(server) }
-
-func (p proxyRole) listeners(mux *oneport.Mux, running *sync.WaitGroup) (grpcConns, httpConns net.Listener) {
-	port := ingress.Split(mux.GRPC, mux.HTTP)
-	running.Go(port.Serve)
-	p.dismisser().HangUpWith(func() int { return p.s.limiter.CloseAll() + port.CloseUndecided() })
-	return port.GRPC, port.HTTP
+func (p proxyRole) attach() {
+	s := p.s
+	open, silent := s.connLimits()
+	p.door.Attach(ingress.Servers{
+		ServeGRPC: s.serveGRPC, HTTP: s.http, HangUp: s.limiter.CloseAll, MaxOpen: open, MaxPending: silent,
+		Beside: func() error {
+			var watchers sync.WaitGroup
+			s.startWatchers(&watchers)
+			watchers.Wait()
+			return nil
+		},
+	})
 }
 
 func (p proxyRole) dismisser() *dismiss.Dismisser { return p.cluster.Dismisser() }

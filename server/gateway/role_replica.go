@@ -4,9 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"net"
-	"net/http"
-	"sync"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
@@ -14,7 +11,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 // replicaRole is the role of a replica's gateway. Its longer methods are in the files of their subjects.
@@ -104,12 +100,7 @@ func (r replicaRole) submitProved(ctx context.Context, in *pbftv1.SubmitRequest)
 
 func (replicaRole) checkServed(string) error { return nil }
 
-// configure does nothing. A replica cannot stand behind an ingress, because its callers check its key.
-func (replicaRole) configure(*http.Server) {}
-
-func (replicaRole) listeners(mux *oneport.Mux, _ *sync.WaitGroup) (grpcConns, httpConns net.Listener) {
-	return mux.GRPC, mux.HTTP
-}
+func (replicaRole) attach() {}
 
 // dismisser returns nil, because clients choose among the replicas themselves.
 func (replicaRole) dismisser() *dismiss.Dismisser { return nil }

@@ -182,7 +182,7 @@ func New(o Options, b Backend) (*Server, error) {
 		WriteTimeout: answerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		ConnContext: withTokens, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
-	s.role.configure(s.http)
+	s.role.attach()
 	return s, nil
 }
 
@@ -249,7 +249,7 @@ func (s *Server) newGRPC() error {
 // Serve accepts connections on ln until Stop is called, and then closes ln and returns nil. If the listener fails,
 // Serve returns the error, and Stop must still be called. Serve must be called at most once.
 func (s *Server) Serve(ln net.Listener) error {
-	open, silent := maxConns(openFiles(), max(cmp.Or(s.o.ReplicasInProcess, s.o.Together), 1))
+	open, silent := s.connLimits()
 	s.maxOpen = open
 
 	// One address may take all of the slots for new connections, because a proxy or a busy program opens hundreds at once.
@@ -262,13 +262,11 @@ func (s *Server) Serve(ln net.Listener) error {
 	})
 
 	var wg sync.WaitGroup
-	wg.Go(s.watch)
-	wg.Go(s.reads.watch)
+	s.startWatchers(&wg)
 
-	grpcConns, httpConns := s.role.listeners(mux, &wg)
 	failed := make(chan error, 3)
-	wg.Go(func() { failed <- s.grpc.Serve(grpcListener{Listener: grpcConns, s: s}) })
-	wg.Go(func() { failed <- s.http.Serve(httpConns) })
+	wg.Go(func() { failed <- s.serveGRPC(mux.GRPC) })
+	wg.Go(func() { failed <- s.http.Serve(mux.HTTP) })
 	wg.Go(func() { failed <- mux.Serve() })
 
 	var err error
@@ -287,6 +285,20 @@ func (s *Server) Serve(ln net.Listener) error {
 		return nil // Stop was called before Serve had started.
 	}
 	return err
+}
+
+func (s *Server) serveGRPC(ln net.Listener) error {
+	return s.grpc.Serve(grpcListener{Listener: ln, s: s})
+}
+
+// startWatchers starts the goroutines that run until the server stops.
+func (s *Server) startWatchers(running *sync.WaitGroup) {
+	running.Go(s.watch)
+	running.Go(s.reads.watch)
+}
+
+func (s *Server) connLimits() (open, silent int) {
+	return maxConns(openFiles(), max(cmp.Or(s.o.ReplicasInProcess, s.o.Together), 1))
 }
 
 // maxConns derives two limits from the process's file descriptor limit: one for open connections, and one for

@@ -203,11 +203,6 @@ func (p *Proxy) Serve(ctx context.Context) error {
 			p.Close()
 			return err
 		}
-
-		// The proxy still serves for a while after ctx has ended.
-		serving, stop := context.WithCancel(context.WithoutCancel(ctx))
-		defer stop()
-		go p.Users.Run(serving)
 	}
 
 	defer runtime.KeepAlive(service.NewBallast())

@@ -120,7 +120,7 @@ func (s *Shutter) Close() error {
 	return ln.Close()
 }
 
-// SyscallConn implements syscall.Conn, so that Drain can see the connections that are waiting to be accepted.
+// SyscallConn implements syscall.Conn, so that drain can see the connections that are waiting to be accepted.
 func (s *Shutter) SyscallConn() (syscall.RawConn, error) {
 	if socket, ok := s.current().(syscall.Conn); ok {
 		return socket.SyscallConn()

@@ -33,9 +33,9 @@ const (
 // ErrStopping is the reason why a proxy that has been told to stop is not ready.
 var ErrStopping = errors.New("the proxy is stopping")
 
-// A Drainable is a listener that can refuse new connections without its server noticing. The server would drop the
+// A drainable is a listener that can refuse new connections without its server noticing. The server would drop the
 // connections whose first calls it has not read yet.
-type Drainable struct {
+type drainable struct {
 	net.Listener
 	accepted atomic.Pointer[time.Time] // accepted is the time of the latest connection.
 
@@ -44,15 +44,15 @@ type Drainable struct {
 	once     sync.Once
 }
 
-// NewDrainable takes ownership of ln.
-func NewDrainable(ln net.Listener) *Drainable {
-	d := &Drainable{Listener: ln, closed: make(chan struct{})}
+// newDrainable takes ownership of ln.
+func newDrainable(ln net.Listener) *drainable {
+	d := &drainable{Listener: ln, closed: make(chan struct{})}
 	d.accepted.Store(new(time.Time))
 	return d
 }
 
-// Accept implements net.Listener. After Drain, it blocks until Close is called.
-func (d *Drainable) Accept() (net.Conn, error) {
+// Accept implements net.Listener. After drain, it blocks until Close is called.
+func (d *drainable) Accept() (net.Conn, error) {
 	conn, err := d.Listener.Accept()
 	if err == nil {
 		d.accepted.Store(new(time.Now()))
@@ -63,20 +63,20 @@ func (d *Drainable) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (d *Drainable) Close() error {
+func (d *drainable) Close() error {
 	d.once.Do(func() { close(d.closed) })
 	return d.refuse()
 }
 
-func (d *Drainable) refuse() error {
+func (d *drainable) refuse() error {
 	if d.refusing.Swap(true) {
 		return nil
 	}
 	return d.Listener.Close()
 }
 
-// Drain takes the first two steps of a stop, unless delay is 0. The proxy must already report that it is not ready.
-func Drain(delay time.Duration, listeners ...*Drainable) {
+// drain takes the first two steps of a stop, unless delay is 0. The proxy must already report that it is not ready.
+func drain(delay time.Duration, listeners []*drainable) {
 	if delay == 0 {
 		return
 	}
@@ -89,7 +89,7 @@ func Drain(delay time.Duration, listeners ...*Drainable) {
 	all.Wait()
 }
 
-func (d *Drainable) drain() {
+func (d *drainable) drain() {
 	// Closing a listener resets the connections that the kernel has not handed over yet. Their callers may have sent a
 	// write, and cannot know that it was never read.
 	began := time.Now()

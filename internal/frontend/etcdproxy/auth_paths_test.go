@@ -27,7 +27,7 @@ import (
 // allMethods returns every method of every service that the proxy registers, even if the method is unsupported, with
 // its JSON routes.
 func (l *lab) allMethods() map[string][]string {
-	server := newProxy(l.t.Context(), l.store(), Options{Config: l.Config}).newGRPCServer()
+	server := newProxy(l.t.Context(), l.store(), nil, Options{Config: l.Config}).newGRPCServer()
 	defer server.Stop()
 
 	route := regexp.MustCompile(`/v3/[\w/-]+`)

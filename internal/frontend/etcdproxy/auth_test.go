@@ -58,7 +58,6 @@ func (l *lab) startWithTTL(o Options, ttl time.Duration) (p *running, file strin
 	o.Users = must(users.Load(file, ttl))(l.t)
 	log := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	must(0, o.Users.Bind(l.t.Context(), l.Config.ClusterID, nil, log))(l.t)
-	go o.Users.Run(l.t.Context())
 	return must(l.tryStart(o))(l.t), file
 }
 

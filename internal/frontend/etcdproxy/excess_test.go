@@ -195,7 +195,7 @@ func TestAResponseThatExceedsTheMemoryForPagesFails(t *testing.T) {
 		}
 		s := l.store()
 		s.extended.Store(false)
-		p := newProxy(t.Context(), s, Options{Config: l.Config})
+		p := newProxy(t.Context(), s, nil, Options{Config: l.Config})
 		all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 		must(p.Range(t.Context(), all))(t)
 		if !p.joined.take(maxJoinedBytes - 1<<20) {

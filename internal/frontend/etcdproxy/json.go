@@ -1,7 +1,6 @@
 package etcdproxy
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,7 +20,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
-	"github.com/pbft-go/pbft/internal/base/localhttp"
+	"github.com/pbft-go/pbft/internal/base/linger"
 )
 
 const (
@@ -35,8 +34,8 @@ const (
 
 // newHTTPServer returns the server for etcd's JSON API. It translates each request into a gRPC call on conn, because
 // that is the only way in which the generated handlers support streams. It has no write timeout, since a watch never
-// ends. checkHost is false if the listener is a Unix socket, or proves its name with a certificate.
-func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkHost bool) (*http.Server, error) {
+// ends.
+func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn) (*http.Server, error) {
 	api, err := newAPIMux(ctx, conn)
 	if err != nil {
 		return nil, err
@@ -55,7 +54,7 @@ func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkH
 	})
 
 	return &http.Server{
-		Handler:           p.refuseForgeries(refuseGRPC(mux), checkHost),
+		Handler:           p.adviseBalancers(p.redirectPatroni(linger.Handler(p.refuseForgeries(refuseGRPC(mux))))),
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       bodyTimeout,
 		IdleTimeout:       idleTimeout,
@@ -105,22 +104,8 @@ func newAPIMux(ctx context.Context, conn *grpc.ClientConn) (*runtime.ServeMux, e
 	return api, err
 }
 
-// refuseForgeries keeps the requests of web pages, and the replies that replicas post to URLs, away from next. Either
-// would let a stranger act with the proxy's key.
-func (p *proxy) refuseForgeries(next http.Handler, checkHost bool) http.HandlerFunc {
-	hosts := p.o.hosts()
-	check := func(r *http.Request) error {
-		if err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r)); err != nil {
-			return err
-		}
-		// A page that points its own name at the proxy still has no token. A health check has the name that its balancer
-		// knows the proxy by.
-		if !checkHost || p.o.Users != nil || isProbe(r) {
-			return nil
-		}
-		return localhttp.CheckHost(r, hosts)
-	}
-
+// refuseForgeries keeps the requests that the door refuses away from next.
+func (p *proxy) refuseForgeries(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		// WebSocket libraries send the proxy's own address, at which there is no page.
 		_, origin, _ := strings.Cut(r.Header.Get("Origin"), "://")
@@ -128,7 +113,7 @@ func (p *proxy) refuseForgeries(next http.Handler, checkHost bool) http.HandlerF
 			r.Header.Del("Origin")
 		}
 
-		if err := check(r); err != nil {
+		if err := p.door.CheckSite(r); err != nil {
 			writeError(w, status.Errorf(codes.PermissionDenied, "pbft: %v", err))
 			return
 		}

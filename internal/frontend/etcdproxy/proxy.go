@@ -19,10 +19,8 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"net/http"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
@@ -37,10 +35,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/base/ingress"
-	"github.com/pbft-go/pbft/internal/base/linger"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 const (
@@ -73,7 +71,7 @@ type Options struct {
 	ReadOnly bool
 	// Strict makes the proxy follow etcd 3.7 even where callers that already use the proxy may rely on a difference.
 	Strict bool
-	// Users, if it is not nil, holds the users whose passwords the proxy requires. The caller must bind and run it.
+	// Users, if it is not nil, holds the users whose passwords the proxy requires. The caller must bind it.
 	Users *users.Registry
 	// MaxTxnOps and MaxRequestBytes replace etcd's default limits on a request, unless they are 0.
 	MaxTxnOps, MaxRequestBytes int
@@ -101,12 +99,12 @@ type proxy struct {
 	calls    *grpcprom.ServerMetrics
 	requests *prometheus.CounterVec
 	monitor  *service.Monitor
+	door     *door.Door
 
 	passwordWarning rate.Sometimes
 
 	clusterID, memberID uint64
 
-	leaving    atomic.Bool        // leaving is set once the proxy has been told to stop.
 	stopping   context.Context    //nolint:containedctx // it ends the streams, which have contexts of their own
 	endStreams context.CancelFunc // endStreams ends stopping.
 
@@ -124,7 +122,7 @@ func Serve(ctx context.Context, ports []door.Port, o Options) error {
 	s := newStore(o)
 	defer s.close()
 	ctx, stop := context.WithCancel(ctx)
-	p := newProxy(s.life, s, o)
+	p := newProxy(s.life, s, ports, o)
 
 	var background sync.WaitGroup
 	var refused error
@@ -147,23 +145,17 @@ func Serve(ctx context.Context, ports []door.Port, o Options) error {
 	})
 	background.Go(func() { s.disks.Run(o.Client, o.Logger) })
 	background.Go(func() { s.dismisser.Run(s.life, service.ContactCheck(o.Client, o.Config)) })
-	for _, port := range ports {
-		if port.Shutter != nil {
-			background.Go(func() { port.Shutter.Follow(s.life, s.dismisser.CutOff, o.Logger) })
-		}
-	}
 	background.Go(func() { p.feed.run(s.life) })
 	background.Go(func() { p.feed.trackHead(s.life) })
-	background.Go(func() { door.ServeProbes(s.life, p.monitor, o.Probes, p.newProbeMux()) })
 
-	err := p.serve(ctx, ports, stop)
+	err := p.serve(ctx)
 	stop()
 	s.close()
 	background.Wait()
 	return errors.Join(refused, err)
 }
 
-func newProxy(life context.Context, s *store, o Options) *proxy {
+func newProxy(life context.Context, s *store, ports []door.Port, o Options) *proxy {
 	p := &proxy{
 		o:        o,
 		store:    s,
@@ -185,11 +177,15 @@ func newProxy(life context.Context, s *store, o Options) *proxy {
 	p.feed = newFeed(s, p.header)
 	s.rewind = p.feed.rewind
 	p.monitor = service.NewMonitor(o.Client, p.problem, o.Logger)
+	p.door = door.New(door.Options{
+		Ports: ports, Probes: o.Probes, Hosts: o.hosts(), Users: o.Users, IsProbe: isProbe, StopDelay: o.StopDelay,
+		Dismisser: s.dismisser, Monitor: p.monitor, Logger: o.Logger,
+	})
 	return p
 }
 
-// serve runs the gRPC and HTTP servers until ctx ends or one of them fails, in which case it calls stop.
-func (p *proxy) serve(ctx context.Context, ports []door.Port, stop func()) error {
+// serve runs the gRPC and HTTP servers until ctx ends or one of them fails.
+func (p *proxy) serve(ctx context.Context) error {
 	pipe := bufconn.Listen(pipeBytes)
 	conn, err := dialPipe(pipe)
 	if err != nil {
@@ -200,53 +196,26 @@ func (p *proxy) serve(ctx context.Context, ports []door.Port, stop func()) error
 	rpc := p.newGRPCServer()
 	defer rpc.Stop()
 
+	web, err := p.newHTTPServer(ctx, conn)
+	if err != nil {
+		return err
+	}
+
 	// The pipe has a guard of its own, so that gRPC callers cannot get it closed.
 	pipeGuard := grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes)
-	servers := []func() error{func() error { return rpc.Serve(pipeGuard.Listener(pipe)) }}
-
-	hangUp := p.guard.CloseAll
-	webs := make([]*http.Server, len(ports))
-	listeners := make([]*door.Drainable, len(ports))
-	for i, port := range ports {
-		checkHost := port.TLS == nil && port.Addr().Network() != "unix"
-		webs[i], err = p.newHTTPServer(ctx, conn, checkHost)
-		if err != nil {
-			return err
-		}
-		webs[i].Handler = p.adviseBalancers(p.redirectPatroni(linger.Handler(webs[i].Handler)))
-		ingress.Configure(webs[i])
-
-		listeners[i] = door.NewDrainable(port.Listener)
-		port.Listener = listeners[i]
-		split := door.Split(p.monitor, port, maxConnections)
-		sorted := ingress.Split(split.GRPC, split.HTTP)
-		others := hangUp
-		hangUp = func() int { return others() + sorted.CloseUndecided() }
-		servers = append(servers, split.Serve,
-			func() error { sorted.Serve(); return nil },
-			func() error { return rpc.Serve(p.guard.Listener(sorted.GRPC)) },
-			func() error { return webs[i].Serve(sorted.HTTP) })
-	}
-
-	p.store.dismisser.HangUpWith(hangUp)
-
-	errs := make([]error, len(servers))
-	var running sync.WaitGroup
-	for i, run := range servers {
-		running.Go(func() {
-			defer stop()
-			err := run()
-			if ctx.Err() == nil { // A later error only says that the server has been stopped.
-				errs[i] = err
-			}
-		})
-	}
-
-	<-ctx.Done()
-	p.leave(listeners)
-	p.finish(webs, rpc)
-	running.Wait()
-	return errors.Join(errs...)
+	return p.door.Serve(ctx, door.Proxy{
+		Servers: ingress.Servers{
+			ServeGRPC:  func(ln net.Listener) error { return rpc.Serve(p.guard.Listener(ln)) },
+			HTTP:       web,
+			Beside:     func() error { return rpc.Serve(pipeGuard.Listener(pipe)) },
+			HangUp:     p.guard.CloseAll,
+			MaxOpen:    maxConnections,
+			MaxPending: oneport.DefaultMax,
+		},
+		Probes: p.newProbeMux(),
+		Leave:  p.leave,
+		Finish: func() error { p.finish(web, rpc); return nil },
+	})
 }
 
 // dialPipe returns the connection on which the JSON handlers call the proxy's own gRPC server.

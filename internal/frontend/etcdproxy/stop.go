@@ -28,7 +28,7 @@ const (
 
 // problem returns the reason why the proxy is not ready, or nil.
 func (p *proxy) problem() error {
-	if p.leaving.Load() {
+	if p.door.Stopping() {
 		return door.ErrStopping
 	}
 	if p.store.quorum.problem() == nil { // The check of the quorum takes longer to fail.
@@ -47,7 +47,7 @@ func (p *proxy) adviseBalancers(next http.Handler) http.HandlerFunc {
 
 		// A caller that should go to another proxy is told so now. If the connection were closed while it is idle, the
 		// next request might already be on its way.
-		if p.leaving.Load() || p.store.cutOff() != nil || mayBeBalanced(r) {
+		if p.door.Stopping() || p.store.cutOff() != nil || mayBeBalanced(r) {
 			ingress.CloseAfter(w, r)
 		}
 		next.ServeHTTP(w, r)
@@ -69,21 +69,14 @@ func mayBeBalanced(r *http.Request) bool {
 	return !local.IP.IsLoopback() || !namesThisPort
 }
 
-// leave sends the callers to other proxies, and closes the listeners.
-func (p *proxy) leave(listeners []*door.Drainable) {
-	p.leaving.Store(true)
+// leave reports that the proxy is not ready. One that has never been ready has no callers to send away.
+func (p *proxy) leave() (hasCallers bool) {
 	p.store.quorum.health.Shutdown()
-
-	if p.store.probed.Load() != nil { // A proxy that has never been ready has no callers to send away.
-		door.Drain(p.o.StopDelay, listeners...)
-	}
-	for _, ln := range listeners {
-		_ = ln.Close() // Nothing can be done about an error.
-	}
+	return p.store.probed.Load() != nil
 }
 
 // finish ends the streams, and stops the servers once their calls have ended.
-func (p *proxy) finish(webs []*http.Server, rpc *grpc.Server) {
+func (p *proxy) finish(web *http.Server, rpc *grpc.Server) {
 	p.endStreams()
 
 	// Closing the store cuts off the calls that remain.
@@ -94,10 +87,8 @@ func (p *proxy) finish(webs []*http.Server, rpc *grpc.Server) {
 
 	ctx, cancel := context.WithTimeout(p.store.life, webStopTimeout)
 	defer cancel()
-	for _, web := range webs {
-		if web.Shutdown(ctx) != nil {
-			_ = web.Close() // Nothing can be done about an error.
-		}
+	if web.Shutdown(ctx) != nil {
+		_ = web.Close() // Nothing can be done about an error.
 	}
 	rpc.GracefulStop()
 }

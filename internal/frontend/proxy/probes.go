@@ -9,6 +9,12 @@ import (
 	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
+// isProbe reports whether a request at the main port is a health check.
+func isProbe(r *http.Request) bool {
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	return reads && (r.URL.Path == "/healthz" || r.URL.Path == "/readyz")
+}
+
 // probeHandler serves Options.Probes. It has /livez too, so that the same probes suit both proxies.
 func (d *proxy) probeHandler(monitor *service.Monitor) *http.ServeMux {
 	ok := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }

@@ -7,7 +7,6 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"sync"
@@ -20,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
@@ -65,6 +65,10 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	options.WebOrigins = o.Origins
 	monitor := service.NewMonitor(o.Client, d.Ready, o.Logger)
 	options.Metrics = monitor
+	d.Door = door.New(door.Options{
+		Ports: []door.Port{{Listener: ln}}, Probes: o.Probes, IsProbe: isProbe, StopDelay: o.StopDelay,
+		Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
+	})
 	d.warnings.Interval = service.WarnInterval
 	server, err := gateway.New(options, d)
 	if err != nil {
@@ -76,31 +80,27 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d.orders.Go(func() { d.watchOrdering(life) })
 	d.orders.Go(func() { d.disks.Run(o.Client, o.Logger) })
 	d.orders.Go(func() { d.dismisser.Run(life, service.ContactCheck(o.Client, o.Config)) })
-	d.orders.Go(func() { door.ServeProbes(life, monitor, o.Probes, d.probeHandler(monitor)) })
 	// Even without callers, the proxy must know when an outage began.
 	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.reachable() }) })
 
-	port := door.NewDrainable(ln)
-	served := make(chan error, 1)
-	go func() { served <- d.server.Serve(monitor.Watch(port)) }()
-	select {
-	case err = <-served:
-	case <-ctx.Done():
-		d.stopping.Store(true)
-		d.server.Changed()
-		door.Drain(o.StopDelay, port)
-	}
-
-	late, cancel := context.WithTimeout(life, door.StopTimeout)
-	defer cancel()
-	stopped := d.server.Stop(late)
-
+	err = d.Serve(ctx, door.Proxy{Servers: d.servers, Probes: d.probeHandler(monitor), Leave: d.leave, Finish: d.finish})
 	end()
 	d.orders.Wait()
-	if err == nil {
-		err = errors.Join(<-served, stopped)
-	}
 	return err
+}
+
+// Attach is called by the gateway, with the servers that the door is to run.
+func (d *proxy) Attach(s ingress.Servers) { d.servers = s }
+
+func (d *proxy) leave() (hasCallers bool) {
+	d.server.Changed()
+	return true
+}
+
+func (d *proxy) finish() error {
+	ctx, cancel := context.WithTimeout(d.ctx, door.StopTimeout)
+	defer cancel()
+	return d.server.Stop(ctx)
 }
 
 // alone returns the configuration of a cluster whose only replica is the proxy.
@@ -123,6 +123,9 @@ var _ backend.StandIn = (*proxy)(nil)
 
 // proxy is the gateway's backend.
 type proxy struct {
+	*door.Door
+	servers ingress.Servers // servers are the gateway's.
+
 	o      Options
 	ctx    context.Context //nolint:containedctx // what is ordered outlives the call that asked for it
 	server *gateway.Server
@@ -138,7 +141,6 @@ type proxy struct {
 	disks     *service.DiskWatch
 
 	accepted    atomic.Int64  // accepted is how long after began reachable last succeeded.
-	stopping    atomic.Bool   // stopping is set once the proxy has been told to stop.
 	complaining atomic.Bool   // complaining is set while a complaint is being passed on.
 	view        atomic.Uint64 // view is the cluster's view as of the latest answer.
 

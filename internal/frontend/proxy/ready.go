@@ -57,9 +57,6 @@ func (d *proxy) watchOrdering(ctx context.Context) {
 	}
 }
 
-// Stopping implements backend.StandIn.
-func (d *proxy) Stopping() bool { return d.stopping.Load() }
-
 // Dismisser implements backend.StandIn.
 func (d *proxy) Dismisser() *dismiss.Dismisser { return d.dismisser }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -17,7 +18,7 @@ import (
 func TestTheProxyIsReadyOnlyWhileAQuorumVotes(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartOn(t, t.TempDir(), 4, "durability: disk")
-		d := &proxy{o: Options{Client: c.Client("proxy")}}
+		d := &proxy{Door: door.New(door.Options{}), o: Options{Client: c.Client("proxy")}}
 		if _, err := d.o.Client.Submit(t.Context(), []byte("x")); err != nil {
 			t.Fatal(err)
 		}

@@ -1,0 +1,34 @@
+package door
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/pbft-go/pbft/internal/base/ingress"
+	"github.com/pbft-go/pbft/internal/base/localhttp"
+)
+
+// CheckSite returns an error for the request of a web page, and for a reply that a replica posts to a URL. Either would
+// let a stranger act with the proxy's key.
+func (d *Door) CheckSite(r *http.Request) error {
+	if err := checkSender(r); err != nil {
+		return err
+	}
+
+	// A health check has the name by which its balancer knows the proxy.
+	if d.Protects(r) || d.o.IsProbe(r) {
+		return nil
+	}
+	return localhttp.CheckHost(r, d.o.Hosts)
+}
+
+func checkSender(r *http.Request) error {
+	return cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r))
+}
+
+// Protects reports whether a request would be of no use to a page that has pointed its own name at the proxy. Such a
+// page has no password, does not get past the proxy's certificate, and cannot reach a Unix socket.
+func (d *Door) Protects(r *http.Request) bool {
+	conn := ingress.ConnOf(r)
+	return d.o.Users != nil || usesTLS(conn) || conn.LocalAddr().Network() == "unix"
+}
