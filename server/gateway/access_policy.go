@@ -232,12 +232,13 @@ func (g guardedServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	guarded.Methods = nil
 	guarded.Streams = nil
 
+	door := g.s.role.door()
 	for _, m := range desc.Methods {
-		m.Handler = g.s.guardUnary("/"+desc.ServiceName+"/"+m.MethodName, m.Handler)
+		m.Handler = door.GuardUnary(g.s.guardUnary("/"+desc.ServiceName+"/"+m.MethodName, m.Handler))
 		guarded.Methods = append(guarded.Methods, m)
 	}
 	for _, m := range desc.Streams {
-		m.Handler = g.s.guardStream("/"+desc.ServiceName+"/"+m.StreamName, m.Handler)
+		m.Handler = door.GuardStream(g.s.guardStream("/"+desc.ServiceName+"/"+m.StreamName, m.Handler))
 		guarded.Streams = append(guarded.Streams, m)
 	}
 

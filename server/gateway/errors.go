@@ -271,7 +271,8 @@ func refuseWith(w http.ResponseWriter, httpCode int, s *status.Status, body erro
 	if delay := retryDelay(s); delay > 0 {
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(delay.Seconds()))))
 	}
-	if httpCode == http.StatusUnauthorized { // HTTP requires a challenge, and some clients hide a response without one.
+	// HTTP requires a challenge, and some clients hide a response without one.
+	if httpCode == http.StatusUnauthorized && w.Header().Get("WWW-Authenticate") == "" {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="pbft"`)
 	}
 

@@ -174,7 +174,7 @@ func (h *httpHandler) find(u *url.URL) (rt route, ok bool, params url.Values, es
 	return rt, ok, params, escaped[1:]
 }
 
-// ServeHTTP looks up the route and checks the request against it.
+// ServeHTTP serves the requests that the door admits.
 func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
@@ -186,6 +186,24 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		ingress.CloseAfter(w, r)
 	}
 
+	ctx, release, err := h.s.role.door().AdmitRequest(w, r)
+	if err != nil {
+		if status.Code(err) == codes.PermissionDenied {
+			h.s.crossSite.Add(1)
+		}
+		writeError(w, err)
+		return
+	}
+	defer release()
+
+	if ctx != r.Context() {
+		r = r.WithContext(ctx)
+	}
+	h.serveRoute(w, r)
+}
+
+// serveRoute looks up the route and checks the request against it.
+func (h *httpHandler) serveRoute(w http.ResponseWriter, r *http.Request) {
 	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
 		refuse(w, http.StatusHTTPVersionNotSupported, status.New(codes.Unimplemented,
 			"gRPC needs HTTP/2, but this connection uses HTTP/1.1: offer only h2 in TLS (ALPN), as gRPC's libraries do"))

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	rpccode "google.golang.org/genproto/googleapis/rpc/code"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/history/feed"
@@ -86,7 +88,12 @@ func (f *followService) serveLines(out *lineWriter, r *http.Request, flow outflo
 		header := time.AfterFunc(headerDelay, func() { _ = out.write(nil) }) // A failure also ends the next write.
 		defer header.Stop()
 	}
-	out.end(f.serve(backend.WithCaller(r.Context(), who.name), flow, out.interrupt))
+
+	err := f.serve(backend.WithCaller(r.Context(), who.name), flow, out.interrupt)
+	if cause := context.Cause(r.Context()); status.Code(cause) == codes.Unauthenticated { // The door has ended the call.
+		err = cause
+	}
+	out.end(err)
 }
 
 // A lineWriter writes an endless response. It sets a deadline for each write, because the server's deadline for a whole

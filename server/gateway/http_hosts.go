@@ -115,6 +115,10 @@ func (s *Server) refuseOtherSites(w http.ResponseWriter, r *http.Request) bool {
 // checkSite protects browser users against cross-site requests (CSRF) and DNS rebinding: a page of another site must
 // not submit operations or read data.
 func (s *Server) checkSite(r *http.Request) error {
+	if s.role.door().Protects(r) { // The door has applied its stricter rule for pages, and needs none for names.
+		return nil
+	}
+
 	// Released programs call a replica by whatever name their own file has, either with TLS or with a POST to the
 	// original API. In both cases a browser adds one of these headers, which a page can neither change nor remove.
 	released := s.o.Key != nil || r.URL.Path == "/request" || r.URL.Path == "/view_change_request"

@@ -105,8 +105,8 @@ type serving interface {
 	// indexPage returns the page at the root.
 	indexPage() indexPage
 
-	// attach is called once the servers exist. A proxy hands them to its door, instead of calling Server.Serve.
-	attach()
+	// door returns what stands between the server and its callers.
+	door() frontDoor
 	// dismisser returns what sends callers away while the server is cut off from the cluster, or nil.
 	dismisser() *dismiss.Dismisser
 	// sendsAway reports whether callers should take their next requests to another server.

@@ -3,12 +3,10 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"sync"
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
-	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -27,13 +25,7 @@ const (
 type proxyRole struct {
 	s       *Server
 	cluster backend.StandIn
-	door    frontDoor
-}
-
-// A frontDoor owns the ports of a proxy. Package door, which is in a higher layer, describes it.
-type frontDoor interface {
-	// Attach receives the servers that the door is to run.
-	Attach(ingress.Servers)
+	front   frontDoor
 }
 
 func (p proxyRole) idInCluster(client string) string { return p.cluster.ClientID(client) }
@@ -171,22 +163,13 @@ func (p proxyRole) indexPage() indexPage {
 	page := p.s.newIndexPage()
 	page.About = "This is a proxy (pbft serve) for a Byzantine-fault-tolerant replication service."
 	page.Access = "Callers need no key, because the proxy signs their requests with its own."
+	if p.front.ChecksPasswords() {
+		page.Access += ` They need a password: use "curl -u NAME:PASSWORD", or "authorization: Bearer NAME:PASSWORD".`
+	}
 	return page
 }
 
-func (p proxyRole) attach() {
-	s := p.s
-	open, silent := s.connLimits()
-	p.door.Attach(ingress.Servers{
-		ServeGRPC: s.serveGRPC, HTTP: s.http, HangUp: s.limiter.CloseAll, MaxOpen: open, MaxPending: silent,
-		Beside: func() error {
-			var watchers sync.WaitGroup
-			s.startWatchers(&watchers)
-			watchers.Wait()
-			return nil
-		},
-	})
-}
+func (p proxyRole) door() frontDoor { return p.front }
 
 func (p proxyRole) dismisser() *dismiss.Dismisser { return p.cluster.Dismisser() }
 

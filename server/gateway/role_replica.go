@@ -100,7 +100,7 @@ func (r replicaRole) submitProved(ctx context.Context, in *pbftv1.SubmitRequest)
 
 func (replicaRole) checkServed(string) error { return nil }
 
-func (replicaRole) attach() {}
+func (replicaRole) door() frontDoor { return noDoor{} }
 
 // dismisser returns nil, because clients choose among the replicas themselves.
 func (replicaRole) dismisser() *dismiss.Dismisser { return nil }

@@ -182,7 +182,7 @@ func New(o Options, b Backend) (*Server, error) {
 		WriteTimeout: answerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		ConnContext: withTokens, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
-	s.role.attach()
+	s.role.door().Attach(s.servers())
 	return s, nil
 }
 
@@ -226,6 +226,7 @@ func (s *Server) newGRPC() error {
 	// operation with its result.
 	options = append(options, grpc.MaxSendMsgSize(max(outboxBytes+responseBytes, s.maxMessage)))
 	options = append(options, grpclimit.ServerOptions()...)
+	options = append(options, s.role.door().GRPCOptions()...)
 	s.grpc = guardedServer{Server: grpc.NewServer(options...), s: s}
 
 	pbftv1.RegisterCompatServiceServer(s.grpc, api{Server: s})

@@ -1,5 +1,5 @@
 // Package etcdflags turns etcd's command-line flags into the ports and options of a proxy for etcd's API. It is shared
-// by "pbft serve --etcd" and "pbftd etcd".
+// by "pbft serve --etcd" and "pbftd etcd". The flags that concern a proxy's door also apply to plain "pbft serve".
 package etcdflags
 
 import (
@@ -42,7 +42,7 @@ type Flags struct {
 	// Listen lists the addresses of etcd's API. Its value at the call of Define is the default.
 	Listen []string
 
-	set                               *pflag.FlagSet
+	set, shared                       *pflag.FlagSet // shared holds those of set that both proxies have.
 	options                           etcdproxy.Options
 	certificates                      door.Certificates
 	passwords                         passwordFlags
@@ -63,9 +63,10 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 	all.SortFlags = false
 	f.set = fs
 
+	f.defineShared()
+	fs.AddFlagSet(f.shared)
+
 	o := &f.options
-	c := &f.certificates
-	fs.StringSliceVar(&f.listenProbes, probesFlag, nil, "serve the health paths and metrics at these `URLS` too")
 	fs.StringSliceVar(&f.Listen, ListenFlag, f.Listen, "serve etcd's API at these `URLS`")
 	fs.StringSliceVar(&f.listenHTTP, "listen-client-http-urls", nil, "serve it at these `URLS` too")
 	fs.StringSliceVar(&f.listenReady, readyFlag, nil, "serve it at these `URLS` too, except while the cluster is lost")
@@ -73,6 +74,30 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 		"list these `URLS` as the members: all your proxies, or their load balancer")
 	fs.StringVar(&o.MemberName, "name", "", "the `NAME` of this proxy in that list")
 
+	f.passwords.defineTokens(fs)
+	fs.String("metrics", "", "ignored, because the `LEVEL` of detail is always etcd's extensive")
+	fs.BoolVar(&o.ReadOnly, "read-only", false, "refuse all calls that could change the store")
+	fs.BoolVar(&o.Strict, "strict", false, "follow etcd 3.7 more closely, as docs/etcd.md describes")
+	fs.DurationVar(&o.NotifyInterval, notifyFlag, etcdproxy.NotifyInterval, "the `TIME` between progress notifications")
+	fs.IntVar(&o.MaxTxnOps, "max-txn-ops", op.MaxTxnOps, "allow `N` operations in a transaction")
+	fs.IntVar(&o.MaxRequestBytes, "max-request-bytes", etcdproxy.DefaultRequestBytes,
+		"allow requests of `N` bytes, within max_batch_bytes")
+
+	all.AddFlagSet(fs)
+	all.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(cmp.Or(aliases[name], name))
+	})
+}
+
+// defineShared defines the flags that both proxies have.
+func (f *Flags) defineShared() {
+	fs := pflag.NewFlagSet("door", pflag.ContinueOnError)
+	fs.SortFlags = false
+	f.shared = fs
+
+	fs.StringSliceVar(&f.listenProbes, probesFlag, nil, "serve the health paths and metrics at these `URLS` too")
+
+	c := &f.certificates
 	fs.StringVar(&c.CertFile, "cert-file", "", "the `FILE` with the proxy's certificate (also --tls-cert)")
 	fs.StringVar(&c.KeyFile, "key-file", "", "the `FILE` with that certificate's private key (also --tls-key)")
 	fs.StringVar(&c.CAFile, "trusted-ca-file", "",
@@ -86,19 +111,6 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 	fs.StringSliceVar(&f.ciphers, "cipher-suites", nil, "allow only these `SUITES` in TLS 1.2")
 
 	f.passwords.define(fs)
-
-	fs.String("metrics", "", "ignored, because the `LEVEL` of detail is always etcd's extensive")
-	fs.BoolVar(&o.ReadOnly, "read-only", false, "refuse all calls that could change the store")
-	fs.BoolVar(&o.Strict, "strict", false, "follow etcd 3.7 more closely, as docs/etcd.md describes")
-	fs.DurationVar(&o.NotifyInterval, notifyFlag, etcdproxy.NotifyInterval, "the `TIME` between progress notifications")
-	fs.IntVar(&o.MaxTxnOps, "max-txn-ops", op.MaxTxnOps, "allow `N` operations in a transaction")
-	fs.IntVar(&o.MaxRequestBytes, "max-request-bytes", etcdproxy.DefaultRequestBytes,
-		"allow requests of `N` bytes, within max_batch_bytes")
-
-	all.AddFlagSet(fs)
-	all.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		return pflag.NormalizedName(cmp.Or(aliases[name], name))
-	})
 }
 
 // ReadEnv sets the flags that the command line omits from etcd's environment variables, such as ETCD_CERT_FILE.
@@ -149,20 +161,6 @@ func FlagError(_ *cobra.Command, err error) error {
 	return cli.Misused(err)
 }
 
-// CheckUnused replaces Check for a proxy that does not serve etcd's API. It allows only the ports for probes.
-func (f *Flags) CheckUnused() (err error) {
-	f.probes, err = parseAll(f.listenProbes, false, door.ParseProbeAddress)
-	f.set.VisitAll(func(flag *pflag.Flag) {
-		if flag.Changed && flag.Name != probesFlag {
-			err = fmt.Errorf("--%s works only together with --etcd or --%s", flag.Name, ListenFlag)
-		}
-	})
-	if err != nil {
-		return cli.Misused(err)
-	}
-	return nil
-}
-
 // Check validates the flags without contacting the cluster, and loads the certificates and the users. Problems with a
 // later renewal of the certificates go to log.
 func (f *Flags) Check(log *slog.Logger) (err error) {
@@ -181,13 +179,7 @@ func (f *Flags) Check(log *slog.Logger) (err error) {
 		return cli.Misused(err)
 	}
 
-	if f.certificates.CertFile != "" {
-		if f.tls, err = f.certificates.Load(log); err != nil {
-			return cli.BadConfig(err)
-		}
-	}
-
-	if f.options.Users, err = f.passwords.load(); err != nil {
+	if err := f.load(log); err != nil {
 		return cli.BadConfig(err)
 	}
 
@@ -198,6 +190,18 @@ func (f *Flags) Check(log *slog.Logger) (err error) {
 		}
 	}
 	return nil
+}
+
+// load reads the certificates and the users.
+func (f *Flags) load(log *slog.Logger) (err error) {
+	if f.certificates.CertFile != "" {
+		if f.tls, err = f.certificates.Load(log); err != nil {
+			return err
+		}
+	}
+
+	f.options.Users, err = f.passwords.load()
+	return err
 }
 
 func (f *Flags) checkLimits() error {

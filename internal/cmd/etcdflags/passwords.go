@@ -28,9 +28,12 @@ type passwordFlags struct {
 
 func (p *passwordFlags) define(fs *pflag.FlagSet) {
 	fs.StringVar(&p.file, UsersFlag, "", "require the password of a user in this `FILE`, which htpasswd -B writes")
+	fs.BoolVar(&p.plaintext, plaintextFlag, false, "with --"+UsersFlag+", serve other machines without TLS")
+}
+
+func (p *passwordFlags) defineTokens(fs *pflag.FlagSet) {
 	fs.Uint32Var(&p.tokenSeconds, "auth-token-ttl", defaultTokenSeconds,
 		"let an unused auth token expire after `SECONDS`")
-	fs.BoolVar(&p.plaintext, plaintextFlag, false, "with --"+UsersFlag+", serve other machines without TLS")
 }
 
 func (p *passwordFlags) check(fs *pflag.FlagSet) error {
@@ -52,11 +55,19 @@ func (p *passwordFlags) parseAddress(text string, certified bool) (door.Address,
 	}
 
 	a, err := door.ParseAnyAddress(text, certified)
-	if err == nil && a.IsExposed() && !p.plaintext {
-		err = fmt.Errorf("passwords and auth tokens would cross the network to %s unencrypted: use https with "+
-			"--cert-file and --key-file or, if you trust that network, add --%s", text, plaintextFlag)
+	if err != nil {
+		return a, err
 	}
-	return a, err
+	return a, p.checkExposure(a, text)
+}
+
+// checkExposure returns an error if passwords would travel to an address in plain text without the operator's consent.
+func (p *passwordFlags) checkExposure(a door.Address, text string) error {
+	if p.file == "" || !a.IsExposed() || p.plaintext {
+		return nil
+	}
+	return fmt.Errorf("passwords and auth tokens would cross the network to %s unencrypted: use https with "+
+		"--cert-file and --key-file or, if you trust that network, add --%s", text, plaintextFlag)
 }
 
 // load returns the users, or nil if the proxy checks no passwords.

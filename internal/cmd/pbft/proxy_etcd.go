@@ -32,6 +32,8 @@ type etcdOptions struct {
 	etcdflags.Flags
 	address string
 	given   bool // given is set by check if the proxy is to serve etcd's API.
+
+	entrance *etcdflags.Entrance // entrance is set by check otherwise.
 }
 
 func (o *etcdOptions) define(fs *pflag.FlagSet) {
@@ -40,15 +42,15 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 }
 
 // check validates the flags without contacting the cluster, and loads the certificates.
-func (o *etcdOptions) check(cmd *cobra.Command, _ []string) error {
+func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
 	short := cmd.Flags().Changed("etcd")
 	long := cmd.Flags().Changed(etcdflags.ListenFlag)
 	o.given = short || long
 	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 	switch {
 	case !o.given:
-		o.WarnOfIgnoredEnv(log)
-		return o.CheckUnused()
+		o.entrance, err = o.CheckJSON(cmd.Flag("listen").Value.String(), log)
+		return err
 	case cmd.Flags().Changed("listen"):
 		return cli.Misused(errors.New("etcd's API and --listen cannot be combined; run one proxy for each API"))
 	case short && long:

@@ -50,17 +50,18 @@ A caller that asks for signed answers need not trust the proxy; see docs/receipt
 Proxies behind one load balancer must have the same name, because a retry under another
 name is a new write. A stopping proxy finishes the calls that it has accepted.
 
-Anyone who can reach the proxy acts with this key, without TLS or a password, so keep
-it on a loopback address. serve prints a warning for any other address.
+Every caller acts with this key. Before you let other machines reach the proxy, give it
+a certificate with --cert-file and --key-file, and require passwords with --users-file
+or client certificates with --trusted-ca-file. See docs/proxy.md. Otherwise serve prints
+a warning for any address but a loopback one.
 
 With --etcd or --listen-client-urls, the proxy offers etcd's v3 API instead, for etcdctl
 and etcd's client libraries. The cluster must run the application etcd, with or without
-keys. An address must be on loopback or a Unix socket, unless --cert-file, --key-file
-and --trusted-ca-file make the proxy require client certificates, or --users-file
-makes it require passwords.
+keys. That proxy refuses to serve other machines unless it authenticates them.
 
 The flags below --listen-client-urls apply only to etcd's API. If that flag is given,
-etcd's environment variables can set them too. See docs/etcd.md.`,
+etcd's environment variables can set them too, as well as those for TLS and passwords.
+See docs/etcd.md.`,
 		Args:    cli.Args(0, 0, "no arguments"),
 		PreRunE: etcd.check,
 		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
@@ -78,10 +79,10 @@ etcd's environment variables can set them too. See docs/etcd.md.`,
 				return fmt.Errorf("%w (choose another address with --listen-metrics-urls)", err)
 			}
 			defer door.Close(probes)
-			return p.serve(ctx, c, &o, probes)
+			return p.serve(ctx, c, &o, etcd.entrance, probes)
 		}),
 	}
-	cmd.Flags().StringVar(&o.listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on")
+	cmd.Flags().StringVar(&o.listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on: HOST:PORT or unix:PATH")
 	cmd.Flags().StringVar(&o.name, "client", "",
 		"the `NAME` that was granted to the key (default: the one in the key file)")
 	cmd.Flags().StringSliceVar(&o.origins, "origin", nil, "let web pages from this `ORIGIN` use the proxy and its key")
@@ -99,7 +100,9 @@ func (p *program) patientListen(ctx context.Context) late.ListenFunc {
 
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
 
-func (p *program) serve(ctx context.Context, c *cluster, flags *serveOptions, probes []door.Port) error {
+func (p *program) serve(
+	ctx context.Context, c *cluster, flags *serveOptions, entrance *etcdflags.Entrance, probes []door.Port,
+) error {
 	for _, origin := range flags.origins {
 		if !webOrigin.MatchString(origin) {
 			return cli.Misused(fmt.Errorf("--origin must be a scheme, a host and perhaps a port, in lower case and "+
@@ -124,14 +127,18 @@ func (p *program) serve(ctx context.Context, c *cluster, flags *serveOptions, pr
 	if err != nil {
 		return err
 	}
-	p.warnIfPublic(flags.listen, name)
-	ln, err := p.patientListen(ctx)("tcp", flags.listen)
+
+	if entrance.Network == "tcp" && !entrance.Authenticates() {
+		p.warnIfPublic(entrance.Addr, name)
+	}
+	ln, err := entrance.Listen(p.patientListen(ctx))
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
-	fmt.Fprintf(p.stdout, "Callers without keys can use the API at http://%s, as client %q.\nPress Ctrl-C to stop.\n",
-		ln.Addr(), name)
-	host, _, _ := net.SplitHostPort(flags.listen) // Listening has succeeded.
+	fmt.Fprintf(p.stdout, "Callers without keys can use the API at %s://%s, as client %q.\nPress Ctrl-C to stop.\n",
+		entrance.Scheme(), ln.Addr(), name)
+
+	host, _, _ := net.SplitHostPort(entrance.Addr) // A socket has none.
 	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)
 	replicas := &proxiedCluster{c: c}
 
@@ -139,7 +146,7 @@ func (p *program) serve(ctx context.Context, c *cluster, flags *serveOptions, pr
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
 		Log: replicas.log, Complain: replicas.complain, Origins: flags.origins, Probes: probes,
-		StopDelay: flags.stopDelay,
+		StopDelay: flags.stopDelay, TLS: entrance.TLS, Users: entrance.Users,
 	})
 }
 
@@ -156,7 +163,7 @@ func (p *program) warnIfPublic(listen, name string) {
 		p.names.Notef(p.stderr, "WARNING: this is an administrator's key, which can read the requests of all clients; "+
 			"choose another one with --key.")
 	}
-	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT unless a firewall protects the address.")
+	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT, or require TLS and passwords as in docs/proxy.md.")
 }
 
 // A proxiedCluster makes the calls to replicas for which the client library has no method.

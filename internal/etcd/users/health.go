@@ -28,6 +28,12 @@ func (r *Registry) Health() Health {
 }
 
 // Describe implements prometheus.Collector.
+func (r *Registry) Describe(to chan<- *prometheus.Desc) { r.Health().Describe(to) }
+
+// Collect implements prometheus.Collector.
+func (r *Registry) Collect(to chan<- prometheus.Metric) { r.Health().Collect(to) }
+
+// Describe implements prometheus.Collector.
 func (h Health) Describe(to chan<- *prometheus.Desc) { prometheus.DescribeByCollect(h, to) }
 
 // Collect implements prometheus.Collector.

@@ -19,9 +19,11 @@ const (
 	failurePause = 100 * time.Millisecond
 	// maxPasswordBytes is as much of a password as bcrypt looks at.
 	maxPasswordBytes = 72
+	// secretDigits is the number of hexadecimal digits from which a password is taken to be a generated secret.
+	secretDigits = 32
 )
 
-// These are the errors of LogIn, apart from those of its context.
+// These are the errors of LogIn and Admit, apart from those of their contexts.
 var (
 	ErrWrongPassword = errors.New("the user is unknown, or the password is wrong")
 	ErrBusy          = errors.New("too many logins are waiting")
@@ -29,7 +31,7 @@ var (
 	errRepeated = errors.New("this login has been refused before")
 )
 
-// A Login is a request for a token.
+// A Login is an attempt to prove that a caller is a user.
 type Login struct {
 	Name, Password string
 	// Token is the token that the caller already has, if any. It may have expired.
@@ -41,14 +43,7 @@ type Login struct {
 // LogIn checks a password, and returns a token. New guesses slow other logins down, but never lock an account, since
 // anybody could then lock out its user.
 func (r *Registry) LogIn(ctx context.Context, l Login) (token string, err error) {
-	l.Password = strings.Clone(l.Password[:min(len(l.Password), maxPasswordBytes)])
-
-	u, err := r.takeTurn(ctx, l)
-	if errors.Is(err, errRepeated) {
-		// A client that retries at once must not spin, but it need not hold up the queue.
-		wait.Sleep(ctx, failurePause)
-		return "", ErrWrongPassword
-	}
+	u, err := r.verify(ctx, l)
 	if err != nil {
 		return "", err
 	}
@@ -65,6 +60,38 @@ func (r *Registry) LogIn(ctx context.Context, l Login) (token string, err error)
 	}
 
 	return r.issue(u, l.Token), nil
+}
+
+// Admit is like LogIn, for callers that send their password with every call. It returns the user instead of a token.
+//
+// A secret that has matched before does not wait behind the guesses of others. That lets anybody try secrets at full
+// speed, so it is safe only for those that are too long to be guessed.
+func (r *Registry) Admit(ctx context.Context, l Login) (*User, error) {
+	password := significant(l.Password)
+	if u := r.roster.Load().byName[l.Name]; u != nil && isSecret(password) && u.remembers(password) {
+		return u, nil
+	}
+	return r.verify(ctx, l)
+}
+
+func isSecret(password string) bool {
+	return len(password) >= secretDigits && strings.Trim(password, "0123456789abcdefABCDEF") == ""
+}
+
+// significant returns the part of a password that bcrypt looks at.
+func significant(password string) string { return password[:min(len(password), maxPasswordBytes)] }
+
+// verify returns the user whose password a login has given, once its turn has come.
+func (r *Registry) verify(ctx context.Context, l Login) (*User, error) {
+	l.Password = strings.Clone(significant(l.Password))
+
+	u, err := r.takeTurn(ctx, l)
+	if errors.Is(err, errRepeated) {
+		// A client that retries at once must not spin, but it need not hold up the queue.
+		wait.Sleep(ctx, failurePause)
+		return nil, ErrWrongPassword
+	}
+	return u, err
 }
 
 // takeTurn waits in the login's queue, and returns the user whose password it has given.

@@ -65,6 +65,9 @@ func newUser(name, hash string) *User {
 	return u
 }
 
+// Name returns the user's name.
+func (u *User) Name() string { return u.name }
+
 // WhileListed returns a context that ends when the file is no longer known to list the user with this password.
 func (u *User) WhileListed() context.Context { return u.listed }
 

@@ -1,4 +1,4 @@
-// Package users checks the passwords of the callers of etcd's API, and issues their auth tokens.
+// Package users checks the passwords of a proxy's callers, and issues the auth tokens of etcd's API.
 //
 // All of this happens at a proxy. The hashes must stay out of the replicated state, where every member of the cluster
 // could guess the passwords at leisure.

@@ -125,19 +125,25 @@ func isAbandonedSocket(path string) bool {
 
 // URL returns the endpoint by which clients reach a listener that was opened at this address.
 func (a Address) URL(ln net.Listener) string {
-	scheme := "unix"
 	where := a.Addr
 	if tcp, ok := ln.Addr().(*net.TCPAddr); ok {
 		host, _, _ := net.SplitHostPort(a.Addr) // The name is kept, because the certificate may not list the IP address.
 		if name, err := os.Hostname(); err == nil && tcp.IP.IsUnspecified() {
 			host = name
 		}
-		scheme = "http"
 		where = net.JoinHostPort(host, strconv.Itoa(tcp.Port))
 	}
+	return a.Scheme() + "://" + where
+}
 
+// Scheme returns the scheme of the address's URL.
+func (a Address) Scheme() string {
+	scheme := "http"
+	if a.Network == "unix" {
+		scheme = "unix"
+	}
 	if a.Secure {
 		scheme += "s"
 	}
-	return scheme + "://" + where
+	return scheme
 }

@@ -1,5 +1,6 @@
-// Package door is the front door of both proxies. It opens their ports, secures them with TLS, refuses web pages,
-// answers probes, and drains the ports when a proxy stops. A proxy brings only its two servers, and ends its own calls.
+// Package door is the front door of both proxies. It opens their ports, secures them with TLS, checks passwords,
+// refuses web pages, answers probes, and drains the ports when a proxy stops. A proxy brings only its two servers, and
+// ends its own calls.
 package door
 
 import (
@@ -25,6 +26,8 @@ type Options struct {
 	Ports, Probes []Port
 	// Hosts lists further names under which the proxy may be called.
 	Hosts []string
+	// Origins lists the web origins whose pages may call the proxy.
+	Origins []string
 	// Users, if it is not nil, holds the users whose passwords are required. It must have been bound. The door runs it.
 	Users *users.Registry
 	// IsProbe reports whether a request is a health check.
@@ -116,7 +119,10 @@ func (d *Door) startBackground(ctx context.Context, running *sync.WaitGroup, pro
 }
 
 // configure adapts a proxy's HTTP server.
-func (d *Door) configure(web *http.Server) { ingress.Configure(web) }
+func (d *Door) configure(web *http.Server) {
+	web.DisableGeneralOptionsHandler = d.o.Users != nil // It would answer "OPTIONS *" without a password.
+	ingress.Configure(web)
+}
 
 // wire connects the ports to the servers. It returns the ports' listeners, and the functions that serve them.
 func (d *Door) wire(s ingress.Servers) (listeners []*drainable, servers []func() error) {

@@ -1,6 +1,7 @@
 package door
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
+	"github.com/pbft-go/pbft/internal/base/localhttp"
 )
 
 const (
@@ -31,7 +33,7 @@ func (d *Door) serveProbes(ctx context.Context, h *http.ServeMux) {
 	web := &http.Server{ReadTimeout: probeTimeout, MaxHeaderBytes: maxProbeBytes}
 	ingress.AllowHTTP2(web, maxProbeStreams) // An ingress checks a backend over the protocol of its calls.
 	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := checkSender(r); err != nil {
+		if err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r)); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}

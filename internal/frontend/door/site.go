@@ -1,8 +1,8 @@
 package door
 
 import (
-	"cmp"
 	"net/http"
+	"slices"
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/localhttp"
@@ -11,7 +11,10 @@ import (
 // CheckSite returns an error for the request of a web page, and for a reply that a replica posts to a URL. Either would
 // let a stranger act with the proxy's key.
 func (d *Door) CheckSite(r *http.Request) error {
-	if err := checkSender(r); err != nil {
+	if err := localhttp.CheckReply(r); err != nil {
+		return err
+	}
+	if err := localhttp.CheckPage(r); err != nil && !d.admitsPage(r) {
 		return err
 	}
 
@@ -22,8 +25,16 @@ func (d *Door) CheckSite(r *http.Request) error {
 	return localhttp.CheckHost(r, d.o.Hosts)
 }
 
-func checkSender(r *http.Request) error {
-	return cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r))
+// admitsPage reports whether a request comes from one of Options.Origins.
+func (d *Door) admitsPage(r *http.Request) bool {
+	listed := func(origin string) bool { return slices.Contains(d.o.Origins, origin) }
+
+	// A browser does not name the origin of a GET if it is the one that is called.
+	origin := r.Header.Get("Origin")
+	if origin == "" && r.Header.Get("Sec-Fetch-Site") == "same-origin" {
+		return listed("https://"+r.Host) || listed("http://"+r.Host)
+	}
+	return listed(origin)
 }
 
 // Protects reports whether a request would be of no use to a page that has pointed its own name at the proxy. Such a

@@ -66,7 +66,7 @@ func (c *Certificates) read() (*tls.Config, error) {
 		MaxVersion:   c.MaxVersion,
 		CipherSuites: c.CipherSuites,
 		// curl and browsers offer both protocols, and only over HTTP/1.1 does each of their calls get a connection of its
-		// own (see mayBeBalanced). gRPC clients offer only h2, and package ingress serves gRPC over HTTP/1.1.
+		// own, which etcd's API needs. gRPC clients offer only h2, and package ingress serves gRPC over HTTP/1.1.
 		NextProtos: []string{"http/1.1", "h2"},
 	}
 	if c.CAFile != "" {

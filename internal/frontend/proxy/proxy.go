@@ -2,11 +2,12 @@
 // offers the API of a replica and submits requests with a key of its own. To those
 // programs it looks like a cluster of one replica. Its answers are confirmed by f+1
 // replicas, but its users must trust the proxy itself unless they ask for proofs, so it
-// should run on their machine.
+// should belong to their organisation.
 package proxy
 
 import (
 	"context"
+	"crypto/tls"
 	"log/slog"
 	"net"
 	"sync"
@@ -21,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
@@ -41,6 +43,10 @@ type Options struct {
 	Logger  *slog.Logger
 	// Origins lists the web origins whose pages may call the proxy.
 	Origins []string
+	// TLS, if it is not nil, secures the connections.
+	TLS *tls.Config
+	// Users, if it is not nil, holds the users whose passwords the proxy requires.
+	Users *users.Registry
 	// Probes lists further ports, which serve only the health paths and metrics.
 	Probes []door.Port
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
@@ -65,9 +71,13 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	options.WebOrigins = o.Origins
 	monitor := service.NewMonitor(o.Client, d.Ready, o.Logger)
 	options.Metrics = monitor
+	if o.Users != nil {
+		_ = o.Users.Bind(ctx, o.Config.ClusterID, nil, o.Logger) // This proxy issues no tokens, so no key can fail to sign.
+		monitor.Include(o.Users)
+	}
 	d.Door = door.New(door.Options{
-		Ports: []door.Port{{Listener: ln}}, Probes: o.Probes, IsProbe: isProbe, StopDelay: o.StopDelay,
-		Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
+		Ports: []door.Port{{Listener: ln, TLS: o.TLS}}, Probes: o.Probes, Origins: o.Origins, Users: o.Users,
+		IsProbe: isProbe, StopDelay: o.StopDelay, Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
 	})
 	d.warnings.Interval = service.WarnInterval
 	server, err := gateway.New(options, d)

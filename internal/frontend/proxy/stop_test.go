@@ -58,18 +58,33 @@ func routedClient(t *testing.T, c *replicatest.Cluster) (*pbftclient.Client, tes
 	return client, route
 }
 
-func withProxy(t *testing.T, test func(*testing.T, *running)) { runProxy(t, false, test) }
+func withProxy(t *testing.T, test func(*testing.T, *running)) { runProxy(t, setUp{}, test) }
 
 // withRoutedProxy is like withProxy, for a proxy that the test can cut off from the replicas.
-func withRoutedProxy(t *testing.T, test func(*testing.T, *running)) { runProxy(t, true, test) }
+func withRoutedProxy(t *testing.T, test func(*testing.T, *running)) {
+	runProxy(t, setUp{routed: true}, test)
+}
 
-func runProxy(t *testing.T, routed bool, test func(*testing.T, *running)) {
+func dial(t *testing.T, addr string) *grpc.ClientConn {
+	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithContextDialer(testport.Dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	check(t, err)
+	return conn
+}
+
+// A setUp says how a proxy differs from the usual one.
+type setUp struct {
+	routed bool
+	adjust func(*testing.T, *Options)
+}
+
+func runProxy(t *testing.T, with setUp, test func(*testing.T, *running)) {
 	testport.Simulate(t, func(t *testing.T) {
-		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4")
+		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4\nrules_version: 7")
 
 		var client *pbftclient.Client
 		var route testport.Route
-		if routed {
+		if with.routed {
 			client, route = routedClient(t, c)
 		} else {
 			client = c.Client("web")
@@ -79,13 +94,12 @@ func runProxy(t *testing.T, routed bool, test func(*testing.T, *running)) {
 			Client: client, Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler),
 			StopDelay: door.StopDelay,
 		}
+		if with.adjust != nil {
+			with.adjust(t, &o)
+		}
 
 		ln := testport.Listen(t)
-		conn, err := grpc.NewClient("passthrough:///"+ln.Addr().String(), grpc.WithContextDialer(testport.Dial),
-			grpc.WithTransportCredentials(insecure.NewCredentials()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		conn := dial(t, ln.Addr().String())
 		defer conn.Close()
 
 		ctx, stop := context.WithCancel(t.Context())

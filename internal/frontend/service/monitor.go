@@ -44,6 +44,7 @@ type Monitor struct {
 	// Each reason has its own limit, so that a scanner does not hide an expired certificate.
 	warnings map[refusal.Reason]*rate.Sometimes
 	mayWrite atomic.Pointer[bool] // mayWrite is nil until CheckKey has had an answer.
+	others   []prometheus.Collector
 }
 
 // NewMonitor returns the monitor of a proxy. ready reports why the proxy cannot serve, and must not block.
@@ -58,6 +59,9 @@ func NewMonitor(client *pbftclient.Client, ready func() error, log *slog.Logger)
 	}
 	return m
 }
+
+// Include adds further metrics. It must be called before m is registered, or used concurrently.
+func (m *Monitor) Include(c prometheus.Collector) { m.others = append(m.others, c) }
 
 // Watch returns a listener for wire/oneport that reports its refusals to m.
 func (m *Monitor) Watch(ln net.Listener) net.Listener {
@@ -94,6 +98,9 @@ func (m *Monitor) Describe(to chan<- *prometheus.Desc) {
 	to <- replicasMetric
 	to <- dissentMetric
 	m.refused.Describe(to)
+	for _, c := range m.others {
+		c.Describe(to)
+	}
 }
 
 // Collect implements prometheus.Collector.
@@ -108,6 +115,9 @@ func (m *Monitor) Collect(to chan<- prometheus.Metric) {
 		to <- prometheus.MustNewConstMetric(dissentMetric, prometheus.CounterValue, float64(x.Count), peer, x.Kind)
 	}
 	m.refused.Collect(to)
+	for _, c := range m.others {
+		c.Collect(to)
+	}
 }
 
 // truth returns a gauge that is 1 if holds is true, and otherwise 0.

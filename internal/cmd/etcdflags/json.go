@@ -1,0 +1,73 @@
+package etcdflags
+
+import (
+	"cmp"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"regexp"
+
+	"github.com/spf13/pflag"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/door"
+)
+
+// This file applies the flags that both proxies have to the proxy for JSON and gRPC.
+
+// An Entrance says where and to whom that proxy is open.
+type Entrance struct {
+	door.Address
+	TLS   *tls.Config     // TLS is nil for plain text.
+	Users *users.Registry // Users is nil if no passwords are checked.
+}
+
+// Authenticates reports whether callers need a certificate or a password. TLS always comes with one of them.
+func (e *Entrance) Authenticates() bool { return e.TLS != nil || e.Users != nil }
+
+// hasScheme matches the addresses that are written as for etcd. Any other is left to net.Listen.
+var hasScheme = regexp.MustCompile(`^(https?://|unixs?:)`)
+
+// CheckJSON replaces Check for a proxy that serves JSON and gRPC at the given address.
+func (f *Flags) CheckJSON(listen string, log *slog.Logger) (e *Entrance, err error) {
+	f.WarnOfIgnoredEnv(log)
+
+	f.set.VisitAll(func(flag *pflag.Flag) {
+		if flag.Changed && f.shared.Lookup(flag.Name) == nil {
+			err = fmt.Errorf("--%s works only together with --etcd or --%s", flag.Name, ListenFlag)
+		}
+	})
+	if err := cmp.Or(err, f.passwords.check(f.set), f.checkTLS()); err != nil {
+		return nil, cli.Misused(err)
+	}
+
+	address, err := f.parseListen(listen)
+	if err != nil {
+		return nil, cli.Misused(err)
+	}
+	f.probes, err = parseAll(f.listenProbes, f.certificates.CertFile != "", door.ParseProbeAddress)
+	if err != nil {
+		return nil, cli.Misused(err)
+	}
+
+	if err := f.load(log); err != nil {
+		return nil, cli.BadConfig(err)
+	}
+	return &Entrance{Address: address, TLS: f.tls, Users: f.options.Users}, nil
+}
+
+func (f *Flags) parseListen(text string) (a door.Address, err error) {
+	certified := f.certificates.CertFile != ""
+	a = door.Address{Network: "tcp", Addr: text, Secure: certified}
+	if hasScheme.MatchString(text) {
+		if a, err = door.ParseAnyAddress(text, certified); err != nil {
+			return a, err
+		}
+	}
+
+	if certified && !a.Secure {
+		return a, fmt.Errorf("%q asks for plaintext, but certificates are given: use https", text)
+	}
+	return a, f.passwords.checkExposure(a, text)
+}

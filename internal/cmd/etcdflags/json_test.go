@@ -1,0 +1,49 @@
+package etcdflags
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+)
+
+func TestTheJSONProxyTakesTheFlagsOfTheDoorAndNoOthers(t *testing.T) {
+	t.Setenv("ETCD_USERS_FILE", "missing") // etcd's variables must not reach this proxy.
+
+	// Each line begins with the value of --listen.
+	for line, want := range map[string]string{
+		":8080":                       "",
+		"localhost:http":              "",
+		"unix:socket " + withUsers:    "",
+		"127.0.0.1:1 " + withUsers:    "",
+		":1 " + withUsers:             "add --allow-plaintext-passwords",
+		"http://[::]:1 " + withUsers:  "add --allow-plaintext-passwords",
+		"https://0.0.0.0:1":           "asks for TLS",
+		":1 --users-file=":            "needs the name of a file",
+		":1 " + ownTLS:                "must be given together",
+		":1 " + ownTLS + withUsers:    "cannot load the certificate",
+		":1 --auth-token-ttl 1":       "only together with --etcd",
+		":1 --listen-ready-urls :2":   "only together with --etcd",
+		":1 --tls-min-version TLS1.1": "must be TLS1.2 or TLS1.3",
+
+		":1 --allow-plaintext-passwords " + withUsers: "",
+		"http://127.0.0.1:1 " + ownTLS + withUsers:    "asks for plaintext",
+	} {
+		var f Flags
+		fs := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+		f.Define(fs)
+		words := strings.Fields(line)
+		if err := fs.Parse(words[1:]); err != nil {
+			t.Fatal(err)
+		}
+
+		e, err := f.CheckJSON(words[0], slog.New(slog.DiscardHandler))
+		if want == "" && (err != nil || e.Authenticates() != strings.Contains(line, withUsers)) {
+			t.Errorf("%s: got %+v and %v", line, e, err)
+		}
+		if want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%s: got %v, want %q", line, err, want)
+		}
+	}
+}
