@@ -22,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -70,13 +71,13 @@ func TestTheManualMatchesAScrape(t *testing.T) {
 	}
 }
 
-// gatherProxy returns the metrics that both proxies have, and those about users.
+// gatherProxy returns the metrics that both proxies have, and those about users and the access log.
 func gatherProxy(t *testing.T) families {
 	client, metrics := replicatest.Start(t, 1, "").Client("proxy"), families{}
 	monitor := service.NewMonitor(client, func() error { return nil }, slog.New(slog.DiscardHandler))
 	check(t, monitor.CheckKey(t.Context(), "proxy"))
 	registry := monitor.Registry()
-	registry.MustRegister(users.Health{})
+	registry.MustRegister(users.Health{}, door.NewLostLines())
 	all, err := registry.Gather()
 	check(t, err)
 	for _, family := range all {

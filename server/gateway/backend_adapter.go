@@ -30,7 +30,7 @@ func (s *Server) setBackend(b Backend) {
 	}
 
 	if cluster, ok := b.(backend.StandIn); ok {
-		s.role = proxyRole{s: s, cluster: cluster, front: b.(frontDoor)}
+		s.role = proxyRole{s: s, cluster: cluster, front: b.(doorKeeper)}
 	}
 	source, _ := b.(backend.Feed)
 	s.backend = adapter{Backend: b, feed: source, index: s.index}

@@ -251,6 +251,7 @@ func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
 
 // awaitOutcome is like submit, but does not look behind the outcomes REJECTED and EXPIRED.
 func (s *Server) awaitOutcome(ctx context.Context, o *order) (agreement, error) {
+	s.noteOrder(ctx, o)
 	waiting, cancel := withWait(ctx)
 	defer cancel()
 	refund := s.offerRefund(waiting, o)

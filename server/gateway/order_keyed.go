@@ -66,6 +66,9 @@ func (s *Server) orderKeyed(
 		return nil, err
 	}
 
+	// This comes last, because the call may make further attempts, of which none executes anything.
+	defer s.role.door().NoteWrite(ctx, out.client, out.result.Number, out.repeated)
+
 	// A caller that asks for a proof also asks about the key itself.
 	if out.result.Tombstone && !out.recorded && !in.GetProve() {
 		return c.recall(ctx, out)

@@ -19,6 +19,11 @@ type unproven struct {
 	code codes.Code
 }
 
+// unlogged is a door without an access log.
+type unlogged struct{ doorKeeper }
+
+func (unlogged) NoteWrite(context.Context, string, uint64, bool) {}
+
 func (unproven) ClientID(client string) string { return client }
 
 func (u unproven) Relay(context.Context, *pbftv1.ProveRequest, *pbftv1.SubmitRequest) (*pbftv1.ProveResponse, error) {
@@ -39,7 +44,7 @@ func TestOnlyALastingFailureOfTheSearchMeansExpired(t *testing.T) {
 		codes.Unauthenticated:   {lookUp: codes.Unauthenticated, write: codes.DeadlineExceeded},
 	} {
 		s := &Server{backend: p.server.backend}
-		s.role = proxyRole{s: s, cluster: unproven{code: failure}}
+		s.role = proxyRole{s: s, cluster: unproven{code: failure}, front: unlogged{}}
 
 		_, err := api{Server: s}.GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{Client: "a", Number: 1})
 		if status.Code(err) != want.lookUp {

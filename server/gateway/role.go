@@ -51,7 +51,7 @@ type ordering interface {
 	// submitGroup is like Backend.Submit, but reports the decision as a gRPC status, or nil.
 	submitGroup(g request.GroupView, src consensus.Source, decided func(refusal error)) consensus.Reason
 	// offerGroup is like submitGroup for a session stream, which hears only of refusals.
-	offerGroup(g request.GroupView, src consensus.Source, refuse func(coreRefusal)) consensus.Reason
+	offerGroup(ctx context.Context, g request.GroupView, src consensus.Source, refuse func(coreRefusal)) consensus.Reason
 	// accept passes a request on, without waiting for its execution.
 	accept(ctx context.Context, o *order) error
 }

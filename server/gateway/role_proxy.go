@@ -25,7 +25,7 @@ const (
 type proxyRole struct {
 	s       *Server
 	cluster backend.StandIn
-	front   frontDoor
+	front   doorKeeper
 }
 
 func (p proxyRole) idInCluster(client string) string { return p.cluster.ClientID(client) }
@@ -66,8 +66,10 @@ func (p proxyRole) submitGroup(g request.GroupView, _ consensus.Source, decided 
 	return p.cluster.Forward(g, decided)
 }
 
-func (p proxyRole) offerGroup(g request.GroupView, _ consensus.Source, refuse func(coreRefusal)) consensus.Reason {
-	return p.cluster.Forward(g, func(err error) {
+func (p proxyRole) offerGroup(
+	ctx context.Context, g request.GroupView, _ consensus.Source, refuse func(coreRefusal),
+) consensus.Reason {
+	return p.front.ForwardFromStream(ctx, g, func(err error) {
 		if err != nil {
 			refuse(forwardedRefusal(err))
 		}
@@ -79,6 +81,8 @@ func (p proxyRole) accept(ctx context.Context, o *order) error {
 	if err := p.s.checkLeap(ctx, o.client, o.number, o.op); err != nil {
 		return err
 	}
+
+	p.s.noteOrder(ctx, o)
 	if reason := p.cluster.Forward(o.group, func(error) {}); reason != consensus.OK {
 		return p.s.refusalFor(reason).err()
 	}

@@ -77,7 +77,9 @@ func (r replicaRole) submitGroup(g request.GroupView, src consensus.Source, deci
 	})
 }
 
-func (r replicaRole) offerGroup(g request.GroupView, src consensus.Source, refuse func(coreRefusal)) consensus.Reason {
+func (r replicaRole) offerGroup(
+	_ context.Context, g request.GroupView, src consensus.Source, refuse func(coreRefusal),
+) consensus.Reason {
 	return r.s.backend.Submit(g, src, func(reason consensus.Reason) {
 		if reason != consensus.OK {
 			refuse(r.s.refusalFor(reason))

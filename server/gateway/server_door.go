@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/server/consensus"
 )
 
 // A frontDoor owns the ports of a proxy, and decides who may call it. Package door, which is in a higher layer,
@@ -22,6 +24,16 @@ type frontDoor interface {
 	GuardUnary(grpc.MethodHandler) grpc.MethodHandler
 	GuardStream(grpc.StreamHandler) grpc.StreamHandler
 	GRPCOptions() []grpc.ServerOption
+
+	// NoteWrite names the request of a call in the access log, by its client id in the cluster.
+	NoteWrite(ctx context.Context, client string, number uint64, repeated bool)
+}
+
+// A doorKeeper is a stand-in that has a door.
+type doorKeeper interface {
+	frontDoor
+	// ForwardFromStream is like StandIn.Forward. It logs each write, as part of the stream that ctx belongs to.
+	ForwardFromStream(ctx context.Context, g request.GroupView, decided func(refusal error)) consensus.Reason
 }
 
 // noDoor is the frontDoor of a replica, which has a port of its own and knows its callers by their keys.
@@ -33,9 +45,18 @@ func (noDoor) Protects(*http.Request) bool                         { return fals
 func (noDoor) GuardUnary(h grpc.MethodHandler) grpc.MethodHandler  { return h }
 func (noDoor) GuardStream(h grpc.StreamHandler) grpc.StreamHandler { return h }
 func (noDoor) GRPCOptions() []grpc.ServerOption                    { return nil }
+func (noDoor) NoteWrite(context.Context, string, uint64, bool)     {}
 
 func (noDoor) AdmitRequest(_ http.ResponseWriter, r *http.Request) (context.Context, func(), error) {
 	return r.Context(), func() {}, nil
+}
+
+// noteOrder names the request of a call in the access log, unless it is a read.
+func (s *Server) noteOrder(ctx context.Context, o *order) {
+	var r request.Request
+	if cursor := o.group.Cursor(); cursor.Next(&r) && r.Kind != request.KindRead {
+		s.role.door().NoteWrite(ctx, s.role.idInCluster(o.client), o.number, false)
+	}
 }
 
 // servers describes the gateway to a door.

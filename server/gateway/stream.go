@@ -336,7 +336,7 @@ func (t *stream) offer(o *offer) {
 		t.out.addRefusal(refusal)
 	}
 
-	queued := t.s.role.offerGroup(o.view, o.source, refuse)
+	queued := t.s.role.offerGroup(t.g.Context(), o.view, o.source, refuse)
 	if queued == consensus.OK {
 		return
 	}

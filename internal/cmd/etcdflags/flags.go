@@ -25,10 +25,11 @@ import (
 
 const (
 	// ListenFlag is the name of the flag that sets Flags.Listen.
-	ListenFlag = "listen-client-urls"
-	probesFlag = "listen-metrics-urls"
-	readyFlag  = "listen-ready-urls"
-	notifyFlag = "watch-progress-notify-interval"
+	ListenFlag    = "listen-client-urls"
+	probesFlag    = "listen-metrics-urls"
+	readyFlag     = "listen-ready-urls"
+	accessLogFlag = "access-log"
+	notifyFlag    = "watch-progress-notify-interval"
 )
 
 // aliases maps the names that earlier releases, or earlier versions of etcd, gave to flags to the current ones.
@@ -48,6 +49,7 @@ type Flags struct {
 	passwords                         passwordFlags
 	listenHTTP, listenProbes, ciphers []string
 	listenReady                       []string
+	accessLog                         string
 	minVersion, maxVersion            string
 	clientAuth                        bool
 
@@ -111,6 +113,7 @@ func (f *Flags) defineShared() {
 	fs.StringSliceVar(&f.ciphers, "cipher-suites", nil, "allow only these `SUITES` in TLS 1.2")
 
 	f.passwords.define(fs)
+	fs.StringVar(&f.accessLog, accessLogFlag, "", "append a line of JSON for each call to this `FILE`")
 }
 
 // ReadEnv sets the flags that the command line omits from etcd's environment variables, such as ETCD_CERT_FILE.
@@ -192,7 +195,7 @@ func (f *Flags) Check(log *slog.Logger) (err error) {
 	return nil
 }
 
-// load reads the certificates and the users.
+// load reads the certificates and the users, and opens the access log.
 func (f *Flags) load(log *slog.Logger) (err error) {
 	if f.certificates.CertFile != "" {
 		if f.tls, err = f.certificates.Load(log); err != nil {
@@ -200,9 +203,20 @@ func (f *Flags) load(log *slog.Logger) (err error) {
 		}
 	}
 
-	f.options.Users, err = f.passwords.load()
-	return err
+	if f.options.Users, err = f.passwords.load(); err != nil {
+		return err
+	}
+
+	if f.set.Changed(accessLogFlag) { // An unset variable in a script must not turn the log off.
+		if f.options.AccessLog, err = door.OpenAccessLog(f.accessLog, log); err != nil {
+			return fmt.Errorf("--%s: %w", accessLogFlag, err)
+		}
+	}
+	return nil
 }
+
+// Close finishes the access log, if there is one. Call it when the proxy has stopped.
+func (f *Flags) Close() { f.options.AccessLog.Close() }
 
 func (f *Flags) checkLimits() error {
 	o := &f.options

@@ -19,8 +19,9 @@ import (
 // An Entrance says where and to whom that proxy is open.
 type Entrance struct {
 	door.Address
-	TLS   *tls.Config     // TLS is nil for plain text.
-	Users *users.Registry // Users is nil if no passwords are checked.
+	TLS       *tls.Config     // TLS is nil for plain text.
+	Users     *users.Registry // Users is nil if no passwords are checked.
+	AccessLog *door.AccessLog // AccessLog is nil if calls are not logged.
 }
 
 // Authenticates reports whether callers need a certificate or a password. TLS always comes with one of them.
@@ -54,7 +55,7 @@ func (f *Flags) CheckJSON(listen string, log *slog.Logger) (e *Entrance, err err
 	if err := f.load(log); err != nil {
 		return nil, cli.BadConfig(err)
 	}
-	return &Entrance{Address: address, TLS: f.tls, Users: f.options.Users}, nil
+	return &Entrance{Address: address, TLS: f.tls, Users: f.options.Users, AccessLog: f.options.AccessLog}, nil
 }
 
 func (f *Flags) parseListen(text string) (a door.Address, err error) {

@@ -23,6 +23,7 @@ func TestTheJSONProxyTakesTheFlagsOfTheDoorAndNoOthers(t *testing.T) {
 		":1 --users-file=":            "needs the name of a file",
 		":1 " + ownTLS:                "must be given together",
 		":1 " + ownTLS + withUsers:    "cannot load the certificate",
+		":1 --access-log=":            "--access-log: open",
 		":1 --auth-token-ttl 1":       "only together with --etcd",
 		":1 --listen-ready-urls :2":   "only together with --etcd",
 		":1 --tls-min-version TLS1.1": "must be TLS1.2 or TLS1.3",

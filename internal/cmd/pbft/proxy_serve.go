@@ -60,11 +60,11 @@ and etcd's client libraries. The cluster must run the application etcd, with or 
 keys. That proxy refuses to serve other machines unless it authenticates them.
 
 The flags below --listen-client-urls apply only to etcd's API. If that flag is given,
-etcd's environment variables can set them too, as well as those for TLS and passwords.
-See docs/etcd.md.`,
+etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 		Args:    cli.Args(0, 0, "no arguments"),
 		PreRunE: etcd.check,
 		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+			defer etcd.Close()
 			if o.stopDelay < 0 || o.stopDelay > maxStopDelay {
 				return cli.Misused(fmt.Errorf("--stop-delay must be between 0s and %v, got %v", maxStopDelay, o.stopDelay))
 			}
@@ -146,7 +146,7 @@ func (p *program) serve(
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
 		Log: replicas.log, Complain: replicas.complain, Origins: flags.origins, Probes: probes,
-		StopDelay: flags.stopDelay, TLS: entrance.TLS, Users: entrance.Users,
+		StopDelay: flags.stopDelay, TLS: entrance.TLS, Users: entrance.Users, AccessLog: entrance.AccessLog,
 	})
 }
 

@@ -51,6 +51,7 @@ such as ETCD_LISTEN_CLIENT_URLS. See docs/etcd.md.`,
 			if err := flags.Check(slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))); err != nil {
 				return err
 			}
+			defer flags.Close()
 			return run(cmd, names, local, flags)
 		},
 	}

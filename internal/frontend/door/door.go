@@ -1,6 +1,6 @@
 // Package door is the front door of both proxies. It opens their ports, secures them with TLS, checks passwords,
-// refuses web pages, answers probes, and drains the ports when a proxy stops. A proxy brings only its two servers, and
-// ends its own calls.
+// refuses web pages, answers probes, logs the calls, and drains the ports when a proxy stops. A proxy brings only its
+// two servers, and ends its own calls.
 package door
 
 import (
@@ -30,6 +30,8 @@ type Options struct {
 	Origins []string
 	// Users, if it is not nil, holds the users whose passwords are required. It must have been bound. The door runs it.
 	Users *users.Registry
+	// AccessLog, if it is not nil, gets a line for each call. It must stay open until Serve has returned.
+	AccessLog *AccessLog
 	// IsProbe reports whether a request is a health check.
 	IsProbe func(*http.Request) bool
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
@@ -46,8 +48,13 @@ type Door struct {
 	stopping atomic.Bool
 }
 
-// New returns a Door, which does nothing until Serve is called.
-func New(o Options) *Door { return &Door{o: o} }
+// New returns a Door, which does nothing until Serve is called. The monitor must not be in use yet.
+func New(o Options) *Door {
+	if o.AccessLog != nil {
+		o.Monitor.Include(o.AccessLog.lost)
+	}
+	return &Door{o: o}
+}
 
 // Stopping reports whether the proxy has been told to stop.
 func (d *Door) Stopping() bool { return d.stopping.Load() }
@@ -121,6 +128,9 @@ func (d *Door) startBackground(ctx context.Context, running *sync.WaitGroup, pro
 // configure adapts a proxy's HTTP server.
 func (d *Door) configure(web *http.Server) {
 	web.DisableGeneralOptionsHandler = d.o.Users != nil // It would answer "OPTIONS *" without a password.
+	if d.o.AccessLog != nil {
+		web.Handler = d.logRequests(web.Handler)
+	}
 	ingress.Configure(web)
 }
 
@@ -137,7 +147,7 @@ func (d *Door) wire(s ingress.Servers) (listeners []*drainable, servers []func()
 		sorters = append(sorters, sorted)
 		servers = append(servers, split.Serve,
 			func() error { sorted.Serve(); return nil },
-			func() error { return s.ServeGRPC(sorted.GRPC) },
+			func() error { return s.ServeGRPC(labelling{sorted.GRPC}) },
 			func() error { return s.HTTP.Serve(sorted.HTTP) })
 	}
 

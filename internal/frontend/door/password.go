@@ -59,8 +59,17 @@ func (d *Door) AdmitRequest(w http.ResponseWriter, r *http.Request) (_ context.C
 	return ctx, release, nil
 }
 
-// GuardUnary wraps the handler of a gRPC method in the check of the caller's password.
+// GuardUnary wraps the handler of a gRPC method in the access log and the check of the caller's password.
 func (d *Door) GuardUnary(handle grpc.MethodHandler) grpc.MethodHandler {
+	return d.LogUnary(d.admitUnary(handle))
+}
+
+// GuardStream is like GuardUnary. It also ends the stream if its user is removed.
+func (d *Door) GuardStream(handle grpc.StreamHandler) grpc.StreamHandler {
+	return d.LogStream(d.admitStream(handle))
+}
+
+func (d *Door) admitUnary(handle grpc.MethodHandler) grpc.MethodHandler {
 	if d.o.Users == nil {
 		return handle
 	}
@@ -75,8 +84,7 @@ func (d *Door) GuardUnary(handle grpc.MethodHandler) grpc.MethodHandler {
 	}
 }
 
-// GuardStream is like GuardUnary. It also ends the stream if its user is removed.
-func (d *Door) GuardStream(handle grpc.StreamHandler) grpc.StreamHandler {
+func (d *Door) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 	if d.o.Users == nil {
 		return handle
 	}
@@ -110,7 +118,7 @@ func (d *Door) GuardStream(handle grpc.StreamHandler) grpc.StreamHandler {
 
 // GRPCOptions returns the options with which the calls of unknown methods pass through the door too.
 func (d *Door) GRPCOptions() []grpc.ServerOption {
-	if d.o.Users == nil {
+	if d.o.Users == nil && d.o.AccessLog == nil {
 		return nil
 	}
 
@@ -164,6 +172,8 @@ func (d *Door) checkPassword(ctx context.Context, from net.Addr, headers []strin
 	case err != nil:
 		return nil, status.FromContextError(err).Err()
 	}
+
+	CallOf(ctx).NoteUser(name)
 	return user, nil
 }
 

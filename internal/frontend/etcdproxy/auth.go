@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 )
 
 // This file decides who may call a proxy that has a file of users. Its errors must be etcd's own, because clients log
@@ -41,6 +42,8 @@ func (p *proxy) Authenticate(ctx context.Context, in *pb.AuthenticateRequest) (*
 	case err != nil:
 		return nil, endedBy(ctx)
 	}
+
+	door.CallOf(ctx).NoteUser(login.Name)
 	return &pb.AuthenticateResponse{Header: p.header(p.store.reported.Load()), Token: token}, nil
 }
 
@@ -64,6 +67,13 @@ type identity struct {
 // isStranger reports whether the caller has yet to show that it knows a password. Strangers must not use up anything
 // that other callers need.
 func (id identity) isStranger() bool { return id.user == nil && id.refusal != nil }
+
+// note names the caller in the access log, if its token is genuine.
+func (id identity) note(ctx context.Context) {
+	if holder := cmp.Or(id.user, id.inDoubt); holder != nil {
+		door.CallOf(ctx).NoteUser(holder.Name())
+	}
+}
 
 // memory returns the limit that the caller's requests count towards. A stranger can send only those that are too small
 // to be counted.
@@ -101,6 +111,7 @@ type userKey struct{}
 // authorise returns the context in which a call may run, or the error with which to refuse it. Every method needs a
 // current token unless it is named here.
 func (p *proxy) authorise(ctx context.Context, id identity) (context.Context, error) {
+	id.note(ctx)
 	user := id.user
 	refusal := id.refusal
 

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/frontend/door"
 )
 
 // A JSON request is authorised once it has become a gRPC call. This file carries its token and its address there.
@@ -61,6 +63,7 @@ func describeCaller(_ context.Context, r *http.Request) metadata.MD {
 	return metadata.Pairs(
 		rpctypes.TokenFieldNameGRPC, strings.Map(printable, tokenOfRequest(r)),
 		addressField, strings.Map(printable, r.RemoteAddr),
+		door.TicketField, door.CallOf(r.Context()).Ticket(),
 	)
 }
 

@@ -47,14 +47,16 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		grpc.UnaryInterceptor(p.calls.UnaryServerInterceptor()),
-		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
-			if id := p.identify(tokenOf(stream.Context())); id.refusal != nil {
+		grpc.UnknownServiceHandler(p.door.LogStream(func(_ any, stream grpc.ServerStream) error {
+			id := p.identify(tokenOf(stream.Context()))
+			id.note(stream.Context())
+			if id.refusal != nil {
 				return id.refusal
 			}
 
 			method, _ := grpc.MethodFromServerStream(stream)
 			return unsupported(strings.TrimPrefix(method, "/"), adviceFor(method))
-		}),
+		})),
 	)
 	s := grpc.NewServer(options...)
 
@@ -87,13 +89,14 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 		if waitsIndefinitely {
 			m.Handler = p.interruptible(m.Handler)
 		}
-		m.Handler = p.admitCall(p.dismissible(all.ServiceName, m.Handler))
+		m.Handler = p.door.LogUnary(p.admitCall(p.dismissible(all.ServiceName, m.Handler)))
 		some.Methods = append(some.Methods, m)
 	}
 
 	for _, m := range all.Streams {
 		if slices.Contains(names, m.StreamName) {
 			m.Handler = p.countStream(all.ServiceName, m, resumable(p.admitStream(p.followToken(m.Handler))))
+			m.Handler = p.door.LogStream(m.Handler)
 			some.Streams = append(some.Streams, m)
 		}
 	}

@@ -129,6 +129,7 @@ func (p *proxy) serveAPI(api http.Handler, w http.ResponseWriter, r *http.Reques
 	defer cancel()
 
 	id := p.identify(tokenOfRequest(r))
+	id.note(ctx)
 	b := &body{
 		ReadCloser: http.MaxBytesReader(nil, r.Body, p.o.bodyBytes()),
 		limits:     &p.o,

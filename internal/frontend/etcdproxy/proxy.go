@@ -73,6 +73,8 @@ type Options struct {
 	Strict bool
 	// Users, if it is not nil, holds the users whose passwords the proxy requires. The caller must bind it.
 	Users *users.Registry
+	// AccessLog, if it is not nil, gets a line for each call.
+	AccessLog *door.AccessLog
 	// MaxTxnOps and MaxRequestBytes replace etcd's default limits on a request, unless they are 0.
 	MaxTxnOps, MaxRequestBytes int
 	// NotifyInterval, if it is not 0, replaces the constant of the same name.
@@ -178,8 +180,8 @@ func newProxy(life context.Context, s *store, ports []door.Port, o Options) *pro
 	s.rewind = p.feed.rewind
 	p.monitor = service.NewMonitor(o.Client, p.problem, o.Logger)
 	p.door = door.New(door.Options{
-		Ports: ports, Probes: o.Probes, Hosts: o.hosts(), Users: o.Users, IsProbe: isProbe, StopDelay: o.StopDelay,
-		Dismisser: s.dismisser, Monitor: p.monitor, Logger: o.Logger,
+		Ports: ports, Probes: o.Probes, Hosts: o.hosts(), Users: o.Users, AccessLog: o.AccessLog, IsProbe: isProbe,
+		StopDelay: o.StopDelay, Dismisser: s.dismisser, Monitor: p.monitor, Logger: o.Logger,
 	})
 	return p
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -193,7 +194,7 @@ func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 	if l == s.large {
 		// The bytes occupy the uplink even if the caller gives up.
 		var release func()
-		ctx, release = s.untilDismissed(s.outlast(ctx))
+		ctx, release = s.untilDismissed(door.CallOf(ctx).Into(s.outlast(ctx)))
 		defer release()
 	}
 
@@ -247,8 +248,13 @@ func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result,
 		return r, nil
 	}
 
+	var logged *door.Call
+	if !isRepeatable(o) {
+		logged = door.CallOf(ctx)
+	}
+
 	for {
-		r, err := s.exchange(ctx, encoded, o.ReadOnly() || o.LooksUpLeases())
+		r, err := s.exchangeFor(ctx, logged, encoded, o.ReadOnly() || o.LooksUpLeases())
 		if err == nil && r.Error != op.ErrAgain {
 			return r, nil
 		}
@@ -267,6 +273,11 @@ func mayResend(o *op.Op, err error) bool {
 
 // exchange sends an encoded operation to the cluster once, and decodes its result.
 func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*op.Result, error) {
+	return s.exchangeFor(ctx, nil, encoded, readOnly)
+}
+
+// exchangeFor is like exchange. It names the request in the line of a call, unless that is nil.
+func (s *store) exchangeFor(ctx context.Context, logged *door.Call, encoded []byte, readOnly bool) (*op.Result, error) {
 	session, err := s.session.get(ctx)
 	if err != nil {
 		return nil, err
@@ -278,6 +289,9 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*o
 		call = session.Read
 	}
 	r, err := call(ctx, encoded)
+	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok {
+		logged.NoteWrite(door.Write{Client: unknown.Client, Number: unknown.Number})
+	}
 	if err != nil {
 		if errors.Is(err, pbftclient.ErrExpired) || errors.Is(err, pbftclient.ErrNumberReused) {
 			s.session.giveUp(session)
@@ -285,10 +299,15 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*o
 		return nil, err
 	}
 
+	write := door.Write{Client: session.ID(), Number: r.Number}
+	defer func() { logged.NoteWrite(write) }()
 	if r.Gone {
 		return nil, errResultGone
 	}
 	result, err := decode(r.Value)
+	if err == nil {
+		write.Revision = result.Revision
+	}
 
 	// A write or a status follows everything that was reported before it, unless the cluster has lost that.
 	isCurrent := err == nil && result.Revision > 0 && (!readOnly || result.Kind == op.KindStatus)

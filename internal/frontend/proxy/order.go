@@ -11,6 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -39,6 +40,15 @@ func (d *proxy) Submit(request.GroupView, consensus.Source, func(consensus.Reaso
 // Forward submits each request of a group separately. As soon as one of them has finished, it calls decided with the
 // cluster's refusal, or with nil.
 func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consensus.Reason {
+	return d.forward(nil, g, decided)
+}
+
+// ForwardFromStream is like Forward, for a group on the stream that ctx belongs to. It logs each write.
+func (d *proxy) ForwardFromStream(ctx context.Context, g request.GroupView, decided func(error)) consensus.Reason {
+	return d.forward(door.CallOf(ctx), g, decided)
+}
+
+func (d *proxy) forward(stream *door.Call, g request.GroupView, decided func(refusal error)) consensus.Reason {
 	if d.bytes.Load() > maxOrderBytes {
 		return consensus.Overloaded
 	}
@@ -51,7 +61,7 @@ func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consen
 	size := int64(len(g.Raw) + requestCost*g.Count)
 	d.bytes.Add(size)
 	d.orders.Go(func() {
-		d.orderAll(&g, decided)
+		d.orderAll(stream, &g, decided)
 		<-d.places
 		d.bytes.Add(-size)
 	})
@@ -59,7 +69,7 @@ func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consen
 }
 
 // orderAll does the work of Forward, and returns when all requests have finished.
-func (d *proxy) orderAll(g *request.GroupView, decided func(refusal error)) {
+func (d *proxy) orderAll(stream *door.Call, g *request.GroupView, decided func(refusal error)) {
 	s, release, err := d.borrow(string(g.Client))
 	if err != nil {
 		decided(err)
@@ -67,11 +77,20 @@ func (d *proxy) orderAll(g *request.GroupView, decided func(refusal error)) {
 	}
 	defer release()
 
+	settle := func(r request.Request) error {
+		began := time.Now()
+		result, refusal := d.order(s, g, r)
+		if stream != nil && r.Kind != request.KindRead {
+			logWrite(stream, door.Write{Client: s.ID(), Number: r.Number}, began, result, refusal)
+		}
+		return refusal
+	}
+
 	// The group of a unary or JSON caller has one request, which needs no further goroutine.
 	var r request.Request
 	cursor := g.Cursor()
 	if g.Count == 1 && cursor.Next(&r) {
-		decided(d.order(s, g, r))
+		decided(settle(r))
 		return
 	}
 
@@ -80,7 +99,7 @@ func (d *proxy) orderAll(g *request.GroupView, decided func(refusal error)) {
 	for cursor.Next(&r) {
 		one := r
 		all.Go(func() {
-			refusal := d.order(s, g, one)
+			refusal := settle(one)
 			first.Do(func() { decided(refusal) })
 		})
 	}
@@ -97,8 +116,9 @@ func (d *proxy) lifeOf(g *request.GroupView, r *request.Request) context.Context
 	return d.ctx
 }
 
-// order submits a request and delivers its outcome. It returns a gRPC status if the request was refused.
-func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Request) error {
+// order submits a request, and delivers and returns its outcome. The error is a gRPC status if the request was refused.
+// Both are nil if the outcome is unknown.
+func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Request) (*request.Result, error) {
 	ctx, cancel := context.WithTimeout(d.lifeOf(g, &r), orderTimeout)
 	defer cancel()
 	if r.Key != nil {
@@ -107,7 +127,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 
 	// One caller could otherwise have the others' repeats executed again, or even those of other clients.
 	if idempotency.ConcernsRetention(&r) {
-		return status.Error(codes.InvalidArgument, `a proxy's callers cannot set a retention: `+
+		return nil, status.Error(codes.InvalidArgument, `a proxy's callers cannot set a retention: `+
 			`whoever has the proxy's key can do that with "pbft retention"`)
 	}
 
@@ -120,7 +140,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 			}
 			err = nil
 		} else if lost := d.connected(); lost != nil {
-			return unavailable(lost.Error())
+			return nil, unavailable(lost.Error())
 		}
 	}
 	result := request.Result{
@@ -139,23 +159,25 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	case errors.Is(err, pbftclient.ErrExpired):
 		result = request.Result{Number: r.Number, Status: request.StatusExpired}
 	default:
-		return d.asRefusal(ctx, s, r, err)
+		return nil, d.asRefusal(ctx, s, r, err)
 	}
 
 	d.deliver(g, r, got.View, result)
-	return nil
+	return &result, nil
 }
 
 // attempt is like order, for a request with an idempotency key. The gateway makes sense of the outcome.
-func (d *proxy) attempt(ctx context.Context, s *pbftclient.Session, g *request.GroupView, r request.Request) error {
+func (d *proxy) attempt(
+	ctx context.Context, s *pbftclient.Session, g *request.GroupView, r request.Request,
+) (*request.Result, error) {
 	result, view, err := private.Of(s).Attempt(ctx, g.Session, &r)
 	if err != nil {
-		return d.asRefusal(ctx, s, r, err)
+		return nil, d.asRefusal(ctx, s, r, err)
 	}
 
 	d.view.Store(view)
 	d.deliver(g, r, view, result)
-	return nil
+	return &result, nil
 }
 
 // asRefusal returns the gRPC status for a request that has failed, or nil if its outcome is unknown. The caller is then

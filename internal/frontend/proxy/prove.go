@@ -17,7 +17,15 @@ func (d *proxy) Relay(
 	if q.GetOwn() {
 		return nil, d.Unserved("a replica's own signature")
 	}
+
 	out, err := private.Of(d.o.Client).Relay(ctx, q, submit)
+	if receipt := out.GetReceipt(); submit != nil && receipt != nil {
+		repeated := receipt.GetClient() != submit.GetClient() || receipt.GetNumber() != submit.GetNumber()
+		d.NoteWrite(ctx, receipt.GetClient(), receipt.GetNumber(), repeated)
+	} else if submit != nil {
+		d.NoteWrite(ctx, submit.GetClient(), submit.GetNumber(), false)
+	}
+
 	if status.Code(err) != codes.Unavailable {
 		return out, err
 	}

@@ -47,6 +47,8 @@ type Options struct {
 	TLS *tls.Config
 	// Users, if it is not nil, holds the users whose passwords the proxy requires.
 	Users *users.Registry
+	// AccessLog, if it is not nil, gets a line for each call.
+	AccessLog *door.AccessLog
 	// Probes lists further ports, which serve only the health paths and metrics.
 	Probes []door.Port
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
@@ -77,7 +79,8 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	}
 	d.Door = door.New(door.Options{
 		Ports: []door.Port{{Listener: ln, TLS: o.TLS}}, Probes: o.Probes, Origins: o.Origins, Users: o.Users,
-		IsProbe: isProbe, StopDelay: o.StopDelay, Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
+		AccessLog: o.AccessLog, IsProbe: isProbe, StopDelay: o.StopDelay,
+		Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
 	})
 	d.warnings.Interval = service.WarnInterval
 	server, err := gateway.New(options, d)

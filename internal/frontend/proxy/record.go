@@ -1,0 +1,38 @@
+package proxy
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/frontend/door"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// This file names the writes in the access log.
+
+// NoteWrite is called by the gateway, with the request that a call is about to make or has found.
+func (*proxy) NoteWrite(ctx context.Context, client string, number uint64, repeated bool) {
+	door.CallOf(ctx).NoteWrite(door.Write{Client: client, Number: number, Repeated: repeated})
+}
+
+// logWrite gives a request on a stream its own line. Without a result or a refusal, the outcome is unknown.
+func logWrite(stream *door.Call, w door.Write, began time.Time, result *request.Result, refusal error) {
+	if result == nil {
+		if refusal == nil {
+			refusal = status.Error(codes.DeadlineExceeded, "")
+		}
+		stream.LogWrite(w, began, door.StatusOf(refusal))
+		return
+	}
+
+	outcome := result.Status
+	if verdict := idempotency.VerdictOf(result); verdict.Code == idempotency.Repeated {
+		w = door.Write{Client: verdict.First.Client, Number: verdict.First.Result.Number, Repeated: true}
+		outcome = request.StatusOK
+	}
+	stream.LogWrite(w, began, outcome.String())
+}
