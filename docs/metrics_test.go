@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/etcd/users"
@@ -74,7 +75,8 @@ func TestTheManualMatchesAScrape(t *testing.T) {
 // gatherProxy returns the metrics that both proxies have, and those about users and the access log.
 func gatherProxy(t *testing.T) families {
 	client, metrics := replicatest.Start(t, 1, "").Client("proxy"), families{}
-	monitor := service.NewMonitor(client, func() error { return nil }, slog.New(slog.DiscardHandler))
+	present := func() *pbftclient.Client { return client }
+	monitor := service.NewMonitor(present, func() error { return nil }, slog.New(slog.DiscardHandler))
 	check(t, monitor.CheckKey(t.Context(), "proxy"))
 	registry := monitor.Registry()
 	registry.MustRegister(users.Health{}, door.NewLostLines())

@@ -121,7 +121,7 @@ func (s *Server) takeTicket(ctx context.Context) (*ticket, error) {
 	}()
 
 	t, err := s.dispenser.take(ctx)
-	if err == nil || status.Code(err) == codes.Unauthenticated {
+	if err == nil || status.Code(err) == codes.Unauthenticated || isVerbatim(err) {
 		return t, err
 	}
 

@@ -279,7 +279,7 @@ func (c *keyedCall) attempt(ctx context.Context, o *order) (*keyedOutcome, error
 
 // errNotSent returns the error for a request that has failed before it was sent.
 func errNotSent(ctx context.Context, err error) error {
-	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument {
+	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument || isVerbatim(err) {
 		return err
 	}
 

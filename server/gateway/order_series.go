@@ -163,6 +163,17 @@ func (d *dispenser) begin(ctx context.Context) error {
 	return nil
 }
 
+// restart makes the next caller open a new series.
+func (d *dispenser) restart() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	defer d.moved.Ring()
+
+	if d.current != nil {
+		d.leave(d.current)
+	}
+}
+
 // leave stops handing out the numbers of a series. The mutex must be held.
 func (d *dispenser) leave(s *series) {
 	if d.current != s {

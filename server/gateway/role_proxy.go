@@ -3,6 +3,7 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -28,6 +29,11 @@ type proxyRole struct {
 	front   doorKeeper
 }
 
+// isVerbatim reports whether an error is a status that a stand-in has worded for its caller, and wants left as it is.
+func isVerbatim(err error) bool {
+	return errors.As(err, new(interface{ Verbatim() }))
+}
+
 func (p proxyRole) idInCluster(client string) string { return p.cluster.ClientID(client) }
 func (p proxyRole) asCaller(client string) string    { return p.cluster.CallerID(client) }
 
@@ -51,6 +57,7 @@ func (p proxyRole) learnRules(ctx context.Context) error {
 func (p proxyRole) newDispenser() *dispenser {
 	d := newDispenser(p.s.config().ClientWindow)
 	d.open = p.cluster.OpenSeries
+	p.front.OnNewKey(d.restart)
 	return d
 }
 

@@ -32,6 +32,8 @@ type frontDoor interface {
 // A doorKeeper is a stand-in that has a door.
 type doorKeeper interface {
 	frontDoor
+	// OnNewKey receives a function to call when the stand-in has moved to another key.
+	OnNewKey(func())
 	// ForwardFromStream is like StandIn.Forward. It logs each write, as part of the stream that ctx belongs to.
 	ForwardFromStream(ctx context.Context, g request.GroupView, decided func(refusal error)) consensus.Reason
 }

@@ -14,8 +14,6 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
@@ -142,32 +140,9 @@ func openAPI(ctx context.Context, c *cluster, ln net.Listener, stderr io.Writer)
 		// A proxy that stops finishes its calls first. If the user has stopped too many replicas, Ctrl-C would hang.
 		defer context.AfterFunc(ctx, func() { _ = client.Close() })()
 
-		replicas := guestReplicas{client: client}
 		return proxy.Serve(ctx, ln, proxy.Options{
 			Client: client, Name: guest, Config: c.config, Version: cli.Version("pbft demo"),
 			Logger: slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
-			Log:    replicas.log, Complain: replicas.complain,
 		})
 	}, nil
-}
-
-// guestReplicas calls the replicas directly, over the connections of the guest's client.
-type guestReplicas struct{ client *pbftclient.Client }
-
-func (g guestReplicas) log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
-	ctx, view, done, err := private.Of(g.client).OpenView(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	return proxy.AgreedLog(ctx, view, from, limit)
-}
-
-func (g guestReplicas) complain(ctx context.Context) {
-	ctx, view, done, err := private.Of(g.client).OpenView(ctx)
-	if err != nil {
-		return // The demo is stopping.
-	}
-	defer done()
-	proxy.RequestViewChange(ctx, view)
 }

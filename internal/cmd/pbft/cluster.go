@@ -32,8 +32,7 @@ const maxMessage = 16 << 20
 // the fields of the View, so a command must not hold on to them across such a call.
 //
 // A cluster has no lock. Several goroutines may query replicas at once, as askAll does, but only the command's own
-// goroutine may call methods that modify it. The proxy, which serves requests concurrently, wraps it in a
-// proxiedCluster.
+// goroutine may call methods that modify it.
 type cluster struct {
 	clusterview.View
 

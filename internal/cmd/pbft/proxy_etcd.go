@@ -95,6 +95,7 @@ func (p *program) serveEtcd(
 	}
 	proxy.Client = client
 	proxy.Key = c.key
+	proxy.Succession = p.succession(c, options)
 	proxy.Name = name
 	proxy.StopDelay = stopDelay
 	proxy.Logger = log

@@ -8,14 +8,12 @@ import (
 	"net"
 	"regexp"
 	"runtime"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
@@ -48,7 +46,8 @@ For a write without a client id, the proxy chooses the id and the request number
 A caller that asks for signed answers need not trust the proxy; see docs/receipts.md.
 
 Proxies behind one load balancer must have the same name, because a retry under another
-name is a new write. A stopping proxy finishes the calls that it has accepted.
+name is a new write. A stopping proxy finishes the calls that it has accepted. If the
+cluster replaces its key, the proxy moves to the one in the key file or in FILE.next.
 
 Every caller acts with this key. Before you let other machines reach the proxy, give it
 a certificate with --cert-file and --key-file, and require passwords with --users-file
@@ -140,12 +139,11 @@ func (p *program) serve(
 
 	host, _, _ := net.SplitHostPort(entrance.Addr) // A socket has none.
 	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)
-	replicas := &proxiedCluster{c: c}
 
 	defer runtime.KeepAlive(service.NewBallast())
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
-		Log: replicas.log, Complain: replicas.complain, Origins: flags.origins, Probes: probes,
+		Succession: p.succession(c, o), Origins: flags.origins, Probes: probes,
 		StopDelay: flags.stopDelay, TLS: entrance.TLS, Users: entrance.Users, AccessLog: entrance.AccessLog,
 	})
 }
@@ -166,22 +164,11 @@ func (p *program) warnIfPublic(listen, name string) {
 	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT, or require TLS and passwords as in docs/proxy.md.")
 }
 
-// A proxiedCluster makes the calls to replicas for which the client library has no method.
-type proxiedCluster struct {
-	mu sync.Mutex // mu guards c, which follows changes of the members.
-	c  *cluster
-}
-
-// log returns the log entries on which f+1 replicas agree.
-func (x *proxiedCluster) log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return proxy.AgreedLog(ctx, &x.c.View, from, limit)
-}
-
-// complain asks all replicas for a view change.
-func (x *proxiedCluster) complain(ctx context.Context) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	proxy.RequestViewChange(ctx, &x.c.View)
+// succession returns where a proxy whose client has the given options finds its next key, or nil if it has none.
+func (p *program) succession(c *cluster, o pbftclient.Options) *service.Succession {
+	// An administrator's idempotency keys and client ids belong to its key, and would not outlast a change.
+	if c.key == nil || p.options.key == "" || request.NameOf(o.ClientID) == request.AdminClient {
+		return nil
+	}
+	return &service.Succession{File: p.options.key, Read: etcdflags.ReadNextKey, Options: o, Config: c.file}
 }

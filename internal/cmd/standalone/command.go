@@ -22,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/pbftd"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 )
 
 // Command returns the etcd command.
@@ -133,6 +134,9 @@ func serve(ctx context.Context, proxy *etcdflags.Proxy, dir string) (err error) 
 		o.ClientID = proxyName
 		proxy.Name = proxyName
 		proxy.Key = o.Signer
+		proxy.Succession = &service.Succession{
+			File: filepath.Join(dir, proxyName+".pem"), Read: etcdflags.ReadNextKey, Options: o, Config: proxy.Config,
+		}
 	}
 	if proxy.Client, err = pbftclient.New(o); err != nil {
 		return err

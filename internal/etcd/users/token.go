@@ -37,21 +37,36 @@ const (
 // tokenEncoding uses only characters that a WebSocket's subprotocol may have, since a token can be sent as one.
 var tokenEncoding = base64.RawURLEncoding
 
+// secrets holds the secret of the tokens, and the one from before the proxy's key was changed, if it was.
+type secrets struct {
+	present, former []byte
+	changed         time.Time
+}
+
 // Bind ties the tokens to a cluster and to the proxy's key, and sets the log for changes of the file. If clients have
 // no keys, key is nil, and the salt in a user's hash is all that keeps others from making that user's tokens.
 func (r *Registry) Bind(ctx context.Context, cluster crypto.ClusterID, key keys.Signer, log *slog.Logger) error {
 	r.log = log
 	if key == nil {
-		r.secret = cluster[:]
+		r.secrets.Store(&secrets{present: cluster[:]})
 		return nil
 	}
+	return r.Rebind(ctx, cluster, key)
+}
 
+// Rebind ties new tokens to the proxy's next key. Those of its former key are treated like those of a former hash.
+func (r *Registry) Rebind(ctx context.Context, cluster crypto.ClusterID, key keys.Signer) error {
 	// A key in an agent cannot be read, but Ed25519 always gives a message the same signature.
 	signature, err := keys.Sign(ctx, key, crypto.SignedBytes(cluster, secretTag, nil))
 	if err != nil {
 		return fmt.Errorf("cannot derive the secret for the users' auth tokens: %w", err)
 	}
-	r.secret = signature
+
+	next := &secrets{present: signature, changed: time.Now()}
+	if before := r.secrets.Load(); before != nil {
+		next.former = before.present
+	}
+	r.secrets.Store(next)
 	return nil
 }
 
@@ -73,8 +88,12 @@ func claimOf(token string) claim {
 // token returns the token that makes a claim for the user with the given hash. All hashes have the same length, so the
 // input of the MAC is unambiguous.
 func (r *Registry) token(c claim, hash string) string {
+	return tokenUnder(r.secrets.Load().present, c, hash)
+}
+
+func tokenUnder(secret []byte, c claim, hash string) string {
 	text := tokenEncoding.EncodeToString([]byte(c.name)) + "." + strconv.FormatInt(c.expiry, 10)
-	mac := hmac.New(sha256.New, r.secret)
+	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("token\x00" + hash + text))
 	return text + "." + tokenEncoding.EncodeToString(mac.Sum(nil))
 }
@@ -123,12 +142,26 @@ func (r *Registry) LooksFresh(token string) bool {
 }
 
 func (r *Registry) examine(token string) (*User, standing) {
-	u := r.roster.Load().byName[claimOf(token).name]
-	if u == nil {
-		r.isFor(token, decoy(bcrypt.MinCost)) // An unknown name must take as long as a wrong MAC.
-		return nil, invalid
+	c := claimOf(token)
+	u := r.roster.Load().byName[c.name]
+	standingUnder := func(secret []byte) standing {
+		isFor := func(hash string) bool { return hmac.Equal([]byte(token), []byte(tokenUnder(secret, c, hash))) }
+		if u == nil {
+			isFor(decoy(bcrypt.MinCost)) // An unknown name must take as long as a wrong MAC.
+			return invalid
+		}
+		return u.standingOf(isFor)
 	}
-	return u, u.standingOf(func(hash string) bool { return r.isFor(token, hash) })
+
+	all := r.secrets.Load()
+	s := standingUnder(all.present)
+	switch {
+	case s != invalid || all.former == nil:
+		return u, s
+	case time.Since(all.changed) < 2*overlap:
+		return u, standingUnder(all.former)
+	}
+	return u, min(standingUnder(all.former), retired)
 }
 
 // extend restarts a token's lifetime, or returns false if that is already over. etcd does the same, and clients that

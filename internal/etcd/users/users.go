@@ -50,7 +50,7 @@ type roster struct {
 type Registry struct {
 	path     string
 	tokenTTL time.Duration
-	secret   []byte
+	secrets  atomic.Pointer[secrets]
 	log      *slog.Logger
 	roster   atomic.Pointer[roster]
 	matches  func(hash, password string) bool // Tests replace matches, to count bcrypt's work.

@@ -12,6 +12,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/door"
 )
@@ -45,6 +46,16 @@ func (p *proxy) Authenticate(ctx context.Context, in *pb.AuthenticateRequest) (*
 
 	door.CallOf(ctx).NoteUser(login.Name)
 	return &pb.AuthenticateResponse{Header: p.header(p.store.reported.Load()), Token: token}, nil
+}
+
+// rebindTokens makes the auth tokens derive from the proxy's new key, as they do at a proxy that has started with it.
+func (p *proxy) rebindTokens(ctx context.Context, key keys.Signer) {
+	if p.o.Users == nil {
+		return
+	}
+	if err := p.o.Users.Rebind(ctx, p.o.Config.ClusterID, key); err != nil {
+		p.o.Logger.Warn("other proxies will refuse this one's auth tokens until it is restarted", "err", err)
+	}
 }
 
 // tokenOf returns the token that a call carries, or "".

@@ -35,7 +35,7 @@ func (s *store) learnRules(ctx context.Context) {
 	defer cancel()
 
 	probe := op.Op{Kind: op.KindStatus, Extended: true}
-	_, ok, _ := s.client.TryRead(ctx, probe.Encode()) // Errors mean "not yet".
+	_, ok, _ := s.key.Client().TryRead(ctx, probe.Encode()) // Errors mean "not yet".
 	s.extended.Store(ok)
 }
 

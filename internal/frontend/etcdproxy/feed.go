@@ -95,7 +95,7 @@ func newFeed(s *store, header func(int64) *pb.ResponseHeader) *feed {
 func (f *feed) trackHead(ctx context.Context) {
 	for await(ctx, f.needed) {
 		for f.hasWatches() && ctx.Err() == nil {
-			head, err := private.Of(f.store.client).Feeds().AwaitOtherHead(ctx, f.head.Load())
+			head, err := private.Of(f.store.key.Client()).Feeds().AwaitOtherHead(ctx, f.head.Load())
 			if err != nil { // With head at 0, run reads the latest state, which shows whether the error is permanent.
 				f.head.Store(0)
 				wait.Sleep(ctx, probeInterval)

@@ -36,7 +36,7 @@ func (s *store) readLong(ctx context.Context, o op.Op) *op.Result {
 		defer cancel()
 
 		// After a failure, there is nothing to decode.
-		value, _ := private.Of(s.client).ReadLong(attempt, encoded)
+		value, _ := private.Of(s.key.Client()).ReadLong(attempt, encoded)
 		s.long.release(1)
 		r, _ := decode(value)
 		answer <- r

@@ -54,6 +54,8 @@ const (
 type Options struct {
 	// Client is the client of the cluster. It must use pbftclient.AllStreams.
 	Client *pbftclient.Client
+	// Succession, if it is not nil, lets the proxy replace Client when the cluster has replaced its key.
+	Succession *service.Succession
 	// Name is the name that was granted to the client's key, with the right to submit. It is empty if clients have no
 	// keys.
 	Name string
@@ -142,11 +144,13 @@ func Serve(ctx context.Context, ports []door.Port, o Options) error {
 		}
 
 		background.Go(func() { s.awaitRules(ctx) })
-		background.Go(func() { p.watchKey(ctx) })
 		s.monitor(ctx)
 	})
-	background.Go(func() { s.disks.Run(o.Client, o.Logger) })
-	background.Go(func() { s.dismisser.Run(s.life, service.ContactCheck(o.Client, o.Config)) })
+	if o.Name != "" {
+		background.Go(func() { s.key.Run(s.life, p.monitor) })
+	}
+	background.Go(func() { s.disks.Run(s.key, o.Logger) })
+	background.Go(func() { s.dismisser.Run(s.life, service.ContactCheck(s.key, o.Config)) })
 	background.Go(func() { p.feed.run(s.life) })
 	background.Go(func() { p.feed.trackHead(s.life) })
 
@@ -178,7 +182,8 @@ func newProxy(life context.Context, s *store, ports []door.Port, o Options) *pro
 	p.stopping, p.endStreams = context.WithCancel(life)
 	p.feed = newFeed(s, p.header)
 	s.rewind = p.feed.rewind
-	p.monitor = service.NewMonitor(o.Client, p.problem, o.Logger)
+	s.key.OnMove(p.rebindTokens)
+	p.monitor = service.NewMonitor(s.key.Client, p.problem, o.Logger)
 	p.door = door.New(door.Options{
 		Ports: ports, Probes: o.Probes, Hosts: o.hosts(), Users: o.Users, AccessLog: o.AccessLog, IsProbe: isProbe,
 		StopDelay: o.StopDelay, Dismisser: s.dismisser, Monitor: p.monitor, Logger: o.Logger,

@@ -91,7 +91,8 @@ func (q *quorum) regain() {
 
 // monitor reads from the cluster at intervals until ctx ends.
 func (s *store) monitor(ctx context.Context) {
-	for wait.Sleep(ctx, probeInterval) {
+	for pause := probeInterval; wait.Sleep(ctx, pause); {
+		pause = probeInterval
 		probe, cancel := context.WithTimeout(ctx, probeTimeouts*s.config.ViewChangeTimeout)
 		r, err := s.exchange(probe, statusOp, true)
 		if err == nil {
@@ -102,33 +103,29 @@ func (s *store) monitor(ctx context.Context) {
 			return
 		}
 		s.record(ctx, r, cmp.Or(s.unusable(), err))
+
+		// A load balancer should not have to wait for the next interval once the new key is in use.
+		if errors.Is(err, service.ErrChangingKey) {
+			pause = probeInterval / 10
+		}
 	}
 }
 
 // checkOrdering asks whether the replicas are ready for reads. Their readiness for writes would also depend on their
 // disks, and low disks must not make a load balancer cut off the reads.
 func (s *store) checkOrdering(ctx context.Context) {
-	err := private.Of(s.client).CheckOrdering(ctx, pbftv1.ReadService_ServiceDesc.ServiceName)
+	err := private.Of(s.key.Client()).CheckOrdering(ctx, pbftv1.ReadService_ServiceDesc.ServiceName)
 	s.quorum.unready.Store(&err)
 }
 
-// watchKey checks the proxy's rights at intervals until ctx ends. It is monitor that notices a key that is refused.
-func (p *proxy) watchKey(ctx context.Context) {
-	for {
-		_ = p.monitor.CheckKey(ctx, p.o.Name)
-		if !wait.Sleep(ctx, service.KeyInterval) {
-			return
-		}
-	}
-}
-
 // unusable returns an error if the proxy cannot continue with its configuration file.
-func (s *store) unusable() error { return private.Of(s.client).Unusable() }
+func (s *store) unusable() error { return private.Of(s.key.Client()).Unusable() }
 
 // isRejection reports whether the cluster has answered, but does not accept the proxy's key or configuration. Callers
 // need to see the reason, which "no leader" would hide.
 func isRejection(err error) bool {
-	return errors.As(err, new(*pbftclient.RefusedError)) || errors.Is(err, pbftclient.ErrOutdatedConfig)
+	return errors.As(err, new(*pbftclient.RefusedError)) || errors.Is(err, pbftclient.ErrOutdatedConfig) ||
+		errors.Is(err, service.ErrChangingKey)
 }
 
 // record publishes the outcome of a check, and logs any change. It must not be called concurrently.

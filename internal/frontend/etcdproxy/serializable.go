@@ -96,15 +96,15 @@ func (s *store) readSerializable(ctx context.Context, encoded []byte) *op.Result
 		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
 		defer cancel()
 		// The caller's linearizable read reports any lasting error.
-		got, confirmed, _ = s.client.TryRead(attempt, encoded)
+		got, confirmed, _ = s.key.Client().TryRead(attempt, encoded)
 	}
 
 	if !confirmed {
-		head, err := s.client.AwaitBatch(ctx, 0)
+		head, err := s.key.Client().AwaitBatch(ctx, 0)
 		if err != nil {
 			return nil
 		}
-		snapshot, _ := s.client.ReadAt(ctx, head, encoded) // After an error, there is nothing to decode.
+		snapshot, _ := s.key.Client().ReadAt(ctx, head, encoded) // After an error, there is nothing to decode.
 		got.Value = snapshot.Value
 	}
 

@@ -40,7 +40,7 @@ var (
 // A store executes operations on the cluster. It is safe for concurrent use. All callers share one session, so their
 // requests are signed and sent together.
 type store struct {
-	client  *pbftclient.Client
+	key     *service.Keeper
 	session *sessions
 	quorum  *quorum
 	config  *config.Config
@@ -72,7 +72,6 @@ func newStore(o Options) *store {
 	delay := min(o.Config.ViewChangeTimeout/4, time.Second)
 	life, end := context.WithCancel(context.Background())
 	session := &sessions{
-		client:   o.Client,
 		name:     o.Name,
 		log:      o.Logger,
 		linger:   2 * timeout,
@@ -80,7 +79,7 @@ func newStore(o Options) *store {
 	}
 
 	return &store{
-		client:  o.Client,
+		key:     service.NewKeeper(o.Client, o.Name, o.Succession, o.Logger),
 		session: session,
 		quorum:  newQuorum(),
 		config:  o.Config,
@@ -136,6 +135,8 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 		cancel()
 
 		switch {
+		case errors.Is(err, service.ErrChangingKey):
+			s.key.AwaitChange(ctx)
 		case errors.Is(err, errOtherApplication), isRejection(err):
 			return err
 		case err == nil:
@@ -278,7 +279,26 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*o
 
 // exchangeFor is like exchange. It names the request in the line of a call, unless that is nil.
 func (s *store) exchangeFor(ctx context.Context, logged *door.Call, encoded []byte, readOnly bool) (*op.Result, error) {
-	session, err := s.session.get(ctx)
+	if err := s.key.Changing(); err != nil {
+		return nil, err
+	}
+
+	client := s.key.Client()
+	r, err := s.exchangeWith(ctx, client, logged, encoded, readOnly)
+	problem := s.key.Blame(ctx, client, err)
+	switch {
+	case problem == nil:
+		return r, err
+	case readOnly, isRejection(err), errors.Is(err, pbftclient.ErrNotSent):
+		return nil, problem
+	}
+	return nil, fmt.Errorf("%w; this write may have been executed", problem)
+}
+
+func (s *store) exchangeWith(
+	ctx context.Context, client *pbftclient.Client, logged *door.Call, encoded []byte, readOnly bool,
+) (*op.Result, error) {
+	session, err := s.session.get(ctx, client)
 	if err != nil {
 		return nil, err
 	}
@@ -357,7 +377,7 @@ func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op) (*op.Result
 	if *batch > 0 {
 		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
 		defer cancel()
-		if snapshot, err := s.client.ReadAt(attempt, *batch, o.Encode()); err == nil {
+		if snapshot, err := s.key.Client().ReadAt(attempt, *batch, o.Encode()); err == nil {
 			return decode(snapshot.Value)
 		}
 		*batch = 0

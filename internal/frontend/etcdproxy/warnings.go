@@ -29,7 +29,7 @@ func (p *proxy) checkRequestLimit(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	settings := p.o.Config
-	if m, err := p.o.Client.Membership(ctx); err == nil {
+	if m, err := p.store.key.Client().Membership(ctx); err == nil {
 		settings = m.Config
 	}
 

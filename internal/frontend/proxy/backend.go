@@ -19,18 +19,37 @@ import (
 
 // This file answers the gateway's queries, and converts the cluster's errors for callers.
 
+// A session is a session in the cluster, together with its client.
+type session struct {
+	*pbftclient.Session
+	client *pbftclient.Client
+}
+
 // borrow returns the cluster session for a caller's client id. Callers may use any number of ids, so a session lasts
 // only while it is in use. The error is a gRPC status.
-func (d *proxy) borrow(client string) (s *pbftclient.Session, release func(), err error) {
-	if err := d.checkClient(client); err != nil {
-		return nil, nil, err
+func (d *proxy) borrow(client *pbftclient.Client, id string) (s session, release func(), err error) {
+	if err := d.checkClient(id); err != nil {
+		return s, nil, err
 	}
 
-	s, release, err = d.o.Client.Borrow(d.ClientID(client))
+	s.client = client
+	s.Session, release, err = client.Borrow(d.ClientID(id))
 	if err != nil {
-		return nil, nil, unavailable(err.Error())
+		return s, nil, unavailable(err.Error())
 	}
 	return s, release, nil
+}
+
+// askSession is like ask, for a call in the session of a caller's client id.
+func (d *proxy) askSession(ctx context.Context, id string, call func(session) error) error {
+	return d.ask(ctx, func(client *pbftclient.Client) error {
+		s, release, err := d.borrow(client, id)
+		if err != nil {
+			return err
+		}
+		defer release()
+		return call(s)
+	})
 }
 
 // unavailable returns the status for a failure that will pass.
@@ -83,22 +102,22 @@ func (d *proxy) Info() wire.ServerInfo {
 func (d *proxy) FetchReplies(string, uint64, uint64) {}
 
 func (d *proxy) Lookup(ctx context.Context, client string,
-	session, number uint64) (view, real uint64, r request.Result, err error) {
-	s, release, err := d.borrow(client)
-	if err != nil {
-		return 0, 0, r, err
-	}
-	defer release()
-	o, err := s.Outcome(ctx, number)
+	named, number uint64) (view, real uint64, r request.Result, err error) {
+	var o pbftclient.Outcome
+	err = d.askSession(ctx, client, func(s session) (err error) {
+		o, err = s.Outcome(ctx, number)
+		return err
+	})
+
 	switch {
 	case errors.Is(err, pbftclient.ErrExpired), o.Lost:
-		return 0, session, request.Result{Number: number, Status: request.StatusExpired}, nil
+		return 0, named, request.Result{Number: number, Status: request.StatusExpired}, nil
 	case err != nil:
 		return 0, 0, r, explain(err)
 	case !o.Executed:
-		return 0, session, request.Result{Number: number, Status: request.StatusNotExecuted}, nil
-	case session != 0 && o.Session != session:
-		return 0, session, request.Result{N: o.N, Number: number, Status: request.StatusRejected}, nil
+		return 0, named, request.Result{Number: number, Status: request.StatusNotExecuted}, nil
+	case named != 0 && o.Session != named:
+		return 0, named, request.Result{N: o.N, Number: number, Status: request.StatusRejected}, nil
 	}
 	return 0, o.Session, request.Result{
 		N: o.N, Number: number, Status: request.StatusOK, Value: o.Value, Tombstone: o.Gone, Digest: o.Digest, Size: o.Size,
@@ -136,12 +155,16 @@ const readTimeout = 10 * time.Second
 
 // TryRead implements backend.StandIn. If the read fails, it is ordered instead, which reports any error.
 func (d *proxy) TryRead(ctx context.Context, op []byte) (result []byte, ok bool) {
-	r, ok, _ := d.o.Client.TryRead(ctx, op)
+	if d.key.Changing() != nil {
+		return nil, false
+	}
+
+	r, ok, _ := d.key.Client().TryRead(ctx, op)
 	return r.Value, ok
 }
 
 // Rules implements backend.StandIn.
-func (d *proxy) Rules() (version, epoch uint64) { return private.Of(d.o.Client).Rules() }
+func (d *proxy) Rules() (version, epoch uint64) { return private.Of(d.key.Client()).Rules() }
 
 // Receipt implements gateway.Backend.
 func (d *proxy) Receipt(context.Context, string, uint64) (*pbftv1.Receipt, request.Result, error) {
@@ -149,13 +172,11 @@ func (d *proxy) Receipt(context.Context, string, uint64) (*pbftv1.Receipt, reque
 }
 
 func (d *proxy) ClientInfo(ctx context.Context, client string) (low, next, last uint64, err error) {
-	s, release, err := d.borrow(client)
-	if err != nil {
-		return 0, 0, 0, err
-	}
-	defer release()
-	next, err = s.NextNumber(ctx)
-	last = private.Of(d.o.Client).RecentBatch()
+	err = d.askSession(ctx, client, func(s session) (err error) {
+		next, err = s.NextNumber(ctx)
+		last = private.Of(s.client).RecentBatch()
+		return err
+	})
 	return next - min(next, uint64(d.o.Config.ClientWindow)), next, last, explain(err)
 }
 
@@ -169,10 +190,6 @@ func (d *proxy) Status(context.Context) (*pbftv1.GetStatusResponse, error) {
 	return nil, d.Unserved("the status")
 }
 
-func (d *proxy) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
-	return d.o.Log(ctx, from, limit)
-}
-
 func (d *proxy) Dump(context.Context, uint64, int) (*pbftv1.DumpResponse, error) {
 	return nil, d.Unserved("the history")
 }
@@ -183,14 +200,4 @@ func (d *proxy) PrepareBackup(context.Context, uint64) (*pbftv1.PrepareBackupRes
 
 func (d *proxy) ReadBackup(context.Context, uint64, func([]byte) error) error {
 	return d.Unserved("backups")
-}
-
-// Complain implements gateway.Backend. Complaints that arrive while one is being passed on are merged into it.
-func (d *proxy) Complain() {
-	if d.complaining.CompareAndSwap(false, true) {
-		d.orders.Go(func() {
-			defer d.complaining.Store(false)
-			d.o.Complain(d.ctx)
-		})
-	}
 }

@@ -94,7 +94,8 @@ func TestAProxyLogsAndExportsWhetherItsKeyMayWrite(t *testing.T) {
 		c := replicatest.StartSigned(t, 4, "")
 		client, _ := routedClient(t, c)
 		var log strings.Builder
-		monitor := service.NewMonitor(client, func() error { return nil }, slog.New(slog.NewTextHandler(&log, nil)))
+		present := func() *pbftclient.Client { return client }
+		monitor := service.NewMonitor(present, func() error { return nil }, slog.New(slog.NewTextHandler(&log, nil)))
 
 		grants, err := c.AdminClient().Grants(t.Context())
 		if err != nil {

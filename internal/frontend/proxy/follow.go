@@ -1,8 +1,11 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
+	"iter"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/history/feed"
 )
@@ -17,34 +20,42 @@ func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 
 // Resume implements backend.Resumer.
 func (d *proxy) Resume(ctx context.Context, s feed.Selection, from feed.Cursor, send func(*feed.Page) error) error {
-	if s.Kind == feed.Heads {
-		return d.followHeads(ctx, from, send)
-	}
-	for page, err := range private.Of(d.o.Client).Feeds().Select(ctx, s, from) {
-		if err != nil {
-			return explain(err)
+	// The follower's own errors say nothing about the key.
+	var unsent error
+	err := d.ask(ctx, func(client *pbftclient.Client) error {
+		pages := heads(ctx, client, from)
+		if s.Kind != feed.Heads {
+			pages = private.Of(client).Feeds().Select(ctx, s, from)
 		}
-		if err := send(&page); err != nil {
-			return err
+
+		for page, err := range pages {
+			if err != nil {
+				return err
+			}
+			if unsent = send(&page); unsent != nil {
+				break
+			}
 		}
-	}
-	return nil
+		return nil
+	})
+	return cmp.Or(unsent, explain(err))
 }
 
-func (d *proxy) followHeads(ctx context.Context, cursor feed.Cursor, send func(*feed.Page) error) error {
-	if _, err := private.Of(d.o.Client).Feeds().Locate(ctx, cursor); err != nil {
-		return explain(err)
-	}
+// heads yields an empty page whenever the cluster has executed further batches.
+func heads(ctx context.Context, client *pbftclient.Client, cursor feed.Cursor) iter.Seq2[feed.Page, error] {
+	return func(yield func(feed.Page, error) bool) {
+		if _, err := private.Of(client).Feeds().Locate(ctx, cursor); err != nil {
+			yield(feed.Page{}, err)
+			return
+		}
 
-	for from := cursor.Position; ; {
-		head, err := d.o.Client.AwaitBatch(ctx, from.Batch)
-		if err != nil {
-			return explain(err)
+		for from := cursor.Position; ; {
+			head, err := client.AwaitBatch(ctx, from.Batch)
+			page := feed.Page{From: from, Next: feed.Position{Batch: head + 1}}
+			if !yield(page, err) || err != nil {
+				return
+			}
+			from = page.Next
 		}
-		page := feed.Page{From: from, Next: feed.Position{Batch: head + 1}}
-		if err := send(&page); err != nil {
-			return err
-		}
-		from = page.Next
 	}
 }

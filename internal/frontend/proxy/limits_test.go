@@ -18,7 +18,7 @@ func TestRequestsInProgressTakeALimitedAmountOfMemory(t *testing.T) {
 		c := replicatest.Start(t, 1, "")
 		ctx, giveUp := context.WithCancel(t.Context())
 		defer giveUp()
-		d := &proxy{o: Options{Client: c.Client("proxy"), Name: "proxy"}, ctx: ctx, places: make(chan struct{}, maxOrders)}
+		d := &proxy{o: Options{Name: "proxy"}, key: keeperOf(c), ctx: ctx, places: make(chan struct{}, maxOrders)}
 		d.disks = service.NewDiskWatch(ctx)
 		c.Stop()
 		const others = 128<<20 - 10<<10 // Requests count 4 KiB each, so the third one crosses the limit.

@@ -70,7 +70,7 @@ func (d *proxy) forward(stream *door.Call, g request.GroupView, decided func(ref
 
 // orderAll does the work of Forward, and returns when all requests have finished.
 func (d *proxy) orderAll(stream *door.Call, g *request.GroupView, decided func(refusal error)) {
-	s, release, err := d.borrow(string(g.Client))
+	s, release, err := d.borrow(d.key.Client(), string(g.Client))
 	if err != nil {
 		decided(err)
 		return
@@ -79,7 +79,7 @@ func (d *proxy) orderAll(stream *door.Call, g *request.GroupView, decided func(r
 
 	settle := func(r request.Request) error {
 		began := time.Now()
-		result, refusal := d.order(s, g, r)
+		result, refusal := d.orderAcrossKeys(s, g, r)
 		if stream != nil && r.Kind != request.KindRead {
 			logWrite(stream, door.Write{Client: s.ID(), Number: r.Number}, began, result, refusal)
 		}
@@ -116,9 +116,8 @@ func (d *proxy) lifeOf(g *request.GroupView, r *request.Request) context.Context
 	return d.ctx
 }
 
-// order submits a request, and delivers and returns its outcome. The error is a gRPC status if the request was refused.
-// Both are nil if the outcome is unknown.
-func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Request) (*request.Result, error) {
+// order submits a request, and delivers and returns its outcome. The error is that of asRefusal.
+func (d *proxy) order(s session, g *request.GroupView, r request.Request) (*request.Result, error) {
 	ctx, cancel := context.WithTimeout(d.lifeOf(g, &r), orderTimeout)
 	defer cancel()
 	if r.Key != nil {
@@ -131,7 +130,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 			`whoever has the proxy's key can do that with "pbft retention"`)
 	}
 
-	got, err := submit(ctx, s, g.Session, r)
+	got, err := submit(ctx, s.Session, g.Session, r)
 	if request.Lacks(err, request.RightSubmit) { // The operation may be a read that has raced with a write.
 		if read, ok, _ := s.TryRead(ctx, r.Op); ok {
 			got = read
@@ -168,9 +167,9 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 
 // attempt is like order, for a request with an idempotency key. The gateway makes sense of the outcome.
 func (d *proxy) attempt(
-	ctx context.Context, s *pbftclient.Session, g *request.GroupView, r request.Request,
+	ctx context.Context, s session, g *request.GroupView, r request.Request,
 ) (*request.Result, error) {
-	result, view, err := private.Of(s).Attempt(ctx, g.Session, &r)
+	result, view, err := private.Of(s.Session).Attempt(ctx, g.Session, &r)
 	if err != nil {
 		return nil, d.asRefusal(ctx, s, r, err)
 	}
@@ -181,8 +180,12 @@ func (d *proxy) attempt(
 }
 
 // asRefusal returns the gRPC status for a request that has failed, or nil if its outcome is unknown. The caller is then
-// left to time out.
-func (d *proxy) asRefusal(ctx context.Context, s *pbftclient.Session, r request.Request, err error) error {
+// left to time out. If the key is to blame, it returns a keyError.
+func (d *proxy) asRefusal(ctx context.Context, s session, r request.Request, err error) error {
+	if problem := d.key.Blame(ctx, s.client, err); problem != nil {
+		return keyError{problem: problem, err: err}
+	}
+
 	switch {
 	case errors.As(err, new(*pbftclient.RefusedError)):
 		d.warnings.Do(func() {

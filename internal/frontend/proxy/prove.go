@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/private"
 )
@@ -18,7 +19,15 @@ func (d *proxy) Relay(
 		return nil, d.Unserved("a replica's own signature")
 	}
 
-	out, err := private.Of(d.o.Client).Relay(ctx, q, submit)
+	if d.key.Changing() != nil {
+		return nil, errChangingKey
+	}
+
+	var out *pbftv1.ProveResponse
+	err := d.ask(ctx, func(client *pbftclient.Client) (err error) {
+		out, err = private.Of(client).Relay(ctx, q, submit)
+		return err
+	})
 	if receipt := out.GetReceipt(); submit != nil && receipt != nil {
 		repeated := receipt.GetClient() != submit.GetClient() || receipt.GetNumber() != submit.GetNumber()
 		d.NoteWrite(ctx, receipt.GetClient(), receipt.GetNumber(), repeated)

@@ -18,7 +18,6 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
@@ -35,6 +34,8 @@ type Options struct {
 	// Client is the client of the cluster, which holds the proxy's key. It should use pbftclient.AllStreams, without which
 	// the proxy cannot claim a client id.
 	Client *pbftclient.Client
+	// Succession, if it is not nil, lets the proxy replace Client when the cluster has replaced its key.
+	Succession *service.Succession
 	// Name is the name to which the key was granted. A caller's client id 7 becomes NAME/7 in the cluster.
 	Name string
 	// Config is the cluster's configuration.
@@ -53,11 +54,6 @@ type Options struct {
 	Probes []door.Port
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
 	StopDelay time.Duration
-
-	// Log returns log entries that f+1 replicas confirm.
-	Log func(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error)
-	// Complain passes a request for a view change on to the replicas.
-	Complain func(ctx context.Context)
 }
 
 // Serve runs a proxy on ln until ctx ends, and then finishes the requests that it has accepted.
@@ -67,11 +63,12 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 
 	d := &proxy{o: o, ctx: life, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	d.stem = identity.ProxyStem(o.Name)
+	d.key = service.NewKeeper(o.Client, o.Name, o.Succession, o.Logger)
 	d.dismisser = dismiss.New(o.Logger)
 	d.disks = service.NewDiskWatch(life)
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
-	monitor := service.NewMonitor(o.Client, d.Ready, o.Logger)
+	monitor := service.NewMonitor(d.key.Client, d.Ready, o.Logger)
 	options.Metrics = monitor
 	if o.Users != nil {
 		_ = o.Users.Bind(ctx, o.Config.ClusterID, nil, o.Logger) // This proxy issues no tokens, so no key can fail to sign.
@@ -89,10 +86,10 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	}
 	d.server = server
 
-	d.orders.Go(func() { d.watchKey(life, monitor) })
+	d.orders.Go(func() { d.key.Run(life, monitor) })
 	d.orders.Go(func() { d.watchOrdering(life) })
-	d.orders.Go(func() { d.disks.Run(o.Client, o.Logger) })
-	d.orders.Go(func() { d.dismisser.Run(life, service.ContactCheck(o.Client, o.Config)) })
+	d.orders.Go(func() { d.disks.Run(d.key, o.Logger) })
+	d.orders.Go(func() { d.dismisser.Run(life, service.ContactCheck(d.key, o.Config)) })
 	// Even without callers, the proxy must know when an outage began.
 	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.reachable() }) })
 
@@ -150,6 +147,7 @@ type proxy struct {
 	// stem is the start of the proxy's automatic client ids. On its own, it stands for the shared id.
 	stem string
 
+	key       *service.Keeper
 	dismisser *dismiss.Dismisser
 	disks     *service.DiskWatch
 
@@ -157,7 +155,6 @@ type proxy struct {
 	complaining atomic.Bool   // complaining is set while a complaint is being passed on.
 	view        atomic.Uint64 // view is the cluster's view as of the latest answer.
 
-	refusal  atomic.Pointer[pbftclient.RefusedError] // refusal is set while the cluster refuses the proxy's key.
-	ordering atomic.Pointer[error]                   // ordering is the result of the latest check of the cluster.
-	warnings rate.Sometimes                          // warnings limits the log lines about refused requests.
+	ordering atomic.Pointer[error] // ordering is the result of the latest check of the cluster.
+	warnings rate.Sometimes        // warnings limits the log lines about refused requests.
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -40,6 +41,10 @@ func serve(t *testing.T, c *replicatest.Cluster) (submit func() error) {
 		_, err := pbftv1.NewClientServiceClient(conn).Submit(ctx, &pbftv1.SubmitRequest{Client: "7", Op: []byte("x")})
 		return err
 	}
+}
+
+func keeperOf(c *replicatest.Cluster) *service.Keeper {
+	return service.NewKeeper(c.Client("proxy"), "proxy", nil, slog.New(slog.DiscardHandler))
 }
 
 func TestCallersAreRefusedOnlyIfTheReplicasStayAway(t *testing.T) {
@@ -70,7 +75,7 @@ func TestCallersAreRefusedOnlyIfTheReplicasStayAway(t *testing.T) {
 func TestTheWaitForTheReplicasEndsWithItsCallerAndIsNotRepeated(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 1, "")
-		d := &proxy{o: Options{Client: c.Client("proxy")}, began: time.Now()}
+		d := &proxy{key: keeperOf(c), began: time.Now()}
 		time.Sleep(connectTime)
 		d.AwaitReplicas(t.Context())
 		c.Stop()

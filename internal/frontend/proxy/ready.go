@@ -1,17 +1,16 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/frontend/door"
-	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -26,26 +25,15 @@ const (
 	readyInterval = time.Second
 )
 
-// watchKey keeps d.refusal current until ctx ends. It polls the cluster instead of relying on callers' requests: a load
-// balancer sends none to a proxy that is not ready, so the proxy would never learn that its key was granted again.
-func (d *proxy) watchKey(ctx context.Context, monitor *service.Monitor) {
-	for {
-		err := monitor.CheckKey(ctx, d.o.Name)
-		if refused, ok := errors.AsType[*pbftclient.RefusedError](err); ok || err == nil {
-			d.refusal.Store(refused)
-		}
-		if !wait.Sleep(ctx, service.KeyInterval) {
-			return
-		}
-	}
-}
-
 // watchOrdering keeps d.ordering current until ctx ends. Connections alone say little, because a connected replica may
 // hang or have no vote.
 func (d *proxy) watchOrdering(ctx context.Context) {
 	for {
-		err := private.Of(d.o.Client).CheckOrdering(ctx, "")
-		d.ordering.Store(&err)
+		client := d.key.Client()
+		err := private.Of(client).CheckOrdering(ctx, "")
+		if client == d.key.Client() { // A client that has been replaced fails because it is closed.
+			d.ordering.Store(&err)
+		}
 
 		pause := readyInterval
 		if err != nil { // Callers are waiting for the proxy to become ready.
@@ -67,11 +55,11 @@ func (d *proxy) Ready() error {
 	if d.Stopping() {
 		return door.ErrStopping
 	}
-	if err := private.Of(d.o.Client).Unusable(); err != nil {
+	if err := private.Of(d.key.Client()).Unusable(); err != nil {
 		return err
 	}
-	if refused := d.refusal.Load(); refused != nil {
-		return fmt.Errorf("the cluster refuses this proxy's key: %s", refused.Message)
+	if err := d.key.Unready(); err != nil {
+		return err
 	}
 	if err := d.connected(); err != nil {
 		return err
@@ -86,12 +74,12 @@ func (d *proxy) Ready() error {
 }
 
 // voters has the size of the cluster, from which the thresholds follow. The indexes of its members may differ.
-func (d *proxy) voters() quorum.Voters { return quorum.Everybody(d.o.Client.Members()) }
+func (d *proxy) voters() quorum.Voters { return quorum.Everybody(d.key.Client().Members()) }
 
 // connected returns nil if a quorum of the replicas is connected.
 func (d *proxy) connected() error {
 	voters := d.voters()
-	if up := d.o.Client.Connected(); up < voters.Quorum() {
+	if up := d.key.Client().Connected(); up < voters.Quorum() {
 		return fmt.Errorf("%d of %d replicas are connected, but %d are needed", up, voters.Len(), voters.Quorum())
 	}
 	return nil
@@ -99,18 +87,20 @@ func (d *proxy) connected() error {
 
 // Accepts implements gateway.Backend. It fails if callers would wait for an answer that cannot come.
 func (d *proxy) Accepts() error {
-	if err := d.reachable(); err != nil {
+	if err := cmp.Or(d.key.Changing(), d.reachable()); err != nil {
 		return err
 	}
 	return d.disks.Err()
 }
 
-// reachable fails while fewer than f+1 replicas are connected, except just after start-up.
+// reachable fails while fewer than f+1 replicas are connected, except just after start-up, or if that is because they
+// refuse the key.
 func (d *proxy) reachable() error {
-	if err := private.Of(d.o.Client).Unusable(); err != nil {
+	if err := private.Of(d.key.Client()).Unusable(); err != nil {
 		return err
 	}
-	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= d.voters().Witnesses() {
+	excused := time.Since(d.began) < connectTime || d.key.Problem() != nil
+	if excused || d.key.Client().Connected() >= d.voters().Witnesses() {
 		d.accepted.Store(int64(time.Since(d.began)))
 		return nil
 	}

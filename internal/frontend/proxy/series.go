@@ -46,12 +46,14 @@ func (d *proxy) CallerID(id string) string {
 }
 
 // RecentBatch implements backend.StandIn.
-func (d *proxy) RecentBatch() uint64 { return private.Of(d.o.Client).RecentBatch() }
+func (d *proxy) RecentBatch() uint64 { return private.Of(d.key.Client()).RecentBatch() }
 
 // Consult implements backend.StandIn.
 func (d *proxy) Consult(ctx context.Context) error {
-	_, err := private.Of(d.o.Client).Survey(ctx, d.o.Name)
-	return explainWrite(err)
+	return explainWrite(d.ask(ctx, func(client *pbftclient.Client) error {
+		_, err := private.Of(client).Survey(ctx, d.o.Name)
+		return err
+	}))
 }
 
 // checkClient returns a gRPC status unless the proxy can act for a caller's client id.
@@ -69,19 +71,27 @@ func (d *proxy) checkClient(client string) error {
 }
 
 // OpenSeries implements backend.StandIn.
-func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
+func (d *proxy) OpenSeries(ctx context.Context) (series backend.Series, err error) {
+	err = d.ask(ctx, func(client *pbftclient.Client) (err error) {
+		series, err = d.openSeries(ctx, client)
+		return err
+	})
+	return series, err
+}
+
+func (d *proxy) openSeries(ctx context.Context, client *pbftclient.Client) (backend.Series, error) {
 	prefix := d.o.Name + "/" + d.stem
-	claimed, release, err := d.o.Client.Claim(ctx, prefix)
+	claimed, release, err := client.Claim(ctx, prefix)
 	switch {
 	case errors.Is(err, pbftclient.ErrNotSent), errors.As(err, new(*pbftclient.RefusedError)):
 		return backend.Series{}, explainWrite(err)
 	case err != nil: // The name is too long for such an id, or the replicas are too old for claims.
-		return d.sharedSeries(ctx)
+		return d.sharedSeries(ctx, client)
 	}
 
 	// The quota must be checked in advance. A request that was refused for it could not be sent again under another id,
 	// because a faulty replica might keep it until the quota has room.
-	found, err := private.Of(d.o.Client).Survey(ctx, claimed.ID())
+	found, err := private.Of(client).Survey(ctx, claimed.ID())
 	if err != nil {
 		release()
 		return backend.Series{}, explainWrite(err)
@@ -93,11 +103,11 @@ func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
 	affordable := found.Next > 0 || found.SpareIDs > rank+1
 	if !affordable || rank >= identity.MaxAutomaticIDs {
 		release()
-		return d.sharedSeries(ctx)
+		return d.sharedSeries(ctx, client)
 	}
 
 	// Every request borrows the id. Holding it here spares a lone one from opening and closing it at all replicas.
-	_, giveBack, err := d.borrow(d.stem + suffix)
+	_, giveBack, err := d.borrow(client, d.stem+suffix)
 	if err != nil {
 		release()
 		return backend.Series{}, err
@@ -117,20 +127,18 @@ func (d *proxy) OpenSeries(ctx context.Context) (backend.Series, error) {
 }
 
 // sharedSeries returns the series whose numbers the replicas reserve.
-func (d *proxy) sharedSeries(ctx context.Context) (backend.Series, error) {
-	found, err := private.Of(d.o.Client).Survey(ctx, d.o.Name)
+func (d *proxy) sharedSeries(ctx context.Context, client *pbftclient.Client) (backend.Series, error) {
+	found, err := private.Of(client).Survey(ctx, d.o.Name)
 	if err != nil {
 		return backend.Series{}, explainWrite(err)
 	}
 
 	reserve := func(ctx context.Context) (uint64, error) {
-		s, release, err := d.borrow(d.stem)
-		if err != nil {
-			return 0, err
-		}
-		defer release()
-
-		id, err := s.Prepare(ctx)
+		var id pbftclient.RequestID
+		err := d.askSession(ctx, d.stem, func(s session) (err error) {
+			id, err = s.Prepare(ctx)
+			return err
+		})
 		return id.Number, explainWrite(err)
 	}
 
@@ -148,7 +156,7 @@ func (d *proxy) Prospects(ctx context.Context, client string) (next uint64, refu
 	ctx, cancel := context.WithTimeout(ctx, prospectsTime)
 	defer cancel()
 	id := d.ClientID(client)
-	found, err := private.Of(d.o.Client).Survey(ctx, id)
+	found, err := private.Of(d.key.Client()).Survey(ctx, id)
 	if err != nil {
 		return 0, errors.As(err, new(*pbftclient.RefusedError))
 	}

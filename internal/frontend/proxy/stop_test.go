@@ -74,25 +74,24 @@ func dial(t *testing.T, addr string) *grpc.ClientConn {
 
 // A setUp says how a proxy differs from the usual one.
 type setUp struct {
-	routed bool
-	adjust func(*testing.T, *Options)
+	routed  bool
+	connect func(*testing.T, *replicatest.Cluster, *Options) // connect sets Options.Client.
+	adjust  func(*testing.T, *Options)
 }
 
 func runProxy(t *testing.T, with setUp, test func(*testing.T, *running)) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4\nrules_version: 7")
 
-		var client *pbftclient.Client
+		o := Options{Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler), StopDelay: door.StopDelay}
 		var route testport.Route
-		if with.routed {
-			client, route = routedClient(t, c)
-		} else {
-			client = c.Client("web")
-		}
-
-		o := Options{
-			Client: client, Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler),
-			StopDelay: door.StopDelay,
+		switch {
+		case with.routed:
+			o.Client, route = routedClient(t, c)
+		case with.connect != nil:
+			with.connect(t, c, &o)
+		default:
+			o.Client = c.Client("web")
 		}
 		if with.adjust != nil {
 			with.adjust(t, &o)

@@ -65,7 +65,6 @@ func requireUsers(t *testing.T, o *Options) (file string) {
 	o.Users, err = users.Load(file, time.Minute)
 	check(t, err)
 	o.Origins = []string{ownOrigin}
-	o.Log = func(context.Context, uint64, int) (*pbftv1.ListLogResponse, error) { return nil, io.EOF }
 	return file
 }
 

@@ -21,15 +21,22 @@ const (
 // ContactCheck returns the check for a proxy's dismiss.Dismisser. It fails if the cluster may be working without the
 // proxy. If fewer than a quorum of the replicas are silent, the proxy either still works, or no other proxy does, and
 // its callers are better off where they are.
-func ContactCheck(client *pbftclient.Client, c *config.Config) func(context.Context) error {
+func ContactCheck(key *Keeper, c *config.Config) func(context.Context) error {
 	// Operators raise view_change_timeout if their links are slow.
 	usual := max(minSilence, c.ViewChangeTimeout)
-	patience := max(usual, firstContactTime)
+	var known *pbftclient.Client
 
 	return func(ctx context.Context) error {
+		patience := usual
+		client := key.Client()
+		if client != known {
+			patience = max(usual, firstContactTime)
+			known = client
+		}
+
+		// A client that has been replaced fails because it is closed.
 		err := private.Of(client).CheckContact(ctx, patience)
-		patience = usual
-		if err != nil {
+		if err != nil && client == key.Client() {
 			return fmt.Errorf("this proxy has lost the cluster: %w", err)
 		}
 		return nil

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -41,9 +40,9 @@ func (w *DiskWatch) beginPeriod() {
 }
 
 // Run keeps w current until its life ends.
-func (w *DiskWatch) Run(client *pbftclient.Client, log *slog.Logger) {
+func (w *DiskWatch) Run(key *Keeper, log *slog.Logger) {
 	for {
-		refusing := private.Of(client).Refuses(w.life, backend.DiskService)
+		refusing := private.Of(key.Client()).Refuses(w.life, backend.DiskService)
 		if w.life.Err() != nil {
 			return
 		}

@@ -1,5 +1,5 @@
 // Package service holds what both proxies need in order to run unattended: the metrics on which the alerts rely, the
-// log of refused connections, and the check of their contact with the cluster.
+// log of refused connections, the check of their contact with the cluster, and the move to their next key.
 package service
 
 import (
@@ -37,7 +37,7 @@ var (
 // A Monitor logs and counts a proxy's refused connections, and collects the metrics that both proxies have. It is safe
 // for concurrent use.
 type Monitor struct {
-	client  *pbftclient.Client
+	client  func() *pbftclient.Client
 	ready   func() error
 	log     *slog.Logger
 	refused *prometheus.CounterVec
@@ -47,8 +47,9 @@ type Monitor struct {
 	others   []prometheus.Collector
 }
 
-// NewMonitor returns the monitor of a proxy. ready reports why the proxy cannot serve, and must not block.
-func NewMonitor(client *pbftclient.Client, ready func() error, log *slog.Logger) *Monitor {
+// NewMonitor returns the monitor of a proxy. client returns its present client, and ready reports why it cannot serve.
+// Neither may block.
+func NewMonitor(client func() *pbftclient.Client, ready func() error, log *slog.Logger) *Monitor {
 	m := &Monitor{client: client, ready: ready, log: log, warnings: map[refusal.Reason]*rate.Sometimes{}}
 	m.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "pbft_proxy_connections_refused_total", Help: "Number of connections that were refused, by reason.",
@@ -109,8 +110,8 @@ func (m *Monitor) Collect(to chan<- prometheus.Metric) {
 	if mayWrite := m.mayWrite.Load(); mayWrite != nil {
 		to <- truth(mayWriteMetric, *mayWrite)
 	}
-	to <- prometheus.MustNewConstMetric(replicasMetric, prometheus.GaugeValue, float64(m.client.Connected()))
-	for _, x := range m.client.Dissent() {
+	to <- prometheus.MustNewConstMetric(replicasMetric, prometheus.GaugeValue, float64(m.client().Connected()))
+	for _, x := range m.client().Dissent() {
 		peer := strconv.Itoa(x.Replica)
 		to <- prometheus.MustNewConstMetric(dissentMetric, prometheus.CounterValue, float64(x.Count), peer, x.Kind)
 	}

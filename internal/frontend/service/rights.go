@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// KeyInterval is the time between two checks of the proxy's key.
-	KeyInterval = 5 * time.Second
+	// keyInterval is the time between two checks of the proxy's key.
+	keyInterval = 5 * time.Second
 	// keyTimeout limits one such check.
 	keyTimeout = 10 * time.Second
 )
@@ -23,7 +23,7 @@ func (m *Monitor) CheckKey(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 	defer cancel()
 
-	found, err := private.Of(m.client).Survey(ctx, name)
+	found, err := private.Of(m.client()).Survey(ctx, name)
 	if err == nil || errors.As(err, new(*pbftclient.RefusedError)) {
 		m.noteRight(name, err == nil && !found.ReadOnly)
 	}
