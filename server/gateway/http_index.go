@@ -1,23 +1,72 @@
 package gateway
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/http"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// validBodies holds a valid body for each route that takes one. The index and the errors show them, so that a first,
-// wrong call teaches the right one.
-var validBodies = map[string]string{
-	"/request":             `{"data":"hello"}`,
-	"/read":                `{"data":"get colour"}`,
-	"/view_change_request": `{"action":"view change"}`,
-	"/v1/submit":           `{"op":"aGVsbG8="}`,
-	"/v1/read":             `{"op":"Z2V0IGNvbG91cg=="}`,
-	"/v1/prove":            `{"subject":"SUBJECT_READ","op":"Z2V0IGNvbG91cg==","nonce":"c2l4dGVlbiBieXRlcy4uLg=="}`,
+// exampleKey is the idempotency key of the example for a write. It differs from those in the manual, whose operations
+// may be others.
+const exampleKey = "example-1"
+
+// samples holds a write and a read of the cluster's application.
+type samples struct {
+	write, read string
+	binary      bool // binary is set if the application takes no text.
+}
+
+func (s *Server) samples() samples {
+	switch s.config().StateMachine {
+	case "kv":
+		return samples{write: "put colour green", read: "get colour"}
+	case "log":
+		return samples{write: "hello", read: "get colour"} // It has no reads, and says so.
+	case "etcd":
+		encode := func(r op.Request) string { return string((&op.Op{Kind: op.KindRequest, Request: r}).Encode()) }
+		colour := op.Span{Key: []byte("colour")}
+		return samples{
+			write:  encode(op.Request{Kind: op.Put, Span: colour, Value: []byte("green")}),
+			read:   encode(op.Request{Kind: op.Range, Span: colour}),
+			binary: true,
+		}
+	}
+	return samples{write: "YOUR OPERATION", read: "YOUR QUERY"} // Only its authors know its operations.
+}
+
+// sampleBody returns a valid body for a route that takes one, or "". The index and the errors show them, so that a
+// first, wrong call teaches the right one.
+func (s *Server) sampleBody(path string) string {
+	ops := s.samples()
+	asText := func(op string) string {
+		if ops.binary {
+			return ""
+		}
+		return `{"data":"` + op + `"}`
+	}
+	inBase64 := func(op string) string { return base64.StdEncoding.EncodeToString([]byte(op)) }
+
+	switch path {
+	case "/request":
+		return asText(ops.write)
+	case "/read":
+		return asText(ops.read)
+	case "/view_change_request":
+		return `{"action":"view change"}`
+	case "/v1/submit":
+		return `{"op":"` + inBase64(ops.write) + `"}`
+	case "/v1/read":
+		return `{"op":"` + inBase64(ops.read) + `"}`
+	case "/v1/prove":
+		return `{"subject":"SUBJECT_READ","op":"` + inBase64(ops.read) + `","nonce":"c2l4dGVlbiBieXRlcy4uLg=="}`
+	}
+	return ""
 }
 
 // An indexPage is the response to GET /. Anybody may read it, so it says nothing about the data or the other members.
@@ -62,12 +111,26 @@ func (s *Server) newIndexPage(own ...indexEntry) indexPage {
 		routes = append(routes, indexEntry{Route: method + " " + path, Purpose: purpose, Example: s.validBody(path)})
 	}
 
-	if s.auth == nil {
-		add("POST", "/request", "execute the text in data; id may be [client, number], and client_url may name a /reply URL")
+	addWrite := func(path, purpose string) {
+		add("POST", path, purpose)
+		if entry := &routes[len(routes)-1]; entry.Example != nil && s.honoursKeys() {
+			entry.Purpose += "; a repeat with the same idempotency_key, or header Idempotency-Key, is not executed again"
+			entry.Example = fmt.Appendf(entry.Example[:len(entry.Example)-1], `,%q:%q}`, keyField, exampleKey)
+		}
 	}
-	add("POST", "/read", "answer the text in data, which must only read")
-	add("POST", "/v1/submit", "execute op, which is in base64")
-	add("POST", "/v1/read", "answer a read-only op, which is in base64")
+
+	takesText := !s.samples().binary
+	hasReads := s.config().StateMachine != "log"
+	if s.auth == nil && takesText {
+		addWrite("/request", "execute the text in data; id may be [client, number], and client_url may name a /reply URL")
+	}
+	if hasReads && takesText {
+		add("POST", "/read", "answer the text in data, which must only read")
+	}
+	addWrite("/v1/submit", "execute op, which is in base64")
+	if hasReads {
+		add("POST", "/v1/read", "answer a read-only op, which is in base64")
+	}
 	add("GET", "/v1/clients/{client}", "find a client's next request number")
 	add("GET", "/v1/follow/log", "stream the executed operations")
 	add("GET", "/v1/mirror", "stream the entries under a prefix, and then their changes")
@@ -85,8 +148,8 @@ func (s *Server) newIndexPage(own ...indexEntry) indexPage {
 
 // validBody returns a body that this server accepts at a path, or nil if it has none to show.
 func (s *Server) validBody(path string) json.RawMessage {
-	body, ok := validBodies[path]
-	if !ok || s.needsSignature(path) {
+	body := s.sampleBody(path)
+	if body == "" || s.needsSignature(path) {
 		return nil
 	}
 	return json.RawMessage(body)
@@ -102,7 +165,10 @@ func (s *Server) adviseBody(path string) string {
 	if s.needsSignature(path) {
 		return `"pbft sign OP" prints a valid body`
 	}
-	return "a valid body is " + validBodies[path]
+	if body := s.sampleBody(path); body != "" {
+		return "a valid body is " + body
+	}
+	return "the cluster's application takes no text, so use /v1/submit or /v1/read"
 }
 
 // errNoRoute returns the error for a path that is not served.

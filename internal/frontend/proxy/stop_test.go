@@ -74,14 +74,15 @@ func dial(t *testing.T, addr string) *grpc.ClientConn {
 
 // A setUp says how a proxy differs from the usual one.
 type setUp struct {
-	routed  bool
-	connect func(*testing.T, *replicatest.Cluster, *Options) // connect sets Options.Client.
-	adjust  func(*testing.T, *Options)
+	settings string // settings holds further lines of the configuration.
+	routed   bool
+	connect  func(*testing.T, *replicatest.Cluster, *Options) // connect sets Options.Client.
+	adjust   func(*testing.T, *Options)
 }
 
 func runProxy(t *testing.T, with setUp, test func(*testing.T, *running)) {
 	testport.Simulate(t, func(t *testing.T) {
-		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4\nrules_version: 7")
+		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4\nrules_version: 7\n"+with.settings)
 
 		o := Options{Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler), StopDelay: door.StopDelay}
 		var route testport.Route
