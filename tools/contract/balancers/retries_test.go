@@ -76,12 +76,14 @@ func checkKeyedWrites(t *testing.T, noKeys bool) {
 }
 
 // killInTurn kills a replica, and a proxy if there are any, whenever another part of the writes has been answered.
+// Between two kills, it also changes the proxies' key.
 func (l *lab) killInTurn(balancer *forgetful) {
 	for kill := range kills {
-		for balancer.answered.Load() < int64((kill+1)*keyedWrites/(kills+1)) && !l.t.Failed() {
-			l.must(l.ctx.Err())
-			time.Sleep(10 * time.Millisecond)
+		if !l.NoKeys && kill == kills/2 {
+			l.awaitAnswers(balancer, keyedWrites/2)
+			l.changeKey()
 		}
+		l.awaitAnswers(balancer, (kill+1)*keyedWrites/(kills+1))
 
 		// The primary comes first, and each later victim is the previous one's successor.
 		victim := kill % l.Replicas
@@ -92,6 +94,33 @@ func (l *lab) killInTurn(balancer *forgetful) {
 			l.startProxy(kill % 2)
 		}
 		l.must(l.AwaitReady(l.ctx))
+	}
+}
+
+func (l *lab) awaitAnswers(balancer *forgetful, n int) {
+	for balancer.answered.Load() < int64(n) && !l.t.Failed() {
+		l.must(l.ctx.Err())
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// changeKey takes the manual's first two steps, and waits until both proxies have moved. Those that start later have to
+// find the next key too.
+func (l *lab) changeKey() {
+	l.must(os.Mkdir(l.Path("next"), 0o700))
+	key, err := l.NewKey(l.ctx, "pbft", "next/web.pem")
+	l.must(err)
+	l.must(os.Rename(l.Path("next/web.pem"), l.Path("web.pem.next")))
+	_, err = l.Run(l.ctx, "pbft", "grant", "web", key, "--update")
+	l.must(err)
+
+	for _, proxy := range l.proxies {
+		l.must(l.Await(l.ctx, func() error {
+			if !strings.Contains(proxy.Log(), "moved to its next key") {
+				return fmt.Errorf("%s has not moved to its next key", proxy)
+			}
+			return nil
+		}))
 	}
 }
 
@@ -149,6 +178,9 @@ func (l *lab) checkResponses(balancer *forgetful) {
 		}
 	}
 
+	if n := balancer.refused.Load(); n > 0 {
+		l.t.Errorf("%d calls got 401, which only curl's --retry-all-errors repeats", n)
+	}
 	if repeats == 0 {
 		l.t.Error("no write was repeated")
 	}
@@ -158,8 +190,8 @@ func (l *lab) checkResponses(balancer *forgetful) {
 
 // forgetful is a balancer that passes each call to the next server, and loses some of the answers.
 type forgetful struct {
-	servers               []string
-	calls, answered, lost atomic.Int64
+	servers                        []string
+	calls, answered, lost, refused atomic.Int64
 }
 
 // direct makes calls without an HTTP proxy.
@@ -180,6 +212,10 @@ func (b *forgetful) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
+
+	if response.StatusCode == http.StatusUnauthorized {
+		b.refused.Add(1)
+	}
 
 	switch fate := rand.New(rand.NewPCG(uint64(call), 0)).IntN(100); {
 	case fate < 3:
