@@ -3,6 +3,8 @@
 package docs_test
 
 import (
+	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -19,6 +21,44 @@ func TestTheExamplesForCallersRunAsPrinted(t *testing.T) {
 
 	t.Run("API", followTheAPIAndItsAlternatives)
 	t.Run("demo", followThePagesThatUseTheDemo)
+	t.Run("proxy", followTheProtectedProxy)
+}
+
+// followTheProtectedProxy sets the proxy up, and then changes its key.
+func followTheProtectedProxy(t *testing.T) {
+	if _, err := exec.LookPath("htpasswd"); err != nil {
+		longtest.Unable(t, "%v", err)
+	}
+
+	s := newShell(t)
+	page := read(t, "proxy.md")
+	for command := range strings.SplitSeq(regexp.MustCompile("`(pbftd init .*?)`").FindStringSubmatch(page)[1], "; ") {
+		s.run(command)
+	}
+
+	setUp, _, _ := strings.Cut(page, "\n## Several proxies\n")
+	s.followText(setUp, func(heading string) {
+		switch heading {
+		case "Protect the proxy":
+			cluster := s.jobs[:1]
+			s.jobs = s.jobs[1:]
+			s.interrupt()
+			s.jobs = cluster
+		case "The access log": // No reader is this quick.
+			s.run("timeout 60 sh -c 'until grep -q /request access.log; do sleep 0.1; done'")
+		}
+	})
+
+	const write = `curl --cacert server.crt -H 'Idempotency-Key: second' -d '{"data":"put colour blue"}' ` +
+		`https://localhost:8443/request`
+	s.expect(s.run("! "+write), "error: 401")
+
+	_, change, _ := strings.Cut(read(t, "keys.md"), "\n## Change a proxy's key\n")
+	change, _, _ = strings.Cut(change, "\n## ")
+	s.followText(strings.ReplaceAll(change, "\n   ", "\n"), func(string) {})
+	s.expect(s.run(write+` -u "app:$(cat app.secret)" --retry 30 --retry-delay 1`), `"repeated":true`)
+	s.expect(s.jobs[1].output(), "this proxy has moved to its next key")
+	s.run("pbft --key web.pem put colour red") // The renamed file must name the client, or a restart would fail.
 }
 
 func followTheAPIAndItsAlternatives(t *testing.T) {

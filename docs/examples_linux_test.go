@@ -53,9 +53,12 @@ func installCommands(t *testing.T) {
 }
 
 // follow runs all commands of a page. It calls enter at each heading, to do what the page asks for in prose.
-func (s *shell) follow(page string, enter func(heading string)) {
+func (s *shell) follow(page string, enter func(heading string)) { s.followText(read(s.t, page), enter) }
+
+// followText is like follow, for a part of a page.
+func (s *shell) followText(text string, enter func(heading string)) {
 	found := false
-	for _, part := range pagePart.FindAllStringSubmatch(read(s.t, page), -1) {
+	for _, part := range pagePart.FindAllStringSubmatch(text, -1) {
 		if part[1] != "" {
 			enter(part[1])
 		}
@@ -70,7 +73,7 @@ func (s *shell) follow(page string, enter func(heading string)) {
 		s.expect(output, part[3])
 	}
 	if !found {
-		s.t.Fatalf("found no commands in %s", page)
+		s.t.Fatalf("found no commands in %.100q", text)
 	}
 }
 

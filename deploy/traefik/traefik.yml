@@ -4,7 +4,7 @@ global:
   checkNewVersion: false
 
 entryPoints:
-  # JSON and gRPC, from "pbft serve". Whoever reaches these ports acts with the proxies' key.
+  # JSON and gRPC, from "pbft serve". Give the proxies --users-file before you open these ports.
   json:
     address: 127.0.0.1:8000
   grpc:

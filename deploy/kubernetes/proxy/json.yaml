@@ -1,6 +1,6 @@
-# The proxy for the JSON and gRPC API, as a sidecar. Whoever reaches this proxy acts with its key, so it
-# listens only inside its pod, and has no service. ../README.md explains how to create the ConfigMap
-# pbft-config and the Secret pbft-proxy-key.
+# The proxy for the JSON and gRPC API, as a sidecar. It has no users, so it listens only inside its pod,
+# and has no service. ../README.md explains how to create the ConfigMap pbft-config
+# and the Secret pbft-proxy-key.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
