@@ -66,6 +66,9 @@ func (s *Server) orderKeyed(
 		return nil, err
 	}
 
+	// This comes last, because the call may make further attempts, of which none executes anything.
+	defer s.role.door().NoteWrite(ctx, out.client, out.result.Number, out.repeated)
+
 	// A caller that asks for a proof also asks about the key itself.
 	if out.result.Tombstone && !out.recorded && !in.GetProve() {
 		return c.recall(ctx, out)
@@ -276,7 +279,7 @@ func (c *keyedCall) attempt(ctx context.Context, o *order) (*keyedOutcome, error
 
 // errNotSent returns the error for a request that has failed before it was sent.
 func errNotSent(ctx context.Context, err error) error {
-	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument {
+	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument || isVerbatim(err) {
 		return err
 	}
 

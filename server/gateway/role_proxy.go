@@ -3,19 +3,15 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"net"
-	"net/http"
-	"sync"
+	"errors"
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
-	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 const (
@@ -30,6 +26,12 @@ const (
 type proxyRole struct {
 	s       *Server
 	cluster backend.StandIn
+	front   doorKeeper
+}
+
+// isVerbatim reports whether an error is a status that a stand-in has worded for its caller, and wants left as it is.
+func isVerbatim(err error) bool {
+	return errors.As(err, new(interface{ Verbatim() }))
 }
 
 func (p proxyRole) idInCluster(client string) string { return p.cluster.ClientID(client) }
@@ -55,6 +57,7 @@ func (p proxyRole) learnRules(ctx context.Context) error {
 func (p proxyRole) newDispenser() *dispenser {
 	d := newDispenser(p.s.config().ClientWindow)
 	d.open = p.cluster.OpenSeries
+	p.front.OnNewKey(d.restart)
 	return d
 }
 
@@ -70,8 +73,10 @@ func (p proxyRole) submitGroup(g request.GroupView, _ consensus.Source, decided 
 	return p.cluster.Forward(g, decided)
 }
 
-func (p proxyRole) offerGroup(g request.GroupView, _ consensus.Source, refuse func(coreRefusal)) consensus.Reason {
-	return p.cluster.Forward(g, func(err error) {
+func (p proxyRole) offerGroup(
+	ctx context.Context, g request.GroupView, _ consensus.Source, refuse func(coreRefusal),
+) consensus.Reason {
+	return p.front.ForwardFromStream(ctx, g, func(err error) {
 		if err != nil {
 			refuse(forwardedRefusal(err))
 		}
@@ -83,6 +88,8 @@ func (p proxyRole) accept(ctx context.Context, o *order) error {
 	if err := p.s.checkLeap(ctx, o.client, o.number, o.op); err != nil {
 		return err
 	}
+
+	p.s.noteOrder(ctx, o)
 	if reason := p.cluster.Forward(o.group, func(error) {}); reason != consensus.OK {
 		return p.s.refusalFor(reason).err()
 	}
@@ -167,17 +174,13 @@ func (p proxyRole) indexPage() indexPage {
 	page := p.s.newIndexPage()
 	page.About = "This is a proxy (pbft serve) for a Byzantine-fault-tolerant replication service."
 	page.Access = "Callers need no key, because the proxy signs their requests with its own."
+	if p.front.ChecksPasswords() {
+		page.Access += ` They need a password: use "curl -u NAME:PASSWORD", or "authorization: Bearer NAME:PASSWORD".`
+	}
 	return page
 }
 
-// configure prepares for an ingress, behind which a proxy may stand.
-func (proxyRole) configure(server *http.Server) { ingress.Configure(server) }
-
-func (proxyRole) listeners(mux *oneport.Mux, running *sync.WaitGroup) (grpcConns, httpConns net.Listener) {
-	port := ingress.Split(mux.GRPC, mux.HTTP)
-	running.Go(port.Serve)
-	return port.GRPC, port.HTTP
-}
+func (p proxyRole) door() frontDoor { return p.front }
 
 func (p proxyRole) dismisser() *dismiss.Dismisser { return p.cluster.Dismisser() }
 

@@ -1,5 +1,5 @@
 // Package etcdflags turns etcd's command-line flags into the ports and options of a proxy for etcd's API. It is shared
-// by "pbft serve --etcd" and "pbftd etcd".
+// by "pbft serve --etcd" and "pbftd etcd". The flags that concern a proxy's door also apply to plain "pbft serve".
 package etcdflags
 
 import (
@@ -19,15 +19,17 @@ import (
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 )
 
 const (
 	// ListenFlag is the name of the flag that sets Flags.Listen.
-	ListenFlag = "listen-client-urls"
-	probesFlag = "listen-metrics-urls"
-	readyFlag  = "listen-ready-urls"
-	notifyFlag = "watch-progress-notify-interval"
+	ListenFlag    = "listen-client-urls"
+	probesFlag    = "listen-metrics-urls"
+	readyFlag     = "listen-ready-urls"
+	accessLogFlag = "access-log"
+	notifyFlag    = "watch-progress-notify-interval"
 )
 
 // aliases maps the names that earlier releases, or earlier versions of etcd, gave to flags to the current ones.
@@ -41,17 +43,18 @@ type Flags struct {
 	// Listen lists the addresses of etcd's API. Its value at the call of Define is the default.
 	Listen []string
 
-	set                               *pflag.FlagSet
+	set, shared                       *pflag.FlagSet // shared holds those of set that both proxies have.
 	options                           etcdproxy.Options
-	certificates                      etcdproxy.Certificates
+	certificates                      door.Certificates
 	passwords                         passwordFlags
 	listenHTTP, listenProbes, ciphers []string
 	listenReady                       []string
+	accessLog                         string
 	minVersion, maxVersion            string
 	clientAuth                        bool
 
 	// Check sets the remaining fields.
-	api, ready, probes []etcdproxy.Address
+	api, ready, probes []door.Address
 	tls                *tls.Config
 }
 
@@ -62,9 +65,10 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 	all.SortFlags = false
 	f.set = fs
 
+	f.defineShared()
+	fs.AddFlagSet(f.shared)
+
 	o := &f.options
-	c := &f.certificates
-	fs.StringSliceVar(&f.listenProbes, probesFlag, nil, "serve the health paths and metrics at these `URLS` too")
 	fs.StringSliceVar(&f.Listen, ListenFlag, f.Listen, "serve etcd's API at these `URLS`")
 	fs.StringSliceVar(&f.listenHTTP, "listen-client-http-urls", nil, "serve it at these `URLS` too")
 	fs.StringSliceVar(&f.listenReady, readyFlag, nil, "serve it at these `URLS` too, except while the cluster is lost")
@@ -72,6 +76,30 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 		"list these `URLS` as the members: all your proxies, or their load balancer")
 	fs.StringVar(&o.MemberName, "name", "", "the `NAME` of this proxy in that list")
 
+	f.passwords.defineTokens(fs)
+	fs.String("metrics", "", "ignored, because the `LEVEL` of detail is always etcd's extensive")
+	fs.BoolVar(&o.ReadOnly, "read-only", false, "refuse all calls that could change the store")
+	fs.BoolVar(&o.Strict, "strict", false, "follow etcd 3.7 more closely, as docs/etcd.md describes")
+	fs.DurationVar(&o.NotifyInterval, notifyFlag, etcdproxy.NotifyInterval, "the `TIME` between progress notifications")
+	fs.IntVar(&o.MaxTxnOps, "max-txn-ops", op.MaxTxnOps, "allow `N` operations in a transaction")
+	fs.IntVar(&o.MaxRequestBytes, "max-request-bytes", etcdproxy.DefaultRequestBytes,
+		"allow requests of `N` bytes, within max_batch_bytes")
+
+	all.AddFlagSet(fs)
+	all.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(cmp.Or(aliases[name], name))
+	})
+}
+
+// defineShared defines the flags that both proxies have.
+func (f *Flags) defineShared() {
+	fs := pflag.NewFlagSet("door", pflag.ContinueOnError)
+	fs.SortFlags = false
+	f.shared = fs
+
+	fs.StringSliceVar(&f.listenProbes, probesFlag, nil, "serve the health paths and metrics at these `URLS` too")
+
+	c := &f.certificates
 	fs.StringVar(&c.CertFile, "cert-file", "", "the `FILE` with the proxy's certificate (also --tls-cert)")
 	fs.StringVar(&c.KeyFile, "key-file", "", "the `FILE` with that certificate's private key (also --tls-key)")
 	fs.StringVar(&c.CAFile, "trusted-ca-file", "",
@@ -85,19 +113,7 @@ func (f *Flags) Define(all *pflag.FlagSet) {
 	fs.StringSliceVar(&f.ciphers, "cipher-suites", nil, "allow only these `SUITES` in TLS 1.2")
 
 	f.passwords.define(fs)
-
-	fs.String("metrics", "", "ignored, because the `LEVEL` of detail is always etcd's extensive")
-	fs.BoolVar(&o.ReadOnly, "read-only", false, "refuse all calls that could change the store")
-	fs.BoolVar(&o.Strict, "strict", false, "follow etcd 3.7 more closely, as docs/etcd.md describes")
-	fs.DurationVar(&o.NotifyInterval, notifyFlag, etcdproxy.NotifyInterval, "the `TIME` between progress notifications")
-	fs.IntVar(&o.MaxTxnOps, "max-txn-ops", op.MaxTxnOps, "allow `N` operations in a transaction")
-	fs.IntVar(&o.MaxRequestBytes, "max-request-bytes", etcdproxy.DefaultRequestBytes,
-		"allow requests of `N` bytes, within max_batch_bytes")
-
-	all.AddFlagSet(fs)
-	all.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		return pflag.NormalizedName(cmp.Or(aliases[name], name))
-	})
+	fs.StringVar(&f.accessLog, accessLogFlag, "", "append a line of JSON for each call to this `FILE`")
 }
 
 // ReadEnv sets the flags that the command line omits from etcd's environment variables, such as ETCD_CERT_FILE.
@@ -148,20 +164,6 @@ func FlagError(_ *cobra.Command, err error) error {
 	return cli.Misused(err)
 }
 
-// CheckUnused replaces Check for a proxy that does not serve etcd's API. It allows only the ports for probes.
-func (f *Flags) CheckUnused() (err error) {
-	f.probes, err = parseAll(f.listenProbes, false, etcdproxy.ParseProbeAddress)
-	f.set.VisitAll(func(flag *pflag.Flag) {
-		if flag.Changed && flag.Name != probesFlag {
-			err = fmt.Errorf("--%s works only together with --etcd or --%s", flag.Name, ListenFlag)
-		}
-	})
-	if err != nil {
-		return cli.Misused(err)
-	}
-	return nil
-}
-
 // Check validates the flags without contacting the cluster, and loads the certificates and the users. Problems with a
 // later renewal of the certificates go to log.
 func (f *Flags) Check(log *slog.Logger) (err error) {
@@ -180,13 +182,7 @@ func (f *Flags) Check(log *slog.Logger) (err error) {
 		return cli.Misused(err)
 	}
 
-	if f.certificates.CertFile != "" {
-		if f.tls, err = f.certificates.Load(log); err != nil {
-			return cli.BadConfig(err)
-		}
-	}
-
-	if f.options.Users, err = f.passwords.load(); err != nil {
+	if err := f.load(log); err != nil {
 		return cli.BadConfig(err)
 	}
 
@@ -198,6 +194,29 @@ func (f *Flags) Check(log *slog.Logger) (err error) {
 	}
 	return nil
 }
+
+// load reads the certificates and the users, and opens the access log.
+func (f *Flags) load(log *slog.Logger) (err error) {
+	if f.certificates.CertFile != "" {
+		if f.tls, err = f.certificates.Load(log); err != nil {
+			return err
+		}
+	}
+
+	if f.options.Users, err = f.passwords.load(); err != nil {
+		return err
+	}
+
+	if f.set.Changed(accessLogFlag) { // An unset variable in a script must not turn the log off.
+		if f.options.AccessLog, err = door.OpenAccessLog(f.accessLog, log); err != nil {
+			return fmt.Errorf("--%s: %w", accessLogFlag, err)
+		}
+	}
+	return nil
+}
+
+// Close finishes the access log, if there is one. Call it when the proxy has stopped.
+func (f *Flags) Close() { f.options.AccessLog.Close() }
 
 func (f *Flags) checkLimits() error {
 	o := &f.options

@@ -8,17 +8,16 @@ import (
 	"net"
 	"regexp"
 	"runtime"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/proxy"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -47,22 +46,24 @@ For a write without a client id, the proxy chooses the id and the request number
 A caller that asks for signed answers need not trust the proxy; see docs/receipts.md.
 
 Proxies behind one load balancer must have the same name, because a retry under another
-name is a new write. A stopping proxy finishes the calls that it has accepted.
+name is a new write. A stopping proxy finishes the calls that it has accepted. If the
+cluster replaces its key, the proxy moves to the one in the key file or in FILE.next.
 
-Anyone who can reach the proxy acts with this key, without TLS or a password, so keep
-it on a loopback address. serve prints a warning for any other address.
+Every caller acts with this key. Before you let other machines reach the proxy, give it
+a certificate with --cert-file and --key-file, and require passwords with --users-file
+or client certificates with --trusted-ca-file. See docs/proxy.md. Otherwise serve prints
+a warning for any address but a loopback one.
 
 With --etcd or --listen-client-urls, the proxy offers etcd's v3 API instead, for etcdctl
 and etcd's client libraries. The cluster must run the application etcd, with or without
-keys. An address must be on loopback or a Unix socket, unless --cert-file, --key-file
-and --trusted-ca-file make the proxy require client certificates, or --users-file
-makes it require passwords.
+keys. That proxy refuses to serve other machines unless it authenticates them.
 
 The flags below --listen-client-urls apply only to etcd's API. If that flag is given,
-etcd's environment variables can set them too. See docs/etcd.md.`,
+etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 		Args:    cli.Args(0, 0, "no arguments"),
 		PreRunE: etcd.check,
 		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+			defer etcd.Close()
 			if o.stopDelay < 0 || o.stopDelay > maxStopDelay {
 				return cli.Misused(fmt.Errorf("--stop-delay must be between 0s and %v, got %v", maxStopDelay, o.stopDelay))
 			}
@@ -76,15 +77,15 @@ etcd's environment variables can set them too. See docs/etcd.md.`,
 			if err != nil {
 				return fmt.Errorf("%w (choose another address with --listen-metrics-urls)", err)
 			}
-			defer service.Close(probes)
-			return p.serve(ctx, c, &o, probes)
+			defer door.Close(probes)
+			return p.serve(ctx, c, &o, etcd.entrance, probes)
 		}),
 	}
-	cmd.Flags().StringVar(&o.listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on")
+	cmd.Flags().StringVar(&o.listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on: HOST:PORT or unix:PATH")
 	cmd.Flags().StringVar(&o.name, "client", "",
 		"the `NAME` that was granted to the key (default: the one in the key file)")
 	cmd.Flags().StringSliceVar(&o.origins, "origin", nil, "let web pages from this `ORIGIN` use the proxy and its key")
-	cmd.Flags().DurationVar(&o.stopDelay, "stop-delay", service.StopDelay,
+	cmd.Flags().DurationVar(&o.stopDelay, "stop-delay", door.StopDelay,
 		"when told to stop, fail /readyz but take calls for this `DURATION`")
 	etcd.define(cmd.Flags())
 	cmd.SetFlagErrorFunc(etcdflags.FlagError)
@@ -98,7 +99,9 @@ func (p *program) patientListen(ctx context.Context) late.ListenFunc {
 
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
 
-func (p *program) serve(ctx context.Context, c *cluster, flags *serveOptions, probes []service.Port) error {
+func (p *program) serve(
+	ctx context.Context, c *cluster, flags *serveOptions, entrance *etcdflags.Entrance, probes []door.Port,
+) error {
 	for _, origin := range flags.origins {
 		if !webOrigin.MatchString(origin) {
 			return cli.Misused(fmt.Errorf("--origin must be a scheme, a host and perhaps a port, in lower case and "+
@@ -123,22 +126,25 @@ func (p *program) serve(ctx context.Context, c *cluster, flags *serveOptions, pr
 	if err != nil {
 		return err
 	}
-	p.warnIfPublic(flags.listen, name)
-	ln, err := p.patientListen(ctx)("tcp", flags.listen)
+
+	if entrance.Network == "tcp" && !entrance.Authenticates() {
+		p.warnIfPublic(entrance.Addr, name)
+	}
+	ln, err := entrance.Listen(p.patientListen(ctx))
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
-	fmt.Fprintf(p.stdout, "Callers without keys can use the API at http://%s, as client %q.\nPress Ctrl-C to stop.\n",
-		ln.Addr(), name)
-	host, _, _ := net.SplitHostPort(flags.listen) // Listening has succeeded.
+	fmt.Fprintf(p.stdout, "Callers without keys can use the API at %s://%s, as client %q.\nPress Ctrl-C to stop.\n",
+		entrance.Scheme(), ln.Addr(), name)
+
+	host, _, _ := net.SplitHostPort(entrance.Addr) // A socket has none.
 	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)
-	replicas := &proxiedCluster{c: c}
 
 	defer runtime.KeepAlive(service.NewBallast())
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
-		Log: replicas.log, Complain: replicas.complain, Origins: flags.origins, Probes: probes,
-		StopDelay: flags.stopDelay,
+		Succession: p.succession(c, o), Origins: flags.origins, Probes: probes,
+		StopDelay: flags.stopDelay, TLS: entrance.TLS, Users: entrance.Users, AccessLog: entrance.AccessLog,
 	})
 }
 
@@ -155,25 +161,14 @@ func (p *program) warnIfPublic(listen, name string) {
 		p.names.Notef(p.stderr, "WARNING: this is an administrator's key, which can read the requests of all clients; "+
 			"choose another one with --key.")
 	}
-	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT unless a firewall protects the address.")
+	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT, or require TLS and passwords as in docs/proxy.md.")
 }
 
-// A proxiedCluster makes the calls to replicas for which the client library has no method.
-type proxiedCluster struct {
-	mu sync.Mutex // mu guards c, which follows changes of the members.
-	c  *cluster
-}
-
-// log returns the log entries on which f+1 replicas agree.
-func (x *proxiedCluster) log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return proxy.AgreedLog(ctx, &x.c.View, from, limit)
-}
-
-// complain asks all replicas for a view change.
-func (x *proxiedCluster) complain(ctx context.Context) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	proxy.RequestViewChange(ctx, &x.c.View)
+// succession returns where a proxy whose client has the given options finds its next key, or nil if it has none.
+func (p *program) succession(c *cluster, o pbftclient.Options) *service.Succession {
+	// An administrator's idempotency keys and client ids belong to its key, and would not outlast a change.
+	if c.key == nil || p.options.key == "" || request.NameOf(o.ClientID) == request.AdminClient {
+		return nil
+	}
+	return &service.Succession{File: p.options.key, Read: etcdflags.ReadNextKey, Options: o, Config: c.file}
 }

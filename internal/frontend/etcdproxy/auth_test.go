@@ -27,6 +27,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -57,7 +58,6 @@ func (l *lab) startWithTTL(o Options, ttl time.Duration) (p *running, file strin
 	o.Users = must(users.Load(file, ttl))(l.t)
 	log := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	must(0, o.Users.Bind(l.t.Context(), l.Config.ClusterID, nil, log))(l.t)
-	go o.Users.Run(l.t.Context())
 	return must(l.tryStart(o))(l.t), file
 }
 
@@ -203,7 +203,7 @@ func TestARemovedUserStopsWaitingForLocksAndElections(t *testing.T) {
 func TestAPasswordReplacesAClientCertificate(t *testing.T) {
 	withKeys(t, 2, func(t *testing.T, l *lab) {
 		server := selfSigned(t)
-		l.tls = must((&Certificates{CertFile: server, KeyFile: server}).Load(slog.Default()))(t)
+		l.tls = must((&door.Certificates{CertFile: server, KeyFile: server}).Load(slog.Default()))(t)
 		p, _ := l.startWithUsers(Options{})
 
 		c := &tls.Config{RootCAs: x509.NewCertPool()}

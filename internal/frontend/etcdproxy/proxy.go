@@ -19,10 +19,8 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"net/http"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
@@ -37,9 +35,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/base/ingress"
-	"github.com/pbft-go/pbft/internal/base/linger"
 	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 const (
@@ -55,6 +54,8 @@ const (
 type Options struct {
 	// Client is the client of the cluster. It must use pbftclient.AllStreams.
 	Client *pbftclient.Client
+	// Succession, if it is not nil, lets the proxy replace Client when the cluster has replaced its key.
+	Succession *service.Succession
 	// Name is the name that was granted to the client's key, with the right to submit. It is empty if clients have no
 	// keys.
 	Name string
@@ -65,15 +66,17 @@ type Options struct {
 	// Advertised lists the endpoints of all members, including URL. If it is empty, the proxy is the only member.
 	Advertised []string
 	// Probes lists further ports, which serve only the health paths and metrics.
-	Probes []service.Port
+	Probes []door.Port
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
 	StopDelay time.Duration
 	// ReadOnly makes the proxy refuse every call that could change the store.
 	ReadOnly bool
 	// Strict makes the proxy follow etcd 3.7 even where callers that already use the proxy may rely on a difference.
 	Strict bool
-	// Users, if it is not nil, holds the users whose passwords the proxy requires. The caller must bind and run it.
+	// Users, if it is not nil, holds the users whose passwords the proxy requires. The caller must bind it.
 	Users *users.Registry
+	// AccessLog, if it is not nil, gets a line for each call.
+	AccessLog *door.AccessLog
 	// MaxTxnOps and MaxRequestBytes replace etcd's default limits on a request, unless they are 0.
 	MaxTxnOps, MaxRequestBytes int
 	// NotifyInterval, if it is not 0, replaces the constant of the same name.
@@ -100,12 +103,12 @@ type proxy struct {
 	calls    *grpcprom.ServerMetrics
 	requests *prometheus.CounterVec
 	monitor  *service.Monitor
+	door     *door.Door
 
 	passwordWarning rate.Sometimes
 
 	clusterID, memberID uint64
 
-	leaving    atomic.Bool        // leaving is set once the proxy has been told to stop.
 	stopping   context.Context    //nolint:containedctx // it ends the streams, which have contexts of their own
 	endStreams context.CancelFunc // endStreams ends stopping.
 
@@ -117,13 +120,13 @@ type proxy struct {
 // Serve serves etcd's API on the ports until ctx ends, and closes them. It fails if the cluster runs another
 // application or refuses the client's key. If the cluster is unreachable, Serve waits for it, and meanwhile answers
 // the health paths.
-func Serve(ctx context.Context, ports []service.Port, o Options) error {
-	defer service.Close(slices.Concat(ports, o.Probes))
+func Serve(ctx context.Context, ports []door.Port, o Options) error {
+	defer door.Close(slices.Concat(ports, o.Probes))
 
 	s := newStore(o)
 	defer s.close()
 	ctx, stop := context.WithCancel(ctx)
-	p := newProxy(s.life, s, o)
+	p := newProxy(s.life, s, ports, o)
 
 	var background sync.WaitGroup
 	var refused error
@@ -141,28 +144,24 @@ func Serve(ctx context.Context, ports []service.Port, o Options) error {
 		}
 
 		background.Go(func() { s.awaitRules(ctx) })
-		background.Go(func() { p.watchKey(ctx) })
 		s.monitor(ctx)
 	})
-	background.Go(func() { s.disks.Run(o.Client, o.Logger) })
-	background.Go(func() { s.dismisser.Run(s.life, service.ContactCheck(o.Client, o.Config)) })
-	for _, port := range ports {
-		if port.Shutter != nil {
-			background.Go(func() { port.Shutter.Follow(s.life, s.dismisser.CutOff, o.Logger) })
-		}
+	if o.Name != "" {
+		background.Go(func() { s.key.Run(s.life, p.monitor) })
 	}
+	background.Go(func() { s.disks.Run(s.key, o.Logger) })
+	background.Go(func() { s.dismisser.Run(s.life, service.ContactCheck(s.key, o.Config)) })
 	background.Go(func() { p.feed.run(s.life) })
 	background.Go(func() { p.feed.trackHead(s.life) })
-	background.Go(func() { p.monitor.ServeProbes(s.life, o.Probes, p.newProbeMux()) })
 
-	err := p.serve(ctx, ports, stop)
+	err := p.serve(ctx)
 	stop()
 	s.close()
 	background.Wait()
 	return errors.Join(refused, err)
 }
 
-func newProxy(life context.Context, s *store, o Options) *proxy {
+func newProxy(life context.Context, s *store, ports []door.Port, o Options) *proxy {
 	p := &proxy{
 		o:        o,
 		store:    s,
@@ -183,13 +182,17 @@ func newProxy(life context.Context, s *store, o Options) *proxy {
 	p.stopping, p.endStreams = context.WithCancel(life)
 	p.feed = newFeed(s, p.header)
 	s.rewind = p.feed.rewind
-	p.monitor = service.NewMonitor(o.Client, p.problem, o.Logger)
-	s.dismisser.HangUpWith(p.guard.CloseAll)
+	s.key.OnMove(p.rebindTokens)
+	p.monitor = service.NewMonitor(s.key.Client, p.problem, o.Logger)
+	p.door = door.New(door.Options{
+		Ports: ports, Probes: o.Probes, Hosts: o.hosts(), Users: o.Users, AccessLog: o.AccessLog, IsProbe: isProbe,
+		StopDelay: o.StopDelay, Dismisser: s.dismisser, Monitor: p.monitor, Logger: o.Logger,
+	})
 	return p
 }
 
-// serve runs the gRPC and HTTP servers until ctx ends or one of them fails, in which case it calls stop.
-func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) error {
+// serve runs the gRPC and HTTP servers until ctx ends or one of them fails.
+func (p *proxy) serve(ctx context.Context) error {
 	pipe := bufconn.Listen(pipeBytes)
 	conn, err := dialPipe(pipe)
 	if err != nil {
@@ -200,48 +203,26 @@ func (p *proxy) serve(ctx context.Context, ports []service.Port, stop func()) er
 	rpc := p.newGRPCServer()
 	defer rpc.Stop()
 
+	web, err := p.newHTTPServer(ctx, conn)
+	if err != nil {
+		return err
+	}
+
 	// The pipe has a guard of its own, so that gRPC callers cannot get it closed.
 	pipeGuard := grpclimit.NewGuard(p.o.Logger, maxUnfinishedBytes, maxUnreadBytes)
-	servers := []func() error{func() error { return rpc.Serve(pipeGuard.Listener(pipe)) }}
-
-	webs := make([]*http.Server, len(ports))
-	listeners := make([]*service.Drainable, len(ports))
-	for i, port := range ports {
-		checkHost := port.TLS == nil && port.Addr().Network() != "unix"
-		webs[i], err = p.newHTTPServer(ctx, conn, checkHost)
-		if err != nil {
-			return err
-		}
-		webs[i].Handler = p.adviseBalancers(p.redirectPatroni(linger.Handler(webs[i].Handler)))
-		ingress.Configure(webs[i])
-
-		listeners[i] = service.NewDrainable(port.Listener)
-		port.Listener = listeners[i]
-		split := p.monitor.Split(port, maxConnections)
-		sorted := ingress.Split(split.GRPC, split.HTTP)
-		servers = append(servers, split.Serve,
-			func() error { sorted.Serve(); return nil },
-			func() error { return rpc.Serve(p.guard.Listener(sorted.GRPC)) },
-			func() error { return webs[i].Serve(sorted.HTTP) })
-	}
-
-	errs := make([]error, len(servers))
-	var running sync.WaitGroup
-	for i, run := range servers {
-		running.Go(func() {
-			defer stop()
-			err := run()
-			if ctx.Err() == nil { // A later error only says that the server has been stopped.
-				errs[i] = err
-			}
-		})
-	}
-
-	<-ctx.Done()
-	p.leave(listeners)
-	p.finish(webs, rpc)
-	running.Wait()
-	return errors.Join(errs...)
+	return p.door.Serve(ctx, door.Proxy{
+		Servers: ingress.Servers{
+			ServeGRPC:  func(ln net.Listener) error { return rpc.Serve(p.guard.Listener(ln)) },
+			HTTP:       web,
+			Beside:     func() error { return rpc.Serve(pipeGuard.Listener(pipe)) },
+			HangUp:     p.guard.CloseAll,
+			MaxOpen:    maxConnections,
+			MaxPending: oneport.DefaultMax,
+		},
+		Probes: p.newProbeMux(),
+		Leave:  p.leave,
+		Finish: func() error { p.finish(web, rpc); return nil },
+	})
 }
 
 // dialPipe returns the connection on which the JSON handlers call the proxy's own gRPC server.

@@ -13,23 +13,23 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 )
 
-// This file stops the proxy, in the steps that package service describes.
+// This file stops the proxy, in the steps that package door describes.
 
 const (
-	// webStopTimeout is the part of service.StopTimeout that JSON calls get. They need the gRPC server, which therefore
+	// webStopTimeout is the part of door.StopTimeout that JSON calls get. They need the gRPC server, which therefore
 	// takes new calls until they have ended, and must have time left to finish those.
-	webStopTimeout = service.StopTimeout * 2 / 3
+	webStopTimeout = door.StopTimeout * 2 / 3
 	// briefCall is the age below which a stream, or a call that waits for a lock, is expected to end by itself.
 	briefCall = 2 * time.Second
 )
 
 // problem returns the reason why the proxy is not ready, or nil.
 func (p *proxy) problem() error {
-	if p.leaving.Load() {
-		return service.ErrStopping
+	if p.door.Stopping() {
+		return door.ErrStopping
 	}
 	if p.store.quorum.problem() == nil { // The check of the quorum takes longer to fail.
 		return cmp.Or(p.store.cutOff(), p.store.quorum.ordering())
@@ -47,7 +47,7 @@ func (p *proxy) adviseBalancers(next http.Handler) http.HandlerFunc {
 
 		// A caller that should go to another proxy is told so now. If the connection were closed while it is idle, the
 		// next request might already be on its way.
-		if p.leaving.Load() || p.store.cutOff() != nil || mayBeBalanced(r) {
+		if p.door.Stopping() || p.store.cutOff() != nil || mayBeBalanced(r) {
 			ingress.CloseAfter(w, r)
 		}
 		next.ServeHTTP(w, r)
@@ -69,35 +69,26 @@ func mayBeBalanced(r *http.Request) bool {
 	return !local.IP.IsLoopback() || !namesThisPort
 }
 
-// leave sends the callers to other proxies, and closes the listeners.
-func (p *proxy) leave(listeners []*service.Drainable) {
-	p.leaving.Store(true)
+// leave reports that the proxy is not ready. One that has never been ready has no callers to send away.
+func (p *proxy) leave() (hasCallers bool) {
 	p.store.quorum.health.Shutdown()
-
-	if p.store.probed.Load() != nil { // A proxy that has never been ready has no callers to send away.
-		service.Drain(p.o.StopDelay, listeners...)
-	}
-	for _, ln := range listeners {
-		_ = ln.Close() // Nothing can be done about an error.
-	}
+	return p.store.probed.Load() != nil
 }
 
 // finish ends the streams, and stops the servers once their calls have ended.
-func (p *proxy) finish(webs []*http.Server, rpc *grpc.Server) {
+func (p *proxy) finish(web *http.Server, rpc *grpc.Server) {
 	p.endStreams()
 
 	// Closing the store cuts off the calls that remain.
-	deadline := time.AfterFunc(service.StopTimeout, p.store.close)
+	deadline := time.AfterFunc(door.StopTimeout, p.store.close)
 	defer deadline.Stop()
 	unregister := context.AfterFunc(p.store.life, rpc.Stop)
 	defer unregister()
 
 	ctx, cancel := context.WithTimeout(p.store.life, webStopTimeout)
 	defer cancel()
-	for _, web := range webs {
-		if web.Shutdown(ctx) != nil {
-			_ = web.Close() // Nothing can be done about an error.
-		}
+	if web.Shutdown(ctx) != nil {
+		_ = web.Close() // Nothing can be done about an error.
 	}
 	rpc.GracefulStop()
 }
@@ -113,7 +104,7 @@ func (p *proxy) interruptOnStop(call context.Context, interrupt func()) (unregis
 		case "Watch", "Observe":
 			patience = 0
 		case "RangeStream", "Snapshot":
-			patience = service.StopTimeout
+			patience = door.StopTimeout
 		}
 
 		if wait.Sleep(call, patience) {

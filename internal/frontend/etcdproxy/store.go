@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -39,7 +40,7 @@ var (
 // A store executes operations on the cluster. It is safe for concurrent use. All callers share one session, so their
 // requests are signed and sent together.
 type store struct {
-	client  *pbftclient.Client
+	key     *service.Keeper
 	session *sessions
 	quorum  *quorum
 	config  *config.Config
@@ -71,7 +72,6 @@ func newStore(o Options) *store {
 	delay := min(o.Config.ViewChangeTimeout/4, time.Second)
 	life, end := context.WithCancel(context.Background())
 	session := &sessions{
-		client:   o.Client,
 		name:     o.Name,
 		log:      o.Logger,
 		linger:   2 * timeout,
@@ -79,7 +79,7 @@ func newStore(o Options) *store {
 	}
 
 	return &store{
-		client:  o.Client,
+		key:     service.NewKeeper(o.Client, o.Name, o.Succession, o.Logger),
 		session: session,
 		quorum:  newQuorum(),
 		config:  o.Config,
@@ -135,6 +135,8 @@ func (s *store) connect(ctx context.Context, readOnly bool) error {
 		cancel()
 
 		switch {
+		case errors.Is(err, service.ErrChangingKey):
+			s.key.AwaitChange(ctx)
 		case errors.Is(err, errOtherApplication), isRejection(err):
 			return err
 		case err == nil:
@@ -193,7 +195,7 @@ func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 	if l == s.large {
 		// The bytes occupy the uplink even if the caller gives up.
 		var release func()
-		ctx, release = s.untilDismissed(s.outlast(ctx))
+		ctx, release = s.untilDismissed(door.CallOf(ctx).Into(s.outlast(ctx)))
 		defer release()
 	}
 
@@ -247,8 +249,13 @@ func (s *store) send(ctx context.Context, o *op.Op, encoded []byte) (*op.Result,
 		return r, nil
 	}
 
+	var logged *door.Call
+	if !isRepeatable(o) {
+		logged = door.CallOf(ctx)
+	}
+
 	for {
-		r, err := s.exchange(ctx, encoded, o.ReadOnly() || o.LooksUpLeases())
+		r, err := s.exchangeFor(ctx, logged, encoded, o.ReadOnly() || o.LooksUpLeases())
 		if err == nil && r.Error != op.ErrAgain {
 			return r, nil
 		}
@@ -267,7 +274,31 @@ func mayResend(o *op.Op, err error) bool {
 
 // exchange sends an encoded operation to the cluster once, and decodes its result.
 func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*op.Result, error) {
-	session, err := s.session.get(ctx)
+	return s.exchangeFor(ctx, nil, encoded, readOnly)
+}
+
+// exchangeFor is like exchange. It names the request in the line of a call, unless that is nil.
+func (s *store) exchangeFor(ctx context.Context, logged *door.Call, encoded []byte, readOnly bool) (*op.Result, error) {
+	if err := s.key.Changing(); err != nil {
+		return nil, err
+	}
+
+	client := s.key.Client()
+	r, err := s.exchangeWith(ctx, client, logged, encoded, readOnly)
+	problem := s.key.Blame(ctx, client, err)
+	switch {
+	case problem == nil:
+		return r, err
+	case readOnly, isRejection(err), errors.Is(err, pbftclient.ErrNotSent):
+		return nil, problem
+	}
+	return nil, fmt.Errorf("%w; this write may have been executed", problem)
+}
+
+func (s *store) exchangeWith(
+	ctx context.Context, client *pbftclient.Client, logged *door.Call, encoded []byte, readOnly bool,
+) (*op.Result, error) {
+	session, err := s.session.get(ctx, client)
 	if err != nil {
 		return nil, err
 	}
@@ -278,6 +309,9 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*o
 		call = session.Read
 	}
 	r, err := call(ctx, encoded)
+	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok {
+		logged.NoteWrite(door.Write{Client: unknown.Client, Number: unknown.Number})
+	}
 	if err != nil {
 		if errors.Is(err, pbftclient.ErrExpired) || errors.Is(err, pbftclient.ErrNumberReused) {
 			s.session.giveUp(session)
@@ -285,10 +319,15 @@ func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*o
 		return nil, err
 	}
 
+	write := door.Write{Client: session.ID(), Number: r.Number}
+	defer func() { logged.NoteWrite(write) }()
 	if r.Gone {
 		return nil, errResultGone
 	}
 	result, err := decode(r.Value)
+	if err == nil {
+		write.Revision = result.Revision
+	}
 
 	// A write or a status follows everything that was reported before it, unless the cluster has lost that.
 	isCurrent := err == nil && result.Revision > 0 && (!readOnly || result.Kind == op.KindStatus)
@@ -338,7 +377,7 @@ func (s *store) readAt(ctx context.Context, batch *uint64, o *op.Op) (*op.Result
 	if *batch > 0 {
 		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
 		defer cancel()
-		if snapshot, err := s.client.ReadAt(attempt, *batch, o.Encode()); err == nil {
+		if snapshot, err := s.key.Client().ReadAt(attempt, *batch, o.Encode()); err == nil {
 			return decode(snapshot.Value)
 		}
 		*batch = 0

@@ -2,12 +2,12 @@
 // offers the API of a replica and submits requests with a key of its own. To those
 // programs it looks like a cluster of one replica. Its answers are confirmed by f+1
 // replicas, but its users must trust the proxy itself unless they ask for proofs, so it
-// should run on their machine.
+// should belong to their organisation.
 package proxy
 
 import (
 	"context"
-	"errors"
+	"crypto/tls"
 	"log/slog"
 	"net"
 	"sync"
@@ -18,9 +18,11 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
+	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -32,6 +34,8 @@ type Options struct {
 	// Client is the client of the cluster, which holds the proxy's key. It should use pbftclient.AllStreams, without which
 	// the proxy cannot claim a client id.
 	Client *pbftclient.Client
+	// Succession, if it is not nil, lets the proxy replace Client when the cluster has replaced its key.
+	Succession *service.Succession
 	// Name is the name to which the key was granted. A caller's client id 7 becomes NAME/7 in the cluster.
 	Name string
 	// Config is the cluster's configuration.
@@ -40,15 +44,16 @@ type Options struct {
 	Logger  *slog.Logger
 	// Origins lists the web origins whose pages may call the proxy.
 	Origins []string
+	// TLS, if it is not nil, secures the connections.
+	TLS *tls.Config
+	// Users, if it is not nil, holds the users whose passwords the proxy requires.
+	Users *users.Registry
+	// AccessLog, if it is not nil, gets a line for each call.
+	AccessLog *door.AccessLog
 	// Probes lists further ports, which serve only the health paths and metrics.
-	Probes []service.Port
+	Probes []door.Port
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
 	StopDelay time.Duration
-
-	// Log returns log entries that f+1 replicas confirm.
-	Log func(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error)
-	// Complain passes a request for a view change on to the replicas.
-	Complain func(ctx context.Context)
 }
 
 // Serve runs a proxy on ln until ctx ends, and then finishes the requests that it has accepted.
@@ -58,12 +63,22 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 
 	d := &proxy{o: o, ctx: life, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	d.stem = identity.ProxyStem(o.Name)
+	d.key = service.NewKeeper(o.Client, o.Name, o.Succession, o.Logger)
 	d.dismisser = dismiss.New(o.Logger)
 	d.disks = service.NewDiskWatch(life)
 	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
 	options.WebOrigins = o.Origins
-	monitor := service.NewMonitor(o.Client, d.Ready, o.Logger)
+	monitor := service.NewMonitor(d.key.Client, d.Ready, o.Logger)
 	options.Metrics = monitor
+	if o.Users != nil {
+		_ = o.Users.Bind(ctx, o.Config.ClusterID, nil, o.Logger) // This proxy issues no tokens, so no key can fail to sign.
+		monitor.Include(o.Users)
+	}
+	d.Door = door.New(door.Options{
+		Ports: []door.Port{{Listener: ln, TLS: o.TLS}}, Probes: o.Probes, Origins: o.Origins, Users: o.Users,
+		AccessLog: o.AccessLog, IsProbe: isProbe, StopDelay: o.StopDelay,
+		Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
+	})
 	d.warnings.Interval = service.WarnInterval
 	server, err := gateway.New(options, d)
 	if err != nil {
@@ -71,35 +86,31 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	}
 	d.server = server
 
-	d.orders.Go(func() { d.watchKey(life, monitor) })
+	d.orders.Go(func() { d.key.Run(life, monitor) })
 	d.orders.Go(func() { d.watchOrdering(life) })
-	d.orders.Go(func() { d.disks.Run(o.Client, o.Logger) })
-	d.orders.Go(func() { d.dismisser.Run(life, service.ContactCheck(o.Client, o.Config)) })
-	d.orders.Go(func() { monitor.ServeProbes(life, o.Probes, d.probeHandler(monitor)) })
+	d.orders.Go(func() { d.disks.Run(d.key, o.Logger) })
+	d.orders.Go(func() { d.dismisser.Run(life, service.ContactCheck(d.key, o.Config)) })
 	// Even without callers, the proxy must know when an outage began.
 	d.orders.Go(func() { wait.Every(life, reconnectTime/10, func() { _ = d.reachable() }) })
 
-	port := service.NewDrainable(ln)
-	served := make(chan error, 1)
-	go func() { served <- d.server.Serve(monitor.Watch(port)) }()
-	select {
-	case err = <-served:
-	case <-ctx.Done():
-		d.stopping.Store(true)
-		d.server.Changed()
-		service.Drain(o.StopDelay, port)
-	}
-
-	late, cancel := context.WithTimeout(life, service.StopTimeout)
-	defer cancel()
-	stopped := d.server.Stop(late)
-
+	err = d.Serve(ctx, door.Proxy{Servers: d.servers, Probes: d.probeHandler(monitor), Leave: d.leave, Finish: d.finish})
 	end()
 	d.orders.Wait()
-	if err == nil {
-		err = errors.Join(<-served, stopped)
-	}
 	return err
+}
+
+// Attach is called by the gateway, with the servers that the door is to run.
+func (d *proxy) Attach(s ingress.Servers) { d.servers = s }
+
+func (d *proxy) leave() (hasCallers bool) {
+	d.server.Changed()
+	return true
+}
+
+func (d *proxy) finish() error {
+	ctx, cancel := context.WithTimeout(d.ctx, door.StopTimeout)
+	defer cancel()
+	return d.server.Stop(ctx)
 }
 
 // alone returns the configuration of a cluster whose only replica is the proxy.
@@ -122,6 +133,9 @@ var _ backend.StandIn = (*proxy)(nil)
 
 // proxy is the gateway's backend.
 type proxy struct {
+	*door.Door
+	servers ingress.Servers // servers are the gateway's.
+
 	o      Options
 	ctx    context.Context //nolint:containedctx // what is ordered outlives the call that asked for it
 	server *gateway.Server
@@ -133,15 +147,14 @@ type proxy struct {
 	// stem is the start of the proxy's automatic client ids. On its own, it stands for the shared id.
 	stem string
 
+	key       *service.Keeper
 	dismisser *dismiss.Dismisser
 	disks     *service.DiskWatch
 
 	accepted    atomic.Int64  // accepted is how long after began reachable last succeeded.
-	stopping    atomic.Bool   // stopping is set once the proxy has been told to stop.
 	complaining atomic.Bool   // complaining is set while a complaint is being passed on.
 	view        atomic.Uint64 // view is the cluster's view as of the latest answer.
 
-	refusal  atomic.Pointer[pbftclient.RefusedError] // refusal is set while the cluster refuses the proxy's key.
-	ordering atomic.Pointer[error]                   // ordering is the result of the latest check of the cluster.
-	warnings rate.Sometimes                          // warnings limits the log lines about refused requests.
+	ordering atomic.Pointer[error] // ordering is the result of the latest check of the cluster.
+	warnings rate.Sometimes        // warnings limits the log lines about refused requests.
 }

@@ -20,7 +20,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/frontend/service"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -58,34 +58,48 @@ func routedClient(t *testing.T, c *replicatest.Cluster) (*pbftclient.Client, tes
 	return client, route
 }
 
-func withProxy(t *testing.T, test func(*testing.T, *running)) { runProxy(t, false, test) }
+func withProxy(t *testing.T, test func(*testing.T, *running)) { runProxy(t, setUp{}, test) }
 
 // withRoutedProxy is like withProxy, for a proxy that the test can cut off from the replicas.
-func withRoutedProxy(t *testing.T, test func(*testing.T, *running)) { runProxy(t, true, test) }
+func withRoutedProxy(t *testing.T, test func(*testing.T, *running)) {
+	runProxy(t, setUp{routed: true}, test)
+}
 
-func runProxy(t *testing.T, routed bool, test func(*testing.T, *running)) {
+func dial(t *testing.T, addr string) *grpc.ClientConn {
+	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithContextDialer(testport.Dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	check(t, err)
+	return conn
+}
+
+// A setUp says how a proxy differs from the usual one.
+type setUp struct {
+	settings string // settings holds further lines of the configuration.
+	routed   bool
+	connect  func(*testing.T, *replicatest.Cluster, *Options) // connect sets Options.Client.
+	adjust   func(*testing.T, *Options)
+}
+
+func runProxy(t *testing.T, with setUp, test func(*testing.T, *running)) {
 	testport.Simulate(t, func(t *testing.T) {
-		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4")
+		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4\nrules_version: 7\n"+with.settings)
 
-		var client *pbftclient.Client
+		o := Options{Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler), StopDelay: door.StopDelay}
 		var route testport.Route
-		if routed {
-			client, route = routedClient(t, c)
-		} else {
-			client = c.Client("web")
+		switch {
+		case with.routed:
+			o.Client, route = routedClient(t, c)
+		case with.connect != nil:
+			with.connect(t, c, &o)
+		default:
+			o.Client = c.Client("web")
 		}
-
-		o := Options{
-			Client: client, Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler),
-			StopDelay: service.StopDelay,
+		if with.adjust != nil {
+			with.adjust(t, &o)
 		}
 
 		ln := testport.Listen(t)
-		conn, err := grpc.NewClient("passthrough:///"+ln.Addr().String(), grpc.WithContextDialer(testport.Dial),
-			grpc.WithTransportCredentials(insecure.NewCredentials()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		conn := dial(t, ln.Addr().String())
 		defer conn.Close()
 
 		ctx, stop := context.WithCancel(t.Context())
@@ -144,7 +158,7 @@ func TestAStoppingProxyIsNotReadyButFinishesItsCalls(t *testing.T) {
 		var callers sync.WaitGroup
 		defer callers.Wait()
 		r.stop()
-		time.Sleep(service.StopDelay / 2)
+		time.Sleep(door.StopDelay / 2)
 
 		r.want(t, "GET", "/readyz", "", "503", "stopping")
 		callers.Go(func() { r.want(t, "POST", "/request", `{"data":"a"}`, "200 OK") })

@@ -1,3 +1,5 @@
+// Package service holds what both proxies need in order to run unattended: the metrics on which the alerts rely, the
+// log of refused connections, the check of their contact with the cluster, and the move to their next key.
 package service
 
 import (
@@ -35,17 +37,19 @@ var (
 // A Monitor logs and counts a proxy's refused connections, and collects the metrics that both proxies have. It is safe
 // for concurrent use.
 type Monitor struct {
-	client  *pbftclient.Client
+	client  func() *pbftclient.Client
 	ready   func() error
 	log     *slog.Logger
 	refused *prometheus.CounterVec
 	// Each reason has its own limit, so that a scanner does not hide an expired certificate.
 	warnings map[refusal.Reason]*rate.Sometimes
 	mayWrite atomic.Pointer[bool] // mayWrite is nil until CheckKey has had an answer.
+	others   []prometheus.Collector
 }
 
-// NewMonitor returns the monitor of a proxy. ready reports why the proxy cannot serve, and must not block.
-func NewMonitor(client *pbftclient.Client, ready func() error, log *slog.Logger) *Monitor {
+// NewMonitor returns the monitor of a proxy. client returns its present client, and ready reports why it cannot serve.
+// Neither may block.
+func NewMonitor(client func() *pbftclient.Client, ready func() error, log *slog.Logger) *Monitor {
 	m := &Monitor{client: client, ready: ready, log: log, warnings: map[refusal.Reason]*rate.Sometimes{}}
 	m.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "pbft_proxy_connections_refused_total", Help: "Number of connections that were refused, by reason.",
@@ -57,6 +61,9 @@ func NewMonitor(client *pbftclient.Client, ready func() error, log *slog.Logger)
 	return m
 }
 
+// Include adds further metrics. It must be called before m is registered, or used concurrently.
+func (m *Monitor) Include(c prometheus.Collector) { m.others = append(m.others, c) }
+
 // Watch returns a listener for wire/oneport that reports its refusals to m.
 func (m *Monitor) Watch(ln net.Listener) net.Listener {
 	return &refusal.Listener{Listener: ln, Refused: func(from net.Addr, reason refusal.Reason, err error) {
@@ -67,6 +74,11 @@ func (m *Monitor) Watch(ln net.Listener) net.Listener {
 		}
 		m.warn(reason, "refused a connection", details...)
 	}}
+}
+
+// AcceptFailed logs a temporary error of a listener.
+func (m *Monitor) AcceptFailed(err error) {
+	m.warn(refusal.Limit, "cannot accept a connection", "err", err)
 }
 
 func (m *Monitor) warn(reason refusal.Reason, message string, details ...any) {
@@ -87,6 +99,9 @@ func (m *Monitor) Describe(to chan<- *prometheus.Desc) {
 	to <- replicasMetric
 	to <- dissentMetric
 	m.refused.Describe(to)
+	for _, c := range m.others {
+		c.Describe(to)
+	}
 }
 
 // Collect implements prometheus.Collector.
@@ -95,12 +110,15 @@ func (m *Monitor) Collect(to chan<- prometheus.Metric) {
 	if mayWrite := m.mayWrite.Load(); mayWrite != nil {
 		to <- truth(mayWriteMetric, *mayWrite)
 	}
-	to <- prometheus.MustNewConstMetric(replicasMetric, prometheus.GaugeValue, float64(m.client.Connected()))
-	for _, x := range m.client.Dissent() {
+	to <- prometheus.MustNewConstMetric(replicasMetric, prometheus.GaugeValue, float64(m.client().Connected()))
+	for _, x := range m.client().Dissent() {
 		peer := strconv.Itoa(x.Replica)
 		to <- prometheus.MustNewConstMetric(dissentMetric, prometheus.CounterValue, float64(x.Count), peer, x.Kind)
 	}
 	m.refused.Collect(to)
+	for _, c := range m.others {
+		c.Collect(to)
+	}
 }
 
 // truth returns a gauge that is 1 if holds is true, and otherwise 0.

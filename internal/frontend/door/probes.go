@@ -1,12 +1,8 @@
-// Package service holds what both proxies need in order to run unattended: ports that report the connections that they
-// refuse, the metrics on which the alerts rely, separate ports for probes and Prometheus, and a graceful stop.
-package service
+package door
 
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -15,8 +11,6 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/localhttp"
-	"github.com/pbft-go/pbft/internal/base/refusal"
-	"github.com/pbft-go/pbft/wire/oneport"
 )
 
 const (
@@ -34,41 +28,8 @@ const (
 const onlyProbes = "this port serves only the proxy's health paths, such as /readyz, and /metrics: " +
 	"send calls to its main port"
 
-// A Port is a listener of a proxy.
-type Port struct {
-	net.Listener
-	// TLS, if it is not nil, secures every connection.
-	TLS *tls.Config
-	// Shutter, if it is not nil, underlies Listener, and is to refuse connections while the proxy has lost the cluster.
-	Shutter *Shutter
-}
-
-// Close closes the listeners of the ports. They may have been closed before.
-func Close(ports []Port) {
-	for _, p := range ports {
-		p.Close()
-	}
-}
-
-// Split separates the gRPC and HTTP connections of a port, of which at most maxOpen may be open.
-func (m *Monitor) Split(p Port, maxOpen int) *oneport.Mux {
-	pending := min(maxOpen, oneport.DefaultMax)
-	o := oneport.Options{
-		MaxOpen: maxOpen, Max: pending, MaxSource: pending, // Usually all callers have the same address.
-		AcceptFailed: func(err error) { m.warn(refusal.Limit, "cannot accept a connection", "err", err) },
-	}
-	if p.TLS != nil {
-		o.Secure = func(raw net.Conn) (net.Conn, error) {
-			conn := tls.Server(raw, p.TLS)
-			return conn, conn.Handshake()
-		}
-	}
-	return oneport.New(m.Watch(p.Listener), o)
-}
-
-// ServeProbes serves the health paths and metrics in h until ctx ends, and closes the ports. Their callers need not be
-// authenticated, so h must neither reveal nor change any keys or values.
-func (m *Monitor) ServeProbes(ctx context.Context, ports []Port, h *http.ServeMux) {
+// serveProbes serves the ports for probes with h until ctx ends, and closes them.
+func (d *Door) serveProbes(ctx context.Context, h *http.ServeMux) {
 	web := &http.Server{ReadTimeout: probeTimeout, MaxHeaderBytes: maxProbeBytes}
 	ingress.AllowHTTP2(web, maxProbeStreams) // An ingress checks a backend over the protocol of its calls.
 	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -88,15 +49,15 @@ func (m *Monitor) ServeProbes(ctx context.Context, ports []Port, h *http.ServeMu
 	})
 
 	var running sync.WaitGroup
-	for _, p := range ports {
-		port := m.Split(p, maxProbes)
+	for _, p := range d.o.Probes {
+		port := d.split(p, maxProbes, maxProbes)
 		// The servers end only when their listeners are closed.
 		running.Go(func() { _ = port.Serve() })
 		running.Go(func() { _ = web.Serve(port.HTTP) })
 		running.Go(func() { _ = web.Serve(port.GRPC) })
 	}
 	<-ctx.Done()
-	Close(ports)
+	Close(d.o.Probes)
 	_ = web.Close() // Nothing can be done about an error.
 	running.Wait()
 }
