@@ -27,7 +27,7 @@
 //
 // The third set, "proxy", takes the path that the README teaches. Its callers post to /request and /read of one
 // "pbft serve", or call its unary methods Submit and Read, and each put has a new idempotency key. etcd's leader gets
-// the same puts and linearizable reads through its JSON gateway or its stubs. The proxy has no TLS, so the callers of
+// the same puts and linearizable reads through its JSON gateway or its stubs. The callers of
 // both systems use plain text, while the connections behind them keep it. Each connection has one call in flight. A put
 // counts only if it was executed for the first time, and a read only if it returns a value.
 //

@@ -37,8 +37,8 @@ type shape struct {
 	Comet   bool `json:"cometbft"` // Comet compares the replicas with CometBFT instead of etcd.
 	// Plain, if it is not empty, replaces the Go clients of both systems with single calls to one node.
 	Plain protocol `json:"plain,omitempty"`
-	// Served sends the Plain calls through "pbft serve", with an idempotency key for each put. That proxy has no TLS, so
-	// etcd's clients do without it too.
+	// Served sends the Plain calls through "pbft serve", with an idempotency key for each put. That proxy runs without
+	// TLS, so etcd's clients do too.
 	Served bool `json:"served,omitempty"`
 	// Reconnects makes each call with JSON open a new connection, as curl does.
 	Reconnects bool `json:"reconnects,omitempty"`

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -78,7 +79,7 @@ ssh-add, but no longer with curl. FILE may also be an SSH key; see docs/keys.md.
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		out := cli.KeyJSON{File: args[0]}
 		_, err := keys.ReadPublic(out.File)
-		name := keys.NameOfFile(out.File)
+		name := keys.NameOfFile(strings.TrimSuffix(out.File, keys.Next)) // A next key is for the same client.
 		out.Created = errors.Is(err, fs.ErrNotExist) && filepath.Ext(out.File) != ".pub" // People share such files.
 		if *protect && (out.Created || err == nil) {
 			err = keys.Protect(out.File, name, cli.NewPassphrase)
