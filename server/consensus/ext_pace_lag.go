@@ -79,8 +79,9 @@ func (r *Replica) timeSilence() uint64 {
 
 // timeProposals returns the number of ticks by which a proposal is trailing the primary's vote for it.
 func (r *Replica) timeProposals() uint64 {
+	// If a batch is committed without this replica, a quorum has the proposal, and it is this link that may be too thin.
 	l := &r.pace.lag
-	if l.announced <= max(r.h, r.maxS, r.fetching.proposal, r.lastExec) {
+	if l.announced <= max(r.h, r.maxS, r.fetching.proposal, r.lastCommitted) {
 		l.announced = 0
 		l.announcedAt = r.tick
 
