@@ -91,7 +91,7 @@
 //	Suspecting and accusing the primary  ext_suspicion.go, ext_presence.go, ext_accuse.go, ext_complaint.go
 //	The pace check                       ext_pace.go, ext_pace_work.go, ext_pace_lag.go, ext_allowance.go
 //	Its witnesses and its message        ext_pace_witness.go, ext_pace_message.go
-//	The check of the primary's turns     ext_pace_turns.go
+//	The check of the primary's turns     ext_pace_turns.go, ext_pace_order.go
 //	The application's timers             ext_wake.go, ext_wake_turns.go
 //	Clocks that were set back            ext_correction.go
 //	Barriers for reads                   ext_barrier.go
@@ -103,6 +103,7 @@
 //
 //	Admitting and relaying requests      flow_admission.go, flow_relay.go, flow_members.go
 //	Limiting the primary's batches       flow_cost.go, flow_flight.go
+//	The order within an owner's queue    flow_order.go
 //	Measurements                         flow_measure.go, flow_roundtrip.go; internal/replica/flow has the estimators
 //
 // Section 14 lists the differences from the papers.

@@ -8,8 +8,6 @@ type clientWindow struct {
 	known bool     // known reports whether the client is in the table.
 	low   uint64   // low is the start of the window. All lower numbers are closed.
 	bits  []uint64 // bits has bit x mod W set for each executed number x in [low, low+W).
-
-	counted, countedIn uint64 // These are the request and the batch for which advances last returned true.
 }
 
 // set copies the client's entry. There must be W bits.
@@ -38,23 +36,26 @@ func (w *clientWindow) closed(number uint64) bool {
 	return w.bits[x/64]&(1<<(x%64)) != 0
 }
 
-// advances reports whether g, which is part of batch n, has an open request, and its first one is above the first of
-// each earlier group in the batch. If so, it remembers that request.
-func (w *clientWindow) advances(g *request.GroupView, n uint64) bool {
+// A requestID identifies a request while its client has an entry.
+type requestID struct {
+	client string
+	number uint64
+}
+
+// advances reports whether g has an open request, and the first of those is not also the first of an earlier group in
+// the batch that is being counted. The order of the groups must not matter, because clients choose their numbers.
+func (p *pending) advances(c *client, g *request.GroupView) bool {
 	var req request.Request
 	for cur := g.Cursor(); cur.Next(&req); {
-		if w.closed(req.Number) {
+		if c.closed(req.Number) {
 			continue
 		}
 
-		// The window does not reflect batch n yet, so a group that the batch repeats would look open each time.
-		if w.countedIn == n && req.Number <= w.counted {
-			return false
-		}
-
-		w.countedIn = n
-		w.counted = req.Number
-		return true
+		// The window does not reflect the batch yet, so a group that the batch repeats would look open each time.
+		id := requestID{client: c.id, number: req.Number}
+		repeated := p.counted[id]
+		p.counted[id] = true
+		return !repeated
 	}
 	return false
 }

@@ -200,6 +200,10 @@ func (r *Replica) watch(g *group) {
 		r.timers.progressed(r.tick)
 	}
 
+	if isSmall(&g.view) {
+		r.forgetJumpsAbove(g.client, g.view.FirstNumber())
+	}
+
 	g.watch = r.pend.watched.PushBack(g)
 	g.since = r.serviceTime()
 	g.ownerServed = g.client.owner.served
@@ -227,6 +231,9 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	if m.Answer {
 		return // The peer is asking only for stored results.
 	}
+
+	// Whatever becomes of the group below, the peer expects it to go before its client's later numbers.
+	defer r.keepReminder(from, client, m)
 
 	// Known groups are watched too. A faulty primary may have relayed them first, without the Watch flag, and could
 	// otherwise ignore them unpunished.
