@@ -41,6 +41,9 @@ func (r *Replica) sendToExecution(s *slot, epoch uint64) {
 		epoch = batch.Header.Epoch
 	}
 
+	if r.execSent == r.lastExec {
+		r.timers.handed = r.tick
+	}
 	r.execSent = s.n
 	r.extendPast(message.NDigest{N: s.n, Digest: s.committedDigest})
 

@@ -8,6 +8,7 @@ type timers struct {
 	poll         uint64 // poll is the minimum time between two queries to all peers.
 	progress     uint64 // progress is the tick at which the progress timer last restarted.
 	executed     uint64 // executed is the tick at which the last batch with a body was executed.
+	handed       uint64 // handed is the last tick at which an idle executor was handed a batch.
 	cutOff       uint64 // cutOff is the last tick at which this replica was stalled, heard no quorum or had no vote.
 	elapsed      uint64 // elapsed is the time between the last two InTick inputs.
 	paused       uint64 // paused is the total time in which nothing could be ordered, or this replica lagged.
