@@ -32,7 +32,9 @@ func (a *authority) start() {
 		a.board = newBoard(w)
 	}
 	for _, c := range w.clients {
-		a.grant(w.grantTo(c.name))
+		if !c.plan.sharesName {
+			a.grant(w.grantTo(c.name))
+		}
 	}
 	a.grant(w.grantTo(puppet))
 	a.sendNext()
@@ -46,7 +48,7 @@ func (a *authority) grant(all ...request.Grant) {
 
 // grantTo returns a grant that lets the named client submit requests.
 func (w *world) grantTo(name string) request.Grant {
-	return request.Grant{Name: name, Key: w.keys.public(name), Rights: request.RightSubmit, IDs: 1}
+	return request.Grant{Name: name, Key: w.keys.public(name), Rights: request.RightSubmit, IDs: w.idsOf(name)}
 }
 
 // finished reports whether the first operation in the queue has been carried out or refused.
@@ -64,7 +66,7 @@ func (a *authority) sendNext() {
 		a.number++
 	}
 	if len(a.queue) == 0 && w.now < w.plan.End/2 && w.rnd.IntN(4) == 0 {
-		name := w.clients[w.rnd.IntN(len(w.clients))].name
+		name := request.NameOf(w.clients[w.rnd.IntN(len(w.clients))].name)
 		a.grant(request.Grant{Name: name}, w.grantTo(name))
 		w.cover.add("rights revoked and granted again")
 	}
@@ -151,6 +153,7 @@ type rights struct {
 	board  bool
 	admins []request.Key
 	grants map[string]request.Grant
+	ids    map[string]map[string]bool // ids holds the client ids that each name has used.
 	approvals
 }
 
@@ -158,6 +161,7 @@ func newRights(w *world) rights {
 	admins, _ := w.admins()
 	return rights{
 		signed: w.plan.Limits.Signed, board: w.plan.hasBoard(), admins: admins, grants: map[string]request.Grant{},
+		ids:       map[string]map[string]bool{},
 		approvals: approvals{proposals: map[request.ProposalID]*modelProposal{}},
 	}
 }
@@ -171,8 +175,8 @@ func (r *rights) allows(g *request.GroupView) bool {
 	if id := string(g.Client); request.NameOf(id) == request.AdminClient {
 		return slices.Contains(r.admins, key) && (id == request.AdminClient || id == request.AdminID(key))
 	}
-	x := r.grants[string(g.Client)]
-	return x.Rights != 0 && x.Key == key
+	x := r.grants[string(request.NameOf(g.Client))]
+	return x.Rights != 0 && x.Key == key && r.takeID(string(g.Client))
 }
 
 // apply executes an administrator's request, and fills in its outcome as far as the model knows it.

@@ -174,7 +174,8 @@ func (b *board) misbehave(change func() *request.Change) {
 	own, hasOwn := b.waitingFor(b.mischief)
 	others, hasOthers := b.waitingFor(b.proposal)
 	takeover := request.Grant{
-		Name: w.clients[b.rnd.IntN(len(w.clients))].name, Key: w.keys.public(rogue), Rights: request.RightSubmit, IDs: 1,
+		Name: request.NameOf(w.clients[b.rnd.IntN(len(w.clients))].name),
+		Key:  w.keys.public(rogue), Rights: request.RightSubmit, IDs: 1,
 	}
 	switch choice := b.rnd.IntN(6); {
 	case hasOwn && choice < 2:

@@ -14,8 +14,8 @@ import (
 type client struct {
 	w     *world
 	index int
-	node  int // node is the client's node number in the network.
-	name  string
+	node  int    // node is the client's node number in the network.
+	name  string // name is the client's id, which is NAME/INDEX if it shares the name of another.
 	plan  ClientPlan
 
 	session     uint64
@@ -26,6 +26,7 @@ type client struct {
 	gateway     int // gateway is the replica that receives the client's calls.
 
 	witnessing witnessing
+	callers    callers
 
 	lastValue string // lastValue is the last short result, which the next cas operation expects.
 
@@ -53,7 +54,7 @@ type operation struct {
 
 func newClient(w *world, i int) *client {
 	c := &client{
-		w: w, index: i, node: w.plan.slots() + i, name: fmt.Sprint("c", i), plan: w.plan.Clients[i],
+		w: w, index: i, node: w.plan.slots() + i, name: w.plan.idOf(i), plan: w.plan.Clients[i],
 		session: 1000 + uint64(i), next: uint64(i) * 1000, views: make([]uint64, w.plan.slots()), blocks: map[uint64]tally{},
 	}
 	c.remaining = c.plan.Requests
@@ -99,6 +100,7 @@ func (c *client) issue() {
 	if k <= 0 {
 		return
 	}
+	k = c.gatherCalls(k)
 	g := request.Group{Client: c.name, Session: c.session}
 	for range k {
 		r := &operation{
@@ -107,6 +109,7 @@ func (c *client) issue() {
 		}
 		r.read = c.sendsAsRead(r.number)
 		c.makeAttempt(r)
+		c.takeCall(r)
 		c.next++
 		req := r.request()
 		if c.plan.Mode == ModePosted {

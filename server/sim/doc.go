@@ -39,6 +39,7 @@
 //   - host.go, loop.go, executor.go, gateway.go: one replica
 //   - network.go, bandwidth.go, faults.go: message delivery and injected faults
 //   - client.go, client_replies.go, reads.go: correct clients
+//   - names.go, proxy.go: names with several client ids, and proxies that group the calls of many callers
 //   - timers.go: an application with timers, and its invariants I40, I41 and L20
 //   - idempotency.go: clients that name their writes, and the invariants I70 to I73
 //   - authority.go, board.go: administrators

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/ed25519"
 	"fmt"
@@ -67,7 +66,7 @@ func (h *keyHistory) scopeOf(client string) string {
 	if !h.w.plan.Limits.Signed {
 		return ""
 	}
-	return client
+	return request.NameOf(client)
 }
 
 func (h *keyHistory) retentionOf(scope string) idempotency.Retention {
@@ -259,7 +258,7 @@ func (k *checker) checkKnown(
 		k.fail("I71", "batch %d gives %v the verdict %d, but its key belongs to %q", x.N, id, v.Code, first.op)
 	case v.Code != idempotency.Repeated:
 	case first.request != (requestKey{client: v.First.Client, number: v.First.Result.Number}), v.First.Result.N != o.n,
-		o.n < x.N && !bytes.Equal(v.First.Result.Value, o.value):
+		o.n < x.N && !o.is(&v.First.Result):
 		k.fail("I71", "batch %d answers %v with %+v, but the first execution was %v", x.N, id, v.First, first.request)
 	case o.n == x.N:
 		k.w.cover.add("attempts: repeated in one batch")

@@ -72,7 +72,9 @@ func (k *keys) signer(i int) consensus.SignFunc {
 }
 
 // signGroup encodes a group and signs it as its client.
-func (k *keys) signGroup(g *request.Group) request.GroupView { return k.signGroupAs(g, g.Client) }
+func (k *keys) signGroup(g *request.Group) request.GroupView {
+	return k.signGroupAs(g, k.signerOf(g.Client))
+}
 
 // signGroupAs encodes a group and signs it with signer's key, whichever client the group names.
 func (k *keys) signGroupAs(g *request.Group, signer string) request.GroupView {

@@ -136,6 +136,10 @@ type ClientPlan struct {
 	OpBytes int
 	// OneReplica means that the client knows only one replica, which is correct.
 	OneReplica bool
+
+	sharesName bool   // sharesName gives the client the name and key of the one before it, and an id of its own.
+	ids        uint32 // ids, if not zero, replaces the usual number of client ids in the client's grant.
+	proxy      proxyPlan
 }
 
 // LiarPlan names a lying replica and its behaviours.

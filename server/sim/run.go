@@ -61,6 +61,7 @@ func Run(seed uint64, o Options) (r *Report) {
 		drawEarlyCommit(p)
 		drawFloors(p)
 		drawOrderedReads(p)
+		drawProxies(p)
 	}
 
 	w = newWorld(p, &o)

@@ -117,7 +117,7 @@ func TestAFaultyBackupCannotDeposeCorrectPrimaries(t *testing.T) {
 	const faulty = 3
 	w := withDefaults(4, 25*millisecond, func(p *Plan) {
 		p.Limits.Signed, p.Liars = true, []LiarPlan{{Replica: faulty}}
-		p.Clients = []ClientPlan{steady(ModeStream), manual}
+		p.Clients = []ClientPlan{steady(ModeStream), withOneID(manual)}
 	})
 	liar, owner := w.hosts[faulty].liar, w.clients[1]
 	w.at(4*oneSecond, func() { owner.sendGroup(0, owner.signed(owner.name, 1, 1, 1), consensus.Source{}) })
@@ -152,7 +152,7 @@ func TestAFaultyBackupCannotSlowACorrectPrimary(t *testing.T) {
 			const slowFrom, end = 20 * oneSecond, 140 * oneSecond
 			w := withDefaults(4, 25*millisecond, func(p *Plan) {
 				p.Limits.Signed, p.Liars = true, []LiarPlan{{Replica: faulty}}
-				p.Clients = []ClientPlan{steady(ModeStream), manual, steady(ModeUnary)}
+				p.Clients = []ClientPlan{steady(ModeStream), withOneID(manual), steady(ModeUnary)}
 			})
 			liar, owner := w.hosts[faulty].liar, w.clients[1]
 			w.at(1, func() { w.clients[2].gateway = stranded })

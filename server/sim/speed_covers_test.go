@@ -24,7 +24,7 @@ func (c *client) beyondQuota(id, requests, size int) request.GroupView {
 	return c.w.keys.signGroupAs(&g, c.name)
 }
 
-func withSecondClient(p *Plan) { p.Clients = append(p.Clients, steady(ModeStream)) }
+func withSecondClient(p *Plan) { p.Clients = append(p.Clients, withOneID(steady(ModeStream))) }
 
 // The liar has no client's key, but has been sent a few groups that it can order again and again.
 func TestL12ARepeatedRefusedGroupIsNoExcuse(t *testing.T) {

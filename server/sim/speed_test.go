@@ -25,6 +25,12 @@ func steady(mode Mode) ClientPlan {
 // manual is a client that has a key, and sends only what a test makes it send.
 var manual = ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Pause: 100 * oneSecond}
 
+// withOneID returns a client whose grant allows only one client id, so that execution skips the groups of any other.
+func withOneID(c ClientPlan) ClientPlan {
+	c.ids = 1
+	return c
+}
+
 // withDefaults returns a fault-free world of n replicas with the given one-way delay.
 func withDefaults(n int, delay int64, edit func(*Plan)) *world {
 	p := &Plan{Seed: 1, N: n, Clocks: make([]ClockPlan, n), Application: "log"}
@@ -108,5 +114,5 @@ func (c *client) signed(id string, session, number uint64, size int) request.Gro
 	op := append([]byte("op"), bytes.Repeat([]byte{'x'}, size)...)
 	c.w.check.history.issued[requestKey{id, number}] = issuedRequest{string(op), session}
 	g := request.Group{Client: id, Session: session, Requests: []request.Request{newRequest(number, op)}}
-	return c.w.keys.signGroupAs(&g, c.name)
+	return c.w.keys.signGroupAs(&g, request.NameOf(c.name))
 }
