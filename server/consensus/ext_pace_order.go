@@ -6,6 +6,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/flow"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // This file checks that the primary does not pass a small group over in favour of later numbers of the same client id
@@ -13,9 +14,16 @@ import (
 // use the others as its excuse. A correct primary does the opposite however busy it is (flow_order.go), so this check
 // knows no excuse for a load, only for a costly owner.
 
-// maxJumps is the number of times that later numbers must have gone first before a backup accuses the primary. A correct
-// one may do so once, at the end of a pause (pausesOvertaking), or before it has read what it was offered.
-const maxJumps = 2
+const (
+	// maxJumps is the number of times that later numbers must have gone first before a backup accuses the primary. A
+	// correct one may do so once, at the end of a pause (pausesOvertaking), or before it has read what it was offered.
+	maxJumps = 2
+
+	// An offer is repeated offerRepeats times, repeatTicks apart. A primary that has had to refuse many relays of a peer
+	// drops the next ones unread for a shorter time than that.
+	offerRepeats = 3
+	repeatTicks  = 3 * turnReviewTicks
+)
 
 // jumps is what a backup has seen of the order in which the primary serves each client id.
 type jumps struct {
@@ -31,6 +39,7 @@ type jumps struct {
 type jumped struct {
 	group     *group
 	offeredAt uint64 // offeredAt is the serviceTime at which the group was sent to the primary again, or 0.
+	repeats   uint64 // repeats is the number of times that the offer has been repeated.
 	count     int    // count is the number of times that later numbers have gone first in spite of that.
 
 	// A batch adds to the count only if it is above afterBatch, and was accepted after afterTick. The latter is 0 for as
@@ -144,6 +153,12 @@ func (r *Replica) reviewJumped() (broken bool) {
 			// The fault may lie with this replica's own link, until the witnesses have forwarded the group too.
 			r.show(g)
 			j.offeredAt = now
+		case j.repeats < offerRepeats:
+			if now >= j.offeredAt+(j.repeats+1)*repeatTicks && offers < maxRelayAgain {
+				r.send(r.primary(), &message.Relay{Group: g.view})
+				offers++
+				j.repeats++
+			}
 		case j.afterTick != 0:
 			broken = broken || j.count >= maxJumps
 		case now >= j.offeredAt+lag+grace:

@@ -206,6 +206,21 @@ func TestSection8_4_LaterNumbersAreNoExcuse(t *testing.T) {
 	}
 }
 
+// The primary may be dropping the backup's relays unread.
+func TestSection8_4_AnOfferIsRepeatedAFewTimes(t *testing.T) {
+	l := newJumpLab(t, rules.Latest, 10)
+	l.jump()
+
+	offers := 0
+	for range 40 {
+		l.tick += turnReviewTicks
+		offers += linesWith(l.act(func(r *Replica) { r.checkOrder() }), "relay a#500")
+	}
+	if offers != 1+offerRepeats {
+		t.Errorf("the backup has offered the group %d times, want %d", offers, 1+offerRepeats)
+	}
+}
+
 func TestSection8_4_WhereLaterNumbersMayGoFirst(t *testing.T) {
 	var lower uint64
 	for _, c := range []struct {
