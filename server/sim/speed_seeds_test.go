@@ -25,6 +25,12 @@ func TestSpeedSeeds(t *testing.T) {
 				p.Seed, p.Application, p.StateBytes, p.Net.Rate, p.Limits.Signed = seed, "kv", 4<<20, fast, true
 				p.Retry = pick[int64](r, 1, 8) * oneSecond
 				p.Clients = []ClientPlan{steady(ModeStream), manual, putting(size, pick(r, 1, 3))}
+				if seed%2 == 1 {
+					sibling := withUploads(proxying(20), 8<<10, 8)
+					sibling.sharesName = true
+					p.Clients[2].proxy.on = true
+					p.Clients, p.Limits.IdempotencyKeys = append(p.Clients, sibling), true
+				}
 				for i := n - (n-1)/3; i < n; i++ {
 					p.Liars = append(p.Liars, LiarPlan{Replica: i})
 				}
