@@ -248,7 +248,7 @@ func copyOf(t *testing.T, client *pbftclient.Client, copied map[string]string, m
 // In the end, any two replicas include one that has got the history by a refill, so the log and the mirror rely on it.
 func TestRandomOperationsMatchTheModelAcrossRestartsAndStateTransfers(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
-		const room = 130
+		const room = 300
 		c := start(t, true, "ckpt_interval", "8")
 		client := c.Client("alice")
 		c.SetSpace(statemachine.Space{Prefix: kvmodel.Prefix, Writers: []string{"alice"}, Quota: room})
@@ -350,5 +350,31 @@ func TestReadsOfSeveralKeysAreLinearizableBesideTransfers(t *testing.T) {
 				t.Errorf("read %d and %d (%v), after %d transfers", a, seen, err, least)
 			}
 		}
+	})
+}
+
+func TestALimiterAndAQueueTakeOneCall(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		ctx, store := t.Context(), pbftkv.New(start(t, true).Client("alice"))
+		admit := pbftkv.Add{Key: "limit", Amount: -1, Min: new(int64(-2)), TTL: time.Minute}
+		for range 2 {
+			want(t, results(store.AddWith(ctx, admit)), -1, nil)
+			time.Sleep(40 * time.Second)
+			want(t, results(store.AddWith(ctx, admit)), -2, nil)
+			want(t, results(store.AddWith(ctx, admit)), 0, &pbftkv.BelowMinError{Key: "limit"})
+			time.Sleep(21 * time.Second)
+		}
+
+		for _, key := range []string{"q/1", "q/2", "q/3"} {
+			want(t, results(store.Put(ctx, key, []byte("x"))), nil)
+		}
+		want(t, results(store.Page(ctx, "q/", pbftkv.PageOptions{After: "q/1", Limit: 1, Values: true})),
+			[]pbftkv.Entry{{Key: "q/2", Value: []byte("x")}}, true, nil)
+		want(t, results(store.Page(ctx, "q/", pbftkv.PageOptions{After: "q/2"})), []pbftkv.Entry{{Key: "q/3"}}, false, nil)
+		_, _, err := store.Page(ctx, "q/", pbftkv.PageOptions{Limit: -1})
+		wantError(t, err, "between 1 and 1000")
+
+		_, err = pbftkv.New(start(t, false, "rules_version", "8").Client("bob")).AddWith(ctx, admit)
+		wantError(t, err, "rules_version 9")
 	})
 }

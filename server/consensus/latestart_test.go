@@ -256,8 +256,10 @@ func TestSection5_6_ALapsedReplicaCountsItselfOnlyInAClusterThatHasRun(t *testin
 		idle, executing []message.ReplicaID
 		want            message.ReplicaStatus
 	}{
-		"two peers have just begun":     {idle: []message.ReplicaID{0, 2}, want: message.Starting},
-		"one of them claims a batch":    {idle: []message.ReplicaID{0}, executing: []message.ReplicaID{2}, want: message.Starting},
+		"two peers have just begun": {idle: []message.ReplicaID{0, 2}, want: message.Starting},
+		"one of them claims a batch": {
+			idle: []message.ReplicaID{0}, executing: []message.ReplicaID{2}, want: message.Starting,
+		},
 		"both have executed a batch":    {executing: []message.ReplicaID{0, 2}, want: message.Normal},
 		"a quorum has begun without it": {idle: []message.ReplicaID{0, 2, 3}, want: message.Normal},
 	} {
@@ -276,5 +278,19 @@ func TestSection5_6_AnInvitedReplicaThatJoinedAtACheckpointIsNoFounder(t *testin
 	s := startWith(t, func(c *Config) { c.Invited = true }, Restored{}, stable, Record{Kind: RecJoined})
 	if s.mayReplay() {
 		t.Error("the replica has lost the state that it fetched, and would execute the first batches under its own file")
+	}
+}
+
+func TestSection5_6_AFounderDoesNotCountAPeerThatMayNotFound(t *testing.T) {
+	s := startWith(t, nil, Restored{})
+	s.hear(message.Status{Status: message.Starting}, 0)
+	s.hear(message.Status{Status: message.Starting, MayNotFound: true}, 2)
+	if s.status != message.Starting {
+		t.Errorf("the status is %s, want starting", s.status)
+	}
+
+	s.hear(message.Status{Status: message.Starting}, 3)
+	if s.status != message.Normal {
+		t.Errorf("with three founders, the status is %s, want normal", s.status)
 	}
 }

@@ -12,10 +12,18 @@ const KVExpiringCountersSince = 9
 // the index towards the quota of its space and the limit on the state.
 const KVChargedExpirySince = 9
 
+// ChargedSpacesSince is the first version of the rules in which a timer's place in the index counts towards the quota
+// of its space, in a program whose language counts it towards the limit on the state.
+const ChargedSpacesSince = 9
+
 // SmallResultsSince is the first version of the rules in which the other results of a batch never fail an operation
 // whose own result is small.
 const SmallResultsSince = 9
 
-// ShortGraceSince is the first version of the rules in which an idle time does not keep idempotency keys for much
-// longer than their retention.
-const ShortGraceSince = 9
+// SmallResult is the size up to which a result is small, in bytes. Together with max_batch, it bounds what a batch can
+// return beyond its limits on results.
+const SmallResult = 4 * kib
+
+// IdleKeysSince is the first version of the rules that extends the reprieve of idempotency keys only if their name has
+// room for that, and that allows for the name's pauses when it reports a shortage.
+const IdleKeysSince = 9

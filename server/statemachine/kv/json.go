@@ -24,13 +24,17 @@ type jsonCommand struct {
 }
 
 func parseJSON(op []byte, version uint64) *jsonCommand {
-	parse := kvop.Parse
-	if version < rules.KVAtomicSince {
-		parse = kvop.ParseVersion6
-	}
-
-	parsed, err := parse(op)
+	parsed, err := kvop.ParseUnder(version, op)
 	return &jsonCommand{Op: parsed, malformed: err}
+}
+
+// writes reports whether the command can change the store.
+func (c *jsonCommand) writes() bool { return c.malformed == nil && c.Writes() }
+
+// unknownVerb stops a replica whose grammar has accepted a verb that it cannot execute, which no input can cause. Any
+// result would become replicated state.
+func unknownVerb(verb kvop.Verb) {
+	panic("kv: the verb " + verb + " is not implemented (a bug: please report it)")
 }
 
 // read appends the result of a command that does not write.
@@ -40,13 +44,15 @@ func (c *jsonCommand) read(st statemachine.View, b []byte) []byte {
 	case c.malformed != nil:
 		return append(b, "ERROR "+c.malformed.Error()...)
 	case c.Verb == kvop.List && c.Values:
-		return kvop.AppendEntries(b, keysAfter(st, c.Key, c.After), limit, st.Get)
+		return kvop.AppendEntries(b, kvop.KeysAfter(st, c.Key, c.After), limit, st.Get)
 	case c.Verb == kvop.List:
-		return kvop.AppendPage(b, keysAfter(st, c.Key, c.After), limit)
+		return kvop.AppendPage(b, kvop.KeysAfter(st, c.Key, c.After), limit)
 	case c.Verb == kvop.Atomic:
 		p := newPlan(&c.Op)
 		p.evaluate(st)
 		return p.appendResult(b)
+	case c.Verb != kvop.Get:
+		unknownVerb(c.Verb)
 	}
 
 	value, found := st.Get(c.Key)
@@ -61,7 +67,7 @@ func (c *jsonCommand) run(w *writer) {
 	case c.malformed != nil:
 		w.refuse(c.malformed)
 	case !c.Writes():
-		w.give(func(b []byte) []byte { return c.read(w.st, b) })
+		w.give(func() bool { return c.MayBeSmall(w.st) }, func(b []byte) []byte { return c.read(w.st, b) })
 	case c.Verb == kvop.Atomic, c.Verb == kvop.Add, c.TTL > 0:
 		w.runAtomically(&c.Op)
 	case c.Verb == kvop.Put:
@@ -70,9 +76,11 @@ func (c *jsonCommand) run(w *writer) {
 	case c.Verb == kvop.Delete:
 		w.expireIfOverdue(c.Key)
 		w.delete(c.Key, okJSON, notFoundJSON)
-	default:
+	case c.Verb == kvop.CAS:
 		w.expireIfOverdue(c.Key)
 		c.compareAndSwap(w)
+	default:
+		unknownVerb(c.Verb)
 	}
 }
 
@@ -83,7 +91,7 @@ func (c *jsonCommand) compareAndSwap(w *writer) {
 	case !found && !c.IfAbsent:
 		w.results.Add(notFoundJSON)
 	case found && (c.IfAbsent || !bytes.Equal(value, c.Old)):
-		w.give(func(b []byte) []byte { return kvop.Mismatch.AppendWith(b, value) })
+		w.giveValue(value, func(b []byte) []byte { return kvop.Mismatch.AppendWith(b, value) })
 	default:
 		w.put(c.Key, c.Value, okJSON)
 	}
