@@ -83,7 +83,7 @@ func (c *Cluster) remedyForKeys(advice keyAdvice) string {
 	retention := boundedSeconds(advice.retentionS)
 	switch version, _ := c.Reached((*Claim).GetRulesVersion); {
 	case retention == 0:
-		return "no retention fits their rate, unless older keys are merely in the way, so write more slowly, " +
+		return "no retention fits their present rate, so write more slowly, " +
 			"have other clients shorten their retentions, or raise idempotency_memory"
 	case version < rules.RetentionsSince:
 		return "shorten idempotency_retention to " + idempotency.DurationText(retention) + ", or raise idempotency_memory"
