@@ -133,8 +133,18 @@ func TestTheProxyStreamsTheLogUntilItsKeyIsRevoked(t *testing.T) {
 
 		r.want(t, exitOK, "revoke", "web")
 		r.want(t, exitOK, "submit", "--client", "admin", "secret")
-		if l := nextFeedLine(t, lines); l.Error.Code != "UNAUTHENTICATED" {
-			t.Errorf("after the revocation, the next line is %+v, want an UNAUTHENTICATED error", l)
+		if l := nextFeedLine(t, lines); l.Error.Code != "UNAVAILABLE" {
+			t.Errorf("after the revocation, the next line is %+v, want UNAVAILABLE while the proxy looks for a key", l)
+		}
+
+		time.Sleep(time.Minute) // The clock is simulated.
+		again, err := client.Get("http://" + addr + "/v1/follow/log")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer again.Body.Close()
+		if again.StatusCode != http.StatusUnauthorized {
+			t.Errorf("once the proxy has found no other key, a feed gets %s, want 401", again.Status)
 		}
 	})
 }
