@@ -79,7 +79,7 @@ ssh-add, but no longer with curl. FILE may also be an SSH key; see docs/keys.md.
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		out := cli.KeyJSON{File: args[0]}
 		_, err := keys.ReadPublic(out.File)
-		name := keys.NameOfFile(strings.TrimSuffix(out.File, keys.Next)) // A next key is for the same client.
+		name := nameForKey(out.File)
 		out.Created = errors.Is(err, fs.ErrNotExist) && filepath.Ext(out.File) != ".pub" // People share such files.
 		if *protect && (out.Created || err == nil) {
 			err = keys.Protect(out.File, name, cli.NewPassphrase)
@@ -100,4 +100,16 @@ ssh-add, but no longer with curl. FILE may also be an SSH key; see docs/keys.md.
 		return p.report(*asJSON, out, []byte(out.Key+"\n"))
 	}
 	return cmd
+}
+
+// nameForKey returns the name to put into a new key file. A next key belongs to the same client as the present one,
+// whose file need not be named after it.
+func nameForKey(file string) string {
+	present, isNext := strings.CutSuffix(file, keys.Next)
+	if !isNext {
+		return keys.NameOfFile(file)
+	}
+
+	_, name, _ := keys.ReadClient(present) // An encrypted key has a name too, and a missing one has none.
+	return cmp.Or(name, keys.NameOfFile(present))
 }

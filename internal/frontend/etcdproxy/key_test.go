@@ -52,10 +52,10 @@ func TestWatchesAndTokensOutlastAChangeOfTheKey(t *testing.T) {
 		// The key arrives late, but in time.
 		l.replaceKey(file + ".late")
 		for range 3 {
-			wantError(t, put(), codes.Unavailable, "moving to its next")
+			wantError(t, put(), codes.Unavailable, "looking for another")
 			time.Sleep(2 * time.Second)
 		}
-		p.want(503, "moving to its next", "/readyz", "")
+		p.want(503, "looking for another", "/readyz", "")
 		must(0, os.Rename(file+".late", file+keys.Next))(t)
 		time.Sleep(time.Second)
 

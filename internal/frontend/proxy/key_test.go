@@ -179,12 +179,12 @@ func TestWithoutAKeyForItsNameAProxyAddressesItsOperatorAndKeepsLooking(t *testi
 		p.grant("other", p.file+keys.Next, usualRights)
 		elsewhere := filepath.Join(t.TempDir(), "web.pem")
 		p.grant("web", elsewhere, usualRights)
-		wantAll("503", "moving to its next")
+		wantAll("503", "looking for another")
 		if _, text := p.write("a", "Idempotency-Key", "k"); strings.Contains(text, "not sent") {
 			t.Errorf("what may be the repeat of an interrupted write got %s", text)
 		}
 		time.Sleep(8 * time.Second)
-		wantAll("503", "moving to its next")
+		wantAll("503", "looking for another")
 
 		time.Sleep(2 * time.Second)
 		wantAll("401", "operator must")

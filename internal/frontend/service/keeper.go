@@ -30,7 +30,7 @@ const (
 )
 
 // ErrChangingKey is the reason why a proxy cannot serve for a moment. It says nothing about any earlier attempt.
-var ErrChangingKey = errors.New("the cluster no longer accepts this proxy's key, so it is moving to its next one")
+var ErrChangingKey = errors.New("the cluster no longer accepts this proxy's key, so it is looking for another")
 
 // A Keeper holds a proxy's client of the cluster, and replaces it when the cluster has replaced the proxy's key. The
 // proxy's ports, connections and name stay as they are. A Keeper is safe for concurrent use.
@@ -104,7 +104,7 @@ func (k *Keeper) Unready() error {
 	case r.lasts():
 		return fmt.Errorf("the cluster refuses this proxy's key: %s", r.err.Message)
 	default:
-		return fmt.Errorf("the cluster refuses this proxy's key, so it is moving to its next one: %s", r.err.Message)
+		return fmt.Errorf("the cluster refuses this proxy's key, so it is looking for another: %s", r.err.Message)
 	}
 }
 

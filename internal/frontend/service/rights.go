@@ -24,8 +24,11 @@ func (m *Monitor) CheckKey(ctx context.Context, name string) error {
 	defer cancel()
 
 	found, err := private.Of(m.client()).Survey(ctx, name)
-	if err == nil || errors.As(err, new(*pbftclient.RefusedError)) {
-		m.noteRight(name, err == nil && !found.ReadOnly)
+	switch {
+	case err == nil:
+		m.noteRight(name, !found.ReadOnly)
+	case errors.As(err, new(*pbftclient.RefusedError)):
+		m.mayWrite.Store(new(false)) // The Keeper logs a refusal, which may be the planned change of the key.
 	}
 	return err
 }
