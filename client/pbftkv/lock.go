@@ -24,7 +24,8 @@ const (
 )
 
 // A Lock is a lock that this process has taken with [Store.Lock] or [Store.TryLock]. It renews itself until it is
-// released or lost, and is never held again after that. It is safe for concurrent use.
+// released or lost, and is never held again after that. Closing the client does not release it, but leaves it to
+// expire. It is safe for concurrent use.
 //
 // A process can be paused just after it has checked the lock. Send [Lock.Fence] with whatever the lock protects, so
 // that the receiver can refuse a former holder. docs/kv.md lists the other cases in which only that helps.
@@ -86,7 +87,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 
 	var err error
 	if !released {
-		err = l.terms.release(ctx, l.token)
+		err = l.terms.line.release(func() error { return l.terms.release(ctx, l.token) })
 	}
 	_, notOurs := errors.AsType[*ConditionError](err)
 	if err == nil || notOurs {

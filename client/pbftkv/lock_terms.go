@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // LockOptions adjust a lock. The zero value has the defaults.
@@ -40,6 +42,7 @@ const (
 // lockTerms describe a lock, and send the operations of the recipe in docs/kv.md.
 type lockTerms struct {
 	store   *Store
+	line    *line
 	key     string
 	counter string
 	ttl     time.Duration
@@ -65,6 +68,8 @@ func (s *Store) lockTerms(key string, o LockOptions) (lockTerms, error) {
 	case t.ttl > kvop.MaxTTL:
 		return t, invalid("a lock's time to live must be at most 100 years, got %v", t.ttl)
 	}
+
+	t.line = s.line(key)
 	return t, nil
 }
 
@@ -83,12 +88,16 @@ func backdating(c Client) time.Duration {
 // answers this read, and no other does.
 func (t *lockTerms) holder(ctx context.Context) ([]byte, error) {
 	r, err := t.store.Atomic(ctx, nil, Get{Key: t.key})
-	if refused, ok := errors.AsType[*ApplicationError](err); ok {
-		refused.advice = cmp.Or(refused.advice, needsKV)
-	}
-	if err != nil {
+	refused, isRefused := errors.AsType[*ApplicationError](err)
+	switch {
+	case isRefused && strings.Contains(refused.advice, fmt.Sprint("rules_version ", rules.KVAtomicSince)):
+		return nil, invalid("a lock needs rules_version %d or later: see docs/upgrade.md", rules.KVAtomicSince)
+	case isRefused && cmp.Or(refused.advice, needsKV) == needsKV, errors.Is(err, pbftclient.ErrNotARead):
+		return nil, invalid("%s", needsKV)
+	case err != nil:
 		return nil, err
 	}
+
 	if len(r.Values) == 0 {
 		return nil, pbftclient.ErrResultGone
 	}
@@ -99,15 +108,24 @@ func (t *lockTerms) holder(ctx context.Context) ([]byte, error) {
 func (t *lockTerms) take(ctx context.Context, token string) (fence int64, err error) {
 	r, err := t.store.Atomic(ctx, []Condition{Absent(t.key)}, t.put(token), Add{Key: t.counter, Amount: 1})
 	if err != nil {
-		return 0, err
+		return 0, nameSteps(err)
 	}
 	return r.Int(1)
+}
+
+// nameSteps makes a refusal say which key it is about. The caller has never seen the steps of a lock's operations.
+func nameSteps(err error) error {
+	if refused, ok := errors.AsType[*ApplicationError](err); ok {
+		names := strings.NewReplacer("ERROR steps[0]", "ERROR the lock's key", "ERROR steps[1]", "ERROR the counter")
+		refused.shown = names.Replace(refused.Result)
+	}
+	return err
 }
 
 // renew restarts the key's time to live. It returns a *ConditionError if the key does not hold the token.
 func (t *lockTerms) renew(ctx context.Context, token string) error {
 	_, err := t.store.Atomic(ctx, []Condition{HasValue(t.key, []byte(token))}, t.put(token))
-	return err
+	return nameSteps(err)
 }
 
 func (t *lockTerms) put(token string) Put { return Put{Key: t.key, Value: []byte(token), TTL: t.ttl} }
@@ -121,7 +139,7 @@ func (t *lockTerms) release(ctx context.Context, token string) error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.ttl)
 		defer cancel()
 		_, err := t.store.Atomic(ctx, []Condition{HasValue(t.key, []byte(token))}, Delete{Key: t.key})
-		done <- err
+		done <- nameSteps(err)
 	}()
 
 	select {

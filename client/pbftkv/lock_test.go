@@ -209,6 +209,95 @@ func TestALockFailsAtOnceWhereThereCanBeNone(t *testing.T) {
 		} {
 			_, err := pbftkv.New(cluster.Client("alice")).Lock(t.Context(), "lock", short)
 			wantError(t, err, remedy)
+			wantIs(t, err, pbftclient.ErrInvalid)
 		}
+	})
+}
+
+func TestAClientsWaitersGetALockInOrderAndWithoutAPause(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		client := lockClient(t)
+		first := mustLock(t, pbftkv.New(client), short)
+
+		var waiters sync.WaitGroup
+		for i := range 20 {
+			waiters.Go(func() {
+				l, err := pbftkv.New(client).Lock(t.Context(), "lock", short)
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				want(t, results(l.Fence(), l.Unlock(t.Context())), i+2, nil)
+			})
+			time.Sleep(time.Millisecond)
+		}
+
+		began := time.Now()
+		want(t, results(first.Unlock(t.Context())), nil)
+		again := mustLock(t, pbftkv.New(client), short)
+		want(t, results(again.Fence(), time.Since(began) < 3*time.Second), 22, true)
+		waiters.Wait()
+	})
+}
+
+func TestAClientThatKeepsTakingALockMakesWayForOthers(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		client := lockClient(t)
+		other := pbftkv.New(tampered{Client: client, submit: client.Submit})
+		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+		defer cancel()
+
+		l := mustLock(t, pbftkv.New(client), short)
+		var waiter sync.WaitGroup
+		waiter.Go(func() {
+			defer cancel()
+			l, err := other.Lock(ctx, "lock", short)
+			if err == nil {
+				err = l.Unlock(ctx)
+			}
+			want(t, results(err), nil)
+		})
+
+		for ctx.Err() == nil {
+			time.Sleep(2 * time.Second)
+			want(t, results(l.Unlock(t.Context())), nil)
+			l = mustLock(t, pbftkv.New(client), short)
+		}
+		waiter.Wait()
+	})
+}
+
+// A deafened client gets no answers to its reads after a certain time.
+type deafened struct {
+	*pbftclient.Client
+	from time.Time
+}
+
+func (c deafened) Read(ctx context.Context, op []byte) (pbftclient.Result, error) {
+	if time.Now().Before(c.from) {
+		return c.Client.Read(ctx, op)
+	}
+	<-ctx.Done()
+	return pbftclient.Result{}, ctx.Err()
+}
+
+func TestAWaiterBlamesAHolderOnlyIfItHasSeenOneLately(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		client := lockClient(t)
+		mustLock(t, pbftkv.New(client), short)
+		store := pbftkv.New(deafened{Client: client, from: time.Now().Add(time.Second)})
+
+		var waiters sync.WaitGroup
+		for _, patience := range []time.Duration{9 * time.Second, 8 * time.Second, 2 * time.Second} {
+			waiters.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				defer cancel()
+				_, err := store.Lock(ctx, "lock", short)
+				wantIs(t, err, context.DeadlineExceeded)
+				want(t, results(errors.Is(err, pbftkv.ErrLocked)), patience == 2*time.Second)
+			})
+			time.Sleep(time.Millisecond)
+		}
+		waiters.Wait()
 	})
 }

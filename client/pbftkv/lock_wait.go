@@ -29,14 +29,19 @@ const pollPause = 350 * time.Millisecond
 //	return writeReport(lock.Context(), lock.Fence())
 //
 // ctx limits only the wait. If it ends during a write, Lock takes up to two more seconds to release what that write may
-// have taken. Waiters only read while the lock is held, and get it in no particular order. A lock is not reentrant.
+// have taken. The error matches [ErrLocked] only if the cluster has shown a holder within the last three seconds.
 //
-// Locks need version 8 of the rules. Invalid options cause an error that matches [pbftclient.ErrInvalid].
+// Waiters only read while the lock is held. Those of one client get it in order, and different clients in no particular
+// order. A client that has kept the lock busy for five seconds leaves it free for one. A lock is not reentrant.
+//
+// Locks need the application kv and version 8 of the rules. A cluster without them, like invalid options, causes an
+// error that matches [pbftclient.ErrInvalid].
 func (s *Store) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	return s.acquire(ctx, key, o, (*waiter).wait)
 }
 
-// TryLock is like [Store.Lock], but returns an error that matches [ErrLocked] if somebody else holds the lock.
+// TryLock is like [Store.Lock], but returns an error that matches [ErrLocked] if somebody else holds the lock. It
+// neither queues behind the client's waiters nor makes way for other clients.
 func (s *Store) TryLock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	return s.acquire(ctx, key, o, (*waiter).try)
 }
@@ -69,30 +74,41 @@ func (s *Store) acquire(
 	return l, err
 }
 
-// wait tries until it has the lock, or until trying again is of no use.
+// wait queues behind the client's other waiters, and then tries until it has the lock, or until that is of no use.
 func (w *waiter) wait(ctx context.Context) (*Lock, error) {
-	var locked error // locked is set while the latest answer says that somebody else has the lock.
+	line := w.terms.line
+	select {
+	case line.front <- struct{}{}:
+		defer func() { <-line.front }()
+	case <-ctx.Done():
+		return nil, w.giveUp(ctx, fmt.Errorf("pbftkv: the cluster has not said whether the lock %q is free", w.terms.key))
+	}
+
 	for {
+		line.makeWay(ctx)
 		l, err := w.try(ctx)
 		switch {
 		case err == nil:
 			return l, nil
 		case errors.Is(err, ErrLocked):
-			locked = err
-		case ctx.Err() != nil && locked != nil && w.doubtful == "":
+		case ctx.Err() != nil && w.doubtful == "" && line.heldLately(): // The read was cut short.
 		case ctx.Err() == nil && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, pbftclient.ErrResultGone)):
-			locked = nil
 		default:
 			return nil, err
 		}
 
-		if !pause(ctx, pollPause+mathrand.N(pollPause)) {
-			if locked != nil {
-				err = locked
-			}
-			return nil, fmt.Errorf("%w: %w", err, ctx.Err())
+		if !line.pause(ctx, pollPause+mathrand.N(pollPause)) {
+			return nil, w.giveUp(ctx, err)
 		}
 	}
+}
+
+// giveUp returns the error for a wait whose context has ended. It blames a holder if there has been one lately.
+func (w *waiter) giveUp(ctx context.Context, otherwise error) error {
+	if w.doubtful == "" && w.terms.line.heldLately() {
+		return fmt.Errorf("%w %q: %w", ErrLocked, w.terms.key, ctx.Err())
+	}
+	return fmt.Errorf("%w: %w", otherwise, ctx.Err())
 }
 
 // try takes the lock if a read shows that it is free.
@@ -107,6 +123,7 @@ func (w *waiter) try(ctx context.Context) (*Lock, error) {
 		w.doubtful = string(holder)
 		err = w.terms.release(ctx, w.doubtful)
 	} else if holder != nil {
+		w.terms.line.noteHolder()
 		return nil, locked
 	}
 
@@ -115,6 +132,7 @@ func (w *waiter) try(ctx context.Context) (*Lock, error) {
 		l, err = w.take(ctx)
 	}
 	if _, taken := errors.AsType[*ConditionError](err); taken {
+		w.terms.line.noteHolder()
 		return nil, locked
 	}
 	return l, err
@@ -140,6 +158,8 @@ func (w *waiter) take(ctx context.Context) (*Lock, error) {
 		}
 		return nil, err
 	}
+
+	w.terms.line.noteTaken()
 	return hold(ctx, w.terms, token, fence, sent), nil
 }
 

@@ -2,6 +2,7 @@ package pbftkv
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,12 +26,13 @@ type ApplicationError struct {
 	Repeated bool
 
 	advice string
+	shown  string // shown, unless it is empty, replaces Result in the error's text.
 }
 
 func (e *ApplicationError) Error() string {
 	const mostShown = 400
 
-	text := escape.Printable(escape.Clip(e.Result, mostShown))
+	text := escape.Printable(escape.Clip(cmp.Or(e.shown, e.Result), mostShown))
 	if e.advice != "" {
 		text += "; " + e.advice
 	}

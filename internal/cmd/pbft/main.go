@@ -144,8 +144,8 @@ const exitCodesHelp = `Exit codes:
        answered with an error; or a condition, a min or a lock was in the way
   9    the key that was asked for does not exist
   10   the change is a proposal, and is waiting for other administrators
-  11   lock may have lost its lock while the command ran; otherwise it exits
-       with the code of that command
+  11   the lock may have been lost while a job ran under it; the help of the
+       command lock lists its other codes
   130  SIGINT (143 for SIGTERM); requests already sent may still be executed`
 
 func (p *program) command() *cobra.Command {

@@ -38,7 +38,7 @@ func (o *submitOptions) unmet(c *cluster, op []byte, r *pbftclient.Result) error
 
 	switch {
 	case parsed.Verb == kvop.CAS && (has(kvop.Mismatch) || has(kvop.NotFound)):
-		return errUnmet("the key %q is not as cas expects", parsed.Key)
+		return errUnmet("the key %q does not match the old value of the cas", parsed.Key)
 	case parsed.Verb == kvop.Add && has(kvop.BelowMin):
 		return errBelowMin(string(parsed.Key))
 	case has(kvop.Mismatch) && uint(place.Condition) < uint(len(parsed.Conditions)):

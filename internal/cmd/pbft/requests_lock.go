@@ -44,13 +44,19 @@ $PBFT_FENCE, and the value of KEY in $PBFT_LOCK_TOKEN. docs/kv.md says when you 
 
 If the lock cannot be renewed, COMMAND and all the processes that it has started get
 SIGTERM, and up to 2 seconds later SIGKILL, before anybody else can take the lock. The
-same happens to processes that outlive COMMAND, and if this program is killed or stopped.
+same happens to processes that outlive COMMAND, and if this program is killed. If it is
+only suspended, COMMAND runs on until the lock is about to expire.
 
 The cluster must run the application kv. This command needs Linux or macOS.
 
-Exit codes: that of COMMAND, or 128 plus the signal that ended it; 8 somebody else holds
-the lock, and --try or --timeout ended the wait; 11 the lock may have been lost while
-COMMAND ran; 126 COMMAND cannot be run; 127 it was not found.`,
+Exit codes: that of COMMAND, or 128 plus the signal that ended it, or one of these:
+  1, 4  the cluster did not answer before --try or --timeout ended the wait
+  2     the command line is wrong, or the cluster's application or rules have no locks
+  3     the lock was refused, for example for lack of permission or of room in a space
+  8     somebody else holds the lock, and --try or --timeout ended the wait
+  11    the lock may have been lost while COMMAND ran
+  126   COMMAND cannot be run
+  127   COMMAND was not found`,
 		Example: p.names.Example("lock lock/report -- printenv PBFT_FENCE"),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
@@ -66,10 +72,11 @@ COMMAND ran; 126 COMMAND cannot be run; 127 it was not found.`,
 
 	fs := cmd.Flags()
 	fs.SortFlags = false
-	fs.BoolVar(&o.try, "try", false, "do not wait if somebody else holds the lock")
-	fs.DurationVar(&o.timeout, "timeout", 0, "wait at most this `DURATION` for the lock (default: no limit, or with "+
-		"--try 10s for the replicas)")
-	fs.DurationVar(&o.TTL, "ttl", 30*time.Second, "the `DURATION` for which the lock outlasts a holder that has crashed")
+	fs.BoolVar(&o.try, "try", false, "do not wait if somebody else holds the lock, and give the cluster 10s to answer")
+	fs.DurationVar(&o.timeout, "timeout", 0, "give up if the lock has not been taken within this `DURATION` (default: "+
+		"no limit)")
+	fs.DurationVar(&o.TTL, "ttl", 30*time.Second, "the `DURATION` for which the lock outlasts a holder that has crashed; "+
+		"at least 14.5s with the usual settings")
 	fs.StringVar(&o.Counter, "counter", "", "the `KEY` that counts the fencing numbers (default: the lock's key followed "+
 		"by /fence)")
 	fs.StringVar(&o.client, "client", "", clientUsage)
@@ -172,11 +179,14 @@ func (p *program) takeLock(ctx context.Context, c *cluster, o *lockOptions, key 
 		take = pbftkv.New(client).TryLock
 	}
 	lock, err := take(ctx, key, o.LockOptions)
-	if errors.Is(err, pbftkv.ErrLocked) {
+	switch {
+	case errors.Is(err, pbftkv.ErrLocked):
 		return nil, coded{error: fmt.Errorf("somebody else holds the lock %q", key), code: exitApplication}
-	}
-	if err != nil {
-		return nil, withoutPackage(withExitCode(err))
+	case errors.As(err, new(*pbftkv.ApplicationError)), errors.As(err, new(*pbftclient.RejectedError)):
+		// Other commands exit with 8 for these, which would tell a script to try again later.
+		return nil, coded{error: fmt.Errorf("the lock %q was refused: %w", key, err), code: exitRefused}
+	case err != nil:
+		return nil, withoutPackage(err)
 	}
 	return lock, nil
 }

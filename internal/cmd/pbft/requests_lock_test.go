@@ -33,6 +33,7 @@ func TestLockRunsACommandOnlyWhileItHasTheLock(t *testing.T) {
 
 	r.want(t, exitOK, "put", "k", "curl")
 	wantAll(t, r.lock(t, exitApplication, ttl, "--try", "k", "--", "false"), `somebody else holds the lock "k"`)
+	wantAll(t, r.lock(t, exitRefused, ttl, "--counter", "k", "l", "--", "true"), "ERROR the counter: ")
 	r.want(t, exitOK, "delete", "k")
 
 	// The command succeeds, but only after somebody has taken its lock away.
@@ -60,7 +61,7 @@ func TestLockSaysAtOnceWhyItCannotWork(t *testing.T) {
 			wantAll(t, r.lock(t, exitUsage, strings.Fields(line)...), text)
 		}
 		wantAll(t, r.lock(t, 127, "k", "--", "no-such-program"), "not found")
-		wantAll(t, r.lock(t, exitApplication, "k", "--", "true"), "rules_version 8")
+		wantAll(t, r.lock(t, exitUsage, "k", "--", "true"), "a lock needs rules_version 8")
 		wantAll(t, startSigned(t).lock(t, exitUsage, "k", "--", "true"), `the cluster runs "log"`)
 	})
 }
