@@ -7,9 +7,21 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
-from pbft_client import ConditionError, ConfigError, LockedError, UnavailableError, UnknownOutcomeError
+from pbft_client import (
+    ApplicationError,
+    Client,
+    ConditionError,
+    ConfigError,
+    LockedError,
+    LockLostError,
+    RefusedError,
+    UnavailableError,
+    UnknownOutcomeError,
+)
+from pbft_client._calls import Calls
 from pbft_client._holder import Holder
 from pbft_client._lock import PendingLock, take_async_lock, take_lock
+from pbft_client._reads import not_a_read
 
 PATIENCE = 120
 SAFE = 22.75  # This is how long a lock with the default settings is held without a renewal.
@@ -26,7 +38,7 @@ class FakeCalls:
         self.fence = 0
         self.reads = 0
         self.writes = 0
-        self.lock_queues: dict[bytes, object] = {}
+        self.lock_lines: dict[bytes, object] = {}
         self.clocks = {"monotonic": 0.0, "time": 0.0}
         self.answer: Callable[[], Awaitable[None]] | None = None  # It runs before the next write is answered.
 
@@ -70,6 +82,7 @@ class LockTest(unittest.TestCase):
         calls = self.calls = FakeCalls()
         clocks = SimpleNamespace(monotonic=lambda: calls.clocks["monotonic"], time=lambda: calls.clocks["time"])
         self.enterContext(mock.patch("pbft_client._holder.time", clocks))
+        self.enterContext(mock.patch("pbft_client._line.time", clocks))
         self.enterContext(mock.patch("pbft_client._holder.log"))
         self.addCleanup(setattr, calls.cluster, "closed", True)
 
@@ -131,10 +144,11 @@ class LockTest(unittest.TestCase):
                 await asyncio.sleep(0.01)
             attempt.cancel()
 
-            async with PendingLock(take_async_lock(*self.arguments())) as lock:
-                lost = lock.lost
-                self.calls.advance(SAFE)
-                await lost.wait()
+            with self.assertRaises(LockLostError):
+                async with PendingLock(take_async_lock(*self.arguments())) as lock:
+                    lost = lock.lost
+                    self.calls.advance(SAFE)
+                    await lost.wait()
             self.assertEqual((attempt.cancelled(), lock.fence), (True, 2))
 
         asyncio.run(asyncio.wait_for(main(), PATIENCE))
@@ -152,6 +166,71 @@ class LockTest(unittest.TestCase):
                 waiter.cancel()
 
         asyncio.run(main())
+
+    def test_a_clients_waiters_get_a_lock_in_order_and_without_a_pause(self) -> None:
+        async def take_turn() -> int:
+            async with PendingLock(take_async_lock(*self.arguments())) as lock:
+                return lock.fence
+
+        async def main() -> None:
+            first = await take_async_lock(*self.arguments())
+            waiters = asyncio.gather(*(take_turn() for _ in range(20)))
+            while self.calls.reads < 2:
+                await asyncio.sleep(0.01)
+            await first.release()
+            self.assertEqual((await take_turn(), await waiters), (22, list(range(2, 22))))
+
+        with mock.patch("pbft_client._holder._POLL_PAUSE", 2 * PATIENCE):
+            asyncio.run(asyncio.wait_for(main(), PATIENCE))
+
+    def test_a_client_that_keeps_taking_a_lock_makes_way_for_others(self) -> None:
+        rests = []
+
+        async def rest(seconds: float) -> None:
+            rests.append((self.calls.fence, self.calls.holder, seconds))
+            self.calls.advance(seconds)
+
+        with mock.patch("pbft_client._line.asyncio", SimpleNamespace(**{**vars(asyncio), "sleep": rest})):
+            for _ in range(7):
+                with take_lock(*self.arguments()):
+                    self.calls.advance(2)
+        self.assertEqual(rests, [(3, None, 1), (6, None, 1)])
+
+    def test_a_waiter_blames_a_holder_only_if_it_has_seen_one_lately(self) -> None:
+        for silence, expected in (1, LockedError), (10, UnavailableError):
+            answers = [SimpleNamespace(values=(b"other",))]
+
+            async def read(*_: object) -> SimpleNamespace:
+                if answers:
+                    return answers.pop()
+                self.calls.advance(silence)
+                raise UnavailableError("no answer")
+
+            holder, wait, _, deadline = self.arguments()
+            with mock.patch.object(self.calls, "atomic", read):
+                self.assertRaises(expected, take_lock, holder, wait, self.calls.clocks["monotonic"] + 1, deadline)
+
+    def test_a_with_statement_reports_a_loss_but_hides_no_exception(self) -> None:
+        with self.assertRaises(LockLostError), take_lock(*self.arguments()):
+            self.calls.holder = None
+        with self.assertRaises(KeyError), take_lock(*self.arguments()):
+            self.calls.holder = None
+            raise KeyError
+        with take_lock(*self.arguments()) as lock:
+            self.assertTrue(lock.release())
+
+    def test_errors_speak_of_what_the_caller_knows(self) -> None:
+        for step, name in enumerate(["the lock's key", "the counter"]):
+            self.calls.holder = None
+            self.calls.answer = mock.AsyncMock(side_effect=ApplicationError(f"ERROR steps[{step}]: no", NOTHING))
+            self.assertRaisesRegex(ApplicationError, f"ERROR {name}: no", take_lock, *self.arguments())
+
+        self.assertRaisesRegex(ConfigError, "wait=False", Client._lock_deadline, mock.Mock(), True, 0)
+
+        calls = Calls.__new__(Calls)
+        with mock.patch.object(Calls, "read", side_effect=not_a_read("")):
+            for call in calls.page("", "", 1, False, 0), calls.atomic([{"op": "get", "key": "k"}], (), None, 0):
+                self.assertRaisesRegex(RefusedError, "--app kv", asyncio.run, call)
 
     def test_a_lock_that_could_not_be_safe_is_refused(self) -> None:
         self.assertRaisesRegex(ConfigError, "at least 14.5,", self.arguments, ttl_seconds=14)

@@ -1,6 +1,6 @@
 // The atomic operation of the kv application, as docs/kv.md defines it.
 
-import { toBase64, toBytes, toText } from "./encoding.js";
+import { quoted, toBase64, toBytes, toText } from "./encoding.js";
 import { ConditionError, ConfigError, RefusedError, UnknownOutcomeError } from "./errors.js";
 import {
   checkedKey,
@@ -71,13 +71,13 @@ function encodeInteger(name: string, value: unknown): string {
     if (integer === BigInt.asIntN(64, integer)) return String(integer);
   }
   throw new ConfigError(
-    `${name} must be an integer of at most 64 bits, and a bigint beyond 2^53, got ${String(value)}`,
+    `${name} must be an integer of at most 64 bits, and a bigint beyond 2^53, got ${quoted(value)}`,
   );
 }
 
 export function encodeSeconds(value: unknown): string {
   if (typeof value !== "number" || !(value > 0 && value <= MAX_TTL)) {
-    throw new ConfigError(`ttlSeconds must be a number above 0 and up to ${MAX_TTL}, got ${String(value)}`);
+    throw new ConfigError(`ttlSeconds must be a number above 0 and up to ${MAX_TTL}, got ${quoted(value)}`);
   }
   const micros = Math.ceil(Math.round(value * 1e9) / 1000) || 1;
   return String(micros / 1e6);
@@ -95,7 +95,7 @@ function encodeField(name: string, value: unknown): string {
     case "min":
       return `"${name}":${encodeInteger(name, value)}`;
     case "exists":
-      if (typeof value !== "boolean") throw new ConfigError(`exists must be true or false, got ${String(value)}`);
+      if (typeof value !== "boolean") throw new ConfigError(`exists must be true or false, got ${quoted(value)}`);
   }
   return `"${name}":${JSON.stringify(value)}`;
 }
@@ -115,7 +115,7 @@ function encodeObject(item: object, forms: string[]): string {
 
 function encodeStep(step: Step): string {
   const forms = STEP_FORMS.get(step.op);
-  if (!forms) throw new ConfigError(`op must be put, delete, get or add, got ${step.op}`);
+  if (!forms) throw new ConfigError(`op must be put, delete, get or add, got ${quoted(step.op)}`);
   return encodeObject(step, forms);
 }
 

@@ -1,3 +1,5 @@
+/* eslint-disable prefer-rest-params -- A rest parameter would invite the arguments that checkSurplus refuses. */
+
 import { Subject } from "./answer.js";
 import { addTo, type AtomicResult, putExpiring, runAtomically, type Step } from "./atomic.js";
 import { Cluster } from "./cluster.js";
@@ -9,6 +11,7 @@ import { follow, LONG_POLL, Pager } from "./follow.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import { OPERATION } from "./key.js";
 import { checkedValue, deleteKey, getValue, listKeys, putValue, type Submit, swapValue } from "./kv.js";
+import type { Line } from "./line.js";
 import { type Lock, takeLock } from "./lock.js";
 import { type Delete, mirror, type Put, type Reset, type Synced } from "./mirror.js";
 import type {
@@ -27,9 +30,10 @@ import type {
 import { fullestReceipt } from "./outcome.js";
 import { type Page, readPage } from "./page.js";
 import { Reader } from "./reader.js";
+import { adviseKv } from "./reads.js";
 import { clientOf } from "./request.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
-import { checkOptions } from "./safeguards.js";
+import { checkOptions, checkSurplus } from "./safeguards.js";
 import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
 import { checkClientId, checkNumber, Writer } from "./writer.js";
 
@@ -46,7 +50,7 @@ export class Client {
   readonly #writers = new Map<string, Writer>();
   readonly #calls = new Set<AbortController>();
   readonly #reading = new Gate(() => MAX_IN_FLIGHT);
-  readonly #lockQueues = new Map<string, Gate>();
+  readonly #lockLines = new Map<string, Line>();
   #closed = false;
 
   static {
@@ -84,12 +88,14 @@ export class Client {
    * @throws UnknownOutcomeError if it may have been executed. After any other error, this call has not executed it.
    */
   async submit(op: string | Uint8Array, options: SubmitOptions = {}): Promise<Receipt> {
+    checkSurplus("submit", arguments, 2);
     const checked = checkOptions("submit", options, ...NAMING);
     return this.#submitter(checked)(checkedValue(op), !!checked.check);
   }
 
   /** Numbers and signs an operation without sending it, so that a program can store the request first. */
   async sign(op: string | Uint8Array, options: SubmitOptions = {}): Promise<SignedRequest> {
+    checkSurplus("sign", arguments, 2);
     const { number, idempotencyKey } = checkOptions("sign", options, ...NAMING);
     if (idempotencyKey !== undefined) throw new ConfigError("sign takes no idempotencyKey: use submit");
     return this.#call(options, (signal) => this.#writer().sign(checkedValue(op), number, signal));
@@ -100,6 +106,7 @@ export class Client {
    * `submit`, or a NumberTakenError if the request can never be executed.
    */
   async send(request: SignedRequest, options: SendOptions = {}): Promise<Receipt> {
+    checkSurplus("send", arguments, 2);
     const { check, signAgain, idempotencyKey } = checkOptions("send", options, "signAgain", "idempotencyKey");
     const writer = this.#writer(clientOf(request));
     if (idempotencyKey !== undefined && idempotencyKey !== request.idempotency_key) {
@@ -130,6 +137,7 @@ export class Client {
 
   /** Stores a value in the kv application, and throws an ApplicationError if it refuses. */
   async put(key: string | Uint8Array, value: string | Uint8Array, options: PutOptions = {}): Promise<Receipt> {
+    checkSurplus("put", arguments, 3);
     const submit = this.#submitter(checkOptions("put", options, ...NAMING, "ttlSeconds"));
     const { ttlSeconds } = options;
     return ttlSeconds === undefined ? putValue(submit, key, value) : putExpiring(submit, key, value, ttlSeconds);
@@ -137,6 +145,7 @@ export class Client {
 
   /** Deletes a key of the kv application, and reports whether it existed. */
   async delete(key: string | Uint8Array, options: CallOptions = {}): Promise<boolean> {
+    checkSurplus("delete", arguments, 2);
     return deleteKey(this.#submitter(checkOptions("delete", options, ...NAMING)), key);
   }
 
@@ -150,6 +159,7 @@ export class Client {
     value: string | Uint8Array,
     options: CallOptions = {},
   ): Promise<boolean> {
+    checkSurplus("cas", arguments, 4);
     return swapValue(this.#submitter(checkOptions("cas", options, ...NAMING)), key, old ?? null, value);
   }
 
@@ -160,6 +170,7 @@ export class Client {
    * @throws ConditionError if the sum would be lower than `min`.
    */
   async add(key: string | Uint8Array, amount: number | bigint | string, options: AddOptions = {}): Promise<bigint> {
+    checkSurplus("add", arguments, 3);
     const submit = this.#submitter(checkOptions("add", options, ...NAMING, "min", "ttlSeconds"));
     return addTo(submit, key, amount, options);
   }
@@ -172,16 +183,20 @@ export class Client {
    * @throws ApplicationError if the application has refused a step.
    */
   async atomic(steps: readonly Step[], options: AtomicOptions = {}): Promise<AtomicResult> {
+    checkSurplus("atomic", arguments, 2);
     const checked = checkOptions("atomic", options, ...NAMING, "conditions");
     return runAtomically(
-      (op, check) => this.read(op, { ...checked, check }),
+      (op, check) => this.read(op, { ...checked, check }).catch(adviseKv),
       this.#submitter(checked),
       steps,
       options.conditions ?? [],
     );
   }
 
-  /** Returns the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read. */
+  /**
+   * Returns all keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read. To limit
+   * their number, use `page`.
+   */
   list(prefix: string | Uint8Array = "", options: CallOptions = {}): Promise<string[]> {
     return this.#call(options, (signal) => listKeys((op, check) => this.#reader.read(op, check, signal), prefix));
   }
@@ -192,22 +207,24 @@ export class Client {
    */
   async page(prefix: string | Uint8Array = "", options: PageOptions = {}): Promise<Page> {
     const checked = checkOptions("page", options, "after", "limit", "values");
-    return readPage((op, check) => this.read(op, { ...checked, check }), prefix, checked);
+    return readPage((op, check) => this.read(op, { ...checked, check }).catch(adviseKv), prefix, checked);
   }
 
   /**
    * Takes a lock in the kv application, which then renews itself until you release it. Waiters only read while the lock
-   * is held. Different clients get it in no particular order. It is not reentrant.
+   * is held. Those of one client get it in order, and different clients in no particular order. A client that has kept
+   * it busy for five seconds leaves it free for one. It is not reentrant.
    *
    * @throws LockedError if somebody else holds the lock, and `wait` is false or the timeout has passed.
    */
   async lock(key: string | Uint8Array, options: LockOptions = {}): Promise<Lock> {
+    checkSurplus("lock", arguments, 2);
     const checked = checkOptions("lock", options, "ttlSeconds", "counter", "wait");
     this.#writer(); // A client without a key should not learn that only after a long wait.
 
     const timeout = this.#cluster.options.timeout ?? DEFAULT_TIMEOUT;
     const calls = { atomic: this.atomic.bind(this), call: this.#call.bind(this) };
-    return takeLock({ config: this.config, timeout, queues: this.#lockQueues, ...calls }, key, checked);
+    return takeLock({ config: this.config, timeout, lines: this.#lockLines, ...calls }, key, checked);
   }
 
   /** Returns the receipt for an earlier request of this client id, or of another one. */
@@ -262,7 +279,7 @@ export class Client {
     return this.#iterate(options, (pager) => mirror(pager, prefix, options.from ?? ""));
   }
 
-  /** Ends all calls and iterations, and closes the connections. */
+  /** Ends all calls and iterations, and closes the connections. Locks are not released, but left to expire. */
   close(): void {
     this.#closed = true;
     for (const call of this.#calls) call.abort(new PbftError("the client is closed"));

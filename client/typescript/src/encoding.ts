@@ -29,7 +29,9 @@ function foreignBytes(data: unknown): Uint8Array {
   const kind = Object.prototype.toString.call(data).slice("[object ".length, -1);
   if (kind.endsWith("ArrayBuffer")) return new Uint8Array(data as ArrayBuffer).slice();
   if (kind === "Int8Array") return new Uint8Array(data as Int8Array);
-  if (!kind.endsWith("Array")) throw new ConfigError(`expected a string or a Uint8Array, got a value of type ${kind}`);
+  if (!["Array", "Uint8Array", "Uint8ClampedArray"].includes(kind)) {
+    throw new ConfigError(`expected a string or a Uint8Array, got a value of type ${kind}`);
+  }
 
   const elements = Array.from(data as ArrayLike<unknown>);
   const index = elements.findIndex((element) => typeof element !== "number" || element !== (element & 255));
@@ -42,6 +44,12 @@ function foreignBytes(data: unknown): Uint8Array {
 
 export function toText(data: Uint8Array): string {
   return decoder.decode(data);
+}
+
+/** Shows a caller's value in a message, so that the string "60" can be told from the number. */
+export function quoted(value: unknown): string {
+  const text = printable(String(value));
+  return typeof value === "string" ? `"${text}"` : text;
 }
 
 /** Makes a text from a server or from the caller safe for a log or a terminal. */

@@ -75,6 +75,11 @@ export class LockedError extends PbftError {
   override retryable = true;
 }
 
+/** A lock was not held until its release, so somebody else may have had it in the meantime. */
+export class LockLostError extends PbftError {
+  override name = "LockLostError";
+}
+
 /** A quorum of the replicas, or every relay, has refused a call. Refusals are not signed. */
 export class RefusedError extends PbftError {
   override name = "RefusedError";

@@ -14,6 +14,7 @@ export {
   ConditionError,
   ConfigError,
   LockedError,
+  LockLostError,
   NumberTakenError,
   OtherHistoryError,
   OutdatedConfigError,

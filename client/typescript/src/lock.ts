@@ -2,23 +2,27 @@
 
 import { type AtomicResult, type Condition, encodeSeconds, type Step } from "./atomic.js";
 import { type Config, DEFAULT_MAX_DRIFT, DEFAULT_VIEW_CHANGE_TIMEOUT } from "./config.js";
-import { concat, equal, printable, toBytes, toHex, toText } from "./encoding.js";
+import { concat, equal, printable, quoted, toBytes, toHex, toText } from "./encoding.js";
 import {
+  ApplicationError,
   ConditionError,
   ConfigError,
   describe,
   LockedError,
+  LockLostError,
   PbftError,
   unavailable,
+  UnavailableError,
   UnknownOutcomeError,
 } from "./errors.js";
-import { Gate } from "./gate.js";
 import { checkedKey } from "./kv.js";
+import { Line, pause } from "./line.js";
 import type { AtomicOptions, LockOptions } from "./options.js";
 
 /** A key that expires can be no longer. */
 const MAX_KEY = 256;
 const DEFAULT_TTL_SECONDS = 30;
+const NOT_OURS = "has expired, or somebody has deleted or overwritten it";
 
 // The following times are in milliseconds.
 
@@ -49,10 +53,12 @@ export interface Lock {
   /** Reads the clock, and reports whether the lock is still held. Once this is false, it stays so. */
   held(): boolean;
   /**
-   * Frees the lock if it is still this holder's, and reports whether it was held until now. If the cluster cannot be
-   * reached, the lock expires by itself, so that is no error.
+   * Frees the lock if it is still this holder's. If the cluster cannot be reached, the lock expires by itself, so that
+   * is no error. Further calls do nothing.
+   *
+   * @throws LockLostError if the lock was not held until now.
    */
-  release(): Promise<boolean>;
+  release(): Promise<void>;
 }
 
 /** What a lock needs from its client. */
@@ -60,8 +66,8 @@ export interface Store {
   config: Config;
   /** The client's usual timeout. */
   timeout: number;
-  /** The client's waiters, by the lock's key in hexadecimal. */
-  queues: Map<string, Gate>;
+  /** The client's lines, by the lock's key in hexadecimal. */
+  lines: Map<string, Line>;
   atomic(steps: Step[], options: AtomicOptions): Promise<AtomicResult>;
   /** Runs work with a signal that is aborted by the timeout, by the caller, and when the client is closed. */
   call<T>(options: LockOptions, work: (signal: AbortSignal) => Promise<T>): Promise<T>;
@@ -73,20 +79,6 @@ function stopwatch(): () => number {
   const monotonic = performance.now();
   const wall = Date.now();
   return () => Math.max(performance.now() - monotonic, Date.now() - wall);
-}
-
-/** Waits for some time, or until the signal is aborted. */
-function pause(time: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const end = () => {
-      clearTimeout(timer);
-      signal.removeEventListener("abort", end);
-      resolve();
-    };
-    const timer = setTimeout(end, Math.min(time, 2 ** 31 - 1));
-    signal.addEventListener("abort", end);
-    if (signal.aborted) end();
-  });
 }
 
 function randomText(bytes: number): string {
@@ -134,30 +126,33 @@ class Terms {
     this.safe = ttlSeconds * 1000 - margin;
   }
 
+  withLine<T>(work: (line: Line) => Promise<T>): Promise<T> {
+    return Line.use(this.store.lines, toHex(this.key), work);
+  }
+
   /** Reads the token of the current holder. */
   async holder(signal: AbortSignal): Promise<string | undefined> {
     const { values } = await this.store.atomic([{ op: "get", key: this.key }], { signal, timeout: Infinity });
     return values?.[0];
   }
 
-  /** Creates the key and returns the fencing number, or throws a ConditionError. */
-  async take(token: string, signal: AbortSignal, timeout: number): Promise<bigint> {
+  /** Creates the key and returns the fencing number unless that is no longer kept, or throws a ConditionError. */
+  async take(token: string, signal: AbortSignal, timeout: number): Promise<bigint | undefined> {
     const steps: Step[] = [this.#put(token), { op: "add", key: this.#counter, amount: 1 }];
     const conditions = [{ key: this.key, exists: false }];
-    const { values } = await this.store.atomic(steps, { conditions, signal, timeout });
-    if (!values?.[1]) throw new LockedError(`the fencing number of the lock ${this.name} is no longer kept`);
-    return BigInt(values[1]);
+    const { values } = await this.#write(steps, { conditions, signal, timeout });
+    return values?.[1] ? BigInt(values[1]) : undefined;
   }
 
   /** Restarts the key's time to live, or throws a ConditionError. */
   async renew(token: string, signal: AbortSignal): Promise<void> {
-    await this.store.atomic([this.#put(token)], { conditions: this.#holds(token), signal, timeout: Infinity });
+    await this.#write([this.#put(token)], { conditions: this.#holds(token), signal, timeout: Infinity });
   }
 
   /** Deletes the key, or throws a ConditionError. */
   async delete(token: string, signal?: AbortSignal): Promise<void> {
     const timeout = this.#ttlSeconds * 1000;
-    await this.store.atomic([{ op: "delete", key: this.key }], { conditions: this.#holds(token), signal, timeout });
+    await this.#write([{ op: "delete", key: this.key }], { conditions: this.#holds(token), signal, timeout });
   }
 
   /**
@@ -173,6 +168,17 @@ class Terms {
 
     await pause(patience, done.signal);
     return outcome;
+  }
+
+  async #write(steps: Step[], options: AtomicOptions): Promise<AtomicResult> {
+    try {
+      return await this.store.atomic(steps, options);
+    } catch (error) {
+      if (!(error instanceof ApplicationError && error.message.includes("ERROR steps["))) throw error;
+      // The caller has never seen these steps.
+      const text = error.message.replace("ERROR steps[0]", "ERROR the lock's key");
+      throw new ApplicationError(text.replace("ERROR steps[1]", "ERROR the counter"), error.outcome);
+    }
   }
 
   #put(token: string): Step {
@@ -193,56 +199,56 @@ class Waiter {
   /** Why it does not have the lock yet. */
   #failure: PbftError | undefined;
 
-  constructor(readonly terms: Terms) {}
+  constructor(
+    readonly terms: Terms,
+    readonly line: Line,
+  ) {}
 
-  /** Lets one of the client's waiters ask at a time. The reads of many would delay the holder's own writes. */
-  async wait(signal: AbortSignal, caller?: AbortSignal): Promise<Lock> {
-    const { queues } = this.terms.store;
-    const id = toHex(this.terms.key);
-    const queue = queues.get(id) ?? new Gate(() => 1);
-    queues.set(id, queue);
-
-    if (queue.inside > 0) this.#failure = new LockedError(`earlier calls are waiting for the lock ${this.terms.name}`);
+  /** Waits behind the client's other waiters, and then for the lock. */
+  async wait(signal: AbortSignal, timeout: number, caller?: AbortSignal): Promise<Lock> {
+    const deadline = performance.now() + timeout;
     try {
-      return await queue.enter(signal, () => this.#persist(signal));
+      return await this.line.front.enter(signal, () => this.#persist(signal, deadline));
     } catch (error) {
       const isTimeout = signal.aborted && !caller?.aborted && !(signal.reason instanceof PbftError);
-      throw isTimeout && this.#failure ? this.#failure : error;
-    } finally {
-      if (queue.inside === 0 && queues.get(id) === queue) queues.delete(id);
+      if (!isTimeout) throw error;
+      if (this.line.heldLately() && !this.doubtful) throw this.#locked();
+      throw this.#failure ?? error;
     }
   }
 
   /** Tries until it has the lock, or until trying again is of no use. */
-  async #persist(signal: AbortSignal): Promise<Lock> {
+  async #persist(signal: AbortSignal, deadline: number): Promise<Lock> {
     while (!signal.aborted) {
+      await this.line.makeWay(deadline, signal);
       try {
         return await this.try(signal);
       } catch (error) {
         const isGone = error instanceof UnknownOutcomeError && error.executed;
         if (!(error instanceof PbftError && (error.retryable || isGone))) throw error;
-
-        // A read that the timeout has cut short says less than the one before it.
-        const isCutShort = signal.reason !== undefined && !this.doubtful;
-        if (!(isCutShort && this.#failure instanceof LockedError)) this.#failure = error;
+        this.#failure = error;
       }
-      await pause(POLL_PAUSE * (1 + Math.random()), signal);
+      await this.line.pause(POLL_PAUSE * (1 + Math.random()), signal);
     }
     throw unavailable(signal);
   }
 
   /** Takes the lock if a read shows that it is free. */
   async try(signal: AbortSignal): Promise<Lock> {
-    const locked = () => new LockedError(`somebody else holds the lock ${this.terms.name}`);
     const holder = await this.terms.holder(signal);
-    if (holder !== undefined && !holder.startsWith(this.#prefix)) throw locked();
-
     try {
-      if (holder !== undefined) await this.terms.delete(holder, signal);
+      if (holder?.startsWith(this.#prefix)) await this.terms.delete(holder, signal);
+      else if (holder !== undefined) throw this.#locked();
       return await this.#take(signal);
     } catch (error) {
-      throw error instanceof ConditionError ? locked() : error;
+      if (!(error instanceof ConditionError || error instanceof LockedError)) throw error;
+      this.line.noteHolder();
+      throw this.#locked();
     }
+  }
+
+  #locked(): LockedError {
+    return new LockedError(`somebody else holds the lock ${this.terms.name}`);
   }
 
   /** Makes one attempt with a fresh token. */
@@ -252,14 +258,22 @@ class Waiter {
     const token = this.#prefix + randomText(16);
     const age = stopwatch();
 
+    let fence;
     try {
-      const fence = await this.terms.take(token, signal, limit);
-      if (age() <= limit) return new Holder(this.terms, token, fence, age);
-      throw new LockedError(`taking the lock ${this.terms.name} took more than ${limit} ms, so it was given up`);
+      fence = await this.terms.take(token, signal, limit);
     } catch (error) {
-      if (error instanceof UnknownOutcomeError || error instanceof LockedError) this.doubtful = token;
+      if (error instanceof UnknownOutcomeError) this.doubtful = token;
       throw error;
     }
+
+    if (fence === undefined || age() > limit) {
+      this.doubtful = token;
+      throw new UnavailableError(
+        `the answer came too late, so the attempt on the lock ${this.terms.name} was given up`,
+      );
+    }
+    this.line.noteTaken();
+    return new Holder(this.terms, token, fence, age);
   }
 }
 
@@ -280,7 +294,7 @@ class Holder implements Lock {
   ) {
     this.#terms = terms;
     this.#age = age;
-    void terms.store.call({ timeout: Infinity }, (closed) => this.#watch(closed));
+    void terms.store.call({ timeout: Infinity }, (closed) => terms.withLine(() => this.#watch(closed)));
     void this.#keep();
   }
 
@@ -300,19 +314,22 @@ class Holder implements Lock {
     return !this.#end.signal.aborted;
   }
 
-  async release(): Promise<boolean> {
-    const wasHeld = this.held();
-    const isFirst = !this.#released;
+  async release(): Promise<void> {
+    if (this.#released) return;
     this.#released = true;
-    this.#stop("was released");
-    if (!isFirst) return false;
 
-    const { disproved } = await this.#terms.release(this.token, wasHeld ? this.#terms.store.timeout : RELEASE_GRACE);
-    return wasHeld && !disproved;
+    const terms = this.#terms;
+    const wasHeld = this.held();
+    const patience = wasHeld ? terms.store.timeout : RELEASE_GRACE;
+    this.#end.abort(new PbftError(`the lock ${terms.name} was released`));
+    const { disproved } = await terms.withLine((line) => line.release(() => terms.release(this.token, patience)));
+
+    if (!wasHeld) throw this.#end.signal.reason as LockLostError;
+    if (disproved) throw new LockLostError(`the lock ${terms.name} ${NOT_OURS}`);
   }
 
   #stop(why: string): void {
-    this.#end.abort(new PbftError(`the lock ${this.#terms.name} ${why}`));
+    this.#end.abort(new LockLostError(`the lock ${this.#terms.name} ${why}`));
   }
 
   /** Ends the lock when its time is up, even if nobody asks, or when the client is closed. */
@@ -341,7 +358,7 @@ class Holder implements Lock {
       await this.#terms.renew(this.token, this.#end.signal);
     } catch (error) {
       this.#failure = error;
-      if (error instanceof ConditionError) this.#stop("has expired, or somebody has deleted or overwritten it");
+      if (error instanceof ConditionError) this.#stop(NOT_OURS);
       return false;
     }
 
@@ -354,15 +371,23 @@ class Holder implements Lock {
 export async function takeLock(store: Store, key: string | Uint8Array, options: LockOptions): Promise<Lock> {
   const { wait = true, signal } = options;
   if (typeof wait !== "boolean") {
-    throw new ConfigError(`wait must be true or false, got ${String(wait)}: limit the wait with timeout`);
+    throw new ConfigError(`wait must be true or false, got ${quoted(wait)}: limit the wait with timeout`);
   }
 
-  const waiter = new Waiter(new Terms(store, key, options));
   const timeout = options.timeout ?? (wait ? Infinity : store.timeout);
-  try {
-    return await store.call({ timeout, signal }, (ended) => (wait ? waiter.wait(ended, signal) : waiter.try(ended)));
-  } catch (error) {
-    if (waiter.doubtful) await waiter.terms.release(waiter.doubtful, RELEASE_GRACE);
-    throw error;
+  if (timeout <= 0) {
+    throw new ConfigError(`timeout must be above 0, got ${timeout}: to try only once, set wait to false`);
   }
+
+  const terms = new Terms(store, key, options);
+  return terms.withLine(async (line) => {
+    const waiter = new Waiter(terms, line);
+    const take = (ended: AbortSignal) => (wait ? waiter.wait(ended, timeout, signal) : waiter.try(ended));
+    try {
+      return await store.call({ timeout, signal }, take);
+    } catch (error) {
+      if (waiter.doubtful) await terms.release(waiter.doubtful, RELEASE_GRACE);
+      throw error;
+    }
+  });
 }

@@ -1,6 +1,6 @@
 // One page of a list in the kv application.
 
-import { toBytes, toText } from "./encoding.js";
+import { quoted, toBytes, toText } from "./encoding.js";
 import { ConfigError } from "./errors.js";
 import { checkedKey, decodeData, decodeKeys, encodeData, jsonResult, type Read } from "./kv.js";
 import type { PageOptions } from "./options.js";
@@ -21,7 +21,7 @@ export interface Page {
 export async function readPage(read: Read, name: string | Uint8Array, options: PageOptions): Promise<Page> {
   const limit = options.limit ?? MAX_LISTED;
   if (!Number.isInteger(limit) || limit < 1 || limit > MAX_LISTED) {
-    throw new ConfigError(`limit must be a whole number between 1 and ${MAX_LISTED}, got ${limit}`);
+    throw new ConfigError(`limit must be a whole number between 1 and ${MAX_LISTED}, got ${quoted(limit)}`);
   }
   const prefix = encodeData(checkedKey(name, 0));
   const after = encodeData(checkedKey(options.after ?? "", 0));

@@ -52,6 +52,8 @@ function split(op: Uint8Array): Uint8Array[] {
   return [...words, op];
 }
 
+const USE_SUBMIT = "the operation is not a read, so it was not executed: use submit";
+
 export function notARead(application: string | undefined): RefusedError {
   // On a log, the usual advice would append the read to it.
   if (application === "log") {
@@ -61,5 +63,12 @@ export function notARead(application: string | undefined): RefusedError {
         'for a key-value store, create a cluster with "pbftd init DIR --app kv"',
     );
   }
-  return new RefusedError("FAILED_PRECONDITION", "the operation is not a read, so it was not executed: use submit");
+  return new RefusedError("FAILED_PRECONDITION", USE_SUBMIT);
+}
+
+/** Rewords the error of a read of kv. Only another application takes that for a write, so submitting would not help. */
+export function adviseKv(error: unknown): never {
+  if (!(error instanceof RefusedError && error.message === USE_SUBMIT)) throw error;
+  const remedy = 'this call needs the application kv, which "pbftd init DIR --app kv" gives a new cluster';
+  throw new RefusedError(error.code, remedy);
 }

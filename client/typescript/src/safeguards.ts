@@ -49,14 +49,26 @@ export function checkOptions<T extends object>(method: string, options: T, ...ow
   }
 
   const obeyed = [...COMMON, ...own];
-  for (const name in given) {
-    if (obeyed.includes(name) || given[name] === undefined) continue;
+  refuseSafeguards(method, given, obeyed);
+  return Object.fromEntries(obeyed.map((name) => [name, given[name]])) as T;
+}
+
+/** Refuses the safeguards in any arguments beyond the number that a method takes. */
+export function checkSurplus(method: string, given: ArrayLike<unknown>, taken: number): void {
+  for (const surplus of Array.from(given).slice(taken)) {
+    if (typeof surplus !== "object" || surplus === null) continue;
+    refuseSafeguards(method, surplus, [], `put all options into one object, as argument ${taken}`);
+  }
+}
+
+function refuseSafeguards(method: string, options: object, obeyed: string[], advice?: string): void {
+  for (const name in options) {
+    if (obeyed.includes(name) || (options as Record<string, unknown>)[name] === undefined) continue;
     const words = wordsOf(name);
     const meant = SAFEGUARDS.find(({ patterns }) => patterns.some((pattern) => pattern.test(words)));
     if (meant) {
       const problem = `${method} would ignore the option "${printable(name)}", which looks like ${meant.what}`;
-      throw new ConfigError(`${problem}: ${meant.advice}`);
+      throw new ConfigError(`${problem}: ${advice ?? meant.advice}`);
     }
   }
-  return Object.fromEntries(obeyed.map((name) => [name, given[name]])) as T;
 }

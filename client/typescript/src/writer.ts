@@ -1,6 +1,6 @@
 import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
-import { fromBase64, printable } from "./encoding.js";
+import { fromBase64, quoted } from "./encoding.js";
 import { ConfigError, isRefusal, NumberTakenError, RefusedError, unavailable, UnknownOutcomeError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
 import { type Key, OPERATION } from "./key.js";
@@ -279,6 +279,6 @@ export function checkClientId(client: string): void {
 
 export function checkNumber(number: number | undefined): void {
   if (number !== undefined && !(Number.isSafeInteger(number) && number >= 0)) {
-    throw new ConfigError(`a request number must be a whole number below 2^53, got ${printable(String(number))}`);
+    throw new ConfigError(`a request number must be a whole number below 2^53, got ${quoted(number)}`);
   }
 }

@@ -4,7 +4,14 @@ import { test, type TestContext } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
 import type { AtomicResult, Step } from "../src/atomic.js";
-import { ConditionError, LockedError, UnknownOutcomeError } from "../src/errors.js";
+import {
+  ApplicationError,
+  ConditionError,
+  LockedError,
+  LockLostError,
+  UnavailableError,
+  UnknownOutcomeError,
+} from "../src/errors.js";
 import { type Store, takeLock } from "../src/lock.js";
 import type { AtomicOptions, LockOptions } from "../src/options.js";
 
@@ -17,7 +24,7 @@ class FakeStore implements Store {
   timeout = 30_000;
   holder: string | undefined;
   fence = 0;
-  queues: Store["queues"] = new Map();
+  lines: Store["lines"] = new Map();
   reads = 0;
   writes = 0;
   monotonic = 0;
@@ -76,9 +83,11 @@ await test("a lock renews itself, and its waiters write nothing", async (t) => {
 
   await store.pass(SAFE + 1000);
   assert.deepEqual([first.held(), store.writes], [true, 4]);
-  assert.deepEqual([await first.release(), first.signal.aborted, await first.release()], [true, true, false]);
+  await first.release();
+  await first.release();
+  assert.equal(first.signal.aborted, true);
 
-  await store.pass(750);
+  await store.pass(1000); // After so long, the client first makes way for others.
   assert.equal((await waiting).fence, 2n);
 });
 
@@ -93,7 +102,7 @@ await test("only one of a client's waiters reads", async (t) => {
 
   caller.abort();
   await Promise.all(waiters.map((waiter) => assert.rejects(waiter, { name: "UnavailableError" })));
-  assert.equal(store.queues.size, 0);
+  assert.equal(store.lines.size, 0);
 });
 
 await test("a holder counts from when its write was sent, and a late answer does not revive the lock", async (t) => {
@@ -121,7 +130,9 @@ for (const clock of ["monotonic", "wall"] as const) {
     store[clock] += SAFE;
     assert.equal(lock.held(), false);
     store[clock] -= SAFE;
-    assert.deepEqual([lock.held(), await lock.release(), store.holder], [false, false, undefined]);
+    assert.equal(lock.held(), false);
+    await assert.rejects(lock.release(), LockLostError);
+    assert.equal(store.holder, undefined);
   });
 }
 
@@ -130,7 +141,9 @@ await test("a holder notices that its key is gone, and leaves the next one's alo
   const lock = await takeLock(store, "k", {});
   store.holder = "other";
   await store.pass(SAFE / 3 + 100);
-  assert.deepEqual([lock.held(), await lock.release(), store.holder], [false, false, "other"]);
+  assert.equal(lock.held(), false);
+  await assert.rejects(lock.release(), LockLostError);
+  assert.equal(store.holder, "other");
 });
 
 await test("an attempt with an unknown outcome is released", async (t) => {
@@ -144,4 +157,75 @@ await test("an attempt with an unknown outcome is released", async (t) => {
   const waiting = takeLock(store, "k", {});
   await store.pass(1000);
   assert.equal((await waiting).fence, 3n);
+});
+
+await test("a release reports a loss that the holder has not noticed", async (t) => {
+  const store = new FakeStore(t);
+  const lock = await takeLock(store, "k", {});
+  store.holder = undefined;
+  await assert.rejects(lock.release(), LockLostError);
+});
+
+await test("a client's waiters get a lock in order and without a pause", async (t) => {
+  const store = new FakeStore(t);
+  const takeTurn = async () => {
+    const lock = await takeLock(store, "k", {});
+    await lock.release();
+    return lock.fence;
+  };
+
+  const first = await takeLock(store, "k", {});
+  const waiters = [takeTurn(), takeTurn(), takeTurn()];
+  await store.pass(50);
+  await first.release();
+  assert.deepEqual(await Promise.all([...waiters, takeTurn()]), [2n, 3n, 4n, 5n]);
+
+  await store.pass(1000);
+  assert.equal(store.lines.size, 0);
+});
+
+await test("a client that keeps taking a lock makes way for others", async (t) => {
+  const store = new FakeStore(t);
+  const rests = [];
+  for (let turn = 0; turn < 7; turn++) {
+    const began = store.monotonic;
+    const taking = takeLock(store, "k", {});
+    await setImmediate();
+    while (store.holder === undefined) await store.pass(50);
+    rests.push(store.monotonic - began);
+
+    await store.pass(2000);
+    await (await taking).release();
+  }
+  assert.deepEqual(rests, [0, 0, 0, 1000, 0, 0, 1000]);
+});
+
+for (const [silence, name] of [
+  [1000, "LockedError"],
+  [10_000, "UnavailableError"],
+] as const) {
+  await test(`waiters that time out after ${silence} ms without an answer get the ${name}`, async (t) => {
+    const store = new FakeStore(t);
+    const timeout = new AbortController();
+    store.holder = "other";
+    store.call = (_, work) => work(timeout.signal);
+    const waiters = [1, 2].map(() => assert.rejects(takeLock(store, "k", {}), { name }));
+    await store.pass(50);
+
+    store.atomic = () => Promise.reject(new UnavailableError("no answer"));
+    await store.pass(silence);
+    timeout.abort();
+    await Promise.all(waiters);
+  });
+}
+
+await test("a lock's errors speak of what the caller knows", async (t) => {
+  const store = new FakeStore(t);
+  for (const [step, name] of ["the lock's key", "the counter"].entries()) {
+    store.holder = undefined;
+    store.answer = () => Promise.reject(new ApplicationError(`ERROR steps[${step}]: no`, {} as never));
+    await assert.rejects(takeLock(store, "k", {}), { name: "ApplicationError", message: `ERROR ${name}: no` });
+  }
+  await assert.rejects(takeLock(store, "k", { timeout: 0 }), /set wait to false/);
+  await assert.rejects(takeLock(store, "k", { ttlSeconds: "60" as never }), /got "60"/);
 });

@@ -5,6 +5,8 @@ import { runInNewContext } from "node:vm";
 import { toBytes } from "../src/encoding.js";
 import { ApplicationError, Client, ConfigError } from "../src/index.js";
 import { jsonResult } from "../src/kv.js";
+import { Reader } from "../src/reader.js";
+import { notARead } from "../src/reads.js";
 import { checkOptions } from "../src/safeguards.js";
 
 await test("only containers of bytes are taken for bytes", () => {
@@ -14,7 +16,7 @@ await test("only containers of bytes are taken for bytes", () => {
     assert.deepEqual(toBytes(data as never), bytes);
   }
 
-  const lists = [["user", "ann"], ["1"], [256], [-1], [0.5], [null], [[1]], new Array(2), Uint16Array.of(256)];
+  const lists = [["user", "ann"], ["1"], [256], [-1], [0.5], [null], [[1]], new Array(2), Uint16Array.of(1, 2)];
   for (const data of [...lists, { length: 2 }, { byteLength: 2 }, new DataView(bytes.buffer), () => 1, 5, null]) {
     assert.throws(() => toBytes(data as never), ConfigError);
   }
@@ -53,6 +55,19 @@ await test("every write refuses options that would drop a safeguard", async (t) 
   await assert.rejects(client.cas("a", "b", "c", { ttlSeconds: 1 } as never), ignored);
   await assert.rejects(client.atomic([{ op: "delete", key: "a" }], { ttlSeconds: 1 } as never), ignored);
   await assert.rejects(client.lock("a", { idempotencyKey: "task-17" } as never), ignored);
+
+  const untyped = client as unknown as Record<string, (...given: unknown[]) => Promise<unknown>>;
+  const counts = { submit: 1, sign: 1, send: 1, put: 2, delete: 1, cas: 3, add: 2, atomic: 1, lock: 1 };
+  for (const [method, count] of Object.entries(counts)) {
+    for (const surplus of [{ conditions: [] }, { ttlSeconds: 1 }, { idempotencyKey: "k" }]) {
+      await assert.rejects(async () => untyped[method]?.(...new Array<string>(count).fill("1"), {}, surplus), ignored);
+    }
+  }
+
+  // The file does not name the application, so only the replicas can tell that it is not kv.
+  t.mock.method(Reader.prototype, "read", () => Promise.reject(notARead(undefined)));
+  await assert.rejects(client.page(), /--app kv/);
+  await assert.rejects(client.atomic([{ op: "get", key: "a" }]), /--app kv/);
 });
 
 await test("other options are ignored, and inherited ones are obeyed", () => {

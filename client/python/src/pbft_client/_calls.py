@@ -23,14 +23,17 @@ from ._kv import (
     needs_json,
     split_result,
 )
+from ._line import Line
 from ._outcome import fullest_receipt, is_lost_number
 from ._page import Page, page_command, page_result
 from ._reads import (
     AGAIN,
     ASK_IF_WRITES,
     KV_AGAIN,
+    NEEDS_KV,
     ORDERED_READS_SINCE,
     UNSUPPORTED,
+    USE_SUBMIT,
     WRITES,
     answer_in,
     is_kv_write,
@@ -46,7 +49,7 @@ class Calls:
         self.cluster, self._client_id = cluster, client_id
         self._writers: dict[str, Writer] = {}
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
-        self.lock_queues: WeakValueDictionary[bytes, Gate] = WeakValueDictionary()  # The waiters, by the lock's key.
+        self.lock_lines: WeakValueDictionary[bytes, Line] = WeakValueDictionary()  # By the lock's key.
         self._strict_from = 0  # Before this epoch, the application is known not to tell reads from writes.
 
     def writer(self, client: str | None = None) -> Writer:
@@ -132,7 +135,7 @@ class Calls:
     ) -> AtomicResult:
         op = atomic_command(steps, conditions)
         if all(step["op"] == "get" for step in steps):
-            return atomic_result(await self.read(op, False, deadline))
+            return atomic_result(await self._read_store(op, deadline))
         return atomic_result(await self._write(op, once, deadline))
 
     async def keys(self, prefix: str | bytes, deadline: float) -> list[str]:
@@ -145,7 +148,16 @@ class Calls:
         return [decode_key(key) for key in keys]
 
     async def page(self, prefix: str | bytes, after: str | bytes, limit: int, values: bool, deadline: float) -> Page:
-        return page_result(await self.read(page_command(prefix, after, limit, values), False, deadline))
+        return page_result(await self._read_store(page_command(prefix, after, limit, values), deadline))
+
+    async def _read_store(self, op: bytes, deadline: float) -> Answer:
+        """Send a read of kv. Only another application takes it for a write, so submitting it would not help."""
+        try:
+            return await self.read(op, False, deadline)
+        except RefusedError as error:
+            if str(error) == USE_SUBMIT:
+                raise RefusedError(error.code, NEEDS_KV) from None
+            raise
 
     async def _keys_after(self, prefix: bytes, after: bytes, deadline: float) -> tuple[list[bytes], bool]:
         """Return a page of keys, and whether more follow."""

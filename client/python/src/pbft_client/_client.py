@@ -109,6 +109,8 @@ class _Base:
     def _lock_deadline(self, wait: bool, timeout: float | None) -> float:
         if not isinstance(wait, bool):
             raise ConfigError(f"wait must be True or False, got {printable(repr(wait))}: limit the wait with timeout")
+        if timeout is not None and _seconds(timeout) <= 0:
+            raise ConfigError(f"timeout must be above 0, got {timeout}: to try only once, pass wait=False")
         return math.inf if wait and timeout is None else self._deadline(timeout)
 
     def _pager(self, timeout: float) -> Pager:
@@ -142,7 +144,7 @@ class Client(_Base):
         self.close()
 
     def close(self) -> None:
-        """End all calls and iterations, and close the connections."""
+        """End all calls and iterations, and close the connections. Locks are not released, but left to expire."""
         _close(self._by_process)
 
     def submit(
@@ -301,7 +303,8 @@ class Client(_Base):
     ) -> Lock:
         """Take a lock in the kv application, which then renews itself. Use it in a `with` statement, or release it.
 
-        Waiters only read while the lock is held. Different clients get it in no particular order. It is not reentrant.
+        Waiters only read while the lock is held. Those of one client get it in order, and different clients in no
+        particular order. A client that has kept it busy for five seconds leaves it free for one. It is not reentrant.
 
         Args:
             ttl_seconds: How long the lock outlasts a holder that has crashed. It must be at least twice the sum of

@@ -81,6 +81,10 @@ class LockedError(PbftError):
     retryable = True
 
 
+class LockLostError(PbftError):
+    """A lock was not held to the end of its `with` statement, so somebody else may have had it in the meantime."""
+
+
 class RefusedError(PbftError):
     """A quorum of the replicas, or every relay, has refused a call. Refusals are not signed.
 

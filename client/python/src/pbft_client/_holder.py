@@ -7,15 +7,23 @@ import random
 import secrets
 import time
 from collections.abc import Callable, Coroutine
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, nullcontext
 from typing import Any, NamedTuple
 
-from ._atomic import Condition, Step, encode_seconds
+from ._atomic import AtomicResult, Condition, Step, encode_seconds
 from ._calls import Calls
 from ._encoding import printable
-from ._errors import ApplicationError, ConditionError, ConfigError, LockedError, PbftError, UnknownOutcomeError
-from ._gate import Gate
+from ._errors import (
+    ApplicationError,
+    ConditionError,
+    ConfigError,
+    LockedError,
+    PbftError,
+    UnavailableError,
+    UnknownOutcomeError,
+)
 from ._kv import decode_key, encode_key
+from ._line import Line
 
 _MAX_KEY = 256  # A key that expires can be no longer.
 _EARLY_TIMERS = 0.25  # A faulty primary can set the agreed time this far ahead.
@@ -53,6 +61,8 @@ def _now() -> _Instant:
 class Holder:
     """One call that wants a lock, and then has it. Any thread may call `held`."""
 
+    _line: Line
+
     def __init__(self, calls: Calls, key: str | bytes, ttl_seconds: float, counter: str | bytes | None) -> None:
         config = calls.cluster.config
         if config.state_machine not in ("", "kv"):
@@ -79,7 +89,7 @@ class Holder:
 
         self._calls = calls
         self._pid = os.getpid()
-        self._name = repr(printable(decode_key(self._key)))
+        self.name = repr(printable(decode_key(self._key)))
         self._ttl = ttl_seconds
         self._safe = ttl_seconds - margin  # The key certainly lasts this long after a write was first sent.
 
@@ -100,7 +110,7 @@ class Holder:
             self._end()
         elif not self._ended and self._sent.age() >= self._safe:
             self._end()
-            log.warning("the lock %s may have been lost: it was not renewed within %g s", self._name, self._safe)
+            log.warning("the lock %s may have been lost: it was not renewed within %g s", self.name, self._safe)
         return not self._ended
 
     def _end(self) -> None:
@@ -109,6 +119,7 @@ class Holder:
 
     async def acquire(self, wait: bool, deadline: float) -> None:
         """Take the lock, and keep renewing it. After any exception, the caller must call `release`."""
+        self._line = self._calls.lock_lines.setdefault(self._key, Line())
         if wait:
             await self._queue(deadline)
         else:
@@ -116,46 +127,52 @@ class Holder:
         _spawn(self._watch(_spawn(self._keep())))
 
     async def _queue(self, deadline: float) -> None:
-        """Let one of the client's waiters ask at a time. The reads of many would delay the holder's own writes."""
-        queue = self._calls.lock_queues.setdefault(self._key, Gate(lambda: 1))
+        """Wait behind the client's other waiters, and then for the lock."""
         async with AsyncExitStack() as turn:
             try:
-                await turn.enter_async_context(queue.enter(deadline))
+                await turn.enter_async_context(self._line.front.enter(deadline))
             except PbftError:
-                raise LockedError(f"earlier calls are still waiting for the lock {self._name}") from None
+                unknown = UnavailableError(f"the cluster has not said in time whether the lock {self.name} is free")
+                raise self._give_up(unknown) from None
             await self._wait(deadline)
 
     async def _wait(self, deadline: float) -> None:
         """Try until the lock is taken, or until trying again is of no use."""
-        failure: PbftError | None = None
         while True:
+            await self._line.make_way(deadline - time.monotonic())
             try:
                 return await self._try(deadline)
             except PbftError as error:
                 is_gone = isinstance(error, UnknownOutcomeError) and error.executed
                 if not (error.retryable or is_gone):
                     raise
-                # A read that the deadline has cut short says less than the one before it.
-                if not isinstance(failure, LockedError) or self._claim or time.monotonic() < deadline:
-                    failure = error
+                failure = error
 
-            await asyncio.sleep(min(_POLL_PAUSE * (1 + random.random()), deadline - time.monotonic()))
+            await self._line.pause(min(_POLL_PAUSE * (1 + random.random()), deadline - time.monotonic()))
             if time.monotonic() >= deadline:
-                raise failure
+                raise self._give_up(failure)
+
+    def _give_up(self, otherwise: PbftError) -> PbftError:
+        """Return the error for a wait whose time is up. It blames a holder if there has been one lately."""
+        return self._locked() if self._line.held_lately() and not self._claim else otherwise
+
+    def _locked(self) -> LockedError:
+        return LockedError(f"somebody else holds the lock {self.name}")
 
     async def _try(self, deadline: float) -> None:
         """Take the lock if a read shows that it is free."""
-        locked = LockedError(f"somebody else holds the lock {self._name}")
         (holder,) = (await self._calls.atomic([{"op": "get", "key": self._key}], (), None, deadline)).values
         if holder is not None and not holder.startswith(self._prefix.encode()):
-            raise locked
+            self._line.note_holder()
+            raise self._locked()
 
         try:
             if holder is not None:
                 await self._write_if(holder, {"op": "delete", "key": self._key}, deadline)
             await self._take(deadline)
         except ConditionError:
-            raise locked from None
+            self._line.note_holder()
+            raise self._locked() from None
 
     async def _take(self, deadline: float) -> None:
         """Make one attempt with a fresh token."""
@@ -168,14 +185,15 @@ class Holder:
         limit = self._safe / 2
         sent = _now()
         try:
-            result = await self._calls.atomic(steps, [free], None, min(deadline, sent.monotonic + limit))
+            result = await self._write(steps, free, min(deadline, sent.monotonic + limit))
         except PbftError as error:
             if not isinstance(error, UnknownOutcomeError):
                 self._claim = earlier
             raise
         if sent.age() > limit:
-            raise LockedError(f"taking the lock {self._name} took more than {limit:g} s, so it was given up")
+            raise UnavailableError(f"taking the lock {self.name} took more than {limit:g} s, so it was given up")
 
+        self._line.note_taken()
         self.token = token
         self.fence = int(result.values[1] or b"")
         self._sent = sent
@@ -185,7 +203,15 @@ class Holder:
 
     async def _write_if(self, token: str | bytes, step: Step, deadline: float) -> None:
         """Run a step if the key holds a token, and otherwise raise a ConditionError."""
-        await self._calls.atomic([step], [{"key": self._key, "value": token}], None, deadline)
+        await self._write([step], {"key": self._key, "value": token}, deadline)
+
+    async def _write(self, steps: list[Step], condition: Condition, deadline: float) -> AtomicResult:
+        try:
+            return await self._calls.atomic(steps, [condition], None, deadline)
+        except ApplicationError as error:  # The caller has never seen these steps.
+            text = str(error).replace("ERROR steps[0]", "ERROR the lock's key")
+            error.args = (text.replace("ERROR steps[1]", "ERROR the counter"),)
+            raise
 
     async def _watch(self, keeper: asyncio.Task[None]) -> None:
         """End the lock when its time is up, even if nobody asks."""
@@ -206,10 +232,10 @@ class Holder:
             except ConditionError:
                 if self.held():
                     self._end()
-                    log.warning("the lock %s has expired, or somebody has deleted or overwritten it", self._name)
+                    log.warning("the lock %s has expired, or somebody has deleted or overwritten it", self.name)
             except PbftError as error:
                 level = logging.WARNING if isinstance(error, ApplicationError) else logging.INFO
-                log.log(level, "renewing the lock %s: %s", self._name, error)
+                log.log(level, "renewing the lock %s: %s", self.name, error)
                 await asyncio.sleep(_RENEWAL_PAUSE)
             else:
                 if self.held():  # A late answer must not revive a lock that has lapsed.
@@ -234,9 +260,10 @@ class Holder:
         await self.release(time.monotonic() + _RELEASE_GRACE)
 
     async def _delete(self, token: str) -> None:
-        try:
-            await self._write_if(token, {"op": "delete", "key": self._key}, time.monotonic() + self._ttl)
-        except ConditionError:
-            self._disproved = True
-        except PbftError as error:
-            log.warning("the lock %s is left to expire: %s", self._name, error)
+        with self._line.releasing() if self.token else nullcontext():
+            try:
+                await self._write_if(token, {"op": "delete", "key": self._key}, time.monotonic() + self._ttl)
+            except ConditionError:
+                self._disproved = True
+            except PbftError as error:
+                log.warning("the lock %s is left to expire: %s", self.name, error)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Coroutine, Generator
 from contextlib import suppress
 from typing import Any
 
+from ._errors import LockLostError
 from ._holder import Holder
 from ._runtime import block, schedule
 
@@ -18,6 +19,7 @@ _Deadline = Callable[[float | None], float]
 class _BaseLock:
     _holder: Holder
     _deadline: _Deadline
+    _released = False
 
     @property
     def fence(self) -> int:
@@ -33,12 +35,19 @@ class _BaseLock:
         """Read the clock, and report whether the lock is still held. Once this is false, it stays so."""
         return self._holder.held()
 
+    def _check_exit(self, was_held: bool, exception: tuple[object, ...]) -> None:
+        """Report a loss at the end of a `with` statement, unless that would hide another exception."""
+        if not was_held and all(part is None for part in exception):
+            raise LockLostError(f"the lock {self._holder.name} may have been lost before the end of the with statement")
+
 
 class Lock(_BaseLock):
     """A lock that `Client.lock` has taken. It renews itself until it is released or lost. Threads may share it.
 
     A process can be paused just after it has checked the lock. Send `fence` with whatever the lock protects, so that
     the receiver can refuse a former holder. A forked child does not hold its parent's lock.
+
+    A `with` statement releases the lock, and raises a LockLostError if it was not held to the end.
     """
 
     _lost: threading.Event
@@ -54,13 +63,16 @@ class Lock(_BaseLock):
 
         If the cluster cannot be reached, the lock expires by itself, so that is no error.
         """
-        return block(self._holder.release(self._deadline(timeout)))
+        deadline = self._deadline(timeout)
+        self._released = True
+        return block(self._holder.release(deadline))
 
     def __enter__(self) -> Lock:
         return self
 
     def __exit__(self, *exception: object) -> None:
-        self.release()
+        if not self._released:
+            self._check_exit(self.release(), exception)
 
 
 class AsyncLock(_BaseLock):
@@ -77,13 +89,16 @@ class AsyncLock(_BaseLock):
 
     async def release(self, *, timeout: float | None = None) -> bool:
         """See `Lock.release`. Cancelling this call only ends the wait."""
-        return await asyncio.shield(schedule(self._holder.release(self._deadline(timeout))))
+        deadline = self._deadline(timeout)
+        self._released = True
+        return await asyncio.shield(schedule(self._holder.release(deadline)))
 
     async def __aenter__(self) -> AsyncLock:
         return self
 
     async def __aexit__(self, *exception: object) -> None:
-        await self.release()
+        if not self._released:
+            self._check_exit(await self.release(), exception)
 
 
 def take_lock(holder: Holder, wait: bool, until: float, deadline: _Deadline) -> Lock:
@@ -146,4 +161,4 @@ class PendingLock(Coroutine[Any, Any, AsyncLock]):
         return self._lock
 
     async def __aexit__(self, *exception: object) -> None:
-        await self._lock.release()
+        await self._lock.__aexit__(*exception)

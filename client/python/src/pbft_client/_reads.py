@@ -17,6 +17,9 @@ KV_AGAIN = b"ERROR the values of this batch have 16777216 bytes already: ask aga
 
 ASK_IF_WRITES = b"\0pbft: does this write? "
 
+USE_SUBMIT = "the operation is not a read, so it was not executed: use submit"
+NEEDS_KV = 'this call needs the application kv, which "pbftd init DIR --app kv" gives a new cluster'
+
 
 def answer_in(result: bytes) -> bytes | None:
     """Return the application's answer, or None if the result is a refusal."""
@@ -43,4 +46,4 @@ def not_a_read(application: str) -> RefusedError:
             'the operation is not a read, because the application "log" has none, so it was not executed; '
             'for a key-value store, create a cluster with "pbftd init DIR --app kv"',
         )
-    return RefusedError("FAILED_PRECONDITION", "the operation is not a read, so it was not executed: use submit")
+    return RefusedError("FAILED_PRECONDITION", USE_SUBMIT)

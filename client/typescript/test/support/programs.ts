@@ -73,7 +73,15 @@ async function nodeProgram(options: ConnectOptions) {
       locks.set(lock.token, lock);
       return { fence: Number(lock.fence), token: lock.token };
     },
-    release: async (token: string) => locks.get(token)?.release(),
+    release: async (token: string) => {
+      try {
+        await locks.get(token)?.release();
+        return true;
+      } catch (error) {
+        if (error instanceof Error && error.name === "LockLostError") return false;
+        throw error;
+      }
+    },
     delete: client.delete.bind(client),
     list: client.list.bind(client),
     receipt: client.receipt.bind(client),
