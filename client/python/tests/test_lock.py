@@ -229,7 +229,8 @@ class LockTest(unittest.TestCase):
 
         calls = Calls.__new__(Calls)
         with mock.patch.object(Calls, "read", side_effect=not_a_read("")):
-            for call in calls.page("", "", 1, False, 0), calls.atomic([{"op": "get", "key": "k"}], (), None, 0):
+            atomic = calls.atomic([{"op": "get", "key": "k"}], (), None, 0)
+            for call in atomic, calls.page("", "", 1, False, 0), calls.get("k", 0), calls.keys("", 0):
                 self.assertRaisesRegex(RefusedError, "--app kv", asyncio.run, call)
 
     def test_a_lock_that_could_not_be_safe_is_refused(self) -> None:

@@ -10,7 +10,7 @@ import { type FeedEvent, type Gap, type LogEntry, toEvent, toLogEntry } from "./
 import { follow, LONG_POLL, Pager } from "./follow.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import { OPERATION } from "./key.js";
-import { checkedValue, deleteKey, getValue, listKeys, putValue, type Submit, swapValue } from "./kv.js";
+import { checkedValue, deleteKey, getValue, listKeys, putValue, type Read, type Submit, swapValue } from "./kv.js";
 import type { Line } from "./line.js";
 import { type Lock, takeLock } from "./lock.js";
 import { type Delete, mirror, type Put, type Reset, type Synced } from "./mirror.js";
@@ -132,7 +132,7 @@ export class Client {
 
   /** Like `get`, but returns the value's bytes. */
   getBytes(key: string | Uint8Array, options: CallOptions = {}): Promise<Uint8Array | undefined> {
-    return this.#call(options, (signal) => getValue((op, check) => this.#reader.read(op, check, signal), key));
+    return this.#call(options, (signal) => getValue(this.#storeReader(signal), key));
   }
 
   /** Stores a value in the kv application, and throws an ApplicationError if it refuses. */
@@ -198,7 +198,7 @@ export class Client {
    * their number, use `page`.
    */
   list(prefix: string | Uint8Array = "", options: CallOptions = {}): Promise<string[]> {
-    return this.#call(options, (signal) => listKeys((op, check) => this.#reader.read(op, check, signal), prefix));
+    return this.#call(options, (signal) => listKeys(this.#storeReader(signal), prefix));
   }
 
   /**
@@ -302,6 +302,10 @@ export class Client {
     } catch (error) {
       if (!ended()) throw error;
     }
+  }
+
+  #storeReader(signal: AbortSignal): Read {
+    return (op, check) => this.#reader.read(op, check, signal).catch(adviseKv);
   }
 
   /** Returns a function that submits operations with options that have been checked. */

@@ -66,6 +66,8 @@ await test("every write refuses options that would drop a safeguard", async (t) 
 
   // The file does not name the application, so only the replicas can tell that it is not kv.
   t.mock.method(Reader.prototype, "read", () => Promise.reject(notARead(undefined)));
+  await assert.rejects(client.get("a"), /--app kv/);
+  await assert.rejects(client.list(), /--app kv/);
   await assert.rejects(client.page(), /--app kv/);
   await assert.rejects(client.atomic([{ op: "get", key: "a" }]), /--app kv/);
 });

@@ -84,10 +84,10 @@ class Calls:
     async def get(self, key: str | bytes, deadline: float) -> bytes | None:
         key = encode_key(key)
         if needs_json(key):
-            result = json_result(await self.read(json_command("get", key=key), False, deadline))
+            result = json_result(await self._read_store(json_command("get", key=key), deadline))
             return decode_data(result["value"]) if "value" in result else None
 
-        answer = await self.read(b"get " + key, False, deadline)
+        answer = await self._read_store(b"get " + key, deadline)
         if answer.result != b"NOT_FOUND" and not answer.result.startswith(b"ERROR "):
             return answer.result
         # That text may be the stored value. This command changes nothing, and its result is never ambiguous.
@@ -162,13 +162,13 @@ class Calls:
     async def _keys_after(self, prefix: bytes, after: bytes, deadline: float) -> tuple[list[bytes], bool]:
         """Return a page of keys, and whether more follow."""
         if not needs_json(prefix + after):
-            answer = await self.read(b"list %s %s" % (prefix, after), False, deadline)
+            answer = await self._read_store(b"list %s %s" % (prefix, after), deadline)
             if not answer.result.startswith(LIST_NEEDS_JSON):
                 check_result("kv", answer, True)
                 word, page = split_result(answer, b"OK", b"MORE")
                 return page.split(b" ") if page else [], word == b"MORE"
 
-        result = json_result(await self.read(json_command("list", prefix=prefix, after=after), False, deadline))
+        result = json_result(await self._read_store(json_command("list", prefix=prefix, after=after), deadline))
         return [decode_data(key) for key in result["keys"]], result["more"]
 
     async def _write(self, op: bytes, once: str | None, deadline: float) -> Receipt:
