@@ -23,14 +23,17 @@ from ._kv import (
     needs_json,
     split_result,
 )
+from ._line import Line
 from ._outcome import fullest_receipt, is_lost_number
 from ._page import Page, page_command, page_result
 from ._reads import (
     AGAIN,
     ASK_IF_WRITES,
     KV_AGAIN,
+    NEEDS_KV,
     ORDERED_READS_SINCE,
     UNSUPPORTED,
+    USE_SUBMIT,
     WRITES,
     answer_in,
     is_kv_write,
@@ -46,7 +49,7 @@ class Calls:
         self.cluster, self._client_id = cluster, client_id
         self._writers: dict[str, Writer] = {}
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
-        self.lock_queues: WeakValueDictionary[bytes, Gate] = WeakValueDictionary()  # The waiters, by the lock's key.
+        self.lock_lines: WeakValueDictionary[bytes, Line] = WeakValueDictionary()  # By the lock's key.
         self._strict_from = 0  # Before this epoch, the application is known not to tell reads from writes.
 
     def writer(self, client: str | None = None) -> Writer:
@@ -81,10 +84,10 @@ class Calls:
     async def get(self, key: str | bytes, deadline: float) -> bytes | None:
         key = encode_key(key)
         if needs_json(key):
-            result = json_result(await self.read(json_command("get", key=key), False, deadline))
+            result = json_result(await self._read_store(json_command("get", key=key), deadline))
             return decode_data(result["value"]) if "value" in result else None
 
-        answer = await self.read(b"get " + key, False, deadline)
+        answer = await self._read_store(b"get " + key, deadline)
         if answer.result != b"NOT_FOUND" and not answer.result.startswith(b"ERROR "):
             return answer.result
         # That text may be the stored value. This command changes nothing, and its result is never ambiguous.
@@ -132,7 +135,7 @@ class Calls:
     ) -> AtomicResult:
         op = atomic_command(steps, conditions)
         if all(step["op"] == "get" for step in steps):
-            return atomic_result(await self.read(op, False, deadline))
+            return atomic_result(await self._read_store(op, deadline))
         return atomic_result(await self._write(op, once, deadline))
 
     async def keys(self, prefix: str | bytes, deadline: float) -> list[str]:
@@ -145,18 +148,27 @@ class Calls:
         return [decode_key(key) for key in keys]
 
     async def page(self, prefix: str | bytes, after: str | bytes, limit: int, values: bool, deadline: float) -> Page:
-        return page_result(await self.read(page_command(prefix, after, limit, values), False, deadline))
+        return page_result(await self._read_store(page_command(prefix, after, limit, values), deadline))
+
+    async def _read_store(self, op: bytes, deadline: float) -> Answer:
+        """Send a read of kv. Only another application takes it for a write, so submitting it would not help."""
+        try:
+            return await self.read(op, False, deadline)
+        except RefusedError as error:
+            if str(error) == USE_SUBMIT:
+                raise RefusedError(error.code, NEEDS_KV) from None
+            raise
 
     async def _keys_after(self, prefix: bytes, after: bytes, deadline: float) -> tuple[list[bytes], bool]:
         """Return a page of keys, and whether more follow."""
         if not needs_json(prefix + after):
-            answer = await self.read(b"list %s %s" % (prefix, after), False, deadline)
+            answer = await self._read_store(b"list %s %s" % (prefix, after), deadline)
             if not answer.result.startswith(LIST_NEEDS_JSON):
                 check_result("kv", answer, True)
                 word, page = split_result(answer, b"OK", b"MORE")
                 return page.split(b" ") if page else [], word == b"MORE"
 
-        result = json_result(await self.read(json_command("list", prefix=prefix, after=after), False, deadline))
+        result = json_result(await self._read_store(json_command("list", prefix=prefix, after=after), deadline))
         return [decode_data(key) for key in result["keys"]], result["more"]
 
     async def _write(self, op: bytes, once: str | None, deadline: float) -> Receipt:
