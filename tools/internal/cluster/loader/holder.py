@@ -21,8 +21,9 @@ def main() -> None:
     name, key, ttl = sys.argv[1:]
     with Client("pbft.yaml", f"{name}.pem") as client:
         while True:
-            with client.lock(key, ttl_seconds=float(ttl)) as lock:
-                hold(lock, f"{name}.keep")
+            lock = client.lock(key, ttl_seconds=float(ttl))
+            hold(lock, f"{name}.keep")
+            lock.release()  # Unlike a with statement, this raises nothing for a lost lock.
             time.sleep(1)
 
 

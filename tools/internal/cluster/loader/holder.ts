@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 
-import { connect, type Lock } from "../../../../client/typescript/src/node.js";
+import { connect, type Lock, LockLostError } from "../../../../client/typescript/src/node.js";
 
 async function hold(lock: Lock, keepFile: string): Promise<void> {
   for (let checks = 0; checks < 10 || existsSync(keepFile); checks++) {
@@ -19,6 +19,8 @@ const client = await connect({ config: "pbft.yaml", key: `${name}.pem` });
 for (;;) {
   const lock = await client.lock(key, { ttlSeconds: Number(ttl) });
   await hold(lock, `${name}.keep`);
-  await lock.release();
+  await lock.release().catch((error: unknown) => {
+    if (!(error instanceof LockLostError)) throw error;
+  });
   await setTimeout(1000);
 }
