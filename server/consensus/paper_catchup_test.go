@@ -232,3 +232,21 @@ func TestSection9_1_NothingIsReplayedWhileAStateIsFetched(t *testing.T) {
 	l.want(l.ticks(1), "fetch-committed 33..")
 	l.wantNone(l.ticks(int(l.Replica.c.Timeout)/4), "install n")
 }
+
+func TestSection9_1_ABatchWithoutAnEntryEndsTheWaitForItsRequests(t *testing.T) {
+	l := newLab(t, 4, 1, nil)
+	l.watched(1)
+	l.watched(2)
+	l.hear(0, l.proof(4, crypto.Digest{5}))
+
+	b := l.batch(1, "a", 1)
+	outside := &slot{n: 1, committedDigest: b.Digest}
+	outside.addBody(b)
+	l.act(func(r *Replica) { r.sendToExecution(outside, 0) })
+
+	waiting := &l.pend.clients["a"].pending
+	if l.lastExec != 1 || waiting.get(1) != nil || waiting.get(2) == nil {
+		t.Fatalf("after batch %d, %d requests are pending, want only the one that was not executed",
+			l.lastExec, waiting.count)
+	}
+}

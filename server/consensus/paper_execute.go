@@ -94,8 +94,11 @@ func (r *Replica) onExecuted(executed *Executed) {
 		r.dropRevoked(executed.N, executed.Revoked)
 	}
 
-	// A stable batch that is executed again after a restart may have no entry in the log.
-	if s := r.peek(executed.N); s != nil {
+	// A stable batch may have no entry in the log, if it is executed again after a restart or if execution is more than
+	// a window behind.
+	if s := r.peek(executed.N); s == nil {
+		r.removeClosed(executed)
+	} else {
 		if b := s.body(s.committedDigest); b != nil {
 			r.removeExecuted(b, executed.Skipped)
 			r.weighReplay(s, len(b.Body), executed.StateBytes)
