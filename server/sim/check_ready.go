@@ -1,6 +1,10 @@
 package sim
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/server/message"
+)
 
 // This file checks that correct replicas do not report a stall without cause, since load balancers would drop them.
 
@@ -33,6 +37,18 @@ func (l *liveness) checkReadiness() {
 	if w.plan.Strain == Overload {
 		w.check.fail("L22", "load alone has made replica %d unready%s", h.id, w.describe())
 	}
+}
+
+// awaitsView reports whether a quiet phase should be repeated because an unready replica is waiting for a new view. A
+// liar that is the next primary can stop the cluster for one timeout, and the replica is right to say so. The attempts
+// are counted, so a replica that stays in this state still breaks L21.
+func (l *liveness) awaitsView() bool {
+	h := l.unready()
+	if h == nil || h.core.Info().Status != message.Changing {
+		return false
+	}
+	l.attempts++
+	return l.attempts <= 3*l.w.plan.N
 }
 
 // checkIdleReadiness checks that every correct replica is ready after the cluster has been idle for a while, whatever

@@ -181,9 +181,9 @@ func (l *liveness) endCalm() {
 	}
 }
 
-// endQuiet ends a quiet phase, and repeats it if the view changed.
+// endQuiet ends a quiet phase, and repeats it if the view changed or is still changing.
 func (l *liveness) endQuiet() {
-	l.rested = l.viewsRest("without requests")
+	l.rested = l.viewsRest("without requests") && !l.awaitsView()
 	if l.rested {
 		l.checkIdleReadiness()
 		l.beginCalm()
