@@ -51,6 +51,8 @@ const (
 	Subject_SUBJECT_STATE Subject = 10
 	// The current end of the feeds or, if op is a position, whether it belongs to this history.
 	Subject_SUBJECT_POSITION Subject = 11
+	// Which requests of a group were executed, and with which results. Only SubmitGroup returns such an answer.
+	Subject_SUBJECT_GROUP Subject = 12
 )
 
 // Enum value maps for Subject.
@@ -68,6 +70,7 @@ var (
 		9:  "SUBJECT_CHANGES",
 		10: "SUBJECT_STATE",
 		11: "SUBJECT_POSITION",
+		12: "SUBJECT_GROUP",
 	}
 	Subject_value = map[string]int32{
 		"SUBJECT_UNSPECIFIED": 0,
@@ -82,6 +85,7 @@ var (
 		"SUBJECT_CHANGES":     9,
 		"SUBJECT_STATE":       10,
 		"SUBJECT_POSITION":    11,
+		"SUBJECT_GROUP":       12,
 	}
 )
 
@@ -513,7 +517,7 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x17\n" +
 	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature*\xfd\x01\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature*\x90\x02\n" +
 	"\aSubject\x12\x17\n" +
 	"\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fSUBJECT_READ\x10\x01\x12\x13\n" +
@@ -527,7 +531,8 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\x0fSUBJECT_CHANGES\x10\t\x12\x11\n" +
 	"\rSUBJECT_STATE\x10\n" +
 	"\x12\x14\n" +
-	"\x10SUBJECT_POSITION\x10\vB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\x10SUBJECT_POSITION\x10\v\x12\x11\n" +
+	"\rSUBJECT_GROUP\x10\fB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var (
 	file_pbft_v1_answer_proto_rawDescOnce sync.Once

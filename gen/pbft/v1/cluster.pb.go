@@ -26,9 +26,10 @@ var File_pbft_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x15pbft/v1/cluster.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x13pbft/v1/audit.proto\x1a\x14pbft/v1/backup.proto\x1a\x16pbft/v1/evidence.proto\x1a\x16pbft/v1/handover.proto\x1a\x14pbft/v1/mirror.proto\x1a\x15pbft/v1/program.proto\x1a\x12pbft/v1/read.proto\x1a\x13pbft/v1/space.proto2\x8c\x06\n" +
+	"\x15pbft/v1/cluster.proto\x12\apbft.v1\x1a\x14pbft/v1/answer.proto\x1a\x13pbft/v1/audit.proto\x1a\x14pbft/v1/backup.proto\x1a\x16pbft/v1/evidence.proto\x1a\x13pbft/v1/group.proto\x1a\x16pbft/v1/handover.proto\x1a\x14pbft/v1/mirror.proto\x1a\x15pbft/v1/program.proto\x1a\x12pbft/v1/read.proto\x1a\x13pbft/v1/space.proto2\xd6\x06\n" +
 	"\x0eClusterService\x126\n" +
-	"\x05Prove\x12\x15.pbft.v1.ProveRequest\x1a\x16.pbft.v1.ProveResponse\x12?\n" +
+	"\x05Prove\x12\x15.pbft.v1.ProveRequest\x1a\x16.pbft.v1.ProveResponse\x12H\n" +
+	"\vSubmitGroup\x12\x1b.pbft.v1.SubmitGroupRequest\x1a\x1c.pbft.v1.SubmitGroupResponse\x12?\n" +
 	"\bListActs\x12\x18.pbft.v1.ListActsRequest\x1a\x19.pbft.v1.ListActsResponse\x12E\n" +
 	"\n" +
 	"ListSpaces\x12\x1a.pbft.v1.ListSpacesRequest\x1a\x1b.pbft.v1.ListSpacesResponse\x12J\n" +
@@ -44,53 +45,57 @@ const file_pbft_v1_cluster_proto_rawDesc = "" +
 
 var file_pbft_v1_cluster_proto_goTypes = []any{
 	(*ProveRequest)(nil),           // 0: pbft.v1.ProveRequest
-	(*ListActsRequest)(nil),        // 1: pbft.v1.ListActsRequest
-	(*ListSpacesRequest)(nil),      // 2: pbft.v1.ListSpacesRequest
-	(*ReadHistoryRequest)(nil),     // 3: pbft.v1.ReadHistoryRequest
-	(*AttestHistoryRequest)(nil),   // 4: pbft.v1.AttestHistoryRequest
-	(*ListEvidenceRequest)(nil),    // 5: pbft.v1.ListEvidenceRequest
-	(*SubmitEvidenceRequest)(nil),  // 6: pbft.v1.SubmitEvidenceRequest
-	(*AccuseRequest)(nil),          // 7: pbft.v1.AccuseRequest
-	(*GetProgramRequest)(nil),      // 8: pbft.v1.GetProgramRequest
-	(*ReadTextRequest)(nil),        // 9: pbft.v1.ReadTextRequest
-	(*MirrorRequest)(nil),          // 10: pbft.v1.MirrorRequest
-	(*ProveResponse)(nil),          // 11: pbft.v1.ProveResponse
-	(*ListActsResponse)(nil),       // 12: pbft.v1.ListActsResponse
-	(*ListSpacesResponse)(nil),     // 13: pbft.v1.ListSpacesResponse
-	(*ReadHistoryResponse)(nil),    // 14: pbft.v1.ReadHistoryResponse
-	(*AttestHistoryResponse)(nil),  // 15: pbft.v1.AttestHistoryResponse
-	(*ListEvidenceResponse)(nil),   // 16: pbft.v1.ListEvidenceResponse
-	(*SubmitEvidenceResponse)(nil), // 17: pbft.v1.SubmitEvidenceResponse
-	(*AccuseResponse)(nil),         // 18: pbft.v1.AccuseResponse
-	(*GetProgramResponse)(nil),     // 19: pbft.v1.GetProgramResponse
-	(*ReadTextResponse)(nil),       // 20: pbft.v1.ReadTextResponse
-	(*MirrorResponse)(nil),         // 21: pbft.v1.MirrorResponse
+	(*SubmitGroupRequest)(nil),     // 1: pbft.v1.SubmitGroupRequest
+	(*ListActsRequest)(nil),        // 2: pbft.v1.ListActsRequest
+	(*ListSpacesRequest)(nil),      // 3: pbft.v1.ListSpacesRequest
+	(*ReadHistoryRequest)(nil),     // 4: pbft.v1.ReadHistoryRequest
+	(*AttestHistoryRequest)(nil),   // 5: pbft.v1.AttestHistoryRequest
+	(*ListEvidenceRequest)(nil),    // 6: pbft.v1.ListEvidenceRequest
+	(*SubmitEvidenceRequest)(nil),  // 7: pbft.v1.SubmitEvidenceRequest
+	(*AccuseRequest)(nil),          // 8: pbft.v1.AccuseRequest
+	(*GetProgramRequest)(nil),      // 9: pbft.v1.GetProgramRequest
+	(*ReadTextRequest)(nil),        // 10: pbft.v1.ReadTextRequest
+	(*MirrorRequest)(nil),          // 11: pbft.v1.MirrorRequest
+	(*ProveResponse)(nil),          // 12: pbft.v1.ProveResponse
+	(*SubmitGroupResponse)(nil),    // 13: pbft.v1.SubmitGroupResponse
+	(*ListActsResponse)(nil),       // 14: pbft.v1.ListActsResponse
+	(*ListSpacesResponse)(nil),     // 15: pbft.v1.ListSpacesResponse
+	(*ReadHistoryResponse)(nil),    // 16: pbft.v1.ReadHistoryResponse
+	(*AttestHistoryResponse)(nil),  // 17: pbft.v1.AttestHistoryResponse
+	(*ListEvidenceResponse)(nil),   // 18: pbft.v1.ListEvidenceResponse
+	(*SubmitEvidenceResponse)(nil), // 19: pbft.v1.SubmitEvidenceResponse
+	(*AccuseResponse)(nil),         // 20: pbft.v1.AccuseResponse
+	(*GetProgramResponse)(nil),     // 21: pbft.v1.GetProgramResponse
+	(*ReadTextResponse)(nil),       // 22: pbft.v1.ReadTextResponse
+	(*MirrorResponse)(nil),         // 23: pbft.v1.MirrorResponse
 }
 var file_pbft_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: pbft.v1.ClusterService.Prove:input_type -> pbft.v1.ProveRequest
-	1,  // 1: pbft.v1.ClusterService.ListActs:input_type -> pbft.v1.ListActsRequest
-	2,  // 2: pbft.v1.ClusterService.ListSpaces:input_type -> pbft.v1.ListSpacesRequest
-	3,  // 3: pbft.v1.ClusterService.ReadHistory:input_type -> pbft.v1.ReadHistoryRequest
-	4,  // 4: pbft.v1.ClusterService.AttestHistory:input_type -> pbft.v1.AttestHistoryRequest
-	5,  // 5: pbft.v1.ClusterService.ListEvidence:input_type -> pbft.v1.ListEvidenceRequest
-	6,  // 6: pbft.v1.ClusterService.SubmitEvidence:input_type -> pbft.v1.SubmitEvidenceRequest
-	7,  // 7: pbft.v1.ClusterService.Accuse:input_type -> pbft.v1.AccuseRequest
-	8,  // 8: pbft.v1.ClusterService.GetProgram:input_type -> pbft.v1.GetProgramRequest
-	9,  // 9: pbft.v1.ClusterService.ReadText:input_type -> pbft.v1.ReadTextRequest
-	10, // 10: pbft.v1.ClusterService.Mirror:input_type -> pbft.v1.MirrorRequest
-	11, // 11: pbft.v1.ClusterService.Prove:output_type -> pbft.v1.ProveResponse
-	12, // 12: pbft.v1.ClusterService.ListActs:output_type -> pbft.v1.ListActsResponse
-	13, // 13: pbft.v1.ClusterService.ListSpaces:output_type -> pbft.v1.ListSpacesResponse
-	14, // 14: pbft.v1.ClusterService.ReadHistory:output_type -> pbft.v1.ReadHistoryResponse
-	15, // 15: pbft.v1.ClusterService.AttestHistory:output_type -> pbft.v1.AttestHistoryResponse
-	16, // 16: pbft.v1.ClusterService.ListEvidence:output_type -> pbft.v1.ListEvidenceResponse
-	17, // 17: pbft.v1.ClusterService.SubmitEvidence:output_type -> pbft.v1.SubmitEvidenceResponse
-	18, // 18: pbft.v1.ClusterService.Accuse:output_type -> pbft.v1.AccuseResponse
-	19, // 19: pbft.v1.ClusterService.GetProgram:output_type -> pbft.v1.GetProgramResponse
-	20, // 20: pbft.v1.ClusterService.ReadText:output_type -> pbft.v1.ReadTextResponse
-	21, // 21: pbft.v1.ClusterService.Mirror:output_type -> pbft.v1.MirrorResponse
-	11, // [11:22] is the sub-list for method output_type
-	0,  // [0:11] is the sub-list for method input_type
+	1,  // 1: pbft.v1.ClusterService.SubmitGroup:input_type -> pbft.v1.SubmitGroupRequest
+	2,  // 2: pbft.v1.ClusterService.ListActs:input_type -> pbft.v1.ListActsRequest
+	3,  // 3: pbft.v1.ClusterService.ListSpaces:input_type -> pbft.v1.ListSpacesRequest
+	4,  // 4: pbft.v1.ClusterService.ReadHistory:input_type -> pbft.v1.ReadHistoryRequest
+	5,  // 5: pbft.v1.ClusterService.AttestHistory:input_type -> pbft.v1.AttestHistoryRequest
+	6,  // 6: pbft.v1.ClusterService.ListEvidence:input_type -> pbft.v1.ListEvidenceRequest
+	7,  // 7: pbft.v1.ClusterService.SubmitEvidence:input_type -> pbft.v1.SubmitEvidenceRequest
+	8,  // 8: pbft.v1.ClusterService.Accuse:input_type -> pbft.v1.AccuseRequest
+	9,  // 9: pbft.v1.ClusterService.GetProgram:input_type -> pbft.v1.GetProgramRequest
+	10, // 10: pbft.v1.ClusterService.ReadText:input_type -> pbft.v1.ReadTextRequest
+	11, // 11: pbft.v1.ClusterService.Mirror:input_type -> pbft.v1.MirrorRequest
+	12, // 12: pbft.v1.ClusterService.Prove:output_type -> pbft.v1.ProveResponse
+	13, // 13: pbft.v1.ClusterService.SubmitGroup:output_type -> pbft.v1.SubmitGroupResponse
+	14, // 14: pbft.v1.ClusterService.ListActs:output_type -> pbft.v1.ListActsResponse
+	15, // 15: pbft.v1.ClusterService.ListSpaces:output_type -> pbft.v1.ListSpacesResponse
+	16, // 16: pbft.v1.ClusterService.ReadHistory:output_type -> pbft.v1.ReadHistoryResponse
+	17, // 17: pbft.v1.ClusterService.AttestHistory:output_type -> pbft.v1.AttestHistoryResponse
+	18, // 18: pbft.v1.ClusterService.ListEvidence:output_type -> pbft.v1.ListEvidenceResponse
+	19, // 19: pbft.v1.ClusterService.SubmitEvidence:output_type -> pbft.v1.SubmitEvidenceResponse
+	20, // 20: pbft.v1.ClusterService.Accuse:output_type -> pbft.v1.AccuseResponse
+	21, // 21: pbft.v1.ClusterService.GetProgram:output_type -> pbft.v1.GetProgramResponse
+	22, // 22: pbft.v1.ClusterService.ReadText:output_type -> pbft.v1.ReadTextResponse
+	23, // 23: pbft.v1.ClusterService.Mirror:output_type -> pbft.v1.MirrorResponse
+	12, // [12:24] is the sub-list for method output_type
+	0,  // [0:12] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -105,6 +110,7 @@ func file_pbft_v1_cluster_proto_init() {
 	file_pbft_v1_audit_proto_init()
 	file_pbft_v1_backup_proto_init()
 	file_pbft_v1_evidence_proto_init()
+	file_pbft_v1_group_proto_init()
 	file_pbft_v1_handover_proto_init()
 	file_pbft_v1_mirror_proto_init()
 	file_pbft_v1_program_proto_init()

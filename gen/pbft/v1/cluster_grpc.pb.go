@@ -22,6 +22,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	ClusterService_Prove_FullMethodName          = "/pbft.v1.ClusterService/Prove"
+	ClusterService_SubmitGroup_FullMethodName    = "/pbft.v1.ClusterService/SubmitGroup"
 	ClusterService_ListActs_FullMethodName       = "/pbft.v1.ClusterService/ListActs"
 	ClusterService_ListSpaces_FullMethodName     = "/pbft.v1.ClusterService/ListSpaces"
 	ClusterService_ReadHistory_FullMethodName    = "/pbft.v1.ClusterService/ReadHistory"
@@ -48,6 +49,13 @@ type ClusterServiceClient interface {
 	// Prove returns an answer or a receipt with the signatures of enough replicas, so the caller need
 	// not trust the replica or the proxy that it asks. It orders nothing.
 	Prove(ctx context.Context, in *ProveRequest, opts ...grpc.CallOption) (*ProveResponse, error)
+	// SubmitGroup orders up to 256 operations that share one signature, and returns one signed answer
+	// that proves their results. It needs clients with keys, and version 9 of the rules.
+	//
+	// A group can be executed in part, and no error says that it was not executed. Send the same group
+	// again, or settle each request that the answer does not list with Submit
+	// (docs/internals/answers.md).
+	SubmitGroup(ctx context.Context, in *SubmitGroupRequest, opts ...grpc.CallOption) (*SubmitGroupResponse, error)
 	// ListActs returns a page of the audit trail, which lists the acts that changed who may do what.
 	// The answer is the word of one replica; "pbft audit" has f+1 replicas confirm it.
 	ListActs(ctx context.Context, in *ListActsRequest, opts ...grpc.CallOption) (*ListActsResponse, error)
@@ -92,6 +100,16 @@ func (c *clusterServiceClient) Prove(ctx context.Context, in *ProveRequest, opts
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProveResponse)
 	err := c.cc.Invoke(ctx, ClusterService_Prove_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) SubmitGroup(ctx context.Context, in *SubmitGroupRequest, opts ...grpc.CallOption) (*SubmitGroupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SubmitGroupResponse)
+	err := c.cc.Invoke(ctx, ClusterService_SubmitGroup_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -230,6 +248,13 @@ type ClusterServiceServer interface {
 	// Prove returns an answer or a receipt with the signatures of enough replicas, so the caller need
 	// not trust the replica or the proxy that it asks. It orders nothing.
 	Prove(context.Context, *ProveRequest) (*ProveResponse, error)
+	// SubmitGroup orders up to 256 operations that share one signature, and returns one signed answer
+	// that proves their results. It needs clients with keys, and version 9 of the rules.
+	//
+	// A group can be executed in part, and no error says that it was not executed. Send the same group
+	// again, or settle each request that the answer does not list with Submit
+	// (docs/internals/answers.md).
+	SubmitGroup(context.Context, *SubmitGroupRequest) (*SubmitGroupResponse, error)
 	// ListActs returns a page of the audit trail, which lists the acts that changed who may do what.
 	// The answer is the word of one replica; "pbft audit" has f+1 replicas confirm it.
 	ListActs(context.Context, *ListActsRequest) (*ListActsResponse, error)
@@ -272,6 +297,9 @@ type UnimplementedClusterServiceServer struct{}
 
 func (UnimplementedClusterServiceServer) Prove(context.Context, *ProveRequest) (*ProveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Prove not implemented")
+}
+func (UnimplementedClusterServiceServer) SubmitGroup(context.Context, *SubmitGroupRequest) (*SubmitGroupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SubmitGroup not implemented")
 }
 func (UnimplementedClusterServiceServer) ListActs(context.Context, *ListActsRequest) (*ListActsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListActs not implemented")
@@ -338,6 +366,24 @@ func _ClusterService_Prove_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).Prove(ctx, req.(*ProveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_SubmitGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SubmitGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).SubmitGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_SubmitGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).SubmitGroup(ctx, req.(*SubmitGroupRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -518,6 +564,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Prove",
 			Handler:    _ClusterService_Prove_Handler,
+		},
+		{
+			MethodName: "SubmitGroup",
+			Handler:    _ClusterService_SubmitGroup_Handler,
 		},
 		{
 			MethodName: "ListActs",

@@ -15,6 +15,9 @@ http:
     - selector: pbft.v1.ClientService.Submit
       post: /v1/submit
       body: "*"
+    - selector: pbft.v1.ClusterService.SubmitGroup
+      post: /v1/submit_group
+      body: "*"
     - selector: pbft.v1.ReadService.Read
       post: /v1/read
       body: "*"
