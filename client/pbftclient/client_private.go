@@ -49,6 +49,12 @@ func (p privateClient) Relay(
 	return p.c.relay(ctx, request.NameOf(p.c.ID()), q, submit)
 }
 
+func (p privateClient) RelayGroup(
+	ctx context.Context, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
+) (*pbftv1.SubmitGroupResponse, error) {
+	return p.c.relayGroup(ctx, in, group)
+}
+
 func (p privateClient) Rules() (version, epoch uint64) {
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()

@@ -47,7 +47,8 @@ type policy struct {
 // policies holds the methods that do not have the zero policy.
 var policies = map[string]policy{
 	// The request's own signature determines whether it is allowed.
-	pbftv1.ClientService_Submit_FullMethodName: {open: true, large: true},
+	pbftv1.ClientService_Submit_FullMethodName:       {open: true, large: true},
+	pbftv1.ClusterService_SubmitGroup_FullMethodName: {open: true, large: true},
 	// This replica may not have executed the client's grant yet, or the client may need to be told that it has none.
 	pbftv1.ClientService_Session_FullMethodName: {open: true, large: true},
 	// A question may carry its own token.

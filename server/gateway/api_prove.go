@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -125,6 +126,8 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 			return invalid("op", "%v", err)
 		}
 		return s.may(ctx, anyRight)
+	case pbftv1.Subject_SUBJECT_GROUP:
+		return invalid("subject", "SUBJECT_GROUP is answered only to whoever sends the group: post it to /v1/submit_group")
 	default:
 		return invalid("subject", "is %v, but must be one of those in docs/internals/answers.md, such as SUBJECT_READ",
 			in.GetSubject())
@@ -133,6 +136,18 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 
 // prove has the answer to a permitted question signed. For a receipt, n is the batch that executed the request.
 func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (*pbftv1.ProveResponse, error) {
+	draft, err := s.signedDraft(ctx, in, n)
+	if err != nil {
+		return nil, err
+	}
+
+	out := &pbftv1.ProveResponse{Answer: draft.Answer, Receipt: draft.Receipt}
+	signedanswer.SetChain(out, draft.Chain.After(in.GetProofsAfter()))
+	return out, nil
+}
+
+// signedDraft is like prove, but returns all that this replica has worked out.
+func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (*backend.Draft, error) {
 	who := s.caller(ctx)
 	if err := s.signedBy(ctx, who); err != nil {
 		return nil, err
@@ -178,9 +193,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 
 		switch {
 		case err == nil:
-			out := &pbftv1.ProveResponse{Answer: draft.Answer, Receipt: draft.Receipt}
-			signedanswer.SetChain(out, draft.Chain.After(in.GetProofsAfter()))
-			return out, nil
+			return draft, nil
 		case status.Code(err) != codes.Unknown, ctx.Err() != nil:
 			// An error that already has a gRPC code is meant for the caller, and is not retried.
 			return nil, err

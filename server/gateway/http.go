@@ -72,6 +72,7 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 		"/view_change_request": {method: http.MethodPost, rpc: pbftv1.CompatService_RequestViewChange_FullMethodName,
 			legacy: true},
 		"/v1/submit":           {method: http.MethodPost, rpc: pbftv1.ClientService_Submit_FullMethodName},
+		"/v1/submit_group":     {method: http.MethodPost, rpc: pbftv1.ClusterService_SubmitGroup_FullMethodName},
 		"/v1/read":             {method: http.MethodPost, rpc: pbftv1.ReadService_Read_FullMethodName},
 		"/v1/prove":            {method: http.MethodPost, rpc: pbftv1.ClusterService_Prove_FullMethodName},
 		"/v1/follow/log":       s.following.route(feed.Log),

@@ -165,6 +165,9 @@ func (s *Server) adviseBody(path string) string {
 	if s.needsSignature(path) {
 		return `"pbft sign OP" prints a valid body`
 	}
+	if path == "/v1/submit_group" {
+		return "docs/internals/answers.md describes a valid body"
+	}
 	if body := s.sampleBody(path); body != "" {
 		return "a valid body is " + body
 	}

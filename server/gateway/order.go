@@ -101,20 +101,8 @@ func (s *Server) newKeyedOrder(
 	}
 	o.settlesItself = in.GetProve() && o.named != 0 && s.auth != nil
 
-	o.known, err = s.checkSigner(ctx, &view)
-	if err != nil {
+	if err := s.authenticate(ctx, o); err != nil {
 		return nil, err
-	}
-
-	// The signature is the expensive check, so it is made only for a key that may submit this request.
-	if err := s.verify(ctx, []request.GroupView{view}); err != nil {
-		return nil, status.Error(codes.Unauthenticated, err.Error())
-	}
-
-	// Nothing has been submitted yet, so a refusal still tells the caller for certain that this call had no effect.
-	s.role.awaitReplicas(ctx)
-	if err := s.backend.Accepts(); backend.Refuses(err, &view) {
-		return nil, errNotReady(err)
 	}
 
 	// This check must follow the one above, because a proxy that is not ready may have another cluster's file.
@@ -122,6 +110,26 @@ func (s *Server) newKeyedOrder(
 		return nil, err
 	}
 	return o, nil
+}
+
+// authenticate checks the rights and the signature of an order, and that the server is ready for it. It sets o.known.
+func (s *Server) authenticate(ctx context.Context, o *order) (err error) {
+	o.known, err = s.checkSigner(ctx, &o.group)
+	if err != nil {
+		return err
+	}
+
+	// The signature is the expensive check, so it is made only for a key that may submit this request.
+	if err := s.verify(ctx, []request.GroupView{o.group}); err != nil {
+		return status.Error(codes.Unauthenticated, err.Error())
+	}
+
+	// Nothing has been submitted yet, so a refusal still tells the caller for certain that this call had no effect.
+	s.role.awaitReplicas(ctx)
+	if err := s.backend.Accepts(); backend.Refuses(err, &o.group) {
+		return errNotReady(err)
+	}
+	return nil
 }
 
 // checkSubmit validates the fields of a request.
@@ -221,9 +229,9 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 	// The decision is delivered on the replica's event loop, which must not block even if the caller has left.
 	decided := make(chan error, 1)
 
-	// The caller talks to this replica only. If the request was executed before, all
-	// replicas send their replies again.
-	src := consensus.Source{Alone: true, JSON: true, Known: o.known}
+	// The caller talks to this replica only. If the request was executed before, all replicas send their replies
+	// again, provided that it names an origin to send them to.
+	src := consensus.Source{Alone: true, JSON: o.group.Origin != 0, Known: o.known}
 	reason := s.role.submitGroup(o.group, src, func(refusal error) { decided <- refusal })
 	if reason != consensus.OK {
 		return s.refusalFor(reason).err()
@@ -268,24 +276,31 @@ func (s *Server) awaitOutcome(ctx context.Context, o *order) (agreement, error) 
 	return agreed, err
 }
 
-// collect calls begin and then waits for f+1 matching outcomes of a request. If they have not arrived after firstRetry,
-// it calls ask as soon as the collector allows, and repeats that with exponential backoff. Session 0 denotes a query,
-// for which any session matches and NOT_EXECUTED counts as an answer.
+var errTooManyWaiters = later(codes.ResourceExhausted, time.Second,
+	"too many callers are waiting for outcomes; the limits are %d in total and %d for one request",
+	maxWaiters, maxSameWaiters)
+
+// collect calls begin and then awaits f+1 matching outcomes of a request. Session 0 denotes a query, for which any
+// session matches and NOT_EXECUTED counts as an answer.
 func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 	begin func() error, ask func()) (agreement, error) {
 	// The waiter is registered before begin, so that no fast reply is missed.
 	waiter, ok := s.collector.wait(key.client, session, key.number, session == 0)
 	if !ok {
-		return agreement{}, later(codes.ResourceExhausted, time.Second,
-			"too many callers are waiting for outcomes; the limits are %d in total and %d for one request",
-			maxWaiters, maxSameWaiters)
+		return agreement{}, errTooManyWaiters
 	}
 	defer s.collector.leave(waiter)
 
 	if err := begin(); err != nil {
 		return agreement{}, err
 	}
+	return s.await(ctx, waiter, ask)
+}
 
+// await returns a waiter's answer. If that has not arrived after firstRetry, it calls ask as soon as the collector
+// allows, and repeats that with exponential backoff.
+func (s *Server) await(ctx context.Context, waiter *waiter, ask func()) (agreement, error) {
+	key := waiter.key
 	delay := s.firstRetry()
 	retry := time.NewTimer(delay)
 	pauses := wait.Backoff{First: 2 * delay, Max: maxRetry}

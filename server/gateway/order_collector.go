@@ -56,6 +56,7 @@ type waiter struct {
 	key     waitKey
 	session uint64 // session is the session that replies must have, or 0 for any.
 	query   bool   // query is set if NOT_EXECUTED counts as an answer.
+	local   bool   // local is set if the caller waits for this replica alone to use the number, under any session.
 	votes   []vote // votes holds at most one vote per replica.
 	reset   bool   // reset is set if an epoch has begun during the wait.
 	done    chan agreement
@@ -104,13 +105,17 @@ func (c *collector) resize(replicas, voters int) {
 // wait registers a caller, or returns false if too many are waiting. The caller receives from done at most once, and
 // must call leave.
 func (c *collector) wait(client string, session, number uint64, query bool) (*waiter, bool) {
-	w := &waiter{
-		key:     waitKey{client: client, number: number},
-		session: session,
-		query:   query,
-		done:    make(chan agreement, 1),
-		taken:   wait.NewBell(),
-	}
+	return c.add(&waiter{key: waitKey{client: client, number: number}, session: session, query: query})
+}
+
+// waitLocally is like wait, for a caller that needs no replies. Its answer has no value, and names no replicas.
+func (c *collector) waitLocally(key waitKey) (*waiter, bool) {
+	return c.add(&waiter{key: key, local: true})
+}
+
+func (c *collector) add(w *waiter) (*waiter, bool) {
+	w.done = make(chan agreement, 1)
+	w.taken = wait.NewBell()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,7 +124,7 @@ func (c *collector) wait(client string, session, number uint64, query bool) (*wa
 	}
 
 	c.count++
-	c.clients[client]++
+	c.clients[w.key.client]++
 	c.waiters[w.key] = append(c.waiters[w.key], w)
 	return w, true
 }
@@ -179,9 +184,19 @@ func (c *collector) busy(client string) bool {
 	return c.clients[client] > 0
 }
 
-// alertLosers tells the callers whose numbers another session has just used. Their requests were dropped as
-// duplicates, so no replica will reply unless it is asked.
-func (c *collector) alertLosers(client string, session uint64, results []request.Result) {
+// conclude gives a local waiter its answer, unless it has one.
+func (w *waiter) conclude(a agreement) {
+	a.result.Value = nil
+	select {
+	case w.done <- a:
+	default:
+	}
+}
+
+// announce passes on the results of a block that this replica has executed. It answers the local waiters, and tells the
+// callers whose numbers another session has just used. Their requests were dropped as duplicates, so no replica will
+// reply unless it is asked.
+func (c *collector) announce(client string, session uint64, results []request.Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.clients[client] == 0 {
@@ -191,7 +206,10 @@ func (c *collector) alertLosers(client string, session uint64, results []request
 	for i := range results {
 		for _, w := range c.waiters[waitKey{client: client, number: results[i].Number}] {
 			used := results[i].Status == request.StatusOK || idempotency.VerdictOf(&results[i]).Code != 0
-			if w.session != session && used {
+			switch {
+			case w.local:
+				w.conclude(agreement{session: session, result: results[i]})
+			case used && w.session != session:
 				w.taken.Ring()
 			}
 		}
@@ -226,7 +244,7 @@ func (c *collector) deliver(m *message.Reply) {
 
 	for i := len(all) - 1; i >= 0; i-- {
 		w := all[i]
-		if w.session != 0 && w.session != v.session {
+		if w.local || (w.session != 0 && w.session != v.session) {
 			continue
 		}
 		if v.outcome.Status == request.StatusNotExecuted && !w.query {

@@ -96,6 +96,10 @@ type proving interface {
 	proveReceipt(
 		ctx context.Context, q *pbftv1.ProveRequest, in *pbftv1.SubmitRequest, out *pbftv1.SubmitResponse,
 	) (*pbftv1.ProveResponse, error)
+	// proveGroup orders the group of a call of SubmitGroup, whose form has been checked, and proves its results.
+	proveGroup(
+		ctx context.Context, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
+	) (*pbftv1.SubmitGroupResponse, error)
 }
 
 // serving concerns the port itself.

@@ -247,7 +247,7 @@ func (s *sessions) size() (streams, open int) {
 // is closed.
 func (s *Server) DeliverBlock(n, view uint64, block *execution.Block) {
 	s.vouching.block(n, block)
-	s.collector.alertLosers(block.Client, block.Session, block.Results)
+	s.collector.announce(block.Client, block.Session, block.Results)
 
 	s.sessions.each(sessionKey{client: block.Client, session: block.Session}, func(sub subscriber) {
 		out := wire.Block{Handle: sub.handle, N: n, View: view}

@@ -201,6 +201,9 @@ func (g *signing) gather(
 	// A small question can have a large answer, which stays in memory while the signatures are awaited.
 	if l, ok := ctx.Value(loadKey{}).(*load); ok {
 		size := len(draft.Answer.GetResult()) + len(draft.Receipt.GetOp()) + len(draft.Receipt.GetResult())
+		for _, result := range draft.Results {
+			size += len(result)
+		}
 		if err := l.add(size); err != nil {
 			return nil, err
 		}

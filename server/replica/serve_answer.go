@@ -30,7 +30,7 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 	subject := pbftv1.Subject(question.Subject)
 	switch {
 	case subject == pbftv1.Subject_SUBJECT_RECEIPT, subject == pbftv1.Subject_SUBJECT_PROGRESS,
-		subject == pbftv1.Subject_SUBJECT_OUTCOME && question.Batch > 0:
+		subject == pbftv1.Subject_SUBJECT_GROUP, subject == pbftv1.Subject_SUBJECT_OUTCOME && question.Batch > 0:
 		// These statements stay true, so they need no floor.
 		read.From.N = 0
 		read.At = question.Batch
@@ -118,6 +118,8 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 			return errNotCurrent
 		}
 		b.setAnswer(draft, question, "", crypto.AppendU64(nil, question.Number))
+	case pbftv1.Subject_SUBJECT_GROUP:
+		return b.draftGroup(draft, question)
 	case pbftv1.Subject_SUBJECT_KEY:
 		b.setAnswer(draft, question, "", execution.FindKey(engine, question.Op))
 	default:

@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // A Part holds the private part of a public type, which embeds it under an unexported alias. The public type thereby
@@ -97,6 +98,10 @@ type Client interface {
 	// not nil, it is sent instead of q, which must ask for its receipt. Relay modifies both, and its error is a gRPC
 	// status.
 	Relay(ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest) (*pbftv1.ProveResponse, error)
+	// RelayGroup is like Relay for the group in a call of SubmitGroup.
+	RelayGroup(
+		ctx context.Context, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
+	) (*pbftv1.SubmitGroupResponse, error)
 }
 
 // A Survey is what the replicas know about a client id.

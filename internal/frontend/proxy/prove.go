@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -9,6 +10,8 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/frontend/door"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // Relay implements backend.StandIn.
@@ -35,14 +38,41 @@ func (d *proxy) Relay(
 		d.NoteWrite(ctx, submit.GetClient(), submit.GetNumber(), false)
 	}
 
-	if status.Code(err) != codes.Unavailable {
+	switch {
+	case status.Code(err) != codes.Unavailable:
 		return out, err
+	case submit != nil:
+		return nil, errMaybePassedOn("request", err)
+	default:
+		return nil, unavailable(status.Convert(err).Message())
+	}
+}
+
+// RelayGroup implements backend.StandIn.
+func (d *proxy) RelayGroup(
+	ctx context.Context, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
+) (*pbftv1.SubmitGroupResponse, error) {
+	if d.key.Changing() != nil {
+		return nil, errChangingKey
 	}
 
-	reason := status.Convert(err).Message()
-	if submit != nil { // A replica may have passed the request on before it failed.
-		return nil, status.Errorf(codes.DeadlineExceeded,
-			"the outcome is unknown, so send the same request again: %s", reason)
+	began := time.Now()
+	var out *pbftv1.SubmitGroupResponse
+	err := d.ask(ctx, func(client *pbftclient.Client) (err error) {
+		out, err = private.Of(client).RelayGroup(ctx, in, group)
+		return err
+	})
+	if status.Code(err) == codes.Unavailable {
+		err = errMaybePassedOn("group", err)
 	}
-	return nil, unavailable(reason)
+
+	logGroup(door.CallOf(ctx), group, began, out, err)
+	return out, err
+}
+
+// errMaybePassedOn returns the error for a write that no replica has answered. One may have passed it on before it
+// failed, which UNAVAILABLE would deny.
+func errMaybePassedOn(what string, cause error) error {
+	return status.Errorf(codes.DeadlineExceeded,
+		"the outcome is unknown, so send the same %s again: %s", what, status.Convert(cause).Message())
 }

@@ -7,7 +7,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/frontend/door"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -35,4 +37,25 @@ func logWrite(stream *door.Call, w door.Write, began time.Time, result *request.
 		outcome = request.StatusOK
 	}
 	stream.LogWrite(w, began, outcome.String())
+}
+
+// logGroup gives each request of a relayed group its own line, given the verified response or the error.
+func logGroup(call *door.Call, group *request.GroupView, began time.Time, out *pbftv1.SubmitGroupResponse, err error) {
+	if call == nil {
+		return
+	}
+
+	executed := map[uint64]bool{}
+	for _, entry := range signedanswer.ParseGroupOutcome(out.GetAnswer().GetResult()).Entries {
+		executed[entry.Number] = true
+	}
+
+	query := signedanswer.QueryOf(group)
+	for _, number := range query.Numbers {
+		var result *request.Result
+		if executed[number] {
+			result = &request.Result{Status: request.StatusOK}
+		}
+		logWrite(call, door.Write{Client: query.Client, Number: number}, began, result, err)
+	}
 }

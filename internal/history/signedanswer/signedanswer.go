@@ -79,7 +79,8 @@ func Needed(trusted epochproof.Anchor, a *pbftv1.Answer) int {
 
 	// Replicas do not refill changes, so a quorum may never agree on a gap in them. A gap only makes a mirror copy afresh.
 	lost := a.GetSubject() == pbftv1.Subject_SUBJECT_CHANGES && bytes.HasPrefix(a.GetResult(), []byte{pageGap})
-	numbers := a.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME || a.GetSubject() == pbftv1.Subject_SUBJECT_PROGRESS
+	numbers := a.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME || a.GetSubject() == pbftv1.Subject_SUBJECT_PROGRESS ||
+		a.GetSubject() == pbftv1.Subject_SUBJECT_GROUP
 	if entries || lost || numbers {
 		// These statements stay true, so the signers may lag. As for a receipt, newcomers count towards f, so that forgers
 		// cannot lower it by ending the chain early.
@@ -106,7 +107,7 @@ func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.Answer
 	switch {
 	case !bytes.Equal(a.GetClusterId(), c[:]):
 		return nil, fmt.Errorf("it belongs to cluster %.64x, not to cluster %x", a.GetClusterId(), c[:])
-	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_POSITION,
+	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_GROUP,
 		a.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT,
 		len(a.GetNonce()) != NonceSize, len(a.GetVotersDigest()) != len(crypto.Digest{}),
 		len(a.GetSignatures()) > protocol.MaxReplicas:

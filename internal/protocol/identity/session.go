@@ -5,7 +5,8 @@
 // caller that chooses its own numbers needs no session, and its requests are recognised by their operations.
 //
 // The session that a caller supplies is the named session. The replicas store the signed session, which is derived
-// from the named one and the operation, except on a stream, where the two are equal. See docs/signing.md.
+// from the named one and the operation, except on a stream, where the two are equal, and in a call of
+// SubmitGroup, where it depends only on the named one. See docs/signing.md.
 //
 // This package is an implementation detail, not a supported API.
 package identity
@@ -67,6 +68,8 @@ func Compare(cluster crypto.ClusterID, former []crypto.ClusterID, executed, name
 	case named == 0, named == Short(Signed(cluster, 0, op)): // The latter is how a response shows the former.
 		return SameIfOp
 	case named == executed, named == Short(executed): // The session of a stream says nothing about the operation.
+		return SameIfOp
+	case executed == upperHalf(named): // Nor does that of a group, whose requests are retried alone.
 		return SameIfOp
 	default:
 		return Other

@@ -117,6 +117,10 @@ type StandIn interface {
 	// Relay returns the cluster's proof for a question, or a gRPC status. If submit is not nil, it is a signed request to
 	// pass on, and q asks for its receipt.
 	Relay(ctx context.Context, q *pbftv1.ProveRequest, submit *pbftv1.SubmitRequest) (*pbftv1.ProveResponse, error)
+	// RelayGroup is like Relay for the group in a call of SubmitGroup.
+	RelayGroup(
+		ctx context.Context, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
+	) (*pbftv1.SubmitGroupResponse, error)
 	// Forward is like Submit, but can also report the cluster's refusal, as a gRPC status.
 	Forward(g request.GroupView, decided func(refusal error)) consensus.Reason
 }

@@ -19,7 +19,8 @@ type Draft struct {
 	Statement []byte // Statement holds the bytes on which the signers must agree.
 	N         uint64 // N is the last executed batch, and TimeUS is its agreed time.
 	TimeUS    int64
-	Next      uint64            // Next is the next number of the client id, for SUBJECT_OUTCOME.
+	Next      uint64            // Next is the next number of the client id, for SUBJECT_OUTCOME and SUBJECT_GROUP.
+	Results   [][]byte          // Results holds the results that the answer for a group lists.
 	Anchor    epochproof.Anchor // Anchor has the voters of the statement's epoch, and Chain leads to them.
 	Chain     epochproof.Chain
 	Err       error // Err says why there is no answer. It is a gRPC status if asking again will not help.

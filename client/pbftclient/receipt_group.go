@@ -1,0 +1,57 @@
+package pbftclient
+
+import (
+	"context"
+	"math"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
+
+// relayGroup passes on a group that somebody else has signed, and returns a response that it has verified. Its error is
+// a gRPC status.
+func (c *Client) relayGroup(
+	ctx context.Context, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
+) (*pbftv1.SubmitGroupResponse, error) {
+	question := signedanswer.QueryOf(group).Question()
+	withoutChain := &pbftv1.SubmitGroupRequest{
+		Group: in.GetGroup(), Signature: in.GetSignature(), ProofsAfter: math.MaxUint64,
+	}
+
+	// Several replicas may be asked at once, and the proof that wins tells which response to return.
+	var responses sync.Map
+	fetch := func(view *clusterview.View) (*pbftv1.ProveResponse, error) {
+		ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
+			out, err := pbftv1.NewClusterServiceClient(g).SubmitGroup(ctx, withoutChain)
+			if err != nil {
+				return nil, err
+			}
+
+			trusted := view.Known.Anchor()
+			proof := &pbftv1.ProveResponse{Answer: out.GetAnswer()}
+			if err := checkProof(trusted, "", question, proof); err != nil {
+				return nil, err
+			}
+			if err := signedanswer.CheckResults(trusted.Cluster, out); err != nil {
+				return nil, err
+			}
+
+			responses.Store(proof, out)
+			return proof, nil
+		}
+		return firstProof(ctx, view, &c.pace.laggards, c.proofHedge(), c.timeProofs(ask))
+	}
+
+	proof, err := c.chainedProof(ctx, in.GetProofsAfter(), fetch)
+	if err != nil {
+		return nil, err
+	}
+
+	out, _ := responses.Load(proof)
+	return out.(*pbftv1.SubmitGroupResponse), nil
+}
