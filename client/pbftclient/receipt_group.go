@@ -18,36 +18,46 @@ import (
 func (c *Client) relayGroup(
 	ctx context.Context, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
 ) (*pbftv1.SubmitGroupResponse, error) {
-	question := signedanswer.QueryOf(group).Question()
-	withoutChain := &pbftv1.SubmitGroupRequest{
-		Group: in.GetGroup(), Signature: in.GetSignature(), ProofsAfter: math.MaxUint64,
+	var out *pbftv1.SubmitGroupResponse
+	_, err := c.chainedProof(ctx, in.GetProofsAfter(), func(view *clusterview.View) (_ *pbftv1.ProveResponse, err error) {
+		out, err = c.fetchGroupProof(ctx, view, in, group)
+		return &pbftv1.ProveResponse{Answer: out.GetAnswer()}, err
+	})
+	if err != nil {
+		return nil, err
 	}
+	return out, nil
+}
+
+// fetchGroupProof returns the first response to a group that the keys in view verify. Its answer has no chain.
+func (c *Client) fetchGroupProof(
+	ctx context.Context, view *clusterview.View, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
+) (*pbftv1.SubmitGroupResponse, error) {
+	question := signedanswer.QueryOf(group).Question()
+	in = &pbftv1.SubmitGroupRequest{Group: in.GetGroup(), Signature: in.GetSignature(), ProofsAfter: math.MaxUint64}
+	trusted := view.Known.Anchor()
 
 	// Several replicas may be asked at once, and the proof that wins tells which response to return.
 	var responses sync.Map
-	fetch := func(view *clusterview.View) (*pbftv1.ProveResponse, error) {
-		ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
-			out, err := pbftv1.NewClusterServiceClient(g).SubmitGroup(ctx, withoutChain)
-			if err != nil {
-				return nil, err
-			}
-
-			trusted := view.Known.Anchor()
-			proof := &pbftv1.ProveResponse{Answer: out.GetAnswer()}
-			if err := checkProof(trusted, "", question, proof); err != nil {
-				return nil, err
-			}
-			if err := signedanswer.CheckResults(trusted.Cluster, out); err != nil {
-				return nil, err
-			}
-
-			responses.Store(proof, out)
-			return proof, nil
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
+		out, err := pbftv1.NewClusterServiceClient(g).SubmitGroup(ctx, in)
+		if err != nil {
+			return nil, err
 		}
-		return firstProof(ctx, view, &c.pace.laggards, c.proofHedge(), c.timeProofs(ask))
+
+		proof := &pbftv1.ProveResponse{Answer: out.GetAnswer()}
+		if err := checkProof(trusted, "", question, proof); err != nil {
+			return nil, err
+		}
+		if err := signedanswer.CheckResults(trusted.Cluster, out); err != nil {
+			return nil, err
+		}
+
+		responses.Store(proof, out)
+		return proof, nil
 	}
 
-	proof, err := c.chainedProof(ctx, in.GetProofsAfter(), fetch)
+	proof, err := firstProof(ctx, view, &c.pace.laggards, c.proofHedge(), c.timeProofs(ask))
 	if err != nil {
 		return nil, err
 	}

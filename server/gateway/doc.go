@@ -23,7 +23,7 @@
 //	api.go, api_*.go           the methods of the services
 //	order.go, order_*.go       numbering and ordering a single request, and deciding its outcome
 //	stream.go, stream_*.go     session streams, their sessions and their queues of replies
-//	vouch.go, vouch_*.go       vouchers for clients with one connection
+//	vouch.go, vouch_*.go       vouchers for clients with one connection, and signatures for answers
 //	http.go, http_*.go         JSON routes, allowed hosts and webhooks
 //	access_*.go                identifying callers, and checking their rights
 //	limit_*.go                 limits on memory, rates and file descriptors

@@ -26,7 +26,7 @@ type Call struct {
 
 	mu     sync.Mutex
 	user   string
-	write  Write
+	writes []Write
 	ticket string
 }
 
@@ -65,15 +65,15 @@ func (c *Call) NoteUser(name string) {
 	c.user = name
 }
 
-// NoteWrite records the request that the call has made. It replaces any earlier attempt.
-func (c *Call) NoteWrite(w Write) {
+// NoteWrite records the request that the call has made, or those of its group. It replaces any earlier attempt.
+func (c *Call) NoteWrite(writes ...Write) {
 	if c == nil {
 		return
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.write = w
+	c.writes = writes
 }
 
 // LogWrite writes a line of its own for one of the many writes on a stream.
@@ -104,17 +104,23 @@ func (c *Call) Ticket() string {
 	return c.ticket
 }
 
-// end writes the call's line.
+// end writes the call's line, or one for each write of its group.
 func (c *Call) end(status string) {
 	c.mu.Lock()
-	write := c.write
+	writes := c.writes
 	ticket := c.ticket
 	c.mu.Unlock()
 
 	if ticket != "" {
 		c.log.lent.Delete(ticket)
 	}
-	c.LogWrite(write, c.began, status)
+
+	if len(writes) == 0 {
+		writes = []Write{{}}
+	}
+	for _, w := range writes {
+		c.LogWrite(w, c.began, status)
+	}
 }
 
 func (c *Call) line(user string, w Write, began time.Time, status string) []byte {

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -56,7 +55,6 @@ func (d *proxy) RelayGroup(
 		return nil, errChangingKey
 	}
 
-	began := time.Now()
 	var out *pbftv1.SubmitGroupResponse
 	err := d.ask(ctx, func(client *pbftclient.Client) (err error) {
 		out, err = private.Of(client).RelayGroup(ctx, in, group)
@@ -66,7 +64,7 @@ func (d *proxy) RelayGroup(
 		err = errMaybePassedOn("group", err)
 	}
 
-	logGroup(door.CallOf(ctx), group, began, out, err)
+	noteGroup(door.CallOf(ctx), group, out)
 	return out, err
 }
 

@@ -39,23 +39,21 @@ func logWrite(stream *door.Call, w door.Write, began time.Time, result *request.
 	stream.LogWrite(w, began, outcome.String())
 }
 
-// logGroup gives each request of a relayed group its own line, given the verified response or the error.
-func logGroup(call *door.Call, group *request.GroupView, began time.Time, out *pbftv1.SubmitGroupResponse, err error) {
-	if call == nil {
-		return
-	}
-
-	executed := map[uint64]bool{}
-	for _, entry := range signedanswer.ParseGroupOutcome(out.GetAnswer().GetResult()).Entries {
-		executed[entry.Number] = true
-	}
-
+// noteGroup records the writes of a relayed group that a verified response proves executed. If out is nil, any of them
+// may have been, so it records them all.
+func noteGroup(call *door.Call, group *request.GroupView, out *pbftv1.SubmitGroupResponse) {
 	query := signedanswer.QueryOf(group)
-	for _, number := range query.Numbers {
-		var result *request.Result
-		if executed[number] {
-			result = &request.Result{Status: request.StatusOK}
+	numbers := query.Numbers
+	if out != nil {
+		numbers = nil
+		for _, entry := range signedanswer.ParseGroupOutcome(out.GetAnswer().GetResult()).Entries {
+			numbers = append(numbers, entry.Number)
 		}
-		logWrite(call, door.Write{Client: query.Client, Number: number}, began, result, err)
 	}
+
+	writes := make([]door.Write, len(numbers))
+	for i, number := range numbers {
+		writes[i] = door.Write{Client: query.Client, Number: number}
+	}
+	call.NoteWrite(writes...)
 }

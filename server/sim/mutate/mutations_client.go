@@ -12,12 +12,14 @@ const (
 	voucherFile        = clientPackage + "/reply_voucher.go"
 	receiptFile        = clientPackage + "/receipt.go"
 	proofFile          = clientPackage + "/receipt_relay.go"
+	groupFile          = clientPackage + "/receipt_group.go"
 
 	writeSteps   = "TestNoOrderOfStepsLetsALiarChooseAResult"
 	readSteps    = "TestNoOrderOfAnswersLetsALiarChooseARead"
 	outcomeSteps = "TestNoOrderOfAnswersLetsALiarChooseAnOutcome"
 	refusalSteps = "TestNoOrderOfRefusalsLetsALiarDenyAnExecution"
 	proofSteps   = "TestNoOrderOfResponsesLetsALiarChooseAProof"
+	groupSteps   = "TestNoOrderOfResponsesLetsALiarChooseTheResultsOfAGroup"
 	receiptSteps = "TestNoOrderOfSignaturesLetsALiarChooseAReceipt"
 )
 
@@ -103,5 +105,11 @@ var clientMutations = []mutation{
 	}},
 	{id: "c34", what: "f+1 replicas decide that a request is too old for a receipt", scenario: receiptSteps, patches: []patch{
 		{receiptFile, "view.Voters().Decide(lacking)", "view.Voters().Vouch(lacking)"},
+	}},
+	{id: "c35", what: "the results of a group are not compared with their digests", scenario: groupSteps, patches: []patch{
+		{groupFile, "signedanswer.CheckResults(trusted.Cluster, out); err != nil", "signedanswer.CheckResults(trusted.Cluster, out); false"},
+	}},
+	{id: "c36", what: "the answer for another group is accepted", scenario: groupSteps, patches: []patch{
+		{groupFile, `checkProof(trusted, "", question, proof)`, `checkProof(trusted, "", &pbftv1.ProveRequest{Subject: question.Subject, Nonce: question.Nonce, Op: out.GetAnswer().GetOp()}, proof)`},
 	}},
 }
