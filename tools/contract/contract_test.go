@@ -107,7 +107,8 @@ func (m mix) testSituation(t *testing.T, s situation, noKeys bool) {
 		l.addMirrors()
 	}
 	for _, e := range entrances {
-		if e.noKeys == noKeys && (e.isKeyed() || s.hasEveryWay()) {
+		available := !e.groups || m.clients == *source
+		if available && e.noKeys == noKeys && (e.isKeyed() || s.hasEveryWay()) {
 			l.addJobs(e, max(*jobCount, s.jobs, 2))
 		}
 	}

@@ -16,6 +16,8 @@ var entrances = []entrance{
 	{name: "keyed-go", caller: keyed(goLibrary.submitWithKey)},
 	{name: "keyed-python", caller: keyed(pythonLibrary.submitWithKey)},
 	{name: "keyed-typescript", caller: keyed(typeScriptLibrary.submitWithKey)},
+	{name: "keyed-python-groups", caller: keyed(pythonLibrary.submitWithKey), groups: true},
+	{name: "keyed-typescript-groups", caller: keyed(typeScriptLibrary.submitWithKey), groups: true},
 
 	{name: "keyed-request", caller: atReplica(postOriginal), noKeys: true},
 	{name: "keyed-v1-submit", caller: atReplica(postJSON), noKeys: true},
@@ -39,6 +41,8 @@ var entrances = []entrance{
 	{name: "go", caller: goLibrary},
 	{name: "python", caller: pythonLibrary},
 	{name: "typescript", caller: typeScriptLibrary},
+	{name: "python-groups", caller: pythonLibrary, groups: true},
+	{name: "typescript-groups", caller: typeScriptLibrary, groups: true},
 
 	{name: "client-url", caller: plain{post: postWithURL}, noKeys: true},
 	{name: "proxy-client-url", caller: plain{post: postWithURL, proxied: true}},
@@ -60,6 +64,7 @@ type entrance struct {
 	name   string
 	caller caller
 	noKeys bool
+	groups bool // groups is set if a library is to group its writes.
 }
 
 func (e entrance) isKeyed() bool {

@@ -77,6 +77,9 @@ func (name library) call(ctx context.Context, j *job, op cluster.Operation) answ
 		j.instance = j.lab.newInstance()
 	}
 	op.Connection = j.instance
+	if op.Group = j.entrance.groups; op.Group {
+		op.Connection = -1 - j.index/2 // Only the jobs of one instance can be in one group.
+	}
 	op.Client = j.client()
 	op.Op = j.op
 	op.Timeout = j.timeout

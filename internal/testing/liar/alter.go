@@ -163,7 +163,7 @@ func (l *Liar) other(v protoreflect.Value) protoreflect.Value {
 	case int32:
 		return protoreflect.ValueOf(int32(near(uint64(x))))
 	case protoreflect.EnumNumber:
-		return protoreflect.ValueOf(protoreflect.EnumNumber(l.random.IntN(12)))
+		return protoreflect.ValueOf(protoreflect.EnumNumber(l.random.IntN(len(pbftv1.Subject_name))))
 	case string:
 		return protoreflect.ValueOf(x + "lie")
 	case []byte:

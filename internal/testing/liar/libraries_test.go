@@ -4,6 +4,7 @@ package liar_test
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -30,6 +31,10 @@ const (
 
 	// libraryDistance is how much further away the correct replicas are than the liar. The libraries must notice it.
 	libraryDistance = 30 * time.Millisecond
+
+	// groupSize is the number of writes that a caller makes at once. It exceeds the number of groups that can be under
+	// way, so that some writes must share one.
+	groupSize = 8
 )
 
 func TestALiarCanNeitherDeceiveStopNorExhaustThePythonLibrary(t *testing.T) {
@@ -84,6 +89,7 @@ func (x *trial) launchLibrary(path string, file *config.Config, id string) progr
 	x.fail("writing a file", os.WriteFile(name, []byte(text), 0o600))
 
 	p := &libraryProgram{loader: startLoader(path, name, x.keyFile(user), id), x: x}
+	p.groups = x.veteran == nil // The veteran has concurrent callers. The visitors send their writes alone.
 	ctx, cancel := context.WithCancel(x.ctx)
 	var watching sync.WaitGroup
 	p.stopWatching = func() {
@@ -147,7 +153,9 @@ func (p *libraryProgram) use(ctx context.Context, _ int, random *rand.Rand) erro
 	name, call := "submit", operation{Op: op}
 	var first outcome
 	var err error
-	switch random.IntN(3) {
+	switch random.IntN(4) {
+	case 3:
+		return p.writeTogether(ctx)
 	case 0:
 		name = "sign and send"
 		call, first, err = p.signAndSend(ctx, op)
@@ -176,6 +184,31 @@ func (p *libraryProgram) use(ctx context.Context, _ int, random *rand.Rand) erro
 		return p.position(ctx)
 	}
 	return p.read(ctx)
+}
+
+// writeTogether makes several writes at once, so that they can share a group. Every second one has an idempotency key.
+func (p *libraryProgram) writeTogether(ctx context.Context) error {
+	var errs [groupSize]error
+	var writing sync.WaitGroup
+	for i := range errs {
+		writing.Go(func() {
+			call := operation{Op: p.x.newOp()}
+			if i%2 == 1 {
+				call.Key = call.Op
+			}
+
+			r, err := p.do(ctx, call, nil)
+			if errs[i] = err; err == nil {
+				errs[i] = p.x.truth.checkWrite(call.Op, r.Batch, r.Result)
+			}
+		})
+	}
+	writing.Wait()
+
+	if err := errors.Join(errs[:]...); err != nil {
+		return fmt.Errorf("concurrent writes: %w", err)
+	}
+	return nil
 }
 
 // signAndSend sends a stored request. If that is proven to have lost its number, it makes a new one, as the error says.

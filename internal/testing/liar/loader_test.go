@@ -25,7 +25,7 @@ type operation struct {
 	ID, Connection                        int
 	Action, Client, Op, Key, Stored, From string
 	Number                                uint64
-	Read                                  bool
+	Read, Group                           bool
 	Timeout                               time.Duration
 }
 
@@ -42,6 +42,7 @@ type outcome struct {
 type loader struct {
 	cmd    *exec.Cmd
 	client string
+	groups bool          // groups is set if the library is to group its writes.
 	stderr bytes.Buffer  // stderr is valid once ended is closed.
 	ended  chan struct{} // ended is closed when the process has ended.
 
@@ -90,7 +91,7 @@ func (l *loader) kill() {
 
 // do carries out an operation, and passes its items to see, if it has any.
 func (l *loader) do(ctx context.Context, op operation, see func(item) error) (outcome, error) {
-	op.Client = l.client
+	op.Client, op.Group = l.client, l.groups
 	if deadline, ok := ctx.Deadline(); ok && op.Timeout == 0 {
 		op.Timeout = max(time.Until(deadline)*9/10, 1) // The library's own error says more than that of ctx.
 	}

@@ -251,6 +251,9 @@ func (l *Liar) liesFor(m method, truth, stale proto.Message) []proto.Message {
 		if session, ok := truth.(*pbftv1.SessionResponse); ok && l.oneIn(3) {
 			lie = l.disguise(session, m.sessions)
 		}
+		if group, ok := truth.(*pbftv1.SubmitGroupResponse); ok && len(group.GetResults()) > 1 && l.oneIn(2) {
+			lie = l.swapResults(group)
+		}
 	case l.uses(Replay):
 		if lie = stale; stale == nil || l.oneIn(4) {
 			lie = l.recall(m.Output())

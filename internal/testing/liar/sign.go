@@ -71,6 +71,25 @@ func (l *Liar) disguise(truth *pbftv1.SessionResponse, sessions map[uint32]uint6
 	return lie
 }
 
+// swapResults returns a response in which the writes of a group have each other's results. Either the signed answer is
+// left as it is, or the liar makes it match and signs it.
+func (l *Liar) swapResults(truth *pbftv1.SubmitGroupResponse) proto.Message {
+	lie := proto.CloneOf(truth)
+	slices.Reverse(lie.GetResults())
+
+	outcome := signedanswer.ParseGroupOutcome(lie.GetAnswer().GetResult())
+	if l.oneIn(2) || len(outcome.Entries) != len(lie.GetResults()) {
+		return lie
+	}
+
+	for i, result := range lie.GetResults() {
+		outcome.Entries[i].Result = l.o.Cluster.ValueDigest(result)
+	}
+	lie.Answer.Result = outcome.Bytes()
+	l.sign(lie)
+	return lie
+}
+
 // signAnswer completes the signature s of an answer, with the key of the given replica.
 func (l *Liar) signAnswer(replica int, a *pbftv1.Answer, s *pbftv1.AnswerSignature) {
 	signed := signedanswer.Dated(signedanswer.Statement(l.o.Cluster, a), s.GetN(), s.GetTimeUs())

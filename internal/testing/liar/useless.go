@@ -36,6 +36,8 @@ func (l *Liar) understate(m proto.Message) {
 		x.LastExecuted /= 2
 	case *pbftv1.SubmitResponse:
 		x.Next = new(lower(x.GetNext()))
+	case *pbftv1.SubmitGroupResponse:
+		x.Next = lower(x.GetNext())
 	}
 }
 
@@ -69,6 +71,9 @@ func (l *Liar) bury(m proto.Message) {
 			r.Tombstone = tombstone(r.GetResult())
 			r.Result = nil
 		}
+	}
+	for _, group := range partsOf[*pbftv1.SubmitGroupResponse](m) {
+		group.Results = group.GetResults()[:len(group.GetResults())/2]
 	}
 	for _, r := range partsOf[*pbftv1.Result](m) {
 		if len(r.GetResult()) > 0 {

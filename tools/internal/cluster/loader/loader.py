@@ -134,7 +134,8 @@ def main(file: str, key_file: str) -> None:
         op = json.loads(line)
         name = (op["Connection"], op["Client"])
         if name not in clients:
-            clients[name] = Client(file, key_file, client_id=op["Client"])
+            options: Fields = {"group_writes": True} if op["Group"] else {}  # Released libraries may lack the option.
+            clients[name] = Client(file, key_file, client_id=op["Client"], **options)
         threading.Thread(target=answer, args=(clients[name], op), daemon=True).start()
 
 

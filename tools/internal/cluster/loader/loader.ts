@@ -24,6 +24,7 @@ interface Operation {
   Stored: string;
   From: string;
   Read: boolean;
+  Group: boolean;
   Timeout: number;
 }
 
@@ -121,7 +122,8 @@ const clients = new Map<string, Client>();
 for await (const line of createInterface({ input: process.stdin })) {
   const op = JSON.parse(line) as Operation;
   const name = `${op.Connection} ${op.Client}`;
-  const client = clients.get(name) ?? (await connect({ config, key, clientId: op.Client }));
+  const grouping = op.Group ? { groupWrites: true } : {}; // Released libraries may lack the option.
+  const client = clients.get(name) ?? (await connect({ config, key, clientId: op.Client, ...grouping }));
   clients.set(name, client);
   void answer(client, op);
 }
