@@ -236,12 +236,13 @@ func TestGroupsThatCompeteForTheirNumbersEachLearnTheirShare(t *testing.T) {
 		s := groupers(t)
 		s.Spread(time.Millisecond)
 
+		// There are more groups than batches can be under way, so some that overlap share a batch.
 		var callers sync.WaitGroup
-		var won [4][]string
+		var won [40][]string
 		for i := range won {
 			callers.Go(func() {
-				in := s.signGroup(uint32(1+i), additions(uint64(10+i/2*2), 4)...)
-				if out, err := s.submitGroup(i, in); err == nil {
+				in := s.signGroup(uint32(1+i), additions(uint64(10+i), 4)...)
+				if out, err := s.submitGroup(i%4, in); err == nil {
 					won[i] = s.proven(in, out)
 				} else if status.Code(err) != codes.FailedPrecondition {
 					t.Error(err)
@@ -254,10 +255,10 @@ func TestGroupsThatCompeteForTheirNumbersEachLearnTheirShare(t *testing.T) {
 		for _, result := range slices.Concat(won[:]...) {
 			numbers = append(numbers, result[:2])
 		}
-		if slices.Sort(numbers); fmt.Sprint(numbers) != "[10 11 12 13 14 15]" {
-			t.Errorf("the groups have been told %q, want each number from 10 to 15 once", won)
+		if slices.Sort(numbers); len(numbers) != 43 || len(slices.Compact(numbers)) != 43 {
+			t.Errorf("the groups have been told %q, want each number from 10 to 52 once", won)
 		}
-		s.wantCounter(6)
+		s.wantCounter(43)
 	})
 }
 
