@@ -52,7 +52,11 @@ func (c *consortium) certify(state *message.State) *message.Certificate {
 	certificate := &message.Certificate{}
 	for i, key := range c.keys[:3] {
 		vote := message.Checkpoint{
-			Replica: message.ReplicaID(i), Incarnation: 1, N: state.N, Digest: message.CheckpointDigest(c.ClusterID, state),
+			Epoch: state.Epoch, Replica: message.ReplicaID(i), Incarnation: 1,
+			N: state.N, Digest: message.CheckpointDigest(c.ClusterID, state),
+		}
+		if state.NextConfigDigest != (crypto.Digest{}) {
+			vote.Boundary = state.N // In these tests, a state names the next epoch only at the end of its own.
 		}
 		vote.Signature = crypto.NewSigner(key).Sign(c.ClusterID, crypto.TagCheckpoint, vote.AppendSigned(nil))
 		certificate.Votes = append(certificate.Votes, vote)

@@ -37,14 +37,9 @@ func (t *Tail) believed(p proof) *Tail {
 // verifyTail returns what the log in a copy proves. tail is its whole tail, and stable its last certificate.
 func (f *finisher) verifyTail(log *logReader, tail *Tail, stable *message.Certificate) (proof, error) {
 	start := f.start
-	own := cmp.Or(f.o.Current, f.o.Config)
-	epoch := log.Position().Epoch
-	verifier := epochVerifier(own, f.o.Dir, start)
-	if verifier == nil || verifier.Epoch != epoch {
-		// A file from after a change of keys may list too few of that change's signers. Its host must still choose the
-		// same epoch as the survivors, so for that choice f+1 signers suffice, as they do for the state.
-		anchor := epochproof.NewAnchor(new(setup.Params(own)))
-		return proof{epoch: start != nil && start.Number() == epoch && epochproof.Witnessed(anchor, start)}, nil
+	verifier := epochVerifier(cmp.Or(f.o.Current, f.o.Config), f.o.Dir, start)
+	if verifier == nil || verifier.Epoch != log.Position().Epoch {
+		return proof{}, nil
 	}
 
 	// The votes of an abandoned seal can be a certificate with this epoch's number, but only below its beginning.
@@ -73,7 +68,12 @@ func epochVerifier(own *config.Config, dir string, start *message.EpochStart) *m
 	proofs, _ := storage.ReadProofs(dir) // Without them, only the keys in the configuration count.
 	chain, _ := epochproof.ReadChain(new(crypto.NewReader(proofs)))
 	chain = append(chain.Until(start.Number()-1), start)
-	if _, accepted := epochproof.NewAnchor(params).Follow(chain); accepted.Latest() != start {
+	anchor := epochproof.NewAnchor(params)
+	_, accepted := anchor.Follow(chain)
+
+	// A file from after a change of keys may list less than a quorum of that change's signers. If the epoch has exactly
+	// the file's keys, f+1 signers suffice, as they do for the state: one is correct, and no further key is trusted.
+	if accepted.Latest() != start && !epochproof.Witnessed(anchor, start) {
 		return nil
 	}
 

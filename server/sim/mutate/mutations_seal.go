@@ -69,6 +69,14 @@ var sealMutations = []mutation{
 		pkg: offlinePackage, scenario: "TestTheViewInACopyCountsOnlyWithAllThatItHasSelected", says: "without the batch", patches: []patch{
 			{tailFile, "return !beginsLater && !dropsOne, nil", "return !beginsLater || !dropsOne, nil"},
 		}},
+	{id: "s17", what: "one signer proves the epoch of a copy",
+		pkg: offlinePackage, scenario: "TestOneMemberCannotInventTheEpochOfACertificate", says: "an invented epoch", patches: []patch{
+			{anchorFile, "a.signers(m, before) >= protocol.WeakQuorum(len(a.Voters))", "a.signers(m, before) > 0"},
+		}},
+	{id: "s18", what: "f+1 signers lead a borrower to unknown keys",
+		pkg: offlinePackage, scenario: "TestFPlusOneSignersIntroduceNoKeys", says: "under unknown keys", patches: []patch{
+			{anchorFile, "m.Number() > a.Epoch && sameKeys(a.Keys, next.Keys)", "m.Number() > a.Epoch"},
+		}},
 
 	// A copy supplies only certified state and the signed batches after it.
 	{id: "s20", what: "one signer proves the state in a copy",
