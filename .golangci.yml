@@ -76,11 +76,8 @@ linters:
         linters: [staticcheck]
       - path: internal/protocol/rules/(v0/)?texts\.go|server/sim/mutate/mutations.*\.go # frozen texts, and quotations of source lines
         linters: [lll]
-      - path: client/pbftclient/ # Package private reaches these embedded fields through an unexported method.
-        text: '(options|client|session)Part is unused'
-        linters: [unused]
-      - path: server/statemachine/kv/kv\.go # Package kvop reaches this embedded field in the same way.
-        text: 'expirySwitch is unused'
+      # Package private reaches these embedded fields through an unexported method.
+      - text: '(options|client|session|expiry|meter|keys)Part is unused'
         linters: [unused]
       - path-except: server/consensus/
         linters: [forbidigo]

@@ -22,7 +22,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/message"

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
@@ -97,7 +97,7 @@ func (adm *admin) applyUpdate(ctx context.Context, p *Plan) (Effect, error) {
 	if err := adm.checkPremise(ctx, p.premise); err != nil {
 		return Effect{}, err
 	}
-	private.RunUpdateHook(ctx)
+	testhook.RunUpdateHook(ctx)
 
 	e, err := adm.sendPlan(ctx, p)
 	if err != nil {

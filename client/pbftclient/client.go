@@ -15,9 +15,10 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/redact"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -81,7 +82,7 @@ type Options struct {
 // addresses may have changed since the cluster was created, so the client asks the replicas for the id instead.
 func FromConfig(c *config.Config) Options {
 	o := Options{Retry: c.ClientRetry, Signed: c.Signed(), FormerIDs: c.FormerIDs}
-	private.Set(&o, private.Shared{Backdating: c.MaxDrift + c.ViewChangeTimeout})
+	private.Set(&o, privateapi.Shared{Backdating: c.MaxDrift + c.ViewChangeTimeout})
 	if !c.Derived() {
 		id := c.ClusterID
 		o.ClusterID = &id
@@ -242,7 +243,7 @@ func New(o Options) (*Client, error) {
 
 	c.first = c.session(o.ClientID)
 	c.first.drawn = drawn
-	private.Set[private.Client](c, privateClient{c})
+	private.Set[privateapi.Client](c, privateClient{c})
 
 	// The goroutines start last, which is why nothing above needs the mutex.
 	for _, k := range c.conns {

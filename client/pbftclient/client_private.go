@@ -5,36 +5,37 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// This file implements the API that only this module can use, which package private declares and documents.
+// This file implements the API that only this module can use, which package privateapi declares and documents.
 
 // Embedding these aliases gives the fields unexported names.
 type (
-	optionsPart = private.Part[private.Shared]
-	clientPart  = private.Part[private.Client]
-	sessionPart = private.Part[private.Session]
+	optionsPart = private.Part[privateapi.Shared]
+	clientPart  = private.Part[privateapi.Client]
+	sessionPart = private.Part[privateapi.Session]
 )
 
 // shared returns what the client shares with the command that has created it.
-func (o *Options) shared() private.Shared { return private.Of(o) }
+func (o *Options) shared() privateapi.Shared { return private.Of(o) }
 
-// privateClient implements private.Client.
+// privateClient implements privateapi.Client.
 type privateClient struct{ c *Client }
 
 func (p privateClient) OpenView(ctx context.Context) (context.Context, *clusterview.View, func(), error) {
 	return p.c.openView(ctx)
 }
 
-func (p privateClient) Survey(ctx context.Context, id string) (private.Survey, error) {
+func (p privateClient) Survey(ctx context.Context, id string) (privateapi.Survey, error) {
 	found, err := p.c.survey(ctx, id, unreserved)
-	return private.Survey{
+	return privateapi.Survey{
 		Next: found.next, Executed: p.c.executed.Load(), SpareIDs: found.spareIDs, ReadOnly: found.readOnly,
 	}, err
 }
@@ -64,17 +65,17 @@ func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, o
 	return r.Value, err == nil
 }
 
-// privateSession implements private.Session.
+// privateSession implements privateapi.Session.
 type privateSession struct{ s *Session }
 
 func (p privateSession) Number() uint64 { return p.s.session }
 
 func (p privateSession) Backdating() time.Duration { return p.s.c.o.shared().Backdating }
 
-func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op []byte) (private.Result, error) {
+func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op []byte) (privateapi.Result, error) {
 	place, err := p.s.reserve(ctx, number)
 	if err != nil {
-		return private.Result{}, err
+		return privateapi.Result{}, err
 	}
 	defer p.s.free(place)
 
@@ -82,5 +83,5 @@ func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op
 		signed = identity.Signed(p.s.c.clusterID(), 0, op)
 	}
 	r, err := p.s.submitAlone(ctx, number, op, signed, request.KindRead)
-	return private.Result{N: r.N, View: r.View, Value: r.Value, Gone: r.Gone, Digest: r.Digest, Size: r.Size}, err
+	return privateapi.Result{N: r.N, View: r.View, Value: r.Value, Gone: r.Gone, Digest: r.Digest, Size: r.Size}, err
 }

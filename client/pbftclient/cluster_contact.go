@@ -28,8 +28,8 @@ const (
 	contactBusy = 16 << 10
 )
 
-// CheckContact implements private.Client. Any byte on a working connection is a sign of life, because an answer may be
-// stuck behind large messages. Neither the primary nor f faulty replicas can make the check fail.
+// CheckContact implements privateapi.Client. Any byte on a working connection is a sign of life, because an answer may
+// be stuck behind large messages. Neither the primary nor f faulty replicas can make the check fail.
 func (p privateClient) CheckContact(ctx context.Context, patience time.Duration) error {
 	var pings sync.WaitGroup
 	defer pings.Wait()

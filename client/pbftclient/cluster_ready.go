@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
-// CheckOrdering implements private.Client. A replica is ready only while it knows of a quorum that votes and makes
+// CheckOrdering implements privateapi.Client. A replica is ready only while it knows of a quorum that votes and makes
 // progress, so the word of one correct replica is enough. It may not have noticed yet that its peers hang, which is
 // why a quorum must answer too.
 func (p privateClient) CheckOrdering(ctx context.Context, service string) error {
@@ -38,7 +38,7 @@ func (p privateClient) CheckOrdering(ctx context.Context, service string) error 
 		`"pbft status" shows why`, answered.Len(), voters.Len(), ready.Len(), voters.Quorum())
 }
 
-// Refuses implements private.Client.
+// Refuses implements privateapi.Client.
 func (p privateClient) Refuses(ctx context.Context, service string) bool {
 	view, err := p.c.votersView()
 	if err != nil {

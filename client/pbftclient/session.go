@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/client/replies"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
@@ -65,7 +66,7 @@ func newSession(c *Client, id string, handle uint32) *Session {
 		opening: make([]bool, len(c.conns)),
 		first:   make(chan struct{}),
 	}
-	private.Set[private.Session](s, privateSession{s})
+	private.Set[privateapi.Session](s, privateSession{s})
 	return s
 }
 

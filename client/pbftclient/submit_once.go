@@ -313,7 +313,7 @@ func unlessFinal(err error) error {
 	return err
 }
 
-// Attempt implements private.Session.
+// Attempt implements privateapi.Session.
 func (p privateSession) Attempt(
 	ctx context.Context, session uint64, r *request.Request,
 ) (_ request.Result, view uint64, err error) {

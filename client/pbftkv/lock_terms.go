@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
@@ -76,9 +77,9 @@ func (s *Store) lockTerms(key string, o LockOptions) (lockTerms, error) {
 // backdating returns how far a faulty primary can backdate a write by a client's configuration, or 0 if it has none.
 func backdating(c Client) time.Duration {
 	switch c := c.(type) {
-	case private.Holder[private.Client]:
+	case private.Embedder[privateapi.Client]:
 		return private.Of(c).Backdating()
-	case private.Holder[private.Session]:
+	case private.Embedder[privateapi.Session]:
 		return private.Of(c).Backdating()
 	}
 	return 0

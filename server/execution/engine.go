@@ -123,8 +123,8 @@ type Engine struct {
 	latest     cachedParams // see latestParams
 	leavers    []int        // the replicas that epochs.now lists as rules.Leaving, unless it is nil
 
-	keysHolder // lets package keytable find keys
-	keyHost    *keyHost
+	keysPart // the table of idempotency keys, for the rest of this module
+	keyHost  *keyHost
 
 	run       batchRun // the working memory for the batch being executed
 	out       Output   // the output of that batch

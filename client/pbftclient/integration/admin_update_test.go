@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -85,7 +85,7 @@ func TestSimultaneousUpdatesDoNotBothSucceed(t *testing.T) {
 			u.plan(u.PlanSpaceUpdate(ctx, pbftclient.SpaceUpdate{Prefix: "s/", Quota: 200})),
 			u.plan(u.PlanSpaceUpdate(ctx, pbftclient.SpaceUpdate{Prefix: "s/", Writers: []string{"shop"}})),
 		}} {
-			overtaken := private.WithUpdateHook(ctx, func() { u.apply(pair[1], nil) })
+			overtaken := testhook.WithUpdateHook(ctx, func() { u.apply(pair[1], nil) })
 			if _, err := u.Apply(overtaken, pair[0]); err == nil || !strings.Contains(err.Error(), "undone another change") {
 				t.Errorf("%q: got %v, want a report of the lost change", pair[0].Changes, err)
 			}
@@ -113,7 +113,7 @@ func TestNoProposalOutlivesARevocationThatOvertakesIt(t *testing.T) {
 		revocation := u.apply(u.PlanGrant(ctx, pbftclient.Grant{Name: "shop"}))
 		approval := u.plan(second.PlanApproval(ctx, revocation.Waiting.ID, false))
 		more := u.plan(u.PlanGrantUpdate(ctx, pbftclient.GrantUpdate{Name: "shop", IDs: 32}))
-		overtaken := private.WithUpdateHook(ctx, func() {
+		overtaken := testhook.WithUpdateHook(ctx, func() {
 			_, err := second.Apply(ctx, approval)
 			u.check(err)
 		})

@@ -17,7 +17,8 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
@@ -355,7 +356,7 @@ func (r *retirement) proveReceipt(ctx context.Context, id pbftclient.RequestID) 
 	q := &pbftv1.ProveRequest{
 		Subject: pbftv1.Subject_SUBJECT_RECEIPT, Op: []byte(id.Client), Number: id.Number, Nonce: make([]byte, 16),
 	}
-	proof, err := private.Of[private.Client](r.client).Relay(ctx, q, nil)
+	proof, err := private.Of[privateapi.Client](r.client).Relay(ctx, q, nil)
 	return proof.GetReceipt(), err
 }
 

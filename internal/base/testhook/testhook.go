@@ -1,4 +1,4 @@
-// Package testhook lets tests change how all clients and replicas of their process behave, in
+// Package testhook lets tests change how the clients and replicas of their process behave, in
 // ways that have no place in the public options. The programs never set a hook.
 package testhook
 

@@ -8,8 +8,9 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -27,7 +28,7 @@ func (c *cluster) admin() (*pbftclient.Client, error) {
 		return c.adminClient, nil
 	}
 	o := c.separateOptions()
-	private.Set(&o, private.Shared{Pool: &c.pool, View: &c.View, Linger: true})
+	private.Set(&o, privateapi.Shared{Pool: &c.pool, View: &c.View, Linger: true})
 	if c.key != nil {
 		o.ClientID = request.AdminClient
 	}

@@ -3,7 +3,7 @@ package etcdproxy
 import (
 	"context"
 
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 )
 

@@ -11,8 +11,9 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -219,7 +220,7 @@ func (k *Keeper) connect(ctx context.Context, key keys.Signer) (*pbftclient.Clie
 	}
 
 	// The connections of the first client have proven its key, so they cannot be shared.
-	private.Set(&o, private.Shared{})
+	private.Set(&o, privateapi.Shared{})
 	o.Signer = key
 	return pbftclient.New(o)
 }

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/feed"
 )
 

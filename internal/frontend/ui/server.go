@@ -34,7 +34,8 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/localhttp"
-	"github.com/pbft-go/pbft/internal/client/private"
+	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
@@ -76,7 +77,7 @@ func New(o Options) (*Server, error) {
 	s.pool.Intercept = s.stopwatch.intercept
 	// With a stream to every replica, the diagrams can show when each reply arrived.
 	s.o.Client.Streams = pbftclient.AllStreams
-	private.Set(&s.o.Client, private.Shared{Pool: &s.pool})
+	private.Set(&s.o.Client, privateapi.Shared{Pool: &s.pool})
 	client, err := pbftclient.New(s.o.Client)
 	if err != nil {
 		return nil, err

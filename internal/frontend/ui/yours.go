@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/client/private"
 	"github.com/pbft-go/pbft/internal/history/feed"
 )
 

@@ -24,6 +24,7 @@ import (
 	"crypto/sha256"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -110,17 +111,8 @@ func (t *Table) readSettings() {
 // isVersion7 reports whether the rules in force predate the accounts.
 func (t *Table) isVersion7() bool { return t.settings.Version < rules.RetentionsSince }
 
-// A Holder lets this module reach the table of an engine, which embeds it under an unexported alias. The engine's
-// package can be imported by other modules, so any name that it exported for the purpose would have to stay for ever.
-type Holder struct{ table *Table }
-
-// Hold returns a holder of t.
-func Hold(t *Table) Holder { return Holder{table: t} }
-
-func (h *Holder) held() *Table { return h.table }
-
 // Of returns the table of an engine. It is valid until the engine is next used.
-func Of(engine interface{ held() *Table }) *Table { return engine.held() }
+func Of(engine private.Embedder[*Table]) *Table { return private.Of(engine) }
 
 // A Batch describes the batch that is about to be executed.
 type Batch struct {

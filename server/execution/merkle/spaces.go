@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -49,8 +50,8 @@ func (s *Store) SpaceBytes(space int) int {
 	return s.spaces.used[space]
 }
 
-// spaceMeter gives the embedded field an unexported name.
-type spaceMeter = kvop.SpaceMeter
+// meterPart gives the embedded field an unexported name.
+type meterPart = private.Part[kvop.SpaceIndexMeter]
 
 // indexBytesOf returns a space's part of TimerIndexBytes.
 func (s *Store) indexBytesOf(space int) int {

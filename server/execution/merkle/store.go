@@ -35,6 +35,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 )
 
@@ -110,7 +111,7 @@ type Store struct {
 
 	spaces     spaceIndex
 	unrationed bool // see SetRationing
-	spaceMeter
+	meterPart
 
 	entry   []byte // scratch space for Put
 	ahead   []int  // scratch space for Prefetch
@@ -129,7 +130,7 @@ func New(c crypto.ClusterID) *Store {
 		buckets: buckets, dirty: newBitset(), patched: newBitset(),
 		tree: newBucketTree(c, v), versions: versions{values: v, buckets: buckets}, values: v, limit: math.MaxInt,
 	}
-	s.spaceMeter = kvop.NewSpaceMeter(s.indexBytesOf)
+	private.Set(s, kvop.SpaceIndexMeter(s.indexBytesOf))
 	return s
 }
 

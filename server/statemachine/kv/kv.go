@@ -32,6 +32,7 @@ import (
 	"bytes"
 	"strconv"
 
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -47,10 +48,11 @@ const (
 type KV struct {
 	commands [window]command
 	keys     [window][]byte
-	expirySwitch
+	expiryPart
 }
 
-type expirySwitch = kvop.ExpirySwitch
+// expiryPart gives the embedded field an unexported name.
+type expiryPart = private.Part[kvop.Expiry]
 
 // window is the number of commands whose keys are prefetched at once. It is small enough that their data fits
 // in a core's private cache.
@@ -75,10 +77,12 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 // apply is like Apply. Unless p is nil, it also lets p save the values that the commands may replace.
 func (kv *KV) apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results, p *past) {
 	version := statemachine.RulesVersionOf(st)
+	expiry := private.Of(kv)
+
 	w := writer{st: st, results: r, past: p, timeUS: b.TimeUS}
 	w.spaces, _ = statemachine.SpacesOf(st)
-	w.indexBytes = kvop.MeterOf(kv)
-	w.expiry = version >= rules.KVAtomicSince && w.indexBytes != nil
+	w.indexBytes = expiry.IndexBytes
+	w.expiry = version >= rules.KVAtomicSince && expiry.Allowed
 	w.chargesIndex = w.expiry && version >= rules.KVChargedExpirySince
 	w.sparesSmall = version >= rules.SmallResultsSince
 

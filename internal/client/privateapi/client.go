@@ -1,12 +1,12 @@
-// Package private declares the part of the Go client's API that only this module can use. Whatever package pbftclient
-// exports has to stay for ever and must not mention internal types, so the backups, the commands and the proxies get
-// what else they need here:
+// Package privateapi declares the part of the Go client's API that only this module can use. Whatever package
+// pbftclient exports has to stay for ever and must not mention internal types, so the backups, the commands and the
+// proxies reach what else they need through package private:
 //
-//	private.Set(&options, private.Shared{Pool: pool})
+//	private.Set(&options, privateapi.Shared{Pool: pool})
 //	pages := private.Of(client).Feeds().Pages(ctx, feed.Log, from)
 //
 // This package is an implementation detail, not a supported API.
-package private
+package privateapi
 
 import (
 	"context"
@@ -19,23 +19,8 @@ import (
 	"github.com/pbft-go/pbft/internal/history/mirror"
 )
 
-// A Part holds the private part of a public type, which embeds it under an unexported alias. The public type thereby
-// gains a method that only this package can call, and no exported name.
-type Part[T any] struct{ value T }
-
-func (p *Part[T]) part() *T { return &p.value }
-
-// A Holder is a pointer to a struct that embeds a Part.
-type Holder[T any] interface{ part() *T }
-
-// Of returns the private part of h. That of a *pbftclient.Client is a [Client], and that of a
-// *pbftclient.Session is a [Session].
-func Of[T any](h Holder[T]) T { return *h.part() }
-
-// Set sets the private part of h. That of a *pbftclient.Options is a [Shared].
-func Set[T any](h Holder[T], value T) { *h.part() = value }
-
-// Shared holds what a command shares with a client, so that it connects to each replica only once.
+// Shared is the private part of a pbftclient.Options. It holds what a command shares with a client, so that it connects
+// to each replica only once.
 type Shared struct {
 	// Pool holds the connections. If it is nil, the client has its own.
 	Pool *membership.Pool
