@@ -45,7 +45,7 @@ func asProgram(tb testing.TB) *contender {
 	store := merkle.New(crypto.ClusterID{})
 	merkle.SetOrdered(store, runner.OrderedPrefixes())
 
-	c := &contender{Store: store, Slots: deployment.Slots{Marks: store}, app: runner, due: merkle.DueTimers}
+	c := &contender{Store: store, Slots: deployment.Slots{Store: store}, app: runner, due: merkle.DueTimers}
 	c.Want(string(source), app.Language, 1)
 	c.Activate(1)
 	return c

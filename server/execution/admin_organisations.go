@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The settings say which organisation each replica and administrator belongs to. For a client, a mark says so.
+// The settings say which organisation each replica and administrator belongs to. For a client, a system entry says so.
 
 func (e *Engine) owners() rules.Owners { return rules.OwnersOf(e.latestSettings()) }
 
@@ -108,7 +108,7 @@ func (e *Engine) followOrganisations(before, after []byte) (leaving []string, re
 
 	runsPrograms := rules.RunsPrograms(rules.ValuesOf(before)["state_machine"], versions.Rules)
 	if runsPrograms && versions.App >= deployment.OrganisationIDsSince {
-		deployment.OrganisationIDs{Marks: e.store}.Follow(rules.Successors(before, after), newlyHeld)
+		deployment.OrganisationIDs{Store: e.store}.Follow(rules.Successors(before, after), newlyHeld)
 	}
 
 	// If the previous settings merely omitted the names, the clients return to their organisations.

@@ -13,7 +13,7 @@ import (
 // This file deploys programs (docs/internals/deployment.md). The last approval makes a program wanted, and the
 // application tries it at the start of the next batch. A batch is thus executed by exactly one program.
 
-func (e *Engine) slots() deployment.Slots { return deployment.Slots{Marks: e.store} }
+func (e *Engine) slots() deployment.Slots { return deployment.Slots{Store: e.store} }
 
 // wantsProgram reports whether the next batch has to try a program.
 func (e *Engine) wantsProgram() bool {

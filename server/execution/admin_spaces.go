@@ -13,10 +13,11 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// Each space is a mark that holds the operation which set it, so the spaces go wherever the state goes. The marks are
-// forced, because a client that has filled a bucket must not be able to keep the administrators from confining it.
+// Each space is a system entry that holds the operation which set it, so the spaces go wherever the state goes. The
+// system entries are forced, because a client that has filled a bucket must not be able to keep the administrators from
+// confining it.
 
-// spacesKey is the key of the mark that holds the number of changes to the spaces, and the number of spaces.
+// spacesKey is the key of the system entry that holds the number of changes to the spaces, and the number of spaces.
 var spacesKey = []byte("S")
 
 func spaceKey(i int) []byte { return []byte{'S', byte(i)} }
@@ -106,7 +107,7 @@ func (e *Engine) changeSpace(space *request.Space) (string, error) {
 		return "", err
 	}
 
-	// The marks are numbered by position, so adding or removing a space moves all later ones.
+	// The system entries are numbered by position, so adding or removing a space moves all later ones.
 	for i, _ := searchSpaces(list, space.Prefix); i < len(list); i++ {
 		e.store.ForceMark(spaceKey(i), (*request.Space)(&list[i]).AppendOp(nil))
 	}

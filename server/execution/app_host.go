@@ -47,7 +47,8 @@ func (h *programHost) readSettings() {
 	h.names = slices.DeleteFunc(h.owners.Names(), func(name string) bool { return name == rules.Leaving })
 }
 
-// OrganisationOf names only present organisations. A client's mark may also hold rules.Nobody, or a name that is gone.
+// OrganisationOf names only present organisations. A client's system entry may also hold rules.Nobody, or a name that
+// is gone.
 func (h *programHost) OrganisationOf(name string) string {
 	h.readSettings()
 	if owner := OrganisationOf(h.engine, name); h.organisations[owner] {
@@ -62,7 +63,7 @@ func (h *programHost) Organisations() []string {
 }
 
 func (h *programHost) OrganisationID(name string) string {
-	return deployment.OrganisationIDs{Marks: h.engine.store}.Of(name)
+	return deployment.OrganisationIDs{Store: h.engine.store}.Of(name)
 }
 
 // Signer tells administrators apart by their keys, because they share some client ids. Holders of the admin right may

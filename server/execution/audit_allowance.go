@@ -9,8 +9,8 @@ import (
 // that replace an earlier one count. The first grants of names are limited by the client table, and each recorded
 // revocation follows a grant, so revocations need no limit of their own.
 
-// allowanceKey returns the key of the mark that holds the start of a holder's period and the number of grants in it.
-// While admin_quorum is 1, a holder can appoint further holders, so all of them share one allowance.
+// allowanceKey returns the key of the system entry that holds the start of a holder's period and the number of grants
+// in it. While admin_quorum is 1, a holder can appoint further holders, so all of them share one allowance.
 func (e *Engine) allowanceKey(holder string) []byte {
 	if !e.adminRules().Separate() {
 		holder = ""
@@ -18,8 +18,8 @@ func (e *Engine) allowanceKey(holder string) []byte {
 	return append([]byte{'h'}, holder...)
 }
 
-// planAllowance returns the values that the holder's mark would have after grant g, or the reason for refusing the
-// grant. used is 0 if the grant does not count.
+// planAllowance returns the values that the holder's system entry would have after grant g, or the reason for refusing
+// the grant. used is 0 if the grant does not count.
 func (e *Engine) planAllowance(holder string, g *request.Grant, timeUS int64) (sinceUS, used uint64, err error) {
 	if old := e.clients.GrantOf(g.Name); !e.keepsTrail() || g.Rights == 0 || old.IDs == 0 || old == *g {
 		return 0, 0, nil

@@ -11,16 +11,17 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// The audit trail lists every act that has changed who may do what (docs/audit.md). Each act is a mark in the store,
-// so the trail goes wherever the state goes, and takes no room from the application. No act is ever dropped, and
+// The audit trail lists every act that has changed who may do what (docs/audit.md). Each act is a system entry in the
+// store, so the trail goes wherever the state goes, and takes no room from the application. No act is ever dropped, and
 // recording one cannot fail.
 
-// trailKey is the key of the mark that holds the number of acts, and the number of those that have their final date.
+// trailKey is the key of the system entry that holds the number of acts, and the number of those that have their final
+// date.
 var trailKey = []byte("a")
 
 func actKey(serial uint64) []byte { return crypto.AppendU64([]byte{'a'}, serial) }
 
-// pair returns the two numbers in a mark, or zeros if the mark does not exist.
+// pair returns the two numbers in a system entry, or zeros if it does not exist.
 func (e *Engine) pair(key []byte) (a, b uint64) {
 	if v, ok := e.store.Mark(key); ok {
 		return binary.BigEndian.Uint64(v), binary.BigEndian.Uint64(v[8:])

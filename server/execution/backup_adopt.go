@@ -45,21 +45,22 @@ func (a *Adoption) Add(p *Piece) error {
 	}
 }
 
-// addBucket adds the entries of bucket i. The marks go last, because only they may exceed the limit of a bucket.
+// addBucket adds the entries of bucket i. The system entries go last, because only they may exceed the limit of a
+// bucket.
 func (a *Adoption) addBucket(i int, piece []byte) error {
 	merkle.SetRationing(a.e.store, false) // What fits into a ration depends on the order of the writes.
 
-	var marks [][2][]byte
+	var system [][2][]byte
 	err := merkle.Entries(piece, func(key, value []byte) error {
 		if merkle.IsMark(i, key) {
-			marks = append(marks, [2][]byte{key, value})
+			system = append(system, [2][]byte{key, value})
 		} else if !a.e.store.PutIn(i, key, value) {
 			return fmt.Errorf("there is no room for the keys and values: max_state_bytes is %d", a.e.cfg.MaxStateBytes)
 		}
 		return nil
 	})
 
-	for _, m := range marks {
+	for _, m := range system {
 		a.e.store.ForceMark(m[0], m[1])
 	}
 	return err

@@ -30,7 +30,7 @@ func reload(l *lab) { l.clients.Replace(copyClients(l.t, l.Engine)) }
 
 // storedRegister returns the register as a replica would find it in the pieces of e.
 func storedRegister(t testing.TB, e *Engine) *register.Register {
-	table := clienttable.New(clienttable.Config{Params: &e.cfg.Params, Marks: e.store})
+	table := clienttable.New(clienttable.Config{Params: &e.cfg.Params, Store: e.store})
 	table.Replace(copyClients(t, e))
 	return table.Register()
 }

@@ -11,7 +11,7 @@ import (
 // strictly monotonic. Once the clocks have been set back, a correction gives the agreed time a lead over them, and it
 // runs a little slower than they do until the lead is gone.
 
-// leadKey is the key of the mark that holds the lead.
+// leadKey is the key of the system entry that holds the lead.
 var leadKey = []byte("l")
 
 func (e *Engine) leadUS() int64 {

@@ -92,7 +92,7 @@ func emptyEngine(c Config, sm statemachine.StateMachine) (*Engine, error) {
 	e := &Engine{cfg: c, sm: sm, store: newStore(&c), run: batchRun{blocks: make(map[blockKey]int)}}
 	e.changes = newChangeLog(sm)
 	e.clients = clienttable.New(clienttable.Config{
-		Params: &e.cfg.Params, Marks: e.store, ResultCache: c.ResultCache, Remembers: c.Remembers,
+		Params: &e.cfg.Params, Store: e.store, ResultCache: c.ResultCache, Remembers: c.Remembers,
 	})
 	e.loadKeys()
 	e.history = history{limit: c.HistoryBytes, unsavedFrom: math.MaxUint64}

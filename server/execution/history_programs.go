@@ -15,7 +15,7 @@ import (
 // replaces a program carries the outgoing source as an event. That batch is newer than any that the program has
 // executed, and is therefore trimmed after them.
 
-// replacedKey returns the key of the mark that holds the last batch in which a program was replaced.
+// replacedKey returns the key of the system entry that holds the last batch in which a program was replaced.
 func replacedKey(digest crypto.Digest) []byte { return append([]byte("Pr"), digest[:]...) }
 
 // archiveSource moves the source of the active program, if there is one, into the history.
@@ -52,12 +52,12 @@ func (e *Engine) ProgramSource(digest crypto.Digest) string {
 
 // archivedSource looks for a source in the batch that replaced its program.
 func (e *Engine) archivedSource(digest crypto.Digest) string {
-	mark, ok := e.store.Mark(replacedKey(digest))
+	stored, ok := e.store.Mark(replacedKey(digest))
 	if !ok {
 		return ""
 	}
 
-	n := binary.BigEndian.Uint64(mark)
+	n := binary.BigEndian.Uint64(stored)
 	for batch := range e.batchesIn(n, n, false) {
 		events, _ := splitOutputs(e.outputsOf(batch))
 		for len(events.Rest) > 0 {

@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 )
 
-// sealsKey is the key of the mark that lists the seals. It is a part of the state, so that a replica also knows of the
-// seals in which it took no part.
+// sealsKey is the key of the system entry that lists the seals. It is a part of the state, so that a replica also knows
+// of the seals in which it took no part.
 var sealsKey = []byte("B")
 
 // ListSeal adds a seal to the state. It begins the given epoch, and last is the last batch of that epoch's first state.

@@ -49,7 +49,7 @@ type recorder struct {
 func (r *recorder) unwrap() View { return r.State }
 
 func (r *recorder) Atomically(f func() error) error {
-	mark := len(r.undo)
+	start := len(r.undo)
 	emitted := len(r.emits)
 	outerRefused := r.refused
 	r.refused = false
@@ -59,10 +59,10 @@ func (r *recorder) Atomically(f func() error) error {
 	keep := false
 	defer func() {
 		if !keep {
-			for _, undo := range slices.Backward(r.undo[mark:]) {
+			for _, undo := range slices.Backward(r.undo[start:]) {
 				undo()
 			}
-			r.undo = r.undo[:mark]
+			r.undo = r.undo[:start]
 			r.emits = r.emits[:emitted]
 		}
 		r.refused = outerRefused

@@ -46,7 +46,7 @@ type activated struct {
 
 func activate(source string) activated {
 	store := merkle.New(crypto.ClusterID{})
-	st := activated{Store: store, Slots: deployment.Slots{Marks: store}}
+	st := activated{Store: store, Slots: deployment.Slots{Store: store}}
 	st.Want(source, app.Language, 1)
 	st.Activate(1)
 	return st

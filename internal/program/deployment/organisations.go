@@ -16,9 +16,9 @@ const OrganisationIDsSince = 2
 // The id is the organisation's first name. If that name has been held before, a dot and the number of its holders
 // follow, as in north.2. A name cannot contain a dot, and the number only grows, so no id is given out twice.
 //
-// A name has a mark only once it has changed hands. The organisations that a cluster has when it begins to keep ids
-// thus have their names as ids, and whatever a program has stored under those names stays theirs.
-type OrganisationIDs struct{ Marks Marks }
+// A name has a system entry only once it has changed hands. The organisations that a cluster has when it begins to keep
+// ids thus have their names as ids, and whatever a program has stored under those names stays theirs.
+type OrganisationIDs struct{ Store SystemEntries }
 
 func organisationKey(name string) []byte { return append([]byte("Po"), name...) }
 
@@ -43,7 +43,7 @@ func (o OrganisationIDs) Follow(successors map[string]string, newlyHeld []string
 			inherited[next] = o.Of(name)
 		}
 
-		// Without a mark, the name's next holder would pass for its first.
+		// Without a system entry, the name's next holder would pass for its first.
 		if holders, _ := o.read(name); holders == 0 {
 			o.write(name, 1, name)
 		}
@@ -62,9 +62,10 @@ func (o OrganisationIDs) Follow(successors map[string]string, newlyHeld []string
 	}
 }
 
-// read returns how often a name has been given, and the id of its latest holder. It returns 0 if the name has no mark.
+// read returns how often a name has been given, and the id of its latest holder. It returns 0 if the name has no system
+// entry.
 func (o OrganisationIDs) read(name string) (holders uint64, id string) {
-	value, exists := o.Marks.Mark(organisationKey(name))
+	value, exists := o.Store.Mark(organisationKey(name))
 	if !exists {
 		return 0, ""
 	}
@@ -75,5 +76,5 @@ func (o OrganisationIDs) read(name string) (holders uint64, id string) {
 }
 
 func (o OrganisationIDs) write(name string, holders uint64, id string) {
-	o.Marks.ForceMark(organisationKey(name), crypto.AppendString(crypto.AppendU64(nil, holders), id))
+	o.Store.ForceMark(organisationKey(name), crypto.AppendString(crypto.AppendU64(nil, holders), id))
 }

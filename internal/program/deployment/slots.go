@@ -6,15 +6,16 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Marks is the part of merkle.Store that holds the service's own entries.
-type Marks interface {
+// SystemEntries is the part of merkle.Store that holds the service's own entries.
+type SystemEntries interface {
 	Mark(key []byte) ([]byte, bool)
 	ForceMark(key, value []byte)
 }
 
-// Slots stores the active and the wanted program, and implements [View]. The marks are forced, so that a program cannot
-// prevent its replacement by filling the state. Their keys and encoding are part of version 5 of the rules.
-type Slots struct{ Marks Marks }
+// Slots stores the active and the wanted program, and implements [View]. The system entries are forced, so that a
+// program cannot prevent its replacement by filling the state. Their keys and encoding are part of version 5 of the
+// rules.
+type Slots struct{ Store SystemEntries }
 
 var (
 	activeKey = []byte("Pa")
@@ -53,11 +54,11 @@ func (s Slots) Activate(n uint64) {
 }
 
 // Discard forgets the wanted program.
-func (s Slots) Discard() { s.Marks.ForceMark(wantedKey, nil) }
+func (s Slots) Discard() { s.Store.ForceMark(wantedKey, nil) }
 
 // read returns the contents of a slot. The source is valid until the state next changes.
 func (s Slots) read(key []byte) (p Program, source []byte) {
-	value, _ := s.Marks.Mark(key)
+	value, _ := s.Store.Mark(key)
 	if len(value) == 0 {
 		return Program{}, nil
 	}
@@ -74,5 +75,5 @@ func (s Slots) write(key []byte, p Program, source []byte) {
 	value := crypto.AppendU64(p.Digest[:], p.Language)
 	value = crypto.AppendU64(value, p.Act)
 	value = crypto.AppendU64(value, p.Since)
-	s.Marks.ForceMark(key, crypto.AppendBytes(value, source))
+	s.Store.ForceMark(key, crypto.AppendBytes(value, source))
 }

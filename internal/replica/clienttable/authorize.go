@@ -145,7 +145,7 @@ func (t *Table) mayShareAdminID(g *request.GroupView, added int, latest *message
 }
 
 // A key may revoke its own name without anybody's approval. The request's client id gets no entry in the client table,
-// so that it needs no quota. A mark keeps the request from being replayed if the key is ever granted again.
+// so that it needs no quota. A system entry keeps the request from being replayed if the key is ever granted again.
 
 // RevokesItself reports whether g is a revocation of the signer's own name, and the rules allow that.
 func (t *Table) RevokesItself(g *request.Grant, signer request.Key, latest *message.Params) bool {
@@ -161,20 +161,20 @@ func (t *Table) takeSelfRevocation(g *request.GroupView, latest *message.Params)
 		return false
 	}
 
-	mark := revocationMark(g.Signer())
-	if number < t.number(mark) {
+	entry := revocationKey(g.Signer())
+	if number < t.number(entry) {
 		return false
 	}
-	t.setNumber(mark, number+1)
+	t.setNumber(entry, number+1)
 	return true
 }
 
-func revocationMark(key []byte) []byte { return append([]byte{'v'}, key...) }
+func revocationKey(key []byte) []byte { return append([]byte{'v'}, key...) }
 
-// Disown makes sure that a key which has revoked itself has its mark. A holder can also revoke itself under an
+// Disown makes sure that a key which has revoked itself has its system entry. A holder can also revoke itself under an
 // administrative client id, which takeSelfRevocation does not see.
 func (t *Table) Disown(key request.Key) {
-	if mark := revocationMark(key[:]); t.cfg.RulesVersion >= rules.GuardedGrantsSince && t.number(mark) == 0 {
-		t.setNumber(mark, 1)
+	if entry := revocationKey(key[:]); t.cfg.RulesVersion >= rules.GuardedGrantsSince && t.number(entry) == 0 {
+		t.setNumber(entry, 1)
 	}
 }

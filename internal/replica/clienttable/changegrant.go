@@ -37,7 +37,7 @@ func (t *Table) CheckGrant(g request.Grant, limit Limit) (more int, err error) {
 		g.IDs = old.IDs
 	case owner != nil && owner.name != g.Name:
 		return 0, rules.KeyTaken.In(version).Err(owner.name)
-	case owner == nil && version >= rules.GuardedGrantsSince && t.number(revocationMark(g.Key[:])) > 0:
+	case owner == nil && version >= rules.GuardedGrantsSince && t.number(revocationKey(g.Key[:])) > 0:
 		return 0, rules.KeyDisowned.Err(g.Name)
 	}
 

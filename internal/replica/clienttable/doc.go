@@ -36,7 +36,7 @@
 //	holders.go      what holders of the admin right may grant
 //	quotas.go       the quotas of client ids
 //	register.go     how the register is stored
-//	marks.go        how the narrow rights are stored
+//	narrow.go       how the narrow rights are stored
 //
 //	digest.go       the incremental digest
 //	pagehasher.go   hashing several pages at once

@@ -26,9 +26,9 @@ func newLab(t *testing.T, edit func(*Config)) *lab {
 		Params: &message.Params{
 			Cluster: testCluster, ClientWindow: 128, MaxCachedResult: 100, ReplyBytes: 1000, MaxClients: 100,
 		},
-		Marks: merkle.New(testCluster), ResultCache: 1 << 20,
+		Store: merkle.New(testCluster), ResultCache: 1 << 20,
 	}
-	c.Marks.SetLimit(math.MaxInt)
+	c.Store.SetLimit(math.MaxInt)
 	if edit != nil {
 		edit(&c)
 	}

@@ -11,25 +11,25 @@ import (
 )
 
 // If clients have keys, only an id's entry in the client table keeps its old signed requests from being executed
-// again. An id that a client gives back is therefore retired permanently: its entry is replaced by a mark in the
-// store, and every later request under that id is answered as expired (extensions.md section 4.13).
+// again. An id that a client gives back is therefore retired permanently: its entry is replaced by a system entry in
+// the store, and every later request under that id is answered as expired (extensions.md section 4.13).
 
-// retiredKey returns the key of the mark for a retired id. The digest does not involve the cluster's id, because the
-// mark has to remain valid in a cluster that is restored from a backup.
+// retiredKey returns the key of the system entry for a retired id. The digest does not involve the cluster's id,
+// because the system entry has to remain valid in a cluster that is restored from a backup.
 func retiredKey(id string) []byte {
 	sum := sha256.Sum256([]byte(id))
 	return append([]byte{'i'}, sum[:16]...)
 }
 
-// retiredCountKey returns the key of the mark that counts the retired ids of a name.
+// retiredCountKey returns the key of the system entry that counts the retired ids of a name.
 func retiredCountKey(name string) []byte { return append([]byte{'n'}, name...) }
 
 // isRetired reports whether an id that is not in the client table has been retired.
 func (t *Table) isRetired(id string) bool {
-	if !t.cfg.Marks.HasMarks() || !t.cfg.Limits.Signed {
+	if !t.cfg.Store.HasMarks() || !t.cfg.Limits.Signed {
 		return false
 	}
-	_, ok := t.cfg.Marks.Mark(retiredKey(id))
+	_, ok := t.cfg.Store.Mark(retiredKey(id))
 	return ok
 }
 
@@ -48,18 +48,19 @@ func (t *Table) MayRetire(c *Client) bool {
 func (t *Table) Retire(c *Client) string {
 	key := retiredCountKey(request.NameOf(c.name))
 	count := uint64(1)
-	if before, ok := t.cfg.Marks.Mark(key); ok {
+	if before, ok := t.cfg.Store.Mark(key); ok {
 		count += binary.BigEndian.Uint64(before)
 	}
-	counted := t.cfg.Marks.SetMark(key, binary.BigEndian.AppendUint64(nil, count))
+	counted := t.cfg.Store.SetMark(key, binary.BigEndian.AppendUint64(nil, count))
 
-	// Marks are never deleted, so one id in every RetiredPerID keeps its entry, which lets the name's quota bound them
-	// too. An id also keeps its entry if there is no room for a mark. Sliding its window then closes its numbers.
-	marked := false
+	// System entries are never deleted, so one id in every RetiredPerID keeps its entry, which lets the name's quota bound
+	// them too. An id also keeps its entry if there is no room for a system entry. Sliding its window then closes its
+	// numbers.
+	stored := false
 	if counted && count%rules.RetiredPerID != 0 {
-		marked = t.cfg.Marks.SetMark(retiredKey(c.name), nil)
+		stored = t.cfg.Store.SetMark(retiredKey(c.name), nil)
 	}
-	if !marked {
+	if !stored {
 		c.slide(request.MaxNumber)
 		return rules.RetiredButKept.With()
 	}

@@ -17,9 +17,9 @@ type Config struct {
 	// Params points to the agreed values of the current epoch. The table's owner updates them between batches.
 	*message.Params
 
-	// Marks is the store in whose marks the table keeps what its entries cannot hold. A table that only decodes pieces
-	// needs none.
-	Marks *merkle.Store
+	// Store has the system entries in which the table keeps what its own entries cannot hold. A table that only decodes
+	// pieces needs none.
+	Store *merkle.Store
 
 	// ResultCache is the size, in bytes, of the cache of results that have been replaced by tombstones.
 	ResultCache int
@@ -204,7 +204,7 @@ func (h *ageHeap) Pop() any {
 }
 
 // Replace replaces all clients with those of a verified state, and drops all versions. The new clients must already
-// be hashed, and the marks of that state must already be in the store.
+// be hashed, and the system entries of that state must already be in the store.
 func (t *Table) Replace(clients []*Client) {
 	t.loadNarrowRights(clients)
 	*t = Table{

@@ -12,7 +12,7 @@ import (
 type account struct {
 	ledger
 	name string
-	slot uint64 // slot names the account's marks. It is 0 until the account has been stored.
+	slot uint64 // slot names the account's system entries. It is 0 until the account has been stored.
 
 	common []uint64 // common holds the serial numbers of the common pages in the queue.
 
@@ -91,7 +91,7 @@ func rest[T any](list []T) []T {
 	return list[1:]
 }
 
-// pageKeyAt returns the key of the mark of page i of the queue.
+// pageKeyAt returns the key of the system entry of page i of the queue.
 func (a *account) pageKeyAt(i int) []byte {
 	if i < len(a.common) {
 		return commonPageKey(a.common[i])

@@ -175,7 +175,7 @@ func TestTheWorkOfABatchDoesNotGrowWithTheNumberOfNames(t *testing.T) {
 	runBounded := func() {
 		l.accesses = 0
 		if l.run(); l.accesses > 2500 {
-			t.Fatalf("batch %d has accessed %d marks", l.batch, l.accesses)
+			t.Fatalf("batch %d has accessed %d system entries", l.batch, l.accesses)
 		}
 	}
 

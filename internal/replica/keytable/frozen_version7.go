@@ -13,7 +13,8 @@ import (
 // else is stored, but the accounts already list the common pages in which they have keys. Raising the version therefore
 // takes no work. The common pages stay where they are, and each account removes its keys from them as they expire.
 
-// commonHeadKey names the mark that holds the head of the common queue. The pages add their serial numbers to it.
+// commonHeadKey names the system entry that holds the head of the common queue. The pages add their serial numbers to
+// it.
 var commonHeadKey = []byte("K")
 
 func commonPageKey(serial uint64) []byte { return crypto.AppendU64(slices.Clip(commonHeadKey), serial) }
@@ -24,7 +25,7 @@ const maxCommonPages = rules.MaxKeyMemory / overhead
 // A commonQueue is the queue of version 7.
 type commonQueue struct {
 	head  commonHead
-	saved commonHead // saved is the head as it is in its mark.
+	saved commonHead // saved is the head as it is in its system entry.
 	pages int        // pages is the number of pages that are left.
 	added []entry
 }
@@ -47,7 +48,7 @@ func (h *commonHead) bytes() []byte {
 }
 
 func (t *Table) loadCommon() {
-	b, _ := t.host.Mark(commonHeadKey) // A missing mark reads as zeros.
+	b, _ := t.host.Mark(commonHeadKey) // A missing system entry reads as zeros.
 	r := crypto.NewReader(b)
 	h := commonHead{
 		first: r.U64(), next: r.U64(), cutoffUS: int64(r.U64()), floor: r.U64(),

@@ -51,7 +51,7 @@ func TestUnderVersion7ShorteningTheRetentionFreesRoomAndAdmitsNoReplay(t *testin
 	l.want(idempotency.Stale, withheld)
 	l.want(executed, l.sign("web", "new", "pay"))
 	if u := l.usage(); u.Keys != 1 || len(l.stored) != 2 {
-		t.Errorf("the table still has %d marks: %+v", len(l.stored), u)
+		t.Errorf("the table still has %d system entries: %+v", len(l.stored), u)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestUnderVersion7ALoneNameGetsMostOfTheMemoryAndTheOthersKeepAReserve(t *te
 	}
 }
 
-// The marks are replicated state, so this digest must never change.
+// The system entries are replicated state, so this digest must never change.
 func TestUnderVersion7TheStoredFormNeverChanges(t *testing.T) {
 	l := newLab7(t, rules.KeyLimits{Retention: time.Minute})
 	for i := range 30 {
@@ -118,7 +118,7 @@ func TestKeysSurviveTheRaisingOfTheRulesAndThenFollowTheirOwnRetentions(t *testi
 	l.busy(rules.DefaultKeyRetention + time.Hour)
 	l.reload()
 	if keys := l.usage().Keys; keys != 0 || len(l.stored) != 4 {
-		t.Errorf("%d keys are left in %d marks, want only the two heads and the two accounts", keys, len(l.stored))
+		t.Errorf("%d keys are left in %d system entries, want only the two heads and the two accounts", keys, len(l.stored))
 	}
 }
 

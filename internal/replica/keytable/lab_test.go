@@ -24,7 +24,7 @@ type lab struct {
 	t *testing.T
 
 	stored   map[string][]byte
-	accesses int // accesses counts the reads and writes of marks.
+	accesses int // accesses counts the reads and writes of system entries.
 
 	limits   rules.KeyLimits
 	version  uint64

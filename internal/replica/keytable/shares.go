@@ -12,7 +12,7 @@ import (
 // out nobody's quiet clients but its own. If clients do not sign, there is only one name, and it gets all the memory.
 
 // overhead is what a key is charged beyond its entry in a page, in bytes. It pays for the indexes, and for a part of
-// the page's own mark.
+// the page's own system entry.
 const overhead = 56
 
 // chargeFor returns the charge for an encoded entry, in bytes.

@@ -2,9 +2,9 @@
 //
 // The table is replicated state, so nothing that it stores or decides may change without a new version of the rules.
 // Each name has an account with a queue of pages, oldest first, and each page holds some keys of one batch. Accounts
-// and pages are marks in the application's tree, so checkpoints, transfers and backups carry them. A mark is named
-// after its place, and not after a key or a name, because a caller could otherwise aim all its keys at one bucket of
-// the tree. The indexes are local, and [Load] rebuilds them.
+// and pages are system entries in the application's tree, so checkpoints, transfers and backups carry them. A system
+// entry is named after its place, and not after a key or a name, because a caller could otherwise aim all its keys at
+// one bucket of the tree. The indexes are local, and [Load] rebuilds them.
 //
 // For each batch, the engine calls [Table.Begin], then [Table.Admit] for every attempt, and finally [Table.Commit].
 //
@@ -12,7 +12,7 @@
 //
 //	table.go            the verdict on an attempt
 //	account.go          a name's queue of pages
-//	marks.go            how accounts and pages are stored
+//	stored.go           how accounts and pages are stored
 //	expiry.go           retentions, and when keys are forgotten
 //	agenda.go           finding the accounts that have something to forget or to remove
 //	shares.go           how the names share the memory
@@ -67,7 +67,7 @@ type Table struct {
 	settings Settings
 
 	head     head
-	saved    head // saved is the head as it is in its mark.
+	saved    head // saved is the head as it is in its system entry.
 	accounts map[string]*account
 	common   commonQueue
 

@@ -140,7 +140,7 @@ func TestNoAttemptRepeatsAWriteThatHadToBeRememberedWhenItWasMade(t *testing.T) 
 	}
 }
 
-// The marks and the verdicts are replicated state, so this digest must never change.
+// The system entries and the verdicts are replicated state, so this digest must never change.
 func TestTheStoredFormNeverChanges(t *testing.T) {
 	l := newLab7(t, rules.KeyLimits{Retention: 5 * time.Minute, Memory: 64 << 10})
 	l.owners = map[string]string{"web0": "north", "web1": "north", "web2": "south"}

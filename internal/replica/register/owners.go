@@ -2,7 +2,7 @@ package register
 
 import "cmp"
 
-// OwnerKey returns the key of the mark that holds the organisation of a client's name.
+// OwnerKey returns the key of the system entry that holds the organisation of a client's name.
 func OwnerKey(name string) []byte { return append([]byte{'o'}, name...) }
 
 // maxDelegations bounds the search along a name's chain of managers. A name at the end of a longer chain still has an
@@ -10,11 +10,11 @@ func OwnerKey(name string) []byte { return append([]byte{'o'}, name...) }
 const maxDelegations = 8
 
 // OrganisationOf returns the organisation of a client's name, or "" if it has none. A managed name follows its manager.
-// The function mark reads the state's marks.
-func (r *Register) OrganisationOf(name string, mark func(key []byte) ([]byte, bool)) (owner string) {
+// The function read looks up the state's system entries.
+func (r *Register) OrganisationOf(name string, read func(key []byte) ([]byte, bool)) (owner string) {
 	for i := 0; i < maxDelegations && name != ""; i++ {
-		marked, _ := mark(OwnerKey(name))
-		owner = cmp.Or(string(marked), owner)
+		stored, _ := read(OwnerKey(name))
+		owner = cmp.Or(string(stored), owner)
 		name = r.Managers[name]
 	}
 	return owner

@@ -63,15 +63,16 @@ func FromBackup(file io.Reader) (*Sandbox, error) {
 	return s, nil
 }
 
-// loadHistory finds the earlier programs in the audit trail. Its acts are in marks, whose keys are fixed by the rules.
+// loadHistory finds the earlier programs in the audit trail. Its acts are in system entries, whose keys are fixed by
+// the rules.
 func (s *Sandbox) loadHistory() {
 	for serial := uint64(1); ; serial++ {
-		mark, exists := s.Store.Mark(crypto.AppendU64([]byte{'a'}, serial))
+		stored, exists := s.Store.Mark(crypto.AppendU64([]byte{'a'}, serial))
 		if !exists {
 			return
 		}
 
-		act := request.ReadAct(serial, mark)
+		act := request.ReadAct(serial, stored)
 		s.state.history.Add(act.Kind, act.Changes)
 	}
 }
@@ -109,7 +110,7 @@ func (s *Sandbox) loadRegister(clients *clienttable.Table, piece []byte) error {
 	return err
 }
 
-// fillBucket copies bucket i. The marks go last, because only they may exceed the limit of a bucket.
+// fillBucket copies bucket i. The system entries go last, because only they may exceed the limit of a bucket.
 func fillBucket(store *merkle.Store, i int, piece []byte) error {
 	err := merkle.Entries(piece, func(key, value []byte) error {
 		if !merkle.IsMark(i, key) && !store.PutIn(i, key, value) {

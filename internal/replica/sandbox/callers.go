@@ -26,16 +26,16 @@ type callers struct {
 	register register.Register
 	admins   map[string]deployment.Identity // by what follows "admin/"
 
-	// marks holds, for each present organisation, what the marks of its clients say. A sandbox has no list of the
-	// clients, so it cannot rewrite their marks when it renames an organisation.
-	marks map[string]string
+	// labels holds, for each present organisation, what the system entries of its clients say. A sandbox has no list of
+	// the clients, so it cannot rewrite their system entries when it renames an organisation.
+	labels map[string]string
 }
 
 func newCallers(store *merkle.Store) *callers {
 	return &callers{
 		store:    store,
 		register: register.New(),
-		marks:    map[string]string{},
+		labels:   map[string]string{},
 		admins:   map[string]deployment.Identity{},
 	}
 }
@@ -57,7 +57,7 @@ func (s *Sandbox) SetOrganisation(name string, clients []string) error {
 		}
 
 		delete(c.register.Managers, request.NameOf(client))
-		c.store.ForceMark(register.OwnerKey(request.NameOf(client)), []byte(cmp.Or(c.marks[name], rules.Nobody)))
+		c.store.ForceMark(register.OwnerKey(request.NameOf(client)), []byte(cmp.Or(c.labels[name], rules.Nobody)))
 	}
 	return nil
 }
@@ -68,9 +68,9 @@ func (c *callers) create(name string) error {
 		return err
 	}
 
-	if c.marks[name] == "" {
+	if c.labels[name] == "" {
 		c.ids().Follow(nil, []string{name})
-		c.marks[name] = "id " + c.ids().Of(name) // No other organisation has had this mark.
+		c.labels[name] = "id " + c.ids().Of(name) // No other organisation has had this label.
 	}
 	c.moveAdmin(name, name)
 	return nil
@@ -79,10 +79,10 @@ func (c *callers) create(name string) error {
 // RenameOrganisation gives an organisation a name that is free. Its administrator becomes the client admin/NAME.
 func (s *Sandbox) RenameOrganisation(old, name string) error {
 	c := s.state.callers
-	if c.marks[old] == "" {
+	if c.labels[old] == "" {
 		return rules.NoOrganisation.Err(old)
 	}
-	if c.marks[name] != "" {
+	if c.labels[name] != "" {
 		return fmt.Errorf("there is already an organisation %q; rename that one first", name)
 	}
 	if err := rules.CheckNames(name); err != nil {
@@ -90,8 +90,8 @@ func (s *Sandbox) RenameOrganisation(old, name string) error {
 	}
 
 	c.ids().Follow(map[string]string{old: name}, []string{name})
-	c.marks[name] = c.marks[old]
-	delete(c.marks, old)
+	c.labels[name] = c.labels[old]
+	delete(c.labels, old)
 
 	for label, admin := range c.admins { //maporder: each by itself
 		if admin.Organisation == old {
@@ -107,7 +107,7 @@ func (s *Sandbox) RenameOrganisation(old, name string) error {
 	return nil
 }
 
-func (c *callers) ids() deployment.OrganisationIDs { return deployment.OrganisationIDs{Marks: c.store} }
+func (c *callers) ids() deployment.OrganisationIDs { return deployment.OrganisationIDs{Store: c.store} }
 
 // adminLabel returns the part of a client id that tells administrators apart, and reports whether the id is theirs.
 func adminLabel(client string) (label string, ok bool) {
@@ -136,7 +136,7 @@ func (c *callers) moveAdmin(label, organisation string) {
 func (c *callers) adopt(owners rules.Owners, admins []string) error {
 	for _, name := range owners.Names() {
 		if name != rules.Leaving {
-			c.marks[name] = name
+			c.labels[name] = name
 		}
 	}
 
@@ -157,8 +157,8 @@ func (c *callers) adopt(owners rules.Owners, admins []string) error {
 // OrganisationOf implements deployment.Host.
 func (c *callers) OrganisationOf(name string) string {
 	owner := c.register.OrganisationOf(name, c.store.Mark)
-	for organisation, mark := range c.marks { //maporder: at most one matches
-		if mark == owner {
+	for organisation, label := range c.labels { //maporder: at most one matches
+		if label == owner {
 			return organisation
 		}
 	}
@@ -166,7 +166,7 @@ func (c *callers) OrganisationOf(name string) string {
 }
 
 // Organisations implements deployment.Host.
-func (c *callers) Organisations() []string { return slices.Sorted(maps.Keys(c.marks)) }
+func (c *callers) Organisations() []string { return slices.Sorted(maps.Keys(c.labels)) }
 
 // OrganisationID implements deployment.Host.
 func (c *callers) OrganisationID(name string) string { return c.ids().Of(name) }

@@ -46,7 +46,7 @@ func New() *Sandbox {
 	s := &Sandbox{
 		Store:      store,
 		AppVersion: app.Language,
-		state:      &state{Store: store, Slots: deployment.Slots{Marks: store}, callers: newCallers(store)},
+		state:      &state{Store: store, Slots: deployment.Slots{Store: store}, callers: newCallers(store)},
 		timeUS:     start.UnixMicro(),
 	}
 	s.Restart()

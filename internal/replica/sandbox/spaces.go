@@ -29,7 +29,8 @@ func (s *Sandbox) SetSpace(space statemachine.Space) error {
 	return nil
 }
 
-// loadSpaces puts the spaces of a backup into force. They are in consecutive marks, whose keys are fixed by the rules.
+// loadSpaces puts the spaces of a backup into force. They are in consecutive system entries, whose keys are fixed by
+// the rules.
 func (s *Sandbox) loadSpaces() error {
 	for i := range rules.MaxSpaces {
 		op, _ := s.Store.Mark([]byte{'S', byte(i)})

@@ -39,18 +39,19 @@ func (s *Store) setBucket(i int, b chunk) {
 	s.spaces = spaceIndex{}
 }
 
-// hasStrays reports whether b, as bucket i, holds keys that hash to another bucket. Those are timers and marks.
+// hasStrays reports whether b, as bucket i, holds keys that hash to another bucket. Those are timers and system
+// entries.
 func (b *chunk) hasStrays(i int) (found bool) {
 	b.eachKey(func(key []byte) { found = found || BucketOf(key) != i })
 	return found
 }
 
-// indexStrays takes account of the timers and marks in bucket i, which has just been filled.
+// indexStrays takes account of the timers and system entries in bucket i, which has just been filled.
 func (s *Store) indexStrays(i int) {
 	s.buckets[i].eachKey(func(key []byte) {
 		if BucketOf(key) != i {
 			s.indexTimer(i, key)
-			s.markBytes += s.markSize(i, key)
+			s.systemBytes += s.systemSize(i, key)
 		}
 	})
 }
@@ -144,7 +145,7 @@ func (l *Loader) AddRow(i int, row []byte) error {
 	defer l.mu.Unlock()
 
 	for key := range listedKeys(deleted) {
-		s.markBytes -= s.markSize(i, key)
+		s.systemBytes -= s.systemSize(i, key)
 		s.replace(i, key, nil, nil, 0)
 		s.indexTimer(i, key)
 	}

@@ -124,7 +124,8 @@ func (x *keyIndex) find(key []byte) (low []byte, r *run) {
 	return low, r
 }
 
-// change records that the entry for key in bucket i appears (+1) or disappears (-1). Timers and marks are left out.
+// change records that the entry for key in bucket i appears (+1) or disappears (-1). Timers and system entries are left
+// out.
 func (x *keyIndex) change(i int, key []byte, by int) {
 	x.changes++
 	if x.wanted == nil || !x.wanted(key) || BucketOf(key) != i {

@@ -59,7 +59,7 @@ func (x *keyIndex) build(s *Store, workers int) {
 	}
 }
 
-// collect returns the wanted keys in one stripe of the buckets. Timers and marks are left out.
+// collect returns the wanted keys in one stripe of the buckets. Timers and system entries are left out.
 func (x *keyIndex) collect(s *Store, stripe int) (found run) {
 	const width = NumBuckets / stripes
 	for i := stripe * width; i < (stripe+1)*width; i++ {

@@ -68,8 +68,8 @@ type share struct {
 // could be so numerous that the cache would outgrow the bucket. The value affects no result.
 const minCachedShare = 1 << 10
 
-// shareBytes returns the wire size of the entries in bucket i whose keys begin with prefix, apart from marks. The
-// prefix must be that of a space, or end with its only slash.
+// shareBytes returns the wire size of the entries in bucket i whose keys begin with prefix, apart from system entries.
+// The prefix must be that of a space, or end with its only slash.
 //
 // A share can have hundreds of thousands of entries. If each write scanned them, one batch could take many minutes.
 func (s *Store) shareBytes(i int, prefix []byte) int {

@@ -46,8 +46,8 @@ func TestTheSizeOfAShareDependsOnlyOnTheContent(t *testing.T) {
 		nil, {{Prefix: ""}}, {{Prefix: "a"}}, {{Prefix: "a/"}, {Prefix: "c"}}, {{Prefix: "a/b/"}, {Prefix: "a/c"}},
 	}
 	stems := []string{"a", "a/", "a/b/", "a/c", "b/", "c"}
-	mark := []byte("a/b/mark")
-	bucket := markBucket(mark)
+	system := []byte("a/b/mark")
+	bucket := systemBucket(system)
 
 	s := New(testCluster)
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -62,7 +62,7 @@ func TestTheSizeOfAShareDependsOnlyOnTheContent(t *testing.T) {
 			s.fillBucket(bucket, nil, nil)
 		}
 
-		s.ForceMark(mark, make([]byte, step%7))
+		s.ForceMark(system, make([]byte, step%7))
 		_ = s.Atomically(func() error {
 			s.put(bucket+4*rnd.IntN(2), anyKey(), make([]byte, rnd.IntN(4*MaxInline)))
 			s.remove(bucket, anyKey())
@@ -77,7 +77,7 @@ func TestTheSizeOfAShareDependsOnlyOnTheContent(t *testing.T) {
 
 		want := 0
 		s.buckets[bucket].eachFrom(nil, func(key []byte, size int) bool {
-			if bytes.HasPrefix(key, prefix) && !bytes.Equal(key, mark) {
+			if bytes.HasPrefix(key, prefix) && !bytes.Equal(key, system) {
 				want += size
 			}
 			return true

@@ -155,7 +155,7 @@ func (s *Store) empty(i int) {
 
 	if len(s.timers.byKey) > 0 || s.HasMarks() {
 		b.eachKey(func(key []byte) {
-			s.markBytes -= s.markSize(i, key)
+			s.systemBytes -= s.systemSize(i, key)
 			if IsTimer(i, key) {
 				s.timers.remove(s.timers.byKey[string(key)])
 			}

@@ -9,7 +9,7 @@
 //	order_build.go building that index in bulk
 //	undo.go        undoing the writes of a failed operation
 //	timers.go      the application's timers
-//	marks.go       entries that the service keeps for itself
+//	system.go      the system entries, which the service keeps for itself
 //	spaces.go      the sizes of the spaces
 //	ration.go      sharing a crowded bucket
 //	chunk.go       how a bucket stores its entries
@@ -97,17 +97,17 @@ type Store struct {
 	patched bitset
 	// unsaved holds the buckets that changed between the last save and the last checkpoint. It is nil until
 	// TrackUnsaved is called.
-	unsaved   bitset
-	tree      *bucketTree
-	versions  versions
-	values    *values
-	size      int // the total wire size of all entries, in bytes
-	limit     int // the maximum for Size, in bytes
-	markBytes int // the part of size that marks take up
-	timers    timerIndex
-	journal   journal
-	order     keyIndex
-	delta     Delta // the writes since the last save
+	unsaved     bitset
+	tree        *bucketTree
+	versions    versions
+	values      *values
+	size        int // the total wire size of all entries, in bytes
+	limit       int // the maximum for Size, in bytes
+	systemBytes int // the part of size that system entries take up
+	timers      timerIndex
+	journal     journal
+	order       keyIndex
+	delta       Delta // the writes since the last save
 
 	spaces     spaceIndex
 	unrationed bool // see SetRationing
@@ -140,8 +140,8 @@ func (s *Store) SetLimit(bytes int) { s.limit = bytes }
 // Limit returns the maximum for Size, in bytes.
 func (s *Store) Limit() int { return s.limit }
 
-// Size returns the total wire size of all entries except marks, in bytes.
-func (s *Store) Size() int { return s.size - s.markBytes }
+// Size returns the total wire size of all entries except system entries, in bytes.
+func (s *Store) Size() int { return s.size - s.systemBytes }
 
 // workers returns the number of goroutines that are worth using for a pass over the whole store.
 func (s *Store) workers() int {

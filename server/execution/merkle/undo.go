@@ -28,10 +28,10 @@ const maxJournal = 1 << 20
 // Atomically calls f, and undoes its writes if it fails, panics or runs out of room. It implements
 // statemachine.Undoer.
 func (s *Store) Atomically(f func() error) error {
-	// Calls may be nested. Each undoes only the writes after its own mark, and running out of room in an inner call
+	// Calls may be nested. Each undoes only the writes since its own start, and running out of room in an inner call
 	// does not by itself fail the outer one.
 	j := &s.journal
-	mark := len(j.list)
+	start := len(j.list)
 	outerRefused := j.refused
 	j.depth++
 	j.refused = false
@@ -40,7 +40,7 @@ func (s *Store) Atomically(f func() error) error {
 	keep := false
 	defer func() {
 		if !keep {
-			s.undo(mark)
+			s.undo(start)
 		}
 		j.depth--
 		j.refused = outerRefused
@@ -79,11 +79,11 @@ func (s *Store) remember(i int, key []byte) {
 	})
 }
 
-// undo reverts the writes from position mark of the journal onwards, newest first. It ignores the size limits,
+// undo reverts the writes from position start of the journal onwards, newest first. It ignores the size limits,
 // because it only restores an earlier state, and that state may exceed a limit that has been lowered.
-func (s *Store) undo(mark int) {
+func (s *Store) undo(start int) {
 	j := &s.journal
-	for _, old := range slices.Backward(j.list[mark:]) {
+	for _, old := range slices.Backward(j.list[start:]) {
 		key := j.bytes[old.key:old.value]
 		value := j.bytes[old.value:old.end]
 		if old.existed {
@@ -94,5 +94,5 @@ func (s *Store) undo(mark int) {
 		s.indexTimer(old.bucket, key)
 		j.bytes = j.bytes[:old.key]
 	}
-	j.list = j.list[:mark]
+	j.list = j.list[:start]
 }

@@ -4,7 +4,7 @@ const (
 	keyTablePackage = "internal/replica/keytable"
 	keyTableFile    = keyTablePackage + "/table.go"
 	keyExpiryFile   = keyTablePackage + "/expiry.go"
-	keyMarksFile    = keyTablePackage + "/marks.go"
+	keyStoredFile   = keyTablePackage + "/stored.go"
 	keySharesFile   = keyTablePackage + "/shares.go"
 
 	changingRetentions = "TestRetentionsDifferAndChangeBesideALiarThatWithholdsAttempts"
@@ -30,7 +30,7 @@ var keyMutations = []mutation{
 		{keyExpiryFile, "min(n.cutoffUS, n.givenUS-t.retentionOf(a).Microseconds())", "t.timeUS"},
 	}},
 	{id: "m335", what: "the keys in a fetched or saved state are not indexed", scenario: "TestKeysSurviveTransfersAndRestartsWhileTheyExpire", patches: []patch{
-		{keyMarksFile, "t.pageOf[e.id] = ownRef(serial)", "_ = e"},
+		{keyStoredFile, "t.pageOf[e.id] = ownRef(serial)", "_ = e"},
 	}},
 	{id: "m336", what: "a full table takes further keys", scenario: "TestAFullTableRefusesNewKeysAndAnswersKnownOnes", patches: []patch{
 		{keyTableFile, "	if from == nowhere {\n", "	if false {\n"},

@@ -13,7 +13,8 @@ import (
 // pageKeys is the maximum number of keys in a page. A look-up reads through one page.
 const pageKeys = 16
 
-// headKey names the mark that holds the head. An account adds its slot to that, and a page also its serial number.
+// headKey names the system entry that holds the head. An account adds its slot to that, and a page also its serial
+// number.
 var headKey = []byte("Q")
 
 func accountKey(slot uint64) []byte { return crypto.AppendU64(slices.Clip(headKey), slot) }
@@ -29,7 +30,7 @@ type head struct {
 func (h *head) bytes() []byte { return appendNumbers(nil, h.accounts, uint64(h.resumedUS)) }
 
 func readHead(host Host) head {
-	b, _ := host.Mark(headKey) // A missing mark reads as zeros.
+	b, _ := host.Mark(headKey) // A missing system entry reads as zeros.
 	r := crypto.NewReader(b)
 	return head{accounts: r.U64(), resumedUS: int64(r.U64())}
 }
@@ -41,7 +42,7 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 	return b
 }
 
-// store writes an account's mark.
+// store writes an account's system entry.
 func (t *Table) store(a *account) {
 	b := crypto.AppendString(make([]byte, 0, 256), a.name)
 	b = appendNumbers(b, a.first, a.next)
@@ -134,7 +135,8 @@ type newEntry struct {
 	from   source
 }
 
-// A page is the value of a mark: the agreed time of a batch, followed by entries. It is valid until a mark changes.
+// A page is the value of a system entry: the agreed time of a batch, followed by entries. It is valid until a system
+// entry changes.
 type page struct {
 	createdUS int64
 	encoded   []byte

@@ -7,8 +7,9 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// Earlier releases refuse a backup whose client table has rights that they do not know, but they accept any mark. A
-// stored grant therefore lacks its narrow rights, which are kept in a mark. In memory, a grant has all its rights.
+// Earlier releases refuse a backup whose client table has rights that they do not know, but they accept any system
+// entry. A stored grant therefore lacks its narrow rights, which are kept in a system entry. In memory, a grant has all
+// its rights.
 
 func narrowKey(name string) []byte { return append([]byte{'r'}, name...) }
 
@@ -18,7 +19,7 @@ func (t *Table) saveNarrowRights() {
 		key := narrowKey(g.Name)
 		narrow := uint64(g.Rights & request.NarrowRights)
 
-		// A missing mark reads as 0, so a name that has never had narrow rights adds nothing to the state.
+		// A missing system entry reads as 0, so a name that has never had narrow rights adds nothing to the state.
 		if t.number(key) != narrow {
 			t.setNumber(key, narrow)
 		}
@@ -26,7 +27,7 @@ func (t *Table) saveNarrowRights() {
 	t.regranted = nil
 }
 
-// loadNarrowRights gives the grants of clients the narrow rights that the marks hold.
+// loadNarrowRights gives the grants of clients the narrow rights that the system entries hold.
 func (t *Table) loadNarrowRights(clients []*Client) {
 	for _, c := range clients {
 		if c.grant != nil {
@@ -38,15 +39,15 @@ func (t *Table) loadNarrowRights(clients []*Client) {
 	}
 }
 
-// number returns the number in a mark, or 0 if there is no such mark.
+// number returns the number in a system entry, or 0 if there is no such entry.
 func (t *Table) number(key []byte) uint64 {
-	if v, ok := t.cfg.Marks.Mark(key); ok {
+	if v, ok := t.cfg.Store.Mark(key); ok {
 		return binary.BigEndian.Uint64(v)
 	}
 	return 0
 }
 
-// setNumber stores a number in a mark. The format has room for a second number, which is always 0.
+// setNumber stores a number in a system entry. The format has room for a second number, which is always 0.
 func (t *Table) setNumber(key []byte, x uint64) {
-	t.cfg.Marks.ForceMark(key, crypto.AppendU64(crypto.AppendU64(nil, x), 0))
+	t.cfg.Store.ForceMark(key, crypto.AppendU64(crypto.AppendU64(nil, x), 0))
 }
