@@ -21,8 +21,11 @@ type lists struct {
 	released []string // released holds the lines of all releases.
 	next     []string
 	except   []string
+
+	reasons map[string]string // reasons says why some of the lines in next have to be exported.
 }
 
+// readLines returns the lines of a file, except for blank ones and comments.
 func readLines(t *testing.T, name string) (lines []string) {
 	t.Helper()
 	text, err := os.ReadFile(name)
@@ -38,15 +41,18 @@ func readLines(t *testing.T, name string) (lines []string) {
 }
 
 func TestEveryExportedNameIsListed(t *testing.T) {
-	l := lists{next: readLines(t, "next.txt"), except: readLines(t, "except.txt")}
+	l := lists{except: readLines(t, "except.txt")}
+	l.next, l.reasons = splitReasons(readLines(t, "next.txt"))
 	files, _ := filepath.Glob("*.txt") // The pattern is valid.
 	for _, name := range without(files, []string{"next.txt", "except.txt"}) {
-		l.released = append(l.released, readLines(t, name)...)
+		released, _ := splitReasons(readLines(t, name))
+		l.released = append(l.released, released...)
 	}
+
 	exported := load(t, os.DirFS("..")).list(l.released)
 	if *update {
 		l.next = without(exported, l.released)
-		if err := os.WriteFile("next.txt", []byte(strings.Join(append(l.next, ""), "\n")), 0o644); err != nil {
+		if err := os.WriteFile("next.txt", []byte(joinReasons(l.next, l.reasons)), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -65,6 +71,8 @@ func (l lists) compare(exported []string) (problems []string) {
 	added := without(exported, l.released)
 	report(without(added, l.next), "these names are exported but not listed; "+
 		"unexport them, or run make api to add these lines to api/next.txt")
+	report(l.unjustified(added), "these names are new in packages that are only implementation; unexport them, using "+
+		"internal/base/private if need be, or end their lines in api/next.txt with \""+reasonPrefix+"the reason\"")
 	report(without(l.next, added), "these lines of api/next.txt describe no addition; run make api to remove them")
 	report(without(without(l.released, l.except), exported), "these released names are gone or have changed; "+
 		"restore them, or see api/README.md if programs that use them still compile")

@@ -127,7 +127,7 @@ func TestAnImportableTypeMayBecomeAnAliasForAnInternalOne(t *testing.T) {
 
 func TestEveryDifferenceFromTheListsIsReported(t *testing.T) {
 	const (
-		old, added = "pkg p, func Old()", "pkg p, func Added()"
+		old, added = "pkg config, func Old()", "pkg config, func Added()"
 		service    = "pkg gen/pbft/v1, var OtherService_ServiceDesc grpc.ServiceDesc"
 		method     = "pkg gen/pbft/v1, const AdminService_Other_FullMethodName untyped string"
 		open       = "pkg gen/pbft/v1, const ClusterService_Other_FullMethodName untyped string"
