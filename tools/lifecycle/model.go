@@ -103,7 +103,14 @@ const defaultInterval = 128
 
 func (m *model) interval() int { return cmp.Or(m.settings["ckpt_interval"], defaultInterval) }
 
-// amount returns what the server of the application "till" pays.
-func (m *model) amount() string { return strconv.Itoa(90 + 9*m.corrections) }
+// The first server of the application "till" pays firstPayment, and each corrected one pays paymentRise more. Any
+// numbers would do, as long as the result of a payment shows which server has executed it.
+const (
+	firstPayment = 90
+	paymentRise  = 9
+)
+
+// tillPayment returns the result that the current server of "till" gives to the operation "pay".
+func (m *model) tillPayment() string { return strconv.Itoa(firstPayment + paymentRise*m.corrections) }
 
 func quorumOf(n int) int { return (n+(n-1)/3)/2 + 1 }

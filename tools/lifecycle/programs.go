@@ -76,7 +76,7 @@ func (o *options) program(m *model, name string) string {
 
 // till returns the path under which the server of the application "till" pays the amount of a model.
 func (o *options) till(m *model) string {
-	return filepath.Join(o.newPrograms.scratch, "till-"+m.amount())
+	return filepath.Join(o.newPrograms.scratch, "till-"+m.tillPayment())
 }
 
 // fixture is like program, for the loaders and the forger. They are built when they are first needed, because only the

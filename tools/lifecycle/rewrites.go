@@ -114,7 +114,7 @@ func (r *run) sealReplay(ctx context.Context, s *step) error {
 	// The operators tell their clients that the answers from the reported batch on may be untrue.
 	if match := differentAnswer.FindStringSubmatch(reports[voters[0]]); match != nil {
 		from, _ := strconv.ParseUint(match[1], 10, 64) // The pattern matches only digits.
-		r.observed["results changed by a replay"] += r.ledger.repay(from, s.after.amount())
+		r.observed["results changed by a replay"] += r.ledger.repay(from, s.after.tillPayment())
 	}
 	return r.finishAndStart(ctx, s, reports)
 }

@@ -40,7 +40,8 @@ func (c *cluster) isError(op, result []byte) bool {
 // kvStore is the store of the application kv. It leaves the operations to package pbftkv, whose client it is.
 type kvStore struct{ storeAccess }
 
-// Submit implements pbftkv.Client. The command's flags say how an operation is sent, so the other methods do the same.
+// Submit implements pbftkv.Client. It sends an operation as the command's flags say: as a read or as a write, and with
+// the command's idempotency key if it has one.
 func (s kvStore) Submit(ctx context.Context, op []byte) (pbftclient.Result, error) {
 	if err := s.checkRules(ctx, op); err != nil {
 		return pbftclient.Result{}, err
@@ -50,12 +51,13 @@ func (s kvStore) Submit(ctx context.Context, op []byte) (pbftclient.Result, erro
 	return pbftclient.Result{Value: value}, err
 }
 
-// SubmitOnce implements pbftkv.Client.
-func (s kvStore) SubmitOnce(ctx context.Context, _ string, op []byte) (pbftclient.Result, error) {
-	return s.Submit(ctx, op)
+// SubmitOnce implements pbftkv.Client, but only a store from pbftkv.Store.Once would call it. The commands make none,
+// because Submit already sends their idempotency key. It fails, since a write under another key could be repeated.
+func (kvStore) SubmitOnce(_ context.Context, key string, _ []byte) (pbftclient.Result, error) {
+	return pbftclient.Result{}, fmt.Errorf("cannot write under the idempotency key %q: only the flags can set one", key)
 }
 
-// Read implements pbftkv.Client.
+// Read implements pbftkv.Client. The commands that read have set the flags accordingly.
 func (s kvStore) Read(ctx context.Context, op []byte) (pbftclient.Result, error) {
 	return s.Submit(ctx, op)
 }

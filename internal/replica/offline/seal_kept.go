@@ -48,14 +48,24 @@ func (f *finisher) noteSeal(dir string, last uint64) error {
 	return seals.Write(dir, own)
 }
 
-// earlierSeals returns what this host has noted about the seals in the state's past. It takes nothing from a copy.
+// earlierSeals returns this host's notes of the seals in the state's past, which the new directory must keep.
 func (f *finisher) earlierSeals() []seals.Seal {
-	dir := f.o.Dir
-	if f.copied {
-		dir = f.o.Live
-	}
-	if dir == "" {
+	dir, known := f.ownDir()
+	if !known {
 		return nil
 	}
-	return slices.DeleteFunc(seals.Read(dir), func(s seals.Seal) bool { return s.Last > f.report.Executed })
+
+	// If the state ends before a seal did, it will use that seal's batch numbers again, and the note would misdescribe
+	// them.
+	isBeyondState := func(s seals.Seal) bool { return s.Last > f.report.Executed }
+	return slices.DeleteFunc(seals.Read(dir), isBeyondState)
+}
+
+// ownDir returns this host's own data directory, and reports whether the caller has named it. That is never a copy,
+// because a lender could have written any notes into that.
+func (f *finisher) ownDir() (dir string, known bool) {
+	if f.copied {
+		return f.o.Live, f.o.Live != ""
+	}
+	return f.o.Dir, true
 }

@@ -17,8 +17,7 @@ import (
 )
 
 const (
-	// maxWatches bounds the prefixes of a list, at up to 2 KiB each. Further ones are not watched, and the last eighth of
-	// the places is kept for owners that have few.
+	// maxWatches bounds the prefixes of a list, at up to 2 KiB each. Further ones are not watched.
 	maxWatches = 4096
 	// maxHits is the number of batches with entries that are remembered for a prefix. Earlier ones are no longer covered.
 	maxHits = 64
@@ -53,26 +52,39 @@ type watch struct {
 // A Scanner passes the labels of a batch's entries to visit, and returns its era. It reports false if they are unknown.
 type Scanner func(batch uint64, visit func(label []byte)) (feed.Era, bool)
 
-// Watch begins or continues to watch a prefix, if its owner has room. The empty prefix is never quiet, and is ignored.
+// Watch notes that an owner has asked about a prefix, which is then watched for keepFor. If the list has no room, the
+// prefix stays unwatched, and its pages are read from the history.
 func (l *List) Watch(owner, prefix string) {
 	if prefix == "" {
-		return
+		return // Every entry has this prefix, so watching it would save nothing.
 	}
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sweep()
 
-	switch i, w := l.find(prefix); {
-	case w != nil:
-		w.asked = time.Now()
-	case cputime.Fits(l.owned[owner], len(l.watches), maxWatches):
-		if l.owned == nil {
-			l.owned = map[string]int{}
-		}
-		l.owned[owner]++
-		l.watches = slices.Insert(l.watches, i, &watch{prefix: prefix, owner: owner, asked: time.Now(), since: l.next})
+	place, existing := l.find(prefix)
+	if existing != nil {
+		existing.asked = time.Now()
+		return
 	}
+	if !l.hasRoomFor(owner) {
+		return
+	}
+
+	added := &watch{prefix: prefix, owner: owner, asked: time.Now(), since: l.next}
+	l.watches = slices.Insert(l.watches, place, added)
+
+	if l.owned == nil {
+		l.owned = map[string]int{}
+	}
+	l.owned[owner]++
+}
+
+// hasRoomFor reports whether an owner may add a watch. The list is shared by the same rule as a replica's queues: its
+// last eighth is kept for owners that have few watches, so that a greedy one cannot fill it.
+func (l *List) hasRoomFor(owner string) bool {
+	return cputime.Fits(l.owned[owner], len(l.watches), maxWatches)
 }
 
 // Restart forgets the past of a prefix.
