@@ -144,16 +144,16 @@ func (j *job) appendHistory(ctx context.Context, r *backup.Reader, to io.Writer)
 		return err
 	}
 	out := bufio.NewWriterSize(to, partBytes)
-	w := newWitnesses(j.View, r.Header)
+	at := newAttesters(j.View, r.Header)
 	file := r.AppendHistory(out, base)
-	if err := w.copyHistory(ctx, file, base); err != nil {
+	if err := at.copyHistory(ctx, file, base); err != nil {
 		return err
 	}
 	if err := errors.Join(file.Close(), out.Flush()); err != nil {
 		return outputError{err}
 	}
-	j.info.Failures = append(j.info.Failures, w.problems...)
-	if w.failed == 0 || len(r.History.Warnings()) == 0 {
+	j.info.Failures = append(j.info.Failures, at.problems...)
+	if at.failed == 0 || len(r.History.Warnings()) == 0 {
 		return nil
 	}
 	// The gaps may be due to the replicas that failed. Those that have a new key can attest only a newer state.
@@ -161,20 +161,20 @@ func (j *job) appendHistory(ctx context.Context, r *backup.Reader, to io.Writer)
 	if j.CanChange() && j.resolve(ctx) == nil && !reflect.DeepEqual(keys, j.Known.Anchor().Keys) {
 		return errors.New("the members changed while the history was being copied")
 	}
-	if !j.o.Stable && w.Voters.Vouch(w.failed&^w.old) {
-		return errors.Join(append(w.problems, errors.New("too many replicas failed while the history was being copied: "+
+	if !j.o.Stable && at.Voters.Vouch(at.failed&^at.old) {
+		return errors.Join(append(at.problems, errors.New("too many replicas failed while the history was being copied: "+
 			"remove the cause and try again, or leave the history out with --history=false"))...)
 	}
 	return nil
 }
 
 // copyHistory writes every batch of which f+1 voters attest a part that base, which may be nil, lacks.
-func (w *witnesses) copyHistory(ctx context.Context, file *backup.HistoryWriter, base *backup.History) error {
+func (at *attesters) copyHistory(ctx context.Context, file *backup.HistoryWriter, base *backup.History) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer w.calls.Wait()
+	defer at.calls.Wait()
 	defer cancel()
 	var have archive.Holdings
-	wanted := archive.Span(1, w.last)
+	wanted := archive.Span(1, at.last)
 	if base != nil {
 		have = base.Holdings()
 		whole := archive.InAtLeast(len(have), have[:])
@@ -182,8 +182,8 @@ func (w *witnesses) copyHistory(ctx context.Context, file *backup.HistoryWriter,
 		wanted = wanted.Minus(whole.Minus(archive.Span(base.Last.N, base.Last.N)))
 	}
 	for _, span := range wanted {
-		for n := span.First; n <= span.Last; n = w.next(n + 1) {
-			found, err := w.find(ctx, n)
+		for n := span.First; n <= span.Last; n = at.next(n + 1) {
+			found, err := at.find(ctx, n)
 			if err != nil {
 				return err
 			}
@@ -196,9 +196,9 @@ func (w *witnesses) copyHistory(ctx context.Context, file *backup.HistoryWriter,
 			}
 			// More than f+1 attestations keep the backup verifiable after a key has been retired.
 			for i := range holdersOf(&found, archive.Whole).All() {
-				file.Attest(w.Latest[i])
+				file.Attest(at.Latest[i])
 			}
-			if record := w.collect(ctx, &found, span.Last); record != nil {
+			if record := at.collect(ctx, &found, span.Last); record != nil {
 				if err := file.Add(record); err != nil {
 					return outputError{err}
 				}

@@ -85,7 +85,7 @@ func TestRetiredKeysDoNotProveAHistory(t *testing.T) {
 		file := backUpDuring(t, c, Options{}, func() { c.StopReplica(2); c.StopReplica(3) })
 		succeed(Verify(bytes.NewReader(file.Bytes()), c.Config, Options{}))
 		if _, err := Verify(file, &newer, Options{}); err == nil || !strings.Contains(err.Error(), "batch 1 of its history") {
-			t.Errorf("with one current and one retired witness, got %v, want an error about batch 1", err)
+			t.Errorf("with one current and one retired attester, got %v, want an error about batch 1", err)
 		}
 	})
 }

@@ -59,32 +59,32 @@ func holdersOf(found *archive.Finding, parts archive.Parts) (s quorum.Set) {
 
 // collect returns a verified record with all the confirmed parts that their holders still supply, or nil. It reads
 // ahead, but not beyond batch last.
-func (w *witnesses) collect(ctx context.Context, found *archive.Finding, last uint64) (all *archive.Record) {
+func (at *attesters) collect(ctx context.Context, found *archive.Finding, last uint64) (all *archive.Record) {
 	cost := func(i int) time.Duration {
-		if w.suppliers[i].seek(w.Cluster, found.N) != nil {
+		if at.suppliers[i].seek(at.Cluster, found.N) != nil {
 			return -1
 		}
-		return w.suppliers[i].spent
+		return at.suppliers[i].spent
 	}
 
 	lacks := found.Parts
 	var tried quorum.Set
 	for {
-		left := slices.Collect((holdersOf(found, lacks) &^ (tried | w.failed)).All())
+		left := slices.Collect((holdersOf(found, lacks) &^ (tried | at.failed)).All())
 		if len(left) == 0 {
 			return all
 		}
 
 		i := slices.MinFunc(left, func(a, b int) int { return cmp.Compare(cost(a), cost(b)) })
-		if cost(i) >= 0 && !w.readPage(ctx, i, archive.Range{First: found.N, Last: last}) {
+		if cost(i) >= 0 && !at.readPage(ctx, i, archive.Range{First: found.N, Last: last}) {
 			continue
 		}
 
 		tried = tried.With(i)
-		if r := w.suppliers[i].seek(w.Cluster, found.N); r != nil {
+		if r := at.suppliers[i].seek(at.Cluster, found.N); r != nil {
 			r.Keep(found.Parts)
 			if err := found.Check(r); err != nil {
-				w.fail(i, err)
+				at.fail(i, err)
 				continue
 			}
 			all = combine(all, r)
@@ -93,8 +93,8 @@ func (w *witnesses) collect(ctx context.Context, found *archive.Finding, last ui
 
 		if holdersOf(found, lacks).Has(i) {
 			// The voter has trimmed its history since it made the attestation, or is withholding the record.
-			w.Latest[i] = nil
-			w.suppliers[i] = supplier{spent: w.suppliers[i].spent + partTimeout}
+			at.Latest[i] = nil
+			at.suppliers[i] = supplier{spent: at.suppliers[i].spent + partTimeout}
 		}
 	}
 }
@@ -117,12 +117,12 @@ func combine(all, r *archive.Record) *archive.Record {
 }
 
 // readPage asks a voter for the records at the start of a range, and reports whether the call succeeded.
-func (w *witnesses) readPage(ctx context.Context, i int, span archive.Range) bool {
-	s := &w.suppliers[i]
+func (at *attesters) readPage(ctx context.Context, i int, span archive.Range) bool {
+	s := &at.suppliers[i]
 	began := time.Now()
 	timeout := partTimeout + s.extra
 	page, err := insist(ctx, timeout, func(ctx context.Context) (page []byte, err error) {
-		stream, err := pbftv1.NewClusterServiceClient(w.view.Conns[i]).ReadHistory(ctx,
+		stream, err := pbftv1.NewClusterServiceClient(at.view.Conns[i]).ReadHistory(ctx,
 			&pbftv1.ReadHistoryRequest{First: span.First, Last: span.Last}, grpc.MaxCallRecvMsgSize(2*partBytes))
 		for err == nil {
 			var part *pbftv1.ReadHistoryResponse
@@ -143,11 +143,11 @@ func (w *witnesses) readPage(ctx context.Context, i int, span archive.Range) boo
 	case errors.Is(err, io.EOF):
 		return true
 	case len(page) >= partBytes*int(timeout/partTimeout): // The link is slow or was interrupted, but it works.
-		if s.seek(w.Cluster, span.First) == nil {
+		if s.seek(at.Cluster, span.First) == nil {
 			s.extra += timeout
 		}
 	default:
-		w.fail(i, err)
+		at.fail(i, err)
 	}
 	return false
 }

@@ -162,7 +162,7 @@ func (r *Reader) ReadHistory(use func(*archive.Record) error) error {
 		if record == nil {
 			continue
 		}
-		if err := r.checkWitnesses(record, &found); err != nil {
+		if err := r.checkAttesters(record, &found); err != nil {
 			return err
 		}
 		if err := s.add(record); err != nil {
@@ -215,10 +215,10 @@ func (s *section) read(
 	return r, found, err
 }
 
-// checkWitnesses applies the second rule of Header.Verify to a batch. The keys of the backup's epoch that are not in a
+// checkAttesters applies the second rule of Header.Verify to a batch. The keys of the backup's epoch that are not in a
 // newer configuration have been retired, and whoever has obtained them must not be able to attach a forged history to a
 // genuine state.
-func (r *Reader) checkWitnesses(record *archive.Record, found *archive.Finding) error {
+func (r *Reader) checkAttesters(record *archive.Record, found *archive.Finding) error {
 	for part := range archive.NumParts {
 		if known := (found.Holders[part] & r.Proof.trusted).Len(); record.Parts.Has(part) && known < r.Proof.needed {
 			return fmt.Errorf("batch %d of its history: %w", found.N, r.Header.errUntrusted(known, r.Proof.needed))

@@ -399,7 +399,7 @@ func (o *outlet) Reply(m *message.Reply) {
 
 	o.r.lies.reply(m)
 	o.r.gateway.DeliverReply(m)
-	o.r.dissent.witness.Load().Reply(o.r.o.Index, o.r.epochNumber(), m)
+	o.r.dissent.detector.Load().Reply(o.r.o.Index, o.r.epochNumber(), m)
 }
 
 func (o *outlet) Callback(c *driver.Callback) {

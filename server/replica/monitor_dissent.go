@@ -25,9 +25,9 @@ import (
 
 // dissenters is what a replica holds against its peers (docs/dissent.md).
 type dissenters struct {
-	book    evidence.Book
-	witness atomic.Pointer[dissentwatch.Witness]
-	unsaved wait.Bell // unsaved rings when the book gains an exhibit.
+	book     evidence.Book
+	detector atomic.Pointer[dissentwatch.Detector]
+	unsaved  wait.Bell // unsaved rings when the book gains an exhibit.
 }
 
 func memberOf(cfg *config.Config, i int) evidence.Member {
@@ -37,15 +37,15 @@ func memberOf(cfg *config.Config, i int) evidence.Member {
 	return evidence.Member{Index: i, Key: cfg.Nodes[i].Key}
 }
 
-// watchEpoch starts a witness for the current epoch. Peers that had another key before start with a clean record.
+// watchEpoch starts a detector for the current epoch. Peers that had another key before start with a clean record.
 func (r *Replica) watchEpoch(before *config.Config) {
 	cfg := r.config()
-	r.dissent.witness.Store(dissentwatch.New(r.core, func(peer int, kind string, exhibit *pbftv1.Exhibit) {
+	r.dissent.detector.Store(dissentwatch.New(r.core, func(peer int, kind string, exhibit *pbftv1.Exhibit) {
 		if exhibit != nil && kind == evidence.Views && r.disk == nil {
 			return // A liar may have replayed a message from before the cluster started afresh.
 		}
 		if kind == evidence.Votes && r.lies.twins != nil {
-			return // The demo's liars take turns, and must not add up to f+1 witnesses against a backup that they deceived.
+			return // The demo's liars take turns, and must not add up to f+1 reports against a backup that they deceived.
 		}
 
 		m := memberOf(cfg, peer)
@@ -63,10 +63,10 @@ func (r *Replica) watchEpoch(before *config.Config) {
 	})
 }
 
-// stepped shows each of the core's inputs to the trace and to the witness.
+// stepped shows each of the core's inputs to the trace and to the detector.
 func (r *Replica) stepped(in *consensus.Input, out *consensus.Effects) {
 	r.trace.Stepped(in, out)
-	r.dissent.witness.Load().Stepped(in, out)
+	r.dissent.detector.Load().Stepped(in, out)
 }
 
 func (r *Replica) noteDissent(m evidence.Member, kind string) {

@@ -70,7 +70,7 @@ func (h loopEnv) BeginEpoch(m *message.EpochStart) {
 	}
 	h.w.check.beganEpoch(h.host, m)
 	h.exec.Members = h.core.Info().Members
-	h.witness = dissentwatch.New(h.core, h.blame)
+	h.detector = dissentwatch.New(h.core, h.blame)
 	h.addProof(m)
 	h.storeProofs()
 	h.enterMembers(m)

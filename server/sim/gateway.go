@@ -145,7 +145,7 @@ func (h *host) retryCall(c *caller, g request.GroupView) {
 // deliverReply counts a replica's reply towards the caller that is waiting for it at this replica. This replica's
 // own reply also goes to the client's stream.
 func (h *host) deliverReply(from int, m *message.Reply) {
-	h.witness.Reply(from, h.core.Epoch(), m)
+	h.detector.Reply(from, h.core.Epoch(), m)
 	a := &Answer{Client: m.Client, Session: m.Session, View: m.View, Results: []request.Result{m.Result}}
 	if from == h.id {
 		h.sendAnswer(a)

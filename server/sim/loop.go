@@ -111,7 +111,7 @@ func (h *host) checkInput(in *consensus.Input) bool {
 
 // afterStep counts and traces what the core did with an input.
 func (h *host) afterStep(in *consensus.Input, out *consensus.Effects) {
-	h.witness.Stepped(in, out)
+	h.detector.Stepped(in, out)
 	if n := len(out.Records); n > h.recordsSeen {
 		h.w.cover.records(h, in, out.Records[h.recordsSeen:])
 		h.recordsSeen = n

@@ -25,8 +25,8 @@ import (
 // A Report receives one case of dissent, with an exhibit if signatures prove it. The exhibit does not name a key yet.
 type Report func(replica int, kind string, x *pbftv1.Exhibit)
 
-// A Witness watches one epoch. Only the event loop may call Stepped, but any goroutine may call Reply.
-type Witness struct {
+// A Detector watches one epoch. Only the event loop may call Stepped, but any goroutine may call Reply.
+type Detector struct {
 	self    int
 	epoch   uint64
 	members []int
@@ -54,19 +54,19 @@ type executed struct {
 	session, number, n uint64
 }
 
-// New returns a witness for the epoch that the core is in.
-func New(core *consensus.Replica, report Report) *Witness {
+// New returns a detector for the epoch that the core is in.
+func New(core *consensus.Replica, report Report) *Detector {
 	members := core.Info().Members
-	return &Witness{
+	return &Detector{
 		self: core.Self(), epoch: core.Epoch(), members: members, voters: quorum.NewVoters(members...), report: report,
 		signed: make(map[place]signed), seed: maphash.MakeSeed(),
 	}
 }
 
 // Stepped looks at an input that the core has just handled. It has the signature of driver.Loop.Stepped.
-func (w *Witness) Stepped(in *consensus.Input, out *consensus.Effects) {
+func (w *Detector) Stepped(in *consensus.Input, out *consensus.Effects) {
 	switch {
-	case out.Epoch != nil: // This iteration mixes two epochs, and the host is about to replace the witness.
+	case out.Epoch != nil: // This iteration mixes two epochs, and the host is about to replace the detector.
 	case in.Kind == consensus.InMessage && w.voters.Has(int(in.From)):
 		w.received(int(in.From), in.Msg)
 	case in.Kind == consensus.InFlush:
@@ -85,7 +85,7 @@ func (w *Witness) Stepped(in *consensus.Input, out *consensus.Effects) {
 	}
 }
 
-func (w *Witness) received(from int, m message.Message) {
+func (w *Detector) received(from int, m message.Message) {
 	switch m := m.(type) {
 	case *message.PrePrepare:
 		if m.Batch == nil || from != w.primary(m.View) {
@@ -131,7 +131,7 @@ func (w *Witness) received(from int, m message.Message) {
 
 // viewChange compares what a replica claims to have prepared with the Commits. A correct replica sends a Commit exactly
 // when it has prepared a batch, and remembers the latest one for each number above its checkpoint.
-func (w *Witness) viewChange(from int, m *message.ViewChange) {
+func (w *Detector) viewChange(from int, m *message.ViewChange) {
 	wrong := m.NewView >= unreachable
 	for _, p := range m.P {
 		_, _, refuted := w.commits.compare(p.N, round{view: p.View, n: p.N}, p.Digest)
@@ -149,7 +149,7 @@ func (w *Witness) viewChange(from int, m *message.ViewChange) {
 }
 
 // recorded takes this replica's own statements from its log.
-func (w *Witness) recorded(r *consensus.Record) {
+func (w *Detector) recorded(r *consensus.Record) {
 	switch r.Kind {
 	case consensus.RecAccept:
 		w.prepare(w.self, round{view: r.View, n: r.N}, r.Digest)
@@ -168,7 +168,7 @@ func (w *Witness) recorded(r *consensus.Record) {
 // prepare records a proposal or a Prepare. A backup may have prepared whatever a faulty primary sent it, so only the
 // primary can blame it for that, and the others only for contradicting itself. The primary is also blamed if f+1
 // backups have prepared something other than what it told this replica, since one of them is correct.
-func (w *Witness) prepare(from int, r round, d crypto.Digest) {
+func (w *Detector) prepare(from int, r round, d crypto.Digest) {
 	primary := w.primary(r.view)
 	kind := evidence.Votes
 	if from == primary {
@@ -188,7 +188,7 @@ func (w *Witness) prepare(from int, r round, d crypto.Digest) {
 }
 
 // Reply looks at a reply, this replica's own or a peer's, for a caller that talks to this replica only.
-func (w *Witness) Reply(from int, epoch uint64, m *message.Reply) {
+func (w *Detector) Reply(from int, epoch uint64, m *message.Reply) {
 	r := &m.Result
 	if epoch != w.epoch || !w.voters.Has(from) || r.Status != request.StatusOK || r.Tombstone {
 		return // The other statuses, and whether a result is still kept, depend on the sender's progress.
@@ -203,13 +203,13 @@ func (w *Witness) Reply(from int, epoch uint64, m *message.Reply) {
 	w.blame(w.replies.vote(from, slot, q, value, w.voters.Vouch), evidence.Results)
 }
 
-func (w *Witness) primary(view uint64) int { return w.members[protocol.Primary(view, len(w.members))] }
+func (w *Detector) primary(view uint64) int { return w.members[protocol.Primary(view, len(w.members))] }
 
 // certain reports whether a set includes a correct replica. It is not used for results and states, where this replica
 // may be wrong without knowing it.
-func (w *Witness) certain(s quorum.Set) bool { return s.Has(w.self) || w.voters.Vouch(s) }
+func (w *Detector) certain(s quorum.Set) bool { return s.Has(w.self) || w.voters.Vouch(s) }
 
-func (w *Witness) blame(replicas quorum.Set, kind string) {
+func (w *Detector) blame(replicas quorum.Set, kind string) {
 	for i := range replicas.Without(w.self).All() {
 		w.report(i, kind, nil)
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// backup returns the witness of replica 1 of 4.
-func backup(report Report) *Witness {
-	return &Witness{
+// backup returns the detector of replica 1 of 4.
+func backup(report Report) *Detector {
+	return &Detector{
 		self: 1, members: []int{0, 1, 2, 3}, voters: quorum.Everybody(4), report: report, signed: map[place]signed{},
 	}
 }

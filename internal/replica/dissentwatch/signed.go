@@ -43,7 +43,7 @@ func (s signed) statement() *pbftv1.SignedStatement {
 
 // compareSigned remembers a message. If its signer has already signed another version, it reports both and returns
 // false.
-func (w *Witness) compareSigned(subject string, s signed, slot uint64) bool {
+func (w *Detector) compareSigned(subject string, s signed, slot uint64) bool {
 	at := place{subject: subject, replica: s.replica, slot: slot}
 	switch old, ok := w.signed[at]; {
 	case !ok || old.number != s.number:
@@ -56,7 +56,7 @@ func (w *Witness) compareSigned(subject string, s signed, slot uint64) bool {
 }
 
 // checkpoint reports the votes that a quorum contradicts.
-func (w *Witness) checkpoint(m *message.Checkpoint) {
+func (w *Detector) checkpoint(m *message.Checkpoint) {
 	const prime = 251 // Checkpoints are evenly spaced, so a power of two would leave most slots unused.
 	s := signed{m: m, replica: int(m.Replica), number: m.N, signature: &m.Signature}
 	slot := m.N % prime
@@ -88,7 +88,7 @@ func (w *Witness) checkpoint(m *message.Checkpoint) {
 	}
 }
 
-func (w *Witness) exhibit(subject string, accused signed, against ...signed) {
+func (w *Detector) exhibit(subject string, accused signed, against ...signed) {
 	x := &pbftv1.Exhibit{Subject: subject, Epoch: w.epoch, Accused: accused.statement()}
 	for _, s := range against {
 		x.Against = append(x.Against, s.statement())

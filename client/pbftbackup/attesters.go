@@ -34,8 +34,8 @@ const (
 	retryPause = 250 * time.Millisecond
 )
 
-// witnesses asks the voters of a backup's epoch what their histories hold. It keeps one attestation for each.
-type witnesses struct {
+// attesters asks the voters of a backup's epoch what their histories hold. It keeps one attestation for each.
+type attesters struct {
 	*archive.Panel
 	view *clusterview.View
 	last uint64 // last is the last batch in the backup's state.
@@ -54,61 +54,61 @@ type witnesses struct {
 	problems []error
 }
 
-func newWitnesses(v *clusterview.View, h *backup.Header) *witnesses {
+func newAttesters(v *clusterview.View, h *backup.Header) *attesters {
 	p := h.Panel()
 	n := len(p.Keys)
-	return &witnesses{
+	return &attesters{
 		Panel: p, view: v, last: h.State.N, answers: make(chan quorum.Answer[*archive.Attestation], n),
 		began: time.Now(), delays: make([]time.Duration, n), suppliers: make([]supplier, n),
 		failed: p.Voters.Where(func(i int) bool { return i >= len(v.Conns) || v.Conns[i] == nil }),
 	}
 }
 
-func (w *witnesses) fail(i int, err error) {
-	if w.failed.Has(i) {
+func (at *attesters) fail(i int, err error) {
+	if at.failed.Has(i) {
 		return
 	}
-	w.failed = w.failed.With(i)
+	at.failed = at.failed.With(i)
 	if status.Code(err) == codes.Unimplemented {
-		w.old = w.old.With(i)
+		at.old = at.old.With(i)
 		err = errors.New("it runs a release that cannot supply it")
 	}
-	w.problems = append(w.problems,
-		fmt.Errorf("history of replica %d at %s: %s", i, w.view.Addrs[i], clusterview.Describe(err)))
+	at.problems = append(at.problems,
+		fmt.Errorf("history of replica %d at %s: %s", i, at.view.Addrs[i], clusterview.Describe(err)))
 }
 
 // next returns the first batch from n on that f+1 voters may attest.
-func (w *witnesses) next(n uint64) uint64 {
-	next, ok := w.Voters.Earliest(func(i int) (uint64, bool) {
-		return w.Latest[i].Next(n).N, !w.failed.Has(i) || w.Latest[i].Covers(n)
+func (at *attesters) next(n uint64) uint64 {
+	next, ok := at.Voters.Earliest(func(i int) (uint64, bool) {
+		return at.Latest[i].Next(n).N, !at.failed.Has(i) || at.Latest[i].Covers(n)
 	})
 	if !ok {
-		return w.last + 1
+		return at.last + 1
 	}
 	return next
 }
 
 // find returns what the voters attest of batch n. It waits for a quorum, and for any others that could confirm more.
-func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error) {
+func (at *attesters) find(ctx context.Context, n uint64) (archive.Finding, error) {
 	var asked quorum.Set
 	var grace <-chan time.Time
 	for ctx.Err() == nil {
-		heard := w.Voters.Where(func(i int) bool { return w.Latest[i].Covers(n) })
-		pending := w.Voters.Where(func(i int) bool { return !(heard | w.failed).Has(i) })
-		found := w.Find(n, pending)
-		decided := w.Voters.Decide(heard)
+		heard := at.Voters.Where(func(i int) bool { return at.Latest[i].Covers(n) })
+		pending := at.Voters.Where(func(i int) bool { return !(heard | at.failed).Has(i) })
+		found := at.Find(n, pending)
+		decided := at.Voters.Decide(heard)
 
 		switch {
 		case found.Open || (!decided && pending != 0):
-			for i := range (pending &^ w.busy).All() {
+			for i := range (pending &^ at.busy).All() {
 				asked = asked.With(i)
-				w.busy = w.busy.With(i)
-				w.calls.Go(func() {
-					a, err := w.ask(ctx, i, n)
-					w.answers <- quorum.Answer[*archive.Attestation]{Replica: i, Value: a, Err: err}
+				at.busy = at.busy.With(i)
+				at.calls.Go(func() {
+					a, err := at.ask(ctx, i, n)
+					at.answers <- quorum.Answer[*archive.Attestation]{Replica: i, Value: a, Err: err}
 				})
 			}
-		case asked&w.busy == 0:
+		case asked&at.busy == 0:
 			return found, nil
 		case grace == nil:
 			grace = time.After(attestGrace)
@@ -116,44 +116,44 @@ func (w *witnesses) find(ctx context.Context, n uint64) (archive.Finding, error)
 
 		began := time.Now()
 		select {
-		case a := <-w.answers:
-			w.busy = w.busy.Without(a.Replica)
+		case a := <-at.answers:
+			at.busy = at.busy.Without(a.Replica)
 			if a.Err != nil {
-				w.fail(a.Replica, a.Err)
+				at.fail(a.Replica, a.Err)
 			} else {
-				w.Latest[a.Replica] = a.Value
+				at.Latest[a.Replica] = a.Value
 			}
 		case <-grace:
 			asked = 0
 		}
 		if decided && found.Open {
-			w.charge(pending, time.Since(began))
+			at.charge(pending, time.Since(began))
 		}
 	}
 	return archive.Finding{}, context.Cause(ctx)
 }
 
 // charge records that some voters have kept a quorum waiting.
-func (w *witnesses) charge(late quorum.Set, d time.Duration) {
-	w.began = w.began.Add(d)
+func (at *attesters) charge(late quorum.Set, d time.Duration) {
+	at.began = at.began.Add(d)
 	for i := range late.All() {
-		w.delays[i] += d
-		if w.delays[i] > attestPatience+slowdown*time.Since(w.began) {
-			w.fail(i, fmt.Errorf("it has kept the backup waiting for %v", w.delays[i].Round(time.Second)))
+		at.delays[i] += d
+		if at.delays[i] > attestPatience+slowdown*time.Since(at.began) {
+			at.fail(i, fmt.Errorf("it has kept the backup waiting for %v", at.delays[i].Round(time.Second)))
 		}
 	}
 }
 
 // ask returns a voter's attestation for a range that begins at batch n. It may be called concurrently.
-func (w *witnesses) ask(ctx context.Context, i int, n uint64) (*archive.Attestation, error) {
+func (at *attesters) ask(ctx context.Context, i int, n uint64) (*archive.Attestation, error) {
 	data, err := insist(ctx, partTimeout, func(ctx context.Context) ([]byte, error) {
-		return attest(ctx, w.view.Conns[i], archive.Range{First: n, Last: w.last}, w.State)
+		return attest(ctx, at.view.Conns[i], archive.Range{First: n, Last: at.last}, at.State)
 	})
 	if err != nil {
 		return nil, err
 	}
-	a, err := w.Parse(data, nil)
-	if err == nil && (a.Replica != i || a.First != n || a.Last > w.last) {
+	a, err := at.Parse(data, nil)
+	if err == nil && (a.Replica != i || a.First != n || a.Last > at.last) {
 		err = errors.New("it sent an attestation that was not asked for")
 	}
 	return a, err
