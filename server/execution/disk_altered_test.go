@@ -171,7 +171,7 @@ func TestAWholeWrongBranchIsWithdrawnEvenAfterARestart(t *testing.T) {
 }
 
 // The other replicas have not audited their copies yet, or run an earlier release.
-func TestNoWitnessesCanBringBackAWrongBranch(t *testing.T) {
+func TestNoConfirmersCanBringBackAWrongBranch(t *testing.T) {
 	for name, withheld := range map[string]bool{"an empty replica": false, "a replica that has withdrawn it": true} {
 		t.Run(name, func(t *testing.T) {
 			l := newRefillLab(t, rules.Latest, 100)

@@ -48,7 +48,7 @@ func drawEarlyCommit(p *Plan) {
 	p.raisesRules = p.Members.Changes > 0 && r.IntN(2) == 0
 }
 
-// An ambush ends a view just after one correct replica, the witness, has committed a batch that no other correct
+// An ambush ends a view just after one correct replica, the committer, has committed a batch that no other correct
 // replica has prepared. The correct replicas form a quorum, so lies alone cannot bring this about. An ambush therefore
 // also loses messages, which it may do only until the faults end.
 type ambush struct {
@@ -61,8 +61,8 @@ type ambush struct {
 	planting bool
 	rival    crypto.Digest
 
-	target          slot // target is the proposal that sprang the ambush. Its n is 0 until then.
-	holder, witness int  // holder and witness are -1 until they are chosen.
+	target            slot // target is the proposal that sprang the ambush. Its n is 0 until then.
+	holder, committer int  // holder and committer are -1 until they are chosen.
 }
 
 // drops reports whether the ambush loses a message. a may be nil.
@@ -77,14 +77,14 @@ func (a *ambush) drops(from, to int, m message.Message) bool {
 	if a.target.n == 0 {
 		return false
 	}
-	excluded := to != a.witness && !a.w.plan.lies(to)
+	excluded := to != a.committer && !a.w.plan.lies(to)
 	switch m := m.(type) {
 	case *message.PrePrepare:
 		return a.planting && to != a.holder
 	case *message.Committed:
 		return excluded
 	case *message.ViewChange:
-		return m.NewView == a.target.view+1 && int(m.Replica) == a.witness && to == a.nextPrimary()
+		return m.NewView == a.target.view+1 && int(m.Replica) == a.committer && to == a.nextPrimary()
 	}
 	v, ok := voteIn(m)
 	return ok && excluded && v.View == a.target.view && v.N >= a.target.n
@@ -92,7 +92,7 @@ func (a *ambush) drops(from, to int, m message.Message) bool {
 
 func (a *ambush) nextPrimary() int { return a.w.primaryOf(a.w.latestEpoch(), a.target.view+1) }
 
-// spring targets a proposal, and chooses its holder or its witness.
+// spring targets a proposal, and chooses its holder or its committer.
 func (a *ambush) spring(primary int, m *message.PrePrepare) {
 	w := a.w
 	p := a.w.plan
@@ -103,7 +103,7 @@ func (a *ambush) spring(primary int, m *message.PrePrepare) {
 	})...)
 	switch {
 	case !a.planting:
-		a.witness = other
+		a.committer = other
 	case p.lies(primary):
 		a.holder = other
 		a.rival = m.Batch.Digest
@@ -111,7 +111,7 @@ func (a *ambush) spring(primary int, m *message.PrePrepare) {
 		a.holder = primary
 		a.rival = m.Batch.Digest
 	}
-	w.trace.line(w, "ambush at batch %d in view %d: holder %d, witness %d", a.target.n, m.View, a.holder, a.witness)
+	w.trace.line(w, "ambush at batch %d in view %d: holder %d, committer %d", a.target.n, m.View, a.holder, a.committer)
 	a.endView(w.hosts[primary])
 }
 
@@ -138,7 +138,7 @@ type ambushing struct {
 func (b *ambushing) Tick(l *Liar) {
 	if l.ambush == nil || l.w.now >= l.ambush.until+l.timeout() {
 		l.ambush = &ambush{
-			w: l.w, rnd: l.Rand, until: min(l.w.now+2*l.timeout(), l.Plan.End), planting: b.rival, holder: -1, witness: -1,
+			w: l.w, rnd: l.Rand, until: min(l.w.now+2*l.timeout(), l.Plan.End), planting: b.rival, holder: -1, committer: -1,
 		}
 	}
 }

@@ -35,14 +35,14 @@ func ambushed(lie string, edit func(*Plan), steps ...step) *world {
 	}, steps...)
 }
 
-// The correct replicas restart as soon as the witness has committed, so only their disks can keep the rival out.
+// The correct replicas restart as soon as the committer has committed, so only their disks can keep the rival out.
 func TestAnEarlyCommitBeatsItsRivalAfterARestart(t *testing.T) {
 	t.Parallel()
 	w := ambushed(promotesRival, func(*Plan) {})
 	var restarted setOf[*ambush]
 	w.every(0, millisecond, func() {
 		a := w.liars.ambush
-		if a == nil || a.witness < 0 || w.now >= a.until {
+		if a == nil || a.committer < 0 || w.now >= a.until {
 			return
 		}
 		if _, ok := w.check.committed[a.target.n]; ok && restarted.add(a) {

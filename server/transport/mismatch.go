@@ -32,14 +32,14 @@ func (m *mismatch) agrees(from message.ReplicaID) {
 func (m *mismatch) differs(from message.ReplicaID, d crypto.Digest, differing []string, need int) {
 	m.mu.Lock()
 	m.digests[from] = d
-	witnesses := 0
+	agreeing := 0
 	for _, other := range m.digests {
 		if other == d {
-			witnesses++
+			agreeing++
 		}
 	}
 
-	mustTell := witnesses >= need && !m.told && m.tell != nil
+	mustTell := agreeing >= need && !m.told && m.tell != nil
 	if mustTell {
 		m.told = true
 	}

@@ -24,7 +24,7 @@ import (
 // Two replicas cannot establish a link if one of them has missed a change of keys or addresses, and a hello carries
 // only the latest proof. A replica that has no link to a peer therefore also calls the peer's ProofService from time to
 // time, and the two bring each other up to date. Neither end pins the other's key for this call: proofs carry their own
-// signatures, and a key matters only when its holder is counted as a witness.
+// signatures, and a key matters only when its holder is counted among a proof's senders.
 
 // proofServerName is the TLS server name by which a caller asks for the ProofService. Under
 // this name the handshake admits any key. Links are still checked against the configured keys.
@@ -167,7 +167,7 @@ func (t *Transport) exchangeWith(index int) {
 				wantAll = false
 			}
 
-			// A gap is not reported during the first attempts, because more witnesses may yet answer.
+			// A gap is not reported during the first attempts, because more peers may yet answer.
 			lastingGap := errors.Is(err, errGap) && pause == redialMost
 			switch {
 			case lastingGap && !t.linkedToQuorum():

@@ -134,11 +134,11 @@ func hasNoKey(op operation) bool { return op.Key == "" }
 // finalDump returns the dump of replica 2, which has been a member throughout testChanges. It first waits until that
 // replica has executed what any other has.
 func (c *trial) finalDump(ctx context.Context) ([]entry, error) {
-	const witness = 2
-	if err := catchUp(ctx, c, witness); err != nil {
+	const observer = 2
+	if err := catchUp(ctx, c, observer); err != nil {
 		return nil, err
 	}
-	return c.dump(ctx, witness)
+	return c.dump(ctx, observer)
 }
 
 // testLosses deletes the data of each replica in turn, moving on as soon as the previous one votes again. Every

@@ -125,7 +125,7 @@ func unheard(c *Cluster, r *Replica) Problem {
 		return Problem{Kind: "refuses", Text: "refuses this client's key", Quote: r.Err.Error()}
 	case state == Unreachable:
 		p := Problem{Kind: "unreachable", Text: "does not answer", plural: "do not answer", Quote: r.Err.Error()}
-		if linked := c.witnesses(r.Index, (*pbftv1.PeerInfo).GetConnected); c.Voters.Vouch(linked) {
+		if linked := c.reporters(r.Index, (*pbftv1.PeerInfo).GetConnected); c.Voters.Vouch(linked) {
 			const causes = "may be stuck, or cut off only from this machine"
 			p.Text += ", but is connected to " + Names(linked) + ", so it " + causes
 			p.plural += ", but are connected to " + Names(linked) + ", so they " + causes
@@ -215,7 +215,7 @@ func adrift(c *Cluster, r *Replica) Problem {
 // disconnected reports a replica that is cut off, rather than each of the peers that miss it.
 func disconnected(c *Cluster, r *Replica) Problem {
 	down := func(p *pbftv1.PeerInfo) bool { return !p.GetConnected() }
-	if who := c.witnesses(r.Index, down); c.Voters.Vouch(who) {
+	if who := c.reporters(r.Index, down); c.Voters.Vouch(who) {
 		return problem("disconnected", "has no link to %s, according to them", Names(who))
 	}
 	if peers := c.unsupported(r, down) &^ c.InState(Connecting, Unreachable, Refuses, Stranger); peers != 0 {
@@ -258,7 +258,7 @@ func hasEquivocated(p *pbftv1.PeerInfo) bool { return p.GetEquivocations() > 0 }
 
 // equivocated is only a warning, because each replica remembers an equivocation until it is restarted.
 func equivocated(c *Cluster, r *Replica) Problem {
-	if who := c.witnesses(r.Index, hasEquivocated); c.Voters.Vouch(who) {
+	if who := c.reporters(r.Index, hasEquivocated); c.Voters.Vouch(who) {
 		return warning("equivocation", "has sent contradictory messages, according to %s", Names(who))
 	}
 	return none
@@ -294,15 +294,15 @@ func (c *Cluster) says(x *Claim, peer int, holds func(*pbftv1.PeerInfo) bool) bo
 	return p != nil && holds(p)
 }
 
-// witnesses returns the voters that say something about a peer.
-func (c *Cluster) witnesses(peer int, holds func(*pbftv1.PeerInfo) bool) quorum.Set {
+// reporters returns the voters that say something about a peer.
+func (c *Cluster) reporters(peer int, holds func(*pbftv1.PeerInfo) bool) quorum.Set {
 	return c.saying(func(x *Claim) bool { return c.says(x, peer, holds) })
 }
 
 // unsupported returns the members about which r says something that fewer than f+1 voters say.
 func (c *Cluster) unsupported(r *Replica, holds func(*pbftv1.PeerInfo) bool) (peers quorum.Set) {
 	for _, peer := range c.Replicas {
-		if c.says(c.Claim(r.Index), peer.Index, holds) && !c.Voters.Vouch(c.witnesses(peer.Index, holds)) {
+		if c.says(c.Claim(r.Index), peer.Index, holds) && !c.Voters.Vouch(c.reporters(peer.Index, holds)) {
 			peers = peers.With(peer.Index)
 		}
 	}

@@ -13,22 +13,22 @@ import (
 // Dissent says who has seen a replica contradict what was agreed.
 type Dissent struct {
 	Named     bool       // Named is set if the other fields show that the replica is faulty.
-	Witnesses quorum.Set // Witnesses holds the voters that report dissent.
+	Reporters quorum.Set // Reporters holds the voters that report dissent.
 	Own       uint64     // Own is how often this client has seen it.
 	Proven    bool       // Proven is set if a voter has shown a conclusive exhibit, or f+1 voters hold one.
-	Kinds     []string   // Kinds lists the kinds of dissent that faulty witnesses cannot have made up.
+	Kinds     []string   // Kinds lists the kinds of dissent that faulty reporters cannot have made up.
 }
 
 func hasDissented(p *pbftv1.PeerInfo) bool { return len(p.GetDissent()) > 0 || hasEquivocated(p) }
 
 // Dissent returns what is held against a replica.
 func (c *Cluster) Dissent(replica int) Dissent {
-	d := Dissent{Witnesses: c.witnesses(replica, hasDissented)}
+	d := Dissent{Reporters: c.reporters(replica, hasDissented)}
 
 	proven := ""
-	d.Proven = c.Voters.Vouch(c.witnesses(replica, func(p *pbftv1.PeerInfo) bool { return p.GetExhibit() != nil }))
+	d.Proven = c.Voters.Vouch(c.reporters(replica, func(p *pbftv1.PeerInfo) bool { return p.GetExhibit() != nil }))
 	durability, _ := Agreed(c, (*Claim).GetDurability)
-	for i := range d.Witnesses.All() {
+	for i := range d.Reporters.All() {
 		x := c.about(c.Claim(i), replica).GetExhibit()
 		credible := evidence.Conclusive(x, durability == "disk")
 		if !d.Proven && credible && evidence.Accused(x).Index == replica && proto.Size(x) <= evidence.SmallExhibit {
@@ -41,7 +41,7 @@ func (c *Cluster) Dissent(replica int) Dissent {
 
 	for _, kind := range evidence.Kinds {
 		own := c.view.Dissent.Count(evidence.Member{Index: replica, Key: c.keyOf(replica)}, kind)
-		who := c.witnesses(replica, func(p *pbftv1.PeerInfo) bool {
+		who := c.reporters(replica, func(p *pbftv1.PeerInfo) bool {
 			return slices.ContainsFunc(p.GetDissent(), func(n *pbftv1.Counter) bool { return n.GetName() == kind })
 		})
 		if own > 0 || kind == proven || c.Voters.Vouch(who) {
@@ -50,8 +50,8 @@ func (c *Cluster) Dissent(replica int) Dissent {
 		}
 	}
 
-	if d.Kinds == nil && c.Voters.Vouch(d.Witnesses) && !c.Voters.Vouch(c.witnesses(replica, hasEquivocated)) {
-		d.Kinds = []string{evidence.Messages} // The witnesses have seen different lies.
+	if d.Kinds == nil && c.Voters.Vouch(d.Reporters) && !c.Voters.Vouch(c.reporters(replica, hasEquivocated)) {
+		d.Kinds = []string{evidence.Messages} // The reporters have seen different lies.
 	}
 	d.Named = d.Kinds != nil
 	return d
@@ -67,8 +67,8 @@ func dissented(c *Cluster, r *Replica) Problem {
 	if d.Own > 0 {
 		observers = append(observers, "this client")
 	}
-	if d.Witnesses != 0 {
-		observers = append(observers, Names(d.Witnesses))
+	if d.Reporters != 0 {
+		observers = append(observers, Names(d.Reporters))
 	}
 	p := warning("dissent", "has sent false %s, according to %s", enumerate(d.Kinds), enumerate(observers))
 	if d.Proven {

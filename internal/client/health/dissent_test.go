@@ -32,7 +32,7 @@ func TestDissentNeedsACorrectObserver(t *testing.T) {
 	want("3:dissent?", "false results, according to this client and replica 0")
 }
 
-func TestOneWitnessNeedsAConclusiveExhibit(t *testing.T) {
+func TestOneReporterNeedsAConclusiveExhibit(t *testing.T) {
 	id, replicas := crypto.ClusterID{1}, make([]membership.Replica, 4)
 	for i := range replicas {
 		replicas[i] = membership.Replica{Addr: "a:1", Key: crypto.FormatPublicKey(crypto.DevelopmentSigner(id, i).Public())}

@@ -92,7 +92,7 @@ func TestWhatSeveralReplicasSayIsHeldAgainstTheRightOne(t *testing.T) {
 		name, want string
 		change     func(r []Replica)
 	}{
-		{"f+1 witnesses of an equivocation", "3:equivocation?", func(r []Replica) {
+		{"f+1 reporters of an equivocation", "3:equivocation?", func(r []Replica) {
 			r[0].Claim.Peers[3].Equivocations, r[1].Claim.Peers[3].Equivocations = 1, 1
 		}},
 		{"an equivocator that has stopped", "3:unreachable 3:equivocation?", func(r []Replica) {

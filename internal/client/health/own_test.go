@@ -47,15 +47,15 @@ func TestAnOperatorLearnsWhatTheirReplicaMisses(t *testing.T) {
 }
 
 func TestOneReplicaCannotMakeUpAnAddress(t *testing.T) {
-	for witnesses, want := range []string{"", "", "b:2"} {
+	for reporters, want := range []string{"", "", "b:2"} {
 		c := fourReplicas(t, func(all []Replica) {
-			for _, r := range all[:witnesses] {
+			for _, r := range all[:reporters] {
 				r.Claim.Peers[3].Address = "b:2"
 				r.Claim.MaxRulesVersion = steadySince
 			}
 		})
 		if got := c.Dialled(3); got != want {
-			t.Errorf("with %d witnesses, the address is %q, want %q", witnesses, got, want)
+			t.Errorf("with %d reporters, the address is %q, want %q", reporters, got, want)
 		}
 	}
 }

@@ -10,12 +10,12 @@ import (
 // quotaNearlyFull names the spaces that f+1 voters report as nearly full.
 func quotaNearlyFull(c *Cluster) Problem {
 	var full []string
-	witnesses := make(map[string]quorum.Set)
+	reporters := make(map[string]quorum.Set)
 	for i := range c.Voters.All() {
 		prefixes := c.Claim(i).GetNearlyFullSpaces()
 		for _, prefix := range prefixes[:min(len(prefixes), rules.MaxSpaces)] { // Only a liar lists more.
-			witnesses[prefix] = witnesses[prefix].With(i)
-			if c.Voters.Vouch(witnesses[prefix]) {
+			reporters[prefix] = reporters[prefix].With(i)
+			if c.Voters.Vouch(reporters[prefix]) {
 				full = append(full, prefix)
 			}
 		}

@@ -13,14 +13,14 @@ func TestItTakesSeveralReplicasToReportTroubleWithTimers(t *testing.T) {
 		"-1:timers_always_due?": {DueForS: 10},
 		"-1:timers_suspended?":  {Suspended: true},
 	} {
-		for witnesses, want := range []string{"", "", kind} {
+		for reporters, want := range []string{"", "", kind} {
 			c := fourReplicas(t, func(r []Replica) {
-				for i := range witnesses {
+				for i := range reporters {
 					r[i].Claim.Timers = status
 				}
 			})
 			if got := kinds(c); got != want {
-				t.Errorf("if %d replicas report %v, the problems are %q, want %q", witnesses, status, got, want)
+				t.Errorf("if %d replicas report %v, the problems are %q, want %q", reporters, status, got, want)
 			}
 		}
 	}

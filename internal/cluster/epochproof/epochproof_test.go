@@ -164,7 +164,7 @@ func TestNoSignedByteOfAProofCanBeChanged(t *testing.T) {
 	}
 }
 
-func TestAProofThatCannotBeVerifiedNeedsAQuorumOfWitnesses(t *testing.T) {
+func TestAProofThatCannotBeVerifiedNeedsAQuorumOfSenders(t *testing.T) {
 	latest := history("abcd", "Abcd", "ABcd", "ABcd")[2:]
 	f := Follower{Anchor: anchorOf("ABcX")}
 	for _, name := range []byte("ABBAzd") { // two members, each twice, and two unknown keys
@@ -185,11 +185,11 @@ func TestAGapIsFilledOnlyWithWhatACorrectReplicaShows(t *testing.T) {
 	f.Hear(key('A'), Chain{history("wxyz", "Abcd")[0], c[1]})
 	f.Hear(key('B'), c)
 	if got := epochs(f.Chain); !slices.Equal(got, []uint64{2}) {
-		t.Fatalf("after one witness for each proof, the chain has the epochs %v, want only 2", got)
+		t.Fatalf("after one sender for each proof, the chain has the epochs %v, want only 2", got)
 	}
 	f.Hear(key('c'), c)
 	if !slices.Equal(f.Chain, c) {
-		t.Errorf("after two witnesses, the chain has the epochs %v, want the true proofs", epochs(f.Chain))
+		t.Errorf("after two senders, the chain has the epochs %v, want the true proofs", epochs(f.Chain))
 	}
 }
 

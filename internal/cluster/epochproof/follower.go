@@ -87,7 +87,7 @@ func (f *Follower) Hear(from crypto.PublicKey, proofs Chain) {
 	}
 	f.followFile(proofs)
 	for _, m := range proofs.Until(f.Anchor.Epoch) {
-		if !Changes(m) || f.Chain.Has(m.Number()) || f.witnesses(&f.Anchor, m) < protocol.WeakQuorum(len(f.Anchor.Voters)) {
+		if !Changes(m) || f.Chain.Has(m.Number()) || f.senders(&f.Anchor, m) < protocol.WeakQuorum(len(f.Anchor.Voters)) {
 			continue
 		}
 		if _, err := f.Anchor.Enter(m); err != nil {
@@ -119,7 +119,7 @@ func (f *Follower) followFile(proofs Chain) {
 
 	for _, m := range believed {
 		next, err := f.Anchor.advance(m, func(before, _ *Anchor) bool {
-			return max(f.Anchor.signers(m, before), f.witnesses(&f.Anchor, m)) >= protocol.WeakQuorum(len(f.Anchor.Voters))
+			return max(f.Anchor.signers(m, before), f.senders(&f.Anchor, m)) >= protocol.WeakQuorum(len(f.Anchor.Voters))
 		})
 		if err == nil {
 			f.Anchor = next
@@ -133,7 +133,7 @@ func (f *Follower) followFile(proofs Chain) {
 // shown returns the latest proof of a later epoch that a quorum of a's voters has sent, or nil.
 func (f *Follower) shown(a *Anchor, proofs Chain) *message.EpochStart {
 	for _, m := range slices.Backward(proofs.After(f.Anchor.Epoch)) {
-		if f.witnesses(a, m) >= a.Quorum {
+		if f.senders(a, m) >= a.Quorum {
 			return m
 		}
 	}
@@ -179,8 +179,8 @@ func (f *Follower) HearEpoch(from crypto.PublicKey, epoch uint64) {
 	}
 }
 
-// witnesses returns the number of a's voters that have sent a proof.
-func (f *Follower) witnesses(a *Anchor, m *message.EpochStart) int {
+// senders returns the number of a's voters that have sent a proof.
+func (f *Follower) senders(a *Anchor, m *message.EpochStart) int {
 	digest := m.Digest(f.Anchor.Cluster)
 	return f.count(a, func(r *report) bool { return r.proofs[digest] })
 }

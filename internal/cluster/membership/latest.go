@@ -49,11 +49,11 @@ func (r Resolution) Latest() (*Latest, error) {
 
 	slices.SortStableFunc(all, func(a, b statement) int { return cmp.Compare(b.epoch, a.epoch) })
 	for _, s := range all {
-		witnesses := make(map[int]*claim)
+		agreeing := make(map[int]*claim)
 		var same quorum.Set
 		for _, o := range all {
 			if o.digest == s.digest && o.x.GetBeginsAfter() == s.x.GetBeginsAfter() {
-				witnesses[o.from] = o.claim
+				agreeing[o.from] = o.claim
 				same = same.With(o.from)
 			}
 		}
@@ -64,7 +64,7 @@ func (r Resolution) Latest() (*Latest, error) {
 		settings := s.settings
 		if settings == nil {
 			var err error
-			settings, err = c.firstSettings(SettingsOf(s.x), witnesses)
+			settings, err = c.firstSettings(SettingsOf(s.x), agreeing)
 			if err != nil {
 				return nil, err
 			}
@@ -117,8 +117,8 @@ func Settings(next *config.Config) ([]byte, error) {
 }
 
 // firstSettings returns the settings of a cluster that has never been changed. Such a cluster has
-// recorded no addresses, so they are chosen from those in the witnesses' files.
-func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]byte, error) {
+// recorded no addresses, so they are chosen from those in the agreeing replicas' files.
+func (c *Cluster) firstSettings(reported []byte, agreeing map[int]*claim) ([]byte, error) {
 	replicas, values, err := readSettings(reported)
 	if err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]by
 		if r == (Replica{}) {
 			continue
 		}
-		r = c.commonAddress(i, witnesses)
+		r = c.commonAddress(i, agreeing)
 		if r == (Replica{}) {
 			return nil, fmt.Errorf("%w: the replicas' files disagree on the address of replica %d, "+
 				"which does not answer; start it, or correct the files", ErrUnconfirmed, i)
@@ -141,17 +141,17 @@ func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]by
 	return config.EncodeValues(values), nil
 }
 
-// commonAddress returns the entry for replica i that is most common among the witnesses, provided that at least f+1
-// have it. The replica's own entry breaks a tie, and is also used if no entry is common enough. If there is no common
-// entry and the replica is not a witness, the result is the zero Replica.
-func (c *Cluster) commonAddress(i int, witnesses map[int]*claim) Replica {
+// commonAddress returns the entry for replica i that is most common among the agreeing replicas, provided that at least
+// f+1 have it. The replica's own entry breaks a tie, and is also used if no entry is common enough. If there is no
+// common entry and the replica is not one of them, the result is the zero Replica.
+func (c *Cluster) commonAddress(i int, agreeing map[int]*claim) Replica {
 	var entries quorum.Tally[Replica]
-	own := witnesses[i]
+	own := agreeing[i]
 	if own != nil { // The first statement wins a tie.
 		entries.Add(i, own.replicas[i])
 	}
 	for k := range c.Voters().All() {
-		if w := witnesses[k]; w != nil && k != i {
+		if w := agreeing[k]; w != nil && k != i {
 			entries.Add(k, w.replicas[i])
 		}
 	}

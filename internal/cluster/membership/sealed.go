@@ -23,10 +23,10 @@ func (c *Cluster) lacksAddresses(cl *claim) bool {
 }
 
 // commonAddresses returns the result of commonAddress for each replica in a claim.
-func (c *Cluster) commonAddresses(cl *claim, witnesses map[int]*claim) []Replica {
+func (c *Cluster) commonAddresses(cl *claim, agreeing map[int]*claim) []Replica {
 	common := make([]Replica, len(cl.replicas))
 	for i := range common {
-		common[i] = c.commonAddress(i, witnesses)
+		common[i] = c.commonAddress(i, agreeing)
 	}
 	return common
 }

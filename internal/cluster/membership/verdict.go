@@ -49,8 +49,8 @@ func (s *search) agreed() *Cluster {
 			c = c.Named(cl.id)
 		}
 
-		witnesses := s.witnessesOf(cl)
-		if len(witnesses) < c.anchor.Quorum || c.unnamed || cl.id != c.anchor.Cluster {
+		agreeing := s.agreeingWith(cl)
+		if len(agreeing) < c.anchor.Quorum || c.unnamed || cl.id != c.anchor.Cluster {
 			continue
 		}
 
@@ -59,20 +59,20 @@ func (s *search) agreed() *Cluster {
 			next = c.believe(cl)
 		}
 		if next.lacksAddresses(cl) {
-			next = next.locate(c.commonAddresses(cl, witnesses))
+			next = next.locate(c.commonAddresses(cl, agreeing))
 		}
 		return next
 	}
 	return c
 }
 
-// witnessesOf returns the claims that say the same as cl, by the index of their voter.
-func (s *search) witnessesOf(cl *claim) map[int]*claim {
-	witnesses := make(map[int]*claim)
+// agreeingWith returns the claims that say the same as cl, by the index of their voter.
+func (s *search) agreeingWith(cl *claim) map[int]*claim {
+	agreeing := make(map[int]*claim)
 	for i := range s.where(func(r *report) bool { return r.present != nil && r.present.digest == cl.digest }).All() {
-		witnesses[i] = s.current[i].last.present
+		agreeing[i] = s.current[i].last.present
 	}
-	return witnesses
+	return agreeing
 }
 
 // isNews reports whether a claim would add to what the party knows.

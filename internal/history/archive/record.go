@@ -112,7 +112,8 @@ func (r *Record) Keep(parts Parts) {
 	}
 }
 
-// Marks holds a digest of each part of a record, or the zero digest for a part that the record lacks.
+// Marks holds the part digests of a record, with the zero digest for a part that the record lacks. They have nothing to
+// do with a mirror's mark.
 type Marks [NumParts]crypto.Digest
 
 // Marks returns the record's marks. It does not need the body.

@@ -68,7 +68,7 @@ func Compare(o CompareOptions) (result *Comparison, err error) {
 	}
 	c := &comparer{o: o}
 	defer func() {
-		for _, w := range c.witnesses {
+		for _, w := range c.testimonies {
 			err = errors.Join(err, w.data.Close())
 		}
 	}()
@@ -77,11 +77,11 @@ func Compare(o CompareOptions) (result *Comparison, err error) {
 			return nil, err
 		}
 	}
-	if app, err := apps.Builtin.Find(c.witnesses[0].data.Config.StateMachine); err == nil && o.New == nil {
+	if app, err := apps.Builtin.Find(c.testimonies[0].data.Config.StateMachine); err == nil && o.New == nil {
 		c.o.New = app.New
 	}
 	c.result.Executed = c.o.New != nil
-	for _, w := range c.witnesses {
+	for _, w := range c.testimonies {
 		if err := c.replay(w); err != nil {
 			return nil, fmt.Errorf("%s: %w", w.dir, err)
 		}
@@ -91,10 +91,10 @@ func Compare(o CompareOptions) (result *Comparison, err error) {
 
 // A comparer holds the state of one call to Compare.
 type comparer struct {
-	o         CompareOptions
-	witnesses []*testimony
-	checked   []execution.Range // checked lists the batches that have been replayed from some directory.
-	result    Comparison
+	o           CompareOptions
+	testimonies []*testimony
+	checked     []execution.Range // checked lists the batches that have been replayed from some directory.
+	result      Comparison
 }
 
 // A testimony is a data directory, with everything that its replica has recorded about the batches in its log.
@@ -106,9 +106,9 @@ type testimony struct {
 	votes   map[uint64]crypto.Digest // votes holds the states that the replica has signed, by checkpoint.
 }
 
-// open adds a directory to the witnesses.
+// open adds the testimony of a directory.
 func (c *comparer) open(dir string) error {
-	if slices.ContainsFunc(c.witnesses, func(w *testimony) bool { return SameDirectory(w.dir, dir) }) {
+	if slices.ContainsFunc(c.testimonies, func(w *testimony) bool { return SameDirectory(w.dir, dir) }) {
 		return fmt.Errorf("%s is listed twice", dir)
 	}
 	data, err := storage.Inspect(dir, execution.Expendable)
@@ -116,8 +116,8 @@ func (c *comparer) open(dir string) error {
 		return err
 	}
 	w := &testimony{dir: dir, data: data}
-	c.witnesses = append(c.witnesses, w)
-	if first := c.witnesses[0]; data.Cluster != first.data.Cluster {
+	c.testimonies = append(c.testimonies, w)
+	if first := c.testimonies[0]; data.Cluster != first.data.Cluster {
 		return fmt.Errorf("%s and %s belong to different clusters", first.dir, dir)
 	}
 	if err := w.read(); err != nil {
@@ -176,7 +176,7 @@ func (c *comparer) replay(w *testimony) (err error) {
 		}
 	}()
 	checker := &determinism.Checker{New: c.o.New, Runs: c.o.Runs}
-	for _, other := range c.witnesses {
+	for _, other := range c.testimonies {
 		checker.Records = append(checker.Records, determinism.Record{Name: other.dir, Repeat: other.repeat})
 	}
 	engine, batches, err := w.load(checker)
@@ -257,7 +257,7 @@ func (c *comparer) noteEnd(n uint64, reason error) error {
 
 // answersDiffer compares the results of a batch with the replicas' fingerprints, which also survive a crash.
 func (c *comparer) answersDiffer(e *execution.Engine, x *consensus.Exec, blocks []execution.Block) bool {
-	for _, w := range c.witnesses {
+	for _, w := range c.testimonies {
 		earlier, ok := w.answers[x.N]
 		if !ok || earlier.Batch != x.Digest {
 			continue
@@ -278,7 +278,7 @@ func (c *comparer) votesDiffer(engine *execution.Engine, agreed, n uint64) bool 
 	for engine.Digesting() {
 		engine.Advance()
 	}
-	for _, w := range c.witnesses {
+	for _, w := range c.testimonies {
 		vote, voted := w.votes[n]
 		if voted && vote != message.CheckpointDigest(w.data.Cluster, engine.CheckpointState(n)) {
 			c.result.Batch = n

@@ -24,11 +24,11 @@ func TestNoHostFinishesBelowItsHighestVote(t *testing.T) {
 }
 
 func TestItTakesFPlusOneVotesToShowThatAStateHasTheHostsLog(t *testing.T) {
-	for witnesses, logs := range [][]string{{"a", "a", "a"}, {"ab", "a", "a"}, {"ab", "ab", "a"}} {
+	for listing, logs := range [][]string{{"a", "a", "a"}, {"ab", "a", "a"}, {"ab", "ab", "a"}} {
 		c := fetching(logs...)
 		c.Held = tailOf(0, 1, "ab")
-		if finishes := c.Decide().Remedy == Finish; finishes != (witnesses >= 2) {
-			t.Errorf("%d votes list the host's last batch, but the host may finish: %t", witnesses, finishes)
+		if finishes := c.Decide().Remedy == Finish; finishes != (listing >= 2) {
+			t.Errorf("%d votes list the host's last batch, but the host may finish: %t", listing, finishes)
 		}
 	}
 }

@@ -27,7 +27,7 @@ type page struct {
 	candidates []candidate // candidates is nil until all data has arrived. Element i is batch Last-i.
 
 	marks   []byte                     // marks is the encoding of the candidates' marks.
-	awaited [protocol.MaxReplicas]bool // awaited is set for the witnesses that have yet to answer.
+	awaited [protocol.MaxReplicas]bool // awaited is set for the confirmers that have yet to answer.
 }
 
 // A candidate is a record that has not been accepted yet.
@@ -35,8 +35,8 @@ type candidate struct {
 	*archive.Record
 	batch    *message.Batch
 	verified archive.Parts
-	proved   bool // proved is set if the history tree has verified the record, without the help of witnesses.
-	refuted  bool // refuted is set if the history tree contradicts the record, so that no witness can confirm it.
+	proved   bool // proved is set if the history tree has verified the record, without the help of confirmers.
+	refuted  bool // refuted is set if the history tree contradicts the record, so that no voter can confirm it.
 	marks    archive.Marks
 	votes    [archive.NumParts]int
 }
@@ -53,7 +53,7 @@ func (g *page) ask(post Post) {
 
 // expire handles a missed deadline.
 func (r *Refiller) expire(page *page) {
-	// If the source has delivered, it is a witness that is late. What has been verified without it is worth keeping.
+	// If the source has delivered, it is a confirmer that is late. What has been verified without it is worth keeping.
 	if page.candidates != nil {
 		r.accept(page)
 		return
@@ -119,7 +119,7 @@ func (r *Refiller) receiveRecords(page *page, answer *message.HistoryAnswer, pos
 		c.refuted = !c.proved && prover.Refutes(c.Record)
 	}
 	if slices.ContainsFunc(page.candidates, func(c candidate) bool { return c.Parts&^c.verified != 0 }) {
-		r.callWitnesses(page, post)
+		r.askConfirmers(page, post)
 	}
 	r.acceptIfSettled(page)
 }
@@ -164,13 +164,13 @@ func (r *Refiller) decode(page *page) (steps []archive.Step, err error) {
 		page.candidates = append(page.candidates, c)
 	}
 
-	// The source may have sent only the end of the range, and the witnesses are asked about no more than that.
+	// The source may have sent only the end of the range, and the confirmers are asked about no more than that.
 	page.First = page.Last + 1 - uint64(len(page.candidates))
 	return steps, in.Done()
 }
 
-// callWitnesses counts the source's vote, and asks the other voters that hold some of the page for theirs.
-func (r *Refiller) callWitnesses(page *page, post Post) {
+// askConfirmers counts the source's vote, and asks the other voters that hold some of the page for theirs.
+func (r *Refiller) askConfirmers(page *page, post Post) {
 	for i := range page.candidates {
 		c := &page.candidates[i]
 		c.marks = c.Marks()
@@ -179,7 +179,7 @@ func (r *Refiller) callWitnesses(page *page, post Post) {
 
 	r.count(page, page.marks)
 
-	// The question carries the digest of the marks, so that a witness that agrees need not send them all.
+	// The question carries the digest of the part digests, so that a confirmer that agrees need not send them all.
 	page.deadline = r.now + pageTicks
 	question := &message.FetchHistory{
 		Subject: message.HistoryMarks, First: page.First, Last: page.Last, Digest: r.Cluster.ValueDigest(page.marks),
@@ -193,7 +193,7 @@ func (r *Refiller) callWitnesses(page *page, post Post) {
 }
 
 func (r *Refiller) receiveMarks(page *page, from int, marks []byte) {
-	// A witness that has the same marks answers with just their digest.
+	// A confirmer that has the same part digests answers with just the digest of them all.
 	if digest := r.Cluster.ValueDigest(page.marks); bytes.Equal(marks, digest[:]) {
 		marks = page.marks
 	}
@@ -219,7 +219,7 @@ func (r *Refiller) count(page *page, marks []byte) {
 	}
 }
 
-// acceptIfSettled accepts the page, unless a witness may still confirm more of it.
+// acceptIfSettled accepts the page, unless a voter may still confirm more of it.
 func (r *Refiller) acceptIfSettled(page *page) {
 	// An unverified part is worth waiting for only if f+1 voters have claimed to hold it.
 	open := func(c candidate) bool { return c.Parts&^c.verified&page.confirmable.Of(c.Header.N) != 0 }

@@ -2,7 +2,7 @@
 // docs/disks.md. Like the consensus core, it has no goroutines, clocks or I/O. Time is measured in ticks of 10 ms.
 //
 // A batch has four parts: its body, its results, its events, and its link in the history tree (archive.Link). A page is
-// a range of batches from one voter, its source. The voters that are asked to confirm it are its witnesses.
+// a range of batches from one voter, its source. The voters that are asked to confirm it are its confirmers.
 //
 // A replica that lacks something asks all voters what they hold, and then fetches one page at a time, newest first. It
 // keeps the parts that the history tree proves. For any others, it asks the remaining voters to confirm the page.
@@ -230,7 +230,7 @@ func (r *Refiller) Receive(from int, answer *message.HistoryAnswer, now uint64, 
 		polledAt := r.pollAt - pollTicks
 		p.roundTrip = r.now - polledAt
 
-		// Only voters whose holdings are known are called as witnesses. The others have until the next tick to answer,
+		// Only voters whose holdings are known are asked to confirm. The others have until the next tick to answer,
 		// so that the first page does not go without them.
 		if slices.ContainsFunc(r.voters, func(i int) bool { return r.peers[i].polled }) {
 			return
@@ -296,8 +296,8 @@ func (r *Refiller) fetch(post Post) {
 // offer returns the batches that are worth fetching from a peer.
 func (p *peer) offer(lacks, confirmable archive.Holdings) (batches archive.Ranges) {
 	for part := range archive.NumParts {
-		// A part that needs witnesses is worth fetching only if f+1 voters hold it. Events that the tree covers arrive
-		// together with the results, so any others need witnesses. So may anything from a peer that is still
+		// A part that needs confirmers is worth fetching only if f+1 voters hold it. Events that the tree covers arrive
+		// together with the results, so any others need confirmers. So may anything from a peer that is still
 		// reconstructing its links.
 		sought := lacks[part]
 		if part == archive.Events || p.guessing {
