@@ -24,7 +24,7 @@ func TestABorrowerBelievesTheEffectsOfACustomApplicationOnlyIfToldTo(t *testing.
 			next := *l.present
 			next.Epoch = 1
 			next.DataDir = t.TempDir()
-			s, _, err := offline.Attempt{
+			s, _, err := offline.Sealing{
 				SealOptions: offline.SealOptions{
 					Dir: l.file.ReplicaDir(0), Config: &next, Current: l.file, Index: 1, KeyFile: l.keys[1],
 					StateMachine: &adder{step: 10},

@@ -149,11 +149,11 @@ func sealInItsEpoch(dryRun bool, o offline.SealOptions) (*offline.Sealed, error)
 		return new(offline.VoteRecord).ChooseEpoch(end, 0, 0, o.Config.Epoch)
 	}
 
-	attempt := offline.Attempt{SealOptions: o, ChooseEpoch: choose}
+	sealing := offline.Sealing{SealOptions: o, ChooseEpoch: choose}
 	if dryRun {
-		return attempt.Rehearse()
+		return sealing.Rehearse()
 	}
-	s, _, err := attempt.Seal()
+	s, _, err := sealing.Seal()
 	return s, err
 }
 

@@ -12,19 +12,19 @@ import (
 // An adviser puts the remedy for a host that cannot finish into words.
 type adviser struct {
 	*recovery
-	count   *offline.Count
-	verdict offline.Verdict
-	voted   pending // voted describes this host's vote, if it has one.
-	lines   []string
+	count  *offline.Count
+	ruling offline.Ruling
+	voted  pending // voted describes this host's vote, if it has one.
+	lines  []string
 }
 
 func (a *adviser) say(format string, args ...any) {
 	a.lines = append(a.lines, fmt.Sprintf(format, args...))
 }
 
-// sayVote adds a command that votes in the epoch of the verdict.
+// sayVote adds a command that votes in the epoch of the ruling.
 func (a *adviser) sayVote(command string) {
-	a.say("  %s %s --epoch %d%s >NAME.vote", a.names.Self, command, a.verdict.Epoch, a.voted.Words)
+	a.say("  %s %s --epoch %d%s >NAME.vote", a.names.Self, command, a.ruling.Epoch, a.voted.Words)
 }
 
 // sayFinish adds a command that finishes.
@@ -32,19 +32,19 @@ func (a *adviser) sayFinish(flags string) {
 	a.say("  %s recover finish%s%s *.vote", a.names.Self, flags, a.here)
 }
 
-// advise returns the error for a verdict other than Finish. seals is false for a restore or an import.
+// advise returns the error for a ruling other than Finish. seals is false for a restore or an import.
 func (a *adviser) advise(seals bool) error {
 	c := a.count
 	switch {
 	case c.Won == nil:
 		a.say("fewer than %d votes match this host's, including its own.", c.Quorum)
-	case len(a.verdict.Losses) > 0:
-		a.say("%s\nNothing was changed.", describeLosses(a.verdict.Losses))
+	case len(a.ruling.Losses) > 0:
+		a.say("%s\nNothing was changed.", describeLosses(a.ruling.Losses))
 	default:
 		a.say("this host cannot finish yet, and nothing was changed.")
 	}
 
-	switch remedy := a.verdict.Remedy; {
+	switch remedy := a.ruling.Remedy; {
 	case remedy == offline.Fetch:
 		a.follow()
 		return a.conclude()
@@ -55,7 +55,7 @@ func (a *adviser) advise(seals bool) error {
 		a.raise()
 	case remedy == offline.Agree || !seals:
 		a.say("Everybody needs the same flags, and in a restore or an import the same snapshot or backup. Agree on them. "+
-			"Then everybody votes again with --epoch %d. If this host's were right, it runs:", a.verdict.Epoch)
+			"Then everybody votes again with --epoch %d. If this host's were right, it runs:", a.ruling.Epoch)
 		a.sayVote(a.voted.command())
 	default:
 		a.converge()
@@ -66,7 +66,7 @@ func (a *adviser) advise(seals bool) error {
 	if a.here != "" {
 		a.say("On this host, each command also needs%s", a.here)
 	}
-	if c.Won != nil && len(a.verdict.Losses) > 0 {
+	if c.Won != nil && len(a.ruling.Losses) > 0 {
 		a.say("As a last resort, this drops the requests, although they may have been answered:")
 		a.sayFinish(a.fetchFlag() + " --accept-loss")
 	}
@@ -97,8 +97,8 @@ func (a *adviser) follow() {
 func (a *adviser) raise() {
 	c := a.count
 	a.say("The members have voted unequally often, and no host can finish below its highest vote. "+
-		"Those that have voted for an earlier epoch repeat their command with --epoch %d.", a.verdict.Epoch)
-	if c.Mine != nil && c.Mine.Epoch < a.verdict.Epoch {
+		"Those that have voted for an earlier epoch repeat their command with --epoch %d.", a.ruling.Epoch)
+	if c.Mine != nil && c.Mine.Epoch < a.ruling.Epoch {
 		a.say("This host runs:")
 	} else {
 		a.say("For example:")
@@ -114,7 +114,7 @@ func (a *adviser) raise() {
 // converge says how to arrive at equal logs.
 func (a *adviser) converge() {
 	c := a.count
-	restarts := a.verdict.Remedy == offline.Restart
+	restarts := a.ruling.Remedy == offline.Restart
 	if restarts {
 		a.say("The replicas stopped at different batches, but a quorum has its data. " +
 			"Unless somebody has finished, start the replicas, let them catch up, and stop them. Everybody then runs:")
@@ -128,7 +128,7 @@ func (a *adviser) converge() {
 	}
 
 	lender := "a survivor"
-	if v := a.verdict.Lender; v != nil {
+	if v := a.ruling.Lender; v != nil {
 		lender = "replica " + strconv.Itoa(v.Replica)
 	}
 	if restarts {
@@ -143,7 +143,7 @@ func (a *adviser) converge() {
 	a.say("If a host refuses that copy, try its data instead. If every copy is refused, take the one that needs " +
 		"--accept-loss on the fewest hosts.")
 
-	if slices.ContainsFunc(a.verdict.Losses, func(l offline.Loss) bool { return l.Forked }) {
+	if slices.ContainsFunc(a.ruling.Losses, func(l offline.Loss) bool { return l.Forked }) {
 		a.say(`But first see "Two histories" in docs/recovery.md, because the longer history may be the wrong one.`)
 	}
 }

@@ -142,14 +142,14 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *of
 		return nil, err
 	}
 	c.Fetch = fetch
-	verdict := c.Decide()
+	ruling := c.Decide()
 	if other := r.otherRestore(all, mine); won == nil && other != nil {
 		return nil, fmt.Errorf("a quorum has voted for a restore under another cluster id, and nothing was changed. "+
 			"To join it, only this host votes again, with their backup and flags:\n  %s recover restore BACKUP --id %x%s "+
 			">NAME.vote", r.names.Self, other.plan.Cluster[:], r.here)
 	}
-	if verdict.Remedy != offline.Finish {
-		return nil, r.refuse(c, verdict, about, mine)
+	if ruling.Remedy != offline.Finish {
+		return nil, r.refuse(c, ruling, about, mine)
 	}
 
 	voters := votersOf(all, won)
@@ -163,10 +163,10 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *of
 		r.warnAll([]string{"this host's own data is damaged, so the state was compared only with what is readable of it"})
 	}
 	r.reportTrust(c, voters)
-	if len(verdict.Losses) > 0 {
-		fmt.Fprintln(r.stderr, "warning:", describeLosses(verdict.Losses))
+	if len(ruling.Losses) > 0 {
+		fmt.Fprintln(r.stderr, "warning:", describeLosses(ruling.Losses))
 	}
-	return verdict.Keep, nil
+	return ruling.Keep, nil
 }
 
 // otherRestore returns a vote of a quorum that restores under another id than this host, or nil. Each restore without
@@ -186,9 +186,9 @@ func (r *recovery) otherRestore(all []*ballot, mine *ballot) *ballot {
 	return nil
 }
 
-// refuse returns the error for a verdict that keeps this host from finishing.
-func (r *recovery) refuse(c *offline.Count, verdict offline.Verdict, about, mine *ballot) error {
-	a := &adviser{recovery: r, count: c, verdict: verdict}
+// refuse returns the error for a ruling that keeps this host from finishing.
+func (r *recovery) refuse(c *offline.Count, ruling offline.Ruling, about, mine *ballot) error {
+	a := &adviser{recovery: r, count: c, ruling: ruling}
 	if mine != nil {
 		a.voted = mine.pending
 	}

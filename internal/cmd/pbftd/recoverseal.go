@@ -136,7 +136,7 @@ func (r *recovery) buildState(o offline.SealOptions, b *ballot) (*offline.Sealed
 		return r.chooseEpoch(r.own.ClusterID, end, draft.CheckpointInterval)
 	}
 
-	s, tail, err := offline.Attempt{SealOptions: o, Live: r.live, ChooseEpoch: choose, AcceptLoss: r.acceptLoss}.Seal()
+	s, tail, err := offline.Sealing{SealOptions: o, Live: r.live, ChooseEpoch: choose, AcceptLoss: r.acceptLoss}.Seal()
 	if err != nil {
 		return nil, err
 	}

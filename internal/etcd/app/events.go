@@ -165,10 +165,10 @@ func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position) bool {
 
 // previous returns the version that an event reports as the previous one, or 0. As in etcd, it is from before the
 // event's revision, even if that revision changes the key twice. In that case, the sweep may have removed it.
-func (r *reader) previous(it item, at op.Position) stamp {
+func (r *reader) previous(it item, at op.Position) ordinal {
 	start := op.Position{Revision: at.Revision}
-	version, _ := it.around(stampAt(at))
-	if version < stampAt(start) {
+	version, _ := it.around(ordinalAt(at))
+	if version < ordinalAt(start) {
 		return version
 	}
 
@@ -180,7 +180,7 @@ func (r *reader) previous(it item, at op.Position) stamp {
 		r.unanswerable = true
 	}
 
-	version, _ = it.around(stampAt(start))
+	version, _ = it.around(ordinalAt(start))
 	return version
 }
 

@@ -29,7 +29,7 @@ func sampling(q *op.Request) (candidates int, stride uint64) {
 
 // inSample reports whether q considers a version. It mixes the bits as SplitMix64 does, so that regular patterns of
 // writes do not bias the sample.
-func inSample(q *op.Request, version stamp) bool {
+func inSample(q *op.Request, version ordinal) bool {
 	_, stride := sampling(q)
 	x := uint64(version^version>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
@@ -77,17 +77,17 @@ func (r *reader) follows(q *op.Request, key string, pair op.Pair, c *candidate) 
 	return order > 0 || (order == 0 && key > string(c.Key))
 }
 
-// resumeAfterCursor is like resumeRanking, but the first of the encoded stamps is the cursor.
-func (r *reader) resumeAfterCursor(o *op.Op, stamps []byte) bool {
+// resumeAfterCursor is like resumeRanking, but the first of the encoded ordinals is the cursor.
+func (r *reader) resumeAfterCursor(o *op.Op, ordinals []byte) bool {
 	switch {
-	case len(stamps) == 0:
-	case stamps[0] == 0: // This cursor comes before all pairs.
+	case len(ordinals) == 0:
+	case ordinals[0] == 0: // This cursor comes before all pairs.
 		r.cursor = new(candidate)
-		stamps = stamps[1:]
+		ordinals = ordinals[1:]
 	default:
-		r.cursor, stamps = r.nextCandidate(stamps, o.At)
+		r.cursor, ordinals = r.nextCandidate(ordinals, o.At)
 	}
-	return r.cursor != nil && r.loadCandidates(stamps, o.At) && o.Request.Limit > 0 && o.Request.Order.By != op.ByKey
+	return r.cursor != nil && r.loadCandidates(ordinals, o.At) && o.Request.Limit > 0 && o.Request.Order.By != op.ByKey
 }
 
 // passCursorOn repeats the cursor for the next page. After the last page of a full pass, it names the next cursor.
@@ -101,7 +101,7 @@ func (r *reader) passCursorOn(q *op.Request, at op.Position, response *op.Respon
 }
 
 // abridge replaces all but the start of a long value with a reference to its version.
-func abridge(value []byte, version stamp) []byte {
+func abridge(value []byte, version ordinal) []byte {
 	if len(value) < op.ExcerptBytes {
 		return value
 	}
@@ -119,12 +119,12 @@ func (r *reader) contrast(o *op.Op, response *op.Response) op.Error {
 	for rest := o.Best; len(rest) > 0 && r.left.work > 0; {
 		b, isPivot := bytes.CutPrefix(rest, []byte{op.CursorMark})
 		version, n := binary.Uvarint(b)
-		if n <= 0 || stamp(version) >= stampAt(o.At) {
+		if n <= 0 || ordinal(version) >= ordinalAt(o.At) {
 			return op.ErrMalformed
 		}
 
 		r.spend(getCost)
-		rec, ok := r.app.record(r.st, stamp(version).position())
+		rec, ok := r.app.record(r.st, ordinal(version).position())
 		if !ok || rec.kind != putRecord {
 			r.unanswerable = r.sweptSinceSnapshot()
 			return op.ErrCompacted

@@ -41,11 +41,11 @@ type child struct {
 type summary struct {
 	live int // live is the number of keys that exist.
 	// No existing key has a later version than put. No key that is still deleted has a later version than deleted.
-	put, deleted stamp
+	put, deleted ordinal
 }
 
 // include adds existing keys to s.
-func (s *summary) include(keys int, put stamp) {
+func (s *summary) include(keys int, put ordinal) {
 	s.live += keys
 	s.put = max(s.put, put)
 }
@@ -115,7 +115,7 @@ func (x *index) find(key []byte) item {
 }
 
 // add records a new version of key, and calls update with its item.
-func (x *index) add(key []byte, s stamp, update func(item)) {
+func (x *index) add(key []byte, s ordinal, update func(item)) {
 	if len(x.root.children) == 0 {
 		x.root.children = []child{{node: &node{}}}
 	}
@@ -130,7 +130,7 @@ func (x *index) add(key []byte, s stamp, update func(item)) {
 }
 
 // add returns the previous version of key.
-func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp) {
+func (n *node) add(key []byte, s ordinal, update func(item)) (previous ordinal) {
 	if n.isLeaf() {
 		return n.addToLeaf(key, s, update)
 	}
@@ -152,7 +152,7 @@ func (n *node) add(key []byte, s stamp, update func(item)) (previous stamp) {
 	return previous
 }
 
-func (n *node) addToLeaf(key []byte, s stamp, update func(item)) (previous stamp) {
+func (n *node) addToLeaf(key []byte, s ordinal, update func(item)) (previous ordinal) {
 	i, found := n.search(key)
 	if found {
 		n.overflow(i).older = n.item(i).versions()

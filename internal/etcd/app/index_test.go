@@ -21,9 +21,9 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 		return fmt.Appendf(nil, "%04d", i)
 	}
 	var x index
-	last := map[string]stamp{}
+	last := map[string]ordinal{}
 	check := func(now int64) {
-		span, since := op.Span{Key: draw(), End: draw()}, stampAt(op.Position{Revision: 1 + r.Int64N(now)})
+		span, since := op.Span{Key: draw(), End: draw()}, ordinalAt(op.Position{Revision: 1 + r.Int64N(now)})
 		if r.IntN(3) == 0 {
 			span.End = []byte{0}
 		}
@@ -56,7 +56,7 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 	const steps = 30_000
 	for now := int64(1); now <= steps; now++ {
 		// Towards the end, nearly all changes are deletions, so that whole subtrees can be skipped.
-		name, s := draw(), newStamp(op.Position{Revision: now}, r.Int64N(steps/2) < now)
+		name, s := draw(), newOrdinal(op.Position{Revision: now}, r.Int64N(steps/2) < now)
 		x.add(name, s, func(item) {})
 		if previous, _ := x.find(name).around(s); previous != last[string(name)] {
 			t.Fatalf("the previous version of %s is %d, want %d", name, previous, last[string(name)])
@@ -69,7 +69,7 @@ func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
 	names := slices.Sorted(maps.Keys(last))
 	r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	for i, name := range names {
-		x.add([]byte(name), newStamp(op.After(steps), true), func(item) {})
+		x.add([]byte(name), newOrdinal(op.After(steps), true), func(item) {})
 		x.remove([]byte(name))
 		delete(last, name)
 		if i%200 == 0 {

@@ -8,39 +8,39 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
-// A stamp identifies one version of a key. It packs the position of the record, and whether the record is a deletion,
-// into a number that sorts in the order of the history. The zero stamp means that there is no version.
-type stamp uint64
+// An ordinal identifies one version of a key. It packs the position of the record, and whether the record is a
+// deletion, into a number that sorts in the order of the history. The zero ordinal means that there is no version.
+type ordinal uint64
 
 // never is later than all versions.
-const never stamp = math.MaxUint64
+const never ordinal = math.MaxUint64
 
-// From its lowest bit up, a stamp holds the mark of a deletion, 16 bits of index, and the revision. Runs and results
-// contain stamps, so this layout is part of the rules.
+// From its lowest bit up, an ordinal holds the flag of a deletion, 16 bits of index, and the revision. Runs and results
+// contain ordinals, so this layout is part of the rules.
 const (
 	deletedBit    = 1
 	indexShift    = 1
 	revisionShift = indexShift + 16
 )
 
-func newStamp(p op.Position, deleted bool) stamp {
-	s := stamp(p.Revision)<<revisionShift | stamp(p.Index)<<indexShift
+func newOrdinal(p op.Position, deleted bool) ordinal {
+	s := ordinal(p.Revision)<<revisionShift | ordinal(p.Index)<<indexShift
 	if deleted {
 		s |= deletedBit
 	}
 	return s
 }
 
-// stampAt returns a stamp that is greater than those of all records before p, and no greater than those of the records
-// from p on.
-func stampAt(p op.Position) stamp { return newStamp(p, false) }
+// ordinalAt returns an ordinal that is greater than those of all records before p, and no greater than those of the
+// records from p on.
+func ordinalAt(p op.Position) ordinal { return newOrdinal(p, false) }
 
-func (s stamp) position() op.Position {
+func (s ordinal) position() op.Position {
 	return op.Position{Revision: int64(s >> revisionShift), Index: uint16(s >> indexShift)}
 }
 
 // exists reports whether s is a version in which the key has a value.
-func (s stamp) exists() bool { return s != 0 && s&deletedBit == 0 }
+func (s ordinal) exists() bool { return s != 0 && s&deletedBit == 0 }
 
 // An item lists the versions of one key that have not been swept. It refers to a place in a leaf, so it is valid only
 // until a key is added to the index or removed from it.
@@ -55,10 +55,10 @@ type slot struct {
 	// keyStart and keyEnd delimit the key in the leaf's buffer. They are equal if the key is in the overflow.
 	keyStart, keyEnd uint32
 
-	last stamp
+	last ordinal
 	// If last is a deletion by a run, ended is the version that it deleted. Otherwise ended is 0. It is kept apart from
 	// the older versions so that a large deletion need not grow a slice for each key.
-	ended stamp
+	ended ordinal
 	// size is the charge of the last version, and lease is the id of its lease. Both are 0 for a deletion. place is the
 	// key's place in that lease's list. They let a range be deleted without reading its records.
 	size, place int32
@@ -75,7 +75,7 @@ func (it item) found() bool { return it.slot != nil }
 func (it item) key() string { return it.leaf.key(it.i) }
 
 // older returns the versions before ended and last, oldest first.
-func (it item) older() []stamp {
+func (it item) older() []ordinal {
 	if it.leaf.overflows == nil {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (it item) older() []stamp {
 
 // around returns the versions on either side of s. before is the last version below s, or 0 if there is none. next is
 // the first version at or above s, or the constant never.
-func (it item) around(s stamp) (before, next stamp) {
+func (it item) around(s ordinal) (before, next ordinal) {
 	if it.last < s {
 		return it.last, never
 	}
@@ -105,7 +105,7 @@ func (it item) around(s stamp) (before, next stamp) {
 }
 
 // versions returns all versions, oldest first. The result may share memory with the index.
-func (it item) versions() []stamp {
+func (it item) versions() []ordinal {
 	if it.ended != 0 {
 		return append(it.older(), it.ended, it.last)
 	}

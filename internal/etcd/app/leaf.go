@@ -11,8 +11,8 @@ const maxPackedKey = 256
 
 // An overflow holds the parts of an item that do not fit into its slot. Most items have none.
 type overflow struct {
-	key   string  // key is set only if it is too long to be packed.
-	older []stamp // older holds the versions before those in the slot, oldest first.
+	key   string    // key is set only if it is too long to be packed.
+	older []ordinal // older holds the versions before those in the slot, oldest first.
 }
 
 // key returns the key of item i. The string stays valid after the leaf changes, and keeps the whole buffer alive.

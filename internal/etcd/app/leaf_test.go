@@ -22,7 +22,7 @@ func TestTheGarbageCollectorDoesNotVisitEachKeyOfTheIndex(t *testing.T) {
 	scanned, objects := afterCollection("/gc/scan/heap:bytes"), afterCollection("/gc/heap/objects:objects")
 	var x index
 	for i := range int64(keys) {
-		x.add(fmt.Appendf(nil, "%032d", i), stampAt(op.After(i)), func(item) {})
+		x.add(fmt.Appendf(nil, "%032d", i), ordinalAt(op.After(i)), func(item) {})
 	}
 	scanned = afterCollection("/gc/scan/heap:bytes") - scanned
 	objects = afterCollection("/gc/heap/objects:objects") - objects

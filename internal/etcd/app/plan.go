@@ -16,7 +16,7 @@ type change struct {
 	// oldLease is the lease that the key had before a put.
 	oldLease int64
 	// valueFrom is the version whose value is kept by a put with IgnoreValue, and is otherwise 0.
-	valueFrom stamp
+	valueFrom ordinal
 	// oldSize is what the previous version counted towards the quota.
 	oldSize int
 	// space is the index of the key's space, or outsideSpaces.
@@ -131,7 +131,7 @@ func (p *plan) holds(c *op.Compare) bool {
 
 	examined := 0
 	holds := true
-	visit := func(it item, version stamp) bool {
+	visit := func(it item, version ordinal) bool {
 		holds = p.examine(c, it, version, examined == 0)
 		examined++
 		if !holds || p.unfinished {
@@ -150,7 +150,7 @@ func (p *plan) holds(c *op.Compare) bool {
 	}
 	at := op.After(p.asOf.revision)
 	checkedAt := op.After(min(max(done.Revision, 0), p.asOf.revision))
-	skipped := p.each(checked, at, walker{known: stampAt(checkedAt)}, visit)
+	skipped := p.each(checked, at, walker{known: ordinalAt(checkedAt)}, visit)
 
 	stopped := c.Checked.Below != nil
 	if hasRest && !stopped {
@@ -185,7 +185,7 @@ func (p *plan) progress(c *op.Compare) op.Checked {
 
 // examine reports whether c holds for a version of a key. It counts the work, and sets p.unfinished if no more keys
 // may be examined.
-func (p *plan) examine(c *op.Compare, it item, version stamp, isFirst bool) bool {
+func (p *plan) examine(c *op.Compare, it item, version ordinal, isFirst bool) bool {
 	extended := p.app.op.Extended
 	numbersOnly := extended && c.Target != op.TargetValue && c.Target != op.TargetLease
 	pair, cost := p.inspect(it, version, numbersOnly)
@@ -337,7 +337,7 @@ func (p *plan) walkWithPuts(span op.Span, visit func(item) bool) {
 
 		more := visit(put)
 		rest.Key = key
-		put.last = newStamp(put.last.position(), true)
+		put.last = newOrdinal(put.last.position(), true)
 		p.work += 2 * getCost
 		return more
 	}
@@ -346,7 +346,7 @@ func (p *plan) walkWithPuts(span op.Span, visit func(item) bool) {
 	a.index.walk(rest, never, visit)
 }
 
-// indexPuts brings p.puts up to date, with the stamps that the puts will have once they are committed.
+// indexPuts brings p.puts up to date, with the ordinals that the puts will have once they are committed.
 func (p *plan) indexPuts() {
 	for ; p.indexed < len(p.changes); p.indexed++ {
 		c := &p.changes[p.indexed]
@@ -355,7 +355,7 @@ func (p *plan) indexPuts() {
 		}
 
 		at := op.Position{Revision: p.asOf.revision + 1, Index: uint16(p.indexed)}
-		p.puts.add(c.Key, stampAt(at), func(it item) { it.size = int32(c.size()) })
+		p.puts.add(c.Key, ordinalAt(at), func(it item) { it.size = int32(c.size()) })
 		p.work += getCost
 	}
 }

@@ -11,10 +11,10 @@ import (
 )
 
 // A candidate is one of the leading pairs of a range that is not sorted by key. Such a range returns no pair until it
-// has examined all keys. If that takes several pages, only the stamps of the candidates travel between them.
+// has examined all keys. If that takes several pages, only the ordinals of the candidates travel between them.
 type candidate struct {
 	op.Pair // Only the field by which the range is sorted need be set.
-	version stamp
+	version ordinal
 }
 
 // rank adds c to the candidates, if it is among the leading pairs. Its key must be greater than theirs.
@@ -45,34 +45,34 @@ func (r *reader) resumeRanking(o *op.Op) bool {
 	return r.loadCandidates(o.Best, o.At)
 }
 
-func (r *reader) loadCandidates(stamps []byte, at op.Position) bool {
-	for len(stamps) > 0 {
-		c, rest := r.nextCandidate(stamps, at)
+func (r *reader) loadCandidates(ordinals []byte, at op.Position) bool {
+	for len(ordinals) > 0 {
+		c, rest := r.nextCandidate(ordinals, at)
 		if c == nil {
 			return false
 		}
 
 		r.best = append(r.best, int32(len(r.candidates)))
 		r.candidates = append(r.candidates, c)
-		stamps = rest
+		ordinals = rest
 	}
 	return true
 }
 
-// nextCandidate loads the candidate with the first of the encoded stamps. It returns nil if there are too many, or if
-// the stamp is not that of a put before the given position.
-func (r *reader) nextCandidate(stamps []byte, at op.Position) (c *candidate, rest []byte) {
-	number, n := binary.Uvarint(stamps)
-	version := stamp(number)
+// nextCandidate loads the candidate with the first of the encoded ordinals. It returns nil if there are too many, or if
+// the ordinal is not that of a put before the given position.
+func (r *reader) nextCandidate(ordinals []byte, at op.Position) (c *candidate, rest []byte) {
+	number, n := binary.Uvarint(ordinals)
+	version := ordinal(number)
 	r.work += getCost
 	rec, ok := r.app.record(r.st, version.position())
 
-	isEarlierPut := ok && rec.kind == putRecord && version < stampAt(at)
+	isEarlierPut := ok && rec.kind == putRecord && version < ordinalAt(at)
 	if n <= 0 || len(r.best) == op.MaxRanked || !isEarlierPut {
 		r.unanswerable = r.sweptSinceSnapshot() // The record may still have existed at the snapshot.
 		return nil, nil
 	}
-	return &candidate{Pair: rec.Pair, version: version}, stamps[n:]
+	return &candidate{Pair: rec.Pair, version: version}, ordinals[n:]
 }
 
 // endRanking returns as many candidates as fit, if all keys have been examined, and leaves the others to the next page.

@@ -200,7 +200,7 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 	}
 
 	began := false
-	visit := func(it item, version stamp) bool {
+	visit := func(it item, version ordinal) bool {
 		hasTime := r.left.work > 0
 
 		// Once only the count is missing, the summaries in the index save visiting the remaining keys.
@@ -246,7 +246,7 @@ func (r *reader) collect(q *op.Request, at op.Position, response *op.Response) (
 // count returns the number of keys in span at the given position. It visits only those that have changed since.
 func (r *reader) count(span op.Span, at op.Position) (count int64) {
 	r.spend(getCost)
-	unchanged := r.each(span, at, walker{known: stampAt(at)}, func(_ item, version stamp) bool {
+	unchanged := r.each(span, at, walker{known: ordinalAt(at)}, func(_ item, version ordinal) bool {
 		r.spend(visitCost)
 		if version.exists() {
 			count++
@@ -261,7 +261,7 @@ func hasEnoughPairs(q *op.Request, response *op.Response) bool {
 }
 
 // take adds a version of a key to the pairs of response if q asks for it. It reports false if there is no room.
-func (r *reader) take(q *op.Request, it item, version stamp, response *op.Response) bool {
+func (r *reader) take(q *op.Request, it item, version ordinal, response *op.Response) bool {
 	if hasEnoughPairs(q, response) || !within(version.position().Revision, q.MinMod, q.MaxMod) || !inSample(q, version) {
 		return true
 	}
@@ -295,7 +295,7 @@ func (r *reader) take(q *op.Request, it item, version stamp, response *op.Respon
 
 // inspect returns a version of a key, and the work to charge for it. With numbersOnly, the pair may have only its
 // revisions and its version. The charge must not depend on whether the key has changed since the snapshot.
-func (r *reader) inspect(it item, version stamp, numbersOnly bool) (op.Pair, int) {
+func (r *reader) inspect(it item, version ordinal, numbersOnly bool) (op.Pair, int) {
 	switch {
 	case !numbersOnly:
 		return r.app.pair(r.st, version), getCost
@@ -306,7 +306,7 @@ func (r *reader) inspect(it item, version stamp, numbersOnly bool) (op.Pair, int
 }
 
 // add appends a pair to response, or reports false if there is no room.
-func (r *reader) add(q *op.Request, pair op.Pair, version stamp, response *op.Response) bool {
+func (r *reader) add(q *op.Request, pair op.Pair, version ordinal, response *op.Response) bool {
 	if q.KeysOnly {
 		pair.Value = nil
 	} else if q.Abridged {
@@ -351,15 +351,15 @@ func within(v, lowest, highest int64) bool {
 // caller can limit the work of skipping them. For those keys, version may be 0 or a deletion.
 //
 // Of the other keys, each skips those whose version is before w.known, and returns their number.
-func (r *reader) each(span op.Span, at op.Position, w walker, visit func(it item, version stamp) bool) (skipped int) {
+func (r *reader) each(span op.Span, at op.Position, w walker, visit func(it item, version ordinal) bool) (skipped int) {
 	r.work += getCost
 	if r.unanswerable || at.Compare(r.app.meta.swept) < 0 {
 		r.unanswerable = true
 		return 0
 	}
 
-	since := stampAt(at)
-	horizon := stampAt(op.After(r.asOf.revision))
+	since := ordinalAt(at)
+	horizon := ordinalAt(op.After(r.asOf.revision))
 	known := w.known
 	w.since = since
 	w.visit = func(it item) bool {

@@ -23,9 +23,9 @@ var (
 // A deletionRun describes the keys that a run deletes. It need not list them, because replaying the earlier records
 // shows which keys existed.
 type deletionRun struct {
-	first stamp // first is the version that the first key had.
-	keys  int64 // keys is the number of deleted keys.
-	lease int64 // If lease is not 0, the run skips the keys without that lease.
+	first ordinal // first is the version that the first key had.
+	keys  int64   // keys is the number of deleted keys.
+	lease int64   // If lease is not 0, the run skips the keys without that lease.
 }
 
 // runs maps the position of each run that has not been swept to its keys, in ascending order.
@@ -68,7 +68,7 @@ func (a *App) indexRun(c *change, at op.Position, st statemachine.View) bool {
 		}
 
 		it.ended = it.last
-		it.last = newStamp(at, true)
+		it.last = newOrdinal(at, true)
 		it.size = 0
 		a.setLease(it, 0, c.space)
 

@@ -170,7 +170,7 @@ func parseRecord(b []byte, revision int64) (r record, ok bool) {
 	case gapRecord:
 		r.raisedTo = number()
 	case runRecord:
-		r.run.first = stamp(number())
+		r.run.first = ordinal(number())
 		r.run.keys = number()
 		r.run.lease = number()
 	case putRecord:
@@ -196,7 +196,7 @@ func (a *App) record(st statemachine.View, p op.Position) (record, bool) {
 }
 
 // pair returns the version of a key that the index lists under s.
-func (a *App) pair(st statemachine.View, s stamp) op.Pair {
+func (a *App) pair(st statemachine.View, s ordinal) op.Pair {
 	r, ok := a.record(st, s.position())
 	if !ok {
 		panic(fmt.Sprintf("etcd application: the index lists a record at %v, but the state has none", s.position()))

@@ -140,7 +140,7 @@ func (a *App) sweepRecord(st statemachine.State) (work int) {
 // sweepKey sweeps the change that the record at the given position made to the key in a.buf.
 func (a *App) sweepKey(st statemachine.State, at op.Position, kind recordKind) (work int) {
 	it := a.index.find(a.buf)
-	if previous, _ := it.around(stampAt(at)); previous != 0 {
+	if previous, _ := it.around(ordinalAt(at)); previous != 0 {
 		st.Delete(a.key.at(previous.position()))
 		it.dropOldest()
 	}

@@ -7,7 +7,7 @@ type walker struct {
 	visit func(item) bool
 	// The walker skips the keys whose last version is a deletion before since, or a put before known. It counts the
 	// latter in skipped.
-	since, known stamp
+	since, known ordinal
 	skipped      int
 	backward     bool
 	deletes      bool // deletes allows visit to delete its key. No other change to the index is allowed.
@@ -17,7 +17,7 @@ type walker struct {
 func keysFrom(key []byte) op.Span { return op.Span{Key: key, End: []byte{0}} }
 
 // walk visits the keys in span that exist, or were deleted at or after since.
-func (x *index) walk(span op.Span, since stamp, visit func(item) bool) {
+func (x *index) walk(span op.Span, since ordinal, visit func(item) bool) {
 	w := walker{since: since, visit: visit}
 	w.walk(x, span)
 }

@@ -98,7 +98,7 @@ func (a *App) indexChange(c *change, at op.Position, st statemachine.View) bool 
 		return a.indexRun(c, at, st)
 	}
 
-	a.index.add(c.Key, newStamp(at, c.kind == deleteRecord), func(it item) {
+	a.index.add(c.Key, newOrdinal(at, c.kind == deleteRecord), func(it item) {
 		c.oldSize = int(it.size)
 		it.size = 0
 		if c.kind == putRecord {

@@ -13,18 +13,18 @@ import (
 
 // RehearseSeal is like Seal, but does its work in a temporary directory, which it deletes. The result names the
 // directory that Seal would create. Its Vote is empty, because the replica has not committed itself to the state.
-func RehearseSeal(o SealOptions) (*Sealed, error) { return Attempt{SealOptions: o}.Rehearse() }
+func RehearseSeal(o SealOptions) (*Sealed, error) { return Sealing{SealOptions: o}.Rehearse() }
 
 // Rehearse is like RehearseSeal.
-func (a Attempt) Rehearse() (s *Sealed, err error) {
-	dir, err := a.Config.LocateData(a.Index)
+func (o Sealing) Rehearse() (s *Sealed, err error) {
+	dir, err := o.Config.LocateData(o.Index)
 	if err != nil {
 		return nil, err
 	}
 
-	err = inScratch(a.Config, func(scratch *config.Config) error {
-		a.Config = scratch
-		s, _, err = a.Seal()
+	err = inScratch(o.Config, func(scratch *config.Config) error {
+		o.Config = scratch
+		s, _, err = o.Seal()
 		return err
 	})
 	if err != nil {

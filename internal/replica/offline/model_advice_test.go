@@ -42,9 +42,9 @@ func (r *rescue) run() bool {
 				r.voteAsTheManualSays(i)
 			}
 		}
-		if verdict, refused := r.finishAll(); refused {
-			r.tell(func() string { return fmt.Sprintf("the advice is %+v", verdict) })
-			r.obey(verdict)
+		if ruling, refused := r.finishAll(); refused {
+			r.tell(func() string { return fmt.Sprintf("the advice is %+v", ruling) })
+			r.obey(ruling)
 		}
 		r.liar = nil // It has not done its part, so its vote is left out.
 	}
@@ -78,7 +78,7 @@ func (r *rescue) vote(i, lender int, epoch uint64, acceptLoss bool) bool {
 }
 
 // finishAll lets each host finish if it can, and returns the first refusal.
-func (r *rescue) finishAll() (refusal Verdict, refused bool) {
+func (r *rescue) finishAll() (refusal Ruling, refused bool) {
 	var votes, won []*Vote
 	var agreed outset
 	for i, h := range r.hosts {
@@ -100,21 +100,21 @@ func (r *rescue) finishAll() (refusal Verdict, refused bool) {
 			continue
 		}
 
-		verdict := r.decide(h, i, votes, won, false)
+		ruling := r.decide(h, i, votes, won, false)
 		if won != nil && !h.mayEnter(agreed) { // The command says that everybody must vote again.
-			verdict = Verdict{Remedy: Agree}
+			ruling = Ruling{Remedy: Agree}
 		}
-		if verdict.Remedy == Finish {
-			h.install(agreed, verdict.Keep)
+		if ruling.Remedy == Finish {
+			h.install(agreed, ruling.Keep)
 		} else if !refused {
-			refusal = verdict
+			refusal = ruling
 			refused = true
 		}
 	}
 	return refusal, refused
 }
 
-func (r *rescue) obey(advice Verdict) {
+func (r *rescue) obey(advice Ruling) {
 	switch advice.Remedy {
 	case Raise, Agree:
 		for i, h := range r.hosts {
@@ -150,7 +150,7 @@ func (r *rescue) restart(epoch uint64) bool {
 
 // borrow votes for the lender's data. If a host refuses it, the operators try the other survivors', and settle for the
 // data that needs --accept-loss on the fewest hosts.
-func (r *rescue) borrow(advice Verdict) {
+func (r *rescue) borrow(advice Ruling) {
 	lenders := r.survivors()
 	if v := advice.Lender; v != nil && v.Replica == correct {
 		return

@@ -53,7 +53,7 @@ type model struct {
 
 func newModel(t *testing.T, flaws flaw, wanted ...string) *model {
 	// The liar's copy always claims to be the borrower's own data.
-	lent := Attempt{SealOptions: SealOptions{Dir: t.TempDir(), Index: 1}, Live: t.TempDir()}
+	lent := Sealing{SealOptions: SealOptions{Dir: t.TempDir(), Index: 1}, Live: t.TempDir()}
 	return &model{
 		flaws:         flaws,
 		detectsCopies: lent.isCopy(lent.Index) && flaws&believesOwners == 0,
@@ -324,9 +324,9 @@ func (m *model) finishes(w world, next func(world, func() string)) {
 			if m.flaws&finishesBelow != 0 {
 				asked.voted.Epoch = 0
 			}
-			if verdict := m.decide(&asked, i, won, won, true); verdict.Remedy == Finish && h.mayEnter(s) {
+			if ruling := m.decide(&asked, i, won, won, true); ruling.Remedy == Finish && h.mayEnter(s) {
 				finished := h
-				finished.install(s, verdict.Keep)
+				finished.install(s, ruling.Keep)
 				options[i] = append(options[i], finished)
 			}
 		}

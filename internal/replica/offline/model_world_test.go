@@ -245,8 +245,8 @@ func (m *model) seal(h *host, r sealRequest) bool {
 	return true
 }
 
-// decide runs "recover finish" up to its verdict. won holds a quorum of the votes, or is nil.
-func (m *model) decide(h *host, self int, votes, won []*Vote, fetch bool) Verdict {
+// decide runs "recover finish" up to its ruling. won holds a quorum of the votes, or is nil.
+func (m *model) decide(h *host, self int, votes, won []*Vote, fetch bool) Ruling {
 	c := Count{Voters: correct + 1, Quorum: needed + 1, Record: h.record(m.flaws), Won: won, Fetch: fetch}
 	for _, v := range votes {
 		if v.Replica != self || !h.pending.exists() {

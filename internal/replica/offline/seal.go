@@ -79,7 +79,7 @@ const BorrowData = `get a copy of the data directory of a survivor, and run ` +
 // even if this program gives different answers from the previous one, or if batches are missing. The result reports
 // both cases.
 func Seal(o SealOptions) (*Sealed, error) {
-	s, _, err := Attempt{SealOptions: o}.Seal()
+	s, _, err := Sealing{SealOptions: o}.Seal()
 	return s, err
 }
 

@@ -70,7 +70,7 @@ func TestTheStateInACopyNeedsFPlusOneKnownSigners(t *testing.T) {
 	for letters, wantRefusal := range map[string]bool{"xyzd": true, "ayzd": true, "abzd": false} {
 		lent := newConsortium(t, letters)
 		f := &finisher{
-			o:      &Attempt{SealOptions: SealOptions{Dir: t.TempDir(), Borrowed: true, Current: own.Config}, Live: "live"},
+			o:      &Sealing{SealOptions: SealOptions{Dir: t.TempDir(), Borrowed: true, Current: own.Config}, Live: "live"},
 			old:    &storage.Inspection{Config: lent.Config, Cluster: lent.ClusterID},
 			copied: true,
 			report: &Sealed{},
@@ -210,7 +210,7 @@ func TestABorrowerTakesOnlyTheHistoryThatTheStateProves(t *testing.T) {
 	next.Durability = config.Disk
 	next.DataDir = t.TempDir()
 	options := SealOptions{Dir: lent, Config: &next, Index: 1, StateMachine: noApplication{}}
-	s, _, err := Attempt{SealOptions: options, Live: filepath.Join(t.TempDir(), "lost")}.Seal()
+	s, _, err := Sealing{SealOptions: options, Live: filepath.Join(t.TempDir(), "lost")}.Seal()
 	if err != nil {
 		t.Fatal(err)
 	}

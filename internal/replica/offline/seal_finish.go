@@ -28,7 +28,7 @@ import (
 // starting replica would: under the configuration and versions that applied to each batch, and using the effects that a
 // graceful stop saved. Unlike a starting replica, it continues if an answer changes.
 type finisher struct {
-	o      *Attempt
+	o      *Sealing
 	old    *storage.Inspection // old is o.Dir, which is only ever read.
 	copied bool                // copied is set if that is a copy.
 	report *Sealed

@@ -26,7 +26,8 @@ func (c *consortium) changeKeys(next *consortium) *message.EpochStart {
 	}
 
 	start.State = message.State{
-		N: lastWithOldKeys, ConfigDigest: c.Digest(), NextConfigDigest: start.Epoch.ConfigDigest(c.ClusterID, crypto.Digest{}),
+		N: lastWithOldKeys, ConfigDigest: c.Digest(),
+		NextConfigDigest: start.Epoch.ConfigDigest(c.ClusterID, crypto.Digest{}),
 	}
 	start.Certificate = *c.certify(&start.State)
 	return start
@@ -39,7 +40,7 @@ func (c *consortium) believedCommits(
 ) uint64 {
 	t.Helper()
 	f := &finisher{
-		o:     &Attempt{SealOptions: SealOptions{Dir: t.TempDir(), Borrowed: true, Current: c.Config}},
+		o:     &Sealing{SealOptions: SealOptions{Dir: t.TempDir(), Borrowed: true, Current: c.Config}},
 		old:   &storage.Inspection{Config: lent.Config, Cluster: lent.ClusterID},
 		start: start,
 	}

@@ -79,8 +79,8 @@ type Loss struct {
 	Forked  bool // Forked is set if the two logs belong to different histories, or may do so.
 }
 
-// A Verdict is the result of Decide.
-type Verdict struct {
+// A Ruling is the result of Decide.
+type Ruling struct {
 	Remedy Remedy
 	Losses []Loss
 	Epoch  uint64 // Epoch is the epoch of the next votes, if the remedy needs any.
@@ -89,14 +89,14 @@ type Verdict struct {
 }
 
 // Decide says whether a host may finish, and otherwise what to do.
-func (c *Count) Decide() Verdict {
+func (c *Count) Decide() Ruling {
 	if c.Won == nil {
 		return c.withoutQuorum()
 	}
 
 	won := c.Won[0]
 	if won.Epoch < c.Record.Epoch {
-		return Verdict{Remedy: Raise, Epoch: c.highestEpoch()}
+		return Ruling{Remedy: Raise, Epoch: c.highestEpoch()}
 	}
 
 	losses := c.losses()
@@ -104,16 +104,16 @@ func (c *Count) Decide() Verdict {
 		return c.converge(losses)
 	}
 	if !c.hasState() && !c.Fetch {
-		return Verdict{Remedy: Fetch, Losses: losses}
+		return Ruling{Remedy: Fetch, Losses: losses}
 	}
 
 	// A member that wants the same state in a later epoch could not follow. Its vote can be left out, so it only delays.
 	highest := c.highestEpoch()
 	strands := func(v *Vote) bool { return v.Epoch > won.Epoch && v.Epoch <= highest && v.isAlike(won) }
 	if !c.Fetch && slices.ContainsFunc(c.Votes, strands) {
-		return Verdict{Remedy: Raise, Epoch: highest}
+		return Ruling{Remedy: Raise, Epoch: highest}
 	}
-	return Verdict{Remedy: Finish, Losses: losses, Keep: c.keep()}
+	return Ruling{Remedy: Finish, Losses: losses, Keep: c.keep()}
 }
 
 // hasState reports whether the host has prepared the quorum's state itself.
@@ -219,7 +219,7 @@ func (c *Count) keep() *Tail {
 }
 
 // withoutQuorum returns the remedy if too few votes match.
-func (c *Count) withoutQuorum() Verdict {
+func (c *Count) withoutQuorum() Ruling {
 	highest := c.highestEpoch()
 	var alike, otherChanges, otherData int
 	for _, v := range c.Votes {
@@ -236,26 +236,26 @@ func (c *Count) withoutQuorum() Verdict {
 
 	switch {
 	case alike >= c.Quorum:
-		return Verdict{Remedy: Raise, Epoch: highest}
+		return Ruling{Remedy: Raise, Epoch: highest}
 	case otherData > 0:
 		return c.converge(nil)
 	case otherChanges > 0:
-		return Verdict{Remedy: Agree, Epoch: highest + 1}
+		return Ruling{Remedy: Agree, Epoch: highest + 1}
 	}
-	return Verdict{Remedy: Collect}
+	return Ruling{Remedy: Collect}
 }
 
 // converge returns the remedy if the members' logs differ. It rests on their word, and so decides nothing: the commands
 // that it leads to apply the rules again.
-func (c *Count) converge(losses []Loss) Verdict {
-	verdict := Verdict{Remedy: Borrow, Losses: losses, Epoch: c.highestEpoch() + 1}
+func (c *Count) converge(losses []Loss) Ruling {
+	ruling := Ruling{Remedy: Borrow, Losses: losses, Epoch: c.highestEpoch() + 1}
 
 	owners := slices.DeleteFunc(slices.Clone(c.Votes), func(v *Vote) bool { return !v.Own })
 	if len(owners) >= protocol.Quorum(c.Voters) {
-		verdict.Remedy = Restart
+		ruling.Remedy = Restart
 	}
 	if len(owners) == 0 {
-		return verdict
+		return ruling
 	}
 
 	objections := func(lender *Vote) (count int) {
@@ -269,7 +269,7 @@ func (c *Count) converge(losses []Loss) Verdict {
 
 	// A log that ends before its state is that of a host which has finished already. The others cannot verify its copy.
 	unlisted := func(v *Vote) uint64 { return v.Executed - min(v.Executed, v.Log.Last()) }
-	verdict.Lender = slices.MinFunc(owners, func(a, b *Vote) int {
+	ruling.Lender = slices.MinFunc(owners, func(a, b *Vote) int {
 		return cmp.Or(
 			cmp.Compare(objections(a), objections(b)),
 			cmp.Compare(unlisted(a), unlisted(b)),
@@ -277,5 +277,5 @@ func (c *Count) converge(losses []Loss) Verdict {
 			cmp.Compare(a.Replica, b.Replica),
 		)
 	})
-	return verdict
+	return ruling
 }

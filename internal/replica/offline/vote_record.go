@@ -34,7 +34,7 @@ func (v *VoteRecord) Permits(epoch uint64, state crypto.Digest) bool {
 	return epoch > v.Epoch || (epoch == v.Epoch && state == v.State)
 }
 
-// Finish records that the host finishes with a first state, whose last batch is first. keep is the Keep of its Verdict.
+// Finish records that the host finishes with a first state, whose last batch is first. keep is the Keep of its Ruling.
 func (v *VoteRecord) Finish(epoch uint64, state crypto.Digest, first uint64, keep *Tail) {
 	if epoch > v.Epoch {
 		v.Epoch = epoch

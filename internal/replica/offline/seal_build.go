@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// An Attempt is a seal, together with what "pbftd recover" knows about its host. Unlike SealOptions, it is not public.
-type Attempt struct {
+// A Sealing is a seal, together with what "pbftd recover" knows about its host. Unlike SealOptions, it is not public.
+type Sealing struct {
 	SealOptions
 
 	// Live is the host's live data directory, which need not exist. Any other Dir is a copy, whatever owner it claims. If
@@ -26,18 +26,18 @@ type Attempt struct {
 }
 
 // Seal is like the function Seal, but also returns the tail of the log, including any batches that the state lacks.
-func (a Attempt) Seal() (*Sealed, *Tail, error) {
-	f := &finisher{o: &a}
+func (o Sealing) Seal() (*Sealed, *Tail, error) {
+	f := &finisher{o: &o}
 	s, err := f.seal()
 	return s, f.tail, err
 }
 
 // isCopy reports whether Dir, which claims to belong to the given replica, has come from somebody else.
-func (a *Attempt) isCopy(owner int) bool {
-	if a.Live == "" {
-		return a.Borrowed
+func (o *Sealing) isCopy(owner int) bool {
+	if o.Live == "" {
+		return o.Borrowed
 	}
-	return !SameDirectory(a.Dir, a.Live) || (a.Borrowed && owner != a.Index)
+	return !SameDirectory(o.Dir, o.Live) || (o.Borrowed && owner != o.Index)
 }
 
 func (f *finisher) seal() (s *Sealed, err error) {
