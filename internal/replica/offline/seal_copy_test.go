@@ -52,7 +52,11 @@ func (c *consortium) certify(state *message.State) *message.Certificate {
 	certificate := &message.Certificate{}
 	for i, key := range c.keys[:3] {
 		vote := message.Checkpoint{
-			Replica: message.ReplicaID(i), Incarnation: 1, N: state.N, Digest: message.CheckpointDigest(c.ClusterID, state),
+			Epoch: state.Epoch, Replica: message.ReplicaID(i), Incarnation: 1,
+			N: state.N, Digest: message.CheckpointDigest(c.ClusterID, state),
+		}
+		if state.NextConfigDigest != (crypto.Digest{}) {
+			vote.Boundary = state.N // In these tests, a state names the next epoch only at the end of its own.
 		}
 		vote.Signature = crypto.NewSigner(key).Sign(c.ClusterID, crypto.TagCheckpoint, vote.AppendSigned(nil))
 		certificate.Votes = append(certificate.Votes, vote)
@@ -66,7 +70,7 @@ func TestTheStateInACopyNeedsFPlusOneKnownSigners(t *testing.T) {
 	for letters, wantRefusal := range map[string]bool{"xyzd": true, "ayzd": true, "abzd": false} {
 		lent := newConsortium(t, letters)
 		f := &finisher{
-			o:      &Attempt{SealOptions: SealOptions{Dir: t.TempDir(), Borrowed: true, Current: own.Config}, Live: "live"},
+			o:      &Sealing{SealOptions: SealOptions{Dir: t.TempDir(), Borrowed: true, Current: own.Config}, Live: "live"},
 			old:    &storage.Inspection{Config: lent.Config, Cluster: lent.ClusterID},
 			copied: true,
 			report: &Sealed{},
@@ -206,7 +210,7 @@ func TestABorrowerTakesOnlyTheHistoryThatTheStateProves(t *testing.T) {
 	next.Durability = config.Disk
 	next.DataDir = t.TempDir()
 	options := SealOptions{Dir: lent, Config: &next, Index: 1, StateMachine: noApplication{}}
-	s, _, err := Attempt{SealOptions: options, Live: filepath.Join(t.TempDir(), "lost")}.Seal()
+	s, _, err := Sealing{SealOptions: options, Live: filepath.Join(t.TempDir(), "lost")}.Seal()
 	if err != nil {
 		t.Fatal(err)
 	}
