@@ -10,7 +10,7 @@
 //
 // Executing batches:
 //
-//	engine.go               Engine and its configuration
+//	engine.go, engine_*.go  Engine and its configuration
 //	execute.go              the steps of executing one batch
 //	app_state.go            the state as the application sees it
 //	app_changes.go          noting what it writes

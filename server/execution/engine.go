@@ -123,8 +123,8 @@ type Engine struct {
 	latest     cachedParams // see latestParams
 	leavers    []int        // the replicas that epochs.now lists as rules.Leaving, unless it is nil
 
-	keysPart // the table of idempotency keys, for the rest of this module
-	keyHost  *keyHost
+	privatePart // what only the rest of this module may use
+	keyHost     *keyHost
 
 	run       batchRun // the working memory for the batch being executed
 	out       Output   // the output of that batch

@@ -175,13 +175,3 @@ func (e *Engine) Holdings() (held archive.Holdings) {
 	}
 	return held
 }
-
-// ItemsOf yields the requests of batch n with their results, if the history has it. Unlike a walk through Records, it
-// does not hash the batch again.
-func ItemsOf(e *Engine, n uint64) iter.Seq[*archive.Item] {
-	return func(yield func(*archive.Item) bool) {
-		for x := range e.batchesIn(n, n, true) {
-			e.record(x).Items(x.batch)(yield)
-		}
-	}
-}

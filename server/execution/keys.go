@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -16,14 +15,10 @@ import (
 
 // This file connects the engine to the table of idempotency keys, which package keytable implements.
 
-// keysPart gives the embedded field an unexported name.
-type keysPart = private.Part[*keytable.Table]
-
 // loadKeys rebuilds the table after the store's content has been replaced.
 func (e *Engine) loadKeys() {
 	e.keyHost = &keyHost{Store: e.store, engine: e}
 	e.keys = keytable.Load(e.keyHost)
-	private.Set(e, e.keys)
 }
 
 // keyHost implements keytable.Host.

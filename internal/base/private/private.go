@@ -3,13 +3,13 @@
 // Whatever an importable package exports has to stay for ever. If only this module needs something of such a type, the
 // type therefore embeds a [Part], under an alias that gives the field an unexported name:
 //
-//	type keysPart = private.Part[*keytable.Table]
+//	type privatePart = private.Part[privateEngine]
 //
 //	type Engine struct {
-//		keysPart
+//		privatePart
 //	}
 //
-// Any package of the module can then call private.Of(engine) or private.Set(engine, table). A type has at most one
+// Any package of the module can then call private.Of(engine), or replace the part with private.Set. A type has at most one
 // part, so a part that serves several purposes is a struct or an interface.
 package private
 

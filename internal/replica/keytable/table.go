@@ -24,7 +24,6 @@ import (
 	"crypto/sha256"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -110,9 +109,6 @@ func (t *Table) readSettings() {
 
 // isVersion7 reports whether the rules in force predate the accounts.
 func (t *Table) isVersion7() bool { return t.settings.Version < rules.RetentionsSince }
-
-// Of returns the table of an engine. It is valid until the engine is next used.
-func Of(engine private.Embedder[*Table]) *Table { return private.Of(engine) }
 
 // A Batch describes the batch that is about to be executed.
 type Batch struct {
