@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	permission "github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage"
@@ -92,6 +93,11 @@ func foundsAtAnyDate(c *config.Config) bool { return c.Keyed() && permission.IsU
 func (r *Replica) placeFounding() (failed error) {
 	paths := r.foundingPaths()
 	for i, path := range paths {
+		if platform.InMemory(path) && !platform.InMemory(r.dir) {
+			failed = errors.Join(failed, fmt.Errorf("%s would be in memory, and lost in a reboot", path))
+			continue
+		}
+
 		err := r.writeFounding(path)
 		if err == nil && i < len(paths)-1 { // The last place is probably on the same disk as the data.
 			return nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
@@ -62,6 +63,23 @@ func labWithBalance(t *testing.T, times int) *epochLab {
 	}
 	l.await("replica 3 has executed everything", func() bool { return l.info(3).LastExecuted >= uint64(times) })
 	return l
+}
+
+func TestTheFoundingRecordIsNotLeftInMemory(t *testing.T) {
+	state := t.TempDir()
+	t.Setenv("XDG_STATE_HOME", state)
+	testport.Simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, shortEpochs)
+		testhook.SetInMemory(filepath.Dir(l.keys[0]), true)
+		testhook.SetInMemory(state, false)
+		testhook.SetInMemory(l.file.DataDir, false)
+
+		l.start(0, 1, 2, 3)
+		l.awaitVotes(0, 0, 1, 2, 3)
+		if err := removeMatches(filepath.Join(state, "pbft", "founded-*-0")); err != nil {
+			t.Errorf("the record is not on a disk: %v", err)
+		}
+	})
 }
 
 func TestEmptyReplicasDoNotFoundTheirClusterAgain(t *testing.T) {

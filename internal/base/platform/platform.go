@@ -2,6 +2,7 @@
 //
 // The files are:
 //   - file_*.go open, lock, sync and examine files.
+//   - memory*.go recognise the file systems that are in memory.
 //   - clutter.go recognises the files that a system leaves in any directory.
 //   - errno_*.go recognise a system's errors.
 //   - usage*.go measure this process.

@@ -5,6 +5,7 @@ package testhook
 import (
 	"context"
 	"net"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 )
@@ -16,6 +17,7 @@ var (
 	dialer       atomic.Pointer[DialFunc]
 	segmentBytes atomic.Int64
 	fullDisks    sync.Map
+	memoryDirs   sync.Map
 )
 
 // SetDialer makes the clients and replicas that are created from now on connect with d.
@@ -47,4 +49,19 @@ func SetDiskFull(dir string, full bool) { fullDisks.Store(dir, full) }
 func IsDiskFull(dir string) bool {
 	full, _ := fullDisks.Load(dir)
 	return full == true
+}
+
+// SetInMemory decides whether an existing file, or a directory with its contents, seems to be in memory or on a disk.
+func SetInMemory(path string, inMemory bool) {
+	resolved, _ := filepath.EvalSymlinks(path)
+	memoryDirs.Store(resolved, inMemory)
+}
+
+// InMemory returns what a test has set for a path or, failing that, for the nearest of its parents.
+func InMemory(path string) (inMemory, isSet bool) {
+	value, isSet := memoryDirs.Load(path)
+	if parent := filepath.Dir(path); !isSet && parent != path {
+		return InMemory(parent)
+	}
+	return value == true, isSet
 }

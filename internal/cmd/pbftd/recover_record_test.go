@@ -10,7 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 )
@@ -206,4 +208,63 @@ func TestAFailingDataDiskBlocksAVoteOnlyIfItHasTheOnlyRecord(t *testing.T) {
 	if r, err := loadRecord(places, own, own.ClusterID); err != nil || r.Epoch != 3 || r.unread == nil {
 		t.Errorf("got the record %+v (%v), want that beside the key, and a note of the damaged one", r, err)
 	}
+}
+
+// placesInMemory returns the places of a host whose key is in memory, and the directory with all its files.
+func placesInMemory(t *testing.T, own *config.Config) (recordPlaces, string) {
+	root := t.TempDir()
+	for _, dir := range []string{"etc", "keys", "data/2"} {
+		if err := os.MkdirAll(filepath.Join(root, dir), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	testhook.SetInMemory(root, false)
+	testhook.SetInMemory(filepath.Join(root, "keys"), true)
+
+	own.DataDir = filepath.Join(root, "data")
+	o := &options{config: filepath.Join(root, "etc", defaultConfig)}
+	o.KeyFile = filepath.Join(root, "keys", founderKey)
+	return o.recordPlaces(own, 2), root
+}
+
+func TestADirectoryInMemoryIsNoCopyOfTheRecord(t *testing.T) {
+	own := mustLoad(t, sample)
+	places, root := placesInMemory(t, own)
+	r := &record{name: places.nameFor(own.ClusterID), places: places}
+
+	// No file can replace a directory, whoever runs the test.
+	for _, dir := range []string{"etc", "data"} {
+		if err := os.Mkdir(filepath.Join(root, dir, r.name), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := r.add(1, crypto.Digest{1}); err == nil {
+		t.Error("the host has voted, although a reboot would take its only record")
+	}
+}
+
+func TestARecordInMemoryIsHeededButExcusesNoDamage(t *testing.T) {
+	own := mustLoad(t, sample)
+	places, root := placesInMemory(t, own)
+	name := places.nameFor(own.ClusterID)
+
+	writeText(t, filepath.Join(root, "keys", name), string(encodeRecord(&offline.VoteRecord{Epoch: 3})))
+	if r, err := loadRecord(places, own, own.ClusterID); err != nil || r.Epoch != 3 {
+		t.Errorf("got the record %+v (%v), want the one that was left beside the key", r, err)
+	}
+
+	writeText(t, filepath.Join(places.data, name), "{")
+	if _, err := loadRecord(places, own, own.ClusterID); err == nil {
+		t.Error("the host may vote, although its only record on a disk is unreadable")
+	}
+}
+
+func TestAHostWithEverythingInMemoryMayVoteAsATrial(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(_ *testing.T, j *joint) {
+		j.halt()
+		testhook.SetInMemory(j.dir, true)
+		testhook.SetInMemory(j.Config.DataDir, true)
+		j.vote(0, "safe only in a trial", "seal")
+	})
 }

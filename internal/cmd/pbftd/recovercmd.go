@@ -97,6 +97,10 @@ func (r *recovery) locate(flags *pflag.FlagSet) (err error) {
 		return err
 	}
 	if !r.indexGiven && r.findIndex(r.own) != nil {
+		if r.KeyFile != "" && !exists(r.KeyFile) {
+			return cli.Misused(fmt.Errorf("the key file %s does not exist; if a secret manager provides it only while the "+
+				"replica runs, put the key into a private directory in memory, and name it with --key (docs/keys.md)", r.KeyFile))
+		}
 		return cli.Misused(errors.New("the keys on this host do not tell which replica it runs: add -i INDEX"))
 	}
 

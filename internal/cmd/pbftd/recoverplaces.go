@@ -13,6 +13,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/storage"
 )
@@ -20,6 +21,8 @@ import (
 // The record of a replica's votes must last as long as its key, but no single place does. A disk can be lost without
 // the key, a move takes only the key and the data, and a container may keep nothing but its volume. There is therefore
 // a copy in each place, and whichever survives restores the others.
+//
+// A directory in memory is no such place. A reboot would take the record, and a secret manager would bring the key back.
 
 // recordPlaces are the directories that hold the copies of one replica's records.
 type recordPlaces struct {
@@ -27,6 +30,10 @@ type recordPlaces struct {
 
 	// host holds the directories of the configuration and of the key, and the parent of the data directory.
 	host []string
+	// memory holds those of them that are left out of host because they are in memory. They are only read.
+	memory []string
+	// trial is set if all of them are in memory, as in a temporary directory. None is left out then.
+	trial bool
 	// data is the replica's data directory. It is empty if that holds a copy, whose lender could have put anything there.
 	data string
 	// former is an earlier data directory of the replica, which is only read. It may be empty.
@@ -42,7 +49,15 @@ func (o *options) recordPlaces(c *config.Config, index int) recordPlaces {
 	}
 
 	slices.Sort(host)
-	return recordPlaces{index: index, host: slices.Compact(host), data: data}
+	host = slices.Compact(host)
+
+	lasting := slices.DeleteFunc(slices.Clone(host), platform.InMemory)
+	if len(lasting) == 0 {
+		return recordPlaces{index: index, host: host, trial: true, data: data}
+	}
+
+	memory := slices.DeleteFunc(host, func(dir string) bool { return slices.Contains(lasting, dir) })
+	return recordPlaces{index: index, host: lasting, memory: memory, data: data}
 }
 
 // recordName matches the name of a record's file, and captures the replica's index.
@@ -54,7 +69,7 @@ func (p recordPlaces) nameFor(cluster crypto.ClusterID) string {
 
 // readable returns all directories that may hold a copy.
 func (p recordPlaces) readable() []string {
-	all := append(slices.Clone(p.host), p.data, p.former)
+	all := slices.Concat(p.host, p.memory, []string{p.data, p.former})
 	return slices.DeleteFunc(all, func(dir string) bool { return dir == "" })
 }
 
@@ -86,7 +101,7 @@ func (p recordPlaces) names() (names []string) {
 
 // recordNotSpread is the warning for an error of spread.
 const recordNotSpread = "cannot update every copy of the record of this replica's votes; " +
-	"keep the files voted-* with its key, and delete any that is damaged"
+	"keep the files voted-* on a disk for as long as its key, and delete any that is damaged"
 
 // spread brings all copies of the replica's records up to date. It returns an error if one of them is damaged, or if
 // the data directory could not take its copy. The other places may well be read-only.

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -52,11 +53,13 @@ func loadRecord(places recordPlaces, own *config.Config, cluster crypto.ClusterI
 // readCopies merges the copies into r. A failing data disk must not block the recovery that it has caused, so it is an
 // error only if it holds the only copy.
 func (r *record) readCopies() error {
+	hasCopy := false
 	for _, dir := range r.places.readable() {
 		found, err := readRecord(filepath.Join(dir, r.name))
 		switch {
 		case err == nil:
 			r.Merge(&found)
+			hasCopy = hasCopy || (found.Epoch > 0 && !slices.Contains(r.places.memory, dir))
 		case dir == r.places.data:
 			r.unread = err
 		default:
@@ -64,7 +67,7 @@ func (r *record) readCopies() error {
 		}
 	}
 
-	if r.unread == nil || r.Epoch > 0 {
+	if r.unread == nil || hasCopy {
 		return nil
 	}
 	if _, err := os.Lstat(filepath.Join(r.places.data, r.name)); err == nil {
@@ -149,7 +152,8 @@ func (r *record) save() error {
 		}
 	}
 	if len(failures) == len(r.places.host) {
-		return fmt.Errorf("cannot record this host's vote: %w", errors.Join(failures...))
+		return fmt.Errorf("cannot record this host's vote on a disk: %w; copy the configuration into a writable directory "+
+			"on a disk, and name that copy with -c from now on", errors.Join(failures...))
 	}
 
 	// A failing disk may be the reason for the recovery. The replica makes up for this copy when it starts.

@@ -216,6 +216,10 @@ func (r *recovery) vote(b *ballot, s *offline.Sealed, chain epochproof.Chain, co
 	if err := r.record.add(p.Epoch, s.State); err != nil {
 		return err
 	}
+	if r.places.trial {
+		r.names.Notef(r.stderr, "the configuration, the key and the data are all in memory, so this host will forget its "+
+			"vote in a reboot; that is safe only in a trial")
+	}
 
 	text, _ := json.Marshal(voted) // These types can always be encoded.
 	if err := file.WriteFileAtomic(r.staged+pendingSuffix, text); err != nil {

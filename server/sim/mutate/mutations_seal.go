@@ -39,6 +39,14 @@ var sealMutations = []mutation{
 		pkg: commandPackage, scenario: "TestTheRecordOfVotesMovesWithTheReplica", says: `want 0 and "begin epoch 3 "`, patches: []patch{
 			{hostRecordFile, "if r.places.hasData() {", "if false {"},
 		}},
+	{id: "s6", what: "a directory in memory counts as a copy of the record of votes",
+		pkg: commandPackage, scenario: "TestADirectoryInMemoryIsNoCopyOfTheRecord", says: "a reboot would take", patches: []patch{
+			{commandPackage + "/recoverplaces.go", "host: lasting, memory", "host: slices.Concat(lasting, memory), memory"},
+		}},
+	{id: "s7", what: "a record in memory excuses a damaged one on the disk",
+		pkg: commandPackage, scenario: "TestARecordInMemoryIsHeededButExcusesNoDamage", says: "only record on a disk", patches: []patch{
+			{hostRecordFile, "!slices.Contains(r.places.memory, dir)", "!slices.Contains(r.places.memory[:0], dir)"},
+		}},
 
 	// A host finishes only with a state that contains its own log.
 	{id: "s10", what: "a host does not compare the state with its own log",

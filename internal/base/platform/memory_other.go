@@ -1,0 +1,5 @@
+//go:build !linux
+
+package platform
+
+func onMemoryFileSystem(string) bool { return false }
