@@ -24,7 +24,7 @@ jobs:
           - bash .ci/run all liar
           - bash .ci/run sweeps
           - bash .ci/run longrace
-          - sudo --preserve-env env "PATH=$PATH" bash .ci/run all systemd image growth
+          - sudo --preserve-env env "PATH=$PATH" bash .ci/run all systemd image secrets growth
           - sudo --preserve-env env "PATH=$PATH" bash .ci/run faults
           - bash .ci/run compat
     steps:

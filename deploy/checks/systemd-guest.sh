@@ -142,6 +142,45 @@ recover() {
   echo "ok: the status diagnoses a missed recovery"
 }
 
+# encrypt_key moves a service's plain key into systemd's care, as docs/keys.md describes.
+encrypt_key() {
+  install -d -m 700 "/etc/pbft/${1%@}.keys"
+  systemd-creds encrypt --name= "$2" "/etc/pbft/${1%@}.keys/key.pem" && shred -u "$2"
+  install -D -m 644 -t "/etc/systemd/system/$1.service.d" /usr/share/pbft/encrypted-key.conf
+  systemctl daemon-reload
+}
+
+use_encrypted_keys() {
+  local public key=/run/credentials/pbftd.service/secret_key.pem
+  encrypt_key pbftd /etc/pbft/replica.pem
+  encrypt_key pbft-proxy@ /etc/pbft/proxy.pem
+  systemctl restart "${services[@]}"
+  serves
+
+  prints 'must come from your secret manager' env -C /etc/pbft pbft --key "$key" member rekey
+  public=$(pbftd key /run/next.pem)
+  systemd-creds encrypt --name= /run/next.pem /etc/pbft/pbftd.keys/key.pem.next && rm /run/next.pem
+  systemctl restart pbftd
+  healthy
+  pbft member key 0 "$public" --write
+  prints 'now uses its new key' env -C /etc/pbft pbft --key "$key" member rekey
+  mv /etc/pbft/pbftd.keys/key.pem{.next,}
+  systemctl restart pbftd
+  serves
+
+  systemctl stop pbftd
+  (umask 077 && systemd-creds decrypt --name= /etc/pbft/pbftd.keys/key.pem /run/replica.pem)
+  env -C /etc/pbft pbftd recover seal --key /run/replica.pem >/dev/null
+  rm -r /run/replica.pem /srv/pbft/data/recovering
+  systemctl start pbftd
+  healthy
+
+  if grep -rl 'PRIVATE KEY' /etc/pbft /var/lib/pbft{,-host} /srv/pbft; then
+    fail "a plain key is on the disk"
+  fi
+  echo "ok: with encrypted keys, the services start, and the replica changes its key and votes"
+}
+
 halt_and_remove() {
   mv /srv/pbft/data /srv/pbft/away
   stays_down 1
@@ -161,7 +200,7 @@ purge() {
   if systemctl is-active "${services[@]}"; then
     fail "a service has outlived the package"
   fi
-  ls /etc/pbft/replica.pem /srv/pbft/data/0
+  ls /etc/pbft/pbftd.keys/key.pem /srv/pbft/data/0
   echo "ok: a purge keeps the key and the data"
 }
 
@@ -175,6 +214,7 @@ if [ ! -e pbft.yaml ]; then
 else
   come_back
   recover
+  use_encrypted_keys
   halt_and_remove
   purge
   touch /share/passed

@@ -55,6 +55,7 @@ contents:
   - {src: deploy/debian/lintian-overrides, dst: /usr/share/lintian/overrides/pbft, file_info: *text}
   - {src: "${GENERATED}/changelog.gz", dst: /usr/share/doc/pbft/, expand: true, file_info: *text}
   - {src: "${PROGRAMS}/THIRD-PARTY-LICENSES", dst: /usr/share/doc/pbft/, expand: true, file_info: *text}
+  - {src: deploy/systemd/encrypted-key.conf, dst: /usr/share/pbft/, file_info: *text}
   - {src: deploy/prometheus/prometheus.yml, dst: /usr/share/pbft/, file_info: *text}
   - {src: deploy/prometheus/alerts.yml, dst: /usr/share/pbft/, file_info: *text}
   - {src: deploy/grafana/dashboard.json, dst: /usr/share/pbft/, file_info: *text}

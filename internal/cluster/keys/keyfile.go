@@ -3,6 +3,7 @@
 //
 // The files are:
 //   - keyfile.go reads and writes private key files, and mode.go checks their permissions.
+//   - managed.go handles key files that a secret manager provides.
 //   - protected.go, agent.go and signer.go handle keys that have a passphrase, or are held outside the process.
 //   - pem.go is a lenient PEM reader.
 //   - certificate.go makes the self-signed certificates that carry public keys in TLS.
@@ -182,6 +183,10 @@ func WriteNew(name string, text []byte, mode os.FileMode) error {
 // MakeClient is like MakeKey, but for a client. Unless name is empty, the file also contains a certificate with that
 // name, so that curl --cert accepts it.
 func MakeClient(file, name string) (ed25519.PrivateKey, error) {
+	if err := checkPlace(file); err != nil {
+		return nil, err
+	}
+
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("key: %w", err)

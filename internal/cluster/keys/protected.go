@@ -93,7 +93,8 @@ func Protect(file, name string, passphrase func(file string) ([]byte, error)) er
 	case ok && p.encrypted != nil:
 		return fmt.Errorf("%s already has a passphrase, which \"ssh-keygen -p\" can change", file)
 	case known == ReplicaName:
-		return fmt.Errorf("%s is a replica's key, which must stay plain so that the replica can start unattended", file)
+		return fmt.Errorf("%s is a replica's key, and a replica cannot ask for a passphrase; "+
+			"to keep the key off the disk, use a secret manager (docs/keys.md)", file)
 	case isNew:
 		_, key, _ = ed25519.GenerateKey(nil) // The system's random source never fails.
 		err = os.MkdirAll(filepath.Dir(file), 0o700)

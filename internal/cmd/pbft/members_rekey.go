@@ -32,7 +32,9 @@ half for an administrator to propose. It then waits until the change has taken e
 renames the new key file over the old one, and updates the configuration file and
 cluster.crt. If it is interrupted, run it again: it continues with the same key.
 
-It uses the replica's key file beside the configuration file, or the one in --key.`,
+It uses the replica's key file beside the configuration file, or the one in --key. If
+that is in memory or in a read-only directory, rekey neither creates nor renames a key,
+but says what your secret manager has to provide (docs/keys.md).`,
 		Args: cli.Args(0, 0, "no arguments"),
 		PreRunE: func(*cobra.Command, []string) error {
 			p.options.key = cmp.Or(p.options.key, p.options.hostKey())
@@ -60,11 +62,12 @@ func (p *program) rekey(ctx context.Context, c *cluster, o *changeOptions) error
 		return p.report(*o.json, out, fmt.Appendf(nil, "dry run: replica %d would switch to a key in %s\n", i, out.File))
 	}
 
-	_, err := configfile.MakeReplicaKey(out.File)
-	if err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
+	if !isFile(out.File) {
+		if err := p.makeNextKey(file); err != nil {
+			return err
+		}
+		out.Created = true
 	}
-	out.Created = err == nil
 
 	next, err := p.options.withNextKey()
 	if err != nil {
@@ -88,11 +91,9 @@ func (p *program) rekey(ctx context.Context, c *cluster, o *changeOptions) error
 		return err
 	}
 
-	// An administrator's --wait in the same directory may have been quicker.
-	if err := os.Rename(out.File, file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := p.replaceKey(file, i); err != nil {
 		return err
 	}
-	p.names.Notef(p.stderr, "replica %d now uses its new key, which is in %s; replace your backup of that file", i, file)
 
 	if err := next.reload(&p.options); err != nil {
 		return err
@@ -102,6 +103,34 @@ func (p *program) rekey(ctx context.Context, c *cluster, o *changeOptions) error
 		return err
 	}
 	return p.renewFiles(ctx, next, latest.Config, latest.Config, &changeOptions{wait: true})
+}
+
+// makeNextKey creates the successor of the key in file, unless that is a secret manager's job.
+func (p *program) makeNextKey(file string) error {
+	if keys.IsManaged(file, p.options.config) {
+		return fmt.Errorf("%s is in memory or read-only, so its successor must come from your secret manager: create it "+
+			"with \"dir=$(mktemp -d -p /dev/shm) && %s key $dir/next.pem\", have the manager provide it as %s, and "+
+			"run this command again (docs/keys.md)", file, p.names.Other, file+keys.Next)
+	}
+
+	_, err := configfile.MakeReplicaKey(file + keys.Next)
+	return err
+}
+
+// replaceKey moves the next key of replica i into file, or asks the operator to have a secret manager do so.
+func (p *program) replaceKey(file string, i int) error {
+	if keys.IsManaged(file, p.options.config) {
+		p.names.Notef(p.stderr, "replica %d now uses its new key; have your secret manager provide it as %s instead of %s, "+
+			"and destroy all its versions of the old one", i, file, file+keys.Next)
+		return nil
+	}
+
+	// An administrator's --wait in the same directory may have been quicker.
+	if err := os.Rename(file+keys.Next, file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	p.names.Notef(p.stderr, "replica %d now uses its new key, which is in %s; replace your encrypted backup of it", i, file)
+	return nil
 }
 
 // checkNextKey fails if the operator's replica is running, but has not found the key in file.

@@ -4,10 +4,12 @@ package pbft
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
@@ -39,6 +41,34 @@ func TestAnOperatorSeesAChangeOfKeyThrough(t *testing.T) {
 		operator.wants(t, exitOK, "now uses its new key", "member", "rekey")
 		if keyFile(t, operator.file) != operator.key || isFile(operator.file+".next") {
 			t.Error("the next key has not replaced the old one")
+		}
+	})
+}
+
+func TestAChangeOfKeyLeavesASecretManagersFilesAlone(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "ckpt_interval: 8")
+		operator := actor{r, r.Keys[1], keyFile(t, r.Keys[1])}
+		testhook.SetInMemory(filepath.Dir(r.file), false)
+		testhook.SetInMemory(operator.file, true)
+
+		operator.wants(t, exitFailed, "must come from your secret manager", "member", "rekey")
+		if isFile(operator.file + ".next") {
+			t.Fatal("the command has created a key that the manager does not know")
+		}
+
+		provided := filepath.Join(t.TempDir(), "next.pem")
+		next := keyFile(t, provided)
+		if err := os.Rename(provided, operator.file+".next"); err != nil {
+			t.Fatal(err)
+		}
+		r.want(t, exitOK, "member", "key", "1", next)
+		operator.wants(t, exitOK, "have your secret manager provide it", "member", "rekey")
+
+		text, _ := os.ReadFile(r.file)
+		if keyFile(t, operator.file) != operator.key || !strings.Contains(string(text), next) {
+			t.Error("the command must update the configuration, and leave the key file as it is")
 		}
 	})
 }

@@ -118,7 +118,7 @@ func (c *cluster) reload(o *options) error {
 }
 
 // retireKeys renames a replica's next key over its old one, provided that the cluster has switched to the next key and
-// that no replica uses the old one.
+// that no replica uses the old one. It leaves a secret manager's files alone.
 func (p *program) retireKeys(c *cluster) error {
 	indexOf := func(file string) int {
 		key, err := keys.ReadKey(file)
@@ -130,6 +130,9 @@ func (p *program) retireKeys(c *cluster) error {
 		for _, name := range []string{keys.FounderKey, keys.ReplicaKey(i)} {
 			file := filepath.Join(filepath.Dir(p.options.config), name)
 			if _, err := os.Stat(file); err != nil || indexOf(file+keys.Next) != i || indexOf(file) >= 0 {
+				continue
+			}
+			if keys.IsManaged(file, p.options.config) {
 				continue
 			}
 			if err := os.Rename(file+keys.Next, file); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -104,7 +104,8 @@ func (p *program) readOrMake(file, whose string, makeKey keyMaker) (ed25519.Priv
 	}
 	key, err = makeKey(file)
 	if err == nil {
-		p.names.Notef(p.stderr, "created %s, the %s's private key: back it up, and do not share it", file, whose)
+		p.names.Notef(p.stderr, "created %s, the %s's private key: put it into a secret manager or an encrypted backup",
+			file, whose)
 	}
 	return key, err
 }

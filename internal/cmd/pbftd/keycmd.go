@@ -24,7 +24,7 @@ func (p *program) keyCommand() *cobra.Command {
 		Short: "Print the public key of a replica, and create its key file if there is none",
 		Long: `key prints the public half of the private key in FILE, which belongs under
 nodes[INDEX].key in the configuration. If FILE does not exist, it first creates a new
-key there. Keep the file on the replica's host; the printed line is not secret.`,
+key there. The file is secret, but the printed line is not.`,
 		Args: cli.Args(1, 1, "one file"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			key, err := keys.ReadKey(args[0])
@@ -32,7 +32,7 @@ key there. Keep the file on the replica's host; the printed line is not secret.`
 			if created {
 				key, err = configfile.MakeReplicaKey(args[0])
 				if err == nil {
-					fmt.Fprintf(p.stderr, "%s: created %s: keep it on this host, and back it up where nobody else can read it\n",
+					fmt.Fprintf(p.stderr, "%s: created %s, a private key: put it into a secret manager or an encrypted backup\n",
 						p.names.Short, args[0])
 				}
 			}
