@@ -22,6 +22,37 @@ func TestTheExamplesForCallersRunAsPrinted(t *testing.T) {
 	t.Run("API", followTheAPIAndItsAlternatives)
 	t.Run("demo", followThePagesThatUseTheDemo)
 	t.Run("proxy", followTheProtectedProxy)
+	t.Run("privacy", followThePageOnPrivacy)
+}
+
+// followThePageOnPrivacy also retries the write, and checks what a member could read afterwards.
+func followThePageOnPrivacy(t *testing.T) {
+	if _, err := exec.LookPath("age"); err != nil {
+		longtest.Unable(t, "%v", err)
+	}
+
+	s := newShell(t)
+	s.run("pbftd init . --app kv")
+	s.run("pbftd --all")
+
+	page := read(t, "privacy.md")
+	write := regexp.MustCompile("(?s)```sh\n(test -e .*?)```").FindStringSubmatch(page)[1]
+	s.follow("privacy.md", func(heading string) {
+		if heading != "Erase it" {
+			return
+		}
+		s.expect(s.run(write), "OK")
+		s.expect(s.run("rm signup-17.age; ! {\n"+write+"}"), "was already used for another operation")
+
+		s.run("age-keygen -o west-17.key")
+		s.expect(s.run("! pbft get customer/17 | age -d -i west-17.key"), "no identity matched")
+		s.run("pbft submit 'get customer/17'")
+	})
+
+	// The ciphertext outlives its deletion, as the page says, but neither the text nor a reader's key is anywhere.
+	s.run("pbft backup state.pbft")
+	s.run("grep -q 'BEGIN AGE' state.pbft && grep -rq 'BEGIN AGE' data/0/log")
+	s.run("rm west-17.key; ! grep -rl -e 'Anna Berg' -e AGE-SECRET-KEY .")
 }
 
 // followTheProtectedProxy sets the proxy up, and then changes its key.

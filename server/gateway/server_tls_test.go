@@ -110,6 +110,19 @@ func TestAKeyedReplicaServesHTTPSAndGRPCOnOnePort(t *testing.T) {
 	}
 }
 
+func TestThePublicPortUsesAHybridKeyExchange(t *testing.T) {
+	addr, key, _, _ := startSecure(t)
+	conn, err := tls.Dial("tcp", addr, keys.Pinned(keys.Public(key)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	if used := conn.ConnectionState().CurveID; used != tls.X25519MLKEM768 {
+		t.Errorf("got the key exchange %v, but docs/security.md promises X25519MLKEM768", used)
+	}
+}
+
 func TestACertificateNeedsAKeyedReplica(t *testing.T) {
 	c, err := config.Parse("sample", []byte(sample))
 	if err != nil {

@@ -228,6 +228,26 @@ func TestOnlyThePinnedKeyCounts(t *testing.T) {
 	}
 }
 
+// The replicas use these settings at both ends of their links, and Go clients use them too.
+func TestTheKeyExchangeIsHybrid(t *testing.T) {
+	key := newKey(t, 1)
+	c, err := Certificate(key, "a.example")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var used tls.CurveID
+	server := Config(nil)
+	server.Certificates = []tls.Certificate{c}
+	server.VerifyConnection = func(s tls.ConnectionState) error {
+		used = s.CurveID
+		return nil
+	}
+	if err := handshake(t, server, Pinned(Public(key))); err != nil || used != tls.X25519MLKEM768 {
+		t.Errorf("got the key exchange %v (%v), but docs/security.md promises X25519MLKEM768", used, err)
+	}
+}
+
 // Record sizes matter because a reader gets one record at a time, and a writer makes a system call for each.
 func TestTheFirstMessageIsNotCutIntoSmallRecords(t *testing.T) {
 	key := newKey(t, 1)

@@ -2,6 +2,7 @@ package door
 
 import (
 	"crypto/ed25519"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"log/slog"
@@ -37,5 +38,22 @@ func TestRenewedCertificatesApplyOnceTheyAreValid(t *testing.T) {
 		if !got.Certificates[0].Leaf.Equal(want.Certificates[0].Leaf) || !got.ClientCAs.Equal(want.ClientCAs) {
 			t.Errorf("with %.20q in the file, the renewed certificates are not in use", text)
 		}
+	}
+}
+
+func TestAProxyUsesAHybridKeyExchange(t *testing.T) {
+	file := selfSigned(t)
+	config := must((&Certificates{CertFile: file, KeyFile: file}).Load(slog.Default()))(t)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(must(os.ReadFile(file))(t))
+
+	near, far := net.Pipe()
+	defer near.Close()
+	go func() { _, _ = tls.Server(far, config).Read(make([]byte, 1)) }() // The client reports any failure.
+
+	client := tls.Client(near, &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"})
+	if err := client.Handshake(); err != nil || client.ConnectionState().CurveID != tls.X25519MLKEM768 {
+		t.Errorf("got the key exchange %v (%v), but docs/security.md promises X25519MLKEM768",
+			client.ConnectionState().CurveID, err)
 	}
 }
