@@ -116,7 +116,7 @@ func TestThePublicPortUsesAHybridKeyExchange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 
 	if used := conn.ConnectionState().CurveID; used != tls.X25519MLKEM768 {
 		t.Errorf("got the key exchange %v, but docs/security.md promises X25519MLKEM768", used)

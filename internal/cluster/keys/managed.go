@@ -22,7 +22,8 @@ func isReadOnly(dir string) bool { return errors.Is(platform.CheckWritable(dir),
 // checkPlace returns an error if a new plain key does not belong in a file. A key in memory may be linked or mounted
 // into a directory on a disk, where its successor must not end up.
 func checkPlace(file string) error {
-	const remedy = "create the key in a private directory in memory, and have your secret manager provide it (docs/keys.md)"
+	const remedy = "create the key in a private directory in memory, and have your secret manager provide it " +
+		"(docs/keys.md)"
 
 	dir := filepath.Dir(file)
 	present, isNext := strings.CutSuffix(file, Next)

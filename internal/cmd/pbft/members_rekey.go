@@ -129,7 +129,8 @@ func (p *program) replaceKey(file string, i int) error {
 	if err := os.Rename(file+keys.Next, file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	p.names.Notef(p.stderr, "replica %d now uses its new key, which is in %s; replace your encrypted backup of it", i, file)
+	p.names.Notef(p.stderr, "replica %d now uses its new key, which is in %s; replace your encrypted backup of it",
+		i, file)
 	return nil
 }
 

@@ -22,7 +22,7 @@ import (
 // the key, a move takes only the key and the data, and a container may keep nothing but its volume. There is therefore
 // a copy in each place, and whichever survives restores the others.
 //
-// A directory in memory is no such place. A reboot would take the record, and a secret manager would bring the key back.
+// A directory in memory is no such place. A reboot would take the record, while a secret manager restores the key.
 
 // recordPlaces are the directories that hold the copies of one replica's records.
 type recordPlaces struct {
