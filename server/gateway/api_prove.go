@@ -153,6 +153,9 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 		}
 	}
 
+	poll := s.signing.newPoll(in.GetOwn())
+	defer poll.finish()
+
 	var race readRace
 	var failure error
 	for attempt := 1; ; attempt++ {
@@ -169,10 +172,10 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 		}
 
 		patience := time.Duration(attempt) * readTimeout
-		draft, err := s.signing.gather(ctx, question, in.GetOwn(), patience+readTrips*s.backend.RoundTrip())
+		draft, err := poll.gather(ctx, question, patience+readTrips*s.backend.RoundTrip())
 		failure = err
 		raced := errors.Is(err, errNoAgreement)
-		if in.GetSubject() == pbftv1.Subject_SUBJECT_READ || asksForNow(&question) {
+		if racesWithWrites(&question) {
 			question.Batch = race.next(ctx, s.backend, raced, draft)
 		}
 
@@ -184,7 +187,7 @@ func (s *Server) prove(ctx context.Context, in *pbftv1.ProveRequest, n uint64) (
 		case status.Code(err) != codes.Unknown, ctx.Err() != nil:
 			// An error that already has a gRPC code is meant for the caller, and is not retried.
 			return nil, err
-		case attempt == proofAttempts && race.lost && !asksForNow(&question):
+		case attempt == proofAttempts && race.lost > 0 && !asksForNow(&question):
 			return nil, errKeepsRacing
 		case attempt == proofAttempts:
 			return nil, err

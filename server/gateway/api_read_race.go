@@ -3,17 +3,26 @@ package gateway
 import (
 	"context"
 
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/server/message"
 )
+
+// racesWithWrites reports whether correct signers may disagree on a question because they answer it at different times.
+func racesWithWrites(q *message.FetchSignature) bool {
+	return pbftv1.Subject(q.Subject) == pbftv1.Subject_SUBJECT_READ || asksForNow(q)
+}
 
 // steadyBatches is how many batches must have been executed during a race before the signers wait for further ones.
 // After a single write, they would wait in vain.
 const steadyBatches = 2
 
-// A readRace follows the attempts to have a read signed. If every batch changes the result, the signers rarely agree
-// by chance. They are then asked to wait for a batch that is still to come, so that all answer from the same state.
+// A readRace follows the attempts to have a read signed. A race with a single write ends by itself, because the
+// signatures of those who were ahead still count once the others have caught up. If every batch changes the result,
+// however, the signers rarely agree by chance. They are then asked to wait for a batch that is still to come, so that
+// all answer from the same state.
 type readRace struct {
-	lost  bool   // lost is set once the signers have disagreed.
+	lost  uint64 // lost counts the attempts in which the signers have disagreed.
 	first uint64 // first is the batch that this replica's answer reflected when they first did.
 }
 
@@ -22,8 +31,10 @@ func (r *readRace) next(ctx context.Context, b Backend, raced bool, d *backend.D
 	if !raced {
 		return 0
 	}
-	if !r.lost {
-		*r = readRace{lost: true, first: d.N}
+
+	r.lost++
+	if r.lost == 1 {
+		r.first = d.N
 	}
 
 	// The draft may be old by now, because the attempt may have waited for a silent replica.
@@ -32,8 +43,8 @@ func (r *readRace) next(ctx context.Context, b Backend, raced bool, d *backend.D
 		return 0
 	}
 
-	// The batch must lie beyond every signer's floor when the question arrives. Batches come in bursts, so a single
-	// attempt says little about how far that is. Going by the whole race also triples a lead that was too short.
-	lead := 2 * (executed - r.first)
+	// The batch must lie beyond every signer's floor when the question arrives. The caller waits for each batch of the
+	// lead, so it begins with what one round trip has brought. Batches come in bursts, so it then grows quickly.
+	lead := r.lost * (executed - r.first)
 	return executed + lead + 1
 }

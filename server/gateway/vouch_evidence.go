@@ -2,35 +2,23 @@ package gateway
 
 import (
 	"slices"
-	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/evidence"
-	"github.com/pbft-go/pbft/internal/replica/backend"
 )
-
-// stragglerWait is how long signatures are still compared once a proof no longer needs them. Together with maxProofs,
-// it bounds the number of open questions that a silent peer can cause.
-const stragglerWait = time.Second
 
 // provable maps the subjects on which correct replicas cannot differ to the subjects of their exhibits.
 var provable = map[pbftv1.Subject]string{
 	pbftv1.Subject_SUBJECT_READ: evidence.Read, pbftv1.Subject_SUBJECT_RECEIPT: evidence.Receipt,
 }
 
-// keepFalse waits for the remaining signatures, and keeps an exhibit against each peer that has signed another result
-// than a quorum. The caller of a proof never sees those signatures, so nobody else could expose such a peer.
-func (g *signing) keepFalse(p *poll, subject string, draft *backend.Draft) {
-	late := time.After(stragglerWait)
-	for len(p.heard) < p.asked {
-		select {
-		case m := <-p.arriving:
-			p.heard = append(p.heard, m)
-		case <-late:
-			p.asked = 0 // This ends the loop.
-		case <-g.s.stopping:
-			return
-		}
+// keepFalse keeps an exhibit against each peer that has signed another result in a round than a quorum. The caller of a
+// proof never sees those signatures, so nobody else could expose such a peer.
+func (g *signing) keepFalse(r *round, heard []peerSignature) {
+	subject := provable[pbftv1.Subject(r.question.Subject)]
+	draft := &r.ours
+	if subject == "" || draft.Statement == nil {
+		return
 	}
 
 	question, result := splitStatement(draft)
@@ -40,8 +28,8 @@ func (g *signing) keepFalse(p *poll, subject string, draft *backend.Draft) {
 	}
 
 	// A peer without a result has claimed nothing, and correct replicas may read different values in different batches.
-	alike := slices.DeleteFunc(p.heard, func(m peerSignature) bool {
-		return m.Result.IsZero() || (subject == evidence.Read && m.N != draft.N)
+	alike := slices.DeleteFunc(slices.Clone(heard), func(m peerSignature) bool {
+		return m.ID != r.question.ID || m.Result.IsZero() || (subject == evidence.Read && m.N != draft.N)
 	})
 
 	for _, accused := range alike {

@@ -46,7 +46,7 @@ func TestOnlyOneUsableSignatureOfEachPeerIsGathered(t *testing.T) {
 			return true
 		}
 		_, err := g.gather(t.Context(), message.FetchSignature{}, false, maxWait)
-		if got := d.Answer.GetSignatures(); err != nil || got[0].GetReplica() != 2 || got[1].GetReplica() != 3 {
+		if got := d.Answer.GetSignatures(); err != nil || got[1].GetReplica() != 2 || got[2].GetReplica() != 3 {
 			t.Errorf("%s: got %v, %v", name, got, err)
 		}
 	}
