@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/history/feed"
@@ -87,7 +88,12 @@ func (s *Server) withQuestionToken(ctx context.Context, in *pbftv1.ProveRequest)
 			"see docs/internals/answers.md")
 	}
 	if err == nil {
-		err = errors.Join(token.Check(token.Replica, time.Now()), token.Verify(s.cluster))
+		// The quick way keeps a table for each key, and strangers must not take up the room for those.
+		verify := request.VerifyClient
+		if s.holderOf(token.Client).stranger() {
+			verify = crypto.Verify
+		}
+		err = errors.Join(token.Check(token.Replica, time.Now()), token.VerifyWith(verify, s.cluster))
 	}
 
 	// The delay slows down a stranger who sends tokens only to have their signatures checked.
@@ -168,6 +174,9 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 		}
 	}
 
+	poll := s.signing.newPoll(in.GetOwn())
+	defer poll.finish()
+
 	var race readRace
 	var failure error
 	for attempt := 1; ; attempt++ {
@@ -184,10 +193,10 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 		}
 
 		patience := time.Duration(attempt) * readTimeout
-		draft, err := s.signing.gather(ctx, question, in.GetOwn(), patience+readTrips*s.backend.RoundTrip())
+		draft, err := poll.gather(ctx, question, patience+readTrips*s.backend.RoundTrip())
 		failure = err
 		raced := errors.Is(err, errNoAgreement)
-		if in.GetSubject() == pbftv1.Subject_SUBJECT_READ || asksForNow(&question) {
+		if racesWithWrites(&question) {
 			question.Batch = race.next(ctx, s.backend, raced, draft)
 		}
 
@@ -197,7 +206,7 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 		case status.Code(err) != codes.Unknown, ctx.Err() != nil:
 			// An error that already has a gRPC code is meant for the caller, and is not retried.
 			return nil, err
-		case attempt == proofAttempts && race.lost && !asksForNow(&question):
+		case attempt == proofAttempts && race.lost > 0 && !asksForNow(&question):
 			return nil, errKeepsRacing
 		case attempt == proofAttempts:
 			return nil, err
