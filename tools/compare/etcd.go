@@ -48,7 +48,7 @@ func startEtcdForPlainText(ctx context.Context, c *cluster.Cluster) (system, err
 }
 
 // startEtcdNodes starts the nodes, all on one host.
-func startEtcdNodes(ctx context.Context, c *cluster.Cluster, clientTLS bool) (system, error) {
+func startEtcdNodes(ctx context.Context, c *cluster.Cluster, clientTLS bool) (*etcd, error) {
 	e := &etcd{http: map[string]string{}}
 	flags := etcdFlags
 
@@ -128,12 +128,19 @@ func (c *etcd) leader(ctx context.Context) (endpoint string, err error) {
 	return endpoint, nil
 }
 
-// measure sends the load to the current leader, which spares the followers the work of forwarding requests.
-func (c *etcd) measure(ctx context.Context, l *load) (f *figures, err error) {
+// aimAtLeader directs later loads to the current leader, which spares the followers the work of forwarding requests.
+func (c *etcd) aimAtLeader(ctx context.Context) (err error) {
 	if c.Endpoint, err = c.leader(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	c.HTTP = c.http[c.Endpoint]
 	c.Primary = slices.Index(c.endpoints, c.Endpoint)
+	return nil
+}
+
+func (c *etcd) measure(ctx context.Context, l *load) (*figures, error) {
+	if err := c.aimAtLeader(ctx); err != nil {
+		return nil, err
+	}
 	return c.target.measure(ctx, l)
 }

@@ -99,7 +99,7 @@ func (l *targetLoad) drive(ctx context.Context, workers []*worker) (usage, error
 	return l.usageDuring(func() error { return cluster.Sleep(ctx, l.Duration) })
 }
 
-// usageDuring returns the time that this process and those of the target take while f runs.
+// usageDuring returns the time that the load generator and the target's processes take while f runs.
 func (t *target) usageDuring(f func() error) (usage, error) {
 	before, err := t.cpuTime()
 	if err != nil {
@@ -121,11 +121,10 @@ func (t *target) usageDuring(f func() error) (usage, error) {
 	}, err
 }
 
-// cpuTime returns the CPU time that this process and those of the target have used so far.
+// cpuTime returns the CPU time that the load generator and the target's processes have used so far.
 func (t *target) cpuTime() (usage, error) {
-	var own syscall.Rusage
-	errs := syscall.Getrusage(syscall.RUSAGE_SELF, &own)
-	sum := usage{total: time.Duration(own.Utime.Nano() + own.Stime.Nano())}
+	generator, errs := t.generatorTime()
+	sum := usage{total: generator}
 
 	for i, pid := range t.Processes {
 		used, _, err := cluster.Usage(pid)
@@ -142,6 +141,18 @@ func (t *target) cpuTime() (usage, error) {
 		}
 	}
 	return sum, errs
+}
+
+// generatorTime returns the CPU time that the load generator has used so far.
+func (t *target) generatorTime() (time.Duration, error) {
+	if t.Generator != 0 {
+		used, _, err := cluster.Usage(t.Generator)
+		return used, err
+	}
+
+	var own syscall.Rusage
+	err := syscall.Getrusage(syscall.RUSAGE_SELF, &own)
+	return time.Duration(own.Utime.Nano() + own.Stime.Nano()), err
 }
 
 // A worker keeps one request in flight.

@@ -3,11 +3,13 @@
 // Command compare puts the same load on a cluster of this repository's replicas and on etcd or CometBFT, in turn, and
 // prints how they compare:
 //
-//	go -C tools/compare run .                              five rounds, about 45 minutes
+//	go -C tools/compare run .                              five rounds, about 75 minutes
 //	go -C tools/compare run . --only plain --tls=false     only JSON and unary gRPC, without keys
 //	go -C tools/compare run . --only proxy                 only JSON and unary gRPC through "pbft serve"
 //	go -C tools/compare run . --only clientv3              only the loads through etcd's API
 //	go -C tools/compare run . --only CometBFT              only the comparison with CometBFT
+//	go -C tools/compare run . --only library               only the libraries for Python and TypeScript
+//	go -C tools/compare run . --only 'Python, 50 gets'     only one of their loads
 //	go -C tools/compare run . --only consortium            only the banks that share the ledger program
 //	go -C tools/compare run . --only failover              only the pause after the leader is killed or frozen
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
@@ -19,7 +21,7 @@
 // and with clients. The replicas' clients also sign every request. Every node runs as a separate process on this
 // machine, and so does the load generator.
 //
-// There are five sets of loads. In the first, the replicas run kv, and each system is driven by its own Go client.
+// There are six sets of loads. In the first, the replicas run kv, and each system is driven by its own Go client.
 // Wherever a load has several connections to the replicas, each has a key of its own.
 //
 // The second set, whose names start with "plain", uses no client library. Each put is one call with JSON or unary gRPC,
@@ -35,8 +37,13 @@
 // "pbft serve --etcd". The latency of a watched put is the time from sending it until a watch on another connection
 // delivers its event.
 //
-// The last set compares kv with four validators of CometBFT, which tools/cometbft pins and cometbft.toml tunes. Their
+// The fifth set compares kv with four validators of CometBFT, which tools/cometbft pins and cometbft.toml tunes. Their
 // job is easier: their store is not hashed, and their client neither signs nor uses TLS, and believes one validator.
+//
+// The last set, "library", compares our libraries for Python and TypeScript with python-etcd3 and npm's etcd3. It needs
+// Node.js, npm, and Debian's python3-cryptography, python3-etcd3 and python3-yaml. All callers share one client in one
+// process, and in Python each is a thread. Each put to the replicas has a new idempotency key, and their library groups
+// concurrent writes unless the load is named "ungrouped". A get counts only if it returns the value of its own key.
 //
 // The consortium has no counterpart in the other systems. Up to four banks with unequal loads make transfers in
 // examples/programs/ledger.star, which shows what they cost each other.
@@ -77,7 +84,12 @@ type options struct {
 	tune     bool
 	only     string
 	bin      string
-	programs cluster.Programs
+
+	nodeWarmup time.Duration
+	libraries  string
+
+	programs   cluster.Programs
+	generators map[language]string // generators holds the paths of the libraries' load generators.
 }
 
 func (o *options) define(fs *flag.FlagSet) {
@@ -91,6 +103,9 @@ func (o *options) define(fs *flag.FlagSet) {
 		"give all processes one thread and a timer slack of 1 ms if they outnumber the CPUs")
 	fs.StringVar(&o.only, "only", "", "measure only the loads whose name contains this `TEXT`, such as \"200 puts\"")
 	fs.StringVar(&o.bin, "bin", "", "take the programs from this `DIR` instead of building them")
+	fs.DurationVar(&o.nodeWarmup, "node-warmup", 10*time.Second,
+		"how long each load for Node.js runs before the first round, so that its code is compiled")
+	fs.StringVar(&o.libraries, "libraries", "../..", "take the Python and TypeScript libraries from the clone in this `DIR`")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools/compare run . [flags]\n\nflags:")
 		fs.PrintDefaults()
@@ -100,7 +115,7 @@ func (o *options) define(fs *flag.FlagSet) {
 func (o *options) check(args []string) error {
 	unplotted := len(mixesNamed(o.only)) + len(failoversNamed(o.only))
 	selected := shapesNamed(o.only)
-	onlyServed := len(selected) > 0 && !slices.ContainsFunc(selected, func(s shape) bool { return !s.Served })
+	allNeedKeys := len(selected) > 0 && !slices.ContainsFunc(selected, func(s shape) bool { return !s.needsKeys() })
 
 	switch {
 	case len(args) > 0:
@@ -112,8 +127,10 @@ func (o *options) check(args []string) error {
 			o.duration)
 	case o.warmup < 0:
 		return fmt.Errorf("--warmup must not be negative, got %v", o.warmup)
-	case onlyServed && !o.tls:
-		return fmt.Errorf("--only %q selects loads through the proxy, which needs keys; omit --tls=false", o.only)
+	case o.nodeWarmup < 0:
+		return fmt.Errorf("--node-warmup must not be negative, got %v", o.nodeWarmup)
+	case allNeedKeys && !o.tls:
+		return fmt.Errorf("--only %q selects only loads that need keys; omit --tls=false", o.only)
 	case len(selected) == 0 && unplotted > 0 && o.plot != "":
 		return fmt.Errorf("--plot compares two systems' throughput, which --only %q does not; omit one of them", o.only)
 	case len(selected)+unplotted == 0:

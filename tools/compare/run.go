@@ -42,6 +42,11 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 	if o.programs, err = (cluster.Source{Prebuilt: o.bin}).Programs(ctx, dir, programs...); err != nil {
 		return err
 	}
+	if o.tls {
+		if err := o.buildGenerators(ctx, dir); err != nil {
+			return err
+		}
+	}
 	if o.tune {
 		if o.tune, err = shareCPUs(); err != nil {
 			return err
@@ -49,8 +54,8 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 	}
 	var all []*result
 	for i, kind := range slices.CompactFunc(shapesNamed(o.only), shape.sameSystems) {
-		if kind.Served && !o.tls {
-			progress("proxy: skipped, because a cluster without keys has no proxy for JSON and gRPC")
+		if kind.needsKeys() && !o.tls {
+			progress("%s: skipped with the rest of its set, which needs keys", kind.Name)
 			continue
 		}
 
@@ -116,6 +121,9 @@ func (o *options) compare(ctx context.Context, dir string, kind shape) (results 
 	case kind.Served:
 		start = startServed
 		startOther = startEtcdForPlainText
+	case kind.Library != "":
+		start = o.startLibraryReplicas
+		startOther = o.startLibraryEtcd
 	case kind.Comet:
 		startOther = startComet
 	}
@@ -129,6 +137,10 @@ func (o *options) compare(ctx context.Context, dir string, kind shape) (results 
 // measureAll measures every shape on both systems in every round. The system that goes first alternates from round to
 // round.
 func measureAll(ctx context.Context, o *options, systems [2]system, results []*result) error {
+	if err := warmUpNode(ctx, o, systems, results); err != nil {
+		return err
+	}
+
 	for round := range o.rounds {
 		for _, r := range results {
 			for turn := range systems {

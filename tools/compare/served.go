@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -44,26 +43,27 @@ func startServed(ctx context.Context, c *cluster.Cluster) (system, error) {
 	})
 }
 
-// fill stores a value under every key, so that a read that finds none can count as a failure. It uses the Go client,
-// which is far faster than the proxy with many puts in flight.
-func (s *served) fill(ctx context.Context) error {
+func (s *served) fill(ctx context.Context) error { return fillStore(ctx, s.Dir) }
+
+// fillStore stores a value under every key of the replicas whose files are in dir, so that a read that finds none can
+// count as a failure. It uses the Go client, which is the fastest with many puts in flight.
+func fillStore(ctx context.Context, dir string) error {
 	const inFlight, limit = 1000, time.Minute
 	tooSlow := fmt.Errorf("%d puts took more than %v; %s", keyCount, limit, slowDisk)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, tooSlow)
 	defer cancel()
 
-	admin, err := connectMember(s.Dir, "admin")
+	admin, err := connectMember(dir, "admin")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = admin.Close() }()
 
 	store := pbftkv.New(admin)
-	value := []byte(strings.Repeat("v", valueBytes))
 	var puts errgroup.Group
 	puts.SetLimit(inFlight)
 	for i := range keyCount {
-		puts.Go(func() error { return store.Put(ctx, key(i), value) })
+		puts.Go(func() error { return store.Put(ctx, key(i), []byte(firstValue(i))) })
 	}
 
 	if err := puts.Wait(); err != nil {

@@ -40,6 +40,10 @@ type shape struct {
 	// Served sends the Plain calls through "pbft serve", with an idempotency key for each put. That proxy runs without
 	// TLS, so etcd's clients do too.
 	Served bool `json:"served,omitempty"`
+	// Library, if it is not empty, replaces the Go clients of both systems with their libraries for that language.
+	Library language `json:"library,omitempty"`
+	// Grouped sets the option of our library with which concurrent writes share a signature.
+	Grouped bool `json:"grouped,omitempty"`
 	// Reconnects makes each call with JSON open a new connection, as curl does.
 	Reconnects bool `json:"reconnects,omitempty"`
 	// Settle is added to the replicas' warm-up. A crowd of Go clients needs it to switch to one stream each.
@@ -64,13 +68,20 @@ func (s shape) names() [2]string {
 
 // sameSystems reports whether two shapes run on the same pair of clusters.
 func (s shape) sameSystems(t shape) bool {
-	return s.Proxied == t.Proxied && s.Comet == t.Comet && s.Served == t.Served && (s.Plain == "") == (t.Plain == "")
+	return s.Proxied == t.Proxied && s.Comet == t.Comet && s.Served == t.Served &&
+		(s.Plain == "") == (t.Plain == "") && (s.Library == "") == (t.Library == "")
 }
+
+// needsKeys reports whether a shape uses the proxy or a library, neither of which works in a cluster without keys.
+func (s shape) needsKeys() bool { return s.Served || s.Library != "" }
 
 // needsValues reports whether the set that a shape belongs to has reads, so that its systems must be filled first.
 func (s shape) needsValues() bool { return s.Served || (!s.Comet && s.Plain == "") }
 
-var shapes = []shape{
+var shapes = slices.Concat(goShapes, libraryShapes(python), libraryShapes(typescript))
+
+// goShapes holds the loads that are generated in Go.
+var goShapes = []shape{
 	{Name: "1 put", InFlight: 1, Connections: 1},
 	{Name: "200 puts, 200 connections", InFlight: 200, Connections: 200},
 	{Name: "2,000 puts, 2,000 connections", InFlight: 2000, Connections: 2000, Settle: 20 * time.Second},

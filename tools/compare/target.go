@@ -35,6 +35,7 @@ type target struct {
 	Processes   []int  // Processes holds the IDs of the system's processes, for measuring their CPU time.
 	Primary     int    // Primary is the index in Processes of the primary, or of etcd's leader.
 	Proxy       int    // Proxy is the ID of the process that is a proxy rather than a node, or zero if there is none.
+	Generator   int    // Generator is the ID of the load generator's process, or zero if that is this process.
 }
 
 // fill stores a value under every key.
@@ -48,11 +49,10 @@ func (t *target) fill(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = client.Close() }()
-	value := strings.Repeat("v", valueBytes)
 	for next := 0; next < keyCount; {
 		var ops []clientv3.Op
 		for ; next < keyCount && len(ops) < maxTxnOps; next++ {
-			ops = append(ops, clientv3.OpPut(key(next), value))
+			ops = append(ops, clientv3.OpPut(key(next), firstValue(next)))
 		}
 		if _, err := client.Txn(ctx).Then(ops...).Commit(); err != nil {
 			return errors.Join(context.Cause(ctx), err)
@@ -105,3 +105,6 @@ func etcdTLS(certificate string) (*tls.Config, error) {
 }
 
 func key(i int) string { return fmt.Sprintf("k%05d", i) }
+
+// firstValue returns the value with which key i is filled. It begins with the key, so that a reader can recognise it.
+func firstValue(i int) string { return key(i) + strings.Repeat("v", valueBytes-len(key(i))) }
