@@ -25,7 +25,7 @@ func callerName(i int) string { return fmt.Sprint("caller", i) }
 
 func putOperation(key, value string) []byte { return []byte("put " + key + " " + value) }
 
-// A member is a client of the replicas. It has one request in flight at a time.
+// A member is a client of the replicas. It has one plain call in flight at a time.
 type member struct {
 	cluster *config.Config
 	name    string
@@ -73,8 +73,11 @@ func (l *targetLoad) dialReplicas(name string) (caller, error) {
 		return err
 	}
 	put := func(ctx context.Context, key, value string) error {
-		_, err := client.Submit(ctx, putOperation(key, value))
-		return err
+		result, err := client.Submit(ctx, putOperation(key, value))
+		if err != nil {
+			return err
+		}
+		return checkPut(pbftv1.ReplyStatus_REPLY_STATUS_OK, string(result.Value))
 	}
 
 	add := func(ctx context.Context, _, _ string) error {

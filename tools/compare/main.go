@@ -22,7 +22,8 @@
 // machine, and so does the load generator.
 //
 // There are six sets of loads. In the first, the replicas run kv, and each system is driven by its own Go client.
-// Wherever a load has several connections to the replicas, each has a key of its own.
+// Wherever a load has several connections to the replicas, each has a key of its own. A single connection is driven with
+// Session.Start, except in the load named "Submit", which has a goroutine for each put, as all of etcd's loads do.
 //
 // The second set, whose names start with "plain", uses no client library. Each put is one call with JSON or unary gRPC,
 // which goes to the primary or to etcd's leader.

@@ -95,7 +95,7 @@ func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.Connections == 1 && l.Plain == "" {
+	if l.Connections == 1 && l.Plain == "" && !l.Blocking {
 		return c.bench(ctx, t, l)
 	}
 

@@ -104,11 +104,11 @@ func write(o *options, results []*result, mixes []*mix, failovers []failover) er
 }
 
 // draw renders the throughput as an SVG document. There is no room for all shapes, so it draws only those of the first
-// pair of systems.
+// pair of systems, and of those only one way of driving the Go client.
 func draw(o *options, results []*result) []byte {
 	var groups []plot.Group
 	for _, r := range results {
-		if r.sameSystems(results[0].shape) {
+		if r.sameSystems(results[0].shape) && r.Blocking == results[0].Blocking {
 			values := [2]float64{mediansOf(r.Rounds[0]).Throughput, mediansOf(r.Rounds[1]).Throughput}
 			label := strings.Replace(r.Name, "connection", "client", 1) // The longer word does not fit.
 			groups = append(groups, plot.Group{Label: label, Values: values})

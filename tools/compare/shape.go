@@ -29,6 +29,9 @@ type shape struct {
 	Reads       bool   `json:"reads"` // Reads selects linearizable reads instead of puts.
 	// Counter makes every request increment the same key: with add in kv, and with a loop of compare-and-swap in etcd.
 	Counter bool `json:"counter,omitempty"`
+	// Blocking gives each request on a single connection to the replicas a goroutine that calls Submit. Otherwise that
+	// load comes from "pbft bench", which uses Session.Start. With several connections, and in etcd, calls always block.
+	Blocking bool `json:"blocking,omitempty"`
 	// Watched makes a put count as answered only once a watch on another connection has delivered its event.
 	Watched bool `json:"watched"`
 	// Proxied makes the replicas run the etcd application behind a proxy, so that both systems get the very same load.
@@ -86,6 +89,7 @@ var goShapes = []shape{
 	{Name: "200 puts, 200 connections", InFlight: 200, Connections: 200},
 	{Name: "2,000 puts, 2,000 connections", InFlight: 2000, Connections: 2000, Settle: 20 * time.Second},
 	{Name: "1,000 puts, 1 connection", InFlight: 1000, Connections: 1},
+	{Name: "1,000 puts, Submit", InFlight: 1000, Connections: 1, Blocking: true},
 	{Name: "1 put, after that burst", InFlight: 1, Connections: 1},
 	{Name: "1 read", InFlight: 1, Connections: 1, Reads: true},
 	{Name: "200 reads, 200 connections", InFlight: 200, Connections: 200, Reads: true},
