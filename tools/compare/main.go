@@ -22,8 +22,8 @@
 // machine, and so does the load generator.
 //
 // There are six sets of loads. In the first, the replicas run kv, and each system is driven by its own Go client.
-// Wherever a load has several connections to the replicas, each has a key of its own. A single connection is driven with
-// Session.Start, except in the load named "Submit", which has a goroutine for each put, as all of etcd's loads do.
+// Wherever a load has several connections to the replicas, each has a key of its own. A single connection is driven
+// with Session.Start, except in the load named "Submit", which has a goroutine for each put, as etcd's loads do.
 //
 // The second set, whose names start with "plain", uses no client library. Each put is one call with JSON or unary gRPC,
 // which goes to the primary or to etcd's leader.
@@ -106,7 +106,8 @@ func (o *options) define(fs *flag.FlagSet) {
 	fs.StringVar(&o.bin, "bin", "", "take the programs from this `DIR` instead of building them")
 	fs.DurationVar(&o.nodeWarmup, "node-warmup", 10*time.Second,
 		"how long each load for Node.js runs before the first round, so that its code is compiled")
-	fs.StringVar(&o.libraries, "libraries", "../..", "take the Python and TypeScript libraries from the clone in this `DIR`")
+	fs.StringVar(&o.libraries, "libraries", "../..",
+		"take the libraries from the clone in this `DIR`; a relative path starts from tools/compare")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools/compare run . [flags]\n\nflags:")
 		fs.PrintDefaults()
