@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
@@ -72,7 +73,7 @@ func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *p
 // Unlike a receipt, an answer is valid only if the configuration and the answer's chain lead to exactly the voters of
 // its epoch. So a configuration from after a later change of voters does not verify it.
 func VerifyAnswer(cfg *config.Config, x *pbftv1.Answer) ([]*pbftv1.AnswerSignature, error) {
-	anchor, _, err := anchorFor(cfg, x)
+	anchor, _, err := membership.AnchorFor(cfg, x)
 	if err != nil {
 		return nil, err
 	}
