@@ -1,11 +1,9 @@
 package pbftclient
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"fmt"
-	"slices"
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -72,17 +70,16 @@ func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *p
 //
 // Unlike a receipt, an answer is valid only if the configuration and the answer's chain lead to exactly the voters of
 // its epoch. So a configuration from after a later change of voters does not verify it.
+//
+// VerifyAnswer refuses a dated receipt, whose signatures carry other times. Use "pbft verify" for those.
 func VerifyAnswer(cfg *config.Config, x *pbftv1.Answer) ([]*pbftv1.AnswerSignature, error) {
+	if x.GetSubject() == pbftv1.Subject_SUBJECT_DATED_RECEIPT {
+		return nil, errDatedReceipt
+	}
+
 	anchor, _, err := membership.AnchorFor(cfg, x)
 	if err != nil {
 		return nil, err
 	}
-
-	valid, err := signedanswer.Verify(anchor, x)
-	if err == nil && !bytes.Equal(x.GetVotersDigest(), signedanswer.VotersDigest(anchor)) {
-		return nil, fmt.Errorf("its chain of proofs does not lead from this file to the voters of epoch %d", x.GetEpoch())
-	}
-
-	slices.SortFunc(valid, func(a, b *pbftv1.AnswerSignature) int { return int(a.GetReplica()) - int(b.GetReplica()) })
-	return valid, err
+	return signedanswer.VerifySaved(anchor, x)
 }

@@ -35,6 +35,9 @@ func ParseReceipt(text []byte) (*pbftv1.Receipt, error) {
 
 	r := &pbftv1.Receipt{}
 	if err := (wire.Marshaler{}).Unmarshal(text, r); err != nil {
+		if bytes.Contains(text, []byte(pbftv1.Subject_SUBJECT_DATED_RECEIPT.String())) {
+			return nil, errDatedReceipt
+		}
 		return nil, err
 	}
 	return r, nil

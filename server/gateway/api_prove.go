@@ -55,7 +55,7 @@ func (r replicaRole) proveQuestion(ctx context.Context, in *pbftv1.ProveRequest)
 	// The signers of a receipt are told which batch executed the request, so this replica finds its own receipt first.
 	// It catches up, because the caller may have had its result from faster replicas.
 	var found *pbftv1.GetReceiptResponse
-	if in.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT {
+	if signedanswer.IsReceipt(in.GetSubject()) {
 		a.refresh(ctx)
 		found, err = a.GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: string(in.GetOp()), Number: in.GetNumber()})
 		if err != nil {
@@ -105,7 +105,7 @@ func (s *Server) mayAsk(ctx context.Context, in *pbftv1.ProveRequest) error {
 	switch in.GetSubject() {
 	case pbftv1.Subject_SUBJECT_READ:
 		return s.permit(ctx, policyOf(pbftv1.ReadService_Read_FullMethodName))
-	case pbftv1.Subject_SUBJECT_NUMBERS, pbftv1.Subject_SUBJECT_RECEIPT:
+	case pbftv1.Subject_SUBJECT_NUMBERS, pbftv1.Subject_SUBJECT_RECEIPT, pbftv1.Subject_SUBJECT_DATED_RECEIPT:
 		if len(in.GetOp()) == 0 { // No client has this id, so the answer reveals nothing about any.
 			return s.may(ctx, anyRight)
 		}

@@ -29,7 +29,7 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 
 	subject := pbftv1.Subject(question.Subject)
 	switch {
-	case subject == pbftv1.Subject_SUBJECT_RECEIPT, subject == pbftv1.Subject_SUBJECT_PROGRESS,
+	case signedanswer.IsReceipt(subject), subject == pbftv1.Subject_SUBJECT_PROGRESS,
 		subject == pbftv1.Subject_SUBJECT_GROUP, subject == pbftv1.Subject_SUBJECT_OUTCOME && question.Batch > 0:
 		// These statements stay true, so they need no floor.
 		read.From.N = 0
@@ -92,6 +92,8 @@ func (b served) fillDraft(draft *backend.Draft, question *message.FetchSignature
 			draft.Receipt, draft.Statement = b.draftReceipt(&unsignedReceipt{receipt: r, result: result})
 		}
 		return err
+	case pbftv1.Subject_SUBJECT_DATED_RECEIPT:
+		return b.draftDated(draft, question)
 	case pbftv1.Subject_SUBJECT_READ:
 		if !engine.CanAnswer() {
 			return errNotCurrent

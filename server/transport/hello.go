@@ -37,6 +37,7 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 		Refills: true,
 		Signs:   true,
 		Mirrors: true,
+		Dates:   true,
 	}
 
 	for _, v := range o.Config.Agreed() {
@@ -179,6 +180,7 @@ func (p *peer) noteFeatures(h *pbftv1.Hello) {
 	p.refills.Store(h.GetRefills())
 	p.signs.Store(h.GetSigns())
 	p.mirrors.Store(h.GetMirrors())
+	p.dates.Store(h.GetDates())
 	p.rebuilds.Store(h.GetRebuilds())
 }
 
@@ -187,3 +189,6 @@ func (t *Transport) Signs(peer int) bool { return t.Vouches(peer) && t.peers[pee
 
 // Mirrors is like Signs, for the subjects that mirrors use.
 func (t *Transport) Mirrors(peer int) bool { return t.Signs(peer) && t.peers[peer].mirrors.Load() }
+
+// Dates is like Signs, for dated receipts.
+func (t *Transport) Dates(peer int) bool { return t.Signs(peer) && t.peers[peer].dates.Load() }

@@ -69,6 +69,7 @@ type peer struct {
 	refills atomic.Bool          // likewise for FetchHistory
 	signs   atomic.Bool          // likewise for FetchSignature
 	mirrors atomic.Bool          // likewise for the subjects that mirrors use
+	dates   atomic.Bool          // likewise for dated receipts
 	dropped atomic.Uint64
 	work    *rate.Limiter // limits the rate at which the peer's signatures are verified
 

@@ -53,6 +53,8 @@ const (
 	Subject_SUBJECT_POSITION Subject = 11
 	// Which requests of a group were executed, and with which results. Only SubmitGroup returns such an answer.
 	Subject_SUBJECT_GROUP Subject = 12
+	// Like SUBJECT_RECEIPT, but the response is an answer that also proves when the request was executed.
+	Subject_SUBJECT_DATED_RECEIPT Subject = 13
 )
 
 // Enum value maps for Subject.
@@ -71,21 +73,23 @@ var (
 		10: "SUBJECT_STATE",
 		11: "SUBJECT_POSITION",
 		12: "SUBJECT_GROUP",
+		13: "SUBJECT_DATED_RECEIPT",
 	}
 	Subject_value = map[string]int32{
-		"SUBJECT_UNSPECIFIED": 0,
-		"SUBJECT_READ":        1,
-		"SUBJECT_NUMBERS":     2,
-		"SUBJECT_LOG":         3,
-		"SUBJECT_EVENTS":      4,
-		"SUBJECT_RECEIPT":     5,
-		"SUBJECT_OUTCOME":     6,
-		"SUBJECT_PROGRESS":    7,
-		"SUBJECT_KEY":         8,
-		"SUBJECT_CHANGES":     9,
-		"SUBJECT_STATE":       10,
-		"SUBJECT_POSITION":    11,
-		"SUBJECT_GROUP":       12,
+		"SUBJECT_UNSPECIFIED":   0,
+		"SUBJECT_READ":          1,
+		"SUBJECT_NUMBERS":       2,
+		"SUBJECT_LOG":           3,
+		"SUBJECT_EVENTS":        4,
+		"SUBJECT_RECEIPT":       5,
+		"SUBJECT_OUTCOME":       6,
+		"SUBJECT_PROGRESS":      7,
+		"SUBJECT_KEY":           8,
+		"SUBJECT_CHANGES":       9,
+		"SUBJECT_STATE":         10,
+		"SUBJECT_POSITION":      11,
+		"SUBJECT_GROUP":         12,
+		"SUBJECT_DATED_RECEIPT": 13,
 	}
 )
 
@@ -414,7 +418,7 @@ type AnswerSignature struct {
 	Replica uint32 `protobuf:"varint,1,opt,name=replica,proto3" json:"replica,omitempty"`
 	// The last batch that the replica had executed.
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
-	// The agreed time of its state, in microseconds since the Unix epoch.
+	// The agreed time of its state or, for SUBJECT_DATED_RECEIPT, its own clock, in microseconds since the Unix epoch.
 	TimeUs int64 `protobuf:"varint,3,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
 	// Ed25519 signature over the canonical bytes of the answer, n and time_us.
 	Signature     []byte `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
@@ -517,7 +521,7 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x17\n" +
 	"\atime_us\x18\x03 \x01(\x03R\x06timeUs\x12\x1c\n" +
-	"\tsignature\x18\x04 \x01(\fR\tsignature*\x90\x02\n" +
+	"\tsignature\x18\x04 \x01(\fR\tsignature*\xab\x02\n" +
 	"\aSubject\x12\x17\n" +
 	"\x13SUBJECT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fSUBJECT_READ\x10\x01\x12\x13\n" +
@@ -532,7 +536,8 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\rSUBJECT_STATE\x10\n" +
 	"\x12\x14\n" +
 	"\x10SUBJECT_POSITION\x10\v\x12\x11\n" +
-	"\rSUBJECT_GROUP\x10\fB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
+	"\rSUBJECT_GROUP\x10\f\x12\x19\n" +
+	"\x15SUBJECT_DATED_RECEIPT\x10\rB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
 var (
 	file_pbft_v1_answer_proto_rawDescOnce sync.Once

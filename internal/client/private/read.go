@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -23,6 +24,10 @@ type Session interface {
 	// Attempt is like OrderRead, for a request with an idempotency key. A number that is used or closed is reported in
 	// the result's status. The verdict on a repeat holds the first result in full, if the replicas still have that.
 	Attempt(ctx context.Context, session uint64, r *request.Request) (_ request.Result, view uint64, err error)
+
+	// DatedReceipt returns a verified answer of SUBJECT_DATED_RECEIPT. If the request has not been executed, it keeps
+	// trying until the context ends.
+	DatedReceipt(ctx context.Context, number uint64) (*pbftv1.Answer, error)
 }
 
 // A Result holds the fields of a pbftclient.Result that matter for a read.

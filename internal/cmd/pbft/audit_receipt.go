@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
@@ -30,12 +31,18 @@ Receipts need replicas with keys. A replica signs one as long as the request is 
 history. The first search of a long history may take a while. A key with the history
 right can get the receipts of any client.
 
+With --dated, the replicas also sign their clocks, which proves that the request had
+been executed by now. If a deadline matters, fetch the receipt before it passes.
+
 Exit codes: 0 signed by at least f+1 replicas; 3 refused; 4 no answer, or no quorum, for
 which receipt waits only if --timeout is given; 5 expired, and not in the history; 7 not
 executed so far. "` + p.names.Self + ` help all" lists the others.`,
 		Args: requestIDArgs,
 	}
-	p.runWithTimeout(cmd, time.Minute, "the replicas", p.receipt)
+	dated := cmd.Flags().Bool("dated", false, "also prove when the request was executed")
+	p.runWithTimeout(cmd, time.Minute, "the replicas", func(ctx context.Context, c *cluster, args []string) error {
+		return p.receipt(ctx, c, args, *dated)
+	})
 	cli.AlwaysJSON(cmd)
 	return cmd
 }
@@ -111,7 +118,7 @@ func (p *program) checkQuorum(ctx context.Context, c *cluster) error {
 }
 
 // receipt prints a receipt with the signatures of f+1 replicas or more.
-func (p *program) receipt(ctx context.Context, c *cluster, args []string) error {
+func (p *program) receipt(ctx context.Context, c *cluster, args []string, dated bool) error {
 	client, number, err := c.requestID(args)
 	if err != nil {
 		return err
@@ -127,23 +134,34 @@ func (p *program) receipt(ctx context.Context, c *cluster, args []string) error 
 	if err != nil {
 		return err
 	}
+
+	// Even for a dated receipt, this waits for the replicas to search their history, and explains why there is none.
 	r, err := s.Receipt(ctx, number)
-	if errors.Is(err, pbftclient.ErrNotExecuted) {
+	switch {
+	case errors.Is(err, pbftclient.ErrNotExecuted):
 		return coded{error: err, code: exitNotExecuted}
+	case err != nil:
+		return err
+	case dated:
+		return p.printDated(ctx, c, s, number)
 	}
+
+	_, err = pbftclient.VerifyReceipt(c.file, r)
+	p.noteLimits(r, err)
+	text, err := pbftclient.MarshalReceipt(r)
 	if err != nil {
 		return err
 	}
-	if _, err := pbftclient.VerifyReceipt(c.file, r); err != nil {
+	return cli.WriteJSON(p.stdout, json.RawMessage(text))
+}
+
+// noteLimits says what a new receipt cannot do. verdict is the outcome of verifying it with the user's file.
+func (p *program) noteLimits(r *pbftv1.Receipt, verdict error) {
+	if verdict != nil {
 		p.names.Notef(p.stderr, "%s is out of date, and does not verify this receipt; keep it with what \"%s\" prints",
 			p.options.config, p.line("member", "list", "--file"))
 	}
 	if request.LacksResult(r.GetTombstone().GetDigest()) {
 		p.names.Notef(p.stderr, "the history lacks the result, so the receipt proves only that the request was executed")
 	}
-	text, err := pbftclient.MarshalReceipt(r)
-	if err != nil {
-		return err
-	}
-	return cli.WriteJSON(p.stdout, json.RawMessage(text))
 }

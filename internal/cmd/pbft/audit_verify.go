@@ -34,7 +34,9 @@ correct. The command makes no connections. If FILE is -, it reads standard input
 operation or a result that is not one line of printable text is shown in base64.
 
 FILE may also hold a signed answer to a read, which needs a quorum, or the JSON
-response to a call with "prove": true. See docs/receipts.md.
+response to a call with "prove": true. For a dated receipt, verify also prints the time
+by which the request had certainly been executed, and the agreed time of its batch.
+See docs/receipts.md.
 
 A receipt carries the proofs of all earlier changes of keys, so the founding file
 verifies it. After a seal or a restore, use the file with which the cluster began

@@ -88,10 +88,21 @@ func (p *program) verifyAnswer(cfg *config.Config, name string, text []byte, asJ
 		return cli.BadConfig(fmt.Errorf("%s: %w", name, err))
 	}
 
-	valid, err := pbftclient.VerifyAnswer(cfg, a)
-	if err != nil {
+	refuse := func(err error) error {
 		return p.reportInvalid(asJSON, fmt.Errorf("%s is not valid under %s: %w\n"+
 			"unless it is forged or damaged, it needs another file: see docs/configuration.md", name, p.options.config, err))
+	}
+	if a.GetSubject() == pbftv1.Subject_SUBJECT_DATED_RECEIPT {
+		proof, err := checkDated(cfg, a)
+		if err != nil {
+			return refuse(err)
+		}
+		return p.reportDated(cfg, proof, asJSON)
+	}
+
+	valid, err := pbftclient.VerifyAnswer(cfg, a)
+	if err != nil {
+		return refuse(err)
 	}
 
 	out := answerJSON{

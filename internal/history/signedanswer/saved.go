@@ -1,8 +1,13 @@
 package signedanswer
 
 import (
+	"bytes"
 	"encoding/json"
+	"fmt"
+	"slices"
 
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
@@ -19,4 +24,16 @@ func Unwrap(file []byte) []byte {
 		return *has.Receipt
 	}
 	return text
+}
+
+// VerifySaved is like [Verify], but also requires the anchor to have exactly the voters of the answer's epoch. It sorts
+// the signatures by replica.
+func VerifySaved(trusted epochproof.Anchor, a *pbftv1.Answer) ([]*pbftv1.AnswerSignature, error) {
+	valid, err := Verify(trusted, a)
+	if err == nil && !bytes.Equal(a.GetVotersDigest(), VotersDigest(trusted)) {
+		return nil, fmt.Errorf("its chain of proofs does not lead from this file to the voters of epoch %d", a.GetEpoch())
+	}
+
+	slices.SortFunc(valid, func(a, b *pbftv1.AnswerSignature) int { return int(a.GetReplica()) - int(b.GetReplica()) })
+	return valid, err
 }

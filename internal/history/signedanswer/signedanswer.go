@@ -57,7 +57,8 @@ func Statement(c crypto.ClusterID, a *pbftv1.Answer) []byte {
 	b := crypto.AppendU32(crypto.AppendU64(nil, a.GetEpoch()), a.GetVoters())
 	b = slices.Concat(b, a.GetVotersDigest(), []byte{byte(a.GetSubject())}, a.GetNonce())
 	op := c.ValueDigest(a.GetOp())
-	result := c.ValueDigest(a.GetResult())
+	signed, _ := signedResult(a)
+	result := c.ValueDigest(signed)
 	return slices.Concat(crypto.AppendString(b, a.GetCaller()), op[:], result[:])
 }
 
@@ -81,7 +82,7 @@ func Needed(trusted epochproof.Anchor, a *pbftv1.Answer) int {
 	lost := a.GetSubject() == pbftv1.Subject_SUBJECT_CHANGES && bytes.HasPrefix(a.GetResult(), []byte{pageGap})
 	numbers := a.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME || a.GetSubject() == pbftv1.Subject_SUBJECT_PROGRESS ||
 		a.GetSubject() == pbftv1.Subject_SUBJECT_GROUP
-	if entries || lost || numbers {
+	if entries || lost || numbers || IsReceipt(a.GetSubject()) {
 		// These statements stay true, so the signers may lag. As for a receipt, newcomers count towards f, so that forgers
 		// cannot lower it by ending the chain early.
 		return max(voters.Witnesses(), request.KeyHolders(trusted.Keys).Witnesses())
@@ -96,22 +97,41 @@ func Matches(x *pbftv1.ProveResponse, q *pbftv1.ProveRequest, caller string) boo
 	if q.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT {
 		return a == nil && r.GetClient() == string(q.GetOp()) && r.GetNumber() == q.GetNumber()
 	}
+	if q.GetSubject() == pbftv1.Subject_SUBJECT_DATED_RECEIPT && numberIn(a) != q.GetNumber() {
+		return false
+	}
 	return r == nil && a.GetSubject() == q.GetSubject() && bytes.Equal(a.GetNonce(), q.GetNonce()) &&
 		bytes.Equal(a.GetOp(), q.GetOp()) && (a.GetCaller() == "" || a.GetCaller() == caller)
 }
 
 // Verify returns the valid signatures of an anchor's voters, one for each, or an error if there are too few. A
-// caller that may have missed a change of voters must also compare [VotersDigest].
-func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.AnswerSignature, err error) {
+// caller that may have missed a change of voters must use [VerifySaved].
+func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) ([]*pbftv1.AnswerSignature, error) {
+	valid, err := ValidSignatures(trusted, a)
+	if err != nil {
+		return nil, err
+	}
+	if needed := Needed(trusted, a); len(valid) < needed {
+		return nil, fmt.Errorf("there are valid signatures from %d different voters, but %d are needed", len(valid), needed)
+	}
+	return valid, nil
+}
+
+// ValidSignatures is like [Verify], but accepts any number of signatures.
+func ValidSignatures(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.AnswerSignature, err error) {
 	c := trusted.Cluster
 	switch {
 	case !bytes.Equal(a.GetClusterId(), c[:]):
 		return nil, fmt.Errorf("it belongs to cluster %.64x, not to cluster %x", a.GetClusterId(), c[:])
-	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_GROUP,
+	case a.GetSubject() < pbftv1.Subject_SUBJECT_READ, a.GetSubject() > pbftv1.Subject_SUBJECT_DATED_RECEIPT,
 		a.GetSubject() == pbftv1.Subject_SUBJECT_RECEIPT,
 		len(a.GetNonce()) != NonceSize, len(a.GetVotersDigest()) != len(crypto.Digest{}),
 		len(a.GetSignatures()) > protocol.MaxReplicas:
 		return nil, errors.New("it has an unknown subject, a nonce or digest of the wrong size, or too many signatures")
+	case a.GetSubject() == pbftv1.Subject_SUBJECT_DATED_RECEIPT:
+		if _, err := ParseDatedReceipt(c, a); err != nil {
+			return nil, err
+		}
 	}
 
 	statement := Statement(c, a)
@@ -124,10 +144,6 @@ func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.Answer
 			valid = append(valid, s)
 			voters = voters.Without(i)
 		}
-	}
-
-	if needed := Needed(trusted, a); len(valid) < needed {
-		return nil, fmt.Errorf("there are valid signatures from %d different voters, but %d are needed", len(valid), needed)
 	}
 	return valid, nil
 }

@@ -1,0 +1,46 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
+	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// draftDated completes the draft of a dated receipt. It runs on the executor.
+func (b served) draftDated(draft *backend.Draft, question *message.FetchSignature) error {
+	engine := b.exec.Engine
+	batch := max(question.Batch, 1) // There is no batch 0.
+	r, result, err := engine.ReceiptIn(batch, string(question.Op), question.Number)
+	if err != nil {
+		return err
+	}
+	receipt, _ := b.draftReceipt(&unsignedReceipt{receipt: r, result: result})
+
+	for record := range engine.Records(batch, batch, false) {
+		b.setAnswer(draft, question, "", signedanswer.DatedReceipt{Receipt: receipt, AgreedUS: record.TimeUS}.Encode(b.cluster))
+
+		// The history holds only executed batches, so this clock is read after the execution, whatever the primary did.
+		draft.TimeUS = time.Now().UnixMicro()
+		return b.checkDaters(draft)
+	}
+	return errNotCurrent
+}
+
+// checkDaters refuses a dated receipt if so many voters run an earlier release that asking again would not help.
+func (b served) checkDaters(draft *backend.Draft) error {
+	t := b.transport.Load()
+	able := 0
+	for peer := range quorum.SetOf(draft.Anchor.Voters...).All() {
+		if t.Dates(peer) || !t.Signs(peer) { // Without a link, the release is unknown.
+			able++
+		}
+	}
+
+	if able < signedanswer.Needed(draft.Anchor, draft.Answer) {
+		return signedanswer.ErrNoDates
+	}
+	return nil
+}
