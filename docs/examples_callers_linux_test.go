@@ -22,6 +22,19 @@ func TestTheExamplesForCallersRunAsPrinted(t *testing.T) {
 	t.Run("API", followTheAPIAndItsAlternatives)
 	t.Run("demo", followThePagesThatUseTheDemo)
 	t.Run("proxy", followTheProtectedProxy)
+	t.Run("deadline", followTheDisputeAboutADeadline)
+}
+
+// followTheDisputeAboutADeadline first does what the guide for auditors says that Alice has done.
+func followTheDisputeAboutADeadline(t *testing.T) {
+	s := newShell(t)
+	s.run("cd " + demoDir.FindStringSubmatch(s.run("pbftd demo"))[1])
+	s.run(`pbft grant alice "$(pbft key alice.pem)"`)
+	s.run("pbft --key alice.pem submit --number 1798758073368590 'put invoice-481 paid'")
+
+	_, dispute, _ := strings.Cut(read(t, "audit.md"), "\n### If a deadline is disputed\n")
+	dispute, _, _ = strings.Cut(dispute, "\n### ")
+	s.followText(regexp.MustCompile(`2026-\S+Z`).ReplaceAllString(dispute, "…"), func(string) {})
 }
 
 // followTheProtectedProxy sets the proxy up, and then changes its key.

@@ -100,6 +100,9 @@ func (r *running) checkProofRights(t *testing.T, holder, file string, proxy func
 		question(pbftv1.Subject_SUBJECT_RECEIPT, "alice"): "history read",
 		question(pbftv1.Subject_SUBJECT_NUMBERS, name):    "query history read submit",
 		question(pbftv1.Subject_SUBJECT_RECEIPT, name):    "query history read submit",
+
+		question(pbftv1.Subject_SUBJECT_DATED_RECEIPT, "alice"): "history read",
+		question(pbftv1.Subject_SUBJECT_DATED_RECEIPT, name):    "query history read submit",
 	} {
 		for _, q.Own = range []bool{true, false} {
 			only(holders, q)(cluster.Prove(ctx, q))

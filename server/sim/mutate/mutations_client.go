@@ -12,6 +12,8 @@ const (
 	voucherFile        = clientPackage + "/reply_voucher.go"
 	receiptFile        = clientPackage + "/receipt.go"
 	proofFile          = clientPackage + "/receipt_relay.go"
+	collectDatedFile   = clientPackage + "/receipt_dated.go"
+	datedFile          = "internal/history/signedanswer/dated.go"
 
 	writeSteps   = "TestNoOrderOfStepsLetsALiarChooseAResult"
 	readSteps    = "TestNoOrderOfAnswersLetsALiarChooseARead"
@@ -19,6 +21,8 @@ const (
 	refusalSteps = "TestNoOrderOfRefusalsLetsALiarDenyAnExecution"
 	proofSteps   = "TestNoOrderOfResponsesLetsALiarChooseAProof"
 	receiptSteps = "TestNoOrderOfSignaturesLetsALiarChooseAReceipt"
+	datedSteps   = "TestNoOrderOfSignaturesLetsALiarSpoilADatedReceipt"
+	datedChoices = "TestNoChoiceOfSignaturesMakesADatedReceiptEarlier"
 )
 
 func init() {
@@ -103,5 +107,25 @@ var clientMutations = []mutation{
 	}},
 	{id: "c34", what: "f+1 replicas decide that a request is too old for a receipt", scenario: receiptSteps, patches: []patch{
 		{receiptFile, "view.Voters().Decide(lacking)", "view.Voters().Vouch(lacking)"},
+	}},
+
+	// Dated receipts.
+	{id: "c50", what: "the earliest clock dates a receipt", scenario: datedChoices, patches: []patch{
+		{datedFile, "clocks[Needed(trusted, a)-1]", "clocks[0]"},
+	}},
+	{id: "c51", what: "a newcomer does not count towards the f of a date", scenario: datedChoices, patches: []patch{
+		{datedFile, "clocks[Needed(trusted, a)-1]", "clocks[protocol.WeakQuorum(len(trusted.Voters))-1]"},
+	}},
+	{id: "c52", what: "a dated receipt's result is trusted beside any digest", scenario: "TestADatedReceiptCannotBeAltered", patches: []patch{
+		{datedFile, "case c.ValueDigest(value) == digest:", "case len(value) > 0:"},
+	}},
+	{id: "c53", what: "a dated receipt's number is not checked", scenario: "TestAnAnswerForAnotherNumberIsNoDatedReceipt", patches: []patch{
+		{"internal/history/signedanswer/signedanswer.go", "numberIn(a) != q.GetNumber()", "false"},
+	}},
+	{id: "c54", what: "the first f+1 signatures make a dated receipt", scenario: datedSteps, patches: []patch{
+		{collectDatedFile, ">= signedanswer.Wanted(anchor, answer)", ">= signedanswer.Needed(anchor, answer)"},
+	}},
+	{id: "c55", what: "a replica may send another's signature of a dated receipt", scenario: datedSteps, patches: []patch{
+		{collectDatedFile, "len(valid) == 1 && int(valid[0].GetReplica()) == i", "len(valid) == 1"},
 	}},
 }
