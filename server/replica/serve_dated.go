@@ -3,6 +3,7 @@ package replica
 import (
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/replica/backend"
@@ -20,7 +21,8 @@ func (b served) draftDated(draft *backend.Draft, question *message.FetchSignatur
 	receipt, _ := b.draftReceipt(&unsignedReceipt{receipt: r, result: result})
 
 	for record := range engine.Records(batch, batch, false) {
-		b.setAnswer(draft, question, "", signedanswer.DatedReceipt{Receipt: receipt, AgreedUS: record.TimeUS}.Encode(b.cluster))
+		dated := signedanswer.DatedReceipt{Receipt: receipt, AgreedUS: record.TimeUS}
+		b.setAnswer(draft, question, "", dated.Encode(b.cluster))
 
 		// The history holds only executed batches, so this clock is read after the execution, whatever the primary did.
 		draft.TimeUS = time.Now().UnixMicro()
@@ -32,9 +34,10 @@ func (b served) draftDated(draft *backend.Draft, question *message.FetchSignatur
 // checkDaters refuses a dated receipt if so many voters run an earlier release that asking again would not help.
 func (b served) checkDaters(draft *backend.Draft) error {
 	t := b.transport.Load()
+	dates := private.Of(t)
 	able := 0
 	for peer := range quorum.SetOf(draft.Anchor.Voters...).All() {
-		if t.Dates(peer) || !t.Signs(peer) { // Without a link, the release is unknown.
+		if dates(peer) || !t.Signs(peer) { // Without a link, the release is unknown.
 			able++
 		}
 	}

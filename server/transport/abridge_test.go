@@ -58,6 +58,7 @@ func newTap(t *testing.T, n int, earlier bool) *tap {
 		t.Fatal(err)
 	}
 	h.Index, h.To, h.Rebuilds = 1, 0, h.GetRebuilds() && !earlier
+	h.Dates = h.GetDates() && !earlier
 	s := dialStranger(t, nd.addr)
 	return &tap{s, nd, s.connect(false, h)}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -190,5 +191,8 @@ func (t *Transport) Signs(peer int) bool { return t.Vouches(peer) && t.peers[pee
 // Mirrors is like Signs, for the subjects that mirrors use.
 func (t *Transport) Mirrors(peer int) bool { return t.Signs(peer) && t.peers[peer].mirrors.Load() }
 
-// Dates is like Signs, for dated receipts.
-func (t *Transport) Dates(peer int) bool { return t.Signs(peer) && t.peers[peer].dates.Load() }
+// datesPart gives this module the method dates.
+type datesPart = private.Part[func(peer int) bool]
+
+// dates is like Signs, for dated receipts.
+func (t *Transport) dates(peer int) bool { return t.Signs(peer) && t.peers[peer].dates.Load() }

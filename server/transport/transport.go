@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/message"
@@ -92,6 +93,8 @@ type Options struct {
 //     There is no order between the two streams.
 //   - Every send queue is bounded, so a slow peer can neither block this replica nor exhaust its memory.
 type Transport struct {
+	datesPart
+
 	o       Options
 	h       Handler
 	log     *slog.Logger
@@ -168,6 +171,7 @@ func New(o Options, h Handler) (*Transport, error) {
 		votes:    recentVotes{by: make(map[message.ReplicaID][]message.Checkpoint)},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
+	private.Set(t, t.dates)
 	t.conns.init(t, n)
 	t.verified.init(n)
 

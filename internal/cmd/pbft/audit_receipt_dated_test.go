@@ -4,6 +4,7 @@ package pbft
 
 import (
 	"bytes"
+	"crypto/ed25519"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -99,8 +100,10 @@ func TestADatedReceiptProvesWhenARequestWasExecuted(t *testing.T) {
 			t.Errorf("the signers are %v, want 2f+1", verdict.Signers)
 		}
 
-		grant := r.Dump(0)[0]
-		wantVerdict(t, r.datedOf(t, grant.GetClient(), fmt.Sprint(grant.GetNumber())), r.file, exitOK, "kind: a change of")
+		public, _, _ := ed25519.GenerateKey(nil)
+		carol := pbftclient.Grant{Name: "carol", Key: [32]byte(public), IDs: 1, Rights: pbftclient.RightRead}
+		grant := sure(r.AdminClient().Grant(t.Context(), carol))
+		wantVerdict(t, r.datedOf(t, "admin", fmt.Sprint(grant.Number)), r.file, exitOK, "kind: a change of")
 		r.wants(t, exitNotExecuted, "has not been executed", "receipt", "--dated", "alice/b", "9")
 		r.want(t, exitRefused, "--key", r.grantKey(t, "bob", "--rights", "submit"), "receipt", "--dated", client, number)
 		startCluster(t, "").wants(t, exitUsage, "needs replicas with keys", "receipt", "--dated", "admin", "7")
