@@ -192,6 +192,20 @@ func TestNoOrderOfSignaturesLetsALiarSpoilADatedReceipt(t *testing.T) {
 	})
 }
 
+func TestASignatureThatALiarRepeatsMakesNoDatedReceipt(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		s := newSigningCluster(t)
+		one := &pbftv1.ProveResponse{Answer: datedBy(s.view.Known.Anchor(), datedResult("x"), 1, clockUS)}
+		behind := status.Error(codes.NotFound, "not yet")
+		s.responses = [4]proto.Message{one, one}
+		s.errs = [4]error{2: behind, 3: behind}
+
+		if proof, err := collectDated(t.Context(), s.view, datedQuestion); err == nil {
+			t.Errorf("the client was deceived into accepting %v", proof)
+		}
+	})
+}
+
 func TestAnAnswerForAnotherNumberIsNoDatedReceipt(t *testing.T) {
 	other := datedResult("x")
 	other.Number = 8

@@ -166,6 +166,7 @@ func TestADatedReceiptHoldsNoByteOfAnotherRequestInItsBatch(t *testing.T) {
 		text := r.datedOf(t, "alice", fmt.Sprint(ours.Number))
 		got := parseAnswer(text)
 		id := r.Config.ClusterID
+		agreed := verifyDated(t, text, r.file).Agreed
 		own := &pbftv1.Receipt{
 			Client: "alice", Number: ours.Number, N: ours.N, Kind: pbftv1.RequestKind_REQUEST_KIND_OPERATION,
 			Op: []byte("put ours 1"), Result: []byte("OK"),
@@ -173,7 +174,7 @@ func TestADatedReceiptHoldsNoByteOfAnotherRequestInItsBatch(t *testing.T) {
 		want := &pbftv1.Answer{
 			ClusterId: id[:], Voters: 4, VotersDigest: got.GetVotersDigest(), Subject: pbftv1.Subject_SUBJECT_DATED_RECEIPT,
 			Nonce: got.GetNonce(), Op: []byte("alice"), Signatures: got.GetSignatures(),
-			Result: signedanswer.DatedReceipt{Receipt: own, AgreedUS: verifyDated(t, text, r.file).Agreed.UnixMicro()}.Encode(id),
+			Result: signedanswer.DatedReceipt{Receipt: own, AgreedUS: agreed.UnixMicro()}.Encode(id),
 		}
 		if !proto.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)

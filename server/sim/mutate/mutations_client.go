@@ -133,7 +133,7 @@ var clientMutations = []mutation{
 	{id: "c54", what: "the first f+1 signatures make a dated receipt", scenario: datedSteps, patches: []patch{
 		{collectDatedFile, ">= signedanswer.Wanted(anchor, answer)", ">= signedanswer.Needed(anchor, answer)"},
 	}},
-	{id: "c55", what: "a replica may send another's signature of a dated receipt", scenario: datedSteps, patches: []patch{
+	{id: "c55", what: "a replica may send another's signature of a dated receipt", scenario: "TestASignatureThatALiarRepeatsMakesNoDatedReceipt", patches: []patch{
 		{collectDatedFile, "len(valid) == 1 && int(valid[0].GetReplica()) == i", "len(valid) == 1"},
 	}},
 }
