@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/history/feed"
@@ -86,7 +87,12 @@ func (s *Server) withQuestionToken(ctx context.Context, in *pbftv1.ProveRequest)
 			"see docs/internals/answers.md")
 	}
 	if err == nil {
-		err = errors.Join(token.Check(token.Replica, time.Now()), token.Verify(s.cluster))
+		// The quick way keeps a table for each key, and strangers must not take up the room for those.
+		verify := request.VerifyClient
+		if s.holderOf(token.Client).stranger() {
+			verify = crypto.Verify
+		}
+		err = errors.Join(token.Check(token.Replica, time.Now()), token.VerifyWith(verify, s.cluster))
 	}
 
 	// The delay slows down a stranger who sends tokens only to have their signatures checked.

@@ -93,8 +93,13 @@ func (t *Token) Check(replica crypto.PublicKey, now time.Time) error {
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // Verify checks the signature.
-func (t *Token) Verify(cluster crypto.ClusterID) error {
-	if crypto.Verify(t.Client, cluster, tagToken, t.raw[:tokenSigned], t.raw[tokenSigned:]) != nil {
+func (t *Token) Verify(cluster crypto.ClusterID) error { return t.VerifyWith(crypto.Verify, cluster) }
+
+// VerifyWith is like Verify, with a function that takes the place of crypto.Verify.
+func (t *Token) VerifyWith(
+	verify func(crypto.PublicKey, crypto.ClusterID, crypto.Tag, []byte, []byte) error, cluster crypto.ClusterID,
+) error {
+	if verify(t.Client, cluster, tagToken, t.raw[:tokenSigned], t.raw[tokenSigned:]) != nil {
 		return fmt.Errorf("the token's signature is not valid for the cluster %x: see docs/signing.md", cluster[:])
 	}
 	return nil

@@ -2,6 +2,7 @@ package request
 
 import (
 	"crypto/ed25519"
+	"errors"
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -32,6 +33,15 @@ func (g *GroupView) Signer() crypto.PublicKey {
 // verifier remembers which client keys are used often, and verifies their signatures faster. It is only a
 // cache, so all the replicas in a process can share it.
 var verifier zip215.Verifier
+
+// VerifyClient is like [crypto.Verify], but is quicker for a client key that is used often.
+func VerifyClient(key crypto.PublicKey, c crypto.ClusterID, tag crypto.Tag, canonical, sig []byte) error {
+	signed := zip215.Signed{Key: key, Message: crypto.SignedBytes(c, tag, canonical), Signature: sig}
+	if verifier.FirstInvalid([]zip215.Signed{signed}) >= 0 {
+		return errors.New("the signature does not verify")
+	}
+	return nil
+}
 
 // VerifyGroups verifies the signatures of groups by the rules of [crypto.Verify]. The error names the first
 // invalid one.
