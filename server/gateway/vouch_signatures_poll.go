@@ -249,6 +249,8 @@ func (p *poll) collect(ctx context.Context, r *round, draft *backend.Draft, pati
 			return failure
 		}
 	}
+
+	p.addClocks(ctx, r, draft, signed, patience)
 	return nil
 }
 

@@ -103,6 +103,9 @@ func (l *signerLab) draft(replica int, q *message.FetchSignature) *backend.Draft
 		d.Receipt = &pbftv1.Receipt{}
 		d.Statement = (&request.Receipt{Client: "c", Result: l.s.cluster.ValueDigest(result)}).Append(nil, l.s.cluster)
 	} else {
+		if subject == pbftv1.Subject_SUBJECT_DATED_RECEIPT {
+			result = signedanswer.DatedReceipt{Receipt: &pbftv1.Receipt{Result: result}}.Encode(l.s.cluster)
+		}
 		d.Answer = &pbftv1.Answer{
 			Subject: subject, Result: result, Nonce: q.Nonce[:], VotersDigest: signedanswer.VotersDigest(l.anchor),
 		}
