@@ -22,6 +22,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
@@ -103,7 +104,8 @@ func TestADatedReceiptProvesWhenARequestWasExecuted(t *testing.T) {
 		public, _, _ := ed25519.GenerateKey(nil)
 		carol := pbftclient.Grant{Name: "carol", Key: [32]byte(public), IDs: 1, Rights: pbftclient.RightRead}
 		grant := sure(r.AdminClient().Grant(t.Context(), carol))
-		wantVerdict(t, r.datedOf(t, "admin", fmt.Sprint(grant.Number)), r.file, exitOK, "kind: a change of")
+		admin := request.AdminID(request.Key(r.Admin.Public().(ed25519.PublicKey)))
+		wantVerdict(t, r.datedOf(t, admin, fmt.Sprint(grant.Number)), r.file, exitOK, "kind: a change of")
 		r.wants(t, exitNotExecuted, "has not been executed", "receipt", "--dated", "alice/b", "9")
 		r.want(t, exitRefused, "--key", r.grantKey(t, "bob", "--rights", "submit"), "receipt", "--dated", client, number)
 		startCluster(t, "").wants(t, exitUsage, "needs replicas with keys", "receipt", "--dated", "admin", "7")
