@@ -28,7 +28,10 @@ func TestADatedReceiptGetsTheClocksOfTheSlowerSigners(t *testing.T) {
 			l.forgetQuestions()
 
 			q := message.FetchSignature{Subject: int32(pbftv1.Subject_SUBJECT_DATED_RECEIPT)}
-			d, err := l.gather(t.Context(), q, false, readTimeout)
+			p := l.newPoll(false)
+			d, err := p.gather(t.Context(), q, readTimeout)
+			p.finish()
+
 			var got []uint32
 			for _, s := range d.Answer.GetSignatures() {
 				got = append(got, s.GetReplica())
