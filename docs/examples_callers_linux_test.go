@@ -23,6 +23,7 @@ func TestTheExamplesForCallersRunAsPrinted(t *testing.T) {
 	t.Run("demo", followThePagesThatUseTheDemo)
 	t.Run("proxy", followTheProtectedProxy)
 	t.Run("deadline", followTheDisputeAboutADeadline)
+	t.Run("privacy", followThePageOnPrivacy)
 }
 
 // followTheDisputeAboutADeadline first does what the guide for auditors says that Alice has done.
@@ -35,6 +36,36 @@ func followTheDisputeAboutADeadline(t *testing.T) {
 	_, dispute, _ := strings.Cut(read(t, "audit.md"), "\n### If a deadline is disputed\n")
 	dispute, _, _ = strings.Cut(dispute, "\n### ")
 	s.followText(regexp.MustCompile(`2026-\S+Z`).ReplaceAllString(dispute, "…"), func(string) {})
+}
+
+// followThePageOnPrivacy also retries the write, and checks what a member could read afterwards.
+func followThePageOnPrivacy(t *testing.T) {
+	if _, err := exec.LookPath("age"); err != nil {
+		longtest.Unable(t, "%v", err)
+	}
+
+	s := newShell(t)
+	s.run("pbftd init . --app kv")
+	s.run("pbftd --all")
+
+	page := read(t, "privacy.md")
+	write := regexp.MustCompile("(?s)```sh\n(test -e .*?)```").FindStringSubmatch(page)[1]
+	s.follow("privacy.md", func(heading string) {
+		if heading != "Erase it" {
+			return
+		}
+		s.expect(s.run(write), "OK")
+		s.expect(s.run("rm signup-17.age; ! {\n"+write+"}"), "was already used for another operation")
+
+		s.run("age-keygen -o west-17.key")
+		s.expect(s.run("! pbft get customer/17 | age -d -i west-17.key"), "no identity matched")
+		s.run("pbft submit 'get customer/17'")
+	})
+
+	// The ciphertext outlives its deletion, as the page says, but neither the text nor a reader's key is anywhere.
+	s.run("pbft backup state.pbft")
+	s.run("grep -q 'BEGIN AGE' state.pbft && grep -rq 'BEGIN AGE' data/0/log")
+	s.run("rm west-17.key; ! grep -rl -e 'Anna Berg' -e AGE-SECRET-KEY .")
 }
 
 // followTheProtectedProxy sets the proxy up, and then changes its key.

@@ -42,7 +42,8 @@ var (
 // rankingFor returns the ranking from which the signers of a question are chosen, or nil if all peers are asked.
 func (g *signing) rankingFor(q *message.FetchSignature) *signerRanking {
 	switch subject := pbftv1.Subject(q.Subject); {
-	case subject == pbftv1.Subject_SUBJECT_RECEIPT, subject == pbftv1.Subject_SUBJECT_OUTCOME:
+	case subject == pbftv1.Subject_SUBJECT_RECEIPT, subject == pbftv1.Subject_SUBJECT_OUTCOME,
+		subject == pbftv1.Subject_SUBJECT_GROUP:
 		return g.writeSigners
 	case subject == pbftv1.Subject_SUBJECT_STATE, signedanswer.Feeds[subject] != 0 && q.Batch > 0:
 		return g.pageSigners
