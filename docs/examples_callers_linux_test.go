@@ -22,7 +22,20 @@ func TestTheExamplesForCallersRunAsPrinted(t *testing.T) {
 	t.Run("API", followTheAPIAndItsAlternatives)
 	t.Run("demo", followThePagesThatUseTheDemo)
 	t.Run("proxy", followTheProtectedProxy)
+	t.Run("deadline", followTheDisputeAboutADeadline)
 	t.Run("privacy", followThePageOnPrivacy)
+}
+
+// followTheDisputeAboutADeadline first does what the guide for auditors says that Alice has done.
+func followTheDisputeAboutADeadline(t *testing.T) {
+	s := newShell(t)
+	s.run("cd " + demoDir.FindStringSubmatch(s.run("pbftd demo"))[1])
+	s.run(`pbft grant alice "$(pbft key alice.pem)"`)
+	s.run("pbft --key alice.pem submit --number 1798758073368590 'put invoice-481 paid'")
+
+	_, dispute, _ := strings.Cut(read(t, "audit.md"), "\n### If a deadline is disputed\n")
+	dispute, _, _ = strings.Cut(dispute, "\n### ")
+	s.followText(regexp.MustCompile(`2026-\S+Z`).ReplaceAllString(dispute, "…"), func(string) {})
 }
 
 // followThePageOnPrivacy also retries the write, and checks what a member could read afterwards.

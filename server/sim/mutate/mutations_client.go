@@ -13,6 +13,8 @@ const (
 	receiptFile        = clientPackage + "/receipt.go"
 	proofFile          = clientPackage + "/receipt_relay.go"
 	groupFile          = clientPackage + "/receipt_group.go"
+	collectDatedFile   = clientPackage + "/receipt_dated.go"
+	datedFile          = "internal/history/signedanswer/dated.go"
 
 	writeSteps   = "TestNoOrderOfStepsLetsALiarChooseAResult"
 	readSteps    = "TestNoOrderOfAnswersLetsALiarChooseARead"
@@ -21,6 +23,8 @@ const (
 	proofSteps   = "TestNoOrderOfResponsesLetsALiarChooseAProof"
 	groupSteps   = "TestNoOrderOfResponsesLetsALiarChooseTheResultsOfAGroup"
 	receiptSteps = "TestNoOrderOfSignaturesLetsALiarChooseAReceipt"
+	datedSteps   = "TestNoOrderOfSignaturesLetsALiarSpoilADatedReceipt"
+	datedChoices = "TestNoChoiceOfSignaturesMakesADatedReceiptEarlier"
 )
 
 func init() {
@@ -111,5 +115,25 @@ var clientMutations = []mutation{
 	}},
 	{id: "c36", what: "the answer for another group is accepted", scenario: groupSteps, patches: []patch{
 		{groupFile, `checkProof(trusted, "", question, proof)`, `checkProof(trusted, "", &pbftv1.ProveRequest{Subject: question.Subject, Nonce: question.Nonce, Op: out.GetAnswer().GetOp()}, proof)`},
+	}},
+
+	// Dated receipts.
+	{id: "c50", what: "the earliest clock dates a receipt", scenario: datedChoices, patches: []patch{
+		{datedFile, "clocks[Needed(trusted, a)-1]", "clocks[0]"},
+	}},
+	{id: "c51", what: "a newcomer does not count towards the f of a date", scenario: datedChoices, patches: []patch{
+		{datedFile, "clocks[Needed(trusted, a)-1]", "clocks[protocol.WeakQuorum(len(trusted.Voters))-1]"},
+	}},
+	{id: "c52", what: "a dated receipt's result is trusted beside any digest", scenario: "TestADatedReceiptCannotBeAltered", patches: []patch{
+		{datedFile, "case c.ValueDigest(value) == digest:", "case len(value) > 0:"},
+	}},
+	{id: "c53", what: "a dated receipt's number is not checked", scenario: "TestAnAnswerForAnotherNumberIsNoDatedReceipt", patches: []patch{
+		{"internal/history/signedanswer/signedanswer.go", "numberIn(a) != q.GetNumber()", "false"},
+	}},
+	{id: "c54", what: "the first f+1 signatures make a dated receipt", scenario: datedSteps, patches: []patch{
+		{collectDatedFile, ">= signedanswer.Wanted(anchor, answer)", ">= signedanswer.Needed(anchor, answer)"},
+	}},
+	{id: "c55", what: "a replica may send another's signature of a dated receipt", scenario: "TestASignatureThatALiarRepeatsMakesNoDatedReceipt", patches: []patch{
+		{collectDatedFile, "len(valid) == 1 && int(valid[0].GetReplica()) == i", "len(valid) == 1"},
 	}},
 }
