@@ -276,6 +276,30 @@ func TestADatedReceiptKeepsItsAgreedTimeAcrossChangesOfMembersAndRestarts(t *tes
 	})
 }
 
+// A dispute comes long after the deadline, when a new receipt would prove nothing.
+func TestALaterFileVerifiesADatedReceiptWhileItHasEnoughSigners(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		r.want(t, exitOK, r.grantAlice(t), "submit", "--number", "1", "bid 5")
+		text := r.datedOf(t, "alice", "1")
+		first := verifyDated(t, text, r.file)
+
+		replaceKey := func(signer int) {
+			i := first.Signers[signer]
+			keyFile(t, r.Keys[i]+".next")
+			r.want(t, exitOK, "member", "key", fmt.Sprint(i), "--write")
+		}
+		replaceKey(0)
+		if later := verifyDated(t, text, r.file); len(later.Signers) != 2 || later.ExecutedBy.Before(first.ExecutedBy) {
+			t.Errorf("the later file gives %+v, want two signers and no earlier time than in %+v", later, first)
+		}
+
+		replaceKey(1)
+		wantVerdict(t, text, r.file, exitFailed, "docs/configuration.md")
+	})
+}
+
 // The sample was signed after a replica had changed its key. It must never be written anew.
 func TestASavedDatedReceiptStaysValid(t *testing.T) {
 	t.Parallel()
