@@ -145,9 +145,9 @@ func (c *Client) replace(endpoint membership.Endpoint) {
 	// Votes are stored by index. If they stayed, a vote of the retired key would count as its successor's.
 	c.each(func(s *Session) {
 		for len(s.opening) <= index {
-			s.opening = append(s.opening, false)
+			s.opening = append(s.opening, opening{})
 		}
-		s.opening[index] = false
+		s.opening[index] = opening{}
 
 		s.blocks.DropIf(func(from replies.Sender) bool { return from.Replica == index })
 		s.out.each(func(r *slot) {

@@ -410,7 +410,7 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	}
 
 	c.each(func(s *Session) {
-		s.opening[k.index] = false
+		s.opening[k.index] = opening{}
 		if s.source == k.index {
 			s.moveSource()
 		}
@@ -434,16 +434,6 @@ func (k *conn) logOutage(err error) {
 	case k.err == nil || k.err.Error() != err.Error():
 		c.log.Info("no stream to replica", "replica", k.index, "addr", k.addr, "err", err)
 	}
-}
-
-// open queues the message that opens a session on this stream. The message asks for full results if this
-// replica is the session's source, and otherwise for one digest per batch.
-func (k *conn) open(s *Session) {
-	if !s.opening[k.index] {
-		s.opening[k.index] = true
-		k.opens = append(k.opens, s)
-	}
-	k.wakeUp()
 }
 
 // ask queues an outcome query. It drops the query if the stream is down or the queue is full.

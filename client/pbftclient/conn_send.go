@@ -232,35 +232,6 @@ func (k *conn) gatherReads(f *frame) {
 	}
 }
 
-func (k *conn) gatherOpens(f *frame) {
-	n := min(len(k.opens), wire.MaxItems)
-	for _, s := range k.opens[:n] {
-		s.opening[k.index] = false
-		s.placeSource()
-
-		// A replica that forwards vouchers must send the results itself, because a voucher holds only a digest.
-		open := wire.Open{Handle: s.handle, Client: s.id, Session: s.session, Digests: s.source != k.index}
-		if k == k.c.streams.through {
-			open.Digests = false
-			open.Tickets = k.c.streams.tickets
-		}
-
-		f.out.Opens = append(f.out.Opens, open)
-		f.size += 32 + len(s.id) + 24*len(open.Tickets)
-
-		// A temporary session sends its request at once, so the request may have been executed before the session is
-		// open at this replica. No block would then report it.
-		if s.isSingle() {
-			s.askAll(k)
-		}
-	}
-
-	k.opens = k.opens[n:]
-	if len(k.opens) == 0 {
-		k.opens = nil
-	}
-}
-
 func (k *conn) gatherResends(f *frame) {
 	f.begin(false, true)
 	k.resend = f.addAgain(k.resend)
@@ -325,7 +296,10 @@ func (s *Session) gatherQueue(f *frame) bool {
 			s.queue = s.queue[:left]
 			return false
 		}
+
+		isNew := r.serial == 0
 		s.c.launched(r, f.to, f.now)
+		s.choosePilot(r, isNew)
 	}
 
 	s.queue = s.queue[:0]

@@ -285,7 +285,7 @@ func (k *conn) suspend() {
 		k.dismissed = true
 		k.resume = make(chan struct{})
 		k.c.confirm.reopening.drop(k.index)
-		k.c.each(func(s *Session) { s.opening[k.index] = false })
+		k.c.each(func(s *Session) { s.opening[k.index] = opening{} })
 		k.cancel()
 	}
 }

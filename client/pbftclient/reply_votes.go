@@ -52,7 +52,8 @@ func (s *Session) onSingle(k *conn, reply *wire.Single, ended []*Call) []*Call {
 	s.answerQueries(k, reply)
 
 	req := s.out.at(reply.Result.Number)
-	if reply.Result.Status != request.StatusNotExecuted && req != nil {
+	stored := reply.Result.Status != request.StatusNotExecuted
+	if stored && req != nil {
 		s.c.noticeStored()
 	}
 
@@ -63,13 +64,17 @@ func (s *Session) onSingle(k *conn, reply *wire.Single, ended []*Call) []*Call {
 		s.ask(req)
 		for _, other := range s.c.conns {
 			if other != k {
-				other.ask(wire.OutcomeQuery{Handle: s.handle, Number: req.number, Session: s.session})
+				s.askAbout(req, other)
 			}
 		}
 	}
 
-	// The client is about to ask the other replicas, and this answer must count together with theirs.
-	if req != nil && req.sent && s.c.streams.phase == returning {
+	if stored && reply.Session == s.session {
+		s.recoverMissed(k, &reply.Result)
+	}
+
+	// The other replicas have been asked too, or are about to be, and this answer must count together with theirs.
+	if req != nil && req.sent && (stored || s.c.streams.phase == returning) {
 		s.ask(req)
 	}
 	return s.vote(k, reply.Session, &reply.Result, ended)

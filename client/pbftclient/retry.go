@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/wire"
 )
 
 const (
@@ -267,7 +266,7 @@ func (s *Session) retry(req *slot, t *timeouts) {
 		// Other programs may have the same session open, and a replica sends its replies to only a limited number of
 		// streams, so ask for the outcome explicitly.
 		if s.isSingle() {
-			k.ask(wire.OutcomeQuery{Handle: s.handle, Number: req.number, Session: s.session})
+			s.askAbout(req, k)
 		}
 	}
 }
@@ -330,7 +329,7 @@ func (s *Session) askAll(conns ...*conn) {
 		}
 		s.ask(r)
 		for _, k := range conns {
-			k.ask(wire.OutcomeQuery{Handle: s.handle, Number: r.number, Session: s.session})
+			s.askAbout(r, k)
 		}
 	})
 }

@@ -39,7 +39,7 @@ type Session struct {
 	listed  bool          // set while the session is in Client.waiting
 	room    chan struct{} // closed when the window moves; nil if no goroutine is waiting for that
 	source  int           // the index of the replica that sends full results
-	opening []bool        // opening[i] is set while an Open message is queued for replica i
+	opening []opening     // the state of the latest Open, for each replica
 	users   int           // the reference count of a temporary session
 	counted bool          // set once this package has chosen a number
 	chosen  bool          // set once the caller has chosen a number
@@ -62,7 +62,7 @@ func newSession(c *Client, id string, handle uint32) *Session {
 		kind:    request.KindOperation,
 		next:    uint64(time.Now().UnixMicro()),
 		source:  int((c.spread + uint64(handle)) % uint64(len(c.conns))),
-		opening: make([]bool, len(c.conns)),
+		opening: make([]opening, len(c.conns)),
 		first:   make(chan struct{}),
 	}
 	private.Set[private.Session](s, privateSession{s})

@@ -47,6 +47,8 @@ type slot struct {
 	shown  bool // set once a copy has been queued for a witness
 	to     int  // the replica to which it was last sent individually
 
+	storedIn uint64 // the batch that has executed it, if the source has said so in a single reply; otherwise 0
+
 	votes *replies.Request // the individual replies and refusals; nil until Session.ask is called
 }
 

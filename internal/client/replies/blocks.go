@@ -24,8 +24,9 @@ type openBlock struct {
 	n     uint64
 	votes count[crypto.Digest]
 
-	starved bool  // starved is set if the digest is confirmed, but nobody has sent the results.
-	since   int64 // since is when that began.
+	starved  bool       // starved is set if the digest is confirmed, but nobody has sent the results.
+	since    int64      // since is when that began.
+	agreeing quorum.Set // agreeing holds the replicas that had confirmed the digest by then.
 }
 
 type acceptedBlock struct {
@@ -41,6 +42,7 @@ type BlockVerdict struct {
 	Results   List       // Results is nil unless the vote has confirmed its block.
 	Agreeing  quorum.Set // Agreeing holds the replicas that have confirmed Results.
 	Contested bool       // Contested is set if the vote contradicts another one for a block that was still open.
+	Starved   bool       // Starved is set if the vote has confirmed the digest, but nobody has sent the results.
 	Lies      []Lie
 }
 
@@ -82,6 +84,8 @@ func (b *Blocks) Add(voters quorum.Voters, from Sender, n uint64, v BlockVote) (
 	if confirmed && !block.starved {
 		block.starved = true
 		block.since = from.At
+		block.agreeing = equal
+		verdict.Starved = true
 	}
 	block.votes.trim(from.Replica)
 	return verdict
@@ -176,6 +180,14 @@ func (b *Blocks) Unconfirmed(replica int, since int64) bool {
 // Starved reports whether any block has had a confirmed digest, but no results, since before the given time.
 func (b *Blocks) Starved(before int64) bool {
 	return slices.ContainsFunc(b.open, func(block openBlock) bool { return block.starved && block.since < before })
+}
+
+// Agreeing returns the replicas that have confirmed the digest of block n, if its results are still missing.
+func (b *Blocks) Agreeing(n uint64) quorum.Set {
+	if i := slices.IndexFunc(b.open, func(block openBlock) bool { return block.n == n }); i >= 0 {
+		return b.open[i].agreeing
+	}
+	return 0
 }
 
 // ResetStarved notes that the missing results have been requested from somebody else.
