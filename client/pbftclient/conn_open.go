@@ -106,7 +106,11 @@ func (s *Session) askAfterPilot(k *conn, except *slot) {
 // recoverMissed handles a stored result, which shows that the replica may have missed the Open's first blocks.
 func (s *Session) recoverMissed(k *conn, stored *request.Result) {
 	r := s.out.at(stored.Number)
-	if s.opening[k.index].pilot == stored.Number {
+	if o := &s.opening[k.index]; o.pilot == stored.Number {
+		// If the replica has sent the pilot's block, only the query was late. The source's may have been a mere digest.
+		if k.index != s.source && s.blocks.HasVoted(k.index, stored.N) {
+			o.serial = 0
+		}
 		s.askAfterPilot(k, r)
 	}
 

@@ -255,6 +255,19 @@ func TestOpeningASessionCostsOneQueryForEachBackup(t *testing.T) {
 	}
 }
 
+func TestABackupThatReadsOnlyTheQueryLateIsAskedNoMore(t *testing.T) {
+	x := newStepCluster(t, 0)
+	x.finish(0, 1, 2, 3)
+	x.place(1000)
+	x.finish(0)
+	x.execute(1)
+
+	x.finish(1)
+	if x.queries != 1 {
+		t.Errorf("the session has sent %d queries, want 1", x.queries)
+	}
+}
+
 func TestAReplicaThatKeepsReportingStoredResultsIsAskedOnlyOnce(t *testing.T) {
 	const calls, backup = 100, 2
 	x := newStepCluster(t, backup)

@@ -98,6 +98,13 @@ func (b *Blocks) acceptedAt(n uint64) *acceptedBlock {
 	return &b.accepted[n%Recent]
 }
 
+func (b *Blocks) openAt(n uint64) *openBlock {
+	if i := slices.IndexFunc(b.open, func(block openBlock) bool { return block.n == n }); i >= 0 {
+		return &b.open[i]
+	}
+	return nil
+}
+
 // openFor returns the open block of batch n, and makes room for the sender's vote. A replica can displace only its own
 // votes.
 func (b *Blocks) openFor(from Sender, n uint64) *openBlock {
@@ -112,12 +119,11 @@ func (b *Blocks) openFor(from Sender, n uint64) *openBlock {
 	}
 	b.sweep()
 
-	i := slices.IndexFunc(b.open, func(block openBlock) bool { return block.n == n })
-	if i < 0 {
-		i = len(b.open)
-		b.open = append(b.open, openBlock{n: n})
+	if block := b.openAt(n); block != nil {
+		return block
 	}
-	return &b.open[i]
+	b.open = append(b.open, openBlock{n: n})
+	return &b.open[len(b.open)-1]
 }
 
 // accept closes a block, and returns the votes that contradict it.
@@ -165,6 +171,14 @@ func (b *Blocks) Heard(n uint64) quorum.Set {
 	return 0
 }
 
+// HasVoted reports whether a replica has voted on batch n, if that is open or among the recently accepted ones.
+func (b *Blocks) HasVoted(replica int, n uint64) bool {
+	if block := b.openAt(n); block != nil {
+		return block.votes.of(replica) != nil
+	}
+	return b.Heard(n).Has(replica)
+}
+
 // Unconfirmed reports whether a replica may have sent a block since the given time that has not been accepted.
 func (b *Blocks) Unconfirmed(replica int, since int64) bool {
 	if at, ok := b.forgotten.Of(replica); ok && at >= since {
@@ -184,8 +198,8 @@ func (b *Blocks) Starved(before int64) bool {
 
 // Agreeing returns the replicas that have confirmed the digest of block n, if its results are still missing.
 func (b *Blocks) Agreeing(n uint64) quorum.Set {
-	if i := slices.IndexFunc(b.open, func(block openBlock) bool { return block.n == n }); i >= 0 {
-		return b.open[i].agreeing
+	if block := b.openAt(n); block != nil {
+		return block.agreeing
 	}
 	return 0
 }
