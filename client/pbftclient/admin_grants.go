@@ -166,12 +166,12 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 
 		plan := &Plan{Grant: &g, Replica: -1, note: request.Note{Organisation: organisation}}
 		wanted := GrantInfo{Name: g.Name, Key: crypto.FormatPublicKey(g.Key[:]), Rights: g.Rights, IDs: g.IDs}
-		now, witnesses := lookUpGrant(ctx, view, wanted)
+		now, agreeing := lookUpGrant(ctx, view, wanted)
 		wanted.Organisation = cmp.Or(organisation, now.Organisation)
 
 		// The request is skipped only if a quorum reports the grant, because f+1 voters could be f liars and one that
 		// has missed a revocation.
-		alreadyGranted := g.Rights != 0 && now == wanted && view.Voters().Decide(witnesses)
+		alreadyGranted := g.Rights != 0 && now == wanted && view.Voters().Decide(agreeing)
 		if several && alreadyGranted && isAdmin(view) {
 			plan.Unneeded = true
 			return plan, nil
@@ -193,7 +193,7 @@ func (adm *admin) planGrant(ctx context.Context, g Grant, organisation string) (
 		}
 		plan.Changes = slices.Concat(plan.Changes, describeAccess(&g, spacesOf(ctx, view), grantsOf(ctx, view), open),
 			nameWarnings(&g, wanted.Organisation, owners), adviseUpdate(compareGrants(now, &g)))
-		if witnesses == 0 && g.Rights != 0 {
+		if agreeing == 0 && g.Rights != 0 {
 			plan.Changes = append(plan.Changes, fmt.Sprintf("warning: the rights %s and %d client ids %s",
 				g.Rights, g.IDs, unknownGrant))
 		}
@@ -208,9 +208,9 @@ func isAdmin(v *clusterview.View) bool {
 }
 
 // lookUpGrant returns the current grant for wanted.Name, or zero if there is none, and the f+1 or more voters that
-// report it. If that grant equals wanted, it waits until a quorum reports it. witnesses is empty if the grant could not
+// report it. If that grant equals wanted, it waits until a quorum reports it. The set is empty if the grant could not
 // be determined, for example because the key lacks RightRead.
-func lookUpGrant(ctx context.Context, view *clusterview.View, wanted GrantInfo) (now GrantInfo, witnesses quorum.Set) {
+func lookUpGrant(ctx context.Context, view *clusterview.View, wanted GrantInfo) (now GrantInfo, agreeing quorum.Set) {
 	if view.Resolve(ctx, clusterview.AskTimeout) != nil {
 		return now, 0
 	}
@@ -238,12 +238,12 @@ func lookUpGrant(ctx context.Context, view *clusterview.View, wanted GrantInfo) 
 		}
 		if same := tally.Add(a.Replica, a.Value); view.Voters().Vouch(same) {
 			now = a.Value
-			witnesses = same
+			agreeing = same
 			wanted.Organisation = a.Value.Organisation
 		}
-		if witnesses != 0 && (now != wanted || view.Voters().Decide(witnesses)) {
+		if agreeing != 0 && (now != wanted || view.Voters().Decide(agreeing)) {
 			break
 		}
 	}
-	return now, witnesses
+	return now, agreeing
 }

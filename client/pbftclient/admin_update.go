@@ -145,8 +145,8 @@ func (adm *admin) confirmedGrant(ctx context.Context, name string) (GrantInfo, e
 		}
 
 		confirmed, err := withView(ctx, adm.cluster, func(ctx context.Context, v *clusterview.View) (bool, error) {
-			now, witnesses := lookUpGrant(ctx, v, all[i])
-			return now == all[i] && v.Voters().Decide(witnesses), nil
+			now, agreeing := lookUpGrant(ctx, v, all[i])
+			return now == all[i] && v.Voters().Decide(agreeing), nil
 		})
 		if err != nil || confirmed {
 			return all[i], err

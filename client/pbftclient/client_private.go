@@ -81,6 +81,6 @@ func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op
 	if signed == 0 {
 		signed = identity.Signed(p.s.c.clusterID(), 0, op)
 	}
-	r, err := p.s.submitAlone(ctx, number, op, signed, request.KindRead)
+	r, err := p.s.submitInTemporary(ctx, number, op, signed, request.KindRead)
 	return private.Result{N: r.N, View: r.View, Value: r.Value, Gone: r.Gone, Digest: r.Digest, Size: r.Size}, err
 }

@@ -177,7 +177,7 @@ func (c *Client) target() (k *conn, isPrimary bool) {
 // expectsPrimary reports whether the primary's first greeting may be only a moment behind those of the backups. Sending
 // a request to one of those would then cost it a network delay. The retry loop wakes the sender if no greeting comes.
 func (c *Client) expectsPrimary(now int64) bool {
-	return c.primaryOf(c.view).isOnFirstAttempt() && now < c.pace.reachedAt+int64(confirmGrace)
+	return c.primaryOf(c.view).awaitsFirstStream() && now < c.pace.reachedAt+int64(confirmGrace)
 }
 
 // wakeTarget wakes the target's sender if any requests are queued.

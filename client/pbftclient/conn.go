@@ -184,8 +184,8 @@ func (k *conn) run() {
 	}
 }
 
-// A streamAttempt describes how a stream was opened.
-type streamAttempt struct {
+// A streamOrigin describes how a stream was opened.
+type streamOrigin struct {
 	cancel        context.CancelFunc // cancel ends the stream.
 	asked         time.Time          // asked is when the client asked for the stream.
 	confirmations uint64             // confirmations is the number of rounds that had confirmed the epoch by then.
@@ -197,7 +197,7 @@ func (k *conn) stream() error {
 	defer cancel()
 
 	// The count is taken first, so that begin can tell whether a confirmation is newer than this stream.
-	a := streamAttempt{cancel: cancel, confirmations: k.c.confirmations(), asked: time.Now()}
+	origin := streamOrigin{cancel: cancel, confirmations: k.c.confirmations(), asked: time.Now()}
 
 	// The size limit is repeated here because a shared link may have been dialled with a lower one.
 	stream, err := pbftv1.NewClientServiceClient(k.grpc).Session(ctx, grpc.MaxCallRecvMsgSize(maxMessage))
@@ -214,7 +214,7 @@ func (k *conn) stream() error {
 	if in.Info == nil {
 		return errors.New("its first message does not contain the server information")
 	}
-	if err := k.begin(in.Info, a, time.Since(opened)); err != nil {
+	if err := k.begin(in.Info, origin, time.Since(opened)); err != nil {
 		return err
 	}
 
@@ -252,7 +252,7 @@ func (k *conn) read(stream grpc.ClientStream) (*wire.SessionResponse, error) {
 
 // begin handles the first message of a stream. If the members can change, it holds the stream back unless the client's
 // epoch has been confirmed since the stream was opened. trip is how long the message took to arrive.
-func (k *conn) begin(info *wire.ServerInfo, a streamAttempt, trip time.Duration) error {
+func (k *conn) begin(info *wire.ServerInfo, origin streamOrigin, trip time.Duration) error {
 	c := k.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -260,7 +260,7 @@ func (k *conn) begin(info *wire.ServerInfo, a streamAttempt, trip time.Duration)
 	if k.replaced() {
 		return errReplaced
 	}
-	k.cancel = a.cancel
+	k.cancel = origin.cancel
 
 	// The measurement is recorded last, because only connected replicas count towards the client's round trip.
 	defer k.measured(trip)
@@ -268,7 +268,7 @@ func (k *conn) begin(info *wire.ServerInfo, a streamAttempt, trip time.Duration)
 		k.trips.schedule(c.now(), trip) // A probe would only repeat the measurement.
 	}
 
-	confirmedSince := c.confirm.confirmed > a.confirmations && c.confirm.refusal == nil
+	confirmedSince := c.confirm.confirmed > origin.confirmations && c.confirm.refusal == nil
 	if c.membersCanChange() && !confirmedSince {
 		k.unconfirmed = true
 		k.info = info
@@ -279,7 +279,7 @@ func (k *conn) begin(info *wire.ServerInfo, a streamAttempt, trip time.Duration)
 	if k.isSuccessor() {
 		c.advanceMove(nil)
 	} else {
-		k.welcomeBack(a.asked)
+		k.welcomeBack(origin.asked)
 	}
 	c.confirmHeld()
 	return nil

@@ -148,11 +148,11 @@ func (c *Client) wantsOneStream(load int) bool {
 // isOnItsWay reports whether a replica cannot vouch yet, but probably soon will. One that has failed, or has stopped
 // answering, may be away for long.
 func (k *conn) isOnItsWay() bool {
-	return k.isOnFirstAttempt() || k.unconfirmed || (k.up && !k.normal)
+	return k.awaitsFirstStream() || k.unconfirmed || (k.up && !k.normal)
 }
 
-// isOnFirstAttempt reports whether the replica's first stream has neither been admitted nor failed.
-func (k *conn) isOnFirstAttempt() bool { return !k.absent() && !k.wasUp && k.err == nil }
+// awaitsFirstStream reports whether the replica's first stream has neither been admitted nor failed.
+func (k *conn) awaitsFirstStream() bool { return !k.absent() && !k.wasUp && k.err == nil }
 
 // noticeCrowd records whether f+1 replicas report many clients. The backups stop doing so once those clients have
 // switched to one stream, so the observation is kept.

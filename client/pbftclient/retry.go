@@ -265,7 +265,7 @@ func (s *Session) retry(req *slot, t *timeouts) {
 
 		// Other programs may have the same session open, and a replica sends its replies to only a limited number of
 		// streams, so ask for the outcome explicitly.
-		if s.isSingle() {
+		if s.isTemporary() {
 			s.askAbout(req, k)
 		}
 	}

@@ -19,9 +19,9 @@ func (c *Client) Borrow(id string) (s *Session, release func(), err error) {
 	}
 
 	// Any random session number will do, as long as all borrowers use the same one.
-	s, err = c.openSingle(id, c.spread, request.KindOperation)
+	s, err = c.openTemporary(id, c.spread, request.KindOperation)
 	if err != nil {
 		return nil, nil, err
 	}
-	return s, sync.OnceFunc(func() { c.closeSingle(s) }), nil
+	return s, sync.OnceFunc(func() { c.closeTemporary(s) }), nil
 }

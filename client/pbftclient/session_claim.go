@@ -71,7 +71,7 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 			return nil, err
 		}
 
-		s, err := c.openSingle(id, session, request.KindOperation)
+		s, err := c.openTemporary(id, session, request.KindOperation)
 		if err != nil {
 			return nil, err
 		}
@@ -97,7 +97,7 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 // unclaim closes a session, and tells the replicas immediately instead of with the next request. It returns the
 // round-trip time to the replicas.
 func (c *Client) unclaim(s *Session) time.Duration {
-	c.closeSingle(s)
+	c.closeTemporary(s)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

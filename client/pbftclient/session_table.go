@@ -7,16 +7,18 @@ const maxSessions = 65536
 // sessions have the handles below maxSessions, and temporary ones (submit_number.go) have the rest. The client's
 // mutex guards the table.
 type sessionTable struct {
-	sessions []*Session             // sessions holds the permanent sessions, by handle.
-	byID     map[string]*Session    // byID holds the permanent sessions, by client id.
-	singles  map[uint32]*Session    // singles holds the temporary sessions, by handle.
-	singleOf map[singleKey]*Session // singleOf holds the temporary sessions, by client id and session number.
-	single   uint32                 // single is the handle of the latest temporary session.
+	sessions      []*Session                // sessions holds the permanent sessions, by handle.
+	byID          map[string]*Session       // byID holds the permanent sessions, by client id.
+	temporaries   map[uint32]*Session       // temporaries holds the temporary sessions, by handle.
+	temporaryOf   map[temporaryKey]*Session // temporaryOf holds the same, by client id and session number.
+	lastTemporary uint32                    // lastTemporary is the handle of the latest temporary session.
 }
 
 func newSessionTable() sessionTable {
 	return sessionTable{
-		byID: make(map[string]*Session), singles: make(map[uint32]*Session), singleOf: make(map[singleKey]*Session),
+		byID:        make(map[string]*Session),
+		temporaries: make(map[uint32]*Session),
+		temporaryOf: make(map[temporaryKey]*Session),
 	}
 }
 
@@ -25,7 +27,7 @@ func (t *sessionTable) each(f func(*Session)) {
 	for _, s := range t.sessions {
 		f(s)
 	}
-	for _, s := range t.singles {
+	for _, s := range t.temporaries {
 		f(s)
 	}
 }
@@ -35,15 +37,15 @@ func (t *sessionTable) at(handle uint32) *Session {
 	if int(handle) < len(t.sessions) {
 		return t.sessions[handle]
 	}
-	return t.singles[handle]
+	return t.temporaries[handle]
 }
 
-// nextSingleHandle returns an unused handle for a temporary session. The handles wrap around at 2^32.
-func (t *sessionTable) nextSingleHandle() uint32 {
+// nextTemporaryHandle returns an unused handle for a temporary session. The handles wrap around at 2^32.
+func (t *sessionTable) nextTemporaryHandle() uint32 {
 	for {
-		t.single = max(t.single+1, maxSessions)
-		if t.singles[t.single] == nil {
-			return t.single
+		t.lastTemporary = max(t.lastTemporary+1, maxSessions)
+		if t.temporaries[t.lastTemporary] == nil {
+			return t.lastTemporary
 		}
 	}
 }

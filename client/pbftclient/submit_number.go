@@ -12,14 +12,17 @@ import (
 // A number belongs to the session that uses it first, and sending it again under the same session returns the
 // stored result. A program that chooses its own numbers must be able to get an earlier result after a restart,
 // but must also be told if it reuses a number by mistake. Each such request therefore gets a temporary session
-// of its own (a "single"), whose session number is derived from the operation, just as it is for JSON callers.
+// of its own, whose session number is derived from the operation, just as it is for JSON callers.
+//
+// A session is temporary if it is closed once its last user has released it. Calls with the same session number share
+// it, so it may live long and carry many requests, as those from Borrow and Claim do.
 
-// maxSingles is the maximum number of temporary sessions. It is well below maxSessions, because the replicas
+// maxTemporaries is the maximum number of temporary sessions. It is well below maxSessions, because the replicas
 // learn of closed sessions with a delay.
-const maxSingles = maxSessions / 4
+const maxTemporaries = maxSessions / 4
 
-// A singleKey identifies a temporary session. Requests of one client id with the same operation share a session.
-type singleKey struct {
+// A temporaryKey identifies a temporary session. Requests of one client id with the same operation share a session.
+type temporaryKey struct {
 	client  string
 	session uint64
 }
@@ -60,7 +63,7 @@ func (s *Session) submitAs(ctx context.Context, id RequestID, signed uint64, op 
 	if signed == 0 {
 		signed = identity.Signed(cluster, id.Session, op)
 	}
-	r, err := s.submitAlone(ctx, id.Number, op, signed, request.KindOperation)
+	r, err := s.submitInTemporary(ctx, id.Number, op, signed, request.KindOperation)
 	if !lostNumber(err) {
 		return r, withID(err, id)
 	}
@@ -103,15 +106,15 @@ func (s *Session) free(place *Call) {
 	}
 }
 
-// submitAlone submits one request in a temporary session, and waits for its result.
-func (s *Session) submitAlone(
+// submitInTemporary submits one request in a temporary session, and waits for its result.
+func (s *Session) submitInTemporary(
 	ctx context.Context, number uint64, op []byte, session uint64, kind request.Kind,
 ) (Result, error) {
-	one, err := s.c.openSingle(s.id, session, kind)
+	one, err := s.c.openTemporary(s.id, session, kind)
 	if err != nil {
 		return Result{}, err
 	}
-	defer s.c.closeSingle(one)
+	defer s.c.closeTemporary(one)
 
 	s.skipNumber(number)
 	_, r, err := one.wait(ctx, op, &number)
@@ -128,40 +131,40 @@ func (s *Session) skipNumber(number uint64) {
 	}
 }
 
-// isSingle reports whether s is a temporary session.
-func (s *Session) isSingle() bool { return s.handle >= maxSessions }
+// isTemporary reports whether s is a temporary session.
+func (s *Session) isTemporary() bool { return s.handle >= maxSessions }
 
-// openSingle returns the temporary session for a client id and session number, opening it if necessary. Each
-// successful call must be matched by a call of closeSingle.
-func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Session, error) {
+// openTemporary returns the temporary session for a client id and session number, opening it if necessary. Each
+// successful call must be matched by a call of closeTemporary.
+func (c *Client) openTemporary(id string, session uint64, kind request.Kind) (*Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	key := singleKey{client: id, session: session}
-	s := c.singleOf[key]
+	key := temporaryKey{client: id, session: session}
+	s := c.temporaryOf[key]
 	switch {
 	case c.closed:
 		return nil, errUnsent
 	case s != nil:
 		s.users++
 		return s, nil
-	case len(c.singles) >= maxSingles:
+	case len(c.temporaries) >= maxTemporaries:
 		return nil, fmt.Errorf("%w: the limit of %d outstanding requests with caller-chosen numbers has been reached; wait "+
 			"for some of them to finish",
-			ErrNotSent, maxSingles)
+			ErrNotSent, maxTemporaries)
 	}
 
-	s = newSession(c, id, c.nextSingleHandle())
+	s = newSession(c, id, c.nextTemporaryHandle())
 	s.session = session
 	s.kind = kind
 	s.users = 1
-	c.singles[s.handle] = s
-	c.singleOf[key] = s
+	c.temporaries[s.handle] = s
+	c.temporaryOf[key] = s
 	c.open(s)
 	return s, nil
 }
 
-func (c *Client) closeSingle(s *Session) {
+func (c *Client) closeTemporary(s *Session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -170,8 +173,8 @@ func (c *Client) closeSingle(s *Session) {
 		return
 	}
 
-	delete(c.singles, s.handle)
-	delete(c.singleOf, singleKey{client: s.id, session: s.session})
+	delete(c.temporaries, s.handle)
+	delete(c.temporaryOf, temporaryKey{client: s.id, session: s.session})
 
 	// Unconfirmed results count against their replica's allowance, which would otherwise shrink for good.
 	s.blocks.DropIf(func(replies.Sender) bool { return true })

@@ -68,7 +68,7 @@ func (s *Session) submitOnce(ctx context.Context, key string, op []byte) (Result
 
 		// A session from Claim must fail, so that its program notices that it has lost the id.
 		err := a.err
-		if lostNumber(err) && !s.isSingle() {
+		if lostNumber(err) && !s.isTemporary() {
 			err = s.catchUp(ctx, expiries)
 		}
 		if err != nil {
@@ -121,7 +121,7 @@ func (s *Session) isUnused() bool {
 
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	return !s.counted && !s.drawn && !s.isSingle()
+	return !s.counted && !s.drawn && !s.isTemporary()
 }
 
 // attemptKeyedFirst is like attemptKeyed, for an unused session. The replicas have to be asked for its numbers anyway,
@@ -146,28 +146,30 @@ func (s *Session) attemptKeyedFirst(ctx context.Context, key idempotency.Digest,
 	s.next = max(s.next, free+1)
 	s.c.mu.Unlock()
 
-	return s.attemptKeyedAlone(ctx, free, idempotency.Header{Key: key, Since: s.c.knownBatch()}, op)
+	return s.attemptKeyedInTemporary(ctx, free, idempotency.Header{Key: key, Since: s.c.knownBatch()}, op)
 }
 
-// attemptKeyedAlone is like attemptAlone, for an operation with an idempotency key.
-func (s *Session) attemptKeyedAlone(ctx context.Context, number uint64, header idempotency.Header, op []byte) attempt {
+// attemptKeyedInTemporary is like attemptInTemporary, for an operation with an idempotency key.
+func (s *Session) attemptKeyedInTemporary(
+	ctx context.Context, number uint64, header idempotency.Header, op []byte,
+) attempt {
 	if err := s.c.awaitSettled(ctx); err != nil { // The signed session depends on the cluster's id.
 		return attempt{err: err}
 	}
 
 	id := s.newID(number)
 	signed := identity.Signed(s.c.clusterID(), id.Session, op)
-	result, err := s.submitKeyedAlone(ctx, signed, &request.Request{Number: number, Op: op, Key: header.Bytes()})
+	result, err := s.submitKeyedInTemporary(ctx, signed, &request.Request{Number: number, Op: op, Key: header.Bytes()})
 	return attempt{id: id, result: result, err: withID(err, id)}
 }
 
-// submitKeyedAlone is like submitAlone, for an operation with an idempotency key.
-func (s *Session) submitKeyedAlone(ctx context.Context, session uint64, r *request.Request) (Result, error) {
-	one, err := s.c.openSingle(s.id, session, request.KindOperation)
+// submitKeyedInTemporary is like submitInTemporary, for an operation with an idempotency key.
+func (s *Session) submitKeyedInTemporary(ctx context.Context, session uint64, r *request.Request) (Result, error) {
+	one, err := s.c.openTemporary(s.id, session, request.KindOperation)
 	if err != nil {
 		return Result{}, err
 	}
-	defer s.c.closeSingle(one)
+	defer s.c.closeTemporary(one)
 
 	s.skipNumber(r.Number)
 	_, result, err := one.waitKeyed(ctx, r.Op, r.Key, &r.Number)
@@ -321,7 +323,7 @@ func (p privateSession) Attempt(
 	if err != nil {
 		return request.Result{}, 0, err
 	}
-	got, err := p.s.submitKeyedAlone(ctx, session, p.s.c.redated(r))
+	got, err := p.s.submitKeyedInTemporary(ctx, session, p.s.c.redated(r))
 	p.s.free(place)
 
 	result, err := p.s.asOutcome(ctx, r.Number, got, err)

@@ -54,25 +54,25 @@ func (s *Session) SubmitShared(ctx context.Context, op []byte) (Result, error) {
 
 // submitFrom orders op under a number that was free a moment ago or, if it loses that one, under a later number.
 func (s *Session) submitFrom(ctx context.Context, number uint64, op []byte, kind request.Kind) (Result, error) {
-	first := s.attemptAlone(ctx, number, op, kind)
+	first := s.attemptInTemporary(ctx, number, op, kind)
 	return s.renumber(ctx, op, first, func(expiries int) attempt {
 		free, err := s.c.freeNumber(ctx, s.id, math.MaxUint32)
 		if err != nil {
 			return attempt{err: err}
 		}
-		return s.attemptAlone(ctx, s.c.aimAhead(free, expiries), op, kind)
+		return s.attemptInTemporary(ctx, s.c.aimAhead(free, expiries), op, kind)
 	})
 }
 
-// attemptAlone sends op as a new request, in a temporary session.
-func (s *Session) attemptAlone(ctx context.Context, number uint64, op []byte, kind request.Kind) attempt {
+// attemptInTemporary sends op as a new request, in a temporary session.
+func (s *Session) attemptInTemporary(ctx context.Context, number uint64, op []byte, kind request.Kind) attempt {
 	if err := s.c.awaitSettled(ctx); err != nil { // The signed session depends on the cluster's id.
 		return attempt{err: err}
 	}
 
 	id := s.newID(number)
 	signed := identity.Signed(s.c.clusterID(), id.Session, op)
-	result, err := s.submitAlone(ctx, number, op, signed, kind)
+	result, err := s.submitInTemporary(ctx, number, op, signed, kind)
 	return attempt{id: id, result: result, err: withID(err, id)}
 }
 
@@ -91,7 +91,7 @@ func (c *Client) aimAhead(free uint64, expiries int) uint64 {
 
 // renumbers reports whether the session gives a request another number if it loses the first. A session from Claim
 // must fail instead, so that its program notices that it has lost the id.
-func (s *Session) renumbers() bool { return s.c.o.Signer != nil && !s.isSingle() }
+func (s *Session) renumbers() bool { return s.c.o.Signer != nil && !s.isTemporary() }
 
 // mustRenumber reports whether an attempt that ended with err is a case for rejoin.
 func (s *Session) mustRenumber(err error) bool { return s.renumbers() && lostNumber(err) }

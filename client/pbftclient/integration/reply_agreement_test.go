@@ -50,7 +50,7 @@ func TestTheSizeOfAResultThatIsGoneIsConfirmed(t *testing.T) {
 }
 
 // The options name replica 4, which was added and has no vote yet. It lies, and so does one of the four voters.
-func TestAReplicaWithoutAVoteIsNotAWitness(t *testing.T) {
+func TestAReplicaWithoutAVoteConfirmsNothing(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 5)
