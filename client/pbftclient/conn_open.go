@@ -13,11 +13,15 @@ import (
 // The first request that is sent after an Open is its pilot, and the replica is asked for the pilot's outcome. If it
 // has not executed the pilot, it has not executed the later requests either, and will report them all. Otherwise it is
 // asked about those too. An Open thus normally costs one query, however many requests are outstanding.
+//
+// Many sessions are opened for a single request, and the queries would add a tenth to their cost. While the pilot is
+// its session's only request, they are therefore put off until there is a reply to it that the others fail to confirm.
 
 // An opening is the state of a session's latest Open on one stream.
 type opening struct {
 	queued     bool // queued is set until the Open has been sent.
 	needsPilot bool // needsPilot is set until the session's next new request is sent.
+	owesQuery  bool // owesQuery is set while the query about the pilot is put off.
 
 	// pilot is the number of that request, and serial is its slot.serial. The serial is 0 if no answer is of interest.
 	pilot, serial uint64
@@ -63,16 +67,44 @@ func (k *conn) gatherOpens(f *frame) {
 func (s *Session) choosePilot(r *slot, isNew bool) {
 	for i, k := range s.c.conns {
 		o := &s.opening[i]
-		isFirst := o.needsPilot && isNew
-		if !isFirst && !s.outrunsPilot(r, o) {
-			continue
+
+		// A pilot that has ended without a query has shown nothing.
+		if o.owesQuery && s.out.at(o.pilot) == nil {
+			*o = opening{queued: o.queued, needsPilot: true}
 		}
 
-		s.askAfterPilot(k, r)
-		if r.mayOvertakeOpen(k) {
-			s.askAbout(r, k)
+		isFirst := o.needsPilot && isNew
+		if isFirst || s.outrunsPilot(r, o) {
+			// The previous pilot, if any, no longer speaks for anything.
+			if o.pilot != r.number {
+				s.askAboutPilot(k)
+			}
+			s.askAfterPilot(k, r)
+			*o = opening{queued: o.queued, owesQuery: r.mayOvertakeOpen(k), pilot: r.number, serial: r.serial}
 		}
-		*o = opening{queued: o.queued, pilot: r.number, serial: r.serial}
+		if s.out.count > 1 {
+			s.askAboutPilot(k)
+		}
+	}
+}
+
+// askAboutPilot sends the query about a replica's pilot, if that is still owed.
+func (s *Session) askAboutPilot(k *conn) {
+	o := &s.opening[k.index]
+	if !o.owesQuery {
+		return
+	}
+
+	if pilot := s.out.at(o.pilot); pilot != nil {
+		o.owesQuery = false
+		s.askAbout(pilot, k)
+	}
+}
+
+// askAboutPilots sends all queries that have been put off.
+func (s *Session) askAboutPilots() {
+	for _, k := range s.c.conns {
+		s.askAboutPilot(k)
 	}
 }
 
@@ -105,6 +137,8 @@ func (s *Session) askAfterPilot(k *conn, except *slot) {
 
 // recoverMissed handles a stored result, which shows that the replica may have missed the Open's first blocks.
 func (s *Session) recoverMissed(k *conn, stored *request.Result) {
+	s.askAboutPilots()
+
 	r := s.out.at(stored.Number)
 	if o := &s.opening[k.index]; o.pilot == stored.Number {
 		// If the replica has sent the pilot's block, only the query was late. The source's may have been a mere digest.

@@ -13,8 +13,8 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// These tests have no network and no retry loop, so a call that needs a timeout never ends. Each replica reads its
-// stream and executes batches when the test says so.
+// These tests have no network, and no timeout ever expires in them. Each replica reads its stream and executes batches
+// when the test says so.
 
 // A stepCluster has four replicas, of which the first is the primary, and a client with one session.
 type stepCluster struct {
@@ -178,6 +178,9 @@ func (x *stepCluster) reconnect(i int) {
 	}
 }
 
+// check lets the retry loop look at the session's blocks, as if no time had passed.
+func (x *stepCluster) check() { x.s.checkBlocks(&timeouts{}, 0) }
+
 func (x *stepCluster) steps() []func(int) bool {
 	return []func(int) bool{x.send, x.read, x.hear, x.execute}
 }
@@ -186,6 +189,7 @@ func (x *stepCluster) steps() []func(int) bool {
 func (x *stepCluster) finish(replicas ...int) {
 	for busy := true; busy; {
 		busy = false
+		x.check()
 		for _, step := range x.steps() {
 			for _, i := range replicas {
 				for step(i) {
@@ -204,19 +208,21 @@ func (x *stepCluster) wantAllAnswered() {
 }
 
 func TestRequestsThatOvertakeTheirSessionsOpensAreAnswered(t *testing.T) {
-	x := newStepCluster(t, 0)
-	for i := range x.replicas {
-		x.send(i)
-	}
+	for _, calls := range []int{1, 3} {
+		x := newStepCluster(t, 0)
+		for i := range x.replicas {
+			x.send(i)
+		}
 
-	x.place(3)
-	x.finish(0)
-	for i := 1; i < 4; i++ {
-		x.execute(i)
-	}
+		x.place(calls)
+		x.finish(0)
+		for i := 1; i < 4; i++ {
+			x.execute(i)
+		}
 
-	x.finish(0, 1, 2, 3)
-	x.wantAllAnswered()
+		x.finish(0, 1, 2, 3)
+		x.wantAllAnswered()
+	}
 }
 
 // The other replicas confirm the block, but only with digests.
@@ -237,14 +243,24 @@ func TestResultsThatTheSourceHasMissedAreFetched(t *testing.T) {
 	}
 }
 
-func TestOpeningASessionCostsOneQueryForEachBackup(t *testing.T) {
+func TestOpeningASessionCostsAtMostOneQueryForEachBackup(t *testing.T) {
 	x := newStepCluster(t, 1)
-	x.finish(0, 1, 2, 3)
-	if x.queries > 0 {
-		t.Errorf("a session without requests has sent %d queries, want none", x.queries)
+	x.place(1)
+	for _, step := range []func(int) bool{x.send, x.read, x.execute} {
+		x.check()
+		for i := range x.replicas {
+			step(i)
+		}
+	}
+	for i := range x.replicas {
+		x.hear(i)
 	}
 
-	x = newStepCluster(t, 1)
+	x.finish(0, 1, 2, 3)
+	if x.queries > 0 {
+		t.Errorf("a lone request has caused %d queries, want none", x.queries)
+	}
+
 	for range 3 {
 		x.place(1000)
 		x.finish(0, 1, 2, 3)
@@ -309,15 +325,18 @@ func TestNoOrderOfStepsLeavesACallToItsTimeout(t *testing.T) {
 		steps := x.steps()
 		steps[1] = func(i int) bool { return random.IntN(lag[i]) == 0 && x.read(i) }
 
+		most := pick(random, 1, 3)
 		for range 200 {
 			switch dice := random.IntN(100); {
-			case dice < 8:
-				x.place(1 + random.IntN(3))
+			case dice < 3*most-1:
+				x.place(1 + random.IntN(most))
 			case dice == 8 && reconnects > 0:
 				reconnects--
 				x.reconnect(1 + random.IntN(3))
 			case dice == 9:
 				primary.normal = true
+			case dice == 10:
+				x.check()
 			default:
 				pick(random, steps...)(pick(random, working...))
 			}

@@ -153,16 +153,13 @@ func TestDigestsWithoutResultsMoveToAnotherSource(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
+		for _, f := range c.replicas {
+			f.say = func(m *wire.SessionResponse) bool { // drop every block that has full results
+				return len(m.Blocks) == 0 || m.Blocks[0].Results == nil
+			}
+		}
 		k := c.client(nil)
 		source := c.connected()
-		submit(t, k, "first") // The client asks for the outcome of its first request anyway.
-		c.do(func() {
-			for _, f := range c.replicas {
-				f.say = func(m *wire.SessionResponse) bool { // drop every block that has full results
-					return len(m.Blocks) == 0 || m.Blocks[0].Results == nil
-				}
-			}
-		})
 		submit(t, k, "x") // answered by single replies instead of blocks
 		next := c.replicas[(source+1)%4]
 		m := next.next(deadline(t), func(m *wire.SessionRequest) bool { return len(m.Opens) > 0 && !m.Opens[0].Digests })

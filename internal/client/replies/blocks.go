@@ -171,6 +171,9 @@ func (b *Blocks) Heard(n uint64) quorum.Set {
 	return 0
 }
 
+// HasOpen reports whether any block has votes, and is not accepted yet.
+func (b *Blocks) HasOpen() bool { return len(b.open) > 0 }
+
 // HasVoted reports whether a replica has voted on batch n, if that is open or among the recently accepted ones.
 func (b *Blocks) HasVoted(replica int, n uint64) bool {
 	if block := b.openAt(n); block != nil {
