@@ -160,7 +160,8 @@ func TestDigestsWithoutResultsMoveToAnotherSource(t *testing.T) {
 		}
 		k := c.client(nil)
 		source := c.connected()
-		submit(t, k, "x") // answered by single replies instead of blocks
+		submit(t, k, "pilot") // The client asks for the outcome of its first request anyway, but only once.
+		submit(t, k, "x")     // answered by single replies instead of blocks
 		next := c.replicas[(source+1)%4]
 		m := next.next(deadline(t), func(m *wire.SessionRequest) bool { return len(m.Opens) > 0 && !m.Opens[0].Digests })
 		if len(m.Outcomes) == 0 {
