@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
@@ -160,8 +161,12 @@ func TestDigestsWithoutResultsMoveToAnotherSource(t *testing.T) {
 		}
 		k := c.client(nil)
 		source := c.connected()
-		submit(t, k, "pilot") // The client asks for the outcome of its first request anyway, but only once.
-		submit(t, k, "x")     // answered by single replies instead of blocks
+
+		// The client asks for the outcome of its first request anyway. The pause lets all answers to that arrive.
+		submit(t, k, "pilot")
+		time.Sleep(time.Millisecond)
+
+		submit(t, k, "x") // answered by single replies instead of blocks
 		next := c.replicas[(source+1)%4]
 		m := next.next(deadline(t), func(m *wire.SessionRequest) bool { return len(m.Opens) > 0 && !m.Opens[0].Digests })
 		if len(m.Outcomes) == 0 {
