@@ -23,7 +23,7 @@ type opening struct {
 	needsPilot bool // needsPilot is set until the session's next new request is sent.
 	owesQuery  bool // owesQuery is set while the query about the pilot is put off.
 
-	// pilot is the number of that request, and serial is its slot.serial. The serial is 0 if no answer is of interest.
+	// pilot is the number of the pilot, and serial is its slot.serial. The serial is 0 if no answer is of interest.
 	pilot, serial uint64
 }
 
@@ -75,7 +75,7 @@ func (s *Session) choosePilot(r *slot, isNew bool) {
 
 		isFirst := o.needsPilot && isNew
 		if isFirst || s.outrunsPilot(r, o) {
-			// The previous pilot, if any, no longer speaks for anything.
+			// The replica may have missed the previous pilot and what followed it, and the new pilot will not show that.
 			if o.pilot != r.number {
 				s.askAboutPilot(k)
 			}
