@@ -77,29 +77,17 @@ func (d *proxy) orderAll(stream *door.Call, g *request.GroupView, decided func(r
 	}
 	defer release()
 
-	settle := func(r request.Request) error {
-		began := time.Now()
-		result, refusal := d.orderAcrossKeys(s, g, r)
-		if stream != nil && r.Kind != request.KindRead {
-			logWrite(stream, door.Write{Client: s.ID(), Number: r.Number}, began, result, refusal)
-		}
-		return refusal
-	}
-
-	// The group of a unary or JSON caller has one request, which needs no further goroutine.
-	var r request.Request
-	cursor := g.Cursor()
-	if g.Count == 1 && cursor.Next(&r) {
-		decided(settle(r))
-		return
-	}
-
 	var first sync.Once
 	var all sync.WaitGroup
-	for cursor.Next(&r) {
-		one := r
+	var next request.Request
+	for cursor := g.Cursor(); cursor.Next(&next); {
+		r := next
 		all.Go(func() {
-			refusal := settle(one)
+			began := time.Now()
+			result, refusal := d.orderAcrossKeys(s, g, r)
+			if stream != nil && r.Kind != request.KindRead {
+				logWrite(stream, door.Write{Client: s.ID(), Number: r.Number}, began, result, refusal)
+			}
 			first.Do(func() { decided(refusal) })
 		})
 	}
