@@ -106,10 +106,6 @@ func withHeadStart(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // takeTicket waits for an identity. Its error never suggests that the request may have been executed.
 func (s *Server) takeTicket(ctx context.Context) (*ticket, error) {
-	if t := s.dispenser.takeAtOnce(); t != nil {
-		return t, nil
-	}
-
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {

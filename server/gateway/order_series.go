@@ -71,26 +71,6 @@ func (d *dispenser) take(ctx context.Context) (*ticket, error) {
 	return t, nil
 }
 
-// takeAtOnce is like take, but returns nil if the caller would have to wait, or would overtake one that does.
-func (d *dispenser) takeAtOnce() *ticket {
-	select {
-	case d.turn <- struct{}{}:
-		defer func() { <-d.turn }()
-	default:
-		return nil
-	}
-
-	d.mu.Lock()
-	counts := d.current != nil && d.current.Reserve == nil
-	d.mu.Unlock()
-	if !counts {
-		return nil
-	}
-
-	t, _ := d.next()
-	return t
-}
-
 func (d *dispenser) awaitPlace(ctx context.Context) (*ticket, error) {
 	if err := wait.Send(ctx, d.turn, struct{}{}); err != nil {
 		return nil, err
