@@ -65,7 +65,8 @@ func (k *conn) gatherOpens(f *frame) {
 // choosePilot makes a request that has just been launched the pilot of the Opens that need one. Only a new request will
 // do for a new Open, because an answer about any other may be older than that Open.
 func (s *Session) choosePilot(r *slot, isNew bool) {
-	for i, k := range s.c.conns {
+	for i := range s.opening {
+		k := s.c.conns[i]
 		o := &s.opening[i]
 
 		// A pilot that has ended without a query has shown nothing.
@@ -103,8 +104,8 @@ func (s *Session) askAboutPilot(k *conn) {
 
 // askAboutPilots sends all queries that have been put off.
 func (s *Session) askAboutPilots() {
-	for _, k := range s.c.conns {
-		s.askAboutPilot(k)
+	for i := range s.opening {
+		s.askAboutPilot(s.c.conns[i])
 	}
 }
 

@@ -284,6 +284,17 @@ func TestABackupThatReadsOnlyTheQueryLateIsAskedNoMore(t *testing.T) {
 	}
 }
 
+// A replica that is added without a vote gets only a placeholder, and no session is opened there.
+func TestAPlaceholderNeedsNoPilot(t *testing.T) {
+	x := newStepCluster(t, 0)
+	x.c.conns = append(x.c.conns, &conn{c: x.c, index: 4})
+	x.place(1)
+	x.finish(0)
+
+	x.finish(0, 1, 2, 3)
+	x.wantAllAnswered()
+}
+
 func TestAReplicaThatKeepsReportingStoredResultsIsAskedOnlyOnce(t *testing.T) {
 	const calls, backup = 100, 2
 	x := newStepCluster(t, backup)

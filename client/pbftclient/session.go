@@ -39,7 +39,7 @@ type Session struct {
 	listed  bool          // set while the session is in Client.waiting
 	room    chan struct{} // closed when the window moves; nil if no goroutine is waiting for that
 	source  int           // the index of the replica that sends full results
-	opening []opening     // the state of the latest Open, for each replica
+	opening []opening     // the latest Open, by replica; trailing absent conns may have no entry
 	users   int           // the reference count of a temporary session
 	counted bool          // set once this package has chosen a number
 	chosen  bool          // set once the caller has chosen a number
