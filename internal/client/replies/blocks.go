@@ -24,8 +24,9 @@ type openBlock struct {
 	n     uint64
 	votes count[crypto.Digest]
 
-	starved bool  // starved is set if the digest is confirmed, but nobody has sent the results.
-	since   int64 // since is when that began.
+	starved  bool       // starved is set if the digest is confirmed, but nobody has sent the results.
+	since    int64      // since is when that began.
+	agreeing quorum.Set // agreeing holds the replicas that had confirmed the digest by then.
 }
 
 type acceptedBlock struct {
@@ -41,6 +42,7 @@ type BlockVerdict struct {
 	Results   List       // Results is nil unless the vote has confirmed its block.
 	Agreeing  quorum.Set // Agreeing holds the replicas that have confirmed Results.
 	Contested bool       // Contested is set if the vote contradicts another one for a block that was still open.
+	Starved   bool       // Starved is set if the vote has confirmed the digest, but nobody has sent the results.
 	Lies      []Lie
 }
 
@@ -82,6 +84,8 @@ func (b *Blocks) Add(voters quorum.Voters, from Sender, n uint64, v BlockVote) (
 	if confirmed && !block.starved {
 		block.starved = true
 		block.since = from.At
+		block.agreeing = equal
+		verdict.Starved = true
 	}
 	block.votes.trim(from.Replica)
 	return verdict
@@ -92,6 +96,13 @@ func (b *Blocks) acceptedAt(n uint64) *acceptedBlock {
 		return nil
 	}
 	return &b.accepted[n%Recent]
+}
+
+func (b *Blocks) openAt(n uint64) *openBlock {
+	if i := slices.IndexFunc(b.open, func(block openBlock) bool { return block.n == n }); i >= 0 {
+		return &b.open[i]
+	}
+	return nil
 }
 
 // openFor returns the open block of batch n, and makes room for the sender's vote. A replica can displace only its own
@@ -108,12 +119,11 @@ func (b *Blocks) openFor(from Sender, n uint64) *openBlock {
 	}
 	b.sweep()
 
-	i := slices.IndexFunc(b.open, func(block openBlock) bool { return block.n == n })
-	if i < 0 {
-		i = len(b.open)
-		b.open = append(b.open, openBlock{n: n})
+	if block := b.openAt(n); block != nil {
+		return block
 	}
-	return &b.open[i]
+	b.open = append(b.open, openBlock{n: n})
+	return &b.open[len(b.open)-1]
 }
 
 // accept closes a block, and returns the votes that contradict it.
@@ -161,6 +171,17 @@ func (b *Blocks) Heard(n uint64) quorum.Set {
 	return 0
 }
 
+// HasOpen reports whether any block has votes, and is not accepted yet.
+func (b *Blocks) HasOpen() bool { return len(b.open) > 0 }
+
+// HasVoted reports whether a replica has voted on batch n, if that is open or among the recently accepted ones.
+func (b *Blocks) HasVoted(replica int, n uint64) bool {
+	if block := b.openAt(n); block != nil {
+		return block.votes.of(replica) != nil
+	}
+	return b.Heard(n).Has(replica)
+}
+
 // Unconfirmed reports whether a replica may have sent a block since the given time that has not been accepted.
 func (b *Blocks) Unconfirmed(replica int, since int64) bool {
 	if at, ok := b.forgotten.Of(replica); ok && at >= since {
@@ -176,6 +197,14 @@ func (b *Blocks) Unconfirmed(replica int, since int64) bool {
 // Starved reports whether any block has had a confirmed digest, but no results, since before the given time.
 func (b *Blocks) Starved(before int64) bool {
 	return slices.ContainsFunc(b.open, func(block openBlock) bool { return block.starved && block.since < before })
+}
+
+// Agreeing returns the replicas that have confirmed the digest of block n, if its results are still missing.
+func (b *Blocks) Agreeing(n uint64) quorum.Set {
+	if block := b.openAt(n); block != nil {
+		return block.agreeing
+	}
+	return 0
 }
 
 // ResetStarved notes that the missing results have been requested from somebody else.
