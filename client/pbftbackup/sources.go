@@ -162,7 +162,7 @@ func (j *job) currentStates(ctx context.Context) (at sources, err error) {
 		}
 		n := j.covering(&named) // n is 0 until a quorum has answered.
 		at.replicas = j.stableAt(answers, n)
-		if n > 0 && len(at.replicas) >= j.Voters().Witnesses() {
+		if n > 0 && len(at.replicas) >= j.Voters().WeakQuorum() {
 			return at, nil
 		}
 

@@ -82,7 +82,7 @@ func rehearse(ctx context.Context, view *clusterview.View, op []byte) (forecast,
 
 	for round := 1; ; round++ {
 		var tally quorum.Tally[forecast]
-		disagreement := &quorum.Disagreement{Needed: view.Voters().Witnesses()}
+		disagreement := &quorum.Disagreement{Needed: view.Voters().WeakQuorum()}
 		for a := range clusterview.Poll(ctx, view, query) {
 			if a.Err != nil {
 				disagreement.Failures = append(disagreement.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})

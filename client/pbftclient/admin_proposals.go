@@ -114,7 +114,7 @@ func (adm *admin) proposals(ctx context.Context, enacted bool) ([]Proposal, erro
 		case complete, round == listingRounds && view.Voters().Decide(listed.heard):
 			return decodeProposals(confirmed)
 		case round == listingRounds:
-			disagreement := &quorum.Disagreement{Needed: view.Voters().Witnesses(), Failures: listed.failures}
+			disagreement := &quorum.Disagreement{Needed: view.Voters().WeakQuorum(), Failures: listed.failures}
 			return nil, fmt.Errorf("pbftclient: %w", disagreement)
 		}
 

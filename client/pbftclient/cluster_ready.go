@@ -57,7 +57,7 @@ func (p privateClient) Refuses(ctx context.Context, service string) bool {
 		switch {
 		case voters.Vouch(refusing):
 			return true
-		case voters.Len()-others.Len() < voters.Witnesses(): // The rest are too few to matter, and one may hang.
+		case voters.Len()-others.Len() < voters.WeakQuorum(): // The rest are too few to matter, and one may hang.
 			return false
 		}
 	}

@@ -136,9 +136,9 @@ func (c *Client) updateRoundTrip() {
 	switch {
 	case len(all) >= c.quorum():
 		c.pace.roundTrip = all[c.quorum()-1]
-	case len(all) >= c.voters.Witnesses():
+	case len(all) >= c.voters.WeakQuorum():
 		// Without a quorum, skip the f longest round trips, which faulty replicas may have inflated.
-		c.pace.roundTrip = all[len(all)-c.voters.Witnesses()]
+		c.pace.roundTrip = all[len(all)-c.voters.WeakQuorum()]
 	}
 }
 

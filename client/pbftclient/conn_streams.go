@@ -163,7 +163,7 @@ func (c *Client) noticeCrowd() {
 			reports++
 		}
 	}
-	c.pace.sawCrowd = c.pace.sawCrowd || reports >= c.voters.Witnesses()
+	c.pace.sawCrowd = c.pace.sawCrowd || reports >= c.voters.WeakQuorum()
 }
 
 // isCrowded reports whether the cluster has many clients. The primary's word is not enough, because a client in a crowd

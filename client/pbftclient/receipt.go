@@ -125,7 +125,7 @@ func (s *Session) collectReceipt(ctx context.Context, view *clusterview.View, nu
 	var tally quorum.Tally[statement]
 	var signers, withoutResult quorum.Set
 	receipts := map[int]*pbftv1.Receipt{}
-	disagreement := &quorum.Disagreement{Needed: view.Voters().Witnesses()}
+	disagreement := &quorum.Disagreement{Needed: view.Voters().WeakQuorum()}
 	for a := range quorum.Poll(ctx, view.Voters(), ask) {
 		if a.Err != nil {
 			disagreement.Failures = append(disagreement.Failures, quorum.Failure{Replica: a.Replica, Err: a.Err})

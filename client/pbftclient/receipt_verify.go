@@ -65,7 +65,7 @@ func verifySigners(a epochproof.Anchor, x *pbftv1.Receipt) ([]int, error) {
 	if !voters.Vouch(valid) {
 		return nil, fmt.Errorf("it needs the signatures of %d voters, and has %d: "+
 			"the replicas %v do not count, because they have no vote in this configuration",
-			voters.Witnesses(), voters.Count(valid), slices.DeleteFunc(signers, voters.Has))
+			voters.WeakQuorum(), voters.Count(valid), slices.DeleteFunc(signers, voters.Has))
 	}
 	return signers, nil
 }

@@ -232,7 +232,7 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 		}
 	}
 
-	if needed := view.Voters().Witnesses(); view.Voters().Len()-len(replies.failures) < needed {
+	if needed := view.Voters().WeakQuorum(); view.Voters().Len()-len(replies.failures) < needed {
 		return nil, nil, &quorum.Disagreement{Needed: needed, Failures: replies.failures}
 	}
 	return &pbftv1.Evidence{Exhibits: book.Exhibits(), Chain: chain.Append(nil)}, skipped, nil

@@ -101,7 +101,7 @@ func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1
 	out := &pbftv1.SubmitResponse{
 		Client: order.client, Session: cmp.Or(order.named, identity.Short(agreed.session)), Number: order.number,
 		Status: pbftv1.ReplyStatus(agreed.result.Status), N: agreed.result.N,
-		View: a.backend.Info().View, Replicas: a.role.witnesses(&agreed),
+		View: a.backend.Info().View, Replicas: a.role.agreeing(&agreed),
 		Result: agreed.result.Value, Tombstone: tombstoneOf(&agreed.result),
 	}
 	return out, nil
@@ -180,7 +180,7 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 
 	out := &pbftv1.GetOutcomeResponse{
 		Client: in.GetClient(), Session: cmp.Or(in.GetSession(), identity.Short(found.session)), Number: in.GetNumber(),
-		Status: pbftv1.ReplyStatus(found.result.Status), N: found.result.N, Replicas: a.role.witnesses(&found.agreement),
+		Status: pbftv1.ReplyStatus(found.result.Status), N: found.result.N, Replicas: a.role.agreeing(&found.agreement),
 		Final: new(found.isFinal()), NumberOnly: &numberOnly,
 		Result: found.result.Value, Tombstone: tombstoneOf(&found.result),
 	}

@@ -35,7 +35,7 @@ func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key stri
 	out := &pbftv1.SubmitResponse{
 		Client: a.role.asCaller(first.client), Session: first.named, Number: first.result.Number,
 		Status: pbftv1.ReplyStatus_REPLY_STATUS_OK, N: first.result.N,
-		View: a.backend.Info().View, Replicas: a.role.witnesses(&first.agreement),
+		View: a.backend.Info().View, Replicas: a.role.agreeing(&first.agreement),
 		IdempotencyKey: &key, Repeated: proto.Bool(first.repeated),
 		Tombstone: tombstoneOf(&first.result), ResultBeginning: e.beginning, Warning: e.warning(),
 	}

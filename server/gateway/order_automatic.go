@@ -68,7 +68,7 @@ func (s *Server) withIdentity(ctx context.Context, in *pbftv1.SubmitRequest, nam
 	}
 
 	for {
-		t, err := s.takeTicket(ctx)
+		t, err := s.takeIdentity(ctx)
 		if err != nil {
 			return err
 		}
@@ -104,8 +104,8 @@ func withHeadStart(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, min(left-min(left/5, maxHeadStart), maxWait))
 }
 
-// takeTicket waits for an identity. Its error never suggests that the request may have been executed.
-func (s *Server) takeTicket(ctx context.Context) (*ticket, error) {
+// takeIdentity waits for an identity. Its error never suggests that the request may have been executed.
+func (s *Server) takeIdentity(ctx context.Context) (*automaticIdentity, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {

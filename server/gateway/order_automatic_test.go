@@ -113,11 +113,11 @@ func TestAWriteThatLosesItsNumberGetsAnother(t *testing.T) {
 func TestFastCallsNeverCloseTheNumberOfASlowOne(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		s := start(t, smallWindow).server
-		slow, _ := s.takeTicket(t.Context())
+		slow, _ := s.takeIdentity(t.Context())
 		fast := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			next, err := s.takeTicket(ctx)
+			next, err := s.takeIdentity(ctx)
 			if err != nil {
 				return err
 			}

@@ -135,13 +135,13 @@ func (c *keyedCall) underAutomaticNumbers(ctx context.Context, probe bool) (*key
 
 // attemptAutomatic makes one attempt under an identity of the server's choice.
 func (c *keyedCall) attemptAutomatic(ctx context.Context, probe bool) (*keyedOutcome, idempotency.Verdict, error) {
-	t, err := c.takeTicket(ctx)
+	t, err := c.takeIdentity(ctx)
 	if err != nil {
 		return nil, idempotency.Verdict{}, err
 	}
 
 	in := &pbftv1.SubmitRequest{
-		Client: t.client, Number: t.number, Session: cmp.Or(t.series.Session, t.session),
+		Client: t.client, Number: t.number, Session: cmp.Or(t.counter.Session, t.session),
 		Op: c.in.GetOp(), ClientTime: c.in.ClientTime, ReplyUrl: c.in.GetReplyUrl(),
 	}
 	var out *keyedOutcome
@@ -154,7 +154,7 @@ func (c *keyedCall) attemptAutomatic(ctx context.Context, probe bool) (*keyedOut
 			since = math.MaxUint64 // No batch executes an attempt that claims to be from the future.
 		}
 
-		o, err := c.newAttempt(ctx, in, since, t.series.Session)
+		o, err := c.newAttempt(ctx, in, since, t.counter.Session)
 		if err != nil {
 			return 0, nil, err
 		}

@@ -67,8 +67,8 @@ type settling interface {
 	// fetchResult replaces the tombstone of an execution with the result, if that can still be had. client is the
 	// request's id.
 	fetchResult(ctx context.Context, client string, e *executedWrite) error
-	// witnesses returns the replicas that a response names as having agreed on an outcome.
-	witnesses(a *agreement) []uint32
+	// agreeing returns the replicas that a response names as having agreed on an outcome.
+	agreeing(a *agreement) []uint32
 }
 
 // reading answers reads and followers.

@@ -56,7 +56,7 @@ func (p proxyRole) learnRules(ctx context.Context) error {
 
 func (p proxyRole) newDispenser() *dispenser {
 	d := newDispenser(p.s.config().ClientWindow)
-	d.open = p.cluster.OpenSeries
+	d.open = p.cluster.OpenCounter
 	p.front.OnNewKey(d.restart)
 	return d
 }
@@ -118,8 +118,8 @@ func (p proxyRole) operationIn(ctx context.Context, q *inquiry, _ uint64) ([]byt
 // fetchResult has nothing to add to what the proxy's client has found.
 func (proxyRole) fetchResult(context.Context, string, *executedWrite) error { return nil }
 
-// witnesses lists none, because a proxy would only name itself.
-func (proxyRole) witnesses(*agreement) []uint32 { return nil }
+// agreeing lists none, because a proxy would only name itself.
+func (proxyRole) agreeing(*agreement) []uint32 { return nil }
 
 func (p proxyRole) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	if result, ok := p.cluster.TryRead(ctx, op); ok {

@@ -33,15 +33,15 @@ func (r replicaRole) newDispenser() *dispenser {
 	d.keyless = true // If clients have keys, a replica refuses the requests that would need an automatic identity.
 
 	opened := 0
-	d.open = func(ctx context.Context) (backend.Series, error) {
+	d.open = func(ctx context.Context) (backend.Counter, error) {
 		client := fmt.Sprint(identity.ReplicaStem(r.s.index), opened%replicaIDs)
 		_, next, _, err := r.s.backend.ClientInfo(ctx, client)
 		if err != nil {
-			return backend.Series{}, err
+			return backend.Counter{}, err
 		}
 
 		opened++
-		return backend.Series{Client: client, Next: next, Span: d.window / 2}, nil
+		return backend.Counter{Client: client, Next: next, Span: d.window / 2}, nil
 	}
 	return d
 }
@@ -90,7 +90,7 @@ func (r replicaRole) offerGroup(
 func (r replicaRole) accept(ctx context.Context, o *order) error { return r.s.admit(ctx, o) }
 
 func (replicaRole) isSettled(*order, *request.Result) bool { return false }
-func (replicaRole) witnesses(a *agreement) []uint32        { return a.replicas }
+func (replicaRole) agreeing(a *agreement) []uint32         { return a.replicas }
 
 func (r replicaRole) canProve() bool { return r.s.signing.drafter != nil && r.s.config().Keyed() }
 

@@ -129,7 +129,7 @@ func signaturesNeeded(d *backend.Draft) int {
 	}
 
 	// The verifier's file may list newcomers as if they had a vote.
-	return min(protocol.Quorum(len(d.Anchor.Voters)), request.KeyHolders(d.Anchor.Keys).WitnessesWithNewcomer())
+	return min(protocol.Quorum(len(d.Anchor.Voters)), request.KeyHolders(d.Anchor.Keys).WeakQuorumWithNewcomer())
 }
 
 // confirms reports whether m is a voter's valid signature of a draft's statement. It refuses the crafted signatures

@@ -40,8 +40,8 @@ func (d *disk) refilled(report execution.Refilled) {
 // historiesAreFull reports whether every correct replica has all that it wants of the batches and results that one of
 // them holds, and of the events that f+1 hold.
 func (l *liveness) historiesAreFull() bool {
-	witnesses := protocol.WeakQuorum(l.w.plan.N)
-	for part, copies := range []int{archive.Batch: 1, archive.Results: 1, archive.Events: witnesses} {
+	needed := protocol.WeakQuorum(l.w.plan.N)
+	for part, copies := range []int{archive.Batch: 1, archive.Results: 1, archive.Events: needed} {
 		var held []archive.Ranges
 		var lacked archive.Ranges
 		for _, h := range l.followers() {

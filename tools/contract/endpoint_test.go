@@ -32,7 +32,7 @@ type endpoint struct {
 	timeout time.Duration
 	key     string // key is the call's idempotency key, or "".
 
-	witnesses int // witnesses is the number of equal replies to a URL that confirm a result.
+	needed int // needed is the number of equal replies to a URL that confirm a result.
 }
 
 // A responseBody holds the fields of all JSON responses that matter here.
@@ -46,7 +46,7 @@ type responseBody struct {
 }
 
 func (j *job) proxy() endpoint {
-	return endpoint{addr: j.lab.Endpoint(proxyHost), timeout: j.timeout, witnesses: 1}
+	return endpoint{addr: j.lab.Endpoint(proxyHost), timeout: j.timeout, needed: 1}
 }
 
 // replica picks a different replica for each call, so that a retry cannot rely on what one gateway remembers.
@@ -56,7 +56,7 @@ func (j *job) replica() endpoint {
 	if i == l.avoided {
 		i = (i + 1) % l.Replicas
 	}
-	return endpoint{addr: l.Endpoint(i), tls: l.tls, timeout: j.timeout, witnesses: 2}
+	return endpoint{addr: l.Endpoint(i), tls: l.tls, timeout: j.timeout, needed: 2}
 }
 
 // lookUpFirst sends a request only if a look-up leaves its outcome open.

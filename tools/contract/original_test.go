@@ -92,7 +92,7 @@ func postWithURL(ctx context.Context, to endpoint, s submission) answer {
 				senders[r.Result] = map[int]bool{}
 			}
 			senders[r.Result][r.Index] = true
-			if len(senders[r.Result]) == to.witnesses {
+			if len(senders[r.Result]) == to.needed {
 				return answer{Verdict: executed, Result: r.Result, Message: a.Message, body: a.body}
 			}
 		}

@@ -278,7 +278,7 @@ func (x *reading) skip(ahead quorum.Set) {
 	}
 	slices.Sort(begins)
 	executed, _ := x.Voters.Reached(func(i int) (uint64, bool) { return x.sources[i].page.GetEnd(), ahead.Has(i) })
-	next := min(begins[x.Voters.Witnesses()-1], executed)
+	next := min(begins[x.Voters.WeakQuorum()-1], executed)
 	x.gap.First = cmp.Or(x.gap.First, x.Next)
 	x.gap.Last = next - 1
 	x.gap.Holders |= ahead & x.where(func(s *source) bool { return s.page.GetBegin() < min(next, s.page.GetEnd()) })

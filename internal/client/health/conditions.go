@@ -89,7 +89,7 @@ func isReady(x *Claim) bool {
 
 // lowDisks names the replicas that f+1 voters have heard to be low, if that many refuse writes.
 func lowDisks(c *Cluster) Problem {
-	refusing := c.saying(func(x *Claim) bool { return len(x.GetLowDisks()) >= c.Voters.Witnesses() })
+	refusing := c.saying(func(x *Claim) bool { return len(x.GetLowDisks()) >= c.Voters.WeakQuorum() })
 	if !c.Voters.Vouch(refusing) {
 		return none
 	}

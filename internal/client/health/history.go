@@ -44,7 +44,7 @@ func (c *Cluster) listed(list rangeList) (byAny, byEnough archive.Ranges) {
 	for i := range c.Voters.All() {
 		claims = append(claims, list.of(c.Claim(i)))
 	}
-	return archive.InAtLeast(1, claims), archive.InAtLeast(c.Voters.Witnesses(), claims)
+	return archive.InAtLeast(1, claims), archive.InAtLeast(c.Voters.WeakQuorum(), claims)
 }
 
 // historyIsKnown reports whether every voter has said what it holds. Earlier releases do not.
@@ -96,7 +96,7 @@ func scarceHistory(c *Cluster) Problem {
 	}
 	const text = "a part of the history (batches %s) has fewer than the %d copies that clients need, " +
 		"and is reported only by %s; "
-	need := c.Voters.Witnesses()
+	need := c.Voters.WeakQuorum()
 	switch {
 	case len(pending) > 0:
 		return problem("scarce_history", text+"replace no disk until the others have copied it", scarce, need,
@@ -152,7 +152,7 @@ func mixedHistoryKeep(c *Cluster) Problem {
 	}
 	return warning("mixed_history_keep", "the replicas report different values of history_keep (%s), and clients can "+
 		"read only what %d of them keep; agree on one value (docs/disks.md)", strings.Join(list, "; "),
-		c.Voters.Witnesses())
+		c.Voters.WeakQuorum())
 }
 
 // unsharedHistory reports batches that too few voters hold because the others keep less. With equal settings, such

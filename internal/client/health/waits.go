@@ -130,5 +130,5 @@ func (c *Cluster) howToReplace(primary int, signed bool) string {
 		accuse = fmt.Sprintf(`"pbft accuse %d --replica INDEX" on their replica's host`, primary)
 	}
 	return fmt.Sprintf(`run "pbft handover", or, if it will not give way, have the operators of %d other replicas `+
-		"run %s", c.Voters.Witnesses(), accuse)
+		"run %s", c.Voters.WeakQuorum(), accuse)
 }

@@ -79,10 +79,10 @@ func (a Anchor) Next(m *message.EpochStart) (Anchor, error) {
 	})
 }
 
-// Witnessed reports whether a proof begins an epoch with exactly the anchor's keys, and f+1 of its voters have signed.
+// Vouched reports whether a proof begins an epoch with exactly the anchor's keys, and f+1 of its voters have signed.
 // That is all that a current file can verify of the change which has retired one of the signers' keys. It is no reason
 // to trust any further keys, because f+1 keys of an outdated file may have been retired and stolen.
-func Witnessed(a Anchor, m *message.EpochStart) bool {
+func Vouched(a Anchor, m *message.EpochStart) bool {
 	_, err := a.advance(m, func(before, next *Anchor) bool {
 		enough := a.signers(m, before) >= protocol.WeakQuorum(len(a.Voters))
 		return enough && m.Number() > a.Epoch && sameKeys(a.Keys, next.Keys)

@@ -119,7 +119,7 @@ func TestRetiredKeysBelowAQuorumForgeNoEpoch(t *testing.T) {
 	}
 }
 
-func TestACurrentFileWitnessesTheChangeThatHasRetiredASigner(t *testing.T) {
+func TestACurrentFileVerifiesTheChangeThatHasRetiredASigner(t *testing.T) {
 	proof := history("abcd", "Abcd")[0]
 	proof.Certificate.Votes = proof.Certificate.Votes[:3] // The retired key is one of only three signers.
 	if _, err := anchorOf("Abcd").Next(proof); !errors.Is(err, ErrUntrusted) {
@@ -127,17 +127,17 @@ func TestACurrentFileWitnessesTheChangeThatHasRetiredASigner(t *testing.T) {
 	}
 
 	for file, want := range map[string]bool{"Abcd": true, "AbcD": false, "abcd": false} {
-		if got := Witnessed(anchorOf(file), proof); got != want {
+		if got := Vouched(anchorOf(file), proof); got != want {
 			t.Errorf("with the file %s, got %t, want %t", file, got, want)
 		}
 	}
-	if Witnessed(anchorOf("abcd"), history("xyzd", "abcd")[0]) {
-		t.Error("a single member has witnessed an epoch")
+	if Vouched(anchorOf("abcd"), history("xyzd", "abcd")[0]) {
+		t.Error("a single member has vouched for an epoch")
 	}
 
 	proof.Certificate.Votes[1].Signature[0] ^= 1
-	if Witnessed(anchorOf("Abcd"), proof) {
-		t.Error("a proof with an invalid signature counts as witnessed")
+	if Vouched(anchorOf("Abcd"), proof) {
+		t.Error("a proof with an invalid signature counts as vouched for")
 	}
 }
 

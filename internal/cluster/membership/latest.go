@@ -92,7 +92,7 @@ func (r Resolution) Latest() (*Latest, error) {
 	}
 
 	return nil, fmt.Errorf("%w: fewer than %d voters report the same configuration for epoch %d",
-		ErrUnconfirmed, c.Voters().Witnesses(), c.Epoch())
+		ErrUnconfirmed, c.Voters().WeakQuorum(), c.Epoch())
 }
 
 // Settings validates and encodes the shared values of next for a change. If they need newer rules than

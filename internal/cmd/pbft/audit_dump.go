@@ -130,7 +130,7 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters quorum.Vo
 // replica at a time. It is meant for an operator who has only a single replica left.
 func (d *dumper) readClaims(ctx context.Context, voters quorum.Voters, before *dump.Report) (dump.Report, error) {
 	d.p.names.Notef(d.p.stderr, "warning: too few replicas give the same answer to confirm the history, which takes %d",
-		voters.Witnesses())
+		voters.WeakQuorum())
 	next := before.Next
 	reached := before.Next
 	for i := range before.Ahead.All() {

@@ -146,7 +146,7 @@ func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string 
 // no vote yet without marking it as such. The receipt could then depend on that replica's signature.
 func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 	unmarked := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing) && len(cfg.Joining) == 0
-	if unmarked && signatures < quorum.Everybody(cfg.NumReplicas()).WitnessesWithNewcomer() {
+	if unmarked && signatures < quorum.Everybody(cfg.NumReplicas()).WeakQuorumWithNewcomer() {
 		p.names.Notef(p.stderr, "warning: the receipt has no signature to spare, so it proves nothing "+
 			"if one of its signers had no vote yet; a file marks such replicas with comments, which tools that rewrite "+
 			"YAML drop, and earlier releases did not write")

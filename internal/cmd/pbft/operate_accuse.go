@@ -120,7 +120,7 @@ func (c *cluster) accuse(ctx context.Context, own, primary int, withdraw bool) (
 	}
 	out.Status = "accused"
 	return out, fmt.Sprintf("replica %d accuses replica %d, which will be replaced once %d replicas do so\n",
-		own, primary, c.voters().Witnesses()), nil
+		own, primary, c.voters().WeakQuorum()), nil
 }
 
 // rehearseAccusation is like accuse, but only checks the order against the status of replica own.

@@ -174,7 +174,7 @@ func (m *messenger) try(ctx context.Context, target int, number uint64, data str
 		return word{}, context.Cause(ctx)
 	case <-time.After(m.c.cfg.NetworkTimeout):
 		return word{}, fmt.Errorf("%w: fewer than %d matching replies arrived within %v",
-			errNoQuorum, m.c.voters().Witnesses(), m.c.cfg.NetworkTimeout)
+			errNoQuorum, m.c.voters().WeakQuorum(), m.c.cfg.NetworkTimeout)
 	}
 }
 

@@ -24,10 +24,10 @@ type Call struct {
 
 	name, from, forwardedFor, certificate string
 
-	mu     sync.Mutex
-	user   string
-	writes []Write
-	ticket string
+	mu      sync.Mutex
+	user    string
+	writes  []Write
+	handoff string
 }
 
 // A Write names a request as the cluster knows it, which is how "pbft receipt" takes it.
@@ -88,31 +88,31 @@ func (c *Call) LogWrite(w Write, began time.Time, status string) {
 	c.log.add(c.line(user, w, began, status))
 }
 
-// Ticket returns a text by which the gRPC server finds a call that an HTTP handler passes on to it, in the metadata
-// TicketField. Both then share one line.
-func (c *Call) Ticket() string {
+// Handoff returns a text by which the gRPC server finds a call that an HTTP handler passes on to it, in the metadata
+// HandoffField. Both then share one line.
+func (c *Call) Handoff() string {
 	if c == nil {
 		return ""
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ticket == "" {
-		c.ticket = rand.Text()
-		c.log.lent.Store(c.ticket, c)
+	if c.handoff == "" {
+		c.handoff = rand.Text()
+		c.log.lent.Store(c.handoff, c)
 	}
-	return c.ticket
+	return c.handoff
 }
 
 // end writes the call's line, or one for each write of its group.
 func (c *Call) end(status string) {
 	c.mu.Lock()
 	writes := c.writes
-	ticket := c.ticket
+	handoff := c.handoff
 	c.mu.Unlock()
 
-	if ticket != "" {
-		c.log.lent.Delete(ticket)
+	if handoff != "" {
+		c.log.lent.Delete(handoff)
 	}
 
 	if len(writes) == 0 {

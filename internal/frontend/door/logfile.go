@@ -41,7 +41,7 @@ type AccessLog struct {
 	file *os.File // file is nil if it could not be opened again.
 	torn bool     // torn is set if the file ends within a line.
 
-	lent sync.Map // lent holds the calls that have a ticket, by that ticket.
+	lent sync.Map // lent holds the calls that have a handoff, by that handoff.
 }
 
 // NewLostLines returns the metric of an access log.

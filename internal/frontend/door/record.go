@@ -22,8 +22,8 @@ import (
 // This file records the calls of both servers in the access log. Health checks are left out, because a balancer makes
 // several a second.
 
-// TicketField is the metadata for [Call.Ticket]. It is believed only on connections that have not come through a port.
-const TicketField = "pbft-ticket"
+// HandoffField is the metadata for [Call.Handoff]. It is believed only on connections that came through no port.
+const HandoffField = "pbft-handoff"
 
 const forwardedFor = "X-Forwarded-For"
 
@@ -137,10 +137,10 @@ func StatusOf(err error) string {
 	return rpccode.Code(s.Code()).String()
 }
 
-// redeem returns the call whose ticket a gRPC call carries, or nil.
+// redeem returns the call whose handoff a gRPC call carries, or nil.
 func (l *AccessLog) redeem(ctx context.Context) *Call {
-	for _, ticket := range metadata.ValueFromIncomingContext(ctx, TicketField) {
-		if call, ok := l.lent.Load(ticket); ok {
+	for _, handoff := range metadata.ValueFromIncomingContext(ctx, HandoffField) {
+		if call, ok := l.lent.Load(handoff); ok {
 			return call.(*Call)
 		}
 	}

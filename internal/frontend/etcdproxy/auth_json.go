@@ -63,7 +63,7 @@ func describeCaller(_ context.Context, r *http.Request) metadata.MD {
 	return metadata.Pairs(
 		rpctypes.TokenFieldNameGRPC, strings.Map(printable, tokenOfRequest(r)),
 		addressField, strings.Map(printable, r.RemoteAddr),
-		door.TicketField, door.CallOf(r.Context()).Ticket(),
+		door.HandoffField, door.CallOf(r.Context()).Handoff(),
 	)
 }
 

@@ -100,7 +100,7 @@ func (d *proxy) reachable() error {
 		return err
 	}
 	excused := time.Since(d.began) < connectTime || d.key.Problem() != nil
-	if excused || d.key.Client().Connected() >= d.voters().Witnesses() {
+	if excused || d.key.Client().Connected() >= d.voters().WeakQuorum() {
 		d.accepted.Store(int64(time.Since(d.began)))
 		return nil
 	}

@@ -48,7 +48,7 @@ func agreedLog(ctx context.Context, v *clusterview.View, from uint64, limit int)
 			}
 			return log, err
 		})
-	if err != nil && int(denied.Load()) >= v.Voters().Witnesses() {
+	if err != nil && int(denied.Load()) >= v.Voters().WeakQuorum() {
 		return nil, status.Errorf(denialCode(err), "the cluster refuses this proxy's key: %v", err)
 	}
 	return out, err

@@ -49,11 +49,11 @@ func TestTheAccountOfAViewChangeIsNeverRewritten(t *testing.T) {
 		t.Fatalf("the entry is %q, want the reasons of all three backups", j.entries[1].Text)
 	}
 	for name, parts := range map[string][]*pbftv1.ViewChangeTrace{
-		"the old primary returns":     {late, timeout, timeout, timeout},
-		"two witnesses restart":       {late, timeout},
-		"all restart":                 {},
-		"a witness changes its story": {nil, timeout, timeout, part(0, "bad_proposal")},
-		"an older change resurfaces":  {older, nil, nil, older},
+		"the old primary returns":    {late, timeout, timeout, timeout},
+		"two voters restart":         {late, timeout},
+		"all restart":                {},
+		"a voter changes its story":  {nil, timeout, timeout, part(0, "bad_proposal")},
+		"an older change resurfaces": {older, nil, nil, older},
 	} {
 		if got := tell(remembering(t, 80, parts...)); got != want {
 			t.Errorf("after %s, the account is\n%s, want\n%s", name, got, want)
@@ -61,10 +61,10 @@ func TestTheAccountOfAViewChangeIsNeverRewritten(t *testing.T) {
 	}
 }
 
-func TestAPrimaryThatReturnsIsNoWitnessOfItsReplacement(t *testing.T) {
+func TestAPrimaryThatReturnsDoesNotVouchForItsReplacement(t *testing.T) {
 	timeout := part(0, "no_progress")
 	if d := findChange(remembering(t, 80, part(70, "abdication"), timeout), false).draw(); d != nil {
-		t.Errorf("with one true witness, the page says %q, want no account", d.Summary)
+		t.Errorf("with one true trace, the page says %q, want no account", d.Summary)
 	}
 	d := findChange(remembering(t, 2, part(1, "abdication"), timeout, timeout), false).draw()
 	if strings.Contains(d.Summary, "stepped down") {

@@ -136,7 +136,7 @@ func newSketch(s *snapshot) *sketch {
 	return k
 }
 
-// addTrack adds a replica's events, except those that it cannot have witnessed.
+// addTrack adds a replica's events, except those that it cannot have seen.
 func (k *sketch) addTrack(id int, r report, events []*pbftv1.TraceEvent) {
 	t := &track{clock: clockOf(r)}
 	for _, x := range events[:min(len(events), maxEventsEach*(len(k.Lanes)+1))] {
@@ -188,11 +188,11 @@ func (k *sketch) byQuorum(holds func(event) bool) (int64, bool) {
 	if at, ok := k.voters.Covering(k.times(holds)); ok {
 		return int64(at), true
 	}
-	return k.byWitnesses(holds)
+	return k.byWeakQuorum(holds)
 }
 
-// byWitnesses returns the time by which f+1 voters had reported an event.
-func (k *sketch) byWitnesses(holds func(event) bool) (int64, bool) {
+// byWeakQuorum returns the time by which f+1 voters had reported an event.
+func (k *sketch) byWeakQuorum(holds func(event) bool) (int64, bool) {
 	at, ok := k.voters.Earliest(k.times(holds))
 	return int64(at), ok
 }

@@ -58,7 +58,7 @@ func (b *batchSketch) votesAt(i int, kind pbftv1.TraceKind, committed event) fun
 
 // explainEarlyCommit adds the only round of votes that the client had to wait for.
 func (b *batchSketch) explainEarlyCommit(start int64) {
-	at, _ := b.byWitnesses(is(kindCommitted))
+	at, _ := b.byWeakQuorum(is(kindCommitted))
 	b.addPhase("prepare", "Prepare", min(start, at), at,
 		"Each replica records the batch and tells the others that it accepts it. With matching prepares from all %d, "+
 			"a replica commits early: every correct replica remembers the batch, so every future primary must keep it.",

@@ -94,7 +94,7 @@ func (c *change) findCarried(unfinished map[int]uint64) {
 
 // explainCarried shows how far the carried batch got in the old view.
 func (c *change) explainCarried() {
-	prepared, ok := c.byWitnesses(is(kindPrepared))
+	prepared, ok := c.byWeakQuorum(is(kindPrepared))
 	if !ok {
 		return
 	}
@@ -111,6 +111,6 @@ func (c *change) explainCarried() {
 	for i, a := range c.Arrows { // The receiver's word alone must not brand the primary.
 		c.Arrows[i].False = a.Kind == messageNames[kindPrePrepare] && misled.Has(a.To) && c.liars.Has(a.From)
 	}
-	start, _ := c.byWitnesses(func(e event) bool { return e.kind == kindPrePrepare || e.kind == kindPrepared })
+	start, _ := c.byWeakQuorum(func(e event) bool { return e.kind == kindPrePrepare || e.kind == kindPrepared })
 	c.addPhase("pre-prepare", "Proposal", start, prepared, "%s", text)
 }

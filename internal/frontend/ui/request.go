@@ -145,7 +145,7 @@ func (b *batchSketch) explainVotes(start int64) {
 			"Each replica records the batch and tells all the others that it accepts it. With %d of %d matching prepares, "+
 				"a replica is prepared: no other batch can get this number in this view, even if the primary lies.", quorum, all)
 	}
-	if at, ok := b.byWitnesses(is(kindCommitted)); ok { // The client need not wait for more.
+	if at, ok := b.byWeakQuorum(is(kindCommitted)); ok { // The client need not wait for more.
 		b.addPhase("commit", "Commit", min(start, at), at,
 			"Once a replica is prepared, it tells all the others. With %d of %d commits, the batch is committed: "+
 				"enough replicas know its number that every future primary must keep it.", quorum, all)
@@ -157,7 +157,7 @@ func (b *batchSketch) explainProposal() int64 {
 	accepted, ok := b.byQuorum(is(kindPrePrepare))
 	if !ok || !b.proposed {
 		b.notef("The replicas report no pre-prepare. A new view can carry a batch over from an earlier one without it.")
-		if at, ok := b.byWitnesses(is(kindPrepare)); ok {
+		if at, ok := b.byWeakQuorum(is(kindPrepare)); ok {
 			return at
 		}
 		return maxTime
@@ -165,7 +165,7 @@ func (b *batchSketch) explainProposal() int64 {
 	b.setRole(b.primary, "primary")
 	proposal, ok := b.first(b.primary, is(kindPrePrepare))
 	if !ok || proposal.at > accepted {
-		proposal.at, _ = b.byWitnesses(is(kindPrePrepare))
+		proposal.at, _ = b.byWeakQuorum(is(kindPrePrepare))
 	}
 	sent, ok := b.first(clientLane, is(kindRequest))
 	if ok { // No primary can have proposed the request before this program sent it.
@@ -188,7 +188,7 @@ func (b *batchSketch) explainProposal() int64 {
 }
 
 func (b *batchSketch) explainReplies() {
-	end, ok := b.byWitnesses(is(kindExecuted))
+	end, ok := b.byWeakQuorum(is(kindExecuted))
 	if !ok {
 		return
 	}
@@ -196,7 +196,7 @@ func (b *batchSketch) explainReplies() {
 		b.addPhase("reply", "Execute", end, end, "The batch is empty, so executing it leads to no reply.")
 		return
 	}
-	witnesses := b.voters.Witnesses()
+	needed := b.voters.WeakQuorum()
 	if b.own == nil {
 		b.notef("This request came from another client, which alone knows when it was sent and when the replies arrived.")
 	}
@@ -209,5 +209,5 @@ func (b *batchSketch) explainReplies() {
 	}
 	b.addPhase("reply", "Reply", end, end,
 		"Each replica executes the batch and replies. The client believes the result once it has %s, "+
-			"because at least one of those comes from a correct replica.", count(witnesses, "reply", "matching replies"))
+			"because at least one of those comes from a correct replica.", count(needed, "reply", "matching replies"))
 }

@@ -85,7 +85,7 @@ func Needed(trusted epochproof.Anchor, a *pbftv1.Answer) int {
 	if entries || lost || numbers || IsReceipt(a.GetSubject()) {
 		// These statements stay true, so the signers may lag. As for a receipt, newcomers count towards f, so that forgers
 		// cannot lower it by ending the chain early.
-		return max(voters.Witnesses(), request.KeyHolders(trusted.Keys).Witnesses())
+		return max(voters.WeakQuorum(), request.KeyHolders(trusted.Keys).WeakQuorum())
 	}
 	return voters.Quorum()
 }

@@ -46,7 +46,7 @@ func Ask[T any, S comparable](
 	ctx context.Context, v Voters, ask func(context.Context, int) (T, error), statement func(T) S,
 ) (T, error) {
 	var t Tally[S]
-	d := &Disagreement{Needed: v.Witnesses()}
+	d := &Disagreement{Needed: v.WeakQuorum()}
 	for a := range Poll(ctx, v, ask) {
 		if a.Err != nil {
 			d.Failures = append(d.Failures, Failure{Replica: a.Replica, Err: a.Err})

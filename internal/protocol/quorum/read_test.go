@@ -2,7 +2,7 @@ package quorum
 
 import "testing"
 
-func TestAReadNeedsWitnessesAtABatchThatAQuorumDoesNotExceed(t *testing.T) {
+func TestAReadNeedsAWeakQuorumAtABatchThatAQuorumDoesNotExceed(t *testing.T) {
 	v := Everybody(4)
 	var r Read[string]
 	expect := func(when string, wantBatch, wantN uint64) {

@@ -92,14 +92,14 @@ func (v Voters) Where(holds func(replica int) bool) (s Set) {
 // Count returns the number of voters in a set.
 func (v Voters) Count(s Set) int { return (s & v.set).Len() }
 
-// Witnesses returns f+1, the number of voters that Vouch requires.
-func (v Voters) Witnesses() int { return protocol.WeakQuorum(v.Len()) }
+// WeakQuorum returns f+1, the number of voters that Vouch requires.
+func (v Voters) WeakQuorum() int { return protocol.WeakQuorum(v.Len()) }
 
 // Quorum returns the number of voters that Decide requires.
 func (v Voters) Quorum() int { return protocol.Quorum(v.Len()) }
 
 // Vouch reports whether a set includes at least f+1 voters, so that at least one of them is correct.
-func (v Voters) Vouch(s Set) bool { return v.Count(s) >= v.Witnesses() }
+func (v Voters) Vouch(s Set) bool { return v.Count(s) >= v.WeakQuorum() }
 
 // Decide reports whether a set includes a quorum of the voters. Such a set shares a correct replica with every
 // other quorum, such as the one that committed a request.
@@ -110,10 +110,10 @@ func (v Voters) Decide(s Set) bool { return v.Count(s) >= v.Quorum() }
 // have reported a number.
 func (v Voters) Reached(of func(replica int) (uint64, bool)) (uint64, bool) {
 	numbers := v.appendSorted(make([]uint64, 0, protocol.MaxReplicas), of)
-	if len(numbers) < v.Witnesses() {
+	if len(numbers) < v.WeakQuorum() {
 		return 0, false
 	}
-	return numbers[len(numbers)-v.Witnesses()], true
+	return numbers[len(numbers)-v.WeakQuorum()], true
 }
 
 // Covering returns the lowest number that a quorum of the voters does not exceed. If a quorum has ever reached
@@ -132,10 +132,10 @@ func (v Voters) Covering(of func(replica int) (uint64, bool)) (uint64, bool) {
 // quorum has reported, the result lies between the numbers of two correct voters.
 func (v Voters) Earliest(of func(replica int) (uint64, bool)) (uint64, bool) {
 	numbers := v.appendSorted(nil, of)
-	if len(numbers) < v.Witnesses() {
+	if len(numbers) < v.WeakQuorum() {
 		return 0, false
 	}
-	return numbers[v.Witnesses()-1], true
+	return numbers[v.WeakQuorum()-1], true
 }
 
 func (v Voters) appendSorted(numbers []uint64, of func(replica int) (uint64, bool)) []uint64 {
@@ -148,13 +148,23 @@ func (v Voters) appendSorted(numbers []uint64, of func(replica int) (uint64, boo
 	return numbers
 }
 
-// WitnessesWithNewcomer is like Witnesses, for a party whose configuration file may not say which replicas vote. One of
-// the listed replicas may have just been added and have no vote yet. That replica may be faulty in addition to the f
-// faulty voters.
-func (v Voters) WitnessesWithNewcomer() int {
+// WeakQuorumWithNewcomer is like WeakQuorum, for a party whose configuration file may not say which replicas vote. One
+// of the listed replicas may have just been added and have no vote yet. That replica may be faulty in addition to the
+// f faulty voters.
+func (v Voters) WeakQuorumWithNewcomer() int {
 	const fewestVoters = 4
 	if v.Len() <= fewestVoters {
-		return v.Witnesses()
+		return v.WeakQuorum()
 	}
 	return protocol.WeakQuorum(v.Len()-1) + 1
 }
+
+// Witnesses is the released name of WeakQuorum.
+//
+// Deprecated: Use WeakQuorum.
+func (v Voters) Witnesses() int { return v.WeakQuorum() }
+
+// WitnessesWithNewcomer is the released name of WeakQuorumWithNewcomer.
+//
+// Deprecated: Use WeakQuorumWithNewcomer.
+func (v Voters) WitnessesWithNewcomer() int { return v.WeakQuorumWithNewcomer() }

@@ -68,7 +68,7 @@ func (r *Receipt) Verify(
 	signers = slices.Collect(valid.All())
 	if all := KeyHolders(keys); !all.Vouch(valid) {
 		errs = append(errs, fmt.Errorf("there are valid signatures from %d different replicas, but %d are needed",
-			len(signers), all.Witnesses()))
+			len(signers), all.WeakQuorum()))
 		return signers, errors.Join(errs...)
 	}
 	return signers, nil

@@ -109,8 +109,8 @@ type StandIn interface {
 	Rules() (version, epoch uint64)
 	// TryRead returns the result of a read, unless it has to be ordered or ctx ends first.
 	TryRead(ctx context.Context, op []byte) (result []byte, ok bool)
-	// OpenSeries returns a client id for the requests of callers that name none.
-	OpenSeries(ctx context.Context) (Series, error)
+	// OpenCounter returns a client id for the requests of callers that name none.
+	OpenCounter(ctx context.Context) (Counter, error)
 	// Prospects returns a client's next number, and whether the cluster is likely to refuse its requests. It returns
 	// zero values if the replicas do not answer promptly.
 	Prospects(ctx context.Context, client string) (next uint64, refused bool)

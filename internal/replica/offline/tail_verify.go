@@ -73,7 +73,7 @@ func epochVerifier(own *config.Config, dir string, start *message.EpochStart) *m
 
 	// A file from after a change of keys may list less than a quorum of that change's signers. If the epoch has exactly
 	// the file's keys, f+1 signers suffice, as they do for the state: one is correct, and no further key is trusted.
-	if accepted.Latest() != start && !epochproof.Witnessed(anchor, start) {
+	if accepted.Latest() != start && !epochproof.Vouched(anchor, start) {
 		return nil
 	}
 

@@ -56,7 +56,7 @@ function showFigures(o) {
     view: o.position ? `${o.position.view}` : unknown,
     epoch: o.position ? `${o.position.epoch}` : unknown,
     executed: o.executed === null ? unknown : `${o.executed}`,
-    witnesses: `confirmed by at least ${o.tolerated + 1}`,
+    confirmation: `confirmed by at least ${o.tolerated + 1}`,
     quorum: `${o.quorum} of ${o.voters}`,
     tolerated: `tolerates ${o.tolerated} faulty ${o.tolerated === 1 ? "replica" : "replicas"}`,
   };

@@ -14,14 +14,14 @@ import (
 
 // A dispenser hands out client ids and request numbers. It is safe for concurrent use.
 //
-// Safety needs only that a series hands out no number twice, because every request also gets a random session, which
-// is its own or that of its series. The dispenser's job is to make lost numbers rare: it counts upwards under an id
+// Safety needs only that a counter hands out no number twice, because every request also gets a random session, which
+// is its own or that of its counter. The dispenser's job is to make lost numbers rare: it counts upwards under an id
 // that nobody else uses, and never gets so far ahead of an unfinished request that it would close its number.
 // Callers wait for room in the order of their arrival, until their deadlines. The limits on calls and connections bound
 // their number.
 type dispenser struct {
-	open   func(context.Context) (backend.Series, error) // open is called by one goroutine at a time.
-	window uint64                                        // window is client_window, which never changes.
+	open   func(context.Context) (backend.Counter, error) // open is called by one goroutine at a time.
+	window uint64                                         // window is client_window, which never changes.
 
 	// keyless is set if clients have no keys. Ids are then plentiful, but the outcome of a closed number is lost.
 	keyless bool
@@ -30,7 +30,7 @@ type dispenser struct {
 	moved wait.Bell     // moved rings whenever a request has finished.
 
 	mu      sync.Mutex
-	current *series // current is nil if the next caller has to open a series.
+	current *counter // current is nil if the next caller has to open a counter.
 }
 
 // newDispenser returns a dispenser whose field open has yet to be set.
@@ -38,32 +38,32 @@ func newDispenser(window int) *dispenser {
 	return &dispenser{window: uint64(window), turn: make(chan struct{}, 1), moved: wait.NewBell()}
 }
 
-// A series is the state of one client id. The dispenser's mutex guards it.
-type series struct {
-	backend.Series
+// A counter is the state of one client id. The dispenser's mutex guards it.
+type counter struct {
+	backend.Counter
 	oldest     uint64 // oldest is the lowest unfinished number, or Next if there is none.
 	unfinished map[uint64]bool
 	doubtful   uint64 // doubtful is the lowest number whose caller has not learned the outcome, or 0.
 }
 
-// A ticket is the identity of one request. Its holder must call end exactly once.
-type ticket struct {
+// An automaticIdentity is what the dispenser gives one request. Its holder must call end exactly once.
+type automaticIdentity struct {
 	client                 string
 	number, session, since uint64
 
 	dispenser *dispenser
-	series    *series
-	place     uint64 // place is the position in the series. It differs from number only if that was reserved.
+	counter   *counter
+	place     uint64 // place is the position in the counter's order. It differs from number only if that was reserved.
 }
 
 // take waits until there is room for another request, and returns its identity.
-func (d *dispenser) take(ctx context.Context) (*ticket, error) {
+func (d *dispenser) take(ctx context.Context) (*automaticIdentity, error) {
 	t, err := d.awaitPlace(ctx)
-	if err != nil || t.series.Reserve == nil {
+	if err != nil || t.counter.Reserve == nil {
 		return t, err
 	}
 
-	t.number, err = t.series.Reserve(ctx)
+	t.number, err = t.counter.Reserve(ctx)
 	if err != nil {
 		t.end(0, err)
 		return nil, err
@@ -71,18 +71,18 @@ func (d *dispenser) take(ctx context.Context) (*ticket, error) {
 	return t, nil
 }
 
-func (d *dispenser) awaitPlace(ctx context.Context) (*ticket, error) {
+func (d *dispenser) awaitPlace(ctx context.Context) (*automaticIdentity, error) {
 	if err := wait.Send(ctx, d.turn, struct{}{}); err != nil {
 		return nil, err
 	}
 	defer func() { <-d.turn }()
 
 	for ctx.Err() == nil {
-		t, hasSeries := d.next()
+		t, hasCounter := d.next()
 		switch {
 		case t != nil:
 			return t, nil
-		case hasSeries:
+		case hasCounter:
 			select {
 			case <-d.moved:
 			case <-ctx.Done():
@@ -96,8 +96,8 @@ func (d *dispenser) awaitPlace(ctx context.Context) (*ticket, error) {
 	return nil, ctx.Err()
 }
 
-// next returns a ticket if there is a current series, and it has room.
-func (d *dispenser) next() (t *ticket, hasSeries bool) {
+// next returns an identity if there is a current counter, and it has room.
+func (d *dispenser) next() (t *automaticIdentity, hasCounter bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -113,16 +113,16 @@ func (d *dispenser) next() (t *ticket, hasSeries bool) {
 		return nil, false
 	}
 
-	t = &ticket{
+	t = &automaticIdentity{
 		client: s.Client, number: s.Next, session: identity.NewSession(), since: s.Since,
-		dispenser: d, series: s, place: s.Next,
+		dispenser: d, counter: s, place: s.Next,
 	}
 	s.unfinished[s.Next] = true
 	s.Next++
 	return t, true
 }
 
-// begin opens a series, and makes it the current one.
+// begin opens a counter, and makes it the current one.
 func (d *dispenser) begin(ctx context.Context) error {
 	opened, err := d.open(ctx)
 	if err != nil {
@@ -139,11 +139,11 @@ func (d *dispenser) begin(ctx context.Context) error {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.current = &series{Series: opened, oldest: opened.Next, unfinished: map[uint64]bool{}}
+	d.current = &counter{Counter: opened, oldest: opened.Next, unfinished: map[uint64]bool{}}
 	return nil
 }
 
-// restart makes the next caller open a new series.
+// restart makes the next caller open a new counter.
 func (d *dispenser) restart() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -154,8 +154,8 @@ func (d *dispenser) restart() {
 	}
 }
 
-// leave stops handing out the numbers of a series. The mutex must be held.
-func (d *dispenser) leave(s *series) {
+// leave stops handing out the numbers of a counter. The mutex must be held.
+func (d *dispenser) leave(s *counter) {
 	if d.current != s {
 		return
 	}
@@ -167,13 +167,13 @@ func (d *dispenser) leave(s *series) {
 }
 
 // end records that the request was executed in batch n, or that its call has failed with err.
-func (t *ticket) end(n uint64, err error) {
+func (t *automaticIdentity) end(n uint64, err error) {
 	d := t.dispenser
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	defer d.moved.Ring()
 
-	s := t.series
+	s := t.counter
 	delete(s.unfinished, t.place)
 	for s.oldest < s.Next && !s.unfinished[s.oldest] {
 		s.oldest++

@@ -70,23 +70,23 @@ func (d *proxy) checkClient(client string) error {
 	return nil
 }
 
-// OpenSeries implements backend.StandIn.
-func (d *proxy) OpenSeries(ctx context.Context) (series backend.Series, err error) {
+// OpenCounter implements backend.StandIn.
+func (d *proxy) OpenCounter(ctx context.Context) (counter backend.Counter, err error) {
 	err = d.ask(ctx, func(client *pbftclient.Client) (err error) {
-		series, err = d.openSeries(ctx, client)
+		counter, err = d.openCounter(ctx, client)
 		return err
 	})
-	return series, err
+	return counter, err
 }
 
-func (d *proxy) openSeries(ctx context.Context, client *pbftclient.Client) (backend.Series, error) {
+func (d *proxy) openCounter(ctx context.Context, client *pbftclient.Client) (backend.Counter, error) {
 	prefix := d.o.Name + "/" + d.stem
 	claimed, release, err := client.Claim(ctx, prefix)
 	switch {
 	case errors.Is(err, pbftclient.ErrNotSent), errors.As(err, new(*pbftclient.RefusedError)):
-		return backend.Series{}, explainWrite(err)
+		return backend.Counter{}, explainWrite(err)
 	case err != nil: // The name is too long for such an id, or the replicas are too old for claims.
-		return d.sharedSeries(ctx, client)
+		return d.sharedCounter(ctx, client)
 	}
 
 	// The quota must be checked in advance. A request that was refused for it could not be sent again under another id,
@@ -94,7 +94,7 @@ func (d *proxy) openSeries(ctx context.Context, client *pbftclient.Client) (back
 	found, err := private.Of(client).Survey(ctx, claimed.ID())
 	if err != nil {
 		release()
-		return backend.Series{}, explainWrite(err)
+		return backend.Counter{}, explainWrite(err)
 	}
 
 	// The proxies with lower ranks may be about to use their ids for the first time too.
@@ -103,17 +103,17 @@ func (d *proxy) openSeries(ctx context.Context, client *pbftclient.Client) (back
 	affordable := found.Next > 0 || found.SpareIDs > rank+1
 	if !affordable || rank >= identity.MaxAutomaticIDs {
 		release()
-		return d.sharedSeries(ctx, client)
+		return d.sharedCounter(ctx, client)
 	}
 
 	// Every request borrows the id. Holding it here spares a lone one from opening and closing it at all replicas.
 	_, giveBack, err := d.borrow(client, d.stem+suffix)
 	if err != nil {
 		release()
-		return backend.Series{}, err
+		return backend.Counter{}, err
 	}
 
-	return backend.Series{
+	return backend.Counter{
 		Client:  d.stem + suffix,
 		Session: private.Of(claimed).Number(),
 		Next:    found.Next,
@@ -126,11 +126,11 @@ func (d *proxy) openSeries(ctx context.Context, client *pbftclient.Client) (back
 	}, nil
 }
 
-// sharedSeries returns the series whose numbers the replicas reserve.
-func (d *proxy) sharedSeries(ctx context.Context, client *pbftclient.Client) (backend.Series, error) {
+// sharedCounter returns the counter whose numbers the replicas reserve.
+func (d *proxy) sharedCounter(ctx context.Context, client *pbftclient.Client) (backend.Counter, error) {
 	found, err := private.Of(client).Survey(ctx, d.o.Name)
 	if err != nil {
-		return backend.Series{}, explainWrite(err)
+		return backend.Counter{}, explainWrite(err)
 	}
 
 	reserve := func(ctx context.Context) (uint64, error) {
@@ -144,7 +144,7 @@ func (d *proxy) sharedSeries(ctx context.Context, client *pbftclient.Client) (ba
 
 	// Every voter offers a number of its own, so each reservation uses up that many.
 	span := max(d.o.Config.ClientWindow/(sharers*d.voters().Len()), 1)
-	return backend.Series{Client: d.stem, Since: found.Executed, Span: uint64(span), Reserve: reserve}, nil
+	return backend.Counter{Client: d.stem, Since: found.Executed, Span: uint64(span), Reserve: reserve}, nil
 }
 
 // Prospects implements backend.StandIn.
