@@ -11,6 +11,10 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from ._handover import Handover
+
+_MAX_SKIPPED_POLLS = 8
+
 T = TypeVar("T")
 
 # Unlike epoll, poll keeps no state in the kernel that a forked child would share with its parent.
@@ -26,8 +30,15 @@ class _Selector(_Poll):
     def __init__(self) -> None:
         super().__init__()
         self.busy = threading.RLock()
+        self._skipped = 0
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        # A call takes a dozen turns of the loop, and each poll is a system call that hands the interpreter over too.
+        if timeout == 0 and self._skipped < _MAX_SKIPPED_POLLS:
+            self._skipped += 1
+            return []
+        self._skipped = 0
+
         loop = asyncio.get_running_loop()
         asyncio._set_running_loop(None)  # Under gevent, the program's own code runs on this thread in the meantime.
         self.busy.release()
@@ -45,6 +56,7 @@ class Runtime:
         selector = _Selector()
         self.pid, self.busy = os.getpid(), selector.busy
         self.loop = asyncio.SelectorEventLoop(selector)
+        self.handover = Handover(self.loop)
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
         self.thread = threading.Thread(target=self._run, name="pbft-client", daemon=True)
 
@@ -73,16 +85,12 @@ def runtime() -> Runtime:
 
 def block(call: Coroutine[Any, Any, T]) -> T:
     """Run a call on the loop of this process, and wait for its result."""
-    future = asyncio.run_coroutine_threadsafe(call, runtime().loop)
-    try:
-        return future.result()
-    finally:
-        future.cancel()  # The wait may have been interrupted.
+    return runtime().handover.block(call)
 
 
 def schedule(call: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
     """Like `block`, for a caller that has a loop of its own."""
-    return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, runtime().loop))
+    return runtime().handover.schedule(call)
 
 
 def _abandon_inherited() -> None:
