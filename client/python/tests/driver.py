@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import os
 import sys
 import threading
 from dataclasses import asdict
@@ -97,6 +98,7 @@ def main() -> None:
         client_id=options.get("clientId"),
         urls=options.get("urls", ()),
         timeout=options["timeout"] / 1000,
+        group_writes=options.get("groupWrites", bool(os.environ.get("PBFT_TEST_GROUPS"))),
     )
     output = threading.Lock()
 

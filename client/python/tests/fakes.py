@@ -5,6 +5,7 @@ import functools
 import json
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 from unittest import IsolatedAsyncioTestCase, mock
 
@@ -53,6 +54,12 @@ def config_of(keys: str) -> Config:
 def deadline() -> float:
     """This only turns a hang into a failure."""
     return time.monotonic() + 120
+
+
+async def settle() -> None:
+    """Let all tasks run until they wait for something that only the test can do."""
+    for _ in range(100):
+        await asyncio.sleep(0)
 
 
 def answer(
@@ -117,7 +124,7 @@ def chain(proofs: Sequence[bytes]) -> str:
 
 
 def subject_of(call: Json) -> str:
-    return str(call.get("subject", "SUBJECT_WRITE")).removeprefix("SUBJECT_")
+    return str(call.get("subject", "GROUP" if "group" in call else "WRITE")).removeprefix("SUBJECT_")
 
 
 async def honest(call: Json) -> Json:
@@ -139,6 +146,7 @@ class ClusterTest(IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
         asyncio.get_running_loop().set_debug(False)  # It would make the tests several times slower.
         self.calls: list[tuple[int, str]] = []
+        self.tokens: list[tuple[str, str]] = []  # Each call's token for its replica, and that for its question.
         self._lies: dict[tuple[int, str], Behaviour] = {}
 
         transport = mock.Mock(post=self._post, get=mock.AsyncMock(side_effect=RefusedError("UNAVAILABLE", "no")))
@@ -146,14 +154,16 @@ class ClusterTest(IsolatedAsyncioTestCase):
         self.enterContext(mock.patch.object(Ranking, "order", lambda _, endpoints: endpoints))
         self.enterContext(mock.patch("pbft_client._cluster.PATIENCE", 3600))
         self.enterContext(mock.patch("pbft_client._follow.PATIENCE", 3600))
+        self.enterContext(mock.patch("pbft_client._shared_reads.PATIENCE", 3600))
+        self.enterContext(mock.patch("pbft_client._groups._PATIENCE", 3600))
         self.enterContext(mock.patch.multiple("pbft_client._failover", _ATTEMPT_TIMEOUT=3600, _LONGEST_ATTEMPT=3600))
 
         # This is the wall clock, by which the members' confirmation expires. Only a test advances it.
         self.clock = self.enterContext(mock.patch("pbft_client._cluster.time", monotonic=time.monotonic)).time
         self.clock.return_value = 1000
 
-    def connect(self, relays: int = 0, keys: str = FOUNDERS) -> Cluster:
-        config = config_of(keys)
+    def connect(self, relays: int = 0, keys: str = FOUNDERS, **settings: Any) -> Cluster:
+        config = replace(config_of(keys), **settings)
         cluster = Cluster(config, Members.of(config), KEY, "shop", [self.endpoint(i) for i in range(relays)])
         self.addCleanup(cluster.close)
         return cluster
@@ -174,6 +184,9 @@ class ClusterTest(IsolatedAsyncioTestCase):
                 raise response
             return response
 
+        self.serve(subject, behave, at)
+
+    def serve(self, subject: str, behave: Behaviour, at: Sequence[int] = range(4)) -> None:
         self._lies |= {(index, subject): behave for index in at}
 
     def answering(self, result: bytes, batches: Sequence[int] = (BATCH,) * 3) -> Callable[[Json], Json]:
@@ -186,8 +199,9 @@ class ClusterTest(IsolatedAsyncioTestCase):
         """Return the endpoints that have been called about a subject, in order."""
         return [index for index, other in self.calls if other == subject]
 
-    async def _post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
+    async def _post(self, endpoint: Endpoint, path: str, body: Mapping[str, object], token: str = "") -> Message:
         call = json.loads(to_json(body))
         key = int(endpoint.url[-1]) - 1, subject_of(call)
         self.calls.append(key)
+        self.tokens.append((token, call.get("token", "")))
         return self.parse(await self._lies.get(key, honest)(call))

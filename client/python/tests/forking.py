@@ -8,7 +8,9 @@ import threading
 from pbft_client import AsyncClient, Client
 
 config, key, op = sys.argv[1:]
-client, async_client = Client(config, key, timeout=120), AsyncClient(config, key, timeout=120)
+grouped = bool(os.environ.get("PBFT_TEST_GROUPS"))
+client = Client(config, key, timeout=120, group_writes=grouped)
+async_client = AsyncClient(config, key, timeout=120, group_writes=grouped)
 
 
 async def submit_twice() -> None:

@@ -7,6 +7,7 @@ import tracemalloc
 import unittest
 from unittest import mock
 
+from fakes import settle
 from pbft_client import VerificationError
 from pbft_client._failover import Failover, HedgeBudget, Plan
 from pbft_client._intake import Intake
@@ -15,12 +16,6 @@ from pbft_client._transport import Endpoint, Transport
 
 MIB = 1 << 20
 LIAR, CORRECT = Endpoint("http://127.0.0.1:1"), Endpoint("http://127.0.0.1:2")
-
-
-async def settle() -> None:
-    """Let all tasks run until they wait for something that only the test can do."""
-    for _ in range(30):
-        await asyncio.sleep(0)
 
 
 class ShareTest(unittest.IsolatedAsyncioTestCase):

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
+from fakes import config_of
 from pbft_client import (
     ApplicationError,
     Client,
@@ -227,7 +228,7 @@ class LockTest(unittest.TestCase):
 
         self.assertRaisesRegex(ConfigError, "wait=False", Client._lock_deadline, mock.Mock(), True, 0)
 
-        calls = Calls.__new__(Calls)
+        calls = Calls(mock.Mock(config=config_of("abcd")), "shop")
         with mock.patch.object(Calls, "read", side_effect=not_a_read("")):
             atomic = calls.atomic([{"op": "get", "key": "k"}], (), None, 0)
             for call in atomic, calls.page("", "", 1, False, 0), calls.get("k", 0), calls.keys("", 0):

@@ -34,6 +34,7 @@ class Subject(enum.IntEnum):
     CHANGES = 9
     STATE = 10
     POSITION = 11
+    GROUP = 12
 
 
 SUBJECTS = [f"SUBJECT_{subject.name}" for subject in Subject]
@@ -45,6 +46,7 @@ class Question:
     op: bytes
     number: int = 0
     nonce: bytes = field(default_factory=lambda: secrets.token_bytes(16))
+    needs_proof: bool = True  # Whether the answer's `proof` is of use to anybody.
 
     async def encode(self, cluster: bytes, key: Key | None) -> dict[str, object]:
         """Return the body of a call to /v1/prove."""
@@ -88,7 +90,7 @@ def _one_correct_signer_suffices(subject: Subject, result: bytes) -> bool:
         return result[:1] == u8(PageState.ENTRIES)
     if subject == Subject.CHANGES:
         return result[:1] in (u8(PageState.ENTRIES), u8(PageState.GAP))
-    return subject in (Subject.OUTCOME, Subject.PROGRESS)
+    return subject in (Subject.OUTCOME, Subject.PROGRESS, Subject.GROUP)
 
 
 def check_answer(members: Members, document: Message, question: Question, name: str) -> Answer:
@@ -115,6 +117,9 @@ def check_answer(members: Members, document: Message, question: Question, name: 
     valid = {i: signature for i, signature in valid.items() if i in members.voters}
 
     batch = sorted((s.uint("n") for s in valid.values()), reverse=True)[max_faulty(voters)]
+    if not question.needs_proof:
+        return Answer(result, batch, epoch, tuple(valid), "", op, SUBJECTS[subject])
+
     proof = dict(cluster_id=cluster, epoch=epoch, voters=voters, subject=SUBJECTS[subject], nonce=nonce, caller=caller)
     proof.update(op=op, result=result, voters_digest=voters_digest)
     proof["signatures"] = [

@@ -11,7 +11,7 @@ from ._errors import ConditionError, ConfigError, RefusedError, UnknownOutcomeEr
 from ._kv import decode_data, decode_key, encode_json, encode_key, json_result
 from ._results import Answer, Receipt, SignedRequest
 
-_MAX_ITEMS = 100
+MAX_ITEMS = 100
 _MAX_TTL = 3_153_600_000
 _INT64 = range(-(1 << 63), 1 << 63)
 
@@ -113,8 +113,8 @@ def _encode_list(kind: str, items: Sequence[Mapping[str, object]] | None) -> lis
         return []
     if not isinstance(items, list | tuple):
         raise ConfigError(f"the {kind} must be a list, got a value of type {type(items).__name__}")
-    if len(items) > _MAX_ITEMS:
-        raise ConfigError(f"there are {len(items)} {kind}, but the limit is {_MAX_ITEMS}: split the operation")
+    if len(items) > MAX_ITEMS:
+        raise ConfigError(f"there are {len(items)} {kind}, but the limit is {MAX_ITEMS}: split the operation")
 
     encoded = []
     for index, item in enumerate(items):

@@ -40,15 +40,18 @@ from ._reads import (
     not_a_read,
 )
 from ._results import Answer, Receipt
+from ._shared_reads import Detour, SharedReads
 from ._transport import Endpoint
 from ._writer import Writer, check_client_id, check_number
 
 
 class Calls:
-    def __init__(self, cluster: Cluster, client_id: str) -> None:
+    def __init__(self, cluster: Cluster, client_id: str, group_writes: bool = False) -> None:
         self.cluster, self._client_id = cluster, client_id
+        self._group_writes = group_writes
         self._writers: dict[str, Writer] = {}
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
+        self._gets = SharedReads(cluster, self._reading)
         self.lock_lines: WeakValueDictionary[bytes, Line] = WeakValueDictionary()  # By the lock's key.
         self._strict_from = 0  # Before this epoch, the application is known not to tell reads from writes.
 
@@ -57,6 +60,10 @@ class Calls:
         if key is None:
             raise ConfigError("a client needs a key to submit requests")
         return self._writers.get(client) or self._writers.setdefault(client, Writer(self.cluster, key, client))
+
+    async def submit(self, op: bytes, chosen: int | None, check: bool, once: str | None, deadline: float) -> Receipt:
+        """Submit an operation. The argument `once` is its idempotency key, if it has one."""
+        return await self.writer().submit(op, chosen, check, deadline, idempotency_key=once, grouped=self._group_writes)
 
     async def read(self, op: bytes, check: bool, deadline: float) -> Answer:
         application = self.cluster.config.state_machine
@@ -83,6 +90,10 @@ class Calls:
 
     async def get(self, key: str | bytes, deadline: float) -> bytes | None:
         key = encode_key(key)
+        found = await self._gets.get(key, deadline)
+        if not isinstance(found, Detour):
+            return found
+
         if needs_json(key):
             result = json_result(await self._read_store(json_command("get", key=key), deadline))
             return decode_data(result["value"]) if "value" in result else None
@@ -172,9 +183,9 @@ class Calls:
         return [decode_data(key) for key in result["keys"]], result["more"]
 
     async def _write(self, op: bytes, once: str | None, deadline: float) -> Receipt:
-        """Submit an operation of kv. The argument `once` is its idempotency key, if it has one."""
+        """Submit an operation of kv."""
         try:
-            return await self.writer().submit(op, None, True, deadline, idempotency_key=once)
+            return await self.submit(op, None, True, once, deadline)
         except ApplicationError as error:
             if op.startswith(b"{"):
                 check_json_form(error.outcome)

@@ -66,7 +66,10 @@ class _Base:
         client_id: str | None = None,
         urls: Sequence[str] = (),
         timeout: float = _DEFAULT_TIMEOUT,
+        group_writes: bool = False,
     ) -> None:
+        if not isinstance(group_writes, bool):
+            raise ConfigError(f"group_writes must be True or False, got {printable(repr(group_writes))}")
         config = as_config(config)
         key = key if key is None or isinstance(key, Key) else Key.load(key)
         self.client_id = client_id or (key.name if key else None) or ""
@@ -78,6 +81,7 @@ class _Base:
         self._key = key
         self._relays = parse_relays(urls)
         self._timeout = timeout
+        self._group_writes = group_writes
         self._by_process: dict[Runtime, Calls] = {}
         self._start(Members.of(config), closed=False)
         weakref.finalize(self, _close, self._by_process).atexit = False
@@ -98,7 +102,7 @@ class _Base:
     def _start(self, members: Members, closed: bool) -> Calls:
         cluster = Cluster(self._file, members, self._key, self.client_id.partition("/")[0], self._relays)
         cluster.closed = closed
-        calls = self._by_process.setdefault(runtime(), Calls(cluster, self.client_id))
+        calls = self._by_process.setdefault(runtime(), Calls(cluster, self.client_id, self._group_writes))
         if calls.cluster is cluster:  # Otherwise another thread was faster.
             runtime().loop.call_soon_threadsafe(cluster.start)
         return calls
@@ -135,6 +139,9 @@ class Client(_Base):
         urls: The base URLs of relays, such as `pbft serve`, to call instead of the replicas. A user and a password in
             a URL are sent with HTTP's basic authentication.
         timeout: How long a call may take, in seconds. Each call can override it.
+        group_writes: Whether concurrent writes share their signatures, which makes a busy client several times faster.
+            Their results are verified all the same, but have an empty `proof`; `receipt` can fetch one later. Writes
+            with a chosen number, and those passed to `send`, are not affected.
     """
 
     def __enter__(self) -> Client:
@@ -168,11 +175,7 @@ class Client(_Base):
             ApplicationError: The application has ignored it, or `check` is set and the result begins with ERROR.
             UnknownOutcomeError: It may have been executed. After any other PbftError, this call has not executed it.
         """
-        return block(
-            self._calls.writer(self.client_id).submit(
-                to_bytes(op), number, check, self._deadline(timeout), idempotency_key=idempotency_key
-            )
-        )
+        return block(self._calls.submit(to_bytes(op), number, check, idempotency_key, self._deadline(timeout)))
 
     def sign(self, op: str | bytes, *, number: int | None = None, timeout: float | None = None) -> SignedRequest:
         """Number and sign an operation without sending it, so that a program can store the request first."""
@@ -199,7 +202,10 @@ class Client(_Base):
         return block(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
 
     def get(self, key: str | bytes, *, timeout: float | None = None) -> bytes | None:
-        """Return the value of a key of the kv application, or None if there is none."""
+        """Return the value of a key of the kv application, or None if there is none.
+
+        Concurrent gets share one signed answer.
+        """
         return block(self._calls.get(key, self._deadline(timeout)))
 
     def put(
@@ -388,11 +394,7 @@ class AsyncClient(_Base):
         timeout: float | None = None,
     ) -> Receipt:
         """See `Client.submit`."""
-        return await schedule(
-            self._calls.writer(self.client_id).submit(
-                to_bytes(op), number, check, self._deadline(timeout), idempotency_key=idempotency_key
-            )
-        )
+        return await schedule(self._calls.submit(to_bytes(op), number, check, idempotency_key, self._deadline(timeout)))
 
     async def sign(self, op: str | bytes, *, number: int | None = None, timeout: float | None = None) -> SignedRequest:
         """See `Client.sign`."""

@@ -13,7 +13,7 @@ from typing import NamedTuple, TypeVar
 from ._answer import Question, Subject, check_answer
 from ._config import Config
 from ._errors import PbftError, RefusedError, UnknownSignersError, VerificationError, check
-from ._failover import Attempt, Failover, HedgeBudget, Plan, detach, log
+from ._failover import Attempt, Attempts, Failover, HedgeBudget, Plan, detach, log
 from ._key import Key
 from ._lineage import Lineage
 from ._members import Members, max_faulty, quorum
@@ -24,6 +24,7 @@ from ._ranking import Ranking
 from ._receipt import check_receipt
 from ._reports import Reports
 from ._results import Answer, Receipt
+from ._tokens import Tokens
 from ._transport import Endpoint, Transport, UnexpectedKeyError
 from ._turns import Turns
 
@@ -78,6 +79,7 @@ class Cluster:
         self._hedges, self._ranking = HedgeBudget(), Ranking()
         self._pacer = Pacer()
         self._lineage = Lineage(members, len(self._relays), self._pacer)
+        self._tokens = Tokens(key, members.cluster)
         self._reports = Reports(self._transport, key, members.cluster)
         self._refresher: asyncio.Task[None] | None = None
         self._probes: set[asyncio.Task[bool]] = set()
@@ -105,6 +107,7 @@ class Cluster:
         patience: float | None = None,
         declines: bool = False,
         turns: Turns | None = None,
+        attempts: Attempts | None = None,
     ) -> T:
         """Make attempts until one succeeds.
 
@@ -112,13 +115,14 @@ class Cluster:
             cost: How many times as long as a probe an attempt should take, or 0 if that cannot be said.
             declines: Whether the call ends once a correct endpoint has declined it with FAILED_PRECONDITION.
             turns: The series of calls to which this one belongs, if a valid answer may turn out to be useless.
+            attempts: Where to record the attempts, for callers whose time runs out before the call's.
         """
         witnesses = len(self._relays) or max_faulty(len(self.members.voters)) + 1
 
         def refusals_needed(code: str) -> float:
             if code == "FAILED_PRECONDITION" and declines:
                 return witnesses
-            return (len(self._relays) or quorum(len(self.members.voters))) if code in FINAL else math.inf
+            return self.enough_refusals if code in FINAL else math.inf
 
         async def observed(endpoint: Endpoint) -> T:
             began = time.monotonic()
@@ -153,13 +157,22 @@ class Cluster:
         )
         self._calls += bool(cost)
         try:
-            return await Failover(plan).run(deadline)
+            return await Failover(plan, attempts).run(deadline)
         finally:
             self._calls -= bool(cost)
 
     async def confirm(self, deadline: float) -> None:
         """Have a quorum confirm the members."""
         await self.call(deadline, self._probe)
+
+    @property
+    def enough_refusals(self) -> int:
+        """How many endpoints must refuse something before the client stops asking for it."""
+        return len(self._relays) or quorum(len(self.members.voters))
+
+    def note_executed(self, epoch: int, batch: int) -> None:
+        """Record a batch that a verified document names."""
+        self._progress = max(self._progress, _Progress(epoch, batch))
 
     @property
     def executed(self) -> int:
@@ -192,9 +205,9 @@ class Cluster:
         chain = await self._lineage.encode(verified.epoch, isinstance(verified, Receipt), deadline)
         return with_chain(verified.proof, chain)
 
-    async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
+    async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object], token: str = "") -> Message:
         """Make a call whose response may have only f+1 signatures."""
-        response = await self._post(endpoint, path, body)
+        response = await self._post(endpoint, path, body, token)
 
         # The endpoint may have held the response back for as long as it takes to retire and steal those keys.
         await self.reconfirm_at(endpoint)
@@ -265,7 +278,7 @@ class Cluster:
         if verified.epoch > self._epoch:
             self._confirmation = _Confirmation(self._confirmation.epoch)
             raise VerificationError(f"the proof of epoch {verified.epoch} is missing")
-        self._progress = max(self._progress, _Progress(verified.epoch, verified.batch))
+        self.note_executed(verified.epoch, verified.batch)
 
     def _adopt(self, members: Members) -> None:
         settings = members.chain[-1].epoch.settings if members.chain else None
@@ -276,13 +289,15 @@ class Cluster:
         self._reconfirming.clear()
         self._endpoints = self._relays or self._replica_endpoints()
 
-    async def _post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
+    async def _post(self, endpoint: Endpoint, path: str, body: Mapping[str, object], token: str = "") -> Message:
         known = max(self.members.epoch, self._lineage.settled)
-        return await self._transport.post(endpoint, path, {"proofs_after": known, **body})
+        return await self._transport.post(endpoint, path, {"proofs_after": known, **body}, token)
 
     async def _prove(self, endpoint: Endpoint, question: Question, **more: object) -> Message:
         post = self._post if question.subject in _SIGNED_BY_A_QUORUM else self.post
-        return await post(endpoint, "/v1/prove", await question.encode(self.members.cluster, self.key) | more)
+        token = await self._tokens.for_replica(endpoint)
+        body = await question.encode(self.members.cluster, None if token else self.key)
+        return await post(endpoint, "/v1/prove", body | more, token)
 
     async def _probe(self, endpoint: Endpoint) -> None:
         """Ask for the numbers of the empty client id. Every key may do so, and no write interferes with it."""

@@ -1,12 +1,15 @@
 """The canonical encoding of docs/encoding.md, and conversions between bytes and text."""
 
-import base64
+import binascii
 
 from ._errors import ConfigError, VerificationError, check
 from ._secrets import has_secret
 
 
 def to_bytes(data: str | bytes, errors: str = "strict") -> bytes:
+    if type(data) is bytes:
+        return data
+
     try:
         if isinstance(data, str):
             return data.encode(errors=errors)
@@ -23,19 +26,21 @@ def to_bytes(data: str | bytes, errors: str = "strict") -> bytes:
 
 
 def to_base64(data: bytes) -> str:
-    return base64.b64encode(data).decode()
+    return binascii.b2a_base64(data, newline=False).decode()
 
 
 def from_base64(text: str) -> bytes:
     try:
-        return base64.b64decode(text, validate=True)
+        return binascii.a2b_base64(text, strict_mode=True)
     except ValueError:
         raise VerificationError("a value is not valid base64") from None
 
 
 def _unsigned(value: int, size: int) -> bytes:
-    check(0 <= value < 1 << 8 * size, f"{value} does not fit into {8 * size} bits")
-    return value.to_bytes(size, "big")
+    try:
+        return value.to_bytes(size, "big")
+    except OverflowError:
+        raise VerificationError(f"{value} does not fit into {8 * size} bits") from None
 
 
 def u8(value: int) -> bytes:

@@ -79,11 +79,27 @@ class _Progress:
     error: Exception | None = None
 
 
+class Attempts:
+    """What has become of one call at each endpoint."""
+
+    def __init__(self) -> None:
+        self.known: dict[Endpoint, _Progress] = {}
+
+    @property
+    def tried(self) -> set[str]:
+        """The names of the endpoints that have been called."""
+        return {progress.endpoint.name for progress in self.known.values() if progress.due}
+
+    def too_late(self) -> UnavailableError:
+        return UnavailableError("there was no verified answer in time" + _report(list(self.known.values())))
+
+
 class Failover(Generic[T]):
     """One call. Each endpoint has at most one attempt at a time, and none can keep the others from being tried."""
 
-    def __init__(self, plan: Plan[T]) -> None:
+    def __init__(self, plan: Plan[T], attempts: Attempts | None = None) -> None:
         self._plan = plan
+        self._attempts = attempts or Attempts()
         self._next_start = 0.0
         self._next_warning = time.monotonic() + _WARNING_INTERVAL
         self._outdated_since = math.inf
@@ -91,7 +107,7 @@ class Failover(Generic[T]):
         self._wake = asyncio.Event()
 
     async def run(self, deadline: float) -> T:
-        known: dict[Endpoint, _Progress] = {}
+        known = self._attempts.known
         try:
             while not self._outcome:
                 current = [known.get(e) or known.setdefault(e, _Progress(e)) for e in self._endpoints()]
@@ -139,7 +155,7 @@ class Failover(Generic[T]):
                 "and create a new client with it" + _report(current)
             )
         if now >= deadline:
-            raise UnavailableError("there was no verified answer in time" + _report(current))
+            raise self._attempts.too_late()
         if now >= self._next_warning and deadline == math.inf:
             self._next_warning = now + _WARNING_INTERVAL
             log.warning("still waiting for a verified answer%s", _report(current))

@@ -2,8 +2,9 @@
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import AbstractAsyncContextManager
+from typing import NamedTuple
 
 from ._errors import UnavailableError
 
@@ -13,12 +14,16 @@ _LEAST_FOR_WAVES = 8
 _LONGEST_GATHERING = 0.02
 
 
+def out_of_turn() -> UnavailableError:
+    return UnavailableError("earlier calls were still waiting for an answer when the time ran out")
+
+
 async def wait_until(deadline: float, turn: Awaitable[object]) -> None:
     try:
         async with asyncio.timeout_at(deadline):
             await turn
     except TimeoutError:
-        raise UnavailableError("earlier calls were still waiting for an answer when the time ran out") from None
+        raise out_of_turn() from None
 
 
 class Gate:
@@ -29,19 +34,29 @@ class Gate:
         self.inside = 0
         self._waiting: deque[asyncio.Future[None]] = deque()
 
-    @asynccontextmanager
-    async def enter(self, deadline: float) -> AsyncIterator[None]:
+    def enter(self, deadline: float) -> AbstractAsyncContextManager[None]:
+        return _Visit(self, deadline)
+
+    async def acquire(self, deadline: float) -> None:
+        if not self._waiting and self.inside < self._limit():
+            self.inside += 1
+            return
+
         turn = asyncio.get_running_loop().create_future()
         self._waiting.append(turn)
         self._admit()
         try:
             if not turn.done():
                 await wait_until(deadline, turn)
-            yield
-        finally:
-            if not turn.cancelled():
+        except BaseException:
+            if not turn.cancelled():  # It was admitted just as it gave up.
                 self.inside -= 1
             self._admit()
+            raise
+
+    def release(self) -> None:
+        self.inside -= 1
+        self._admit()
 
     def _admit(self) -> None:
         while self._waiting and self.inside < self._limit():
@@ -49,6 +64,19 @@ class Gate:
             if not turn.cancelled():
                 self.inside += 1
                 turn.set_result(None)
+
+
+class _Visit(NamedTuple):
+    """Every call enters a gate, and this costs much less than a generator."""
+
+    gate: Gate
+    deadline: float
+
+    def __aenter__(self) -> Coroutine[None, None, None]:
+        return self.gate.acquire(self.deadline)
+
+    async def __aexit__(self, *exception: object) -> None:
+        self.gate.release()
 
 
 class Waves:

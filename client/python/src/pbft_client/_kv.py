@@ -10,6 +10,7 @@ from ._errors import ApplicationError, ConfigError, explain_repeat
 from ._results import Answer, Receipt
 
 _MAX_KEY = 1024
+_NEEDS_BASE64 = re.compile(r"[^\t\n\r -\ud7ff\ue000-\U0010ffff]")  # A control character, or a byte that is not UTF-8.
 _ETCD_MALFORMED = 65  # This is ErrMalformed in internal/etcd/op.
 _ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd"
 
@@ -105,15 +106,19 @@ def json_command(op: str, **fields: bytes | None) -> bytes:
     return encode_json(command).encode()
 
 
-def encode_json(value: object) -> str:
-    return json.dumps(value, default=_encode_data, ensure_ascii=False, separators=(",", ":"))
+def get_command(key: bytes) -> bytes:
+    """Return the same as json_command does for a get, in a third of the time."""
+    return b'{"op":"get","key":%s}' % encode_json(_encode_data(key)).encode()
 
 
 def _encode_data(data: bytes) -> object:
     text = data.decode(errors="surrogateescape")
-    if re.search(r"[^\t\n\r -\ud7ff\ue000-\U0010ffff]", text):  # It has a control character, or is not UTF-8.
+    if _NEEDS_BASE64.search(text):
         return {"base64": base64.b64encode(data).decode()}
     return text
+
+
+encode_json = json.JSONEncoder(default=_encode_data, ensure_ascii=False, separators=(",", ":")).encode
 
 
 def decode_data(data: str | dict[str, str]) -> bytes:

@@ -21,7 +21,8 @@ to_json = json.JSONEncoder(separators=(",", ":"), default=to_base64).encode
 
 
 def _parse_int(digits: str) -> int:
-    check(len(digits) <= _MAX_DIGITS, f"the JSON has a number of more than {_MAX_DIGITS} digits")
+    if len(digits) > _MAX_DIGITS:
+        raise VerificationError(f"the JSON has a number of more than {_MAX_DIGITS} digits")
     return int(digits)
 
 
@@ -72,14 +73,23 @@ class Message:
 
     def string(self, name: str) -> str:
         value = self._get(name, str)
-        check(value.isascii() or not re.search("[\ud800-\udfff]", value), f"{name} must be valid Unicode")
+        if not value.isascii():
+            check(not re.search("[\ud800-\udfff]", value), f"{name} must be valid Unicode")
         return value
 
     def binary(self, name: str) -> bytes:
-        return from_base64(self.string(name))
+        return from_base64(self._get(name, str))
+
+    def binaries(self, name: str) -> list[bytes]:
+        items = self._get(name, list)
+        check(all(isinstance(item, str) for item in items), f"{name} must be a list of strings")
+        return [from_base64(item) for item in items]
 
     def uint(self, name: str) -> int:
         field = self.fields.get(name)
+        if type(field) is int and 0 <= field < 1 << 53:  # This is the usual case, and a response has dozens.
+            return field
+
         value = int(field) if isinstance(field, str) and re.fullmatch("[0-9]{1,20}", field) else self._get(name, int)
         check(0 <= value < 1 << 53 and not isinstance(value, bool), f"{name} must be a whole number below 2^53")
         return value

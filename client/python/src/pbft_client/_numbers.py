@@ -46,9 +46,9 @@ class Numbers:
         """Whether the cluster must be asked for the id's next number before one is chosen."""
         return abs(time.time() - self._heard) > (_LIFETIME_SHARED if self.shared else _LIFETIME_ALONE)
 
-    def room(self) -> int:
+    def room(self, limit: int = MAX_IN_FLIGHT) -> int:
         """Return how many requests may be in flight. Processes that often collide leave room for each other."""
-        return max(1, min(self._room, int(self._window / 2 / self._step)))
+        return max(1, min(self._room, limit, int(self._window / 2 / self._step)))
 
     def learn(self, following: int) -> None:
         """Record the id's next number according to a verified answer."""
@@ -68,7 +68,7 @@ class Numbers:
     def succeed(self, number: int, hint: int) -> None:
         """Record an executed request. The hint is one endpoint's claim of the next number, so it cannot lead far."""
         self._step = max(1, self._step * _DECAY)
-        self._room = min(self._room + 1, MAX_IN_FLIGHT)
+        self._room = min(self._room + 1, self._window)
         if hint > max(self._next, number + self._window // 4):
             self._heard = -math.inf
         elif number < self._next and not self.stale and (hint or not self.shared):

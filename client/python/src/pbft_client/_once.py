@@ -1,7 +1,7 @@
 """Finds out which request has executed the operation of an idempotency key (docs/signing.md)."""
 
 import hashlib
-import unicodedata
+import re
 from dataclasses import replace
 
 from ._answer import Question, Subject
@@ -24,10 +24,11 @@ _DIGEST = 32
 _MAX_KEY = 255
 _OP_DIGEST = 16
 _ADMIN_FINGERPRINT = 10
+_CONTROL_OR_SURROGATE = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
 def check_idempotency_key(key: object) -> None:
-    if not isinstance(key, str) or any(unicodedata.category(c) in ("Cc", "Cs") for c in key):
+    if not isinstance(key, str) or _CONTROL_OR_SURROGATE.search(key):
         raise ConfigError(f"idempotency_key must be a str without control characters, got {printable(repr(key))}")
     if not 1 <= len(key.encode()) <= _MAX_KEY:
         raise ConfigError(f"idempotency_key must have 1 to {_MAX_KEY} bytes, got {len(key.encode())}")

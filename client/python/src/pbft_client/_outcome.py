@@ -16,8 +16,9 @@ from ._results import Receipt, SignedRequest
 from ._transport import Endpoint
 from ._turns import Turns
 
-_WRITE_COST = 3  # A write takes about as long as this many probes.
+WRITE_COST = 3  # A write takes about as long as this many probes.
 _NEVER, _EXECUTED = u8(0), u8(1)
+_IN_A_GROUP = bytes(4)  # The second half of a group's signed session.
 _BUSY = {"RESOURCE_EXHAUSTED", "UNAVAILABLE"}  # An endpoint that says so is not asked further questions.
 # When a question about a number fails with these codes, the reason for refusing the request is the better error.
 _NO_NEWS = FINAL - {"OUT_OF_RANGE"}
@@ -47,11 +48,20 @@ class Delivery:
     Args:
         strict: Whether the replicas are known to sign outcomes, which needs version 4 of the rules.
         contested: Whether, without an outcome, the receipt for a closed number may well be another process's.
+        grouped: Whether the request has also been signed in a group, under the same number and named session.
     """
 
     def __init__(
-        self, cluster: Cluster, key: Key, request: SignedRequest, strict: bool, contested: bool, kind: int = OPERATION
+        self,
+        cluster: Cluster,
+        key: Key,
+        request: SignedRequest,
+        strict: bool,
+        contested: bool,
+        kind: int = OPERATION,
+        grouped: bool = False,
     ) -> None:
+        self._grouped = grouped
         self._kind = kind
         self._cluster = cluster
         self._key = key
@@ -70,9 +80,11 @@ class Delivery:
 
     async def run(self, deadline: float, turns: Turns | None) -> Receipt | Loss:
         try:
-            return await fullest_receipt(self._cluster, deadline, self._attempt, _WRITE_COST, turns)
+            return await fullest_receipt(self._cluster, deadline, self._attempt, WRITE_COST, turns)
         except RefusedError as error:
-            if error.code == "ALREADY_EXISTS" and self._cluster.direct:
+            # If the rules are older than our file says, correct replicas take our own group for another's request.
+            may_be_ours = self._grouped or self.executed
+            if error.code == "ALREADY_EXISTS" and self._cluster.direct and not may_be_ours:
                 return Loss.TAKEN  # A quorum has said so, over connections that are pinned to its keys.
             if error.code in ("UNAUTHENTICATED", "PERMISSION_DENIED") and self._has_other_signer():
                 advice = "another key has signed it; if that key was yours, send it with sign_again=True"
@@ -140,7 +152,7 @@ class Delivery:
         outcome = await self._outcome(endpoint, response)
         if outcome == _NEVER:
             return Loss.CLOSED
-        if outcome == _EXECUTED + self._session:
+        if outcome in (_EXECUTED + self._session, _EXECUTED + self._session[:4] + _IN_A_GROUP):
             self.executed = True
 
         # Only the first half of a session is the caller's. The other changes with the cluster id, in a restore.
@@ -153,7 +165,7 @@ class Delivery:
         number = u64(self.request["number"])
         client = self.request["client"].encode()
         if response.has("outcome"):
-            question = Question(Subject.OUTCOME, number + u64(0) + client, nonce=bytes(16))
+            question = Question(Subject.OUTCOME, number + u64(0) + client, nonce=bytes(16), needs_proof=False)
             return (await self._cluster.answer_in(response, question, "outcome")).result
 
         since = int(self.request.get("since") or 0) if self._unique else 0

@@ -1,8 +1,9 @@
 """Signs requests, as docs/signing.md defines it, and examines those that a program has stored."""
 
 import re
-from collections.abc import Mapping
-from typing import cast
+import secrets
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, cast
 
 from ._crypto import digest, key_from_raw, raw_key, tagged, verify
 from ._encoding import from_base64, sized, to_base64, u8, u32, u64
@@ -10,9 +11,41 @@ from ._errors import ConfigError
 from ._key import OPERATION, Key, sign_bytes
 from ._results import SignedRequest
 
-_NO_CLIENT_TIME = 0x7FF8000000000001
+_NO_EXTRAS = u64(0x7FF8000000000001) + sized("")  # A request has neither a client_time nor a reply_url.
 _KEY_SIZE = 32  # A request's signature begins with the signer's public key.
 _KEYED = 5  # The kind with which an operation is signed if it has an idempotency key.
+_FIELDS_SIZE = 13 + len(_NO_EXTRAS)  # What a request takes apart from its operation.
+_HEADER_SIZE = 40  # What an idempotency key adds.
+
+
+class Operation(NamedTuple):
+    """A request as it is signed."""
+
+    number: int
+    kind: int
+    op: bytes
+
+
+def operation_of(number: int, kind: int, op: bytes, idempotency_key: str | None, since: int) -> Operation:
+    if idempotency_key is None:
+        return Operation(number, kind, op)
+    return Operation(number, _KEYED, key_digest(idempotency_key) + u64(since) + op)
+
+
+def signed_size(op: bytes, idempotency_key: str | None) -> int:
+    """Return how many bytes a request adds to a group."""
+    return _FIELDS_SIZE + len(op) + (0 if idempotency_key is None else _HEADER_SIZE)
+
+
+def group_bytes(client: str, session: bytes, operations: Sequence[Operation]) -> bytes:
+    """Return the signed bytes from the client id on."""
+    requests = [u64(number) + u8(kind) + sized(op) + _NO_EXTRAS for number, kind, op in operations]
+    return b"".join([sized(client), session, u32(len(requests)), *requests])
+
+
+def new_session() -> int:
+    """Return a named session, which tells a request from those of other processes."""
+    return 1 + secrets.randbelow((1 << 32) - 1)
 
 
 def client_of(request: SignedRequest) -> str:
@@ -71,10 +104,6 @@ def has_other_signer(key: Key, cluster: bytes, request: SignedRequest) -> bool:
 
 def _statement(cluster: bytes, request: SignedRequest, kind: int = OPERATION) -> bytes:
     session, _ = signed_session(cluster, request)
-    op = from_base64(request["op"])
-    if "idempotency_key" in request:
-        kind = _KEYED
-        op = key_digest(request["idempotency_key"]) + u64(int(request.get("since") or 0)) + op
-
-    fields = u64(request["number"]) + u8(kind) + sized(op) + u64(_NO_CLIENT_TIME) + sized("")
-    return tagged("group", cluster, sized(request["client"]), session, u32(1), fields)
+    op, since = from_base64(request["op"]), int(request.get("since") or 0)
+    operation = operation_of(request["number"], kind, op, request.get("idempotency_key"), since)
+    return tagged("group", cluster, group_bytes(request["client"], session, [operation]))

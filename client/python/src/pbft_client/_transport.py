@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from ._crypto import format_key
 from ._encoding import printable
-from ._errors import PbftError, RefusedError, check
+from ._errors import PbftError, RefusedError, VerificationError
 from ._gate import MAX_IN_FLIGHT
 from ._http import Response, encode_request, read_response
 from ._intake import Intake, Share
@@ -31,6 +31,7 @@ _LINGER = 10
 # connections. The idle ones are then closed, since each of them would cost another attempt.
 _SUSPICIOUS_SILENCE = 0.5
 _TOO_LARGE = 413
+_NO_ROUTE = (404, 405, 501)
 _DENIALS = {401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED"}
 
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -56,6 +57,10 @@ class UnexpectedKeyError(PbftError):
     """The server at a replica's address has another key, perhaps because the replica has been replaced."""
 
 
+class NoRouteError(VerificationError):
+    """A web server in front of a relay does not know a path."""
+
+
 class Transport:
     """A pool of connections. Replicas are recognised by their keys, and relays by the system's certificates."""
 
@@ -68,10 +73,10 @@ class Transport:
         self._intake = Intake()
         self._closed = False
 
-    async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object]) -> Message:
+    async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object], token: str = "") -> Message:
         headers = "Content-Type: application/json"
-        if endpoint.authorization:
-            headers += f"\r\nAuthorization: {endpoint.authorization}"
+        if authorization := f"Bearer {token}" if token else endpoint.authorization:
+            headers += f"\r\nAuthorization: {authorization}"
 
         call = encode_request("POST", endpoint.url + path, headers, to_json(body).encode())
         return await self._exchange(endpoint, call)
@@ -224,7 +229,8 @@ def _refusal(status: int, data: bytes) -> RefusedError:
     if denial and f'"{denial}"'.encode() not in data:
         return RefusedError(denial, f"the response has the HTTP status {status}: check the URL's user and password")
 
-    check(data.startswith(b"{"), f"the response has the HTTP status {status}")
+    if not data.startswith(b"{"):
+        raise (NoRouteError if status in _NO_ROUTE else VerificationError)(f"the response has the HTTP status {status}")
     error = Message.parse(data)
     code = printable(error.string("code"))
     return RefusedError(code, f"{code}: {printable(error.string('message'))}")

@@ -11,12 +11,13 @@ from ._cluster import Cluster
 from ._encoding import Reader, from_base64, printable, to_base64
 from ._errors import ConfigError, NumberTakenError, PbftError, RefusedError, UnknownOutcomeError
 from ._gate import MAX_IN_FLIGHT, Gate, Waves
+from ._groups import Groups, Write
 from ._key import OPERATION, Key
 from ._kv import check_operation, check_result
 from ._numbers import Numbers
 from ._once import KEYS_SINCE, NO_ROOM, ask_about, check_idempotency_key, explain_reused, first_receipt, is_of
 from ._outcome import Delivery, Loss, is_lost_number
-from ._request import sign_request, with_signature
+from ._request import new_session, sign_request, with_signature
 from ._results import Receipt, SignedRequest
 from ._secrets import has_secret
 from ._transport import Endpoint
@@ -38,12 +39,17 @@ def check_client_id(client: str) -> None:
 
 
 class Writer:
-    """One client id. The argument `chosen` is the caller's own number, if there is one."""
+    """One client id.
+
+    The argument `chosen` is the caller's own number, if there is one. With `grouped`, a write may share a group, and
+    its receipt has no proof, whichever way it has gone.
+    """
 
     def __init__(self, cluster: Cluster, key: Key, client: str) -> None:
         self._cluster, self._key, self._client = cluster, key, client
         self.numbers = Numbers(cluster.config.client_window)
-        self._numbering = Gate(self.numbers.room)
+        self._groups: Groups | None = None
+        self._numbering = Gate(self._room)
         self._preparing = Gate(lambda: 1)
         self._connections = Gate(lambda: MAX_IN_FLIGHT)
         self._waves = Waves()
@@ -65,6 +71,7 @@ class Writer:
         kind: int = OPERATION,
         *,
         idempotency_key: str | None = None,
+        grouped: bool = False,
     ) -> Receipt:
         if idempotency_key is not None:
             await self._allow_key(idempotency_key, chosen, deadline)
@@ -83,12 +90,65 @@ class Writer:
                 number = self.numbers.take(losses)
                 try:
                     with self.numbers.hold(number):
+                        if grouped:
+                            write = Write(number, op, idempotency_key)
+                            return await self._submit_grouped(write, check, deadline, couriers, alone=losses > 0)
                         request = await self._sign(op, number, None, kind, idempotency_key)
                         return await self.send(request, check, deadline, new=True, kind=kind, couriers=couriers)
                 except NumberTakenError:
                     losses += 1
                 pause = secrets.randbelow(2 ** min(losses, 9)) / 1000
                 await asyncio.sleep(min(pause, deadline - time.monotonic()))
+
+    async def _submit_grouped(
+        self, write: Write, check: bool, deadline: float, couriers: Turns, alone: bool
+    ) -> Receipt:
+        """Send a write in a group, unless it is to go alone. One that has lost a number does, to choose its courier."""
+        check_number(write.number)
+        check_operation(self._cluster.config.state_machine, write.op)
+        groups = self._groups = self._groups or Groups(self._cluster, self._key, self._client)
+
+        if groups.usable and not alone:
+            await self.numbers.await_turn(write.number, deadline)
+            try:
+                proved = await groups.submit(write, deadline)
+            except PbftError as error:
+                if not write.session:
+                    raise
+                raise UnknownOutcomeError(await self._sign_alone(write), error) from error
+
+            if proved:
+                self._succeed(write.number, proved.hint)
+                check_result(self._cluster.config.state_machine, proved.receipt, check)
+                return proved.receipt
+
+        if write.session:
+            request = await self._sign_alone(write)
+        else:
+            request = await self._sign(write.op, write.number, None, OPERATION, write.idempotency_key)
+        return await self.send(request, check, deadline, new=True, couriers=couriers, grouped=write)
+
+    async def _sign_alone(self, write: Write) -> SignedRequest:
+        """Return the single request that the replicas take for the same as a write in a group."""
+        request = self._unsigned(write)
+        try:
+            return await with_signature(self._key, self._cluster.members.cluster, request)
+        except Exception as error:  # A hardware module may fail, and its error would not say that a write was sent.
+            raise UnknownOutcomeError(request, error) from error
+
+    def _unsigned(self, write: Write) -> SignedRequest:
+        op = to_base64(write.op)
+        request = SignedRequest(client=self._client, number=write.number, session=write.session, op=op, signature="")
+        if write.idempotency_key is not None:
+            request["idempotency_key"] = write.idempotency_key
+        request["since"] = write.since
+        return request
+
+    def _room(self) -> int:
+        """Return how many writes may have a number. Those in a group need no connection of their own."""
+        if self._groups and self._groups.usable:
+            return self.numbers.room(self._cluster.config.client_window)
+        return self.numbers.room()
 
     async def send(
         self,
@@ -100,10 +160,13 @@ class Writer:
         sign_again: bool = False,
         kind: int = OPERATION,
         couriers: Turns | None = None,
+        grouped: Write | None = None,
     ) -> Receipt:
         number = request["number"]
         strict = self._signs_outcomes or self._must_sign_outcomes or request.get("since") is not None
-        delivery = Delivery(self._cluster, self._key, request, strict, contested=new or self.numbers.shared, kind=kind)
+        contested = new or self.numbers.shared
+        was_in_group = bool(grouped and grouped.session)
+        delivery = Delivery(self._cluster, self._key, request, strict, contested, kind, was_in_group)
 
         try:
             with self.numbers.hold(number):
@@ -120,7 +183,7 @@ class Writer:
                 recalled = await self._recall(delivery.request, deadline)
             if recalled is None:
                 raise UnknownOutcomeError(delivery.request, error, executed=delivery.executed) from error
-            return self._checked(delivery.request, recalled, check, kind)
+            return self._checked(delivery.request, recalled, check, kind, proof=not grouped)
 
         if isinstance(outcome, Loss):
             self._lose(collided=outcome is Loss.TAKEN)
@@ -128,19 +191,26 @@ class Writer:
                 couriers.useless()
             outcome = await self._find_first(delivery, outcome, deadline)
         else:
-            self.numbers.succeed(number, delivery.hint)
-            self._informants.useful()
+            self._succeed(number, delivery.hint)
+            if grouped and self._groups:
+                self._groups.pass_turn(grouped)
             if outcome.result is None:
                 outcome = await self._recall(delivery.request, deadline) or outcome
-        return self._checked(delivery.request, outcome, check, kind)
+        return self._checked(delivery.request, outcome, check, kind, proof=not grouped)
+
+    def _succeed(self, number: int, hint: int) -> None:
+        self.numbers.succeed(number, hint)
+        self._informants.useful()
 
     def _lose(self, collided: bool) -> None:
         """Record a lost number. Unless a write has succeeded since, the last report of the next number was useless."""
         self.numbers.lose(collided)
         self._informants.useless()
 
-    def _checked(self, request: SignedRequest, receipt: Receipt, check: bool, kind: int) -> Receipt:
+    def _checked(self, request: SignedRequest, receipt: Receipt, check: bool, kind: int, proof: bool) -> Receipt:
         """Return a receipt, unless the caller could mistake it for that of a success."""
+        if not proof:
+            receipt = replace(receipt, proof="")
         is_blank = receipt.result is None and receipt.beginning is None
         if is_blank and (check or request.get("idempotency_key")):
             cause = RefusedError("DATA_LOSS", "only a digest is left, so the application may have refused it")
@@ -247,11 +317,9 @@ class Writer:
         if chosen is not None:
             return await sign_request(self._key, cluster, self._client, number, 0, op, kind)
 
-        session = 1 + secrets.randbelow((1 << 32) - 1)
+        session = new_session()
         if idempotency_key is not None:
-            attempt = SignedRequest(client=self._client, number=number, session=session, op=to_base64(op), signature="")
-            attempt["idempotency_key"] = idempotency_key
-            attempt["since"] = self._cluster.executed
+            attempt = self._unsigned(Write(number, op, idempotency_key, session, self._cluster.executed))
             return await with_signature(self._key, cluster, attempt)
 
         request = await sign_request(self._key, cluster, self._client, number, session, op, kind)
