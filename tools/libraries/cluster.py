@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -77,13 +78,16 @@ class Cluster:
 
 
 @contextmanager
-def running(server: Path, *init_flags: str) -> Iterator[Cluster]:
+def running(server: Path, *init_flags: str, rules: int | None = None) -> Iterator[Cluster]:
     """Run a cluster of a server program, which has pbft next to it. After a failure, print the ends of the logs."""
     with ExitStack() as cleanup:
         cluster = Cluster(server, cleanup)
         try:
             hosts = ",".join(f"127.0.0.1:{PORT + i}" for i in range(4))
             cluster.run(server, "init", ".", "--hosts", hosts, *init_flags)
+            if rules:
+                file = cluster.directory / "pbft.yaml"
+                file.write_text(re.sub(r"(?m)^rules_version: \d+", f"rules_version: {rules}", file.read_text()))
             shutil.copy(cluster.directory / "pbft.yaml", cluster.directory / "founding.yaml")
             for i in range(4):
                 cluster.start_replica(i)
