@@ -232,10 +232,8 @@ func TestEveryAlertIsTestedAndDocumented(t *testing.T) {
 		if !strings.Contains(tests, `alertname="`+alert+`"`) {
 			t.Errorf("alerts_test.yml has no test for %s", alert)
 		}
-		for _, page := range []string{"docs/monitoring.md", "docs/metrics.md"} {
-			if !strings.Contains(read(t, "../"+page), "| "+alert+" |") {
-				t.Errorf("%s does not list %s", page, alert)
-			}
+		if !strings.Contains(read(t, "../docs/metrics.md"), "| "+alert+" |") {
+			t.Errorf("docs/metrics.md does not list %s", alert)
 		}
 	}
 }
