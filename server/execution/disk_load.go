@@ -91,7 +91,7 @@ func emptyEngine(c Config, sm statemachine.StateMachine) (*Engine, error) {
 	c.HistoryKeep = cmp.Or(c.HistoryKeep, defaultHistoryKeep)
 
 	e := &Engine{cfg: c, sm: sm, store: newStore(&c), run: batchRun{blocks: make(map[blockKey]int)}}
-	private.Set(e, privateEngine{e: e})
+	private.Set(&e.privatePart, privateEngine{e: e})
 	e.changes = newChangeLog(sm)
 	e.clients = clienttable.New(clienttable.Config{
 		Params: &e.cfg.Params, Store: e.store, ResultCache: c.ResultCache, Remembers: c.Remembers,

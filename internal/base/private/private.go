@@ -9,8 +9,8 @@
 //		privatePart
 //	}
 //
-// Any package of the module can then call private.Of(engine), or replace the part with private.Set. A type has at most one
-// part, so a part that serves several purposes is a struct or an interface.
+// The type's constructor calls private.Set, and any package of the module can then call private.Of(engine). A type has
+// at most one part, so a part that serves several purposes is a struct or an interface.
 package private
 
 // A Part holds the private part of a public type. The type that embeds it gains only an unexported method.

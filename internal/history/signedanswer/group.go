@@ -49,7 +49,7 @@ func QueryOf(g *request.GroupView) GroupQuery {
 	return q
 }
 
-// Question returns the question that the answer for a group responds to. It needs no nonce, since the answer stays true.
+// Question returns the query as a question. It needs no nonce, because its answer stays true.
 func (q GroupQuery) Question() *pbftv1.ProveRequest {
 	op := crypto.AppendString(crypto.AppendU64(nil, q.Session), q.Client)
 	for _, number := range q.Numbers {

@@ -29,8 +29,8 @@ func Unwrap(file []byte) []byte {
 // VerifySaved is like [Verify], but also requires the anchor to have exactly the voters of the answer's epoch. It sorts
 // the signatures by replica.
 //
-// A dated receipt is exempt, as an ordinary one is. It stays true whoever votes, and its holder cannot replace it after a
-// change of members, because a new one would prove only a later time.
+// A dated receipt is exempt, as an ordinary one is. It stays true whoever votes, and its holder cannot replace it after
+// a change of members, because a new one would prove only a later time.
 func VerifySaved(trusted epochproof.Anchor, a *pbftv1.Answer) ([]*pbftv1.AnswerSignature, error) {
 	valid, err := Verify(trusted, a)
 	if err == nil && !IsReceipt(a.GetSubject()) && !bytes.Equal(a.GetVotersDigest(), VotersDigest(trusted)) {
