@@ -26,6 +26,7 @@ export const Subject = {
   CHANGES: 9,
   STATE: 10,
   POSITION: 11,
+  GROUP: 12,
 } as const;
 export const SUBJECTS = ["UNSPECIFIED", ...Object.keys(Subject)].map((name) => `SUBJECT_${name}`);
 
@@ -80,7 +81,7 @@ function oneCorrectSignerSuffices(subject: number, state: number | undefined): b
     case Subject.CHANGES:
       return state === PageState.ENTRIES || state === PageState.GAP;
     default:
-      return subject === Subject.OUTCOME || subject === Subject.PROGRESS;
+      return subject === Subject.OUTCOME || subject === Subject.PROGRESS || subject === Subject.GROUP;
   }
 }
 

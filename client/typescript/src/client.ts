@@ -10,7 +10,17 @@ import { type FeedEvent, type Gap, type LogEntry, toEvent, toLogEntry } from "./
 import { follow, LONG_POLL, Pager } from "./follow.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import { OPERATION } from "./key.js";
-import { checkedValue, deleteKey, getValue, listKeys, putValue, type Read, type Submit, swapValue } from "./kv.js";
+import {
+  checkedKey,
+  checkedValue,
+  deleteKey,
+  getValue,
+  listKeys,
+  putValue,
+  type Read,
+  type Submit,
+  swapValue,
+} from "./kv.js";
 import type { Line } from "./line.js";
 import { type Lock, takeLock } from "./lock.js";
 import { type Delete, mirror, type Put, type Reset, type Synced } from "./mirror.js";
@@ -34,6 +44,7 @@ import { adviseKv } from "./reads.js";
 import { clientOf } from "./request.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 import { checkOptions, checkSurplus } from "./safeguards.js";
+import { SharedReads } from "./shared_reads.js";
 import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
 import { checkClientId, checkNumber, Writer } from "./writer.js";
 
@@ -47,6 +58,7 @@ export class Client {
   readonly clientId: string;
   readonly #cluster: Cluster;
   readonly #reader: Reader;
+  readonly #sharedReads: SharedReads;
   readonly #writers = new Map<string, Writer>();
   readonly #calls = new Set<AbortController>();
   readonly #reading = new Gate(() => MAX_IN_FLIGHT);
@@ -74,6 +86,7 @@ export class Client {
 
     this.#cluster = new Cluster({ ...options }, this.clientId.replace(/\/.*/s, ""), transport);
     this.#reader = new Reader(this.#cluster, this.#reading, (id) => this.#writer(id));
+    this.#sharedReads = new SharedReads(this.#cluster, this.#reading);
   }
 
   /** The latest members that the client has verified. A later client can start from them. */
@@ -132,7 +145,11 @@ export class Client {
 
   /** Like `get`, but returns the value's bytes. */
   getBytes(key: string | Uint8Array, options: CallOptions = {}): Promise<Uint8Array | undefined> {
-    return this.#call(options, (signal) => getValue(this.#storeReader(signal), key));
+    return this.#call(options, async (signal) => {
+      const bytes = checkedKey(key);
+      const shared = this.#sharedReads.usable ? await this.#sharedReads.get(bytes, signal) : undefined;
+      return shared === undefined ? getValue(this.#storeReader(signal), bytes) : (shared ?? undefined);
+    });
   }
 
   /** Stores a value in the kv application, and throws an ApplicationError if it refuses. */
@@ -311,6 +328,10 @@ export class Client {
   /** Returns a function that submits operations with options that have been checked. */
   #submitter(options: SubmitOptions): Submit {
     const { number, idempotencyKey } = options;
+    if (this.#cluster.options.groupWrites && number === undefined) {
+      return (op, check) =>
+        this.#call(options, (signal) => this.#writer().submitInGroup(op, check, signal, idempotencyKey));
+    }
     return (op, check) =>
       this.#call(options, (signal) => this.#writer().submit(op, number, check, signal, OPERATION, idempotencyKey));
   }

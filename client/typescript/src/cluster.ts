@@ -8,6 +8,7 @@ import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
 import type { ClientOptions } from "./options.js";
 import { Pacer } from "./pacer.js";
+import type { Party } from "./pool.js";
 import { chainSteps, withChain } from "./proof.js";
 import { Ranking } from "./ranking.js";
 import { checkReceipt } from "./receipt.js";
@@ -15,7 +16,6 @@ import { parseRelays } from "./relays.js";
 import { Reports } from "./reports.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 import { type Endpoint, fetchTransport, idOf, nameOf, type Transport, UnexpectedKeyError } from "./transport.js";
-import type { Turns } from "./turns.js";
 
 /** For how many milliseconds a quorum's answer counts as confirming the members. */
 const CONFIRMATION_LIFETIME = 5000;
@@ -43,12 +43,14 @@ interface Policy {
   /** How many times as long as a probe an attempt should take, or 0 if that cannot be said. */
   cost?: number;
   /** The series of calls to which this one belongs, if a valid answer may turn out to be useless. */
-  turns?: Turns | undefined;
+  turns?: Plan<unknown>["turns"];
   /** Whether a long wait is reported, because the call may have no timeout. */
   warns?: boolean;
   patience?: number;
   /** Whether the call ends once a correct endpoint has declined it with FAILED_PRECONDITION. */
   declines?: boolean;
+  /** The callers that share the call, each of which may give up before it ends. */
+  party?: Party;
 }
 
 /** What a client knows about a cluster. Every response is verified here, and updates that knowledge. */
@@ -114,6 +116,17 @@ export class Cluster {
     return this.#wasConfirmed(Date.now());
   }
 
+  /** How many endpoints must refuse a call before the client believes that all would. */
+  get enoughRefusals(): number {
+    return this.#relays || quorum(this.members.voters);
+  }
+
+  /** Records a batch that a correct replica has executed. */
+  reach(epoch: number, batch: number): void {
+    const later = epoch === this.#progress.epoch ? batch > this.executed : epoch > this.#progress.epoch;
+    if (later) this.#progress = { epoch, batch };
+  }
+
   /** Makes attempts until one succeeds. */
   call<T>(signal: AbortSignal, attempt: Plan<T>["attempt"], policy: Policy = {}): Promise<T> {
     if (this.direct) this.#survey(0);
@@ -130,7 +143,7 @@ export class Cluster {
       },
       refusalsNeeded: (code) => {
         if (code === "FAILED_PRECONDITION" && policy.declines) return witnesses;
-        return FINAL.includes(code) ? this.#relays || quorum(this.members.voters) : Infinity;
+        return FINAL.includes(code) ? this.enoughRefusals : Infinity;
       },
       attempt: async (endpoint, signal) => {
         try {
@@ -150,6 +163,7 @@ export class Cluster {
         }
       },
     });
+    if (policy.party) policy.party.report = () => failover.report();
     if (!policy.cost) return failover.run(signal);
     this.#calls++;
     return failover.run(signal).finally(() => this.#calls--);
@@ -270,9 +284,7 @@ export class Cluster {
       throw new VerificationError(`the proof of epoch ${verified.epoch} is missing`);
     }
 
-    const { epoch, batch } = verified;
-    const later = epoch === this.#progress.epoch ? batch > this.executed : epoch > this.#progress.epoch;
-    if (later) this.#progress = { epoch, batch };
+    this.reach(verified.epoch, verified.batch);
     return verified;
   }
 

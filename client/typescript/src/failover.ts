@@ -57,7 +57,7 @@ export interface Plan<T> {
   witnesses: number;
   ranking: Ranking;
   warn(message: string): void;
-  turns?: Turns | undefined;
+  turns?: Pick<Turns, "order" | "answered"> | undefined;
 }
 
 interface Progress {
@@ -105,6 +105,11 @@ export class Failover<T> {
       clearInterval(ticker);
       for (const { running } of this.#progress.values()) running?.abort();
     }
+  }
+
+  /** Says what each endpoint has done so far. */
+  report(): string {
+    return report([...this.#progress.values()]);
   }
 
   #endpoints(): Endpoint[] {

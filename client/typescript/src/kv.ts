@@ -75,6 +75,11 @@ function isTooNew({ text = "" }: Receipt | Answer): boolean {
   return LACKS_ATOMIC.test(text) || LACKS_EXPIRING_ADD.test(text);
 }
 
+/** Reports whether the answer to an atomic operation shows that the cluster's rules have no such operation. */
+export function lacksAtomic({ text }: Answer): boolean {
+  return LACKS_ATOMIC.test(text) || LACKS_JSON.test(text);
+}
+
 /** Names the rules that an operation needs, which the cluster has found too new. */
 function remedyFor({ op = new Uint8Array(), text = "" }: Receipt | Answer): string {
   return toText(op).includes('"op":"add","ttl_seconds":') || LACKS_EXPIRING_ADD.test(text) ? NEEDS_9 : NEEDS_8;
@@ -203,8 +208,7 @@ export function jsonResult(outcome: Receipt | Answer): JsonResult {
   return result;
 }
 
-export async function getValue(read: Read, name: string | Uint8Array): Promise<Uint8Array | undefined> {
-  const key = checkedKey(name);
+export async function getValue(read: Read, key: Uint8Array): Promise<Uint8Array | undefined> {
   if (needsJson(key)) {
     const { value } = jsonResult(await read(jsonCommand("get", { key }), false));
     return value === undefined ? undefined : decodeData(value);

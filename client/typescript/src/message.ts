@@ -70,6 +70,10 @@ export class Message {
     return value;
   }
 
+  strings(name: string): string[] {
+    return this.#list(name).map((item) => new Message({ item }).string("item"));
+  }
+
   uints(name: string): number[] {
     return this.#list(name).map((item) => new Message({ [name]: item }).uint(name));
   }

@@ -1,4 +1,5 @@
 import { createHash, createPublicKey, KeyObject, sign, verify } from "node:crypto";
+import { setImmediate } from "node:timers";
 
 import type { Platform } from "./platform.js";
 
@@ -11,4 +12,5 @@ export const native: Platform = {
     return Promise.resolve((signed, signature) => Promise.resolve(verify(null, signed, key, signature)));
   },
   sign: (secret, data) => Promise.resolve(new Uint8Array(sign(null, data, KeyObject.from(secret)))),
+  soon: (work) => void setImmediate(work),
 };

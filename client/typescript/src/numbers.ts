@@ -36,7 +36,11 @@ export class Numbers {
   readonly #held: number[] = [];
   readonly #waiters = new Map<number, Waiters>();
 
-  constructor(readonly window: number) {}
+  constructor(
+    readonly window: number,
+    /** How many requests may be in flight at most. */
+    readonly most = MAX_IN_FLIGHT,
+  ) {}
 
   /** Whether the cluster must be asked for the id's next number before one is chosen. */
   get stale(): boolean {
@@ -68,7 +72,7 @@ export class Numbers {
   /** Records an executed request. The hint is one endpoint's claim of the next number, so it cannot lead far. */
   succeed(number: number, hint: number): void {
     this.#step = Math.max(1, this.#step * DECAY);
-    this.#room = Math.min(this.#room + 1, MAX_IN_FLIGHT);
+    this.#room = Math.min(this.#room + 1, this.most);
     if (hint > Math.max(this.#next, number + this.window / 4)) this.#heard = -Infinity;
     else if (number < this.#next && !this.stale && (hint > 0 || !this.shared)) this.learn(hint);
   }
@@ -82,17 +86,26 @@ export class Numbers {
 
   /** Keeps this process's other requests from closing a number during some work. */
   async hold<T>(number: number, work: () => Promise<T>): Promise<T> {
-    this.#held.splice(this.#held.findLastIndex((other) => other <= number) + 1, 0, number);
+    this.keep(number);
     try {
       return await work();
     } finally {
-      this.#held.splice(this.#held.indexOf(number), 1);
-      const limit = (this.#held[0] ?? Infinity) + this.window;
-      for (const [waiting, waiters] of this.#waiters) {
-        if (waiting >= limit) continue;
-        this.#waiters.delete(waiting);
-        waiters.wakeAll();
-      }
+      this.release(number);
+    }
+  }
+
+  /** Holds a number until it is released. */
+  keep(number: number): void {
+    this.#held.splice(this.#held.findLastIndex((other) => other <= number) + 1, 0, number);
+  }
+
+  release(number: number): void {
+    this.#held.splice(this.#held.indexOf(number), 1);
+    const limit = (this.#held[0] ?? Infinity) + this.window;
+    for (const [waiting, waiters] of this.#waiters) {
+      if (waiting >= limit) continue;
+      this.#waiters.delete(waiting);
+      waiters.wakeAll();
     }
   }
 

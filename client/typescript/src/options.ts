@@ -19,6 +19,11 @@ export interface ClientOptions {
   clientId?: string | undefined;
   /** How long a call may take, in milliseconds. The default is 30 seconds. */
   timeout?: number | undefined;
+  /**
+   * Lets concurrent writes share one signature and one signed answer, which is several times as fast. The `proof` of
+   * their results is then empty, so call `receipt` if you need one. It does not affect `send`, or a chosen `number`.
+   */
+  groupWrites?: boolean | undefined;
   /** Is called for each failed attempt, before the client tries again. Without it, a stalled feed logs a warning. */
   onFailure?: ((url: string, error: unknown) => void) | undefined;
 }

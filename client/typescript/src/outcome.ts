@@ -2,7 +2,7 @@
 
 import { newQuestion, Subject } from "./answer.js";
 import { type Cluster, FINAL } from "./cluster.js";
-import { concat, equal, fromBase64, toBytes, u64, u8 } from "./encoding.js";
+import { concat, equal, fromBase64, toBytes, u32, u64, u8 } from "./encoding.js";
 import { isRefusal, RefusedError } from "./errors.js";
 import type { Plan } from "./failover.js";
 import { type Key, READ } from "./key.js";
@@ -13,7 +13,7 @@ import type { Endpoint } from "./transport.js";
 import type { Turns } from "./turns.js";
 
 /** A write takes about as long as this many probes. */
-const WRITE_COST = 3;
+export const WRITE_COST = 3;
 const [NEVER, EXECUTED] = [u8(0), u8(1)];
 /** An endpoint that says so is not asked further questions. */
 const BUSY = ["RESOURCE_EXHAUSTED", "UNAVAILABLE"];
@@ -32,6 +32,8 @@ interface Circumstances {
   contested: boolean;
   /** The kind with which the request was signed. */
   kind: number;
+  /** Whether the request has been sent as part of a group, so that its number may be used by itself. */
+  grouped?: boolean | undefined;
 }
 
 /** Reports whether an error claims that a request's number is closed or used. */
@@ -78,7 +80,8 @@ export class Delivery {
       if (!(error instanceof RefusedError)) throw error;
 
       // A quorum has said so, over connections that are pinned to its keys.
-      if (error.code === "ALREADY_EXISTS" && this.cluster.direct) return "taken";
+      const needsProof = this.known.grouped || this.executed;
+      if (error.code === "ALREADY_EXISTS" && this.cluster.direct && !needsProof) return "taken";
 
       if (["UNAUTHENTICATED", "PERMISSION_DENIED"].includes(error.code) && (await this.#hasOtherSigner())) {
         const advice = "another key has signed it; if that key was yours, send it with { signAgain: true }";
@@ -154,6 +157,7 @@ export class Delivery {
 
     // Only the first half of a session is the caller's. The other changes with the cluster id, in a restore.
     const ours = concat([EXECUTED, bytes.subarray(0, 4)]);
+    if (unique && equal(outcome, concat([ours, u32(0)]))) this.executed = true; // A group signs that half as zeros.
     return unique && !equal(outcome.subarray(0, ours.length), ours) ? "taken" : undefined;
   }
 

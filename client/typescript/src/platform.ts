@@ -8,6 +8,8 @@ export interface Platform {
   /** Imports the 32 bytes of a public key, and returns a function that verifies its signatures. */
   verifier(key: Bytes): Promise<(signed: Bytes, signature: Uint8Array) => Promise<boolean>>;
   sign(secret: CryptoKey, data: Uint8Array): Promise<Uint8Array>;
+  /** Runs a function after the work that is ready now, without the delay of a timer. */
+  soon(work: () => void): void;
 }
 
 export const platform: Platform = {
@@ -17,4 +19,5 @@ export const platform: Platform = {
     return (signed, signature) => crypto.subtle.verify("Ed25519", imported, signature.slice(), signed);
   },
   sign: async (secret, data) => new Uint8Array(await crypto.subtle.sign("Ed25519", secret, data.slice())),
+  soon: (work) => void Promise.resolve().then(work),
 };

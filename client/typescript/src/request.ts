@@ -6,13 +6,19 @@ import { ConfigError } from "./errors.js";
 import { type Key, OPERATION } from "./key.js";
 import type { SignedRequest } from "./results.js";
 
-const NO_CLIENT_TIME = 0x7ff8000000000001n;
+const NO_TIME_OR_URL = concat([u64(0x7ff8000000000001n), sized("")]);
 /** A request's signature begins with the signer's public key. */
 const KEY_SIZE = 32;
 /** An operation is signed with this kind if it has an idempotency key. */
 const KEYED = 5;
 
-type Identity = Pick<SignedRequest, "client" | "number" | "session" | "since" | "idempotency_key">;
+export type Identity = Pick<SignedRequest, "client" | "number" | "session" | "since" | "idempotency_key">;
+
+/** A request's kind and operation as they are signed, which includes any idempotency key. */
+export interface Content {
+  readonly kind: number;
+  readonly signedOp: Uint8Array;
+}
 
 /** The session under which a request is executed. */
 export interface Session {
@@ -37,6 +43,10 @@ export function clientOf(request: SignedRequest): string {
 /** Returns the digest that stands for an idempotency key. It does not depend on the cluster. */
 export function keyDigest(idempotencyKey: string): Promise<Uint8Array> {
   return digest("idempotency", new Uint8Array(0), toBytes(idempotencyKey));
+}
+
+export function newSession(): number {
+  return crypto.getRandomValues(new Uint32Array(1))[0] || 1;
 }
 
 export async function signedSession(cluster: Uint8Array, id: Identity, op: Uint8Array): Promise<Session> {
@@ -79,11 +89,17 @@ async function statement(
   kind = OPERATION,
 ): Promise<Uint8Array<ArrayBuffer>> {
   const session = await signedSession(cluster, id, op);
+  const request = encodeRequest(id.number, await contentOf(id, op, kind));
+  return tagged("group", cluster, sized(id.client), session.bytes, u32(1), ...request);
+}
+
+export async function contentOf(id: Identity, op: Uint8Array, kind = OPERATION): Promise<Content> {
   const key = id.idempotency_key;
-  const content =
-    key === undefined
-      ? [u8(kind), sized(op)]
-      : [u8(KEYED), sized(concat([await keyDigest(key), u64(id.since ?? 0), op]))];
-  const fields = [u64(id.number), ...content, u64(NO_CLIENT_TIME), sized("")];
-  return tagged("group", cluster, sized(id.client), session.bytes, u32(1), ...fields);
+  if (key === undefined) return { kind, signedOp: op };
+  return { kind: KEYED, signedOp: concat([await keyDigest(key), u64(id.since ?? 0), op]) };
+}
+
+/** Returns the fields that stand for a request in the signed bytes of its group. */
+export function encodeRequest(number: number, { kind, signedOp }: Content): Uint8Array[] {
+  return [u64(number), u8(kind), u32(signedOp.length), signedOp, NO_TIME_OR_URL];
 }

@@ -1,9 +1,10 @@
 import { printable, toText } from "./encoding.js";
-import { check, PbftError, RefusedError } from "./errors.js";
+import { check, PbftError, RefusedError, VerificationError } from "./errors.js";
 import { Intake } from "./intake.js";
 import { Message } from "./message.js";
 
 const TOO_LARGE = 413;
+const NO_ROUTE = [404, 405, 501];
 const DENIALS: Record<number, string> = { 401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED" };
 
 /** A replica, or a relay such as `pbft serve`. */
@@ -29,6 +30,9 @@ export interface Transport {
 
 /** The server at a replica's address has another key, perhaps because the replica has been replaced. */
 export class UnexpectedKeyError extends PbftError {}
+
+/** A server does not know a path, or a web server in front of a relay does not pass it on. */
+export class NoRouteError extends VerificationError {}
 
 const intake = new Intake();
 
@@ -66,7 +70,10 @@ export function parseResponse(status: number, body: Uint8Array): Message {
     throw new RefusedError(denial, `the response has the HTTP status ${status}: check the URL's user and password`);
   }
 
-  check(text.startsWith("{"), `the response has the HTTP status ${status}`);
+  const problem = `the response has the HTTP status ${status}`;
+  if (NO_ROUTE.includes(status) && !text.includes('"code"')) throw new NoRouteError(problem);
+
+  check(text.startsWith("{"), problem);
   const error = Message.parse(text);
   const code = printable(error.string("code"));
   throw new RefusedError(code, `${code}: ${printable(error.string("message"))}`);

@@ -1,14 +1,15 @@
 import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
-import { fromBase64, quoted } from "./encoding.js";
+import { fromBase64, quoted, toBase64 } from "./encoding.js";
 import { ConfigError, isRefusal, NumberTakenError, RefusedError, unavailable, UnknownOutcomeError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
+import { Groups, Write } from "./groups.js";
 import { type Key, OPERATION } from "./key.js";
 import { checkOperation, checkResult } from "./kv.js";
 import { Numbers } from "./numbers.js";
 import { askAbout, checkIdempotencyKey, explainReused, firstReceipt, isOf, KEYS_SINCE, NO_ROOM } from "./once.js";
 import { Delivery, isLostNumber, type Loss } from "./outcome.js";
-import { signRequest } from "./request.js";
+import { type Identity, newSession, signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
 import { hasSecret } from "./secrets.js";
 import type { Endpoint } from "./transport.js";
@@ -16,6 +17,8 @@ import { Turns } from "./turns.js";
 
 /** Replicas sign outcomes from this version of the rules onwards. */
 const OUTCOMES_SINCE = 4;
+/** With groups, this many writes may be in flight, if the window allows it. */
+const MAX_GROUPED = 1024;
 
 interface Manner {
   check: boolean;
@@ -24,12 +27,16 @@ interface Manner {
   signAgain?: boolean;
   kind?: number;
   couriers?: Turns;
+  /** Whether the request has been sent as part of a group. */
+  grouped?: boolean;
+  withoutProof?: boolean;
 }
 
 /** Signs and submits the requests of one client id. The argument `chosen` is the caller's own number, if any. */
 export class Writer {
   readonly numbers: Numbers;
-  readonly #numbering = new Gate(() => this.numbers.room);
+  readonly #groups: Groups;
+  readonly #numbering = new Gate(() => Math.min(this.numbers.room, this.#groups.usable ? Infinity : MAX_IN_FLIGHT));
   readonly #preparing = new Gate(() => 1);
   readonly #connections = new Gate(() => MAX_IN_FLIGHT);
   readonly #waves = new Waves();
@@ -43,7 +50,8 @@ export class Writer {
     readonly key: Key,
     readonly client: string,
   ) {
-    this.numbers = new Numbers(cluster.config.clientWindow);
+    this.numbers = new Numbers(cluster.config.clientWindow, cluster.options.groupWrites ? MAX_GROUPED : MAX_IN_FLIGHT);
+    this.#groups = new Groups(this, this.#connections);
   }
 
   async sign(op: Uint8Array, chosen: number | undefined, signal: AbortSignal): Promise<SignedRequest> {
@@ -65,19 +73,40 @@ export class Writer {
 
     // A faulty replica can hold each request back until other processes have closed its number.
     const manner = { check, isNew: true, kind, couriers: new Turns() };
-    const under = (number: number) =>
-      this.numbers.hold(number, async () =>
-        this.send(await this.#sign(op, number, chosen, kind, idempotencyKey), manner, signal),
+    const write = new Write(op, idempotencyKey);
+    if (chosen === undefined) {
+      return this.#untilNumbered(signal, (losses) =>
+        this.#alone(write, this.numbers.take(losses), undefined, manner, signal),
       );
-    if (chosen !== undefined) {
-      return this.numbers.hold(chosen, () => this.#prepare(false, signal).then(() => under(chosen)));
     }
+    return this.numbers.hold(chosen, async () => {
+      await this.#prepare(false, signal);
+      return this.#alone(write, chosen, chosen, manner, signal);
+    });
+  }
+
+  /** Like `submit`, but shares a signature with concurrent writes if it can. The receipt never has a proof. */
+  async submitInGroup(op: Uint8Array, check: boolean, signal: AbortSignal, idempotencyKey?: string): Promise<Receipt> {
+    checkOperation(this.cluster.config.stateMachine, op);
+    if (idempotencyKey !== undefined) await this.#allowKey(idempotencyKey, undefined, signal);
+
+    const manner = { check, isNew: true, couriers: new Turns(), withoutProof: true };
+    const write = new Write(op, idempotencyKey);
+    return this.#untilNumbered(signal, async (losses) => {
+      // After a loss, the write needs a number further ahead and perhaps another endpoint than its neighbours.
+      const receipt = losses === 0 ? await this.#inGroup(write, manner, signal) : undefined;
+      return receipt ?? this.#alone(write, this.numbers.take(losses), undefined, manner, signal);
+    });
+  }
+
+  /** Repeats an attempt for as long as it loses its number. */
+  async #untilNumbered(signal: AbortSignal, attempt: (losses: number) => Promise<Receipt>): Promise<Receipt> {
     for (let losses = 0; ; losses++) {
       // Each loss may leave less room.
       const receipt = await this.#numbering.enter(signal, async () => {
         await this.#prepare(true, signal);
         try {
-          return await under(this.numbers.take(losses));
+          return await attempt(losses);
         } catch (error) {
           if (!(error instanceof NumberTakenError)) throw error;
           await new Promise((resolve) => setTimeout(resolve, Math.random() * 2 ** Math.min(losses + 1, 9)));
@@ -87,17 +116,54 @@ export class Writer {
     }
   }
 
-  async send(
-    request: SignedRequest,
-    { check, isNew, signAgain, kind = OPERATION, couriers }: Manner,
-    signal: AbortSignal,
-  ): Promise<Receipt> {
+  #alone(write: Write, number: number, chosen: number | undefined, manner: Manner, signal: AbortSignal) {
+    return this.numbers.hold(number, async () =>
+      this.send(await this.#sign(write.op, number, chosen, manner.kind, write.idempotencyKey), manner, signal),
+    );
+  }
+
+  /** Returns the receipt of a write, or undefined if it has not been part of a group, so that nothing has been sent. */
+  async #inGroup(write: Write, manner: Manner, signal: AbortSignal): Promise<Receipt | undefined> {
+    try {
+      const receipt = await this.#groups.submit(write, signal).catch(async (cause: unknown) => {
+        if (!write.id || write.unsigned) throw cause;
+        throw new UnknownOutcomeError(await this.#signAlone(write.id, write.op), cause);
+      });
+      if (receipt) {
+        this.#informants.useful();
+        checkResult(this.cluster.config.stateMachine, receipt, manner.check);
+        return receipt;
+      }
+      if (!write.id) return undefined;
+
+      // The group may have executed the write, whatever anybody has said, so only the same request is safe to send.
+      const request = await this.#signAlone(write.id, write.op);
+      return await this.send(request, { ...manner, grouped: true }, signal, () => this.#groups.passTurn(write));
+    } finally {
+      if (write.id) this.numbers.release(write.id.number);
+    }
+  }
+
+  /** Signs a member of a group as a single request. */
+  async #signAlone(id: Identity, op: Uint8Array): Promise<SignedRequest> {
+    try {
+      return await signRequest(this.key, this.cluster.members.cluster, id, op);
+    } catch (cause) {
+      // Any other error would tell the caller that the write has not been executed.
+      throw new UnknownOutcomeError({ ...id, op: toBase64(op), signature: "" }, cause);
+    }
+  }
+
+  /** Sends a request. `succeeded` is called if this very request has been executed, whatever its result. */
+  async send(request: SignedRequest, manner: Manner, signal: AbortSignal, succeeded?: () => void): Promise<Receipt> {
+    const { isNew, signAgain, kind = OPERATION, couriers, grouped } = manner;
     const { number } = request;
     const { numbers } = this;
     const delivery = new Delivery(this.cluster, this.key, request, {
       strict: this.#signsOutcomes || this.#mustSignOutcomes || (request.since ?? null) !== null,
       contested: isNew || numbers.shared,
       kind,
+      grouped,
     });
 
     const deliver = async () => {
@@ -120,19 +186,20 @@ export class Writer {
       }
       // Errors are not signed, so they prove nothing.
       if (!recalled) throw new UnknownOutcomeError(delivery.request, cause, delivery.executed);
-      return this.#checked(delivery.request, recalled, check, kind);
+      return this.#checked(delivery.request, recalled, manner);
     }
 
     if (typeof ended === "string") {
       this.#lose(ended === "taken");
       if (ended === "closed") couriers?.useless();
-      return this.#checked(delivery.request, await this.#findFirst(delivery, ended, signal), check, kind);
+      return this.#checked(delivery.request, await this.#findFirst(delivery, ended, signal), manner);
     }
 
     numbers.succeed(number, delivery.hint);
+    succeeded?.();
     this.#informants.useful();
     const recalled = ended.result ? undefined : await this.#recall(delivery.request, signal);
-    return this.#checked(delivery.request, recalled ?? ended, check, kind);
+    return this.#checked(delivery.request, recalled ?? ended, manner);
   }
 
   async learnNumbers(signal: AbortSignal): Promise<void> {
@@ -153,7 +220,9 @@ export class Writer {
   }
 
   /** Returns a receipt, unless the caller could mistake it for that of a success. */
-  #checked(request: SignedRequest, receipt: Receipt, check: boolean, kind: number): Receipt {
+  #checked(request: SignedRequest, found: Receipt, { check, kind = OPERATION, withoutProof }: Manner): Receipt {
+    // A program must not come to rely on the proof of a write that merely happened to go alone.
+    const receipt = withoutProof ? { ...found, proof: "" } : found;
     const isBlank = !receipt.result && !receipt.beginning;
     if (isBlank && (check || request.idempotency_key)) {
       const cause = new RefusedError("DATA_LOSS", "only a digest is left, so the application may have refused it");
@@ -258,7 +327,7 @@ export class Writer {
     // any batch be said to precede it, because an earlier run may have had it executed.
     if (chosen !== undefined) return signRequest(key, members.cluster, { client, number, session: 0 }, op, kind);
 
-    const session = crypto.getRandomValues(new Uint32Array(1))[0] || 1;
+    const session = newSession();
     if (idempotencyKey !== undefined) {
       const id = { client, number, session, since: executed, idempotency_key: idempotencyKey };
       return signRequest(key, members.cluster, id, op);

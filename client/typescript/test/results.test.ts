@@ -17,5 +17,8 @@ await test("a failed get of a program is not a stored value", () => {
 await test("a cluster without the JSON form is named as the cause", async () => {
   const text = "ERROR unknown command: put K V, get K, delete K, cas K OLD NEW";
   const read = (op: Uint8Array) => Promise.resolve({ op, text } as unknown as Answer);
-  await assert.rejects(getValue(read, "a b"), { name: "ConfigError", message: /rules_version 6/ });
+  await assert.rejects(getValue(read, new TextEncoder().encode("a b")), {
+    name: "ConfigError",
+    message: /rules_version 6/,
+  });
 });

@@ -4,17 +4,31 @@ import { createHash, createPrivateKey, createPublicKey, type KeyObject, sign } f
 import type { TestContext } from "node:test";
 
 import { newQuestion, Subject, SUBJECTS } from "../../src/answer.js";
+import { Client } from "../../src/client.js";
 import { Cluster } from "../../src/cluster.js";
 import type { Config } from "../../src/config.js";
 import { rawKey, tagged } from "../../src/crypto.js";
-import { concat, fromBase64, sized, toBase64, toBytes, toHex, u32, u64, u8 } from "../../src/encoding.js";
+import {
+  concat,
+  fromBase64,
+  Reader,
+  sized,
+  toBase64,
+  toBytes,
+  toHex,
+  toText,
+  u32,
+  u64,
+  u8,
+} from "../../src/encoding.js";
 import { RefusedError } from "../../src/errors.js";
 import { Message } from "../../src/message.js";
 import { native } from "../../src/native.js";
+import type { ClientOptions } from "../../src/options.js";
 import { platform } from "../../src/platform.js";
 import { Ranking } from "../../src/ranking.js";
 import { signedSession } from "../../src/request.js";
-import type { Endpoint } from "../../src/transport.js";
+import type { Endpoint, Transport } from "../../src/transport.js";
 import { Writer } from "../../src/writer.js";
 
 Object.assign(platform, native);
@@ -35,10 +49,13 @@ export interface Call {
   client?: string;
   number?: number;
   session?: number;
+  since?: number;
+  idempotency_key?: string;
+  group?: string;
 }
 
 /** Returns a response. An error stands for a refusal. */
-type Respond = (call: Call) => object | Promise<object>;
+export type Respond = (call: Call) => object | Promise<object>;
 
 const secrets = new Map<string, KeyObject>();
 
@@ -94,12 +111,45 @@ export function receipt(call: Call, result: string, signers = 2) {
 }
 
 /** Returns the response to a write that has been executed. */
-export async function executed(call: Call, result = "true", signers = 2) {
+export async function executed(call: Call, result = "true", signers = 2, inGroup = false) {
   const { client = "", number = 0, session = 0 } = call;
   const op = toBase64(concat([u64(number), u64(0), toBytes(client)]));
   const question = { subject: "SUBJECT_OUTCOME", op, nonce: toBase64(new Uint8Array(16)) };
   const { bytes } = await signedSession(ID, { client, number, session }, fromBase64(call.op));
+  if (inGroup) bytes.fill(0, 4);
   return { receipt: receipt(call, result, signers), outcome: answer(question, concat([u8(1), bytes]), [BATCH, BATCH]) };
+}
+
+export function groupIn({ group = "" }: Call) {
+  const reader = new Reader(fromBase64(group));
+  const client = toText(reader.sized());
+  const session = reader.uint(4);
+  reader.take(4);
+  const requests = reader.list(256, () => {
+    const request = { number: reader.uint(8), kind: reader.uint(1), op: reader.sized() };
+    reader.take(8 + 4);
+    return request;
+  });
+  reader.end();
+  return { client, session, requests };
+}
+
+/** Returns the response to a group that has executed some requests, each of which has its operation as its result. */
+export function groupExecuted(
+  { client, session, requests }: ReturnType<typeof groupIn>,
+  { listed = requests, signers = 2, subject = "SUBJECT_GROUP", epoch = 0, mark = "" } = {},
+) {
+  const op = toBase64(concat([u32(session), u32(0), sized(client), ...requests.map(({ number }) => u64(number))]));
+  const results: string[] = [];
+  const entries = listed.flatMap(({ number, kind, op }) => {
+    const result = concat([toBytes(mark), op.subarray(kind === 5 ? 40 : 0)]);
+    results.push(toBase64(result));
+    return [u64(number), digest("request", u8(kind), op), digest("value", result)];
+  });
+
+  const question = { subject, op, nonce: toBase64(new Uint8Array(16)) };
+  const batches = Array<number>(signers).fill(BATCH);
+  return { answer: answer(question, concat([u64(BATCH + 1), ...entries]), batches, FOUNDERS, epoch), results };
 }
 
 /** Returns a stamped page without entries, which ends before the given batch. */
@@ -108,12 +158,16 @@ export function page(state: number, following: number): Uint8Array {
 }
 
 /** Returns the proof of an epoch that changes the keys, and a setting of the given size. */
-export function proof(number: number, { before = FOUNDERS, after = FOUNDERS, signers = "", padding = 0 } = {}) {
+export function proof(
+  number: number,
+  { before = FOUNDERS, after = FOUNDERS, signers = "", padding = 0, rules = 0 } = {},
+) {
   const epoch = (number: number, keys: string) => {
     const nodes = configOf(keys).replicas.flatMap((replica, i) =>
       (["key", "host", "port"] as const).map((name) => [`nodes[${i}].${name}`, `${replica?.[name]}`]),
     );
     const settings = [["replicas", "4"], ["note", `${number}`.padEnd(padding)], ...nodes];
+    if (rules) settings.push(["rules_version", `${rules}`]);
     const encoded = concat([u32(settings.length), ...settings.flat().map(sized)]);
     const incarnations = ALL.flatMap(() => [u32(1), new Uint8Array(16)]);
     return concat([u64(number), u64(number), new Uint8Array(32), u32(4 + 2 ** 31), ...incarnations, sized(encoded)]);
@@ -132,10 +186,11 @@ export function proof(number: number, { before = FOUNDERS, after = FOUNDERS, sig
 export const chain = (proofs: Uint8Array[]) =>
   Buffer.concat([u32(proofs.length), ...proofs.map(sized)]).toString("base64");
 
-const subjectOf = ({ subject = "SUBJECT_WRITE" }: Call) => subject.replace("SUBJECT_", "");
+const subjectOf = ({ group, subject = group ? "GROUP" : "WRITE" }: Call) => subject.replace("SUBJECT_", "");
 
-function honest(call: Call): ReturnType<Respond> {
+export function honest(call: Call): ReturnType<Respond> {
   const subject = subjectOf(call);
+  if (subject === "GROUP") return groupExecuted(groupIn(call));
   if (subject === "WRITE") return (call.number ?? 0) < NEXT ? new RefusedError("OUT_OF_RANGE", "no") : executed(call);
 
   if (subject === "OUTCOME" && Buffer.from(call.op, "base64").readBigUInt64BE() >= NEXT) {
@@ -150,7 +205,13 @@ export class FakeCluster {
   readonly calls: [index: number, subject: string][] = [];
   /** The value of performance.now, which only the test advances. */
   now = 1;
+  /** A liar gives up after this many calls, so a client that keeps asking it fails an assertion instead of hanging. */
+  stamina = 10;
   readonly #lies = new Map<string, Respond>();
+  readonly #transport: Transport = {
+    post: (to, _path, body) => this.#post(to, JSON.parse(body) as Call),
+    close: () => undefined,
+  };
 
   constructor(readonly t: TestContext) {
     t.mock.method(performance, "now", () => this.now);
@@ -159,13 +220,17 @@ export class FakeCluster {
 
   connect({ relays = 0, keys = FOUNDERS } = {}): Cluster {
     const urls = relays > 0 && { urls: ALL.slice(0, relays).map((i) => endpoint(i).url) };
-    const post = (to: Endpoint, _path: string, body: string) => this.#post(to, JSON.parse(body) as Call);
-    const cluster = new Cluster({ config: configOf(keys), key: KEY, ...urls }, "shop", {
-      post,
-      close: () => undefined,
-    });
+    const cluster = new Cluster({ config: configOf(keys), key: KEY, ...urls }, "shop", this.#transport);
     this.t.after(() => cluster.close());
     return cluster;
+  }
+
+  /** Returns a client of the application kv, under the latest rules. */
+  client(options: Partial<ClientOptions> = {}, file: Partial<Config> = {}): Client {
+    const config = { ...configOf(FOUNDERS), stateMachine: "kv", rulesVersion: 9, ...file };
+    const client = new Client({ config, key: KEY, clientId: "shop", timeout: Infinity, ...options }, this.#transport);
+    this.t.after(() => client.close());
+    return client;
   }
 
   writer(relays = 0): Writer {
@@ -192,8 +257,7 @@ export class FakeCluster {
     const subject = subjectOf(call);
     this.calls.push([index, subject]);
 
-    // The liar gives up at last, so that a client which keeps asking it fails an assertion instead of hanging.
-    const lie = this.asked(subject).length < 10 ? this.#lies.get(`${index} ${subject}`) : undefined;
+    const lie = this.asked(subject).length < this.stamina ? this.#lies.get(`${index} ${subject}`) : undefined;
     const response = await (lie ?? honest)(call);
     if (response instanceof Error) throw response;
     return parse(response);

@@ -1,0 +1,190 @@
+// Lets concurrent writes share one signature and one signed answer (docs/internals/answers.md, "Groups").
+
+import { type Cluster, FINAL } from "./cluster.js";
+import { rawKey, tagged } from "./crypto.js";
+import { concat, sized, toBase64, toText } from "./encoding.js";
+import { isRefusal } from "./errors.js";
+import type { Gate } from "./gate.js";
+import { Group } from "./group_answer.js";
+import { type Key, OPERATION } from "./key.js";
+import type { Numbers } from "./numbers.js";
+import { WRITE_COST } from "./outcome.js";
+import { type Party, Pool } from "./pool.js";
+import { contentOf, type Identity, newSession } from "./request.js";
+import type { Receipt } from "./results.js";
+import { type Endpoint, nameOf, NoRouteError } from "./transport.js";
+
+/** Groups need this version of the rules. */
+const GROUPS_SINCE = 9;
+const MAX_REQUESTS = 256;
+const MAX_BYTES = 262_042;
+/** Apart from its operation, a request has a number, a kind, a size, a time and an empty URL. */
+const REQUEST_OVERHEAD = 8 + 1 + 4 + 8 + 4;
+const KEY_OVERHEAD = 40;
+// These times are in milliseconds.
+const LONGEST_WAIT = 20;
+/** This outlasts a change of primary. After it, the writes go singly, in case only the group cannot be proved. */
+const PATIENCE = 15_000;
+/** An endpoint loses its turn for this long if it has needlessly left a write to go alone. */
+const PASSED_FOR = 10_000;
+/** Sending the same bytes again will not change these. */
+const LASTING = [...FINAL, "FAILED_PRECONDITION"];
+
+/** A write that may become part of a group. */
+export class Write {
+  /** It is set when the write is signed, from when on it may be executed. The caller must release the number. */
+  id: Identity | undefined;
+  /** Whether the key has failed to sign the group, so that nothing was sent after all. */
+  unsigned = false;
+  /** The endpoints that the write's group has called, up to the one that has answered or refused it. */
+  asked: readonly Endpoint[] = [];
+
+  constructor(
+    readonly op: Uint8Array,
+    readonly idempotencyKey: string | undefined,
+  ) {}
+
+  get size(): number {
+    return REQUEST_OVERHEAD + (this.idempotencyKey === undefined ? 0 : KEY_OVERHEAD) + this.op.length;
+  }
+}
+
+interface Numbered {
+  session: number;
+  ids: Identity[];
+}
+
+interface Sender {
+  cluster: Cluster;
+  key: Key;
+  client: string;
+  numbers: Numbers;
+}
+
+/** Sends the groups of one client id. It proves only that writes were executed, and never that they were not. */
+export class Groups {
+  readonly #pool: Pool<Write, Receipt>;
+  /** Until when each endpoint has lost its turn. */
+  readonly #passed = new Map<string, number>();
+
+  constructor(
+    readonly sender: Sender,
+    readonly connections: Gate,
+  ) {
+    const header = sized(sender.client).length + 8 + 4;
+    const limits = { calls: MAX_REQUESTS, bytes: MAX_BYTES - header, wait: LONGEST_WAIT };
+    this.#pool = new Pool(limits, (writes, party) => this.#send(writes, party));
+  }
+
+  /** Whether groups are worth trying. They are not while more endpoints have lost their turn than can be faulty. */
+  get usable(): boolean {
+    const { cluster } = this.sender;
+    for (const [name, until] of this.#passed) if (until <= performance.now()) this.#passed.delete(name);
+    return (cluster.config.rulesVersion ?? 0) >= GROUPS_SINCE && this.#passed.size < cluster.enoughRefusals;
+  }
+
+  /** Returns the receipt of a write, without a proof, or undefined if the write has to be settled alone. */
+  submit(write: Write, signal: AbortSignal): Promise<Receipt | undefined> {
+    const fits = write.size <= this.#pool.limits.bytes;
+    return fits && this.usable ? this.#pool.join(write, write.size, signal) : Promise.resolve(undefined);
+  }
+
+  /** Records that a write has succeeded alone, so there was no good reason to leave it out of its group's answer. */
+  passTurn({ asked }: Write): void {
+    for (const endpoint of asked) this.#passed.set(nameOf(endpoint), performance.now() + PASSED_FOR);
+  }
+
+  async #send(writes: Write[], party: Party): Promise<(Receipt | undefined)[]> {
+    const numbered = this.#number(writes);
+    const patience = setTimeout(() => party.abort(), PATIENCE);
+    try {
+      // The group goes on even if the caller that holds its lowest number gives up.
+      return await this.sender.numbers.hold(numbered.ids[0]?.number ?? 0, () => this.#deliver(writes, numbered, party));
+    } catch (error) {
+      if (party.signal.aborted) return [];
+      throw error;
+    } finally {
+      clearTimeout(patience);
+    }
+  }
+
+  /** Numbers as many of the writes as fit into a window. In a wider group, the last would close the first's number. */
+  #number(writes: Write[]): Numbered {
+    const { cluster, client, numbers } = this.sender;
+    const session = newSession();
+    const ids: Identity[] = [];
+    for (const write of writes) {
+      const number = numbers.take();
+      if (number >= (ids[0]?.number ?? number) + numbers.window) break;
+
+      const named = write.idempotencyKey !== undefined && { idempotency_key: write.idempotencyKey };
+      write.id = { client, number, session, since: cluster.executed, ...named };
+      numbers.keep(number);
+      ids.push(write.id);
+    }
+    return { session, ids };
+  }
+
+  async #deliver(writes: Write[], { session, ids }: Numbered, party: Party): Promise<(Receipt | undefined)[]> {
+    const { cluster, client, numbers } = this.sender;
+    const members = [];
+    for (const { id, op } of writes) if (id) members.push({ number: id.number, ...(await contentOf(id, op)) });
+    const group = new Group(client, session, members);
+    const body = await this.#sign(group).catch((error: unknown) => {
+      for (const write of writes) write.unsigned = true;
+      throw error;
+    });
+
+    const turns = {
+      order: (ranked: readonly Endpoint[]) => [...ranked].sort((a, b) => this.#placeOf(a) - this.#placeOf(b)),
+      answered: (asked: readonly Endpoint[]) => writes.forEach((write) => (write.asked = asked)),
+    };
+    const attempt = (to: Endpoint, signal: AbortSignal) => this.#attempt(group, body, to, signal);
+    const call = () => cluster.call(party.signal, attempt, { cost: WRITE_COST, turns, party });
+    await numbers.awaitTurn(ids.at(-1)?.number ?? 0, party.signal);
+    const proved = await this.connections.enter(party.signal, call);
+    if (!proved) return [];
+
+    const { results, batch, epoch, signers, hint } = proved;
+    return writes.map(({ id, op }, i) => {
+      const result = results[i];
+      if (!id || !result) return undefined;
+
+      const { number } = id;
+      numbers.succeed(number, hint);
+      const text = toText(result);
+      return { client, number, kind: OPERATION, op, result, text, batch, epoch, signers: [...signers], proof: "" };
+    });
+  }
+
+  /** Returns the body of the call. */
+  async #sign(group: Group): Promise<object> {
+    const { cluster, key } = this.sender;
+    const encoded = group.encode();
+    const signature = await key.sign(tagged("group", cluster.members.cluster, encoded));
+    return { group: toBase64(encoded), signature: toBase64(concat([rawKey(key.publicKey), signature])) };
+  }
+
+  #placeOf(endpoint: Endpoint): number {
+    return this.#passed.get(nameOf(endpoint)) ?? 0;
+  }
+
+  /** Returns what an endpoint proves, or undefined if it refuses the group. */
+  async #attempt(group: Group, body: object, endpoint: Endpoint, signal: AbortSignal) {
+    const { cluster } = this.sender;
+    let response;
+    try {
+      await cluster.reconfirmAt(endpoint, signal);
+      response = await cluster.post(endpoint, "/v1/submit_group", body, signal);
+    } catch (error) {
+      // One refusal is enough, although it proves nothing, because it is always safe to settle the writes singly.
+      if (error instanceof NoRouteError || LASTING.some((code) => isRefusal(error, code))) return undefined;
+      throw error;
+    }
+
+    const { result, epoch, signers } = await cluster.answerIn(response, group.question(), "answer", signal);
+    const { batch, results } = await group.executed(cluster.members.cluster, result, response.strings("results"));
+    cluster.reach(epoch, batch);
+    return { results, batch, epoch, signers, hint: response.uint("next") };
+  }
+}

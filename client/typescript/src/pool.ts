@@ -1,0 +1,112 @@
+// Gathers concurrent calls, so that they share one request and one signed answer.
+
+import { unavailable } from "./errors.js";
+import { platform } from "./platform.js";
+
+/** Calls wait for each other only while this many requests are under way. */
+const AT_ONCE = 2;
+
+export interface Limits {
+  calls: number;
+  bytes: number;
+  /** A call waits for at most this many milliseconds, so a slow or distant request does not hold up later ones. */
+  wait: number;
+}
+
+/** The request of some calls. Its signal is aborted once none of them waits for it. */
+export class Party extends AbortController {
+  /** Says what each endpoint has done so far, for the error of a caller that gives up. */
+  report = (): string => "";
+
+  constructor(public callers: number) {
+    super();
+  }
+}
+
+interface Call<Item, Result> {
+  item: Item;
+  size: number;
+  party?: Party;
+  resolve(result: Result | undefined): void;
+  reject(error: unknown): void;
+}
+
+/** The calls that have not left yet. They fit into one request, because a full one leaves at once. */
+export class Pool<Item, Result> {
+  readonly #waiting = new Set<Call<Item, Result>>();
+  #bytes = 0;
+  #underWay = 0;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(
+    readonly limits: Limits,
+    /** Makes a request, and returns the results in the order of the items. Any of them may be missing. */
+    readonly send: (items: Item[], party: Party) => Promise<(Result | undefined)[]>,
+  ) {}
+
+  /** Returns an item's result from a request that leaves after this call. The signal ends only this call's wait. */
+  join(item: Item, size: number, signal: AbortSignal): Promise<Result | undefined> {
+    if (signal.aborted) return Promise.reject(unavailable(signal));
+
+    return new Promise((resolve, reject) => {
+      const call = { item, size, resolve, reject };
+      // Each call of a client has a signal of its own, so the listener need not be removed.
+      signal.addEventListener("abort", () => this.#giveUp(call, signal));
+      this.#add(call);
+    });
+  }
+
+  #add(call: Call<Item, Result>): void {
+    if (this.#bytes + call.size > this.limits.bytes) this.#leave();
+    this.#waiting.add(call);
+    this.#bytes += call.size;
+
+    if (this.#waiting.size >= this.limits.calls) this.#leave();
+    // The callers that one answer has woken all return before this runs, so they stay together without a timer.
+    else if (this.#waiting.size === 1) platform.soon(() => this.#leaveOrWait());
+  }
+
+  #giveUp(call: Call<Item, Result>, signal: AbortSignal): void {
+    const { party } = call;
+    call.reject(unavailable(signal, party?.report()));
+
+    if (this.#waiting.delete(call)) this.#bytes -= call.size;
+    if (this.#waiting.size === 0) this.#stopTimer();
+    if (party && --party.callers === 0) party.abort(signal.reason);
+  }
+
+  #leaveOrWait(): void {
+    if (this.#underWay < AT_ONCE) this.#leave();
+    else if (this.#waiting.size > 0) this.#timer ??= setTimeout(() => this.#leave(), this.limits.wait);
+  }
+
+  #leave(): void {
+    const calls = [...this.#waiting];
+    this.#waiting.clear();
+    this.#bytes = 0;
+    this.#stopTimer();
+    if (calls.length > 0) void this.#travel(calls);
+  }
+
+  async #travel(calls: Call<Item, Result>[]): Promise<void> {
+    const party = new Party(calls.length);
+    for (const call of calls) call.party = party;
+    const items = calls.map(({ item }) => item);
+
+    this.#underWay++;
+    try {
+      const results = await this.send(items, party);
+      calls.forEach((call, i) => call.resolve(results[i]));
+    } catch (error) {
+      for (const call of calls) call.reject(error);
+    }
+
+    this.#underWay--;
+    if (this.#waiting.size > 0) platform.soon(() => this.#leaveOrWait());
+  }
+
+  #stopTimer(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+}

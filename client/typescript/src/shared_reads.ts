@@ -1,0 +1,92 @@
+// Lets concurrent gets of the kv application share one question, and so one signed answer (docs/internals/client.md).
+
+import { newQuestion, Subject } from "./answer.js";
+import { type Cluster, PATIENCE } from "./cluster.js";
+import { toBytes } from "./encoding.js";
+import { ApplicationError, ConfigError, isRefusal, RefusedError } from "./errors.js";
+import type { Gate } from "./gate.js";
+import { type Data, decodeData, encodeData, jsonResult, lacksAtomic } from "./kv.js";
+import { type Party, Pool } from "./pool.js";
+import type { Answer } from "./results.js";
+import type { Endpoint } from "./transport.js";
+
+/** The store has atomic operations from this version of the rules onwards. */
+const ATOMIC_SINCE = 8;
+const MAX_KEYS = 100;
+/** A longer question would have to be ordered. */
+const MAX_QUESTION = 4096;
+const LONGEST_WAIT = 10;
+
+const questionOf = (steps: string[]) => `{"op":"atomic","steps":[${steps.join(",")}]}`;
+
+/** A get joins only a question that has not been sent, so its answer reflects every write that preceded the get. */
+export class SharedReads {
+  /** Before this epoch, a quorum has shown that the cluster lacks atomic operations, whatever its file says. */
+  #usableFrom = 0;
+  readonly #pool = new Pool<string, Data | null>(
+    { calls: MAX_KEYS, bytes: MAX_QUESTION - questionOf([]).length, wait: LONGEST_WAIT },
+    (steps, party) => this.#read(steps, party),
+  );
+
+  constructor(
+    readonly cluster: Cluster,
+    readonly gate: Gate,
+  ) {}
+
+  get usable(): boolean {
+    const { config, members } = this.cluster;
+    const hasAtomic = (config.rulesVersion ?? 0) >= ATOMIC_SINCE && members.epoch >= this.#usableFrom;
+    return config.stateMachine === "kv" && hasAtomic;
+  }
+
+  /** Returns the value of a valid key, null if it is absent, or undefined if the key has to be read alone. */
+  async get(key: Uint8Array, signal: AbortSignal): Promise<Uint8Array | null | undefined> {
+    const step = `{"key":${JSON.stringify(encodeData(key))},"op":"get"}`;
+    const data = await this.#pool.join(step, toBytes(step).length + ",".length, signal);
+    return data === null || data === undefined ? data : decodeData(data);
+  }
+
+  async #read(steps: string[], party: Party): Promise<(Data | null | undefined)[]> {
+    const distinct = [...new Set(steps)];
+    const answer = await this.#ask(toBytes(questionOf(distinct)), party);
+    const values = answer && this.#valuesIn(answer);
+    if (values?.length !== distinct.length) return [];
+
+    const byStep = new Map(distinct.map((step, i) => [step, values[i]]));
+    return steps.map((step) => byStep.get(step));
+  }
+
+  /** Returns the answer, unless the question is refused. It is never ordered, since only one key may need that. */
+  async #ask(op: Uint8Array, party: Party): Promise<Answer | undefined> {
+    const { cluster } = this;
+    let grace: ReturnType<typeof setTimeout> | undefined;
+    const attempt = (to: Endpoint, signal: AbortSignal) =>
+      cluster.askAt(to, newQuestion(Subject.READ, op), signal).catch((error: unknown) => {
+        // The other relays may be down, and the one that has declined may well answer the gets singly.
+        if (isRefusal(error, "FAILED_PRECONDITION")) grace ??= setTimeout(() => party.abort(), PATIENCE);
+        throw error;
+      });
+
+    try {
+      return await this.gate.enter(party.signal, () =>
+        cluster.call(party.signal, attempt, { cost: 1, declines: true, party }),
+      );
+    } catch (error) {
+      if (error instanceof RefusedError || party.signal.aborted) return undefined;
+      throw error;
+    } finally {
+      clearTimeout(grace);
+    }
+  }
+
+  /** Returns the values in an answer, unless it is an error, as it is if they are too large together. */
+  #valuesIn(answer: Answer): (Data | null)[] | undefined {
+    try {
+      return jsonResult(answer).values;
+    } catch (error) {
+      if (!(error instanceof ApplicationError || error instanceof ConfigError)) throw error;
+      if (lacksAtomic(answer)) this.#usableFrom = answer.epoch + 1;
+      return undefined;
+    }
+  }
+}
