@@ -3,12 +3,12 @@ import type { Config, Replica } from "./config.js";
 import { check, describe, isRefusal, UnknownSignersError, VerificationError } from "./errors.js";
 import { Failover, HedgeBudget, type Plan } from "./failover.js";
 import { Gate, Waiters } from "./gate.js";
+import type { Trip } from "./gatherer.js";
 import { Lineage } from "./lineage.js";
 import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
 import type { ClientOptions } from "./options.js";
 import { Pacer } from "./pacer.js";
-import type { Party } from "./pool.js";
 import { chainSteps, withChain } from "./proof.js";
 import { Ranking } from "./ranking.js";
 import { checkReceipt } from "./receipt.js";
@@ -50,7 +50,7 @@ interface Policy {
   /** Whether the call ends once a correct endpoint has declined it with FAILED_PRECONDITION. */
   declines?: boolean;
   /** The callers that share the call, each of which may give up before it ends. */
-  party?: Party;
+  trip?: Trip;
 }
 
 /** What a client knows about a cluster. Every response is verified here, and updates that knowledge. */
@@ -163,7 +163,7 @@ export class Cluster {
         }
       },
     });
-    if (policy.party) policy.party.report = () => failover.report();
+    if (policy.trip) policy.trip.report = () => failover.report();
     if (!policy.cost) return failover.run(signal);
     this.#calls++;
     return failover.run(signal).finally(() => this.#calls--);

@@ -5,11 +5,11 @@ import { rawKey, tagged } from "./crypto.js";
 import { concat, sized, toBase64, toText } from "./encoding.js";
 import { isRefusal } from "./errors.js";
 import type { Gate } from "./gate.js";
+import { Gatherer, type Trip } from "./gatherer.js";
 import { Group } from "./group_answer.js";
 import { type Key, OPERATION } from "./key.js";
 import type { Numbers } from "./numbers.js";
 import { WRITE_COST } from "./outcome.js";
-import { type Party, Pool } from "./pool.js";
 import { contentOf, type Identity, newSession } from "./request.js";
 import type { Receipt } from "./results.js";
 import { type Endpoint, nameOf, NoRouteError } from "./transport.js";
@@ -22,7 +22,6 @@ const MAX_BYTES = 262_042;
 const REQUEST_OVERHEAD = 8 + 1 + 4 + 8 + 4;
 const KEY_OVERHEAD = 40;
 // These times are in milliseconds.
-const LONGEST_WAIT = 20;
 /** This outlasts a change of primary. After it, the writes go singly, in case only the group cannot be proved. */
 const PATIENCE = 15_000;
 /** An endpoint loses its turn for this long if it has needlessly left a write to go alone. */
@@ -63,7 +62,7 @@ interface Sender {
 
 /** Sends the groups of one client id. It proves only that writes were executed, and never that they were not. */
 export class Groups {
-  readonly #pool: Pool<Write, Receipt>;
+  readonly #gatherer: Gatherer<Write, Receipt>;
   /** Until when each endpoint has lost its turn. */
   readonly #passed = new Map<string, number>();
 
@@ -72,8 +71,8 @@ export class Groups {
     readonly connections: Gate,
   ) {
     const header = sized(sender.client).length + 8 + 4;
-    const limits = { calls: MAX_REQUESTS, bytes: MAX_BYTES - header, wait: LONGEST_WAIT };
-    this.#pool = new Pool(limits, (writes, party) => this.#send(writes, party));
+    const limits = { calls: MAX_REQUESTS, bytes: MAX_BYTES - header };
+    this.#gatherer = new Gatherer(limits, (writes, trip) => this.#send(writes, trip));
   }
 
   /** Whether groups are worth trying. They are not while more endpoints have lost their turn than can be faulty. */
@@ -85,8 +84,8 @@ export class Groups {
 
   /** Returns the receipt of a write, without a proof, or undefined if the write has to be settled alone. */
   submit(write: Write, signal: AbortSignal): Promise<Receipt | undefined> {
-    const fits = write.size <= this.#pool.limits.bytes;
-    return fits && this.usable ? this.#pool.join(write, write.size, signal) : Promise.resolve(undefined);
+    const fits = write.size <= this.#gatherer.limits.bytes;
+    return fits && this.usable ? this.#gatherer.join(write, write.size, signal) : Promise.resolve(undefined);
   }
 
   /** Records that a write has succeeded alone, so there was no good reason to leave it out of its group's answer. */
@@ -94,14 +93,14 @@ export class Groups {
     for (const endpoint of asked) this.#passed.set(nameOf(endpoint), performance.now() + PASSED_FOR);
   }
 
-  async #send(writes: Write[], party: Party): Promise<(Receipt | undefined)[]> {
+  async #send(writes: Write[], trip: Trip): Promise<(Receipt | undefined)[]> {
     const numbered = this.#number(writes);
-    const patience = setTimeout(() => party.abort(), PATIENCE);
+    const patience = setTimeout(() => trip.abort(), PATIENCE);
     try {
       // The group goes on even if the caller that holds its lowest number gives up.
-      return await this.sender.numbers.hold(numbered.ids[0]?.number ?? 0, () => this.#deliver(writes, numbered, party));
+      return await this.sender.numbers.hold(numbered.ids[0]?.number ?? 0, () => this.#deliver(writes, numbered, trip));
     } catch (error) {
-      if (party.signal.aborted) return [];
+      if (trip.signal.aborted) return [];
       throw error;
     } finally {
       clearTimeout(patience);
@@ -125,7 +124,7 @@ export class Groups {
     return { session, ids };
   }
 
-  async #deliver(writes: Write[], { session, ids }: Numbered, party: Party): Promise<(Receipt | undefined)[]> {
+  async #deliver(writes: Write[], { session, ids }: Numbered, trip: Trip): Promise<(Receipt | undefined)[]> {
     const { cluster, client, numbers } = this.sender;
     const members = [];
     for (const { id, op } of writes) if (id) members.push({ number: id.number, ...(await contentOf(id, op)) });
@@ -140,9 +139,9 @@ export class Groups {
       answered: (asked: readonly Endpoint[]) => writes.forEach((write) => (write.asked = asked)),
     };
     const attempt = (to: Endpoint, signal: AbortSignal) => this.#attempt(group, body, to, signal);
-    const call = () => cluster.call(party.signal, attempt, { cost: WRITE_COST, turns, party });
-    await numbers.awaitTurn(ids.at(-1)?.number ?? 0, party.signal);
-    const proved = await this.connections.enter(party.signal, call);
+    const call = () => cluster.call(trip.signal, attempt, { cost: WRITE_COST, turns, trip });
+    await numbers.awaitTurn(ids.at(-1)?.number ?? 0, trip.signal);
+    const proved = await this.connections.enter(trip.signal, call);
     if (!proved) return [];
 
     const { results, batch, epoch, signers, hint } = proved;

@@ -5,8 +5,8 @@ import { type Cluster, PATIENCE } from "./cluster.js";
 import { toBytes } from "./encoding.js";
 import { ApplicationError, ConfigError, isRefusal, RefusedError } from "./errors.js";
 import type { Gate } from "./gate.js";
+import { Gatherer, type Trip } from "./gatherer.js";
 import { type Data, decodeData, encodeData, jsonResult, lacksAtomic } from "./kv.js";
-import { type Party, Pool } from "./pool.js";
 import type { Answer } from "./results.js";
 import type { Endpoint } from "./transport.js";
 
@@ -15,7 +15,6 @@ const ATOMIC_SINCE = 8;
 const MAX_KEYS = 100;
 /** A longer question would have to be ordered. */
 const MAX_QUESTION = 4096;
-const LONGEST_WAIT = 10;
 
 const questionOf = (steps: string[]) => `{"op":"atomic","steps":[${steps.join(",")}]}`;
 
@@ -23,9 +22,9 @@ const questionOf = (steps: string[]) => `{"op":"atomic","steps":[${steps.join(",
 export class SharedReads {
   /** Before this epoch, a quorum has shown that the cluster lacks atomic operations, whatever its file says. */
   #usableFrom = 0;
-  readonly #pool = new Pool<string, Data | null>(
-    { calls: MAX_KEYS, bytes: MAX_QUESTION - questionOf([]).length, wait: LONGEST_WAIT },
-    (steps, party) => this.#read(steps, party),
+  readonly #gatherer = new Gatherer<string, Data | null>(
+    { calls: MAX_KEYS, bytes: MAX_QUESTION - questionOf([]).length },
+    (steps, trip) => this.#read(steps, trip),
   );
 
   constructor(
@@ -42,13 +41,13 @@ export class SharedReads {
   /** Returns the value of a valid key, null if it is absent, or undefined if the key has to be read alone. */
   async get(key: Uint8Array, signal: AbortSignal): Promise<Uint8Array | null | undefined> {
     const step = `{"key":${JSON.stringify(encodeData(key))},"op":"get"}`;
-    const data = await this.#pool.join(step, toBytes(step).length + ",".length, signal);
+    const data = await this.#gatherer.join(step, toBytes(step).length + ",".length, signal);
     return data === null || data === undefined ? data : decodeData(data);
   }
 
-  async #read(steps: string[], party: Party): Promise<(Data | null | undefined)[]> {
+  async #read(steps: string[], trip: Trip): Promise<(Data | null | undefined)[]> {
     const distinct = [...new Set(steps)];
-    const answer = await this.#ask(toBytes(questionOf(distinct)), party);
+    const answer = await this.#ask(toBytes(questionOf(distinct)), trip);
     const values = answer && this.#valuesIn(answer);
     if (values?.length !== distinct.length) return [];
 
@@ -57,22 +56,22 @@ export class SharedReads {
   }
 
   /** Returns the answer, unless the question is refused. It is never ordered, since only one key may need that. */
-  async #ask(op: Uint8Array, party: Party): Promise<Answer | undefined> {
+  async #ask(op: Uint8Array, trip: Trip): Promise<Answer | undefined> {
     const { cluster } = this;
     let grace: ReturnType<typeof setTimeout> | undefined;
     const attempt = (to: Endpoint, signal: AbortSignal) =>
       cluster.askAt(to, newQuestion(Subject.READ, op), signal).catch((error: unknown) => {
         // The other relays may be down, and the one that has declined may well answer the gets singly.
-        if (isRefusal(error, "FAILED_PRECONDITION")) grace ??= setTimeout(() => party.abort(), PATIENCE);
+        if (isRefusal(error, "FAILED_PRECONDITION")) grace ??= setTimeout(() => trip.abort(), PATIENCE);
         throw error;
       });
 
     try {
-      return await this.gate.enter(party.signal, () =>
-        cluster.call(party.signal, attempt, { cost: 1, declines: true, party }),
+      return await this.gate.enter(trip.signal, () =>
+        cluster.call(trip.signal, attempt, { cost: 1, declines: true, trip }),
       );
     } catch (error) {
-      if (error instanceof RefusedError || party.signal.aborted) return undefined;
+      if (error instanceof RefusedError || trip.signal.aborted) return undefined;
       throw error;
     } finally {
       clearTimeout(grace);

@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import { browser } from "./scenarios/browser.js";
 import { calls } from "./scenarios/calls.js";
+import { groups, groupsSurvive, withoutGroups } from "./scenarios/groups.js";
 import { kv } from "./scenarios/kv.js";
 import { lies } from "./scenarios/lies.js";
 import { manual } from "./scenarios/manual.js";
@@ -33,6 +34,13 @@ async function inBothLanguages(scenarios: Scenarios): Promise<void> {
   }
 }
 
+async function startWithSpaces(): Promise<void> {
+  await cluster.start();
+  for (const name of ["north", "web"]) {
+    await cluster.pbft("space", "set", `${name}/`, "--write", name, "--quota", "10MiB");
+  }
+}
+
 try {
   await cluster.start();
   await test("the programs in the manual print what it says", limit, () => manual(cluster, "north/anna|north/ben"));
@@ -49,10 +57,8 @@ try {
 
 cluster = new TestCluster("pbftd");
 try {
-  await cluster.start();
-  for (const name of ["north", "web"])
-    await cluster.pbft("space", "set", `${name}/`, "--write", name, "--quota", "10MiB");
-  await inBothLanguages({ ...kv, ...store, ...mirrors, ...primaries });
+  await startWithSpaces();
+  await inBothLanguages({ ...kv, ...store, ...groups, ...mirrors, ...primaries });
   await test("a mirror in asyncio survives a cancelled wait", limit, () => asyncioMirror(cluster));
   await test("the requests that the releases have stored are executed once", limit, (t) => released(t, cluster));
   await test("the manual's programs for kv print what it says", limit, () =>
@@ -80,6 +86,27 @@ if (!process.env.QUICK) {
     await test("a mirror starts afresh once its changes have been deleted", limit, (t) => trimmedMirrors(t, cluster));
     await test("feeds and mirrors notice a seal that has lost batches", limit, (t) => lossySeal(t, cluster));
     await test("feeds and mirrors notice a restore", limit, (t) => restore(t, cluster));
+  } finally {
+    await cluster.stop();
+  }
+}
+
+if (!process.env.QUICK) {
+  cluster = new TestCluster("pbftd");
+  try {
+    await startWithSpaces();
+    await test("grouped writes run exactly once", limit, (t) => groupsSurvive(t, cluster));
+  } finally {
+    await cluster.stop();
+  }
+}
+
+// RELEASE is the directory of a release's sources.
+if (process.env.RELEASE) {
+  cluster = new TestCluster("pbftd", "kv", `${process.env.RELEASE}.bin`);
+  try {
+    await startWithSpaces();
+    await inBothLanguages(withoutGroups);
   } finally {
     await cluster.stop();
   }

@@ -81,7 +81,7 @@ await test("two gets of one key share a step, but no buffer", async (t) => {
   assert.deepEqual(fake.seen.map(keysIn), [["a"]]);
 });
 
-await test("a get waits for slow questions for at most 10 ms", async (t) => {
+await test("a get waits for slow questions for at most 20 ms", async (t) => {
   const fake = store(t);
   const client = fake.client();
   fake.holding = true;
@@ -91,7 +91,7 @@ await test("a get waits for slow questions for at most 10 ms", async (t) => {
   }
   assert.deepEqual(fake.seen.map(keysIn), [["0"], ["1"]]);
 
-  await fake.pass(10);
+  await fake.pass(20);
   assert.deepEqual(fake.seen.map(keysIn), [["0"], ["1"], ["2", "3"]]);
 });
 

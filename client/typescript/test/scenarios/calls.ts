@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 
-import { unique } from "../support/programs.js";
+import { SINGLY, unique } from "../support/programs.js";
 import { Relay } from "../support/relay.js";
 import { balance, openAccount, ORDERED_READ, type Scenarios } from "../support/scenario.js";
 
@@ -66,7 +66,7 @@ export const calls: Scenarios = {
   },
 
   async "proofs are interchangeable with those of the pbft command"(open, cluster) {
-    const [program, config] = [await open(), cluster.path("founding.yaml")];
+    const [program, config] = [await open(SINGLY), cluster.path("founding.yaml")];
     const receipt = await program.submit("grün");
     for (const { proof } of [receipt, await program.read("balance north/none")]) {
       await writeFile(cluster.path("proof.json"), proof);

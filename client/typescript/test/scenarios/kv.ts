@@ -3,7 +3,7 @@ import { readFile, writeFile } from "node:fs/promises";
 
 import { PORT } from "../support/cluster.js";
 import { forge } from "../support/forge.js";
-import { unique } from "../support/programs.js";
+import { SINGLY, unique } from "../support/programs.js";
 import { Relay } from "../support/relay.js";
 import type { Scenarios } from "../support/scenario.js";
 
@@ -108,7 +108,7 @@ export const kv: Scenarios = {
   },
 
   async "mistakes are named, and send nothing"(open, cluster) {
-    const [program, config] = [await open(), cluster.path("pbft.yaml")];
+    const [program, config] = [await open(SINGLY), cluster.path("pbft.yaml")];
     for (const pair of [
       ["a\ud800", ""],
       ["a", "\ud800"],

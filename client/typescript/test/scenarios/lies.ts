@@ -9,6 +9,7 @@ import { STAMP_SIZE } from "../../src/feed.js";
 import { loadConfig, type UnknownOutcomeError } from "../../src/node.js";
 import { eventually, PROXY, type TestCluster } from "../support/cluster.js";
 import { forge } from "../support/forge.js";
+import { SINGLY } from "../support/programs.js";
 import { edit, honest, LIES, Relay } from "../support/relay.js";
 import { balance, openAccount, type Scenarios } from "../support/scenario.js";
 
@@ -78,7 +79,8 @@ export const lies: Scenarios = {
     const program = await open({ urls: [relay.url] });
     const account = await openAccount(program);
     for (const code of ["OUT_OF_RANGE", "ALREADY_EXISTS", "PERMISSION_DENIED"]) {
-      relay.otherwise = (call, forward) => forward(call).then((reply) => (reply.receipt ? { code } : reply));
+      relay.otherwise = (call, forward) =>
+        forward(call).then((reply) => ((reply.receipt ?? reply.results) ? { code } : reply));
       const error = (await program.submit(`deposit ${account} 1`).catch((e: unknown) => e)) as UnknownOutcomeError;
       assert.equal(error.name, "UnknownOutcomeError");
       relay.otherwise = honest;
@@ -92,10 +94,10 @@ export const lies: Scenarios = {
     const tombstone = { digest: toBase64(await digest("value", fromHex(clusterId), toBytes("OK"))) };
     const relay = await Relay.start(t);
     relay.otherwise = edit(({ result }) => (result === btoa("OK") ? { result: "", tombstone } : {}));
-    const alone = await open({ urls: [relay.url] });
+    const alone = await open({ ...SINGLY, urls: [relay.url] });
     const op = `deposit ${await openAccount(alone)} 1`;
     assert.ifError((await alone.submit(op)).text);
-    assert.equal((await (await open({ urls: [relay.url, PROXY] })).submit(op)).text, "OK");
+    assert.equal((await (await open({ ...SINGLY, urls: [relay.url, PROXY] })).submit(op)).text, "OK");
   },
 
   async "nothing is submitted until a quorum has confirmed the members"(open, _cluster, t) {

@@ -7,7 +7,7 @@ import { digest } from "../../src/crypto.js";
 import { fromHex, toBase64, toBytes } from "../../src/encoding.js";
 import { loadConfig } from "../../src/node.js";
 import { eventually, PROXY } from "../support/cluster.js";
-import { unique } from "../support/programs.js";
+import { GROUPS, SINGLY, unique } from "../support/programs.js";
 import { edit, honest, LIES, Relay } from "../support/relay.js";
 import { balance, openAccount, type Scenarios } from "../support/scenario.js";
 
@@ -24,7 +24,7 @@ export const once: Scenarios = {
     assert.equal(await balance(first, account), 1);
     assert.equal(receipts.filter(({ repeated }) => !repeated).length, 1);
     assert.equal(new Set(receipts.map(({ client, number, batch }) => `${client} ${number} ${batch}`)).size, 1);
-    for (const { proof } of receipts) {
+    for (const { proof } of GROUPS ? [] : receipts) {
       assert.equal((await first.verify(proof, { config: cluster.path("founding.yaml") })).text, "OK");
     }
   },
@@ -53,7 +53,7 @@ export const once: Scenarios = {
     const { clusterId } = await loadConfig(cluster.path("pbft.yaml"));
     const hashed = toBase64(await digest("value", fromHex(clusterId), toBytes("OK")));
     const relay = await Relay.start(t);
-    const program = await open({ urls: [relay.url] });
+    const program = await open({ ...SINGLY, urls: [relay.url] });
     const account = await openAccount(program);
 
     relay.otherwise = edit(({ result }) =>
@@ -90,7 +90,7 @@ export const once: Scenarios = {
 
   async "a relay cannot have a named write executed twice, or forge the result of a repeat"(open, _cluster, t) {
     const relay = await Relay.start(t);
-    const program = await open({ urls: [relay.url] });
+    const program = await open({ ...SINGLY, urls: [relay.url] });
     const account = await openAccount(program);
     const [op, options] = [`deposit ${account} 1`, { idempotencyKey: account }];
 

@@ -4,7 +4,7 @@ import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
 import type { TestCluster } from "../support/cluster.js";
-import { unique } from "../support/programs.js";
+import { GROUPS, unique } from "../support/programs.js";
 import { honest, type Relay } from "../support/relay.js";
 import type { Scenarios } from "../support/scenario.js";
 import { poseAsReplica } from "./lies.js";
@@ -64,6 +64,7 @@ export const primaries: Scenarios = {
     assert.ok(probes <= relays.length + seconds, `the client sent ${probes} probes in ${seconds} s`);
     assert.equal(chains, 0);
     paths.delete("/v1/prove");
-    assert.deepEqual([...paths], ["/v1/submit"]);
+    if (GROUPS) paths.delete("/v1/submit"); // A write goes alone if its group is refused.
+    assert.deepEqual([...paths], [GROUPS ? "/v1/submit_group" : "/v1/submit"]);
   },
 };

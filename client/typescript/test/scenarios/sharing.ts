@@ -5,7 +5,7 @@ import { resolve } from "node:path";
 
 import { PYTHON, type TestCluster } from "../support/cluster.js";
 import { type Open, unique } from "../support/programs.js";
-import { honest, Relay } from "../support/relay.js";
+import { honest, numbersIn, Relay } from "../support/relay.js";
 import { balance, openAccount, type Scenarios } from "../support/scenario.js";
 
 export const sharing: Scenarios = {
@@ -27,7 +27,7 @@ export const sharing: Scenarios = {
     relay.otherwise = async (call, forward) => {
       if (call.subject) return forward(call);
       relay.otherwise = honest;
-      return `{"receipt": ${(await other.submit(op, { number: call.number })).proof}}`;
+      return `{"receipt": ${(await other.submit(op, { number: numbersIn(call)[0] })).proof}}`;
     };
     await program.submit(op);
     assert.equal(await balance(program, account), 2);
@@ -42,7 +42,7 @@ export const sharing: Scenarios = {
         if (call.subject) return forward(call);
         relay.otherwise = honest;
         if (executed) await forward(call);
-        await other.submit("help", { number: (call.number ?? 0) + 1000 });
+        await other.submit("help", { number: (numbersIn(call)[0] ?? 0) + 1000 });
         return { code: "UNAVAILABLE" };
       };
       await program.submit(`deposit ${account} 1`);

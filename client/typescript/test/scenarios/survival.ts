@@ -7,7 +7,7 @@ import { fromBase64, Reader } from "../../src/encoding.js";
 import { parseProof, splitChain } from "../../src/proof.js";
 import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js";
 import { forge } from "../support/forge.js";
-import { LANGUAGES, opener, type Program } from "../support/programs.js";
+import { LANGUAGES, opener, type Program, SINGLY } from "../support/programs.js";
 import { edit, LIES, Relay } from "../support/relay.js";
 import { balance, openAccount, ORDERED_READ, type Scenarios } from "../support/scenario.js";
 import { poseAsReplica } from "./lies.js";
@@ -116,7 +116,7 @@ export const afterChanges: Scenarios = {
       return { ...document, signatures: [], chain };
     };
     for (const options of [{ config: posed }, { config: current, urls: [PROXY] }]) {
-      const program = await open(options);
+      const program = await open({ ...SINGLY, ...options });
       const { client, number, proof } = await program.submit("help");
       await program.verify(proof, { config });
       assert.deepEqual(unsigned(proof), unsigned(await cluster.pbft("receipt", client, `${number}`)));
@@ -141,7 +141,7 @@ export const afterChanges: Scenarios = {
   async "a chain that is missing or damaged is not followed"(open, cluster, t) {
     const relay = await Relay.start(t);
     relay.lies.push(edit(() => ({ chain: "" })));
-    const [program, config] = [await open({ urls: [relay.url] }), cluster.path("founding.yaml")];
+    const [program, config] = [await open({ ...SINGLY, urls: [relay.url] }), cluster.path("founding.yaml")];
     const receipt = JSON.parse((await program.submit("help")).proof) as { chain: string };
     const verify = (chain: Buffer) =>
       program.verify(JSON.stringify({ ...receipt, chain: chain.toString("base64") }), { config });

@@ -21,8 +21,6 @@ export const PYTHON = join(APP, "venv/bin/python");
 /** The requests in tools/libraries/released are signed for this cluster id. */
 const CLUSTER_ID = "ab".repeat(32);
 
-const program = (name: string) => join(process.env.BIN ?? "", name);
-
 /** Repeats an assertion until it holds. */
 export async function eventually(assertion: () => unknown): Promise<void> {
   for (const deadline = Date.now() + PATIENCE; ; await setTimeout(100)) {
@@ -48,6 +46,8 @@ export class TestCluster {
   constructor(
     readonly server: "ledger" | "pbftd" = "ledger",
     readonly app: "kv" | "program" = "kv",
+    /** The directory of the programs. */
+    readonly bin = process.env.BIN ?? "",
   ) {}
 
   path(name: string): string {
@@ -63,7 +63,7 @@ export class TestCluster {
     const indexes = [0, 1, 2, 3];
     const app = this.server === "pbftd" ? ["--app", this.app] : [];
     await this.run(
-      program(this.server),
+      this.#program(this.server),
       "init",
       ".",
       ...app,
@@ -95,7 +95,7 @@ export class TestCluster {
   }
 
   pbft(...args: string[]): Promise<string> {
-    return this.run(program("pbft"), ...args);
+    return this.run(this.#program("pbft"), ...args);
   }
 
   async healthy(): Promise<void> {
@@ -121,7 +121,7 @@ export class TestCluster {
   async replace(index: number, port: number): Promise<string> {
     const dir = `host-${this.#children.length}`;
     await mkdir(this.path(dir));
-    const key = await this.run(program(this.server), "key", `${dir}/replica-${index}.pem`);
+    const key = await this.run(this.#program(this.server), "key", `${dir}/replica-${index}.pem`);
     await this.pbft("member", "replace", `${index}`, `127.0.0.1:${port}`, key, "--write");
     const file = await this.pbft("member", "list", "--file");
     await writeFile(this.path(`${dir}/pbft.yaml`), file.replace(/^data_dir:.*/m, ""));
@@ -136,7 +136,7 @@ export class TestCluster {
     await this.#halt();
     const indexes = [0, 1, 2];
     const recover = (i: number, ...args: string[]) =>
-      this.run(program(this.server), "recover", ...args, "-i", `${i}`, "-c", `${i}.yaml`);
+      this.run(this.#program(this.server), "recover", ...args, "-i", `${i}`, "-c", `${i}.yaml`);
     for (const i of indexes) {
       await copyFile(this.path("pbft.yaml"), this.path(`${i}.yaml`));
       await writeFile(this.path(`${i}.vote`), await recover(i, "seal", ...changes));
@@ -164,8 +164,12 @@ export class TestCluster {
     await this.#halt();
     const indexes = [0, 1, 2, 3];
     const hosts = indexes.map((i) => `127.0.0.1:${PORT + i}`).join();
-    await this.run(program(this.server), "recover", "restore", backup, "restored", "--hosts", hosts);
+    await this.run(this.#program(this.server), "recover", "restore", backup, "restored", "--hosts", hosts);
     for (const i of indexes) this.startReplica(i, { dir: "restored" });
+  }
+
+  #program(name: string): string {
+    return join(this.bin, name);
   }
 
   async #halt(): Promise<void> {
@@ -174,7 +178,7 @@ export class TestCluster {
 
   #spawn(name: string, args: string[], dir = ".", env = {}): ChildProcess {
     const stdio = process.env.VERBOSE ? "inherit" : "ignore";
-    const child = spawn(program(name), args, { cwd: this.path(dir), env: { ...process.env, ...env }, stdio });
+    const child = spawn(this.#program(name), args, { cwd: this.path(dir), env: { ...process.env, ...env }, stdio });
     this.#children.push(child);
     return child;
   }

@@ -11,6 +11,10 @@ import { connect, type ConnectOptions, loadConfig, verifyAnswer, verifyReceipt }
 import { PATIENCE, PYTHON, type TestCluster } from "./cluster.js";
 
 export const LANGUAGES = ["node", "python"] as const;
+/** Whether programs group their writes, unless a scenario says otherwise. */
+export const GROUPS = Boolean(process.env.PBFT_TEST_GROUPS);
+/** These options are for a program whose scenario concerns the receipt of a write, or its proof. */
+export const SINGLY = { groupWrites: false };
 export type Program = Awaited<ReturnType<typeof nodeProgram>>;
 export type Open = (options?: Partial<ConnectOptions>) => Promise<Program>;
 
@@ -23,7 +27,7 @@ export const unique = () => `north/n${serial++}`;
 export function opener(t: TestContext, cluster: TestCluster, language: string): Open {
   return async (overrides) => {
     const files = { config: cluster.path("founding.yaml"), key: cluster.path("north.pem") };
-    const options = { ...files, clientId: unique(), timeout: PATIENCE, ...overrides };
+    const options = { ...files, clientId: unique(), timeout: PATIENCE, groupWrites: GROUPS, ...overrides };
     const program = language === "node" ? await nodeProgram(options) : pythonProgram(options);
     t.after(() => program.close());
     return program;

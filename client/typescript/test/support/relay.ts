@@ -8,6 +8,7 @@ import { json } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 
 import { PROXY } from "./cluster.js";
+import { groupIn } from "./fakes.js";
 
 export interface Call {
   op: string;
@@ -15,6 +16,13 @@ export interface Call {
   nonce?: string;
   subject?: string;
   token?: string;
+  group?: string;
+}
+
+/** Returns the numbers of the writes in a call. */
+export function numbersIn(call: Call): number[] {
+  if (call.subject) return [];
+  return call.group ? groupIn(call).requests.map(({ number }) => number) : [call.number ?? 0];
 }
 
 export interface Signed {
@@ -26,6 +34,7 @@ export interface Signed {
 interface Reply {
   answer?: Signed;
   receipt?: Signed;
+  results?: string[];
   code?: string;
 }
 

@@ -5,16 +5,16 @@ import { platform } from "./platform.js";
 
 /** Calls wait for each other only while this many requests are under way. */
 const AT_ONCE = 2;
+/** They wait for at most this many milliseconds, so a slow or distant request does not hold up later ones. */
+const LONGEST_WAIT = 20;
 
 export interface Limits {
   calls: number;
   bytes: number;
-  /** A call waits for at most this many milliseconds, so a slow or distant request does not hold up later ones. */
-  wait: number;
 }
 
 /** The request of some calls. Its signal is aborted once none of them waits for it. */
-export class Party extends AbortController {
+export class Trip extends AbortController {
   /** Says what each endpoint has done so far, for the error of a caller that gives up. */
   report = (): string => "";
 
@@ -26,13 +26,13 @@ export class Party extends AbortController {
 interface Call<Item, Result> {
   item: Item;
   size: number;
-  party?: Party;
+  trip?: Trip;
   resolve(result: Result | undefined): void;
   reject(error: unknown): void;
 }
 
 /** The calls that have not left yet. They fit into one request, because a full one leaves at once. */
-export class Pool<Item, Result> {
+export class Gatherer<Item, Result> {
   readonly #waiting = new Set<Call<Item, Result>>();
   #bytes = 0;
   #underWay = 0;
@@ -41,7 +41,7 @@ export class Pool<Item, Result> {
   constructor(
     readonly limits: Limits,
     /** Makes a request, and returns the results in the order of the items. Any of them may be missing. */
-    readonly send: (items: Item[], party: Party) => Promise<(Result | undefined)[]>,
+    readonly send: (items: Item[], trip: Trip) => Promise<(Result | undefined)[]>,
   ) {}
 
   /** Returns an item's result from a request that leaves after this call. The signal ends only this call's wait. */
@@ -67,17 +67,17 @@ export class Pool<Item, Result> {
   }
 
   #giveUp(call: Call<Item, Result>, signal: AbortSignal): void {
-    const { party } = call;
-    call.reject(unavailable(signal, party?.report()));
+    const { trip } = call;
+    call.reject(unavailable(signal, trip?.report()));
 
     if (this.#waiting.delete(call)) this.#bytes -= call.size;
     if (this.#waiting.size === 0) this.#stopTimer();
-    if (party && --party.callers === 0) party.abort(signal.reason);
+    if (trip && --trip.callers === 0) trip.abort(signal.reason);
   }
 
   #leaveOrWait(): void {
     if (this.#underWay < AT_ONCE) this.#leave();
-    else if (this.#waiting.size > 0) this.#timer ??= setTimeout(() => this.#leave(), this.limits.wait);
+    else if (this.#waiting.size > 0) this.#timer ??= setTimeout(() => this.#leave(), LONGEST_WAIT);
   }
 
   #leave(): void {
@@ -89,13 +89,13 @@ export class Pool<Item, Result> {
   }
 
   async #travel(calls: Call<Item, Result>[]): Promise<void> {
-    const party = new Party(calls.length);
-    for (const call of calls) call.party = party;
+    const trip = new Trip(calls.length);
+    for (const call of calls) call.trip = trip;
     const items = calls.map(({ item }) => item);
 
     this.#underWay++;
     try {
-      const results = await this.send(items, party);
+      const results = await this.send(items, trip);
       calls.forEach((call, i) => call.resolve(results[i]));
     } catch (error) {
       for (const call of calls) call.reject(error);
