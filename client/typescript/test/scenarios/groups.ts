@@ -131,7 +131,7 @@ export const groups: Scenarios = {
     let total = 0;
     for (const [i, isOrdered] of [true, true, false, false].entries()) {
       relay.otherwise = async (call, forward) => {
-        if (call.subject) return forward(call);
+        if (["SUBJECT_NUMBERS", "SUBJECT_PROGRESS"].includes(call.subject ?? "")) return forward(call);
         if (isOrdered && call.group) await forward(call);
         return { code: "UNIMPLEMENTED" };
       };
