@@ -4,13 +4,22 @@ import { isSafeKey, verifyCofactored } from "./curve.js";
 import { concat, fromBase64, toBase64, toBytes } from "./encoding.js";
 import { type Platform, platform } from "./platform.js";
 
+/** This holds the few tags that the code names. */
+const prefixes = new Map<string, Uint8Array>();
+
+function prefixOf(tag: string): Uint8Array {
+  const prefix = prefixes.get(tag) ?? toBytes(`pbft1/${tag}\0`);
+  prefixes.set(tag, prefix);
+  return prefix;
+}
+
 /** Returns the bytes that are hashed or signed for some fields. */
 export function tagged(tag: string, cluster: Uint8Array, ...fields: Uint8Array[]): Uint8Array<ArrayBuffer> {
-  return concat([toBytes(`pbft1/${tag}\0`), cluster, ...fields]);
+  return concat([prefixOf(tag), cluster, ...fields]);
 }
 
 export function digest(tag: string, cluster: Uint8Array, ...fields: Uint8Array[]): Promise<Uint8Array> {
-  return platform.sha256(tagged(tag, cluster, ...fields));
+  return platform.sha256([prefixOf(tag), cluster, ...fields]);
 }
 
 /** Reports whether a text is a public key in the one form that pbft.yaml uses, so that keys compare as strings. */

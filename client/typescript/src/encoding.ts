@@ -1,11 +1,16 @@
 // The canonical encoding of docs/encoding.md, and conversions between bytes and text.
 
-import { check, ConfigError } from "./errors.js";
+import { check, ConfigError, VerificationError } from "./errors.js";
 import { hasSecret } from "./secrets.js";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
+/** V8 keeps this many bytes on its heap. An array that is larger, or that TextEncoder returns, costs far more. */
+const SMALL_ARRAY = 64;
+
+const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+const PADDING_CODE = 0x3d;
 const INVALID = -1;
 const PADDING = -2;
 const SPACE = -3;
@@ -14,14 +19,26 @@ const BASE64 = Int8Array.from({ length: 128 }, (_, code) => {
   const character = String.fromCharCode(code);
   if (character === "=") return PADDING;
   if (" \t\n\f\r".includes(character)) return SPACE;
-  return "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".indexOf(character);
+  return DIGITS.indexOf(character);
 });
 
 /** Returns a copy of the bytes, or the UTF-8 encoding of the text. */
 export function toBytes(data: string | Uint8Array): Uint8Array {
-  if (typeof data === "string") return encoder.encode(data);
+  if (typeof data === "string") return encodeText(data);
   if (data instanceof Uint8Array) return new Uint8Array(data);
   return foreignBytes(data);
+}
+
+function encodeText(text: string): Uint8Array {
+  if (text.length > SMALL_ARRAY) return encoder.encode(text);
+
+  const bytes = new Uint8Array(text.length);
+  for (let i = 0; i < text.length; i++) {
+    const code = text.charCodeAt(i);
+    if (code > 0x7f) return encoder.encode(text);
+    bytes[i] = code;
+  }
+  return bytes;
 }
 
 /** Accepts the other containers of bytes. Uint8Array would silently turn anything else into zeros or into nothing. */
@@ -68,9 +85,14 @@ export function fromHex(text: string): Uint8Array {
 }
 
 export function toBase64(data: Uint8Array): string {
-  let binary = "";
-  for (let i = 0; i < data.length; i += 4096) binary += String.fromCharCode(...data.subarray(i, i + 4096));
-  return btoa(binary);
+  const text = new Uint8Array(4 * Math.ceil(data.length / 3));
+  for (let from = 0, to = 0; from < data.length; from += 3) {
+    const bits = ((data[from] ?? 0) << 16) | ((data[from + 1] ?? 0) << 8) | (data[from + 2] ?? 0);
+    for (let shift = 18; shift >= 0; shift -= 6) text[to++] = DIGITS.charCodeAt((bits >> shift) & 63);
+  }
+
+  const padding = (3 - (data.length % 3)) % 3;
+  return toText(text.fill(PADDING_CODE, text.length - padding));
 }
 
 /** Accepts what atob does. That function takes Node.js 20 several seconds for a large value. */
@@ -100,7 +122,9 @@ export function fromBase64(text: string): Uint8Array {
 }
 
 export function equal(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, i) => byte === b[i]);
+  if (a.length !== b.length) return false;
+  for (let i = 0; i < a.length; i++) if (a[i] !== b[i]) return false;
+  return true;
 }
 
 export function concat(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
@@ -114,9 +138,15 @@ export function concat(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
 }
 
 function unsigned(value: number | bigint, size: number): Uint8Array {
-  check(value >= 0 && value < 2 ** (8 * size), `${value} does not fit into ${8 * size} bits`);
+  const fits = value >= 0 && value < 2 ** (8 * size);
+  if (!fits) throw new VerificationError(`${value} does not fit into ${8 * size} bits`);
+
   const bytes = new Uint8Array(size);
-  for (let i = size - 1, rest = BigInt(value); rest > 0; i--, rest >>= 8n) bytes[i] = Number(rest & 0xffn);
+  if (Number.isSafeInteger(value)) {
+    for (let i = size - 1, rest = Number(value); rest > 0; i--, rest = Math.floor(rest / 256)) bytes[i] = rest % 256;
+  } else {
+    for (let i = size - 1, rest = BigInt(value); rest > 0; i--, rest >>= 8n) bytes[i] = Number(rest & 0xffn);
+  }
   return bytes;
 }
 

@@ -9,6 +9,7 @@ const MAX_KEY = 1024;
 const ETCD_MALFORMED = 65;
 const ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd";
 const SPACE = 0x20;
+const SEPARATOR = u8(SPACE);
 /** As in Python, a byte of a key that is not UTF-8 appears in text as this surrogate plus the byte. */
 const ESCAPE = 0xdc00;
 /** A list in the text form gives this result if it cannot show a key. */
@@ -97,6 +98,8 @@ function checkUnicode(data: string | Uint8Array): void {
 
 function encodeKey(key: string | Uint8Array): Uint8Array {
   if (typeof key !== "string") return toBytes(key);
+  if (!/\p{Surrogate}/u.test(key)) return toBytes(key);
+
   const parts = key.split(/([\udc80-\udcff])/u).map((part, i) => (i % 2 ? u8(part.charCodeAt(0) - ESCAPE) : part));
   parts.forEach(checkUnicode);
   return concat(parts.map(toBytes));
@@ -135,7 +138,10 @@ function needsJson(key: Uint8Array): boolean {
 }
 
 function textCommand(op: string, ...words: (string | Uint8Array)[]): Uint8Array {
-  return concat([op, ...words.flatMap((word) => [" ", word])].map(toBytes));
+  return concat([
+    toBytes(op),
+    ...words.flatMap((word) => [SEPARATOR, typeof word === "string" ? toBytes(word) : word]),
+  ]);
 }
 
 /** Returns the first word of a result, which must be one of those expected. */

@@ -103,7 +103,7 @@ export async function* mirror(
   }
 
   const clusterTag = toHex(pager.cluster.members.cluster.subarray(0, 8));
-  const prefixTag = toHex((await platform.sha256(concat([bytes]))).subarray(0, 8));
+  const prefixTag = toHex((await platform.sha256([bytes])).subarray(0, 8));
   let start = parseMark(mark, clusterTag, prefixTag);
 
   for (let pause = 0; ; pause = Math.min(Math.max(2 * pause, FIRST_PAUSE), LONGEST_PAUSE)) {

@@ -1,11 +1,34 @@
-import { createHash, createPublicKey, KeyObject, sign, verify } from "node:crypto";
+import nodeCrypto, { createHash, createPublicKey, KeyObject, sign, verify } from "node:crypto";
 import { setImmediate } from "node:timers";
 
 import type { Platform } from "./platform.js";
 
+/** Short inputs are joined here, because allocating a buffer takes longer than hashing it. */
+const scratch = new Uint8Array(4096);
+
+function sha256(parts: readonly Uint8Array[]): Uint8Array {
+  const size = parts.reduce((sum, part) => sum + part.length, 0);
+  // Node.js has the function hash from version 20.12 on.
+  if (size > scratch.length || !nodeCrypto.hash) {
+    return new Uint8Array(parts.reduce((hash, part) => hash.update(part), createHash("sha256")).digest());
+  }
+
+  let offset = 0;
+  for (const part of parts) {
+    scratch.set(part, offset);
+    offset += part.length;
+  }
+
+  // As text, the digest needs no buffer either.
+  const text = nodeCrypto.hash("sha256", scratch.subarray(0, size), "binary");
+  const digest = new Uint8Array(text.length);
+  for (let i = 0; i < text.length; i++) digest[i] = text.charCodeAt(i);
+  return digest;
+}
+
 /** The primitives of Node.js. Unlike WebCrypto, they do not hand each small job to another thread. */
 export const native: Platform = {
-  sha256: (data) => Promise.resolve(new Uint8Array(createHash("sha256").update(data).digest())),
+  sha256: (parts) => Promise.resolve(sha256(parts)),
   verifier(raw) {
     const x = Buffer.from(raw).toString("base64url");
     const key = createPublicKey({ format: "jwk", key: { kty: "OKP", crv: "Ed25519", x } });

@@ -59,7 +59,7 @@ export async function askAbout(
 
 /** Reports whether the key that an answer describes belongs to an operation. */
 export async function isOf(answer: Answer, op: Uint8Array): Promise<boolean> {
-  const digest = await platform.sha256(concat([op]));
+  const digest = await platform.sha256([op]);
   return equal(answer.result.subarray(0, OP_DIGEST), digest.subarray(0, OP_DIGEST));
 }
 

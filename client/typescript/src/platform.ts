@@ -1,10 +1,13 @@
 // The primitives that the platform provides. "pbft-client/node" replaces them with those of Node.js, which give the
 // same results as WebCrypto in a fraction of the CPU time.
 
+import { concat } from "./encoding.js";
+
 type Bytes = Uint8Array<ArrayBuffer>;
 
 export interface Platform {
-  sha256(data: Bytes): Promise<Uint8Array>;
+  /** Hashes the concatenation of some parts. */
+  sha256(parts: readonly Uint8Array[]): Promise<Uint8Array>;
   /** Imports the 32 bytes of a public key, and returns a function that verifies its signatures. */
   verifier(key: Bytes): Promise<(signed: Bytes, signature: Uint8Array) => Promise<boolean>>;
   sign(secret: CryptoKey, data: Uint8Array): Promise<Uint8Array>;
@@ -13,7 +16,7 @@ export interface Platform {
 }
 
 export const platform: Platform = {
-  sha256: async (data) => new Uint8Array(await crypto.subtle.digest("SHA-256", data)),
+  sha256: async (parts) => new Uint8Array(await crypto.subtle.digest("SHA-256", concat(parts))),
   async verifier(key) {
     const imported = await crypto.subtle.importKey("raw", key, "Ed25519", false, ["verify"]);
     return (signed, signature) => crypto.subtle.verify("Ed25519", imported, signature.slice(), signed);
