@@ -43,9 +43,11 @@ export function newQuestion(subject: number, op: string | Uint8Array, number = 0
 
 /** Returns the body of a call to /v1/prove. */
 export async function encodeQuestion({ subject, op, number, nonce }: Question, cluster: Uint8Array, key?: Key) {
+  const body = { subject: SUBJECTS[subject], op: toBase64(op), number, nonce: toBase64(nonce) };
+  if (!key) return body;
+
   const audience = await digest("question", cluster, u8(subject), nonce, u64(number), op);
-  const token = key && (await signToken(key, cluster, audience, Math.floor(Date.now() / 1000) + TOKEN_LIFETIME));
-  return { subject: SUBJECTS[subject], op: toBase64(op), number, nonce: toBase64(nonce), token };
+  return { ...body, token: await signToken(key, cluster, audience, Math.floor(Date.now() / 1000) + TOKEN_LIFETIME) };
 }
 
 /**
@@ -121,20 +123,24 @@ export async function checkAnswer(
   for (const i of valid.keys()) if (!members.replicas[i]?.votes) valid.delete(i);
 
   const signatures = Array.from(valid, ([replica, s]) => {
-    return { replica, n: s.uint("n"), time_us: s.uint("time_us"), signature: toBase64(s.bytes("signature")) };
+    return { replica, n: s.uint("n"), time_us: s.uint("time_us"), signature: s.bytes("signature") };
   });
   const batch = signatures.map((s) => s.n).sort((a, b) => b - a)[maxFaulty(voters)] ?? 0;
-  const proof = JSON.stringify({
-    ...{ cluster_id: toBase64(cluster), epoch, voters, subject: SUBJECTS[subject], nonce: toBase64(nonce), caller },
-    ...{ op: toBase64(op), result: toBase64(result), voters_digest: toBase64(votersDigest), signatures },
-  });
+
+  // Most answers never reach a caller, so the proof is built only on demand.
   return {
     result,
     text: toText(result),
     batch,
     epoch,
     signers: [...valid.keys()],
-    proof,
+    get proof() {
+      return JSON.stringify({
+        ...{ cluster_id: toBase64(cluster), epoch, voters, subject: SUBJECTS[subject], nonce: toBase64(nonce), caller },
+        ...{ op: toBase64(op), result: toBase64(result), voters_digest: toBase64(votersDigest) },
+        signatures: signatures.map((s) => ({ ...s, signature: toBase64(s.signature) })),
+      });
+    },
     op,
     subject: SUBJECTS[subject] ?? "",
   };

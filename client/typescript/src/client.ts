@@ -45,6 +45,7 @@ import { clientOf } from "./request.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 import { checkOptions, checkSurplus } from "./safeguards.js";
 import { SharedReads } from "./shared_reads.js";
+import { type Signal, Stopper, toAbortSignal } from "./signal.js";
 import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
 import { checkClientId, checkNumber, Writer } from "./writer.js";
 
@@ -60,7 +61,7 @@ export class Client {
   readonly #reader: Reader;
   readonly #sharedReads: SharedReads;
   readonly #writers = new Map<string, Writer>();
-  readonly #calls = new Set<AbortController>();
+  readonly #calls = new Set<Stopper>();
   readonly #reading = new Gate(() => MAX_IN_FLIGHT);
   readonly #lockLines = new Map<string, Line>();
   #closed = false;
@@ -240,7 +241,9 @@ export class Client {
     this.#writer(); // A client without a key should not learn that only after a long wait.
 
     const timeout = this.#cluster.options.timeout ?? DEFAULT_TIMEOUT;
-    const calls = { atomic: this.atomic.bind(this), call: this.#call.bind(this) };
+    const call = <T>(options: LockOptions, work: (signal: AbortSignal) => Promise<T>) =>
+      this.#call(options, (signal) => work(toAbortSignal(signal)));
+    const calls = { atomic: this.atomic.bind(this), call };
     return takeLock({ config: this.config, timeout, lines: this.#lockLines, ...calls }, key, checked);
   }
 
@@ -321,7 +324,7 @@ export class Client {
     }
   }
 
-  #storeReader(signal: AbortSignal): Read {
+  #storeReader(signal: Signal): Read {
     return (op, check) => this.#reader.read(op, check, signal).catch(adviseKv);
   }
 
@@ -345,8 +348,8 @@ export class Client {
   }
 
   /** Runs work with a signal that is aborted by the timeout, by the caller, and by `close`. */
-  async #call<T>({ timeout, signal }: CallOptions, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const call = new AbortController();
+  async #call<T>({ timeout, signal }: CallOptions, work: (signal: Signal) => Promise<T>): Promise<T> {
+    const call = new Stopper();
     const limit = timeout ?? this.#cluster.options.timeout ?? DEFAULT_TIMEOUT;
     const cancel = () => call.abort(signal?.reason);
     const expire = () => call.abort(new Error(`there was no verified answer within ${limit} ms`));
@@ -356,7 +359,7 @@ export class Client {
     if (this.#closed) call.abort(new PbftError("the client is closed"));
     this.#calls.add(call);
     try {
-      return await work(call.signal);
+      return await work(call);
     } finally {
       this.#calls.delete(call);
       signal?.removeEventListener("abort", cancel);

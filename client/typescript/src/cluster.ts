@@ -15,6 +15,8 @@ import { checkReceipt } from "./receipt.js";
 import { parseRelays } from "./relays.js";
 import { Reports } from "./reports.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
+import type { Signal } from "./signal.js";
+import { Tokens } from "./tokens.js";
 import { type Endpoint, fetchTransport, idOf, nameOf, type Transport, UnexpectedKeyError } from "./transport.js";
 
 /** For how many milliseconds a quorum's answer counts as confirming the members. */
@@ -68,6 +70,7 @@ export class Cluster {
   readonly #pacer = new Pacer();
   readonly #lineage: Lineage;
   readonly #reports: Reports;
+  readonly #tokens: Tokens | undefined;
   /** The last epoch for which all endpoints have been probed. */
   #surveyed = -1;
   #surveying = 0;
@@ -91,6 +94,7 @@ export class Cluster {
     this.#endpoints = this.direct ? this.#replicaEndpoints() : relays;
     this.#lineage = new Lineage(this.members, relays.length, this.#pacer);
     this.#reports = new Reports(transport, options);
+    this.#tokens = options.key && transport.get && new Tokens(options.key, this.members.cluster);
     if (this.direct) this.#refreshLater(0);
   }
 
@@ -128,7 +132,7 @@ export class Cluster {
   }
 
   /** Makes attempts until one succeeds. */
-  call<T>(signal: AbortSignal, attempt: Plan<T>["attempt"], policy: Policy = {}): Promise<T> {
+  call<T>(signal: Signal, attempt: Plan<T>["attempt"], policy: Policy = {}): Promise<T> {
     if (this.direct) this.#survey(0);
     const witnesses = this.#relays || maxFaulty(this.members.voters) + 1;
     const failover = new Failover({
@@ -170,7 +174,7 @@ export class Cluster {
   }
 
   /** Has a quorum confirm the members. */
-  confirm(signal: AbortSignal): Promise<void> {
+  confirm(signal: Signal): Promise<void> {
     return this.call(signal, (endpoint, signal) => this.#probe(endpoint, signal));
   }
 
@@ -187,7 +191,7 @@ export class Cluster {
   }
 
   /** Gives a proof the chain that leads to it from the founding file. */
-  async withWholeChain<T extends Receipt | Answer>(verified: T, signal: AbortSignal): Promise<T> {
+  async withWholeChain<T extends Receipt | Answer>(verified: T, signal: Signal): Promise<T> {
     while (this.#lineage.settled < verified.epoch && !signal.aborted) {
       if (this.#surveying === 0) this.#survey(verified.epoch);
       if (this.#surveying === 0) break;
@@ -220,7 +224,7 @@ export class Cluster {
     response: Message,
     question: Question,
     field: string,
-    signal: AbortSignal,
+    signal: Signal,
     askedAt?: number,
   ): Promise<Answer> {
     const { members, document } = await this.#open(response, field, signal);
@@ -233,7 +237,7 @@ export class Cluster {
     return this.#accept(answer, members);
   }
 
-  async receiptIn(response: Message, { client, number }: RequestId, signal: AbortSignal): Promise<Receipt> {
+  async receiptIn(response: Message, { client, number }: RequestId, signal: Signal): Promise<Receipt> {
     const { members, document } = await this.#open(response, "receipt", signal);
     // This comes first, because the client id would be hashed for every signature, however long it is.
     const named = document.string("client") === client && document.uint("number") === number;
@@ -254,7 +258,7 @@ export class Cluster {
   }
 
   /** Returns the document in a field of a response, and the members that must have signed it. */
-  async #open(response: Message, field: string, signal: AbortSignal) {
+  async #open(response: Message, field: string, signal: Signal) {
     check(response.has(field), `the response has no ${field}`);
     const document = response.message(field);
     const signers = document.messages("signatures").map((signature) => signature.uint("replica"));
@@ -308,9 +312,14 @@ export class Cluster {
   }
 
   async #prove(endpoint: Endpoint, question: Question, signal: AbortSignal, more = {}): Promise<Message> {
-    const body = { ...(await encodeQuestion(question, this.members.cluster, this.options.key)), ...more };
-    if (SIGNED_BY_A_QUORUM.includes(question.subject)) return this.#post(endpoint, "/v1/prove", body, signal);
-    return this.post(endpoint, "/v1/prove", body, signal);
+    // A relay must not get a token that it could use for other questions.
+    const pinned = endpoint.key && (await this.#tokens?.authorize(endpoint.url, endpoint.key));
+    const signer = pinned ? undefined : this.options.key;
+    const to = pinned || endpoint;
+
+    const body = { ...(await encodeQuestion(question, this.members.cluster, signer)), ...more };
+    if (SIGNED_BY_A_QUORUM.includes(question.subject)) return this.#post(to, "/v1/prove", body, signal);
+    return this.post(to, "/v1/prove", body, signal);
   }
 
   /** Asks for the numbers of the empty client id. Every key may do so, and no write interferes with the answer. */

@@ -1,4 +1,5 @@
 import type { Answer, Receipt, SignedRequest } from "./results.js";
+import type { Signal } from "./signal.js";
 
 const REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key";
 
@@ -133,7 +134,7 @@ export function explainRepeat(problem: string, outcome: Receipt | Answer): strin
 }
 
 /** Returns the error for a call whose signal has been aborted. */
-export function unavailable(signal: AbortSignal, details = ""): UnavailableError {
+export function unavailable(signal: Signal, details = ""): UnavailableError {
   const error = new UnavailableError(describe(signal.reason) + details, { cause: signal.reason });
   if (signal.reason instanceof PbftError) error.retryable = signal.reason.retryable;
   return error;

@@ -2,6 +2,7 @@
 
 import { describe, OutdatedConfigError, PbftError, RefusedError, unavailable, UnknownSignersError } from "./errors.js";
 import type { Ranking } from "./ranking.js";
+import type { Signal } from "./signal.js";
 import { type Endpoint, idOf, nameOf } from "./transport.js";
 import type { Turns } from "./turns.js";
 
@@ -81,7 +82,7 @@ export class Failover<T> {
 
   constructor(readonly plan: Plan<T>) {}
 
-  async run(signal: AbortSignal): Promise<T> {
+  async run(signal: Signal): Promise<T> {
     const wake = () => {
       this.#wake();
     };
@@ -124,7 +125,7 @@ export class Failover<T> {
     return progress;
   }
 
-  #checkTime(current: Progress[], signal: AbortSignal): void {
+  #checkTime(current: Progress[], signal: Signal): void {
     const now = performance.now();
     const strangers = count(current.filter(({ error }) => error instanceof UnknownSignersError));
     this.#outdatedSince = strangers >= this.plan.witnesses ? Math.min(this.#outdatedSince, now) : Infinity;

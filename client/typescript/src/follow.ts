@@ -6,6 +6,7 @@ import { concat, printable, toBytes } from "./encoding.js";
 import { ConfigError, isRefusal, OtherHistoryError } from "./errors.js";
 import { type Gap, type Page, PageState, parsePage, plain, type RawEntry, resume } from "./feed.js";
 import { Waiters } from "./gate.js";
+import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
 import { Turns } from "./turns.js";
 
@@ -19,7 +20,7 @@ const UNFILTERED_PERIOD = 30_000;
 const STAMPS_SINCE = 7;
 
 /** Runs work with a signal that is aborted once the iteration has ended, or has waited for too long. */
-export type Run = <T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>;
+export type Run = <T>(work: (signal: Signal) => Promise<T>) => Promise<T>;
 type Attempt<T> = (endpoint: Endpoint, signal: AbortSignal) => Promise<T>;
 
 function pageOp(position: string, prefix: Uint8Array): Uint8Array {

@@ -1,6 +1,7 @@
 // Makes calls wait for their turn.
 
 import { unavailable } from "./errors.js";
+import type { Signal } from "./signal.js";
 
 /** A client sends at most this many reads at a time, and as many writes of each id. Each takes a connection. */
 export const MAX_IN_FLIGHT = 64;
@@ -12,7 +13,7 @@ export class Waiters {
   readonly #waiting = new Set<() => void>();
 
   /** Waits to be woken, and throws an UnavailableError if the signal is aborted first. */
-  wait(signal: AbortSignal): Promise<void> {
+  wait(signal: Signal): Promise<void> {
     return new Promise((resolve, reject) => {
       const end = () => {
         this.#waiting.delete(end);
@@ -45,7 +46,7 @@ export class Gate {
 
   constructor(readonly limit: () => number) {}
 
-  async enter<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T> {
+  async enter<T>(signal: Signal, work: () => Promise<T>): Promise<T> {
     if (this.inside < this.limit()) this.inside++;
     else await this.#waiters.wait(signal);
     try {

@@ -2,6 +2,7 @@
 
 import { unavailable } from "./errors.js";
 import { platform } from "./platform.js";
+import { type Signal, Stopper } from "./signal.js";
 
 /** Calls wait for each other only while this many requests are under way. */
 const AT_ONCE = 2;
@@ -13,8 +14,8 @@ export interface Limits {
   bytes: number;
 }
 
-/** The request of some calls. Its signal is aborted once none of them waits for it. */
-export class Trip extends AbortController {
+/** The request of some calls. It is aborted once none of them waits for it. */
+export class Trip extends Stopper {
   /** Says what each endpoint has done so far, for the error of a caller that gives up. */
   report = (): string => "";
 
@@ -45,7 +46,7 @@ export class Gatherer<Item, Result> {
   ) {}
 
   /** Returns an item's result from a request that leaves after this call. The signal ends only this call's wait. */
-  join(item: Item, size: number, signal: AbortSignal): Promise<Result | undefined> {
+  join(item: Item, size: number, signal: Signal): Promise<Result | undefined> {
     if (signal.aborted) return Promise.reject(unavailable(signal));
 
     return new Promise((resolve, reject) => {
@@ -66,7 +67,7 @@ export class Gatherer<Item, Result> {
     else if (this.#waiting.size === 1) platform.soon(() => this.#leaveOrWait());
   }
 
-  #giveUp(call: Call<Item, Result>, signal: AbortSignal): void {
+  #giveUp(call: Call<Item, Result>, signal: Signal): void {
     const { trip } = call;
     call.reject(unavailable(signal, trip?.report()));
 

@@ -12,6 +12,7 @@ import type { Numbers } from "./numbers.js";
 import { WRITE_COST } from "./outcome.js";
 import { contentOf, type Identity, newSession } from "./request.js";
 import type { Receipt } from "./results.js";
+import type { Signal } from "./signal.js";
 import { type Endpoint, nameOf, NoRouteError } from "./transport.js";
 
 /** Groups need this version of the rules. */
@@ -83,7 +84,7 @@ export class Groups {
   }
 
   /** Returns the receipt of a write, without a proof, or undefined if the write has to be settled alone. */
-  submit(write: Write, signal: AbortSignal): Promise<Receipt | undefined> {
+  submit(write: Write, signal: Signal): Promise<Receipt | undefined> {
     const fits = write.size <= this.#gatherer.limits.bytes;
     return fits && this.usable ? this.#gatherer.join(write, write.size, signal) : Promise.resolve(undefined);
   }
@@ -100,7 +101,7 @@ export class Groups {
       // The group goes on even if the caller that holds its lowest number gives up.
       return await this.sender.numbers.hold(numbered.ids[0]?.number ?? 0, () => this.#deliver(writes, numbered, trip));
     } catch (error) {
-      if (trip.signal.aborted) return [];
+      if (trip.aborted) return [];
       throw error;
     } finally {
       clearTimeout(patience);
@@ -139,9 +140,9 @@ export class Groups {
       answered: (asked: readonly Endpoint[]) => writes.forEach((write) => (write.asked = asked)),
     };
     const attempt = (to: Endpoint, signal: AbortSignal) => this.#attempt(group, body, to, signal);
-    const call = () => cluster.call(trip.signal, attempt, { cost: WRITE_COST, turns, trip });
-    await numbers.awaitTurn(ids.at(-1)?.number ?? 0, trip.signal);
-    const proved = await this.connections.enter(trip.signal, call);
+    const call = () => cluster.call(trip, attempt, { cost: WRITE_COST, turns, trip });
+    await numbers.awaitTurn(ids.at(-1)?.number ?? 0, trip);
+    const proved = await this.connections.enter(trip, call);
     if (!proved) return [];
 
     const { results, batch, epoch, signers, hint } = proved;

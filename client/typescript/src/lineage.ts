@@ -6,6 +6,7 @@ import { Gate } from "./gate.js";
 import { maxFaulty, type Members, quorum } from "./members.js";
 import type { Pacer } from "./pacer.js";
 import { chainSteps, encodeChain, isComplete, merge, parseProof, peek, type Proof } from "./proof.js";
+import type { Signal } from "./signal.js";
 
 /** Even a call whose time has run out gets this many milliseconds to check the proofs for its result. */
 const GRACE = 1000;
@@ -18,7 +19,7 @@ interface Claim {
 }
 
 /** Runs work with a signal that is aborted a little later than the given one. */
-async function withGrace<T>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+async function withGrace<T>(signal: Signal, work: (signal: Signal) => Promise<T>): Promise<T> {
   const later = new AbortController();
   let timer: ReturnType<typeof setTimeout> | undefined;
   const expire = () => (timer = setTimeout(() => later.abort(), GRACE));
@@ -65,7 +66,7 @@ export class Lineage {
   }
 
   /** Records the chain, in base64, that a voter or a relay has shown along with a verified answer. */
-  async hear(source: string, epoch: number, chain: string, signal: AbortSignal): Promise<void> {
+  async hear(source: string, epoch: number, chain: string, signal: Signal): Promise<void> {
     const members = this.#members;
     const claims = new Map<number, Claim>();
     const note = (encoded: Uint8Array) => {
@@ -82,10 +83,10 @@ export class Lineage {
   }
 
   /** Returns the chain up to an epoch, in base64. A receipt needs only the changes of keys and voters. */
-  async encode(epoch: number, abridged: boolean, signal: AbortSignal): Promise<string> {
+  async encode(epoch: number, abridged: boolean, signal: Signal): Promise<string> {
     const id = `${epoch} ${abridged}`;
     const unconfirmed: Proof[] = [];
-    const complete = async (signal: AbortSignal) => {
+    const complete = async (signal: Signal) => {
       if (this.#encoded.has(id)) return;
 
       await this.#confirm(epoch, signal); // A probe may have run out of time for this.
@@ -114,7 +115,7 @@ export class Lineage {
   }
 
   /** Adds the proofs that enough sources have shown, and notes if there is no more to learn up to an epoch. */
-  async #confirm(epoch: number, signal: AbortSignal): Promise<void> {
+  async #confirm(epoch: number, signal: Signal): Promise<void> {
     const agreed: Proof[] = [];
     try {
       await this.#collect(this.#witnesses, agreed, signal);
@@ -131,7 +132,7 @@ export class Lineage {
   }
 
   /** Appends the new proofs that enough sources have shown to a list. */
-  async #collect(needed: number, agreed: Proof[], signal: AbortSignal): Promise<void> {
+  async #collect(needed: number, agreed: Proof[], signal: Signal): Promise<void> {
     const known = new Set(this.#chain.map((proof) => proof.epoch.number));
     const sources = Array.from(this.#shown.values(), ({ claims }) => claims);
     for (const [number, { state, encoded }] of sources.flatMap((claims) => [...claims])) {

@@ -1,6 +1,7 @@
 // Chooses the request numbers of a client id that any number of processes may share (docs/internals/client.md).
 
 import { MAX_IN_FLIGHT, Waiters } from "./gate.js";
+import type { Signal } from "./signal.js";
 
 /** A new id begins at the time in microseconds, rounded down to about an hour so that all processes begin together. */
 const FIRST_SPAN = 2 ** 32;
@@ -110,7 +111,7 @@ export class Numbers {
   }
 
   /** Waits until a held number is close enough to the lowest one. */
-  async awaitTurn(number: number, signal: AbortSignal): Promise<void> {
+  async awaitTurn(number: number, signal: Signal): Promise<void> {
     while (number >= (this.#held[0] ?? number) + this.window) {
       const waiters = this.#waiters.get(number) ?? new Waiters();
       this.#waiters.set(number, waiters);

@@ -10,6 +10,7 @@ import { fullestReceipt } from "./outcome.js";
 import { platform } from "./platform.js";
 import { keyDigest } from "./request.js";
 import type { Answer, Receipt } from "./results.js";
+import type { Signal } from "./signal.js";
 
 /** Idempotency keys need this version of the rules. */
 export const KEYS_SINCE = 7;
@@ -47,7 +48,7 @@ export function explainReused(key: string): string {
 export async function askAbout(
   { cluster, key, client }: { cluster: Cluster; key: Key; client: string },
   idempotencyKey: string,
-  signal: AbortSignal,
+  signal: Signal,
 ): Promise<Answer> {
   let scope = client.replace(/\/.*/s, "");
   // The administrators share a name, but not their keys.
@@ -64,12 +65,7 @@ export async function isOf(answer: Answer, op: Uint8Array): Promise<boolean> {
 }
 
 /** Returns the receipt of the request that an answer describes, marked as a repeat. */
-export async function firstReceipt(
-  cluster: Cluster,
-  answer: Answer,
-  op: Uint8Array,
-  signal: AbortSignal,
-): Promise<Receipt> {
+export async function firstReceipt(cluster: Cluster, answer: Answer, op: Uint8Array, signal: Signal): Promise<Receipt> {
   const record = new Reader(answer.result.subarray(OP_DIGEST));
   const batch = varint(record);
   const number = varint(record);

@@ -9,6 +9,7 @@ import { type Key, READ } from "./key.js";
 import type { Message } from "./message.js";
 import { hasOtherSigner, type Session, signedSession, signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
+import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
 import type { Turns } from "./turns.js";
 
@@ -72,7 +73,7 @@ export class Delivery {
     }
   }
 
-  async run(signal: AbortSignal, turns?: Turns): Promise<Receipt | Loss> {
+  async run(signal: Signal, turns?: Turns): Promise<Receipt | Loss> {
     this.#session = await signedSession(this.cluster.members.cluster, this.request, this.#op);
     try {
       return await fullestReceipt(this.cluster, signal, (to, signal) => this.#attempt(to, signal), WRITE_COST, turns);
@@ -186,7 +187,7 @@ export class Delivery {
 /** Anybody can replace the result in a receipt with its digest, so such a receipt is returned only as a last resort. */
 export async function fullestReceipt<T extends Receipt | Loss>(
   cluster: Cluster,
-  signal: AbortSignal,
+  signal: Signal,
   attempt: Plan<T>["attempt"],
   cost = 0,
   turns?: Turns,

@@ -1,6 +1,7 @@
 // Does the work on chains of proofs in steps, so that a long or invented chain cannot stop the event loop.
 
 import { Gate } from "./gate.js";
+import type { Signal } from "./signal.js";
 
 export const STEP_BYTES = 64 << 10;
 const STEP_MILLISECONDS = 10;
@@ -14,14 +15,14 @@ export class Pacer {
   #milliseconds = 0;
 
   /** Runs a step that reads the given number of bytes, unless the signal is aborted first. */
-  run<T>(size: number, signal: AbortSignal, step: () => T | Promise<T>): Promise<T> {
+  run<T>(size: number, signal: Signal, step: () => T | Promise<T>): Promise<T> {
     return this.#turn.enter(signal, async () => {
       if (this.#bytes >= STEP_BYTES || this.#milliseconds >= STEP_MILLISECONDS) {
         await new Promise((resolve) => setTimeout(resolve, Math.min(this.#milliseconds, LONGEST_REST)));
         this.#bytes = 0;
         this.#milliseconds = 0;
       }
-      signal.throwIfAborted();
+      if (signal.aborted) throw signal.reason;
 
       const began = performance.now();
       try {

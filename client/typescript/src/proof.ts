@@ -88,7 +88,9 @@ export function encodeChain(proofs: readonly Proof[]): Uint8Array {
 
 /** Adds a chain in base64 to the proof of a receipt or an answer. */
 export function withChain<T extends { proof: string }>(verified: T, chain: string): T {
-  return { ...verified, proof: `${verified.proof.slice(0, -1)},"chain":"${chain}"}` };
+  const copy = { ...verified }; // This builds the proof of an answer.
+  copy.proof = `${copy.proof.slice(0, -1)},"chain":"${chain}"}`;
+  return copy;
 }
 
 /** Adds proofs to a chain. One that changed nothing is kept only at the end, so rejoining cannot make it grow. */

@@ -18,6 +18,7 @@ import {
   WRITES,
 } from "./reads.js";
 import type { Answer, Receipt } from "./results.js";
+import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
 import type { Writer } from "./writer.js";
 
@@ -33,7 +34,7 @@ export class Reader {
     readonly writer: (id?: string) => Writer,
   ) {}
 
-  async read(op: Uint8Array, check: boolean, signal: AbortSignal): Promise<Answer> {
+  async read(op: Uint8Array, check: boolean, signal: Signal): Promise<Answer> {
     const application = this.cluster.config.stateMachine;
     // This needs no quorum, nor replicas of any particular release.
     if (application === "kv" && isKvWrite(op)) throw notARead(application);
@@ -43,7 +44,7 @@ export class Reader {
     return answer;
   }
 
-  async #ask(op: Uint8Array, canOrder: boolean, signal: AbortSignal): Promise<Answer> {
+  async #ask(op: Uint8Array, canOrder: boolean, signal: Signal): Promise<Answer> {
     const { cluster } = this;
     const attempt = (to: Endpoint, signal: AbortSignal) => cluster.askAt(to, newQuestion(Subject.READ, op), signal);
     const answer = await this.gate.enter(signal, () => cluster.call(signal, attempt, { cost: 1, declines: canOrder }));
@@ -51,7 +52,7 @@ export class Reader {
   }
 
   /** Returns the answer to a read, or undefined if the replicas say that it has to be ordered. */
-  async #tryRead(op: Uint8Array, signal: AbortSignal): Promise<Answer | undefined> {
+  async #tryRead(op: Uint8Array, signal: Signal): Promise<Answer | undefined> {
     try {
       return await this.#ask(op, true, signal);
     } catch (error) {
@@ -61,7 +62,7 @@ export class Reader {
   }
 
   /** Throws an error if a quorum says that an operation would write. */
-  async #refuseWrite(op: Uint8Array, signal: AbortSignal): Promise<void> {
+  async #refuseWrite(op: Uint8Array, signal: Signal): Promise<void> {
     const answer = await this.#tryRead(askIfWrites(op), signal);
     if (answer && equal(answer.result, WRITES)) throw notARead(this.cluster.config.stateMachine);
   }
@@ -71,7 +72,7 @@ export class Reader {
   }
 
   /** Answers a read that the replicas have declined to answer directly. */
-  async #readDeclined(op: Uint8Array, signal: AbortSignal): Promise<Answer> {
+  async #readDeclined(op: Uint8Array, signal: Signal): Promise<Answer> {
     const { key } = this.cluster.options;
     // The answer to that question also reveals whether the rules have been raised.
     if (!key || !this.#ordersReads) await this.#refuseWrite(op, signal);
@@ -86,7 +87,7 @@ export class Reader {
   }
 
   /** Orders an operation as a read. It returns undefined if that needs another attempt, which does no harm. */
-  async #orderRead(op: Uint8Array, signal: AbortSignal): Promise<Answer | undefined> {
+  async #orderRead(op: Uint8Array, signal: Signal): Promise<Answer | undefined> {
     const { epoch } = this.cluster.members;
     let receipt;
     try {
@@ -111,7 +112,7 @@ export class Reader {
   }
 
   /** Orders a read as an ordinary operation. Only of kv is it known that doing so twice does no harm. */
-  async #submitRead(op: Uint8Array, signal: AbortSignal): Promise<Answer> {
+  async #submitRead(op: Uint8Array, signal: Signal): Promise<Answer> {
     const harmless = this.cluster.config.stateMachine === "kv";
     for (;;) {
       try {
@@ -129,7 +130,7 @@ export class Reader {
     }
   }
 
-  async #send(op: Uint8Array, kind: number, signal: AbortSignal): Promise<Receipt> {
+  async #send(op: Uint8Array, kind: number, signal: Signal): Promise<Receipt> {
     // A read must not close numbers that the caller chooses or has stored, so it may need an id of its own.
     const shared = !this.writer().numbers.used;
     const writer = this.writer(shared ? `${this.cluster.name}/~reads` : undefined);

@@ -50,11 +50,15 @@ export function checkOptions<T extends object>(method: string, options: T, ...ow
 
   const obeyed = [...COMMON, ...own];
   refuseSafeguards(method, given, obeyed);
-  return Object.fromEntries(obeyed.map((name) => [name, given[name]])) as T;
+
+  const copy: Record<string, unknown> = {};
+  for (const name of obeyed) copy[name] = given[name];
+  return copy as T;
 }
 
 /** Refuses the safeguards in any arguments beyond the number that a method takes. */
 export function checkSurplus(method: string, given: ArrayLike<unknown>, taken: number): void {
+  if (given.length <= taken) return;
   for (const surplus of Array.from(given).slice(taken)) {
     if (typeof surplus !== "object" || surplus === null) continue;
     refuseSafeguards(method, surplus, [], `put all options into one object, as argument ${taken}`);

@@ -8,6 +8,7 @@ import type { Gate } from "./gate.js";
 import { Gatherer, type Trip } from "./gatherer.js";
 import { type Data, decodeData, encodeData, jsonResult, lacksAtomic } from "./kv.js";
 import type { Answer } from "./results.js";
+import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
 
 /** The store has atomic operations from this version of the rules onwards. */
@@ -39,7 +40,7 @@ export class SharedReads {
   }
 
   /** Returns the value of a valid key, null if it is absent, or undefined if the key has to be read alone. */
-  async get(key: Uint8Array, signal: AbortSignal): Promise<Uint8Array | null | undefined> {
+  async get(key: Uint8Array, signal: Signal): Promise<Uint8Array | null | undefined> {
     const step = `{"key":${JSON.stringify(encodeData(key))},"op":"get"}`;
     const data = await this.#gatherer.join(step, toBytes(step).length + ",".length, signal);
     return data === null || data === undefined ? data : decodeData(data);
@@ -67,11 +68,9 @@ export class SharedReads {
       });
 
     try {
-      return await this.gate.enter(trip.signal, () =>
-        cluster.call(trip.signal, attempt, { cost: 1, declines: true, trip }),
-      );
+      return await this.gate.enter(trip, () => cluster.call(trip, attempt, { cost: 1, declines: true, trip }));
     } catch (error) {
-      if (error instanceof RefusedError || trip.signal.aborted) return undefined;
+      if (error instanceof RefusedError || trip.aborted) return undefined;
       throw error;
     } finally {
       clearTimeout(grace);

@@ -44,12 +44,9 @@ export class PinnedTransport implements Transport {
   });
 
   post(endpoint: Endpoint, path: string, body: string, signal: AbortSignal): Promise<Message> {
-    return this.#exchange(
-      endpoint,
-      { method: "POST", path, headers: { "Content-Type": "application/json" } },
-      body,
-      signal,
-    );
+    const { authorization } = endpoint;
+    const headers = { "Content-Type": "application/json", ...(authorization && { authorization }) };
+    return this.#exchange(endpoint, { method: "POST", path, headers }, body, signal);
   }
 
   get(endpoint: Endpoint, path: string, token: string, signal: AbortSignal): Promise<Message> {

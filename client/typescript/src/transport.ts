@@ -12,7 +12,7 @@ export interface Endpoint {
   readonly url: string;
   /** The key that a replica must present. This keeps operations private; answers are verified in any case. */
   readonly key?: string;
-  /** This header carries a relay's password. */
+  /** This header carries a relay's password, or a token for a replica. */
   readonly authorization?: string;
 }
 
@@ -23,7 +23,7 @@ export const nameOf = ({ url, key }: Endpoint) => key ?? url;
 /** Carries calls to endpoints. */
 export interface Transport {
   post(endpoint: Endpoint, path: string, body: string, signal: AbortSignal): Promise<Message>;
-  /** Only a transport that checks the replicas' keys may have this method. */
+  /** Only a transport that checks the replicas' keys may have this method. It must also send `authorization`. */
   get?(endpoint: Endpoint, path: string, token: string, signal: AbortSignal): Promise<Message>;
   close(): void;
 }

@@ -12,6 +12,7 @@ import { Delivery, isLostNumber, type Loss } from "./outcome.js";
 import { type Identity, newSession, signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
 import { hasSecret } from "./secrets.js";
+import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
 import { Turns } from "./turns.js";
 
@@ -54,7 +55,7 @@ export class Writer {
     this.#groups = new Groups(this, this.#connections);
   }
 
-  async sign(op: Uint8Array, chosen: number | undefined, signal: AbortSignal): Promise<SignedRequest> {
+  async sign(op: Uint8Array, chosen: number | undefined, signal: Signal): Promise<SignedRequest> {
     checkNumber(chosen);
     if (chosen === undefined) await this.#prepare(true, signal);
     return this.#sign(op, chosen ?? this.numbers.take(), chosen);
@@ -64,7 +65,7 @@ export class Writer {
     op: Uint8Array,
     chosen: number | undefined,
     check: boolean,
-    signal: AbortSignal,
+    signal: Signal,
     kind = OPERATION,
     idempotencyKey?: string,
   ): Promise<Receipt> {
@@ -86,7 +87,7 @@ export class Writer {
   }
 
   /** Like `submit`, but shares a signature with concurrent writes if it can. The receipt never has a proof. */
-  async submitInGroup(op: Uint8Array, check: boolean, signal: AbortSignal, idempotencyKey?: string): Promise<Receipt> {
+  async submitInGroup(op: Uint8Array, check: boolean, signal: Signal, idempotencyKey?: string): Promise<Receipt> {
     checkOperation(this.cluster.config.stateMachine, op);
     if (idempotencyKey !== undefined) await this.#allowKey(idempotencyKey, undefined, signal);
 
@@ -100,7 +101,7 @@ export class Writer {
   }
 
   /** Repeats an attempt for as long as it loses its number. */
-  async #untilNumbered(signal: AbortSignal, attempt: (losses: number) => Promise<Receipt>): Promise<Receipt> {
+  async #untilNumbered(signal: Signal, attempt: (losses: number) => Promise<Receipt>): Promise<Receipt> {
     for (let losses = 0; ; losses++) {
       // Each loss may leave less room.
       const receipt = await this.#numbering.enter(signal, async () => {
@@ -116,14 +117,14 @@ export class Writer {
     }
   }
 
-  #alone(write: Write, number: number, chosen: number | undefined, manner: Manner, signal: AbortSignal) {
+  #alone(write: Write, number: number, chosen: number | undefined, manner: Manner, signal: Signal) {
     return this.numbers.hold(number, async () =>
       this.send(await this.#sign(write.op, number, chosen, manner.kind, write.idempotencyKey), manner, signal),
     );
   }
 
   /** Returns the receipt of a write, or undefined if it has not been part of a group, so that nothing has been sent. */
-  async #inGroup(write: Write, manner: Manner, signal: AbortSignal): Promise<Receipt | undefined> {
+  async #inGroup(write: Write, manner: Manner, signal: Signal): Promise<Receipt | undefined> {
     try {
       const receipt = await this.#groups.submit(write, signal).catch(async (cause: unknown) => {
         if (!write.id || write.unsigned) throw cause;
@@ -155,7 +156,7 @@ export class Writer {
   }
 
   /** Sends a request. `succeeded` is called if this very request has been executed, whatever its result. */
-  async send(request: SignedRequest, manner: Manner, signal: AbortSignal, succeeded?: () => void): Promise<Receipt> {
+  async send(request: SignedRequest, manner: Manner, signal: Signal, succeeded?: () => void): Promise<Receipt> {
     const { isNew, signAgain, kind = OPERATION, couriers, grouped } = manner;
     const { number } = request;
     const { numbers } = this;
@@ -202,7 +203,7 @@ export class Writer {
     return this.#checked(delivery.request, recalled ?? ended, manner);
   }
 
-  async learnNumbers(signal: AbortSignal): Promise<void> {
+  async learnNumbers(signal: Signal): Promise<void> {
     const attempt = (endpoint: Endpoint, signal: AbortSignal) => this.#numbersAt(endpoint, signal);
     const { subject, result } = await this.cluster.call(signal, attempt, { turns: this.#informants });
     const next = new DataView(result.slice(-8).buffer).getBigUint64(0);
@@ -233,7 +234,7 @@ export class Writer {
   }
 
   /** Returns what the replicas have under a request's idempotency key, which may outlast the request's receipt. */
-  async #recall(request: SignedRequest, signal: AbortSignal): Promise<Receipt | undefined> {
+  async #recall(request: SignedRequest, signal: Signal): Promise<Receipt | undefined> {
     if (!request.idempotency_key) return undefined;
 
     const op = fromBase64(request.op);
@@ -249,7 +250,7 @@ export class Writer {
   }
 
   /** Returns the receipt of an earlier request with the idempotency key of one that will never be executed. */
-  async #findFirst({ request, noRoom }: Delivery, loss: Loss, signal: AbortSignal): Promise<Receipt> {
+  async #findFirst({ request, noRoom }: Delivery, loss: Loss, signal: Signal): Promise<Receipt> {
     const { number, idempotency_key: key } = request;
     if (key) {
       const op = fromBase64(request.op);
@@ -273,7 +274,7 @@ export class Writer {
   }
 
   /** Throws, before anything is signed, unless a write can have an idempotency key. */
-  async #allowKey(key: string, chosen: number | undefined, signal: AbortSignal): Promise<void> {
+  async #allowKey(key: string, chosen: number | undefined, signal: Signal): Promise<void> {
     checkIdempotencyKey(key);
     if (chosen !== undefined) throw new ConfigError("idempotencyKey and number both name the write: leave number out");
     if (this.#honoursKeys || (this.cluster.config.rulesVersion ?? 0) >= KEYS_SINCE) return;
@@ -303,7 +304,7 @@ export class Writer {
   }
 
   /** Confirms the members, and learns the numbers if necessary. Concurrent calls share one question. */
-  async #prepare(needsNumber: boolean, signal: AbortSignal): Promise<void> {
+  async #prepare(needsNumber: boolean, signal: Signal): Promise<void> {
     if (signal.aborted) throw unavailable(signal);
     if (this.cluster.confirmed && !(needsNumber && this.numbers.stale)) return;
     await this.#preparing.enter(signal, async () => {
