@@ -125,7 +125,8 @@ export const groups: Scenarios = {
   async "the request in the error of a grouped write is executed once"(open, cluster, t) {
     const relay = await Relay.start(t);
     const key = unique();
-    const senders: Pick<Program, "send">[] = [await open(), await open({ urls: [PROXY] })];
+    const direct = await open();
+    const senders: Pick<Program, "send">[] = [direct, await open({ urls: [PROXY] })];
     if (process.env.RELEASE) senders.push(await releasedClient(t, cluster, process.env.RELEASE));
 
     let total = 0;
@@ -140,14 +141,14 @@ export const groups: Scenarios = {
         () => assert.fail("the write has succeeded"),
         (error: Library.UnknownOutcomeError) => error,
       );
-      assert.equal(Number((await program.get(key)) ?? 0), total + Number(isOrdered));
+      assert.equal(Number((await direct.get(key)) ?? 0), total + Number(isOrdered));
 
       total++;
       for (const sender of senders.reverse()) {
         assert.equal((await sender.send(request)).text, `{"status":"OK","value":"${total}"}`);
       }
     }
-    await (await open()).delete(key);
+    await direct.delete(key);
   },
 };
 
