@@ -23,11 +23,11 @@ function addAtOnce(program: Program, key: string, count: number): Promise<string
   return Promise.all(counted(count).map((i) => program.add([key, 1], i % 2 ? { idempotencyKey: unique() } : {})));
 }
 
-/** Holds up the first calls, so that those behind them gather whatever the speed of the machine. */
+/** Holds calls up, so that those behind them gather. */
 const slowly: Lie = async (call, forward) => setTimeout(100, await forward(call));
 
 export const groups: Scenarios = {
-  async "concurrent gets share answers, whatever their keys and values"(open, _cluster, t) {
+  async "concurrent gets need no second read, unless their values are too large together"(open, _cluster, t) {
     const [relay, prefix] = [await Relay.start(t), unique()];
     const program = await open({ urls: [relay.url] });
     const values = ["", "NOT_FOUND", "ERROR no", "\0", '"grün"\n'];
