@@ -9,15 +9,15 @@ func init() {
 
 // groupMutations break the rules by which the replicas answer for a group (docs/internals/answers.md).
 var groupMutations = []mutation{
-	{id: "g1", what: "a write of a group that is sent alone is taken for another request",
+	{id: "g11", what: "a write of a group that is sent alone is taken for another request",
 		scenario: "TestAWriteOfAGroupIsRecognisedWhenItIsSentAlone", says: "was denied", patches: []patch{
 			{"internal/protocol/identity/session.go", "case executed == upperHalf(named):", "case false:"},
 		}},
-	{id: "g2", what: "the answer for a group lists the writes of other sessions",
+	{id: "g12", what: "the answer for a group lists the writes of other sessions",
 		scenario: "TestGroupsThatCompeteForTheirNumbersEachLearnTheirShare", says: "want each number", patches: []patch{
 			{"server/replica/serve_group.go", " || item.Group.Session != query.Session", ""},
 		}},
-	{id: "g3", what: "the answer for a group does not say which operations were executed",
+	{id: "g13", what: "the answer for a group does not say which operations were executed",
 		scenario: "TestTheAnswerForAGroupListsOnlyWhatItHasExecuted", says: `proves ["12=3"], want []`, patches: []patch{
 			{"internal/history/signedanswer/group.go", ", r.Key, r.Op)", ", r.Key)"},
 		}},
