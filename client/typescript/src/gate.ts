@@ -3,7 +3,10 @@
 import { unavailable } from "./errors.js";
 import type { Signal } from "./signal.js";
 
-/** A client sends at most this many reads at a time, and as many writes of each id. Each takes a connection. */
+/**
+ * A client sends at most this many single reads at a time, as many shared ones, and as many single writes and groups
+ * of each id. Each takes a connection.
+ */
 export const MAX_IN_FLIGHT = 64;
 const LEAST_FOR_WAVES = 8;
 const LONGEST_GATHERING = 20;

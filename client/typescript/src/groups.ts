@@ -4,7 +4,7 @@ import { type Cluster, FINAL } from "./cluster.js";
 import { rawKey, tagged } from "./crypto.js";
 import { concat, sized, toBase64, toText } from "./encoding.js";
 import { isRefusal } from "./errors.js";
-import type { Gate } from "./gate.js";
+import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import { Gatherer, type Trip } from "./gatherer.js";
 import { Group } from "./group_answer.js";
 import { type Key, OPERATION } from "./key.js";
@@ -64,13 +64,12 @@ interface Sender {
 /** Sends the groups of one client id. It proves only that writes were executed, and never that they were not. */
 export class Groups {
   readonly #gatherer: Gatherer<Write, Receipt>;
+  /** Writes that go singly have another gate, so they cannot crowd out later groups. */
+  readonly #connections = new Gate(() => MAX_IN_FLIGHT);
   /** Until when each endpoint has lost its turn. */
   readonly #passed = new Map<string, number>();
 
-  constructor(
-    readonly sender: Sender,
-    readonly connections: Gate,
-  ) {
+  constructor(readonly sender: Sender) {
     const header = sized(sender.client).length + 8 + 4;
     const limits = { calls: MAX_REQUESTS, bytes: MAX_BYTES - header };
     this.#gatherer = new Gatherer(limits, (writes, trip) => this.#send(writes, trip));
@@ -142,7 +141,7 @@ export class Groups {
     const attempt = (to: Endpoint, signal: AbortSignal) => this.#attempt(group, body, to, signal);
     const call = () => cluster.call(trip, attempt, { cost: WRITE_COST, turns, trip });
     await numbers.awaitTurn(ids.at(-1)?.number ?? 0, trip);
-    const proved = await this.connections.enter(trip, call);
+    const proved = await this.#connections.enter(trip, call);
     if (!proved) return [];
 
     const { results, batch, epoch, signers, hint } = proved;

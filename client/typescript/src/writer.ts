@@ -52,7 +52,7 @@ export class Writer {
     readonly client: string,
   ) {
     this.numbers = new Numbers(cluster.config.clientWindow, cluster.options.groupWrites ? MAX_GROUPED : MAX_IN_FLIGHT);
-    this.#groups = new Groups(this, this.#connections);
+    this.#groups = new Groups(this);
   }
 
   async sign(op: Uint8Array, chosen: number | undefined, signal: Signal): Promise<SignedRequest> {

@@ -260,6 +260,17 @@ await test("a proved loss gives a write a new number", async (t) => {
   assert.ok((call.value?.number ?? 0) > (groupIn(fake.seen[0] ?? assert.fail()).requests[0]?.number ?? Infinity));
 });
 
+await test("writes that go singly do not hold up later groups", async (t) => {
+  const { fake, client } = setUp(t);
+  await warmUp(fake, client);
+  fake.lie("WRITE", () => new Promise(() => undefined), ALL);
+  fake.respond = refusing("FAILED_PRECONDITION");
+  await submitAll(fake, client, range(100));
+
+  fake.respond = honest;
+  assert.deepEqual(await submitAll(fake, client), ["a", "b"]);
+});
+
 await test("a caller that gives up is told whether its write was sent, and fails no other", async (t) => {
   const { fake, client } = setUp(t);
   await warmUp(fake, client);
@@ -272,7 +283,7 @@ await test("a caller that gives up is told whether its write was sent, and fails
   await fake.pass(5);
   await fake.pass(100);
 
-  assert.equal(unsent.error?.name, "UnavailableError");
+  assert.deepEqual([sent.error?.name, unsent.error?.name], ["UnknownOutcomeError", "UnavailableError"]);
   assert.deepEqual(fake.seen.map(sizeOf), [2, 1]);
 
   const { request, message } = sent.error as UnknownOutcomeError;

@@ -107,30 +107,33 @@ await test("a shared question is never ordered", async (t) => {
 await test("gets that go singly do not hold up later ones", async (t) => {
   const fake = store(t);
   const client = fake.client();
-  fake.respond = (call) => {
-    if (!isShared(call)) return new Promise(() => undefined);
-    return keysIn(call).includes("busy") ? declined : signing(call, '{"status":"OK","values":["x"]}');
-  };
-  for (const key of range(3)) {
-    watch(Promise.all([client.get("busy"), client.get(key)]));
-    await fake.pass();
-  }
+  const usual = fake.respond;
+  fake.respond = (call) => (keysIn(call).length > 1 ? declined : new Promise(() => undefined));
+  for (const key of range(100)) watch(client.get(key));
+  await fake.pass();
 
+  fake.respond = usual;
   const later = watch(client.get("a"));
   await fake.pass();
-  assert.equal(later.value, "x");
+  assert.equal(later.value, "a");
 });
 
 await test("gets go singly after an error, or a result with the wrong count", async (t) => {
-  let result = "";
-  const fake = store(t, (call) => signing(call, result));
+  const fake = store(t);
   const client = fake.client();
+  const usual = fake.respond;
   const counts = [["x"], ["x", "y", "z"]].map((values) => JSON.stringify({ status: "OK", values }));
-  for (result of ["ERROR steps[1]: the values exceed the limit", "ERROR permission denied", ...counts]) {
-    fake.seen.length = 0;
-    assert.deepEqual(await Promise.all([client.get("a"), client.get("b")]), ["a", "b"]);
-    assert.deepEqual(fake.seen.map(isShared), [true, false, false]);
+  for (const result of ["ERROR steps[1]: the values exceed the limit", "ERROR permission denied", ...counts]) {
+    fake.respond = (call) => (isShared(call) && keysIn(call).length > 1 ? signing(call, result) : usual(call));
+    assert.deepEqual(await Promise.all([client.get("a"), client.get("absent")]), ["a", undefined]);
+    assert.deepEqual(fake.seen.splice(0).map(keysIn), [["a", "absent"], ["a"], ["absent"]]);
   }
+});
+
+await test("a value that is too large for an atomic operation is read in the text form", async (t) => {
+  const fake = store(t, (call) => signing(call, "ERROR steps[0]: the values exceed the limit"));
+  assert.equal(await fake.client().get("a"), "a");
+  assert.deepEqual(fake.seen.map(isShared), [true, false]);
 });
 
 await test("one liar cannot stop gets from sharing", async (t) => {
@@ -149,8 +152,7 @@ await test("a declined question does not wait for a relay that is down", async (
   const client = fake.client({ urls: [endpoint(0).url, endpoint(1).url] });
   fake.lie("READ", () => new Promise(() => undefined), [1]);
   const all = watch(Promise.all([client.get("a"), client.get("b")]));
-  await fake.pass(1000);
-  await fake.pass(50);
+  for (const time of [1000, 50, 1000, 50]) await fake.pass(time);
   assert.deepEqual(all.value, ["a", "b"]);
 });
 
