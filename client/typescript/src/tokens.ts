@@ -4,7 +4,7 @@ import { rawKey } from "./crypto.js";
 import { type Key, signToken, TOKEN_LIFETIME } from "./key.js";
 import type { Endpoint } from "./transport.js";
 
-/** A token is replaced after this many milliseconds, so nearly all of its lifetime is left for a clock that is behind. */
+/** A token is reused for this many milliseconds, which are taken from how far our clock may be behind. */
 const REUSE = 10_000;
 
 /** Each token is valid only at one replica, and must be sent only on a connection that is pinned to that one's key. */
