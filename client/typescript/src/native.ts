@@ -1,4 +1,5 @@
-import nodeCrypto, { createHash, createPublicKey, KeyObject, sign, verify } from "node:crypto";
+import * as nodeCrypto from "node:crypto";
+import { createHash, createPublicKey, KeyObject, sign, verify } from "node:crypto";
 import { setImmediate } from "node:timers";
 
 import type { Platform } from "./platform.js";

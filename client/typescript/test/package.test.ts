@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { basename, join } from "node:path";
 import { test } from "node:test";
 
 import ts from "typescript";
 
 import * as library from "../src/index.js";
+import { type Platform, platform } from "../src/platform.js";
 import { APP, PYTHON } from "./support/cluster.js";
 
 await test("the modules import each other without cycles, even for their types", () => {
@@ -54,6 +56,12 @@ await test("a CommonJS project finds the types, and runs", () => {
   for (const flags of [[], older]) {
     assert.equal(execFileSync(process.execPath, [...flags, "common.js"], { cwd: APP, encoding: "utf8" }), "true\n");
   }
+});
+
+await test("the CommonJS build can use the primitives of Node.js", async () => {
+  const path = join(APP, "node_modules/pbft-client/dist/commonjs/native.js");
+  const { native } = createRequire(path)(path) as { native: Platform };
+  assert.deepEqual(await native.sha256([Uint8Array.of(1)]), await platform.sha256([Uint8Array.of(1)]));
 });
 
 await test("a client does not look like a plain object, which Vue would wrap in a proxy", () => {
