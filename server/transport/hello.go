@@ -10,6 +10,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -37,6 +38,7 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 		Refills: true,
 		Signs:   true,
 		Mirrors: true,
+		Dates:   true,
 	}
 
 	for _, v := range o.Config.Agreed() {
@@ -179,6 +181,7 @@ func (p *peer) noteFeatures(h *pbftv1.Hello) {
 	p.refills.Store(h.GetRefills())
 	p.signs.Store(h.GetSigns())
 	p.mirrors.Store(h.GetMirrors())
+	p.dates.Store(h.GetDates())
 	p.rebuilds.Store(h.GetRebuilds())
 }
 
@@ -187,3 +190,9 @@ func (t *Transport) Signs(peer int) bool { return t.Vouches(peer) && t.peers[pee
 
 // Mirrors is like Signs, for the subjects that mirrors use.
 func (t *Transport) Mirrors(peer int) bool { return t.Signs(peer) && t.peers[peer].mirrors.Load() }
+
+// datesPart gives this module the method dates.
+type datesPart = private.Part[func(peer int) bool]
+
+// dates is like Signs, for dated receipts.
+func (t *Transport) dates(peer int) bool { return t.Signs(peer) && t.peers[peer].dates.Load() }
