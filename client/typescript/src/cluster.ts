@@ -3,6 +3,7 @@ import type { Config, Replica } from "./config.js";
 import { check, describe, isRefusal, UnknownSignersError, VerificationError } from "./errors.js";
 import { Failover, HedgeBudget, type Plan } from "./failover.js";
 import { Gate, Waiters } from "./gate.js";
+import type { Trip } from "./gatherer.js";
 import { Lineage } from "./lineage.js";
 import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
@@ -14,8 +15,9 @@ import { checkReceipt } from "./receipt.js";
 import { parseRelays } from "./relays.js";
 import { Reports } from "./reports.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
+import type { Signal } from "./signal.js";
+import { Tokens } from "./tokens.js";
 import { type Endpoint, fetchTransport, idOf, nameOf, type Transport, UnexpectedKeyError } from "./transport.js";
-import type { Turns } from "./turns.js";
 
 /** For how many milliseconds a quorum's answer counts as confirming the members. */
 const CONFIRMATION_LIFETIME = 5000;
@@ -43,12 +45,14 @@ interface Policy {
   /** How many times as long as a probe an attempt should take, or 0 if that cannot be said. */
   cost?: number;
   /** The series of calls to which this one belongs, if a valid answer may turn out to be useless. */
-  turns?: Turns | undefined;
+  turns?: Plan<unknown>["turns"];
   /** Whether a long wait is reported, because the call may have no timeout. */
   warns?: boolean;
   patience?: number;
   /** Whether the call ends once a correct endpoint has declined it with FAILED_PRECONDITION. */
   declines?: boolean;
+  /** The callers that share the call, each of which may give up before it ends. */
+  trip?: Trip;
 }
 
 /** What a client knows about a cluster. Every response is verified here, and updates that knowledge. */
@@ -66,6 +70,7 @@ export class Cluster {
   readonly #pacer = new Pacer();
   readonly #lineage: Lineage;
   readonly #reports: Reports;
+  readonly #tokens: Tokens | undefined;
   /** The last epoch for which all endpoints have been probed. */
   #surveyed = -1;
   #surveying = 0;
@@ -89,6 +94,7 @@ export class Cluster {
     this.#endpoints = this.direct ? this.#replicaEndpoints() : relays;
     this.#lineage = new Lineage(this.members, relays.length, this.#pacer);
     this.#reports = new Reports(transport, options);
+    this.#tokens = options.key && transport.get && new Tokens(options.key, this.members.cluster);
     if (this.direct) this.#refreshLater(0);
   }
 
@@ -114,8 +120,19 @@ export class Cluster {
     return this.#wasConfirmed(Date.now());
   }
 
+  /** How many endpoints must refuse a call before the client believes that all would. */
+  get enoughRefusals(): number {
+    return this.#relays || quorum(this.members.voters);
+  }
+
+  /** Records a batch that a correct replica has executed. */
+  reach(epoch: number, batch: number): void {
+    const later = epoch === this.#progress.epoch ? batch > this.executed : epoch > this.#progress.epoch;
+    if (later) this.#progress = { epoch, batch };
+  }
+
   /** Makes attempts until one succeeds. */
-  call<T>(signal: AbortSignal, attempt: Plan<T>["attempt"], policy: Policy = {}): Promise<T> {
+  call<T>(signal: Signal, attempt: Plan<T>["attempt"], policy: Policy = {}): Promise<T> {
     if (this.direct) this.#survey(0);
     const witnesses = this.#relays || maxFaulty(this.members.voters) + 1;
     const failover = new Failover({
@@ -130,7 +147,7 @@ export class Cluster {
       },
       refusalsNeeded: (code) => {
         if (code === "FAILED_PRECONDITION" && policy.declines) return witnesses;
-        return FINAL.includes(code) ? this.#relays || quorum(this.members.voters) : Infinity;
+        return FINAL.includes(code) ? this.enoughRefusals : Infinity;
       },
       attempt: async (endpoint, signal) => {
         try {
@@ -150,13 +167,14 @@ export class Cluster {
         }
       },
     });
+    if (policy.trip) policy.trip.report = () => failover.report();
     if (!policy.cost) return failover.run(signal);
     this.#calls++;
     return failover.run(signal).finally(() => this.#calls--);
   }
 
   /** Has a quorum confirm the members. */
-  confirm(signal: AbortSignal): Promise<void> {
+  confirm(signal: Signal): Promise<void> {
     return this.call(signal, (endpoint, signal) => this.#probe(endpoint, signal));
   }
 
@@ -173,7 +191,7 @@ export class Cluster {
   }
 
   /** Gives a proof the chain that leads to it from the founding file. */
-  async withWholeChain<T extends Receipt | Answer>(verified: T, signal: AbortSignal): Promise<T> {
+  async withWholeChain<T extends Receipt | Answer>(verified: T, signal: Signal): Promise<T> {
     while (this.#lineage.settled < verified.epoch && !signal.aborted) {
       if (this.#surveying === 0) this.#survey(verified.epoch);
       if (this.#surveying === 0) break;
@@ -206,7 +224,7 @@ export class Cluster {
     response: Message,
     question: Question,
     field: string,
-    signal: AbortSignal,
+    signal: Signal,
     askedAt?: number,
   ): Promise<Answer> {
     const { members, document } = await this.#open(response, field, signal);
@@ -219,7 +237,7 @@ export class Cluster {
     return this.#accept(answer, members);
   }
 
-  async receiptIn(response: Message, { client, number }: RequestId, signal: AbortSignal): Promise<Receipt> {
+  async receiptIn(response: Message, { client, number }: RequestId, signal: Signal): Promise<Receipt> {
     const { members, document } = await this.#open(response, "receipt", signal);
     // This comes first, because the client id would be hashed for every signature, however long it is.
     const named = document.string("client") === client && document.uint("number") === number;
@@ -240,7 +258,7 @@ export class Cluster {
   }
 
   /** Returns the document in a field of a response, and the members that must have signed it. */
-  async #open(response: Message, field: string, signal: AbortSignal) {
+  async #open(response: Message, field: string, signal: Signal) {
     check(response.has(field), `the response has no ${field}`);
     const document = response.message(field);
     const signers = document.messages("signatures").map((signature) => signature.uint("replica"));
@@ -270,9 +288,7 @@ export class Cluster {
       throw new VerificationError(`the proof of epoch ${verified.epoch} is missing`);
     }
 
-    const { epoch, batch } = verified;
-    const later = epoch === this.#progress.epoch ? batch > this.executed : epoch > this.#progress.epoch;
-    if (later) this.#progress = { epoch, batch };
+    this.reach(verified.epoch, verified.batch);
     return verified;
   }
 
@@ -296,9 +312,14 @@ export class Cluster {
   }
 
   async #prove(endpoint: Endpoint, question: Question, signal: AbortSignal, more = {}): Promise<Message> {
-    const body = { ...(await encodeQuestion(question, this.members.cluster, this.options.key)), ...more };
-    if (SIGNED_BY_A_QUORUM.includes(question.subject)) return this.#post(endpoint, "/v1/prove", body, signal);
-    return this.post(endpoint, "/v1/prove", body, signal);
+    // A relay must not get a token that it could use for other questions.
+    const pinned = endpoint.key && (await this.#tokens?.authorize(endpoint.url, endpoint.key));
+    const signer = pinned ? undefined : this.options.key;
+    const to = pinned || endpoint;
+
+    const body = { ...(await encodeQuestion(question, this.members.cluster, signer)), ...more };
+    if (SIGNED_BY_A_QUORUM.includes(question.subject)) return this.#post(to, "/v1/prove", body, signal);
+    return this.post(to, "/v1/prove", body, signal);
   }
 
   /** Asks for the numbers of the empty client id. Every key may do so, and no write interferes with the answer. */

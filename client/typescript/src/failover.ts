@@ -2,6 +2,7 @@
 
 import { describe, OutdatedConfigError, PbftError, RefusedError, unavailable, UnknownSignersError } from "./errors.js";
 import type { Ranking } from "./ranking.js";
+import type { Signal } from "./signal.js";
 import { type Endpoint, idOf, nameOf } from "./transport.js";
 import type { Turns } from "./turns.js";
 
@@ -57,7 +58,7 @@ export interface Plan<T> {
   witnesses: number;
   ranking: Ranking;
   warn(message: string): void;
-  turns?: Turns | undefined;
+  turns?: Pick<Turns, "order" | "answered"> | undefined;
 }
 
 interface Progress {
@@ -81,7 +82,7 @@ export class Failover<T> {
 
   constructor(readonly plan: Plan<T>) {}
 
-  async run(signal: AbortSignal): Promise<T> {
+  async run(signal: Signal): Promise<T> {
     const wake = () => {
       this.#wake();
     };
@@ -107,6 +108,11 @@ export class Failover<T> {
     }
   }
 
+  /** Says what each endpoint has done so far. */
+  report(): string {
+    return report([...this.#progress.values()]);
+  }
+
   #endpoints(): Endpoint[] {
     const ranked = this.plan.endpoints();
     return this.plan.turns?.order(ranked, this.plan.witnesses - 1) ?? ranked;
@@ -119,7 +125,7 @@ export class Failover<T> {
     return progress;
   }
 
-  #checkTime(current: Progress[], signal: AbortSignal): void {
+  #checkTime(current: Progress[], signal: Signal): void {
     const now = performance.now();
     const strangers = count(current.filter(({ error }) => error instanceof UnknownSignersError));
     this.#outdatedSince = strangers >= this.plan.witnesses ? Math.min(this.#outdatedSince, now) : Infinity;

@@ -1,8 +1,12 @@
 // Makes calls wait for their turn.
 
 import { unavailable } from "./errors.js";
+import type { Signal } from "./signal.js";
 
-/** A client sends at most this many reads at a time, and as many writes of each id. Each takes a connection. */
+/**
+ * A client sends at most this many single reads at a time, as many shared ones, and as many single writes and groups
+ * of each id. Each takes a connection.
+ */
 export const MAX_IN_FLIGHT = 64;
 const LEAST_FOR_WAVES = 8;
 const LONGEST_GATHERING = 20;
@@ -12,7 +16,7 @@ export class Waiters {
   readonly #waiting = new Set<() => void>();
 
   /** Waits to be woken, and throws an UnavailableError if the signal is aborted first. */
-  wait(signal: AbortSignal): Promise<void> {
+  wait(signal: Signal): Promise<void> {
     return new Promise((resolve, reject) => {
       const end = () => {
         this.#waiting.delete(end);
@@ -45,7 +49,7 @@ export class Gate {
 
   constructor(readonly limit: () => number) {}
 
-  async enter<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T> {
+  async enter<T>(signal: Signal, work: () => Promise<T>): Promise<T> {
     if (this.inside < this.limit()) this.inside++;
     else await this.#waiters.wait(signal);
     try {

@@ -9,6 +9,7 @@ const MAX_KEY = 1024;
 const ETCD_MALFORMED = 65;
 const ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd";
 const SPACE = 0x20;
+const SEPARATOR = u8(SPACE);
 /** As in Python, a byte of a key that is not UTF-8 appears in text as this surrogate plus the byte. */
 const ESCAPE = 0xdc00;
 /** A list in the text form gives this result if it cannot show a key. */
@@ -75,6 +76,11 @@ function isTooNew({ text = "" }: Receipt | Answer): boolean {
   return LACKS_ATOMIC.test(text) || LACKS_EXPIRING_ADD.test(text);
 }
 
+/** Reports whether the answer to an atomic operation shows that the cluster's rules have no such operation. */
+export function lacksAtomic({ text }: Answer): boolean {
+  return LACKS_ATOMIC.test(text) || LACKS_JSON.test(text);
+}
+
 /** Names the rules that an operation needs, which the cluster has found too new. */
 function remedyFor({ op = new Uint8Array(), text = "" }: Receipt | Answer): string {
   return toText(op).includes('"op":"add","ttl_seconds":') || LACKS_EXPIRING_ADD.test(text) ? NEEDS_9 : NEEDS_8;
@@ -92,6 +98,8 @@ function checkUnicode(data: string | Uint8Array): void {
 
 function encodeKey(key: string | Uint8Array): Uint8Array {
   if (typeof key !== "string") return toBytes(key);
+  if (!/\p{Surrogate}/u.test(key)) return toBytes(key);
+
   const parts = key.split(/([\udc80-\udcff])/u).map((part, i) => (i % 2 ? u8(part.charCodeAt(0) - ESCAPE) : part));
   parts.forEach(checkUnicode);
   return concat(parts.map(toBytes));
@@ -130,7 +138,10 @@ function needsJson(key: Uint8Array): boolean {
 }
 
 function textCommand(op: string, ...words: (string | Uint8Array)[]): Uint8Array {
-  return concat([op, ...words.flatMap((word) => [" ", word])].map(toBytes));
+  return concat([
+    toBytes(op),
+    ...words.flatMap((word) => [SEPARATOR, typeof word === "string" ? toBytes(word) : word]),
+  ]);
 }
 
 /** Returns the first word of a result, which must be one of those expected. */
@@ -203,8 +214,7 @@ export function jsonResult(outcome: Receipt | Answer): JsonResult {
   return result;
 }
 
-export async function getValue(read: Read, name: string | Uint8Array): Promise<Uint8Array | undefined> {
-  const key = checkedKey(name);
+export async function getValue(read: Read, key: Uint8Array): Promise<Uint8Array | undefined> {
   if (needsJson(key)) {
     const { value } = jsonResult(await read(jsonCommand("get", { key }), false));
     return value === undefined ? undefined : decodeData(value);

@@ -1,9 +1,10 @@
 import { printable, toText } from "./encoding.js";
-import { check, PbftError, RefusedError } from "./errors.js";
+import { check, PbftError, RefusedError, VerificationError } from "./errors.js";
 import { Intake } from "./intake.js";
 import { Message } from "./message.js";
 
 const TOO_LARGE = 413;
+const NO_ROUTE = [404, 405, 501];
 const DENIALS: Record<number, string> = { 401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED" };
 
 /** A replica, or a relay such as `pbft serve`. */
@@ -11,7 +12,7 @@ export interface Endpoint {
   readonly url: string;
   /** The key that a replica must present. This keeps operations private; answers are verified in any case. */
   readonly key?: string;
-  /** This header carries a relay's password. */
+  /** This header carries a relay's password, or a token for a replica. */
   readonly authorization?: string;
 }
 
@@ -22,13 +23,16 @@ export const nameOf = ({ url, key }: Endpoint) => key ?? url;
 /** Carries calls to endpoints. */
 export interface Transport {
   post(endpoint: Endpoint, path: string, body: string, signal: AbortSignal): Promise<Message>;
-  /** Only a transport that checks the replicas' keys may have this method. */
+  /** Only a transport that checks the replicas' keys may have this method. It must also send `authorization`. */
   get?(endpoint: Endpoint, path: string, token: string, signal: AbortSignal): Promise<Message>;
   close(): void;
 }
 
 /** The server at a replica's address has another key, perhaps because the replica has been replaced. */
 export class UnexpectedKeyError extends PbftError {}
+
+/** A server does not know a path, or a web server in front of a relay does not pass it on. */
+export class NoRouteError extends VerificationError {}
 
 const intake = new Intake();
 
@@ -66,7 +70,10 @@ export function parseResponse(status: number, body: Uint8Array): Message {
     throw new RefusedError(denial, `the response has the HTTP status ${status}: check the URL's user and password`);
   }
 
-  check(text.startsWith("{"), `the response has the HTTP status ${status}`);
+  const problem = `the response has the HTTP status ${status}`;
+  if (NO_ROUTE.includes(status) && !text.includes('"code"')) throw new NoRouteError(problem);
+
+  check(text.startsWith("{"), problem);
   const error = Message.parse(text);
   const code = printable(error.string("code"));
   throw new RefusedError(code, `${code}: ${printable(error.string("message"))}`);
