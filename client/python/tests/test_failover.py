@@ -61,7 +61,7 @@ class FailoverTest(unittest.IsolatedAsyncioTestCase):
             endpoints=lambda: endpoints,
             attempt=attempt,
             refusals_needed=lambda _: math.inf,
-            witnesses=1,
+            weak_quorum=1,
             patience=1,
             hedges=HedgeBudget(),
             ranking=Ranking(),

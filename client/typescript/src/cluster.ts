@@ -134,19 +134,19 @@ export class Cluster {
   /** Makes attempts until one succeeds. */
   call<T>(signal: Signal, attempt: Plan<T>["attempt"], policy: Policy = {}): Promise<T> {
     if (this.direct) this.#survey(0);
-    const witnesses = this.#relays || maxFaulty(this.members.voters) + 1;
+    const weakQuorum = this.#relays || maxFaulty(this.members.voters) + 1;
     const failover = new Failover({
       endpoints: () => this.#ranking.order(this.#endpoints),
       turns: policy.turns,
       patience: policy.patience ?? this.#hedges.stretch(PATIENCE),
       hedges: this.#hedges,
-      witnesses,
+      weakQuorum,
       ranking: this.#ranking,
       warn: (message) => {
         if (policy.warns && !this.options.onFailure) console.warn(`pbft-client: ${message}`);
       },
       refusalsNeeded: (code) => {
-        if (code === "FAILED_PRECONDITION" && policy.declines) return witnesses;
+        if (code === "FAILED_PRECONDITION" && policy.declines) return weakQuorum;
         return FINAL.includes(code) ? this.enoughRefusals : Infinity;
       },
       attempt: async (endpoint, signal) => {

@@ -55,7 +55,7 @@ export interface Plan<T> {
   patience: number;
   hedges: HedgeBudget;
   /** How many endpoints include a correct one. */
-  witnesses: number;
+  weakQuorum: number;
   ranking: Ranking;
   warn(message: string): void;
   turns?: Pick<Turns, "order" | "answered"> | undefined;
@@ -115,7 +115,7 @@ export class Failover<T> {
 
   #endpoints(): Endpoint[] {
     const ranked = this.plan.endpoints();
-    return this.plan.turns?.order(ranked, this.plan.witnesses - 1) ?? ranked;
+    return this.plan.turns?.order(ranked, this.plan.weakQuorum - 1) ?? ranked;
   }
 
   #progressOf(endpoint: Endpoint): Progress {
@@ -128,7 +128,7 @@ export class Failover<T> {
   #checkTime(current: Progress[], signal: Signal): void {
     const now = performance.now();
     const strangers = count(current.filter(({ error }) => error instanceof UnknownSignersError));
-    this.#outdatedSince = strangers >= this.plan.witnesses ? Math.min(this.#outdatedSince, now) : Infinity;
+    this.#outdatedSince = strangers >= this.plan.weakQuorum ? Math.min(this.#outdatedSince, now) : Infinity;
     if (now - this.#outdatedSince >= OUTDATED_AFTER) {
       throw new OutdatedConfigError(
         "the cluster may have been sealed or restored: get the current pbft.yaml from its operators, " +

@@ -91,7 +91,7 @@ export class Lineage {
 
       await this.#confirm(epoch, signal); // A probe may have run out of time for this.
       // If too few endpoints can be reached, their word is better than no chain at all.
-      if (this.#shown.size < this.#witnesses) await this.#collect(this.#shown.size, unconfirmed, signal);
+      if (this.#shown.size < this.#weakQuorum) await this.#collect(this.#shown.size, unconfirmed, signal);
       this.#encoded.set(id, this.#encode(unconfirmed, epoch, abridged));
     };
 
@@ -110,7 +110,7 @@ export class Lineage {
     return chain.length > 0 ? toBase64(encodeChain(chain)) : "";
   }
 
-  get #witnesses(): number {
+  get #weakQuorum(): number {
     return (this.relays ? Math.floor(this.relays / 2) : maxFaulty(this.#members.voters)) + 1;
   }
 
@@ -118,7 +118,7 @@ export class Lineage {
   async #confirm(epoch: number, signal: Signal): Promise<void> {
     const agreed: Proof[] = [];
     try {
-      await this.#collect(this.#witnesses, agreed, signal);
+      await this.#collect(this.#weakQuorum, agreed, signal);
     } finally {
       if (agreed.length > 0) this.#add(agreed); // A long chain may need several calls.
     }

@@ -73,7 +73,7 @@ for (const [scheme, transport] of Object.entries({ http: fetchTransport, https: 
         refusalsNeeded: () => Infinity,
         patience: 1000,
         hedges: new HedgeBudget(),
-        witnesses: 1,
+        weakQuorum: 1,
         ranking: new Ranking(),
         warn: (message) => assert.fail(message),
       });

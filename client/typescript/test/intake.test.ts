@@ -69,7 +69,7 @@ await test("a response may have many pieces only if they are large", async () =>
 });
 
 function call<T>(t: TestContext, endpoints: Endpoint[], attempt: Plan<T>["attempt"]): Promise<T> {
-  const limits = { refusalsNeeded: () => Infinity, patience: Infinity, witnesses: 2, warn: () => undefined };
+  const limits = { refusalsNeeded: () => Infinity, patience: Infinity, weakQuorum: 2, warn: () => undefined };
   const plan = { endpoints: () => endpoints, attempt, hedges: new HedgeBudget(), ranking: new Ranking(), ...limits };
   return new Failover(plan).run(t.signal);
 }

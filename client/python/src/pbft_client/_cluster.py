@@ -117,11 +117,11 @@ class Cluster:
             turns: The series of calls to which this one belongs, if a valid answer may turn out to be useless.
             attempts: Where to record the attempts, for callers whose time runs out before the call's.
         """
-        witnesses = len(self._relays) or max_faulty(len(self.members.voters)) + 1
+        weak_quorum = len(self._relays) or max_faulty(len(self.members.voters)) + 1
 
         def refusals_needed(code: str) -> float:
             if code == "FAILED_PRECONDITION" and declines:
-                return witnesses
+                return weak_quorum
             return self.enough_refusals if code in FINAL else math.inf
 
         async def observed(endpoint: Endpoint) -> T:
@@ -148,7 +148,7 @@ class Cluster:
             endpoints=lambda: self._ranking.order(self._endpoints),
             attempt=observed,
             refusals_needed=refusals_needed,
-            witnesses=witnesses,
+            weak_quorum=weak_quorum,
             patience=patience,
             hedges=self._hedges,
             ranking=self._ranking,

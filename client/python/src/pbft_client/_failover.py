@@ -60,7 +60,7 @@ class Plan(Generic[T]):
     endpoints: Callable[[], list[Endpoint]]  # They are in order of preference, and may change during the call.
     attempt: Attempt[T]
     refusals_needed: Callable[[str], float]  # How many endpoints must refuse with a code before the call fails.
-    witnesses: int  # How many endpoints include a correct one.
+    weak_quorum: int  # How many endpoints include a correct one.
     patience: float  # How long an attempt runs alone before the next endpoint is tried as well.
     hedges: HedgeBudget
     ranking: Ranking
@@ -131,7 +131,7 @@ class Failover(Generic[T]):
 
     def _endpoints(self) -> list[Endpoint]:
         plan = self._plan
-        return plan.turns.order(plan.endpoints(), plan.witnesses - 1) if plan.turns else plan.endpoints()
+        return plan.turns.order(plan.endpoints(), plan.weak_quorum - 1) if plan.turns else plan.endpoints()
 
     async def _sleep(self, deadline: float) -> None:
         now = time.monotonic()
@@ -148,7 +148,8 @@ class Failover(Generic[T]):
             closed.retryable = False
             raise closed
         strangers = [p for p in current if isinstance(p.error, UnknownSignersError)]
-        self._outdated_since = min(self._outdated_since, now) if _count(strangers) >= self._plan.witnesses else math.inf
+        is_outdated = _count(strangers) >= self._plan.weak_quorum
+        self._outdated_since = min(self._outdated_since, now) if is_outdated else math.inf
         if now - self._outdated_since >= _OUTDATED_AFTER:
             raise OutdatedConfigError(
                 "the cluster may have been sealed or restored: get the current pbft.yaml from its operators, "

@@ -84,7 +84,7 @@ class Lineage:
                 if key not in self._encoded:
                     await self._confirm(epoch)  # A probe may have run out of time for this.
                     # If too few endpoints can be reached, their word is better than no chain at all.
-                    if len(self._shown) < self._witnesses:
+                    if len(self._shown) < self._weak_quorum:
                         await self._collect(len(self._shown), unconfirmed)
                     self._encoded[key] = self._encode(unconfirmed, epoch, abridged)
                 return self._encoded[key]
@@ -96,14 +96,14 @@ class Lineage:
         return to_base64(encode_chain(chain)) if chain else ""
 
     @property
-    def _witnesses(self) -> int:
+    def _weak_quorum(self) -> int:
         return self._relays // 2 + 1 if self._relays else max_faulty(len(self._members.voters)) + 1
 
     async def _confirm(self, epoch: int) -> None:
         """Add the proofs that enough sources have shown, and note if there is no more to learn up to an epoch."""
         agreed: list[Proof] = []
         try:
-            await self._collect(self._witnesses, agreed)
+            await self._collect(self._weak_quorum, agreed)
         finally:  # A long chain may need several calls.
             if agreed:
                 self._add(agreed)
