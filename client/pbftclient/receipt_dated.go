@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -20,6 +21,9 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
+
+// lastSignersWait is how long the remaining voters get to sign a dated receipt, beyond the time that the others took.
+const lastSignersWait = 100 * time.Millisecond
 
 var errDatedReceipt = errors.New(`it is a dated receipt, which only "pbft verify" reads`)
 
@@ -53,18 +57,27 @@ func (p privateSession) DatedReceipt(ctx context.Context, number uint64) (*pbftv
 
 // collectDated is like fetchProof, for a dated receipt. It asks each voter for its own signature, because a replica
 // that collected them could leave out the correct clocks. It settles for fewer than 2f+1 only once every voter has
-// answered or failed.
+// answered or failed. It waits briefly for more, with which the receipt outlasts more changes of keys.
 func collectDated(ctx context.Context, view *clusterview.View, q *pbftv1.ProveRequest) (*pbftv1.ProveResponse, error) {
 	anchor := view.Known.Anchor()
 	voters := view.Voters()
 	ask := func(ctx context.Context, i int) (*pbftv1.Answer, error) { return askDated(ctx, view, i, q) }
 
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	began := time.Now()
+	var enough *time.Timer
+
 	var refusals quorum.Tally[codes.Code]
 	var reasons quorum.Tally[string]
+	var outdated quorum.Set
 	merged := map[string]*pbftv1.Answer{}
 	for a := range quorum.Poll(ctx, voters, ask) {
 		if a.Err != nil {
 			refusals.Add(a.Replica, status.Code(a.Err))
+			if errors.Is(a.Err, signedanswer.ErrNoDates) {
+				outdated = outdated.With(a.Replica)
+			}
 			reasons.Add(a.Replica, a.Err.Error())
 			if !voters.Vouch(^refusals.Heard()) {
 				break
@@ -80,16 +93,22 @@ func collectDated(ctx context.Context, view *clusterview.View, q *pbftv1.ProveRe
 			answer.Result = other
 		}
 		merged[statement] = answer
-		if len(answer.GetSignatures()) >= signedanswer.Wanted(anchor, answer) {
-			return &pbftv1.ProveResponse{Answer: answer}, nil
+		if enough == nil && len(answer.GetSignatures()) >= signedanswer.Wanted(anchor, answer) {
+			enough = time.AfterFunc(time.Since(began)+lastSignersWait, stop)
 		}
+	}
+	if enough != nil {
+		enough.Stop()
 	}
 
 	if best := bestDated(view, merged); best != nil {
 		return &pbftv1.ProveResponse{Answer: best}, nil
 	}
 	code, agreed := refusals.Agreed(voters)
-	if !agreed || code == codes.Unknown || code == codes.DeadlineExceeded {
+
+	// If enough replicas have been upgraded, those that are down are to blame, and may come back.
+	mayRecover := voters.Vouch(outdated) && voters.Vouch(^outdated)
+	if !agreed || mayRecover || code == codes.Unknown || code == codes.DeadlineExceeded {
 		code = codes.Unavailable
 	}
 	return nil, status.Error(code, quorum.Explain(&reasons, voters))

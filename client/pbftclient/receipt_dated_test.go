@@ -253,3 +253,15 @@ func TestReplicasOfAnEarlierReleaseRefuseADatedReceiptAtOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestAnUpgradedReplicaThatIsDownMakesNoRefusalFinal(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		s := newSigningCluster(t)
+		s.responses[0] = &pbftv1.ProveResponse{Answer: datedBy(s.view.Known.Anchor(), datedResult("x"), 0, clockUS)}
+		s.errs = [4]error{nil, status.Error(codes.Unavailable, "down"), errUnknownSubject, errUnknownSubject}
+
+		if _, err := collectDated(t.Context(), s.view, datedQuestion); status.Code(err) != codes.Unavailable {
+			t.Errorf("got %v, want UNAVAILABLE", err)
+		}
+	})
+}

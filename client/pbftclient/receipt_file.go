@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 
 	"github.com/pbft-go/pbft/config"
@@ -35,7 +36,7 @@ func ParseReceipt(text []byte) (*pbftv1.Receipt, error) {
 
 	r := &pbftv1.Receipt{}
 	if err := (wire.Marshaler{}).Unmarshal(text, r); err != nil {
-		if bytes.Contains(text, []byte(pbftv1.Subject_SUBJECT_DATED_RECEIPT.String())) {
+		if json.Valid(text) && bytes.Contains(text, []byte(pbftv1.Subject_SUBJECT_DATED_RECEIPT.String())) {
 			return nil, errDatedReceipt
 		}
 		return nil, err

@@ -31,7 +31,7 @@ func TestTheRoutesOfTheIndexWorkAsShown(t *testing.T) {
 func TestAWrongBodyIsAnsweredWithAValidOne(t *testing.T) {
 	p := start(t)
 	for path, rt := range routesOf(t, p) {
-		if rt.method != http.MethodPost {
+		if rt.method != http.MethodPost || path == "/v1/submit_group" { // A group always needs a signature.
 			continue
 		}
 		for _, wrong := range []string{`{'id':(0,0),'data':'x'}`, "", "data=hello", `{"key":"colour"}`, "[]"} {

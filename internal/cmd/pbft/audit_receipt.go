@@ -39,7 +39,7 @@ which receipt waits only if --timeout is given; 5 expired, and not in the histor
 executed so far. "` + p.names.Self + ` help all" lists the others.`,
 		Args: requestIDArgs,
 	}
-	dated := cmd.Flags().Bool("dated", false, "also prove when the request was executed")
+	dated := cmd.Flags().Bool("dated", false, "also prove by when the request was executed")
 	p.runWithTimeout(cmd, time.Minute, "the replicas", func(ctx context.Context, c *cluster, args []string) error {
 		return p.receipt(ctx, c, args, *dated)
 	})

@@ -70,8 +70,8 @@ func (p *program) reportDated(cfg *config.Config, proof datedProof, asJSON bool)
 
 	b := bytes.NewBuffer(describeReceipt(proof.receipt, proof.signers))
 	fmt.Fprintf(b, "certainly executed by: %s\nagreed time: %s\n", proof.dates.ExecutedBy, proof.dates.Agreed)
-	fmt.Fprintf(b, "  usually, that means ordered between %s and %s, but an outage,\n"+
-		"  a view change or wrong shared clocks can widen this by an amount that the file cannot show\n",
+	fmt.Fprintf(b, "  that alone normally places the request between %s and %s;\n"+
+		"  an outage, a view change or many wrong clocks can widen this range by an amount that the file cannot show\n",
 		proof.dates.UsualFrom, proof.dates.UsualUntil)
 
 	out := struct {
@@ -92,7 +92,7 @@ func (p *program) printDated(ctx context.Context, c *cluster, s *pbftclient.Sess
 	p.noteLimits(proof.receipt, err)
 	if proof.isSparse {
 		p.names.Notef(p.stderr, "warning: only %d replicas have signed, so one wrong clock can make the certain time "+
-			"too late: verify the receipt, and ask again if it is", len(proof.signers))
+			"too late: check that time with verify, and fetch another receipt if need be", len(proof.signers))
 	}
 
 	text, err := wire.Marshaler{}.Marshal(a)

@@ -97,8 +97,8 @@ func TestADatedReceiptProvesWhenARequestWasExecuted(t *testing.T) {
 		wantBetween(t, "the agreed time", verdict.Agreed, sent, answered)
 		wantBetween(t, "the certain time", verdict.ExecutedBy, asked, time.Now())
 		wantVerdict(t, text, r.file, exitOK, "number: "+number, "operation_base64: ", "result: OK\ncertainly")
-		if len(verdict.Signers) != 3 {
-			t.Errorf("the signers are %v, want 2f+1", verdict.Signers)
+		if len(verdict.Signers) != 4 {
+			t.Errorf("the signers are %v, want all voters", verdict.Signers)
 		}
 
 		public, _, _ := ed25519.GenerateKey(nil)
@@ -210,7 +210,7 @@ func TestReplicasAndProxiesProveDatedReceipts(t *testing.T) {
 			}
 			direct := string(sure(wire.Marshaler{}.Marshal(sure(replica.Prove(t.Context(), q)))))
 			for _, text := range []string{direct, strings.TrimPrefix(call("/v1/prove", body), "200 ")} {
-				if verdict := verifyDated(t, text, r.file); len(verdict.Signers) != 3 || verdict.Result != "OK" {
+				if verdict := verifyDated(t, text, r.file); len(verdict.Signers) < 3 || verdict.Result != "OK" {
 					t.Errorf("got %+v, want the result with 2f+1 signatures", verdict)
 				}
 			}
@@ -291,11 +291,12 @@ func TestALaterFileVerifiesADatedReceiptWhileItHasEnoughSigners(t *testing.T) {
 			r.want(t, exitOK, "member", "key", fmt.Sprint(i), "--write")
 		}
 		replaceKey(0)
+		replaceKey(1)
 		if later := verifyDated(t, text, r.file); len(later.Signers) != 2 || later.ExecutedBy.Before(first.ExecutedBy) {
 			t.Errorf("the later file gives %+v, want two signers and no earlier time than in %+v", later, first)
 		}
 
-		replaceKey(1)
+		replaceKey(2)
 		wantVerdict(t, text, r.file, exitFailed, "docs/configuration.md")
 	})
 }

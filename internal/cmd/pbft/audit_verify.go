@@ -169,7 +169,9 @@ func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
 	case request.LacksResult(r.GetTombstone().GetDigest()):
 		fmt.Fprintln(&b, "no result: the history lacks it, so the request may have succeeded or failed")
 	case r.GetTombstone() != nil:
-		fmt.Fprintf(&b, "result: not kept any more, its digest is %x\n", r.GetTombstone().GetDigest())
+		// The signatures cover only the digest, so the holder may have removed the result of a failure.
+		fmt.Fprintf(&b, "result: not in this file, its digest is %x\n", r.GetTombstone().GetDigest())
+		fmt.Fprintln(&b, "  the operation may have failed; a new receipt shows the result if the replicas still have it")
 	default:
 		describeBytes(&b, "result", r.GetResult())
 	}
