@@ -234,15 +234,18 @@ func TestGroupsThatCompeteForTheirNumbersEachLearnTheirShare(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		s := groupers(t)
-		s.Spread(time.Millisecond)
+		s.Spread(10 * time.Millisecond)
+		primary := pbftv1.NewClusterServiceClient(s.Conn(0))
+		sure(primary.SubmitGroup(t.Context(), s.signGroup(99, grouped{1, "get n", ""})))
 
-		// There are more groups than batches can be under way, so some that overlap share a batch.
+		// The primary gets more groups at once than batches can be under way, so some that overlap share a batch.
 		var callers sync.WaitGroup
 		var won [40][]string
 		for i := range won {
 			callers.Go(func() {
+				time.Sleep(time.Duration(i) * time.Microsecond) // In this order, each group wins a number.
 				in := s.signGroup(uint32(1+i), additions(uint64(10+i), 4)...)
-				if out, err := s.submitGroup(i%4, in); err == nil {
+				if out, err := primary.SubmitGroup(t.Context(), in); err == nil {
 					won[i] = s.proven(in, out)
 				} else if status.Code(err) != codes.FailedPrecondition {
 					t.Error(err)
