@@ -149,13 +149,15 @@ func (p *libraryProgram) close() {
 }
 
 func (p *libraryProgram) use(ctx context.Context, _ int, random *rand.Rand) error {
+	if random.IntN(4) == 0 {
+		return p.writeTogether(ctx)
+	}
+
 	op := p.x.newOp()
 	name, call := "submit", operation{Op: op}
 	var first outcome
 	var err error
-	switch random.IntN(4) {
-	case 3:
-		return p.writeTogether(ctx)
+	switch random.IntN(3) {
 	case 0:
 		name = "sign and send"
 		call, first, err = p.signAndSend(ctx, op)
