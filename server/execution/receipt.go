@@ -27,21 +27,18 @@ func (e *Engine) ReceiptIn(n uint64, client string, number uint64) (request.Rece
 		result = request.Result{Number: number, Status: request.StatusOK, N: n, Tombstone: true}
 	}
 
-	// Parsing the record would hash the whole batch again for each of its requests.
-	for x := range e.batchesIn(n, n, true) {
-		for item := range e.record(x).Items(x.batch) {
-			if !item.Executed || item.Number != number || string(item.Group.Client) != client {
-				continue
-			}
-
-			if result.Tombstone && item.Known {
-				result = item.Result
-			}
-			return request.Receipt{
-				Epoch: e.epochs.number(&e.cfg), Client: client, Number: number, Kind: item.Kind, Op: item.Op, N: n,
-				Result: request.OutcomeOf(e.cfg.Cluster, &result).Digest,
-			}, result, nil
+	for item := range (privateEngine{e}).Items(n) {
+		if !item.Executed || item.Number != number || string(item.Group.Client) != client {
+			continue
 		}
+
+		if result.Tombstone && item.Known {
+			result = item.Result
+		}
+		return request.Receipt{
+			Epoch: e.epochs.number(&e.cfg), Client: client, Number: number, Kind: item.Kind, Op: item.Op, N: n,
+			Result: request.OutcomeOf(e.cfg.Cluster, &result).Digest,
+		}, result, nil
 	}
 
 	return request.Receipt{}, result, fmt.Errorf("this replica cannot tell which operation had number %d, "+

@@ -46,16 +46,16 @@ func (s *Server) checkGroup(in *pbftv1.SubmitGroupRequest) (request.GroupView, e
 		return group, invalid("group", "has the session 0, but needs a random one: see docs/internals/answers.md")
 	}
 
-	var r request.Request
+	var r, largest request.Request
 	for cursor := group.Cursor(); cursor.Next(&r); {
 		if r.Kind != request.KindOperation || len(r.ReplyURL) > 0 {
 			return group, invalid("group", "may hold only operations without a reply URL, so send request %d alone", r.Number)
 		}
-		if err := s.checkOp(fmt.Sprint("the operation of request ", r.Number), len(r.Op)); err != nil {
-			return group, err
+		if len(r.Op) > len(largest.Op) {
+			largest = r
 		}
 	}
-	return group, nil
+	return group, s.checkOp(fmt.Sprint("the operation of request ", largest.Number), len(largest.Op))
 }
 
 func (p proxyRole) proveGroup(
@@ -98,7 +98,7 @@ func (s *Server) newGroupOrder(ctx context.Context, group *request.GroupView) (*
 	o := &order{group: *group, client: string(group.Client)}
 	var r request.Request
 	for cursor := group.Cursor(); cursor.Next(&r); {
-		if err := s.checkEncoding(fmt.Sprint("the operation of request ", r.Number), &r); err != nil {
+		if err := s.checkEncoding("an operation of the group", &r); err != nil {
 			return nil, err
 		}
 		o.number, o.op = r.Number, r.Op
@@ -132,7 +132,8 @@ func (s *Server) orderGroup(ctx context.Context, o *order, numbers []uint64) (n 
 	return 0, errNoneExecuted
 }
 
-// awaitUse calls begin, and waits until this replica knows a number of an order to be used or closed.
+// awaitUse calls begin, and waits until this replica knows a number of an order to be used or closed. It takes its
+// place among the waiters first, so that a group for which there is no room is refused before it can be ordered.
 func (s *Server) awaitUse(ctx context.Context, o *order, number uint64, begin func() error) (agreement, error) {
 	key := waitKey{client: o.client, number: number}
 	w, ok := s.collector.waitLocally(key)

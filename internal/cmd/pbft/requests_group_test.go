@@ -312,6 +312,7 @@ func TestABadGroupIsRefusedWithItsReason(t *testing.T) {
 			return &pbftv1.SubmitGroupRequest{Group: group, Signature: signature}
 		}
 		large := strings.Repeat("x", request.MaxGroupBytes/2)
+		tooLarge := strings.Repeat("x", s.Config.MaxOperationBytes()+1)
 
 		for _, c := range []struct {
 			in   *pbftv1.SubmitGroupRequest
@@ -326,6 +327,7 @@ func TestABadGroupIsRefusedWithItsReason(t *testing.T) {
 			{s.signGroup(7, additions(1, request.MaxGroup+1)...), codes.InvalidArgument, "between 1 and 256"},
 			{s.signGroup(7, grouped{2, "a", ""}, grouped{1, "b", ""}), codes.InvalidArgument, "must increase"},
 			{s.signGroup(7, grouped{1, large, ""}, grouped{2, large, ""}), codes.InvalidArgument, "limit of 262144"},
+			{s.signGroup(7, grouped{3, tooLarge, ""}), codes.InvalidArgument, "the operation of request 3: has"},
 			{s.signGroup(7, grouped{request.MaxNumber, "a", ""}), codes.InvalidArgument, "would close"},
 			{edited(func(r *request.Request) { r.Kind = request.KindConfig }), codes.InvalidArgument, "only operations"},
 			{edited(func(r *request.Request) { r.ReplyURL = []byte("x") }), codes.InvalidArgument, "reply URL"},
