@@ -15,7 +15,7 @@ import (
 type History struct {
 	Header *Header
 	Since  uint64          // Since is the last batch in the state of the previous backup, or 0 in a full backup.
-	Last   message.NDigest // Last has the number and the first mark of the last batch in the file.
+	Last   message.NDigest // Last has the number and the first part digest of the last batch in the file.
 
 	// Origin holds the encoded agreed values of the full backup, whose keys must be able to verify the whole series.
 	Origin []byte

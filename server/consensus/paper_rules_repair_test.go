@@ -28,7 +28,7 @@ func TestTheWorkForStatusMessagesIsRationedPerPeer(t *testing.T) {
 	l.want(l.hear(greedy, lacksVotes), "send 3: prepare v0 n1")
 }
 
-// In a cluster of four, the second answer to a restarted replica completes both a quorum and f+1 witnesses.
+// In a cluster of four, the second answer to a restarted replica completes both a quorum and a weak quorum.
 func TestAnAnswerThatProvesAForgottenVoteDoesNotLetAReplicaResume(t *testing.T) {
 	for _, tt := range []struct {
 		name        string

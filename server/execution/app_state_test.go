@@ -40,7 +40,7 @@ func TestScanIsSortedWhateverTheHistoryOfTheStore(t *testing.T) {
 		st.Put([]byte(key), []byte(want[key]))
 	}
 	_ = st.SetTimer([]byte("a timer"), 1)
-	st.SetMark([]byte("a mark"), nil)
+	st.SetMark([]byte("a system entry"), nil)
 	maps.DeleteFunc(want, func(key, _ string) bool { return key[0] != 'a' })
 	var keys []string
 	for key, value := range statemachine.Scan(st, []byte("a")) {

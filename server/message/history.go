@@ -20,7 +20,7 @@ type FetchHistory struct {
 	Subject     HistorySubject
 	First, Last uint64
 	Offset      uint64        // Offset is the number of bytes of the page that have already arrived.
-	Digest      crypto.Digest // Digest is the digest of the marks that the sender expects.
+	Digest      crypto.Digest // Digest is the digest of the part digests that the sender expects.
 	NoBodies    bool          // NoBodies is set if the sender has the bodies, and lacks only other parts of the batches.
 }
 

@@ -10,11 +10,11 @@ import (
 // microseconds. It allows for a source that has failed to be asked again.
 const refillTime = 120_000_000
 
-// noteRecord remembers the marks of a batch that a correct replica has just executed, if it is the first to do so.
+// noteRecord remembers the part digests of a batch when the first correct replica has executed it.
 func (h *host) noteRecord(n uint64) {
-	if w := h.w; h.liar == nil && n == uint64(len(w.marks))+1 {
+	if w := h.w; h.liar == nil && n == uint64(len(w.partDigests))+1 {
 		for r := range h.engine.Records(n, n, false) {
-			w.marks = append(w.marks, r.Marks())
+			w.partDigests = append(w.partDigests, r.Marks())
 		}
 	}
 }
@@ -27,9 +27,9 @@ func (d *disk) refilled(report execution.Refilled) {
 		return
 	}
 	w.cover["batches refilled"] += report.Batches
-	for r := range h.engine.Records(report.First, min(report.Last, uint64(len(w.marks))), true) {
-		for part, mark := range r.Marks() {
-			if !mark.IsZero() && mark != w.marks[r.Header.N-1][part] {
+	for r := range h.engine.Records(report.First, min(report.Last, uint64(len(w.partDigests))), true) {
+		for part, digest := range r.Marks() {
+			if !digest.IsZero() && digest != w.partDigests[r.Header.N-1][part] {
 				w.check.fail("I50", "replica %d has a false part %d of batch %d in its history", h.id, part, r.Header.N)
 				return
 			}

@@ -106,7 +106,7 @@ func eachDuel(t *testing.T, tactics []tactic, judge func(t *testing.T, size int,
 func TestL12AFaultyPrimaryIsReplacedOrCostsLittle(t *testing.T) {
 	longtest.Slow(t)
 	eachDuel(t, []tactic{
-		// The sample gives large values to every second tactic. With those, the short delays are the hardest to witness.
+		// The sample gives large values to every second tactic. With those, the short delays are the hardest to notice.
 		stalling(oneSecond, 3*oneSecond), stalling(300*millisecond, oneSecond/2), stalling(1700*millisecond, 3*oneSecond),
 		neglecting("trickles to a backup", oneSecond/2), neglecting("leaves a backup out", -1),
 	}, func(t *testing.T, size int, x tactic) {

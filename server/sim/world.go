@@ -36,12 +36,12 @@ type world struct {
 	plan  *Plan
 	lossy bool // lossy is a copy of Options.LoseBodies.
 
-	marks []archive.Marks // marks holds the marks of each executed batch, from batch 1 on.
-	rnd   *rand.Rand
-	now   int64 // now is the simulated time, in microseconds since the start.
-	queue queue
-	count uint64 // count is the number of events scheduled so far.
-	done  bool
+	partDigests []archive.Marks // partDigests holds the part digests of each executed batch, from batch 1 on.
+	rnd         *rand.Rand
+	now         int64 // now is the simulated time, in microseconds since the start.
+	queue       queue
+	count       uint64 // count is the number of events scheduled so far.
+	done        bool
 
 	keys         *keys
 	epochs       epochs

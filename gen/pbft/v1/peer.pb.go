@@ -3481,7 +3481,7 @@ type FetchHistory struct {
 	Last uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	// The number of bytes of the page that have already arrived.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
-	// The digest of the marks that the sender expects, 32 bytes. It is empty for other subjects.
+	// The digest of the part digests that the sender expects, 32 bytes. It is empty for other subjects.
 	Digest []byte `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
 	// Set if the sender has the bodies, and lacks only other parts of the batches.
 	NoBodies      bool `protobuf:"varint,6,opt,name=no_bodies,json=noBodies,proto3" json:"no_bodies,omitempty"`

@@ -26,8 +26,8 @@ type watchdog struct {
 	stop    context.CancelFunc
 	redial  func() (*channel, error) // redial prepares another channel to the same replica.
 
-	mark    atomic.Int64 // mark is the number of bytes that had arrived when the last message was sent.
-	running atomic.Bool
+	receivedAtSend atomic.Int64 // receivedAtSend is the number of bytes that had arrived when the last message was sent.
+	running        atomic.Bool
 }
 
 // options returns the interceptors that tell the watchdog about each message.
@@ -65,7 +65,7 @@ func (s watchedStream) SendMsg(m any) error {
 
 // expectAnswer notes that a message is about to be sent.
 func (w *watchdog) expectAnswer() {
-	w.mark.Store(w.channel.meter.Received())
+	w.receivedAtSend.Store(w.channel.meter.Received())
 	if w.running.CompareAndSwap(false, true) {
 		go w.run()
 	}
@@ -75,7 +75,7 @@ func (w *watchdog) expectAnswer() {
 func (w *watchdog) run() {
 	ch := w.channel
 	for {
-		received := w.mark.Load()
+		received := w.receivedAtSend.Load()
 		check := silence.Check{
 			Patience: silencePatience,
 			Alive:    func() bool { return !w.isSilentSince(received) },
@@ -88,7 +88,7 @@ func (w *watchdog) run() {
 
 		// The flag is cleared first, so that a message that is being sent now is seen either here or by expectAnswer.
 		w.running.Store(false)
-		if !w.isSilentSince(w.mark.Load()) || !w.running.CompareAndSwap(false, true) {
+		if !w.isSilentSince(w.receivedAtSend.Load()) || !w.running.CompareAndSwap(false, true) {
 			return
 		}
 	}

@@ -22,9 +22,9 @@ const (
 
 // A clusterDir is the directory that restore fills with the files of a new cluster.
 type clusterDir struct {
-	path string
-	made bool     // made is true if the directory did not exist before.
-	mark *os.File // mark is kept locked, so that another restore does not consider the directory abandoned.
+	path       string
+	made       bool     // made is true if the directory did not exist before.
+	unfinished *os.File // unfinished is kept locked, so that another restore does not consider the directory abandoned.
 }
 
 // openClusterDir claims a directory that is missing or empty, or that an interrupted restore has
@@ -35,22 +35,22 @@ func openClusterDir(path string) (*clusterDir, error) {
 	if err := os.MkdirAll(path, 0o755); err != nil {
 		return nil, err
 	}
-	if _, err := d.leftovers(); err != nil { // Check first, so that no mark is left among unrelated files.
+	if _, err := d.leftovers(); err != nil { // Check first, so that the file is not left among unrelated ones.
 		return nil, err
 	}
 	//nolint:gosec // The configuration is public.
-	d.mark, err = platform.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644)
+	d.unfinished, err = platform.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return nil, err
 	}
-	err = platform.TryLock(d.mark)
+	err = platform.TryLock(d.unfinished)
 	if errors.Is(err, platform.ErrLocked) {
 		err = fmt.Errorf("another restore is filling %s: wait for it, or name another directory", path)
 	} else { // Any other error means that locks are unsupported, which is reported when the data directories are opened.
 		err = d.clear()
 	}
 	if err != nil {
-		return nil, errors.Join(err, d.mark.Close())
+		return nil, errors.Join(err, d.unfinished.Close())
 	}
 	return d, nil
 }
@@ -77,7 +77,7 @@ func (d *clusterDir) leftovers() (names []string, err error) {
 	return names, nil
 }
 
-// clear removes the files of an unfinished restore, except its mark.
+// clear removes the files of an unfinished restore, except the one that says so.
 func (d *clusterDir) clear() error {
 	names, err := d.leftovers()
 	for _, name := range names {
@@ -86,30 +86,30 @@ func (d *clusterDir) clear() error {
 	return err
 }
 
-// commit completes the directory by writing text to the mark and renaming that to the configuration file.
+// commit completes the directory by writing text to the file unfinishedName, which then becomes the configuration.
 func (d *clusterDir) commit(text []byte) error {
-	if err := d.mark.Truncate(0); err != nil {
+	if err := d.unfinished.Truncate(0); err != nil {
 		return err
 	}
-	if _, err := d.mark.Write(text); err != nil {
+	if _, err := d.unfinished.Write(text); err != nil {
 		return err
 	}
-	if err := d.mark.Sync(); err != nil {
+	if err := d.unfinished.Sync(); err != nil {
 		return err
 	}
-	if err := os.Rename(d.mark.Name(), filepath.Join(d.path, defaultConfig)); err != nil {
+	if err := os.Rename(d.unfinished.Name(), filepath.Join(d.path, defaultConfig)); err != nil {
 		return err
 	}
-	return errors.Join(platform.SyncDir(d.path), d.mark.Close())
+	return errors.Join(platform.SyncDir(d.path), d.unfinished.Close())
 }
 
 // abandon removes everything that restore has written, including the directory itself if restore created it.
 func (d *clusterDir) abandon() error {
 	err := d.clear()
 	if err == nil {
-		err = os.Remove(d.mark.Name())
+		err = os.Remove(d.unfinished.Name())
 	}
-	_ = d.mark.Close() // On Windows, the open file could keep the directory from being removed.
+	_ = d.unfinished.Close() // On Windows, the open file could keep the directory from being removed.
 
 	if err == nil && d.made {
 		err = os.Remove(d.path)

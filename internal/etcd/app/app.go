@@ -76,7 +76,7 @@ type App struct {
 // New returns an application with an empty store.
 func New() statemachine.StateMachine {
 	a := new(emptyApp())
-	a.past.add(0, snapshot{marks: a.meta.marks})
+	a.past.add(0, snapshot{readMeta: a.meta.readMeta})
 	return a
 }
 
@@ -341,7 +341,7 @@ func (a *App) read(data []byte, st statemachine.View, n uint64, at snapshot, b [
 // snapshot describes the store as it is now.
 func (a *App) snapshot(st statemachine.View) snapshot {
 	return snapshot{
-		marks:     a.meta.marks,
+		readMeta:  a.meta.readMeta,
 		occupancy: occupancyOf(st),
 		clockUS:   a.meta.clockUS,
 		rulesV3:   a.hasRulesV3(),

@@ -185,7 +185,7 @@ func (r *reader) previous(it item, at op.Position) ordinal {
 }
 
 // oldestEvent returns the earliest cursor from which all events can be read.
-func (m *marks) oldestEvent() op.Position {
+func (m *readMeta) oldestEvent() op.Position {
 	if m.raised > m.swept.Revision {
 		return op.Position{Revision: m.raised}
 	}

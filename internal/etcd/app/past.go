@@ -5,7 +5,7 @@ import "sort"
 // A snapshot describes the store at a moment between two operations. It holds everything that a read needs apart from
 // the records and the leases.
 type snapshot struct {
-	marks
+	readMeta
 	occupancy
 	clockUS int64 // clockUS is the time on the lease clock.
 	rulesV3 bool  // rulesV3 is set if the rules are known to have reached version 3.

@@ -20,8 +20,8 @@ const stateFormat = 1
 
 var metaKey = []byte{metaPrefix}
 
-// marks are the parts of the metadata on which reads depend. Most are points in the history.
-type marks struct {
+// A readMeta holds the parts of the metadata on which reads depend. Most are points in the history.
+type readMeta struct {
 	revision int64
 	// compacted is the oldest revision that a range may ask for.
 	compacted int64
@@ -37,7 +37,7 @@ type marks struct {
 
 // meta is the store's metadata: the part of the state that does not belong to any key or lease.
 type meta struct {
-	marks
+	readMeta
 	// timeUS is the agreed time of the last batch, and clockUS is the lease clock at that time.
 	timeUS, clockUS int64
 	// aged is a revision that is old enough to be swept. aging is the revision that the store had when the lease clock
@@ -45,7 +45,7 @@ type meta struct {
 	aged, aging, agingSinceUS int64
 }
 
-var initialMeta = meta{marks: marks{revision: 1, swept: op.Position{Revision: 1}}}
+var initialMeta = meta{readMeta: readMeta{revision: 1, swept: op.Position{Revision: 1}}}
 
 // numbers lists the fields that are stored in eight bytes each, in the order of the encoding.
 func (m *meta) numbers() [10]*int64 {

@@ -19,7 +19,7 @@ const (
 )
 
 // An Attestation is a replica's signed list of the records that it holds in a range of batches. Each replica lists its
-// own marks, because correct replicas may hold different batches, and different parts of the same batch.
+// own part digests, because correct replicas may hold different batches, and different parts of the same batch.
 type Attestation struct {
 	Replica int
 	Range
@@ -48,7 +48,7 @@ func (a *Attestation) Next(n uint64) Attested {
 	return a.Held[i]
 }
 
-// At returns the marks of batch n, which are zero if the attestation is nil or does not list the batch.
+// At returns the part digests of batch n, which are zero if the attestation is nil or does not list the batch.
 func (a *Attestation) At(n uint64) Marks {
 	if x := a.Next(n); x.N == n {
 		return x.Marks
@@ -68,7 +68,7 @@ func (a *Attestation) signed(c crypto.ClusterID, state crypto.Digest) []byte {
 	return d[:]
 }
 
-// Append appends the attestation's encoding. It leaves out the marks that are also in previous, which may be nil.
+// Append appends the attestation's encoding. It omits the part digests that are also in previous, which may be nil.
 func (a *Attestation) Append(b []byte, previous *Attestation) []byte {
 	return crypto.AppendBytes(a.appendList(b, previous), a.Signature)
 }
@@ -81,10 +81,10 @@ func (a *Attestation) appendList(b []byte, previous *Attestation) []byte {
 		b = append(crypto.AppendU64(b, x.N), 0)
 		flags := len(b) - 1
 		known := previous.At(x.N)
-		for p, mark := range x.Marks {
-			if mark != known[p] {
+		for p, digest := range x.Marks {
+			if digest != known[p] {
 				b[flags] |= 1 << p
-				b = append(b, mark[:]...)
+				b = append(b, digest[:]...)
 			}
 		}
 	}
@@ -110,14 +110,14 @@ func (p *Panel) Parse(data []byte, previous *Attestation) (*Attestation, error) 
 	for last := a.First - 1; ok && count > 0; count-- {
 		n := in.U64()
 		listed := Parts(in.U8())
-		marks := previous.At(n)
+		digests := previous.At(n)
 		for part := range NumParts {
 			if listed.Has(part) {
-				marks[part] = in.Digest()
+				digests[part] = in.Digest()
 			}
 		}
-		ok = last < n && n <= a.Last && listed <= Whole && !marks[Batch].IsZero()
-		a.Held = append(a.Held, Attested{N: n, Marks: marks})
+		ok = last < n && n <= a.Last && listed <= Whole && !digests[Batch].IsZero()
+		a.Held = append(a.Held, Attested{N: n, Marks: digests})
 		last = n
 	}
 	a.Signature = slices.Clone(in.Bytes())
@@ -137,7 +137,7 @@ type Finding struct {
 	N       uint64
 	Parts   Parts // Parts is empty unless it has Batch.
 	Marks   Marks
-	Holders [NumParts]quorum.Set // Holders has the voters that attest each of the marks.
+	Holders [NumParts]quorum.Set // Holders has the voters that attest each of the part digests.
 	Open    bool                 // Open is set if the voters that have yet to answer could confirm another part.
 }
 
@@ -151,11 +151,11 @@ func (p *Panel) Find(n uint64, pending quorum.Set) Finding {
 	for part := Batch; part < NumParts && (part == Batch || f.Parts != 0); part++ {
 		open := false
 		for i := range p.Voters.All() {
-			mark := said[i][part]
-			same := p.Voters.Where(func(k int) bool { return !mark.IsZero() && said[k][part] == mark })
+			digest := said[i][part]
+			same := p.Voters.Where(func(k int) bool { return !digest.IsZero() && said[k][part] == digest })
 			if p.Voters.Vouch(same) {
 				f.Parts = f.Parts.With(part)
-				f.Marks[part] = mark
+				f.Marks[part] = digest
 				f.Holders[part] = same
 				open = false
 				break
@@ -170,8 +170,8 @@ func (p *Panel) Find(n uint64, pending quorum.Set) Finding {
 // Check returns an error unless all of the record is confirmed.
 func (f *Finding) Check(r *Record) error {
 	ok := r.Link == nil || r.Parts.Has(Proof)
-	for part, mark := range r.Marks() {
-		ok = ok && (mark.IsZero() || mark == f.Marks[part])
+	for part, digest := range r.Marks() {
+		ok = ok && (digest.IsZero() || digest == f.Marks[part])
 	}
 	if !ok {
 		return fmt.Errorf("batch %d is not what f+1 voters have attested", r.Header.N)

@@ -82,8 +82,8 @@ func (r *Record) Size() int {
 	return size
 }
 
-// Parse checks the body against the header, and returns the batch, or nil for a null batch. Marks cover the body only
-// through the header, so no record may be believed until Parse has succeeded.
+// Parse checks the body against the header, and returns the batch, or nil for a null batch. Part digests cover the body
+// only through the header, so no record may be believed until Parse has succeeded.
 func (r *Record) Parse() (*message.Batch, error) {
 	h := r.Header
 	switch {
@@ -116,19 +116,19 @@ func (r *Record) Keep(parts Parts) {
 // do with a mirror's mark.
 type Marks [NumParts]crypto.Digest
 
-// Marks returns the record's marks. It does not need the body.
+// Marks returns the record's part digests. It does not need the body.
 func (r *Record) Marks() (m Marks) {
 	digest := r.Digest()
-	mark := func(p Part, data ...[]byte) {
+	hash := func(p Part, data ...[]byte) {
 		if r.Parts.Has(p) {
 			m[p] = r.Cluster.Hash(tagPart, append([][]byte{{byte(p)}, digest[:]}, data...)...)
 		}
 	}
-	mark(Batch, crypto.AppendU64(nil, uint64(r.TimeUS)), r.Outcomes)
-	mark(Results, r.Results)
-	mark(Events, r.Events)
+	hash(Batch, crypto.AppendU64(nil, uint64(r.TimeUS)), r.Outcomes)
+	hash(Results, r.Results)
+	hash(Events, r.Events)
 	if r.Link != nil {
-		mark(Proof, r.Link.Append(nil))
+		hash(Proof, r.Link.Append(nil))
 	}
 	return m
 }

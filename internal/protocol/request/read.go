@@ -31,11 +31,11 @@ const (
 	Unsupported
 )
 
-// readMark begins every result of an ordered read that is not simply the application's answer.
-const readMark = "ERROR pbft read: "
+// readPrefix begins every result of an ordered read that is not simply the application's answer.
+const readPrefix = "ERROR pbft read: "
 
-// verdictTexts holds what follows readMark. The texts are replicated state. That of Answered precedes an answer that
-// itself begins with readMark, so that no value can pass for a refusal.
+// verdictTexts holds what follows readPrefix. The texts are replicated state. That of Answered precedes an answer that
+// itself begins with readPrefix, so that no value can pass for a refusal.
 var verdictTexts = [...]string{
 	Answered:    "=",
 	Writes:      "the operation would write",
@@ -46,18 +46,18 @@ var verdictTexts = [...]string{
 // AppendReadResult appends the result of an ordered read to b. The answer counts only if the verdict is Answered.
 func AppendReadResult(b, answer []byte, v Verdict) []byte {
 	if v != Answered {
-		return append(append(b, readMark...), verdictTexts[v]...)
+		return append(append(b, readPrefix...), verdictTexts[v]...)
 	}
 
-	if bytes.HasPrefix(answer, []byte(readMark)) {
-		b = append(append(b, readMark...), verdictTexts[Answered]...)
+	if bytes.HasPrefix(answer, []byte(readPrefix)) {
+		b = append(append(b, readPrefix...), verdictTexts[Answered]...)
 	}
 	return append(b, answer...)
 }
 
 // ParseReadResult is the inverse of AppendReadResult. The answer aliases the result.
 func ParseReadResult(result []byte) (answer []byte, v Verdict) {
-	text, marked := bytes.CutPrefix(result, []byte(readMark))
+	text, marked := bytes.CutPrefix(result, []byte(readPrefix))
 	if !marked {
 		return result, Answered
 	}
@@ -78,16 +78,16 @@ func ParseReadResult(result []byte) (answer []byte, v Verdict) {
 // A client that cannot order a read as a read can still ask whether the operation writes. The question travels as an
 // unordered read, so it needs no message of its own, and its answer is confirmed like any other.
 
-// questionMark precedes the operation in such a question.
-const questionMark = "\x00pbft: does this write? "
+// questionPrefix precedes the operation in such a question.
+const questionPrefix = "\x00pbft: does this write? "
 
 // AskIfWrites returns an operation for an unordered read, which asks whether op would change the state.
-func AskIfWrites(op []byte) []byte { return append([]byte(questionMark), op...) }
+func AskIfWrites(op []byte) []byte { return append([]byte(questionPrefix), op...) }
 
 // AskedAbout is the inverse of AskIfWrites. It reports false for any other operation.
 func AskedAbout(question []byte) (op []byte, ok bool) {
-	return bytes.CutPrefix(question, []byte(questionMark))
+	return bytes.CutPrefix(question, []byte(questionPrefix))
 }
 
 // SaysWrites reports whether the answer to AskIfWrites is yes. Any other answer leaves the question open.
-func SaysWrites(answer []byte) bool { return string(answer) == readMark+verdictTexts[Writes] }
+func SaysWrites(answer []byte) bool { return string(answer) == readPrefix+verdictTexts[Writes] }

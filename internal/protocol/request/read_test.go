@@ -3,7 +3,7 @@ package request
 import "testing"
 
 func TestNoAnswerPassesForARefusal(t *testing.T) {
-	answers := []string{"", "red", "ERROR no such account", readMark, readMark + "=", readMark + "=red"}
+	answers := []string{"", "red", "ERROR no such account", readPrefix, readPrefix + "=", readPrefix + "=red"}
 	for _, refusal := range []Verdict{Writes, Again, Unsupported} {
 		result := AppendReadResult(nil, nil, refusal)
 		if answer, got := ParseReadResult(result); got != refusal || answer != nil {

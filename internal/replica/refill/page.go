@@ -26,7 +26,7 @@ type page struct {
 	fragments  uint64
 	candidates []candidate // candidates is nil until all data has arrived. Element i is batch Last-i.
 
-	marks   []byte                     // marks is the encoding of the candidates' marks.
+	digests []byte                     // digests is the encoding of the candidates' part digests.
 	awaited [protocol.MaxReplicas]bool // awaited is set for the confirmers that have yet to answer.
 }
 
@@ -37,7 +37,7 @@ type candidate struct {
 	verified archive.Parts
 	proved   bool // proved is set if the history tree has verified the record, without the help of confirmers.
 	refuted  bool // refuted is set if the history tree contradicts the record, so that no voter can confirm it.
-	marks    archive.Marks
+	digests  archive.Marks
 	votes    [archive.NumParts]int
 }
 
@@ -153,7 +153,7 @@ func (r *Refiller) decode(page *page) (steps []archive.Step, err error) {
 		}
 		bodyBytes += len(c.Body)
 
-		// Proofs and marks cover the body only through the header, so the two must be checked against each other.
+		// Proofs and part digests cover the body only through the header, so the two must be checked against each other.
 		if c.batch, err = c.Parse(); err != nil {
 			return nil, err
 		}
@@ -173,16 +173,16 @@ func (r *Refiller) decode(page *page) (steps []archive.Step, err error) {
 func (r *Refiller) askConfirmers(page *page, post Post) {
 	for i := range page.candidates {
 		c := &page.candidates[i]
-		c.marks = c.Marks()
-		page.marks = appendMarks(page.marks, c.marks)
+		c.digests = c.Marks()
+		page.digests = appendDigests(page.digests, c.digests)
 	}
 
-	r.count(page, page.marks)
+	r.count(page, page.digests)
 
 	// The question carries the digest of the part digests, so that a confirmer that agrees need not send them all.
 	page.deadline = r.now + pageTicks
 	question := &message.FetchHistory{
-		Subject: message.HistoryMarks, First: page.First, Last: page.Last, Digest: r.Cluster.ValueDigest(page.marks),
+		Subject: message.HistoryMarks, First: page.First, Last: page.Last, Digest: r.Cluster.ValueDigest(page.digests),
 	}
 	for _, i := range r.voters {
 		if i != page.source && len(r.peers[i].holds[archive.Batch].Intersect(archive.Span(page.First, page.Last))) > 0 {
@@ -192,24 +192,24 @@ func (r *Refiller) askConfirmers(page *page, post Post) {
 	}
 }
 
-func (r *Refiller) receiveMarks(page *page, from int, marks []byte) {
+func (r *Refiller) receiveDigests(page *page, from int, digests []byte) {
 	// A confirmer that has the same part digests answers with just the digest of them all.
-	if digest := r.Cluster.ValueDigest(page.marks); bytes.Equal(marks, digest[:]) {
-		marks = page.marks
+	if digest := r.Cluster.ValueDigest(page.digests); bytes.Equal(digests, digest[:]) {
+		digests = page.digests
 	}
 
 	page.awaited[from] = false
-	r.count(page, marks)
+	r.count(page, digests)
 	r.acceptIfSettled(page)
 }
 
-// count counts the marks of one voter. Each mark names its batch, so those of another page simply do not match.
-func (r *Refiller) count(page *page, marks []byte) {
-	in := crypto.NewReader(marks)
+// count counts the part digests of one voter. Each names its batch, so those of another page simply do not match.
+func (r *Refiller) count(page *page, digests []byte) {
+	in := crypto.NewReader(digests)
 	for i := range page.candidates {
 		c := &page.candidates[i]
 		for part := range archive.NumParts {
-			if in.Digest() == c.marks[part] && c.Parts.Has(part) && !c.refuted {
+			if in.Digest() == c.digests[part] && c.Parts.Has(part) && !c.refuted {
 				c.votes[part]++
 				if c.votes[part] >= r.enough() {
 					c.verified = c.verified.With(part)

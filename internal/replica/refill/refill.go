@@ -240,7 +240,7 @@ func (r *Refiller) Receive(from int, answer *message.HistoryAnswer, now uint64, 
 	case answer.Subject == message.HistoryRecords && from == page.source && page.candidates == nil:
 		r.receiveRecords(page, answer, post)
 	case answer.Subject == message.HistoryMarks && page.awaited[from]:
-		r.receiveMarks(page, from, answer.Data)
+		r.receiveDigests(page, from, answer.Data)
 	default:
 		return
 	}

@@ -28,7 +28,7 @@ func (r *Refiller) Serve(from int, question *message.FetchHistory, post Post) {
 	case message.HistoryHoldings:
 		answer.Data = r.holdings()
 	case message.HistoryMarks:
-		answer.Data = r.marks(question)
+		answer.Data = r.digests(question)
 	case message.HistoryRecords:
 		// A page is encoded once, and kept until its last fragment has been sent. The fragments thus fit together even
 		// if the history changes meanwhile.
@@ -116,17 +116,17 @@ func (r *Refiller) ancestors(n uint64) (steps []archive.Step) {
 	return steps
 }
 
-// marks encodes the marks of a page, or only their digest if that is the one in the question.
-func (r *Refiller) marks(m *message.FetchHistory) (b []byte) {
+// digests encodes the part digests of a page, or only their digest if that is the one in the question.
+func (r *Refiller) digests(m *message.FetchHistory) (b []byte) {
 	read := 0
 	for n := m.Last; n >= max(m.First, 1) && m.Last-n < pageBatches && read < pageBytes; n-- {
-		// The receiver compares marks by their position, so a missing batch keeps its place, with marks of zero.
-		var marks archive.Marks
+		// The receiver compares part digests by their position, so a missing batch keeps its place, with zeros.
+		var digests archive.Marks
 		if record := r.Store.Record(n, false); record != nil {
-			marks = record.Marks()
+			digests = record.Marks()
 			read += len(record.Outcomes) + len(record.Results) + len(record.Events)
 		}
-		b = appendMarks(b, marks)
+		b = appendDigests(b, digests)
 	}
 
 	if r.Cluster.ValueDigest(b) == m.Digest {
@@ -135,9 +135,9 @@ func (r *Refiller) marks(m *message.FetchHistory) (b []byte) {
 	return b
 }
 
-func appendMarks(b []byte, marks archive.Marks) []byte {
-	for i := range marks {
-		b = append(b, marks[i][:]...)
+func appendDigests(b []byte, digests archive.Marks) []byte {
+	for i := range digests {
+		b = append(b, digests[i][:]...)
 	}
 	return b
 }
