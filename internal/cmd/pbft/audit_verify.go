@@ -65,6 +65,11 @@ configuration has no keys.`,
 				return cli.BadConfig(errors.New("the configuration does not list the replicas' keys, which are needed to verify " +
 					"a receipt"))
 			}
+			if signedanswer.HoldsSeveral(file) {
+				return cli.BadConfig(fmt.Errorf("%s holds more than one receipt or answer: save each in a file of its own, "+
+					"and verify those", args[0]))
+			}
+
 			text := signedanswer.Unwrap(file)
 			if isEvidence(text) {
 				return p.verifyEvidence(cfg, text, *asJSON)

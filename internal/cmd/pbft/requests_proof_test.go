@@ -57,6 +57,31 @@ func TestCommandsSaveProofsThatVerifyOffline(t *testing.T) {
 	})
 }
 
+// A script may check a file by the exit code, and then take the receipt out of it.
+func TestAGenuineProofDoesNotVouchForAnotherBesideIt(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: kv")
+		alice, file := r.grantAlice(t), filepath.Join(t.TempDir(), "proof")
+		saved := func(args ...string) string {
+			r.want(t, exitOK, append(args, alice, "--proof", file)...)
+			return string(sure(os.ReadFile(file)))
+		}
+		receipt, answer := saved("submit", "put bob 5"), saved("get", "bob")
+		forged := editReceipt(t, receipt, func(x *pbftv1.Receipt) { x.Op = []byte("put bob 500") })
+
+		for _, text := range []string{
+			`{"answer":` + answer + `,"receipt":` + forged + `}`,
+			`{"receipt":` + forged + `,"Receipt":` + receipt + `}`,
+			`{"receipt":` + forged + `,"receipt":` + receipt + `}`,
+		} {
+			wantVerdict(t, text, r.file, exitUsage, "more than one")
+		}
+		wantVerdict(t, `{"answer":null,"note":{"receipt":{}},"receipt":`+receipt+`}`, r.file, exitOK, "put bob 5\n")
+		wantVerdict(t, `{"receipt":"R-481","answer":`+answer+`}`, r.file, exitOK, "get bob")
+	})
+}
+
 func TestAProxyPassesOnProofsWithTheRightsOfWhoeverSigned(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {

@@ -26,6 +26,24 @@ func Unwrap(file []byte) []byte {
 	return text
 }
 
+// HoldsSeveral reports whether a saved file has more than one object that a reader could take for its answer or its
+// receipt. No response has, and [Unwrap] would return only one of them.
+func HoldsSeveral(file []byte) bool {
+	var has struct{ Answer, Receipt objectCount }
+	_ = json.Unmarshal(keys.DecodeText(file), &has) // Parsing the proof reports any error.
+	return has.Answer+has.Receipt > 1
+}
+
+// An objectCount counts the objects under a name, which may be repeated or differ in case.
+type objectCount int
+
+func (n *objectCount) UnmarshalJSON(value []byte) error {
+	if bytes.HasPrefix(value, []byte("{")) {
+		*n++
+	}
+	return nil
+}
+
 // VerifySaved is like [Verify], but also requires the anchor to have exactly the voters of the answer's epoch. It sorts
 // the signatures by replica.
 //
