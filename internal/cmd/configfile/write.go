@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/platform"
@@ -78,6 +79,11 @@ func Former(name string) (names []string, next string) {
 		names = append(names, next)
 	}
 }
+
+var keptName = regexp.MustCompile(`\.(original|old-[0-9]+)$`)
+
+// IsKept reports whether a name is like those that [Former] and [KeepOriginal] give to the earlier versions of a file.
+func IsKept(name string) bool { return keptName.MatchString(name) }
 
 // Copy copies a file, with its mode and owner, to a name that must not be in use.
 func Copy(from, to string) error {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cmd/configfile"
 )
 
 // runs runs a command line that must end with the given code and print the given text.
@@ -150,4 +151,14 @@ func TestAnOrganisationNoticesThatItWasCheated(t *testing.T) {
 	if !strings.Contains(stale, "Fingerprint: ") {
 		t.Errorf("stale certificates have suppressed the fingerprint:\n%s", stale)
 	}
+
+	// The certificates move on with the file that is in use, and leave its earlier versions behind.
+	for _, kept := range []string{"b/pbft.yaml.original", "b/pbft.yaml.old-12"} {
+		if err := configfile.Copy("b/pbft.yaml", kept); err != nil {
+			t.Fatal(err)
+		}
+		runs(t, exitOK, "Fingerprint: ", "fingerprint", "--no-keys", kept)
+		runs(t, exitFailed, "does not belong to this configuration", "fingerprint", kept)
+	}
+	runs(t, exitFailed, "does not belong to this configuration", "fingerprint", "--no-keys", "b/pbft.yaml")
 }
