@@ -91,8 +91,8 @@ func (v *View) NeedQuorum() error {
 	if v.Found.Refused {
 		return fmt.Errorf("%w\nthe cluster refuses this key; if it was granted just now, try again", err)
 	}
-	return fmt.Errorf("%w\nif the cluster was sealed, restored or moved since the configuration file was written, "+
-		"get the current file from an operator; otherwise start more replicas", err)
+	return fmt.Errorf("%w\nif the cluster was sealed, restored, moved or given new keys since the configuration file "+
+		"was written, get the current file from an operator; otherwise start more replicas", err)
 }
 
 // A printableError is an error whose text may come from a replica.
