@@ -108,7 +108,7 @@ func (p *program) checkQuorum(ctx context.Context, c *cluster) error {
 	}
 
 	switch {
-	case c.Unconfirmed == nil, c.denied(), c.Found.Refused: // The client explains a refusal better.
+	case c.Unconfirmed == nil, c.denied(), c.Found.Refused: // The refusal is explained later.
 		return nil
 	case c.timeoutGiven:
 		p.warnUnconfirmed(c)
@@ -116,6 +116,9 @@ func (p *program) checkQuorum(ctx context.Context, c *cluster) error {
 	}
 	return coded{error: fmt.Errorf("there is no quorum, so no receipt can be made: %w", c.NeedQuorum()), code: exitUnknown}
 }
+
+var errStrangersReceipt = errors.New("the cluster refuses this key, which may have been revoked, or not yet granted: " +
+	"use the client's current key, or have yours granted under your own name, with the right history (see docs/keys.md)")
 
 // receipt prints a receipt with the signatures of f+1 replicas or more.
 func (p *program) receipt(ctx context.Context, c *cluster, args []string, dated bool) error {
@@ -140,6 +143,9 @@ func (p *program) receipt(ctx context.Context, c *cluster, args []string, dated 
 	switch {
 	case errors.Is(err, pbftclient.ErrNotExecuted):
 		return coded{error: err, code: exitNotExecuted}
+	case c.denied() && errors.As(err, new(*pbftclient.RefusedError)):
+		// The replicas take the caller for the request's client, and would advise granting that name to an auditor's key.
+		return coded{error: errStrangersReceipt, code: exitRefused}
 	case err != nil:
 		return err
 	case dated:

@@ -33,3 +33,19 @@ func TestReceiptSaysPromptlyThatThereIsNoQuorum(t *testing.T) {
 		alice.wants(t, exitOK, `"signatures"`, "receipt", "alice", "1", "--timeout=2m")
 	})
 }
+
+func TestAnAuditorWithoutAGrantIsNotTakenForTheClient(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 9")
+		alice, auditor := r.newActor(t, "alice"), r.newActor(t, "auditor")
+		r.want(t, exitOK, "grant", "alice", alice.key)
+		alice.wants(t, exitOK, "", "submit", "--client=alice", "--number=1", "pay")
+
+		for _, client := range []string{"alice", "nobody"} {
+			auditor.wants(t, exitRefused, "granted under your own name, with the right history", "receipt", client, "1")
+		}
+		r.want(t, exitOK, "grant", "auditor", auditor.key, "--rights", "history")
+		auditor.wants(t, exitOK, `"signatures"`, "receipt", "alice", "1")
+	})
+}
