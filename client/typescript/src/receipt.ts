@@ -19,7 +19,7 @@ export function isAnswer(json: string | Uint8Array): boolean {
 
 /** Checks a receipt without the cluster. It throws a VerificationError unless the receipt is valid. */
 export async function verifyReceipt(config: Config, json: string | Uint8Array): Promise<Receipt> {
-  check(!isAnswer(json), "this is the answer to a read, not a receipt: use verifyAnswer");
+  check(!isAnswer(json), 'this is an answer: use verifyAnswer, or "pbft verify" for a dated receipt');
   const document = parseSaved(json, "receipt");
   const receipt = await checkReceipt(await Members.of(config).followSaved(document), document).catch(unverified);
   return withChain(receipt, toBase64(document.bytes("chain")));

@@ -134,7 +134,7 @@ func (p *program) serve(
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
-	fmt.Fprintf(p.stdout, "Callers without keys can use the API at %s://%s, as client %q.\nPress Ctrl-C to stop.\n",
+	fmt.Fprintf(p.stdout, "The proxy serves the API at %s://%s, as client %q.\nPress Ctrl-C to stop.\n",
 		entrance.Scheme(), ln.Addr(), name)
 
 	host, _, _ := net.SplitHostPort(entrance.Addr) // A socket has none.

@@ -26,7 +26,7 @@ def is_answer(text: str | bytes) -> bool:
 
 def verify_receipt(config: Config | str | os.PathLike[str], text: str | bytes) -> Receipt:
     """Check a receipt in JSON without the cluster. Raise a VerificationError unless it is valid."""
-    check(not is_answer(text), "this is the answer to a read, not a receipt: use verify_answer")
+    check(not is_answer(text), 'this is an answer: use verify_answer, or "pbft verify" for a dated receipt')
     document = parse_saved(text, "receipt")
     members = Members.of(as_config(config)).follow_saved(document)
     try:
