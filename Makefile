@@ -17,7 +17,7 @@ help: ## list these targets
 build: ## compile everything
 	go build ./...
 
-release: ## build reproducible binaries and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=0.10 sets the version
+release: ## build reproducible binaries and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=0.11 sets the version
 	go -C tools/release run . -root ../.. -targets "$(TARGETS)" -version "$(VERSION)"
 
 quick: ## run the quick tests, as the README does

@@ -107,8 +107,7 @@ func (m mix) testSituation(t *testing.T, s situation, noKeys bool) {
 		l.addMirrors()
 	}
 	for _, e := range entrances {
-		available := !e.groups || m.clients == *source
-		if available && e.noKeys == noKeys && (e.isKeyed() || s.hasEveryWay()) {
+		if e.noKeys == noKeys && (e.isKeyed() || s.hasEveryWay()) {
 			l.addJobs(e, max(*jobCount, s.jobs, 2))
 		}
 	}

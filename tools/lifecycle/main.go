@@ -41,7 +41,7 @@ import (
 const maxSteps = (maxHost - minReplicas) / maxReplicas
 
 // defaultRelease is the release from which upgrades start, unless -release names another.
-const defaultRelease = "0.9"
+const defaultRelease = "0.10"
 
 type options struct {
 	seeds, first    uint64

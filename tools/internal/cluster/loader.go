@@ -36,7 +36,7 @@ type Operation struct {
 	// Read asks for a read. With Try, the Go client submits an operation that it cannot read at once, and clears Read.
 	Read, Try bool
 	Timeout   time.Duration // Timeout is when the client gives up. Zero means never.
-	// Group makes a new instance of the library for Python or TypeScript group its writes. Release 0.9 cannot.
+	// Group makes a new instance of the library for Python or TypeScript group its writes.
 	Group bool
 
 	Call, Return int64  // Call and Return are in nanoseconds since 1970, and come from a monotonic clock.
