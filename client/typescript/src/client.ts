@@ -39,6 +39,7 @@ import type {
 } from "./options.js";
 import { fullestReceipt } from "./outcome.js";
 import { type Page, readPage } from "./page.js";
+import { Backlog, type Place } from "./places.js";
 import { Reader } from "./reader.js";
 import { adviseKv } from "./reads.js";
 import { clientOf } from "./request.js";
@@ -61,6 +62,7 @@ export class Client {
   readonly #reader: Reader;
   readonly #sharedReads: SharedReads;
   readonly #writers = new Map<string, Writer>();
+  readonly #backlog = new Backlog();
   readonly #calls = new Set<Stopper>();
   readonly #reading = new Gate(() => MAX_IN_FLIGHT);
   readonly #lockLines = new Map<string, Line>();
@@ -202,13 +204,7 @@ export class Client {
    */
   async atomic(steps: readonly Step[], options: AtomicOptions = {}): Promise<AtomicResult> {
     checkSurplus("atomic", arguments, 2);
-    const checked = checkOptions("atomic", options, ...NAMING, "conditions");
-    return runAtomically(
-      (op, check) => this.read(op, { ...checked, check }).catch(adviseKv),
-      this.#submitter(checked),
-      steps,
-      options.conditions ?? [],
-    );
+    return this.#atomic(steps, checkOptions("atomic", options, ...NAMING, "conditions"));
   }
 
   /**
@@ -243,7 +239,7 @@ export class Client {
     const timeout = this.#cluster.options.timeout ?? DEFAULT_TIMEOUT;
     const call = <T>(options: LockOptions, work: (signal: AbortSignal) => Promise<T>) =>
       this.#call(options, (signal) => work(toAbortSignal(signal)));
-    const calls = { atomic: this.atomic.bind(this), call };
+    const calls = { atomic: this.#atomic.bind(this), call };
     return takeLock({ config: this.config, timeout, lines: this.#lockLines, ...calls }, key, checked);
   }
 
@@ -324,19 +320,28 @@ export class Client {
     }
   }
 
+  #atomic(steps: readonly Step[], options: AtomicOptions, place?: Place): Promise<AtomicResult> {
+    const read: Read = (op, check) => this.read(op, { ...options, check }).catch(adviseKv);
+    return runAtomically(read, this.#submitter(options, place), steps, options.conditions ?? []);
+  }
+
   #storeReader(signal: Signal): Read {
     return (op, check) => this.#reader.read(op, check, signal).catch(adviseKv);
   }
 
   /** Returns a function that submits operations with options that have been checked. */
-  #submitter(options: SubmitOptions): Submit {
+  #submitter(options: SubmitOptions, place: Place = "inTurn"): Submit {
     const { number, idempotencyKey } = options;
-    if (this.#cluster.options.groupWrites && number === undefined) {
-      return (op, check) =>
-        this.#call(options, (signal) => this.#writer().submitInGroup(op, check, signal, idempotencyKey));
-    }
+    const grouped = this.#cluster.options.groupWrites && number === undefined;
     return (op, check) =>
-      this.#call(options, (signal) => this.#writer().submit(op, number, check, signal, OPERATION, idempotencyKey));
+      this.#call(options, async (signal) => {
+        const write = () =>
+          grouped
+            ? this.#writer().submitInGroup(op, check, signal, idempotencyKey)
+            : this.#writer().submit(op, number, check, signal, OPERATION, idempotencyKey);
+        if (place === "last") await this.#backlog.awaitEarlier(signal);
+        return place === "inTurn" ? this.#backlog.including(write) : write();
+      });
   }
 
   #writer(id = this.clientId): Writer {

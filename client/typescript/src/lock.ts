@@ -18,6 +18,7 @@ import {
 import { checkedKey } from "./kv.js";
 import { Line, pause } from "./line.js";
 import type { AtomicOptions, LockOptions } from "./options.js";
+import type { Place } from "./places.js";
 
 /** A key that expires can be no longer. */
 const MAX_KEY = 256;
@@ -68,7 +69,7 @@ export interface Store {
   timeout: number;
   /** The client's lines, by the lock's key in hexadecimal. */
   lines: Map<string, Line>;
-  atomic(steps: Step[], options: AtomicOptions): Promise<AtomicResult>;
+  atomic(steps: Step[], options: AtomicOptions, place?: Place): Promise<AtomicResult>;
   /** Runs work with a signal that is aborted by the timeout, by the caller, and when the client is closed. */
   call<T>(options: LockOptions, work: (signal: AbortSignal) => Promise<T>): Promise<T>;
 }
@@ -146,13 +147,13 @@ class Terms {
 
   /** Restarts the key's time to live, or throws a ConditionError. */
   async renew(token: string, signal: AbortSignal): Promise<void> {
-    await this.#write([this.#put(token)], { conditions: this.#holds(token), signal, timeout: Infinity });
+    await this.#write([this.#put(token)], { conditions: this.#holds(token), signal, timeout: Infinity }, "first");
   }
 
   /** Deletes the key, or throws a ConditionError. */
-  async delete(token: string, signal?: AbortSignal): Promise<void> {
+  async delete(token: string, place: Place, signal?: AbortSignal): Promise<void> {
     const timeout = this.#ttlSeconds * 1000;
-    await this.#write([{ op: "delete", key: this.key }], { conditions: this.#holds(token), signal, timeout });
+    await this.#write([{ op: "delete", key: this.key }], { conditions: this.#holds(token), signal, timeout }, place);
   }
 
   /**
@@ -162,7 +163,7 @@ class Terms {
   async release(token: string, patience: number): Promise<{ disproved: boolean }> {
     const done = new AbortController();
     const outcome = { disproved: false };
-    void this.delete(token)
+    void this.delete(token, "last")
       .catch((error: unknown) => (outcome.disproved = error instanceof ConditionError)) // Otherwise the key expires.
       .finally(() => done.abort());
 
@@ -170,9 +171,9 @@ class Terms {
     return outcome;
   }
 
-  async #write(steps: Step[], options: AtomicOptions): Promise<AtomicResult> {
+  async #write(steps: Step[], options: AtomicOptions, place?: Place): Promise<AtomicResult> {
     try {
-      return await this.store.atomic(steps, options);
+      return await this.store.atomic(steps, options, place);
     } catch (error) {
       if (!(error instanceof ApplicationError && error.message.includes("ERROR steps["))) throw error;
       // The caller has never seen these steps.
@@ -237,7 +238,7 @@ class Waiter {
   async try(signal: AbortSignal): Promise<Lock> {
     const holder = await this.terms.holder(signal);
     try {
-      if (holder?.startsWith(this.#prefix)) await this.terms.delete(holder, signal);
+      if (holder?.startsWith(this.#prefix)) await this.terms.delete(holder, "inTurn", signal);
       else if (holder !== undefined) throw this.#locked();
       return await this.#take(signal);
     } catch (error) {

@@ -1,6 +1,7 @@
 """The calls behind both public clients, which document them. They run on the loop of one process."""
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from weakref import WeakValueDictionary
 
@@ -26,6 +27,7 @@ from ._kv import (
 from ._line import Line
 from ._outcome import fullest_receipt, is_lost_number
 from ._page import Page, page_command, page_result
+from ._places import Backlog, Place
 from ._reads import (
     AGAIN,
     ASK_IF_WRITES,
@@ -50,6 +52,7 @@ class Calls:
         self.cluster, self._client_id = cluster, client_id
         self._group_writes = group_writes
         self._writers: dict[str, Writer] = {}
+        self._backlog = Backlog()
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
         self._gets = SharedReads(cluster, self._reading)
         self.lock_lines: WeakValueDictionary[bytes, Line] = WeakValueDictionary()  # By the lock's key.
@@ -61,9 +64,21 @@ class Calls:
             raise ConfigError("a client needs a key to submit requests")
         return self._writers.get(client) or self._writers.setdefault(client, Writer(self.cluster, key, client))
 
-    async def submit(self, op: bytes, chosen: int | None, check: bool, once: str | None, deadline: float) -> Receipt:
+    async def submit(
+        self,
+        op: bytes,
+        chosen: int | None,
+        check: bool,
+        once: str | None,
+        deadline: float,
+        place: Place = Place.IN_TURN,
+    ) -> Receipt:
         """Submit an operation. The argument `once` is its idempotency key, if it has one."""
-        return await self.writer().submit(op, chosen, check, deadline, idempotency_key=once, grouped=self._group_writes)
+        if place is Place.LAST:
+            await self._backlog.await_earlier(deadline)
+        with self._backlog.including_one() if place is Place.IN_TURN else nullcontext():
+            grouped = self._group_writes
+            return await self.writer().submit(op, chosen, check, deadline, idempotency_key=once, grouped=grouped)
 
     async def read(self, op: bytes, check: bool, deadline: float) -> Answer:
         application = self.cluster.config.state_machine
@@ -142,12 +157,17 @@ class Calls:
         return add_result(await self._write(add_command(key, amount, least, ttl), once, deadline))
 
     async def atomic(
-        self, steps: Sequence[Step], conditions: Sequence[Condition], once: str | None, deadline: float
+        self,
+        steps: Sequence[Step],
+        conditions: Sequence[Condition],
+        once: str | None,
+        deadline: float,
+        place: Place = Place.IN_TURN,
     ) -> AtomicResult:
         op = atomic_command(steps, conditions)
         if all(step["op"] == "get" for step in steps):
             return atomic_result(await self._read_store(op, deadline))
-        return atomic_result(await self._write(op, once, deadline))
+        return atomic_result(await self._write(op, once, deadline, place))
 
     async def keys(self, prefix: str | bytes, deadline: float) -> list[str]:
         prefix = encode_key(prefix, least=0)
@@ -182,10 +202,10 @@ class Calls:
         result = json_result(await self._read_store(json_command("list", prefix=prefix, after=after), deadline))
         return [decode_data(key) for key in result["keys"]], result["more"]
 
-    async def _write(self, op: bytes, once: str | None, deadline: float) -> Receipt:
+    async def _write(self, op: bytes, once: str | None, deadline: float, place: Place = Place.IN_TURN) -> Receipt:
         """Submit an operation of kv."""
         try:
-            return await self.submit(op, None, True, once, deadline)
+            return await self.submit(op, None, True, once, deadline, place)
         except ApplicationError as error:
             if op.startswith(b"{"):
                 check_json_form(error.outcome)

@@ -24,6 +24,7 @@ from ._errors import (
 )
 from ._kv import decode_key, encode_key
 from ._line import Line
+from ._places import Place
 
 _MAX_KEY = 256  # A key that expires can be no longer.
 _EARLY_TIMERS = 0.25  # A faulty primary can set the agreed time this far ahead.
@@ -201,13 +202,15 @@ class Holder:
     def _put(self, token: str) -> Step:
         return {"op": "put", "key": self._key, "value": token, "ttl_seconds": self._ttl}
 
-    async def _write_if(self, token: str | bytes, step: Step, deadline: float) -> None:
+    async def _write_if(self, token: str | bytes, step: Step, deadline: float, place: Place = Place.IN_TURN) -> None:
         """Run a step if the key holds a token, and otherwise raise a ConditionError."""
-        await self._write([step], {"key": self._key, "value": token}, deadline)
+        await self._write([step], {"key": self._key, "value": token}, deadline, place)
 
-    async def _write(self, steps: list[Step], condition: Condition, deadline: float) -> AtomicResult:
+    async def _write(
+        self, steps: list[Step], condition: Condition, deadline: float, place: Place = Place.IN_TURN
+    ) -> AtomicResult:
         try:
-            return await self._calls.atomic(steps, [condition], None, deadline)
+            return await self._calls.atomic(steps, [condition], None, deadline, place)
         except ApplicationError as error:  # The caller has never seen these steps.
             text = str(error).replace("ERROR steps[0]", "ERROR the lock's key")
             error.args = (text.replace("ERROR steps[1]", "ERROR the counter"),)
@@ -228,7 +231,7 @@ class Holder:
 
             sent = _now()
             try:
-                await self._write_if(self.token, self._put(self.token), sent.monotonic + self._safe)
+                await self._write_if(self.token, self._put(self.token), sent.monotonic + self._safe, Place.FIRST)
             except ConditionError:
                 if self.held():
                     self._end()
@@ -260,9 +263,10 @@ class Holder:
         await self.release(time.monotonic() + _RELEASE_GRACE)
 
     async def _delete(self, token: str) -> None:
+        deadline = time.monotonic() + self._ttl
         with self._line.releasing() if self.token else nullcontext():
             try:
-                await self._write_if(token, {"op": "delete", "key": self._key}, time.monotonic() + self._ttl)
+                await self._write_if(token, {"op": "delete", "key": self._key}, deadline, Place.LAST)
             except ConditionError:
                 self._disproved = True
             except PbftError as error:
