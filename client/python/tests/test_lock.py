@@ -1,8 +1,11 @@
 import asyncio
+import gc
 import math
 import time
 import unittest
+import weakref
 from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from typing import Any
 from unittest import mock
@@ -82,14 +85,19 @@ class LockTest(unittest.TestCase):
     def setUp(self) -> None:
         calls = self.calls = FakeCalls()
         clocks = SimpleNamespace(monotonic=lambda: calls.clocks["monotonic"], time=lambda: calls.clocks["time"])
-        self.enterContext(mock.patch("pbft_client._holder.time", clocks))
-        self.enterContext(mock.patch("pbft_client._line.time", clocks))
-        self.enterContext(mock.patch("pbft_client._holder.log"))
+        for module in "_holder", "_line", "_stopwatch":
+            self.enterContext(mock.patch(f"pbft_client.{module}.time", clocks))
+        self.log = self.enterContext(mock.patch("pbft_client._holder.log"))
         self.addCleanup(setattr, calls.cluster, "closed", True)
 
-    def arguments(self, wait: bool = True, ttl_seconds: float = 30) -> tuple[Holder, bool, float, Any]:
+    def arguments(
+        self, wait: bool = True, ttl_seconds: float = 30, client_id: str = "shop"
+    ) -> tuple[Holder, bool, float, Any]:
         calls: Any = self.calls
-        return Holder(calls, "k", ttl_seconds, None), wait, math.inf, lambda _: 1e6
+        return Holder(calls, client_id, "k", ttl_seconds, None), wait, math.inf, lambda _: 1e6
+
+    def warnings(self) -> list[str]:
+        return [call.args[0] % call.args[1:] for call in self.log.warning.call_args_list]
 
     def test_a_lock_renews_itself_and_its_waiters_write_nothing(self) -> None:
         with take_lock(*self.arguments()) as lock:
@@ -219,6 +227,109 @@ class LockTest(unittest.TestCase):
             raise KeyError
         with take_lock(*self.arguments()) as lock:
             self.assertTrue(lock.release())
+
+    def test_a_lock_serves_only_one_with_statement(self) -> None:
+        with take_lock(*self.arguments()) as lock, ThreadPoolExecutor() as threads:
+            for entry in [threads.submit(lock.__enter__) for _ in range(3)]:
+                self.assertRaisesRegex(ConfigError, "lock again", entry.result)
+            self.assertEqual((lock.held(), self.calls.holder), (True, lock.token.encode()))
+        self.assertRaisesRegex(ConfigError, "lock again", lock.__enter__)
+
+        released = take_lock(*self.arguments())
+        self.assertEqual((released.release(), released.release()), (True, False))
+        self.assertRaisesRegex(ConfigError, "lock again", released.__enter__)
+
+    def test_a_lock_that_is_not_held_cannot_be_entered(self) -> None:
+        lapsed = take_lock(*self.arguments())
+        self.calls.advance(SAFE)
+        self.assertRaisesRegex(LockLostError, "lock again: it was not renewed", lapsed.__enter__)
+        lapsed.release()
+
+        inherited = take_lock(*self.arguments())
+        with mock.patch("pbft_client._holder.os", getpid=lambda: 0):
+            self.assertRaisesRegex(LockLostError, "lock again: .* forked", inherited.__enter__)
+
+    def test_an_asynchronous_lock_serves_only_one_with_statement(self) -> None:
+        async def enter(lock: Any) -> None:
+            with self.assertRaisesRegex(ConfigError, "lock again"):
+                async with lock:
+                    pass
+
+        async def main() -> None:
+            pending = PendingLock(take_async_lock(*self.arguments()))
+            self.assertRaisesRegex(TypeError, "await", bool, pending)
+            async with pending as lock:
+                await asyncio.gather(enter(lock), enter(pending))
+                self.assertTrue(lock.held())
+            await asyncio.gather(enter(lock), enter(pending))
+
+            # A second task must not disturb the one that is waiting for the lock.
+            pending = PendingLock(take_async_lock(*self.arguments()))
+            lock, _ = await asyncio.gather(pending, enter(pending))
+            self.assertTrue(lock.held())
+
+        asyncio.run(asyncio.wait_for(main(), PATIENCE))
+
+    def test_a_lock_keeps_its_client_although_the_program_keeps_neither(self) -> None:
+        holder, wait, deadline, client = self.arguments()
+        take_lock(holder, wait, deadline, client)
+        kept = weakref.ref(client)
+        del holder, client
+        gc.collect()
+        self.assertIsNotNone(kept())
+
+    def test_a_token_begins_with_its_holders_label(self) -> None:
+        for client_id, label in ("shop/web-1.a_b", "shop/web-1.a_b"), ('é:"😀~', "_____"), ("x" * 65, "x" * 64):
+            with take_lock(*self.arguments(client_id=client_id)) as lock:
+                self.assertRegex(lock.token, f"^{label}:[0-9a-f]{{16}}-[0-9a-f]{{32}}$")
+
+    def test_only_a_well_formed_label_is_quoted(self) -> None:
+        unlabelled = [b"", b":a", b"0123-abcd", b"a b:c", b"\na:b", b"\x1b[2J:", b"\xff:", b"x" * 65 + b":"]
+        cases = dict.fromkeys(unlabelled, "") | {b"north/web:1:\xff": ', and calls itself "north/web"'}
+        for self.calls.holder, ending in cases.items():
+            with self.assertRaises(LockedError) as caught:
+                take_lock(*self.arguments(wait=False))
+            self.assertEqual(str(caught.exception), "somebody else holds the lock 'k'" + ending)
+
+    def test_a_waiter_leaves_the_token_of_a_sibling_alone(self) -> None:
+        with take_lock(*self.arguments()):
+            self.assertRaisesRegex(LockedError, 'itself "shop"', take_lock, *self.arguments(wait=False))
+
+    def test_a_waiter_warns_once_of_each_outage(self) -> None:
+        script = ["down"] * 3 + ["held"] * 3 + ["down"] * 2
+        warned_at = []
+        self.log.warning.side_effect = lambda *_: warned_at.append(self.calls.clocks["monotonic"])
+
+        async def atomic(steps: Any, conditions: Any, once: None, deadline: float, *_: object) -> SimpleNamespace:
+            if not script:
+                return await FakeCalls.atomic(self.calls, steps, conditions)
+            if script.pop(0) == "held":
+                self.calls.advance(5)
+                return SimpleNamespace(values=(b"other",))
+            self.calls.advance(deadline - self.calls.clocks["monotonic"])
+            raise UnavailableError("nobody listens")
+
+        with mock.patch.object(self.calls, "atomic", atomic), mock.patch("pbft_client._holder._POLL_PAUSE", 0):
+            take_lock(*self.arguments()).release()
+        warning = "no quorum has served the waiter for the lock 'k' for 10 s: nobody listens"
+        self.assertEqual((self.warnings(), warned_at), ([warning] * 2, [10, 85]))
+
+    def test_a_holder_says_why_its_renewals_have_failed(self) -> None:
+        async def hang(steps: Any, conditions: Any, once: None, deadline: float, *_: object) -> None:
+            self.calls.advance(deadline - self.calls.clocks["monotonic"])
+            in_time.append(lock.held())
+            raise UnavailableError("nobody listens")
+
+        in_time: list[bool] = []
+        reason = "not renewed within 22.75 s: nobody listens"
+        with self.assertRaisesRegex(LockLostError, reason), take_lock(*self.arguments()) as lock:
+            with mock.patch.object(self.calls, "atomic", hang):
+                self.calls.advance(SAFE / 2)
+                until(lambda: self.log.log.called)
+                self.calls.advance(1)
+                until(self.warnings)
+        self.assertTrue(in_time[0])
+        self.assertIn(reason, self.warnings()[0])
 
     def test_errors_speak_of_what_the_caller_knows(self) -> None:
         for step, name in enumerate(["the lock's key", "the counter"]):

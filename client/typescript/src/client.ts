@@ -233,6 +233,9 @@ export class Client {
    */
   async lock(key: string | Uint8Array, options: LockOptions = {}): Promise<Lock> {
     checkSurplus("lock", arguments, 2);
+    if (Array.from(arguments).some((argument) => typeof argument === "function")) {
+      throw new ConfigError("lock takes no callback: await the lock, do the work, and release it in a finally block");
+    }
     const checked = checkOptions("lock", options, "ttlSeconds", "counter", "wait");
     this.#writer(); // A client without a key should not learn that only after a long wait.
 
@@ -240,7 +243,8 @@ export class Client {
     const call = <T>(options: LockOptions, work: (signal: AbortSignal) => Promise<T>) =>
       this.#call(options, (signal) => work(toAbortSignal(signal)));
     const calls = { atomic: this.#atomic.bind(this), call };
-    return takeLock({ config: this.config, timeout, lines: this.#lockLines, ...calls }, key, checked);
+    const store = { config: this.config, clientId: this.clientId, timeout, lines: this.#lockLines, ...calls };
+    return takeLock(store, key, checked);
   }
 
   /** Returns the receipt for an earlier request of this client id, or of another one. */

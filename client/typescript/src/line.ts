@@ -10,6 +10,9 @@ const LONGEST_RUN = 5000;
 const MAKE_WAY_FOR = 1000;
 /** How long an answer that shows a holder counts as the reason why a wait has failed. */
 const LATELY = 3000;
+/** After this long without an answer, a waiter warns that it could not take the lock over. */
+export const SILENCE = 10_000;
+const LONGEST_READ = 25_000;
 
 /** Waits for some time, or until one of the signals is aborted. */
 export function pause(time: number, ...signals: AbortSignal[]): Promise<void> {
@@ -28,11 +31,15 @@ export function pause(time: number, ...signals: AbortSignal[]): Promise<void> {
 export class Line {
   /** Admits one waiter at a time, in order. The reads of many would delay the holder's own writes. */
   readonly front = new Gate(() => 1);
+  /** What the holder calls itself, if that is known. */
+  label: string | undefined;
   readonly #forget: () => void;
   #users = 0;
   #freed = new AbortController();
   /** When an answer last showed a holder. */
   #seen = -Infinity;
+  /** Whether a waiter has reported an outage since then. */
+  #warned = false;
   /** When the client took the lock after it had left it alone for a while. */
   #began = 0;
   #released = -Infinity;
@@ -57,16 +64,30 @@ export class Line {
     if (--this.#users === 0) this.#forget();
   }
 
-  noteHolder(): void {
+  noteHolder(label: string | undefined): void {
+    this.label = label;
     this.#seen = performance.now();
+    this.#warned = false;
+  }
+
+  /** A read must end for its error to be reported. Later ones get the time to find that pbft.yaml is outdated. */
+  get readTimeout(): number {
+    return this.#warned ? LONGEST_READ : SILENCE;
+  }
+
+  /** Reports whether a waiter should warn of an outage. This is true only once for each. */
+  outageIsNews(waitingSince: number): boolean {
+    if (this.#warned || performance.now() - Math.max(this.#seen, waitingSince) < SILENCE) return false;
+    this.#warned = true;
+    return true;
   }
 
   heldLately(): boolean {
     return performance.now() - this.#seen < LATELY;
   }
 
-  noteTaken(): void {
-    this.noteHolder();
+  noteTaken(label: string): void {
+    this.noteHolder(label);
     if (this.#seen - this.#released >= MAKE_WAY_FOR) this.#began = this.#seen;
   }
 

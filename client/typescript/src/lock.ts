@@ -16,14 +16,17 @@ import {
   UnknownOutcomeError,
 } from "./errors.js";
 import { checkedKey } from "./kv.js";
-import { Line, pause } from "./line.js";
+import { Line, pause, SILENCE } from "./line.js";
 import type { AtomicOptions, LockOptions } from "./options.js";
 import type { Place } from "./places.js";
+import { stopwatch } from "./stopwatch.js";
 
 /** A key that expires can be no longer. */
 const MAX_KEY = 256;
 const DEFAULT_TTL_SECONDS = 30;
 const NOT_OURS = "has expired, or somebody has deleted or overwritten it";
+/** Whoever may write the key chooses its label, so that is only a claim. */
+const LABEL = /^([A-Za-z0-9._/-]{1,64}):/;
 
 // The following times are in milliseconds.
 
@@ -65,6 +68,7 @@ export interface Lock {
 /** What a lock needs from its client. */
 export interface Store {
   config: Config;
+  clientId: string;
   /** The client's usual timeout. */
   timeout: number;
   /** The client's lines, by the lock's key in hexadecimal. */
@@ -72,14 +76,6 @@ export interface Store {
   atomic(steps: Step[], options: AtomicOptions, place?: Place): Promise<AtomicResult>;
   /** Runs work with a signal that is aborted by the timeout, by the caller, and when the client is closed. */
   call<T>(options: LockOptions, work: (signal: AbortSignal) => Promise<T>): Promise<T>;
-}
-
-/** Returns a function that tells the time since now, by whichever clock has advanced further. */
-function stopwatch(): () => number {
-  // The monotonic clock may stand still while the machine sleeps, and the wall clock may be set back.
-  const monotonic = performance.now();
-  const wall = Date.now();
-  return () => Math.max(performance.now() - monotonic, Date.now() - wall);
 }
 
 function randomText(bytes: number): string {
@@ -90,6 +86,7 @@ function randomText(bytes: number): string {
 class Terms {
   readonly key: Uint8Array;
   readonly name: string;
+  readonly label: string;
   /** How long the key certainly lasts after a write was first sent. */
   readonly safe: number;
   readonly #counter: Uint8Array;
@@ -108,6 +105,7 @@ class Terms {
 
     this.key = checkedKey(key);
     this.name = `"${printable(toText(this.key))}"`;
+    this.label = store.clientId.replace(/[^A-Za-z0-9._/-]/gu, "_").slice(0, 64);
     this.#counter = counter === undefined ? concat([this.key, toBytes("/fence")]) : checkedKey(counter);
     if (this.key.length > MAX_KEY) {
       throw new ConfigError(`the key of a lock must have at most ${MAX_KEY} bytes, got ${this.key.length}`);
@@ -132,8 +130,8 @@ class Terms {
   }
 
   /** Reads the token of the current holder. */
-  async holder(signal: AbortSignal): Promise<string | undefined> {
-    const { values } = await this.store.atomic([{ op: "get", key: this.key }], { signal, timeout: Infinity });
+  async holder(signal: AbortSignal, timeout: number): Promise<string | undefined> {
+    const { values } = await this.store.atomic([{ op: "get", key: this.key }], { signal, timeout });
     return values?.[0];
   }
 
@@ -146,8 +144,8 @@ class Terms {
   }
 
   /** Restarts the key's time to live, or throws a ConditionError. */
-  async renew(token: string, signal: AbortSignal): Promise<void> {
-    await this.#write([this.#put(token)], { conditions: this.#holds(token), signal, timeout: Infinity }, "first");
+  async renew(token: string, signal: AbortSignal, timeout: number): Promise<void> {
+    await this.#write([this.#put(token)], { conditions: this.#holds(token), signal, timeout }, "first");
   }
 
   /** Deletes the key, or throws a ConditionError. */
@@ -193,8 +191,11 @@ class Terms {
 
 /** One call that wants a lock. */
 class Waiter {
-  /** A write that has been given up on can still take the lock at any time. Its token is known by this prefix. */
-  readonly #prefix = `${randomText(8)}-`;
+  /**
+   * A write that has been given up on can still take the lock at any time. Its token is known by this prefix, which
+   * needs its random part, because other processes have the same label.
+   */
+  readonly #prefix: string;
   /** The token of the latest such write. */
   doubtful: string | undefined;
   /** Why it does not have the lock yet. */
@@ -203,7 +204,9 @@ class Waiter {
   constructor(
     readonly terms: Terms,
     readonly line: Line,
-  ) {}
+  ) {
+    this.#prefix = `${terms.label}:${randomText(8)}-`;
+  }
 
   /** Waits behind the client's other waiters, and then for the lock. */
   async wait(signal: AbortSignal, timeout: number, caller?: AbortSignal): Promise<Lock> {
@@ -220,14 +223,20 @@ class Waiter {
 
   /** Tries until it has the lock, or until trying again is of no use. */
   async #persist(signal: AbortSignal, deadline: number): Promise<Lock> {
+    const began = performance.now();
     while (!signal.aborted) {
       await this.line.makeWay(deadline, signal);
       try {
-        return await this.try(signal);
+        return await this.try(signal, this.line.readTimeout);
       } catch (error) {
         const isGone = error instanceof UnknownOutcomeError && error.executed;
         if (!(error instanceof PbftError && (error.retryable || isGone))) throw error;
         this.#failure = error;
+      }
+
+      if (this.line.outageIsNews(began)) {
+        const problem = `no quorum has served the waiter for the lock ${this.terms.name} for ${SILENCE / 1000} s`;
+        console.warn(`pbft-client: ${problem}: ${this.#failure.message}`);
       }
       await this.line.pause(POLL_PAUSE * (1 + Math.random()), signal);
     }
@@ -235,21 +244,26 @@ class Waiter {
   }
 
   /** Takes the lock if a read shows that it is free. */
-  async try(signal: AbortSignal): Promise<Lock> {
-    const holder = await this.terms.holder(signal);
+  async try(signal: AbortSignal, readTimeout = Infinity): Promise<Lock> {
+    const holder = await this.terms.holder(signal, readTimeout);
+    if (holder !== undefined && !holder.startsWith(this.#prefix)) {
+      this.line.noteHolder(LABEL.exec(holder)?.[1]);
+      throw this.#locked();
+    }
+
     try {
-      if (holder?.startsWith(this.#prefix)) await this.terms.delete(holder, "inTurn", signal);
-      else if (holder !== undefined) throw this.#locked();
+      if (holder !== undefined) await this.terms.delete(holder, "inTurn", signal);
       return await this.#take(signal);
     } catch (error) {
-      if (!(error instanceof ConditionError || error instanceof LockedError)) throw error;
-      this.line.noteHolder();
+      if (!(error instanceof ConditionError)) throw error;
+      this.line.noteHolder(undefined); // The refusal does not show the rival's token.
       throw this.#locked();
     }
   }
 
   #locked(): LockedError {
-    return new LockedError(`somebody else holds the lock ${this.terms.name}`);
+    const label = this.line.label ? `, and calls itself "${this.line.label}"` : "";
+    return new LockedError(`somebody else holds the lock ${this.terms.name}${label}`);
   }
 
   /** Makes one attempt with a fresh token. */
@@ -273,7 +287,7 @@ class Waiter {
         `the answer came too late, so the attempt on the lock ${this.terms.name} was given up`,
       );
     }
-    this.line.noteTaken();
+    this.line.noteTaken(this.terms.label);
     return new Holder(this.terms, token, fence, age);
   }
 }
@@ -283,7 +297,7 @@ class Holder implements Lock {
   readonly #end = new AbortController();
   /** Tells the time since the last successful write was first sent. */
   #age: () => number;
-  /** Why the latest renewal has failed. */
+  /** Why the renewals have begun to fail. */
   #failure: unknown;
   #released = false;
 
@@ -354,11 +368,13 @@ class Holder implements Lock {
 
   /** Makes one renewal, and reports whether it has succeeded. */
   async #renew(): Promise<boolean> {
+    // The write gives up just before the lock lapses, so that the report of the loss can say why it has failed.
+    const timeout = Math.max(Math.floor(this.#terms.safe - this.#age() - CLOCK_CHECK), 0);
     const age = stopwatch();
     try {
-      await this.#terms.renew(this.token, this.#end.signal);
+      await this.#terms.renew(this.token, this.#end.signal, timeout);
     } catch (error) {
-      this.#failure = error;
+      this.#failure ??= error;
       if (error instanceof ConditionError) this.#stop(NOT_OURS);
       return false;
     }

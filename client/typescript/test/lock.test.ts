@@ -14,6 +14,7 @@ import {
 } from "../src/errors.js";
 import { type Store, takeLock } from "../src/lock.js";
 import type { AtomicOptions, LockOptions } from "../src/options.js";
+import { FakeCluster } from "./support/fakes.js";
 
 /** This is how long a lock with the default settings is held without a renewal. */
 const SAFE = 22_750;
@@ -21,6 +22,7 @@ const SAFE = 22_750;
 /** Holds one lock, which never expires, and runs on clocks that the test moves. */
 class FakeStore implements Store {
   config = { clusterId: "", epoch: 0, clientWindow: 1, replicas: [] };
+  clientId = "shop";
   timeout = 30_000;
   holder: string | undefined;
   fence = 0;
@@ -63,6 +65,16 @@ class FakeStore implements Store {
       this.t.mock.timers.tick(50);
       await setImmediate();
     }
+  }
+
+  /** Lets each call time out, and returns a function that ends this. */
+  cutOff(): () => void {
+    const { mock } = this.t.mock.method(this as Store, "atomic", async (_: Step[], { timeout = 0 }: AtomicOptions) => {
+      if (timeout < Infinity) await new Promise((resolve) => setTimeout(resolve, timeout));
+      else await new Promise(() => undefined);
+      throw new UnavailableError("nobody listens");
+    });
+    return () => mock.restore();
   }
 
   /** Makes the outcome of the next write unknown. */
@@ -218,6 +230,74 @@ for (const [silence, name] of [
     await Promise.all(waiters);
   });
 }
+
+await test("a token begins with its holder's label", async (t) => {
+  const store = new FakeStore(t);
+  const labels = { "shop/web-1.a_b": "shop/web-1.a_b", 'é:"😀~': "_____", ["x".repeat(65)]: "x".repeat(64) };
+  for (const [clientId, label] of Object.entries(labels)) {
+    store.clientId = clientId;
+    const lock = await takeLock(store, "k", {});
+    assert.match(lock.token, new RegExp(`^${label}:[0-9a-f]{16}-[0-9a-f]{32}$`));
+    await lock.release();
+  }
+});
+
+await test("only a well-formed label is quoted", async (t) => {
+  const store = new FakeStore(t);
+  const message = 'somebody else holds the lock "k"';
+  for (store.holder of ["", ":a", "0123-abcd", "a b:c", "\na:b", "\x1b[2J:", "\ufffd:", `${"x".repeat(65)}:`]) {
+    await assert.rejects(takeLock(store, "k", { wait: false }), { message });
+  }
+
+  store.holder = "north/web:1:\n";
+  await assert.rejects(takeLock(store, "k", { wait: false }), { message: `${message}, and calls itself "north/web"` });
+});
+
+await test("a waiter leaves the token of a sibling alone", async (t) => {
+  const store = new FakeStore(t);
+  const { token } = await takeLock(store, "k", {});
+  await assert.rejects(takeLock(store, "k", { wait: false }), /itself "shop"/);
+  assert.equal(store.holder, token);
+});
+
+await test("a waiter warns once of each outage", async (t) => {
+  const store = new FakeStore(t);
+  const { mock: warn } = t.mock.method(console, "warn", () => undefined);
+  const warnings = () => warn.calls.map((call) => String(call.arguments[0])).filter((text) => text.startsWith("pbft"));
+  const warning = 'pbft-client: no quorum has served the waiter for the lock "k" for 10 s: nobody listens';
+  store.holder = "other";
+  void takeLock(store, "k", {});
+
+  for (const earlier of [[], [warning]]) {
+    await store.pass(40_000);
+    const reconnect = store.cutOff();
+    await store.pass(9000);
+    assert.deepEqual(warnings(), earlier);
+    await store.pass(2000);
+    assert.deepEqual(warnings(), [...earlier, warning]);
+    await store.pass(60_000);
+    reconnect();
+  }
+});
+
+await test("a holder says why its renewals have failed", async (t) => {
+  const store = new FakeStore(t);
+  const lock = await takeLock(store, "k", {});
+  const reconnect = store.cutOff();
+  await store.pass(SAFE);
+  reconnect();
+
+  const reason = /not renewed within 22750 ms: nobody listens/;
+  assert.match(String(lock.signal.reason), reason);
+  await assert.rejects(lock.release(), reason);
+});
+
+await test("a callback is refused, because it would never run", async (t) => {
+  const client = new FakeCluster(t).client();
+  const lock = client.lock.bind(client) as (...given: unknown[]) => Promise<unknown>;
+  await assert.rejects(lock("k", assert.fail), /no callback/);
+  await assert.rejects(lock("k", {}, assert.fail), /no callback/);
+});
 
 await test("a lock's errors speak of what the caller knows", async (t) => {
   const store = new FakeStore(t);

@@ -323,7 +323,7 @@ class Client(_Base):
         Raises:
             LockedError: Somebody else holds the lock.
         """
-        holder = Holder(self._calls, key, ttl_seconds, counter)
+        holder = Holder(self._calls, self.client_id, key, ttl_seconds, counter)
         return take_lock(holder, wait, self._lock_deadline(wait, timeout), self._deadline)
 
     def receipt(self, number: int, *, client_id: str | None = None, timeout: float | None = None) -> Receipt:
@@ -496,7 +496,7 @@ class AsyncClient(_Base):
         timeout: float | None = None,
     ) -> PendingLock:
         """See `Client.lock`. Use the result in an `async with` statement, or await it to get an AsyncLock."""
-        holder = Holder(self._calls, key, ttl_seconds, counter)
+        holder = Holder(self._calls, self.client_id, key, ttl_seconds, counter)
         return PendingLock(take_async_lock(holder, wait, self._lock_deadline(wait, timeout), self._deadline))
 
     async def receipt(self, number: int, *, client_id: str | None = None, timeout: float | None = None) -> Receipt:

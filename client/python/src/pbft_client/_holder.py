@@ -4,11 +4,12 @@ import asyncio
 import logging
 import os
 import random
+import re
 import secrets
 import time
 from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack, nullcontext
-from typing import Any, NamedTuple
+from typing import Any
 
 from ._atomic import AtomicResult, Condition, Step, encode_seconds
 from ._calls import Calls
@@ -23,11 +24,14 @@ from ._errors import (
     UnknownOutcomeError,
 )
 from ._kv import decode_key, encode_key
-from ._line import Line
+from ._line import SILENCE, Line
 from ._places import Place
+from ._stopwatch import Stopwatch
 
+_NOT_OURS = "has expired, or somebody has deleted or overwritten it"
 _MAX_KEY = 256  # A key that expires can be no longer.
 _EARLY_TIMERS = 0.25  # A faulty primary can set the agreed time this far ahead.
+_LABEL = re.compile(rb"([A-Za-z0-9._/-]{1,64}):")  # Whoever may write the key chooses it, so it is only a claim.
 
 _POLL_PAUSE = 0.35  # Up to as much again is added at random, so that waiters rarely find the lock free together.
 _CLOCK_CHECK = 0.1  # A timer alone would be late after the machine has slept.
@@ -46,17 +50,8 @@ def _spawn(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
     return task
 
 
-class _Instant(NamedTuple):
-    monotonic: float
-    wall: float
-
-    def age(self) -> float:
-        """The monotonic clock may stand still while the machine sleeps, and the wall clock may be set back."""
-        return max(time.monotonic() - self.monotonic, time.time() - self.wall)
-
-
-def _now() -> _Instant:
-    return _Instant(time.monotonic(), time.time())
+def _label_of(client_id: str) -> str:
+    return re.sub(r"[^A-Za-z0-9._/-]", "_", client_id)[:64]
 
 
 class Holder:
@@ -64,7 +59,9 @@ class Holder:
 
     _line: Line
 
-    def __init__(self, calls: Calls, key: str | bytes, ttl_seconds: float, counter: str | bytes | None) -> None:
+    def __init__(
+        self, calls: Calls, client_id: str, key: str | bytes, ttl_seconds: float, counter: str | bytes | None
+    ) -> None:
         config = calls.cluster.config
         if config.state_machine not in ("", "kv"):
             raise ConfigError(
@@ -94,27 +91,33 @@ class Holder:
         self._ttl = ttl_seconds
         self._safe = ttl_seconds - margin  # The key certainly lasts this long after a write was first sent.
 
-        # A write that has been given up on can still take the lock at any time. Its token is known by this prefix.
-        self._prefix = secrets.token_hex(8) + "-"
+        # A write that has been given up on can still take the lock at any time. Its token is known by this prefix,
+        # which needs its random part, because other processes have the same label.
+        self._prefix = f"{_label_of(client_id)}:{secrets.token_hex(8)}-"
         self._claim: str | None = None  # The latest token that the key may hold.
 
         self.token = ""
         self.fence = 0
         self.on_end: Callable[[], None] = lambda: None  # It may be called from any thread, and more than once.
-        self._sent = _now()
+        self.client: object = None  # A client that nothing refers to is closed, which would end the renewals.
+        self.loss = ""  # Why the lock has ended, if that was not by its release.
+        self._sent = Stopwatch()
+        self._failure: PbftError | None = None  # Why the renewals have begun to fail.
         self._ended = False
         self._disproved = False  # Whether the cluster has said that the key no longer holds the token.
 
     def held(self) -> bool:
-        # A forked child would not notice that its parent releases the lock.
-        if self._calls.cluster.closed or os.getpid() != self._pid:
-            self._end()
+        if os.getpid() != self._pid:  # A forked child would not notice that its parent releases the lock.
+            self._end("it belongs to the process from which this one was forked")
+        elif self._calls.cluster.closed:
+            self._end("its client is closed")
         elif not self._ended and self._sent.age() >= self._safe:
-            self._end()
-            log.warning("the lock %s may have been lost: it was not renewed within %g s", self.name, self._safe)
+            self._end(f"it was not renewed within {self._safe:g} s" + (f": {self._failure}" if self._failure else ""))
+            log.warning("the lock %s may have been lost: %s", self.name, self.loss)
         return not self._ended
 
-    def _end(self) -> None:
+    def _end(self, loss: str = "") -> None:
+        self.loss = self.loss or loss
         self._ended = True
         self.on_end()
 
@@ -124,7 +127,7 @@ class Holder:
         if wait:
             await self._queue(deadline)
         else:
-            await self._try(deadline)
+            await self._try(deadline, deadline)
         _spawn(self._watch(_spawn(self._keep())))
 
     async def _queue(self, deadline: float) -> None:
@@ -139,16 +142,19 @@ class Holder:
 
     async def _wait(self, deadline: float) -> None:
         """Try until the lock is taken, or until trying again is of no use."""
+        began = time.monotonic()
         while True:
             await self._line.make_way(deadline - time.monotonic())
             try:
-                return await self._try(deadline)
+                return await self._try(min(deadline, time.monotonic() + self._line.read_timeout), deadline)
             except PbftError as error:
                 is_gone = isinstance(error, UnknownOutcomeError) and error.executed
                 if not (error.retryable or is_gone):
                     raise
                 failure = error
 
+            if self._line.outage_is_news(began):
+                log.warning("no quorum has served the waiter for the lock %s for %g s: %s", self.name, SILENCE, failure)
             await self._line.pause(min(_POLL_PAUSE * (1 + random.random()), deadline - time.monotonic()))
             if time.monotonic() >= deadline:
                 raise self._give_up(failure)
@@ -158,13 +164,18 @@ class Holder:
         return self._locked() if self._line.held_lately() and not self._claim else otherwise
 
     def _locked(self) -> LockedError:
-        return LockedError(f"somebody else holds the lock {self.name}")
+        label = f', and calls itself "{self._line.label}"' if self._line.label else ""
+        return LockedError(f"somebody else holds the lock {self.name}{label}")
 
-    async def _try(self, deadline: float) -> None:
+    def _note_holder(self, token: bytes) -> None:
+        labelled = _LABEL.match(token)
+        self._line.note_holder(labelled[1].decode() if labelled else "")
+
+    async def _try(self, read_deadline: float, deadline: float) -> None:
         """Take the lock if a read shows that it is free."""
-        (holder,) = (await self._calls.atomic([{"op": "get", "key": self._key}], (), None, deadline)).values
+        (holder,) = (await self._calls.atomic([{"op": "get", "key": self._key}], (), None, read_deadline)).values
         if holder is not None and not holder.startswith(self._prefix.encode()):
-            self._line.note_holder()
+            self._note_holder(holder)
             raise self._locked()
 
         try:
@@ -172,7 +183,7 @@ class Holder:
                 await self._write_if(holder, {"op": "delete", "key": self._key}, deadline)
             await self._take(deadline)
         except ConditionError:
-            self._line.note_holder()
+            self._note_holder(b"")  # The refusal does not show the rival's token.
             raise self._locked() from None
 
     async def _take(self, deadline: float) -> None:
@@ -184,9 +195,9 @@ class Holder:
 
         # A slower write would leave the holder too little time for its first renewal.
         limit = self._safe / 2
-        sent = _now()
+        sent = Stopwatch()
         try:
-            result = await self._write(steps, free, min(deadline, sent.monotonic + limit))
+            result = await self._write(steps, free, min(deadline, time.monotonic() + limit))
         except PbftError as error:
             if not isinstance(error, UnknownOutcomeError):
                 self._claim = earlier
@@ -194,6 +205,7 @@ class Holder:
         if sent.age() > limit:
             raise UnavailableError(f"taking the lock {self.name} took more than {limit:g} s, so it was given up")
 
+        self._note_holder(token.encode())
         self._line.note_taken()
         self.token = token
         self.fence = int(result.values[1] or b"")
@@ -229,20 +241,24 @@ class Holder:
                 await asyncio.sleep(min(early, _CLOCK_CHECK))
                 continue
 
-            sent = _now()
+            # The write gives up just before the lock lapses, so that the report of the loss can say why it has failed.
+            deadline = time.monotonic() + self._safe - self._sent.age() - _CLOCK_CHECK
+            sent = Stopwatch()
             try:
-                await self._write_if(self.token, self._put(self.token), sent.monotonic + self._safe, Place.FIRST)
+                await self._write_if(self.token, self._put(self.token), deadline, Place.FIRST)
             except ConditionError:
                 if self.held():
-                    self._end()
-                    log.warning("the lock %s has expired, or somebody has deleted or overwritten it", self.name)
+                    self._end(f"it {_NOT_OURS}")
+                    log.warning("the lock %s %s", self.name, _NOT_OURS)
             except PbftError as error:
+                self._failure = self._failure or error
                 level = logging.WARNING if isinstance(error, ApplicationError) else logging.INFO
                 log.log(level, "renewing the lock %s: %s", self.name, error)
                 await asyncio.sleep(_RENEWAL_PAUSE)
             else:
                 if self.held():  # A late answer must not revive a lock that has lapsed.
                     self._sent = sent
+                    self._failure = None
 
     async def release(self, deadline: float) -> bool:
         """Delete the key if it holds this holder's token, and report whether the lock was held until now."""
@@ -269,5 +285,6 @@ class Holder:
                 await self._write_if(token, {"op": "delete", "key": self._key}, deadline, Place.LAST)
             except ConditionError:
                 self._disproved = True
+                self._end(f"it {_NOT_OURS}")
             except PbftError as error:
                 log.warning("the lock %s is left to expire: %s", self.name, error)

@@ -11,26 +11,44 @@ from ._gate import Gate
 _LONGEST_RUN = 5.0  # How long a client may keep taking one lock before it makes way for other clients.
 _MAKE_WAY_FOR = 1.0  # How long it then leaves the lock free. Every other client's waiter reads within that time.
 _LATELY = 3.0  # How long an answer that shows a holder counts as the reason why a wait has failed.
+SILENCE = 10.0  # After this long without an answer, a waiter warns that it could not take the lock over.
+_LONGEST_READ = 25.0
 
 
 class Line:
     def __init__(self) -> None:
         self.front = Gate(lambda: 1)  # The reads of many waiters would delay the holder's own writes.
         self._freed = asyncio.Event()
+        self.label = ""  # What the holder calls itself, if that is known.
         self._seen = -math.inf  # When an answer last showed a holder.
+        self._warned = False  # Whether a waiter has reported an outage since then.
         self._began = 0.0  # When the client took the lock after it had left it alone for a while.
         self._released = -math.inf
 
-    def note_holder(self) -> None:
+    def note_holder(self, label: str) -> None:
+        self.label = label
         self._seen = time.monotonic()
+        self._warned = False
+
+    @property
+    def read_timeout(self) -> float:
+        """A read must end for its error to be reported. Later ones get the time to find that pbft.yaml is outdated."""
+        return _LONGEST_READ if self._warned else SILENCE
+
+    def outage_is_news(self, waiting_since: float) -> bool:
+        """Report whether a waiter should warn of an outage. This is true only once for each."""
+        if self._warned or time.monotonic() - max(self._seen, waiting_since) < SILENCE:
+            return False
+        self._warned = True
+        return True
 
     def held_lately(self) -> bool:
         return time.monotonic() - self._seen < _LATELY
 
     def note_taken(self) -> None:
-        self.note_holder()
-        if self._seen - self._released >= _MAKE_WAY_FOR:
-            self._began = self._seen
+        now = time.monotonic()
+        if now - self._released >= _MAKE_WAY_FOR:
+            self._began = now
 
     @contextmanager
     def releasing(self) -> Iterator[None]:

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import threading
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import suppress
-from typing import Any
+from typing import Any, NoReturn
 
-from ._errors import LockLostError
+from ._errors import ConfigError, LockLostError
 from ._holder import Holder
 from ._runtime import block, schedule
 
 # This turns a call's timeout into a deadline. As a method of the client, it also keeps that from being collected.
 _Deadline = Callable[[float | None], float]
 
+_AGAIN = "call the client's method lock again for each with statement"
+
 
 class _BaseLock:
     _holder: Holder
     _deadline: _Deadline
+    _entered: threading.Lock  # The first with statement takes it for good, so that only one thread can be the first.
     _released = False
 
     @property
@@ -35,19 +39,36 @@ class _BaseLock:
         """Read the clock, and report whether the lock is still held. Once this is false, it stays so."""
         return self._holder.held()
 
+    def _attach(self, holder: Holder, deadline: _Deadline, on_end: Callable[[], None]) -> None:
+        self._holder = holder
+        self._deadline = deadline
+        self._entered = threading.Lock()
+        holder.on_end = on_end
+        holder.client = deadline
+
+    def _check_entry(self) -> None:
+        """Refuse a `with` statement that the lock would not protect. Unlike other locks, it cannot be taken again."""
+        name = self._holder.name
+        if self._released or not self._entered.acquire(blocking=False):
+            raise ConfigError(f"this object for the lock {name} has already been entered or released: {_AGAIN}")
+        if not self.held():
+            raise LockLostError(f"the lock {name} is no longer held, so call lock again: {self._holder.loss}")
+
     def _check_exit(self, was_held: bool, exception: tuple[object, ...]) -> None:
         """Report a loss at the end of a `with` statement, unless that would hide another exception."""
         if not was_held and all(part is None for part in exception):
-            raise LockLostError(f"the lock {self._holder.name} may have been lost before the end of the with statement")
+            problem = f"the lock {self._holder.name} may have been lost before the end of the with statement"
+            raise LockLostError(f"{problem}: {self._holder.loss}")
 
 
 class Lock(_BaseLock):
-    """A lock that `Client.lock` has taken. It renews itself until it is released or lost. Threads may share it.
+    """A lock that `Client.lock` has taken. It renews itself until it is released or lost.
 
     A process can be paused just after it has checked the lock. Send `fence` with whatever the lock protects, so that
     the receiver can refuse a former holder. A forked child does not hold its parent's lock.
 
-    A `with` statement releases the lock, and raises a LockLostError if it was not held to the end.
+    A `with` statement releases the lock, and raises a LockLostError if it was not held to the end. The object
+    serves only one such statement, so each thread that needs the lock must call `Client.lock` itself.
     """
 
     _lost: threading.Event
@@ -68,6 +89,7 @@ class Lock(_BaseLock):
         return block(self._holder.release(deadline))
 
     def __enter__(self) -> Lock:
+        self._check_entry()
         return self
 
     def __exit__(self, *exception: object) -> None:
@@ -94,6 +116,7 @@ class AsyncLock(_BaseLock):
         return await asyncio.shield(schedule(self._holder.release(deadline)))
 
     async def __aenter__(self) -> AsyncLock:
+        self._check_entry()
         return self
 
     async def __aexit__(self, *exception: object) -> None:
@@ -103,10 +126,8 @@ class AsyncLock(_BaseLock):
 
 def take_lock(holder: Holder, wait: bool, until: float, deadline: _Deadline) -> Lock:
     lock = Lock()
-    lock._holder = holder
-    lock._deadline = deadline
     lock._lost = threading.Event()
-    holder.on_end = lock._lost.set
+    lock._attach(holder, deadline, lock._lost.set)
 
     try:
         block(holder.acquire(wait, until))
@@ -125,10 +146,8 @@ async def take_async_lock(holder: Holder, wait: bool, until: float, deadline: _D
             loop.call_soon_threadsafe(lost.set)
 
     lock = AsyncLock()
-    lock._holder = holder
-    lock._deadline = deadline
     lock._lost = lost
-    holder.on_end = announce
+    lock._attach(holder, deadline, announce)
 
     try:
         await schedule(holder.acquire(wait, until))
@@ -154,11 +173,17 @@ class PendingLock(Coroutine[Any, Any, AsyncLock]):
         self._taking.close()
 
     def __await__(self) -> Generator[Any, None, AsyncLock]:
+        if inspect.getcoroutinestate(self._taking) != inspect.CORO_CREATED:
+            raise ConfigError(f"this result of lock has already been awaited or entered: {_AGAIN}")
         return self._taking.__await__()
 
+    def __bool__(self) -> NoReturn:
+        """Without this, `if client.lock(key, wait=False):` would run its body, although nothing has been taken."""
+        raise TypeError("the lock has not been taken yet: await the result of lock, or use it with async with")
+
     async def __aenter__(self) -> AsyncLock:
-        self._lock = await self._taking
-        return self._lock
+        self._lock = await self
+        return await self._lock.__aenter__()
 
     async def __aexit__(self, *exception: object) -> None:
         await self._lock.__aexit__(*exception)
