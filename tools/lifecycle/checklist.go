@@ -66,11 +66,7 @@ func (o opening) String() (text string) {
 }
 
 // planOpening gives both edits to the seeds that keep the default interval, and the first to half of the others.
-func planOpening(seed uint64, first *model, upgrade bool) (o opening) {
-	if first.released || !upgrade {
-		return o // The releases up to 0.9 do not survive these edits.
-	}
-
+func planOpening(seed uint64) (o opening) {
 	random := rand.New(rand.NewPCG(seed, openingStream))
 	if keepsInterval(seed) || random.IntN(2) == 0 {
 		o.unused = drawEdit(random)
@@ -95,7 +91,7 @@ func drawEdit(random *rand.Rand) *edit {
 
 // chooseEdit ends one step in four with an edit. The check of a rolling restart needs all replicas to be up.
 func (p *planner) chooseEdit(s *step) {
-	if p.edits.IntN(4) != 0 || s.linger || s.after.released || !p.names {
+	if p.edits.IntN(4) != 0 || s.linger || !p.names {
 		return
 	}
 
@@ -109,11 +105,25 @@ func (p *planner) chooseEdit(s *step) {
 	}
 }
 
+// sturdySince is the version of the rules that release 0.10 brought.
+const sturdySince = 9
+
+// runsFragileRelease reports whether the replicas run a release up to 0.9. An edit can stop those, and they then still
+// claim to be ready.
+func (r *run) runsFragileRelease(m *model) bool {
+	return (m.released || r.released) && r.newest < sturdySince
+}
+
 // applyEdit carries out an edit, unless it is nil, and checks the cluster afterwards.
 func (r *run) applyEdit(ctx context.Context, m *model, e *edit) error {
 	if e == nil {
 		return nil
 	}
+	if r.runsFragileRelease(m) {
+		r.logf("--- left out, because this release would not survive it: %v", e)
+		return nil
+	}
+
 	r.logf("--- %v", e)
 	if err := r.noteAge(ctx, m); err != nil {
 		return err

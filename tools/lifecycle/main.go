@@ -101,7 +101,7 @@ func printPlans(o *options) {
 	for n := range o.seeds {
 		first, steps := plan(o.first+n, o.steps, !o.released)
 		fmt.Printf("seed %d, state_machine %s, ckpt_interval %d\n%v%s",
-			o.first+n, first.machine, first.interval(), planOpening(o.first+n, first, !o.released), describe(steps))
+			o.first+n, first.machine, first.interval(), planOpening(o.first+n), describe(steps))
 	}
 }
 
@@ -135,7 +135,7 @@ func (o *options) runAll(ctx context.Context, scratch string) error {
 // runSeed runs one seed, and reports its outcome.
 func runSeed(ctx context.Context, o *options, seed uint64, total *tally) {
 	first, steps := plan(seed, o.steps, !o.released)
-	edits := planOpening(seed, first, !o.released)
+	edits := planOpening(seed)
 	dir, err := os.MkdirTemp("", fmt.Sprintf("lifecycle-%d-", seed))
 	r := newRun(o, dir, first)
 	begin := time.Now()

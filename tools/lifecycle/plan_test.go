@@ -50,8 +50,8 @@ func TestPlansStayWithinWhatTheClusterTolerates(t *testing.T) {
 			return "the target is down"
 		case s.linger && slices.ContainsFunc(s.restart, func(i int) bool { return slices.Contains(s.down, i) }):
 			return "a replica that stays down is restarted"
-		case s.edit != nil && (s.linger || s.after.released):
-			return "an edit needs a replica that is down, or meets the old release"
+		case s.edit != nil && s.linger:
+			return "an edit needs a replica that is down"
 		case s.revives && s.before.saved:
 			return "the cluster is too old for an edit to stop it"
 		case !s.after.released && len(s.restart) == 0:
@@ -116,8 +116,8 @@ func TestEveryChoreMeetsAClusterOfEveryAgeWithBothKindsOfRestart(t *testing.T) {
 	}
 
 	for seed := range uint64(200) {
-		first, steps := plan(seed, 4, true)
-		o := planOpening(seed, first, true)
+		_, steps := plan(seed, 4, true)
+		o := planOpening(seed)
 		note("unused", o.unused)
 		note("young", o.young)
 		note("old", steps[3].edit)

@@ -103,8 +103,8 @@ func (p *probe) check(ctx context.Context) error {
 // watchReadiness calls write, which must succeed. It ends the run early if a replica stays ready for longer than it may
 // while that write is waiting.
 func (r *run) watchReadiness(ctx context.Context, m *model, write func() error) error {
-	if m.released || r.released {
-		return write() // The releases up to 0.9 have no such limit.
+	if r.runsFragileRelease(m) {
+		return write()
 	}
 
 	var probes []*probe
