@@ -68,6 +68,30 @@ func TestWhatAReleaseHandedOutIsStillAccepted(t *testing.T) {
 	})
 }
 
+func TestTheDatedReceiptsOfAReleaseStillProveTheirDates(t *testing.T) {
+	longtest.Slow(t)
+	l := &lab{T: t, programs: build(t), dir: unpackSample(t, "0.10-kv.tgz")}
+
+	for _, writer := range []string{"command", "python", "node"} {
+		for _, round := range []string{"saved", "logged"} {
+			file := writer + "-" + round + ".json"
+			var got, want map[string]json.RawMessage
+			must(0, json.Unmarshal([]byte(l.output("pbft verify --json dated-"+file)), &got))
+			must(0, json.Unmarshal(l.read("verified-"+file), &want))
+			if want["executed_by"] == nil {
+				t.Fatalf("the release has found no date in dated-%s", file)
+			}
+
+			// Later releases may add fields.
+			for field, value := range want {
+				if !bytes.Equal(got[field], value) {
+					t.Errorf("dated-%s has %s = %s, but the release found %s", file, field, got[field], value)
+				}
+			}
+		}
+	}
+}
+
 // post repeats a call for as long as the server is unavailable, and returns the status and the body of its answer.
 func (l *lab) post(url, token, body string) (status int, answer []byte) {
 	client := http.Client{Timeout: testport.Patience}

@@ -35,13 +35,7 @@ func (c *foundedCluster) checkAdministration() {
 
 // checkRecords compares the spaces and the audit trail with those that the release printed.
 func (c *foundedCluster) checkRecords(admin *pbftclient.Client) {
-	var recorded []pbftclient.SpaceInfo
-	c.must(json.Unmarshal(c.read("spaces.json"), &recorded))
-	spaces, err := admin.Spaces(c.ctx)
-	c.must(err)
-	if len(spaces) < 2 || fmt.Sprint(spaces) != fmt.Sprint(recorded) {
-		c.t.Errorf("the spaces are %+v, but the release had %+v", spaces, recorded)
-	}
+	c.compareSpaces(admin)
 
 	var trail, old []pbftclient.Act
 	for act, err := range admin.Audit(c.ctx, 0) {
