@@ -67,8 +67,14 @@ platforms: ## vet the source and the tests for macOS, and build the commands for
 lifecycle: ## take SEEDS=8 real clusters through random operations, starting at seed FIRST=0, or run for a time with FOR=30m (needs Linux)
 	go -C tools run ./lifecycle $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),8)) -first $(or $(FIRST),0)
 
-wan: ## measure a cluster across emulated links; SCENARIOS="overload catchup" selects scenarios (needs Linux and root)
-	go -C tools run ./wan $(SCENARIOS)
+# The scenario "entrances" is part of tools/compare, because it runs etcd too.
+wan: ## measure a cluster across emulated links; SCENARIOS="entrances overload" selects scenarios (needs Linux and root)
+ifneq ($(filter entrances,$(or $(SCENARIOS),entrances)),)
+	go -C tools/compare run . --wan
+endif
+ifneq ($(strip $(SCENARIOS)),entrances)
+	go -C tools run ./wan $(filter-out entrances,$(SCENARIOS))
+endif
 
 browser: ## type-check and lint the web page, and test it in headless Chromium
 	bash .ci/run all browser

@@ -10,11 +10,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"net/http"
 )
 
-// A jsonClient posts JSON to one server, over one connection with HTTP/1.1. Both systems get the same kind of client,
-// so that its cost favours neither.
+// A jsonClient posts JSON to one server, with HTTP/1.1 and a connection for each call in flight. Both systems get the
+// same kind of client, so that its cost favours neither.
 type jsonClient struct {
 	url    string
 	client *http.Client
@@ -23,6 +24,7 @@ type jsonClient struct {
 // dialJSON returns a client of the server at url, which has a scheme and no path.
 func (l *load) dialJSON(url string, secure *tls.Config) *jsonClient {
 	transport := &http.Transport{TLSClientConfig: secure, DisableKeepAlives: l.Reconnects}
+	transport.MaxIdleConnsPerHost = math.MaxInt
 	return &jsonClient{url: url, client: &http.Client{Transport: transport}}
 }
 

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"net/http"
 
@@ -63,6 +64,31 @@ func (p proxyJSON) get(ctx context.Context, key string) (string, error) {
 		return "", fmt.Errorf("a read got the status %q, want OK", answer.Status)
 	}
 	return answer.Result, nil
+}
+
+// takeLock and releaseLock are the operations of a lock with curl in docs/kv.md, for a key and a token.
+const (
+	takeLock = `{"data":{"op":"atomic","conditions":[{"key":"%[1]s","exists":false}],"steps":[
+		{"op":"put","key":"%[1]s","value":"%[2]s","ttl_seconds":300},{"op":"add","key":"%[1]s/fence","amount":1}]}}`
+	releaseLock = `{"data":{"op":"atomic","conditions":[{"key":"%[1]s","value":"%[2]s"}],"steps":[
+		{"op":"delete","key":"%[1]s"}]}}`
+)
+
+func (p proxyJSON) lock(ctx context.Context, key string) error {
+	token := rand.Text()
+	for _, operation := range []string{takeLock, releaseLock} {
+		header := http.Header{"Idempotency-Key": {rand.Text()}}
+		body := json.RawMessage(fmt.Sprintf(operation, key, token))
+
+		var answer struct{ Result struct{ Status string } }
+		if err := p.client.post(ctx, "/request", header, body, &answer); err != nil {
+			return err
+		}
+		if answer.Result.Status != "OK" {
+			return fmt.Errorf("a lock got the status %q, want OK", answer.Result.Status)
+		}
+	}
+	return nil
 }
 
 // proxyGRPC calls the proxy through the generated stubs, as examples/stubs/go does.

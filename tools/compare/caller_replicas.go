@@ -50,6 +50,10 @@ func loadMember(dir, name string) (*member, error) {
 
 // connectMember returns a Go client with the given name, whose files are in dir.
 func connectMember(dir, name string) (*pbftclient.Client, error) {
+	return connectWithStreams(dir, name, pbftclient.AutoStreams)
+}
+
+func connectWithStreams(dir, name string, streams pbftclient.Streams) (*pbftclient.Client, error) {
 	m, err := loadMember(dir, name)
 	if err != nil {
 		return nil, err
@@ -58,6 +62,7 @@ func connectMember(dir, name string) (*pbftclient.Client, error) {
 	o := pbftclient.FromConfig(m.cluster)
 	o.Key = m.key
 	o.ClientID = m.name
+	o.Streams = streams
 	return pbftclient.New(o)
 }
 

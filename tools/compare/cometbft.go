@@ -40,7 +40,7 @@ func startComet(ctx context.Context, c *cluster.Cluster) (system, error) {
 	for i := range replicas {
 		line = fmt.Sprintf("start --home node%d --rpc.laddr tcp://%s --p2p.laddr tcp://%s:%d",
 			i, c.Endpoint(i), c.Address(i), cluster.PeerPort)
-		if err := s.start(c, fmt.Sprint("node", i), c.Command("cometbft", strings.Fields(line)...)); err != nil {
+		if err := s.start(c, i, fmt.Sprint("node", i), c.Command("cometbft", strings.Fields(line)...)); err != nil {
 			return nil, err
 		}
 	}

@@ -4,11 +4,18 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strings"
+	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -19,6 +26,7 @@ const members = 3 // Three nodes tolerate one crash.
 // etcd is a cluster of etcd nodes.
 type etcd struct {
 	target
+	hosts     *cluster.Cluster
 	endpoints []string
 	http      map[string]string // http maps each endpoint to the URL at which that node accepts JSON.
 }
@@ -47,16 +55,16 @@ func startEtcdForPlainText(ctx context.Context, c *cluster.Cluster) (system, err
 	return startEtcdNodes(ctx, c, false)
 }
 
-// startEtcdNodes starts the nodes, all on one host.
+// startEtcdNodes starts the nodes. Node i runs on host i.
 func startEtcdNodes(ctx context.Context, c *cluster.Cluster, clientTLS bool) (*etcd, error) {
-	e := &etcd{http: map[string]string{}}
+	e := &etcd{hosts: c, http: map[string]string{}}
 	flags := etcdFlags
 
 	peerScheme := "http"
 	if !c.NoKeys {
 		peerScheme = "https"
 		flags += etcdPeerTLSFlags
-		if err := writeCertificate(c.Path("etcd.pem"), c.Address(0)); err != nil {
+		if err := writeCertificate(c, c.Path("etcd.pem")); err != nil {
 			return nil, err
 		}
 	}
@@ -68,14 +76,14 @@ func startEtcdNodes(ctx context.Context, c *cluster.Cluster, clientTLS bool) (*e
 		e.Certificate = c.Path("etcd.pem")
 	}
 
-	const client, http = cluster.Port, cluster.Port + members // These are the ports of node 0.
-	url := func(port int) string { return fmt.Sprintf("%s://%s:%d", clientScheme, c.Address(0), port) }
-	peer := func(i int) string { return fmt.Sprintf("%s://%s:%d", peerScheme, c.Address(0), cluster.PeerPort+i) }
+	peer := func(i int) string { return fmt.Sprintf("%s://%s:%d", peerScheme, c.Address(i), cluster.PeerPort) }
 	for i := range members {
-		e.endpoints = append(e.endpoints, url(client+i))
-		e.http[url(client+i)] = url(http + i)
-		line := fmt.Sprintf(flags, i, peer(0), peer(1), peer(2), int64(quota), url(http+i), url(client+i), peer(i))
-		if err := e.start(c, fmt.Sprint("n", i), c.Command("etcd", strings.Fields(line)...)); err != nil {
+		endpoint := fmt.Sprintf("%s://%s", clientScheme, c.Endpoint(i))
+		e.endpoints = append(e.endpoints, endpoint)
+		e.http[endpoint] = fmt.Sprintf("%s://%s:%d", clientScheme, c.Address(i), cluster.Port+1)
+
+		line := fmt.Sprintf(flags, i, peer(0), peer(1), peer(2), int64(quota), e.http[endpoint], endpoint, peer(i))
+		if err := e.start(c, i, fmt.Sprint("n", i), c.Command("etcd", strings.Fields(line)...)); err != nil {
 			return nil, err
 		}
 	}
@@ -90,21 +98,38 @@ const keySuffix = ".key"
 
 // writeCertificate writes a self-signed certificate to file, and a new Ed25519 key next to it. All of etcd's nodes and
 // clients present this certificate and trust no other. The handshakes cost the same as if each had its own certificate.
-func writeCertificate(file, host string) error {
+func writeCertificate(c *cluster.Cluster, file string) error {
 	key, err := keys.MakeKey(file + keySuffix)
 	if err != nil {
 		return err
 	}
-	own, err := keys.Certificate(key, host)
+
+	// A node also checks the address that a peer calls from, which on the loopback device is 127.0.0.1.
+	template := &x509.Certificate{
+		Subject:               pkix.Name{CommonName: "etcd"},
+		NotBefore:             time.Now(),
+		NotAfter:              time.Now().AddDate(1, 0, 0),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
+	}
+	for i := range members {
+		template.IPAddresses = append(template.IPAddresses, net.ParseIP(c.Address(i)))
+	}
+
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(file, keys.PEM(own.Certificate[0]), 0o600)
+	return os.WriteFile(file, keys.PEM(der), 0o600)
 }
 
 // leader returns the leader's endpoint. It fails unless every node knows of a leader.
 func (c *etcd) leader(ctx context.Context) (endpoint string, err error) {
-	client, err := connect(c.Certificate, c.endpoints...)
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		return c.hosts.Dial(ctx, cluster.Clients, address)
+	}
+	client, err := connect(c.Certificate, c.endpoints[0], grpc.WithContextDialer(dial))
 	if err != nil {
 		return "", err
 	}

@@ -3,9 +3,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
@@ -14,82 +16,85 @@ import (
 type language string
 
 const (
+	golang     language = "Go"
 	python     language = "Python"
 	typescript language = "TypeScript"
 )
 
+// serviceOption is the option that the manual teaches for a service, by its name in Python.
+const serviceOption = "group_writes"
+
 // libraryShapes returns the loads that are made through the libraries for a language.
 func libraryShapes(in language) []shape {
-	all := []shape{
-		{Name: "1 get", InFlight: 1, Reads: true},
-		{Name: "50 gets", InFlight: 50, Reads: true},
-		{Name: "200 gets", InFlight: 200, Reads: true},
-		{Name: "1 put", InFlight: 1, Grouped: true},
-		{Name: "50 puts", InFlight: 50, Grouped: true},
-		{Name: "200 puts", InFlight: 200, Grouped: true},
-		{Name: "50 ungrouped puts", InFlight: 50},
+	var all []shape
+	if in != golang { // The first set has the loads of a single process in Go.
+		all = []shape{
+			{Name: "1 get", InFlight: 1, Reads: true},
+			{Name: "50 gets", InFlight: 50, Reads: true},
+			{Name: "200 gets", InFlight: 200, Reads: true},
+			{Name: "1 put", InFlight: 1, Service: true},
+			{Name: "50 puts", InFlight: 50, Service: true},
+			{Name: "200 puts", InFlight: 200, Service: true},
+			{Name: "50 ungrouped puts", InFlight: 50},
+		}
 	}
+	all = append(all, shape{Name: "6 processes with 30 puts each", InFlight: 6 * 30, Connections: 6, Service: true})
+
 	for i := range all {
 		all[i].Name = fmt.Sprintf("library for %s, %s", in, all[i].Name)
 		all[i].Library = in
-		all[i].Connections = 1
+		all[i].Connections = cmp.Or(all[i].Connections, 1)
 	}
 	return all
 }
 
-// buildGenerators builds the load generators that the selected shapes need, in the given directory.
-func (o *options) buildGenerators(ctx context.Context, dir string) error {
-	o.generators = map[language]string{}
-	for _, s := range shapesNamed(o.only) {
-		if s.Library == "" || o.generators[s.Library] != "" {
-			continue
-		}
-
-		progress("building the load generator for %s", s.Library)
-		out := filepath.Join(dir, string(s.Library))
-		if err := cluster.System(ctx, "bash", "libraries/run", "build", o.libraries, out, string(s.Library)); err != nil {
-			return err
-		}
-		o.generators[s.Library] = filepath.Join(out, "load")
+// buildGenerator builds the load generator for a language in the given directory, unless that has been done.
+func (o *options) buildGenerator(ctx context.Context, dir string, in language) error {
+	if o.generators == nil {
+		o.generators = map[language]string{golang: "/proc/self/exe"}
 	}
-	return nil
+	if o.generators[in] != "" {
+		return nil
+	}
+
+	progress("building the load generator for %s", in)
+	out := filepath.Join(dir, string(in))
+	o.generators[in] = filepath.Join(out, "load")
+	return cluster.System(ctx, "bash", "libraries/run", "build", o.libraries, out, string(in))
 }
 
-// generators holds the load generators of one system.
-type generators map[language]*generator
+// generators holds the load generators of one system, which are started when a load first needs them.
+type generators struct {
+	*options
+	cluster *cluster.Cluster
+	running map[language][]*generator
+}
 
-func (o *options) startGenerators(c *cluster.Cluster) (all generators, err error) {
-	all = generators{}
-	for in, program := range o.generators {
-		if all[in], err = startGenerator(c, string(in), program); err != nil {
+func (o *options) newGenerators(c *cluster.Cluster) *generators {
+	return &generators{options: o, cluster: c, running: map[language][]*generator{}}
+}
+
+// measure puts a load on the target, with a process for each connection.
+func (all *generators) measure(ctx context.Context, t target, l *load, to connection) (*figures, error) {
+	for len(all.running[l.Library]) < l.Connections {
+		g, err := all.startGenerator(ctx, all.cluster, cluster.Clients, l.Library)
+		if err != nil {
 			return nil, err
 		}
+		all.running[l.Library] = append(all.running[l.Library], g)
 	}
-	return all, nil
-}
-
-// measure completes an order, which so far only says how to connect, and has the load's generator carry it out.
-func (all generators) measure(ctx context.Context, t target, l *load, o order) (*figures, error) {
-	o.Reads = l.Reads
-	o.Keys = keyCount
-	for i := range l.InFlight {
-		o.Fillers = append(o.Fillers, newWorker(nil, l.Seed, i).value[len(key(0)):])
-	}
-	return all[l.Library].measure(ctx, t, l, o)
+	return measureGenerators(ctx, all.running[l.Library][:l.Connections], t, l, order{connection: to, Keys: keyCount})
 }
 
 // libraryReplicas is a cluster of replicas that run kv, and are called through our libraries.
 type libraryReplicas struct {
 	*cluster.Cluster
-	generators generators
+	generators *generators
+	granted    map[string]bool
 }
 
 func (o *options) startLibraryReplicas(ctx context.Context, c *cluster.Cluster) (system, error) {
-	if _, err := startReplicas(ctx, c); err != nil {
-		return nil, err
-	}
-	all, err := o.startGenerators(c)
-	return &libraryReplicas{Cluster: c, generators: all}, err
+	return &libraryReplicas{Cluster: c, generators: o.newGenerators(c), granted: map[string]bool{}}, c.Start(ctx)
 }
 
 func (r *libraryReplicas) fill(ctx context.Context) error { return fillStore(ctx, r.Dir) }
@@ -100,34 +105,37 @@ func (r *libraryReplicas) measure(ctx context.Context, l *load) (*figures, error
 		return nil, err
 	}
 
-	// Each instance of a library has a client id of its own.
-	id := fmt.Sprintf("%s/%s", r.Client, l.Library)
-	if l.Grouped {
-		id += "-grouped"
+	// Each set-up has a key of its own with the default grant, so that it does not meet the clients of other loads.
+	to := connection{ClientID: strings.ToLower(fmt.Sprint(l.Library, "-", l.Connections))}
+	if l.Service {
+		to.ClientID += "-service"
+		to.Option = r.generators.option
 	}
-	return r.generators.measure(ctx, *t, l, order{ClientID: id, Grouped: l.Grouped})
+	if !r.granted[to.ClientID] {
+		if err := r.Grant(ctx, to.ClientID); err != nil {
+			return nil, err
+		}
+		r.granted[to.ClientID] = true
+	}
+	return r.generators.measure(ctx, *t, l, to)
 }
 
 // libraryEtcd is a cluster of etcd nodes that are called through etcd's libraries.
 type libraryEtcd struct {
 	*etcd
-	generators generators
+	generators *generators
 }
 
 func (o *options) startLibraryEtcd(ctx context.Context, c *cluster.Cluster) (system, error) {
 	nodes, err := startEtcdNodes(ctx, c, true)
-	if err != nil {
-		return nil, err
-	}
-	all, err := o.startGenerators(c)
-	return &libraryEtcd{etcd: nodes, generators: all}, err
+	return &libraryEtcd{etcd: nodes, generators: o.newGenerators(c)}, err
 }
 
 func (e *libraryEtcd) measure(ctx context.Context, l *load) (*figures, error) {
 	if err := e.aimAtLeader(ctx); err != nil {
 		return nil, err
 	}
-	return e.generators.measure(ctx, e.target, l, order{URL: e.Endpoint, Certificate: e.Certificate})
+	return e.generators.measure(ctx, e.target, l, connection{URL: e.Endpoint, Certificate: e.Certificate})
 }
 
 // warmUpNode runs each load for Node.js once on both systems, without measuring it. Node.js compiles a function fully

@@ -3,9 +3,6 @@
 package main
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"slices"
@@ -46,87 +43,106 @@ func TestTheLoadsThroughTheLibrariesHaveClustersOfTheirOwn(t *testing.T) {
 	}
 }
 
+// TestMain lets the test binary stand in for this program as the generator for Go.
+func TestMain(m *testing.M) {
+	if os.Args[len(os.Args)-1] == "generate" {
+		main()
+		return
+	}
+	m.Run()
+}
+
 // PBFT_BIN may name a directory with pbft, pbftd and etcd.
 func TestACallThroughALibraryCountsOnlyWithTheRightAnswer(t *testing.T) {
 	if err := exec.Command("/usr/bin/python3", "-c", "import etcd3").Run(); err != nil {
 		longtest.Unable(t, "this test needs Debian's python3-etcd3: %v", err)
 	}
 
-	o := &options{tls: true, only: "library", libraries: "../.."}
+	o := &options{tls: true, libraries: "../..", option: serviceOption}
 	var err error
 	o.programs, err = cluster.Source{Prebuilt: os.Getenv("PBFT_BIN")}.Programs(t.Context(), t.TempDir(),
 		"pbft", "pbftd", "etcd")
+	check(t, err)
+	for _, c := range columnsNamed("") {
+		check(t, o.buildGenerator(t.Context(), t.TempDir(), c.language))
+	}
+
+	newSites := func(t *testing.T) *sites {
+		c, err := o.newCluster(t.Context(), t.TempDir(), "kv")
+		check(t, err)
+		t.Cleanup(c.Close)
+		return &sites{Cluster: c, o: o}
+	}
+
+	t.Run("pbft", func(t *testing.T) {
+		s := newSites(t)
+		check(t, s.Start(t.Context()))
+		check(t, s.Grant(t.Context(), "web"))
+		_, err := startProxy(t.Context(), s.Cluster, cluster.Clients, s.Endpoint(replicas))
+		check(t, err)
+
+		checkGenerator(t, s, golang, connection{Proxy: s.Endpoint(replicas)})
+		checkGenerator(t, s, golang, connection{ClientID: "web"})
+		for _, in := range []language{golang, python, typescript} {
+			checkGenerator(t, s, in, connection{ClientID: "web", Option: o.option})
+		}
+	})
+
+	t.Run("etcd", func(t *testing.T) {
+		s := newSites(t)
+		nodes, err := startEtcdNodes(t.Context(), s.Cluster, true)
+		check(t, err)
+
+		for _, in := range []language{golang, python, typescript} {
+			checkGenerator(t, s, in, connection{URL: nodes.Endpoint, Certificate: nodes.Certificate})
+		}
+	})
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := o.buildGenerators(t.Context(), t.TempDir()); err != nil {
-		t.Fatal(err)
-	}
-
-	for name, start := range map[string]func(context.Context, *cluster.Cluster) (system, error){
-		"pbft": o.startLibraryReplicas,
-		"etcd": o.startLibraryEtcd,
-	} {
-		t.Run(name, func(t *testing.T) {
-			c, err := o.newCluster(t.Context(), t.TempDir(), "kv")
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
-
-			s, err := start(t.Context(), c)
-			if err != nil {
-				t.Fatal(err)
-			}
-			checkGenerators(t, s)
-		})
-	}
 }
 
-// checkGenerators makes calls in each language to a system that is still empty.
-func checkGenerators(t *testing.T, s system) {
-	const callers = 3
-	var all generators
-	var connection order
-	switch s := s.(type) {
-	case *libraryReplicas:
-		all = s.generators
-		connection = order{ClientID: s.Client}
-	case *libraryEtcd:
-		all = s.generators
-		connection = order{URL: s.Endpoint, Certificate: s.Certificate}
-	}
+// checkGenerator has a new generator make each kind of call.
+func checkGenerator(t *testing.T, s *sites, in language, to connection) {
+	const callers, count = 3, 2
+	v := &visitor{column: column{name: string(in), language: in}, connection: to, host: cluster.Clients}
+	check(t, s.restart(t.Context(), v))
+	defer v.Kill()
 
 	// All steps use the same single key. A get expects a value as long as its own filler would make it.
 	for _, step := range []struct {
-		reads, counts bool
-		filler        string
+		call   action
+		filler string
+		counts bool
 	}{
-		{reads: true, filler: "long"},
-		{counts: true, filler: "long"},
-		{reads: true, filler: "longer"},
-		{reads: true, counts: true, filler: "long"},
+		{call: getCall, filler: "never stored"},
+		{call: putCall, filler: "long", counts: true},
+		{call: getCall, filler: "longer"},
+		{call: getCall, filler: "long", counts: true},
+		{call: lockCall, counts: to.URL == "" || in == golang},
 	} {
-		o := connection
-		o.Reads = step.reads
-		o.Keys = 1
-		o.Fillers = slices.Repeat([]string{step.filler}, callers)
-
-		for in, g := range all {
-			var r record
-			from := monotonicMicroseconds()
-			if err := errors.Join(g.exchange(t.Context(), o, new(struct{})), g.exchange(t.Context(), nil, &r)); err != nil {
-				t.Fatal(err)
-			}
-
-			// This also fails if the generator's clock is not ours.
-			f, err := r.summarize(from, monotonicMicroseconds(), usage{elapsed: time.Second})
-			switch {
-			case step.counts && (err != nil || f.Requests < callers || f.Errors > 0):
-				t.Errorf("%s, %+v: got %+v, want a success for each caller, and no errors", in, step, r)
-			case !step.counts && (len(r.Calls) > 0 || !strings.Contains(fmt.Sprint(r.Errors), "the value of its key")):
-				t.Errorf("%s, %+v: got %+v, want only wrong values", in, step, r)
-			}
+		o := order{Call: step.call, Keys: 1, Count: count, Fillers: slices.Repeat([]string{step.filler}, callers)}
+		latencies, _, err := v.run(t.Context(), o)
+		switch {
+		case step.counts && (err != nil || len(latencies) != callers*count):
+			t.Errorf("%s, %+v, %+v: got %d successes and %v, want %d", in, to, step, len(latencies), err, callers*count)
+		case !step.counts && (err == nil || len(latencies) > 0):
+			t.Errorf("%s, %+v, %+v: got %d successes, want only failures", in, to, step, len(latencies))
 		}
+	}
+
+	// Without a count, the callers go on until they are stopped. This also fails if the generator's clock is not ours.
+	from := monotonicMicroseconds()
+	check(t, v.begin(t.Context(), order{connection: to, Call: putCall, Keys: 1, Fillers: fillers(0, callers)}))
+	r, err := v.end(t.Context())
+	check(t, err)
+
+	f, err := r.summarize(from, monotonicMicroseconds(), usage{elapsed: time.Second})
+	if err != nil || f.Requests < callers || f.Errors > 0 {
+		t.Errorf("%s, %+v: got %+v, want a success for each caller, and no errors", in, to, r)
 	}
 }

@@ -145,14 +145,21 @@ func (t *target) cpuTime() (usage, error) {
 
 // generatorTime returns the CPU time that the load generator has used so far.
 func (t *target) generatorTime() (time.Duration, error) {
-	if t.Generator != 0 {
-		used, _, err := cluster.Usage(t.Generator)
-		return used, err
+	if t.Generators == nil {
+		var own syscall.Rusage
+		err := syscall.Getrusage(syscall.RUSAGE_SELF, &own)
+		return time.Duration(own.Utime.Nano() + own.Stime.Nano()), err
 	}
 
-	var own syscall.Rusage
-	err := syscall.Getrusage(syscall.RUSAGE_SELF, &own)
-	return time.Duration(own.Utime.Nano() + own.Stime.Nano()), err
+	var sum time.Duration
+	for _, pid := range t.Generators {
+		used, _, err := cluster.Usage(pid)
+		if err != nil {
+			return 0, err
+		}
+		sum += used
+	}
+	return sum, nil
 }
 
 // A worker keeps one request in flight.
@@ -216,6 +223,9 @@ func summarize(workers []*worker, used usage) *figures {
 	}
 	slices.Sort(all)
 	f.Throughput = float64(len(all)) / used.elapsed.Seconds()
+	for _, took := range all {
+		f.Latency.Mean += microseconds(took) / float64(len(all))
+	}
 	f.Latency.P50 = quantile(all, 0.5)
 	f.Latency.P99 = quantile(all, 0.99)
 	f.CPU.Total = microseconds(used.total) / float64(len(all))

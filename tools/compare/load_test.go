@@ -3,6 +3,7 @@
 package main
 
 import (
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,9 @@ func TestSummarizeAddsUpAllWorkers(t *testing.T) {
 	f := summarize([]*worker{a, b}, used)
 	if f.Requests != 100 || f.Throughput != 50 || f.Latency.P50 != 50 || f.Latency.P99 != 99 || f.CPU.Total != 50 {
 		t.Errorf("got the figures %+v, want 100 requests at 50/s, latencies of 50 and 99 µs, and 50 µs of CPU", f)
+	}
+	if math.Abs(f.Latency.Mean-50.5) > 1e-6 {
+		t.Errorf("got a mean latency of %v µs, want 50.5", f.Latency.Mean)
 	}
 	if f.CPU.Replicas != 30 || f.CPU.Primary != 20 || f.CPU.Proxy != 10 {
 		t.Errorf("got %+v µs per request, want 30 in the nodes, 20 in the primary and 10 in the proxy", f.CPU)

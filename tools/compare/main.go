@@ -10,8 +10,10 @@
 //	go -C tools/compare run . --only CometBFT              only the comparison with CometBFT
 //	go -C tools/compare run . --only library               only the libraries for Python and TypeScript
 //	go -C tools/compare run . --only 'Python, 50 gets'     only one of their loads
+//	go -C tools/compare run . --only processes             only the services of six processes, also in Go
 //	go -C tools/compare run . --only consortium            only the banks that share the ledger program
 //	go -C tools/compare run . --only failover              only the pause after the leader is killed or frozen
+//	go -C tools/compare run . --wan                        instead, every entrance between emulated sites, as root
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
 //	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
 //	go -C tools/compare run . --only proxy --bin /tmp/bin  with the pbftd, pbft and etcd in that directory
@@ -42,9 +44,17 @@
 // job is easier: their store is not hashed, and their client neither signs nor uses TLS, and believes one validator.
 //
 // The last set, "library", compares our libraries for Python and TypeScript with python-etcd3 and npm's etcd3. It needs
-// Node.js, npm, and Debian's python3-cryptography, python3-etcd3 and python3-yaml. All callers share one client in one
-// process, and in Python each is a thread. Each put to the replicas has a new idempotency key, and their library groups
-// concurrent writes unless the load is named "ungrouped". A get counts only if it returns the value of its own key.
+// Node.js, npm, and Debian's python3-cryptography, python3-etcd3 and python3-yaml. The callers of a process share one
+// client, and in Python each is a thread. Each put to the replicas has a new idempotency key, and their library is set
+// up for a service unless the load is named "ungrouped". Several processes share one key with the default grant, and in
+// Go each claims a client id. A get counts only if it returns the value of its own key.
+//
+// With --wan, the nodes and the callers are at emulated sites, as in tools/wan, and the result is the table of
+// entrances in docs/performance.md. It takes about four minutes, and any call that fails ends it. The flag --only then
+// selects columns, such as Python, and those for rounds, durations and tuning have no effect.
+//
+// To measure another release, name its programs with --bin and its sources with --libraries. Release 0.10 also needs
+// --option group_writes. The Go client is always that of this source.
 //
 // The consortium has no counterpart in the other systems. Up to four banks with unequal loads make transfers in
 // examples/programs/ledger.star, which shows what they cost each other.
@@ -64,6 +74,7 @@
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -88,6 +99,8 @@ type options struct {
 
 	nodeWarmup time.Duration
 	libraries  string
+	option     string
+	wan        bool
 
 	programs   cluster.Programs
 	generators map[language]string // generators holds the paths of the libraries' load generators.
@@ -108,6 +121,8 @@ func (o *options) define(fs *flag.FlagSet) {
 		"how long each load for Node.js runs before the first round, so that its code is compiled")
 	fs.StringVar(&o.libraries, "libraries", "../..",
 		"take the libraries from the clone in this `DIR`; a relative path starts from tools/compare")
+	fs.StringVar(&o.option, "option", serviceOption, "the `NAME` in Python of the libraries' option for a service")
+	fs.BoolVar(&o.wan, "wan", false, "measure every entrance between emulated sites, instead of the loads on one host")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools/compare run . [flags]\n\nflags:")
 		fs.PrintDefaults()
@@ -131,6 +146,12 @@ func (o *options) check(args []string) error {
 		return fmt.Errorf("--warmup must not be negative, got %v", o.warmup)
 	case o.nodeWarmup < 0:
 		return fmt.Errorf("--node-warmup must not be negative, got %v", o.nodeWarmup)
+	case o.wan && (!o.tls || o.json != "" || o.plot != ""):
+		return errors.New("--wan always uses keys, and only prints a table; omit --tls=false, --json and --plot")
+	case o.wan && len(columnsNamed(o.only)) == 0:
+		return fmt.Errorf("with --wan, --only must name curl, Go, Python, TypeScript or etcd; got %q", o.only)
+	case o.wan:
+		return nil
 	case allNeedKeys && !o.tls:
 		return fmt.Errorf("--only %q selects only loads that need keys; omit --tls=false", o.only)
 	case len(selected) == 0 && unplotted > 0 && o.plot != "":
@@ -148,6 +169,13 @@ func main() {
 		}
 		return
 	}
+	if len(os.Args) == 2 && os.Args[1] == "generate" { // This is the generator for Go; see generator.
+		if err := generate(os.Stdin, os.Stdout); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
+
 	var o options
 	fs := flag.NewFlagSet("compare", flag.ExitOnError)
 	o.define(fs)

@@ -29,6 +29,10 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 		}
 	}
 	warnOfMemory(dir)
+	if o.wan {
+		return o.measureSites(ctx, dir)
+	}
+
 	programs := []string{"pbftd", "pbft"}
 	if len(failoversNamed(o.only)) > 0 {
 		programs = append(programs, "etcd")
@@ -42,8 +46,11 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 	if o.programs, err = (cluster.Source{Prebuilt: o.bin}).Programs(ctx, dir, programs...); err != nil {
 		return err
 	}
-	if o.tls {
-		if err := o.buildGenerators(ctx, dir); err != nil {
+	for _, s := range shapesNamed(o.only) {
+		if s.Library == "" || !o.tls {
+			continue
+		}
+		if err := o.buildGenerator(ctx, dir, s.Library); err != nil {
 			return err
 		}
 	}
@@ -80,6 +87,7 @@ func (o *options) run(ctx context.Context, dir string) (err error) {
 func (o *options) newCluster(ctx context.Context, dir, app string) (*cluster.Cluster, error) {
 	return cluster.New(ctx, cluster.Options{
 		Dir: dir, Programs: o.programs, Replicas: replicas, App: app, NoKeys: !o.tls, Env: threads(),
+		Emulated:   o.wan,
 		StartLimit: 30 * time.Second,
 	})
 }

@@ -30,16 +30,21 @@ func startServed(ctx context.Context, c *cluster.Cluster) (system, error) {
 		return nil, err
 	}
 
-	endpoint := c.Endpoint(replicas)
-	proxy, err := c.Spawn(cluster.Clients, "proxy", c.AsClient("serve", "--listen", endpoint))
+	proxy, err := startProxy(ctx, c, cluster.Clients, c.Endpoint(replicas))
+	return &served{Cluster: c, proxy: proxy}, err
+}
+
+// startProxy starts "pbft serve" on a host, with the key that was granted last.
+func startProxy(ctx context.Context, c *cluster.Cluster, host int, endpoint string) (*cluster.Process, error) {
+	proxy, err := c.Spawn(host, "proxy-"+c.Client, c.AsClient("serve", "--listen", endpoint))
 	if err != nil {
 		return nil, err
 	}
 	c.Procs = append(c.Procs, proxy)
 
-	return &served{Cluster: c, proxy: proxy}, c.Await(ctx, func() error {
+	return proxy, c.Await(ctx, func() error {
 		var text string
-		return c.Call(ctx, cluster.Caller{From: cluster.Clients, Endpoint: endpoint}, "/readyz", nil, &text)
+		return c.Call(ctx, cluster.Caller{From: host, Endpoint: endpoint}, "/readyz", nil, &text)
 	})
 }
 

@@ -43,10 +43,11 @@ type shape struct {
 	// Served sends the Plain calls through "pbft serve", with an idempotency key for each put. That proxy runs without
 	// TLS, so etcd's clients do too.
 	Served bool `json:"served,omitempty"`
-	// Library, if it is not empty, replaces the Go clients of both systems with their libraries for that language.
+	// Library, if it is not empty, replaces the Go clients of both systems with their libraries for that language. Each
+	// connection is then a process, and all of them share one key.
 	Library language `json:"library,omitempty"`
-	// Grouped sets the option of our library with which concurrent writes share a signature.
-	Grouped bool `json:"grouped,omitempty"`
+	// Service gives our library the set-up that the manual teaches for a service.
+	Service bool `json:"service,omitempty"`
 	// Reconnects makes each call with JSON open a new connection, as curl does.
 	Reconnects bool `json:"reconnects,omitempty"`
 	// Settle is added to the replicas' warm-up. A crowd of Go clients needs it to switch to one stream each.
@@ -81,7 +82,7 @@ func (s shape) needsKeys() bool { return s.Served || s.Library != "" }
 // needsValues reports whether the set that a shape belongs to has reads, so that its systems must be filled first.
 func (s shape) needsValues() bool { return s.Served || (!s.Comet && s.Plain == "") }
 
-var shapes = slices.Concat(goShapes, libraryShapes(python), libraryShapes(typescript))
+var shapes = slices.Concat(goShapes, libraryShapes(python), libraryShapes(typescript), libraryShapes(golang))
 
 // goShapes holds the loads that are generated in Go.
 var goShapes = []shape{

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
@@ -35,7 +36,7 @@ type target struct {
 	Processes   []int  // Processes holds the IDs of the system's processes, for measuring their CPU time.
 	Primary     int    // Primary is the index in Processes of the primary, or of etcd's leader.
 	Proxy       int    // Proxy is the ID of the process that is a proxy rather than a node, or zero if there is none.
-	Generator   int    // Generator is the ID of the load generator's process, or zero if that is this process.
+	Generators  []int  // Generators holds the IDs of the load generator's processes, unless that is this process.
 }
 
 // fill stores a value under every key.
@@ -73,9 +74,9 @@ func (t *target) measure(ctx context.Context, l *load) (*figures, error) {
 	return p.Report(ctx, l.limit())
 }
 
-// start starts a server, and counts it and the replicas as the target's processes.
-func (t *target) start(c *cluster.Cluster, name string, cmd *exec.Cmd) error {
-	p, err := c.Spawn(cluster.Clients, name, cmd)
+// start starts a server on a host, and counts it and the replicas as the target's processes.
+func (t *target) start(c *cluster.Cluster, host int, name string, cmd *exec.Cmd) error {
+	p, err := c.Spawn(host, name, cmd)
 	if err != nil {
 		return err
 	}
@@ -87,12 +88,18 @@ func (t *target) start(c *cluster.Cluster, name string, cmd *exec.Cmd) error {
 }
 
 // connect returns a client of etcd's API, which uses TLS unless certificate is empty.
-func connect(certificate string, endpoints ...string) (*clientv3.Client, error) {
+func connect(certificate, endpoint string, options ...grpc.DialOption) (*clientv3.Client, error) {
 	secure, err := etcdTLS(certificate)
 	if err != nil {
 		return nil, err
 	}
-	return clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: secure, DialTimeout: askTimeout, Logger: zap.NewNop()})
+	return clientv3.New(clientv3.Config{
+		Endpoints:   []string{endpoint},
+		TLS:         secure,
+		DialTimeout: askTimeout,
+		DialOptions: append(options, grpc.WithNoProxy()),
+		Logger:      zap.NewNop(),
+	})
 }
 
 // etcdTLS returns the TLS settings of etcd's clients, or nil if certificate is empty.

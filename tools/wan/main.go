@@ -10,6 +10,8 @@
 // a delay and at a limited rate. No traffic leaves these namespaces. The tool needs root, /dev/net/tun and the ip
 // command.
 //
+// "make wan" also runs the scenario "entrances", which is part of tools/compare because it needs etcd.
+//
 // Each scenario prints its figures beside their limits. The figures are measurements, not tests: if the emulator
 // reports that its packets were more than a few milliseconds late, the machine was too busy.
 //

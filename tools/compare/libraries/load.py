@@ -27,14 +27,14 @@ class Store(Protocol):
     def put(self, key: str, value: str) -> None:
         """Store a value, and raise an error unless the answer shows that this has happened."""
 
+    def lock(self, key: str) -> None:
+        """Take a lock, and release it."""
+
 
 class Replicas:
-    def __init__(self, client_id: str, grouped: bool) -> None:
-        # The option is left out unless it is needed, so that a library without it can be measured too.
-        if grouped:
-            self._client = Client("pbft.yaml", "bench.pem", client_id=client_id, group_writes=True)
-        else:
-            self._client = Client("pbft.yaml", "bench.pem", client_id=client_id)
+    def __init__(self, client_id: str, option: str) -> None:
+        options: Fields = {option: True} if option else {}
+        self._client = Client("pbft.yaml", client_id.partition("/")[0] + ".pem", client_id=client_id, **options)
 
     def get(self, key: str) -> bytes | None:
         return self._client.get(key)
@@ -43,6 +43,10 @@ class Replicas:
         receipt = self._client.put(key, value, idempotency_key=uuid.uuid4().hex)
         if receipt.text != "OK" or receipt.repeated:
             raise ValueError("a put was not executed for the first time")
+
+    def lock(self, key: str) -> None:
+        if not self._client.lock(key).release():
+            raise ValueError("a lock was lost")
 
 
 class Etcd:
@@ -65,21 +69,25 @@ class Etcd:
         if self._client.put(key, value).header.revision <= 0:
             raise ValueError("the answer to a put names no revision")
 
+    def lock(self, key: str) -> None:
+        raise NotImplementedError("etcd's locks are measured in Go")
+
 
 @functools.cache
-def connect(url: str, certificate: str, client_id: str, grouped: bool) -> Store:
+def connect(url: str, certificate: str, client_id: str, option: str) -> Store:
     if url:
         return Etcd(url, certificate)
-    return Replicas(client_id, grouped)
+    return Replicas(client_id, option)
 
 
 class Callers:
     """The threads of one load. They share a client, and each keeps one call in flight."""
 
     def __init__(self, order: Fields) -> None:
-        self._store = connect(order["URL"], order["Certificate"], order["ClientID"], order["Grouped"])
+        self._store = connect(order["URL"], order["Certificate"], order["ClientID"], order["Option"])
         self._keys: int = order["Keys"]
-        self._reads: bool = order["Reads"]
+        self._kind: str = order["Call"]
+        self._count: int = order["Count"]
 
         self._calls: list[tuple[int, int]] = []
         self._errors: list[str] = []
@@ -89,7 +97,7 @@ class Callers:
         self._threads = [threading.Thread(target=self._work, args=(each,), daemon=True) for each in order["Fillers"]]
 
     def start(self) -> None:
-        """Return once every caller has finished a call."""
+        """Return once every caller has finished a call, or as many as the order counts."""
         for thread in self._threads:
             thread.start()
 
@@ -106,9 +114,11 @@ class Callers:
 
     def _work(self, filler: str) -> None:
         self._begin.wait()
-        self._record(filler)
+        for _ in range(self._count or 1):
+            self._record(filler)
         self._answered.release()
-        while not self._stopped:
+
+        while not self._count and not self._stopped:
             self._record(filler)
 
     def _record(self, filler: str) -> None:
@@ -123,9 +133,10 @@ class Callers:
 
     def _call(self, filler: str) -> None:
         key = f"k{random.randrange(self._keys):05}"
-        if not self._reads:
-            self._store.put(key, key + filler)
-            return
+        if self._kind == "put":
+            return self._store.put(key, key + filler)
+        if self._kind == "lock":
+            return self._store.lock(f"lock/{uuid.uuid4().hex}")
 
         value = self._store.get(key)
         if value is None or len(value) != len(key + filler) or not value.startswith(key.encode()):
@@ -133,6 +144,7 @@ class Callers:
 
 
 def main() -> None:
+    print("{}", flush=True)
     while line := sys.stdin.readline():
         callers = Callers(json.loads(line))
         callers.start()

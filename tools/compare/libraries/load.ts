@@ -7,15 +7,16 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Etcd3 } from "etcd3";
 
-import { connect, type ConnectOptions } from "../../../client/typescript/src/node.js";
+import { connect } from "../../../client/typescript/src/node.js";
 
 interface Order {
   URL: string;
   Certificate: string;
   ClientID: string;
-  Grouped: boolean;
-  Reads: boolean;
+  Option: string;
+  Call: "put" | "get" | "lock";
   Keys: number;
+  Count: number;
   Fillers: string[];
 }
 
@@ -24,22 +25,28 @@ interface Store {
   get(key: string): Promise<string | null | undefined>;
   /** Stores a value, and throws unless the answer shows that this has happened. */
   put(key: string, value: string): Promise<void>;
+  /** Takes a lock, and releases it. */
+  lock(key: string): Promise<void>;
 }
 
 /** This keeps a call that fails immediately from being retried at full speed. */
 const ERROR_PAUSE_MS = 10;
 
 async function replicas(order: Order): Promise<Store> {
-  const options: ConnectOptions = { config: "pbft.yaml", key: "bench.pem", clientId: order.ClientID };
-  // The option is left out unless it is needed, so that a library without it can be measured too.
-  if (order.Grouped) options.groupWrites = true;
-  const client = await connect(options);
+  const key = order.ClientID.replace(/\/.*/, "") + ".pem";
+  const option = order.Option.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+  const options = option ? { [option]: true } : {};
+  const client = await connect({ config: "pbft.yaml", key, clientId: order.ClientID, ...options });
 
   return {
     get: (key) => client.get(key),
     async put(key, value) {
       const receipt = await client.put(key, value, { idempotencyKey: randomUUID() });
       if (receipt.text !== "OK" || receipt.repeated) throw new Error("a put was not executed for the first time");
+    },
+    async lock(key) {
+      const lock = await client.lock(key);
+      await lock.release();
     },
   };
 }
@@ -59,13 +66,14 @@ function etcd(order: Order): Store {
       const { header } = await client.put(key).value(value).exec();
       if (!(Number(header.revision) > 0)) throw new Error("the answer to a put names no revision");
     },
+    lock: () => Promise.reject(new Error("etcd's locks are measured in Go")),
   };
 }
 
 const stores = new Map<string, Store>();
 
 async function storeFor(order: Order): Promise<Store> {
-  const name = JSON.stringify([order.URL, order.ClientID, order.Grouped]);
+  const name = JSON.stringify([order.URL, order.ClientID, order.Option]);
   const store = stores.get(name) ?? (order.URL ? etcd(order) : await replicas(order));
   stores.set(name, store);
   return store;
@@ -87,12 +95,12 @@ class Callers {
     readonly store: Store,
   ) {}
 
-  /** Resolves once every caller has finished a call. */
+  /** Resolves once every caller has finished a call, or as many as the order counts. */
   async start(): Promise<void> {
-    const callers = this.order.Fillers.map((filler) => ({ filler, first: this.#record(filler) }));
+    const callers = this.order.Fillers.map((filler) => ({ filler, first: this.#firstCalls(filler) }));
     this.#running = callers.map(async ({ filler, first }) => {
       await first;
-      while (!this.#stopped) await this.#record(filler);
+      while (!this.order.Count && !this.#stopped) await this.#record(filler);
     });
     await Promise.all(callers.map(({ first }) => first));
   }
@@ -101,6 +109,10 @@ class Callers {
     this.#stopped = true;
     await Promise.all(this.#running);
     return { Calls: this.#calls, Errors: this.#errors };
+  }
+
+  async #firstCalls(filler: string): Promise<void> {
+    for (let i = 0; i < (this.order.Count || 1); i++) await this.#record(filler);
   }
 
   async #record(filler: string): Promise<void> {
@@ -117,7 +129,8 @@ class Callers {
 
   async #call(filler: string): Promise<void> {
     const key = "k" + String(Math.floor(Math.random() * this.order.Keys)).padStart(5, "0");
-    if (!this.order.Reads) return this.store.put(key, key + filler);
+    if (this.order.Call === "put") return this.store.put(key, key + filler);
+    if (this.order.Call === "lock") return this.store.lock(`lock/${randomUUID()}`);
 
     const value = await this.store.get(key);
     if (value?.length !== key.length + filler.length || !value.startsWith(key)) {
@@ -126,6 +139,7 @@ class Callers {
   }
 }
 
+console.log("{}");
 let callers: Callers | undefined;
 for await (const line of createInterface({ input: process.stdin })) {
   if (callers) {

@@ -19,9 +19,10 @@ type Report struct {
 	Throughput float64        `json:"throughput_per_s"`
 	Start      float64        `json:"start_s,omitempty"` // Start is the seconds until every client has had an answer.
 	Latency    struct {
-		P50 float64 `json:"p50"`
-		P99 float64 `json:"p99"`
-		Max float64 `json:"max,omitempty"`
+		Mean float64 `json:"mean,omitempty"`
+		P50  float64 `json:"p50"`
+		P99  float64 `json:"p99"`
+		Max  float64 `json:"max,omitempty"`
 	} `json:"latency_us"`
 	CPU struct {
 		Total    float64 `json:"total"` // Total covers all processes, including the load generator.

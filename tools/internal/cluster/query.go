@@ -74,14 +74,17 @@ func (c *Cluster) Call(ctx context.Context, from Caller, path string, body []byt
 	return json.Unmarshal(text, answer)
 }
 
+// Dial opens a TCP connection from a host.
+func (c *Cluster) Dial(ctx context.Context, from int, address string) (conn net.Conn, err error) {
+	err = c.on(from, func() error {
+		conn, err = (&net.Dialer{Timeout: callLimit}).DialContext(ctx, "tcp", address)
+		return err
+	})
+	return conn, err
+}
+
 func (c *Cluster) httpClient(from Caller) *http.Client {
-	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		err = c.on(from.From, func() error {
-			conn, err = (&net.Dialer{Timeout: callLimit}).DialContext(ctx, network, address)
-			return err
-		})
-		return conn, err
-	}
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return c.Dial(ctx, from.From, address) }
 	pinned := &tls.Config{
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			own, err := tls.LoadX509KeyPair(from.KeyFile, from.KeyFile)
