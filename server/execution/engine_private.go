@@ -5,6 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/archive"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/internal/replica/keytable"
 )
 
@@ -16,6 +17,11 @@ type privateEngine struct{ e *Engine }
 
 // Keys returns the table of idempotency keys. It is valid until the engine is next used.
 func (p privateEngine) Keys() *keytable.Table { return p.e.keys }
+
+// ServiceIDs returns the client ids among which the processes of a name spread out.
+func (p privateEngine) ServiceIDs(name string) clienttable.ServiceIDs {
+	return p.e.clients.ServiceIDs(name, p.e.TimeUS())
+}
 
 // Items yields the requests of batch n with their results, if the history has it. Unlike a walk through Records, it
 // does not hash the batch again.

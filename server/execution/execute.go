@@ -228,6 +228,7 @@ func (e *Engine) executeBatch(exec *consensus.Exec, out *Output, entry *LogEntry
 	e.applyOperations(exec, out)
 	e.storeResults(exec, entry, out)
 	e.keys.Commit()
+	e.clients.NoteUse(exec.TimeUS)
 	out.Executed.Windows, out.GoneIDs = e.clients.EndBatch(exec.N)
 
 	for i := range out.Blocks {

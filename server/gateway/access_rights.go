@@ -61,7 +61,8 @@ func (s *Server) checkID(ctx context.Context, g *request.GroupView) error {
 
 // tooManyIDs returns the error for a new client id whose owner has used up its quota.
 func tooManyIDs(id string, most int) error {
-	remedy := "give one back (pbft ids, pbft retire), or ask an administrator for more (pbft grant NAME --update --ids N)"
+	remedy := "use an id that exists (in a library, set the option service instead of a client id), " +
+		"give one back (pbft ids, pbft retire), or ask an administrator for more (pbft grant NAME --update --ids N)"
 	if request.NameOf(id) == request.AdminClient {
 		remedy = "reuse one of them, or grant the client a name of its own (pbft grant)"
 	}

@@ -69,6 +69,8 @@ func (r replicaRole) proveQuestion(ctx context.Context, in *pbftv1.ProveRequest)
 		return nil, errUnavailable(ctx, err)
 	}
 
+	out.ServiceIds = a.serviceIDs(ctx, in)
+
 	// The right may have been revoked during the wait.
 	return out, a.mayAsk(ctx, in)
 }

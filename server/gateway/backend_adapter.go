@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/backend"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -98,6 +99,10 @@ func (adapter) Proposals(context.Context, bool) ([]request.Proposal, error) { re
 
 func (adapter) IDsFrom(context.Context, string, int) ([]string, uint64, error) {
 	return nil, 0, errNoReplica
+}
+
+func (adapter) ServiceIDs(context.Context, string) (clienttable.ServiceIDs, error) {
+	return clienttable.ServiceIDs{}, errNoReplica
 }
 
 func (adapter) Trace(context.Context, *pbftv1.GetTraceRequest) (*pbftv1.GetTraceResponse, error) {

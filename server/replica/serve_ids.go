@@ -3,6 +3,8 @@ package replica
 import (
 	"context"
 
+	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/execution"
 )
 
@@ -19,4 +21,11 @@ func (b served) IDsFrom(ctx context.Context, first string, limit int) ([]string,
 		return answer{ids: e.IDsFrom(first, limit), version: version}
 	})
 	return a.ids, a.version, err
+}
+
+// ServiceIDs returns the ids among which the processes of a name spread out.
+func (b served) ServiceIDs(ctx context.Context, name string) (clienttable.ServiceIDs, error) {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) clienttable.ServiceIDs {
+		return private.Of(e).ServiceIDs(name)
+	})
 }

@@ -201,7 +201,7 @@ class GroupTest(LedgerTest):
         self.serve("GROUP", mock.AsyncMock(side_effect=lambda call: proving(self.execute(call))))
         for _ in range(5):
             writes += await self.begin(*[b"a"] * 4)
-        self.assertEqual(max(self.used) - min(self.used), 15)
+        self.assertEqual(max(self.used) - min(self.used), 13)  # Two numbers are left for renewals.
         self.released.set()
         await asyncio.gather(*writes)
 

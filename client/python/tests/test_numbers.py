@@ -1,7 +1,9 @@
+import asyncio
 import math
 import unittest
 from unittest import mock
 
+from fakes import settle
 from pbft_client import UnavailableError
 from pbft_client._numbers import Numbers
 
@@ -40,9 +42,18 @@ class NumbersTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_request_waits_rather_than_close_an_earlier_number(self) -> None:
         numbers = numbers_from(START)
-        with numbers.hold(63), numbers.hold(64):
-            with numbers.hold(0):
-                await numbers.await_turn(63, math.inf)
+        with numbers.hold(START + 63), numbers.hold(START + 64):
+            with numbers.hold(START):
+                await numbers.await_turn(START + 63, math.inf)
                 with self.assertRaises(UnavailableError):
-                    await numbers.await_turn(64, 0)
-            await numbers.await_turn(64, math.inf)
+                    await numbers.await_turn(START + 64, 0)
+            await numbers.await_turn(START + 64, math.inf)
+
+    async def test_no_request_waits_for_a_number_that_other_processes_have_closed(self) -> None:
+        numbers = numbers_from(START)
+        with numbers.hold(START), numbers.hold(START + 64):
+            waiting = asyncio.create_task(numbers.await_turn(START + 64, math.inf))
+            await settle()
+            numbers.learn(START + 65)
+            await settle()
+            self.assertTrue(waiting.done())

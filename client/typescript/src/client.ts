@@ -9,7 +9,6 @@ import { ConfigError, PbftError } from "./errors.js";
 import { type FeedEvent, type Gap, type LogEntry, toEvent, toLogEntry } from "./feed.js";
 import { follow, LONG_POLL, Pager } from "./follow.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
-import { OPERATION } from "./key.js";
 import {
   checkedKey,
   checkedValue,
@@ -45,9 +44,11 @@ import { adviseKv } from "./reads.js";
 import { clientOf } from "./request.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 import { checkOptions, checkSurplus } from "./safeguards.js";
+import { idOf, Service } from "./service.js";
 import { SharedReads } from "./shared_reads.js";
 import { type Signal, Stopper, toAbortSignal } from "./signal.js";
 import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
+import { Turns } from "./turns.js";
 import { checkClientId, checkNumber, Writer } from "./writer.js";
 
 const DEFAULT_TIMEOUT = 30_000;
@@ -62,6 +63,8 @@ export class Client {
   readonly #reader: Reader;
   readonly #sharedReads: SharedReads;
   readonly #writers = new Map<string, Writer>();
+  /** All ids share them, or a liar could mislead a service again after each move. */
+  readonly #informants = new Turns();
   readonly #backlog = new Backlog();
   readonly #calls = new Set<Stopper>();
   readonly #reading = new Gate(() => MAX_IN_FLIGHT);
@@ -247,9 +250,11 @@ export class Client {
     return takeLock(store, key, checked);
   }
 
-  /** Returns the receipt for an earlier request of this client id, or of another one. */
+  /** Returns the receipt for an earlier request of this client, or of another client id. */
   receipt(number: number, options: CallOptions & { clientId?: string } = {}): Promise<Receipt> {
-    const [cluster, id] = [this.#cluster, { client: options.clientId ?? this.clientId, number }];
+    const cluster = this.#cluster;
+    const own = cluster.options.service ? idOf(this.clientId, number) : this.clientId;
+    const id = { client: options.clientId ?? own, number };
     return this.#call(options, async (signal) => {
       checkClientId(id.client);
       checkNumber(number);
@@ -336,22 +341,24 @@ export class Client {
   /** Returns a function that submits operations with options that have been checked. */
   #submitter(options: SubmitOptions, place: Place = "inTurn"): Submit {
     const { number, idempotencyKey } = options;
-    const grouped = this.#cluster.options.groupWrites && number === undefined;
+    const { service, groupWrites } = this.#cluster.options;
+    const order = { idempotencyKey, mayGroup: !!(service || groupWrites), renewal: place === "first" };
     return (op, check) =>
       this.#call(options, async (signal) => {
-        const write = () =>
-          grouped
-            ? this.#writer().submitInGroup(op, check, signal, idempotencyKey)
-            : this.#writer().submit(op, number, check, signal, OPERATION, idempotencyKey);
+        const write = () => this.#writer().submit(op, number, { ...order, check }, signal);
         if (place === "last") await this.#backlog.awaitEarlier(signal);
         return place === "inTurn" ? this.#backlog.including(write) : write();
       });
   }
 
   #writer(id = this.clientId): Writer {
-    const { key } = this.#cluster.options;
+    const { key, service } = this.#cluster.options;
     if (!key) throw new ConfigError("a client needs a key to submit requests");
-    const writer = this.#writers.get(id) ?? new Writer(this.#cluster, key, id);
+    const known = this.#writers.get(id);
+    if (known) return known;
+
+    const writer = new Writer(this.#cluster, key, id, this.#informants);
+    if (service && id === this.clientId) writer.service = new Service(this.#cluster, writer, (id) => this.#writer(id));
     this.#writers.set(id, writer);
     return writer;
   }

@@ -120,6 +120,15 @@ export class Cluster {
     return this.#wasConfirmed(Date.now());
   }
 
+  get endpoints(): readonly Endpoint[] {
+    return this.#endpoints;
+  }
+
+  /** Whether nothing shows that the cluster was ever sealed or restored, which uses batch numbers again. */
+  get unsealed(): boolean {
+    return !this.options.config.epoch && this.#epoch === this.members.epoch;
+  }
+
   /** How many endpoints must refuse a call before the client believes that all would. */
   get enoughRefusals(): number {
     return this.#relays || quorum(this.members.voters);

@@ -32,7 +32,7 @@ const LASTING = [...FINAL, "FAILED_PRECONDITION"];
 
 /** A write that may become part of a group. */
 export class Write {
-  /** It is set when the write is signed, from when on it may be executed. The caller must release the number. */
+  /** It is set when the write is signed, from when on it may be executed. */
   id: Identity | undefined;
   /** Whether the key has failed to sign the group, so that nothing was sent after all. */
   unsigned = false;
@@ -40,6 +40,7 @@ export class Write {
   asked: readonly Endpoint[] = [];
 
   constructor(
+    readonly number: number,
     readonly op: Uint8Array,
     readonly idempotencyKey: string | undefined,
   ) {}
@@ -47,11 +48,6 @@ export class Write {
   get size(): number {
     return REQUEST_OVERHEAD + (this.idempotencyKey === undefined ? 0 : KEY_OVERHEAD) + this.op.length;
   }
-}
-
-interface Numbered {
-  session: number;
-  ids: Identity[];
 }
 
 interface Sender {
@@ -94,11 +90,17 @@ export class Groups {
   }
 
   async #send(writes: Write[], trip: Trip): Promise<(Receipt | undefined)[]> {
-    const numbered = this.#number(writes);
+    const { cluster, client, numbers } = this.sender;
+    const session = newSession();
+    for (const write of writes) {
+      const named = write.idempotencyKey !== undefined && { idempotency_key: write.idempotencyKey };
+      write.id = { client, number: write.number, session, since: cluster.executed, ...named };
+    }
+
     const patience = setTimeout(() => trip.abort(), PATIENCE);
     try {
       // The group goes on even if the caller that holds its lowest number gives up.
-      return await this.sender.numbers.hold(numbered.ids[0]?.number ?? 0, () => this.#deliver(writes, numbered, trip));
+      return await numbers.hold(writes[0]?.number ?? 0, () => this.#deliver(writes, session, trip));
     } catch (error) {
       if (trip.aborted) return [];
       throw error;
@@ -107,24 +109,7 @@ export class Groups {
     }
   }
 
-  /** Numbers as many of the writes as fit into a window. In a wider group, the last would close the first's number. */
-  #number(writes: Write[]): Numbered {
-    const { cluster, client, numbers } = this.sender;
-    const session = newSession();
-    const ids: Identity[] = [];
-    for (const write of writes) {
-      const number = numbers.take();
-      if (number >= (ids[0]?.number ?? number) + numbers.window) break;
-
-      const named = write.idempotencyKey !== undefined && { idempotency_key: write.idempotencyKey };
-      write.id = { client, number, session, since: cluster.executed, ...named };
-      numbers.keep(number);
-      ids.push(write.id);
-    }
-    return { session, ids };
-  }
-
-  async #deliver(writes: Write[], { session, ids }: Numbered, trip: Trip): Promise<(Receipt | undefined)[]> {
+  async #deliver(writes: Write[], session: number, trip: Trip): Promise<(Receipt | undefined)[]> {
     const { cluster, client, numbers } = this.sender;
     const members = [];
     for (const { id, op } of writes) if (id) members.push({ number: id.number, ...(await contentOf(id, op)) });
@@ -140,16 +125,14 @@ export class Groups {
     };
     const attempt = (to: Endpoint, signal: AbortSignal) => this.#attempt(group, body, to, signal);
     const call = () => cluster.call(trip, attempt, { cost: WRITE_COST, turns, trip });
-    await numbers.awaitTurn(ids.at(-1)?.number ?? 0, trip);
     const proved = await this.#connections.enter(trip, call);
     if (!proved) return [];
 
     const { results, batch, epoch, signers, hint } = proved;
-    return writes.map(({ id, op }, i) => {
+    return writes.map(({ number, op }, i) => {
       const result = results[i];
-      if (!id || !result) return undefined;
+      if (!result) return undefined;
 
-      const { number } = id;
       numbers.succeed(number, hint);
       const text = toText(result);
       return { client, number, kind: OPERATION, op, result, text, batch, epoch, signers: [...signers], proof: "" };

@@ -20,9 +20,13 @@ export interface ClientOptions {
   /** How long a call may take, in milliseconds. The default is 30 seconds. */
   timeout?: number | undefined;
   /**
-   * Lets concurrent writes share one signature and one signed answer, which is several times as fast. The `proof` of
-   * their results is then empty, so call `receipt` if you need one. It does not affect `send`, or a chosen `number`.
+   * Set this in a service, however many processes it has. Concurrent writes then share their signatures, which is
+   * several times as fast, and processes that get in each other's way move to other ids of their name. A write's result
+   * is verified all the same, and its `client` is the id that was used. Its `proof` is empty, so call `receipt` if you
+   * need one. It does not affect `sign`, `send`, or a chosen `number`.
    */
+  service?: boolean | undefined;
+  /** Like `service`, but every write stays under `clientId`. */
   groupWrites?: boolean | undefined;
   /** Is called for each failed attempt, before the client tries again. Without it, a stalled feed logs a warning. */
   onFailure?: ((url: string, error: unknown) => void) | undefined;

@@ -135,7 +135,7 @@ export class Reader {
     const shared = !this.writer().numbers.used;
     const writer = this.writer(shared ? `${this.cluster.name}/~reads` : undefined);
     if (shared) await writer.learnNumbers(signal); // Without an outcome, a receipt is fresh only if its number is.
-    return writer.submit(op, undefined, false, signal, kind);
+    return writer.submit(op, undefined, { check: false, kind }, signal);
   }
 }
 

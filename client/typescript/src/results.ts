@@ -28,7 +28,7 @@ export interface Receipt {
   readonly batch: number;
   readonly epoch: number;
   readonly signers: readonly number[];
-  /** The receipt as JSON, for `verifyReceipt` and `pbft verify`. The option `groupWrites` leaves it empty. */
+  /** The receipt as JSON, for `verifyReceipt` and `pbft verify`. A write that could share a group has none. */
   readonly proof: string;
   /**
    * True if an earlier call with the same idempotency key has executed the operation. The receipt is that call's. If

@@ -38,3 +38,19 @@ export function toAbortSignal(signal: Signal): AbortSignal {
   else signal.addEventListener("abort", follow);
   return controller.signal;
 }
+
+/** Runs work with a signal that follows the given one, and is also aborted after some milliseconds or at the end. */
+export async function within<T>(limit: number, signal: Signal, work: (limited: Signal) => Promise<T>): Promise<T> {
+  const limited = new Stopper();
+  const stop = () => limited.abort(signal.reason);
+  const timer = setTimeout(stop, limit);
+  signal.addEventListener("abort", stop);
+  if (signal.aborted) stop();
+  try {
+    return await work(limited);
+  } finally {
+    stop();
+    clearTimeout(timer);
+    signal.removeEventListener("abort", stop);
+  }
+}

@@ -1,10 +1,10 @@
 import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
-import { fromBase64, quoted, toBase64 } from "./encoding.js";
+import { fromBase64, quoted, toBase64, toBytes } from "./encoding.js";
 import { ConfigError, isRefusal, NumberTakenError, RefusedError, unavailable, UnknownOutcomeError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
 import { Groups, Write } from "./groups.js";
-import { type Key, OPERATION } from "./key.js";
+import { type Key, OPERATION, READ } from "./key.js";
 import { checkOperation, checkResult } from "./kv.js";
 import { Numbers } from "./numbers.js";
 import { askAbout, checkIdempotencyKey, explainReused, firstReceipt, isOf, KEYS_SINCE, NO_ROOM } from "./once.js";
@@ -12,14 +12,17 @@ import { Delivery, isLostNumber, type Loss } from "./outcome.js";
 import { type Identity, newSession, signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
 import { hasSecret } from "./secrets.js";
+import { firstNumber, type Service } from "./service.js";
 import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
 import { Turns } from "./turns.js";
 
 /** Replicas sign outcomes from this version of the rules onwards. */
 const OUTCOMES_SINCE = 4;
-/** With groups, this many writes may be in flight, if the window allows it. */
-const MAX_GROUPED = 1024;
+/** A service's write stays in groups for this many losses, since a move is likely to end them. */
+const REGROUPED_LOSSES = 2;
+/** Whatever the application makes of it, an ordered read changes nothing. */
+const HARMLESS_READ = toBytes("get ~");
 
 interface Manner {
   check: boolean;
@@ -31,18 +34,61 @@ interface Manner {
   /** Whether the request has been sent as part of a group. */
   grouped?: boolean;
   withoutProof?: boolean;
+  renewal?: boolean;
+}
+
+/** What a caller says about a write. */
+interface Order {
+  check: boolean;
+  kind?: number;
+  idempotencyKey?: string | undefined;
+  /** Lets the write share a signature with others. Its receipt then has no proof, whichever way it has gone. */
+  mayGroup?: boolean;
+  renewal?: boolean;
+}
+
+/** An operation that gets new numbers until one of them is not lost. */
+class Job {
+  losses = 0;
+  alone: boolean;
+  readonly manner: Manner;
+
+  constructor(
+    readonly op: Uint8Array,
+    readonly order: Order,
+  ) {
+    const { check, kind = OPERATION, mayGroup = false, renewal = false } = order;
+    this.alone = renewal || !mayGroup;
+    // A faulty replica can hold each request back until other processes have closed its number.
+    this.manner = { check, kind, renewal, isNew: true, withoutProof: mayGroup, couriers: new Turns() };
+  }
+}
+
+/** All places where a write may wait for others. The renewals of locks have a set of their own. */
+class Queues {
+  readonly numbering: Gate;
+  readonly preparing = new Gate(() => 1);
+  readonly connections = new Gate(() => MAX_IN_FLIGHT);
+  readonly waves = new Waves();
+
+  constructor(room: () => number) {
+    this.numbering = new Gate(room);
+  }
 }
 
 /** Signs and submits the requests of one client id. The argument `chosen` is the caller's own number, if any. */
 export class Writer {
   readonly numbers: Numbers;
+  /** It may pass writes with automatic numbers to other ids. */
+  service: Service<Writer> | undefined;
   readonly #groups: Groups;
-  readonly #numbering = new Gate(() => Math.min(this.numbers.room, this.#groups.usable ? Infinity : MAX_IN_FLIGHT));
-  readonly #preparing = new Gate(() => 1);
-  readonly #connections = new Gate(() => MAX_IN_FLIGHT);
-  readonly #waves = new Waves();
+  readonly #queues = new Queues(() => this.#current.#room(this.#grouping));
+  readonly #renewals = new Queues(() => this.#current.#room(false));
   /** A faulty replica can have f+1 sign a next number that is far too low. */
-  readonly #informants = new Turns();
+  readonly #informants: Turns;
+  /** Whether the client groups its writes. */
+  #grouping = false;
+  #exists = false;
   #signsOutcomes = false;
   #honoursKeys = false;
 
@@ -50,99 +96,132 @@ export class Writer {
     readonly cluster: Cluster,
     readonly key: Key,
     readonly client: string,
+    informants = new Turns(),
   ) {
-    this.numbers = new Numbers(cluster.config.clientWindow, cluster.options.groupWrites ? MAX_GROUPED : MAX_IN_FLIGHT);
+    this.numbers = new Numbers(cluster.config.clientWindow, firstNumber(client));
     this.#groups = new Groups(this);
+    this.#informants = informants;
   }
 
   async sign(op: Uint8Array, chosen: number | undefined, signal: Signal): Promise<SignedRequest> {
     checkNumber(chosen);
-    if (chosen === undefined) await this.#prepare(true, signal);
+    if (chosen === undefined) await this.#prepare(() => this.numbers.stale, this.#queues, signal);
     return this.#sign(op, chosen ?? this.numbers.take(), chosen);
   }
 
-  async submit(
-    op: Uint8Array,
-    chosen: number | undefined,
-    check: boolean,
-    signal: Signal,
-    kind = OPERATION,
-    idempotencyKey?: string,
-  ): Promise<Receipt> {
+  async submit(op: Uint8Array, chosen: number | undefined, order: Order, signal: Signal): Promise<Receipt> {
     checkNumber(chosen);
-    if (idempotencyKey !== undefined) await this.#allowKey(idempotencyKey, chosen, signal);
-
-    // A faulty replica can hold each request back until other processes have closed its number.
-    const manner = { check, isNew: true, kind, couriers: new Turns() };
-    const write = new Write(op, idempotencyKey);
-    if (chosen === undefined) {
-      return this.#untilNumbered(signal, (losses) =>
-        this.#alone(write, this.numbers.take(losses), undefined, manner, signal),
-      );
-    }
-    return this.numbers.hold(chosen, async () => {
-      await this.#prepare(false, signal);
-      return this.#alone(write, chosen, chosen, manner, signal);
-    });
-  }
-
-  /** Like `submit`, but shares a signature with concurrent writes if it can. The receipt never has a proof. */
-  async submitInGroup(op: Uint8Array, check: boolean, signal: Signal, idempotencyKey?: string): Promise<Receipt> {
     checkOperation(this.cluster.config.stateMachine, op);
-    if (idempotencyKey !== undefined) await this.#allowKey(idempotencyKey, undefined, signal);
+    if (order.idempotencyKey !== undefined) await this.#allowKey(order.idempotencyKey, chosen, signal);
 
-    const manner = { check, isNew: true, couriers: new Turns(), withoutProof: true };
-    const write = new Write(op, idempotencyKey);
-    return this.#untilNumbered(signal, async (losses) => {
-      // After a loss, the write needs a number further ahead and perhaps another endpoint than its neighbours.
-      const receipt = losses === 0 ? await this.#inGroup(write, manner, signal) : undefined;
-      return receipt ?? this.#alone(write, this.numbers.take(losses), undefined, manner, signal);
-    });
-  }
-
-  /** Repeats an attempt for as long as it loses its number. */
-  async #untilNumbered(signal: Signal, attempt: (losses: number) => Promise<Receipt>): Promise<Receipt> {
-    for (let losses = 0; ; losses++) {
-      // Each loss may leave less room.
-      const receipt = await this.#numbering.enter(signal, async () => {
-        await this.#prepare(true, signal);
-        try {
-          return await attempt(losses);
-        } catch (error) {
-          if (!(error instanceof NumberTakenError)) throw error;
-          await new Promise((resolve) => setTimeout(resolve, Math.random() * 2 ** Math.min(losses + 1, 9)));
-        }
+    if (chosen !== undefined) {
+      return this.numbers.hold(chosen, async () => {
+        await this.#prepare(() => false, this.#queues, signal);
+        return this.send(await this.#sign(op, chosen, chosen), { check: order.check, isNew: true }, signal);
       });
+    }
+
+    this.#grouping ||= !!order.mayGroup;
+    const job = new Job(op, order);
+    for (;;) {
+      // Each loss may leave less room.
+      const receipt = await this.#queuesFor(order).numbering.enter(signal, () => this.#try(job, signal));
       if (receipt) return receipt;
     }
   }
 
-  #alone(write: Write, number: number, chosen: number | undefined, manner: Manner, signal: Signal) {
-    return this.numbers.hold(number, async () =>
-      this.send(await this.#sign(write.op, number, chosen, manner.kind, write.idempotencyKey), manner, signal),
-    );
+  /** Reports whether the id exists. A read creates it, because a liar could keep a write that is refused. */
+  async open(create: boolean, signal: Signal): Promise<boolean> {
+    await this.learnNumbers(signal);
+    if (create && !this.#exists) await this.#attempt(new Job(HARMLESS_READ, { check: false, kind: READ }), signal);
+    this.numbers.forgetOthers();
+    return this.#exists;
+  }
+
+  get #current(): Writer {
+    return this.service?.current ?? this;
+  }
+
+  #queuesFor({ renewal }: Pick<Order, "renewal">): Queues {
+    return renewal ? this.#renewals : this.#queues;
+  }
+
+  /** Returns how many writes may have a number. Those in a group need no connection of their own. */
+  #room(grouping: boolean): number {
+    return this.numbers.room(grouping && this.#groups.usable);
+  }
+
+  /** Makes one attempt, and returns undefined if that has lost its number. */
+  async #try(job: Job, signal: Signal): Promise<Receipt | undefined> {
+    const writer = await this.#choose(job, signal);
+    try {
+      const receipt = await writer.#attempt(job, signal);
+      this.service?.succeed();
+      return receipt;
+    } catch (error) {
+      if (!(error instanceof NumberTakenError)) throw error;
+    }
+
+    // A write that goes alone can aim further ahead than its neighbours, and choose its courier.
+    job.losses++;
+    job.alone ||= job.losses > (this.service ? REGROUPED_LOSSES : 0);
+    this.service?.lose(writer);
+    await new Promise((resolve) => setTimeout(resolve, Math.random() * 2 ** Math.min(job.losses, 9)));
+    return undefined;
+  }
+
+  /** Returns the id for a write's next attempt, once it is ready to choose a number. */
+  async #choose(job: Job, signal: Signal): Promise<Writer> {
+    if (this.service && !job.order.renewal) await this.service.settle(signal);
+
+    const writer = this.#current;
+    try {
+      await writer.#prepare(() => writer.#mustLearn(), writer.#queuesFor(job.order), signal);
+    } catch (error) {
+      if (!(error instanceof ConfigError) || writer === this) throw error;
+      this.service?.goHome();
+      return this.#choose(job, signal);
+    }
+    return writer;
+  }
+
+  /** After a pause, an old number will do if its loss could be proved from the latest batches alone. */
+  #mustLearn(): boolean {
+    const { cluster, numbers } = this;
+    return numbers.stale && !(numbers.undisturbed && this.#signsOutcomes && cluster.confirmed && cluster.unsealed);
+  }
+
+  /** Sends a write under a new number. A NumberTakenError proves that it will never be executed under that. */
+  async #attempt({ op, order, manner, losses, alone }: Job, signal: Signal): Promise<Receipt> {
+    const { numbers } = this;
+    const number = order.renewal ? numbers.keepForRenewal(losses) : await numbers.keepInTurn(losses, signal);
+    try {
+      const receipt = alone
+        ? undefined
+        : await this.#inGroup(new Write(number, op, order.idempotencyKey), manner, signal);
+      if (receipt) return receipt;
+      return await this.send(await this.#sign(op, number, undefined, order.kind, order.idempotencyKey), manner, signal);
+    } finally {
+      numbers.release(number);
+    }
   }
 
   /** Returns the receipt of a write, or undefined if it has not been part of a group, so that nothing has been sent. */
   async #inGroup(write: Write, manner: Manner, signal: Signal): Promise<Receipt | undefined> {
-    try {
-      const receipt = await this.#groups.submit(write, signal).catch(async (cause: unknown) => {
-        if (!write.id || write.unsigned) throw cause;
-        throw new UnknownOutcomeError(await this.#signAlone(write.id, write.op), cause);
-      });
-      if (receipt) {
-        this.#informants.useful();
-        checkResult(this.cluster.config.stateMachine, receipt, manner.check);
-        return receipt;
-      }
-      if (!write.id) return undefined;
-
-      // The group may have executed the write, whatever anybody has said, so only the same request is safe to send.
-      const request = await this.#signAlone(write.id, write.op);
-      return await this.send(request, { ...manner, grouped: true }, signal, () => this.#groups.passTurn(write));
-    } finally {
-      if (write.id) this.numbers.release(write.id.number);
+    const receipt = await this.#groups.submit(write, signal).catch(async (cause: unknown) => {
+      if (!write.id || write.unsigned) throw cause;
+      throw new UnknownOutcomeError(await this.#signAlone(write.id, write.op), cause);
+    });
+    if (receipt) {
+      this.#informants.useful();
+      checkResult(this.cluster.config.stateMachine, receipt, manner.check);
+      return receipt;
     }
+    if (!write.id) return undefined;
+
+    // The group may have executed the write, whatever anybody has said, so only the same request is safe to send.
+    const request = await this.#signAlone(write.id, write.op);
+    return this.send(request, { ...manner, grouped: true }, signal, () => this.#groups.passTurn(write));
   }
 
   /** Signs a member of a group as a single request. */
@@ -170,8 +249,9 @@ export class Writer {
     const deliver = async () => {
       if (signAgain) await delivery.signAgain();
       await numbers.awaitTurn(number, signal);
-      return this.#connections.enter(signal, async () => {
-        await this.#waves.join(this.#connections.inside);
+      const { connections, waves } = this.#queuesFor(manner);
+      return connections.enter(signal, async () => {
+        await waves.join(connections.inside);
         return delivery.run(signal, couriers);
       });
     };
@@ -196,6 +276,7 @@ export class Writer {
       return this.#checked(delivery.request, await this.#findFirst(delivery, ended, signal), manner);
     }
 
+    this.#exists = true;
     numbers.succeed(number, delivery.hint);
     succeeded?.();
     this.#informants.useful();
@@ -211,6 +292,7 @@ export class Writer {
       throw new ConfigError(`${this.client} has used up its numbers or has been retired: use another client id`);
     }
     this.#signsOutcomes = subject === "SUBJECT_PROGRESS";
+    this.#exists ||= next > 0;
     this.numbers.learn(Number(next));
   }
 
@@ -304,11 +386,11 @@ export class Writer {
   }
 
   /** Confirms the members, and learns the numbers if necessary. Concurrent calls share one question. */
-  async #prepare(needsNumber: boolean, signal: Signal): Promise<void> {
+  async #prepare(mustLearn: () => boolean, queues: Queues, signal: Signal): Promise<void> {
     if (signal.aborted) throw unavailable(signal);
-    if (this.cluster.confirmed && !(needsNumber && this.numbers.stale)) return;
-    await this.#preparing.enter(signal, async () => {
-      if (needsNumber && this.numbers.stale) await this.learnNumbers(signal);
+    if (this.cluster.confirmed && !mustLearn()) return;
+    await queues.preparing.enter(signal, async () => {
+      if (mustLearn()) await this.learnNumbers(signal);
       else if (!this.cluster.confirmed) await this.cluster.confirm(signal);
     });
   }

@@ -132,7 +132,7 @@ await test("a stale answer does not lower since", async (t) => {
 await test("one signature does not raise the next number", async (t) => {
   const fake = new FakeCluster(t);
   fake.lie("PROGRESS", answering(u64(NEXT + 5000), [BATCH]));
-  assert.ok((await fake.writer().submit(OP, undefined, false, t.signal)).number < NEXT + 5000);
+  assert.ok((await fake.writer().submit(OP, undefined, { check: false }, t.signal)).number < NEXT + 5000);
 });
 
 await test("a key's record needs a quorum", async (t) => {

@@ -119,7 +119,8 @@ await test("a group never spans a window", async (t) => {
   let step = 0;
   t.mock.method(Math, "random", () => step);
   step = 40; // As after collisions, the numbers take larger steps than when the writes were admitted.
-  assert.deepEqual(await submitAll(fake, client, ["a", "b", "c"]), ["a", "b", "true"]);
+  assert.deepEqual(await submitAll(fake, client, ["a", "b", "c"]), ["a", "b", "c"]);
+  assert.deepEqual(fake.seen.map(sizeOf), [2, 1]);
 });
 
 await test("a write waits for slow groups for at most 20 ms", async (t) => {

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
 import { Numbers } from "../src/numbers.js";
+import { watch } from "./support/steps.js";
 
 const START = 2 ** 50;
 
@@ -38,11 +39,21 @@ await test("a request waits rather than close an earlier number", async () => {
   const { numbers } = begin();
   const finished: number[] = [];
   const send = (number: number) =>
-    numbers.hold(number, async () => {
-      await numbers.awaitTurn(number, new AbortController().signal);
+    numbers.hold(START + number, async () => {
+      await numbers.awaitTurn(START + number, new AbortController().signal);
       if (number === 0) await setImmediate();
       finished.push(number);
     });
   await Promise.all([0, 64, 63].map(send));
   assert.deepEqual(finished, [63, 0, 64]);
+});
+
+await test("no request waits for a number that other processes have closed", async (t) => {
+  const { numbers } = begin();
+  await numbers.hold(START, async () => {
+    const waiting = watch(numbers.awaitTurn(START + 64, t.signal));
+    numbers.learn(START + 65);
+    await setImmediate();
+    assert.ok(waiting.ended);
+  });
 });

@@ -14,7 +14,8 @@ import type { Writer } from "../src/writer.js";
 import { ALL, answering, BATCH, type Call, FakeCluster, NEXT, page } from "./support/fakes.js";
 
 const TWO = [BATCH, BATCH];
-const write = (writer: Writer, signal: AbortSignal) => writer.submit(toBytes("op"), undefined, false, signal);
+const write = (writer: Writer, signal: AbortSignal) =>
+  writer.submit(toBytes("op"), undefined, { check: false }, signal);
 
 /** Has the first endpoint hold every request back until its number is closed. */
 function closeOnTheWay(fake: FakeCluster): void {

@@ -226,7 +226,9 @@ type ProveResponse struct {
 	// The answer, for every subject but SUBJECT_RECEIPT.
 	Answer *Answer `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`
 	// The receipt.
-	Receipt       *Receipt `protobuf:"bytes,2,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Receipt *Receipt `protobuf:"bytes,2,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	// This replica's advice, if the question is SUBJECT_PROGRESS for the client id NAME/~1. It is not signed.
+	ServiceIds    *ServiceIds `protobuf:"bytes,3,opt,name=service_ids,json=serviceIds,proto3" json:"service_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -275,6 +277,78 @@ func (x *ProveResponse) GetReceipt() *Receipt {
 	return nil
 }
 
+func (x *ProveResponse) GetServiceIds() *ServiceIds {
+	if x != nil {
+		return x.ServiceIds
+	}
+	return nil
+}
+
+// ServiceIds lists the client ids among which the processes of a service spread out, except for retired ones. The
+// index 0 stands for the name itself, and k for the id NAME/~k.
+type ServiceIds struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ids under which nothing was executed in the last second of the agreed time.
+	Idle []uint32 `protobuf:"varint,1,rep,packed,name=idle,proto3" json:"idle,omitempty"`
+	// The other ids.
+	Busy []uint32 `protobuf:"varint,2,rep,packed,name=busy,proto3" json:"busy,omitempty"`
+	// The lowest id that has never been used, or 0 if using it would leave less than half of the name's quota free.
+	Creatable     uint32 `protobuf:"varint,3,opt,name=creatable,proto3" json:"creatable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceIds) Reset() {
+	*x = ServiceIds{}
+	mi := &file_pbft_v1_answer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceIds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceIds) ProtoMessage() {}
+
+func (x *ServiceIds) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_answer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceIds.ProtoReflect.Descriptor instead.
+func (*ServiceIds) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_answer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ServiceIds) GetIdle() []uint32 {
+	if x != nil {
+		return x.Idle
+	}
+	return nil
+}
+
+func (x *ServiceIds) GetBusy() []uint32 {
+	if x != nil {
+		return x.Busy
+	}
+	return nil
+}
+
+func (x *ServiceIds) GetCreatable() uint32 {
+	if x != nil {
+		return x.Creatable
+	}
+	return 0
+}
+
 // Answer states the result of a question that was answered without being ordered.
 type Answer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -306,7 +380,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_pbft_v1_answer_proto_msgTypes[2]
+	mi := &file_pbft_v1_answer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -318,7 +392,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_answer_proto_msgTypes[2]
+	mi := &file_pbft_v1_answer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -331,7 +405,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_answer_proto_rawDescGZIP(), []int{2}
+	return file_pbft_v1_answer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Answer) GetClusterId() []byte {
@@ -428,7 +502,7 @@ type AnswerSignature struct {
 
 func (x *AnswerSignature) Reset() {
 	*x = AnswerSignature{}
-	mi := &file_pbft_v1_answer_proto_msgTypes[3]
+	mi := &file_pbft_v1_answer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -440,7 +514,7 @@ func (x *AnswerSignature) String() string {
 func (*AnswerSignature) ProtoMessage() {}
 
 func (x *AnswerSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_answer_proto_msgTypes[3]
+	mi := &file_pbft_v1_answer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -453,7 +527,7 @@ func (x *AnswerSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerSignature.ProtoReflect.Descriptor instead.
 func (*AnswerSignature) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_answer_proto_rawDescGZIP(), []int{3}
+	return file_pbft_v1_answer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AnswerSignature) GetReplica() uint32 {
@@ -496,10 +570,17 @@ const file_pbft_v1_answer_proto_rawDesc = "" +
 	"\x05nonce\x18\x04 \x01(\fR\x05nonce\x12!\n" +
 	"\fproofs_after\x18\x05 \x01(\x04R\vproofsAfter\x12\x14\n" +
 	"\x05token\x18\x06 \x01(\tR\x05token\x12\x10\n" +
-	"\x03own\x18\a \x01(\bR\x03own\"d\n" +
+	"\x03own\x18\a \x01(\bR\x03own\"\x9a\x01\n" +
 	"\rProveResponse\x12'\n" +
 	"\x06answer\x18\x01 \x01(\v2\x0f.pbft.v1.AnswerR\x06answer\x12*\n" +
-	"\areceipt\x18\x02 \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\"\xdb\x02\n" +
+	"\areceipt\x18\x02 \x01(\v2\x10.pbft.v1.ReceiptR\areceipt\x124\n" +
+	"\vservice_ids\x18\x03 \x01(\v2\x13.pbft.v1.ServiceIdsR\n" +
+	"serviceIds\"R\n" +
+	"\n" +
+	"ServiceIds\x12\x12\n" +
+	"\x04idle\x18\x01 \x03(\rR\x04idle\x12\x12\n" +
+	"\x04busy\x18\x02 \x03(\rR\x04busy\x12\x1c\n" +
+	"\tcreatable\x18\x03 \x01(\rR\tcreatable\"\xdb\x02\n" +
 	"\x06Answer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x14\n" +
@@ -552,26 +633,28 @@ func file_pbft_v1_answer_proto_rawDescGZIP() []byte {
 }
 
 var file_pbft_v1_answer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pbft_v1_answer_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_pbft_v1_answer_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_pbft_v1_answer_proto_goTypes = []any{
 	(Subject)(0),            // 0: pbft.v1.Subject
 	(*ProveRequest)(nil),    // 1: pbft.v1.ProveRequest
 	(*ProveResponse)(nil),   // 2: pbft.v1.ProveResponse
-	(*Answer)(nil),          // 3: pbft.v1.Answer
-	(*AnswerSignature)(nil), // 4: pbft.v1.AnswerSignature
-	(*Receipt)(nil),         // 5: pbft.v1.Receipt
+	(*ServiceIds)(nil),      // 3: pbft.v1.ServiceIds
+	(*Answer)(nil),          // 4: pbft.v1.Answer
+	(*AnswerSignature)(nil), // 5: pbft.v1.AnswerSignature
+	(*Receipt)(nil),         // 6: pbft.v1.Receipt
 }
 var file_pbft_v1_answer_proto_depIdxs = []int32{
 	0, // 0: pbft.v1.ProveRequest.subject:type_name -> pbft.v1.Subject
-	3, // 1: pbft.v1.ProveResponse.answer:type_name -> pbft.v1.Answer
-	5, // 2: pbft.v1.ProveResponse.receipt:type_name -> pbft.v1.Receipt
-	0, // 3: pbft.v1.Answer.subject:type_name -> pbft.v1.Subject
-	4, // 4: pbft.v1.Answer.signatures:type_name -> pbft.v1.AnswerSignature
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	4, // 1: pbft.v1.ProveResponse.answer:type_name -> pbft.v1.Answer
+	6, // 2: pbft.v1.ProveResponse.receipt:type_name -> pbft.v1.Receipt
+	3, // 3: pbft.v1.ProveResponse.service_ids:type_name -> pbft.v1.ServiceIds
+	0, // 4: pbft.v1.Answer.subject:type_name -> pbft.v1.Subject
+	5, // 5: pbft.v1.Answer.signatures:type_name -> pbft.v1.AnswerSignature
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_answer_proto_init() }
@@ -580,14 +663,14 @@ func file_pbft_v1_answer_proto_init() {
 		return
 	}
 	file_pbft_v1_receipt_proto_init()
-	file_pbft_v1_answer_proto_msgTypes[2].OneofWrappers = []any{}
+	file_pbft_v1_answer_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_answer_proto_rawDesc), len(file_pbft_v1_answer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/replica/clienttable"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/wire"
@@ -52,6 +53,8 @@ type Replica interface {
 	// IDsFrom returns up to limit of the ids that belong to the same name as first, starting at first. It also returns
 	// the version of the rules in force.
 	IDsFrom(ctx context.Context, first string, limit int) (ids []string, rulesVersion uint64, err error)
+	// ServiceIDs returns the ids among which the processes of a name spread out.
+	ServiceIDs(ctx context.Context, name string) (clienttable.ServiceIDs, error)
 	// Proofs returns a page of the proofs of the epochs after the given one, and reports whether more follow.
 	Proofs(after uint64) (proofs [][]byte, more bool)
 	// ReadBackupAs is like ReadBackup, for a caller that understands all formats up to the given one.

@@ -41,6 +41,7 @@ type Client struct {
 	version  uint64 // the table's version when the client was last copied or was created
 	age      uint64 // the value of lastN by which ageHeap orders the client; may be out of date
 	reported uint64 // the last batch whose output included the client's window
+	usedUS   int64  // the agreed time of the last batch that opened the client since it was loaded
 	evicted  bool
 	granted  bool // whether the client's name has or had a grant
 }

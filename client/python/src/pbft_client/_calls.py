@@ -42,15 +42,19 @@ from ._reads import (
     not_a_read,
 )
 from ._results import Answer, Receipt
+from ._service import Service, id_of
 from ._shared_reads import Detour, SharedReads
 from ._transport import Endpoint
+from ._turns import Turns
 from ._writer import Writer, check_client_id, check_number
 
 
 class Calls:
-    def __init__(self, cluster: Cluster, client_id: str, group_writes: bool = False) -> None:
+    def __init__(self, cluster: Cluster, client_id: str, group_writes: bool = False, service: bool = False) -> None:
         self.cluster, self._client_id = cluster, client_id
-        self._group_writes = group_writes
+        self._group_writes = group_writes or service
+        self._service = service
+        self._informants = Turns()  # All ids share them, or a liar could mislead a service again after each move.
         self._writers: dict[str, Writer] = {}
         self._backlog = Backlog()
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
@@ -62,7 +66,13 @@ class Calls:
         key, client = self.cluster.key, client or self._client_id
         if key is None:
             raise ConfigError("a client needs a key to submit requests")
-        return self._writers.get(client) or self._writers.setdefault(client, Writer(self.cluster, key, client))
+        if writer := self._writers.get(client):
+            return writer
+
+        writer = Writer(self.cluster, key, client, self._informants)
+        if self._service and client == self._client_id:
+            writer.service = Service(self.cluster, writer, self.writer)
+        return self._writers.setdefault(client, writer)
 
     async def submit(
         self,
@@ -77,8 +87,10 @@ class Calls:
         if place is Place.LAST:
             await self._backlog.await_earlier(deadline)
         with self._backlog.including_one() if place is Place.IN_TURN else nullcontext():
-            grouped = self._group_writes
-            return await self.writer().submit(op, chosen, check, deadline, idempotency_key=once, grouped=grouped)
+            renewal = place is Place.FIRST
+            return await self.writer().submit(
+                op, chosen, check, deadline, idempotency_key=once, grouped=self._group_writes, renewal=renewal
+            )
 
     async def read(self, op: bytes, check: bool, deadline: float) -> Answer:
         application = self.cluster.config.state_machine
@@ -89,9 +101,10 @@ class Calls:
         check_result(application, answer, check)
         return answer
 
-    async def receipt(self, client: str, number: int, deadline: float) -> Receipt:
-        check_client_id(client)
+    async def receipt(self, given: str | None, number: int, deadline: float) -> Receipt:
         check_number(number)
+        client = given or (id_of(self._client_id, number) if self._service else self._client_id)
+        check_client_id(client)
 
         async def attempt(endpoint: Endpoint) -> Receipt:
             return await self.cluster.receipt_at(endpoint, client, number)

@@ -66,10 +66,12 @@ class _Base:
         client_id: str | None = None,
         urls: Sequence[str] = (),
         timeout: float = _DEFAULT_TIMEOUT,
+        service: bool = False,
         group_writes: bool = False,
     ) -> None:
-        if not isinstance(group_writes, bool):
-            raise ConfigError(f"group_writes must be True or False, got {printable(repr(group_writes))}")
+        for name, value in ("service", service), ("group_writes", group_writes):
+            if not isinstance(value, bool):
+                raise ConfigError(f"{name} must be True or False, got {printable(repr(value))}")
         config = as_config(config)
         key = key if key is None or isinstance(key, Key) else Key.load(key)
         self.client_id = client_id or (key.name if key else None) or ""
@@ -81,6 +83,7 @@ class _Base:
         self._key = key
         self._relays = parse_relays(urls)
         self._timeout = timeout
+        self._service = service
         self._group_writes = group_writes
         self._by_process: dict[Runtime, Calls] = {}
         self._start(Members.of(config), closed=False)
@@ -102,7 +105,9 @@ class _Base:
     def _start(self, members: Members, closed: bool) -> Calls:
         cluster = Cluster(self._file, members, self._key, self.client_id.partition("/")[0], self._relays)
         cluster.closed = closed
-        calls = self._by_process.setdefault(runtime(), Calls(cluster, self.client_id, self._group_writes))
+        calls = self._by_process.setdefault(
+            runtime(), Calls(cluster, self.client_id, self._group_writes, self._service)
+        )
         if calls.cluster is cluster:  # Otherwise another thread was faster.
             runtime().loop.call_soon_threadsafe(cluster.start)
         return calls
@@ -139,9 +144,11 @@ class Client(_Base):
         urls: The base URLs of relays, such as `pbft serve`, to call instead of the replicas. A user and a password in
             a URL are sent with HTTP's basic authentication.
         timeout: How long a call may take, in seconds. Each call can override it.
-        group_writes: Whether concurrent writes share their signatures, which makes a busy client several times faster.
-            Their results are verified all the same, but have an empty `proof`; `receipt` can fetch one later. Writes
-            with a chosen number, and those passed to `send`, are not affected.
+        service: Set this in a service, however many processes it has. Concurrent writes then share their signatures,
+            which is several times as fast, and processes that get in each other's way move to other ids of their name.
+            A write's result is verified all the same, and its `client` is the id that was used. Its `proof` is empty,
+            but `receipt` can fetch one later. `sign`, `send` and writes with a chosen number are not affected.
+        group_writes: Like `service`, but every write stays under `client_id`.
     """
 
     def __enter__(self) -> Client:
@@ -327,8 +334,8 @@ class Client(_Base):
         return take_lock(holder, wait, self._lock_deadline(wait, timeout), self._deadline)
 
     def receipt(self, number: int, *, client_id: str | None = None, timeout: float | None = None) -> Receipt:
-        """Return the receipt for an earlier request of this client id, or of another one."""
-        return block(self._calls.receipt(client_id or self.client_id, number, self._deadline(timeout)))
+        """Return the receipt for an earlier request of this client, or of another client id."""
+        return block(self._calls.receipt(client_id, number, self._deadline(timeout)))
 
     def position(self, *, timeout: float | None = None) -> str:
         """Return a position in both feeds that follows all that this client has seen, and precedes all future items."""
@@ -501,7 +508,7 @@ class AsyncClient(_Base):
 
     async def receipt(self, number: int, *, client_id: str | None = None, timeout: float | None = None) -> Receipt:
         """See `Client.receipt`."""
-        return await schedule(self._calls.receipt(client_id or self.client_id, number, self._deadline(timeout)))
+        return await schedule(self._calls.receipt(client_id, number, self._deadline(timeout)))
 
     async def position(self, *, timeout: float | None = None) -> str:
         """See `Client.position`."""

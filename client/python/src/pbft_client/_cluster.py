@@ -166,6 +166,15 @@ class Cluster:
         await self.call(deadline, self._probe)
 
     @property
+    def endpoints(self) -> list[Endpoint]:
+        return self._endpoints
+
+    @property
+    def unsealed(self) -> bool:
+        """Whether nothing shows that the cluster was ever sealed or restored, which uses batch numbers again."""
+        return self._file.epoch == 0 and self._epoch == self.members.epoch
+
+    @property
     def enough_refusals(self) -> int:
         """How many endpoints must refuse something before the client stops asking for it."""
         return len(self._relays) or quorum(len(self.members.voters))

@@ -34,7 +34,7 @@ class Receipt:
     epoch: int
     signers: tuple[int, ...]
     proof: str = field(repr=False)
-    """The receipt as JSON, for `verify_receipt` and `pbft verify`. The option `group_writes` leaves it empty."""
+    """The receipt as JSON, for `verify_receipt` and `pbft verify`. A write that could share a group has none."""
     repeated: bool = False
     """Whether an earlier call with the same idempotency key has executed the operation. The receipt is that call's.
 

@@ -3,8 +3,9 @@
 import asyncio
 import secrets
 import time
+from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 from ._answer import Question, Subject
 from ._cluster import Cluster
@@ -12,7 +13,7 @@ from ._encoding import Reader, from_base64, printable, to_base64
 from ._errors import ConfigError, NumberTakenError, PbftError, RefusedError, UnknownOutcomeError
 from ._gate import MAX_IN_FLIGHT, Gate, Waves
 from ._groups import Groups, Write
-from ._key import OPERATION, Key
+from ._key import OPERATION, READ, Key
 from ._kv import check_operation, check_result
 from ._numbers import Numbers
 from ._once import KEYS_SINCE, NO_ROOM, ask_about, check_idempotency_key, explain_reused, first_receipt, is_of
@@ -20,11 +21,14 @@ from ._outcome import Delivery, Loss, is_lost_number
 from ._request import new_session, sign_request, with_signature
 from ._results import Receipt, SignedRequest
 from ._secrets import has_secret
+from ._service import Service, first_number
 from ._transport import Endpoint
 from ._turns import Turns
 
 _NUMBER_LIMIT = 1 << 53
 _OUTCOMES_SINCE = 4  # Replicas sign outcomes from this version of the rules onwards.
+_REGROUPED_LOSSES = 2  # A service's write stays in groups for this many losses, since a move is likely to end them.
+_HARMLESS_READ = b"get ~"  # Whatever the application makes of it, an ordered read changes nothing.
 
 
 def check_number(number: int) -> None:
@@ -38,6 +42,32 @@ def check_client_id(client: str) -> None:
         raise ConfigError("client_id must be the name to which the key was granted, but it looks like a secret")
 
 
+class _Queues:
+    """All places where a write may wait for others. The renewals of locks have a set of their own."""
+
+    def __init__(self, room: Callable[[], int]) -> None:
+        self.numbering = Gate(room)
+        self.preparing = Gate(lambda: 1)
+        self.connections = Gate(lambda: MAX_IN_FLIGHT)
+        self.waves = Waves()
+
+
+@dataclass
+class _Job:
+    """An operation that gets new numbers until one of them is not lost."""
+
+    op: bytes
+    check: bool
+    kind: int
+    idempotency_key: str | None = None
+    grouped: bool = False
+    renewal: bool = False
+    alone: bool = False
+    losses: int = 0
+    # A faulty replica can hold each request back until other processes have closed its number.
+    couriers: Turns = field(default_factory=Turns)
+
+
 class Writer:
     """One client id.
 
@@ -45,21 +75,22 @@ class Writer:
     its receipt has no proof, whichever way it has gone.
     """
 
-    def __init__(self, cluster: Cluster, key: Key, client: str) -> None:
-        self._cluster, self._key, self._client = cluster, key, client
-        self.numbers = Numbers(cluster.config.client_window)
-        self._groups: Groups | None = None
-        self._numbering = Gate(self._room)
-        self._preparing = Gate(lambda: 1)
-        self._connections = Gate(lambda: MAX_IN_FLIGHT)
-        self._waves = Waves()
-        self._informants = Turns()  # A faulty replica can have f+1 sign a next number that is far too low.
+    def __init__(self, cluster: Cluster, key: Key, client: str, informants: Turns | None = None) -> None:
+        self._cluster, self._key, self.client = cluster, key, client
+        self.numbers = Numbers(cluster.config.client_window, first_number(client))
+        self.service: Service[Writer] | None = None  # It may pass writes with automatic numbers to other ids.
+        self._groups = Groups(cluster, key, client)
+        self._grouping = False  # Whether the client groups its writes.
+        self._queues = _Queues(lambda: self._current._room(self._grouping))
+        self._renewals = _Queues(lambda: self._current.numbers.room(grouped=False))
+        self._informants = informants or Turns()  # A faulty replica can have f+1 sign a next number that is too low.
+        self._exists = False
         self._signs_outcomes = False
         self._honours_keys = False
 
     async def sign(self, op: bytes, chosen: int | None, deadline: float) -> SignedRequest:
         if chosen is None:
-            await self._prepare(True, deadline)
+            await self._prepare(lambda: self.numbers.stale, self._queues, deadline)
         return await self._sign(op, self.numbers.take() if chosen is None else chosen, chosen)
 
     async def submit(
@@ -72,6 +103,7 @@ class Writer:
         *,
         idempotency_key: str | None = None,
         grouped: bool = False,
+        renewal: bool = False,
     ) -> Receipt:
         if idempotency_key is not None:
             await self._allow_key(idempotency_key, chosen, deadline)
@@ -80,38 +112,89 @@ class Writer:
             check_number(chosen)
             with self.numbers.hold(chosen):
                 request = await self._sign(op, chosen, chosen, kind)
-                await self._prepare(False, deadline)
+                await self._prepare(lambda: False, self._queues, deadline)
                 return await self.send(request, check, deadline, kind=kind)
-        losses = 0
-        couriers = Turns()  # A faulty replica can hold each request back until other processes have closed its number.
+
+        self._grouping |= grouped
+        job = _Job(op, check, kind, idempotency_key, grouped, renewal, alone=renewal)
         while True:
-            async with self._numbering.enter(deadline):  # Each loss may leave less room.
-                await self._prepare(True, deadline)
-                number = self.numbers.take(losses)
+            async with self._queues_for(renewal).numbering.enter(deadline):  # Each loss may leave less room.
+                writer = await self._choose(job, deadline)
                 try:
-                    with self.numbers.hold(number):
-                        if grouped:
-                            write = Write(number, op, idempotency_key)
-                            return await self._submit_grouped(write, check, deadline, couriers, alone=losses > 0)
-                        request = await self._sign(op, number, None, kind, idempotency_key)
-                        return await self.send(request, check, deadline, new=True, kind=kind, couriers=couriers)
+                    receipt = await writer._attempt(job, deadline)
                 except NumberTakenError:
-                    losses += 1
-                pause = secrets.randbelow(2 ** min(losses, 9)) / 1000
+                    self._note_loss(job, writer)
+                else:
+                    if self.service:
+                        self.service.succeed()
+                    return receipt
+
+                pause = secrets.randbelow(2 ** min(job.losses, 9)) / 1000
                 await asyncio.sleep(min(pause, deadline - time.monotonic()))
 
-    async def _submit_grouped(
-        self, write: Write, check: bool, deadline: float, couriers: Turns, alone: bool
-    ) -> Receipt:
-        """Send a write in a group, unless it is to go alone. One that has lost a number does, to choose its courier."""
+    async def open(self, create: bool, deadline: float) -> bool:
+        """Report whether the id exists. A read creates it, because a liar could keep a write that is refused."""
+        await self.learn_numbers(deadline)
+        if create and not self._exists:
+            await self._attempt(_Job(_HARMLESS_READ, False, READ), deadline)
+        self.numbers.forget_others()
+        return self._exists
+
+    @property
+    def _current(self) -> "Writer":
+        return self.service.current if self.service else self
+
+    def _queues_for(self, renewal: bool) -> _Queues:
+        return self._renewals if renewal else self._queues
+
+    async def _choose(self, job: _Job, deadline: float) -> "Writer":
+        """Return the id for a write's next attempt, once it is ready to choose a number."""
+        if self.service and not job.renewal:
+            await self.service.settle(deadline)
+
+        writer = self._current
+        try:
+            await writer._prepare(writer._must_learn, writer._queues_for(job.renewal), deadline)
+        except ConfigError:
+            if not self.service or writer is self:
+                raise
+            self.service.go_home()
+            return await self._choose(job, deadline)
+        return writer
+
+    def _note_loss(self, job: _Job, writer: "Writer") -> None:
+        """A write that goes alone can aim further ahead than its neighbours, and choose its courier."""
+        job.losses += 1
+        job.alone = job.alone or job.losses > (_REGROUPED_LOSSES if self.service else 0)
+        if self.service:
+            self.service.lose(writer)
+
+    def _must_learn(self) -> bool:
+        """After a pause, an old number will do if its loss could be proved from the latest batches alone."""
+        cluster = self._cluster
+        is_provable = self._signs_outcomes and cluster.confirmed and cluster.unsealed
+        return self.numbers.stale and not (self.numbers.undisturbed and is_provable)
+
+    async def _attempt(self, job: _Job, deadline: float) -> Receipt:
+        """Send a write under a new number. A NumberTakenError proves that it will never be executed under that."""
+        numbers = self.numbers
+        number = (
+            numbers.take_for_renewal(job.losses) if job.renewal else await numbers.take_in_turn(job.losses, deadline)
+        )
+        with numbers.hold(number):
+            if job.grouped:
+                return await self._submit_grouped(Write(number, job.op, job.idempotency_key), job, deadline)
+            request = await self._sign(job.op, number, None, job.kind, job.idempotency_key)
+            return await self.send(request, job.check, deadline, job=job)
+
+    async def _submit_grouped(self, write: Write, job: _Job, deadline: float) -> Receipt:
+        """Send a write in a group, unless it is to go alone."""
         check_number(write.number)
         check_operation(self._cluster.config.state_machine, write.op)
-        groups = self._groups = self._groups or Groups(self._cluster, self._key, self._client)
 
-        if groups.usable and not alone:
-            await self.numbers.await_turn(write.number, deadline)
+        if self._groups.usable and not job.alone:
             try:
-                proved = await groups.submit(write, deadline)
+                proved = await self._groups.submit(write, deadline)
             except PbftError as error:
                 if not write.session:
                     raise
@@ -119,14 +202,14 @@ class Writer:
 
             if proved:
                 self._succeed(write.number, proved.hint)
-                check_result(self._cluster.config.state_machine, proved.receipt, check)
+                check_result(self._cluster.config.state_machine, proved.receipt, job.check)
                 return proved.receipt
 
         if write.session:
             request = await self._sign_alone(write)
         else:
             request = await self._sign(write.op, write.number, None, OPERATION, write.idempotency_key)
-        return await self.send(request, check, deadline, new=True, couriers=couriers, grouped=write)
+        return await self.send(request, job.check, deadline, job=job, grouped=write)
 
     async def _sign_alone(self, write: Write) -> SignedRequest:
         """Return the single request that the replicas take for the same as a write in a group."""
@@ -138,17 +221,15 @@ class Writer:
 
     def _unsigned(self, write: Write) -> SignedRequest:
         op = to_base64(write.op)
-        request = SignedRequest(client=self._client, number=write.number, session=write.session, op=op, signature="")
+        request = SignedRequest(client=self.client, number=write.number, session=write.session, op=op, signature="")
         if write.idempotency_key is not None:
             request["idempotency_key"] = write.idempotency_key
         request["since"] = write.since
         return request
 
-    def _room(self) -> int:
+    def _room(self, grouping: bool) -> int:
         """Return how many writes may have a number. Those in a group need no connection of their own."""
-        if self._groups and self._groups.usable:
-            return self.numbers.room(self._cluster.config.client_window)
-        return self.numbers.room()
+        return self.numbers.room(grouped=grouping and self._groups.usable)
 
     async def send(
         self,
@@ -156,15 +237,18 @@ class Writer:
         check: bool,
         deadline: float,
         *,
-        new: bool = False,
         sign_again: bool = False,
         kind: int = OPERATION,
-        couriers: Turns | None = None,
+        job: _Job | None = None,
         grouped: Write | None = None,
     ) -> Receipt:
+        """Send a request. It has a job if this process has just chosen its number."""
         number = request["number"]
+        kind = job.kind if job else kind
+        couriers = job.couriers if job else None
+        queues = self._queues_for(bool(job and job.renewal))
         strict = self._signs_outcomes or self._must_sign_outcomes or request.get("since") is not None
-        contested = new or self.numbers.shared
+        contested = job is not None or self.numbers.shared
         was_in_group = bool(grouped and grouped.session)
         delivery = Delivery(self._cluster, self._key, request, strict, contested, kind, was_in_group)
 
@@ -173,8 +257,8 @@ class Writer:
                 if sign_again:
                     await delivery.sign_again()
                 await self.numbers.await_turn(number, deadline)
-                async with self._connections.enter(deadline):
-                    await self._waves.join(self._connections.inside)
+                async with queues.connections.enter(deadline):
+                    await queues.waves.join(queues.connections.inside)
                     outcome = await delivery.run(deadline, couriers)
         except PbftError as error:  # Errors are not signed, so they prove nothing.
             recalled = None
@@ -192,13 +276,14 @@ class Writer:
             outcome = await self._find_first(delivery, outcome, deadline)
         else:
             self._succeed(number, delivery.hint)
-            if grouped and self._groups:
+            if grouped:
                 self._groups.pass_turn(grouped)
             if outcome.result is None:
                 outcome = await self._recall(delivery.request, deadline) or outcome
         return self._checked(delivery.request, outcome, check, kind, proof=not grouped)
 
     def _succeed(self, number: int, hint: int) -> None:
+        self._exists = True
         self.numbers.succeed(number, hint)
         self._informants.useful()
 
@@ -227,7 +312,7 @@ class Writer:
 
         op = from_base64(request["op"])
         with suppress(PbftError):  # The caller has an outcome of its own to report.
-            answer = await ask_about(self._cluster, self._key, self._client, key, deadline)
+            answer = await ask_about(self._cluster, self._key, self.client, key, deadline)
             if is_of(answer, op):
                 first = await first_receipt(self._cluster, answer, op, deadline)
                 return replace(first, repeated=(first.client, first.number) != (request["client"], request["number"]))
@@ -239,7 +324,7 @@ class Writer:
         op = from_base64(request["op"])
         if key := request.get("idempotency_key"):
             try:
-                answer = await ask_about(self._cluster, self._key, self._client, key, deadline)
+                answer = await ask_about(self._cluster, self._key, self.client, key, deadline)
                 if is_of(answer, op):
                     return await first_receipt(self._cluster, answer, op, deadline)
             except PbftError as error:
@@ -253,7 +338,7 @@ class Writer:
                 raise full
 
         reason = loss.value.format(request["number"])
-        raise NumberTakenError(f"{self._client} {reason}, so this request will never be executed: make a new one")
+        raise NumberTakenError(f"{self.client} {reason}, so this request will never be executed: make a new one")
 
     async def _allow_key(self, key: str, chosen: int | None, deadline: float) -> None:
         """Raise an error, before anything is signed, unless a write can have an idempotency key."""
@@ -264,7 +349,7 @@ class Writer:
             return
 
         try:  # The rules may have been raised since the file was written.
-            await ask_about(self._cluster, self._key, self._client, key, deadline)
+            await ask_about(self._cluster, self._key, self.client, key, deadline)
         except RefusedError as error:
             if error.code != "INVALID_ARGUMENT":
                 raise
@@ -275,7 +360,8 @@ class Writer:
     async def learn_numbers(self, deadline: float) -> None:
         self._signs_outcomes, number = await self._cluster.call(deadline, self._next_number_at, turns=self._informants)
         if number >= _NUMBER_LIMIT - 2 * self._cluster.config.client_window:
-            raise ConfigError(f"{self._client} has used up its numbers or has been retired: use another client id")
+            raise ConfigError(f"{self.client} has used up its numbers or has been retired: use another client id")
+        self._exists = self._exists or number > 0
         self.numbers.learn(number)
 
     @property
@@ -284,7 +370,7 @@ class Writer:
 
     async def _next_number_at(self, endpoint: Endpoint) -> tuple[bool, int]:
         """Return whether the replicas sign outcomes, and the id's next number."""
-        cluster, client = self._cluster, self._client.encode()
+        cluster, client = self._cluster, self.client.encode()
         await cluster.reconfirm_at(endpoint)
         try:
             return True, Reader((await cluster.ask_at(endpoint, Question(Subject.PROGRESS, client))).result).uint(8)
@@ -293,14 +379,14 @@ class Writer:
                 raise
         return False, Reader((await cluster.ask_at(endpoint, Question(Subject.NUMBERS, client))).result[8:]).uint(8)
 
-    async def _prepare(self, needs_number: bool, deadline: float) -> None:
+    async def _prepare(self, must_learn: Callable[[], bool], queues: _Queues, deadline: float) -> None:
         """Confirm the members, and learn the numbers. If this fails, the caller knows that nothing was sent."""
         if self._cluster.closed or time.monotonic() >= deadline:
             await self._cluster.confirm(deadline)  # It fails at once, with the right error.
-        if self._cluster.confirmed and not (needs_number and self.numbers.stale):
+        if self._cluster.confirmed and not must_learn():
             return
-        async with self._preparing.enter(deadline):  # Concurrent calls share one question.
-            if needs_number and self.numbers.stale:
+        async with queues.preparing.enter(deadline):  # Concurrent calls share one question.
+            if must_learn():
                 await self.learn_numbers(deadline)
             elif not self._cluster.confirmed:
                 await self._cluster.confirm(deadline)
@@ -315,14 +401,14 @@ class Writer:
         # A program that restarts and chooses the same number must sign the same request, so it gets no session. Nor
         # can any batch be said to precede it, because an earlier run may have had it executed.
         if chosen is not None:
-            return await sign_request(self._key, cluster, self._client, number, 0, op, kind)
+            return await sign_request(self._key, cluster, self.client, number, 0, op, kind)
 
         session = new_session()
         if idempotency_key is not None:
             attempt = self._unsigned(Write(number, op, idempotency_key, session, self._cluster.executed))
             return await with_signature(self._key, cluster, attempt)
 
-        request = await sign_request(self._key, cluster, self._client, number, session, op, kind)
+        request = await sign_request(self._key, cluster, self.client, number, session, op, kind)
         if self._signs_outcomes:  # The field also tells a later process that it can insist on a signed outcome.
             request["since"] = self._cluster.executed
         return request
