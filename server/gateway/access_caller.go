@@ -255,7 +255,8 @@ func (s *Server) owner(all int) func(net.Conn) (string, int) {
 // connQuota returns the name under which a caller's connections are counted, and how many connections the caller may
 // have. all is the limit for the whole port. Strangers share the empty name.
 func (s *Server) connQuota(who principal, all int) (name string, most int) {
-	// However many client ids a name has, it must leave most of the port to the others.
+	// A name may have any number of processes, and a library needs a connection for each call in flight. It must only
+	// leave most of the port to the others.
 	share := max(all/4, 1)
 	switch {
 	case who.stranger():
@@ -264,14 +265,10 @@ func (s *Server) connQuota(who principal, all int) (name string, most int) {
 		// Of the callers without a name, only the holder of this replica's own key is not a stranger.
 		return operatorName, min(share, operatorConns)
 	}
-
-	ids, _ := s.auth.Full(who.name)
-	return who.name, min(share, connsPerID*max(ids, 1))
+	return who.name, share
 }
 
 const (
-	// connsPerID is the number of connections allowed per client id: enough for a stream and for other calls.
-	connsPerID = 4
 	// maxStrangerConns bounds the connections of all strangers together. Each takes about 60 KiB.
 	maxStrangerConns = 1024
 	// operatorConns bounds the connections with the replica's own key. They count under

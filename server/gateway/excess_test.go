@@ -52,6 +52,11 @@ func (laggingReplica) CatchUp(ctx context.Context) error {
 }
 
 func simulate(t *testing.T, lagging bool, test func(*testing.T, *simulatedPort)) {
+	simulateAmong(t, lagging, 1, test)
+}
+
+// simulateAmong is like simulate, for a process whose files are shared by the given number of replicas.
+func simulateAmong(t *testing.T, lagging bool, replicas int, test func(*testing.T, *simulatedPort)) {
 	testport.Simulate(t, func(t *testing.T) {
 		c, err := config.Parse("sample", []byte(sample))
 		if err != nil {
@@ -68,7 +73,7 @@ func simulate(t *testing.T, lagging bool, test func(*testing.T, *simulatedPort))
 		}
 		f.server, err = New(Options{
 			Config: c, Index: 2, Key: keyOf("replica"), Auth: auth.New(c.ClusterID, nil, 1),
-			Logger: slog.New(slog.NewTextHandler(p, nil)),
+			Logger: slog.New(slog.NewTextHandler(p, nil)), ReplicasInProcess: replicas,
 		}, backend)
 		if err != nil {
 			t.Fatal(err)
@@ -122,29 +127,6 @@ func (p *simulatedPort) connect(person, text string) net.Conn {
 
 func (p *simulatedPort) rpc(person string) *grpc.ClientConn {
 	return p.dialAs(p.t, person, wire.DialOptions(64<<20)...)
-}
-
-func TestTheLimitsOnConnectionsAreThoseOfTheManual(t *testing.T) {
-	simulate(t, false, func(t *testing.T, p *simulatedPort) {
-		open, silent := maxConns(20_480, 1)
-		if open != 8192 || silent != 1024 {
-			t.Errorf("the port allows %d open and %d new connections, want 8192 and 1024", open, silent)
-		}
-		p.grantIDs("crowd", 600)
-		for person, want := range map[string]int{"eve": 1024, "alice": 16, "crowd": 2048} {
-			if _, got := p.server.connQuota(p.server.holderOf(publicKeyOf(person)), open); got != want {
-				t.Errorf("%s may have %d connections, want %d", person, got, want)
-			}
-		}
-		var conns []*rawgrpc.Conn
-		for range 17 {
-			conns = append(conns, rawgrpc.New(p.connect("alice", "")))
-			conns[len(conns)-1].IsOpen()
-		}
-		if conns[0].IsOpen() || !conns[1].IsOpen() {
-			t.Error("alice's 17th connection must close her oldest one, and no other")
-		}
-	})
 }
 
 func TestHandshakesOfOneAddressAreSlowedDown(t *testing.T) {

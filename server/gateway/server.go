@@ -22,6 +22,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
 	"github.com/pbft-go/pbft/internal/base/linger"
+	"github.com/pbft-go/pbft/internal/base/refusal"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/voucher"
@@ -255,7 +256,7 @@ func (s *Server) Serve(ln net.Listener) error {
 
 	// One address may take all of the slots for new connections, because a proxy or a busy program opens hundreds at once.
 	// Its connections are evicted as soon as another address needs a slot.
-	mux := oneport.New(ln, oneport.Options{
+	mux := oneport.New(s.watchLimits(ln), oneport.Options{
 		MaxOpen: open, Max: silent, MaxSource: silent, Secure: s.tls.handshake, Owner: s.owner(open),
 		AcceptFailed: func(err error) {
 			s.log.Warn("public port: a connection was not accepted", "addr", ln.Addr().String(), "error", err)
@@ -286,6 +287,17 @@ func (s *Server) Serve(ln net.Listener) error {
 		return nil // Stop was called before Serve had started.
 	}
 	return err
+}
+
+// watchLimits returns a listener that logs the connections that a limit closes. Other refusals are left out, because
+// every scanner causes them.
+func (s *Server) watchLimits(ln net.Listener) net.Listener {
+	log := refusal.NewLog(s.log, time.Minute)
+	return &refusal.Listener{Listener: ln, Refused: func(from net.Addr, _ refusal.Reason, err error) {
+		if limit, ok := errors.AsType[*refusal.LimitError](err); ok {
+			log.Closed(from, limit)
+		}
+	}}
 }
 
 func (s *Server) serveGRPC(ln net.Listener) error {

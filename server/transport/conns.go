@@ -3,7 +3,6 @@ package transport
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net"
 	"net/netip"
@@ -14,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/evict"
 	"github.com/pbft-go/pbft/internal/base/rawconn"
+	"github.com/pbft-go/pbft/internal/base/refusal"
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
@@ -33,6 +33,7 @@ const (
 type conns struct {
 	t     *Transport
 	limit int // maximum number of open connections
+	log   *refusal.Log
 
 	mu       sync.Mutex
 	open     map[string]*conn // keyed by remote address
@@ -57,9 +58,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			return tracked, nil
 		}
 
-		t := l.conns.t
-		t.strangers.say(t.log, slog.LevelWarn, "too many connections on the peer port",
-			"remote", c.RemoteAddr().String(), "limit", l.conns.limit)
+		l.conns.logFull(c, nil)
 		c.Close()
 	}
 }
@@ -86,6 +85,7 @@ type conn struct {
 func (s *conns) init(t *Transport, replicas int) {
 	s.t = t
 	s.limit = connsPerPeer*min(replicas, protocol.MaxReplicas) + strangerConns
+	s.log = refusal.NewLog(t.log, time.Minute)
 	s.open = make(map[string]*conn)
 }
 
@@ -96,6 +96,7 @@ func (s *conns) add(c net.Conn) *conn {
 
 	s.mu.Lock()
 	var victim *conn
+	var loser crypto.PublicKey
 	if len(s.open) >= s.limit {
 		var ok bool
 		victim, ok = evict.Choose(maps.Values(s.open), (*conn).claim)
@@ -103,6 +104,7 @@ func (s *conns) add(c net.Conn) *conn {
 			s.mu.Unlock()
 			return nil
 		}
+		loser = victim.member
 	}
 
 	s.arrivals++
@@ -113,9 +115,19 @@ func (s *conns) add(c net.Conn) *conn {
 
 	// Close takes the lock itself.
 	if victim != nil {
+		s.logFull(victim, loser)
 		_ = victim.Close() // Nothing more can be done if this fails.
 	}
 	return tracked
+}
+
+// logFull logs a connection that is closed because the port is full. member is nil unless it has proven a member's key.
+func (s *conns) logFull(c net.Conn, member crypto.PublicKey) {
+	full := &refusal.LimitError{What: "connections to the peer port", Most: int64(s.limit)}
+	if member != nil {
+		full.Client = crypto.FormatPublicKey(member)
+	}
+	s.log.Closed(c.RemoteAddr(), full)
 }
 
 // A party is whoever a connection is charged to: the member whose key it authenticated with, or otherwise its

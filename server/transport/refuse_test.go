@@ -54,9 +54,9 @@ func delivered(msgs []message.Message) (out []message.Message) {
 	return out
 }
 
-// refusal decodes a frame with one bad message, and returns the reason why the message was refused. It checks that the
+// rejectionOf decodes a frame with one bad message, and returns why the message was refused. It checks that the
 // message is not delivered and that the stream continues.
-func refusal(t *testing.T, frame []byte) *rejection {
+func rejectionOf(t *testing.T, frame []byte) *rejection {
 	t.Helper()
 	d, refused := testDecoder()
 	msgs, err := d.frame(frame)
@@ -183,7 +183,7 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"wrong_epoch: the frame belongs to epoch 6, but this replica is in epoch 7": frameOf(testEpoch-1,
 			&message.Prepare{}, &message.Prepare{}),
 	} {
-		r := refusal(t, frame)
+		r := rejectionOf(t, frame)
 		if got := fmt.Sprintf("%s: %v", r.reason, r.err); !strings.HasPrefix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -201,7 +201,7 @@ func TestMessagesAboveTheSizeOfTheirKindAreRefused(t *testing.T) {
 		kind++
 		limit := maxSize(kind, testLimits)
 		frame := frameOfFields(field(protowire.Number(kind), make([]byte, limit+1)))
-		if r := refusal(t, frame); r.reason != TooLarge ||
+		if r := rejectionOf(t, frame); r.reason != TooLarge ||
 			!strings.Contains(r.err.Error(), fmt.Sprintf("the limit of %d", limit)) {
 			t.Errorf("kind %d: got %v: %v; want too_large and the limit", kind, r.reason, r.err)
 		}

@@ -371,6 +371,9 @@ func TestConnectionsOfThePeerPortAreBounded(t *testing.T) {
 	if _, stays := n.conns.open[conns[1].LocalAddr().String()]; !stays || len(n.conns.open) > 2 {
 		t.Errorf("the open connections are %v, want only the two newest", n.conns.open)
 	}
+	if log := n.log.String(); !strings.Contains(log, `what="connections to the peer port" limit=2`) {
+		t.Errorf("the log does not name the limit:\n%s", log)
+	}
 }
 
 func TestStrangersDisplaceNoLink(t *testing.T) {

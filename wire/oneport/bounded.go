@@ -1,15 +1,16 @@
 package oneport
 
 import (
-	"fmt"
 	"net"
+
+	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 // maxHandshake is the number of bytes that a client may send during its handshake. Without this limit, crypto/tls would
 // accept 256 KiB of certificates from anybody, parse them, and keep them for as long as the connection lasts.
 const maxHandshake = 32 << 10
 
-var errLongHandshake = fmt.Errorf("the TLS handshake is longer than %d bytes", maxHandshake)
+var errLongHandshake = &refusal.LimitError{What: "bytes in a TLS handshake", Most: maxHandshake}
 
 // boundHandshake wraps secure so that the handshake can read at most maxHandshake bytes.
 func boundHandshake(secure func(net.Conn) (net.Conn, error)) func(net.Conn) (net.Conn, error) {

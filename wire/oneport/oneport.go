@@ -49,8 +49,8 @@ type Options struct {
 
 	// Owner, if not nil, returns the owner of a new connection and how many connections that owner may have open. Beyond
 	// that number, another connection of the same owner is closed. Anonymous connections, whose owner has the empty name,
-	// are the first to be closed to make room for others. The owner of an accepted connection can be changed with its
-	// method SetOwner(name string, most int).
+	// are the first to be closed to make room for others, but a sixteenth of MaxOpen is kept for them. The owner of an
+	// accepted connection can be changed with its method SetOwner(name string, most int).
 	Owner func(net.Conn) (name string, most int)
 
 	// AcceptFailed, if not nil, is called for temporary errors of the listener, such as

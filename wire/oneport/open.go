@@ -8,11 +8,14 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/internal/base/evict"
-	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 // anonymous is the owner of the connections that have no other.
 const anonymous = ""
+
+// One in anonymousPart of the port's connections cannot have an owner. A caller with a token is anonymous until its
+// first call, so without that room, a few owners that fill the port would lock it out.
+const anonymousPart = 16
 
 // open tracks the accepted connections and limits them, so that clients cannot use up
 // the process's file descriptors.
@@ -47,19 +50,10 @@ func (o *open) add(c *conn, most int) {
 }
 
 func (o *open) addAndUnlock(c *conn, most int) {
-	var victim *conn
-	switch {
-	case o.owners[c.owner] >= most:
-		victim = o.idlest(c.owner)
-	case len(o.conns) < o.max:
-		// There is room.
-	case c.owner == anonymous && o.owners[anonymous] == 0:
-		victim = c // An anonymous connection may not displace one that has an owner.
-	default:
-		victim = o.idlest(o.busiest())
-	}
-
+	victim, what, limit := o.victimFor(c, most)
+	var loser string
 	if victim != nil {
+		loser = victim.owner
 		o.forget(victim)
 	}
 	if victim != c {
@@ -72,20 +66,41 @@ func (o *open) addAndUnlock(c *conn, most int) {
 		// The connection's server notices and cleans up. Closing the TLS layer instead would first send an alert, which could
 		// block.
 		victim.raw.Close()
-		o.report.refused(victim.raw, refusal.Limit, errFull)
+		o.report.exceeded(victim.raw, what, limit, loser)
 	}
 }
 
-// busiest returns the owner that must give way: the anonymous owner if it has any connections, and otherwise the owner
-// with the most.
-func (o *open) busiest() (owner string) {
-	if o.owners[anonymous] > 0 {
-		return anonymous
-	}
+// victimFor returns the connection that must be closed if c is added, and the limit that demands it. It returns nil if
+// there is room.
+func (o *open) victimFor(c *conn, most int) (victim *conn, what string, limit int) {
+	isOwned := c.owner != anonymous
+	isAtQuota := most < o.max && o.owners[c.owner] >= most
+	mostOwned := o.max - o.max/anonymousPart
 
+	switch {
+	case isOwned && isAtQuota:
+		return o.idlest(c.owner), "connections of one client", most
+	case isAtQuota:
+		return o.idlest(anonymous), "connections of strangers", most
+	case isOwned && len(o.conns)-o.owners[anonymous] >= mostOwned:
+		return o.idlest(o.busiest()), "connections of all clients", mostOwned
+	case len(o.conns) < o.max:
+		return nil, "", 0
+	case o.owners[anonymous] == 0:
+		victim = c // An anonymous connection may not displace one that has an owner.
+	default:
+		victim = o.idlest(anonymous)
+	}
+	return victim, "connections to the port", o.max
+}
+
+// busiest returns the owner with the most connections, other than the anonymous one.
+func (o *open) busiest() (owner string) {
+	var most int
 	for x, n := range o.owners {
-		if n > o.owners[owner] {
+		if x != anonymous && n > most {
 			owner = x
+			most = n
 		}
 	}
 	return owner

@@ -11,10 +11,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
-var (
-	errTLS  = errors.New("received TLS on a plaintext port")
-	errFull = errors.New("the port has reached its limit on connections")
-)
+var errTLS = errors.New("received TLS on a plaintext port")
 
 // A reporter is told of refused connections. It is nil unless the listener is a *refusal.Listener.
 type reporter func(from net.Addr, reason refusal.Reason, err error)
@@ -23,6 +20,11 @@ func (r reporter) refused(c net.Conn, reason refusal.Reason, err error) {
 	if r != nil {
 		r(c.RemoteAddr(), reason, err)
 	}
+}
+
+// exceeded reports a connection that was closed for a limit on what. client is empty unless it has an owner.
+func (r reporter) exceeded(c net.Conn, what string, most int, client string) {
+	r.refused(c, refusal.Limit, &refusal.LimitError{What: what, Most: int64(most), Client: client})
 }
 
 // handshakeEnded reports a failed handshake. A caller that just hangs up, as load balancers do, has not been refused.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/evict"
-	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 // waiting tracks the pending connections, oldest first.
@@ -59,7 +58,7 @@ func (w *waiting) add(c net.Conn) *entry {
 		return nil
 	}
 	if !w.makeRoom(e.source) {
-		w.report.refused(c, refusal.Limit, errFull)
+		w.reportFull(c, w.sources[e.source] >= w.maxSource)
 		return nil
 	}
 
@@ -94,9 +93,18 @@ func (w *waiting) makeRoom(source netip.Prefix) bool {
 	}
 
 	victim.conn.Close()
-	w.report.refused(victim.conn, refusal.Limit, errFull)
+	w.reportFull(victim.conn, sourceFull)
 	w.drop(victim)
 	return true
+}
+
+// reportFull reports a connection that was closed for the limit on one source, or else for that on all.
+func (w *waiting) reportFull(c net.Conn, sourceFull bool) {
+	if sourceFull {
+		w.report.exceeded(c, "new connections from one address", w.maxSource, anonymous)
+		return
+	}
+	w.report.exceeded(c, "new connections to the port", w.max, anonymous)
 }
 
 // settle marks e as classified, so that it is no longer closed to make room for others. It returns false if e has

@@ -22,10 +22,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/internal/base/evict"
+	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 // Limits bound what a set of connections may hold together.
@@ -70,15 +70,13 @@ func ServerOptions() []grpc.ServerOption {
 // A resource is a counter, with a limit, of something that gRPC holds for connections.
 type resource struct {
 	atomic.Int64
-	most    int64
-	name    string         // name describes the resource in the log.
-	warning rate.Sometimes // warning keeps callers from filling the log.
+	most int64
+	name string // name describes the resource in the log.
 }
 
 func (r *resource) init(name string, most int64) {
 	r.name = name
 	r.most = most
-	r.warning.Interval = time.Minute
 }
 
 // A pool holds the resources that a set of connections shares.
@@ -94,7 +92,7 @@ func (p *pool) init(whose string, l Limits) {
 type Limiter struct {
 	clients, strangers pool
 	buffered           bool
-	log                *slog.Logger
+	log                *refusal.Log
 
 	mu    sync.Mutex // mu guards conns. It is locked before the mutex of any connection.
 	conns map[*Conn]struct{}
@@ -102,7 +100,7 @@ type Limiter struct {
 
 // New returns a Limiter without connections.
 func New(o Options) *Limiter {
-	l := &Limiter{buffered: o.Buffered, log: o.Logger, conns: map[*Conn]struct{}{}}
+	l := &Limiter{buffered: o.Buffered, log: refusal.NewLog(o.Logger, time.Minute), conns: map[*Conn]struct{}{}}
 	l.clients.init("clients", o.Clients)
 	l.strangers.init("strangers", o.Strangers)
 	return l
@@ -162,16 +160,13 @@ func (l *Limiter) enforce(p *pool, r *resource, share func(*Conn) (weight, rank 
 	}
 }
 
-// evict closes a connection that has exceeded the limit of r. Its client cannot be told why, so the reason is logged.
-// evict may block, because TLS sends an alert first.
+// evict closes a connection that has exceeded the limit of r. It may block, because TLS sends an alert first.
 func (l *Limiter) evict(c *Conn, r *resource) {
 	c.mu.Lock()
 	client := c.owner.Name
 	c.mu.Unlock()
-	r.warning.Do(func() {
-		l.log.Warn("public port: a connection was closed because a limit was exceeded (docs/security.md)",
-			"what", r.name, "limit", r.most, "client", client, "addr", c.Conn.RemoteAddr().String())
-	})
+
+	l.log.Closed(c.Conn.RemoteAddr(), &refusal.LimitError{What: r.name, Most: r.most, Client: client})
 	_ = c.Conn.Close()
 }
 

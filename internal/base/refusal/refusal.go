@@ -1,7 +1,10 @@
-// Package refusal lets the owner of a listener learn why wire/oneport has turned a connection away.
+// Package refusal lets the owner of a listener learn why wire/oneport has turned a connection away, and log it.
 package refusal
 
-import "net"
+import (
+	"fmt"
+	"net"
+)
 
 // A Reason classifies a refusal. It is the value of a metric's label.
 type Reason string
@@ -13,6 +16,17 @@ const (
 	Protocol    Reason = "protocol"    // The caller has sent plaintext to a TLS port, or the reverse.
 	Limit       Reason = "limit"       // The port has too many connections.
 )
+
+// A LimitError names the limit for which a connection was closed.
+type LimitError struct {
+	What   string // What says what is limited, such as "connections of one client". Callers cannot influence it.
+	Most   int64
+	Client string // Client is the name that the caller has proven, or empty.
+}
+
+func (e *LimitError) Error() string {
+	return fmt.Sprintf("the limit of %d %s was reached", e.Most, e.What)
+}
 
 // A Listener is a listener that is told of the connections that were refused after it had accepted them.
 type Listener struct {

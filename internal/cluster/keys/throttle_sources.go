@@ -2,13 +2,13 @@ package keys
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"net/netip"
 	"sync"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/base/evict"
+	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 const (
@@ -48,14 +48,13 @@ func (s *sources) wait(ctx context.Context, from net.Addr) error {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 
-	source := evict.Source(from)
-	if a := s.join(source); a != nil {
+	if a := s.join(evict.Source(from)); a != nil {
 		defer s.leave(a)
 		if s.awaitToken(ctx, a) {
 			return nil
 		}
 	}
-	return fmt.Errorf("too many connections from %s at once", source)
+	return &refusal.LimitError{What: "TLS handshakes per second from one address", Most: int64(time.Second / tokenTime())}
 }
 
 // join adds a handshake to the queue of a source. It returns nil if there is no room.

@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"golang.org/x/time/rate"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/refusal"
@@ -41,8 +40,8 @@ type Monitor struct {
 	ready   func() error
 	log     *slog.Logger
 	refused *prometheus.CounterVec
-	// Each reason has its own limit, so that a scanner does not hide an expired certificate.
-	warnings map[refusal.Reason]*rate.Sometimes
+	// Each reason and each limit is a topic of its own, so that a scanner does not hide an expired certificate.
+	warnings *refusal.Log
 	mayWrite atomic.Pointer[bool] // mayWrite is nil until CheckKey has had an answer.
 	others   []prometheus.Collector
 }
@@ -50,13 +49,12 @@ type Monitor struct {
 // NewMonitor returns the monitor of a proxy. client returns its present client, and ready reports why it cannot serve.
 // Neither may block.
 func NewMonitor(client func() *pbftclient.Client, ready func() error, log *slog.Logger) *Monitor {
-	m := &Monitor{client: client, ready: ready, log: log, warnings: map[refusal.Reason]*rate.Sometimes{}}
+	m := &Monitor{client: client, ready: ready, log: log, warnings: refusal.NewLog(log, WarnInterval)}
 	m.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "pbft_proxy_connections_refused_total", Help: "Number of connections that were refused, by reason.",
 	}, []string{"reason"})
 	for _, reason := range []refusal.Reason{refusal.Certificate, refusal.Handshake, refusal.Protocol, refusal.Limit} {
 		m.refused.WithLabelValues(string(reason))
-		m.warnings[reason] = &rate.Sometimes{Interval: WarnInterval}
 	}
 	return m
 }
@@ -72,17 +70,18 @@ func (m *Monitor) Watch(ln net.Listener) net.Listener {
 		if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(bad.UnverifiedCertificates) > 0 {
 			details = append(details, "subject", fmt.Sprintf("%.100v", bad.UnverifiedCertificates[0].Subject))
 		}
-		m.warn(reason, "refused a connection", details...)
+
+		topic := string(reason)
+		if limit, ok := errors.AsType[*refusal.LimitError](err); ok {
+			topic = limit.What
+		}
+		m.warnings.Warn(topic, "refused a connection", details...)
 	}}
 }
 
 // AcceptFailed logs a temporary error of a listener.
 func (m *Monitor) AcceptFailed(err error) {
-	m.warn(refusal.Limit, "cannot accept a connection", "err", err)
-}
-
-func (m *Monitor) warn(reason refusal.Reason, message string, details ...any) {
-	m.warnings[reason].Do(func() { m.log.Warn(message, details...) })
+	m.warnings.Warn("accept", "cannot accept a connection", "err", err)
 }
 
 // Registry returns a new registry with the metrics of m, the process and the Go runtime.
