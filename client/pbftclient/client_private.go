@@ -62,7 +62,7 @@ func (p privateClient) Rules() (version, epoch uint64) {
 	return p.c.confirm.standing.version, p.c.epoch
 }
 
-func (p privateClient) Backdating() time.Duration { return p.c.o.shared().Backdating }
+func (p privateClient) Locking() privateapi.Locking { return privateSession{p.c.first}.Locking() }
 
 func (p privateClient) RecentBatch() uint64 { return p.c.knownBatch() }
 
@@ -76,7 +76,21 @@ type privateSession struct{ s *Session }
 
 func (p privateSession) Number() uint64 { return p.s.session }
 
-func (p privateSession) Backdating() time.Duration { return p.s.c.o.shared().Backdating }
+func (p privateSession) Locking() privateapi.Locking {
+	c := p.s.c
+	shared := c.o.shared()
+	l := privateapi.Locking{ID: p.s.id, Backdating: shared.Backdating, Warn: shared.Warn}
+	if l.Warn == nil {
+		l.Warn = func(text string) { c.log.Warn(text) }
+	}
+
+	l.Trouble = func(waited time.Duration) string {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.stateSince(c.now() - int64(waited))
+	}
+	return l
+}
 
 func (p privateSession) OrderRead(ctx context.Context, number, signed uint64, op []byte) (privateapi.Result, error) {
 	place, err := p.s.reserve(ctx, number)

@@ -182,6 +182,13 @@ func (s *Session) checkDeadlines(timing *timeouts, ended []*Call) []*Call {
 		oldest = min(oldest, req.begun)
 		c.oldest = min(c.oldest, req.begun)
 		timing.backlog.add(req)
+
+		// The holder's own writes can hold a renewal up anywhere on the way to the primary, even in the system's buffers.
+		// Through the backups, it gets past them.
+		if req.renewal && timing.now >= max(req.begun+timing.patience, req.due) {
+			s.retry(req, timing)
+			return
+		}
 		if c.inTransit(req, timing, target) {
 			return
 		}

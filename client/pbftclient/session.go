@@ -37,6 +37,7 @@ type Session struct {
 	next    uint64        // the number of the next request
 	out     window        // the outstanding requests
 	queue   []uint64      // the numbers of the requests that are waiting to be sent to the primary
+	line    line          // the callers that are waiting for a number
 	listed  bool          // set while the session is in Client.waiting
 	room    chan struct{} // closed when the window moves; nil if no goroutine is waiting for that
 	source  int           // the index of the replica that sends full results
@@ -111,6 +112,8 @@ func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (end
 		s.begin(ctx)
 	}
 
+	renewal := privateapi.IsRenewal(ctx)
+
 	// Sending is left to the end, so that the calls can share a message and a signature.
 	c := s.c
 	c.mu.Lock()
@@ -118,8 +121,13 @@ func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (end
 	c.clock = c.now()
 	s.counted = s.counted || number == nil
 
+	// A caller that gets no turn has a reason to give up, which place reports.
+	if number == nil && !renewal && s.awaitTurn(ctx) {
+		defer s.line.passTurn()
+	}
+
 	for i, call := range calls {
-		if err := s.place(ctx, number, call); err != nil {
+		if err := s.place(ctx, number, call, renewal); err != nil {
 			call.Err = err
 			ended = append(ended, call)
 
@@ -137,7 +145,7 @@ func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (end
 }
 
 // place waits until the window has room, and then assigns the call its number and queues it.
-func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
+func (s *Session) place(ctx context.Context, number *uint64, call *Call, renewal bool) error {
 	c := s.c
 	call.Result = Result{}
 	call.Err = nil
@@ -145,7 +153,7 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 		return invalid("request number %d exceeds the maximum of %d", *number, uint64(request.MaxNumber))
 	}
 
-	assigned, err := s.waitForRoom(ctx, number)
+	assigned, err := s.waitForRoom(ctx, number, renewal)
 	if err != nil {
 		return err
 	}
@@ -162,6 +170,7 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	req := s.out.add(assigned)
 	req.call = call
 	req.ctx = ctx
+	req.renewal = renewal
 	req.begun = c.clock
 	req.since = c.executed.Load()
 
@@ -176,8 +185,16 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 //
 // If the number is already outstanding, waitForRoom waits for the other call to end instead of failing. That
 // call may have the same operation, and only the replicas can tell whether the number is being reused.
-func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, error) {
+func (s *Session) waitForRoom(ctx context.Context, number *uint64, renewal bool) (uint64, error) {
 	c := s.c
+	if renewal {
+		s.line.renewals++
+		defer func() {
+			s.line.renewals--
+			s.moved()
+		}()
+	}
+
 	for wasBusy := false; ; {
 		// The number is picked afresh each time, because other calls take numbers while the mutex is released.
 		candidate := s.next
@@ -213,27 +230,18 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 
 			c.clock = c.now()
 			continue
-		case c.settled && s.out.fits(candidate, c.limits.window):
+		case c.settled && s.hasRoom(candidate, number != nil, renewal):
 			return candidate, nil
 		}
 
 		if s.room == nil {
 			s.room = make(chan struct{})
 		}
-		room := s.room
 
 		// The window moves only when the calls that were already placed end, and they may not have been sent yet.
 		c.retryLoop.wake()
 		c.wakeTarget()
-
-		c.mu.Unlock()
-		select {
-		case <-room:
-		case <-ctx.Done():
-		case <-c.ctx.Done():
-		}
-		c.mu.Lock()
-		c.clock = c.now()
+		c.awaitClosed(ctx, s.room)
 	}
 }
 

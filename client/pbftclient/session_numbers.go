@@ -15,6 +15,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -145,11 +146,14 @@ type idSurvey struct {
 // replicas cannot raise it. If one answer is so much higher that this number may already have expired, then
 // either that replica is faulty or the others are lagging. survey asks again a few times to let them catch up.
 func (c *Client) survey(ctx context.Context, id string, purpose identity.Purpose) (idSurvey, error) {
-	select {
-	case c.asking <- struct{}{}:
-		defer func() { <-c.asking }()
-	case <-ctx.Done():
-		return idSurvey{}, c.notAsked(ctx)
+	// If other programs close the id's numbers, all of its writes come here at once. A renewal must not wait for them.
+	if !privateapi.IsRenewal(ctx) {
+		select {
+		case c.asking <- struct{}{}:
+			defer func() { <-c.asking }()
+		case <-ctx.Done():
+			return idSurvey{}, c.notAsked(ctx)
+		}
 	}
 
 	asking := ctx

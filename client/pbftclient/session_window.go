@@ -38,6 +38,7 @@ type slot struct {
 
 	reports time.Duration // the wait of an earlier request that it reports to the replicas, or 0
 
+	renewal   bool // set if a lock depends on it; see privateapi.AsRenewal
 	elsewhere bool // set if the slot only reserves the number for a request in a temporary session
 
 	unsignedIn *frame // the message with its only copy, while that waits for Options.Signer

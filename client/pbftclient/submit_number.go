@@ -82,7 +82,7 @@ func (s *Session) reserve(ctx context.Context, number uint64) (*Call, error) {
 	defer c.mu.Unlock()
 
 	c.clock = c.now()
-	if _, err := s.waitForRoom(ctx, &number); err != nil {
+	if _, err := s.waitForRoom(ctx, &number, false); err != nil {
 		return nil, err
 	}
 

@@ -27,6 +27,8 @@ const (
 // released or lost, and is never held again after that. Closing the client does not release it, but leaves it to
 // expire. It is safe for concurrent use.
 //
+// Its renewals overtake the client's other writes, whereas its release waits behind them.
+//
 // A process can be paused just after it has checked the lock. Send [Lock.Fence] with whatever the lock protects, so
 // that the receiver can refuse a former holder. docs/kv.md lists the other cases in which only that helps.
 type Lock struct {
@@ -39,6 +41,7 @@ type Lock struct {
 
 	mu       sync.Mutex
 	sent     time.Time // sent is when the last successful write was first sent.
+	renewing time.Time // renewing is when the renewal in flight was sent, or zero.
 	failure  error     // failure says why the latest renewal has failed, or is nil.
 	released bool      // released is set once the key is known not to hold the token.
 }
@@ -56,8 +59,8 @@ func hold(ctx context.Context, terms lockTerms, token string, fence int64, sent 
 // Fence returns the fencing number, which is higher than that of every earlier holder.
 func (l *Lock) Fence() int64 { return l.fence }
 
-// Token returns the value that the lock's key has while this holder has it. With [HasValue], it makes a write to the
-// store depend on the lock.
+// Token returns the value that the lock's key has while this holder has it, which begins with the holder's client id.
+// With [HasValue], it makes a write to the store depend on the lock.
 func (l *Lock) Token() string { return l.token }
 
 // Held reads the clock, and reports whether the lock is still held. It does not ask the cluster.
@@ -74,7 +77,7 @@ func (l *Lock) Remaining() time.Duration {
 // its [context.Cause] matches [ErrLockLost].
 func (l *Lock) Context() context.Context { return l.ctx }
 
-// Unlock stops the renewals, and deletes the key if it still belongs to this holder. It returns an error that matches
+// Unlock ends the lock, and deletes the key if it still belongs to this holder. It returns an error that matches
 // [ErrLockLost] if the lock was not held to the end. After any other error, the key expires by itself.
 //
 // Unlock keeps trying for two seconds after ctx has ended, so that a cancelled task still frees its lock.
@@ -116,12 +119,22 @@ func (l *Lock) remaining() time.Duration {
 		return left
 	}
 
-	err := fmt.Errorf("%w: %q was not renewed within %v", ErrLockLost, l.terms.key, l.terms.safe)
-	if l.failure != nil {
-		err = fmt.Errorf("%w: %w", err, l.failure)
-	}
-	l.end(err)
+	l.end(fmt.Errorf("%w: %q was not renewed within %v: %w", ErrLockLost, l.terms.key, l.terms.safe, l.obstacle()))
 	return 0
+}
+
+// obstacle says why a renewal is overdue. The caller must hold l.mu.
+func (l *Lock) obstacle() error {
+	switch {
+	case l.failure != nil:
+		return l.failure
+	case l.renewing.IsZero():
+		return errors.New("this process was suspended, or its clock has jumped")
+	}
+
+	waited := age(l.renewing)
+	trouble := l.terms.client.Trouble(waited)
+	return fmt.Errorf("the renewal has had no answer for %v: %s", waited.Round(time.Second), trouble)
 }
 
 // age returns the time since t by whichever clock has advanced further. The monotonic clock may stand still while the
@@ -135,11 +148,26 @@ func (l *Lock) errNotOurs() error {
 	return fmt.Errorf("%w: %q has expired, or somebody has deleted or overwritten it", ErrLockLost, l.terms.key)
 }
 
-// watch ends the lock when its time is up, even if nobody asks.
+// watch ends the lock when its time is up, even if nobody asks. It warns once a renewal has used up half of its time,
+// since a holder that stops its work early would never see the reason in an error.
 func (l *Lock) watch() {
+	wasOverdue := false
 	for left := l.Remaining(); left > 0; left = l.Remaining() {
+		overdue := left < l.terms.safe/3
+		if overdue && !wasOverdue {
+			go l.warnOfLapse(left) // Writing the warning may block.
+		}
+		wasOverdue = overdue
 		pause(l.ctx, min(left, clockCheck))
 	}
+}
+
+func (l *Lock) warnOfLapse(left time.Duration) {
+	l.mu.Lock()
+	why := l.obstacle()
+	l.mu.Unlock()
+	l.terms.client.Warn(fmt.Sprintf("the lock %q will be lost unless it is renewed within %v: %v",
+		l.terms.key, left.Round(clockCheck), why))
 }
 
 // keep renews the lock whenever a third of its safe time has passed, which leaves the rest for a change of primary.
@@ -157,6 +185,10 @@ func (l *Lock) keep() {
 // renew makes one renewal, and reports whether it has succeeded.
 func (l *Lock) renew() bool {
 	sent := time.Now()
+	l.mu.Lock()
+	l.renewing = sent
+	l.mu.Unlock()
+
 	err := l.terms.renew(l.ctx, l.token)
 
 	l.mu.Lock()
@@ -165,6 +197,7 @@ func (l *Lock) renew() bool {
 		return false
 	}
 
+	l.renewing = time.Time{}
 	l.failure = err
 	switch _, notOurs := errors.AsType[*ConditionError](err); {
 	case err == nil:

@@ -27,6 +27,7 @@ type line struct {
 
 	mu       sync.Mutex
 	seen     time.Time // seen is when an answer last showed a holder.
+	label    string    // label is that of the holder's token, if the answer has shown one.
 	began    time.Time // began is when the client took the lock after it had left it alone for a while.
 	released time.Time
 }
@@ -63,10 +64,17 @@ func (s *Store) line(key string) *line {
 	}
 }
 
-func (l *line) noteHolder() {
+func (l *line) noteHolder(label string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.seen = time.Now()
+	l.label = label
+}
+
+func (l *line) holderLabel() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.label
 }
 
 func (l *line) heldLately() bool {
@@ -75,10 +83,11 @@ func (l *line) heldLately() bool {
 	return time.Since(l.seen) < lately
 }
 
-func (l *line) noteTaken() {
+func (l *line) noteTaken(label string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.seen = time.Now()
+	l.label = label
 	if l.seen.Sub(l.released) >= makeWayFor {
 		l.began = l.seen
 	}

@@ -21,7 +21,8 @@ type LockOptions struct {
 	//
 	// A faulty primary can make the key expire early by a margin of max_drift + view_change_timeout + 250 ms. The
 	// holder subtracts that margin, and TTL must be at least twice as long. The two settings are those that
-	// [pbftclient.FromConfig] was given, and otherwise their defaults, which make a margin of 7.25 seconds.
+	// [pbftclient.FromConfig] was given, and otherwise their defaults, which make a margin of 7.25 seconds. The
+	// margin assumes that the correct replicas' clocks agree; see docs/locks.md.
 	TTL time.Duration
 
 	// Counter is the key that counts the fencing numbers. The default is the lock's key followed by "/fence".
@@ -40,9 +41,10 @@ const (
 	releaseGrace = 2 * time.Second
 )
 
-// lockTerms describe a lock, and send the operations of the recipe in docs/kv.md.
+// lockTerms describe a lock, and send the operations of the recipe in docs/locks.md.
 type lockTerms struct {
 	store   *Store
+	client  privateapi.Locking
 	line    *line
 	key     string
 	counter string
@@ -52,8 +54,11 @@ type lockTerms struct {
 
 // lockTerms applies the defaults to the options, and checks them.
 func (s *Store) lockTerms(key string, o LockOptions) (lockTerms, error) {
-	margin := cmp.Or(backdating(s.client), defaultBackdating) + earlyTimers
-	t := lockTerms{store: s, key: key, counter: cmp.Or(o.Counter, key+"/fence"), ttl: cmp.Or(o.TTL, defaultLockTTL)}
+	t := lockTerms{
+		store: s, client: locking(s.client),
+		key: key, counter: cmp.Or(o.Counter, key+"/fence"), ttl: cmp.Or(o.TTL, defaultLockTTL),
+	}
+	margin := cmp.Or(t.client.Backdating, defaultBackdating) + earlyTimers
 	t.safe = t.ttl - margin
 
 	switch {
@@ -74,15 +79,18 @@ func (s *Store) lockTerms(key string, o LockOptions) (lockTerms, error) {
 	return t, nil
 }
 
-// backdating returns how far a faulty primary can backdate a write by a client's configuration, or 0 if it has none.
-func backdating(c Client) time.Duration {
+// locking returns what a lock needs from a client. One that is not ours, and embeds none of ours, has nothing to say.
+func locking(c Client) privateapi.Locking {
 	switch c := c.(type) {
 	case private.Embedder[privateapi.Client]:
-		return private.Of(c).Backdating()
+		return private.Of(c).Locking()
 	case private.Embedder[privateapi.Session]:
-		return private.Of(c).Backdating()
+		return private.Of(c).Locking()
 	}
-	return 0
+	return privateapi.Locking{
+		Warn:    func(string) {},
+		Trouble: func(time.Duration) string { return "the client gives no reason" },
+	}
 }
 
 // holder reads the token of the current holder, which is nil if the lock is free. Every cluster that can have a lock
@@ -125,23 +133,19 @@ func nameSteps(err error) error {
 
 // renew restarts the key's time to live. It returns a *ConditionError if the key does not hold the token.
 func (t *lockTerms) renew(ctx context.Context, token string) error {
-	_, err := t.store.Atomic(ctx, []Condition{HasValue(t.key, []byte(token))}, t.put(token))
+	_, err := t.store.Atomic(privateapi.AsRenewal(ctx), []Condition{HasValue(t.key, []byte(token))}, t.put(token))
 	return nameSteps(err)
 }
 
 func (t *lockTerms) put(token string) Put { return Put{Key: t.key, Value: []byte(token), TTL: t.ttl} }
 
-// release deletes the key. It returns a *ConditionError if the key does not hold the token.
+// release deletes the key. It returns a *ConditionError if the key does not hold the token. Unlike a renewal, it waits
+// behind the holder's other writes, which would otherwise run while the next holder has the lock.
 //
 // The end of ctx only limits the wait. The write goes on for as long as it could be of use, or until the client closes.
 func (t *lockTerms) release(ctx context.Context, token string) error {
 	done := make(chan error, 1)
-	go func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.ttl)
-		defer cancel()
-		_, err := t.store.Atomic(ctx, []Condition{HasValue(t.key, []byte(token))}, Delete{Key: t.key})
-		done <- nameSteps(err)
-	}()
+	go func() { done <- t.deleteInTurn(context.WithoutCancel(ctx), token) }()
 
 	select {
 	case err := <-done:
@@ -156,4 +160,27 @@ func (t *lockTerms) release(ctx context.Context, token string) error {
 		return fmt.Errorf("pbftkv: the cluster has not confirmed the release of %q, which expires within %v: %w",
 			t.key, t.ttl, ctx.Err())
 	}
+}
+
+// deleteInTurn sends the write of release, and gives up once the key must have expired. It renews the key meanwhile,
+// because the writes that are ahead of this one may take longer than the time to live.
+func (t *lockTerms) deleteInTurn(ctx context.Context, token string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	expiry := time.AfterFunc(t.ttl, cancel)
+	defer expiry.Stop()
+
+	go func() {
+		for pause(ctx, t.safe/3) {
+			if t.renew(ctx, token) == nil {
+				expiry.Reset(t.ttl)
+			}
+		}
+	}()
+
+	_, err := t.store.Atomic(ctx, []Condition{HasValue(t.key, []byte(token))}, Delete{Key: t.key})
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("pbftkv: releasing %q: %w: %w", t.key, context.DeadlineExceeded, err)
+	}
+	return nameSteps(err)
 }

@@ -6,6 +6,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -299,5 +302,83 @@ func TestAWaiterBlamesAHolderOnlyIfItHasSeenOneLately(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		waiters.Wait()
+	})
+}
+
+func TestAWaiterIsToldTheLabelOfAHolderThatHasOne(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := start(t, true, "max_drift", "5")
+		ctx, store := t.Context(), pbftkv.New(cluster.Client("alice/wëb 1"))
+		l := mustLock(t, store, short)
+
+		// The waiter has the holder's label, and must not take that token for one of its own.
+		_, err := store.TryLock(ctx, "lock", short)
+		if !errors.Is(err, pbftkv.ErrLocked) {
+			t.Fatalf("a waiter has taken the lock of its sibling: %v", err)
+		}
+		wantError(t, err, `the lock "lock", and calls itself "alice/w_b_1"`)
+		want(t, results(strings.HasPrefix(l.Token(), "alice/w_b_1:"), l.Unlock(ctx)), true, nil)
+
+		for _, token := range []string{"ABC-DEF", "0f3a", ":x", "a\x1b[2J:x", "a\nb:x", strings.Repeat("a", 65) + ":x"} {
+			want(t, results(store.Put(ctx, "lock", []byte(token))), nil)
+			_, err := store.TryLock(ctx, "lock", short)
+			want(t, results(err), `pbftkv: somebody else holds the lock "lock"`)
+		}
+	})
+}
+
+// warnings collects what a client logs about locks.
+type warnings struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (w *warnings) Write(line []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if bytes.Contains(line, []byte("the lock")) {
+		w.lines = append(w.lines, string(line))
+	}
+	return len(line), nil
+}
+
+func (w *warnings) all() []string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clone(w.lines)
+}
+
+func TestAHolderAndAWaiterSayThatTheClusterIsOutOfReach(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := start(t, false, "max_drift", "5")
+		var logged warnings
+		o := pbftclient.FromConfig(cluster.Config)
+		o.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+		client, err := pbftclient.New(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = client.Close() }()
+
+		store := pbftkv.New(client)
+		l := mustLock(t, store, short)
+		go func() { _, _ = store.Lock(t.Context(), "lock", short) }()
+		time.Sleep(12 * time.Second)
+		want(t, results(logged.all()), []string(nil))
+
+		cluster.StopReplica(2)
+		cluster.StopReplica(3)
+		time.Sleep(25 * time.Second)
+		const reason = "2 of 4 replicas connected, 3 needed"
+		wantError(t, context.Cause(l.Context()), reason)
+
+		lines := logged.all()
+		if len(lines) != 2 {
+			t.Fatalf("got %q, want one warning from each", lines)
+		}
+		for i, text := range []string{"will be lost unless it is renewed", "no quorum has answered for 10s"} {
+			wantError(t, errors.New(lines[i]), text)
+			wantError(t, errors.New(lines[i]), reason)
+		}
 	})
 }

@@ -15,9 +15,14 @@ import (
 // ErrLocked means that somebody else holds a lock.
 var ErrLocked = errors.New("pbftkv: somebody else holds the lock")
 
-// pollPause is the least time between a waiter's reads. Up to as much again is added at random, so that the first
-// waiter to find the lock free has usually taken it before the others look.
-const pollPause = 350 * time.Millisecond
+const (
+	// pollPause is the least time between a waiter's reads. Up to as much again is added at random, so that the first
+	// waiter to find the lock free has usually taken it before the others look.
+	pollPause = 350 * time.Millisecond
+	// quietOutage is how long a waiter goes without answers before it warns. It would otherwise look like one that is
+	// ready to take over.
+	quietOutage = 10 * time.Second
+)
 
 // Lock waits until it has taken the lock with the given key, or until ctx ends. The caller must call [Lock.Unlock]:
 //
@@ -33,6 +38,7 @@ const pollPause = 350 * time.Millisecond
 //
 // Waiters only read while the lock is held. Those of one client get it in order, and different clients in no particular
 // order. A client that has kept the lock busy for five seconds leaves it free for one. A lock is not reentrant.
+// After ten seconds without an answer, a waiter warns through [pbftclient.Options.Logger].
 //
 // Locks need the application kv and version 8 of the rules. A cluster without them, like invalid options, causes an
 // error that matches [pbftclient.ErrInvalid].
@@ -50,7 +56,8 @@ func (s *Store) TryLock(ctx context.Context, key string, o LockOptions) (*Lock, 
 type waiter struct {
 	terms lockTerms
 
-	// prefix begins all its tokens. A write that the waiter has given up on can still take the lock, at any time.
+	// prefix begins all its tokens. A write that the waiter has given up on can still take the lock, at any time. The
+	// label alone would not identify such a token, because other waiters have the same client id.
 	prefix string
 	// doubtful is the token of the latest such write, or empty.
 	doubtful string
@@ -64,7 +71,7 @@ func (s *Store) acquire(
 		return nil, err
 	}
 
-	w := &waiter{terms: terms, prefix: rand.Text() + "-"}
+	w := &waiter{terms: terms, prefix: newPrefix(terms.client.ID)}
 	l, err := get(w, ctx)
 	if err != nil && w.doubtful != "" {
 		ended, cancel := context.WithCancel(ctx)
@@ -84,6 +91,8 @@ func (w *waiter) wait(ctx context.Context) (*Lock, error) {
 		return nil, w.giveUp(ctx, fmt.Errorf("pbftkv: the cluster has not said whether the lock %q is free", w.terms.key))
 	}
 
+	alarm := time.AfterFunc(quietOutage, w.warnOfOutage)
+	defer alarm.Stop()
 	for {
 		line.makeWay(ctx)
 		l, err := w.try(ctx)
@@ -91,6 +100,7 @@ func (w *waiter) wait(ctx context.Context) (*Lock, error) {
 		case err == nil:
 			return l, nil
 		case errors.Is(err, ErrLocked):
+			alarm.Reset(quietOutage)
 		case ctx.Err() != nil && w.doubtful == "" && line.heldLately(): // The read was cut short.
 		case ctx.Err() == nil && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, pbftclient.ErrResultGone)):
 		default:
@@ -103,10 +113,23 @@ func (w *waiter) wait(ctx context.Context) (*Lock, error) {
 	}
 }
 
+func (w *waiter) warnOfOutage() {
+	w.terms.client.Warn(fmt.Sprintf("still waiting for the lock %q, but no quorum has answered for %v: %s",
+		w.terms.key, quietOutage, w.terms.client.Trouble(quietOutage)))
+}
+
+// errLocked names the latest holder that was seen. Anybody who may write the key can choose any label.
+func (w *waiter) errLocked() error {
+	if label := w.terms.line.holderLabel(); label != "" {
+		return fmt.Errorf("%w %q, and calls itself %q", ErrLocked, w.terms.key, label)
+	}
+	return fmt.Errorf("%w %q", ErrLocked, w.terms.key)
+}
+
 // giveUp returns the error for a wait whose context has ended. It blames a holder if there has been one lately.
 func (w *waiter) giveUp(ctx context.Context, otherwise error) error {
 	if w.doubtful == "" && w.terms.line.heldLately() {
-		return fmt.Errorf("%w %q: %w", ErrLocked, w.terms.key, ctx.Err())
+		return fmt.Errorf("%w: %w", w.errLocked(), ctx.Err())
 	}
 	return fmt.Errorf("%w: %w", otherwise, ctx.Err())
 }
@@ -118,13 +141,12 @@ func (w *waiter) try(ctx context.Context) (*Lock, error) {
 		return nil, err
 	}
 
-	locked := fmt.Errorf("%w %q", ErrLocked, w.terms.key)
 	if bytes.HasPrefix(holder, []byte(w.prefix)) {
 		w.doubtful = string(holder)
 		err = w.terms.release(ctx, w.doubtful)
 	} else if holder != nil {
-		w.terms.line.noteHolder()
-		return nil, locked
+		w.terms.line.noteHolder(labelOf(holder))
+		return nil, w.errLocked()
 	}
 
 	var l *Lock
@@ -132,8 +154,8 @@ func (w *waiter) try(ctx context.Context) (*Lock, error) {
 		l, err = w.take(ctx)
 	}
 	if _, taken := errors.AsType[*ConditionError](err); taken {
-		w.terms.line.noteHolder()
-		return nil, locked
+		w.terms.line.noteHolder("")
+		return nil, w.errLocked()
 	}
 	return l, err
 }
@@ -159,7 +181,7 @@ func (w *waiter) take(ctx context.Context) (*Lock, error) {
 		return nil, err
 	}
 
-	w.terms.line.noteTaken()
+	w.terms.line.noteTaken(labelOf([]byte(token)))
 	return hold(ctx, w.terms, token, fence, sent), nil
 }
 

@@ -36,6 +36,9 @@ type Shared struct {
 	// Backdating is how far into the past a faulty primary can date a batch, going by the configuration file. It is 0 if
 	// the options do not come from one.
 	Backdating time.Duration
+
+	// Warn, if it is not nil, gets the warnings about locks, which otherwise go to the client's logger.
+	Warn func(text string)
 }
 
 // Client is the private part of a pbftclient.Client.
@@ -44,8 +47,8 @@ type Client interface {
 	// the client's epoch.
 	Rules() (version, epoch uint64)
 
-	// Backdating returns Shared.Backdating.
-	Backdating() time.Duration
+	// Locking returns that of the default session.
+	Locking() Locking
 
 	// RecentBatch returns a batch that f+1 replicas have confirmed since the last seal, or 0. It asks nobody.
 	RecentBatch() uint64

@@ -2,7 +2,6 @@ package privateapi
 
 import (
 	"context"
-	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -14,8 +13,8 @@ type Session interface {
 	// Number returns the number that tells this session from the others of its client id.
 	Number() uint64
 
-	// Backdating returns Shared.Backdating.
-	Backdating() time.Duration
+	// Locking returns what a lock needs from the session.
+	Locking() Locking
 
 	// OrderRead is like SubmitUnder, but sends a request of request.KindRead. It leaves the result for
 	// request.ParseReadResult, and does not find out what has become of a number that is used or closed.

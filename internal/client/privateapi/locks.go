@@ -1,0 +1,28 @@
+package privateapi
+
+import (
+	"context"
+	"time"
+)
+
+// Locking is what the locks of package pbftkv need from a client or a session.
+type Locking struct {
+	ID         string        // ID is the client id.
+	Backdating time.Duration // Backdating is Shared.Backdating.
+
+	// Warn passes a warning to Shared.Warn, or else to the client's logger.
+	Warn func(text string)
+	// Trouble says why a call that began the given time ago may still be unanswered. It asks nobody.
+	Trouble func(waited time.Duration) string
+}
+
+type renewalKey struct{}
+
+// AsRenewal returns a context whose writes overtake the client's others, because a lock depends on them. The mark is in
+// the context so that it passes through whatever a program has wrapped around its client.
+func AsRenewal(ctx context.Context) context.Context {
+	return context.WithValue(ctx, renewalKey{}, true)
+}
+
+// IsRenewal reports whether a context comes from AsRenewal.
+func IsRenewal(ctx context.Context) bool { return ctx.Value(renewalKey{}) != nil }
