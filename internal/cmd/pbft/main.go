@@ -14,6 +14,7 @@
 //
 // All groups share the files without a prefix:
 //   - main.go, flags.go, timeout.go, output.go: the root command, shared flags, exit codes, timeouts and output.
+//   - interrupt.go: ending in such a way that Ctrl-C also stops a script.
 //   - cluster.go, resolve.go, ask.go: finding the current members, and querying them.
 //   - admin.go, change.go: the administrator's client, and carrying out or rehearsing a change.
 //
@@ -41,9 +42,10 @@ import (
 // programName is shown by --version.
 const programName = "pbft client"
 
-// Main runs the program and returns its exit code.
+// Main runs the program and returns its exit code. It does not return if an interrupt has ended the command.
 func Main(names cli.Names) int {
 	supervisor.TakeOver()
+	beforeExit := watchInterrupts()
 
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
@@ -53,7 +55,9 @@ func Main(names cli.Names) int {
 	p := &program{
 		names: names, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, listen: net.Listen,
 	}
-	return p.main(os.Args[1:])
+	code := p.main(os.Args[1:])
+	beforeExit(code)
+	return code
 }
 
 // program holds everything that the commands use from their environment, so that tests can replace it.

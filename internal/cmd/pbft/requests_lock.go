@@ -14,6 +14,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/client/pbftkv"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/supervisor"
 )
@@ -23,6 +24,8 @@ const (
 	lockCallTimeout = 10 * time.Second
 	// maxLockGrace is the longest time between SIGTERM and SIGKILL. The grace comes out of the time that a renewal has.
 	maxLockGrace = 2 * time.Second
+	// lockLinger is how long a job's other processes may take to finish its output, once the first has exited.
+	lockLinger = 10 * time.Second
 )
 
 // lockOptions are the flags of lock.
@@ -39,13 +42,25 @@ func (p *program) lockCommand() *cobra.Command {
 		Use:   "lock KEY -- COMMAND [ARG...]",
 		Short: "Run a command while holding a lock",
 		Long: `lock waits until it has the lock KEY, runs COMMAND, and releases the lock. Meanwhile,
-it renews the lock and passes signals on. COMMAND finds its fencing number in
-$PBFT_FENCE, and the value of KEY in $PBFT_LOCK_TOKEN. docs/kv.md says when you need them.
+it renews the lock. COMMAND finds its fencing number in $PBFT_FENCE, and the value of KEY
+in $PBFT_LOCK_TOKEN. docs/kv.md says when you need them, and docs/locks.md has recipes
+for cron and systemd.
 
-If the lock cannot be renewed, COMMAND and all the processes that it has started get
-SIGTERM, and up to 2 seconds later SIGKILL, before anybody else can take the lock. The
-same happens to processes that outlive COMMAND, and if this program is killed. If it is
-only suspended, COMMAND runs on until the lock is about to expire.
+COMMAND runs as it would under flock, with these differences:
+  - If the lock cannot be renewed, all of its processes get SIGTERM, and up to 2 seconds
+    later SIGKILL, before anybody else can take the lock. The same happens if this
+    program is killed, or stays suspended until the lock is about to expire.
+  - No process outlives the lock. Once COMMAND has exited, this program waits up to 10
+    seconds for the rest of its process group, and warns if it must then stop any.
+    Daemons, which have left the group, are stopped without a wait or a warning.
+  - A signal does not end this program while COMMAND runs. If it was sent to this
+    program alone, it is passed on: SIGHUP, SIGUSR1 and SIGUSR2 to COMMAND's first
+    process, and SIGINT, SIGQUIT, SIGTERM and SIGWINCH to all but the daemons. A script
+    therefore goes on after Ctrl-C if COMMAND handles that and does not exit with 130.
+  - Of the signals that this program inherits as ignored, COMMAND may find any but
+    SIGHUP and SIGINT reset to their defaults.
+  - On macOS, COMMAND has a process group of its own, and its daemons cannot be stopped.
+    In a pipeline, it is in the background until it first uses the terminal.
 
 The cluster must run the application kv. This command needs Linux or macOS.
 
@@ -111,7 +126,7 @@ func (p *program) lock(ctx context.Context, c *cluster, o *lockOptions, key stri
 		Args:  command,
 		Env:   append(os.Environ(), fmt.Sprint("PBFT_FENCE=", lock.Fence()), "PBFT_LOCK_TOKEN="+lock.Token()),
 		Stdin: p.stdin, Stdout: p.stdout, Stderr: p.stderr,
-		Remaining: lock.Remaining, Grace: min(lock.Remaining()/8, maxLockGrace),
+		Remaining: lock.Remaining, Grace: min(lock.Remaining()/8, maxLockGrace), Linger: lockLinger,
 	})
 	if errors.Is(err, supervisor.ErrAbandoned) {
 		return fmt.Errorf("%w; the lock is left to expire", err)
@@ -169,7 +184,7 @@ func (p *program) takeLock(ctx context.Context, c *cluster, o *lockOptions, key 
 	if c.key != nil && c.cfg.StateMachine != "kv" {
 		return nil, notKV(c.cfg.StateMachine, "lock", "")
 	}
-	client, err := c.lockClient(o.client)
+	client, err := c.lockClient(o.client, p.options.warn)
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +196,8 @@ func (p *program) takeLock(ctx context.Context, c *cluster, o *lockOptions, key 
 	lock, err := take(ctx, key, o.LockOptions)
 	switch {
 	case errors.Is(err, pbftkv.ErrLocked):
-		return nil, coded{error: fmt.Errorf("somebody else holds the lock %q", key), code: exitApplication}
+		text := strings.TrimSuffix(withoutPackage(err).Error(), fmt.Sprint(": ", ctx.Err()))
+		return nil, coded{error: errors.New(text), code: exitApplication}
 	case errors.As(err, new(*pbftkv.ApplicationError)), errors.As(err, new(*pbftclient.RejectedError)):
 		// Other commands exit with 8 for these, which would tell a script to try again later.
 		return nil, coded{error: fmt.Errorf("the lock %q was refused: %w", key, err), code: exitRefused}
@@ -203,8 +219,12 @@ func (l lockClient) Submit(ctx context.Context, op []byte) (pbftclient.Result, e
 }
 
 // lockClient returns a client for the given client id, which may be empty as for session.
-func (c *cluster) lockClient(id string) (_ lockClient, err error) {
+func (c *cluster) lockClient(id string, warn func(text string)) (_ lockClient, err error) {
 	o := c.clientOptions()
+	shared := private.Of(&o)
+	shared.Warn = warn
+	private.Set(&o, shared)
+
 	if o.ClientID, err = c.id(id); err != nil {
 		return lockClient{}, err
 	}

@@ -33,6 +33,8 @@ func TestLockRunsACommandOnlyWhileItHasTheLock(t *testing.T) {
 
 	r.want(t, exitOK, "put", "k", "curl")
 	wantAll(t, r.lock(t, exitApplication, ttl, "--try", "k", "--", "false"), `somebody else holds the lock "k"`)
+	r.want(t, exitOK, "put", "k", "shop/web-1:abc")
+	wantAll(t, r.lock(t, exitApplication, ttl, "--try", "k", "--", "false"), `"k", and calls itself "shop/web-1"`+"\n")
 	wantAll(t, r.lock(t, exitRefused, ttl, "--counter", "k", "l", "--", "true"), "ERROR the counter: ")
 	r.want(t, exitOK, "delete", "k")
 

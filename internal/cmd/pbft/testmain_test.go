@@ -3,15 +3,22 @@
 package pbft
 
 import (
+	"os"
+	"path/filepath"
 	"runtime/debug"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/supervisor"
 	"github.com/pbft-go/pbft/internal/testing/testdisk"
 )
 
 func TestMain(m *testing.M) {
 	supervisor.TakeOver()
+	if filepath.Base(os.Args[0]) == "pbft" {
+		os.Exit(Main(cli.As("pbft", "cmd/pbft", "cmd/pbftd")))
+	}
+
 	testdisk.Cheapen()
 	debug.SetGCPercent(400) // The clusters allocate a lot, but retain little.
 	m.Run()

@@ -2,11 +2,15 @@
 //
 // The process that holds the lock can be killed or frozen like any other, and its command must not run on without the
 // lock. The command is therefore the child of a second process of the same program, the supervisor. The holder sends
-// it signals and deadlines through a pipe. The supervisor stops the command when the last deadline is near, or when
-// the pipe is closed, and exits once no process of the command is left.
+// it signals and deadlines through a socket. The supervisor stops the command when the last deadline is near, or when
+// the socket is closed, and exits once no process of the command is left.
 //
-// The holder, the supervisor and the command each have a process group, so that a signal for the holder's group
-// reaches the command once, and the supervisor never.
+// On Linux, the command stays in the holder's process group, as it would under flock. The terminal and the shell then
+// treat it as if there were no lock, and the supervisor finds its processes by their descent. The holder passes on only
+// those signals that the rest of the group has not had, which it learns from a bystander. Where descendants cannot be
+// found, as on macOS, the command gets a group of its own, and the supervisor lends it the terminal.
+//
+// The supervisor is in neither group, so that a signal for a whole group cannot kill or suspend it.
 //
 // This package is an implementation detail of the pbft command, not a supported API.
 package supervisor
@@ -48,4 +52,6 @@ type Job struct {
 	Remaining func() time.Duration
 	// Grace is the time between SIGTERM and SIGKILL.
 	Grace time.Duration
+	// Linger is how long the command's other processes may take to finish once the first has exited.
+	Linger time.Duration
 }

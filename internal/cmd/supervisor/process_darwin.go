@@ -7,8 +7,9 @@ import (
 
 func executable() (string, error) { return os.Executable() }
 
-// adopt returns the attributes of the command's process.
-func adopt() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
+// adoptOrphans reports that this system cannot keep track of a process's descendants.
+func adoptOrphans() bool { return false }
 
-// strays returns nothing, because this system does not keep track of processes that leave their group.
-func strays(int) []int { return nil }
+func commandAttributes() *syscall.SysProcAttr { return new(syscall.SysProcAttr) }
+
+func descendants() []process { return nil }

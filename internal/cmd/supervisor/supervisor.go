@@ -4,45 +4,40 @@ package supervisor
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
 )
 
-const (
-	// killLead is how long before the deadline SIGKILL is due. It covers a tick, and the time that a process takes to die.
-	killLead = 3 * tick
-	// exitSignal plus the number of a signal is the exit code for a command that this signal has ended.
-	exitSignal = 128
-)
+// killLead is how long before the deadline SIGKILL is due. It covers a tick, and the time that a process takes to die.
+const killLead = 3 * tick
 
 // TakeOver returns at once, unless Run has started this process. In that case it supervises the command, and exits.
 func TakeOver() {
 	if len(os.Args) < 3 || os.Args[0] != processName {
 		return
 	}
-	pipe, err := strconv.Atoi(os.Args[1])
+	socket, err := strconv.Atoi(os.Args[1])
 	if err != nil {
 		return
 	}
 
 	runtime.LockOSThread() // Linux kills the command when the thread that has started it ends.
-	syscall.CloseOnExec(pipe)
-	os.Exit(supervise(os.Args[2:], readOrders(os.NewFile(uintptr(pipe), "orders"))))
+	syscall.CloseOnExec(socket)
+	os.Exit(supervise(os.Args[2:], os.NewFile(uintptr(socket), "holder")))
 }
 
-// readOrders returns the orders in a pipe. The channel is closed when the holder has gone.
-func readOrders(pipe *os.File) <-chan order {
+// readOrders returns the orders that arrive on a socket. The channel is closed when the holder has gone.
+func readOrders(socket *os.File) <-chan order {
 	orders := make(chan order)
 	go func() {
 		defer close(orders)
-		for o := (order{}); binary.Read(pipe, binary.NativeEndian, &o) == nil; {
+		for o := (order{}); binary.Read(socket, binary.NativeEndian, &o) == nil; {
 			orders <- o
 		}
 	}()
@@ -51,40 +46,58 @@ func readOrders(pipe *os.File) <-chan order {
 
 // A supervision is the state of a supervisor.
 type supervision struct {
-	pid      int // pid identifies both the command's first process and its group.
-	terminal terminal
+	command       *command
+	grace, linger time.Duration
 
-	grace    time.Duration
-	deadline instant // deadline is when all processes must be gone. Once stopping is set, it only moves closer.
-	stopping bool    // stopping is set once the processes have been sent SIGTERM.
+	deadline   instant // deadline is when all processes must be gone. Once stopping is set, it only moves closer.
+	lingersEnd instant // lingersEnd is when the processes that have outlived the first are stopped, once it has exited.
+	stopping   bool    // stopping is set once the processes have been sent SIGTERM.
 
-	lost   bool // lost is set if the command was stopped because its time was up.
-	exited bool // exited is set once the first process has exited.
-	code   int  // code is the exit code of that process.
+	lost bool // lost is set if the command was stopped because its time was up.
+	cut  bool // cut is set if it was stopped because some of its processes lingered for too long.
 }
 
 // supervise runs a command, and returns the supervisor's exit code.
-func supervise(args []string, orders <-chan order) int {
-	catch() // A signal for all processes of a service also reaches the holder, which passes it on.
+func supervise(args []string, holder *os.File) int {
+	// A signal for all processes of a service also reaches the holder, which passes it on.
+	catch(make(chan os.Signal, 1), slices.Concat(passedOn, jobControl))
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, syscall.SIGCHLD)
 
-	first, ok := <-orders
-	if !ok || first.Deadline.left() <= killLead {
+	var t terms
+	_ = binary.Write(holder, binary.NativeEndian, adoptOrphans()) // If the holder has gone, reading fails too.
+	if binary.Read(holder, binary.NativeEndian, &t) != nil || t.Deadline.left() <= killLead {
 		fmt.Fprintln(os.Stderr, "pbft: the command was not started, because its lock could not be kept")
 		return ExitLost
 	}
 
-	s := &supervision{terminal: openTerminal(), grace: first.Grace, deadline: first.Deadline}
-	if err := s.start(args); err != nil {
+	c, err := startCommand(args, int(t.Group))
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "pbft:", err)
 		return StartFailure(err)
 	}
-	defer s.terminal.takeBack(s.pid)
+	s := &supervision{command: c, grace: t.Grace, linger: t.Linger, deadline: t.Deadline}
+	s.watch(readOrders(holder), children)
+	c.terminal.finish(c.pid, c.code)
 
+	// A write can block, so these come only after the processes are gone.
+	if s.lost {
+		fmt.Fprintln(os.Stderr, "pbft: the command was stopped, because its lock could not be kept")
+		return ExitLost
+	}
+	if s.cut {
+		fmt.Fprintf(os.Stderr, "pbft: warning: some of the command's processes were still running %v after it had "+
+			"exited, and were stopped, so its output may be incomplete; make the command wait for them\n", s.linger)
+	}
+	return c.code
+}
+
+// watch returns once no process of the command is left.
+func (s *supervision) watch(orders <-chan order, children <-chan os.Signal) {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	for s.reap() {
+
+	for s.command.reap() {
 		s.enforce()
 
 		select {
@@ -97,98 +110,56 @@ func supervise(args []string, orders <-chan order) int {
 		case <-ticker.C:
 		}
 	}
-
-	if s.lost { // A write can block, so this comes only after the processes are gone.
-		fmt.Fprintln(os.Stderr, "pbft: the command was stopped, because its lock could not be kept")
-		return ExitLost
-	}
-	return s.code
-}
-
-func (s *supervision) start(args []string) error {
-	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Stdin = os.Stdin
-	cmd.Stdout = os.Stdout
-	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = adopt()
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	s.pid = cmd.Process.Pid
-
-	// Handing the terminal over from the background would stop this process. The command must not inherit this setting.
-	signal.Ignore(syscall.SIGTTOU)
-	return nil
 }
 
 // obey carries out an order. The zero order stands for a holder that has gone.
 func (s *supervision) obey(o order) {
 	if o.Signal != 0 {
-		_ = syscall.Kill(-s.pid, syscall.Signal(o.Signal)) // The group may be empty by now.
+		s.command.passOn(syscall.Signal(o.Signal), o.GroupHad)
 	}
 
-	// If the lock is lost all of a sudden, the command gets what it was promised of its grace.
-	if o == (order{}) || o.Deadline.left() <= 0 {
+	switch {
+	case s.stopping:
+	case o == (order{}) || o.Deadline.left() <= 0:
+		// If the lock is lost all of a sudden, the command gets what it was promised of its grace.
+		s.lost = s.command.isAtWork()
 		s.stop()
-	} else if !s.stopping {
+	default:
 		s.deadline = o.Deadline
 	}
 }
 
 // enforce sends the signals that are due.
 func (s *supervision) enforce() {
-	if s.exited || s.deadline.left() <= s.grace+killLead {
+	if s.command.exited && s.lingersEnd == (instant{}) {
+		s.lingersEnd = now().add(s.linger)
+	}
+
+	// The processes that outlive the first may be writing the end of its output, so only daemons are stopped at once.
+	switch {
+	case s.stopping:
+	case !s.command.isAtWork():
+		s.stop()
+	case s.deadline.left() <= s.grace+killLead:
+		s.lost = true
+		s.stop()
+	case s.command.exited && s.lingersEnd.left() <= 0:
+		s.cut = true
 		s.stop()
 	}
+
 	if s.deadline.left() <= killLead {
-		s.signalAll(syscall.SIGKILL) // This is repeated, in case a process has forked in the meantime.
+		s.command.signalAll(syscall.SIGKILL) // This is repeated, in case a process has forked in the meantime.
 	}
 }
 
 // stop asks all processes to end, and limits their time to the grace.
 func (s *supervision) stop() {
-	if s.stopping {
-		return
-	}
 	s.stopping = true
-	s.lost = !s.exited
-
 	if s.deadline.left() > s.grace+killLead {
 		s.deadline = now().add(s.grace + killLead)
 	}
 	if s.deadline.left() > killLead {
-		s.signalAll(syscall.SIGTERM, syscall.SIGCONT)
-	}
-}
-
-// signalAll signals the command's group, and the processes that have left it.
-func (s *supervision) signalAll(signals ...syscall.Signal) {
-	for _, target := range append([]int{-s.pid}, strays(s.pid)...) {
-		for _, sig := range signals {
-			_ = syscall.Kill(target, sig) // The process may have ended, or belong to another user.
-		}
-	}
-}
-
-// reap collects the children that have exited or stopped, and reports whether any process of the command is left.
-func (s *supervision) reap() bool {
-	for {
-		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
-		switch {
-		case errors.Is(err, syscall.ECHILD): // Except on Linux, orphans do not become children of this process.
-			return syscall.Kill(-s.pid, 0) == nil
-		case pid <= 0:
-			return true
-		case pid != s.pid:
-		case status.Stopped():
-			s.terminal.handleStop(s.pid, status.StopSignal())
-		case status.Signaled():
-			s.exited = true
-			s.code = exitSignal + int(status.Signal())
-		default:
-			s.exited = true
-			s.code = status.ExitStatus()
-		}
+		s.command.signalAll(syscall.SIGTERM, syscall.SIGCONT)
 	}
 }

@@ -15,15 +15,23 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/testing/clitest"
 )
 
 // asHolder is the first argument of a test's process that runs a script for as long as it lives.
 const asHolder = "holder"
 
 func TestMain(m *testing.M) {
+	if os.Getenv("OWN_GROUP") == "true" {
+		shell = "/nonexistent" // Without a bystander, the command gets a group of its own, as it does on macOS.
+	}
 	TakeOver()
 	if os.Args[0] == asHolder {
 		job := script(os.Args[1], os.Stdout)
+		job.Stdin = os.Stdin
+		job.Stderr = os.Stderr
+		job.Linger, _ = time.ParseDuration(os.Getenv("LINGER"))
 		job.Remaining = func() time.Duration { return 3 * time.Second }
 		code, _ := Run(context.Background(), job)
 		os.Exit(code)
@@ -128,10 +136,111 @@ func TestSignalsReachTheCommand(t *testing.T) {
 	}
 }
 
+// inBothGroups runs a test with the command in the holder's process group, and in one of its own.
+func inBothGroups(t *testing.T, test func(t *testing.T)) {
+	for _, own := range []string{"false", "true"} {
+		t.Run("own="+own, func(t *testing.T) {
+			t.Setenv("OWN_GROUP", own)
+			test(t)
+		})
+	}
+}
+
+// startSession runs a script in which the function hold runs its argument under a holder.
+func startSession(t *testing.T, text string, terminal bool) *clitest.Session {
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	hold := `hold() { bash -c 'echo $$ >holder; exec -a ` + asHolder + ` "$@"' - "$SELF" "$1"; }; `
+	return clitest.StartSession(t, hold+text, terminal, "SELF="+self)
+}
+
 func TestNoProcessOutlivesAHolderThatIsKilled(t *testing.T) {
-	holder, out := startHolder(t, stubborn+"wait")
-	_ = holder.Process.Kill()
-	awaitEnd(t, out)
+	inBothGroups(t, func(t *testing.T) {
+		holder, out := startHolder(t, stubborn+"wait")
+		_ = holder.Process.Kill()
+		awaitEnd(t, out)
+	})
+}
+
+func TestDaemonsAreStoppedEvenIfTheHoldersWholeGroupIsKilled(t *testing.T) {
+	s := startSession(t, `set -m
+hold "setsid sh -c 'echo started; exec sleep 600' & wait" > >(setsid sh -c 'cat; echo gone') &
+until [ -e go ]; do sleep 0.01; done; kill -KILL %1`, false)
+	s.Await("started")
+	s.WriteFile("go", "")
+	s.Await("gone")
+}
+
+func TestProcessesThatLingerAreWaitedForButNotForEver(t *testing.T) {
+	inBothGroups(t, func(t *testing.T) {
+		s := startSession(t, `LINGER=1h hold '(sleep 0.3; echo finished) & setsid sleep 600 & exit 3'; echo "first $?"
+LINGER=100ms hold 'sleep 600 & exit 4'; echo "second $?"`, false)
+		s.Await("second 4")
+
+		want := "finished\nfirst 3\npbft: warning: some of the command's processes were still running 100ms after"
+		if !strings.HasPrefix(s.Output(), want) {
+			t.Errorf("want the output to begin with %q", want)
+		}
+	})
+}
+
+func TestProcessesThatLingerAreStoppedIfTheLockIsLost(t *testing.T) {
+	var out cue
+	job := script(`(while kill -0 $$ 2>&-; do sleep 0.01; done; echo alone; exec sleep 600) &`, &out)
+	job.Linger = time.Hour
+	job.Remaining = func() time.Duration {
+		if out.written.Load() {
+			return 0
+		}
+		return time.Hour
+	}
+
+	if code, err := Run(t.Context(), job); code != ExitLost || err != nil {
+		t.Errorf("got the code %d and the error %v", code, err)
+	}
+}
+
+func TestACommandStartsInTheForegroundAndGivesTheTerminalBack(t *testing.T) {
+	inBothGroups(t, func(t *testing.T) {
+		s := startSession(t, `hold 'set -- $(cat /proc/$$/stat); [ $5 = $8 ] && echo foreground'
+read -r line; echo "the script has read $line"`, true)
+		s.Await("foreground")
+		s.Type("this\n")
+		s.Await("the script has read this")
+
+		// This holder does not die of the signal, but the script must have had it.
+		s = startSession(t, `trap 'echo interrupted' INT; hold 'echo sleeping; exec sleep 600'; echo "status $?"`, true)
+		s.Await("sleeping")
+		s.Type("\x03")
+		s.Await("interrupted\nstatus")
+	})
+}
+
+func TestCtrlZSuspendsTheCommandWithItsHolder(t *testing.T) {
+	inBothGroups(t, func(t *testing.T) {
+		s := startSession(t, `set -m; hold 'echo ready; read -r line; echo "the job has read $line"'; echo back; fg`, true)
+		s.Await("ready")
+		s.Type("\x1a")
+		s.Await("back")
+		s.Type("this\n")
+		s.Await("the job has read this")
+	})
+}
+
+// If the command's end orphaned the group, the system would hang up on all of it, because the holder is stopped.
+func TestTheCallerOfAFrozenHolderGetsNoHangup(t *testing.T) {
+	s := startSession(t, `hold 'echo started; exec sleep 600'; echo "status $?"`, false)
+	s.Await("started")
+	s.Signal("holder", syscall.SIGSTOP)
+	s.Await("the command was stopped")
+	s.Signal("holder", syscall.SIGCONT)
+	s.Await("the script ended with")
+
+	if want := "status 11\nthe script ended with 0\n"; !strings.HasSuffix(s.Output(), want) {
+		t.Errorf("want the output to end with %q", want)
+	}
 }
 
 func TestTheCommandIsStoppedWhileItsHolderIsFrozen(t *testing.T) {

@@ -1,0 +1,156 @@
+//go:build linux || darwin
+
+package supervisor
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"syscall"
+)
+
+// exitSignal plus the number of a signal is the exit code for a command that this signal has ended.
+const exitSignal = 128
+
+// A process is a descendant of the supervisor.
+type process struct {
+	pid, group int
+	zombie     bool
+}
+
+// A command is the processes that a supervisor looks after. Those that have left its group are daemons.
+type command struct {
+	pid      int      // pid identifies the first process.
+	group    int      // group is the holder's process group, or the same as pid if the command has its own.
+	terminal terminal // terminal matters only in the latter case.
+
+	exited bool // exited is set once the first process has exited.
+	code   int  // code is the exit code of that process.
+}
+
+// startCommand starts a command in the given process group or, if that is 0, in a new one.
+func startCommand(args []string, group int) (*command, error) {
+	c := &command{terminal: noTerminal}
+	attributes := commandAttributes()
+	attributes.Setpgid = true
+	attributes.Pgid = group
+	if group == 0 {
+		c.terminal = openTerminal()
+		c.terminal.lendAtStart(attributes)
+	}
+
+	first, err := startProcess(args, attributes)
+	signal.Ignore(syscall.SIGTTOU) // Using the terminal must not stop this process. The command does not inherit that.
+	if err != nil {
+		c.terminal.reclaim(attributes)
+		return nil, err
+	}
+	c.pid = first.Pid
+	c.group = cmp.Or(group, c.pid)
+
+	// A parent in another group of the same session would decide whether the holder's group counts as orphaned. The end
+	// of the command could then bring SIGHUP to the holder's caller. Only a process that leads no group may leave.
+	if group != 0 && syscall.Setpgid(0, group) == nil {
+		_, _ = syscall.Setsid() // The call above has removed the only reason for a failure.
+	}
+	return c, nil
+}
+
+// startProcess starts a program as execvp would, which hands a script without a #! line to the shell.
+func startProcess(args []string, attributes *syscall.SysProcAttr) (*os.Process, error) {
+	path, err := exec.LookPath(args[0])
+	if err != nil {
+		return nil, err
+	}
+
+	with := &os.ProcAttr{Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}, Sys: attributes}
+	started, err := os.StartProcess(path, args, with)
+	if errors.Is(err, syscall.ENOEXEC) {
+		return os.StartProcess(shell, append([]string{shell, path}, args[1:]...), with)
+	}
+	return started, err
+}
+
+func (c *command) hasOwnGroup() bool { return c.group == c.pid }
+
+// includes reports whether a process is part of the command, and not a daemon. A first process that founds a group, as
+// timeout does, takes the command with it.
+func (c *command) includes(p process) bool { return p.group == c.group || p.group == c.pid }
+
+// isAtWork reports whether any process is left, other than daemons.
+func (c *command) isAtWork() bool {
+	switch {
+	case !c.exited:
+		return true
+	case c.hasOwnGroup():
+		return syscall.Kill(-c.pid, 0) == nil
+	}
+	return slices.ContainsFunc(descendants(), func(p process) bool { return c.includes(p) && !p.zombie })
+}
+
+// passOn delivers a signal that the holder has had. groupHad says whether the rest of its group has had it too.
+func (c *command) passOn(sig syscall.Signal, groupHad bool) {
+	hasMissed := func(group int) bool { return !groupHad || group != c.group }
+
+	switch sig {
+	case syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2:
+		// These ask a server to reload or to reopen its logs, and would kill its workers.
+		if group, err := syscall.Getpgid(c.pid); !c.exited && err == nil && hasMissed(group) {
+			_ = syscall.Kill(c.pid, sig) // It may belong to another user.
+		}
+	default:
+		c.signal(func(p process) bool { return c.includes(p) && hasMissed(p.group) }, sig)
+	}
+}
+
+// signalAll signals every process, including the daemons.
+func (c *command) signalAll(signals ...syscall.Signal) {
+	c.signal(func(process) bool { return true }, signals...)
+}
+
+// signal signals the command's own group if it has one, and the other descendants that are chosen. It never signals the
+// holder's group as a whole, since that may include the holder's caller.
+func (c *command) signal(chosen func(process) bool, signals ...syscall.Signal) {
+	var targets []int
+	if c.hasOwnGroup() {
+		targets = append(targets, -c.pid)
+	}
+	for _, p := range descendants() {
+		inOwnGroup := c.hasOwnGroup() && p.group == c.pid
+		if !inOwnGroup && chosen(p) {
+			targets = append(targets, p.pid)
+		}
+	}
+
+	for _, target := range targets {
+		for _, sig := range signals {
+			_ = syscall.Kill(target, sig) // The process may have ended, or belong to another user.
+		}
+	}
+}
+
+// reap collects the children that have exited or stopped, and reports whether any process is left.
+func (c *command) reap() bool {
+	for {
+		var status syscall.WaitStatus
+		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
+		switch {
+		case errors.Is(err, syscall.ECHILD): // Except on Linux, orphans do not become children of this process.
+			return c.hasOwnGroup() && syscall.Kill(-c.pid, 0) == nil
+		case pid <= 0:
+			return true
+		case pid != c.pid:
+		case status.Stopped():
+			c.terminal.handleStop(c.pid, status.StopSignal())
+		case status.Signaled():
+			c.exited = true
+			c.code = exitSignal + int(status.Signal())
+		default:
+			c.exited = true
+			c.code = status.ExitStatus()
+		}
+	}
+}
