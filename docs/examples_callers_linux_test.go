@@ -154,7 +154,8 @@ func followThePagesThatUseTheDemo(t *testing.T) {
 	banner := s.run("pbftd demo")
 	s.run("cd " + demoDir.FindStringSubmatch(banner)[1])
 
-	for _, page := range []string{"retries.md", "kv.md", "numbers.md", "clients.md", "feeds.md", "scripting.md"} {
+	pages := []string{"retries.md", "kv.md", "locks.md", "numbers.md", "clients.md", "feeds.md", "scripting.md"}
+	for _, page := range pages {
 		s.follow(page, func(string) {})
 	}
 }
