@@ -46,6 +46,9 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 		return nil, invalid("op", "is missing: give the operation to execute")
 	}
 
+	ctx, end := a.signing.expectProof(ctx, a.proofsOf(in)...)
+	defer end()
+
 	key, warning, err := a.idempotencyKey(ctx, in)
 	switch {
 	case err != nil:

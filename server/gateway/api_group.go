@@ -78,6 +78,9 @@ func (r replicaRole) proveGroup(
 		return nil, err
 	}
 
+	ctx, end := s.signing.expectProof(ctx, pbftv1.Subject_SUBJECT_GROUP)
+	defer end()
+
 	query := signedanswer.QueryOf(group)
 	n, err := s.orderGroup(ctx, o, query.Numbers)
 	if err != nil {

@@ -42,7 +42,7 @@ func (s *Server) addOutcome(ctx context.Context, out *pbftv1.SubmitResponse) {
 	// The receipt is being gathered at the same time, and the call's load is not safe for concurrent use. An outcome is
 	// small, so it is left uncounted.
 	ctx = context.WithValue(ctx, loadKey{}, nil)
-	if draft, err := s.signing.gather(ctx, q, false, readTimeout+readTrips*s.backend.RoundTrip()); err == nil {
+	if draft, err := s.signing.gather(ctx, q, readTimeout+readTrips*s.backend.RoundTrip()); err == nil {
 		out.Outcome = draft.Answer
 		out.Next = new(draft.Next)
 	}

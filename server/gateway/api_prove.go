@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -176,7 +177,7 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 		}
 	}
 
-	poll := s.signing.newPoll(in.GetOwn())
+	poll := s.signing.pollFor(ctx, &question, in.GetOwn())
 	defer poll.finish()
 
 	var race readRace
@@ -250,6 +251,19 @@ func receiptQuestion(in *pbftv1.SubmitRequest, client string, number uint64) *pb
 	}
 }
 
+// proofsOf returns the subjects that prove a request to its caller.
+func (s *Server) proofsOf(in *pbftv1.SubmitRequest) []pbftv1.Subject {
+	switch {
+	case !in.GetProve() || !s.role.canProve():
+		return nil
+	case in.GetSession() != 0 && s.signsOutcomes():
+		// A receipt does not say which session used the number.
+		return []pbftv1.Subject{pbftv1.Subject_SUBJECT_RECEIPT, pbftv1.Subject_SUBJECT_OUTCOME}
+	default:
+		return []pbftv1.Subject{pbftv1.Subject_SUBJECT_RECEIPT}
+	}
+}
+
 // submitWithReceipt is like submitPlain, but adds the receipt.
 func (a api) submitWithReceipt(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
 	if !a.role.canProve() {
@@ -307,10 +321,9 @@ func (r replicaRole) proveReceipt(
 		return a.Prove(ctx, q)
 	}
 
-	// A receipt does not say which session used the number, so a caller that names one also gets the signed outcome.
 	var outcome sync.WaitGroup
 	defer outcome.Wait()
-	if in.GetSession() != 0 && a.signsOutcomes() {
+	if slices.Contains(a.proofsOf(in), pbftv1.Subject_SUBJECT_OUTCOME) {
 		outcome.Go(func() { a.addOutcome(ctx, out) })
 	}
 	return a.prove(ctx, q, out.GetN())

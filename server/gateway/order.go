@@ -240,6 +240,9 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 	// The group is queued, and may be ordered even if the caller stops waiting. Giving up leaves its outcome unknown.
 	select {
 	case err := <-decided:
+		if err == nil {
+			s.signing.askEarly(ctx, o)
+		}
 		return err
 	case <-ctx.Done():
 		return errUnknown(dismiss.Reason(ctx), o.client, o.number)

@@ -248,6 +248,7 @@ func (s *sessions) size() (streams, open int) {
 func (s *Server) DeliverBlock(n, view uint64, block *execution.Block) {
 	s.vouching.block(n, block)
 	s.collector.announce(block.Client, block.Session, block.Results)
+	s.signing.executed(block.Client, block.Results)
 
 	s.sessions.each(sessionKey{client: block.Client, session: block.Session}, func(sub subscriber) {
 		out := wire.Block{Handle: sub.handle, N: n, View: view}

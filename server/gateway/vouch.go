@@ -54,6 +54,7 @@ func (s *Server) ReceiveReads(from int, reads []*message.Read) {
 func (s *Server) Linked(peer int) {
 	s.vouching.forget(peer)
 	s.subscriptions.renew(peer)
+	s.signing.linked(peer)
 }
 
 func (s *Server) send(to int, m message.Message) bool { return s.o.Send != nil && s.o.Send(to, m) }

@@ -34,6 +34,9 @@ type signing struct {
 	peers   [protocol.MaxReplicas]*rate.Limiter
 	awaited sync.Map // awaited maps the peerQuestion of each open question to a chan peerSignature.
 
+	rooms        [protocol.MaxReplicas]*waitingRoom
+	refusesEarly [protocol.MaxReplicas]atomic.Bool // refusesEarly marks the peers that get no early questions.
+
 	writeSigners *signerRanking
 	pageSigners  *signerRanking
 
@@ -49,8 +52,12 @@ type peerQuestion struct {
 type peerSignature struct {
 	peer    int
 	arrived time.Time
+	early   bool // early is set if the signature answers an early question.
 	*message.Signature
 }
+
+// isBlank reports whether the peer has had no answer to sign.
+func (m peerSignature) isBlank() bool { return m.Bytes == [crypto.SignatureSize]byte{} }
 
 func newSigning(s *Server) *signing {
 	g := &signing{s: s, callers: newCallRate(maxProofs), prompt: newPromptRate()}
@@ -59,6 +66,7 @@ func newSigning(s *Server) *signing {
 	g.drafter, _ = s.backend.(backend.Drafter)
 	for i := range g.peers {
 		g.peers[i] = rate.NewLimiter(2*maxProofs, 2*maxProofs)
+		g.rooms[i] = newWaitingRoom()
 		g.inquiries[i] = rate.NewLimiter(1, proofAttempts)
 	}
 	return g
@@ -91,13 +99,21 @@ func (g *signing) sign(key *crypto.Signer, id uint64, d *backend.Draft) *message
 
 // serve answers a peer's question, unless the peer has used up its budget. It signs outside the executor.
 func (g *signing) serve(peer int, q *message.FetchSignature) {
-	if g.drafter == nil || !g.peers[peer].Allow() {
+	if g.drafter == nil {
+		return
+	}
+	if awaited, isEarly := awaitedBy(q); isEarly {
+		g.rooms[peer].add(q, awaited)
 		return
 	}
 
-	g.drafter.Draft(peer, q, func(d *backend.Draft) {
-		go func() { g.s.send(peer, g.sign(g.key.Load(), q.ID, d)) }()
-	})
+	if !g.rooms[peer].hasAnswered(q) && g.peers[peer].Allow() {
+		g.drafter.Draft(peer, q, func(d *backend.Draft) { go g.reply(peer, q.ID, d) })
+	}
+}
+
+func (g *signing) reply(peer int, id uint64, d *backend.Draft) {
+	g.s.send(peer, g.sign(g.key.Load(), id, d))
 }
 
 // take passes on the first signature that a peer sends for an open question.
@@ -115,11 +131,19 @@ func (g *signing) take(peer int, m *message.Signature) {
 
 // gather is like poll.gather, for a question that gets a single attempt.
 func (g *signing) gather(
-	ctx context.Context, q message.FetchSignature, own bool, patience time.Duration,
+	ctx context.Context, q message.FetchSignature, patience time.Duration,
 ) (*backend.Draft, error) {
-	p := g.newPoll(own)
+	p := g.pollFor(ctx, &q, false)
 	defer p.finish()
 	return p.gather(ctx, q, patience)
+}
+
+// peersNeeded returns how many peers must sign a statement that takes f+1 signatures.
+func (g *signing) peersNeeded(members []int) int {
+	if slices.Contains(members, g.s.index) {
+		return protocol.WeakQuorum(len(members)) - 1
+	}
+	return protocol.WeakQuorum(len(members))
 }
 
 // signaturesNeeded returns how many voters must sign a draft.
@@ -149,7 +173,7 @@ func (g *signing) confirms(m peerSignature, d *backend.Draft, receipt bool) bool
 
 // isClaim reports whether m comes from a voter that had an answer to sign.
 func isClaim(m peerSignature, d *backend.Draft) bool {
-	return slices.Contains(d.Anchor.Voters, m.peer) && m.Bytes != [crypto.SignatureSize]byte{}
+	return slices.Contains(d.Anchor.Voters, m.peer) && !m.isBlank()
 }
 
 // addOwnSignature signs a draft, and reports whether the signature counts. It does not if this replica has no vote, or

@@ -21,7 +21,7 @@ func (p *poll) addClocks(ctx context.Context, r *round, d *backend.Draft, signed
 	for r.open != 0 && signed.Len() < signedanswer.Wanted(d.Anchor, d.Answer) {
 		select {
 		case m := <-p.arriving:
-			p.hear(m)
+			p.hear(&m)
 			if !signed.Has(m.peer) && p.confirms(r, m) {
 				addSignature(d, m)
 				signed = signed.With(m.peer)

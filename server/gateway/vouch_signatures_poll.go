@@ -29,6 +29,8 @@ type poll struct {
 	arriving chan peerSignature // arriving has room for one signature of each member in each round.
 	heard    []peerSignature
 	rounds   []*round
+	early    *round // early has the question that was sent together with the write, if any.
+	lastID   uint64
 }
 
 // A round is one attempt of a poll.
@@ -46,8 +48,21 @@ type round struct {
 	widened time.Time      // widened is when the others were asked too, if they had been spared.
 }
 
+// skip keeps a round from asking a peer.
+func (r *round) skip(peer int) {
+	r.spared = slices.DeleteFunc(slices.Clone(r.spared), func(other int) bool { return other == peer })
+}
+
 func (g *signing) newPoll(own bool) *poll {
-	return &poll{g: g, own: own, arriving: make(chan peerSignature, proofAttempts*len(*g.s.members.Load()))}
+	room := (1 + proofAttempts) * len(*g.s.members.Load())
+	return &poll{g: g, own: own, arriving: make(chan peerSignature, room), lastID: rand.Uint64()}
+}
+
+// newID returns the id of the poll's next question. The ids are consecutive, which tells the peers what a question
+// follows.
+func (p *poll) newID() uint64 {
+	p.lastID++
+	return p.lastID
 }
 
 // gather makes one attempt to have this replica's answer signed. The peers work out their answers at the same time as
@@ -91,28 +106,31 @@ func (p *poll) gather(ctx context.Context, q message.FetchSignature, patience ti
 
 // begin starts a round, and sends its question to as many peers as should work on it.
 func (p *poll) begin(q message.FetchSignature) *round {
-	q.ID = rand.Uint64()
+	q.ID = p.newID()
 	r := &round{question: q, began: time.Now()}
 	p.rounds = append(p.rounds, r)
 	if p.own {
 		return r
 	}
 
-	self := p.g.s.index
 	members := *p.g.s.members.Load()
 	r.spared = members
 	r.ranking = p.g.rankingFor(&q)
 
 	// How many must sign is known only with the draft. It is rarely more than f+1, and collect then asks further peers.
 	wanted := len(members)
-	if r.ranking != nil && !r.ranking.takeProbe(q.Subject, r.began) {
-		r.spared = r.ranking.order(members, self)
-		wanted = protocol.WeakQuorum(len(members))
-		if slices.Contains(members, self) {
-			wanted--
-		}
+	switch {
+	case r.ranking == nil:
+	case r.ranking.takeProbe(q.Subject, r.began):
+		r.question.ID = p.newID() // A probe follows nothing, because a peer that has signed early must be timed too.
+	default:
+		r.spared = r.ranking.order(members, p.g.s.index)
+		wanted = p.g.peersNeeded(members)
 	}
 
+	if p.continuesEarly(r) {
+		p.spareEarlySigners(r)
+	}
 	p.ask(r, wanted)
 	return r
 }
@@ -145,8 +163,12 @@ func (p *poll) widen(r *round) {
 }
 
 // hear records a signature that has arrived for any round.
-func (p *poll) hear(m peerSignature) {
-	p.heard = append(p.heard, m)
+func (p *poll) hear(m *peerSignature) {
+	if p.early != nil && m.ID == p.early.question.ID {
+		p.hearEarly(m)
+	}
+
+	p.heard = append(p.heard, *m)
 	for _, r := range p.rounds {
 		if r.question.ID == m.ID {
 			r.open = r.open.Without(m.peer)
@@ -166,7 +188,7 @@ func (p *poll) confirms(r *round, m peerSignature) bool {
 		if !r.widened.IsZero() && !r.chosen.Has(m.peer) {
 			asked = r.widened
 		}
-		r.ranking.measure(m.peer, m.arrived.Sub(asked), r.work)
+		r.ranking.measure(m.peer, m.arrived.Sub(asked), r.work, m.early)
 	}
 	return true
 }
@@ -224,7 +246,7 @@ func (p *poll) collect(ctx context.Context, r *round, draft *backend.Draft, pati
 
 		select {
 		case m := <-p.arriving:
-			p.hear(m)
+			p.hear(&m)
 			switch {
 			case signed.Has(m.peer):
 				continue
@@ -269,9 +291,6 @@ func (p *poll) waitAfterDissent(r *round, enough bool, patience time.Duration) t
 // finish closes the poll. It waits in the background for the signatures that are still outstanding, because they show
 // who is quick, and who lies.
 func (p *poll) finish() {
-	if len(p.rounds) == 0 {
-		return
-	}
 	if !p.awaitsStragglers() {
 		p.conclude()
 		return
@@ -286,14 +305,14 @@ func (p *poll) finish() {
 		for p.awaitsStragglers() {
 			select {
 			case m := <-p.arriving:
-				p.hear(m)
+				p.hear(&m)
 				if isTimed {
 					p.confirms(last, m)
 				}
 			case <-late:
 				if isTimed {
 					for peer := range last.open.All() {
-						last.ranking.measure(peer, time.Since(last.began), last.work)
+						last.ranking.measure(peer, time.Since(last.began), last.work, false)
 					}
 				}
 				return
@@ -311,10 +330,17 @@ func (p *poll) awaitsStragglers() bool {
 
 // conclude withdraws the open questions, and keeps the evidence that the poll has yielded.
 func (p *poll) conclude() {
+	if p.early != nil {
+		p.withdraw(p.early)
+	}
 	for _, r := range p.rounds {
-		for peer := range r.open.All() {
-			p.g.awaited.Delete(peerQuestion{peer: peer, id: r.question.ID})
-		}
+		p.withdraw(r)
 		p.g.keepFalse(r, p.heard)
+	}
+}
+
+func (p *poll) withdraw(r *round) {
+	for peer := range r.open.All() {
+		p.g.awaited.Delete(peerQuestion{peer: peer, id: r.question.ID})
 	}
 }

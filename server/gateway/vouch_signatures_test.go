@@ -45,7 +45,7 @@ func TestOnlyOneUsableSignatureOfEachPeerIsGathered(t *testing.T) {
 			}
 			return true
 		}
-		_, err := g.gather(t.Context(), message.FetchSignature{}, false, maxWait)
+		_, err := g.gather(t.Context(), message.FetchSignature{}, maxWait)
 		if got := d.Answer.GetSignatures(); err != nil || got[1].GetReplica() != 2 || got[2].GetReplica() != 3 {
 			t.Errorf("%s: got %v, %v", name, got, err)
 		}
@@ -58,9 +58,9 @@ func TestEachPeerHasItsOwnBudgetOfSignatures(t *testing.T) {
 		g := newSigning(&Server{})
 		g.drafter = draftFunc(func(asker int, _ func(*backend.Draft)) { drafts[asker]++ })
 		for range 3 * maxProofs {
-			g.serve(1, nil)
+			g.serve(1, &message.FetchSignature{})
 		}
-		g.serve(2, nil)
+		g.serve(2, &message.FetchSignature{})
 		if want := [3]int{0, 2 * maxProofs, 1}; drafts != want {
 			t.Errorf("the peers got %v drafts, want %v", drafts, want)
 		}

@@ -109,12 +109,17 @@ func (r *signerRanking) limit(chosen quorum.Set, work time.Duration) time.Durati
 }
 
 // measure records how long a peer took to sign an answer that has taken this replica the time work.
-func (r *signerRanking) measure(peer int, took, work time.Duration) {
+//
+// An early signature has had a head start, so it counts only if it is late all the same. Otherwise the chosen peers
+// could never be overtaken, and would be given too little time for other questions.
+func (r *signerRanking) measure(peer int, took, work time.Duration, early bool) {
 	delay := max(took-r.workFactor*work-r.grace, 0)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.usual[peer] = ((recentDelays-1)*r.usual[peer] + delay) / recentDelays
+	if !early || delay > r.usual[peer] {
+		r.usual[peer] = ((recentDelays-1)*r.usual[peer] + delay) / recentDelays
+	}
 }
 
 // demote puts peers behind those that have signed in their place, which took the given time in all.

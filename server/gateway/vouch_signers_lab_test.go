@@ -182,7 +182,7 @@ func (l *signerLab) sign(subject pbftv1.Subject) time.Duration {
 	l.forgetQuestions()
 
 	began := time.Now()
-	d, err := l.gather(l.t.Context(), message.FetchSignature{Subject: int32(subject)}, false, maxWait)
+	d, err := l.gather(l.t.Context(), message.FetchSignature{Subject: int32(subject)}, maxWait)
 	if err != nil {
 		l.t.Fatal(err)
 	}
