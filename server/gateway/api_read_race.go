@@ -24,6 +24,7 @@ const steadyBatches = 2
 type readRace struct {
 	lost  uint64 // lost counts the attempts in which the signers have disagreed.
 	first uint64 // first is the batch that this replica's answer reflected when they first did.
+	aimed uint64 // aimed is the last executed batch at the time when the previous attempt was aimed, or 0.
 }
 
 // next records an attempt, and returns the batch just before which the next one should be answered, or 0 for at once.
@@ -43,8 +44,10 @@ func (r *readRace) next(ctx context.Context, b Backend, raced bool, d *backend.D
 		return 0
 	}
 
-	// The batch must lie beyond every signer's floor when the question arrives. The caller waits for each batch of the
-	// lead, so it begins with what one round trip has brought. Batches come in bursts, so it then grows quickly.
-	lead := r.lost * (executed - r.first)
+	// The signers keep the floors of the first attempt, so the batch must only be one that none has passed when the
+	// question arrives. The caller waits for each batch of the lead, so it begins with what one round trip has brought.
+	// Batches come in bursts, so it then grows with what the last attempt has brought.
+	lead := r.lost * (executed - max(r.first, r.aimed))
+	r.aimed = executed
 	return executed + lead + 1
 }

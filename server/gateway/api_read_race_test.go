@@ -80,7 +80,7 @@ func TestOnlyALastingRaceMakesTheSignersWaitForABatch(t *testing.T) {
 		l := newSignerLab(t, ms, ms, ms)
 		_, _, err := l.read([4]byte{10, 11, 12, 13}, [4]byte{14, 15, 16, 17}, [4]byte{20, 21, 22, 23},
 			[4]byte{45, 46, 47, 48}, [4]byte{160, 161, 162, 163})
-		if want := []uint64{0, 14 + 4 + 1, 20 + 2*10 + 1, 45 + 3*35 + 1, 160 + 4*150 + 1}; !slices.Equal(l.named, want) {
+		if want := []uint64{0, 14 + 4 + 1, 20 + 2*6 + 1, 45 + 3*25 + 1, 160 + 4*115 + 1}; !slices.Equal(l.named, want) {
 			t.Errorf("the attempts named the batches %v, want %v", l.named, want)
 		}
 		if !errors.Is(err, errKeepsRacing) {

@@ -178,6 +178,8 @@ type Replica struct {
 	lies      liar
 	filter    func(*consensus.Input) bool // filter lets a test drop inputs to the core. It is usually nil.
 
+	notedFloors notedFloors
+
 	// The event loop writes these fields, and any goroutine may read them. halt, which any goroutine may call, also sets
 	// status and reason.
 	view     atomic.Uint64

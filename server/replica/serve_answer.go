@@ -28,6 +28,11 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 	}
 
 	subject := pbftv1.Subject(question.Subject)
+	races := subject == pbftv1.Subject_SUBJECT_READ || subject == pbftv1.Subject_SUBJECT_POSITION
+	if races {
+		read.From = b.notedFloors.floorFor(asker, question, read.From)
+	}
+
 	switch {
 	case signedanswer.IsReceipt(subject), subject == pbftv1.Subject_SUBJECT_PROGRESS,
 		subject == pbftv1.Subject_SUBJECT_GROUP, subject == pbftv1.Subject_SUBJECT_OUTCOME && question.Batch > 0:
@@ -51,7 +56,6 @@ func (b served) Draft(asker int, question *message.FetchSignature, done func(*ba
 
 	read.Answer = func(_ []byte, reached bool) {
 		// A read names a batch only so that the signers agree. If the writes have paused, they will agree without it.
-		races := subject == pbftv1.Subject_SUBJECT_READ || subject == pbftv1.Subject_SUBJECT_POSITION
 		if !reached && races && read.At > 0 {
 			now := &driver.Read{From: read.From, Op: read.Op, WaitOnly: true, Answer: read.Answer}
 			read.At = 0

@@ -3,6 +3,7 @@ package replica_test
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -16,13 +17,9 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// readBesideWriters has a counter's value signed by each replica in turn, while it is being raised. The replicas are at
-// different distances, so that they seldom answer from the same batch.
-func readBesideWriters(t *testing.T, writers int, delays [4]time.Duration) {
-	c := replicatest.StartSigned(t, 4, "state_machine: kv\nrules_version: 9\n")
-	for i, delay := range delays {
-		testport.Shape(t, c.Config.Nodes[i].PeerAddr(), testport.Link{Delay: delay})
-	}
+// readBesideWriters has a counter's value signed by each replica in turn, while it is being raised, and returns the
+// mean time of a read. Each writer pauses for up to the given time, which spreads the batches.
+func readBesideWriters(t *testing.T, c *replicatest.Cluster, writers int, pause time.Duration) time.Duration {
 	writer := c.Client("writer")
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -33,8 +30,9 @@ func readBesideWriters(t *testing.T, writers int, delays [4]time.Duration) {
 	var answered atomic.Int64
 	for i := range writers {
 		writes.Go(func() {
-			time.Sleep(time.Duration(i) * delays[3] / 3)
+			random := rand.New(rand.NewPCG(uint64(i), 0))
 			for ctx.Err() == nil {
+				time.Sleep(time.Duration(random.Int64N(int64(pause))))
 				if _, err := writer.Submit(ctx, []byte(`{"op":"add","key":"counter","amount":1}`)); err == nil {
 					answered.Add(1)
 				}
@@ -47,7 +45,7 @@ func readBesideWriters(t *testing.T, writers int, delays [4]time.Duration) {
 	var seen int64
 	var took time.Duration
 	for i := range reads {
-		time.Sleep(time.Duration(i) * delays[3] / 7)
+		time.Sleep(time.Duration(i%20) * pause / 7)
 		least := max(seen, answered.Load())
 		began := time.Now()
 		out, err := pbftv1.NewClusterServiceClient(c.AdminClient().ReplicaConn(i%4)).Prove(ctx, &pbftv1.ProveRequest{
@@ -62,6 +60,7 @@ func readBesideWriters(t *testing.T, writers int, delays [4]time.Duration) {
 		}
 	}
 	t.Logf("a read took %v, beside %d writes", took/reads, answered.Load())
+	return took / reads
 }
 
 func TestASignedReadOfABusyKeyIsRecentAndNeedsNoOrdering(t *testing.T) {
@@ -70,8 +69,23 @@ func TestASignedReadOfABusyKeyIsRecentAndNeedsNoOrdering(t *testing.T) {
 	for _, writers := range []int{1, 8} {
 		for _, delays := range [][4]time.Duration{{ms, ms, 2 * ms, 3 * ms}, {5 * ms, 10 * ms, 20 * ms, 40 * ms}} {
 			t.Run(fmt.Sprint(writers, delays), func(t *testing.T) {
-				testport.Simulate(t, func(t *testing.T) { readBesideWriters(t, writers, delays) })
+				testport.Simulate(t, func(t *testing.T) {
+					c := replicatest.StartSigned(t, 4, "state_machine: kv\nrules_version: 9\n")
+					for i, delay := range delays {
+						testport.Shape(t, c.Config.Nodes[i].PeerAddr(), testport.Link{Delay: delay})
+					}
+					readBesideWriters(t, c, writers, delays[3])
+				})
 			})
 		}
 	}
+}
+
+func TestASignedReadBesideTwentyWritersTakesAboutThreeRoundTrips(t *testing.T) {
+	longtest.Slow(t)
+	testport.Simulate(t, func(t *testing.T) {
+		if took := readBesideWriters(t, startSites(t), 20, oneWay); took > 7*oneWay {
+			t.Errorf("a read took %v on average, at a one-way delay of %v", took, oneWay)
+		}
+	})
 }
