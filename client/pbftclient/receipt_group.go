@@ -57,7 +57,7 @@ func (c *Client) fetchGroupProof(
 		return proof, nil
 	}
 
-	proof, err := firstProof(ctx, view, &c.pace.laggards, c.proofHedge(), c.timeProofs(ask))
+	proof, err := c.firstProof(ctx, view, true, c.proofHedge(), c.timeProofs(ask))
 	if err != nil {
 		return nil, err
 	}

@@ -54,7 +54,7 @@ func TestNoOrderOfResponsesLetsALiarChooseTheResultsOfAGroup(t *testing.T) {
 		forSeeds(t, 100, func(random *rand.Rand) (bool, error) {
 			c, _ := settled(t, 4)
 			for i := 1; i < 4; i++ {
-				c.pace.laggards[i].Store(new(time.Now().Add(time.Hour))) // The liar is asked first.
+				c.avoid(i, time.Hour) // The liar is asked first.
 			}
 			s.shuffle(random)
 			s.responses = [4]proto.Message{pick(random, lies...), truth, truth, truth}

@@ -149,7 +149,7 @@ func (s *signingCluster) askProof(
 	c, _ := settled(t, 4)
 	c.o.Keys = make([]string, 4)
 	for i := 1; i < 4; i++ {
-		c.pace.laggards[i].Store(new(time.Now().Add(time.Hour)))
+		c.avoid(i, time.Hour)
 	}
 
 	s.shuffle(random)

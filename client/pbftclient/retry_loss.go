@@ -48,8 +48,7 @@ type pacing struct {
 
 	// proofs holds the times that the latest proofs took; see Client.proofHedge.
 	proofs roundTrips
-	// laggards holds the replicas that have been late with a proof. It needs no lock.
-	laggards laggards
+	turns  proofTurns
 
 	// view and epoch identify the primary under which the waits were measured. primaryAt is when the client
 	// noticed that primary.
