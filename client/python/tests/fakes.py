@@ -150,6 +150,7 @@ class ClusterTest(IsolatedAsyncioTestCase):
         self._lies: dict[tuple[int, str], Behaviour] = {}
 
         transport = mock.Mock(post=self._post, get=mock.AsyncMock(side_effect=RefusedError("UNAVAILABLE", "no")))
+        self.handshake = transport.open = mock.AsyncMock()
         self.enterContext(mock.patch("pbft_client._cluster.Transport", return_value=transport))
         self.enterContext(mock.patch.object(Ranking, "order", lambda _, endpoints: endpoints))
         self.enterContext(mock.patch("pbft_client._cluster.PATIENCE", 3600))

@@ -1,6 +1,6 @@
 import { checkAnswer, encodeQuestion, newQuestion, type Question, Subject } from "./answer.js";
 import type { Config, Replica } from "./config.js";
-import { check, describe, isRefusal, UnknownSignersError, VerificationError } from "./errors.js";
+import { check, describe, isRefusal, unavailable, UnknownSignersError, VerificationError } from "./errors.js";
 import { Failover, HedgeBudget, type Plan } from "./failover.js";
 import { Gate, Waiters } from "./gate.js";
 import type { Trip } from "./gatherer.js";
@@ -24,6 +24,9 @@ const CONFIRMATION_LIFETIME = 5000;
 export const PATIENCE = 1000;
 const REFRESH_INTERVAL = 2000;
 const PROBE_TIMEOUT = 5000;
+/** How long the first calls wait to learn which replica is nearest. */
+const FIRST_CONTACT = 2000;
+const NO_CONTACT = "; no replica has accepted a connection";
 /** The answers about these subjects confirm the members themselves. */
 const SIGNED_BY_A_QUORUM: readonly number[] = [Subject.READ, Subject.NUMBERS, Subject.KEY];
 
@@ -77,8 +80,9 @@ export class Cluster {
   /** How many reads and writes are in flight. */
   #calls = 0;
   readonly #surveyWaiters = new Waiters();
+  /** The calls that wait until a handshake has ended, or all have failed. After that, it is undefined. */
+  #firstCalls: Waiters | undefined;
   readonly #chores = new Set<AbortController>();
-  #refresher: ReturnType<typeof setTimeout> | undefined;
   #closed = false;
   readonly #hedges = new HedgeBudget();
 
@@ -95,7 +99,8 @@ export class Cluster {
     this.#lineage = new Lineage(this.members, relays.length, this.#pacer);
     this.#reports = new Reports(transport, options);
     this.#tokens = options.key && transport.get && new Tokens(options.key, this.members.cluster);
-    if (this.direct) this.#refreshLater(0);
+    if (this.direct && transport.open) this.#firstCalls = new Waiters();
+    if (this.direct) Cluster.#refreshLater(new WeakRef(this), 0);
   }
 
   /** Whether the client calls the replicas themselves. */
@@ -105,7 +110,6 @@ export class Cluster {
 
   close(): void {
     this.#closed = true;
-    clearTimeout(this.#refresher);
     for (const chore of this.#chores) chore.abort();
     this.transport.close();
   }
@@ -143,6 +147,10 @@ export class Cluster {
   /** Makes attempts until one succeeds. */
   call<T>(signal: Signal, attempt: Plan<T>["attempt"], policy: Policy = {}): Promise<T> {
     if (this.direct) this.#survey(0);
+    if (this.#firstCalls && !signal.aborted) {
+      return this.#awaitContact(this.#firstCalls, signal, policy).then(() => this.call(signal, attempt, policy));
+    }
+
     const weakQuorum = this.#relays || maxFaulty(this.members.voters) + 1;
     const failover = new Failover({
       endpoints: () => this.#ranking.order(this.#endpoints),
@@ -369,29 +377,67 @@ export class Cluster {
     if (reported) this.#adopt(reported);
   }
 
+  async #awaitContact(firstCalls: Waiters, signal: Signal, { trip }: Policy): Promise<void> {
+    if (trip) trip.report = () => NO_CONTACT;
+    const timer = setTimeout(() => this.#startFirstCalls(), FIRST_CONTACT);
+    try {
+      await firstCalls.wait(signal);
+    } catch {
+      throw unavailable(signal, NO_CONTACT);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  #startFirstCalls(): void {
+    this.#firstCalls?.wakeAll();
+    this.#firstCalls = undefined;
+  }
+
+  /** Makes the connection for a probe. The first one to be ready goes to the waiting calls instead. */
+  async #greet(endpoint: Endpoint, signal: AbortSignal): Promise<void> {
+    await this.transport.open?.(endpoint, signal);
+    if (!this.#firstCalls) return;
+
+    this.#ranking.connectedFirst(endpoint);
+    this.#startFirstCalls();
+    await this.transport.open?.(endpoint, signal);
+  }
+
   /** Begins to probe all endpoints, for their distances and their chains, at most once for each epoch. */
   #survey(epoch: number): void {
     if (this.#surveyed >= epoch) return;
     this.#surveyed = epoch;
     for (const endpoint of this.#ranking.order(this.#endpoints)) {
       this.#surveying++;
-      void this.#chore((signal) => this.#probe(endpoint, signal)).then(() => {
-        this.#surveying--;
+      const probe = async (signal: AbortSignal) => {
+        if (this.#firstCalls) await this.#greet(endpoint, signal);
+        await this.#probe(endpoint, signal);
+      };
+      void this.#chore(probe).then(() => {
+        if (--this.#surveying === 0) this.#startFirstCalls();
         this.#surveyWaiters.wakeAll();
       });
     }
   }
 
-  /** Probes the replicas in turn. An idle client could otherwise lose a cluster whose addresses all change. */
-  #refreshLater(turn: number): void {
+  /** The timer must neither keep Node.js from exiting, nor a client that the program has dropped from being freed. */
+  static #refreshLater(weakly: WeakRef<Cluster>, turn: number): void {
     const refresh = async () => {
-      const endpoint = this.#endpoints[turn % this.#endpoints.length];
-      const answered = endpoint && (await this.#chore((signal) => this.#probe(endpoint, signal)));
-      if (!answered && !this.confirmed) await this.#chore((signal) => this.confirm(signal));
-      if (!this.#closed) this.#refreshLater(turn + 1);
+      const cluster = weakly.deref();
+      if (!cluster || cluster.#closed) return;
+      await cluster.#refresh(turn);
+      Cluster.#refreshLater(weakly, turn + 1);
     };
-    this.#refresher = setTimeout(() => void refresh(), REFRESH_INTERVAL);
-    this.#refresher.unref?.(); // It must not keep Node.js from exiting.
+    setTimeout(() => void refresh(), REFRESH_INTERVAL).unref?.();
+  }
+
+  /** Probes the replicas in turn. An idle client could otherwise lose a cluster whose addresses all change. */
+  async #refresh(turn: number): Promise<void> {
+    this.#survey(0);
+    const endpoint = this.#endpoints[turn % this.#endpoints.length];
+    const answered = endpoint && (await this.#chore((signal) => this.#probe(endpoint, signal)));
+    if (!answered && !this.confirmed) await this.#chore((signal) => this.confirm(signal));
   }
 
   /** Does work in the background, and reports whether it has succeeded. A lasting failure will show in a call. */

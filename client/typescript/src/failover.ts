@@ -1,9 +1,17 @@
 // Tries endpoints in turn until one of them gives a verified answer. All times are in milliseconds.
 
-import { describe, OutdatedConfigError, PbftError, RefusedError, unavailable, UnknownSignersError } from "./errors.js";
+import {
+  describe,
+  OutdatedConfigError,
+  PbftError,
+  RefusedError,
+  unavailable,
+  UnavailableError,
+  UnknownSignersError,
+} from "./errors.js";
 import type { Ranking } from "./ranking.js";
 import type { Signal } from "./signal.js";
-import { type Endpoint, idOf, nameOf } from "./transport.js";
+import { type Endpoint, idOf, nameOf, UntrustedError } from "./transport.js";
 import type { Turns } from "./turns.js";
 
 const FIRST_PAUSE = 50;
@@ -143,6 +151,13 @@ export class Failover<T> {
   }
 
   #checkRefusals(current: Progress[]): void {
+    if (current.every(({ error }) => error instanceof UntrustedError)) {
+      const advice = "for a private authority, name its certificate in NODE_EXTRA_CA_CERTS";
+      const untrusted = new UnavailableError(`no relay has a trusted certificate (${advice})${report(current)}`);
+      untrusted.retryable = false;
+      throw untrusted;
+    }
+
     for (const { error } of current) {
       if (!(error instanceof RefusedError)) continue;
       const same = current.filter((other) => other.error instanceof RefusedError && other.error.code === error.code);

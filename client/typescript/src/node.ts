@@ -47,13 +47,22 @@ export async function loadConfig(path: string): Promise<Config> {
 /** Reads a key file, including the name that `pbft key` has put into it. */
 export async function loadKey(path: string): Promise<Key> {
   const pem = unquote(await readText(path, "pass the text of a key to parseKey"));
-  const subject = pem.includes("BEGIN CERTIFICATE") ? new X509Certificate(pem).toLegacyObject().subject : undefined;
+  const start = pem.indexOf("-----BEGIN CERTIFICATE"); // Deno would take the key before it for the certificate.
+  const subject = start < 0 ? undefined : new X509Certificate(pem.slice(start)).toLegacyObject().subject;
   return { ...(await parseKey(pem)), name: subject?.CN?.toString() };
 }
+
+/** Closes the connections of a client that the program has dropped. Its calls, locks and feeds all refer to it. */
+const dropped = new FinalizationRegistry<PinnedTransport>((transport) => transport.close());
 
 /** Returns a client that calls the replicas directly, unless `urls` is set. It opens connections as it needs them. */
 export async function connect(options: ConnectOptions): Promise<Client> {
   const config = typeof options.config === "string" ? await loadConfig(options.config) : options.config;
   const key = typeof options.key === "string" ? await loadKey(options.key) : options.key;
-  return new Client({ ...options, config, key }, options.urls ? undefined : new PinnedTransport());
+  if (options.urls) return new Client({ ...options, config, key });
+
+  const transport = new PinnedTransport();
+  const client = new Client({ ...options, config, key }, transport);
+  dropped.register(client, transport);
+  return client;
 }

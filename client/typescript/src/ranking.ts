@@ -16,12 +16,16 @@ const LONGEST_MEMORY = 600_000;
 const PARALLEL = 4;
 const FIRST_PENALTY = 5000;
 const LONGEST_PENALTY = 300_000;
+/** This delay is worse than that of any probe, and better than none. */
+const UNPROVEN = 3_600_000;
 
 class Standing {
   /** The lot decides among equals that have never been left. */
   readonly lot = Math.random();
   /** When the endpoint was last found to be slow or failing, or -1. */
   leftAt = -1;
+  /** It stands in for the probes until one has been answered. */
+  guess = Number.MAX_SAFE_INTEGER;
   probes: number[] = [];
   /** The durations of calls, by cost. Quick reads must not make up for writes that are held back. */
   readonly calls = new Map<number, number[]>();
@@ -35,7 +39,7 @@ class Standing {
 
   /** Real calls count too, because a faulty replica could answer probes at once and hold everything else. */
   get delay(): number {
-    return Math.max(Math.min(Number.MAX_SAFE_INTEGER, ...this.probes), this.usual);
+    return Math.max(Math.min(this.guess, ...this.probes), this.usual);
   }
 
   add(cost: number, duration: number): void {
@@ -89,6 +93,11 @@ export class Ranking {
       return slower || a.standing.leftAt - b.standing.leftAt || a.standing.lot - b.standing.lot;
     });
     return all.map(({ endpoint }) => endpoint);
+  }
+
+  /** Prefers an endpoint until any has answered a probe. A quick handshake does not show that it serves calls. */
+  connectedFirst(endpoint: Endpoint): void {
+    this.#of(endpoint).guess = UNPROVEN;
   }
 
   probed(endpoint: Endpoint, duration: number): void {

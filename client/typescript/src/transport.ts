@@ -1,11 +1,13 @@
 import { printable, toText } from "./encoding.js";
-import { check, PbftError, RefusedError, VerificationError } from "./errors.js";
+import { check, describe, PbftError, RefusedError, VerificationError } from "./errors.js";
 import { Intake } from "./intake.js";
 import { Message } from "./message.js";
 
 const TOO_LARGE = 413;
 const NO_ROUTE = [404, 405, 501];
 const DENIALS: Record<number, string> = { 401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED" };
+/** These are the codes with which Node.js rejects a server's certificate. */
+const UNTRUSTED = /(^|_)CERT(_|$)|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^INVALID_(CA|PURPOSE)$/;
 
 /** A replica, or a relay such as `pbft serve`. */
 export interface Endpoint {
@@ -25,11 +27,16 @@ export interface Transport {
   post(endpoint: Endpoint, path: string, body: string, signal: AbortSignal): Promise<Message>;
   /** Only a transport that checks the replicas' keys may have this method. It must also send `authorization`. */
   get?(endpoint: Endpoint, path: string, token: string, signal: AbortSignal): Promise<Message>;
+  /** Makes a connection for the next call. A client then begins with the replica for which this ends first. */
+  open?(endpoint: Endpoint, signal: AbortSignal): Promise<void>;
   close(): void;
 }
 
 /** The server at a replica's address has another key, perhaps because the replica has been replaced. */
 export class UnexpectedKeyError extends PbftError {}
+
+/** A relay's certificate does not pass the usual checks. */
+export class UntrustedError extends PbftError {}
 
 /** A server does not know a path, or a web server in front of a relay does not pass it on. */
 export class NoRouteError extends VerificationError {}
@@ -40,11 +47,24 @@ const intake = new Intake();
 export const fetchTransport: Transport = {
   async post({ url, authorization }, path, body, signal) {
     const headers = { "Content-Type": "application/json", ...(authorization && { authorization }) };
-    const response = await fetch(url + path, { method: "POST", headers, body, signal, redirect: "error" });
+    const response = await fetch(url + path, { method: "POST", headers, body, signal, redirect: "error" }).catch(
+      explain,
+    );
     return parseResponse(response.status, await intake.share(url, signal).receive(chunksOf(response)));
   },
   close: () => undefined,
 };
+
+/** Throws the error of a fetch with its reason, because Node.js says only "fetch failed". */
+function explain(error: unknown): never {
+  const cause = error instanceof TypeError && error.cause;
+  if (!(cause instanceof Error)) throw error;
+
+  const code = "code" in cause ? String(cause.code) : "";
+  const reason = printable(cause.message || code);
+  if (UNTRUSTED.test(code)) throw new UntrustedError(reason, { cause });
+  throw new TypeError(`${describe(error)}: ${reason}`, { cause });
+}
 
 // Not all browsers can iterate over a stream.
 async function* chunksOf(response: Response): AsyncGenerator<Uint8Array> {

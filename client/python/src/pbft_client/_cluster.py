@@ -32,6 +32,7 @@ PATIENCE = 1.0
 _CONFIRMATION_LIFETIME = 5  # For how many seconds a quorum's answer counts as confirming the members.
 _REFRESH_INTERVAL = 2
 _PROBE_TIMEOUT = 5
+_FIRST_CONTACT = 2  # How long the first calls wait to learn which replica is nearest.
 _SIGNED_BY_A_QUORUM = (Subject.READ, Subject.NUMBERS, Subject.KEY)  # These answers confirm the members themselves.
 
 # The codes that asking again will not change.
@@ -84,6 +85,7 @@ class Cluster:
         self._refresher: asyncio.Task[None] | None = None
         self._probes: set[asyncio.Task[bool]] = set()
         self._surveyed = -1  # The last epoch for which all endpoints have been probed.
+        self._in_contact = asyncio.Event()  # It is set once a handshake has ended, or all have failed.
         self._adopt(members)
 
     def start(self) -> None:
@@ -141,8 +143,8 @@ class Cluster:
             self._hedges.served(time.monotonic() - began)
             return value
 
-        if self.direct:
-            self._survey(0)
+        if self.direct and not self._in_contact.is_set():
+            await self._make_contact(deadline)
         patience = patience or self._hedges.stretch(PATIENCE)
         plan = Plan(
             endpoints=lambda: self._ranking.order(self._endpoints),
@@ -343,18 +345,41 @@ class Cluster:
         if reported := self._reports.news(self.members, self._epoch):
             self._adopt(reported)
 
+    async def _make_contact(self, deadline: float) -> None:
+        """Connect to all replicas, and wait for the quickest. Half of the time is left for attempts that say more."""
+        self._survey(0)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(_FIRST_CONTACT, (deadline - time.monotonic()) / 2)):
+                if self._probes:
+                    await self._in_contact.wait()
+
+    async def _greet(self, endpoint: Endpoint) -> None:
+        """Make the connection for a probe. The first one to be ready goes to the waiting calls instead."""
+        await self._transport.open(endpoint)
+        if not self._in_contact.is_set():
+            self._ranking.connected_first(endpoint)
+            self._in_contact.set()
+            await self._transport.open(endpoint)
+
     def _survey(self, epoch: int) -> None:
         """Begin to probe all endpoints, for their distances and their chains, at most once for each epoch."""
         if self._surveyed < epoch and not self.closed:
             self._surveyed = epoch
             for endpoint in self._ranking.order(self._endpoints):
-                probe = asyncio.create_task(self._try_probe(endpoint))
+                probe = asyncio.create_task(self._try_probe(endpoint, greet=not self._in_contact.is_set()))
                 self._probes.add(probe)
-                probe.add_done_callback(self._probes.discard)
+                probe.add_done_callback(self._end_probe)
 
-    async def _try_probe(self, endpoint: Endpoint) -> bool:
+    def _end_probe(self, probe: asyncio.Task[bool]) -> None:
+        self._probes.discard(probe)
+        if not self._probes:
+            self._in_contact.set()
+
+    async def _try_probe(self, endpoint: Endpoint, greet: bool = False) -> bool:
         try:
             async with asyncio.timeout(_PROBE_TIMEOUT):
+                if greet:
+                    await self._greet(endpoint)
                 await self._probe(endpoint)
         except Exception as error:
             detach(error)
@@ -366,6 +391,8 @@ class Cluster:
         """Probe the replicas in turn. An idle client could otherwise lose a cluster whose addresses all change."""
         for turn in itertools.count():
             await asyncio.sleep(_REFRESH_INTERVAL)
+            self._survey(0)
+
             # The probe needs a task of its own, because its response is charged until that ends.
             probe = asyncio.create_task(self._try_probe(self._endpoints[turn % len(self._endpoints)]))
             if not await probe and not self.confirmed:

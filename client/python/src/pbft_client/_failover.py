@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 from ._encoding import printable
 from ._errors import OutdatedConfigError, RefusedError, UnavailableError, UnknownSignersError
 from ._ranking import Ranking
-from ._transport import Endpoint
+from ._transport import Endpoint, UntrustedError
 from ._turns import Turns
 
 _FIRST_PAUSE = 0.05
@@ -162,6 +162,12 @@ class Failover(Generic[T]):
             log.warning("still waiting for a verified answer%s", _report(current))
 
     def _check_refusals(self, current: list[_Progress]) -> None:
+        if all(isinstance(progress.error, UntrustedError) for progress in current):
+            advice = "for a private authority, name its certificate in SSL_CERT_FILE"
+            untrusted = UnavailableError(f"no relay has a trusted certificate ({advice})" + _report(current))
+            untrusted.retryable = False
+            raise untrusted
+
         by_code: dict[str, list[_Progress]] = {}
         for progress in current:
             if isinstance(progress.error, RefusedError):

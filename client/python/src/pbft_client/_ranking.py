@@ -22,12 +22,14 @@ _LONGEST_MEMORY = 600
 _PARALLEL = 4  # This many calls at once should take no longer than one.
 _FIRST_PENALTY = 5
 _LONGEST_PENALTY = 300
+_UNPROVEN = 3600  # This delay is worse than that of any probe, and better than none.
 
 
 @dataclass
 class _Record:
     lot: int = field(default_factory=lambda: secrets.randbits(32))  # It decides among equals that were never left.
     left_at: float = -math.inf  # When the endpoint was last found to be slow or failing.
+    guess: float = math.inf  # It stands in for the probes until one has been answered.
     probes: deque[float] = field(default_factory=lambda: deque(maxlen=3))
     # The durations of calls, by cost. Quick reads must not make up for writes that are held back.
     calls: dict[int, deque[float]] = field(default_factory=dict)
@@ -39,7 +41,7 @@ class _Record:
 
     def delay(self) -> float:
         """Real calls count too, because a faulty replica could answer probes at once and hold everything else."""
-        return max(min(self.probes, default=math.inf), self.usual)
+        return max(min(self.probes, default=self.guess), self.usual)
 
     def add(self, cost: int, duration: float) -> None:
         self.calls.setdefault(cost, deque(maxlen=_RECENT_CALLS)).append(duration)
@@ -87,6 +89,10 @@ class Ranking:
             return (False, max(delays[e], near), records[e].left_at, records[e].lot) if e.key else (False, 0)
 
         return sorted(endpoints, key=rank)
+
+    def connected_first(self, endpoint: Endpoint) -> None:
+        """Prefer an endpoint until any has answered a probe. A quick handshake does not show that it serves calls."""
+        self._records[endpoint].guess = _UNPROVEN
 
     def probed(self, endpoint: Endpoint, duration: float) -> None:
         self._records[endpoint].probes.append(duration)

@@ -8,7 +8,7 @@ import time
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from cryptography import x509
@@ -22,6 +22,7 @@ from ._http import Response, encode_request, read_response
 from ._intake import Intake, Share
 from ._message import Message, to_json
 from ._runtime import in_thread, runtime
+from ._stopwatch import Stopwatch
 
 _CONNECT_TIMEOUT = 10
 _MAX_DIALING = 4  # A handshake costs more than a call, so a burst of calls mostly waits for connections to be free.
@@ -30,6 +31,9 @@ _LINGER = 10
 # If an endpoint was silent for this many seconds before a call was abandoned, a firewall may have forgotten its
 # connections. The idle ones are then closed, since each of them would cost another attempt.
 _SUSPICIOUS_SILENCE = 0.5
+# A client that has made no call for this many seconds may have been frozen or asleep, so that a NAT has forgotten all
+# its connections. One that is awake keeps probing the replicas.
+_LONGEST_REST = 30
 _TOO_LARGE = 413
 _NO_ROUTE = (404, 405, 501)
 _DENIALS = {401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED"}
@@ -57,6 +61,10 @@ class UnexpectedKeyError(PbftError):
     """The server at a replica's address has another key, perhaps because the replica has been replaced."""
 
 
+class UntrustedError(PbftError):
+    """A relay's certificate does not pass the usual checks."""
+
+
 class NoRouteError(VerificationError):
     """A web server in front of a relay does not know a path."""
 
@@ -69,6 +77,7 @@ class Transport:
         self._idle: dict[Endpoint, list[_Connection]] = {}
         self._dialing: dict[Endpoint, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_DIALING))
         self._heard: dict[Endpoint, float] = {}  # When each endpoint last responded.
+        self._last_call = Stopwatch()
         self._exchanges: set[asyncio.Task[Response]] = set()
         self._intake = Intake()
         self._closed = False
@@ -85,8 +94,15 @@ class Transport:
         call = encode_request("GET", endpoint.url + path, f"Authorization: Bearer {token}")
         return await self._exchange(endpoint, call)
 
+    async def open(self, endpoint: Endpoint) -> None:
+        """Make a connection for the next call."""
+        self._notice_rest()
+        connection = await self._connect(endpoint)
+        self._idle.setdefault(endpoint, []).append(connection)
+
     async def _exchange(self, endpoint: Endpoint, call: bytes) -> Message:
         """Return the message in the response, or raise the error in it."""
+        self._notice_rest()
         began = time.monotonic()
         abandoned = asyncio.Event()
         share = self._intake.share(endpoint.url)
@@ -143,8 +159,7 @@ class Transport:
         self._closed = True
         for exchange in self._exchanges:
             exchange.cancel()
-        for endpoint in self._idle:
-            self._discard(endpoint)
+        self._discard_all()
 
     def _take(self, endpoint: Endpoint) -> _Connection | None:
         idle = self._idle.get(endpoint)
@@ -159,13 +174,26 @@ class Transport:
         while connection := self._take(endpoint):
             connection[1].transport.abort()
 
+    def _notice_rest(self) -> None:
+        if self._last_call.age() > _LONGEST_REST:
+            self._discard_all()
+        self._last_call = Stopwatch()
+
+    def _discard_all(self) -> None:
+        for endpoint in self._idle:
+            self._discard(endpoint)
+
     async def _connect(self, endpoint: Endpoint) -> _Connection:
         url = urlsplit(endpoint.url)
         sock = await _dial(url.hostname or "", url.port or (443 if url.scheme == "https" else 80))
         if url.scheme != "https":
             return await asyncio.open_connection(sock=sock)
         name = "pbft" if self._direct else url.hostname  # "pbft" selects the certificate of a replica's own key.
-        reader, writer = await asyncio.open_connection(sock=sock, ssl=self._context, server_hostname=name)
+        try:
+            reader, writer = await asyncio.open_connection(sock=sock, ssl=self._context, server_hostname=name)
+        except ssl.SSLCertVerificationError as error:
+            raise UntrustedError(error.verify_message) from None
+
         try:
             if endpoint.key and endpoint.key != _key_of(writer.get_extra_info("ssl_object")):
                 raise UnexpectedKeyError("it does not have the replica's key")
@@ -207,10 +235,14 @@ async def _dial(host: str, port: int) -> socket.socket:
             raise
         return sock
 
+    def resolve(flags: int) -> list[Any]:
+        # eventlet replaces this function with one whose parameters have other names.
+        return socket.getaddrinfo(host, port, socket.AF_UNSPEC, socket.SOCK_STREAM, 0, flags)
+
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+        found = resolve(socket.AI_NUMERICHOST)
     except socket.gaierror:
-        found = await in_thread(lambda: socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
+        found = await in_thread(lambda: resolve(0))
     *others, last = [(family, address) for family, _, _, _, address in found]
     for other in others:
         with suppress(OSError):

@@ -208,19 +208,22 @@ export class FakeCluster {
   /** A liar gives up after this many calls, so a client that keeps asking it fails an assertion instead of hanging. */
   stamina = 10;
   readonly #lies = new Map<string, Respond>();
-  readonly #transport: Transport = {
+  readonly transport: Transport = {
     post: (to, _path, body) => this.#post(to, JSON.parse(body) as Call),
     close: () => undefined,
   };
+  /** Lets the endpoints rank as they really would. */
+  readonly rank: () => void;
 
   constructor(readonly t: TestContext) {
     t.mock.method(performance, "now", () => this.now);
-    t.mock.method(Ranking.prototype, "order", (endpoints: Endpoint[]) => endpoints);
+    const { mock: order } = t.mock.method(Ranking.prototype, "order", (endpoints: Endpoint[]) => endpoints);
+    this.rank = () => order.restore();
   }
 
   connect({ relays = 0, keys = FOUNDERS } = {}): Cluster {
     const urls = relays > 0 && { urls: ALL.slice(0, relays).map((i) => endpoint(i).url) };
-    const cluster = new Cluster({ config: configOf(keys), key: KEY, ...urls }, "shop", this.#transport);
+    const cluster = new Cluster({ config: configOf(keys), key: KEY, ...urls }, "shop", this.transport);
     this.t.after(() => cluster.close());
     return cluster;
   }
@@ -228,7 +231,7 @@ export class FakeCluster {
   /** Returns a client of the application kv, under the latest rules. */
   client(options: Partial<ClientOptions> = {}, file: Partial<Config> = {}): Client {
     const config = { ...configOf(FOUNDERS), stateMachine: "kv", rulesVersion: 9, ...file };
-    const client = new Client({ config, key: KEY, clientId: "shop", timeout: Infinity, ...options }, this.#transport);
+    const client = new Client({ config, key: KEY, clientId: "shop", timeout: Infinity, ...options }, this.transport);
     this.t.after(() => client.close());
     return client;
   }
