@@ -13,6 +13,15 @@ class TokensTest(ClusterTest):
         await self.connect(relays=1).ask_at(self.endpoint(0), Question(Subject.READ, b"op"))
         self.assertEqual([tuple(map(bool, tokens)) for tokens in self.tokens], [(False, True)])
 
+    async def test_a_write_shows_a_token_to_a_replica_but_not_to_a_relay(self) -> None:
+        cluster = self.connect()
+        self.enterContext(mock.patch.object(cluster, "reconfirm_at"))
+        post = self.enterContext(mock.patch.object(cluster._transport, "post"))
+
+        for key in key_of(FOUNDERS[0]), None:
+            await cluster.post(self.endpoint(0)._replace(key=key), "/v1/submit", {})
+        self.assertEqual([bool(call.args[3]) for call in post.call_args_list], [True, False])
+
     async def test_each_replica_gets_its_own_token_for_a_few_seconds(self) -> None:
         clock = self.enterContext(mock.patch("pbft_client._tokens.time")).time
         cluster = self.connect()

@@ -219,7 +219,9 @@ export class Cluster {
 
   /** Makes a call whose response may have only f+1 signatures. */
   async post(endpoint: Endpoint, path: string, body: object, signal: AbortSignal): Promise<Message> {
-    const response = await this.#post(endpoint, path, body, signal);
+    // A write needs no token, but without one, its connection would count as a stranger's, which anybody can oust.
+    const to = (await this.#withToken(endpoint)) ?? endpoint;
+    const response = await this.#post(to, path, body, signal);
 
     // The endpoint may have held the response back for as long as it takes to retire and steal those keys.
     await this.reconfirmAt(endpoint, signal);
@@ -328,11 +330,15 @@ export class Cluster {
     return this.transport.post(endpoint, path, JSON.stringify({ proofs_after: known, ...body }), signal);
   }
 
+  /** Returns undefined for a relay, which must not get a token that it could use for other questions. */
+  async #withToken(endpoint: Endpoint): Promise<Endpoint | undefined> {
+    return endpoint.key ? this.#tokens?.authorize(endpoint.url, endpoint.key) : undefined;
+  }
+
   async #prove(endpoint: Endpoint, question: Question, signal: AbortSignal, more = {}): Promise<Message> {
-    // A relay must not get a token that it could use for other questions.
-    const pinned = endpoint.key && (await this.#tokens?.authorize(endpoint.url, endpoint.key));
+    const pinned = await this.#withToken(endpoint);
     const signer = pinned ? undefined : this.options.key;
-    const to = pinned || endpoint;
+    const to = pinned ?? endpoint;
 
     const body = { ...(await encodeQuestion(question, this.members.cluster, signer)), ...more };
     if (SIGNED_BY_A_QUORUM.includes(question.subject)) return this.#post(to, "/v1/prove", body, signal);

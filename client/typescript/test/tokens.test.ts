@@ -52,3 +52,19 @@ await test("a relay or a stranger gets a token only for its question", async (t)
   assert.equal(first.header, undefined);
   assert.notEqual(first.body, second.body);
 });
+
+await test("a write shows a token to a replica, but not to a relay", async (t) => {
+  const shown: boolean[] = [];
+  const post = (to: Endpoint) => {
+    shown.push(to.authorization !== undefined);
+    return Promise.reject(new Error("no answer"));
+  };
+  const transport = { post, get: () => assert.fail(), close: () => undefined };
+  const cluster = new Cluster({ config: configOf(FOUNDERS), key: KEY }, "shop", transport);
+  t.after(() => cluster.close());
+
+  for (const to of [{ ...endpoint(0), key: keyOf("a") }, endpoint(0)]) {
+    await assert.rejects(cluster.post(to, "/v1/submit", {}, t.signal), /no answer/);
+  }
+  assert.deepEqual(shown, [true, false]);
+});

@@ -218,6 +218,8 @@ class Cluster:
 
     async def post(self, endpoint: Endpoint, path: str, body: Mapping[str, object], token: str = "") -> Message:
         """Make a call whose response may have only f+1 signatures."""
+        # A write needs no token, but without one, its connection would count as a stranger's, which anybody can oust.
+        token = token or await self._tokens.for_replica(endpoint)
         response = await self._post(endpoint, path, body, token)
 
         # The endpoint may have held the response back for as long as it takes to retire and steal those keys.
