@@ -25,6 +25,7 @@ from pbft_client import (
 from pbft_client._calls import Calls
 from pbft_client._holder import Holder
 from pbft_client._lock import PendingLock, take_async_lock, take_lock
+from pbft_client._places import Place
 from pbft_client._reads import not_a_read
 
 PATIENCE = 120
@@ -87,6 +88,7 @@ class LockTest(unittest.TestCase):
         clocks = SimpleNamespace(monotonic=lambda: calls.clocks["monotonic"], time=lambda: calls.clocks["time"])
         for module in "_holder", "_line", "_stopwatch":
             self.enterContext(mock.patch(f"pbft_client.{module}.time", clocks))
+        self.tasks = self.enterContext(mock.patch("pbft_client._holder._tasks", set[object]()))
         self.log = self.enterContext(mock.patch("pbft_client._holder.log"))
         self.addCleanup(setattr, calls.cluster, "closed", True)
 
@@ -121,6 +123,16 @@ class LockTest(unittest.TestCase):
         self.assertTrue(lock.held())
         self.calls.advance(0.5)
         self.assertTrue(lost.wait(PATIENCE))
+
+    def test_a_late_renewal_does_not_revive_a_lock(self) -> None:
+        async def late() -> None:
+            self.calls.advance(SAFE * 0.6)
+
+        lock = take_lock(*self.arguments())
+        self.calls.answer = late
+        self.calls.advance(SAFE / 2)
+        until(lambda: self.calls.writes > 1 and lock._holder._sent.age() < SAFE)
+        self.assertFalse(lock.held())
 
     def test_either_clock_ends_a_lock_for_good(self) -> None:
         for clock in "monotonic", "time":
@@ -330,6 +342,44 @@ class LockTest(unittest.TestCase):
                 until(self.warnings)
         self.assertTrue(in_time[0])
         self.assertIn(reason, self.warnings()[0])
+
+    def test_the_key_is_renewed_while_its_release_waits_for_earlier_writes(self) -> None:
+        async def atomic(steps: Any, conditions: Any, once: None, deadline: float, place: Place) -> SimpleNamespace:
+            while place is Place.LAST and backlog:
+                if self.calls.clocks["monotonic"] >= deadline:
+                    raise UnavailableError("no answer")
+                await asyncio.sleep(0.01)
+            return await FakeCalls.atomic(self.calls, steps, conditions)
+
+        backlog = True
+        holder, wait, deadline, _ = self.arguments()
+        lock = take_lock(holder, wait, deadline, lambda _: 0)
+        with mock.patch.object(self.calls, "atomic", atomic):
+            self.assertTrue(lock.release())
+            for writes in range(2, 6):
+                until(lambda: holder._sent.age() == 0)
+                self.calls.advance(SAFE / 2)
+                until(lambda: self.calls.writes == writes or len(self.tasks) < 2)
+                self.assertEqual((self.calls.writes, lock.held()), (writes, False))
+
+            backlog = False
+            until(lambda: not self.tasks)
+        self.assertEqual((self.calls.holder, self.warnings()), (None, []))
+
+    def test_a_release_gives_up_once_the_key_has_expired(self) -> None:
+        async def atomic(steps: Any, conditions: Any, once: None, deadline: float, place: Place) -> None:
+            if place is Place.LAST:
+                await asyncio.Future()
+            self.calls.advance(30)
+            raise UnavailableError("nobody listens")
+
+        holder, wait, deadline, _ = self.arguments()
+        lock = take_lock(holder, wait, deadline, lambda _: 0)
+        with mock.patch.object(self.calls, "atomic", atomic):
+            lock.release()
+            self.calls.advance(SAFE / 2)
+            until(lambda: not self.tasks)
+        self.assertEqual(self.warnings(), ["the lock 'k' is left to expire: nobody listens"])
 
     def test_errors_speak_of_what_the_caller_knows(self) -> None:
         for step, name in enumerate(["the lock's key", "the counter"]):

@@ -1,4 +1,4 @@
-// Takes, renews and releases a lock by the recipe in docs/kv.md.
+// Takes, renews and releases a lock by the recipe in docs/locks.md.
 
 import { type AtomicResult, type Condition, encodeSeconds, type Step } from "./atomic.js";
 import { type Config, DEFAULT_MAX_DRIFT, DEFAULT_VIEW_CHANGE_TIMEOUT } from "./config.js";
@@ -87,6 +87,7 @@ class Terms {
   readonly key: Uint8Array;
   readonly name: string;
   readonly label: string;
+  readonly ttl: number;
   /** How long the key certainly lasts after a write was first sent. */
   readonly safe: number;
   readonly #counter: Uint8Array;
@@ -122,7 +123,8 @@ class Terms {
       );
     }
     this.#ttlSeconds = ttlSeconds;
-    this.safe = ttlSeconds * 1000 - margin;
+    this.ttl = ttlSeconds * 1000;
+    this.safe = this.ttl - margin;
   }
 
   withLine<T>(work: (line: Line) => Promise<T>): Promise<T> {
@@ -149,21 +151,21 @@ class Terms {
   }
 
   /** Deletes the key, or throws a ConditionError. */
-  async delete(token: string, place: Place, signal?: AbortSignal): Promise<void> {
-    const timeout = this.#ttlSeconds * 1000;
+  async delete(token: string, place: Place, signal: AbortSignal, timeout = this.ttl): Promise<void> {
     await this.#write([{ op: "delete", key: this.key }], { conditions: this.#holds(token), signal, timeout }, place);
   }
 
   /**
    * Deletes the key, and reports whether it is known not to have held the token. The patience only limits the wait:
-   * the write goes on for as long as it could be of use.
+   * the write goes on for as long as it could be of use, which is while `keep` runs, or else for the time to live.
    */
-  async release(token: string, patience: number): Promise<{ disproved: boolean }> {
+  async release(token: string, patience: number, keep?: (done: AbortSignal) => Promise<void>) {
     const done = new AbortController();
     const outcome = { disproved: false };
-    void this.delete(token, "last")
+    void this.delete(token, "last", done.signal, keep ? Infinity : this.ttl)
       .catch((error: unknown) => (outcome.disproved = error instanceof ConditionError)) // Otherwise the key expires.
       .finally(() => done.abort());
+    void keep?.(done.signal).finally(() => done.abort());
 
     await pause(patience, done.signal);
     return outcome;
@@ -335,9 +337,12 @@ class Holder implements Lock {
 
     const terms = this.#terms;
     const wasHeld = this.held();
-    const patience = wasHeld ? terms.store.timeout : RELEASE_GRACE;
+    const free = () =>
+      wasHeld
+        ? terms.release(this.token, terms.store.timeout, (done) => this.#keepUntil(done))
+        : terms.release(this.token, RELEASE_GRACE);
     this.#end.abort(new PbftError(`the lock ${terms.name} was released`));
-    const { disproved } = await terms.withLine((line) => line.release(() => terms.release(this.token, patience)));
+    const { disproved } = await terms.withLine((line) => line.release(free));
 
     if (!wasHeld) throw this.#end.signal.reason as LockLostError;
     if (disproved) throw new LockLostError(`the lock ${terms.name} ${NOT_OURS}`);
@@ -356,32 +361,35 @@ class Holder implements Lock {
     while (this.held()) await pause(Math.min(this.#terms.safe - this.#age(), CLOCK_CHECK), this.#end.signal);
   }
 
-  /** Renews the lock whenever a third of its safe time has passed, which leaves the rest for a change of primary. */
   async #keep(): Promise<void> {
-    const { signal } = this.#end;
-    while (this.held()) {
-      const early = this.#terms.safe / 3 - this.#age();
-      if (early > 0) await pause(Math.min(early, CLOCK_CHECK), signal);
-      else if (!(await this.#renew())) await pause(RENEWAL_PAUSE, signal);
-    }
+    while (this.held()) await this.#renewIfDue(this.#end.signal);
   }
 
-  /** Makes one renewal, and reports whether it has succeeded. */
-  async #renew(): Promise<boolean> {
+  /** Renews the key while its deletion waits for the client's earlier writes, which may take a long time. */
+  async #keepUntil(done: AbortSignal): Promise<void> {
+    const waited = stopwatch();
+    while (!done.aborted && Math.min(waited(), this.#age()) < this.#terms.ttl) await this.#renewIfDue(done);
+  }
+
+  /** Renews the key once a third of its safe time has passed, which leaves the rest for a change of primary. */
+  async #renewIfDue(signal: AbortSignal): Promise<void> {
+    const early = this.#terms.safe / 3 - this.#age();
+    if (early > 0) return pause(Math.min(early, CLOCK_CHECK), signal);
+
     // The write gives up just before the lock lapses, so that the report of the loss can say why it has failed.
     const timeout = Math.max(Math.floor(this.#terms.safe - this.#age() - CLOCK_CHECK), 0);
     const age = stopwatch();
     try {
-      await this.#terms.renew(this.token, this.#end.signal, timeout);
+      await this.#terms.renew(this.token, signal, timeout);
     } catch (error) {
       this.#failure ??= error;
       if (error instanceof ConditionError) this.#stop(NOT_OURS);
-      return false;
+      return pause(RENEWAL_PAUSE, signal);
     }
 
+    this.held(); // This ends a lock that has lapsed, which a late answer must not revive.
+    this.#age = age;
     this.#failure = undefined;
-    if (this.held()) this.#age = age; // A late answer must not revive a lock that has lapsed.
-    return true;
   }
 }
 

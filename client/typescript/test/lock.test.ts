@@ -12,8 +12,10 @@ import {
   UnavailableError,
   UnknownOutcomeError,
 } from "../src/errors.js";
+import { pause } from "../src/line.js";
 import { type Store, takeLock } from "../src/lock.js";
 import type { AtomicOptions, LockOptions } from "../src/options.js";
+import type { Place } from "../src/places.js";
 import { FakeCluster } from "./support/fakes.js";
 
 /** This is how long a lock with the default settings is held without a renewal. */
@@ -65,6 +67,20 @@ class FakeStore implements Store {
       this.t.mock.timers.tick(50);
       await setImmediate();
     }
+  }
+
+  /** Makes releases wait, as they do behind earlier writes, until the returned controller is aborted. */
+  holdReleases(): AbortController {
+    const backlog = new AbortController();
+    const atomic = this.atomic.bind(this);
+    this.t.mock.method(this as Store, "atomic", async (steps: Step[], options: AtomicOptions, place?: Place) => {
+      if (place === "last") {
+        await pause(options.timeout ?? 0, backlog.signal, options.signal ?? backlog.signal);
+        if (!backlog.signal.aborted) throw new UnavailableError("no answer");
+      }
+      return atomic(steps, options);
+    });
+    return backlog;
   }
 
   /** Lets each call time out, and returns a function that ends this. */
@@ -132,6 +148,14 @@ await test("a holder counts from when its write was sent, and a late answer does
 
   answer();
   await store.pass(50);
+  assert.equal(lock.held(), false);
+});
+
+await test("a late renewal does not revive a lock", async (t) => {
+  const store = new FakeStore(t);
+  const lock = await takeLock(store, "k", {});
+  store.answer = () => (store.wall += store.writes === 2 ? SAFE * 0.8 : 0);
+  while (store.writes < 2) await store.pass(50);
   assert.equal(lock.held(), false);
 });
 
@@ -290,6 +314,34 @@ await test("a holder says why its renewals have failed", async (t) => {
   const reason = /not renewed within 22750 ms: nobody listens/;
   assert.match(String(lock.signal.reason), reason);
   await assert.rejects(lock.release(), reason);
+});
+
+await test("the key is renewed while its release waits for earlier writes", async (t) => {
+  const store = new FakeStore(t);
+  const lock = await takeLock(store, "k", {});
+  const backlog = store.holdReleases();
+  const releasing = lock.release();
+  await store.pass(2 * SAFE + 1000);
+  await releasing;
+  assert.deepEqual([store.writes, lock.held()], [7, false]);
+
+  backlog.abort();
+  await store.pass(SAFE);
+  assert.deepEqual([store.writes, store.holder], [8, undefined]);
+});
+
+await test("a release gives up once the key has expired", async (t) => {
+  const store = new FakeStore(t);
+  const lock = await takeLock(store, "k", {});
+  const backlog = store.holdReleases();
+  store.answer = () => Promise.reject(new UnavailableError("nobody listens"));
+  void lock.release();
+  await store.pass(31_000);
+
+  const { writes } = store;
+  backlog.abort();
+  await store.pass(SAFE);
+  assert.equal(store.writes, writes);
 });
 
 await test("a callback is refused, because it would never run", async (t) => {

@@ -1,7 +1,8 @@
-"""Takes, renews and releases a lock by the recipe in docs/kv.md. Its coroutines run on the loop of the process."""
+"""Takes, renews and releases a lock by the recipe in docs/locks.md. Its coroutines run on the process's loop."""
 
 import asyncio
 import logging
+import math
 import os
 import random
 import re
@@ -235,30 +236,43 @@ class Holder:
         keeper.cancel()
 
     async def _keep(self) -> None:
-        """Renew the lock whenever a third of its safe time has passed. That leaves the rest for a change of primary."""
         while self.held():
-            if (early := self._safe / 3 - self._sent.age()) > 0:
-                await asyncio.sleep(min(early, _CLOCK_CHECK))
-                continue
+            await self._renew_if_due()
 
-            # The write gives up just before the lock lapses, so that the report of the loss can say why it has failed.
-            deadline = time.monotonic() + self._safe - self._sent.age() - _CLOCK_CHECK
-            sent = Stopwatch()
-            try:
-                await self._write_if(self.token, self._put(self.token), deadline, Place.FIRST)
-            except ConditionError:
-                if self.held():
-                    self._end(f"it {_NOT_OURS}")
-                    log.warning("the lock %s %s", self.name, _NOT_OURS)
-            except PbftError as error:
-                self._failure = self._failure or error
-                level = logging.WARNING if isinstance(error, ApplicationError) else logging.INFO
-                log.log(level, "renewing the lock %s: %s", self.name, error)
-                await asyncio.sleep(_RENEWAL_PAUSE)
-            else:
-                if self.held():  # A late answer must not revive a lock that has lapsed.
-                    self._sent = sent
-                    self._failure = None
+    async def _keep_during(self, deletion: asyncio.Task[None]) -> None:
+        """Renew the key while its deletion waits for the client's earlier writes, which may take a long time."""
+        began = Stopwatch()
+        while not deletion.done() and min(began.age(), self._sent.age()) < self._ttl:
+            await self._renew_if_due()
+        if deletion.cancel():
+            log.warning("the lock %s is left to expire: %s", self.name, self._failure)
+
+    async def _renew_if_due(self) -> None:
+        """Renew the key once a third of its safe time has passed. That leaves the rest for a change of primary."""
+        if (early := self._safe / 3 - self._sent.age()) > 0:
+            return await asyncio.sleep(min(early, _CLOCK_CHECK))
+
+        # The write gives up just before the lock lapses, so that the report of the loss can say why it has failed.
+        deadline = time.monotonic() + self._safe - self._sent.age() - _CLOCK_CHECK
+        sent = Stopwatch()
+        try:
+            await self._write_if(self.token, self._put(self.token), deadline, Place.FIRST)
+        except PbftError as error:
+            self._note_failure(error)
+            return await asyncio.sleep(_RENEWAL_PAUSE)
+
+        self.held()  # This ends a lock that has lapsed, which a late answer must not revive.
+        self._sent = sent
+        self._failure = None
+
+    def _note_failure(self, error: PbftError) -> None:
+        self._failure = self._failure or error
+        if not isinstance(error, ConditionError):
+            level = logging.WARNING if isinstance(error, ApplicationError) else logging.INFO
+            log.log(level, "renewing the lock %s: %s", self.name, error)
+        elif self.held():
+            self._end(f"it {_NOT_OURS}")
+            log.warning("the lock %s %s", self.name, _NOT_OURS)
 
     async def release(self, deadline: float) -> bool:
         """Delete the key if it holds this holder's token, and report whether the lock was held until now."""
@@ -269,7 +283,9 @@ class Holder:
         if token and os.getpid() == self._pid:
             # The deadline only limits the wait. The write goes on for as long as it could be of use.
             patience = deadline - time.monotonic()
-            deletion = _spawn(self._delete(token))
+            deletion = _spawn(self._delete(token, math.inf if was_held else time.monotonic() + self._ttl))
+            if was_held:
+                _spawn(self._keep_during(deletion))
             await asyncio.wait([deletion], timeout=patience if was_held else min(patience, _RELEASE_GRACE))
         return was_held and not self._disproved
 
@@ -278,8 +294,7 @@ class Holder:
         self._end()
         await self.release(time.monotonic() + _RELEASE_GRACE)
 
-    async def _delete(self, token: str) -> None:
-        deadline = time.monotonic() + self._ttl
+    async def _delete(self, token: str, deadline: float) -> None:
         with self._line.releasing() if self.token else nullcontext():
             try:
                 await self._write_if(token, {"op": "delete", "key": self._key}, deadline, Place.LAST)
