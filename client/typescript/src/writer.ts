@@ -35,6 +35,8 @@ interface Manner {
   grouped?: boolean;
   withoutProof?: boolean;
   renewal?: boolean;
+  /** How many numbers the write has lost, if it gets new ones automatically. */
+  losses?: number;
 }
 
 /** What a caller says about a write. */
@@ -49,9 +51,8 @@ interface Order {
 
 /** An operation that gets new numbers until one of them is not lost. */
 class Job {
-  losses = 0;
   alone: boolean;
-  readonly manner: Manner;
+  readonly manner: Manner & { losses: number };
 
   constructor(
     readonly op: Uint8Array,
@@ -60,7 +61,7 @@ class Job {
     const { check, kind = OPERATION, mayGroup = false, renewal = false } = order;
     this.alone = renewal || !mayGroup;
     // A faulty replica can hold each request back until other processes have closed its number.
-    this.manner = { check, kind, renewal, isNew: true, withoutProof: mayGroup, couriers: new Turns() };
+    this.manner = { check, kind, renewal, isNew: true, withoutProof: mayGroup, couriers: new Turns(), losses: 0 };
   }
 }
 
@@ -163,17 +164,24 @@ export class Writer {
     }
 
     // A write that goes alone can aim further ahead than its neighbours, and choose its courier.
-    job.losses++;
-    job.alone ||= job.losses > (this.service ? REGROUPED_LOSSES : 0);
+    const losses = ++job.manner.losses;
+    job.alone ||= losses > (this.service ? REGROUPED_LOSSES : 0);
+
+    // The move begins here, because the crowded id has no room for a write until the others have lost too.
     this.service?.lose(writer);
-    await new Promise((resolve) => setTimeout(resolve, Math.random() * 2 ** Math.min(job.losses, 9)));
+    await this.#awaitMove(job, signal);
+
+    await new Promise((resolve) => setTimeout(resolve, Math.random() * 2 ** Math.min(losses, 9)));
     return undefined;
+  }
+
+  async #awaitMove({ order }: Job, signal: Signal): Promise<void> {
+    if (!order.renewal) await this.service?.settle(signal);
   }
 
   /** Returns the id for a write's next attempt, once it is ready to choose a number. */
   async #choose(job: Job, signal: Signal): Promise<Writer> {
-    if (this.service && !job.order.renewal) await this.service.settle(signal);
-
+    await this.#awaitMove(job, signal);
     const writer = this.#current;
     try {
       await writer.#prepare(() => writer.#mustLearn(), writer.#queuesFor(job.order), signal);
@@ -192,8 +200,9 @@ export class Writer {
   }
 
   /** Sends a write under a new number. A NumberTakenError proves that it will never be executed under that. */
-  async #attempt({ op, order, manner, losses, alone }: Job, signal: Signal): Promise<Receipt> {
+  async #attempt({ op, order, manner, alone }: Job, signal: Signal): Promise<Receipt> {
     const { numbers } = this;
+    const { losses } = manner;
     const number = order.renewal ? numbers.keepForRenewal(losses) : await numbers.keepInTurn(losses, signal);
     try {
       const receipt = alone
@@ -271,9 +280,7 @@ export class Writer {
     }
 
     if (typeof ended === "string") {
-      this.#lose(ended === "taken");
-      if (ended === "closed") couriers?.useless();
-      return this.#checked(delivery.request, await this.#findFirst(delivery, ended, signal), manner);
+      return this.#checked(delivery.request, await this.#explain(delivery, ended, manner, signal), manner);
     }
 
     this.#exists = true;
@@ -331,28 +338,40 @@ export class Writer {
     }
   }
 
-  /** Returns the receipt of an earlier request with the idempotency key of one that will never be executed. */
-  async #findFirst({ request, noRoom }: Delivery, loss: Loss, signal: Signal): Promise<Receipt> {
-    const { number, idempotency_key: key } = request;
-    if (key) {
-      const op = fromBase64(request.op);
-      const unknown = (cause: unknown): never => {
-        throw new UnknownOutcomeError(request, cause);
-      };
-      const answer = await askAbout(this, key, signal).catch(unknown);
-      if (await isOf(answer, op)) return firstReceipt(this.cluster, answer, op, signal).catch(unknown);
+  /** Returns the receipt of an earlier request with the same idempotency key, or says why a request has none. */
+  async #explain(delivery: Delivery, loss: Loss, { losses, couriers }: Manner, signal: Signal): Promise<Receipt> {
+    // A first collision needs no question about the key, because the next attempt will run into it too.
+    const isCollision = losses === 0 && loss === "taken";
+    const first = isCollision ? undefined : await this.#findFirst(delivery, signal);
+    if (first) return first;
 
-      if (answer.result.length > 0) throw new RefusedError("FAILED_PRECONDITION", explainReused(key));
-      if (noRoom) {
-        throw Object.assign(new RefusedError("RESOURCE_EXHAUSTED", `${NO_ROOM}: ${noRoom}`), { retryable: true });
-      }
-    }
-
+    this.#lose(loss === "taken");
+    if (loss === "closed") couriers?.useless();
+    const { number } = delivery.request;
     const reason =
       loss === "taken"
         ? `has used the number ${number} for another request`
         : `has closed the number ${number} without using it`;
     throw new NumberTakenError(`${this.client} ${reason}, so this request will never be executed: make a new one`);
+  }
+
+  /** Returns the receipt of an earlier request with the idempotency key of one that will never be executed. */
+  async #findFirst({ request, noRoom }: Delivery, signal: Signal): Promise<Receipt | undefined> {
+    const key = request.idempotency_key;
+    if (!key) return undefined;
+
+    const op = fromBase64(request.op);
+    const unknown = (cause: unknown): never => {
+      throw new UnknownOutcomeError(request, cause);
+    };
+    const answer = await askAbout(this, key, signal).catch(unknown);
+    if (await isOf(answer, op)) return firstReceipt(this.cluster, answer, op, signal).catch(unknown);
+
+    if (answer.result.length > 0) throw new RefusedError("FAILED_PRECONDITION", explainReused(key));
+    if (noRoom) {
+      throw Object.assign(new RefusedError("RESOURCE_EXHAUSTED", `${NO_ROOM}: ${noRoom}`), { retryable: true });
+    }
+    return undefined;
   }
 
   /** Throws, before anything is signed, unless a write can have an idempotency key. */

@@ -123,14 +123,12 @@ class Writer:
                 try:
                     receipt = await writer._attempt(job, deadline)
                 except NumberTakenError:
-                    self._note_loss(job, writer)
-                else:
-                    if self.service:
-                        self.service.succeed()
-                    return receipt
+                    await self._recover(job, writer, deadline)
+                    continue
 
-                pause = secrets.randbelow(2 ** min(job.losses, 9)) / 1000
-                await asyncio.sleep(min(pause, deadline - time.monotonic()))
+            if self.service:
+                self.service.succeed()
+            return receipt
 
     async def open(self, create: bool, deadline: float) -> bool:
         """Report whether the id exists. A read creates it, because a liar could keep a write that is refused."""
@@ -149,9 +147,7 @@ class Writer:
 
     async def _choose(self, job: _Job, deadline: float) -> "Writer":
         """Return the id for a write's next attempt, once it is ready to choose a number."""
-        if self.service and not job.renewal:
-            await self.service.settle(deadline)
-
+        await self._await_move(job, deadline)
         writer = self._current
         try:
             await writer._prepare(writer._must_learn, writer._queues_for(job.renewal), deadline)
@@ -162,12 +158,23 @@ class Writer:
             return await self._choose(job, deadline)
         return writer
 
-    def _note_loss(self, job: _Job, writer: "Writer") -> None:
-        """A write that goes alone can aim further ahead than its neighbours, and choose its courier."""
+    async def _recover(self, job: _Job, writer: "Writer", deadline: float) -> None:
+        """Prepare for another attempt, after a write is proved to have lost its number."""
+        # A write that goes alone can aim further ahead than its neighbours, and choose its courier.
         job.losses += 1
         job.alone = job.alone or job.losses > (_REGROUPED_LOSSES if self.service else 0)
+
+        # The move begins here, because the crowded id has no room for a write until the others have lost too.
         if self.service:
             self.service.lose(writer)
+        await self._await_move(job, deadline)
+
+        pause = secrets.randbelow(2 ** min(job.losses, 9)) / 1000
+        await asyncio.sleep(min(pause, deadline - time.monotonic()))
+
+    async def _await_move(self, job: _Job, deadline: float) -> None:
+        if self.service and not job.renewal:
+            await self.service.settle(deadline)
 
     def _must_learn(self) -> bool:
         """After a pause, an old number will do if its loss could be proved from the latest batches alone."""
@@ -245,7 +252,6 @@ class Writer:
         """Send a request. It has a job if this process has just chosen its number."""
         number = request["number"]
         kind = job.kind if job else kind
-        couriers = job.couriers if job else None
         queues = self._queues_for(bool(job and job.renewal))
         strict = self._signs_outcomes or self._must_sign_outcomes or request.get("since") is not None
         contested = job is not None or self.numbers.shared
@@ -259,7 +265,7 @@ class Writer:
                 await self.numbers.await_turn(number, deadline)
                 async with queues.connections.enter(deadline):
                     await queues.waves.join(queues.connections.inside)
-                    outcome = await delivery.run(deadline, couriers)
+                    outcome = await delivery.run(deadline, job.couriers if job else None)
         except PbftError as error:  # Errors are not signed, so they prove nothing.
             recalled = None
             if is_lost_number(error):
@@ -270,10 +276,7 @@ class Writer:
             return self._checked(delivery.request, recalled, check, kind, proof=not grouped)
 
         if isinstance(outcome, Loss):
-            self._lose(collided=outcome is Loss.TAKEN)
-            if couriers and outcome is Loss.CLOSED:
-                couriers.useless()
-            outcome = await self._find_first(delivery, outcome, deadline)
+            outcome = await self._explain(delivery, outcome, job, deadline)
         else:
             self._succeed(number, delivery.hint)
             if grouped:
@@ -318,27 +321,41 @@ class Writer:
                 return replace(first, repeated=(first.client, first.number) != (request["client"], request["number"]))
         return None
 
-    async def _find_first(self, delivery: Delivery, loss: Loss, deadline: float) -> Receipt:
+    async def _explain(self, delivery: Delivery, loss: Loss, job: _Job | None, deadline: float) -> Receipt:
+        """Return the receipt of an earlier request with the same idempotency key, or say why a request has none."""
+        # A first collision needs no question about the key, because the next attempt will run into it too.
+        is_collision = job and not job.losses and loss is Loss.TAKEN
+        if not is_collision and (first := await self._find_first(delivery, deadline)):
+            return first
+
+        self._lose(collided=loss is Loss.TAKEN)
+        if job and loss is Loss.CLOSED:
+            job.couriers.useless()
+        reason = loss.value.format(delivery.request["number"])
+        raise NumberTakenError(f"{self.client} {reason}, so this request will never be executed: make a new one")
+
+    async def _find_first(self, delivery: Delivery, deadline: float) -> Receipt | None:
         """Return the receipt of an earlier request with the idempotency key of one that will never be executed."""
         request = delivery.request
+        key = request.get("idempotency_key")
+        if not key:
+            return None
+
         op = from_base64(request["op"])
-        if key := request.get("idempotency_key"):
-            try:
-                answer = await ask_about(self._cluster, self._key, self.client, key, deadline)
-                if is_of(answer, op):
-                    return await first_receipt(self._cluster, answer, op, deadline)
-            except PbftError as error:
-                raise UnknownOutcomeError(request, error) from error
+        try:
+            answer = await ask_about(self._cluster, self._key, self.client, key, deadline)
+            if is_of(answer, op):
+                return await first_receipt(self._cluster, answer, op, deadline)
+        except PbftError as error:
+            raise UnknownOutcomeError(request, error) from error
 
-            if answer.result:
-                raise RefusedError("FAILED_PRECONDITION", explain_reused(key))
-            if delivery.no_room:
-                full = RefusedError("RESOURCE_EXHAUSTED", f"{NO_ROOM}: {delivery.no_room}")
-                full.retryable = True
-                raise full
-
-        reason = loss.value.format(request["number"])
-        raise NumberTakenError(f"{self.client} {reason}, so this request will never be executed: make a new one")
+        if answer.result:
+            raise RefusedError("FAILED_PRECONDITION", explain_reused(key))
+        if delivery.no_room:
+            full = RefusedError("RESOURCE_EXHAUSTED", f"{NO_ROOM}: {delivery.no_room}")
+            full.retryable = True
+            raise full
+        return None
 
     async def _allow_key(self, key: str, chosen: int | None, deadline: float) -> None:
         """Raise an error, before anything is signed, unless a write can have an idempotency key."""
