@@ -78,11 +78,12 @@ def answer(
 
 
 def receipt(call: Json, result: bytes, signers: int = 2) -> Json:
+    kind = 2 if call.get("kind") == "REQUEST_KIND_READ" else 1
     request = sized(call["client"]) + u64(call["number"]) + u64(BATCH)
-    request += digest("request", ID, u8(1), from_base64(call["op"]))
+    request += digest("request", ID, u8(kind), from_base64(call["op"]))
     statement = tagged("reply", ID, u64(0), request, u8(1), digest("value", ID, result))
     signatures = [{"replica": i, "signature": secret_of(FOUNDERS[i]).sign(statement)} for i in range(signers)]
-    return dict(call, cluster_id=ID, kind=1, n=BATCH, result=result, signatures=signatures)
+    return dict(call, cluster_id=ID, kind=kind, n=BATCH, result=result, signatures=signatures)
 
 
 def executed(call: Json, result: bytes = b"true", signers: int = 2) -> Json:

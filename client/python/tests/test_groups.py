@@ -86,7 +86,6 @@ class LedgerTest(ClusterTest):
     async def asyncSetUp(self) -> None:
         await super().asyncSetUp()
         self.enterContext(mock.patch("pbft_client._gatherer._LONGEST_WAIT", 3600))
-        self.enterContext(mock.patch("pbft_client._numbers._FIRST_ROOM", 1000))
         self.enterContext(mock.patch("pbft_client._gate._LEAST_FOR_WAVES", 1000))
         self.now = self.enterContext(mock.patch("pbft_client._groups.time")).monotonic
         self.now.return_value = time.monotonic()

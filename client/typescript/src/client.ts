@@ -48,7 +48,6 @@ import { idOf, Service } from "./service.js";
 import { SharedReads } from "./shared_reads.js";
 import { type Signal, Stopper, toAbortSignal } from "./signal.js";
 import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
-import { Turns } from "./turns.js";
 import { checkClientId, checkNumber, Writer } from "./writer.js";
 
 const DEFAULT_TIMEOUT = 30_000;
@@ -63,8 +62,6 @@ export class Client {
   readonly #reader: Reader;
   readonly #sharedReads: SharedReads;
   readonly #writers = new Map<string, Writer>();
-  /** All ids share them, or a liar could mislead a service again after each move. */
-  readonly #informants = new Turns();
   readonly #backlog = new Backlog();
   readonly #calls = new Set<Stopper>();
   readonly #reading = new Gate(() => MAX_IN_FLIGHT);
@@ -357,7 +354,7 @@ export class Client {
     const known = this.#writers.get(id);
     if (known) return known;
 
-    const writer = new Writer(this.#cluster, key, id, this.#informants);
+    const writer = new Writer(this.#cluster, key, id);
     if (service && id === this.clientId) writer.service = new Service(this.#cluster, writer, (id) => this.#writer(id));
     this.#writers.set(id, writer);
     return writer;

@@ -6,6 +6,7 @@ import { Gate } from "./gate.js";
 import { maxFaulty } from "./members.js";
 import { type Signal, toAbortSignal, within } from "./signal.js";
 import { type Endpoint, nameOf } from "./transport.js";
+import { Turns } from "./turns.js";
 
 // Each of the ids NAME/~1 to NAME/~255 has its own range of numbers, far above those that come from the clock. A
 // look-up under the wrong id thus finds nothing, instead of another write.
@@ -41,7 +42,7 @@ export function idOf(client: string, number: number): string {
 interface Destination {
   readonly client: string;
   /** Reports whether the id is proved to exist. */
-  open(create: boolean, signal: Signal): Promise<boolean>;
+  open(create: boolean, informants: Turns, signal: Signal): Promise<boolean>;
 }
 
 /** The indexes of a name's ids. */
@@ -51,6 +52,7 @@ type Advice = Record<"idle" | "existing" | "creatable", number[]>;
 export class Service<W extends Destination> {
   current: W;
   readonly #moving = new Gate(() => 1);
+  readonly #informants = new Turns();
   #crowded = false;
   #searches = 0;
   #nextSearch = 0;
@@ -111,8 +113,10 @@ export class Service<W extends Destination> {
     const chosen = choices[Math.floor(Math.random() * choices.length)];
     if (chosen === undefined) return;
 
+    // Whoever has named the last id's next number may have caused the loss, and could do so after every move.
+    this.#informants.useless();
     const writer = this.writer(chosen);
-    if (await writer.open(direct, signal)) this.current = writer;
+    if (await writer.open(direct, this.#informants, signal)) this.current = writer;
   }
 
   /** Returns what f+1 replicas say, so that no liar can create an id or steer processes into each other. */

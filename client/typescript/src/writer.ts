@@ -86,7 +86,7 @@ export class Writer {
   readonly #queues = new Queues(() => this.#current.#room(this.#grouping));
   readonly #renewals = new Queues(() => this.#current.#room(false));
   /** A faulty replica can have f+1 sign a next number that is far too low. */
-  readonly #informants: Turns;
+  readonly #informants = new Turns();
   /** Whether the client groups its writes. */
   #grouping = false;
   #exists = false;
@@ -97,11 +97,9 @@ export class Writer {
     readonly cluster: Cluster,
     readonly key: Key,
     readonly client: string,
-    informants = new Turns(),
   ) {
     this.numbers = new Numbers(cluster.config.clientWindow, firstNumber(client));
     this.#groups = new Groups(this);
-    this.#informants = informants;
   }
 
   async sign(op: Uint8Array, chosen: number | undefined, signal: Signal): Promise<SignedRequest> {
@@ -132,8 +130,8 @@ export class Writer {
   }
 
   /** Reports whether the id exists. A read creates it, because a liar could keep a write that is refused. */
-  async open(create: boolean, signal: Signal): Promise<boolean> {
-    await this.learnNumbers(signal);
+  async open(create: boolean, informants: Turns, signal: Signal): Promise<boolean> {
+    await this.learnNumbers(signal, informants);
     if (create && !this.#exists) await this.#attempt(new Job(HARMLESS_READ, { check: false, kind: READ }), signal);
     this.numbers.forgetOthers();
     return this.#exists;
@@ -291,9 +289,9 @@ export class Writer {
     return this.#checked(delivery.request, recalled ?? ended, manner);
   }
 
-  async learnNumbers(signal: Signal): Promise<void> {
+  async learnNumbers(signal: Signal, turns = this.#informants): Promise<void> {
     const attempt = (endpoint: Endpoint, signal: AbortSignal) => this.#numbersAt(endpoint, signal);
-    const { subject, result } = await this.cluster.call(signal, attempt, { turns: this.#informants });
+    const { subject, result } = await this.cluster.call(signal, attempt, { turns });
     const next = new DataView(result.slice(-8).buffer).getBigUint64(0);
     if (next > Number.MAX_SAFE_INTEGER - 2 * this.numbers.window) {
       throw new ConfigError(`${this.client} has used up its numbers or has been retired: use another client id`);

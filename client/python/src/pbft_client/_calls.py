@@ -45,7 +45,6 @@ from ._results import Answer, Receipt
 from ._service import Service, id_of
 from ._shared_reads import Detour, SharedReads
 from ._transport import Endpoint
-from ._turns import Turns
 from ._writer import Writer, check_client_id, check_number
 
 
@@ -54,7 +53,6 @@ class Calls:
         self.cluster, self._client_id = cluster, client_id
         self._group_writes = group_writes or service
         self._service = service
-        self._informants = Turns()  # All ids share them, or a liar could mislead a service again after each move.
         self._writers: dict[str, Writer] = {}
         self._backlog = Backlog()
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
@@ -69,7 +67,7 @@ class Calls:
         if writer := self._writers.get(client):
             return writer
 
-        writer = Writer(self.cluster, key, client, self._informants)
+        writer = Writer(self.cluster, key, client)
         if self._service and client == self._client_id:
             writer.service = Service(self.cluster, writer, self.writer)
         return self._writers.setdefault(client, writer)

@@ -79,6 +79,28 @@ class _Visit(NamedTuple):
         self.gate.release()
 
 
+class Chore:
+    """Work that one call does for all. The others then go on together, so that they can share a group."""
+
+    def __init__(self) -> None:
+        self._busy = False
+        self._done = asyncio.Event()
+
+    async def do(self, needed: Callable[[], bool], work: Callable[[], Awaitable[None]], deadline: float) -> None:
+        while self._busy and needed():
+            await wait_until(deadline, self._done.wait())
+        if not needed():
+            return
+
+        self._busy = True
+        try:
+            await work()
+        finally:
+            self._busy = False
+            self._done.set()
+            self._done.clear()
+
+
 class Waves:
     """Makes a busy client's requests leave together. If they trickled out, each would be ordered in its own batch."""
 

@@ -11,9 +11,10 @@ from typing import Generic, NamedTuple, Protocol, TypeVar
 from ._answer import Question, Subject
 from ._cluster import Cluster
 from ._errors import PbftError
-from ._gate import Gate
+from ._gate import Chore
 from ._members import max_faulty
 from ._transport import Endpoint
+from ._turns import Turns
 
 # Each of the ids NAME/~1 to NAME/~255 has its own range of numbers, far above those that come from the clock. A
 # look-up under the wrong id thus finds nothing, instead of another write.
@@ -50,7 +51,7 @@ def id_of(client: str, number: int) -> str:
 class Destination(Protocol):
     client: str
 
-    async def open(self, create: bool, deadline: float) -> bool:
+    async def open(self, create: bool, informants: Turns, deadline: float) -> bool:
         """Report whether the id is proved to exist."""
 
 
@@ -73,7 +74,8 @@ class Service(Generic[W]):
         self._cluster = cluster
         self._home = home
         self._writer = writer
-        self._moving = Gate(lambda: 1)
+        self._moving = Chore()
+        self._informants = Turns()
         self._crowded = False
         self._searches = 0
         self._next_search = 0.0
@@ -96,16 +98,14 @@ class Service(Generic[W]):
 
     async def settle(self, deadline: float) -> None:
         """Move if a number has been lost. If that fails, the writes go on where they are."""
-        if not self._crowded:
-            return
+        await self._moving.do(lambda: self._crowded, lambda: self._search(deadline), deadline)
 
-        async with self._moving.enter(deadline):  # Concurrent writes share one move.
-            if self._crowded:
-                with suppress(PbftError):
-                    await self._move(min(deadline, time.monotonic() + _MOVE_PATIENCE))
-                self._next_search = time.monotonic() + _FIRST_PAUSE * 2 ** min(self._searches, _MOST_DOUBLINGS)
-                self._searches += 1
-                self._crowded = False
+    async def _search(self, deadline: float) -> None:
+        with suppress(PbftError):
+            await self._move(min(deadline, time.monotonic() + _MOVE_PATIENCE))
+        self._next_search = time.monotonic() + _FIRST_PAUSE * 2 ** min(self._searches, _MOST_DOUBLINGS)
+        self._searches += 1
+        self._crowded = False
 
     async def _move(self, deadline: float) -> None:
         name = self._cluster.name
@@ -121,7 +121,10 @@ class Service(Generic[W]):
         preferred = (idle or new) if self._searches < _SEARCHES_AMONG_IDLE else (new or idle)
         if choices := preferred or others(advice.existing):
             writer = self._writer(secrets.choice(choices))
-            if await writer.open(self._cluster.direct, deadline):
+
+            # Whoever has named the last id's next number may have caused the loss, and could do so after every move.
+            self._informants.useless()
+            if await writer.open(self._cluster.direct, self._informants, deadline):
                 self.current = writer
 
     async def _agreed_advice(self, deadline: float) -> _Advice:

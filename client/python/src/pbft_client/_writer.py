@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -11,7 +11,7 @@ from ._answer import Question, Subject
 from ._cluster import Cluster
 from ._encoding import Reader, from_base64, printable, to_base64
 from ._errors import ConfigError, NumberTakenError, PbftError, RefusedError, UnknownOutcomeError
-from ._gate import MAX_IN_FLIGHT, Gate, Waves
+from ._gate import MAX_IN_FLIGHT, Chore, Gate, Waves
 from ._groups import Groups, Write
 from ._key import OPERATION, READ, Key
 from ._kv import check_operation, check_result
@@ -47,7 +47,7 @@ class _Queues:
 
     def __init__(self, room: Callable[[], int]) -> None:
         self.numbering = Gate(room)
-        self.preparing = Gate(lambda: 1)
+        self.preparing = Chore()
         self.connections = Gate(lambda: MAX_IN_FLIGHT)
         self.waves = Waves()
 
@@ -75,7 +75,7 @@ class Writer:
     its receipt has no proof, whichever way it has gone.
     """
 
-    def __init__(self, cluster: Cluster, key: Key, client: str, informants: Turns | None = None) -> None:
+    def __init__(self, cluster: Cluster, key: Key, client: str) -> None:
         self._cluster, self._key, self.client = cluster, key, client
         self.numbers = Numbers(cluster.config.client_window, first_number(client))
         self.service: Service[Writer] | None = None  # It may pass writes with automatic numbers to other ids.
@@ -83,7 +83,7 @@ class Writer:
         self._grouping = False  # Whether the client groups its writes.
         self._queues = _Queues(lambda: self._current._room(self._grouping))
         self._renewals = _Queues(lambda: self._current.numbers.room(grouped=False))
-        self._informants = informants or Turns()  # A faulty replica can have f+1 sign a next number that is too low.
+        self._informants = Turns()  # A faulty replica can have f+1 sign a next number that is far too low.
         self._exists = False
         self._signs_outcomes = False
         self._honours_keys = False
@@ -130,9 +130,9 @@ class Writer:
                 self.service.succeed()
             return receipt
 
-    async def open(self, create: bool, deadline: float) -> bool:
+    async def open(self, create: bool, informants: Turns, deadline: float) -> bool:
         """Report whether the id exists. A read creates it, because a liar could keep a write that is refused."""
-        await self.learn_numbers(deadline)
+        await self.learn_numbers(deadline, informants)
         if create and not self._exists:
             await self._attempt(_Job(_HARMLESS_READ, False, READ), deadline)
         self.numbers.forget_others()
@@ -374,8 +374,9 @@ class Writer:
             raise RefusedError(error.code, f"idempotency keys need newer rules: raise them with {advice}") from error
         self._honours_keys = True
 
-    async def learn_numbers(self, deadline: float) -> None:
-        self._signs_outcomes, number = await self._cluster.call(deadline, self._next_number_at, turns=self._informants)
+    async def learn_numbers(self, deadline: float, informants: Turns | None = None) -> None:
+        turns = informants or self._informants
+        self._signs_outcomes, number = await self._cluster.call(deadline, self._next_number_at, turns=turns)
         if number >= _NUMBER_LIMIT - 2 * self._cluster.config.client_window:
             raise ConfigError(f"{self.client} has used up its numbers or has been retired: use another client id")
         self._exists = self._exists or number > 0
@@ -400,13 +401,11 @@ class Writer:
         """Confirm the members, and learn the numbers. If this fails, the caller knows that nothing was sent."""
         if self._cluster.closed or time.monotonic() >= deadline:
             await self._cluster.confirm(deadline)  # It fails at once, with the right error.
-        if self._cluster.confirmed and not must_learn():
-            return
-        async with queues.preparing.enter(deadline):  # Concurrent calls share one question.
-            if must_learn():
-                await self.learn_numbers(deadline)
-            elif not self._cluster.confirmed:
-                await self._cluster.confirm(deadline)
+
+        def ask() -> Awaitable[None]:
+            return self.learn_numbers(deadline) if must_learn() else self._cluster.confirm(deadline)
+
+        await queues.preparing.do(lambda: must_learn() or not self._cluster.confirmed, ask, deadline)
 
     async def _sign(
         self, op: bytes, number: int, chosen: int | None, kind: int = OPERATION, idempotency_key: str | None = None

@@ -52,6 +52,7 @@ export interface Call {
   since?: number;
   idempotency_key?: string;
   group?: string;
+  kind?: string;
 }
 
 /** Returns a response. An error stands for a refusal. */
@@ -102,12 +103,13 @@ export function answering(result: Uint8Array, batches?: number[]): Respond {
 
 export function receipt(call: Call, result: string, signers = 2) {
   const { client = "", number = 0, op } = call;
-  const request = [sized(client), u64(number), u64(BATCH), digest("request", u8(1), fromBase64(op))];
+  const kind = call.kind === "REQUEST_KIND_READ" ? 2 : 1;
+  const request = [sized(client), u64(number), u64(BATCH), digest("request", u8(kind), fromBase64(op))];
   const statement = tagged("reply", ID, u64(0), ...request, u8(1), digest("value", toBytes(result)));
   const signatures = ALL.slice(0, signers).map((replica) => {
     return { replica, signature: toBase64(signAs(FOUNDERS.charAt(replica), statement)) };
   });
-  return { ...call, cluster_id: toBase64(ID), kind: 1, n: BATCH, result: btoa(result), signatures };
+  return { ...call, cluster_id: toBase64(ID), kind, n: BATCH, result: btoa(result), signatures };
 }
 
 /** Returns the response to a write that has been executed. */
@@ -134,15 +136,15 @@ export function groupIn({ group = "" }: Call) {
   return { client, session, requests };
 }
 
-/** Returns the response to a group that has executed some requests, each of which has its operation as its result. */
+/** Returns the response to a group that has executed some requests, whose results are fixed or their operations. */
 export function groupExecuted(
   { client, session, requests }: ReturnType<typeof groupIn>,
-  { listed = requests, signers = 2, subject = "SUBJECT_GROUP", epoch = 0, mark = "" } = {},
+  { listed = requests, signers = 2, subject = "SUBJECT_GROUP", epoch = 0, mark = "", fixed = "" } = {},
 ) {
   const op = toBase64(concat([u32(session), u32(0), sized(client), ...requests.map(({ number }) => u64(number))]));
   const results: string[] = [];
   const entries = listed.flatMap(({ number, kind, op }) => {
-    const result = concat([toBytes(mark), op.subarray(kind === 5 ? 40 : 0)]);
+    const result = fixed ? toBytes(fixed) : concat([toBytes(mark), op.subarray(kind === 5 ? 40 : 0)]);
     results.push(toBase64(result));
     return [u64(number), digest("request", u8(kind), op), digest("value", result)];
   });
