@@ -22,7 +22,7 @@ const (
 )
 
 // serviceOption is the option that the manual teaches for a service, by its name in Python.
-const serviceOption = "group_writes"
+const serviceOption = "service"
 
 // libraryShapes returns the loads that are made through the libraries for a language.
 func libraryShapes(in language) []shape {

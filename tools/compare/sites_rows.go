@@ -93,22 +93,42 @@ func putsAfterPauses(ctx context.Context, s *sites, name string) error {
 // busyGets measures gets of a key that twenty writers keep changing. Some take much longer than others, so the figure
 // is a mean. That needs many gets, which the visitors make at the same time.
 func busyGets(ctx context.Context, s *sites, name string) error {
-	const writers, count = 20, 50
+	const writers = 20
 	churn := order{connection: s.writer.connection, Call: churnCall, Keys: 1, Fillers: fillers(0, writers)}
 	if err := s.writer.begin(ctx, churn); err != nil {
 		return err
 	}
 
-	gets := lone(getCall, count)
-	gets.Keys = 1
 	err := prepareAll(len(s.visitors), func(i int) error {
-		_, whole, err := s.visitors[i].run(ctx, gets)
-		s.visitors[i].samples[name] = []float64{whole / count}
+		mean, err := s.meanGet(ctx, *s.visitors[i])
+		s.visitors[i].samples[name] = []float64{mean}
 		return err
 	})
 
 	r, stopping := s.writer.end(ctx)
 	return errors.Join(err, stopping, s.writer.failure(r.Errors))
+}
+
+// meanGet returns the mean latency of a visitor's gets of the first key. They come from a separate process, because
+// slow gets can make a library choose another replica, which would affect the later rows.
+func (s *sites) meanGet(ctx context.Context, v visitor) (mean float64, err error) {
+	const starting, measured = 3, 50
+	if v.generator, err = s.o.startGenerator(ctx, s.Cluster, v.host, v.language); err != nil {
+		return 0, err
+	}
+	defer v.Kill()
+
+	gets := lone(getCall, starting+measured)
+	gets.Keys = 1
+	latencies, _, err := v.run(ctx, gets)
+	if err != nil {
+		return 0, err
+	}
+
+	for _, latency := range latencies[starting:] {
+		mean += latency / measured
+	}
+	return mean, nil
 }
 
 // crowd has one visitor after another keep many calls in flight, and measures their rate.
