@@ -24,7 +24,12 @@ var (
 )
 
 // A mix says which sources the two sides come from. The proxy counts as a client.
-type mix struct{ replicas, clients string }
+type mix struct {
+	replicas, clients string
+
+	distant     bool   // distant puts the replicas at different sites.
+	oddReplicas string // oddReplicas, if set, replaces the sources of the distant replicas 1 and 3.
+}
 
 func current() mix { return mix{replicas: *source, clients: *source} }
 
@@ -85,7 +90,7 @@ func (m mix) test(t *testing.T) {
 		}
 		t.Run(s.name, func(t *testing.T) {
 			t.Run("keys", func(t *testing.T) { m.testSituation(t, s, false) })
-			if s.hasEveryWay() && !s.needsKeys && !m.isMixed() {
+			if s.hasEveryWay() && !s.needsKeys && m == current() {
 				t.Run("no-keys", func(t *testing.T) { m.testSituation(t, s, true) })
 			}
 		})

@@ -73,6 +73,9 @@ func newLab(t *testing.T, m mix, o cluster.Options) *lab {
 	l.Cluster, err = cluster.New(ctx, o)
 	l.must(err)
 	t.Cleanup(l.close)
+	if m.distant {
+		l.spread(m)
+	}
 	l.must(l.Start(ctx))
 	if o.NoKeys {
 		return l

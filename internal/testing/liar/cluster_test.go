@@ -53,7 +53,13 @@ type cluster struct {
 	nodes  []*node
 
 	adminKey, userKey ed25519.PrivateKey
+
+	// runReplica starts a real replica, and returns a function that stops it. That function may be called again.
+	runReplica func(i int, cfg *config.Config) (stop func())
 }
+
+// A setting changes how a cluster runs its replicas.
+type setting func(c *cluster, liarIndex int)
 
 // A node is one replica.
 type node struct {
@@ -77,7 +83,7 @@ func (c *cluster) check(err error) {
 }
 
 // startCluster starts four replicas. It completes the liar's options itself.
-func startCluster(t *testing.T, o liar.Options) *cluster {
+func startCluster(t *testing.T, o liar.Options, settings ...setting) *cluster {
 	c := &cluster{t: t, dir: t.TempDir(), truth: new(register)}
 	c.adminKey = must(keys.MakeKey(c.keyFile(request.AdminClient)))
 	c.userKey = must(keys.MakeKey(c.keyFile(user)))
@@ -94,6 +100,10 @@ func startCluster(t *testing.T, o liar.Options) *cluster {
 	o.Cluster = c.config.ClusterID
 	o.Caller = c.userKey
 	c.liar = liar.New(o)
+	c.runReplica = func(i int, cfg *config.Config) func() { return c.runAt(i, cfg, cfg.Nodes[i].PeerAddr()) }
+	for _, apply := range settings {
+		apply(c, o.Index)
+	}
 	t.Cleanup(c.stop)
 	c.startAll()
 
@@ -139,11 +149,21 @@ func (c *cluster) startAll() {
 // start starts a replica and its front.
 func (c *cluster) start(i int, cfg *config.Config) {
 	n := c.nodes[i]
+	stopReplica := c.runReplica(i, cfg)
+	stopFront := c.liar.Front(c.t, testport.ListenOn(c.t, cfg.Nodes[i].Addr()), i, n.key, n.behind)
+	n.stop = func() {
+		stopFront()
+		stopReplica()
+	}
+}
+
+// runAt runs a replica in this process. It listens for its peers at the given address.
+func (c *cluster) runAt(i int, cfg *config.Config, peerAddr string) (stop func()) {
 	listen := func(addr string) net.Listener { return testport.ListenOn(c.t, addr) }
 	log := slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
 	r, err := replica.New(replica.Options{
 		Config: cfg, Index: i, StateMachine: c.truth, KeyFile: c.keyFile(i), Logger: log.With("replica", i),
-		PublicListener: listen(n.behind), PeerListener: listen(cfg.Nodes[i].PeerAddr()),
+		PublicListener: listen(c.nodes[i].behind), PeerListener: listen(peerAddr),
 	})
 	c.check(err)
 
@@ -155,9 +175,7 @@ func (c *cluster) start(i int, cfg *config.Config) {
 		}
 	})
 
-	stopFront := c.liar.Front(c.t, listen(cfg.Nodes[i].Addr()), i, n.key, n.behind)
-	n.stop = func() {
-		stopFront()
+	return func() {
 		cancel()
 		running.Wait()
 	}

@@ -46,7 +46,7 @@ func TestALiarCanNeitherDeceiveStopNorExhaustTheTypeScriptLibrary(t *testing.T) 
 }
 
 // tryLibrary runs the trials of a library. They run on the real clock and mostly wait, so several run at once.
-func tryLibrary(t *testing.T, name string) {
+func tryLibrary(t *testing.T, name string, settings ...setting) {
 	if *loaders == "" {
 		t.Skip("this test needs -loaders; run: bash .ci/run liar")
 	}
@@ -57,7 +57,7 @@ func tryLibrary(t *testing.T, name string) {
 		}
 		t.Parallel()
 
-		x := newTrial(t, seed, libraryDistance)
+		x := newTrial(t, seed, libraryDistance, settings...)
 		x.patience = 2 * time.Minute
 		x.usesEach = 3
 		x.allowance = residentBound / 4

@@ -76,13 +76,13 @@ type trial struct {
 }
 
 // newTrial starts a cluster. The caller must set the fields that depend on the client.
-func newTrial(t *testing.T, seed uint64, distance time.Duration) *trial {
+func newTrial(t *testing.T, seed uint64, distance time.Duration, settings ...setting) *trial {
 	x := &trial{seed: seed, followers: map[string]*follower{}}
 	x.liarIndex = x.random("liar").IntN(leaver)
 	o := liar.Options{Seed: seed, Index: x.liarIndex, Distance: distance}
 	t.Logf("replica %d lies: %v", o.Index, liar.PlanOf(seed))
 
-	x.cluster = startCluster(t, o)
+	x.cluster = startCluster(t, o, settings...)
 	x.ctx, x.cancel = context.WithCancel(t.Context())
 	x.round.Store("before the first round")
 	return x

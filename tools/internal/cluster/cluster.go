@@ -45,6 +45,8 @@ type Options struct {
 	Liars []int
 	// Banned lists the liars that the others will soon refuse to talk to. Nobody waits for them or their links.
 	Banned []int
+	// ReplicaCommand, if not nil, returns the program that a replica runs, followed by any further flags.
+	ReplicaCommand func(i int) []string
 }
 
 // A Cluster is a set of hosts and the processes on them. Replica i runs on host i.
@@ -143,11 +145,16 @@ func (c *Cluster) StartReplica(i int) error { return c.StartReplicaOn(i, i) }
 
 // StartReplicaOn is like StartReplica, for a replica that has moved to another host.
 func (c *Cluster) StartReplicaOn(host, i int) error {
-	program := "pbftd"
-	if slices.Contains(c.Liars, i) {
-		program = "liar"
+	command := []string{"pbftd"}
+	switch {
+	case c.ReplicaCommand != nil:
+		command = c.ReplicaCommand(i)
+	case slices.Contains(c.Liars, i):
+		command = []string{"liar"}
 	}
-	p, err := c.Spawn(host, fmt.Sprint("replica-", i), c.Command(program, "-i", strconv.Itoa(i)))
+	command = append(command, "-i", strconv.Itoa(i))
+
+	p, err := c.Spawn(host, fmt.Sprint("replica-", i), c.Command(command[0], command[1:]...))
 	if err == nil {
 		c.Procs = append(c.Procs, make([]*Process, max(0, i+1-len(c.Procs)))...)
 		c.Procs[i] = p
