@@ -86,6 +86,10 @@ class SlowReplicaTest(unittest.TestCase):
         self.assertEqual(used[10], FAR)
         self.assertNotEqual(used[-1], FAR)
 
+    def test_a_client_returns_to_a_near_replica_if_a_distant_one_is_no_quicker(self) -> None:
+        used = [self.call(lambda e: 0.8 if e == FAR else 0.6, READ, rest=0) for _ in range(30)]
+        self.assertEqual(used.count(FAR), 3)
+
     def test_an_overload_makes_a_client_move_only_a_few_times_a_minute(self) -> None:
         used = [self.call(lambda _: 1, rest=0) for _ in range(600)]
-        self.assertLessEqual(len(list(groupby(used))), 10 * len(ALL))
+        self.assertLessEqual(len(list(groupby(used))), 10 * (len(ALL) + 1))

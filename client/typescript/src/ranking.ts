@@ -37,9 +37,13 @@ class Standing {
   penalty = FIRST_PENALTY;
   avoidUntil = -Infinity;
 
+  get distance(): number {
+    return Math.min(this.guess, ...this.probes);
+  }
+
   /** Real calls count too, because a faulty replica could answer probes at once and hold everything else. */
   get delay(): number {
-    return Math.max(Math.min(this.guess, ...this.probes), this.usual);
+    return Math.max(this.distance, this.usual);
   }
 
   add(cost: number, duration: number): void {
@@ -61,6 +65,11 @@ class Standing {
   }
 }
 
+/** Returns the longest delay that counts as equal to the shortest. */
+function aboutTheLeast(delays: number[]): number {
+  return Math.min(...delays) * NEAR_FACTOR + NEAR_MARGIN;
+}
+
 /** Excuses one pause, such as a view change, and averages the rest. A median would excuse nearly half of the calls. */
 function usualOf(calls: number[]): number {
   if (calls.length < ENOUGH_CALLS) return 0;
@@ -68,8 +77,10 @@ function usualOf(calls: number[]): number {
 }
 
 /**
- * Prefers the quickest replicas that work, and picks one of them at random. A replica that has been left goes behind
- * its equals, so the client stays with its successor. Relays keep their given order.
+ * Prefers the quickest replicas that work, and picks one of them at random. Relays keep their given order.
+ *
+ * If calls are slow everywhere, as the gets of a busy key are, the probes decide. Otherwise a replica that has been
+ * left goes behind its equals, so the client stays with its successor.
  */
 export class Ranking {
   readonly #standings = new Map<string, Standing>();
@@ -81,8 +92,9 @@ export class Ranking {
       return { endpoint, standing, delay: standing.delay, from: Math.max(standing.avoidUntil, now) };
     });
 
-    const near =
-      Math.min(...all.filter(({ from }) => from === now).map(({ delay }) => delay)) * NEAR_FACTOR + NEAR_MARGIN;
+    const usable = all.filter(({ from }) => from === now);
+    const near = aboutTheLeast(usable.map(({ delay }) => delay));
+    const close = aboutTheLeast(usable.map(({ standing }) => standing.distance));
     for (const { standing } of all) {
       if (standing.usual > near) standing.leftAt = now;
     }
@@ -90,7 +102,8 @@ export class Ranking {
     all.sort((a, b) => {
       if (a.from > now || b.from > now || !a.endpoint.key) return a.from - b.from;
       const slower = Math.max(a.delay, near) - Math.max(b.delay, near);
-      return slower || a.standing.leftAt - b.standing.leftAt || a.standing.lot - b.standing.lot;
+      const farther = Math.max(a.standing.distance, close) - Math.max(b.standing.distance, close);
+      return slower || farther || a.standing.leftAt - b.standing.leftAt || a.standing.lot - b.standing.lot;
     });
     return all.map(({ endpoint }) => endpoint);
   }

@@ -122,8 +122,13 @@ await test("a near replica gets another chance", async (t) => {
   assert.notEqual(caller.favourite, far);
 });
 
+await test("a client returns to a near replica if a distant one is no quicker", async (t) => {
+  const used = await new Caller(t).call(30, (to) => (to === far ? 800 : 600), { cost: READ, rest: 0 });
+  assert.equal(used.filter((to) => to === far).length, 3);
+});
+
 await test("an overload makes a client move only a few times a minute", async (t) => {
   const used = await new Caller(t).call(600, () => 1000, { rest: 0 });
   const moves = used.filter((to, i) => to !== used[i - 1]).length;
-  assert.ok(moves <= 30, `it moved ${moves} times in ten minutes`);
+  assert.ok(moves <= 40, `it moved ${moves} times in ten minutes`);
 });

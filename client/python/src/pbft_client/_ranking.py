@@ -4,7 +4,7 @@ import math
 import secrets
 import time
 from collections import defaultdict, deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
@@ -39,9 +39,12 @@ class _Record:
     penalty: float = _FIRST_PENALTY
     avoid_until: float = -math.inf
 
+    def distance(self) -> float:
+        return min(self.probes, default=self.guess)
+
     def delay(self) -> float:
         """Real calls count too, because a faulty replica could answer probes at once and hold everything else."""
-        return max(min(self.probes, default=self.guess), self.usual)
+        return max(self.distance(), self.usual)
 
     def add(self, cost: int, duration: float) -> None:
         self.calls.setdefault(cost, deque(maxlen=_RECENT_CALLS)).append(duration)
@@ -58,6 +61,11 @@ class _Record:
             self.usual = 0
 
 
+def _about_the_least(delays: Iterable[float]) -> float:
+    """Return the longest delay that counts as equal to the shortest."""
+    return min(delays, default=0) * _NEAR_FACTOR + _NEAR_MARGIN
+
+
 def _usual_of(calls: deque[float]) -> float:
     """Excuse one pause, such as a view change, and average the rest. A median would excuse nearly half of the calls."""
     if len(calls) < _ENOUGH_CALLS:
@@ -68,7 +76,8 @@ def _usual_of(calls: deque[float]) -> float:
 class Ranking:
     """Prefers the quickest replicas that work, and picks one of them at random. Relays keep their given order.
 
-    A replica that has been left goes behind its equals, so the client stays with its successor.
+    If calls are slow everywhere, as the gets of a busy key are, the probes decide. Otherwise a replica that has been
+    left goes behind its equals, so the client stays with its successor.
     """
 
     def __init__(self) -> None:
@@ -77,7 +86,8 @@ class Ranking:
     def order(self, endpoints: list[Endpoint]) -> list[Endpoint]:
         now, records = time.monotonic(), self._records
         delays = {e: records[e].delay() for e in endpoints if records[e].avoid_until <= now}
-        near = min(delays.values(), default=0) * _NEAR_FACTOR + _NEAR_MARGIN
+        near = _about_the_least(delays.values())
+        close = _about_the_least(records[e].distance() for e in delays)
 
         for endpoint in endpoints:
             if records[endpoint].usual > near:
@@ -86,7 +96,9 @@ class Ranking:
         def rank(e: Endpoint) -> tuple[float, ...]:
             if e not in delays:
                 return True, records[e].avoid_until
-            return (False, max(delays[e], near), records[e].left_at, records[e].lot) if e.key else (False, 0)
+            if not e.key:
+                return False, 0
+            return False, max(delays[e], near), max(records[e].distance(), close), records[e].left_at, records[e].lot
 
         return sorted(endpoints, key=rank)
 
