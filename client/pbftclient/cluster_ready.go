@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -14,7 +15,10 @@ import (
 // CheckOrdering implements privateapi.Client. A replica is ready only while it knows of a quorum that votes and makes
 // progress, so the word of one correct replica is enough. It may not have noticed yet that its peers hang, which is
 // why a quorum must answer too.
-func (p privateClient) CheckOrdering(ctx context.Context, service string) error {
+//
+// The question is whether they are ready for reads. Their readiness for writes also depends on their disks, and low
+// disks must not make a load balancer cut off the reads.
+func (p privateClient) CheckOrdering(ctx context.Context) error {
 	view, err := p.c.votersView()
 	if err != nil {
 		return reasonOf(err)
@@ -22,7 +26,7 @@ func (p privateClient) CheckOrdering(ctx context.Context, service string) error 
 
 	voters := view.Voters()
 	var answered, ready quorum.Set
-	for a := range clusterview.Poll(ctx, view, healthOf(service)) {
+	for a := range clusterview.Poll(ctx, view, healthOf(pbftv1.ReadService_ServiceDesc.ServiceName)) {
 		if a.Err == nil {
 			answered = answered.With(a.Replica)
 		}
@@ -55,9 +59,9 @@ func (p privateClient) Refuses(ctx context.Context, service string) bool {
 		}
 
 		switch {
-		case voters.Vouch(refusing):
+		case !voters.Decide(^refusing):
 			return true
-		case voters.Len()-others.Len() < voters.WeakQuorum(): // The rest are too few to matter, and one may hang.
+		case voters.Decide(others): // The rest are too few to matter, and one may hang.
 			return false
 		}
 	}

@@ -36,7 +36,9 @@ groups:
           severity: critical
         annotations:
           summary: The replicas of {{ $labels.job }} refuse new writes.
-          description: Too many disks are low. "pbft status" names them, and docs/disks.md says how to free some space.
+          description: >-
+            A disk is low, and the running replicas with room are no quorum. "pbft status" names the others. Start any
+            that have stopped, and free some space as docs/disks.md describes.
 
       # Replicas of release 0.5 and earlier lack pbft_connected_voters, so their links are counted instead.
       - alert: PBFTNoFaultTolerance

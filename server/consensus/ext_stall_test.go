@@ -78,25 +78,6 @@ func TestAReplicaThatVotesWithoutAStateSaysSoAtOnce(t *testing.T) {
 	}
 }
 
-func TestOnlyPeersThatAreHeardCountAsLowAndOnlyForTheirOwnDisks(t *testing.T) {
-	c := newCluster(t, 4, nil)
-	backup := c.nodes[1]
-	silent := func(e envelope) bool { return e.from == 3 }
-	for _, i := range []int{2, 3} {
-		c.nodes[i].step(Input{Kind: InDiskSpace, LowDisk: true})
-	}
-
-	c.pass(backup.Replica.c.SyncInterval+2, nil)
-	if got := backup.Info().LowDisks; got != 0b1100 || !backup.peers[0].status.LowDisk {
-		t.Errorf("the low disks are %04b, want 1100, although the primary suspends the timers", got)
-	}
-
-	c.pass(backup.idleSilence()+1, silent)
-	if got := backup.Info().LowDisks; got != 0b0100 {
-		t.Errorf("with replica 3 silent, the low disks are %04b, want 0100", got)
-	}
-}
-
 func TestOneLiarCanNeitherCauseNorHideAClocksLead(t *testing.T) {
 	const now, hour = int64(1e15), int64(3600e6)
 	for name, tt := range map[string]struct{ correct, liar, want int64 }{

@@ -7,7 +7,7 @@ import (
 
 // This file holds the application's timers to the limits that requests have (timers.md). Cheap timers fire in whichever
 // batch comes next. Expensive ones take turns with the clients, in batches of their own, and rest when they have used
-// up their budget. All of them wait while too many disks are low.
+// up their budget. All of them wait while disks are low (ext_disks.go).
 
 // lateUS is how long a rest must delay a timer before the timers count as being behind.
 const lateUS = 100_000
@@ -118,46 +118,4 @@ func (r *Replica) limitTimers(hasRequests bool) int {
 		return 0
 	}
 	return rules.NoTimerLimit
-}
-
-// onDiskSpace notes whether this replica's disk is low, and tells the peers when that changes.
-func (r *Replica) onDiskSpace(low bool) {
-	if low != r.wake.lowDisk {
-		r.wake.lowDisk = low
-		r.timers.status = r.tick
-	}
-}
-
-// suspendsTimers reports whether the cluster would lose its quorum if the disks that are low filled up. Faulty replicas
-// cannot bring that about on their own, because the correct ones are a quorum.
-func (r *Replica) suspendsTimers() bool {
-	if !r.wake.lowDisk && r.countPeers(func(p *peer) bool { return p.status.LowDisk }) == 0 {
-		return false
-	}
-
-	roomy := r.countPeers(func(p *peer) bool { return !p.status.LowDisk && r.tick-p.heardAt <= r.idleSilence() })
-	if !r.wake.lowDisk {
-		roomy++
-	}
-	return roomy < r.q
-}
-
-// reportsLowDisk returns Status.LowDisk. A primary that suspends the timers counts itself as low. Otherwise, a faulty
-// replica could have it suspected by reporting a low disk to nobody else.
-func (r *Replica) reportsLowDisk() bool {
-	return r.wake.lowDisk || (r.isPrimary() && r.suspendsTimers())
-}
-
-// lowDisks returns Info.LowDisks. It leaves out a peer that has fallen silent, because the others may well carry on
-// without it.
-func (r *Replica) lowDisks() (voters uint64) {
-	for _, i := range r.members {
-		p := &r.peers[i]
-		low := p.status.OwnDiskLow && r.tick-p.heardAt <= r.idleSilence()
-		if i == int(r.c.Self) {
-			low = r.wake.lowDisk
-		}
-		voters |= bit(low, uint64(i))
-	}
-	return voters
 }

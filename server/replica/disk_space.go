@@ -8,8 +8,6 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/base/wait"
-	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -19,8 +17,8 @@ import (
 
 // A full disk halts its replica, and identical replicas fill their disks at the same time. Each replica therefore
 // watches its own free space, and refuses new requests while there is still room for everything that it must write
-// anyway. It also tells its core, which tells the peers. If too many disks are low, the timers are suspended, and the
-// replicas that have room refuse writes too, since the others would have to record them.
+// anyway. It also tells its core, which tells the peers. If the running replicas with room are no quorum, the timers
+// are suspended, and those replicas refuse writes too, since the others would have to record them.
 
 // spaceCheck is the result of one check of the free space.
 type spaceCheck struct {
@@ -120,7 +118,7 @@ func (r *Replica) updateSpace(space storage.Space) {
 // checkSpace returns an error while the disk is too full for new requests.
 func (r *Replica) checkSpace() error { return r.lastSpace().low }
 
-// checkDisks is like checkSpace, but also returns an error while too many of the voters' disks are low.
+// checkDisks is like checkSpace, but also returns an error while the voters with room are no quorum.
 func (r *Replica) checkDisks() error {
 	if err := r.checkSpace(); err != nil {
 		return err
@@ -131,23 +129,18 @@ func (r *Replica) checkDisks() error {
 	return nil
 }
 
-// refusesWrites reports whether too many of the voters' disks were low at the latest tick.
+// refusesWrites reports whether the core's rule for low disks applied at the latest tick.
 func (r *Replica) refusesWrites() bool {
 	p := r.loopState.Load()
-	return p != nil && tooManyLowDisks(&p.info)
-}
-
-// tooManyLowDisks reports whether more than f voters say that their own disks are low. At least one of them is then
-// telling the truth.
-func tooManyLowDisks(info *consensus.Info) bool {
-	return quorum.Set(info.LowDisks).Len() > protocol.MaxFaulty(len(info.Members))
+	return p != nil && p.info.WritesRefused
 }
 
 // logLowDisks logs when this replica begins or ceases to refuse writes because of the voters' disks.
 func (r *Replica) logLowDisks(before, now *consensus.Info) {
-	switch was, is := tooManyLowDisks(before), tooManyLowDisks(now); {
+	switch was, is := before.WritesRefused, now.WritesRefused; {
 	case is && !was:
-		r.log.Warn("writes are refused, because too many replicas are low on disk space", "low", indexesIn(now.LowDisks))
+		r.log.Warn("writes are refused, because too many replicas are low on disk space or down",
+			"low", indexesIn(now.LowDisks))
 	case was && !is:
 		r.log.Info("enough replicas have disk space again")
 	}
@@ -187,7 +180,7 @@ func (r *Replica) shouldStepDown(now time.Time) bool {
 	}
 
 	// If all replicas refuse writes, only administrators and readers cause batches, and another primary would not help.
-	leadsWhileLow := r.checkSpace() != nil && r.leads() && !tooManyLowDisks(&published.info)
+	leadsWhileLow := r.checkSpace() != nil && r.leads() && !published.info.WritesRefused
 	since(&space.busy, now, leadsWhileLow && now.Sub(space.rose) <= maxPause)
 	if !progressed || space.busy.IsZero() || now.Sub(space.busy) < stepDownAfter {
 		return false

@@ -92,10 +92,10 @@ func TestOnlyAdministrationIsAcceptedWhileTheDiskIsLow(t *testing.T) {
 	}
 }
 
-func TestAReplicaWithRoomRefusesOnlyWritesWhileMoreThanFDisksAreLow(t *testing.T) {
-	for lowDisks, refuses := range map[uint64]bool{0b0000: false, 0b0100: false, 0b0110: true, 0b1110: true} {
+func TestAReplicaWithRoomRefusesOnlyWritesWhileThoseWithRoomAreNoQuorum(t *testing.T) {
+	for _, refuses := range []bool{false, true} {
 		r, _ := low(t)
-		r.publish(time.Now(), &consensus.Info{Status: message.Normal, Members: []int{0, 1, 2, 3}, LowDisks: lowDisks})
+		r.publish(time.Now(), &consensus.Info{Status: message.Normal, Members: []int{0, 1, 2, 3}, WritesRefused: refuses})
 
 		for kind, op := range map[request.Kind][]byte{
 			request.KindOperation: nil, request.KindRead: nil, request.KindConfig: (&request.Grant{Name: "eve"}).AppendOp(nil),
@@ -108,7 +108,7 @@ func TestAReplicaWithRoomRefusesOnlyWritesWhileMoreThanFDisksAreLow(t *testing.T
 
 			got := served{r}.Submit(g, consensus.Source{}, nil)
 			if want := refuses && kind == request.KindOperation; (got != consensus.OK) != want {
-				t.Errorf("with the low disks %04b, a request of kind %v got %v", lowDisks, kind, got)
+				t.Errorf("with writes refused: %t, a request of kind %v got %v", refuses, kind, got)
 			}
 		}
 	}
@@ -121,7 +121,7 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 		view  uint64
 		looks string // one character per check; c means that a batch was committed since the previous one
 		want  bool
-		low   uint64
+		pause bool // pause is set if all replicas refuse writes.
 	}{
 		"a primary that is low on space":             {free: 1, looks: "cccccc", want: true},
 		"a nearly idle primary that is low on space": {free: 1, looks: "c---c--c--c", want: true},
@@ -129,7 +129,7 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 		"a backup that is low on space":              {free: 1, view: 1, looks: "cccccccccccc"},
 		"all replicas are low on space":              {free: 1, looks: "ccccc----------"},
 		"a batch now and then":                       {free: 1, looks: "c-----c-----c-----c-----c"},
-		"votes while all refuse writes":              {free: 1, looks: "cccccccccccc", low: 0b0011},
+		"votes while all refuse writes":              {free: 1, looks: "cccccccccccc", pause: true},
 	} {
 		r, _ := low(t)
 		r.view.Store(tt.view)
@@ -140,7 +140,7 @@ func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 				committed++
 			}
 			r.publish(now, &consensus.Info{
-				Status: message.Normal, LastCommitted: committed, LowDisks: tt.low, Members: []int{0, 1, 2, 3},
+				Status: message.Normal, LastCommitted: committed, WritesRefused: tt.pause, Members: []int{0, 1, 2, 3},
 			})
 			if r.shouldStepDown(now) {
 				yields++

@@ -117,7 +117,7 @@ func (r *Replica) collectStatus(to scrape) {
 		r.connectedVoters())
 	gauge(to, "pbft_ready", "Whether the replica is ready to order requests, as reported by /readyz.",
 		truth(served{r}.Ready() == nil))
-	gauge(to, "pbft_writes_refused", "1 if new writes are refused because more than f voters' disks are low.",
+	gauge(to, "pbft_writes_refused", "1 if new writes are refused because too many voters are low on disk space or down.",
 		truth(r.refusesWrites()))
 	gauge(to, "pbft_epoch", "Current epoch of the replica.", r.epochNumber())
 	gauge(to, "pbft_view", "Current view of the replica.", r.view.Load())

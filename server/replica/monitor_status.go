@@ -56,6 +56,7 @@ func (b served) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) {
 	s.LongWaits = r.waits.Status()
 	s.Stalled = info.NeedsState || info.StalledFor > 0
 	s.LowDisks = indexesIn(info.LowDisks)
+	s.WritesRefused = info.WritesRefused
 	s.ClockAheadS = uint64(r.clockAhead(&info).Seconds())
 
 	addUsage(s)

@@ -250,12 +250,14 @@ type GetStatusResponse struct {
 	KeyWarnings []*KeyWarning `protobuf:"bytes,98,rep,name=key_warnings,json=keyWarnings,proto3" json:"key_warnings,omitempty"`
 	// Set if the replica votes, but lacks a state or has executed nothing for too long although work is waiting.
 	Stalled bool `protobuf:"varint,99,opt,name=stalled,proto3" json:"stalled,omitempty"`
-	// The indexes of the voters, including this replica, whose own disks are low according to their recent reports. If
-	// there are more than max_faulty, the replica refuses new writes.
+	// The indexes of the voters, including this replica, whose own disks are low according to their recent reports.
 	LowDisks []uint32 `protobuf:"varint,100,rep,packed,name=low_disks,json=lowDisks,proto3" json:"low_disks,omitempty"`
 	// The number of seconds by which this replica's clock is ahead of those of all but max_faulty other voters, or 0 if
 	// that is at most twice max_drift.
-	ClockAheadS   uint64 `protobuf:"varint,101,opt,name=clock_ahead_s,json=clockAheadS,proto3" json:"clock_ahead_s,omitempty"`
+	ClockAheadS uint64 `protobuf:"varint,101,opt,name=clock_ahead_s,json=clockAheadS,proto3" json:"clock_ahead_s,omitempty"`
+	// Set if the replica refuses new writes, because a disk is low and the running voters with room are no quorum.
+	// Releases up to 0.10 do not say.
+	WritesRefused bool `protobuf:"varint,102,opt,name=writes_refused,json=writesRefused,proto3" json:"writes_refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -764,6 +766,13 @@ func (x *GetStatusResponse) GetClockAheadS() uint64 {
 		return x.ClockAheadS
 	}
 	return 0
+}
+
+func (x *GetStatusResponse) GetWritesRefused() bool {
+	if x != nil {
+		return x.WritesRefused
+	}
+	return false
 }
 
 // KeyWarning describes a name that is running out of room for idempotency keys.
@@ -2219,7 +2228,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x16pbft/v1/evidence.proto\x1a\x12pbft/v1/peer.proto\x1a\x15pbft/v1/program.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xf7\x13\n" +
+	"\x10GetStatusRequest\"\x9e\x14\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -2306,7 +2315,8 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\fkey_warnings\x18b \x03(\v2\x13.pbft.v1.KeyWarningR\vkeyWarnings\x12\x18\n" +
 	"\astalled\x18c \x01(\bR\astalled\x12\x1b\n" +
 	"\tlow_disks\x18d \x03(\rR\blowDisks\x12\"\n" +
-	"\rclock_ahead_s\x18e \x01(\x04R\vclockAheadS\"\xa1\x01\n" +
+	"\rclock_ahead_s\x18e \x01(\x04R\vclockAheadS\x12%\n" +
+	"\x0ewrites_refused\x18f \x01(\bR\rwritesRefused\"\xa1\x01\n" +
 	"\n" +
 	"KeyWarning\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +

@@ -89,7 +89,7 @@ func isReady(x *Claim) bool {
 
 // lowDisks names the replicas that f+1 voters have heard to be low, if that many refuse writes.
 func lowDisks(c *Cluster) Problem {
-	refusing := c.saying(func(x *Claim) bool { return len(x.GetLowDisks()) >= c.Voters.WeakQuorum() })
+	refusing := c.saying(func(x *Claim) bool { return refusesWrites(c, x) })
 	if !c.Voters.Vouch(refusing) {
 		return none
 	}
@@ -97,8 +97,18 @@ func lowDisks(c *Cluster) Problem {
 	low := c.Voters.Where(func(i int) bool {
 		return c.Voters.Vouch(c.saying(func(x *Claim) bool { return slices.Contains(x.GetLowDisks(), uint32(i)) }))
 	})
-	return problem("low_disks", "new writes are refused until enough replicas have disk space again; it is reported to "+
-		"be low at %s (see docs/disks.md#a-full-disk)", Names(low))
+	return problem("low_disks", "new writes are refused until a quorum of replicas is running and has disk space; it is "+
+		"reported to be low at %s (see docs/disks.md#a-full-disk)", Names(low))
+}
+
+// refusesWrites reports whether a replica claims to refuse writes. One of release 0.10 only lists the low disks.
+func refusesWrites(c *Cluster, x *Claim) bool {
+	return x.GetWritesRefused() || !c.Voters.Decide(^lowIn(c, x))
+}
+
+// lowIn returns the voters whose disks are low according to a claim.
+func lowIn(c *Cluster, x *Claim) quorum.Set {
+	return c.Voters.Where(func(i int) bool { return slices.Contains(x.GetLowDisks(), uint32(i)) })
 }
 
 // settled reports whether exactly one position has the support of f+1 voters. If two have, a liar may have decided
@@ -115,7 +125,15 @@ func unfit(c *Cluster, r *Replica) Problem {
 	if c.Claim(r.Index) == nil {
 		return unheard(c, r)
 	}
-	return cmp.Or(missedRecovery(c, r), unready(c, r), elsewhere(c, r), adrift(c, r), disconnected(c, r), refilling(c, r))
+
+	// A replica that has lost its links is soon unready, or gives up on its primary, which says nothing about the cause.
+	state := unready(c, r)
+	links := disconnected(c, r)
+	if links != none && (state.Kind == "not_ready" || state.Kind == "changing") {
+		links.Quote = state.Quote
+		state = links
+	}
+	return cmp.Or(missedRecovery(c, r), state, elsewhere(c, r), adrift(c, r), links, refilling(c, r))
 }
 
 func unheard(c *Cluster, r *Replica) Problem {

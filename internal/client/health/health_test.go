@@ -179,3 +179,24 @@ func TestSilentReplicasAreDescribedInThePlural(t *testing.T) {
 		t.Errorf("the problems are %s, want %q among them", got, want)
 	}
 }
+
+func TestASplitBetweenSitesSaysWhoHasLostWhom(t *testing.T) {
+	c := fourReplicas(t, func(r []Replica) {
+		for i := range r {
+			r[i].Claim.StatusReason = "it has executed nothing"
+			for j, peer := range r[i].Claim.GetPeers() {
+				peer.Connected = i/2 == j/2
+			}
+		}
+		r[3].Claim.Status = pbftv1.ReplicaStatus_REPLICA_STATUS_CHANGING
+	})
+
+	got := fmt.Sprint(c.Distinct())
+	for _, want := range []string{
+		"each of replicas 0 and 1 has no link to replicas 2 and 3", "each of replicas 2 and 3 has no link to replicas 0 and 1",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the problems are %s, want %q among them", got, want)
+		}
+	}
+}

@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -76,16 +75,20 @@ func missingVoter(c *Cluster, r *Replica, peer int) Problem {
 
 // lowPeers is only a warning, because the remedy for a low disk may be a restart with a smaller history_keep.
 func lowPeers(c *Cluster, r *Replica) Problem {
-	low := c.Voters.Where(func(i int) bool { return slices.Contains(r.Claim.GetLowDisks(), uint32(i)) })
+	low := lowIn(c, r.Claim)
 	const page = " (see docs/disks.md#a-full-disk)"
 
 	switch {
-	case c.Voters.Vouch(low):
+	case refusesWrites(c, r.Claim):
 		return warning("low_disks", "refuses new writes, because disk space is low at %s"+page, Names(low))
-	case low.Without(r.Index) != 0:
+	case low.Without(r.Index) == 0:
+		return none
+	case !c.Voters.Decide(^low.With(r.Index)):
+		return warning("low_disks", "is needed for writes, because disk space is low at %s: while it is stopped, all "+
+			"writes pause, and locks and leases may end"+page, Names(low))
+	default:
 		return warning("low_disks", "has heard that disk space is low at %s"+page, Names(low))
 	}
-	return none
 }
 
 // lacksHistory is only a warning, because one replica cannot tell whether waiting would close the gap.

@@ -35,7 +35,7 @@ func (c *Cluster) Verdict() (level, text string) {
 	case noExecution(c) != none:
 		return Bad, "The cluster executes nothing, although a quorum is voting."
 	case lowDisks(c) != none:
-		return Bad, "The cluster refuses new writes, because too many disks are low."
+		return Bad, "The cluster refuses new writes, because too many replicas are low on disk space or down."
 	case !v.Decide(normal) || c.Position == nil:
 		return Warning, "The replicas are changing views. Requests wait until there is a new primary."
 	case c.Claim(c.Position.Primary) == nil:

@@ -64,10 +64,11 @@ type Client interface {
 	Unusable() error
 
 	// CheckOrdering asks the replicas whether the cluster can order requests, and returns nil if so. It orders nothing,
-	// and needs no right. service is the name under which gRPC's health service reports the readiness in question.
-	CheckOrdering(ctx context.Context, service string) error
+	// and needs no right. Low disks make no difference.
+	CheckOrdering(ctx context.Context) error
 
-	// Refuses reports whether f+1 voters say that the given service is not serving. It needs no right either.
+	// Refuses reports whether so many voters say that the given service is not serving that the rest are no quorum.
+	// It needs no right either.
 	Refuses(ctx context.Context, service string) bool
 
 	// CheckContact waits for signs of life from the replicas. It fails if a quorum of them stays silent for patience

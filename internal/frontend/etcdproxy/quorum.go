@@ -12,7 +12,6 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/op"
@@ -111,10 +110,9 @@ func (s *store) monitor(ctx context.Context) {
 	}
 }
 
-// checkOrdering asks whether the replicas are ready for reads. Their readiness for writes would also depend on their
-// disks, and low disks must not make a load balancer cut off the reads.
+// checkOrdering asks whether the replicas are ready.
 func (s *store) checkOrdering(ctx context.Context) {
-	err := private.Of(s.key.Client()).CheckOrdering(ctx, pbftv1.ReadService_ServiceDesc.ServiceName)
+	err := private.Of(s.key.Client()).CheckOrdering(ctx)
 	s.quorum.unready.Store(&err)
 }
 

@@ -22,10 +22,10 @@ import (
 )
 
 // withDisks runs a test with a proxy in front of a durable store.
-func withDisks(t *testing.T, test func(*testing.T, *running)) {
+func withDisks(t *testing.T, replicas int, test func(*testing.T, *running)) {
 	testport.Simulate(t, func(t *testing.T) {
 		const settings = "durability: disk\nstate_machine: kv\nview_change_timeout: 2\nrules_version: "
-		c := replicatest.StartSigned(t, 4, fmt.Sprint(settings, rules.Latest))
+		c := replicatest.StartSigned(t, replicas, fmt.Sprint(settings, rules.Latest))
 		client, _ := routedClient(t, c)
 		o := Options{Client: client, Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler)}
 		ln := testport.Listen(t)
@@ -52,7 +52,7 @@ func (r *running) setDisksFull(full bool, which ...int) {
 }
 
 func TestWritesGet503AtOnceWhileDisksAreLowAndResumeByThemselves(t *testing.T) {
-	withDisks(t, func(t *testing.T, r *running) {
+	withDisks(t, 4, func(t *testing.T, r *running) {
 		r.want(t, "POST", "/request", `{"data":"put a 1"}`, "200 OK")
 		r.setDisksFull(true, 2, 3)
 		time.Sleep(3 * time.Second)
@@ -66,10 +66,35 @@ func TestWritesGet503AtOnceWhileDisksAreLowAndResumeByThemselves(t *testing.T) {
 		r.want(t, "GET", "/readyz", "", "200 OK")
 		r.want(t, "POST", "/read", `{"data":"get a"}`, "200 OK", `"result":"1"`)
 
-		// The replicas that are left are a quorum, so silence is no reason to refuse.
+		// The cluster would lose its quorum if the other disk filled up too.
 		r.StopReplica(3)
 		time.Sleep(5 * time.Second)
+		r.want(t, "POST", "/request", `{"data":"put a 3"}`, "503", "low on disk space")
+		r.want(t, "POST", "/read", `{"data":"get a"}`, "200 OK", `"result":"1"`)
+
+		r.setDisksFull(false, 2)
+		time.Sleep(3 * time.Second)
 		r.want(t, "POST", "/request", `{"data":"put a 3"}`, "200 OK")
+	})
+}
+
+func TestAProxyStaysReadyWhileAllDisksAreLow(t *testing.T) {
+	withDisks(t, 4, func(t *testing.T, r *running) {
+		r.want(t, "POST", "/request", `{"data":"put a 1"}`, "200 OK")
+		r.setDisksFull(true, 0, 1, 2, 3)
+		time.Sleep(5 * time.Second)
+
+		r.want(t, "GET", "/readyz", "", "200 OK")
+		r.want(t, "POST", "/read", `{"data":"get a"}`, "200 OK", `"result":"1"`)
+		r.want(t, "POST", "/request", `{"data":"put a 2"}`, "503", "low on disk space")
+	})
+}
+
+func TestAProxyWritesWhileAQuorumHasRoomEvenIfMoreThanFDisksAreLow(t *testing.T) {
+	withDisks(t, 6, func(t *testing.T, r *running) {
+		r.setDisksFull(true, 4, 5)
+		time.Sleep(5 * time.Second)
+		r.want(t, "POST", "/request", `{"data":"put a 1"}`, "200 OK")
 	})
 }
 
@@ -78,7 +103,7 @@ func TestAWriteThatLowDisksOvertakeGets503OnlyIfItIsSafeToRepeat(t *testing.T) {
 		`{"data":"put a 1","idempotency_key":"k"}`: {"503", "low on disk space", "may have been executed"},
 		`{"data":"put a 1"}`:                       {"504", `"retry"`},
 	} {
-		withDisks(t, func(t *testing.T, r *running) {
+		withDisks(t, 4, func(t *testing.T, r *running) {
 			r.want(t, "POST", "/request", `{"data":"put a 0"}`, "200 OK")
 
 			// The clock stands still while the test looks, so the proxy has not asked again by the time of the write.

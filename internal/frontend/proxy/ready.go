@@ -30,7 +30,7 @@ const (
 func (d *proxy) watchOrdering(ctx context.Context) {
 	for {
 		client := d.key.Client()
-		err := private.Of(client).CheckOrdering(ctx, "")
+		err := private.Of(client).CheckOrdering(ctx)
 		if client == d.key.Client() { // A client that has been replaced fails because it is closed.
 			d.ordering.Store(&err)
 		}

@@ -14,7 +14,7 @@ import (
 // diskInterval is the time between two questions about the disks, unless callers are waiting for room.
 const diskInterval = time.Second
 
-// A DiskWatch follows whether f+1 replicas refuse writes for lack of disk space. The Go client would wait for room, but
+// A DiskWatch follows whether the replicas refuse writes for lack of disk space. The Go client would wait for room, but
 // a proxy's callers should hear the reason at once. It is safe for concurrent use.
 //
 // The proxy asks in advance, instead of counting the refusals of each write, because it can then refuse without having

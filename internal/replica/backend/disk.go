@@ -14,9 +14,10 @@ type LowDisk struct{ Reason string }
 
 func (e LowDisk) Error() string { return e.Reason }
 
-// ErrLowDisks is the error of a server that refuses writes because the disks of more than f voters are low.
+// ErrLowDisks is the error of a server that refuses writes because a disk is low, and the running voters
+// with room are no quorum.
 var ErrLowDisks error = LowDisk{Reason: `the cluster refuses new writes, because too many replicas are low on disk ` +
-	`space; "pbft status" shows which ones (see docs/disks.md#a-full-disk)`}
+	`space or down; "pbft status" shows which ones (see docs/disks.md#a-full-disk)`}
 
 // IsLowDisk reports whether err is a [LowDisk].
 func IsLowDisk(err error) bool {
