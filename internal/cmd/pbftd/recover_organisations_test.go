@@ -5,7 +5,6 @@ package pbftd
 import (
 	"crypto/ed25519"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
@@ -17,31 +16,6 @@ import (
 )
 
 var newID = "--id=" + strings.Repeat("7", 64)
-
-func TestARestoreNamesTheFlagForAKeyThatHasChanged(t *testing.T) {
-	longtest.Slow(t)
-	withJoint(t, func(t *testing.T, j *joint) {
-		backup, file := j.path(0, "backup"), j.path(3, defaultConfig)
-		j.halt()
-		j.RestartAll() // From now on, the replicas read the key files on their hosts.
-		j.save(backup)
-		key := strings.TrimSpace(runs(t, exitOK, "created", "key", j.Keys[3]+".next"))
-		plan, err := j.AdminClient().PlanEdit(t.Context(), pbftclient.ChangeKey(3, key), false)
-		j.ok(err)
-		_, err = j.AdminClient().Apply(t.Context(), plan)
-		j.ok(err)
-		j.halt()
-		text, err := os.ReadFile(file)
-		j.ok(err, os.Rename(j.Keys[3]+".next", j.Keys[3]))
-		writeText(t, file, strings.Replace(string(text), j.Config.Nodes[3].Key, key, 1))
-
-		runs(t, exitFailed, "--replica-key 3="+key, "recover", "restore", backup, newID, "-c", file)
-		j.vote(0, "replica 3 (south) gets back the key", "restore", backup, newID)
-		if got := j.vote(3, "", "restore", backup, newID, "--replica-key", "3="+key); strings.Contains(got, "undoes") {
-			t.Errorf("the key was replaced, but the report is:\n%s", got)
-		}
-	})
-}
 
 // equipSouth gives south an administrator, a client with a narrow right, and a holder with a client of its own.
 func (j *joint) equipSouth() {

@@ -333,10 +333,8 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 	if err != nil {
 		return err
 	}
-	current, _ := keyOwners(r.own, r.keyFiles()) // The restore itself reports an unreadable key.
-	if usable, _ := keyOwners(next, r.keyFiles()); current[r.Index] != "" && len(usable) == 0 {
-		return fmt.Errorf("this host's key would not be in the restored cluster; if it is newer than the backup, every "+
-			"organisation must vote again with --replica-key %d=%s", r.Index, r.own.Nodes[r.Index].Key)
+	if err := r.checkKeys(next, in); err != nil {
+		return err
 	}
 	b := &ballot{plan: planned, next: next, reach: reach{
 		origin:    backupData,

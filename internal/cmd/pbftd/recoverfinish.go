@@ -108,8 +108,9 @@ func (r *recovery) finish(files []string, fetch bool) error {
 	} else {
 		r.names.Notef(r.stderr, "the replica will fetch the new state into %s", r.live)
 	}
-	fmt.Fprintf(r.stdout, "Replica %d is ready to start in epoch %d. Send %s to your administrator and clients.\n"+
-		"If a replica's key or host has changed, run \"%s certs\" once the cluster is up.\n",
+	fmt.Fprintf(r.stdout, "Replica %d is ready to start in epoch %d. Send %s to your administrator, proxies and "+
+		"clients.\nIf a replica's key or host has changed, Prometheus and curl need a new cluster.crt: run "+
+		"\"%s certs cluster.crt\" once the cluster is up.\n",
 		r.Index, next.Epoch, r.config, r.names.Other)
 	if r.host.service != nil {
 		fmt.Fprintln(r.stdout, "Start the replica with: systemctl start pbftd")

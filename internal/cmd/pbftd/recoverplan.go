@@ -50,6 +50,7 @@ type edits struct {
 	list  []config.Value // list holds the names and the arguments of the flags.
 	words string         // words repeats them for a shell.
 	moved []int          // moved lists the replicas whose addresses they set.
+	keyed []int          // keyed lists those whose keys they set.
 }
 
 func (e *edits) define(fs *pflag.FlagSet) {
@@ -147,6 +148,7 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 		}
 		n.Key = crypto.FormatPublicKey(key)
 		n.Removed = false
+		e.keyed = append(e.keyed, i)
 	default:
 		addr, peer, _ := strings.Cut(value, ",")
 		nodes, err := nodesOf([]string{addr})

@@ -48,6 +48,12 @@ var sealMutations = []mutation{
 			{hostRecordFile, "!slices.Contains(r.places.memory, dir)", "!slices.Contains(r.places.memory[:0], dir)"},
 		}},
 
+	// A restore does not lead its operators back to a retired key.
+	{id: "s30", what: "a restore recommends a key that the backup has retired",
+		pkg: commandPackage, scenario: "TestARestoreNeverRecommendsAKeyThatTheBackupHasRetired", says: "only for the newer one", patches: []patch{
+			{commandPackage + "/recoverkeys.go", "case r.isRetired(i, in):", "case false:"},
+		}},
+
 	// A host finishes only with a state that contains its own log.
 	{id: "s10", what: "a host does not compare the state with its own log",
 		pkg: offlinePackage, scenario: sealModel, says: lostWrite, patches: []patch{
