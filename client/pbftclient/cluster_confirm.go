@@ -48,6 +48,7 @@ type confirmation struct {
 	standing  standing
 	noted     *membership.Cluster // noted is the state of the cluster from which standing was read.
 	claims    membership.Memo     // claims has a lock of its own.
+	warned    bool                // warned is set once the client has said that its file is out of date.
 
 	// refusal is the error that calls return if the last round failed, and nil otherwise. refusedIn is the number of the
 	// round that failed.
@@ -177,6 +178,7 @@ func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
 
 	if err == nil {
 		c.noteAdmins(found)
+		c.warnOfFile(found)
 	}
 	if errors.Is(err, membership.ErrDenied) && c.membersCanChange() {
 		return c.explainDenial(err)

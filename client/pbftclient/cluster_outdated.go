@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/grpc/connectivity"
+
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
@@ -50,4 +52,60 @@ func (p privateClient) Unusable() error {
 		return errOtherMembers
 	}
 	return nil
+}
+
+// warnOfFile logs, once, that the options with which the client was created might not work again. found is the result
+// of a round that has confirmed the members.
+func (c *Client) warnOfFile(found membership.Resolution) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.confirm.warned || c.o.shared().Reread != nil {
+		return
+	}
+
+	file, _ := c.o.cluster() // New has checked the options.
+	outdated := c.known.CheckFile(file, c.reached)
+	if outdated == nil {
+		return
+	}
+
+	// The file may already describe the next epoch.
+	if latest, err := found.Latest(); err == nil && latest.Pending {
+		return
+	}
+	c.confirm.warned = true
+	c.log.Warn(membership.StaleFileWarning, "reason", outdated)
+}
+
+// reached returns the address at which the client is connected to replica i, or "".
+func (c *Client) reached(i int) string {
+	if i >= len(c.conns) || c.conns[i].absent() || c.conns[i].grpc.GetState() != connectivity.Ready {
+		return ""
+	}
+	return c.conns[i].grpc.Reached()
+}
+
+// CheckFile implements privateapi.Client.
+func (p privateClient) CheckFile() (known bool, outdated error) {
+	c := p.c
+	if err := p.Unusable(); errors.Is(err, ErrOutdatedConfig) {
+		return true, err
+	}
+
+	read := c.o.shared().Reread
+	if read == nil {
+		return false, nil
+	}
+	file, err := read()
+	if err != nil {
+		return true, err
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	connected := c.voters.Where(func(i int) bool { return c.conns[i].connected() })
+	if !c.voters.Decide(connected) {
+		return false, nil
+	}
+	return true, c.known.CheckFile(file, c.reached)
 }

@@ -565,6 +565,19 @@ groups:
           summary: The proxy {{ $labels.instance }} cannot use its cluster.
           description: GET /readyz on the proxy returns the reason.
 
+      - alert: PBFTProxyConfigOutdated
+        expr: |
+          pbft_proxy_config_outdated{job!~"pbft.*"} == 1
+            or pbft_proxy_config_outdated{job=~"pbft-(etcd|proxy|app)"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The proxy {{ $labels.instance }} has an outdated pbft.yaml, and may not survive a restart.
+          description: >-
+            Its log gives the reason. Give it a fresh copy from an operator whom you trust, but keep the founding file,
+            which audits need. A proxy that is ready needs no restart.
+
       - alert: PBFTProxyRefusesConnections
         expr: |
           increase(pbft_proxy_connections_refused_total{job!~"pbft.*"}[5m]) > 0

@@ -788,6 +788,18 @@ tests:
         exp_samples:
           - {labels: '{instance="a"}', value: 1}
 
+  - name: PBFTProxyConfigOutdated
+    interval: 1m
+    input_series:
+      - {series: 'pbft_proxy_config_outdated{job="proxy-pbft", instance="a"}', values: '1x5'}
+      - {series: 'pbft_proxy_config_outdated{job="proxy-pbft", instance="b"}', values: '0 0 1 0'}
+      - {series: 'pbft_proxy_config_outdated{job="pbft", instance="a replica that poses as a proxy"}', values: '1x5'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTProxyConfigOutdated", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+
   - name: PBFTProxyRefusesConnections
     interval: 1m
     input_series:

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
@@ -69,14 +68,10 @@ func (r *run) startProcesses(ctx context.Context, m *model, file int) error {
 		}
 	}
 
-	key := r.keyFiles[m.grants[libraryClient].key]
-	serve := exec.Command(r.program(m, "pbft"), "-c", r.file(file), "--key", key, "serve", "--listen", r.proxy())
-	p, err := r.cluster.Spawn(cluster.Clients, "proxy", serve)
-	if err != nil {
+	if err := r.giveProxyFile(file); err != nil {
 		return err
 	}
-	r.keep(ctx, "proxy", p)
-	return nil
+	return r.startProxy(ctx, m)
 }
 
 func (r *run) startLibrary(ctx context.Context, l *library, m *model, file int) error {

@@ -20,7 +20,8 @@
 //
 // The application calls the cluster with three libraries and with curl (callers.go, curl.go). A ledger (ledger.go)
 // checks the answers to its writes and reads (application.go), and to those that use numbers (load.go). The log must
-// agree with the ledger (history.go), and the feeds and mirrors with the log (followers.go).
+// agree with the ledger (history.go), and the feeds and mirrors with the log (followers.go). The proxy keeps
+// its file until that fails, and must have raised its alert by then (proxy.go).
 package main
 
 import (

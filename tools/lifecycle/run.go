@@ -39,7 +39,8 @@ type run struct {
 	goClient, python, typescript *library
 
 	processes []*cluster.Process // processes holds the running libraries and the proxy.
-	callers   []*caller          // callers is nil until the replicas' programs offer what the application needs.
+	served    proxy
+	callers   []*caller // callers is nil until the replicas' programs offer what the application needs.
 	numbered  *worker
 	writers   []*worker // writers holds a worker for each caller, once the rules have idempotency keys.
 
@@ -125,6 +126,7 @@ func (r *run) step(ctx context.Context, s *step) error {
 		{"in the check of the requests", r.audit},
 		{"in the check of the application", r.checkApplication},
 		{"after the upgrade of the application", r.upgradeApplication},
+		{"in the check of the proxy's file", r.checkProxyFile},
 	}
 	for _, phase := range phases {
 		if err := phase.do(ctx, s); err != nil {

@@ -39,6 +39,10 @@ type Shared struct {
 
 	// Warn, if it is not nil, gets the warnings about locks, which otherwise go to the client's logger.
 	Warn func(text string)
+
+	// Reread, if it is not nil, returns the cluster as the configuration file describes it now. The client then leaves it
+	// to the callers of CheckFile to report an outdated file.
+	Reread func() (*membership.Cluster, error)
 }
 
 // Client is the private part of a pbftclient.Client.
@@ -62,6 +66,10 @@ type Client interface {
 
 	// Unusable returns why the client cannot work without a new configuration, or nil. It does not ask the cluster.
 	Unusable() error
+
+	// CheckFile returns why the configuration file should be replaced, or nil. It does not ask the cluster, and reports
+	// false if the client is too far out of touch to tell.
+	CheckFile() (known bool, outdated error)
 
 	// CheckOrdering asks the replicas whether the cluster can order requests, and returns nil if so. It orders nothing,
 	// and needs no right. Low disks make no difference.

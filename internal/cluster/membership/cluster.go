@@ -14,6 +14,7 @@
 //   - resolve.go, report.go, verdict.go: Resolver, which finds and confirms the current epoch for a client.
 //   - sealed.go: how a Resolver finds the addresses, which a seal does not record.
 //   - outdated.go: how a Resolver recognises a file from before a restore or a seal.
+//   - stale.go: how a party recognises a file that still works, but should be replaced.
 //   - latest.go, admins.go: what administrators need to know from a Resolution.
 //   - settings.go, values.go: the encodings of an epoch's settings.
 //   - dial.go, pool.go, handshake.go, hop_*.go: a client's connections, and their round trips.

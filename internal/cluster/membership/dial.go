@@ -76,6 +76,13 @@ func (l *Link) RoundTrip() time.Duration { return time.Duration(l.channel.handsh
 // known. A busy host does not inflate the estimate, but the other end may be a tunnel rather than the replica.
 func (l *Link) Hop() time.Duration { return time.Duration(l.channel.hop.Load()) }
 
+// Reached returns the address at which the link last found its replica, without any zone. It returns "" if the link has
+// not connected yet, or if the replica has no key.
+func (l *Link) Reached() string {
+	addr, _ := l.channel.reached.Load().(string)
+	return addr
+}
+
 // Received returns the number of bytes that have arrived so far, including those for links that share the connection.
 func (l *Link) Received() int64 { return l.channel.meter.Received() }
 

@@ -19,7 +19,7 @@ type measuring struct {
 }
 
 func (m measuring) ClientHandshake(
-	ctx context.Context, _ string, raw net.Conn,
+	ctx context.Context, addr string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
 	m.channel.hop.Store(int64(hopOf(raw)))
 	began := time.Now()
@@ -29,6 +29,7 @@ func (m measuring) ClientHandshake(
 	if _, secure := info.(credentials.TLSInfo); err != nil || !secure {
 		return conn, info, err
 	}
+	m.channel.reached.Store(addr)
 	m.channel.handshake.Store(int64(time.Since(began))) // TLS 1.3 takes one round trip
 	return &eagerConn{Conn: conn, preface: emptySettings}, info, nil
 }

@@ -31,6 +31,7 @@ type channel struct {
 	resolver  *manual.Resolver
 	handshake atomic.Int64 // handshake is the duration of the last TLS handshake, in nanoseconds.
 	hop       atomic.Int64 // hop is the kernel's round-trip estimate for the last connection, in nanoseconds.
+	reached   atomic.Value // reached is the address of the last handshake that succeeded, without its zone.
 	meter     silence.Meter
 	watchdog  watchdog
 	addrs     atomic.Pointer[[]string] // addrs holds the addresses that the resolver was last given.

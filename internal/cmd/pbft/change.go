@@ -282,6 +282,9 @@ func (p *program) complete(ctx context.Context, c *cluster, x *change, e pbftcli
 	} else if x.then != "" {
 		fmt.Fprintln(p.stdout, x.then)
 	}
+	if x.Before != nil && retiresKey(x.Before, x.After) {
+		defer p.noteWhoNeedsFiles()
+	}
 	if err := p.renewFiles(ctx, c, now, x.Before, x.changeOptions); err != nil {
 		return fmt.Errorf("the change is in effect, but the file was not updated: %w", err)
 	}

@@ -102,6 +102,7 @@ func (p *program) rekey(ctx context.Context, c *cluster, o *changeOptions) error
 	if err != nil {
 		return err
 	}
+	defer p.noteWhoNeedsFiles()
 	return p.renewFiles(ctx, next, latest.Config, latest.Config, &changeOptions{wait: true})
 }
 

@@ -87,6 +87,21 @@ func (p *program) renewFiles(ctx context.Context, c *cluster, now, before *confi
 	return nil
 }
 
+// retiresKey reports whether a change takes a replica's key out of use.
+func retiresKey(before, after *config.Config) bool {
+	return slices.ContainsFunc(founding.Final(before).Nodes, func(old config.Node) bool {
+		isSame := func(n config.Node) bool { return n.Key == old.Key }
+		return old.Key != "" && !slices.ContainsFunc(founding.Final(after).Nodes, isSame)
+	})
+}
+
+// noteWhoNeedsFiles follows the retirement of a key. Whatever is running carries on, so a copy is easily forgotten.
+func (p *program) noteWhoNeedsFiles() {
+	p.names.Notef(p.stderr, "a replica's key has been retired, so every operator, administrator, proxy and client needs "+
+		"the new pbft.yaml, and Prometheus and whoever uses curl need the new cluster.crt; old copies may work until the "+
+		"next restart, and \"%s member list --write\" updates both (docs/members.md#keep-the-file-current)", p.names.Self)
+}
+
 // awaitNewcomer renews the files once more when a new replica has presented its certificates and got its vote.
 func (p *program) awaitNewcomer(ctx context.Context, c *cluster, before *config.Config) error {
 	p.names.Notef(p.stderr, "waiting up to an hour for the new replica to start and get its vote")

@@ -81,7 +81,7 @@ func (p *program) serveEtcd(
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(p.stderr, nil))
-	options := c.clientOptions()
+	options := p.proxyOptions(c)
 	options.Logger = log
 	options.ClientID = name
 	options.Streams = pbftclient.AllStreams

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"regexp"
 	"runtime"
 	"time"
@@ -15,6 +16,8 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/late"
+	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/frontend/door"
@@ -118,7 +121,7 @@ func (p *program) serve(
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(p.stderr, nil))
-	o := c.clientOptions()
+	o := p.proxyOptions(c)
 	o.Logger = log
 	o.ClientID = name
 	o.Streams = pbftclient.AllStreams
@@ -162,6 +165,34 @@ func (p *program) warnIfPublic(listen, name string) {
 			"choose another one with --key.")
 	}
 	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT, or require TLS and passwords as in docs/proxy.md.")
+}
+
+// proxyOptions returns the options for a proxy's client, which keeps an eye on the configuration file.
+func (p *program) proxyOptions(c *cluster) pbftclient.Options {
+	o := c.clientOptions()
+	if c.file == nil {
+		return o
+	}
+
+	quiet := p.options
+	quiet.warn = nil
+	last := &cluster{file: c.file, own: c.own}
+	shared := private.Of(&o)
+	shared.Reread = func() (*membership.Cluster, error) {
+		// A pipe, or a copy that was provided only for the start, cannot be read again.
+		if info, err := os.Stat(quiet.config); err != nil || !info.Mode().IsRegular() {
+			return last.first()
+		}
+
+		now := &cluster{own: quiet.replicas}
+		if err := now.load(&quiet); err != nil {
+			return nil, err
+		}
+		last = now
+		return last.first()
+	}
+	private.Set(&o, shared)
+	return o
 }
 
 // succession returns where a proxy whose client has the given options finds its next key, or nil if it has none.

@@ -155,17 +155,17 @@ func TestAProxyLogsAndExportsWhetherItsKeyMayWrite(t *testing.T) {
 			if got := log.String(); !strings.Contains(got, step.line) || (got == "") != (step.line == "") {
 				t.Errorf("with the rights %v, the proxy logged %q, want %q", step.rights, got, step.line)
 			}
-			if got := mayWrite(t, monitor); got != step.metric {
+			if got := gauge(t, monitor, "pbft_proxy_may_write"); got != step.metric {
 				t.Errorf("with the rights %v, pbft_proxy_may_write is %v", step.rights, got)
 			}
 		}
 	})
 }
 
-func mayWrite(t *testing.T, monitor *service.Monitor) float64 {
+func gauge(t *testing.T, monitor *service.Monitor, name string) float64 {
 	families, err := monitor.Registry().Gather()
 	for _, f := range families {
-		if f.GetName() == "pbft_proxy_may_write" {
+		if f.GetName() == name {
 			return f.GetMetric()[0].GetGauge().GetValue()
 		}
 	}

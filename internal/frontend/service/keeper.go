@@ -169,14 +169,15 @@ func (k *Keeper) AwaitChange(ctx context.Context) bool {
 	return ctx.Err() == nil && k.Problem() == nil
 }
 
-// Run checks the key with m until ctx ends, and then closes any client that it has made. It polls the cluster instead
-// of relying on callers, because a load balancer sends none to a proxy that is not ready.
+// Run checks the key and the configuration file with m until ctx ends, and then closes any client that it has made. It
+// polls the cluster instead of relying on callers, because a load balancer sends none to a proxy that is not ready.
 func (k *Keeper) Run(ctx context.Context, m *Monitor) {
 	first := k.Client()
-	var searching sync.WaitGroup
+	var background sync.WaitGroup
+	background.Go(func() { m.watchFile(ctx) })
 	interval := keyInterval
 	if k.succession != nil {
-		searching.Go(func() { k.search(ctx) })
+		background.Go(func() { k.search(ctx) })
 		interval = watchfulInterval
 	}
 
@@ -190,7 +191,7 @@ func (k *Keeper) Run(ctx context.Context, m *Monitor) {
 		}
 	}
 
-	searching.Wait()
+	background.Wait()
 	k.mu.Lock()
 	close(k.checked) // No further check will come.
 	k.mu.Unlock()

@@ -27,6 +27,8 @@ var (
 		"Whether the cluster answers the proxy and accepts its key.", nil, nil)
 	mayWriteMetric = prometheus.NewDesc("pbft_proxy_may_write",
 		"Whether the proxy's key has the right to submit. It is absent until the cluster has answered.", nil, nil)
+	fileMetric = prometheus.NewDesc("pbft_proxy_config_outdated",
+		"Whether the proxy's configuration file lists a retired key, or might not work after a restart.", nil, nil)
 	replicasMetric = prometheus.NewDesc("pbft_proxy_connected_replicas",
 		"Number of replicas to which the proxy is connected.", nil, nil)
 	dissentMetric = prometheus.NewDesc("pbft_peer_dissent_total",
@@ -44,6 +46,8 @@ type Monitor struct {
 	warnings *refusal.Log
 	mayWrite atomic.Pointer[bool] // mayWrite is nil until CheckKey has had an answer.
 	others   []prometheus.Collector
+
+	fileOutdated atomic.Bool
 }
 
 // NewMonitor returns the monitor of a proxy. client returns its present client, and ready reports why it cannot serve.
@@ -95,6 +99,7 @@ func (m *Monitor) Registry() *prometheus.Registry {
 func (m *Monitor) Describe(to chan<- *prometheus.Desc) {
 	to <- readyMetric
 	to <- mayWriteMetric
+	to <- fileMetric
 	to <- replicasMetric
 	to <- dissentMetric
 	m.refused.Describe(to)
@@ -109,6 +114,7 @@ func (m *Monitor) Collect(to chan<- prometheus.Metric) {
 	if mayWrite := m.mayWrite.Load(); mayWrite != nil {
 		to <- truth(mayWriteMetric, *mayWrite)
 	}
+	to <- truth(fileMetric, m.fileOutdated.Load())
 	to <- prometheus.MustNewConstMetric(replicasMetric, prometheus.GaugeValue, float64(m.client().Connected()))
 	for _, x := range m.client().Dissent() {
 		peer := strconv.Itoa(x.Replica)

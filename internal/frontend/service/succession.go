@@ -220,7 +220,7 @@ func (k *Keeper) connect(ctx context.Context, key keys.Signer) (*pbftclient.Clie
 	}
 
 	// The connections of the first client have proven its key, so they cannot be shared.
-	private.Set(&o, privateapi.Shared{})
+	private.Set(&o, privateapi.Shared{Reread: private.Of(&o).Reread})
 	o.Signer = key
 	return pbftclient.New(o)
 }
