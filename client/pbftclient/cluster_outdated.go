@@ -64,7 +64,7 @@ func (c *Client) warnOfFile(found membership.Resolution) {
 	}
 
 	file, _ := c.o.cluster() // New has checked the options.
-	outdated := c.known.CheckFile(file, c.reached)
+	outdated := membership.CheckFile(c.known, file, c.reached)
 	if outdated == nil {
 		return
 	}
@@ -107,5 +107,5 @@ func (p privateClient) CheckFile() (known bool, outdated error) {
 	if !c.voters.Decide(connected) {
 		return false, nil
 	}
-	return true, c.known.CheckFile(file, c.reached)
+	return true, membership.CheckFile(c.known, file, c.reached)
 }

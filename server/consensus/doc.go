@@ -93,6 +93,7 @@
 //	Its witnesses and its message        ext_pace_witness.go, ext_pace_message.go
 //	The check of the primary's turns     ext_pace_turns.go, ext_pace_order.go
 //	The application's timers             ext_wake.go, ext_wake_turns.go
+//	Low disks                            ext_disks.go
 //	Clocks that were set back            ext_correction.go
 //	Barriers for reads                   ext_barrier.go
 //	Checkpoints on demand                ext_fill.go

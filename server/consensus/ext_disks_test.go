@@ -44,7 +44,7 @@ func TestWritesAreRefusedWhileADiskIsLowAndThoseWithRoomAreNoQuorum(t *testing.T
 	} {
 		c := newCluster(t, tt.n, nil)
 		check := func(want bool) {
-			c.pass(c.nodes[1].idleSilence()+1, func(e envelope) bool { return slices.Contains(tt.stopped, int(e.from)) })
+			c.pass(c.nodes[1].idleSilence()+1, func(e envelope) bool { return slices.Contains(tt.stopped, e.from) })
 			for i, n := range c.nodes {
 				if got := n.Info().WritesRefused; got != want && !slices.Contains(tt.stopped, i) {
 					t.Errorf("%s: replica %d refuses writes: %t, want %t", name, i, got, want)
@@ -71,13 +71,13 @@ func TestOneFaultyReplicaCannotGetWritesRefused(t *testing.T) {
 		for _, lie := range lies {
 			c := newCluster(t, 4, nil)
 			forge := func(e envelope) bool {
-				if status, ok := e.msg.(*message.Status); ok && int(e.from) == liar {
+				if status, ok := e.msg.(*message.Status); ok && e.from == liar {
 					status.LowDisk = lie.LowDisk
 					status.OwnDiskLow = lie.OwnDiskLow
 				}
 				return false
 			}
-			silence := func(e envelope) bool { return int(e.from) == liar }
+			silence := func(e envelope) bool { return e.from == liar }
 
 			for _, behave := range []func(envelope) bool{forge, silence, forge} {
 				for range c.nodes[0].idleSilence() + 2 {

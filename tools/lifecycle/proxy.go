@@ -117,7 +117,7 @@ func (r *run) checkProxyFile(ctx context.Context, s *step) error {
 
 const outdatedGauge = "pbft_proxy_config_outdated"
 
-// checkAlert reports whether the proxy has raised its alert. It must for a retired key, and must not for a current file.
+// checkAlert reports whether the proxy has raised its alert. It must for a retired key, but not for a current file.
 func (r *run) checkAlert(ctx context.Context, s *step) (alerted bool, err error) {
 	retired, moved, err := r.compareProxyFile(s)
 	if err != nil {

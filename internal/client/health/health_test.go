@@ -193,7 +193,8 @@ func TestASplitBetweenSitesSaysWhoHasLostWhom(t *testing.T) {
 
 	got := fmt.Sprint(c.Distinct())
 	for _, want := range []string{
-		"each of replicas 0 and 1 has no link to replicas 2 and 3", "each of replicas 2 and 3 has no link to replicas 0 and 1",
+		"each of replicas 0 and 1 has no link to replicas 2 and 3",
+		"each of replicas 2 and 3 has no link to replicas 0 and 1",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the problems are %s, want %q among them", got, want)

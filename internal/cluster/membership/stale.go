@@ -14,9 +14,9 @@ const StaleFileWarning = "the configuration file is out of date, and may not wor
 	"of pbft.yaml from an operator whom you trust, but keep the founding file, which audits need"
 
 // CheckFile returns an error if file, which is what a party would trust after a restart, lists a retired key, or leads
-// to too few replicas. c must be confirmed. reached returns the address at which the party is connected to a replica,
+// to too few replicas. c is what it knows now, and reached returns the address at which it is connected to a replica,
 // or "".
-func (c *Cluster) CheckFile(file *Cluster, reached func(i int) string) error {
+func CheckFile(c, file *Cluster, reached func(i int) string) error {
 	if !file.unnamed && file.anchor.Cluster != c.anchor.Cluster {
 		return errors.New("it belongs to another cluster")
 	}

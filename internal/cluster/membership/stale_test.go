@@ -25,7 +25,7 @@ func TestAFileIsOutOfDateWithARetiredKeyOrTooFewAddresses(t *testing.T) {
 	} {
 		first, _ := FromFile(fileOf(t, tt.epochs[0]))
 		file, _ := FromFile(fileOf(t, tt.file))
-		err := first.Follow(replicaAfter(t, tt.epochs...).chain).CheckFile(file, func(i int) string {
+		err := CheckFile(first.Follow(replicaAfter(t, tt.epochs...).chain), file, func(i int) string {
 			if tt.reached == "" {
 				return ""
 			}

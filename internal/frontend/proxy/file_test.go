@@ -37,7 +37,7 @@ func newWatcher(t *testing.T, c *replicatest.Cluster, file *config.Config, share
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { out.Close() })
+	t.Cleanup(func() { _ = out.Close() })
 
 	// The addresses are not the cluster's, as with tunnels, which must not make the file look outdated.
 	o := pbftclient.FromConfig(file)
