@@ -18,6 +18,8 @@ var entrances = []entrance{
 	{name: "keyed-typescript", caller: keyed(typeScriptLibrary.submitWithKey)},
 	{name: "keyed-python-groups", caller: keyed(pythonLibrary.submitWithKey), groups: true},
 	{name: "keyed-typescript-groups", caller: keyed(typeScriptLibrary.submitWithKey), groups: true},
+	{name: "keyed-python-service", caller: keyed(pythonLibrary.submitWithKey), groups: true, service: true},
+	{name: "keyed-typescript-service", caller: keyed(typeScriptLibrary.submitWithKey), groups: true, service: true},
 
 	{name: "keyed-request", caller: atReplica(postOriginal), noKeys: true},
 	{name: "keyed-v1-submit", caller: atReplica(postJSON), noKeys: true},
@@ -43,6 +45,8 @@ var entrances = []entrance{
 	{name: "typescript", caller: typeScriptLibrary},
 	{name: "python-groups", caller: pythonLibrary, groups: true},
 	{name: "typescript-groups", caller: typeScriptLibrary, groups: true},
+	{name: "python-service", caller: pythonLibrary, groups: true, service: true},
+	{name: "typescript-service", caller: typeScriptLibrary, groups: true, service: true},
 
 	{name: "client-url", caller: plain{post: postWithURL}, noKeys: true},
 	{name: "proxy-client-url", caller: plain{post: postWithURL, proxied: true}},
@@ -61,10 +65,11 @@ var entrances = []entrance{
 
 // An entrance is a way of sending a request.
 type entrance struct {
-	name   string
-	caller caller
-	noKeys bool
-	groups bool // groups is set if a library is to group its writes.
+	name    string
+	caller  caller
+	noKeys  bool
+	groups  bool // groups is set if a library is to group its writes.
+	service bool // service is set if it is also to move to other client ids.
 }
 
 func (e entrance) isKeyed() bool {

@@ -2,7 +2,6 @@
 
 import itertools
 import json
-import os
 import sys
 import threading
 from dataclasses import asdict
@@ -92,13 +91,15 @@ def execute(client: Client, method: str, argument: Any, options: dict[str, Any])
 
 def main() -> None:
     options = json.loads(sys.argv[1])
+    service: dict[str, Any] = {"service": True} if options.get("service") else {}  # Releases may lack the option.
     client = Client(
         options["config"],
         options.get("key"),
         client_id=options.get("clientId"),
         urls=options.get("urls", ()),
         timeout=options["timeout"] / 1000,
-        group_writes=options.get("groupWrites", bool(os.environ.get("PBFT_TEST_GROUPS"))),
+        group_writes=options.get("groupWrites", False),
+        **service,
     )
     output = threading.Lock()
 

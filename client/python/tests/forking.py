@@ -8,9 +8,9 @@ import threading
 from pbft_client import AsyncClient, Client
 
 config, key, op = sys.argv[1:]
-grouped = bool(os.environ.get("PBFT_TEST_GROUPS"))
-client = Client(config, key, timeout=120, group_writes=grouped)
-async_client = AsyncClient(config, key, timeout=120, group_writes=grouped)
+service = bool(os.environ.get("PBFT_TEST_SERVICE"))
+client = Client(config, key, timeout=120, service=service)
+async_client = AsyncClient(config, key, timeout=120, service=service)
 
 
 async def submit_twice() -> None:

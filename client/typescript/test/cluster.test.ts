@@ -15,6 +15,7 @@ import { outcomes, trimmedHistory } from "./scenarios/outcomes.js";
 import { primaries } from "./scenarios/primaries.js";
 import { released } from "./scenarios/released.js";
 import { seals } from "./scenarios/seals.js";
+import { services, servicesSurvive } from "./scenarios/service.js";
 import { forking, sharing } from "./scenarios/sharing.js";
 import { sqlite } from "./scenarios/sqlite.js";
 import { store } from "./scenarios/store.js";
@@ -58,7 +59,7 @@ try {
 cluster = new TestCluster("pbftd");
 try {
   await startWithSpaces();
-  await inBothLanguages({ ...kv, ...store, ...groups, ...mirrors, ...primaries });
+  await inBothLanguages({ ...kv, ...store, ...groups, ...services, ...mirrors, ...primaries });
   await test("a mirror in asyncio survives a cancelled wait", limit, () => asyncioMirror(cluster));
   await test("the requests that the releases have stored are executed once", limit, (t) => released(t, cluster));
   await test("the manual's programs for kv print what it says", limit, () =>
@@ -96,6 +97,14 @@ if (!process.env.QUICK) {
   try {
     await startWithSpaces();
     await test("grouped writes run exactly once", limit, (t) => groupsSurvive(t, cluster));
+  } finally {
+    await cluster.stop();
+  }
+
+  cluster = new TestCluster("pbftd");
+  try {
+    await cluster.start();
+    await test("the writes of a name's many processes run exactly once", limit, (t) => servicesSurvive(t, cluster));
   } finally {
     await cluster.stop();
   }

@@ -24,7 +24,7 @@ async function holding(t: TestContext, locks: number, options: Partial<ClientOpt
 for (const service of [false, true]) {
   await test(`renewals overtake ${service ? "grouped" : "single"} writes that fill all the room`, async (t) => {
     const { fake, client, renewals } = await holding(t, 20, { service });
-    for (const i of range(600)) watch(client.submit("slow".padEnd(service && Number(i) < 70 ? 262_100 : 0)));
+    range(600).forEach(() => watch(client.submit("slow")));
     await fake.finish();
     await fake.pass(RENEWAL_INTERVAL);
     await fake.finish();

@@ -185,8 +185,7 @@ async function afterPause(t: TestContext, { sleeps = false, sealed = false } = {
   const { fake, client } = setUp(t, { config });
   await client.submit("first");
 
-  const later = Date.now() + 6000;
-  t.mock.method(Date, "now", () => later);
+  fake.now += 6000;
   if (!sleeps) await client.position();
   if (sealed) config.epoch = 1;
   fake.calls.length = 0;

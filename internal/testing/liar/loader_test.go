@@ -25,7 +25,7 @@ type operation struct {
 	ID, Connection                        int
 	Action, Client, Op, Key, Stored, From string
 	Number                                uint64
-	Read, Group                           bool
+	Read, Group, Service                  bool
 	Timeout                               time.Duration
 }
 

@@ -10,7 +10,7 @@ import (
 
 // The responses in this file pass every check, but do not help the caller.
 
-// understate lowers the request numbers that a response reports.
+// understate lowers the request numbers that a response reports, and makes light of the demand for client ids.
 //
 // A faulty replica can have its peers sign any next number that a client id has passed, because that statement is
 // true. The real replica behind the liar would never ask them to, so the liar signs in their place. It uses the keys of
@@ -34,6 +34,11 @@ func (l *Liar) understate(m proto.Message) {
 		x.Low = lower(x.GetLow())
 		x.Next = lower(x.GetNext())
 		x.LastExecuted /= 2
+	case *pbftv1.ProveResponse:
+		if ids := x.GetServiceIds(); ids != nil {
+			ids.Creatable = uint32(len(ids.GetIdle()) + len(ids.GetBusy()))
+			ids.Idle, ids.Busy = append(ids.GetBusy(), ids.GetCreatable()), ids.GetIdle()
+		}
 	case *pbftv1.SubmitResponse:
 		x.Next = new(lower(x.GetNext()))
 	case *pbftv1.SubmitGroupResponse:

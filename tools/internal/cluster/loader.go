@@ -38,6 +38,8 @@ type Operation struct {
 	Timeout   time.Duration // Timeout is when the client gives up. Zero means never.
 	// Group makes a new instance of the library for Python or TypeScript group its writes.
 	Group bool
+	// Service gives such an instance the option service, so it also moves between client ids.
+	Service bool
 
 	Call, Return int64  // Call and Return are in nanoseconds since 1970, and come from a monotonic clock.
 	Known        bool   // Known is set if the operation was executed. Otherwise it may or may not have been.

@@ -1,8 +1,7 @@
 // Concurrent gets share a question, and concurrent writes a group.
 
 import assert from "node:assert/strict";
-import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { readFile, writeFile } from "node:fs/promises";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
@@ -15,11 +14,11 @@ import { range } from "../support/steps.js";
 
 const GROUPING = { groupWrites: true };
 const add = (key: string) => JSON.stringify({ op: "add", key, amount: 1 });
-const counted = (count: number) => range(count).map((i) => Number(i) + 1);
-const ascending = (sums: string[]) => sums.map(Number).sort((a, b) => a - b);
+export const counted = (count: number) => range(count).map((i) => Number(i) + 1);
+export const ascending = (sums: string[]) => sums.map(Number).sort((a, b) => a - b);
 
 /** Adds 1 to a counter several times at once, with an idempotency key every other time, and returns the sums. */
-function addAtOnce(program: Program, key: string, count: number): Promise<string[]> {
+export function addAtOnce(program: Program, key: string, count: number): Promise<string[]> {
   return Promise.all(counted(count).map((i) => program.add([key, 1], i % 2 ? { idempotencyKey: unique() } : {})));
 }
 
@@ -127,7 +126,7 @@ export const groups: Scenarios = {
     const key = unique();
     const direct = await open();
     const senders: Pick<Program, "send">[] = [direct, await open({ urls: [PROXY] })];
-    if (process.env.RELEASE) senders.push(await releasedClient(t, cluster, process.env.RELEASE));
+    if (process.env.RELEASE) senders.push(await opener(t, cluster, "node", process.env.RELEASE)());
 
     let total = 0;
     for (const [i, isOrdered] of [true, true, false, false].entries()) {
@@ -151,24 +150,6 @@ export const groups: Scenarios = {
     await direct.delete(key);
   },
 };
-
-/** Returns a client of the TypeScript library in the sources of a release. */
-async function releasedClient(t: TestContext, cluster: TestCluster, release: string): Promise<Library.Client> {
-  const { default: ts } = await import("typescript");
-  const [sources, built] = [join(release, "client/typescript/src"), cluster.path("release")];
-  await mkdir(built, { recursive: true });
-  await writeFile(join(built, "package.json"), '{"type": "module"}');
-  for (const name of await readdir(sources)) {
-    const options = { target: ts.ScriptTarget.ES2023, module: ts.ModuleKind.ESNext };
-    const text = ts.transpile(await readFile(join(sources, name), "utf8"), options);
-    await writeFile(join(built, name.replace(/ts$/, "js")), text);
-  }
-
-  const { connect } = (await import(join(built, "node.js"))) as typeof Library;
-  const client = await connect({ config: cluster.path("founding.yaml"), key: cluster.path("north.pem") });
-  t.after(() => client.close());
-  return client;
-}
 
 /** Keeps programs of both languages adding to one counter, two of them under one id, while the cluster is disturbed. */
 export async function groupsSurvive(t: TestContext, cluster: TestCluster): Promise<void> {

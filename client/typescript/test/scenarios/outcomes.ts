@@ -3,15 +3,18 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readFile, writeFile } from "node:fs/promises";
+import { setTimeout } from "node:timers/promises";
 
 import { fromHex, toBytes } from "../../src/encoding.js";
 import { loadConfig, loadKey } from "../../src/node.js";
 import { signRequest } from "../../src/request.js";
 import { eventually, PROXY } from "../support/cluster.js";
-import { unique } from "../support/programs.js";
+import { SINGLY, unique } from "../support/programs.js";
 import { Relay } from "../support/relay.js";
 import { balance, type Scenarios } from "../support/scenario.js";
 
+/** After this many milliseconds, a client no longer counts its next number as known. */
+const NUMBERS_LIFETIME = 5100;
 const NEVER = { name: "NumberTakenError" };
 const UNKNOWN = { name: "UnknownOutcomeError", retryable: false, executed: false };
 const ROUTES = [{}, { urls: [PROXY] }];
@@ -96,6 +99,27 @@ export const outcomes: Scenarios = {
 
 /** These need a cluster that keeps very little history. */
 export const trimmedHistory: Scenarios = {
+  async "a program writes after a pause in which its numbers were closed and the history deleted"(open) {
+    const clientId = unique();
+    const sleepers = await Promise.all(ROUTES.map((route) => open({ clientId, ...route })));
+    for (const sleeper of sleepers) await sleeper.submit("get a");
+    const paused = setTimeout(NUMBERS_LIFETIME);
+
+    const other = await open({ ...SINGLY, clientId });
+    for (let i = 0; i < 100; i++) await other.submit("get a");
+    const { number } = await other.submit("get a");
+    await eventually(async () => {
+      for (let i = 0; i < 16; i++) await other.put(["filler", randomBytes(50_000).toString("hex")]);
+      await assert.rejects(other.receipt(number), { code: "OUT_OF_RANGE" });
+    });
+    await paused;
+
+    // The first has just heard of the latest batch, as an idle client does by itself. The other has heard nothing.
+    await sleepers[0]?.position();
+    const key = unique();
+    for (const [i, sleeper] of sleepers.entries()) assert.equal(await sleeper.add([key, 1]), `${i + 1}`);
+  },
+
   async "stored requests are settled although old history has been deleted"(open) {
     const clientId = unique();
     const before = await open({ clientId });

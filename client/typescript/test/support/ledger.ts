@@ -47,6 +47,8 @@ export class Ledger extends SteppedCluster {
   constructor(t: TestContext) {
     super(t, "GROUP", (call) => this.order(call));
     this.stamina = Infinity;
+    const began = Date.now();
+    t.mock.method(Date, "now", () => began + this.now);
     t.mock.method(Math, "random", () => 0);
     this.advise({ idle: [2], busy: [0, 1, 3], creatable: 4 });
 

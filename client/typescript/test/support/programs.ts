@@ -2,6 +2,8 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
+import { basename, join } from "node:path";
 import { createInterface } from "node:readline";
 import type { TestContext } from "node:test";
 
@@ -11,10 +13,10 @@ import { connect, type ConnectOptions, loadConfig, verifyAnswer, verifyReceipt }
 import { PATIENCE, PYTHON, type TestCluster } from "./cluster.js";
 
 export const LANGUAGES = ["node", "python"] as const;
-/** Whether programs group their writes, unless a scenario says otherwise. */
-export const GROUPS = Boolean(process.env.PBFT_TEST_GROUPS);
+/** Whether programs have the option service, and so group their writes, unless a scenario says otherwise. */
+export const GROUPS = Boolean(process.env.PBFT_TEST_SERVICE);
 /** These options are for a program whose scenario concerns the receipt of a write, or its proof. */
-export const SINGLY = { groupWrites: false };
+export const SINGLY = { service: false };
 export type Program = Awaited<ReturnType<typeof nodeProgram>>;
 export type Open = (options?: Partial<ConnectOptions>) => Promise<Program>;
 
@@ -23,15 +25,34 @@ let serial = 0;
 /** Returns a new name for an account or a client id. */
 export const unique = () => `north/n${serial++}`;
 
-/** Returns a function that starts programs with the founding file. They end with the test. */
-export function opener(t: TestContext, cluster: TestCluster, language: string): Open {
+/**
+ * Returns a function that starts programs with the founding file. They end with the test. If `release` is the directory
+ * of a release's sources, they use its library.
+ */
+export function opener(t: TestContext, cluster: TestCluster, language: string, release?: string): Open {
   return async (overrides) => {
     const files = { config: cluster.path("founding.yaml"), key: cluster.path("north.pem") };
-    const options = { ...files, clientId: unique(), timeout: PATIENCE, groupWrites: GROUPS, ...overrides };
-    const program = language === "node" ? await nodeProgram(options) : pythonProgram(options);
+    const options = { ...files, clientId: unique(), timeout: PATIENCE, service: GROUPS && !release, ...overrides };
+    const program =
+      language === "node"
+        ? await nodeProgram(options, release ? await releasedConnect(cluster, release) : connect)
+        : pythonProgram(options, release);
     t.after(() => program.close());
     return program;
   };
+}
+
+async function releasedConnect(cluster: TestCluster, release: string): Promise<typeof connect> {
+  const { default: ts } = await import("typescript");
+  const [sources, built] = [join(release, "client/typescript/src"), cluster.path(`release-${basename(release)}`)];
+  await mkdir(built, { recursive: true });
+  await writeFile(join(built, "package.json"), '{"type": "module"}');
+  for (const name of await readdir(sources)) {
+    const options = { target: ts.ScriptTarget.ES2023, module: ts.ModuleKind.ESNext };
+    const text = ts.transpile(await readFile(join(sources, name), "utf8"), options);
+    await writeFile(join(built, name.replace(/ts$/, "js")), text);
+  }
+  return ((await import(join(built, "node.js"))) as { connect: typeof connect }).connect;
 }
 
 async function first<T>(count: number, feed: AsyncIterable<T>): Promise<T[]> {
@@ -50,8 +71,8 @@ async function untilSynced(batch: number, mirror: AsyncIterable<MirrorItem>): Pr
   return items;
 }
 
-async function nodeProgram(options: ConnectOptions) {
-  const client = await connect(options);
+async function nodeProgram(options: ConnectOptions, connectWith: typeof connect) {
+  const client = await connectWith(options);
   const locks = new Map<string, Lock>();
   return {
     submit: client.submit.bind(client),
@@ -101,12 +122,15 @@ async function nodeProgram(options: ConnectOptions) {
     verifyAnswer: async (proof: string, { config }: { config: string }) =>
       verifyAnswer(await loadConfig(config), proof),
     close: () => Promise.resolve(client.close()),
+    /** Ends the program in the middle of its calls. */
+    crash: () => client.close(),
   };
 }
 
-function pythonProgram(options: ConnectOptions): Program {
+function pythonProgram(options: ConnectOptions, release?: string): Program {
   const child = spawn(PYTHON, ["../python/tests/driver.py", JSON.stringify(options)], {
     stdio: ["pipe", "pipe", "inherit"],
+    env: { ...process.env, ...(release && { PYTHONPATH: join(release, "client/python/src") }) },
   });
   const calls: { resolve(result: never): void; reject(error: Error): void }[] = [];
   const exited = once(child, "close").then(() => calls.forEach((call) => call.reject(new Error("Python has exited"))));
@@ -148,5 +172,6 @@ function pythonProgram(options: ConnectOptions): Program {
       child.stdin.end();
       return exited;
     },
+    crash: () => void child.kill("SIGKILL"),
   };
 }

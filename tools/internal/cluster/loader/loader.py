@@ -134,7 +134,9 @@ def main(file: str, key_file: str) -> None:
         op = json.loads(line)
         name = (op["Connection"], op["Client"])
         if name not in clients:
-            options: Fields = {"group_writes": True} if op["Group"] else {}  # Released libraries may lack the option.
+            # Released libraries may lack these options.
+            wanted = {"group_writes": op["Group"], "service": op["Service"]}
+            options: Fields = {option: True for option, is_wanted in wanted.items() if is_wanted}
             clients[name] = Client(file, key_file, client_id=op["Client"], **options)
         threading.Thread(target=answer, args=(clients[name], op), daemon=True).start()
 

@@ -25,6 +25,7 @@ interface Operation {
   From: string;
   Read: boolean;
   Group: boolean;
+  Service: boolean;
   Timeout: number;
 }
 
@@ -122,8 +123,9 @@ const clients = new Map<string, Client>();
 for await (const line of createInterface({ input: process.stdin })) {
   const op = JSON.parse(line) as Operation;
   const name = `${op.Connection} ${op.Client}`;
-  const grouping = op.Group ? { groupWrites: true } : {}; // Released libraries may lack the option.
-  const client = clients.get(name) ?? (await connect({ config, key, clientId: op.Client, ...grouping }));
+  // Released libraries may lack these options.
+  const options = { ...(op.Group && { groupWrites: true }), ...(op.Service && { service: true }) };
+  const client = clients.get(name) ?? (await connect({ config, key, clientId: op.Client, ...options }));
   clients.set(name, client);
   void answer(client, op);
 }
