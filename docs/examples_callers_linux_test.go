@@ -31,11 +31,16 @@ func followTheDisputeAboutADeadline(t *testing.T) {
 	s := newShell(t)
 	s.run("cd " + demoDir.FindStringSubmatch(s.run("pbftd demo"))[1])
 	s.run(`pbft grant alice "$(pbft key alice.pem)"`)
+	s.run(`pbft grant auditor "$(pbft key auditor.pem)" --rights read`)
 	s.run("pbft --key alice.pem submit --number 1798758073368590 'put invoice-481 paid'")
 
-	_, dispute, _ := strings.Cut(read(t, "audit.md"), "\n### If a deadline is disputed\n")
-	dispute, _, _ = strings.Cut(dispute, "\n### ")
-	s.followText(regexp.MustCompile(`2026-\S+Z`).ReplaceAllString(dispute, "…"), func(string) {})
+	follow := func(heading string) {
+		_, section, _ := strings.Cut(read(t, "audit.md"), "\n### "+heading+"\n")
+		section, _, _ = strings.Cut(section, "\n##")
+		s.followText(regexp.MustCompile(`2026-\S+Z`).ReplaceAllString(section, "…"), func(string) {})
+	}
+	follow("If a deadline is disputed")
+	follow("If the receipt is disputed")
 }
 
 // followThePageOnPrivacy also retries the write, and checks what a member could read afterwards.

@@ -20,7 +20,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
@@ -38,11 +41,12 @@ func (r *running) datedOf(t *testing.T, args ...string) string {
 
 // A datedVerdict is a part of the output of verify --json.
 type datedVerdict struct {
-	Signers    []int
-	N          uint64
-	Result     string
-	ExecutedBy time.Time `json:"executed_by"`
-	Agreed     time.Time `json:"agreed_time"`
+	Signers     []int
+	N           uint64
+	Result      string
+	ExecutedBy  time.Time `json:"executed_by"`
+	EarlyClocks time.Time `json:"early_clocks"`
+	Agreed      time.Time `json:"agreed_time"`
 }
 
 func verifyDated(t *testing.T, text, file string) (v datedVerdict) {
@@ -299,6 +303,87 @@ func TestALaterFileVerifiesADatedReceiptWhileItHasEnoughSigners(t *testing.T) {
 		replaceKey(2)
 		wantVerdict(t, text, r.file, exitFailed, "docs/configuration.md")
 	})
+}
+
+// aliceDated returns the dated receipt of a write by Alice, and the replicas' keys.
+func (r *running) aliceDated(t *testing.T) (text string, signers []ed25519.PrivateKey) {
+	t.Helper()
+	r.want(t, exitOK, r.grantAlice(t), "submit", "--number", "1", "bid 5")
+	for _, file := range r.Keys {
+		signers = append(signers, sure(keys.ReadKey(file)))
+	}
+	return r.datedOf(t, "alice", "1"), signers
+}
+
+func TestTheCertainTimeIsNeverLongBeforeTheAgreedTime(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		genuine, signers := r.aliceDated(t)
+		agreed := verifyDated(t, genuine, r.file).Agreed
+		withClocks := func(clock time.Time) string {
+			a := parseAnswer(genuine)
+			for _, s := range a.GetSignatures() {
+				s.TimeUs = clock.UnixMicro()
+				dated := signedanswer.Dated(signedanswer.Statement(r.Config.ClusterID, a), s.GetN(), s.GetTimeUs())
+				signed := crypto.SignedBytes(r.Config.ClusterID, signedanswer.Tag, dated)
+				s.Signature = ed25519.Sign(signers[s.GetReplica()], signed)
+			}
+			return string(sure(wire.Marshaler{}.Marshal(a)))
+		}
+
+		earliest := agreed.Add(-250 * time.Millisecond)
+		for _, clock := range []time.Time{agreed.Add(-time.Hour), earliest.Add(-time.Microsecond)} {
+			text := withClocks(clock)
+			verdict := verifyDated(t, text, r.file)
+			if !verdict.ExecutedBy.Equal(earliest) || !verdict.EarlyClocks.Equal(clock) {
+				t.Errorf("clocks at %v have backdated the receipt: got %+v, want the certain time %v", clock, verdict, earliest)
+			}
+
+			shown := clock.UTC().Format("2006-01-02T15:04:05.000000Z")
+			wantVerdict(t, text, r.file, exitOK, "\n  the signers' clocks say "+shown, "warning: the signers' clocks say")
+		}
+
+		b := newTestbed(withClocks(earliest))
+		b.want(t, exitOK, "verify", "-", "-c", r.file)
+		if output := b.stdout.String() + b.stderr.String(); strings.Contains(output, "clocks say") {
+			t.Errorf("clocks that a primary's early stamp explains are called too early:\n%s", output)
+		}
+	})
+}
+
+func TestClocksWithoutAValidSignatureDoNotDateAReceipt(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		genuine, _ := r.aliceDated(t)
+		want := verifyDated(t, genuine, r.file)
+
+		a := parseAnswer(genuine)
+		for i := range uint32(2) {
+			a.Signatures = append(a.GetSignatures(), &pbftv1.AnswerSignature{Replica: i, N: want.N, TimeUs: 1})
+		}
+		got := verifyDated(t, string(sure(wire.Marshaler{}.Marshal(a))), r.file)
+		if !got.ExecutedBy.Equal(want.ExecutedBy) {
+			t.Errorf("unsigned clocks have backdated the receipt from %v to %v", want.ExecutedBy, got.ExecutedBy)
+		}
+	})
+}
+
+func TestVerifySaysWhichSettingsItsRangeAssumes(t *testing.T) {
+	t.Parallel()
+	const dir = "testdata/dated/"
+	receipt := string(sure(os.ReadFile(dir + "receipt.json")))
+	wantVerdict(t, receipt, dir+"pbft.yaml", exitOK, "max_drift 5s and view_change_timeout 2s")
+
+	cfg := sure(config.Parse("pbft.yaml", sure(os.ReadFile(dir+"pbft.yaml"))))
+	cfg.MaxDrift = 30 * time.Second
+	tuned := tempConfig(t, sure(cfg.YAML()))
+	wantVerdict(t, receipt, tuned, exitOK, "and 2027-01-04T12:56:00.425407Z;", "max_drift 30s and view_change_timeout 2s")
+
+	b := newTestbed(receipt)
+	b.want(t, exitOK, "verify", "-", "--json", "-c", tuned)
+	wantAll(t, b.stdout.String(), `"assumed_max_drift_s":30,"assumed_view_change_timeout_s":2`)
 }
 
 // The sample was signed after a replica had changed its key. It must never be written anew.
