@@ -1,11 +1,9 @@
 package pbftclient
 
 import (
-	"bytes"
-	"encoding/json"
+	"errors"
 	"fmt"
 
-	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/wire"
@@ -14,10 +12,6 @@ import (
 // MaxReceipt is the maximum size of a receipt in JSON, in bytes. It is large enough for the JSON form of the largest
 // response that a client accepts from a replica.
 const MaxReceipt = 96 << 20
-
-// maxCommas is the maximum number of commas in a receipt, and is enough for the signatures of the largest cluster. It
-// limits the number of JSON values, each of which takes far more memory than its text.
-const maxCommas = 8 * config.MaxNodes
 
 // MarshalReceipt returns a receipt as one line of JSON, as "pbft receipt" prints it and "pbft verify" reads it.
 func MarshalReceipt(r *pbftv1.Receipt) ([]byte, error) { return wire.Marshaler{}.Marshal(r) }
@@ -29,17 +23,13 @@ func ParseReceipt(text []byte) (*pbftv1.Receipt, error) {
 		return nil, fmt.Errorf("it has more than %d bytes, which is too large for a receipt", MaxReceipt)
 	}
 
-	text = signedanswer.Unwrap(text)
-	if n := bytes.Count(text, []byte(",")); n > maxCommas {
-		return nil, fmt.Errorf("it has about %d values, but a receipt has at most %d signatures", n, config.MaxNodes)
-	}
-
-	r := &pbftv1.Receipt{}
-	if err := (wire.Marshaler{}).Unmarshal(text, r); err != nil {
-		if json.Valid(text) && bytes.Contains(text, []byte(pbftv1.Subject_SUBJECT_DATED_RECEIPT.String())) {
-			return nil, errDatedReceipt
-		}
+	switch saved, err := signedanswer.ParseSaved(text); {
+	case err != nil:
 		return nil, err
+	case saved.Receipt != nil:
+		return saved.Receipt, nil
+	case saved.Answer.GetSubject() == pbftv1.Subject_SUBJECT_DATED_RECEIPT:
+		return nil, errDatedReceipt
 	}
-	return r, nil
+	return nil, errors.New(`it is a signed answer or evidence, not a receipt: check it with "pbft verify"`)
 }

@@ -10,9 +10,9 @@ import { maxFaulty, Members, quorum } from "./members.js";
 import type { Message } from "./message.js";
 import { withChain } from "./proof.js";
 import { answerIn } from "./reads.js";
-import { isAnswer, verifyReceipt } from "./receipt.js";
+import { checkSavedReceipt } from "./receipt.js";
 import type { Answer } from "./results.js";
-import { parseSaved } from "./saved.js";
+import { isAnswer, parseSaved } from "./saved.js";
 
 export const Subject = {
   READ: 1,
@@ -55,14 +55,15 @@ export async function encodeQuestion({ subject, op, number, nonce }: Question, c
  * was true at some time, but may not be any more. Check that `op` and `subject` are what you expect.
  */
 export async function verifyAnswer(config: Config, json: string | Uint8Array): Promise<Required<Answer>> {
-  if (!isAnswer(json)) {
+  const document = parseSaved(json);
+  if (!isAnswer(document)) {
     // The proof of a read that had to be ordered is a receipt.
-    const { kind, op, result: signed, batch, epoch, signers, proof } = await verifyReceipt(config, json);
+    const { kind, op, result: signed, batch, epoch, signers, proof } = await checkSavedReceipt(config, document);
     const result = signed && kind === READ ? answerIn(signed) : signed;
     check(result && [OPERATION, READ].includes(kind), "it is a receipt that does not hold the result of an operation");
     return { result, text: toText(result), batch, epoch, signers, proof, op, subject: "SUBJECT_READ" };
   }
-  const document = parseSaved(json, "answer");
+
   const [subject, nonce] = [document.choice("subject", SUBJECTS), document.bytes("nonce")];
   check(subject !== 0 && subject !== Subject.RECEIPT, `no answer has the subject ${SUBJECTS[subject]}`);
   check(nonce.length === 16, `the nonce must have 16 bytes, got ${nonce.length}`);

@@ -6,21 +6,20 @@ import { maxFaulty, Members } from "./members.js";
 import type { Message } from "./message.js";
 import { withChain } from "./proof.js";
 import type { Receipt } from "./results.js";
-import { decodeText, parseSaved } from "./saved.js";
+import { isAnswer, parseSaved } from "./saved.js";
 
 const KINDS = ["UNSPECIFIED", "OPERATION", "READ", "CONFIG", "REJOIN"].map((name) => `REQUEST_KIND_${name}`);
 const STATUS_OK = 1;
 
-/** Reports whether a saved proof looks like an answer. The response to a write has a nonce too. */
-export function isAnswer(json: string | Uint8Array): boolean {
-  const text = decodeText(json);
-  return /"nonce"\s*:/.test(text) && !/"client"\s*:/.test(text);
-}
-
 /** Checks a receipt without the cluster. It throws a VerificationError unless the receipt is valid. */
 export async function verifyReceipt(config: Config, json: string | Uint8Array): Promise<Receipt> {
-  check(!isAnswer(json), 'this is an answer: use verifyAnswer, or "pbft verify" for a dated receipt');
-  const document = parseSaved(json, "receipt");
+  const document = parseSaved(json);
+  check(!isAnswer(document), "this is an answer: use verifyAnswer");
+  return checkSavedReceipt(config, document);
+}
+
+/** Follows the chain of a parsed receipt, and checks it. */
+export async function checkSavedReceipt(config: Config, document: Message): Promise<Receipt> {
   const receipt = await checkReceipt(await Members.of(config).followSaved(document), document).catch(unverified);
   return withChain(receipt, toBase64(document.bytes("chain")));
 }

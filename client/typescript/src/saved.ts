@@ -6,8 +6,10 @@ import { Message } from "./message.js";
 
 const MAX_SIZE = 96 << 20;
 /** Each value takes far more memory than its text. */
-const MAX_VALUES = 4096;
+const MAX_VALUES = 1 << 17;
+const MAX_DEPTH = 32;
 const MAX_SIGNATURES = 64;
+const DATED: unknown[] = ["SUBJECT_DATED_RECEIPT", 13];
 
 /** Returns the text of a file in UTF-8 or UTF-16, without a byte-order mark. Invalid bytes become U+FFFD. */
 export function decodeText(data: string | Uint8Array): string {
@@ -20,17 +22,25 @@ export function decodeText(data: string | Uint8Array): string {
   return Math.max(even, odd) > data.length / 4 ? decode(odd > even ? "utf-16le" : "utf-16be") : decode("utf-8");
 }
 
-/** A JSON value. Unlike the result of JSON.parse, it keeps repeated names, and numbers as they were written. */
+/** A JSON value. Unlike the result of JSON.parse, it keeps numbers as they were written. */
 interface Json {
   string?: string;
   /** A number, true, false or null. */
   literal?: string;
   items?: Json[];
-  fields?: [string, Json][];
+  fields?: Map<string, Json>;
 }
 
+/** Parses a text that repeats no name in an object. Two readers could disagree about one that does. */
 function parseJson(text: string): Json {
-  JSON.parse(text); // The code below relies on a valid syntax.
+  check(text.split(/[,[{]/, MAX_VALUES + 1).length <= MAX_VALUES, `the file has ${MAX_VALUES} values or more`);
+  try {
+    JSON.parse(text); // The code below relies on a valid syntax.
+  } catch {
+    // The parser's error quotes the text, which may be from the wrong file.
+    throw new VerificationError("the file is not valid JSON, so it may have been damaged");
+  }
+
   const tokens = [...(text.match(/"[^"\\]*(?:\\[^][^"\\]*)*"|[[\]{}]|[-+.\w]+/g) ?? [])].reverse();
   function until<T>(end: string, read: () => T): T[] {
     const all: T[] = [];
@@ -38,14 +48,25 @@ function parseJson(text: string): Json {
     tokens.pop();
     return all;
   }
-  function value(): Json {
+
+  function value(depth: number): Json {
+    check(depth <= MAX_DEPTH, `the file is nested more than ${MAX_DEPTH} deep`);
     const token = tokens.pop() ?? "";
-    if (token === "[") return { items: until("]", value) };
-    if (token === "{") return { fields: until("}", () => [value().string ?? "", value()]) };
-    return token.startsWith('"') ? { string: JSON.parse(token) as string } : { literal: token };
+    if (token === "[") return { items: until("]", () => value(depth + 1)) };
+    if (token !== "{") return token.startsWith('"') ? { string: JSON.parse(token) as string } : { literal: token };
+
+    const fields = new Map<string, Json>();
+    until("}", () => {
+      const name = value(depth).string ?? "";
+      check(!fields.has(name), `an object in the file has more than one field named ${quote(name)}`);
+      fields.set(name, value(depth + 1));
+    });
+    return { fields };
   }
-  return value();
+  return value(1);
 }
+
+const quote = (name: string) => JSON.stringify(name.slice(0, 64));
 
 /** A field's type checks a value, given the field's name, and returns it in the form that a replica writes. */
 type Type<T = unknown> = (name: string, value: Json) => T;
@@ -88,7 +109,7 @@ function object(types: Record<string, Type>): Type<Record<string, unknown>> {
     for (const [key, item] of value.fields) {
       const known = Object.entries(types).find(([field]) => key === field || key === camelCase(field));
       // A reader could take an additional field, or the other of two values, for something that was signed.
-      check(known, `${name} has the unknown field ${JSON.stringify(key.slice(0, 64))}`);
+      check(known, `${name} has the unknown field ${quote(key)}`);
       const [field, type] = known;
       check(!(field in fields), `${field} is given twice`);
       fields[field] = item.literal === "null" ? null : type(field, item);
@@ -108,40 +129,44 @@ function signatures(types: Record<string, Type>): Type {
 
 const [u32, u64, i64] = [integer(0n, 1n << 32n), integer(0n, 1n << 64n), integer(-1n << 63n, 1n << 63n)];
 const COMMON = { cluster_id: bytes, epoch: u64, op: bytes, result: bytes, chain: bytes };
-const DOCUMENTS = {
-  receipt: object({
-    ...COMMON,
-    client: string,
-    number: u64,
-    kind: enumeration,
-    n: u64,
-    tombstone: object({ digest: bytes, size: u64 }),
-    signatures: signatures({}),
-  }),
-  answer: object({
-    ...COMMON,
-    voters: u32,
-    voters_digest: bytes,
-    subject: enumeration,
-    nonce: bytes,
-    caller: string,
-    signatures: signatures({ n: u64, time_us: i64 }),
-  }),
-};
+const RECEIPT = object({
+  ...COMMON,
+  client: string,
+  number: u64,
+  kind: enumeration,
+  n: u64,
+  tombstone: object({ digest: bytes, size: u64 }),
+  signatures: signatures({}),
+});
+const ANSWER = object({
+  ...COMMON,
+  voters: u32,
+  voters_digest: bytes,
+  subject: enumeration,
+  nonce: bytes,
+  caller: string,
+  signatures: signatures({ n: u64, time_us: i64 }),
+});
 
-/** Returns the receipt or the answer in a file, which may hold the whole response to a call. */
-export function parseSaved(data: string | Uint8Array, kind: "receipt" | "answer"): Message {
-  check(data.length <= MAX_SIZE, `the ${kind} exceeds the limit of ${MAX_SIZE} bytes`);
-  const text = decodeText(data);
-  check(text.split(/[,[{]/, MAX_VALUES).length < MAX_VALUES, `the JSON has ${MAX_VALUES} values or more`);
-  let value: Json;
-  try {
-    value = parseJson(text);
-  } catch {
-    // The parser's error quotes the text, which may be from the wrong file.
-    throw new VerificationError(`the ${kind} is not valid JSON`);
-  }
-  const response = new Map(value.fields?.map(([key, item]) => [key.toLowerCase(), item]));
-  const inner = [response.get("answer"), response.get("receipt")].find((item) => item && item.literal !== "null");
-  return new Message(DOCUMENTS[kind](`the ${kind}`, inner ?? value));
+/** Reports whether parseSaved has returned an answer, rather than a receipt. */
+export function isAnswer(document: Message): boolean {
+  return "nonce" in document.fields;
+}
+
+/** Returns the receipt or the answer in a file, which may hold the whole response to a call, or notes beside it. */
+export function parseSaved(data: string | Uint8Array): Message {
+  check(data.length <= MAX_SIZE, `the file exceeds the limit of ${MAX_SIZE} bytes`);
+  const value = parseJson(decodeText(data));
+
+  const proofs = [...(value.fields ?? [])].filter(([name, item]) => /^(answer|receipt)$/i.test(name) && item.fields);
+  check(proofs.length <= 1, "the file holds more than one receipt or answer: save each in a file of its own");
+  const proof = proofs[0]?.[1] ?? value;
+
+  const { fields } = proof;
+  check(fields?.has("signatures"), "the file holds no receipt or answer, on its own or under one of those two names");
+  if (!fields?.has("nonce")) return new Message(RECEIPT("the receipt", proof));
+
+  const answer = ANSWER("the answer", proof);
+  check(!DATED.includes(answer.subject), 'it is a dated receipt, which only "pbft verify" reads');
+  return new Message(answer);
 }

@@ -1,7 +1,6 @@
 package pbft
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -60,13 +59,6 @@ check them with "` + p.names.Self + ` verify FILE". It needs the read right. See
 }
 
 // isEvidence tells evidence from the other documents that verify checks.
-func isEvidence(text []byte) bool {
-	var x struct {
-		Exhibits json.RawMessage `json:"exhibits"`
-	}
-	return json.Unmarshal(text, &x) == nil && x.Exhibits != nil
-}
-
 // findingJSON says what one exhibit proves, in the output of verify --json.
 type findingJSON struct {
 	Replica    int    `json:"replica"`
@@ -77,16 +69,10 @@ type findingJSON struct {
 }
 
 // verifyEvidence prints what the exhibits prove. It fails unless there is one, and all are valid.
-func (p *program) verifyEvidence(cfg *config.Config, text []byte, asJSON bool) error {
-	const maxValues = 4 * evidence.MaxExhibits * config.MaxNodes // Each value takes far more memory than its text.
-	if n := bytes.Count(text, []byte(",")); n > maxValues {
-		return cli.BadConfig(fmt.Errorf("the evidence has about %d values, but at most %d are allowed", n, maxValues))
-	}
-	x := &pbftv1.Evidence{}
-	malformed := wire.Marshaler{}.Unmarshal(text, x)
+func (p *program) verifyEvidence(cfg *config.Config, x *pbftv1.Evidence, asJSON bool) error {
 	chain, broken := epochproof.ReadChain(new(crypto.NewReader(x.GetChain())))
 	file, err := membership.FromFile(cfg)
-	if err := cmp.Or(malformed, broken, err); err != nil {
+	if err := cmp.Or(broken, err); err != nil {
 		return cli.BadConfig(fmt.Errorf("reading the evidence: %w", err))
 	}
 	if n := len(x.GetExhibits()); n == 0 || n > evidence.MaxExhibits {

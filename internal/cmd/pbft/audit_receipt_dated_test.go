@@ -60,8 +60,7 @@ func verifyDated(t *testing.T, text, file string) (v datedVerdict) {
 }
 
 func parseAnswer(text string) *pbftv1.Answer {
-	a := &pbftv1.Answer{}
-	return sure(a, wire.Marshaler{}.Unmarshal(signedanswer.Unwrap([]byte(text)), a))
+	return sure(signedanswer.ParseSaved([]byte(text))).Answer
 }
 
 func wantBetween(t *testing.T, what string, got, from, until time.Time) {

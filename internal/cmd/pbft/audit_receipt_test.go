@@ -61,7 +61,7 @@ func TestAReceiptProvesAnOperationOffline(t *testing.T) {
 			}
 			verify(exitFailed, "is not valid", forged)
 		}
-		verify(exitUsage, "body", "hello")
+		verify(exitUsage, "not valid JSON", "hello")
 		unkeyed := startCluster(t, "")
 		unkeyed.wants(t, exitUsage, "needs replicas with keys", "receipt", "admin", "7")
 	})
@@ -127,7 +127,7 @@ func TestAReplicaWithoutAVoteSignsNoReceipt(t *testing.T) {
 
 		b := newTestbed(`{"signatures":[` + strings.Repeat("{},", 100_000) + "{}]}")
 		b.want(t, exitUsage, "verify", "-", "-c", present)
-		wantAll(t, b.stderr.String(), "at most 64 signatures")
+		wantAll(t, b.stderr.String(), "too many for a proof")
 	})
 }
 

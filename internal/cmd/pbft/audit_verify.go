@@ -65,34 +65,33 @@ configuration has no keys.`,
 				return cli.BadConfig(errors.New("the configuration does not list the replicas' keys, which are needed to verify " +
 					"a receipt"))
 			}
-			if signedanswer.HoldsSeveral(file) {
-				return cli.BadConfig(fmt.Errorf("%s holds more than one receipt or answer: save each in a file of its own, "+
-					"and verify those", args[0]))
-			}
 
-			text := signedanswer.Unwrap(file)
-			if isEvidence(text) {
-				return p.verifyEvidence(cfg, text, *asJSON)
-			}
-			if isAnswer(text) {
-				return p.verifyAnswer(cfg, args[0], text, *asJSON)
-			}
-			r, err := pbftclient.ParseReceipt(file)
-			if err != nil {
+			switch saved, err := signedanswer.ParseSaved(file); {
+			case err != nil:
 				return cli.BadConfig(fmt.Errorf("%s: %w", args[0], err))
+			case saved.Evidence != nil:
+				return p.verifyEvidence(cfg, saved.Evidence, *asJSON)
+			case saved.Answer != nil:
+				return p.verifyAnswer(cfg, args[0], saved.Answer, *asJSON)
+			default:
+				return p.verifyReceipt(cfg, args[0], saved.Receipt, *asJSON)
 			}
-			signers, err := pbftclient.VerifyReceipt(cfg, r)
-			if err != nil {
-				return p.reportInvalid(*asJSON, fmt.Errorf("the receipt cannot be verified with %s: either it is false, or "+
-					"it needs another file, as after the cluster was sealed or restored\n%s is not valid under this file: %w%s",
-					p.options.config, args[0], err, p.hintAtOtherKeys(cfg, r)))
-			}
-			p.warnOfNewcomers(cfg, len(signers))
-			return p.report(*asJSON, receiptAsJSON(r, signers), describeReceipt(r, signers))
 		},
 	}
 	asJSON = cli.JSONFlag(cmd)
 	return cmd
+}
+
+func (p *program) verifyReceipt(cfg *config.Config, name string, r *pbftv1.Receipt, asJSON bool) error {
+	signers, err := pbftclient.VerifyReceipt(cfg, r)
+	if err != nil {
+		return p.reportInvalid(asJSON, fmt.Errorf("the receipt cannot be verified with %s: either it is false, or "+
+			"it needs another file, as after the cluster was sealed or restored\n%s is not valid under this file: %w%s",
+			p.options.config, name, err, p.hintAtOtherKeys(cfg, r)))
+	}
+
+	p.warnOfNewcomers(cfg, len(signers))
+	return p.report(asJSON, receiptAsJSON(r, signers), describeReceipt(r, signers))
 }
 
 // receiptJSON is the output of verify --json for a valid receipt.

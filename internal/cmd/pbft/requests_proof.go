@@ -3,7 +3,6 @@ package pbft
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -58,11 +57,6 @@ func (o *submitOptions) saveProof(ctx context.Context, c *cluster, client string
 	return os.WriteFile(o.proofFile, append(text, '\n'), 0o600)
 }
 
-func isAnswer(text []byte) bool {
-	var has struct{ Nonce *string }
-	return json.Unmarshal(text, &has) == nil && has.Nonce != nil
-}
-
 // answerJSON is the output of verify --json for a valid answer. Batches and Times have one item for each signer.
 type answerJSON struct {
 	Valid     bool     `json:"valid"`
@@ -79,15 +73,7 @@ type answerJSON struct {
 	Page *pageJSON `json:"page,omitempty"`
 }
 
-func (p *program) verifyAnswer(cfg *config.Config, name string, text []byte, asJSON bool) error {
-	a := &pbftv1.Answer{}
-	if n := bytes.Count(text, []byte(",")); n > 8*config.MaxNodes { // Values take far more memory than their text.
-		return cli.BadConfig(fmt.Errorf("%s has about %d values, which is too many for an answer", name, n))
-	}
-	if err := (wire.Marshaler{}).Unmarshal(text, a); err != nil {
-		return cli.BadConfig(fmt.Errorf("%s: %w", name, err))
-	}
-
+func (p *program) verifyAnswer(cfg *config.Config, name string, a *pbftv1.Answer, asJSON bool) error {
 	refuse := func(err error) error {
 		return p.reportInvalid(asJSON, fmt.Errorf("%s is not valid under %s: %w\n"+
 			"unless it is forged or damaged, it needs another file: see docs/configuration.md", name, p.options.config, err))

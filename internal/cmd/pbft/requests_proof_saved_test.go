@@ -49,6 +49,7 @@ type savedVector struct {
 	Config   int    `json:"config"`
 	Encoding string `json:"encoding"`
 	Text     string `json:"text"`
+	Says     string `json:"says,omitempty"`
 }
 
 var textEncodings = []string{"utf-8", "utf-16le", "utf-16be"}
@@ -74,6 +75,9 @@ func (v *savedVectors) check(t *testing.T) {
 		b := newTestbed(string(encodeText(c.Text, c.Encoding)))
 		if code := b.main([]string{"verify", "-", "-c", file}); (code == exitOK) != c.Valid {
 			t.Errorf("%s: %s: got exit code %d, but valid is %v: %s", c.Kind, c.Name, code, c.Valid, &b.stderr)
+		}
+		if !strings.Contains(b.stderr.String(), c.Says) {
+			t.Errorf("%s: %s: the error does not say %q: %s", c.Kind, c.Name, c.Says, &b.stderr)
 		}
 	}
 }
@@ -152,7 +156,9 @@ func (m *savedMaker) useConfig(c config.Config, comment string) {
 }
 
 func (m *savedMaker) addText(name, kind string, valid bool, encoding, text string) {
-	m.Cases = append(m.Cases, savedVector{name, kind, valid, len(m.Configs) - 1, encoding, text})
+	m.Cases = append(m.Cases, savedVector{
+		Name: name, Kind: kind, Valid: valid, Config: len(m.Configs) - 1, Encoding: encoding, Text: text,
+	})
 }
 
 func kindAndText(x proto.Message) (kind, text string) {
@@ -200,10 +206,6 @@ func (m *savedMaker) framings(x proto.Message) {
 		old, new string
 	}{
 		{"a response with a null field", true, `.+`, fmt.Sprintf(`{%q:null,%q:$0}`, other, kind)},
-		{"a response in a response", false, `.+`, fmt.Sprintf(`{%[1]q:{%[1]q:$0}}`, kind)},
-		{"in a list", false, `.+`, `[$0]`},
-		{"trailing text", false, `$`, `{}`},
-		{"cut short", false, `}$`, ``},
 		{"several lines", true, `,`, ",\r\n\t"},
 		{"a name in camel case", true, `cluster_id`, `clusterId`},
 		{"a name with an escape", true, `"op"`, `"\u006fp"`},
@@ -238,6 +240,59 @@ func (m *savedMaker) framings(x proto.Message) {
 	} {
 		m.addText(c.name, kind, c.valid, "utf-8", regexp.MustCompile(c.old).ReplaceAllString(text, c.new))
 	}
+}
+
+// wrappings adds what may happen to a document on its way to an auditor. other is a genuine one of the other kind.
+func (m *savedMaker) wrappings(x, other proto.Message) {
+	kind, text := kindAndText(x)
+	otherKind, otherText := kindAndText(other)
+	beside := func(fields string) string { return fmt.Sprintf(`{%s,%q:%s}`, fields, kind, text) }
+	nested := func(depth int) string { return `"note":` + strings.Repeat("[", depth) + strings.Repeat("]", depth) }
+
+	const damaged, several, repeated = "not valid JSON", "more than one receipt or answer", "more than one field named"
+	const noProof = "holds no receipt or answer"
+	for _, c := range []struct{ name, says, text string }{
+		{"a note about a client", "", beside(`"client":"ACME Ltd"`)},
+		{"a note about a nonce", "", beside(`"nonce":"n-481"`)},
+		{"a note that names a subject", "", beside(`"subject":"SUBJECT_DATED_RECEIPT"`)},
+		{"a text under the other kind's name", "", beside(fmt.Sprintf(`%q:"R-481"`, otherKind))},
+		{"a note with a field of the same name", "", beside(fmt.Sprintf(`"note":{%q:{}}`, kind))},
+		{"a note with a huge number", "", beside(`"note":1e999`)},
+		{"a note with many values", "", beside(`"note":"` + strings.Repeat(",", 4096) + `"`)},
+		{"a note at the greatest depth", "", beside(nested(31))},
+		{"a wrapper in capitals", "", fmt.Sprintf(`{%q:%s}`, strings.ToUpper(kind), text)},
+
+		{"an empty file", damaged, ""},
+		{"cut short", damaged, text[:len(text)/2]},
+		{"wrapped by a mail program", damaged, text[:30] + "\r\n" + text[30:]},
+		{"followed by a mail's signature", damaged, text + "\n-- \nAlice\n"},
+		{"twice, on separate lines", damaged, text + "\n" + text + "\n"},
+		{"a note that is not a number", damaged, beside(`"note":NaN`)},
+
+		{"beside the other kind", several, beside(fmt.Sprintf(`%q:%s`, otherKind, otherText))},
+		{"also in capitals", several, beside(fmt.Sprintf(`%q:%s`, strings.ToUpper(kind), text))},
+		{"twice under one name", repeated, beside(fmt.Sprintf(`%q:%s`, kind, text))},
+		{"after a null of the same name", repeated, beside(fmt.Sprintf(`%q:null`, kind))},
+		{"a repeated note", repeated, beside(`"note":1,"n\u006fte":2`)},
+		{"a repeated name within a note", repeated, beside(`"note":[{"a":1,"a":2}]`)},
+		{"a note that is too deep", "nested more than 32 deep", beside(nested(32))},
+
+		{"under another name", noProof, `{"invoice":481,"proof":` + text + `}`},
+		{"a response in a response", noProof, fmt.Sprintf(`{%[1]q:{%[1]q:%[2]s}}`, kind, text)},
+		{"in a list", noProof, "[" + text + "]"},
+		{"an error in its place", noProof, `{"code":5,"message":"not found"}`},
+	} {
+		m.addText(c.name, kind, c.says == "", "utf-8", c.text)
+		m.Cases[len(m.Cases)-1].Says = c.says
+	}
+}
+
+// dated adds a dated receipt, which only the command accepts.
+func (m *savedMaker) dated(a *pbftv1.Answer) {
+	_, text := kindAndText(a)
+	m.addText("on its own", "dated", true, "utf-8", text)
+	m.addText("with a note", "dated", true, "utf-8", `{"client":"ACME Ltd","receipt":`+text+`}`)
+	m.addText("an enum as a number", "dated", true, "utf-8", strings.Replace(text, `"SUBJECT_DATED_RECEIPT"`, "13", 1))
 }
 
 // chains adds variants of an answer that depends on the only proof in its chain, and of a receipt that does not.
@@ -323,6 +378,9 @@ func TestSavedProofsAreJudgedByOneSetOfRules(t *testing.T) {
 		m.useConfig(founding, "")
 		m.framings(answer)
 		m.framings(receipt)
+		m.wrappings(answer, receipt)
+		m.wrappings(receipt, answer)
+		m.dated(ask(pbftv1.Subject_SUBJECT_DATED_RECEIPT, "alice").GetAnswer())
 		for _, s := range oddSignatures {
 			m.add("a signature with "+s.name, s.valid, m.signAnswer(answer, s.sign))
 			m.add("signatures with "+s.name, s.valid, m.signReceipt(receipt, s.sign, 0, 1))

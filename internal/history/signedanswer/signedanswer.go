@@ -117,6 +117,21 @@ func Verify(trusted epochproof.Anchor, a *pbftv1.Answer) ([]*pbftv1.AnswerSignat
 	return valid, nil
 }
 
+// VerifySaved is like [Verify], but also requires the anchor to have exactly the voters of the answer's epoch. It sorts
+// the signatures by replica.
+//
+// A dated receipt is exempt, as an ordinary one is. It stays true whoever votes, and its holder cannot replace it after
+// a change of members, because a new one would prove only a later time.
+func VerifySaved(trusted epochproof.Anchor, a *pbftv1.Answer) ([]*pbftv1.AnswerSignature, error) {
+	valid, err := Verify(trusted, a)
+	if err == nil && !IsReceipt(a.GetSubject()) && !bytes.Equal(a.GetVotersDigest(), VotersDigest(trusted)) {
+		return nil, fmt.Errorf("its chain of proofs does not lead from this file to the voters of epoch %d", a.GetEpoch())
+	}
+
+	slices.SortFunc(valid, func(a, b *pbftv1.AnswerSignature) int { return int(a.GetReplica()) - int(b.GetReplica()) })
+	return valid, err
+}
+
 // ValidSignatures is like [Verify], but accepts any number of signatures.
 func ValidSignatures(trusted epochproof.Anchor, a *pbftv1.Answer) (valid []*pbftv1.AnswerSignature, err error) {
 	c := trusted.Cluster

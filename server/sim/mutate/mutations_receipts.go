@@ -2,13 +2,18 @@ package main
 
 func init() { mutations = append(mutations, receiptMutations...) }
 
-const verifyDatedFile = "internal/cmd/pbft/audit_receipt_dated.go"
+const (
+	savedFile       = "internal/history/signedanswer/saved.go"
+	verifyDatedFile = "internal/cmd/pbft/audit_receipt_dated.go"
+
+	savedSamples = "TestThePublishedSavedProofsAreJudgedAsTheySay"
+)
 
 // receiptMutations break the rules by which "pbft verify" reads a file (docs/receipts.md).
 var receiptMutations = []mutation{
 	{id: "c56", what: "a genuine proof vouches for another in the same file", pkg: "internal/cmd/pbft",
-		scenario: "TestAGenuineProofDoesNotVouchForAnotherBesideIt", says: "exit code 0, want 2", patches: []patch{
-			{"internal/history/signedanswer/saved.go", "has.Answer+has.Receipt > 1", "false"},
+		scenario: savedSamples, says: "got exit code 0, but valid is false", patches: []patch{
+			{savedFile, "return nil, errSeveral", "return proofs[0], nil"},
 		}},
 	{id: "v1", what: "early clocks date a receipt before its agreed time", pkg: "internal/cmd/pbft",
 		scenario: "TestTheCertainTimeIsNeverLongBeforeTheAgreedTime", says: "have backdated the receipt", patches: []patch{
@@ -17,5 +22,9 @@ var receiptMutations = []mutation{
 	{id: "v2", what: "clocks without a valid signature date a receipt", pkg: "internal/cmd/pbft",
 		scenario: "TestClocksWithoutAValidSignatureDoNotDateAReceipt", says: "have backdated the receipt", patches: []patch{
 			{verifyDatedFile, "ExecutedByUS(anchor, a, valid)", "ExecutedByUS(anchor, a, a.GetSignatures())"},
+		}},
+	{id: "v3", what: "a saved proof may repeat a name", pkg: "internal/cmd/pbft",
+		scenario: savedSamples, says: "got exit code 0, but valid is false", patches: []patch{
+			{savedFile, "seen[name] = true", "seen[name] = false"},
 		}},
 }

@@ -16,9 +16,9 @@ from ._members import Members, max_faulty, quorum
 from ._message import Message, to_json
 from ._proof import with_chain
 from ._reads import answer_in
-from ._receipt import is_answer, verify_receipt
+from ._receipt import check_saved_receipt
 from ._results import Answer
-from ._saved import parse_saved
+from ._saved import is_answer, parse_saved
 
 
 class Subject(enum.IntEnum):
@@ -65,13 +65,14 @@ def verify_answer(config: Config | str | os.PathLike[str], text: str | bytes) ->
 
     The result was true at some time, but may not be any more. Check that `op` and `subject` are what you expect.
     """
-    if not is_answer(text):  # The proof of a read that had to be ordered is a receipt.
-        r = verify_receipt(config, text)
+    document = parse_saved(text)
+    if not is_answer(document):  # The proof of a read that had to be ordered is a receipt.
+        r = check_saved_receipt(config, document)
         result = answer_in(r.result) if r.result and r.kind == READ else r.result
         if result is None or r.kind not in (OPERATION, READ):
             raise VerificationError("it is a receipt that does not hold the result of an operation")
         return Answer(result, r.batch, r.epoch, r.signers, r.proof, r.op)
-    document = parse_saved(text, "answer")
+
     subject, nonce = Subject(document.choice("subject", SUBJECTS)), document.binary("nonce")
     check(subject not in (Subject.UNSPECIFIED, Subject.RECEIPT), f"no answer has the subject {SUBJECTS[subject]}")
     check(len(nonce) == 16, f"the nonce must have 16 bytes, got {len(nonce)}")

@@ -1,33 +1,31 @@
 """Receipts, as docs/receipts.md defines them."""
 
 import os
-import re
 from dataclasses import replace
 
 from ._config import Config, as_config
 from ._crypto import digest, tagged
-from ._encoding import sized, to_base64, to_bytes, u8, u64
+from ._encoding import sized, to_base64, u8, u64
 from ._errors import VerificationError, check, unverified
 from ._members import Members, max_faulty
 from ._message import Message, to_json
 from ._proof import with_chain
 from ._results import Receipt
-from ._saved import decode_text, parse_saved
+from ._saved import is_answer, parse_saved
 
 _KINDS = [f"REQUEST_KIND_{name}" for name in ("UNSPECIFIED", "OPERATION", "READ", "CONFIG", "REJOIN")]
 _STATUS_OK = 1
 
 
-def is_answer(text: str | bytes) -> bool:
-    """Report whether a saved proof looks like an answer. The response to a write has a nonce too."""
-    decoded = decode_text(text if isinstance(text, str) else to_bytes(text))
-    return bool(re.search(r'"nonce"\s*:', decoded)) and not re.search(r'"client"\s*:', decoded)
-
-
 def verify_receipt(config: Config | str | os.PathLike[str], text: str | bytes) -> Receipt:
     """Check a receipt in JSON without the cluster. Raise a VerificationError unless it is valid."""
-    check(not is_answer(text), 'this is an answer: use verify_answer, or "pbft verify" for a dated receipt')
-    document = parse_saved(text, "receipt")
+    document = parse_saved(text)
+    check(not is_answer(document), "this is an answer: use verify_answer")
+    return check_saved_receipt(config, document)
+
+
+def check_saved_receipt(config: Config | str | os.PathLike[str], document: Message) -> Receipt:
+    """Follow the chain of a parsed receipt, and check it."""
     members = Members.of(as_config(config)).follow_saved(document)
     try:
         receipt = check_receipt(members, document)

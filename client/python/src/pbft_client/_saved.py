@@ -3,15 +3,16 @@
 import json
 import re
 from collections.abc import Callable
-from typing import Literal
 
-from ._encoding import from_base64, to_base64
+from ._encoding import from_base64, to_base64, to_bytes
 from ._errors import VerificationError, check
 from ._message import Message
 
 _MAX_SIZE = 96 << 20
-_MAX_VALUES = 4096  # Each value takes far more memory than its text.
+_MAX_VALUES = 1 << 17  # Each value takes far more memory than its text.
+_MAX_DEPTH = 32
 _MAX_SIGNATURES = 64
+_DATED = ("SUBJECT_DATED_RECEIPT", 13)
 _NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.([0-9]+))?(?:[eE]([-+]?[0-9]+))?")
 
 # A field's type checks a value, given the field's name, and returns it in the form that a replica writes.
@@ -105,38 +106,78 @@ def _signatures(**types: _Type) -> _Type:
 
 _U32, _U64, _I64 = _integer(0, 1 << 32), _integer(0, 1 << 64), _integer(-1 << 63, 1 << 63)
 _COMMON: dict[str, _Type] = dict(cluster_id=_bytes, epoch=_U64, op=_bytes, result=_bytes, chain=_bytes)
-_DOCUMENTS = {
-    "receipt": _object(
-        **_COMMON,
-        client=_string,
-        number=_U64,
-        kind=_enum,
-        n=_U64,
-        tombstone=_object(digest=_bytes, size=_U64),
-        signatures=_signatures(),
-    ),
-    "answer": _object(
-        **_COMMON,
-        voters=_U32,
-        voters_digest=_bytes,
-        subject=_enum,
-        nonce=_bytes,
-        caller=_string,
-        signatures=_signatures(n=_U64, time_us=_I64),
-    ),
-}
+_RECEIPT = _object(
+    **_COMMON,
+    client=_string,
+    number=_U64,
+    kind=_enum,
+    n=_U64,
+    tombstone=_object(digest=_bytes, size=_U64),
+    signatures=_signatures(),
+)
+_ANSWER = _object(
+    **_COMMON,
+    voters=_U32,
+    voters_digest=_bytes,
+    subject=_enum,
+    nonce=_bytes,
+    caller=_string,
+    signatures=_signatures(n=_U64, time_us=_I64),
+)
 
 
-def parse_saved(data: str | bytes, kind: Literal["receipt", "answer"]) -> Message:
-    """Return the receipt or the answer in a file, which may hold the whole response to a call."""
-    check(len(data) <= _MAX_SIZE, f"the {kind} exceeds the limit of {_MAX_SIZE} bytes")
+def _check_value(value: object, depth: int) -> None:
+    """Refuse a value that is too deep, or that repeats a name, about which two readers could disagree."""
+    check(depth <= _MAX_DEPTH, f"the file is nested more than {_MAX_DEPTH} deep")
+    if isinstance(value, list):
+        for item in value:
+            _check_value(item, depth + 1)
+    elif isinstance(value, tuple):
+        seen = set()
+        for name, item in value:
+            check(name not in seen, f"an object in the file has more than one field named {name[:64]!r}")
+            seen.add(name)
+            _check_value(item, depth + 1)
+
+
+def _parse_json(data: str | bytes) -> object:
+    check(len(data) <= _MAX_SIZE, f"the file exceeds the limit of {_MAX_SIZE} bytes")
     text = decode_text(data)
-    check(sum(map(text.count, ",[{")) < _MAX_VALUES, f"the JSON has {_MAX_VALUES} values or more")
+    check(sum(map(text.count, ",[{")) < _MAX_VALUES, f"the file has {_MAX_VALUES} values or more")
+
     try:
         # Objects become tuples of pairs, which keeps repeated names. int refuses NaN and Infinity.
         value = json.loads(text, object_pairs_hook=tuple, parse_int=_Numeral, parse_float=_Numeral, parse_constant=int)
     except (ValueError, RecursionError) as error:
-        raise VerificationError(f"the {kind} is not valid JSON: {error}") from error
-    response = {key.lower(): item for key, item in value} if isinstance(value, tuple) else {}
-    value = next((response[key] for key in ("answer", "receipt") if response.get(key) is not None), value)
-    return Message(_DOCUMENTS[kind](f"the {kind}", value))
+        raise VerificationError(f"the file is not valid JSON, so it may have been damaged: {error}") from error
+
+    _check_value(value, 1)
+    return value
+
+
+def _fields(value: object) -> dict[str, object]:
+    return dict(value) if isinstance(value, tuple) else {}
+
+
+def is_answer(document: Message) -> bool:
+    """Report whether parse_saved has returned an answer, rather than a receipt."""
+    return "nonce" in document.fields
+
+
+def parse_saved(data: str | bytes) -> Message:
+    """Return the receipt or the answer in a file, which may hold the whole response to a call, or notes beside it."""
+    value = _parse_json(data if isinstance(data, str) else to_bytes(data))
+
+    named = [item for name, item in _fields(value).items() if name.lower() in ("answer", "receipt")]
+    proofs = [item for item in named if isinstance(item, tuple)]
+    check(len(proofs) <= 1, "the file holds more than one receipt or answer: save each in a file of its own")
+    proof = proofs[0] if proofs else value
+
+    fields = _fields(proof)
+    check("signatures" in fields, "the file holds no receipt or answer, on its own or under one of those two names")
+    if "nonce" not in fields:
+        return Message(_RECEIPT("the receipt", proof))
+
+    answer = Message(_ANSWER("the answer", proof))
+    check(answer.fields.get("subject") not in _DATED, 'it is a dated receipt, which only "pbft verify" reads')
+    return answer
