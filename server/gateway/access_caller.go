@@ -13,6 +13,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -190,6 +191,11 @@ func (s *Server) maySee(ctx context.Context, client string) error {
 
 // maySeeNow is like maySee, but assumes that the client id is valid and does not catch up first.
 func (s *Server) maySeeNow(ctx context.Context, client string) error {
+	// A proxy translates the ids that it gives out, but a replica would find no request under them.
+	if err := identity.CheckInCluster(client); err != nil && s.hasReplica {
+		return invalid("client", "%v", err)
+	}
+
 	if s.auth == nil {
 		return nil
 	}

@@ -43,6 +43,10 @@ type Shared struct {
 	// Reread, if it is not nil, returns the cluster as the configuration file describes it now. The client then leaves it
 	// to the callers of CheckFile to report an outdated file.
 	Reread func() (*membership.Cluster, error)
+
+	// Executed, if it is not nil, is told the id of each request that an administrative call has had executed. It runs in
+	// that call's goroutine.
+	Executed func(client string, number uint64)
 }
 
 // Client is the private part of a pbftclient.Client.

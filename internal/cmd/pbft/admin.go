@@ -28,7 +28,8 @@ func (c *cluster) admin() (*pbftclient.Client, error) {
 		return c.adminClient, nil
 	}
 	o := c.separateOptions()
-	private.Set(&o, privateapi.Shared{Pool: &c.pool, View: &c.View, Linger: true})
+	executed := func(client string, number uint64) { c.lastChange = nameJSON{Client: client, Number: &number} }
+	private.Set(&o, privateapi.Shared{Pool: &c.pool, View: &c.View, Linger: true, Executed: executed})
 	if c.key != nil {
 		o.ClientID = request.AdminClient
 	}

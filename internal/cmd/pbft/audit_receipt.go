@@ -31,6 +31,9 @@ Receipts need replicas with keys. A replica signs one as long as the request is 
 history. The first search of a long history may take a while. A key with the history
 right can get the receipts of any client.
 
+A command that writes prints the CLIENT and the NUMBER with --json. For a write through
+a proxy, use the proxy's key, and the two numbers in the response's field id.
+
 With --dated, the replicas also sign their clocks, which proves that the request had
 been executed by now. If a deadline matters, fetch the receipt before it passes.
 
@@ -65,22 +68,20 @@ func splitRequestID(args []string) []string {
 	return []string{args[0][:space], args[0][space+1:]}
 }
 
-// requestID is like parseRequestID, but also accepts the id in a proxy's response, which lacks the proxy's name. Taken
-// literally, it would belong to no request, and an executed write would be reported as not executed.
+// requestID is like parseRequestID, but also accepts the id in a proxy's response if the key is that proxy's.
 func (c *cluster) requestID(args []string) (client string, number uint64, err error) {
 	client, number, err = parseRequestID(args)
-	if err != nil || !identity.IsFromProxy(client) {
-		return client, number, err
+	if err != nil {
+		return "", 0, err
 	}
 
-	switch stem := identity.ProxyStem(c.name); {
-	case client == stem:
-		return c.name, number, nil
-	case strings.HasPrefix(client, stem):
-		return c.name + "/" + client, number, nil
+	if identity.IsChosenBy(c.name, client) {
+		client = identity.InCluster(c.name, client)
 	}
-	return "", 0, cli.Misused(fmt.Errorf("client %s was chosen by a proxy, whose name is part of the id in the cluster: "+
-		"write NAME/%[1]s, or use the proxy's key", client))
+	if err := identity.CheckInCluster(client); err != nil {
+		return "", 0, cli.Misused(fmt.Errorf("client %w", err))
+	}
+	return client, number, nil
 }
 
 // parseRequestID parses the arguments that requestIDArgs has accepted.

@@ -71,8 +71,7 @@ type changeJSON struct {
 	Needed    int      `json:"needed,omitempty"`
 	Epoch     uint64   `json:"epoch,omitempty"`
 	Replica   *int     `json:"replica,omitempty"`
-	Client    string   `json:"client,omitempty"`
-	Number    *uint64  `json:"number,omitempty"`
+	nameJSON
 	retryJSON
 
 	Program *shownProgram `json:"program,omitempty"`
@@ -115,7 +114,9 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	}
 	limited, cancel := c.withTimeout(ctx, x.timeout)
 	defer cancel()
+	c.lastChange = nameJSON{}
 	e, err := send(limited, x.Plan)
+	sent := c.lastChange
 	if r, ok := errors.AsType[*pbftclient.RejectedError](err); ok && x.Proposal != nil &&
 		r.Reason == rules.AlreadyEnacted.With(x.Proposal.ID.String()) { // Another approval has overtaken this one.
 		x.Unneeded = true
@@ -150,6 +151,7 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 	}
 
 	if *x.json && report.Status != "" {
+		report.nameJSON = cmp.Or(report.nameJSON, sent)
 		return cmp.Or(cli.WriteJSON(p.stdout, report), err)
 	}
 	return err

@@ -47,6 +47,7 @@ type cluster struct {
 	timeoutGiven bool            // timeoutGiven is set if the command line has --timeout.
 
 	adminClient *pbftclient.Client // adminClient is the client that admin returns, once it has been created.
+	lastChange  nameJSON           // lastChange names the latest request that adminClient has had executed.
 
 	// These fields are initialised from the configuration file, and the resolved method keeps them up to date.
 	cfg   *config.Config // cfg is the file, updated with the cluster's id and shared values, or nil.

@@ -70,6 +70,21 @@ func resultAsJSON(value []byte, gone bool, digest []byte) resultJSON {
 	return resultJSON{Text: cli.Text(value), Base64: new(base64.StdEncoding.EncodeToString(value))}
 }
 
+// nameJSON names an executed request in JSON output, as the receipt command takes it. It is empty if there is none.
+type nameJSON struct {
+	Client string  `json:"client,omitempty"`
+	Number *uint64 `json:"number,omitempty"`
+}
+
+// executedJSON is the output of a command that has written to a store.
+type executedJSON struct {
+	Status string `json:"status"`
+	nameJSON
+	Repeated *bool  `json:"repeated,omitempty"`
+	Deleted  *int64 `json:"deleted,omitempty"`
+	Value    string `json:"value,omitempty"` // Value is a sum, which many parsers of JSON would round if it were a number.
+}
+
 // requestJSON is the output of submit --json and outcome --json.
 type requestJSON struct {
 	Status   string  `json:"status"` // Status is executed, read, unknown, expired or not_executed.

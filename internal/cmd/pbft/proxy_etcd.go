@@ -160,7 +160,10 @@ the backup, for example 1000000000.`,
 		case err != nil:
 			return err
 		case *asJSON:
-			return cli.WriteJSON(p.stdout, map[string]int64{"revision": revision})
+			return cli.WriteJSON(p.stdout, struct {
+				Revision int64 `json:"revision"`
+				nameJSON
+			}{Revision: revision, nameJSON: o.last})
 		}
 		return p.print(fmt.Appendf(nil, "The revision is now %d.\n", revision))
 	})
@@ -193,6 +196,8 @@ func (p *program) bump(ctx context.Context, c *cluster, o *submitOptions, raise 
 	if err != nil {
 		return 0, p.howToRetry(err, client, o)
 	}
+	o.last = nameJSON{Client: client, Number: &answer.Number}
+
 	r, err := op.DecodeResult(answer.Value)
 	if err != nil {
 		return 0, err

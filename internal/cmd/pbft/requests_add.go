@@ -74,7 +74,7 @@ func (p *program) add(ctx context.Context, c *cluster, o *submitOptions, add pbf
 		return o.explainRepeat(withExitCode(err))
 	}
 
-	// The sum is text, as in the store, because many parsers of JSON would round a large number.
-	fields := o.withRepeated(map[string]any{"status": "executed", "value": strconv.FormatInt(sum, 10)})
-	return p.report(*o.json, fields, fmt.Appendln(nil, sum))
+	out := o.executed()
+	out.Value = strconv.FormatInt(sum, 10)
+	return p.report(*o.json, out, fmt.Appendln(nil, sum))
 }

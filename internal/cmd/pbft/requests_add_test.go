@@ -19,7 +19,7 @@ func TestACounterExpiresOnceTheRulesAreRaised(t *testing.T) {
 		r.wants(t, exitUsage, "add with --ttl needs rules_version 9", spend("a")...)
 		r.wants(t, exitUsage, "whole number", "add", "n", "1.5")
 		r.wants(t, exitApplication, `"n" would fall below its min`, "add", "n", "9", "--min", "010")
-		r.wants(t, exitOK, `{"status":"executed","value":"9"}`, "add", "n", "9", "--json")
+		r.wants(t, exitOK, `,"value":"9"}`, "add", "n", "9", "--json")
 
 		r.want(t, exitOK, "member", "set", "rules_version=9")
 		r.wants(t, exitOK, "1\n", spend("a")...)

@@ -93,11 +93,3 @@ func (o *submitOptions) repeatedJSON() *bool {
 	}
 	return &o.repeated
 }
-
-// withRepeated adds that field to the JSON of a command.
-func (o *submitOptions) withRepeated(fields map[string]any) map[string]any {
-	if o.key != "" {
-		fields["repeated"] = o.repeated
-	}
-	return fields
-}

@@ -64,7 +64,7 @@ func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []
 	if err := s.put(ctx, args[0], value, ttl); err != nil {
 		return o.explainRepeat(err)
 	}
-	return p.report(*o.json, o.withRepeated(map[string]any{"status": "executed"}), []byte("OK\n"))
+	return p.report(*o.json, o.executed(), []byte("OK\n"))
 }
 
 // valueToPut returns the second argument or, if there is none, standard input.
@@ -117,6 +117,8 @@ func (p *program) delete(ctx context.Context, c *cluster, o *submitOptions, key 
 	if err != nil {
 		return o.explainRepeat(err)
 	}
-	fields := o.withRepeated(map[string]any{"status": "executed", "deleted": deleted})
-	return p.report(*o.json, fields, fmt.Appendln(nil, deleted))
+
+	out := o.executed()
+	out.Deleted = &deleted
+	return p.report(*o.json, out, fmt.Appendln(nil, deleted))
 }

@@ -110,6 +110,7 @@ type retentionJSON struct {
 	Own            bool   `json:"own"` // Own is false if the client has the cluster's retention.
 	ClusterSeconds int64  `json:"cluster_retention_s"`
 	DryRun         bool   `json:"dry_run"`
+	nameJSON
 }
 
 func (p *program) retention(ctx context.Context, c *cluster, op idempotency.RetentionOp, o *changeOptions) error {
@@ -129,12 +130,13 @@ func (p *program) retention(ctx context.Context, c *cluster, op idempotency.Rete
 	}
 
 	// A change has to cite the retention that it replaces.
-	before, err := orderRetention(ctx, s, idempotency.RetentionOp{Name: op.Name})
+	before, _, err := orderRetention(ctx, s, idempotency.RetentionOp{Name: op.Name})
 	if err != nil {
 		return err
 	}
 
 	after := before
+	var change nameJSON
 	switch {
 	case !op.Set:
 	case op.Own > before.Cluster:
@@ -148,14 +150,14 @@ func (p *program) retention(ctx context.Context, c *cluster, op idempotency.Rete
 		if op.Signature, err = c.signRetention(ctx, op); err != nil {
 			return err
 		}
-		if after, err = orderRetention(ctx, s, op); err != nil {
+		if after, change, err = orderRetention(ctx, s, op); err != nil {
 			return err
 		}
 	}
 
 	out := retentionJSON{
 		Name: op.Name, Seconds: int64(after.InForce().Seconds()), Own: after.Own > 0,
-		ClusterSeconds: int64(after.Cluster.Seconds()), DryRun: *o.dryRun,
+		ClusterSeconds: int64(after.Cluster.Seconds()), DryRun: *o.dryRun, nameJSON: change,
 	}
 	if out.Name == "" && c.key != nil {
 		out.Name = request.NameOf(c.name)
@@ -188,8 +190,14 @@ func (c *cluster) signRetention(ctx context.Context, op idempotency.RetentionOp)
 // orderRetention orders an operation on a retention, and returns the retention afterwards.
 func orderRetention(
 	ctx context.Context, s *pbftclient.Session, op idempotency.RetentionOp,
-) (idempotency.Retention, error) {
+) (idempotency.Retention, nameJSON, error) {
 	r, err := s.SubmitShared(ctx, op.Bytes())
+	retention, err := retentionIn(op, &r, err)
+	return retention, nameJSON{Client: s.ID(), Number: &r.Number}, err
+}
+
+// retentionIn interprets the outcome of an operation on a retention.
+func retentionIn(op idempotency.RetentionOp, r *pbftclient.Result, err error) (idempotency.Retention, error) {
 	switch {
 	case request.Lacks(err, request.RightAdmin):
 		return idempotency.Retention{}, coded{code: exitRefused, error: rules.RetentionForeign.Err(op.Name)}

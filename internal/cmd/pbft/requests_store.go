@@ -90,6 +90,7 @@ func (a storeAccess) result(ctx context.Context, op []byte) ([]byte, error) {
 		return nil, errGone(client, &r)
 	}
 	if err == nil || a.o.read {
+		a.o.last = nameJSON{Client: client, Number: &r.Number}
 		return r.Value, err
 	}
 
@@ -99,6 +100,11 @@ func (a storeAccess) result(ctx context.Context, op []byte) ([]byte, error) {
 		}
 	}
 	return nil, a.p.howToRetry(err, client, a.o)
+}
+
+// executed returns the JSON output for the write that a command has made.
+func (o *submitOptions) executed() executedJSON {
+	return executedJSON{Status: "executed", nameJSON: o.last, Repeated: o.repeatedJSON()}
 }
 
 // checkKey refuses the one key that no store has.

@@ -41,6 +41,7 @@ type submitOptions struct {
 	proofFile   string
 	proof       *pbftv1.ProveResponse // proof is the proof of the last read, if proofFile is set.
 	repeated    bool                  // repeated is set if an earlier command with the key has executed the operation.
+	last        nameJSON              // last names the command's latest request, once that has been executed.
 	opened      *pbftclient.Session   // opened is the session that all operations of the command use.
 }
 

@@ -30,12 +30,7 @@ const (
 )
 
 // ClientID implements backend.StandIn.
-func (d *proxy) ClientID(client string) string {
-	if client == d.stem {
-		return d.o.Name
-	}
-	return d.o.Name + "/" + client
-}
+func (d *proxy) ClientID(client string) string { return identity.InCluster(d.o.Name, client) }
 
 // CallerID implements backend.StandIn.
 func (d *proxy) CallerID(id string) string {

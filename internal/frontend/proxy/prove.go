@@ -10,6 +10,8 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/frontend/door"
+	"github.com/pbft-go/pbft/internal/history/signedanswer"
+	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -23,6 +25,10 @@ func (d *proxy) Relay(
 
 	if d.key.Changing() != nil {
 		return nil, errChangingKey
+	}
+
+	if err := d.translateQuestion(q); err != nil {
+		return nil, err
 	}
 
 	var out *pbftv1.ProveResponse
@@ -45,6 +51,30 @@ func (d *proxy) Relay(
 	default:
 		return nil, unavailable(status.Convert(err).Message())
 	}
+}
+
+// translateQuestion lets a caller ask for a receipt with the id that this proxy has given it. It refuses such an id if
+// it cannot be replaced, because a token covers it, or the caller will compare it with the one in the answer.
+func (d *proxy) translateQuestion(q *pbftv1.ProveRequest) error {
+	client := string(q.GetOp())
+	if q.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME {
+		client = signedanswer.ParseOutcomeQuery(q.GetOp()).Client
+	} else if !signedanswer.IsReceipt(q.GetSubject()) {
+		return nil
+	}
+
+	switch err := identity.CheckInCluster(client); {
+	case err == nil:
+		return nil
+	case !identity.IsChosenBy(d.o.Name, client):
+		return status.Errorf(codes.InvalidArgument, "client: %v", err)
+	case q.GetToken() != "", q.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME:
+		return status.Errorf(codes.InvalidArgument, "client: %s was chosen by this proxy, and this question needs the id "+
+			"that it has in the cluster: use %q", client, d.ClientID(client))
+	}
+
+	q.Op = []byte(d.ClientID(client))
+	return nil
 }
 
 // RelayGroup implements backend.StandIn.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"regexp"
+	"strings"
 )
 
 // A server chooses an automatic client id for a caller that names none. Such an id is a number below 2^53, because the
@@ -31,4 +32,35 @@ func ProxyStem(name string) string {
 // IsFromProxy reports whether a client id has the form of those that proxies choose, as their callers see them.
 func IsFromProxy(client string) bool {
 	return IsAutomatic(client) && client[len(automaticPrefix)] != '0'
+}
+
+// IsChosenBy reports whether a client id is one of those that the proxies with a name give to their callers.
+func IsChosenBy(proxy, client string) bool {
+	return IsAutomatic(client) && strings.HasPrefix(client, ProxyStem(proxy))
+}
+
+// InCluster returns the id under which the cluster knows the client id of a proxy's caller. The bare stem stands for
+// the id that all proxies with that name share.
+func InCluster(proxy, client string) string {
+	if client == ProxyStem(proxy) {
+		return proxy
+	}
+	return proxy + "/" + client
+}
+
+// CheckInCluster returns an error if a client id comes from a proxy, but is not in the form that the cluster knows. It
+// would then belong to no request, and an executed write would be reported as not executed.
+func CheckInCluster(client string) error {
+	name, rest, _ := strings.Cut(client, "/")
+	switch {
+	case IsFromProxy(client) && len(client) == len(ProxyStem("")):
+		return fmt.Errorf("%s was chosen by a proxy, and stands for that proxy's name in the cluster: "+
+			"use the name as the client id, or ask the proxy", client)
+	case IsFromProxy(client):
+		return fmt.Errorf("%s was chosen by a proxy, whose name is part of the id in the cluster: "+
+			"write NAME/%[1]s, or ask the proxy", client)
+	case IsFromProxy(rest) && rest == ProxyStem(name):
+		return fmt.Errorf("%s stands for the name of the proxy that chose it: use the client id %q", rest, name)
+	}
+	return nil
 }

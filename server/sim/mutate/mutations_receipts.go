@@ -27,4 +27,8 @@ var receiptMutations = []mutation{
 		scenario: savedSamples, says: "got exit code 0, but valid is false", patches: []patch{
 			{savedFile, "seen[name] = true", "seen[name] = false"},
 		}},
+	{id: "v4", what: "a proxy's id is taken for that of a client who has not written", pkg: "internal/cmd/pbft",
+		scenario: "TestNoRouteSaysThatAProxysWriteWasNotExecuted", says: "want a refusal", patches: []patch{
+			{"server/gateway/access_caller.go", "err != nil && s.hasReplica", "err != nil && false"},
+		}},
 }
