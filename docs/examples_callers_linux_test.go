@@ -3,9 +3,12 @@
 package docs_test
 
 import (
+	"encoding/base64"
+	"fmt"
 	"os/exec"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
@@ -41,6 +44,10 @@ func followTheDisputeAboutADeadline(t *testing.T) {
 	}
 	follow("If a deadline is disputed")
 	follow("If the receipt is disputed")
+
+	s.run("pbft grant web --key-file web.pem")
+	s.run("pbft --key web.pem serve")
+	follow("A dated receipt with curl")
 }
 
 // followThePageOnPrivacy also retries the write, and checks what a member could read afterwards.
@@ -98,6 +105,8 @@ func followTheProtectedProxy(t *testing.T) {
 		}
 	})
 
+	s.findEveryWriteInTheAccessLog(page)
+
 	const write = `curl --cacert server.crt -H 'Idempotency-Key: second' -d '{"data":"put colour blue"}' ` +
 		`https://localhost:8443/request`
 	s.expect(s.run("! "+write), "error: 401")
@@ -108,6 +117,38 @@ func followTheProtectedProxy(t *testing.T) {
 	s.expect(s.run(write+` -u "app:$(cat app.secret)" --retry 30 --retry-delay 1`), `"repeated":true`)
 	s.expect(s.jobs[1].output(), "this proxy has moved to its next key")
 	s.run("pbft --key web.pem put colour red") // The renamed file must name the client, or a restart would fail.
+}
+
+// findEveryWriteInTheAccessLog makes awkward writes at the protected proxy, and runs the page's recipe for receipts.
+func (s *shell) findEveryWriteInTheAccessLog(page string) {
+	const curl = `curl --cacert server.crt -u "app:$(cat app.secret)" `
+	writeAs := func(client, op string) {
+		body := fmt.Sprintf(`{"client":"%s","number":1,"op":"%s"}`, client, base64.StdEncoding.EncodeToString([]byte(op)))
+		s.run(curl + "-d '" + body + "' https://localhost:8443/v1/submit")
+	}
+
+	s.run(`echo '{"time":"2026-12-31T23:5' >>access.log`)
+	writeAs("billing job", "put spaced 1")
+	writeAs(`it\u0027s \"quoted\"\n--key`, "put quoted 1")
+	writeAs(`a\u0000--help`, "put nul 1")
+	want := []string{"put colour blue", "put spaced 1", "put quoted 1", "put abandoned 1"}
+
+	if s.run(`grpcurl -cacert server.crt -H "authorization: Bearer app:$(cat app.secret)" `+
+		`-d '{"data":"put grpc 1"}' localhost:8443 pbft.v1.CompatService/Order`) != skipped {
+		want = append(want, "put grpc 1")
+	}
+
+	// The caller hangs up while the replicas are frozen, and they execute its write afterwards.
+	check(s.t, syscall.Kill(-s.jobs[0].group, syscall.SIGSTOP))
+	s.run(`until grep -q '"499".*"client"' access.log || [ $SECONDS -gt 60 ]; do ` + curl +
+		`-m 1 -d '{"data":"put abandoned 1"}' https://localhost:8443/request || sleep 0.2; done`)
+	check(s.t, syscall.Kill(-s.jobs[0].group, syscall.SIGCONT))
+	s.run("timeout 60 sh -c 'until pbft get abandoned; do sleep 0.1; done'")
+
+	recipe := regexp.MustCompile("(?s)\n(jq .*?)\n```").FindStringSubmatch(page)[1]
+	s.expect(s.run("{ "+recipe+"; } >receipts.json || true"), `web/a…--help 1`)
+	proven := s.run(`while read -r receipt; do echo "$receipt" | pbft verify -; done <receipts.json`)
+	s.expect(proven, "operation: "+strings.Join(want, "\noperation: "))
 }
 
 func followTheAPIAndItsAlternatives(t *testing.T) {
