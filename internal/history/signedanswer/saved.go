@@ -63,6 +63,10 @@ func ParseSaved(file []byte) (Saved, error) {
 
 // checkJSON returns an error unless a text is one JSON value, which is within the limits and repeats no name.
 func checkJSON(text []byte) error {
+	if len(text) == 0 {
+		return errors.New("it is empty, which is not valid JSON: the command that wrote it may have failed")
+	}
+
 	count := func(mark string) int { return bytes.Count(text, []byte(mark)) }
 	if count(",")+count("[")+count("{") >= maxValues {
 		return fmt.Errorf("it has %d values or more, which is too many for a proof", maxValues)
