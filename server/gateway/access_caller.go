@@ -13,7 +13,6 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -191,11 +190,9 @@ func (s *Server) maySee(ctx context.Context, client string) error {
 
 // maySeeNow is like maySee, but assumes that the client id is valid and does not catch up first.
 func (s *Server) maySeeNow(ctx context.Context, client string) error {
-	// A proxy translates the ids that it gives out, but a replica would find no request under them.
-	if err := identity.CheckInCluster(client); err != nil && s.hasReplica {
-		return invalid("client", "%v", err)
+	if err := s.checkProxysID(client); err != nil {
+		return err
 	}
-
 	if s.auth == nil {
 		return nil
 	}
@@ -223,6 +220,10 @@ func (s *Server) maySeeNow(ctx context.Context, client string) error {
 // submit, so a refusal says why the caller may not use the id. They also learn in this way whether a name is their own,
 // because only its key may ask about its request.RevocationID.
 func (s *Server) mayCount(ctx context.Context, client string) error {
+	if err := s.checkProxysID(client); err != nil {
+		return err
+	}
+
 	// Neither case depends on rights: maySee refuses an invalid id, and admits everybody if there are no keys.
 	if s.auth == nil || request.CheckClient(client) != nil {
 		return s.maySee(ctx, client)

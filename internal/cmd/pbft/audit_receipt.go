@@ -75,6 +75,11 @@ func (c *cluster) requestID(args []string) (client string, number uint64, err er
 		return "", 0, err
 	}
 
+	// A lone address may be the proxy's own, where its id needs no translation.
+	if c.cfg == nil && c.n() == 1 {
+		return client, number, nil
+	}
+
 	if identity.IsChosenBy(c.name, client) {
 		client = identity.InCluster(c.name, client)
 	}

@@ -3,6 +3,7 @@
 package pbft
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -128,10 +129,15 @@ func (w proxiedWrite) askTheProxy(t *testing.T) {
 	prove := func(q *pbftv1.ProveRequest) string {
 		return post(t, client, w.proxy+"/v1/prove", string(sure(wire.Marshaler{}.Marshal(q))))
 	}
-	outcomeOf := func(id string) string {
-		response := sure(client.Get(fmt.Sprint(w.proxy, "/v1/clients/", url.PathEscape(id), "/outcomes/", w.number)))
+	wantExecuted := func(id string) {
+		op := url.QueryEscape(base64.StdEncoding.EncodeToString([]byte("put bid 5")))
+		response := sure(client.Get(fmt.Sprint(w.proxy, "/v1/clients/", url.PathEscape(id), "/outcomes/", w.number,
+			"?op=", op)))
 		defer response.Body.Close()
-		return string(sure(io.ReadAll(response.Body)))
+		wantAll(t, string(sure(io.ReadAll(response.Body))), "REPLY_STATUS_OK")
+
+		address := strings.TrimPrefix(w.proxy, "http://")
+		newTestbed("").want(t, exitOK, "--replicas", address, "outcome", id, fmt.Sprint(w.number))
 	}
 
 	for _, id := range []string{w.given, w.inCluster} {
@@ -142,9 +148,9 @@ func (w proxiedWrite) askTheProxy(t *testing.T) {
 		wantVerdict(t, w.datedOf(t, "--key", w.key, id, fmt.Sprint(w.number)), w.file, exitOK, "put bid 5")
 		w.wants(t, exitOK, "result: OK", "--key", w.key, "outcome", id, fmt.Sprint(w.number))
 	}
-	wantAll(t, outcomeOf(w.given), "REPLY_STATUS_OK")
+	wantExecuted(w.given)
 	if w.inCluster != "web" { // At the proxy, that is an id which any caller may choose.
-		wantAll(t, outcomeOf(w.inCluster), "REPLY_STATUS_OK")
+		wantExecuted(w.inCluster)
 	}
 
 	withToken, _, outcome := w.questions(w.given)
@@ -176,6 +182,7 @@ func (w proxiedWrite) askTheReplicas(t *testing.T, id, form string) {
 	}
 	refused(pbftv1.NewReceiptServiceClient(conn).GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: id, Number: w.number}))
 	refused(pbftv1.NewClientServiceClient(conn).GetOutcome(ctx, &pbftv1.GetOutcomeRequest{Client: id, Number: w.number}))
+	refused(pbftv1.NewClientServiceClient(conn).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id}))
 
 	s := sure(w.AdminClient().Session(id))
 	refused(s.Outcome(ctx, w.number))

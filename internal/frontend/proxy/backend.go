@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -14,7 +13,6 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/private"
-	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -105,11 +103,6 @@ func (d *proxy) FetchReplies(string, uint64, uint64) {}
 
 func (d *proxy) Lookup(ctx context.Context, client string,
 	named, number uint64) (view, real uint64, r request.Result, err error) {
-	// Receipts and the access log show an id as the cluster knows it, which must not get the proxy's name again.
-	if own := d.CallerID(client); strings.HasPrefix(client, d.o.Name+"/") && identity.IsChosenBy(d.o.Name, own) {
-		client = own
-	}
-
 	var o pbftclient.Outcome
 	err = d.askSession(ctx, client, func(s session) (err error) {
 		o, err = s.Outcome(ctx, number)

@@ -30,7 +30,13 @@ const (
 )
 
 // ClientID implements backend.StandIn.
-func (d *proxy) ClientID(client string) string { return identity.InCluster(d.o.Name, client) }
+func (d *proxy) ClientID(client string) string {
+	// Receipts and the access log show this proxy's ids with its name, which must not be added a second time.
+	if own, named := strings.CutPrefix(client, d.o.Name+"/"); named && identity.IsChosenBy(d.o.Name, own) {
+		client = own
+	}
+	return identity.InCluster(d.o.Name, client)
+}
 
 // CallerID implements backend.StandIn.
 func (d *proxy) CallerID(id string) string {

@@ -29,6 +29,6 @@ var receiptMutations = []mutation{
 		}},
 	{id: "v4", what: "a proxy's id is taken for that of a client who has not written", pkg: "internal/cmd/pbft",
 		scenario: "TestNoRouteSaysThatAProxysWriteWasNotExecuted", says: "want a refusal", patches: []patch{
-			{"server/gateway/access_caller.go", "err != nil && s.hasReplica", "err != nil && false"},
+			{"server/gateway/api_proxy_id.go", "!s.hasReplica", "true"},
 		}},
 }
