@@ -58,7 +58,6 @@ check them with "` + p.names.Self + ` verify FILE". It needs the read right. See
 	return cmd
 }
 
-// isEvidence tells evidence from the other documents that verify checks.
 // findingJSON says what one exhibit proves, in the output of verify --json.
 type findingJSON struct {
 	Replica    int    `json:"replica"`
