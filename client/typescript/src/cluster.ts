@@ -84,6 +84,8 @@ export class Cluster {
   #firstCalls: Waiters | undefined;
   readonly #chores = new Set<AbortController>();
   #closed = false;
+  /** Why the file is out of date, once the client has warned of that. */
+  #outdated = "";
   readonly #hedges = new HedgeBudget();
 
   constructor(
@@ -323,6 +325,16 @@ export class Cluster {
     if (this.direct) this.#endpoints = this.#replicaEndpoints();
     this.#lineage.advance(members);
     this.#reconfirming.clear();
+
+    if (this.#outdated) return;
+    this.#outdated = members.outdates(file);
+    if (this.#outdated) {
+      console.warn(
+        `pbft-client: the configuration file is out of date, and may not work after a restart, because ` +
+          `${this.#outdated}; get a fresh copy of pbft.yaml from an operator whom you trust, but keep the founding ` +
+          `file, which audits need`,
+      );
+    }
   }
 
   #post(endpoint: Endpoint, path: string, body: object, signal: AbortSignal): Promise<Message> {

@@ -57,6 +57,30 @@ export class Members {
     return this.replicas.filter(Boolean).length;
   }
 
+  /** Returns why a client that starts from a file might not find these members, or the empty string. */
+  outdates(file: Config): string {
+    const listed = file.replicas.slice(0, this.replicas.length);
+    const where = (holds: (replica: Replica, i: number) => boolean) =>
+      listed.flatMap((replica, i) => (replica && holds(replica, i) ? [i] : []));
+
+    const retired = where((replica, i) => replica.key !== this.replicas[i]?.key);
+    if (retired.length > 0) return `it lists the retired keys of the replicas [${retired.join(", ")}]`;
+
+    const size = listed.filter(Boolean).length;
+    const moved = where((replica, i) => this.#hasLeft(i, replica));
+    return size - moved.length < quorum(size) ? `it has old addresses for the replicas [${moved.join(", ")}]` : "";
+  }
+
+  /** Reports whether a replica has moved from an address. One that the cluster never had may be a tunnel. */
+  #hasLeft(index: number, { host, port }: Replica): boolean {
+    const now = this.replicas[index];
+    if (now?.host === host && now.port === port) return false;
+
+    const lists = (settings?: Settings) =>
+      settings?.get(`nodes[${index}].host`) === host && settings.get(`nodes[${index}].port`) === `${port}`;
+    return this.chain.some((proof) => lists(proof.original) || lists(proof.before?.settings));
+  }
+
   /** Follows some proofs of a chain towards an epoch. It throws if one is forged. */
   async follow(proofs: Iterable<Uint8Array>, epoch: number): Promise<Members> {
     let reached: Members | undefined;

@@ -34,6 +34,10 @@ _REFRESH_INTERVAL = 2
 _PROBE_TIMEOUT = 5
 _FIRST_CONTACT = 2  # How long the first calls wait to learn which replica is nearest.
 _SIGNED_BY_A_QUORUM = (Subject.READ, Subject.NUMBERS, Subject.KEY)  # These answers confirm the members themselves.
+_OUTDATED = (
+    "the configuration file is out of date, and may not work after a restart, because %s; get a fresh copy of "
+    "pbft.yaml from an operator whom you trust, but keep the founding file, which audits need"
+)
 
 # The codes that asking again will not change.
 FINAL = {
@@ -86,6 +90,7 @@ class Cluster:
         self._probes: set[asyncio.Task[bool]] = set()
         self._surveyed = -1  # The last epoch for which all endpoints have been probed.
         self._in_contact = asyncio.Event()  # It is set once a handshake has ended, or all have failed.
+        self._outdated = ""  # Why the file is out of date, once the client has warned of that.
         self._adopt(members)
 
     def start(self) -> None:
@@ -301,6 +306,10 @@ class Cluster:
         self._lineage.advance(members)
         self._reconfirming.clear()
         self._endpoints = self._relays or self._replica_endpoints()
+
+        if not self._outdated and (reason := members.outdates(self._file)):
+            self._outdated = reason
+            log.warning(_OUTDATED, reason)
 
     async def _post(self, endpoint: Endpoint, path: str, body: Mapping[str, object], token: str = "") -> Message:
         known = max(self.members.epoch, self._lineage.settled)

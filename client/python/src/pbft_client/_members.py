@@ -88,6 +88,29 @@ class Members:
         before, after = self._during(proof.before, proof.original), self._during(proof.epoch)
         return (before.keys, before.voters) != (after.keys, after.voters)
 
+    def outdates(self, file: Config) -> str:
+        """Return why a client that starts from a file might not find these members, or the empty string."""
+        listed = {i: replica for i, replica in enumerate(file.replicas[: len(self.replicas)]) if replica}
+        if retired := [i for i, replica in listed.items() if replica.key != self.keys.get(i)]:
+            return f"it lists the retired keys of the replicas {retired}"
+
+        moved = [i for i, replica in listed.items() if self._has_left(i, replica)]
+        if len(listed) - len(moved) < quorum(len(listed)):
+            return f"it has old addresses for the replicas {moved}"
+        return ""
+
+    def _has_left(self, index: int, listed: Replica) -> bool:
+        """Report whether a replica has moved from an address. One that the cluster never had may be a tunnel."""
+
+        def lists(settings: Settings | None) -> bool:
+            address = [(settings or {}).get(f"nodes[{index}].{name}") for name in ("host", "port")]
+            return address == [listed.host, str(listed.port)]
+
+        now = self.replicas[index]
+        if now and (now.host, now.port) == (listed.host, listed.port):
+            return False
+        return any(lists(proof.original) or (proof.before and lists(proof.before.settings)) for proof in self.chain)
+
     def signatures(self, document: Message, needed: int, signed: Callable[[Message], bytes]) -> dict[int, Message]:
         """Return the valid signatures of a document by replica. Raise an error if too few are from voters."""
         listed = document.messages("signatures")
