@@ -126,10 +126,10 @@ func unfit(c *Cluster, r *Replica) Problem {
 		return unheard(c, r)
 	}
 
-	// A replica that has lost its links is soon unready, or gives up on its primary, which says nothing about the cause.
+	// Without its links, a replica is unready, gives up on its primary, or cannot start. That hides the cause.
 	state := unready(c, r)
 	links := disconnected(c, r)
-	if links != none && (state.Kind == "not_ready" || state.Kind == "changing") {
+	if links != none && slices.Contains([]string{"not_ready", "changing", "starting"}, state.Kind) {
 		links.Quote = state.Quote
 		state = links
 	}

@@ -188,6 +188,7 @@ func TestASplitBetweenSitesSaysWhoHasLostWhom(t *testing.T) {
 				peer.Connected = i/2 == j/2
 			}
 		}
+		r[2].Claim.Status = pbftv1.ReplicaStatus_REPLICA_STATUS_STARTING
 		r[3].Claim.Status = pbftv1.ReplicaStatus_REPLICA_STATUS_CHANGING
 	})
 
