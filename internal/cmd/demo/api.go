@@ -140,9 +140,10 @@ func openAPI(ctx context.Context, c *cluster, ln net.Listener, stderr io.Writer)
 		// A proxy that stops finishes its calls first. If the user has stopped too many replicas, Ctrl-C would hang.
 		defer context.AfterFunc(ctx, func() { _ = client.Close() })()
 
+		log, flush := cli.NewLog(stderr, "text", slog.LevelWarn)
+		defer flush()
 		return proxy.Serve(ctx, ln, proxy.Options{
-			Client: client, Name: guest, Config: c.config, Version: cli.Version("pbft demo"),
-			Logger: slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+			Client: client, Name: guest, Config: c.config, Version: cli.Version("pbft demo"), Logger: log,
 		})
 	}, nil
 }

@@ -78,9 +78,11 @@ func openEtcd(
 			return err
 		}
 		defer client.Close()
+
+		log, flush := cli.NewLog(stderr, "text", slog.LevelInfo)
+		defer flush()
 		return etcdproxy.Serve(ctx, []door.Port{{Listener: ln}}, etcdproxy.Options{
-			Client: client, Name: request.AdminClient, Config: c.config, URL: url,
-			Logger: slog.New(slog.NewTextHandler(stderr, nil)),
+			Client: client, Name: request.AdminClient, Config: c.config, URL: url, Logger: log,
 		})
 	}, hint, nil
 }

@@ -26,6 +26,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"os/signal"
@@ -54,6 +55,7 @@ func Main(names cli.Names) int {
 	}
 	p := &program{
 		names: names, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, listen: net.Listen,
+		outliveReaders: func() { signal.Ignore(syscall.SIGPIPE) },
 	}
 	code := p.main(os.Args[1:])
 	beforeExit(code)
@@ -67,8 +69,11 @@ type program struct {
 	stdout, stderr io.Writer
 	signals        <-chan os.Signal
 	listen         func(network, addr string) (net.Listener, error)
+	// outliveReaders, if it is not nil, keeps the process alive when whatever reads its output has gone.
+	outliveReaders func()
 
-	options options // the flags that all commands share
+	options options      // the flags that all commands share
+	log     *slog.Logger // log writes to stderr for the commands that keep running.
 }
 
 // main runs a command line and returns the exit code.
@@ -82,12 +87,16 @@ func (p *program) main(args []string) int {
 		case <-ctx.Done():
 		}
 	}()
+
+	var flush func()
+	p.log, flush = cli.NewLog(p.stderr, "text", slog.LevelInfo)
 	cmd := p.command()
 	cmd.SetArgs(cli.DoubleDashes(cmd, cli.ReplaceFlags(args, oldFlags)))
 	cmd.SetIn(p.stdin)
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)
 	cmd, err := cmd.ExecuteContextC(ctx)
+	flush()
 	if code, ok := errors.AsType[passedOn](err); ok {
 		return int(code)
 	}
@@ -97,9 +106,19 @@ func (p *program) main(args []string) int {
 		err = cli.Misused(err)
 	}
 	if err != nil {
-		fmt.Fprint(p.stderr, p.names.Within(cmd).Describe(err))
+		p.explain(cmd, err)
 	}
 	return exitCode(ctx, err)
+}
+
+// explain prints the error with which a command has ended.
+func (p *program) explain(cmd *cobra.Command, err error) {
+	write := func() { fmt.Fprint(p.stderr, p.names.Within(cmd).Describe(err)) }
+	if cmd.Name() == "serve" { // Its supervisor can restart it only once it has ended.
+		cli.Briefly(write)
+		return
+	}
+	write()
 }
 
 // overview returns what --help prints.
@@ -154,7 +173,7 @@ const exitCodesHelp = `Exit codes:
 
 func (p *program) command() *cobra.Command {
 	var id, count int // flags of the original client
-	p.options.warn = func(text string) { p.names.Notef(p.stderr, "warning: %s", text) }
+	p.options.warn = func(text string) { cli.Briefly(func() { p.names.Notef(p.stderr, "warning: %s", text) }) }
 	cmd := &cobra.Command{
 		Use:   "COMMAND [-c FILE] [--key FILE]",
 		Short: "Order operations on a PBFT cluster",

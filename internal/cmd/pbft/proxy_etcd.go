@@ -42,11 +42,10 @@ func (o *etcdOptions) define(fs *pflag.FlagSet) {
 }
 
 // check validates the flags without contacting the cluster, and loads the certificates.
-func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
+func (o *etcdOptions) check(cmd *cobra.Command, log *slog.Logger) (err error) {
 	short := cmd.Flags().Changed("etcd")
 	long := cmd.Flags().Changed(etcdflags.ListenFlag)
 	o.given = short || long
-	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 	switch {
 	case !o.given:
 		o.entrance, err = o.CheckJSON(cmd.Flag("listen").Value.String(), log)
@@ -80,9 +79,8 @@ func (p *program) serveEtcd(
 	if err != nil {
 		return err
 	}
-	log := slog.New(slog.NewTextHandler(p.stderr, nil))
 	options := p.proxyOptions(c)
-	options.Logger = log
+	options.Logger = p.log
 	options.ClientID = name
 	options.Streams = pbftclient.AllStreams
 	client, err := c.client(options)
@@ -93,16 +91,15 @@ func (p *program) serveEtcd(
 	if err != nil {
 		return fmt.Errorf("%w (choose another address)", err)
 	}
+
 	proxy.Client = client
 	proxy.Key = c.key
 	proxy.Succession = p.succession(c, options)
 	proxy.Name = name
 	proxy.StopDelay = stopDelay
-	proxy.Logger = log
+	proxy.Logger = p.log
 	proxy.Config = cmp.Or(c.cfg, &config.Config{ViewChangeTimeout: usualViewChangeTimeout})
-	proxy.Ready = func() {
-		fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nPress Ctrl-C to stop.\n", strings.Join(proxy.Endpoints, " and "))
-	}
+	proxy.Ready = func() { p.announce("Serving etcd's API at %s.", strings.Join(proxy.Endpoints, " and ")) }
 	if err = proxy.Serve(ctx); request.Lacks(err, request.RightSubmit) {
 		return fmt.Errorf("%w; for a key that may only read, add --read-only", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"regexp"
@@ -63,8 +62,13 @@ keys. That proxy refuses to serve other machines unless it authenticates them.
 
 The flags below --listen-client-urls apply only to etcd's API. If that flag is given,
 etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
-		Args:    cli.Args(0, 0, "no arguments"),
-		PreRunE: etcd.check,
+		Args: cli.Args(0, 0, "no arguments"),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			if p.outliveReaders != nil {
+				p.outliveReaders()
+			}
+			return etcd.check(cmd, p.log)
+		},
 		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
 			defer etcd.Close()
 			if o.stopDelay < 0 || o.stopDelay > maxStopDelay {
@@ -97,7 +101,12 @@ etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 
 // patientListen returns the function with which a proxy opens its ports. It waits for an address that is late at boot.
 func (p *program) patientListen(ctx context.Context) late.ListenFunc {
-	return late.Listen(ctx, slog.New(slog.NewTextHandler(p.stderr, nil)), p.listen)
+	return late.Listen(ctx, p.log, p.listen)
+}
+
+// announce tells the user that a proxy has started.
+func (p *program) announce(format string, args ...any) {
+	cli.Briefly(func() { fmt.Fprintf(p.stdout, "%s\nPress Ctrl-C to stop.\n", fmt.Sprintf(format, args...)) })
 }
 
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
@@ -120,9 +129,8 @@ func (p *program) serve(
 	if err != nil {
 		return err
 	}
-	log := slog.New(slog.NewTextHandler(p.stderr, nil))
 	o := p.proxyOptions(c)
-	o.Logger = log
+	o.Logger = p.log
 	o.ClientID = name
 	o.Streams = pbftclient.AllStreams
 	client, err := c.client(o)
@@ -131,21 +139,20 @@ func (p *program) serve(
 	}
 
 	if entrance.Network == "tcp" && !entrance.Authenticates() {
-		p.warnIfPublic(entrance.Addr, name)
+		cli.Briefly(func() { p.warnIfPublic(entrance.Addr, name) })
 	}
 	ln, err := entrance.Listen(p.patientListen(ctx))
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
-	fmt.Fprintf(p.stdout, "The proxy serves the API at %s://%s, as client %q.\nPress Ctrl-C to stop.\n",
-		entrance.Scheme(), ln.Addr(), name)
+	p.announce("The proxy serves the API at %s://%s, as client %q.", entrance.Scheme(), ln.Addr(), name)
 
 	host, _, _ := net.SplitHostPort(entrance.Addr) // A socket has none.
 	c.cfg.PublicHosts = append(c.cfg.PublicHosts, host)
 
 	defer runtime.KeepAlive(service.NewBallast())
 	return proxy.Serve(ctx, ln, proxy.Options{
-		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
+		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: p.log,
 		Succession: p.succession(c, o), Origins: flags.origins, Probes: probes,
 		StopDelay: flags.stopDelay, TLS: entrance.TLS, Users: entrance.Users, AccessLog: entrance.AccessLog,
 	})

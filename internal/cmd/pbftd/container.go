@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/platform"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
 // serveAndHold runs the replicas, and returns only after a signal, even if they have ended by themselves.
@@ -23,7 +24,7 @@ func (p *program) serveAndHold(o *options) error {
 	}
 
 	signals := p.signals()
-	briefly(func() {
+	cli.Briefly(func() {
 		if err != nil {
 			fmt.Fprint(p.stderr, p.names.Describe(err))
 		}

@@ -7,10 +7,8 @@ import (
 	"os"
 	"strconv"
 	"sync"
-	"time"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/server/logqueue"
 )
 
 // logs holds the loggers of a process. They are asynchronous, so a slow reader of the log does not block the caller.
@@ -18,7 +16,7 @@ type logs struct {
 	process  *slog.Logger   // process logs messages that concern the whole process.
 	replicas []*slog.Logger // replicas has a logger for each replica that runs, in order.
 	files    []*logFile
-	queues   []*logqueue.Queue
+	flushes  []func()
 	out      io.Writer // out is the destination of process, for writing raw text.
 }
 
@@ -61,23 +59,15 @@ func openLogs(stderr io.Writer, o *options, indices []int) (*logs, error) {
 
 // to returns a logger that writes to w.
 func (l *logs) to(w io.Writer, format string, level slog.Level) *slog.Logger {
-	options := &slog.HandlerOptions{Level: level}
-	var h slog.Handler = slog.NewTextHandler(w, options)
-	if format == "json" {
-		h = slog.NewJSONHandler(cli.EscapingJSON(w), options)
-	}
-	log, q := logqueue.New(slog.New(h))
-	l.queues = append(l.queues, q)
+	log, flush := cli.NewLog(w, format, level)
+	l.flushes = append(l.flushes, flush)
 	return log
 }
 
-// flushTimeout bounds the time for writing queued lines at exit.
-const flushTimeout = time.Second
-
 // flush writes queued lines.
 func (l *logs) flush() {
-	for _, q := range l.queues {
-		q.Flush(flushTimeout)
+	for _, flush := range l.flushes {
+		flush()
 	}
 }
 

@@ -15,7 +15,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -86,26 +85,11 @@ func (p *program) main(args []string) int {
 	}
 
 	err = cli.Suggest(cmd, err)
-	briefly(func() { fmt.Fprint(p.stderr, p.names.Within(cmd).Describe(err)) })
+	cli.Briefly(func() { fmt.Fprint(p.stderr, p.names.Within(cmd).Describe(err)) })
 	if errors.As(err, &cli.Invalid{}) {
 		return exitUsage
 	}
 	return exitFailed
-}
-
-// briefly runs f and waits up to a second for it to return. It is for output that blocks if nobody reads it.
-func briefly(f func()) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		f()
-	}()
-	late := time.NewTimer(flushTimeout)
-	defer late.Stop()
-	select {
-	case <-done:
-	case <-late.C:
-	}
 }
 
 // overview returns what --help prints.

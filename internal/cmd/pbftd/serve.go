@@ -292,7 +292,7 @@ func (l *process) run(ctx context.Context, runners []runner, started func()) err
 			ends <- err
 		}()
 	}
-	briefly(started) // A blocked standard output must not delay the shutdown.
+	cli.Briefly(started) // A blocked standard output must not delay the shutdown.
 	var errs []error
 	for range runners {
 		errs = append(errs, <-ends)

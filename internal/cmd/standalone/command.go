@@ -49,11 +49,14 @@ such as ETCD_LISTEN_CLIENT_URLS. See docs/etcd.md.`,
 			if err := flags.ReadEnv(); err != nil {
 				return err
 			}
-			if err := flags.Check(slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))); err != nil {
+
+			log, flush := cli.NewLog(cmd.ErrOrStderr(), local.LogFormat, slog.LevelInfo)
+			defer flush()
+			if err := flags.Check(log); err != nil {
 				return err
 			}
 			defer flags.Close()
-			return run(cmd, names, local, flags)
+			return run(cmd, names, local, flags, log)
 		},
 	}
 	fs := cmd.Flags()
@@ -91,8 +94,7 @@ func chooseDir(cmd *cobra.Command, args []string, dir *string) error {
 	return nil
 }
 
-func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdflags.Flags) error {
-	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
+func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdflags.Flags, log *slog.Logger) error {
 	proxy, err := flags.Open(late.Listen(cmd.Context(), log, net.Listen))
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --%s)", err, etcdflags.ListenFlag)
@@ -106,8 +108,10 @@ func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdfla
 	}
 
 	proxy.Ready = func() {
-		fmt.Fprintf(cmd.OutOrStdout(), "Serving etcd's API at %s, from the cluster in %s.\nPress Ctrl-C to stop.\n",
-			strings.Join(proxy.Endpoints, " and "), escape.ShellWord(local.Dir))
+		cli.Briefly(func() {
+			fmt.Fprintf(cmd.OutOrStdout(), "Serving etcd's API at %s, from the cluster in %s.\nPress Ctrl-C to stop.\n",
+				strings.Join(proxy.Endpoints, " and "), escape.ShellWord(local.Dir))
+		})
 	}
 	local.Beside = func(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
 		proxy.Config = cfg
