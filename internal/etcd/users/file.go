@@ -32,11 +32,15 @@ var (
 	// entry matches a name, a hash and an optional comment, which nginx's files have as a third field. etcd allows colons
 	// in a name, so the name ends only where the hash begins.
 	entry = regexp.MustCompile(`^(.*?):[\s\pZ]*(\$2[aby]\$\d\d\$[./A-Za-z0-9]{53})[\s\pZ]*(?:[:#].*)?$`)
+	// glued matches what htpasswd makes of a last line without a newline: an entry, directly followed by another.
+	glued = regexp.MustCompile(`^([^$]*:\$2[aby]\$\d\d\$[./A-Za-z0-9]{53})([^$]+:\$2[aby]\$.*)$`)
 	// hashStart matches the beginning of a bcrypt hash.
 	hashStart = regexp.MustCompile(`\$2[aby]\$`)
 	// hashField matches the colon before a hash of any of the usual kinds.
 	hashField = regexp.MustCompile(`:[\s\pZ]*[${]`)
 )
+
+var errSeveralHashes = errors.New("the line has several hashes; put each user on a separate line")
 
 // Line returns the line that lists a user. It returns false if a file cannot hold that name or that hash.
 func Line(name, hash string) (string, bool) {
@@ -80,7 +84,13 @@ func parse(file []byte) listing {
 			continue
 		}
 
+		// htpasswd cannot find the second user on such a line, and so could not remove it either.
 		line = unquote(line)
+		if parts := glued.FindStringSubmatch(line); parts != nil {
+			line = parts[1]
+			l.disable(nameOn(parts[2]), i+1, errSeveralHashes)
+		}
+
 		name, hash, err := parseLine(line)
 		if err != nil {
 			l.disable(nameOn(line), i+1, err)
@@ -142,7 +152,7 @@ func isPadding(r rune) bool {
 
 func parseLine(line string) (name, hash string, err error) {
 	if len(hashStart.FindAllString(line, 2)) > 1 {
-		return "", "", errors.New("the line has several hashes; put each user on a separate line")
+		return "", "", errSeveralHashes
 	}
 	fields := entry.FindStringSubmatch(line)
 	if fields == nil {

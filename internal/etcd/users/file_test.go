@@ -39,6 +39,13 @@ func TestAFileMeansTheSameHoweverItWasSaved(t *testing.T) {
 	}
 }
 
+func TestAUserThatIsAppendedWithoutANewlineLocksOutNoOther(t *testing.T) {
+	got := parse([]byte(withHashes("carol:HASH\nbob:HASHcarol:HASH\n")))
+	if want := map[string]string{"bob": someHash}; got.unusable != 1 || !maps.Equal(got.hashes, want) {
+		t.Errorf("got %q and %d unusable lines, want only bob and one such line", got.hashes, got.unusable)
+	}
+}
+
 func TestAMistakeIsExplainedWithoutQuotingAPassword(t *testing.T) {
 	for line, want := range map[string]string{
 		"hunter2":                    "NAME:HASH",
