@@ -72,14 +72,14 @@ func TestTheManualMatchesAScrape(t *testing.T) {
 	}
 }
 
-// gatherProxy returns the metrics that both proxies have, and those about users and the access log.
+// gatherProxy returns the metrics that both proxies have, and those about users, TLS and the access log.
 func gatherProxy(t *testing.T) families {
 	client, metrics := replicatest.Start(t, 1, "").Client("proxy"), families{}
 	present := func() *pbftclient.Client { return client }
 	monitor := service.NewMonitor(present, func() error { return nil }, slog.New(slog.DiscardHandler))
 	check(t, monitor.CheckKey(t.Context(), "proxy"))
 	registry := monitor.Registry()
-	registry.MustRegister(users.Health{}, door.NewLostLines())
+	registry.MustRegister(users.Health{}, door.TLSHealth{}, door.NewLostLines())
 	all, err := registry.Gather()
 	check(t, err)
 	for _, family := range all {

@@ -90,7 +90,8 @@ func (f *followService) serveLines(out *lineWriter, r *http.Request, flow outflo
 	}
 
 	err := f.serve(backend.WithCaller(r.Context(), who.name), flow, out.interrupt)
-	if cause := context.Cause(r.Context()); status.Code(cause) == codes.Unauthenticated { // The door has ended the call.
+	cause := context.Cause(r.Context())
+	if cause != nil && status.Code(cause) != codes.Unknown { // Only the door ends a call with a status.
 		err = cause
 	}
 	out.end(err)

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -24,9 +25,9 @@ type hosts map[string]bool
 // anyLoopback stands for all loopback addresses in a set of hosts. No URL can have it as its host.
 const anyLoopback = "/loopback"
 
-// replyHosts returns the hosts that reply URLs may name.
-func replyHosts(c *config.Config) hosts {
-	loopback := c.ReplyPolicy != config.ReplyListed
+// replyHosts returns the hosts that reply URLs may name under a policy.
+func replyHosts(c *config.Config, policy string) hosts {
+	loopback := policy != config.ReplyListed
 	h := hosts{"localhost": loopback, anyLoopback: loopback}
 	for _, e := range c.Clients {
 		h[hostKey(e.Host)] = true
@@ -100,6 +101,16 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 		return nil, violation(codes.PermissionDenied, field, text)
 	}
 	return u, nil
+}
+
+// checkReplyURL validates the reply URL of a call.
+func (s *Server) checkReplyURL(ctx context.Context, field, raw string) error {
+	allowed := s.hosts
+	if s.role.door().RepliesOnlyToListed(ctx) {
+		allowed = s.listed
+	}
+	_, err := allowed.parse(field, raw)
+	return err
 }
 
 // refuseOtherSites responds with an error and returns true if r comes from another site's page, or is a reply.

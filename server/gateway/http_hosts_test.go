@@ -44,8 +44,8 @@ func TestPagesOfOtherSitesGetNothingButHealth(t *testing.T) {
 }
 
 func TestLoopbackMustBeListedUnlessThePolicyAllowsIt(t *testing.T) {
-	listed := replyHosts(&config.Config{ReplyPolicy: config.ReplyListed, AllowReplyHosts: []string{"127.0.0.2"}})
-	released := replyHosts(&config.Config{})
+	listed := replyHosts(&config.Config{AllowReplyHosts: []string{"127.0.0.2"}}, config.ReplyListed)
+	released := replyHosts(&config.Config{}, "")
 	for _, host := range []string{"localhost", "LOCALHOST", "127.0.0.1", "127.0.0.2", "::1", "::ffff:127.0.0.1"} {
 		if listed.allows(host) != (host == "127.0.0.2") || !released.allows(host) {
 			t.Errorf("allows(%q) = %t with a list and %t by default", host, listed.allows(host), released.allows(host))

@@ -19,6 +19,9 @@ func (s *Server) admitOrigin(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Vary", "Origin")
 	h.Set("Access-Control-Allow-Origin", origin)
+	if s.role.door().Protects(r) { // Browsers send client certificates and stored passwords only as credentials.
+		h.Set("Access-Control-Allow-Credentials", "true")
+	}
 	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Grpc-Timeout, "+keyHeader)
 	h.Set("Access-Control-Expose-Headers", "Retry-After, "+keyHeader+", "+replayedHeader)
 	h.Set("Access-Control-Max-Age", "600")

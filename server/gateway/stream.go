@@ -410,8 +410,7 @@ func (t *stream) checkRequest(r *request.Request, signed bool) error {
 	if len(r.ReplyURL) == 0 {
 		return nil
 	}
-	_, err := t.s.hosts.parse("reply_url", string(r.ReplyURL))
-	return err
+	return t.s.checkReplyURL(t.g.Context(), "reply_url", string(r.ReplyURL))
 }
 
 // plain strips the code from a status error, because a refusal has a code of its own.

@@ -4,7 +4,6 @@ package etcdflags
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -55,7 +54,7 @@ type Flags struct {
 
 	// Check sets the remaining fields.
 	api, ready, probes []door.Address
-	tls                *tls.Config
+	tls                *door.TLS
 }
 
 // Define adds the flags to a command's flags.
@@ -113,7 +112,7 @@ func (f *Flags) defineShared() {
 	fs.StringSliceVar(&f.ciphers, "cipher-suites", nil, "allow only these `SUITES` in TLS 1.2")
 
 	f.passwords.define(fs)
-	fs.StringVar(&f.accessLog, accessLogFlag, "", "append a line of JSON for each call to this `FILE`")
+	fs.StringVar(&f.accessLog, accessLogFlag, "", "append a line of JSON for each call to this `FILE` (- for stdout)")
 }
 
 // ReadEnv sets the flags that the command line omits from etcd's environment variables, such as ETCD_CERT_FILE.
@@ -213,6 +212,14 @@ func (f *Flags) load(log *slog.Logger) (err error) {
 		}
 	}
 	return nil
+}
+
+// LogProtections says which protections are on, because an empty value turns one off without an error, as in etcd.
+func (f *Flags) LogProtections(log *slog.Logger) {
+	c := &f.certificates
+	log.Info("the proxy's protections", "tls", f.tls != nil, "passwords", f.options.Users != nil,
+		"client_certificates", c.CAFile != "", "revocation_list", c.CRLFile != "",
+		"allowed_hostnames", len(c.Hostnames) > 0, "access_log", f.options.AccessLog != nil)
 }
 
 // Close finishes the access log, if there is one. Call it when the proxy has stopped.

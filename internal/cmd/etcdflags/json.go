@@ -2,7 +2,6 @@ package etcdflags
 
 import (
 	"cmp"
-	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"regexp"
@@ -19,7 +18,7 @@ import (
 // An Entrance says where and to whom that proxy is open.
 type Entrance struct {
 	door.Address
-	TLS       *tls.Config     // TLS is nil for plain text.
+	TLS       *door.TLS       // TLS is nil for plain text.
 	Users     *users.Registry // Users is nil if no passwords are checked.
 	AccessLog *door.AccessLog // AccessLog is nil if calls are not logged.
 }
@@ -52,6 +51,7 @@ func (f *Flags) CheckJSON(listen string, log *slog.Logger) (e *Entrance, err err
 		return nil, cli.Misused(err)
 	}
 
+	f.certificates.PreferHTTP2 = true
 	if err := f.load(log); err != nil {
 		return nil, cli.BadConfig(err)
 	}

@@ -1,11 +1,14 @@
 package etcdflags
 
 import (
+	"crypto/tls"
 	"log/slog"
 	"strings"
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"github.com/pbft-go/pbft/internal/testing/testpki"
 )
 
 func TestTheJSONProxyTakesTheFlagsOfTheDoorAndNoOthers(t *testing.T) {
@@ -46,5 +49,35 @@ func TestTheJSONProxyTakesTheFlagsOfTheDoorAndNoOthers(t *testing.T) {
 		if want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", line, err, want)
 		}
+	}
+}
+
+func TestEmptyValuesAreAcceptedButTheProxySaysWhatIsOff(t *testing.T) {
+	files := testpki.NewFiles(t)
+	var f Flags
+	fs := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	f.Define(fs)
+	err := fs.Parse([]string{
+		"--cert-file", files.Cert, "--key-file", files.Key, "--trusted-ca-file", files.CA,
+		"--client-crl-file=", "--client-cert-allowed-hostname=",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var text strings.Builder
+	log := slog.New(slog.NewTextHandler(&text, nil))
+	e, err := f.CheckJSON(":1", log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.LogProtections(log)
+	want := "tls=true passwords=false client_certificates=true revocation_list=false allowed_hostnames=false"
+	if !strings.Contains(text.String(), want) {
+		t.Errorf("the log is %q, want %s", text.String(), want)
+	}
+
+	if config, _ := e.TLS.Config().GetConfigForClient(new(tls.ClientHelloInfo)); config.NextProtos[0] != "h2" {
+		t.Errorf("the proxy prefers %q, so a browser could open only six feeds", config.NextProtos)
 	}
 }

@@ -85,7 +85,7 @@ etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 				return fmt.Errorf("%w (choose another address with --listen-metrics-urls)", err)
 			}
 			defer door.Close(probes)
-			return p.serve(ctx, c, &o, etcd.entrance, probes)
+			return p.serve(ctx, c, &o, &etcd, probes)
 		}),
 	}
 	cmd.Flags().StringVar(&o.listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on: HOST:PORT or unix:PATH")
@@ -112,8 +112,9 @@ func (p *program) announce(format string, args ...any) {
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
 
 func (p *program) serve(
-	ctx context.Context, c *cluster, flags *serveOptions, entrance *etcdflags.Entrance, probes []door.Port,
+	ctx context.Context, c *cluster, flags *serveOptions, shared *etcdOptions, probes []door.Port,
 ) error {
+	entrance := shared.entrance
 	for _, origin := range flags.origins {
 		if !webOrigin.MatchString(origin) {
 			return cli.Misused(fmt.Errorf("--origin must be a scheme, a host and perhaps a port, in lower case and "+
@@ -145,6 +146,7 @@ func (p *program) serve(
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
+	shared.LogProtections(p.log)
 	p.announce("The proxy serves the API at %s://%s, as client %q.", entrance.Scheme(), ln.Addr(), name)
 
 	host, _, _ := net.SplitHostPort(entrance.Addr) // A socket has none.

@@ -100,6 +100,7 @@ func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdfla
 		return fmt.Errorf("%w (choose another address with --%s)", err, etcdflags.ListenFlag)
 	}
 	defer proxy.Close()
+	flags.LogProtections(log)
 
 	imported := filepath.Join(local.Dir, users.ImportedFile)
 	if _, err := os.Stat(imported); err == nil && proxy.Users == nil {

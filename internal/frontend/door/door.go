@@ -4,8 +4,10 @@
 package door
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"log"
 	"log/slog"
 	"net"
 	"net/http"
@@ -34,6 +36,10 @@ type Options struct {
 	AccessLog *AccessLog
 	// IsProbe reports whether a request is a health check.
 	IsProbe func(*http.Request) bool
+	// IsStream reports whether a request may last indefinitely. It then ends when its caller's certificate lapses.
+	IsStream func(*http.Request) bool
+	// ReadsMarks makes IsDirect work, and lets connections begin with a line of the PROXY protocol.
+	ReadsMarks bool
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
 	StopDelay time.Duration
 
@@ -45,6 +51,7 @@ type Options struct {
 // A Door serves the ports of one proxy. It is safe for concurrent use.
 type Door struct {
 	o        Options
+	tls      *TLS // tls is that of the ports that have one.
 	stopping atomic.Bool
 }
 
@@ -53,7 +60,15 @@ func New(o Options) *Door {
 	if o.AccessLog != nil {
 		o.Monitor.Include(o.AccessLog.lost)
 	}
-	return &Door{o: o}
+
+	d := &Door{o: o}
+	for _, port := range slices.Concat(o.Ports, o.Probes) {
+		d.tls = cmp.Or(d.tls, port.TLS)
+	}
+	if d.tls != nil {
+		o.Monitor.Include(d.tls)
+	}
+	return d
 }
 
 // Stopping reports whether the proxy has been told to stop.
@@ -114,6 +129,9 @@ func (d *Door) Serve(ctx context.Context, p Proxy) error {
 // startBackground starts what runs beside the servers until ctx ends.
 func (d *Door) startBackground(ctx context.Context, running *sync.WaitGroup, probes *http.ServeMux) {
 	running.Go(func() { d.serveProbes(ctx, probes) })
+	if d.tls != nil {
+		running.Go(func() { d.tls.follow(ctx) })
+	}
 	if d.o.Users != nil {
 		go d.o.Users.Run(ctx) // A check of a new hash can take seconds, for which a stop need not wait.
 	}
@@ -127,12 +145,22 @@ func (d *Door) startBackground(ctx context.Context, running *sync.WaitGroup, pro
 
 // configure adapts a proxy's HTTP server.
 func (d *Door) configure(web *http.Server) {
+	web.ErrorLog = cmp.Or(web.ErrorLog, d.errorLog())
 	web.DisableGeneralOptionsHandler = d.o.Users != nil // It would answer "OPTIONS *" without a password.
+	if d.o.ReadsMarks {
+		web.Handler = noteMarks(web.Handler)
+	}
+	if d.tls != nil {
+		web.Handler = d.certifyRequests(web.Handler)
+	}
 	if d.o.AccessLog != nil {
 		web.Handler = d.logRequests(web.Handler)
 	}
 	ingress.Configure(web)
 }
+
+// errorLog returns the log for an HTTP server, which would otherwise wait for standard error.
+func (d *Door) errorLog() *log.Logger { return slog.NewLogLogger(d.o.Logger.Handler(), slog.LevelWarn) }
 
 // wire connects the ports to the servers. It returns the ports' listeners, and the functions that serve them.
 func (d *Door) wire(s ingress.Servers) (listeners []*drainable, servers []func() error) {

@@ -23,6 +23,8 @@ const (
 	rotationTime = 100 * time.Millisecond
 	// closeTime bounds the wait for the last lines.
 	closeTime = 2 * time.Second
+
+	standardOutput = "-"
 )
 
 // An AccessLog appends lines to a file, and follows its name if it is rotated. A call never waits for the file, and
@@ -51,7 +53,8 @@ func NewLostLines() prometheus.Counter {
 	})
 }
 
-// OpenAccessLog opens or creates the file at path. Later failures are reported to log.
+// OpenAccessLog opens or creates the file at path, or uses standard output if that is "-". Later failures are reported
+// to log.
 func OpenAccessLog(path string, log *slog.Logger) (*AccessLog, error) {
 	l := &AccessLog{path: path, log: log, lost: NewLostLines()}
 	l.warning.Interval = service.WarnInterval
@@ -62,8 +65,30 @@ func OpenAccessLog(path string, log *slog.Logger) (*AccessLog, error) {
 }
 
 func (l *AccessLog) open() (err error) {
+	if l.path == standardOutput {
+		l.file = os.Stdout
+		return nil
+	}
 	l.file, err = os.OpenFile(l.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
+	l.torn = endsWithinLine(l.path)
 	return err
+}
+
+// endsWithinLine reports whether a crash or a full disk has cut a file's last line short.
+func endsWithinLine(path string) bool {
+	info, err := os.Stat(path)
+	if err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = file.Close() }() // Nothing was written.
+
+	last := make([]byte, 1)
+	_, err = file.ReadAt(last, info.Size()-1)
+	return err == nil && last[0] != '\n'
 }
 
 // add queues a line, which must end with a newline.
@@ -124,7 +149,7 @@ func (l *AccessLog) write(lines []byte) (int, error) {
 
 // follow opens the file again if its name has passed to another, or to none.
 func (l *AccessLog) follow() error {
-	if l.file == nil {
+	if l.file == nil || l.path == standardOutput {
 		return l.open()
 	}
 
@@ -138,7 +163,6 @@ func (l *AccessLog) follow() error {
 		time.Sleep(rotationTime)
 	}
 	_ = l.file.Close() // Every write has reported its own error.
-	l.torn = false
 	return l.open()
 }
 
@@ -169,6 +193,8 @@ func (l *AccessLog) Close() {
 	}
 	defer l.mu.Unlock()
 
-	_ = l.file.Close() // Every write has reported its own error.
+	if l.path != standardOutput {
+		_ = l.file.Close() // Every write has reported its own error.
+	}
 	l.file = nil
 }

@@ -89,6 +89,30 @@ func TestLinesThatCannotBeWrittenAreCountedUntilTheFileIsBack(t *testing.T) {
 	})
 }
 
+func TestALineThatAnEarlierProcessHasTornSpoilsNoOther(t *testing.T) {
+	withLog(t, func(t *testing.T, earlier *AccessLog, _ *strings.Builder) {
+		must(0, os.WriteFile(earlier.path, []byte("whole\nto"), 0o600))(t)
+		for _, line := range []string{"first", "second"} {
+			l := must(OpenAccessLog(earlier.path, slog.Default()))(t)
+			l.addAndWait(line)
+			l.Close()
+		}
+		wantContent(t, earlier.path, "whole\nto\nfirst\nsecond\n")
+	})
+}
+
+func TestADashStandsForStandardOutput(t *testing.T) {
+	t.Chdir(t.TempDir())
+	defer func(original *os.File) { os.Stdout = original }(os.Stdout)
+	os.Stdout = must(os.Create("stdout"))(t)
+
+	l := must(OpenAccessLog("-", slog.Default()))(t)
+	l.add([]byte("line\n"))
+	testport.Until(t, "the line is written", func() bool { return string(must(os.ReadFile("stdout"))(t)) == "line\n" })
+	l.Close()
+	must(0, os.Stdout.Close())(t)
+}
+
 func TestACallersTextStaysText(t *testing.T) {
 	const hostile = "\"}\n{\"caller\":\"root\\\x1b[2J\x7f\u009b\u202e\u2028\U000e0001é"
 	call := &Call{name: hostile, forwardedFor: "\xff" + strings.Repeat("x", 1<<20), certificate: hostile}

@@ -51,22 +51,22 @@ func (d *Door) AdmitRequest(w http.ResponseWriter, r *http.Request) (_ context.C
 		w.Header().Set("WWW-Authenticate", `Basic realm="pbft", charset="UTF-8"`)
 	}
 
-	// Only a GET can be a stream. Any other call soon ends, and a write that was accepted should get its answer.
-	if err != nil || r.Method != http.MethodGet {
+	// Any call but a stream soon ends, and a write that was accepted should get its answer.
+	if err != nil || !d.o.IsStream(r) {
 		return r.Context(), func() {}, err
 	}
-	ctx, release := whileListed(r.Context(), user)
+	ctx, release := endingWith(r.Context(), user.WhileListed(), errRemoved)
 	return ctx, release, nil
 }
 
-// GuardUnary wraps the handler of a gRPC method in the access log and the check of the caller's password.
+// GuardUnary is like WrapUnary, and also checks the caller's password.
 func (d *Door) GuardUnary(handle grpc.MethodHandler) grpc.MethodHandler {
-	return d.LogUnary(d.admitUnary(handle))
+	return d.WrapUnary(d.admitUnary(handle))
 }
 
 // GuardStream is like GuardUnary. It also ends the stream if its user is removed.
 func (d *Door) GuardStream(handle grpc.StreamHandler) grpc.StreamHandler {
-	return d.LogStream(d.admitStream(handle))
+	return d.WrapStream(d.admitStream(handle))
 }
 
 func (d *Door) admitUnary(handle grpc.MethodHandler) grpc.MethodHandler {
@@ -98,7 +98,7 @@ func (d *Door) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 			return err
 		}
 
-		ctx, release := whileListed(stream.Context(), user)
+		ctx, release := endingWith(stream.Context(), user.WhileListed(), errRemoved)
 		defer release()
 
 		// Only returning from here interrupts a handler that waits for its caller, so it needs another goroutine.
@@ -139,16 +139,6 @@ func (s streamWith) Context() context.Context { return s.ctx }
 func isHealthCall(ctx context.Context) bool {
 	method, _ := grpc.Method(ctx)
 	return strings.HasPrefix(method, "/grpc.health.v1.Health/")
-}
-
-// whileListed returns a context that also ends, with errRemoved as its cause, when a user is removed.
-func whileListed(ctx context.Context, user *users.User) (_ context.Context, release func()) {
-	ctx, end := context.WithCancelCause(ctx)
-	unregister := context.AfterFunc(user.WhileListed(), func() { end(errRemoved) })
-	return ctx, func() {
-		unregister()
-		end(nil)
-	}
 }
 
 func (d *Door) checkCall(ctx context.Context) (*users.User, error) {

@@ -1,7 +1,6 @@
 package door
 
 import (
-	"crypto/tls"
 	"net"
 
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -10,8 +9,8 @@ import (
 // A Port is a listener of a proxy.
 type Port struct {
 	net.Listener
-	// TLS, if it is not nil, secures every connection.
-	TLS *tls.Config
+	// TLS, if it is not nil, secures every connection. The ports of a proxy must share one.
+	TLS *TLS
 	// Shutter, if it is not nil, underlies Listener, and is to refuse connections while the proxy has lost the cluster.
 	Shutter *Shutter
 }
@@ -30,10 +29,10 @@ func (d *Door) split(p Port, maxOpen, maxPending int) *oneport.Mux {
 		AcceptFailed: d.o.Monitor.AcceptFailed,
 	}
 	if p.TLS != nil {
-		o.Secure = func(raw net.Conn) (net.Conn, error) {
-			conn := tls.Server(raw, p.TLS)
-			return conn, conn.Handshake()
-		}
+		o.Secure = p.TLS.secure
+	}
+	if d.o.ReadsMarks {
+		p.Listener = announcing{p.Listener}
 	}
 	return oneport.New(d.o.Monitor.Watch(p.Listener), o)
 }

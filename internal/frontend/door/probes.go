@@ -3,6 +3,7 @@ package door
 import (
 	"cmp"
 	"context"
+	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -30,8 +31,12 @@ const onlyProbes = "this port serves only the proxy's health paths, such as /rea
 
 // serveProbes serves the ports for probes with h until ctx ends, and closes them.
 func (d *Door) serveProbes(ctx context.Context, h *http.ServeMux) {
-	web := &http.Server{ReadTimeout: probeTimeout, MaxHeaderBytes: maxProbeBytes}
+	web := &http.Server{ReadTimeout: probeTimeout, MaxHeaderBytes: maxProbeBytes, ErrorLog: d.errorLog()}
 	ingress.AllowHTTP2(web, maxProbeStreams) // An ingress checks a backend over the protocol of its calls.
+	web.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		passOf(conn) // This has the connection closed once its certificate lapses.
+		return ctx
+	}
 	web.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := cmp.Or(localhttp.CheckReply(r), localhttp.CheckPage(r)); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,8 +26,6 @@ import (
 // HandoffField is the metadata for [Call.Handoff]. It is believed only on connections that came through no port.
 const HandoffField = "pbft-handoff"
 
-const forwardedFor = "X-Forwarded-For"
-
 // logRequests wraps the handler of the HTTP server.
 func (d *Door) logRequests(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -36,9 +35,10 @@ func (d *Door) logRequests(next http.Handler) http.HandlerFunc {
 		}
 
 		// The query is left out, because it may hold an operation or a key of the store.
+		conn := ingress.ConnOf(r)
 		call := &Call{
 			log: d.o.AccessLog, began: time.Now(), name: r.Method + " " + r.URL.Path, from: r.RemoteAddr,
-			forwardedFor: strings.Join(r.Header[forwardedFor], ", "), certificate: commonName(ingress.ConnOf(r)),
+			forwardedFor: joinHops(r.Header[forwardedFor], conn.LocalAddr()), certificate: commonName(conn),
 		}
 		outcome := "aborted" // A handler closes its connection by panicking.
 		defer func() { call.end(outcome) }()
@@ -80,8 +80,12 @@ func (w *statusWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, buffers, err
 }
 
-// LogUnary wraps the handler of a gRPC method, so that its calls are logged.
-func (d *Door) LogUnary(handle grpc.MethodHandler) grpc.MethodHandler {
+// WrapUnary wraps the handler of a gRPC method, so that its calls are logged, and refused once their certificate
+// has lapsed.
+func (d *Door) WrapUnary(handle grpc.MethodHandler) grpc.MethodHandler {
+	if d.tls != nil {
+		handle = certifyUnary(handle)
+	}
 	if d.o.AccessLog == nil {
 		return handle
 	}
@@ -95,8 +99,11 @@ func (d *Door) LogUnary(handle grpc.MethodHandler) grpc.MethodHandler {
 	}
 }
 
-// LogStream is like LogUnary, for a streaming method.
-func (d *Door) LogStream(handle grpc.StreamHandler) grpc.StreamHandler {
+// WrapStream is like WrapUnary, for a streaming method.
+func (d *Door) WrapStream(handle grpc.StreamHandler) grpc.StreamHandler {
+	if d.tls != nil {
+		handle = certifyStream(handle)
+	}
 	if d.o.AccessLog == nil {
 		return handle
 	}
@@ -113,19 +120,24 @@ func (d *Door) logCall(ctx context.Context, serve func(context.Context) error) e
 		return serve(ctx)
 	}
 
-	ends, _ := peer.FromContext(ctx) // Every call has a peer.
-	port, isFromPort := ends.LocalAddr.(portAddr)
-	if !isFromPort {
+	port := portOf(ctx)
+	if port.Addr == nil {
 		return serve(d.o.AccessLog.redeem(ctx).Into(ctx))
 	}
 
+	ends, _ := peer.FromContext(ctx) // Every call has a peer.
 	call := &Call{log: d.o.AccessLog, began: time.Now(), from: ends.Addr.String(), certificate: port.certificate}
 	call.name, _ = grpc.Method(ctx)
-	call.forwardedFor = strings.Join(metadata.ValueFromIncomingContext(ctx, forwardedFor), ", ")
+	call.forwardedFor = joinHops(metadata.ValueFromIncomingContext(ctx, forwardedFor), port.Addr)
 
 	err := serve(call.Into(ctx))
 	call.end(StatusOf(err))
 	return err
+}
+
+// joinHops lists the addresses for which a call was forwarded. As in the header, the balancer's own word comes last.
+func joinHops(headers []string, local net.Addr) string {
+	return strings.Join(slices.Concat(headers, originOf(local)), ", ")
 }
 
 // StatusOf returns the name of the code with which gRPC reports the error of a handler.
@@ -166,6 +178,15 @@ type labelling struct{ net.Listener }
 type portAddr struct {
 	net.Addr
 	certificate string
+	pass        *pass
+}
+
+// portOf returns the label of a gRPC call's connection, which is zero unless it came through a port.
+func portOf(ctx context.Context) (port portAddr) {
+	if ends, ok := peer.FromContext(ctx); ok {
+		port, _ = ends.LocalAddr.(portAddr)
+	}
+	return port
 }
 
 type labelled struct {
@@ -178,7 +199,8 @@ func (l labelling) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return labelled{Conn: conn, addr: portAddr{Addr: conn.LocalAddr(), certificate: commonName(conn)}}, nil
+	addr := portAddr{Addr: conn.LocalAddr(), certificate: commonName(conn), pass: passOf(conn)}
+	return labelled{Conn: conn, addr: addr}, nil
 }
 
 func (c labelled) LocalAddr() net.Addr { return c.addr }

@@ -1,148 +1,147 @@
 package door
 
 import (
+	"cmp"
+	"context"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"log/slog"
-	"os"
-	"slices"
+	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
+
+// tlsInterval is the time between two looks at the files, and at the certificates of the open connections.
+const tlsInterval = 500 * time.Millisecond
 
 // Certificates describes the TLS of a proxy.
 type Certificates struct {
 	// CertFile and KeyFile hold the proxy's certificate, and CAFile the authorities that issue those of its callers.
 	// If CAFile is empty, callers need no certificate, so the proxy must check their passwords.
 	CertFile, KeyFile, CAFile string
-	// CRLFile, if it is not empty, holds revocation lists. As in etcd, only their serial numbers matter.
+	// CRLFile, if it is not empty, holds revocation lists.
 	CRLFile string
 	// Hostnames, if it is not empty, lists the hosts for one of which a caller's certificate must be valid.
 	Hostnames []string
+	// PreferHTTP2 chooses HTTP/2 for the callers that offer both versions, without which a browser can have only six calls
+	// and feeds open. etcd's API needs HTTP/1.1 instead, so that each call of curl gets a connection of its own. gRPC
+	// works either way, since its clients offer only h2, and package ingress also serves it over HTTP/1.1.
+	PreferHTTP2 bool
 
 	// These fields are those of tls.Config.
 	MinVersion, MaxVersion uint16
 	CipherSuites           []uint16
 }
 
-// Load returns a configuration that reads the files again for each connection. While they are invalid, as they are
-// halfway through a renewal, the last valid ones remain in use.
-func (c *Certificates) Load(log *slog.Logger) (*tls.Config, error) {
-	valid, err := c.read()
-	if err != nil {
-		return nil, err
-	}
+// A TLS secures the ports of one proxy with the latest valid contents of each of its files. It is safe for concurrent
+// use.
+type TLS struct {
+	c      Certificates
+	log    *slog.Logger
+	config *tls.Config           // config holds the keys of the session tickets, so all connections share it.
+	trust  atomic.Pointer[trust] // trust is nil if callers need no certificate.
+	passes passes
 
-	var mu sync.Mutex
-	warning := rate.Sometimes{Interval: time.Minute}
-	reload := func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		mu.Lock()
-		defer mu.Unlock()
-
-		renewed, err := c.read()
-		if err != nil {
-			warning.Do(func() { log.Warn("the previous certificates remain in use", "err", err) })
-			return valid, nil
-		}
-		valid = renewed
-		return valid, nil
-	}
-	return &tls.Config{GetConfigForClient: reload}, nil
+	mu          sync.Mutex
+	own         source[tls.Certificate]
+	authorities source[*authorities]
+	lists       source[[]revocations]
 }
 
-func (c *Certificates) read() (*tls.Config, error) {
-	own, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load the certificate %s with the key %s: %w", c.CertFile, c.KeyFile, err)
-	}
+// Load reads the files. Their later faults go to log.
+func (c *Certificates) Load(log *slog.Logger) (*TLS, error) {
+	t := &TLS{c: *c, log: log}
+	t.config = &tls.Config{GetConfigForClient: t.configFor}
+	t.own = source[tls.Certificate]{files: []string{c.CertFile, c.KeyFile}, parse: c.parseOwn}
+	t.authorities = source[*authorities]{files: []string{c.CAFile}, parse: c.parseAuthorities}
+	t.lists = source[[]revocations]{files: []string{c.CRLFile}, parse: c.parseLists}
 
+	t.refresh(true)
+	if err := cmp.Or(t.own.err, t.authorities.err, t.lists.err); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+func (c *Certificates) parseOwn(texts [][]byte) (tls.Certificate, error) {
+	own, err := tls.X509KeyPair(texts[0], texts[1])
+	if err != nil {
+		return own, fmt.Errorf("cannot load the certificate %s with the key %s: %w", c.CertFile, c.KeyFile, err)
+	}
+	return own, nil
+}
+
+// refresh brings each source up to date, and returns what is then in force. See source.refresh for thorough.
+func (t *TLS) refresh(thorough bool) (tls.Certificate, *trust) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	t.own.refresh(thorough)
+	newAuthorities := t.authorities.refresh(thorough)
+	newLists := t.lists.refresh(thorough)
+	if t.authorities.value != nil && (newAuthorities || newLists) {
+		t.trust.Store(newTrust(&t.c, t.authorities.value, t.lists.value))
+	}
+	return t.own.value, t.trust.Load()
+}
+
+// follow applies changes of the files to the open connections until ctx ends.
+func (t *TLS) follow(ctx context.Context) {
+	for wait.Sleep(ctx, tlsInterval) {
+		t.refresh(true)
+		t.passes.review()
+
+		t.mu.Lock()
+		t.own.warn(t.log)
+		t.authorities.warn(t.log)
+		t.lists.warn(t.log)
+		t.mu.Unlock()
+	}
+}
+
+// Config returns the configuration of a server. Only the connections of a Port are checked again after the handshake.
+func (t *TLS) Config() *tls.Config { return t.config }
+
+// configFor returns the configuration for one handshake.
+func (t *TLS) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	own, trust := t.refresh(false)
 	config := &tls.Config{
 		Certificates: []tls.Certificate{own},
-		MinVersion:   max(c.MinVersion, tls.VersionTLS12),
-		MaxVersion:   c.MaxVersion,
-		CipherSuites: c.CipherSuites,
-		// curl and browsers offer both protocols, and only over HTTP/1.1 does each of their calls get a connection of its
-		// own, which etcd's API needs. gRPC clients offer only h2, and package ingress serves gRPC over HTTP/1.1.
-		NextProtos: []string{"http/1.1", "h2"},
+		MinVersion:   max(t.c.MinVersion, tls.VersionTLS12),
+		MaxVersion:   t.c.MaxVersion,
+		CipherSuites: t.c.CipherSuites,
+		NextProtos:   []string{"http/1.1", "h2"},
 	}
-	if c.CAFile != "" {
-		if err := c.requireOfCallers(config); err != nil {
-			return nil, err
+	if t.c.PreferHTTP2 {
+		config.NextProtos = []string{"h2", "http/1.1"}
+	}
+	if trust == nil {
+		return config, nil
+	}
+
+	config.ClientAuth = tls.RequireAndVerifyClientCert
+	config.ClientCAs = trust.authorities.pool
+	// Unlike VerifyPeerCertificate, this also checks resumed sessions.
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		if err := trust.checkRestrictions(s.PeerCertificates); err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
 		}
+		if p, ok := hello.Conn.(*pass); ok {
+			p.issue(s, trust)
+		}
+		return nil
 	}
 	return config, nil
 }
 
-// requireOfCallers makes a configuration require client certificates.
-func (c *Certificates) requireOfCallers(config *tls.Config) error {
-	text, err := os.ReadFile(c.CAFile)
-	if err != nil {
-		return err
+// secure performs the handshake of a port's connection.
+func (t *TLS) secure(raw net.Conn) (net.Conn, error) {
+	if t.c.CAFile != "" {
+		raw = newPass(raw, t)
 	}
-	authorities := x509.NewCertPool()
-	if !authorities.AppendCertsFromPEM(text) {
-		return fmt.Errorf("%s contains no certificate in PEM format", c.CAFile)
-	}
-
-	revoked := map[string]bool{}
-	if c.CRLFile != "" {
-		if err := readRevoked(c.CRLFile, revoked); err != nil {
-			return err
-		}
-	}
-
-	config.ClientAuth = tls.RequireAndVerifyClientCert
-	config.ClientCAs = authorities
-	// Unlike VerifyPeerCertificate, this also checks resumed sessions.
-	config.VerifyConnection = func(s tls.ConnectionState) error {
-		if err := c.checkCaller(s.PeerCertificates, revoked); err != nil {
-			return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
-		}
-		return nil
-	}
-	return nil
-}
-
-// readRevoked adds the serial numbers from a file, which holds one list in DER or any number in PEM, to revoked.
-func readRevoked(file string, revoked map[string]bool) error {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-
-	block, rest := pem.Decode(text)
-	if block == nil {
-		block = &pem.Block{Bytes: text}
-		rest = nil
-	}
-
-	for ; block != nil; block, rest = pem.Decode(rest) {
-		list, err := x509.ParseRevocationList(block.Bytes)
-		if err != nil {
-			return fmt.Errorf("%s must hold a revocation list of version 2: %w", file, err)
-		}
-		for _, entry := range list.RevokedCertificateEntries {
-			revoked[entry.SerialNumber.String()] = true
-		}
-	}
-	return nil
-}
-
-// checkCaller applies the further restrictions to a chain that the authorities have issued.
-func (c *Certificates) checkCaller(chain []*x509.Certificate, revoked map[string]bool) error {
-	for _, certificate := range chain {
-		if revoked[certificate.SerialNumber.String()] {
-			return fmt.Errorf("%s has revoked the serial number %x", c.CRLFile, certificate.SerialNumber)
-		}
-	}
-
-	validFor := func(host string) bool { return chain[0].VerifyHostname(host) == nil }
-	if len(c.Hostnames) > 0 && !slices.ContainsFunc(c.Hostnames, validFor) {
-		return fmt.Errorf("it is valid for none of the hosts %q", c.Hostnames)
-	}
-	return nil
+	conn := tls.Server(raw, t.config)
+	return conn, conn.Handshake()
 }

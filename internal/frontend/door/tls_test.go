@@ -1,59 +1,146 @@
 package door
 
 import (
-	"crypto/ed25519"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
+	"errors"
 	"log/slog"
-	"math/big"
 	"net"
 	"os"
-	"path/filepath"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pbft-go/pbft/internal/testing/testpki"
 )
 
-// selfSigned writes a certificate for 127.0.0.1, and its key, to one file.
-func selfSigned(t *testing.T) (file string) {
-	public, key, _ := ed25519.GenerateKey(nil)
-	c := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Minute), IPAddresses: []net.IP{{127, 0, 0, 1}},
-	}
-	signed, secret := must(x509.CreateCertificate(nil, c, c, public, key))(t), must(x509.MarshalPKCS8PrivateKey(key))(t)
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed})
-	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})...)
-	file = filepath.Join(t.TempDir(), "certificate.pem")
-	must(0, os.WriteFile(file, text, 0o600))(t)
-	return file
+// handshake returns the state of a caller's connection, and the proxy's verdict on it.
+func handshake(server *TLS, caller *tls.Config) (tls.ConnectionState, error) {
+	near, far := net.Pipe()
+	defer near.Close()
+	verdict := make(chan error, 1)
+	go func() {
+		defer far.Close()
+		_, err := server.secure(far)
+		verdict <- err
+	}()
+
+	client := tls.Client(near, caller)
+	_, _ = client.Read(make([]byte, 1)) // The proxy hangs up in any case.
+	return client.ConnectionState(), <-verdict
 }
 
-func TestRenewedCertificatesApplyOnceTheyAreValid(t *testing.T) {
-	file, renewed := selfSigned(t), selfSigned(t)
-	c := must((&Certificates{CertFile: file, KeyFile: file, CAFile: file}).Load(slog.Default()))(t)
-	want := must((&Certificates{CertFile: renewed, KeyFile: renewed, CAFile: renewed}).read())(t)
-	for _, text := range [][]byte{must(os.ReadFile(renewed))(t), []byte("half written")} {
-		must(0, os.WriteFile(file, text, 0o600))(t)
-		got := must(c.GetConfigForClient(nil))(t)
-		if !got.Certificates[0].Leaf.Equal(want.Certificates[0].Leaf) || !got.ClientCAs.Equal(want.ClientCAs) {
-			t.Errorf("with %.20q in the file, the renewed certificates are not in use", text)
+func load(t *testing.T, f *testpki.Files) *TLS {
+	c := Certificates{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, CRLFile: f.CRL}
+	return must(c.Load(slog.New(slog.DiscardHandler)))(t)
+}
+
+func TestADamagedFileKeepsItsLastContentsAndHoldsUpNoOther(t *testing.T) {
+	damages := map[string]func(text []byte) []byte{
+		"empty":     func([]byte) []byte { return nil },
+		"page":      func([]byte) []byte { return []byte("<html>502 Bad Gateway</html>") },
+		"cut short": func(text []byte) []byte { return slices.Concat(text, text[:100]) },
+	}
+	for kind, damage := range damages {
+		for _, flag := range []string{"cert-file", "trusted-ca-file", "client-crl-file"} {
+			f := testpki.NewFiles(t)
+			second := testpki.NewAuthority(t, "second")
+			f.Revoke(f.Root.List(2))
+			server := load(t, f)
+
+			f.Renew(f.Root.Issue(9, time.Hour))
+			f.Trust(f.Root, second)
+			f.Revoke(f.Root.List(2, 3))
+			file := map[string]string{"cert-file": f.Cert, "trusted-ca-file": f.CA, "client-crl-file": f.CRL}[flag]
+			whole := must(os.ReadFile(file))(t)
+			must(0, os.WriteFile(file, damage(whole), 0o600))(t)
+
+			applied := func() map[string]bool {
+				server.refresh(true)
+				state, valid := handshake(server, f.Caller(f.Root.Issue(4, time.Hour)))
+				_, revokedBefore := handshake(server, f.Caller(f.Root.Issue(2, time.Hour)))
+				if valid != nil || revokedBefore == nil {
+					t.Fatalf("%s %s: a valid certificate got %v, and a revoked one %v", kind, flag, valid, revokedBefore)
+				}
+
+				_, added := handshake(server, f.Caller(second.Issue(5, time.Hour)))
+				_, revoked := handshake(server, f.Caller(f.Root.Issue(3, time.Hour)))
+				return map[string]bool{
+					"cert-file":       state.PeerCertificates[0].SerialNumber.Int64() == 9,
+					"trusted-ca-file": added == nil, "client-crl-file": revoked != nil,
+				}
+			}
+			for other, isApplied := range applied() {
+				if isApplied == (other == flag) || isUnusable(t, server, other) == isApplied {
+					t.Errorf("%s %s: the change of %s is applied: %v, or its metric is wrong", kind, flag, other, isApplied)
+				}
+			}
+
+			must(0, os.WriteFile(file, whole, 0o600))(t)
+			if !applied()[flag] || isUnusable(t, server, flag) {
+				t.Errorf("%s %s: the repaired file is not in use", kind, flag)
+			}
+		}
+	}
+}
+
+func isUnusable(t *testing.T, server *TLS, flag string) bool {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(server)
+	for _, family := range must(registry.Gather())(t) {
+		for _, m := range family.GetMetric() {
+			if family.GetName() == "pbft_proxy_tls_file_unusable" && m.GetLabel()[0].GetValue() == flag {
+				return m.GetGauge().GetValue() == 1
+			}
+		}
+	}
+	return false
+}
+
+func TestAFileIsParsedOnlyWhenItChanges(t *testing.T) {
+	file := testpki.NewFiles(t).CRL
+	parsed := 0
+	s := source[string]{files: []string{file}, parse: func([][]byte) (string, error) {
+		parsed++
+		return "", errors.New("invalid")
+	}}
+
+	for i, text := range []string{"one", "two"} {
+		// Only a thorough look can tell these apart.
+		must(0, os.WriteFile(file, []byte(text), 0o600))(t)
+		must(0, os.Chtimes(file, time.Unix(1, 0), time.Unix(1, 0)))(t)
+		for _, thorough := range []bool{false, true, false, true} {
+			s.refresh(thorough)
+		}
+		if parsed != i+1 {
+			t.Errorf("%d texts were parsed %d times", i+1, parsed)
+		}
+	}
+}
+
+func TestAListIsIgnoredOnlyIfAnotherTrustedAuthorityHasSignedIt(t *testing.T) {
+	f := testpki.NewFiles(t)
+	other := testpki.NewAuthority(t, "other")
+	nextKey := testpki.NewAuthority(t, "root")
+	f.Trust(f.Root, other, nextKey)
+
+	for name, signer := range map[string]*testpki.Authority{
+		"its issuer": f.Root, "its issuer's next key": nextKey, "another trusted authority": other,
+		"an impostor of that one": testpki.NewAuthority(t, "other"), "a stranger": testpki.NewAuthority(t, "stranger"),
+	} {
+		f.Revoke(f.Root.List(), signer.List(7))
+		_, err := handshake(load(t, f), f.Caller(f.Root.Issue(7, time.Hour)))
+		if (err == nil) != (signer == other) {
+			t.Errorf("with a list from %s, the certificate got %v", name, err)
 		}
 	}
 }
 
 func TestAProxyUsesAHybridKeyExchange(t *testing.T) {
-	file := selfSigned(t)
-	config := must((&Certificates{CertFile: file, KeyFile: file}).Load(slog.Default()))(t)
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(must(os.ReadFile(file))(t))
-
-	near, far := net.Pipe()
-	defer near.Close()
-	go func() { _, _ = tls.Server(far, config).Read(make([]byte, 1)) }() // The client reports any failure.
-
-	client := tls.Client(near, &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"})
-	if err := client.Handshake(); err != nil || client.ConnectionState().CurveID != tls.X25519MLKEM768 {
-		t.Errorf("got the key exchange %v (%v), but docs/security.md promises X25519MLKEM768",
-			client.ConnectionState().CurveID, err)
+	f := testpki.NewFiles(t)
+	state, err := handshake(load(t, f), f.Caller(f.Root.Issue(2, time.Hour)))
+	if err != nil || state.CurveID != tls.X25519MLKEM768 {
+		t.Errorf("got the key exchange %v (%v), but docs/security.md promises X25519MLKEM768", state.CurveID, err)
 	}
 }

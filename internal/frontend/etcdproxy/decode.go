@@ -179,7 +179,15 @@ func streamError(ctx context.Context, err error) *status.Status {
 	} else if due := b.due.Load(); due != nil && !time.Now().Before(*due) {
 		err = errBodyTimeout // The HTTP server cancels the call before Read learns of the timeout.
 	}
-	return status.Convert(err)
+	return status.Convert(withCause(ctx, err))
+}
+
+// withCause replaces the error of a call that was cancelled by the reason, which only the request's context has.
+func withCause(ctx context.Context, err error) error {
+	if status.Code(err) == codes.Canceled && ctx.Err() != nil {
+		return endedBy(ctx)
+	}
+	return err
 }
 
 // writeCallError responds with a call's error. The generated handlers would report a refused body as invalid JSON.
@@ -195,5 +203,5 @@ func writeCallError(
 		writeAuthError(w, err)
 		return
 	}
-	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
+	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, withCause(ctx, err))
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pbft-go/pbft/internal/base/grpclimit"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -47,7 +48,7 @@ func (p *proxy) newGRPCServer() *grpc.Server {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		grpc.UnaryInterceptor(p.calls.UnaryServerInterceptor()),
-		grpc.UnknownServiceHandler(p.door.LogStream(func(_ any, stream grpc.ServerStream) error {
+		grpc.UnknownServiceHandler(p.door.WrapStream(func(_ any, stream grpc.ServerStream) error {
 			id := p.identify(tokenOf(stream.Context()))
 			id.note(stream.Context())
 			if id.refusal != nil {
@@ -89,14 +90,14 @@ func (p *proxy) register(s *grpc.Server, service any, all grpc.ServiceDesc, name
 		if waitsIndefinitely {
 			m.Handler = p.interruptible(m.Handler)
 		}
-		m.Handler = p.door.LogUnary(p.admitCall(p.dismissible(all.ServiceName, m.Handler)))
+		m.Handler = p.door.WrapUnary(p.admitCall(p.dismissible(all.ServiceName, m.Handler)))
 		some.Methods = append(some.Methods, m)
 	}
 
 	for _, m := range all.Streams {
 		if slices.Contains(names, m.StreamName) {
 			m.Handler = p.countStream(all.ServiceName, m, resumable(p.admitStream(p.followToken(m.Handler))))
-			m.Handler = p.door.LogStream(m.Handler)
+			m.Handler = p.door.WrapStream(m.Handler)
 			some.Streams = append(some.Streams, m)
 		}
 	}
@@ -183,7 +184,7 @@ func (p *proxy) receive(ctx context.Context, recv func(any) error) ([]byte, erro
 	return p.guard.Open(ctx, raw.Data, p.o.messageBytes(), rpctypes.ErrGRPCRequestTooManyRequests)
 }
 
-// whileServing runs a call, and cancels its context when the proxy stops, when the call's user is removed or, if the
+// whileServing runs a call, and cancels its context when the proxy stops, when its caller loses its access or, if the
 // caller requires a leader, when the cluster loses its quorum. The context's cause then becomes the call's error.
 func (p *proxy) whileServing(ctx context.Context, call func(context.Context) error) error {
 	ctx, end := context.WithCancelCause(ctx)
@@ -206,6 +207,10 @@ func (p *proxy) whileServing(ctx context.Context, call func(context.Context) err
 
 	ignoreRemoval := context.AfterFunc(whileListed(ctx), func() { end(rpctypes.ErrGRPCInvalidAuthToken) })
 	defer ignoreRemoval()
+
+	certified := door.WhileCertified(ctx)
+	ignoreLapse := context.AfterFunc(certified, func() { end(context.Cause(certified)) })
+	defer ignoreLapse()
 
 	err := call(ctx)
 	if err != nil && ctx.Err() != nil {

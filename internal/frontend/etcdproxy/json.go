@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"path"
 	"strings"
 	"time"
 
@@ -121,6 +122,15 @@ func (p *proxy) refuseForgeries(next http.Handler) http.HandlerFunc {
 			next.ServeHTTP(w, r)
 		}
 	}
+}
+
+// isStream reports whether a request streams its responses, or waits for a lock.
+func isStream(r *http.Request) bool {
+	switch path.Base(r.URL.Path) {
+	case "watch", "keepalive", "observe", "snapshot", "lock", "campaign":
+		return true
+	}
+	return websocket.IsWebSocketUpgrade(r)
 }
 
 // serveAPI serves a request for a path that begins with /v3/.

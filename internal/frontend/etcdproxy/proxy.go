@@ -186,7 +186,7 @@ func newProxy(life context.Context, s *store, ports []door.Port, o Options) *pro
 	p.monitor = service.NewMonitor(s.key.Client, p.problem, o.Logger)
 	p.door = door.New(door.Options{
 		Ports: ports, Probes: o.Probes, Hosts: o.hosts(), Users: o.Users, AccessLog: o.AccessLog, IsProbe: isProbe,
-		StopDelay: o.StopDelay, Dismisser: s.dismisser, Monitor: p.monitor, Logger: o.Logger,
+		IsStream: isStream, StopDelay: o.StopDelay, Dismisser: s.dismisser, Monitor: p.monitor, Logger: o.Logger,
 	})
 	return p
 }

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
-	"crypto/tls"
 	"errors"
 	"log/slog"
 	"os/exec"
@@ -37,7 +36,7 @@ type lab struct {
 	t    *testing.T
 	name string             // name is the name granted to the proxies' key, or empty if clients have no keys.
 	key  ed25519.PrivateKey // key is shared by all proxies.
-	tls  *tls.Config        // tls secures the proxies that start from now on.
+	tls  *door.TLS          // tls secures the proxies that start from now on.
 	via  []string           // via replaces the addresses of the replicas, unless it is nil.
 }
 

@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"net/http"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/feed"
 )
+
+// isStream reports whether a request may be for a feed.
+func isStream(r *http.Request) bool { return r.Method == http.MethodGet }
 
 // Follow passes on the pages of a feed that f+1 replicas have confirmed, until send fails or ctx ends.
 //

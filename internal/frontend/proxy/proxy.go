@@ -7,7 +7,6 @@ package proxy
 
 import (
 	"context"
-	"crypto/tls"
 	"log/slog"
 	"net"
 	"sync"
@@ -45,7 +44,7 @@ type Options struct {
 	// Origins lists the web origins whose pages may call the proxy.
 	Origins []string
 	// TLS, if it is not nil, secures the connections.
-	TLS *tls.Config
+	TLS *door.TLS
 	// Users, if it is not nil, holds the users whose passwords the proxy requires.
 	Users *users.Registry
 	// AccessLog, if it is not nil, gets a line for each call.
@@ -76,7 +75,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	}
 	d.Door = door.New(door.Options{
 		Ports: []door.Port{{Listener: ln, TLS: o.TLS}}, Probes: o.Probes, Origins: o.Origins, Users: o.Users,
-		AccessLog: o.AccessLog, IsProbe: isProbe, StopDelay: o.StopDelay,
+		AccessLog: o.AccessLog, IsProbe: isProbe, IsStream: isStream, ReadsMarks: true, StopDelay: o.StopDelay,
 		Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
 	})
 	d.warnings.Interval = service.WarnInterval
@@ -122,11 +121,17 @@ func alone(c *config.Config, addr net.Addr) *config.Config {
 	if a, ok := addr.(*net.TCPAddr); ok {
 		node = config.Node{Host: a.IP.String(), Port: a.Port}
 	}
-	if config.IsLoopback(node.Host) { // Its callers can reach this machine's other ports anyway.
+	if config.IsLoopback(node.Host) { // Its direct callers can reach this machine's other ports anyway.
 		one.ReplyPolicy = config.ReplyLoopback
 	}
 	one.Nodes = []config.Node{node}
 	return &one
+}
+
+// RepliesOnlyToListed is called by the gateway. It takes back the exception that alone makes, for a call that may have
+// come from another machine.
+func (d *proxy) RepliesOnlyToListed(ctx context.Context) bool {
+	return d.o.Config.ReplyPolicy == config.ReplyListed && !door.IsDirect(ctx)
 }
 
 var _ backend.StandIn = (*proxy)(nil)
