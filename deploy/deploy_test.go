@@ -30,6 +30,7 @@ import (
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
+	"github.com/pbft-go/pbft/internal/testing/testpki"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -172,11 +173,26 @@ func startProxy(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// Some metrics exist only with TLS or an access log.
+	log := slog.New(slog.DiscardHandler)
+	files := testpki.NewFiles(t)
+	secure, err := (&door.Certificates{CertFile: files.Cert, KeyFile: files.Key, CAFile: files.CA}).Load(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	calls, err := door.OpenAccessLog(os.DevNull, log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(calls.Close)
+
 	ready := make(chan struct{})
+	ports := []door.Port{{Listener: testport.Listen(t), TLS: secure}}
 	go func() {
 		defer client.Close()
-		ended <- etcdproxy.Serve(t.Context(), nil, etcdproxy.Options{
-			Client: client, Config: c.Config, Logger: slog.New(slog.DiscardHandler),
+		ended <- etcdproxy.Serve(t.Context(), ports, etcdproxy.Options{
+			Client: client, Config: c.Config, Logger: log, AccessLog: calls,
 			Probes: []door.Port{{Listener: probes}}, Ready: func() { close(ready) },
 		})
 	}()

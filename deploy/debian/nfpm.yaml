@@ -37,6 +37,7 @@ contents:
     dst: /etc/default/pbft-proxy-json
     type: config|noreplace
     file_info: *text
+  - {src: deploy/debian/logrotate, dst: /etc/logrotate.d/pbft, type: config|noreplace, file_info: *text}
 
   - src: ${GENERATED}/pbftd.bash
     dst: /usr/share/bash-completion/completions/pbftd

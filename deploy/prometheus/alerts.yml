@@ -605,6 +605,46 @@ groups:
             Its log names the mistake. A user with an unusable line cannot log in, and nobody can be removed while the
             file is unreadable.
 
+      - alert: PBFTProxyTLSFileFaulty
+        expr: |
+          pbft_proxy_tls_file_unusable{job!~"pbft.*"} == 1
+            or pbft_proxy_tls_file_unusable{job=~"pbft-(etcd|proxy|app)"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The proxy {{ $labels.instance }} cannot use its --{{ $labels.flag }}.
+          description: >-
+            Its log names the mistake. The file's previous contents remain in use, so a renewal or revocation in it has
+            no effect, and the proxy would not start again.
+
+      # A certificate that lasts only days is usually renewed when a third of its life is left.
+      - alert: PBFTProxyCertificateExpiring
+        expr: |
+          (
+            pbft_proxy_certificate_expiry_timestamp_seconds{job!~"pbft.*"}
+              or pbft_proxy_certificate_expiry_timestamp_seconds{job=~"pbft-(etcd|proxy|app)"}
+          ) - time() < clamp_max(
+            (pbft_proxy_certificate_expiry_timestamp_seconds - pbft_proxy_certificate_start_timestamp_seconds) / 5,
+            14 * 86400
+          )
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The certificate of the proxy {{ $labels.instance }} is about to expire, or has expired.
+          description: Replace the files of --cert-file and --key-file. The proxy needs no restart.
+
+      - alert: PBFTProxyAccessLogLosesLines
+        expr: |
+          increase(pbft_proxy_access_log_lost_lines_total{job!~"pbft.*"}[15m]) > 0
+            or increase(pbft_proxy_access_log_lost_lines_total{job=~"pbft-(etcd|proxy|app)"}[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The proxy {{ $labels.instance }} has served calls that are missing from its access log.
+          description: Its log has the reason. The disk may be full, or logrotate may have given the file another owner.
+
       - alert: PBFTJobMisnamed
         expr: |
           3 * count by (job) (group by (job, instance) (

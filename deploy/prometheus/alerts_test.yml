@@ -824,6 +824,40 @@ tests:
           - {labels: '{instance="a"}', value: 1}
           - {labels: '{instance="b"}', value: 1}
 
+  - name: faults of a proxy's TLS files and access log
+    interval: 1m
+    input_series:
+      - {series: 'pbft_proxy_tls_file_unusable{job="proxy-pbft", instance="a", flag="cert-file"}', values: '1x5'}
+      - {series: 'pbft_proxy_tls_file_unusable{job="proxy-pbft", instance="b", flag="cert-file"}', values: '0 0 1 0'}
+      - {series: 'pbft_proxy_tls_file_unusable{job="pbft", instance="replica", flag="cert-file"}', values: '1x5'}
+      - {series: 'pbft_proxy_access_log_lost_lines_total{job="proxy-pbft", instance="a"}', values: '7x5'}
+      - {series: 'pbft_proxy_access_log_lost_lines_total{job="proxy-pbft", instance="b"}', values: '0 0 1 1'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertname=~"PBFTProxy(TLS|AccessLog).*", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="PBFTProxyTLSFileFaulty", instance="a"}', value: 1}
+          - {labels: '{alertname="PBFTProxyAccessLogLosesLines", instance="b"}', value: 1}
+
+  # a and b have 13 and 15 days left of a year, and c and d have 4 and 8 hours left of a day.
+  - name: proxies' certificates near their expiry
+    interval: 1m
+    input_series:
+      - {series: 'pbft_proxy_certificate_start_timestamp_seconds{job="proxy-pbft", instance="a"}', values: '-30412800x5'}
+      - {series: 'pbft_proxy_certificate_expiry_timestamp_seconds{job="proxy-pbft", instance="a"}', values: '1123200x5'}
+      - {series: 'pbft_proxy_certificate_start_timestamp_seconds{job="proxy-pbft", instance="b"}', values: '-30240000x5'}
+      - {series: 'pbft_proxy_certificate_expiry_timestamp_seconds{job="proxy-pbft", instance="b"}', values: '1296000x5'}
+      - {series: 'pbft_proxy_certificate_start_timestamp_seconds{job="proxy-pbft", instance="c"}', values: '-72000x5'}
+      - {series: 'pbft_proxy_certificate_expiry_timestamp_seconds{job="proxy-pbft", instance="c"}', values: '14400x5'}
+      - {series: 'pbft_proxy_certificate_start_timestamp_seconds{job="proxy-pbft", instance="d"}', values: '-57600x5'}
+      - {series: 'pbft_proxy_certificate_expiry_timestamp_seconds{job="proxy-pbft", instance="d"}', values: '28800x5'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTProxyCertificateExpiring", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+          - {labels: '{instance="c"}', value: 1}
+
   - name: proxies in a job that is named after the shipped Service
     interval: 1m
     input_series:
