@@ -1,5 +1,7 @@
 # The routes for traefik.yml. All proxies of one service must have the same name, because a retry under
 # another name is a new write. The checks' interval must be well below the proxies' --stop-delay.
+# To call the proxies for JSON and gRPC with TLS, uncomment the lines that begin with "#tls", and delete
+# those that end with "#plain".
 http:
   routers:
     json: {entryPoints: [json], rule: "PathPrefix(`/`)", service: json}
@@ -7,9 +9,14 @@ http:
     json:
       loadBalancer:
         servers:
-          - url: http://127.0.0.1:8080
-          - url: http://127.0.0.1:8090
+          - url: http://127.0.0.1:8080 #plain
+          - url: http://127.0.0.1:8090 #plain
+          #tls - url: https://127.0.0.1:8080
+          #tls - url: https://127.0.0.1:8090
+        #tls serversTransport: proxies
         healthCheck: {path: /readyz, interval: 300ms, timeout: 5s}
+  #tls serversTransports:
+  #tls   proxies: {rootCAs: [/etc/pbft/proxies.crt], serverName: localhost, disableHTTP2: true}
 
 # These connections pass through unchanged, so the proxies for etcd's API still check certificates and
 # passwords. An HTTP service with h2c:// works too, but Traefik then does not tell a watcher that its
@@ -23,7 +30,10 @@ tcp:
       loadBalancer:
         servers:
           - address: 127.0.0.1:8080
+            #tls tls: true
           - address: 127.0.0.1:8090
+            #tls tls: true
+        serversTransport: marked
         healthCheck: &readyz
           send: "GET /readyz HTTP/1.0\r\n\r\n"
           expect: "HTTP/1.0 200"
@@ -37,3 +47,8 @@ tcp:
           - address: 127.0.0.1:2379
           - address: 127.0.0.1:2479
         healthCheck: *readyz
+  serversTransports:
+    # Over TCP, only a line of the PROXY protocol can mark the calls as forwarded.
+    marked:
+      proxyProtocol: {version: 1}
+      #tls tls: {rootCAs: [/etc/pbft/proxies.crt], serverName: localhost}

@@ -100,7 +100,8 @@ func (l *lab) loggedOperations() map[string]int {
 	_, err := l.Run(l.ctx, "pbft", "submit", "--timeout=1m", last)
 	l.must(err)
 
-	request, err := http.NewRequestWithContext(l.ctx, http.MethodGet, "http://"+l.at(jsonPort)+"/v1/follow/log", nil)
+	url := "http://" + l.asUser(jsonPort) + "/v1/follow/log"
+	request, err := http.NewRequestWithContext(l.ctx, http.MethodGet, url, nil)
 	l.must(err)
 	feed, err := http.DefaultClient.Do(request)
 	l.must(err)

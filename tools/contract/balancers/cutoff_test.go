@@ -256,7 +256,8 @@ func (s *stranding) followOverJSON(name string) {
 	seen := map[string]bool{}
 
 	s.repeat(name, func(done func()) {
-		request, _ := http.NewRequestWithContext(s.calls, http.MethodGet, "http://"+s.at(jsonPort)+"/v1/follow/log", nil)
+		url := "http://" + s.asUser(jsonPort) + "/v1/follow/log"
+		request, _ := http.NewRequestWithContext(s.calls, http.MethodGet, url, nil)
 		feed, err := http.DefaultClient.Do(request)
 		if err != nil {
 			return

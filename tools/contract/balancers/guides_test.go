@@ -69,7 +69,7 @@ const traefikGuide = `http:
 `
 
 func TestAnIngressWorksAsItsOwnGuideConfiguresIt(t *testing.T) {
-	behind(t, []string{"caddy", "traefik"}, "etcd", func(l *lab) {
+	behind(t, []string{"caddy", "traefik"}, "etcd", plain, func(l *lab) {
 		l.startProxyWithTLS()
 		l.startAsGuided()
 

@@ -4,6 +4,7 @@ package balancers
 
 import (
 	"context"
+	"crypto/tls"
 	"flag"
 	"fmt"
 	"net/http"
@@ -43,23 +44,38 @@ type lab struct {
 
 	balancer string
 	proxies  [2]*cluster.Process
+	tls      *tls.Config // tls trusts the proxies' certificate, and is nil unless they are protected.
 }
 
-// behindEach runs a test behind each balancer.
+var balancers = []string{"nginx", "haproxy", "caddy", "traefik"}
+
+// A protection says whether the proxies require TLS and passwords.
+type protection string
+
+const (
+	plain     protection = "plain"
+	protected protection = "protected"
+)
+
+// behindEach runs a test behind each balancer. Proxies for JSON and gRPC are protected.
 func behindEach(t *testing.T, app string, test func(*lab)) {
-	behind(t, []string{"nginx", "haproxy", "caddy", "traefik"}, app, test)
+	how := protected
+	if app == "etcd" {
+		how = plain
+	}
+	behind(t, balancers, app, how, test)
 }
 
-func behind(t *testing.T, balancers []string, app string, test func(*lab)) {
+func behind(t *testing.T, balancers []string, app string, how protection, test func(*lab)) {
 	if *bin == "" {
 		t.Skip("run this test with: bash .ci/run balancers")
 	}
 	for _, balancer := range balancers {
-		t.Run(balancer, func(t *testing.T) { test(newLab(t, app, balancer)) })
+		t.Run(balancer+" "+string(how), func(t *testing.T) { test(newLab(t, app, balancer, how)) })
 	}
 }
 
-func newLab(t *testing.T, app, balancer string) *lab {
+func newLab(t *testing.T, app, balancer string, how protection) *lab {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	l := &lab{t: t, ctx: ctx, balancer: balancer}
@@ -81,6 +97,9 @@ func newLab(t *testing.T, app, balancer string) *lab {
 	l.must(l.Start(ctx))
 	l.must(l.Await(ctx, func() error { return l.Grant(ctx, "web") }))
 
+	if how == protected {
+		l.protect()
+	}
 	for i := range l.proxies {
 		l.startProxy(i)
 	}
@@ -100,7 +119,7 @@ func (l *lab) at(port int) string { return fmt.Sprint(l.Address(l.Replicas), ":"
 
 // call makes a JSON call, which is a GET if body is nil.
 func (l *lab) call(port int, path string, body []byte, answer any) error {
-	return l.Call(l.ctx, cluster.Caller{Endpoint: l.at(port)}, path, body, answer)
+	return l.Call(l.ctx, cluster.Caller{Endpoint: l.asUser(port)}, path, body, answer)
 }
 
 // start runs a server, and waits until it is ready at the given port.
@@ -124,8 +143,13 @@ func (l *lab) start(port int, command string, args ...string) *cluster.Process {
 
 // checkReady uses a new connection, because Traefik never routes one that it has accepted before reading its routes.
 func (l *lab) checkReady(port int) error {
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
-	response, err := client.Get("http://" + l.at(port) + "/readyz")
+	scheme := "http://"
+	if l.usesTLS(port) {
+		scheme = "https://"
+	}
+
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: l.tls}, Timeout: patience}
+	response, err := client.Get(scheme + l.at(port) + "/readyz")
 	if err != nil {
 		return err
 	}
@@ -143,7 +167,10 @@ func (l *lab) startProxy(i int, more ...string) {
 	if l.App == "etcd" {
 		port = 2379 + 100*i
 		flags = []string{"--etcd", l.at(port), "--listen-metrics-urls", "http://" + l.at(port+2)}
-		flags = append(flags, "--listen-ready-urls", "http://"+l.at(port+3))
+		flags = append(flags, "--listen-ready-urls", l.at(port+3))
+	}
+	if l.tls != nil {
+		flags = append(flags, "--cert-file", "server.crt", "--key-file", "server.key", "--users-file", "users")
 	}
 	l.proxies[i] = l.start(port, "pbft", slices.Concat([]string{"serve", "--key", "web.pem"}, flags, more)...)
 }
@@ -168,7 +195,7 @@ func (l *lab) startBalancer() {
 	case "haproxy":
 		l.start(port, "haproxy", "-db", "-f", l.configure("haproxy/haproxy.cfg", "user haproxy", ""))
 	case "caddy":
-		l.start(port, "caddy", "run", "--config", l.configure("caddy/Caddyfile", "default_bind", "admin off\ndefault_bind"))
+		l.start(port, "caddy", "run", "--config", l.configure("caddy/Caddyfile"))
 	case "traefik":
 		routes := l.configure("traefik/pbft.yml")
 		l.start(port, "traefik", "--configfile", l.configure("traefik/traefik.yml", "/etc/traefik/pbft.yml", routes))
@@ -198,6 +225,11 @@ func (l *lab) configure(name string, replacements ...string) (path string) {
 	text, err := os.ReadFile(filepath.Join("../../../deploy", name))
 	l.must(err)
 
+	if l.tls != nil {
+		text = []byte(withTLS(string(text)))
+	}
+
+	replacements = append(replacements, "/etc/pbft/proxies.crt", l.Path("server.crt"))
 	replacer := strings.NewReplacer(append(replacements, "127.0.0.1", l.Address(l.Replicas))...)
 	path = l.Path(filepath.Base(name))
 	l.must(os.WriteFile(path, []byte(replacer.Replace(string(text))), 0o600))

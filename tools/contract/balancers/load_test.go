@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
@@ -30,7 +31,14 @@ type load struct {
 }
 
 func (l *lab) dial(port int) *grpc.ClientConn {
-	conn, err := grpc.NewClient(l.at(port), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if l.tls == nil {
+		return l.dialWith(port, insecure.NewCredentials())
+	}
+	return l.dialWith(port, insecure.NewCredentials(), grpc.WithPerRPCCredentials(password{}))
+}
+
+func (l *lab) dialWith(port int, security credentials.TransportCredentials, more ...grpc.DialOption) *grpc.ClientConn {
+	conn, err := grpc.NewClient(l.at(port), append(more, grpc.WithTransportCredentials(security))...)
 	l.must(err)
 	l.t.Cleanup(func() { conn.Close() })
 	return conn

@@ -29,11 +29,12 @@ func (l *lab) curlOutput(args ...string) string {
 // checkTooLarge sends large bodies in each of the ways that curl has.
 func (l *lab) checkTooLarge(port int, path, want string) {
 	body := l.Path("body")
+	url := "http://" + l.asUser(port) + path
 	for _, size := range []int{5 << 20, 5 << 20, 5 << 20, 16 << 20} {
 		l.must(os.WriteFile(body, bytes.Repeat([]byte(" "), size), 0o600))
 
 		for _, header := range []string{"Expect: 100-continue", "Expect:", "Transfer-Encoding: chunked"} {
-			got := l.curlOutput("-H", header, "--data-binary", "@"+body, "-w", "%{http_code}", "http://"+l.at(port)+path)
+			got := l.curlOutput("-H", header, "--data-binary", "@"+body, "-w", "%{http_code}", url)
 			if !strings.Contains(got, "too large") || !strings.HasSuffix(got, want) {
 				l.t.Errorf("%d bytes with %q got %q, want %s and the reason", size, header, got, want)
 			}
@@ -57,7 +58,7 @@ func (l *lab) checkAbandonedFeeds(port int, method, path, body string) {
 	ctx, hangUp := context.WithCancel(l.ctx)
 	defer hangUp()
 	for range followers {
-		request, err := http.NewRequestWithContext(ctx, method, "http://"+l.at(port)+path, strings.NewReader(body))
+		request, err := http.NewRequestWithContext(ctx, method, "http://"+l.asUser(port)+path, strings.NewReader(body))
 		l.must(err)
 		feed, err := http.DefaultClient.Do(request)
 		l.must(err)
