@@ -12,8 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/base/ingress"
 )
 
-// This file applies a connection's pass to the calls of both servers. A request counts as accepted only once it has
-// been read, or a caller could begin calls in advance, and supply their writes after its certificate has lapsed.
+// This file applies a connection's pass to the calls of both servers.
 
 // WhileCertified returns a context that ends, with a gRPC status as its cause, when the client certificate of a gRPC
 // call lapses.
@@ -31,6 +30,17 @@ func endingWith(ctx, access context.Context, cause error) (_ context.Context, re
 	return ctx, func() {
 		unregister()
 		end(nil)
+	}
+}
+
+// ReceiveWhile makes recv refuse a request that arrives after access has ended. A caller could otherwise begin calls in
+// advance, and supply their writes later.
+func ReceiveWhile(access context.Context, recv func(any) error, refusal error) func(any) error {
+	return func(m any) error {
+		if err := recv(m); err != nil || access.Err() == nil {
+			return err
+		}
+		return refusal
 	}
 }
 
@@ -63,6 +73,7 @@ func (d *Door) certifyRequests(next http.Handler) http.HandlerFunc {
 	}
 }
 
+// A certifiedBody does for a request what ReceiveWhile does for a gRPC call.
 type certifiedBody struct {
 	io.ReadCloser
 	pass *pass
@@ -87,7 +98,7 @@ func certifyUnary(handle grpc.MethodHandler) grpc.MethodHandler {
 			return nil, err
 		}
 		defer p.end()
-		return handle(srv, ctx, func(m any) error { return cmp.Or(recv(m), context.Cause(p.valid)) }, i)
+		return handle(srv, ctx, ReceiveWhile(p.valid, recv, errLapsed), i)
 	}
 }
 

@@ -75,12 +75,14 @@ func (d *Door) admitUnary(handle grpc.MethodHandler) grpc.MethodHandler {
 	}
 
 	return func(srv any, ctx context.Context, recv func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
-		if !isHealthCall(ctx) {
-			if _, err := d.checkCall(ctx); err != nil {
-				return nil, err
-			}
+		if isHealthCall(ctx) {
+			return handle(srv, ctx, recv, i)
 		}
-		return handle(srv, ctx, recv, i)
+		user, err := d.checkCall(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return handle(srv, ctx, ReceiveWhile(user.WhileListed(), recv, errRemoved), i)
 	}
 }
 

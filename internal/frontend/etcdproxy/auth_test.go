@@ -200,6 +200,19 @@ func TestARemovedUserStopsWaitingForLocksAndElections(t *testing.T) {
 	wantError(t, errorOf(leaders.Recv()), codes.Unauthenticated, badToken)
 }
 
+func TestARemovedUserCannotFinishACallThatItBeganInAdvance(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p, file := l.startWithUsers(Options{})
+		call := must(p.conn.NewStream(p.with(p.logIn("bob")), &grpc.StreamDesc{}, pb.KV_Put_FullMethodName))(t)
+		time.Sleep(time.Second)
+
+		listUsers(t, file, "root")
+		time.Sleep(3 * time.Second)
+		must(0, call.SendMsg(&pb.PutRequest{Key: []byte("k")}))(t)
+		wantError(t, call.RecvMsg(new(pb.PutResponse)), codes.Unauthenticated, badToken)
+	})
+}
+
 func TestAPasswordReplacesAClientCertificate(t *testing.T) {
 	withKeys(t, 2, func(t *testing.T, l *lab) {
 		server := selfSigned(t)

@@ -137,6 +137,7 @@ func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
 
 		held := reservation{of: id.memory(&p.decoded)}
 		defer held.end()
+		recv = door.ReceiveWhile(whileListed(ctx), recv, rpctypes.ErrGRPCInvalidAuthToken)
 		return handle(srv, ctx, func(m any) error { return p.decode(ctx, recv, m, &held) }, i)
 	}
 }

@@ -235,6 +235,10 @@ func TestTheStreamsOfARemovedUserEnd(t *testing.T) {
 		lines := r.send(t, "GET", "/v1/follow/log", "", "Authorization", asApp)
 		others := r.send(t, "GET", "/v1/follow/log", "", "Authorization", "Bearer other:"+secret)
 
+		withheld, err := r.conn.NewStream(ctx, &grpc.StreamDesc{}, pbftv1.ClientService_Submit_FullMethodName)
+		check(t, err)
+		time.Sleep(time.Second)
+
 		listUsers(t, file, "other")
 		for i, stream := range []grpc.ClientStream{feed, session, reflection} {
 			for err = nil; err == nil; {
@@ -243,6 +247,10 @@ func TestTheStreamsOfARemovedUserEnd(t *testing.T) {
 			if status.Code(err) != codes.Unauthenticated {
 				t.Errorf("stream %d ended with %v", i, err)
 			}
+		}
+		check(t, withheld.SendMsg(&pbftv1.SubmitRequest{Op: []byte("withheld")}))
+		if err := withheld.RecvMsg(new(emptypb.Empty)); status.Code(err) != codes.Unauthenticated {
+			t.Errorf("a call that was begun in advance ended with %v", err)
 		}
 		if text, _ := io.ReadAll(lines.Body); !strings.Contains(string(text), `"code":"UNAUTHENTICATED"`) {
 			t.Errorf("the feed in JSON ended with %s", text)
