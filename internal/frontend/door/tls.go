@@ -55,9 +55,10 @@ type TLS struct {
 func (c *Certificates) Load(log *slog.Logger) (*TLS, error) {
 	t := &TLS{c: *c, log: log}
 	t.config = &tls.Config{GetConfigForClient: t.configFor}
-	t.own = source[tls.Certificate]{files: []string{c.CertFile, c.KeyFile}, parse: c.parseOwn}
-	t.authorities = source[*authorities]{files: []string{c.CAFile}, parse: c.parseAuthorities}
-	t.lists = source[[]revocations]{files: []string{c.CRLFile}, parse: c.parseLists}
+	t.own = source[tls.Certificate]{files: []string{c.CertFile, c.KeyFile}, parse: parseOwn}
+	t.own.what = fmt.Sprintf("the certificate %s with the key %s", c.CertFile, c.KeyFile)
+	t.authorities = source[*authorities]{what: "the authorities", files: []string{c.CAFile}, parse: c.parseAuthorities}
+	t.lists = source[[]revocations]{what: "the revocations", files: []string{c.CRLFile}, parse: c.parseLists}
 
 	t.refresh(true)
 	if err := cmp.Or(t.own.err, t.authorities.err, t.lists.err); err != nil {
@@ -66,13 +67,7 @@ func (c *Certificates) Load(log *slog.Logger) (*TLS, error) {
 	return t, nil
 }
 
-func (c *Certificates) parseOwn(texts [][]byte) (tls.Certificate, error) {
-	own, err := tls.X509KeyPair(texts[0], texts[1])
-	if err != nil {
-		return own, fmt.Errorf("cannot load the certificate %s with the key %s: %w", c.CertFile, c.KeyFile, err)
-	}
-	return own, nil
-}
+func parseOwn(texts [][]byte) (tls.Certificate, error) { return tls.X509KeyPair(texts[0], texts[1]) }
 
 // refresh brings each source up to date, and returns what is then in force. See source.refresh for thorough.
 func (t *TLS) refresh(thorough bool) (tls.Certificate, *trust) {

@@ -21,6 +21,7 @@ const (
 // A source is a value that is parsed from files. It is parsed again only when they change, and keeps its last valid
 // value while they are invalid.
 type source[T any] struct {
+	what  string   // what names the value in errors.
 	files []string // files holds an empty name if the source is not in use.
 	parse func(texts [][]byte) (T, error)
 
@@ -49,7 +50,7 @@ func (s *source[T]) refresh(thorough bool) (changed bool) {
 
 	texts, err := s.read(stamps)
 	if err != nil {
-		s.err = err
+		s.fail(err)
 		s.stamps = nil
 		return false
 	}
@@ -61,12 +62,16 @@ func (s *source[T]) refresh(thorough bool) (changed bool) {
 	}
 
 	value, err := s.decode(texts)
-	s.err = err
-	if err == nil {
-		s.value = value
+	if err != nil {
+		s.fail(err)
+		return false
 	}
-	return err == nil
+	s.value = value
+	s.err = nil
+	return true
 }
+
+func (s *source[T]) fail(why error) { s.err = fmt.Errorf("cannot load %s: %w", s.what, why) }
 
 func sameStamp(a, b os.FileInfo) bool {
 	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
