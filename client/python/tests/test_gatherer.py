@@ -59,6 +59,18 @@ class GathererTest(unittest.IsolatedAsyncioTestCase):
                 await self.call(item)
         self.assertEqual(self.sent(), list("abcd"))
 
+    async def test_the_callers_of_a_slow_trip_leave_as_soon_as_all_are_back(self) -> None:
+        with mock.patch("pbft_client._gatherer._LONGEST_WAIT", 0):
+            for items in "ab", "cd", "ef":
+                await self.call(*items)
+        self.answers[0].set_result(None)
+
+        with mock.patch.object(asyncio.get_running_loop(), "time", return_value=time.monotonic() + 60):
+            with mock.patch("pbft_client._gatherer._LONGEST_WAIT", 30):
+                for item in "ghij":
+                    await self.call(item)
+        self.assertEqual(self.sent(), ["ab", "cd", "ef", "gh"])
+
     async def test_a_full_trip_leaves_at_once(self) -> None:
         await self.call(*"abcdef", "ggggggg", "hh", "iiiiiiii", "j")
         self.assertEqual(self.sent(), ["abcd", "efggggggg", "hhiiiiiiii"])

@@ -37,6 +37,10 @@ export class Gatherer<Item, Result> {
   readonly #waiting = new Set<Call<Item, Result>>();
   #bytes = 0;
   #underWay = 0;
+  /** When the last request left. */
+  #departed = 0;
+  /** How many calls the last request to end has served. */
+  #returned = Infinity;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
@@ -77,7 +81,9 @@ export class Gatherer<Item, Result> {
   }
 
   #leaveOrWait(): void {
-    if (this.#underWay < AT_ONCE) this.#leave();
+    // A distant client has many requests under way. Once the callers of one are back, there is nobody to wait for.
+    const areBack = this.#waiting.size >= this.#returned && performance.now() - this.#departed >= LONGEST_WAIT;
+    if (this.#underWay < AT_ONCE || areBack) this.#leave();
     else if (this.#waiting.size > 0) this.#timer ??= setTimeout(() => this.#leave(), LONGEST_WAIT);
   }
 
@@ -95,6 +101,7 @@ export class Gatherer<Item, Result> {
     const items = calls.map(({ item }) => item);
 
     this.#underWay++;
+    this.#departed = performance.now();
     try {
       const results = await this.send(items, trip);
       calls.forEach((call, i) => call.resolve(results[i]));
@@ -103,6 +110,7 @@ export class Gatherer<Item, Result> {
     }
 
     this.#underWay--;
+    this.#returned = calls.length;
     if (this.#waiting.size > 0) platform.soon(() => this.#leaveOrWait());
   }
 

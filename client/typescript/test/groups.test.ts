@@ -132,6 +132,22 @@ await test("a write waits for slow groups for at most 20 ms", async (t) => {
   assert.deepEqual(fake.seen.map(sizeOf), [1, 1, 2]);
 });
 
+await test("the callers of a slow group leave as soon as all are back", async (t) => {
+  const { fake, client } = setUp(t);
+  let answerFirst = (): void => undefined;
+  const first = new Promise<void>((resolve) => (answerFirst = resolve));
+  fake.respond = (call) => (fake.seen.length === 1 ? first.then(() => honest(call)) : new Promise(() => undefined));
+  for (let i = 0; i < 3; i++) {
+    await submitAll(fake, client);
+    await fake.pass(20);
+  }
+
+  await fake.pass(20);
+  answerFirst();
+  for (let i = 0; i < 3; i++) await submitAll(fake, client);
+  assert.deepEqual(fake.seen.map(sizeOf), [2, 2, 2, 2]);
+});
+
 const FALSE = { mark: "false " };
 const FORGERIES: Record<string, (group: ReturnType<typeof groupIn>) => object> = {
   "swapped results": (group) => {

@@ -1,6 +1,7 @@
 """Gathers concurrent calls into trips, each of which needs only one request and one signed answer."""
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
 from copy import copy
 from typing import Generic, NamedTuple, TypeVar
@@ -69,6 +70,8 @@ class Gatherer(Generic[Item, Result]):
         self._timer: asyncio.TimerHandle | None = None
         self._overdue = False
         self._leaving = False
+        self._departed = 0.0  # When the last trip left.
+        self._returned = math.inf  # How many calls the last trip to end has served.
 
     async def join(self, item: Item, size: int, deadline: float) -> Result:
         loop = asyncio.get_running_loop()
@@ -113,6 +116,10 @@ class Gatherer(Generic[Item, Result]):
         if self._overdue or len(self._queue) >= self._limits.items or self._size >= self._limits.size:
             return True
 
+        # A distant client has many trips under way. Once the callers of one are back, there is nobody to wait for.
+        if len(self._queue) >= self._returned and asyncio.get_running_loop().time() - self._departed >= _LONGEST_WAIT:
+            return True
+
         # Two callers need not take turns, but the first few of a crowd should not leave without the rest.
         return len(self._under_way) < 2 and len(self._queue) >= sum(trip.waiting for trip in self._under_way)
 
@@ -126,6 +133,7 @@ class Gatherer(Generic[Item, Result]):
             trip = Trip([call.item for call in calls], max(call.deadline for call in calls))
             for call in calls:
                 call.trip = trip
+            self._departed = asyncio.get_running_loop().time()
             self._under_way[trip] = asyncio.create_task(self._run(trip, calls, self._serve(trip)))
 
         if not self._queue:
@@ -161,4 +169,5 @@ class Gatherer(Generic[Item, Result]):
                     call.result.set_exception(copy(error) if isinstance(error, PbftError) else error)
         finally:
             self._under_way.pop(trip, None)
+            self._returned = len(calls)
             self._consider()
