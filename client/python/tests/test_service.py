@@ -114,9 +114,21 @@ class MoveTest(IdsTest):
     async def test_a_process_on_its_own_stays_under_its_name(self) -> None:
         receipts = await asyncio.gather(*(self.write() for _ in range(200)))
         self.assertEqual({r.client for r in receipts}, {"shop"})
-        self.assertEqual((self.asked("PROGRESS"), self.asked("GROUP")), ([0], [0]))
+        self.assertEqual((self.asked("PROGRESS"), self.asked("GROUP")), ([0], [0, 0]))
+
+    async def test_groups_alone_begin_with_a_full_one(self) -> None:
+        self.client = self.open(service=False)
+        await asyncio.gather(*(self.write() for _ in range(200)))
+        self.assertEqual(self.asked("GROUP"), [0])
+
+    async def test_only_one_write_tries_each_id_before_the_others_follow(self) -> None:
+        self.crowded |= {"shop": 20, "shop/~1": 20}
+        self.advise(idle=[1, 2])
+        await asyncio.gather(*(self.write() for _ in range(20)))
+        self.assertEqual((self.executions(b"other"), self.executions(b"a")), (["shop", "shop/~1"], ["shop/~2"] * 20))
 
     async def test_writes_that_lose_their_numbers_move_together_to_an_idle_id(self) -> None:
+        await self.write(b"first")
         self.crowded["shop"] = 20
         receipts = await asyncio.gather(*(self.write() for _ in range(20)))
         self.assertEqual([r.client for r in receipts], ["shop/~2"] * 20)
@@ -180,6 +192,7 @@ class MoveTest(IdsTest):
         self.assertEqual(self.searches(), 1)
 
     async def test_a_release_follows_an_earlier_write_that_moves(self) -> None:
+        await self.write()
         self.crowded["shop"] = 1
         await asyncio.gather(self.write(b"earlier"), self.write(b"release", Place.LAST))
         self.assertEqual([entry.op for entry in self.ledger["shop/~2"].values()], [b"earlier", b"release"])
@@ -317,24 +330,26 @@ class RenewalTest(IdsTest):
 
     async def test_renewals_have_the_end_of_the_window_and_no_more(self) -> None:
         self.client = self.open(client_window=64)
+        await self.write()
         await self.begin([b"slow"])
         await self.begin([b"a"] * 100)
         renewals = await self.begin([b"renew"] * 10, Place.FIRST)
         self.assertEqual(sum(renewal.done() for renewal in renewals), 8)
-        self.assertEqual(max(self.ledger["shop"]) - min(self.ledger["shop"]), 63)
+        self.assertEqual(max(self.ledger["shop"]), START + 64)
 
     async def test_a_false_hint_does_not_use_up_the_numbers_of_renewals(self) -> None:
         async def exaggerate(call: Json) -> Json:
             return await self.order_group(call) | {"next": self.next["shop"] + 15}
 
         self.client = self.open(client_window=64)
+        await self.write()
         await self.begin([b"slow"])
         self.serve("GROUP", exaggerate)
         for _ in range(5):
             await self.begin([b"a"])
         (renewal,) = await self.begin([b"renew"], Place.FIRST)
         self.assertTrue(renewal.done())
-        self.assertLess(max(self.ledger["shop"]) - min(self.ledger["shop"]), 64)
+        self.assertLessEqual(max(self.ledger["shop"]), START + 64)
 
     async def test_a_renewal_does_not_wait_for_a_move(self) -> None:
         await self.write()
@@ -345,6 +360,7 @@ class RenewalTest(IdsTest):
         self.assertEqual((moving.done(), renewal.done()), (False, True))
 
     async def test_a_release_waits_for_earlier_writes_only(self) -> None:
+        await self.write()
         (earlier,) = await self.begin([b"slow"])
         (release,) = await self.begin([b"release"], Place.LAST)
         await self.begin([b"slow too"])

@@ -2,7 +2,7 @@ import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
 import { fromBase64, quoted, toBase64, toBytes } from "./encoding.js";
 import { ConfigError, isRefusal, NumberTakenError, RefusedError, unavailable, UnknownOutcomeError } from "./errors.js";
-import { Gate, MAX_IN_FLIGHT, Waves } from "./gate.js";
+import { Gate, MAX_IN_FLIGHT, Waiters, Waves } from "./gate.js";
 import { Groups, Write } from "./groups.js";
 import { type Key, OPERATION, READ } from "./key.js";
 import { checkOperation, checkResult } from "./kv.js";
@@ -89,6 +89,10 @@ export class Writer {
   readonly #informants = new Turns();
   /** Whether the client groups its writes. */
   #grouping = false;
+  /** The writes that wait for a scout, while there is one. */
+  #followers: Waiters | undefined;
+  /** The last id under which a scout has kept its number. */
+  #scouted: Writer | undefined;
   #exists = false;
   #signsOutcomes = false;
   #honoursKeys = false;
@@ -124,7 +128,9 @@ export class Writer {
     const job = new Job(op, order);
     for (;;) {
       // Each loss may leave less room.
-      const receipt = await this.#queuesFor(order).numbering.enter(signal, () => this.#try(job, signal));
+      const receipt = await this.#queuesFor(order).numbering.enter(signal, () =>
+        this.service && order.mayGroup && !order.renewal ? this.#scout(job, signal) : this.#try(job, signal),
+      );
       if (receipt) return receipt;
     }
   }
@@ -148,6 +154,25 @@ export class Writer {
   /** Returns how many writes may have a number. Those in a group need no connection of their own. */
   #room(grouping: boolean): number {
     return this.numbers.room(grouping && this.#groups.usable);
+  }
+
+  /** Like `#try`, but lets one write try an id first. If a whole group collided, each loss would need its own proof. */
+  async #scout(job: Job, signal: Signal): Promise<Receipt | undefined> {
+    await this.#awaitMove(job, signal);
+    while (this.#followers) await this.#followers.wait(signal);
+    const writer = this.#current;
+    if (writer === this.#scouted) return this.#try(job, signal);
+
+    const followers = (this.#followers = new Waiters());
+    writer.numbers.used = true; // The scout leaves no gap, so that it meets any other process's.
+    const { losses } = job.manner;
+    try {
+      return await this.#try(job, signal);
+    } finally {
+      this.#scouted = job.manner.losses === losses ? writer : undefined;
+      this.#followers = undefined;
+      followers.wakeAll();
+    }
   }
 
   /** Makes one attempt, and returns undefined if that has lost its number. */

@@ -29,15 +29,31 @@ function setUp(t: TestContext, options: Partial<ClientOptions> = {}) {
   return { fake, client, collide };
 }
 
-await test("a process on its own stays under its name, and its first group is full", async (t) => {
+await test("a process on its own stays under its name", async (t) => {
   const { fake, client } = setUp(t);
   const receipts = await Promise.all(range(200).map(() => client.submit("a")));
   assert.deepEqual(new Set(receipts.map(({ client }) => client)), new Set(["shop"]));
-  assert.deepEqual([fake.asked("PROGRESS"), fake.asked("GROUP")], [[0], [0]]);
+  assert.deepEqual([fake.asked("PROGRESS"), fake.asked("GROUP")], [[0], [0, 0]]);
+});
+
+await test("groups alone begin with a full one", async (t) => {
+  const { fake, client } = setUp(t, { service: false, groupWrites: true });
+  await Promise.all(range(200).map(() => client.submit("a")));
+  assert.deepEqual(fake.asked("GROUP"), [0]);
+});
+
+await test("only one write tries each id before the others follow", async (t) => {
+  const { fake, client } = setUp(t);
+  fake.crowded.set("shop", 20).set("shop/~1", 20);
+  fake.advise({ idle: [1, 2] });
+  range(20).forEach(() => watch(client.submit("a")));
+  await fake.finish();
+  assert.deepEqual([fake.executions("other"), fake.executions("a")], [["shop", "shop/~1"], range(20).fill("shop/~2")]);
 });
 
 await test("writes that lose their numbers move together to an idle id", async (t) => {
   const { fake, client } = setUp(t);
+  await client.submit("first");
   fake.crowded.set("shop", 20);
   const writes = range(20).map(() => watch(client.submit("a")));
   await fake.finish();

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from ._errors import UnavailableError
 
@@ -12,6 +12,8 @@ from ._errors import UnavailableError
 MAX_IN_FLIGHT = 64
 _LEAST_FOR_WAVES = 8
 _LONGEST_GATHERING = 0.02
+
+T = TypeVar("T")
 
 
 def out_of_turn() -> UnavailableError:
@@ -86,15 +88,16 @@ class Chore:
         self._busy = False
         self._done = asyncio.Event()
 
-    async def do(self, needed: Callable[[], bool], work: Callable[[], Awaitable[None]], deadline: float) -> None:
+    async def do(self, needed: Callable[[], bool], work: Callable[[], Awaitable[T]], deadline: float) -> T | None:
+        """Return the result of the work, or None if it was not needed after all."""
         while self._busy and needed():
             await wait_until(deadline, self._done.wait())
         if not needed():
-            return
+            return None
 
         self._busy = True
         try:
-            await work()
+            return await work()
         finally:
             self._busy = False
             self._done.set()

@@ -84,6 +84,8 @@ class Writer:
         self._queues = _Queues(lambda: self._current._room(self._grouping))
         self._renewals = _Queues(lambda: self._current.numbers.room(grouped=False))
         self._informants = Turns()  # A faulty replica can have f+1 sign a next number that is far too low.
+        self._scouting = Chore()
+        self._scouted: Writer | None = None  # The last id under which a scout has kept its number.
         self._exists = False
         self._signs_outcomes = False
         self._honours_keys = False
@@ -119,16 +121,9 @@ class Writer:
         job = _Job(op, check, kind, idempotency_key, grouped, renewal, alone=renewal)
         while True:
             async with self._queues_for(renewal).numbering.enter(deadline):  # Each loss may leave less room.
-                writer = await self._choose(job, deadline)
-                try:
-                    receipt = await writer._attempt(job, deadline)
-                except NumberTakenError:
-                    await self._recover(job, writer, deadline)
-                    continue
-
-            if self.service:
-                self.service.succeed()
-            return receipt
+                receipt = await self._scout(job, deadline) if self.service else None
+                if receipt := receipt or await self._try(job, deadline):
+                    return receipt
 
     async def open(self, create: bool, informants: Turns, deadline: float) -> bool:
         """Report whether the id exists. A read creates it, because a liar could keep a write that is refused."""
@@ -144,6 +139,40 @@ class Writer:
 
     def _queues_for(self, renewal: bool) -> _Queues:
         return self._renewals if renewal else self._queues
+
+    async def _scout(self, job: _Job, deadline: float) -> Receipt | None:
+        """Let one write try an id before the others. If a whole group collided, each loss would need its own proof."""
+
+        def is_needed() -> bool:
+            return job.grouped and not job.renewal and self._scouted is not self._current
+
+        async def go_ahead() -> Receipt | None:
+            writer = self._current
+            writer.numbers.used = True  # The scout leaves no gap, so that it meets any other process's.
+            losses = job.losses
+            try:
+                return await self._try(job, deadline)
+            finally:
+                self._scouted = writer if job.losses == losses else None
+
+        await self._await_move(job, deadline)
+        while is_needed():
+            if receipt := await self._scouting.do(is_needed, go_ahead, deadline):
+                return receipt
+        return None
+
+    async def _try(self, job: _Job, deadline: float) -> Receipt | None:
+        """Make one attempt, and return None if that has lost its number."""
+        writer = await self._choose(job, deadline)
+        try:
+            receipt = await writer._attempt(job, deadline)
+        except NumberTakenError:
+            await self._recover(job, writer, deadline)
+            return None
+
+        if self.service:
+            self.service.succeed()
+        return receipt
 
     async def _choose(self, job: _Job, deadline: float) -> "Writer":
         """Return the id for a write's next attempt, once it is ready to choose a number."""
