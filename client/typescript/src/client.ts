@@ -339,10 +339,11 @@ export class Client {
   #submitter(options: SubmitOptions, place: Place = "inTurn"): Submit {
     const { number, idempotencyKey } = options;
     const { service, groupWrites } = this.#cluster.options;
-    const order = { idempotencyKey, mayGroup: !!(service || groupWrites), renewal: place === "first" };
+    const mayGroup = !!(service || groupWrites);
+    const renewal = place === "first";
     return (op, check) =>
       this.#call(options, async (signal) => {
-        const write = () => this.#writer().submit(op, number, { ...order, check }, signal);
+        const write = () => this.#writer().submit(op, number, { check, idempotencyKey, mayGroup, renewal }, signal);
         if (place === "last") await this.#backlog.awaitEarlier(signal);
         return place === "inTurn" ? this.#backlog.including(write) : write();
       });

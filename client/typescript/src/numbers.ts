@@ -93,10 +93,11 @@ export class Numbers {
    * Like `take`, but waits rather than use the end of the window, which a slow write may keep from moving. The caller
    * must release the number.
    */
-  keepInTurn(losses: number, signal: Signal): Promise<number> {
+  keepInTurn(losses: number, signal: Signal): number | Promise<number> {
     const gap = this.#gap(losses);
+    if (this.#line.inside === 0 && this.#fits(gap)) return this.#keep(this.#take(gap));
     return this.#line.enter(signal, async () => {
-      while (gap >= this.#end - this.#reserved - this.#next) await this.#waiters.wait(signal);
+      while (!this.#fits(gap)) await this.#waiters.wait(signal);
       return this.#keep(this.#take(gap));
     });
   }
@@ -154,6 +155,10 @@ export class Numbers {
     // A distant process would otherwise never catch up with a near, busy one.
     if (losses > PATIENT_LOSSES) step += (this.window / 8) * 2 ** Math.min(losses - PATIENT_LOSSES, 9);
     return Math.floor(Math.random() * step);
+  }
+
+  #fits(gap: number): boolean {
+    return gap < this.#end - this.#reserved - this.#next;
   }
 
   #take(gap: number): number {

@@ -198,8 +198,8 @@ export class Writer {
     return undefined;
   }
 
-  async #awaitMove({ order }: Job, signal: Signal): Promise<void> {
-    if (!order.renewal) await this.service?.settle(signal);
+  #awaitMove({ order }: Job, signal: Signal): Promise<void> | undefined {
+    return order.renewal ? undefined : this.service?.settle(signal);
   }
 
   /** Returns the id for a write's next attempt, once it is ready to choose a number. */

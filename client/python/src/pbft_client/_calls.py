@@ -1,7 +1,6 @@
 """The calls behind both public clients, which document them. They run on the loop of one process."""
 
 from collections.abc import Sequence
-from contextlib import nullcontext
 from dataclasses import replace
 from weakref import WeakValueDictionary
 
@@ -84,11 +83,11 @@ class Calls:
         """Submit an operation. The argument `once` is its idempotency key, if it has one."""
         if place is Place.LAST:
             await self._backlog.await_earlier(deadline)
-        with self._backlog.including_one() if place is Place.IN_TURN else nullcontext():
-            renewal = place is Place.FIRST
-            return await self.writer().submit(
-                op, chosen, check, deadline, idempotency_key=once, grouped=self._group_writes, renewal=renewal
-            )
+
+        write = self.writer().submit(
+            op, chosen, check, deadline, idempotency_key=once, grouped=self._group_writes, renewal=place is Place.FIRST
+        )
+        return await (self._backlog.including(write) if place is Place.IN_TURN else write)
 
     async def read(self, op: bytes, check: bool, deadline: float) -> Answer:
         application = self.cluster.config.state_machine

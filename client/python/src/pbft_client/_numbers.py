@@ -82,10 +82,11 @@ class Numbers:
     async def take_in_turn(self, losses: int, deadline: float) -> int:
         """Like `take`, but wait rather than use the end of the window, which a slow write may keep from moving."""
         gap = self._gap(losses)
-        async with self._line.enter(deadline):
-            while gap >= self._end - self._reserved - self._next:
-                await wait_until(deadline, self._freed.wait())
-            return self._take(gap)
+        if self._line.inside or not self._fits(gap):
+            async with self._line.enter(deadline):
+                while not self._fits(gap):
+                    await wait_until(deadline, self._freed.wait())
+        return self._take(gap)
 
     def take_for_renewal(self, losses: int) -> int:
         """Like `take`, but use the end of the window sparingly."""
@@ -95,7 +96,10 @@ class Numbers:
         step = int(self._step) if self.used else _FIRST_STEP
         if losses > _PATIENT_LOSSES:  # A distant process would otherwise never catch up with a near, busy one.
             step += self._window // 8 << min(losses - _PATIENT_LOSSES, 9)
-        return secrets.randbelow(step)
+        return secrets.randbelow(step) if step > 1 else 0  # Even one choice would cost a system call.
+
+    def _fits(self, gap: int) -> bool:
+        return gap < self._end - self._reserved - self._next
 
     def _take(self, gap: int) -> int:
         number = self._next + gap
@@ -115,7 +119,9 @@ class Numbers:
         if hint > max(self._next, number + self._window // 4):
             self._heard = -math.inf
         elif number < self._next and not self.stale and (hint or not self.shared):
-            self.learn(int(min(hint, self._end - self._reserved)))
+            self._heard = time.time()
+            if hint > self._next:
+                self.learn(int(min(hint, self._end - self._reserved)))
 
     def lose(self, collided: bool) -> None:
         """Record that another process has used a number, or has closed it."""

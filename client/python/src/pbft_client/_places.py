@@ -2,10 +2,12 @@
 
 import asyncio
 import enum
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable
+from typing import TypeVar
 
 from ._gate import wait_until
+
+T = TypeVar("T")
 
 
 class Place(enum.Enum):
@@ -18,20 +20,19 @@ class Backlog:
     """The writes that have not ended yet. It holds one entry for each call that the program has made."""
 
     def __init__(self) -> None:
-        self._writes: set[asyncio.Future[None]] = set()
+        self._writes: dict[object, asyncio.Event | None] = {}  # A write has an event only if somebody waits for it.
 
-    @contextmanager
-    def including_one(self) -> Iterator[None]:
-        ended = asyncio.get_running_loop().create_future()
-        self._writes.add(ended)
+    async def including(self, write: Awaitable[T]) -> T:
+        self._writes[write] = None
         try:
-            yield
+            return await write
         finally:
-            self._writes.remove(ended)
-            ended.set_result(None)
+            if ended := self._writes.pop(write):
+                ended.set()
 
     async def await_earlier(self, deadline: float) -> None:
         """Wait for the present writes. A place in their queue is not enough, since one may lose its number later."""
-        for ended in list(self._writes):
-            if not ended.done():
-                await wait_until(deadline, asyncio.shield(ended))
+        for write in list(self._writes):
+            if write in self._writes:
+                ended = self._writes[write] = self._writes[write] or asyncio.Event()
+                await wait_until(deadline, ended.wait())

@@ -207,9 +207,10 @@ class Writer:
 
     def _must_learn(self) -> bool:
         """After a pause, an old number will do if its loss could be proved from the latest batches alone."""
+        if not self.numbers.stale:
+            return False
         cluster = self._cluster
-        is_provable = self._signs_outcomes and cluster.confirmed and cluster.unsealed
-        return self.numbers.stale and not (self.numbers.undisturbed and is_provable)
+        return not (self.numbers.undisturbed and self._signs_outcomes and cluster.confirmed and cluster.unsealed)
 
     async def _attempt(self, job: _Job, deadline: float) -> Receipt:
         """Send a write under a new number. A NumberTakenError proves that it will never be executed under that."""
@@ -430,6 +431,8 @@ class Writer:
         """Confirm the members, and learn the numbers. If this fails, the caller knows that nothing was sent."""
         if self._cluster.closed or time.monotonic() >= deadline:
             await self._cluster.confirm(deadline)  # It fails at once, with the right error.
+        if self._cluster.confirmed and not must_learn():
+            return
 
         def ask() -> Awaitable[None]:
             return self.learn_numbers(deadline) if must_learn() else self._cluster.confirm(deadline)
