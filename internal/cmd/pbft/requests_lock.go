@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"runtime"
 	"strings"
 	"time"
@@ -50,15 +49,17 @@ COMMAND runs as it would under flock, with these differences:
   - If the lock cannot be renewed, all of its processes get SIGTERM, and up to 2 seconds
     later SIGKILL, before anybody else can take the lock. The same happens if this
     program is killed, or stays suspended until the lock is about to expire.
-  - No process outlives the lock. Once COMMAND has exited, this program waits up to 10
-    seconds for the rest of its process group, and warns if it must then stop any.
-    Daemons, which have left the group, are stopped without a wait or a warning.
-  - A signal does not end this program while COMMAND runs. If it was sent to this
-    program alone, it is passed on: SIGHUP, SIGUSR1 and SIGUSR2 to COMMAND's first
-    process, and SIGINT, SIGQUIT, SIGTERM and SIGWINCH to all but the daemons. A script
-    therefore goes on after Ctrl-C if COMMAND handles that and does not exit with 130.
-  - Of the signals that this program inherits as ignored, COMMAND may find any but
-    SIGHUP and SIGINT reset to their defaults.
+  - Once COMMAND has exited, this program waits up to 10 seconds for the rest of its
+    process group, and then stops them. Processes in other groups are stopped at once.
+    It warns of both, except for daemons that have a session of their own.
+  - SIGINT, SIGQUIT, SIGTERM, SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH do not end this
+    program while COMMAND runs. If it alone has had one, it passes that on to COMMAND's
+    processes. SIGUSR1 and SIGUSR2 go only to the first of them, and so does SIGHUP
+    unless the terminal has been closed.
+  - If COMMAND catches Ctrl-C and exits with a code other than 130, the calling script
+    continues.
+  - Ignored signals other than SIGHUP and SIGINT may be reset to their defaults, and
+    standard streams that were closed lead to /dev/null.
   - On macOS, COMMAND has a process group of its own, and its daemons cannot be stopped.
     In a pipeline, it is in the background until it first uses the terminal.
 
@@ -114,7 +115,7 @@ func (o *lockOptions) check(cmd *cobra.Command, _ []string) error {
 }
 
 func (p *program) lock(ctx context.Context, c *cluster, o *lockOptions, key string, command []string) error {
-	if _, err := exec.LookPath(command[0]); err != nil { // This should not come to light only after a long wait.
+	if _, err := supervisor.LookPath(command[0]); err != nil { // This should not come to light only after a long wait.
 		return coded{error: err, code: supervisor.StartFailure(err)}
 	}
 	lock, err := p.takeLock(ctx, c, o, key)
@@ -129,7 +130,7 @@ func (p *program) lock(ctx context.Context, c *cluster, o *lockOptions, key stri
 		Remaining: lock.Remaining, Grace: min(lock.Remaining()/8, maxLockGrace), Linger: lockLinger,
 	})
 	if errors.Is(err, supervisor.ErrAbandoned) {
-		return fmt.Errorf("%w; the lock is left to expire", err)
+		return coded{error: fmt.Errorf("%w; the lock is left to expire", err), code: exitLockLost}
 	}
 
 	ctx, cancel := c.withTimeout(ctx, lockCallTimeout)

@@ -74,6 +74,8 @@ var jobs = []job{
 	{name: "a job that kills itself", text: `kill -KILL $$`, status: "137, 0"},
 	{name: "a script without an interpreter", text: `echo bare >>log`,
 		caller: `chmod +x job; locked ./job; echo "status $?"`, says: "bare", status: "0, 0"},
+	{name: "a relative directory in PATH", text: `echo found >>log`,
+		caller: `chmod +x job; PATH=.:$PATH locked job; echo "status $?"`, says: "found", status: "0, 0"},
 	{name: "ignored signals", text: `kill -HUP $$; kill -INT $$; say alive`, caller: `trap '' HUP INT; ` + plainCaller,
 		says: "alive", status: "0, 0"},
 	{name: "output that is finished late", text: `echo late > >(read -r line; sleep 0.5; say "$line")`,
@@ -87,6 +89,11 @@ until [ -e up ]; do sleep 0.01; done`,
 
 	{name: "a question", needsTerminal: true, disturb: typing("yes\n"), status: "0, 0", says: "foreground yes",
 		text: `read -ra stat </proc/self/stat; [ ${stat[4]} = ${stat[7]} ] && say foreground; echo ready; read -r a; say $a`},
+	{name: "a question from the background", needsTerminal: true, says: "stopped", status: "0, 0",
+		caller: `locked timeout 600 bash job; echo "status $?"`,
+		text: `trap '' TTIN; env --default-signal=TTIN cat /dev/tty &
+while grep -qs '^State:.[RSD]' /proc/$!/status; do sleep 0.01; done
+grep -qs '^State:.T' /proc/$!/status && say stopped; kill -KILL $!; wait`},
 	{name: "a pager beside the job", needsTerminal: true, disturb: typing("q\n"), says: "q", status: "0, 0",
 		caller: `locked bash job | { read -r; echo ready; read -r key </dev/tty; say $key; touch end; }; echo "status $?"`,
 		text:   `echo page; until [ -e end ]; do sleep 0.05; done`},

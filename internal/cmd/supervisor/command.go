@@ -6,10 +6,11 @@ import (
 	"cmp"
 	"errors"
 	"os"
-	"os/exec"
 	"os/signal"
 	"slices"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // exitSignal plus the number of a signal is the exit code for a command that this signal has ended.
@@ -17,9 +18,15 @@ const exitSignal = 128
 
 // A process is a descendant of the supervisor.
 type process struct {
-	pid, group int
-	zombie     bool
+	pid, group, session int
+	state               string
 }
+
+// These are the states of a process that matter here.
+const (
+	stopped = "T"
+	zombie  = "Z"
+)
 
 // A command is the processes that a supervisor looks after. Those that have left its group are daemons.
 type command struct {
@@ -27,13 +34,18 @@ type command struct {
 	group    int      // group is the holder's process group, or the same as pid if the command has its own.
 	terminal terminal // terminal matters only in the latter case.
 
+	session     int  // session is the one in which the command has started.
+	hadTerminal bool // hadTerminal is set if that had a terminal.
+
 	exited bool // exited is set once the first process has exited.
 	code   int  // code is the exit code of that process.
 }
 
 // startCommand starts a command in the given process group or, if that is 0, in a new one.
 func startCommand(args []string, group int) (*command, error) {
-	c := &command{terminal: noTerminal}
+	c := &command{terminal: noTerminal, hadTerminal: hasTerminal()}
+	c.session, _ = unix.Getsid(0) // A process can always ask about itself.
+
 	attributes := commandAttributes()
 	attributes.Setpgid = true
 	attributes.Pgid = group
@@ -51,17 +63,26 @@ func startCommand(args []string, group int) (*command, error) {
 	c.pid = first.Pid
 	c.group = cmp.Or(group, c.pid)
 
-	// A parent in another group of the same session would decide whether the holder's group counts as orphaned. The end
-	// of the command could then bring SIGHUP to the holder's caller. Only a process that leads no group may leave.
-	if group != 0 && syscall.Setpgid(0, group) == nil {
-		_, _ = syscall.Setsid() // The call above has removed the only reason for a failure.
+	if group != 0 && !c.hadTerminal {
+		leaveSession(group)
 	}
 	return c, nil
 }
 
+// leaveSession keeps the end of the command from orphaning the holder's group. If the holder were frozen then, the
+// system would hang up on the whole group, and so on the holder's caller.
+//
+// At a terminal, the supervisor must stay. A command that founds a group would otherwise be orphaned itself, and a read
+// from the terminal would fail instead of waiting for the foreground.
+func leaveSession(holderGroup int) {
+	if syscall.Setpgid(0, holderGroup) == nil { // The leader of a group cannot leave.
+		_, _ = syscall.Setsid()
+	}
+}
+
 // startProcess starts a program as execvp would, which hands a script without a #! line to the shell.
 func startProcess(args []string, attributes *syscall.SysProcAttr) (*os.Process, error) {
-	path, err := exec.LookPath(args[0])
+	path, err := LookPath(args[0])
 	if err != nil {
 		return nil, err
 	}
@@ -88,21 +109,33 @@ func (c *command) isAtWork() bool {
 	case c.hasOwnGroup():
 		return syscall.Kill(-c.pid, 0) == nil
 	}
-	return slices.ContainsFunc(descendants(), func(p process) bool { return c.includes(p) && !p.zombie })
+	return slices.ContainsFunc(descendants(), func(p process) bool { return c.includes(p) && p.state != zombie })
+}
+
+// hasStragglers reports whether any process is left in the command's session. A program such as timeout leaves the
+// group too, but a real daemon also leaves the session.
+func (c *command) hasStragglers() bool {
+	return slices.ContainsFunc(descendants(), func(p process) bool { return p.session == c.session && p.state != zombie })
 }
 
 // passOn delivers a signal that the holder has had. groupHad says whether the rest of its group has had it too.
 func (c *command) passOn(sig syscall.Signal, groupHad bool) {
 	hasMissed := func(group int) bool { return !groupHad || group != c.group }
 
-	switch sig {
-	case syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2:
-		// These ask a server to reload or to reopen its logs, and would kill its workers.
+	// A request to reload, or to reopen the logs, would kill a server's workers.
+	hungUp := c.hadTerminal && !hasTerminal()
+	if sig == syscall.SIGUSR1 || sig == syscall.SIGUSR2 || (sig == syscall.SIGHUP && !hungUp) {
 		if group, err := syscall.Getpgid(c.pid); !c.exited && err == nil && hasMissed(group) {
 			_ = syscall.Kill(c.pid, sig) // It may belong to another user.
 		}
-	default:
-		c.signal(func(p process) bool { return c.includes(p) && hasMissed(p.group) }, sig)
+		return
+	}
+
+	c.signal(func(p process) bool { return c.includes(p) && hasMissed(p.group) }, sig)
+
+	// A stopped process cannot act on a request to end, and the holder would wait for it for ever.
+	if sig != syscall.SIGWINCH && !c.hasOwnGroup() {
+		c.signal(func(p process) bool { return c.includes(p) && p.state == stopped }, syscall.SIGCONT)
 	}
 }
 

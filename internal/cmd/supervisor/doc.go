@@ -30,6 +30,15 @@ const (
 	ExitNotFound    = 127
 )
 
+// LookPath finds a command as a shell would, even through a relative directory in $PATH.
+func LookPath(command string) (string, error) {
+	path, err := exec.LookPath(command)
+	if errors.Is(err, exec.ErrDot) {
+		return path, nil
+	}
+	return path, err
+}
+
 // StartFailure returns the exit code for a command that could not be started.
 func StartFailure(err error) int {
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {

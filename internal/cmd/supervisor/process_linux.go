@@ -65,8 +65,7 @@ func readStat(pid int) (p process, parent int, err error) {
 	}
 
 	// The fields follow the program's name, which is in brackets and may contain anything.
-	var state string
-	var group int
-	_, err = fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &parent, &group)
-	return process{pid: pid, group: group, zombie: state == "Z"}, parent, err
+	p.pid = pid
+	_, err = fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &p.state, &parent, &p.group, &p.session)
+	return p, parent, err
 }

@@ -17,6 +17,9 @@ import (
 // killLead is how long before the deadline SIGKILL is due. It covers a tick, and the time that a process takes to die.
 const killLead = 3 * tick
 
+const cutWarning = "pbft: warning: processes that the command had left running were stopped, so its output may be " +
+	"incomplete; make the command wait for them"
+
 // TakeOver returns at once, unless Run has started this process. In that case it supervises the command, and exits.
 func TakeOver() {
 	if len(os.Args) < 3 || os.Args[0] != processName {
@@ -54,7 +57,7 @@ type supervision struct {
 	stopping   bool    // stopping is set once the processes have been sent SIGTERM.
 
 	lost bool // lost is set if the command was stopped because its time was up.
-	cut  bool // cut is set if it was stopped because some of its processes lingered for too long.
+	cut  bool // cut is set if it has ended, but processes other than daemons had to be stopped.
 }
 
 // supervise runs a command, and returns the supervisor's exit code.
@@ -86,8 +89,7 @@ func supervise(args []string, holder *os.File) int {
 		return ExitLost
 	}
 	if s.cut {
-		fmt.Fprintf(os.Stderr, "pbft: warning: some of the command's processes were still running %v after it had "+
-			"exited, and were stopped, so its output may be incomplete; make the command wait for them\n", s.linger)
+		fmt.Fprintln(os.Stderr, cutWarning)
 	}
 	return c.code
 }
@@ -139,6 +141,7 @@ func (s *supervision) enforce() {
 	switch {
 	case s.stopping:
 	case !s.command.isAtWork():
+		s.cut = s.command.hasStragglers()
 		s.stop()
 	case s.deadline.left() <= s.grace+killLead:
 		s.lost = true

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/internal/testing/clitest"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // asHolder is the first argument of a test's process that runs a script for as long as it lives.
@@ -176,10 +178,12 @@ until [ -e go ]; do sleep 0.01; done; kill -KILL %1`, false)
 func TestProcessesThatLingerAreWaitedForButNotForEver(t *testing.T) {
 	inBothGroups(t, func(t *testing.T) {
 		s := startSession(t, `LINGER=1h hold '(sleep 0.3; echo finished) & setsid sleep 600 & exit 3'; echo "first $?"
-LINGER=100ms hold 'sleep 600 & exit 4'; echo "second $?"`, false)
-		s.Await("second 4")
+LINGER=100ms hold 'sleep 600 & exit 4'; echo "second $?"
+LINGER=1h hold 'timeout 600 sh -c "touch up; exec sleep 600" & until [ -e up ]; do sleep 0.01; done'; echo "third $?"`,
+			false)
+		s.Await("third 0")
 
-		want := "finished\nfirst 3\npbft: warning: some of the command's processes were still running 100ms after"
+		want := "finished\nfirst 3\n" + cutWarning + "\nsecond 4\n" + cutWarning + "\nthird 0\n"
 		if !strings.HasPrefix(s.Output(), want) {
 			t.Errorf("want the output to begin with %q", want)
 		}
@@ -226,6 +230,29 @@ func TestCtrlZSuspendsTheCommandWithItsHolder(t *testing.T) {
 		s.Await("back")
 		s.Type("this\n")
 		s.Await("the job has read this")
+	})
+}
+
+func TestAnInterruptReachesACommandThatHasStoppedItself(t *testing.T) {
+	s := startSession(t, `trap : INT; hold 'echo $$ >first; kill -STOP $$'; echo "status $?"`, true)
+	testport.Until(t, "the command has stopped", func() bool {
+		pid, _ := strconv.Atoi(strings.TrimSpace(s.ReadFile("first")))
+		p, _, _ := readStat(pid)
+		return p.state == stopped
+	})
+	s.Type("\x03")
+	s.Await("status 130")
+}
+
+// The system signals only the leader of a session whose terminal is closed, and leaves the rest to that.
+func TestAHangupIsNotTakenForAReload(t *testing.T) {
+	s := startSession(t, `hold '(trap "touch hung-up; exit" HUP; echo started; while :; do sleep 0.05; done); :'`, true)
+	s.Await("started")
+	s.HangUp()
+	s.Signal("holder", syscall.SIGHUP)
+	testport.Until(t, "the command's second process has had SIGHUP", func() bool {
+		_, err := os.Stat(s.Dir + "/hung-up")
+		return err == nil
 	})
 }
 

@@ -30,7 +30,7 @@ type Session struct {
 
 	t        *testing.T
 	leader   *exec.Cmd
-	keyboard io.Writer // keyboard is nil if there is no terminal.
+	keyboard *os.File // keyboard is nil if there is no terminal.
 
 	mu     sync.Mutex
 	output strings.Builder
@@ -88,14 +88,17 @@ func openStreams(t *testing.T, terminal bool) (ours, theirs *os.File) {
 }
 
 func openTerminal() (ours, theirs *os.File, err error) {
-	ours, err = os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
+	// Only a descriptor that does not block can be closed while it is being read.
+	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := unix.IoctlSetPointerInt(int(ours.Fd()), unix.TIOCSPTLCK, 0); err != nil {
+	ours = os.NewFile(uintptr(fd), "terminal")
+
+	if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
 		return nil, nil, err
 	}
-	number, err := unix.IoctlGetInt(int(ours.Fd()), unix.TIOCGPTN)
+	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -132,6 +135,9 @@ func (s *Session) Type(keys string) {
 		s.t.Fatal(err)
 	}
 }
+
+// HangUp closes the terminal. The session's leader survives that, so the script gets no signal.
+func (s *Session) HangUp() { _ = s.keyboard.Close() }
 
 // SignalGroup signals the process group in which the script has started.
 func (s *Session) SignalGroup(sig syscall.Signal) { _ = syscall.Kill(-s.leader.Process.Pid, sig) }
