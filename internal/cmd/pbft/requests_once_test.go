@@ -114,6 +114,11 @@ func TestACallWithAKeyThatTimedOutIsSimplyRepeated(t *testing.T) {
 	t.Parallel()
 	atTwoServers(t, "", func(t *testing.T, r *running, one, other namer) {
 		wantAll(t, one("/request", "begin", `{"data":"begin"}`), "status 200")
+
+		// The call must arrive before the news of the stop, or a replica would refuse it at once.
+		for _, n := range r.Config.Nodes {
+			testport.Shape(t, n.PeerAddr(), testport.Link{Delay: 50 * time.Millisecond})
+		}
 		r.StopReplica(2)
 		r.StopReplica(3)
 		late := one("/request", "a", unnumberedDeposit)
