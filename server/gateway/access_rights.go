@@ -61,12 +61,12 @@ func (s *Server) checkID(ctx context.Context, g *request.GroupView) error {
 
 // tooManyIDs returns the error for a new client id whose owner has used up its quota.
 func tooManyIDs(id string, most int) error {
-	remedy := "use an id that exists (in a library, set the option service instead of a client id), " +
+	remedy := "use an id that exists (in Python or TypeScript, set the option service instead of a client id), " +
 		"give one back (pbft ids, pbft retire), or ask an administrator for more (pbft grant NAME --update --ids N)"
 	if request.NameOf(id) == request.AdminClient {
 		remedy = "reuse one of them, or grant the client a name of its own (pbft grant)"
 	}
-	return fmt.Errorf("client id %q is one too many: %q has already used all of its %d client ids; %s",
+	return fmt.Errorf("client id %q is one too many: %q has reached its limit of client ids, which is %d; %s",
 		id, request.OwnerOf(id), most, remedy)
 }
 
