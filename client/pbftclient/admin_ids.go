@@ -42,7 +42,7 @@ func (adm *admin) submit(ctx context.Context, op []byte, kind request.Kind) (Res
 	// A key revokes its own name under a special id, which a thief who has the key cannot use for anything else.
 	if s := adm.revocationSession(ctx, op, kind); s != nil {
 		a := s.attemptInTemporary(ctx, uint64(time.Now().UnixMicro()), op, kind)
-		return adm.announce(s, a.result, a.err)
+		return a.result, a.err
 	}
 
 	// The name "admin" may have no room for this key's own id. An administrative request must get through even then,
@@ -71,11 +71,6 @@ func (adm *admin) submit(ctx context.Context, op []byte, kind request.Kind) (Res
 		return Result{}, err
 	}
 	result, err := s.submitFrom(ctx, number, op, kind)
-	return adm.announce(s, result, err)
-}
-
-// announce passes on the outcome of a request, after telling a command which id it had.
-func (adm *admin) announce(s *Session, result Result, err error) (Result, error) {
 	if executed := adm.o.shared().Executed; executed != nil && err == nil {
 		executed(s.id, result.Number)
 	}

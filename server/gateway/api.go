@@ -166,6 +166,9 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 		op: in.GetOp(), hasOp: in.Op != nil,
 	}
 	found, err := a.decide(ctx, &q, request.StatusNotExecuted)
+	if err == nil && found.result.Status == request.StatusNotExecuted {
+		err = a.checkCallersForm(ctx, in.GetClient(), in.GetNumber())
+	}
 	if err != nil {
 		return nil, errUndecided(ctx, err)
 	}

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -84,12 +85,28 @@ func (a api) orderOriginalKeyed(
 	if client, err := strconv.ParseUint(a.role.asCaller(first.client), 10, 64); err == nil && len(out.GetId()) == 0 {
 		out.Id = []uint64{client, first.result.Number}
 	}
+	a.nameFirstWrite(out, first)
 
 	if in.ClientUrl != nil && !first.settled {
 		out.Status = "ACCEPTED"
 		out.Index = proto.Uint32(uint32(a.index))
 	}
 	return out, nil
+}
+
+// nameFirstWrite adds a warning to the response to a repeat whose field id would not lead to the receipt.
+func (a api) nameFirstWrite(out *pbftv1.OrderResponse, first *keyedOutcome) {
+	id := out.GetId()
+	if len(id) == 2 && strconv.FormatUint(id[0], 10) == a.role.asCaller(first.client) && id[1] == first.result.Number {
+		return
+	}
+
+	warning := fmt.Sprintf("the field id does not name this write, which was executed as request %d of client %q",
+		first.result.Number, first.client)
+	if out.Warning != nil {
+		warning = out.GetWarning() + "; " + warning
+	}
+	out.Warning = &warning
 }
 
 // executedOrder returns the response of the original API for an executed request, without its id.

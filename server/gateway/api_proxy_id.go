@@ -1,6 +1,11 @@
 package gateway
 
-import "github.com/pbft-go/pbft/internal/protocol/identity"
+import (
+	"context"
+
+	"github.com/pbft-go/pbft/internal/protocol/identity"
+	"github.com/pbft-go/pbft/internal/protocol/request"
+)
 
 // checkProxysID refuses a question about a client id that a proxy has given out. The proxy translates such an id, but a
 // replica would find no request under it, and report an executed write as not executed.
@@ -12,4 +17,19 @@ func (s *Server) checkProxysID(client string) error {
 		return invalid("client", "%v", err)
 	}
 	return nil
+}
+
+// checkCallersForm precedes the answer that a request has not been executed. A proxy adds its name to its callers' ids,
+// so it finds nothing under one that was copied from a receipt or the access log, and has the name already.
+func (s *Server) checkCallersForm(ctx context.Context, client string, number uint64) error {
+	other := s.role.asCaller(client)
+	if s.role.idInCluster(other) == s.role.idInCluster(client) || request.CheckClient(other) != nil {
+		return nil
+	}
+
+	found, err := s.role.anyOutcome(ctx, other, number)
+	if err != nil || found.result.Status == request.StatusNotExecuted {
+		return err
+	}
+	return invalid("client", "%v", identity.OtherForm(client, other, number))
 }

@@ -26,7 +26,7 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 	if err := a.maySee(ctx, in.GetClient()); err != nil {
 		return nil, err
 	}
-	if err := a.role.checkServed("receipts"); err != nil {
+	if err := a.role.checkServed("receipts on this route, only at POST /v1/prove"); err != nil {
 		return nil, err
 	}
 	if !a.config().Keyed() {
@@ -46,6 +46,9 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 	case err != nil:
 		return nil, errUnavailable(ctx, err)
 	case result.Status == request.StatusNotExecuted:
+		if err := request.CheckNotRevocationID(in.GetClient()); err != nil {
+			return nil, invalid("client", "%v", err)
+		}
 		return nil, status.Errorf(codes.NotFound, "request %d of client %q has not been executed yet",
 			in.GetNumber(), in.GetClient())
 	case result.Status != request.StatusOK:

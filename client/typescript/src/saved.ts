@@ -57,7 +57,8 @@ function parseJson(text: string): Json {
 
     const fields = new Map<string, Json>();
     until("}", () => {
-      const name = value(depth).string ?? "";
+      // Some readers replace lone surrogates, and would take two such names for the same.
+      const name = (value(depth).string ?? "").replace(/\p{Surrogate}/gu, "\ufffd");
       check(!fields.has(name), `an object in the file has more than one field named ${quote(name)}`);
       fields.set(name, value(depth + 1));
     });

@@ -89,6 +89,32 @@ func (c *cluster) requestID(args []string) (client string, number uint64, err er
 	return client, number, nil
 }
 
+// checkUnfound returns an error if a request that was not found may have been executed all the same. That includes the
+// write of a proxy's caller, whose id lacks the name of the proxy's key.
+func (c *cluster) checkUnfound(ctx context.Context, client string, number uint64) error {
+	if err := request.CheckNotRevocationID(client); err != nil {
+		return cli.Misused(err)
+	}
+
+	other := identity.InCluster(c.name, client)
+	if c.key == nil || c.isAdmin() || request.NameOf(client) == c.name || request.CheckClient(other) != nil {
+		return nil
+	}
+
+	s, err := c.session(other)
+	if err != nil {
+		return err
+	}
+	switch o, err := s.Outcome(ctx, number); {
+	case o.Executed, errors.Is(err, pbftclient.ErrExpired):
+		return cli.Misused(fmt.Errorf("client %w", identity.OtherForm(client, other, number)))
+	case errors.As(err, new(*pbftclient.RefusedError)): // This key cannot have written under that id.
+		return nil
+	default:
+		return err
+	}
+}
+
 // parseRequestID parses the arguments that requestIDArgs has accepted.
 func parseRequestID(args []string) (client string, number uint64, err error) {
 	args = splitRequestID(args)
@@ -146,6 +172,12 @@ func (p *program) receipt(ctx context.Context, c *cluster, args []string, dated 
 
 	// Even for a dated receipt, this waits for the replicas to search their history, and explains why there is none.
 	r, err := s.Receipt(ctx, number)
+	if errors.Is(err, pbftclient.ErrNotExecuted) || errors.As(err, new(*pbftclient.RefusedError)) {
+		if err := c.checkUnfound(ctx, client, number); err != nil {
+			return err
+		}
+	}
+
 	switch {
 	case errors.Is(err, pbftclient.ErrNotExecuted):
 		return coded{error: err, code: exitNotExecuted}

@@ -71,7 +71,7 @@ func (p *program) add(ctx context.Context, c *cluster, o *submitOptions, add pbf
 		err = errBelowMin(add.Key)
 	}
 	if err != nil {
-		return o.explainRepeat(withExitCode(err))
+		return p.reportFailedWrite(o, withExitCode(err))
 	}
 
 	out := o.executed()

@@ -58,6 +58,12 @@ func (p *program) outcome(ctx context.Context, c *cluster, id pbftclient.Request
 		return err
 	}
 	o, err := s.OutcomeOf(ctx, id)
+	if (err == nil && !o.Executed) || errors.As(err, new(*pbftclient.RefusedError)) {
+		if err := c.checkUnfound(ctx, id.Client, id.Number); err != nil {
+			return err
+		}
+	}
+
 	expired := errors.Is(err, pbftclient.ErrExpired)
 	if err != nil && !expired {
 		return err

@@ -274,6 +274,7 @@ func (m *savedMaker) wrappings(x, other proto.Message) {
 		{"twice under one name", repeated, beside(fmt.Sprintf(`%q:%s`, kind, text))},
 		{"after a null of the same name", repeated, beside(fmt.Sprintf(`%q:null`, kind))},
 		{"a repeated note", repeated, beside(`"note":1,"n\u006fte":2`)},
+		{"notes whose names differ only in lone surrogates", repeated, beside(`"\ud800":1,"\ud801":2`)},
 		{"a repeated name within a note", repeated, beside(`"note":[{"a":1,"a":2}]`)},
 		{"a note that is too deep", "nested more than 32 deep", beside(nested(32))},
 

@@ -62,7 +62,7 @@ func (p *program) put(ctx context.Context, c *cluster, o *submitOptions, args []
 	}
 
 	if err := s.put(ctx, args[0], value, ttl); err != nil {
-		return o.explainRepeat(err)
+		return p.reportFailedWrite(o, err)
 	}
 	return p.report(*o.json, o.executed(), []byte("OK\n"))
 }
@@ -115,7 +115,7 @@ func (p *program) delete(ctx context.Context, c *cluster, o *submitOptions, key 
 
 	deleted, err := s.delete(ctx, key, isPrefix)
 	if err != nil {
-		return o.explainRepeat(err)
+		return p.reportFailedWrite(o, err)
 	}
 
 	out := o.executed()

@@ -107,6 +107,17 @@ func (o *submitOptions) executed() executedJSON {
 	return executedJSON{Status: "executed", nameJSON: o.last, Repeated: o.repeatedJSON()}
 }
 
+// reportFailedWrite returns the error of a write. If the application has refused it, the request was still executed and
+// has a receipt, so the JSON output names it.
+func (p *program) reportFailedWrite(o *submitOptions, err error) error {
+	if c, ok := errors.AsType[coded](err); ok && c.code == exitApplication && o.last.Number != nil {
+		if err := p.report(*o.json, o.executed(), nil); err != nil {
+			return err
+		}
+	}
+	return o.explainRepeat(err)
+}
+
 // checkKey refuses the one key that no store has.
 func checkKey(key string) error {
 	if key == "" {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/grpc/codes"
@@ -43,8 +44,10 @@ func (d *proxy) Relay(
 		d.NoteWrite(ctx, submit.GetClient(), submit.GetNumber(), false)
 	}
 
-	switch {
-	case status.Code(err) != codes.Unavailable:
+	switch code := status.Code(err); {
+	case submit == nil && (code == codes.NotFound || code == codes.PermissionDenied):
+		return nil, cmp.Or(d.checkClustersForm(ctx, q), err)
+	case code != codes.Unavailable:
 		return out, err
 	case submit != nil:
 		return nil, errMaybePassedOn("request", err)
@@ -56,10 +59,8 @@ func (d *proxy) Relay(
 // translateQuestion lets a caller ask for a receipt with the id that this proxy has given it. It refuses such an id if
 // it cannot be replaced, because a token covers it, or the caller will compare it with the one in the answer.
 func (d *proxy) translateQuestion(q *pbftv1.ProveRequest) error {
-	client := string(q.GetOp())
-	if q.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME {
-		client = signedanswer.ParseOutcomeQuery(q.GetOp()).Client
-	} else if !signedanswer.IsReceipt(q.GetSubject()) {
+	client, _, ok := requestIn(q)
+	if !ok {
 		return nil
 	}
 
@@ -75,6 +76,31 @@ func (d *proxy) translateQuestion(q *pbftv1.ProveRequest) error {
 
 	q.Op = []byte(d.ClientID(client))
 	return nil
+}
+
+// checkClustersForm explains why a question has found no request, if it has a caller's id without the proxy's name. A
+// caller who signs a token has its own ids, which are those of the cluster.
+func (d *proxy) checkClustersForm(ctx context.Context, q *pbftv1.ProveRequest) error {
+	client, number, ok := requestIn(q)
+	if !ok || q.GetToken() != "" || request.NameOf(client) == d.o.Name {
+		return nil
+	}
+
+	_, _, found, err := d.Lookup(ctx, client, 0, number)
+	if err != nil || found.Status == request.StatusNotExecuted {
+		// Unless time has run out, an error means that no caller can have written under this id.
+		return status.FromContextError(ctx.Err()).Err()
+	}
+	return status.Errorf(codes.InvalidArgument, "client: %v", identity.OtherForm(client, d.ClientID(client), number))
+}
+
+// requestIn returns the request that a question is about, if there is one.
+func requestIn(q *pbftv1.ProveRequest) (client string, number uint64, ok bool) {
+	if q.GetSubject() == pbftv1.Subject_SUBJECT_OUTCOME {
+		query := signedanswer.ParseOutcomeQuery(q.GetOp())
+		return query.Client, query.Number, true
+	}
+	return string(q.GetOp()), q.GetNumber(), signedanswer.IsReceipt(q.GetSubject())
 }
 
 // RelayGroup implements backend.StandIn.

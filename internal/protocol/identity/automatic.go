@@ -64,3 +64,10 @@ func CheckInCluster(client string) error {
 	}
 	return nil
 }
+
+// OtherForm returns the error for a question about a request that was not found under the client id asked, although
+// the number has been used under other, which is that id with or without a proxy's name. Both are valid ids, so an
+// answer about the other request could be taken for one about a different client.
+func OtherForm(asked, other string, number uint64) error {
+	return fmt.Errorf("%q seems to be in the wrong form: to ask here about request %d, use %q", asked, number, other)
+}

@@ -118,6 +118,16 @@ func RevocationID(key Key, name string) string {
 	return AdminID(sha256.Sum256(append(key[:], name...))) + RevocationSuffix
 }
 
+// CheckNotRevocationID returns an error if a client id has the form of a RevocationID. The client table keeps nothing
+// under such an id, so its silence must not be reported as "not executed".
+func CheckNotRevocationID(id string) error {
+	if NameOf(id) != AdminClient || !strings.HasSuffix(id, RevocationSuffix) {
+		return nil
+	}
+	return fmt.Errorf("%q is the id under which a key revokes itself, and such a request has neither a receipt nor an "+
+		`outcome: "pbft audit" shows whether it was executed`, id)
+}
+
 // SelfRevocation reports whether a group is a single revocation under the RevocationID of its signer and the revoked
 // name. If so, it returns that name and the request's number. The caller must check that the signer holds the name.
 func (g *GroupView) SelfRevocation() (name string, number uint64, ok bool) {

@@ -31,4 +31,8 @@ var receiptMutations = []mutation{
 		scenario: "TestNoRouteSaysThatAProxysWriteWasNotExecuted", says: "want a refusal", patches: []patch{
 			{"server/gateway/api_proxy_id.go", "!s.hasReplica", "true"},
 		}},
+	{id: "v5", what: "a proxy denies a write whose id lacks the proxy's name", pkg: "internal/cmd/pbft",
+		scenario: "TestTheWrongFormOfAnIDIsRefusedWithTheRightOne", says: "the output lacks", patches: []patch{
+			{"internal/frontend/proxy/prove.go", "request.NameOf(client) == d.o.Name", "true"},
+		}},
 }

@@ -134,7 +134,8 @@ def _check_value(value: object, depth: int) -> None:
             _check_value(item, depth + 1)
     elif isinstance(value, tuple):
         seen = set()
-        for name, item in value:
+        for written, item in value:
+            name = re.sub(r"[\ud800-\udfff]", "\ufffd", written)  # Some readers replace lone surrogates.
             check(name not in seen, f"an object in the file has more than one field named {name[:64]!r}")
             seen.add(name)
             _check_value(item, depth + 1)
