@@ -51,11 +51,11 @@ type TLS struct {
 	lists       source[[]revocations]
 }
 
-// Load reads the files. Their later faults go to log.
+// Load reads the files. Their later changes and faults go to log.
 func (c *Certificates) Load(log *slog.Logger) (*TLS, error) {
 	t := &TLS{c: *c, log: log}
 	t.config = &tls.Config{GetConfigForClient: t.configFor}
-	t.own = source[tls.Certificate]{files: []string{c.CertFile, c.KeyFile}, parse: parseOwn}
+	t.own = source[tls.Certificate]{files: []string{c.CertFile, c.KeyFile}, parse: t.parseOwn}
 	t.own.what = fmt.Sprintf("the certificate %s with the key %s", c.CertFile, c.KeyFile)
 	t.authorities = source[*authorities]{what: "the authorities", files: []string{c.CAFile}, parse: c.parseAuthorities}
 	t.lists = source[[]revocations]{what: "the revocations", files: []string{c.CRLFile}, parse: c.parseLists}
@@ -67,16 +67,28 @@ func (c *Certificates) Load(log *slog.Logger) (*TLS, error) {
 	return t, nil
 }
 
-func parseOwn(texts [][]byte) (tls.Certificate, error) { return tls.X509KeyPair(texts[0], texts[1]) }
+// parseOwn refuses an expired certificate only if the one in use is still valid, so never at the start.
+func (t *TLS) parseOwn(texts [][]byte) (tls.Certificate, error) {
+	next, err := tls.X509KeyPair(texts[0], texts[1])
+	inUse := t.own.value.Leaf
+	if err != nil || inUse == nil {
+		return next, err
+	}
+
+	if now := time.Now(); now.After(next.Leaf.NotAfter) && !now.After(inUse.NotAfter) {
+		return next, fmt.Errorf("it expired at %s", next.Leaf.NotAfter.Format(time.RFC3339))
+	}
+	return next, nil
+}
 
 // refresh brings each source up to date, and returns what is then in force. See source.refresh for thorough.
 func (t *TLS) refresh(thorough bool) (tls.Certificate, *trust) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.own.refresh(thorough)
-	newAuthorities := t.authorities.refresh(thorough)
-	newLists := t.lists.refresh(thorough)
+	t.own.refresh(thorough, t.log)
+	newAuthorities := t.authorities.refresh(thorough, t.log)
+	newLists := t.lists.refresh(thorough, t.log)
 	if t.authorities.value != nil && (newAuthorities || newLists) {
 		t.trust.Store(newTrust(&t.c, t.authorities.value, t.lists.value))
 	}

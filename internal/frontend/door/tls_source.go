@@ -35,7 +35,7 @@ type source[T any] struct {
 
 // refresh reports whether the value has changed. Unless it is thorough, it relies on the files' times and sizes, so
 // that a handshake costs the same however long they are.
-func (s *source[T]) refresh(thorough bool) (changed bool) {
+func (s *source[T]) refresh(thorough bool, log *slog.Logger) (changed bool) {
 	if slices.Contains(s.files, "") {
 		return false
 	}
@@ -54,6 +54,7 @@ func (s *source[T]) refresh(thorough bool) (changed bool) {
 		s.stamps = nil
 		return false
 	}
+	isFirst := s.texts == nil
 	isKnown := s.stamps != nil && slices.EqualFunc(texts, s.texts, bytes.Equal)
 	s.stamps = stamps
 	s.texts = texts
@@ -68,6 +69,9 @@ func (s *source[T]) refresh(thorough bool) (changed bool) {
 	}
 	s.value = value
 	s.err = nil
+	if !isFirst {
+		log.Info("reloaded a TLS file", "file", s.files[0])
+	}
 	return true
 }
 

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -85,6 +86,37 @@ func TestADamagedFileKeepsItsLastContentsAndHoldsUpNoOther(t *testing.T) {
 	}
 }
 
+func TestAnExpiredCertificateReplacesNoValidOne(t *testing.T) {
+	f := testpki.NewFiles(t)
+	f.Renew(f.Root.Issue(10, -time.Hour))
+	var log strings.Builder
+	c := Certificates{CertFile: f.Cert, KeyFile: f.Key}
+	server := must(c.Load(slog.New(slog.NewTextHandler(&log, nil))))(t)
+
+	for _, step := range []struct {
+		serial, inUse int64
+		life          time.Duration
+		reloads       int
+	}{
+		{serial: 11, life: -time.Minute, inUse: 11, reloads: 1},
+		{serial: 12, life: time.Hour, inUse: 12, reloads: 2},
+		{serial: 13, life: -time.Minute, inUse: 12, reloads: 2},
+		{serial: 14, life: time.Hour, inUse: 14, reloads: 3},
+	} {
+		f.Renew(f.Root.Issue(step.serial, step.life))
+		own, _ := server.refresh(true)
+		if got := own.Leaf.SerialNumber.Int64(); got != step.inUse {
+			t.Errorf("the file has certificate %d, and the proxy uses %d, want %d", step.serial, got, step.inUse)
+		}
+		if got := isUnusable(t, server, "cert-file"); got != (step.serial != step.inUse) {
+			t.Errorf("the file with certificate %d counts as unusable: %v", step.serial, got)
+		}
+		if got := strings.Count(log.String(), "level=INFO"); got != step.reloads {
+			t.Errorf("after certificate %d, want %d reloads in the log:\n%s", step.serial, step.reloads, &log)
+		}
+	}
+}
+
 func isUnusable(t *testing.T, server *TLS, flag string) bool {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(server)
@@ -111,7 +143,7 @@ func TestAFileIsParsedOnlyWhenItChanges(t *testing.T) {
 		must(0, os.WriteFile(file, []byte(text), 0o600))(t)
 		must(0, os.Chtimes(file, time.Unix(1, 0), time.Unix(1, 0)))(t)
 		for _, thorough := range []bool{false, true, false, true} {
-			s.refresh(thorough)
+			s.refresh(thorough, slog.New(slog.DiscardHandler))
 		}
 		if parsed != i+1 {
 			t.Errorf("%d texts were parsed %d times", i+1, parsed)
