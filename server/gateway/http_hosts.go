@@ -105,12 +105,17 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 
 // checkReplyURL validates the reply URL of a call.
 func (s *Server) checkReplyURL(ctx context.Context, field, raw string) error {
-	allowed := s.hosts
-	if s.role.door().RepliesOnlyToListed(ctx) {
-		allowed = s.listed
+	u, err := s.hosts.parse(field, raw)
+	if err != nil {
+		return err
 	}
-	_, err := allowed.parse(field, raw)
-	return err
+
+	if s.role.door().RepliesOnlyToListed(ctx) && !s.listed.allows(u.Hostname()) {
+		text := fmt.Sprintf("host %q is not allowed, because a balancer has forwarded this call; call the proxy directly, "+
+			"or list the host under clients or allow_reply_hosts in the proxy's configuration", u.Hostname())
+		return violation(codes.PermissionDenied, field, text)
+	}
+	return nil
 }
 
 // refuseOtherSites responds with an error and returns true if r comes from another site's page, or is a reply.

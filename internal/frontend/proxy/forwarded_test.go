@@ -61,7 +61,7 @@ func (m mark) refusals(t *testing.T, addr, url string) map[string]bool {
 		ctx = metadata.AppendToOutgoingContext(ctx, m.header, "192.0.2.7")
 	}
 	_, err = pbftv1.NewClientServiceClient(conn).Submit(ctx, &pbftv1.SubmitRequest{Op: []byte("a"), ReplyUrl: url})
-	refused["gRPC"] = status.Code(err) == codes.PermissionDenied
+	refused["gRPC"] = status.Code(err) == codes.PermissionDenied && strings.Contains(err.Error(), "forwarded")
 
 	session, err := pbftv1.NewClientServiceClient(conn).Session(ctx, grpc.ForceCodecV2(wire.Codec()))
 	check(t, err)
