@@ -33,11 +33,11 @@ class OutdatedTest(ClusterTest):
             await self.hear(cluster, proofs[:2], "abce")
             await self.hear(cluster, proofs, "abfe")
         self.assertEqual(len(logged.output), 1)
-        self.assertIn("retired keys of the replicas [3]", logged.output[0])
+        self.assertIn("retired key of replica 3", logged.output[0])
 
     def test_addresses_count_only_if_the_cluster_has_left_too_many(self) -> None:
         file = config_of(FOUNDERS)
         known = Members.of(file).follow([proof(1)], 1)
         self.assertEqual(known.outdates(replace(file, replicas=moved(4))), "", "these are tunnels")
         self.assertEqual(replace(known, replicas=moved(1)).outdates(file), "")
-        self.assertIn("old addresses for the replicas [0, 1]", replace(known, replicas=moved(2)).outdates(file))
+        self.assertIn("old addresses for replicas 0 and 1", replace(known, replicas=moved(2)).outdates(file))

@@ -64,11 +64,12 @@ export class Members {
       listed.flatMap((replica, i) => (replica && holds(replica, i) ? [i] : []));
 
     const retired = where((replica, i) => replica.key !== this.replicas[i]?.key);
-    if (retired.length > 0) return `it lists the retired keys of the replicas [${retired.join(", ")}]`;
+    const keys = retired.length === 1 ? "key" : "keys";
+    if (retired.length > 0) return `it lists the retired ${keys} of ${nameReplicas(retired)}`;
 
     const size = listed.filter(Boolean).length;
     const moved = where((replica, i) => this.#hasLeft(i, replica));
-    return size - moved.length < quorum(size) ? `it has old addresses for the replicas [${moved.join(", ")}]` : "";
+    return size - moved.length < quorum(size) ? `it has old addresses for ${nameReplicas(moved)}` : "";
   }
 
   /** Reports whether a replica has moved from an address. One that the cluster never had may be a tunnel. */
@@ -185,4 +186,10 @@ export class Members {
     check(!epoch || epoch.incarnations.length === replicas.length, "an epoch has the wrong number of replicas");
     return replicas.map((replica, i) => replica && { ...replica, votes: epoch?.incarnations[i] !== 0 });
   }
+}
+
+/** Returns a phrase such as "replica 1" or "replicas 0, 1 and 3". */
+function nameReplicas(indexes: number[]): string {
+  const last = String(indexes.at(-1));
+  return indexes.length === 1 ? `replica ${last}` : `replicas ${indexes.slice(0, -1).join(", ")} and ${last}`;
 }

@@ -29,7 +29,7 @@ await test("a client warns once of a retired key", async (t) => {
   await hear(cluster, proofs.slice(0, 2), "abce");
   await hear(cluster, proofs, "abfe");
   assert.equal(warned.callCount(), 1);
-  assert.match(String(warned.calls[0]?.arguments[0]), /retired keys of the replicas \[3\]/);
+  assert.match(String(warned.calls[0]?.arguments[0]), /retired key of replica 3/);
 });
 
 await test("addresses count only if the cluster has left too many", async () => {
@@ -43,5 +43,5 @@ await test("addresses count only if the cluster has left too many", async () => 
 
   assert.equal(known.outdates(moved(4)), "", "these are tunnels");
   assert.equal(after(1).outdates(file), "");
-  assert.match(after(2).outdates(file), /old addresses for the replicas \[0, 1\]/);
+  assert.match(after(2).outdates(file), /old addresses for replicas 0 and 1/);
 });

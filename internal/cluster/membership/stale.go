@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 )
 
 // A running party follows every change, but forgets them when it is restarted. Its file may therefore work for months
@@ -33,10 +35,12 @@ func CheckFile(c, file *Cluster, reached func(i int) string) error {
 	}
 
 	switch {
+	case len(retired) == 1:
+		return fmt.Errorf("it lists the retired key of %s", NameReplicas(retired))
 	case retired != nil:
-		return fmt.Errorf("it lists the retired keys of the replicas %v", retired)
+		return fmt.Errorf("it lists the retired keys of %s", NameReplicas(retired))
 	case len(file.anchor.Voters)-len(moved) < file.anchor.Quorum:
-		return fmt.Errorf("it has old addresses for the replicas %v", moved)
+		return fmt.Errorf("it has old addresses for %s", NameReplicas(moved))
 	}
 	return nil
 }
@@ -51,4 +55,18 @@ func (c *Cluster) hasLeft(i int, addr, reached string) bool {
 		return reached != withoutZone(addr)
 	}
 	return i < len(c.recorded) && slices.ContainsFunc(c.recorded[i], func(r Replica) bool { return r.Addr == addr })
+}
+
+// NameReplicas returns a phrase such as "replicas 0, 1 and 3". There must be at least one.
+func NameReplicas(replicas []int) string {
+	var names []string
+	for _, i := range replicas {
+		names = append(names, strconv.Itoa(i))
+	}
+
+	last := len(names) - 1
+	if last == 0 {
+		return "replica " + names[0]
+	}
+	return fmt.Sprintf("replicas %s and %s", strings.Join(names[:last], ", "), names[last])
 }

@@ -14,14 +14,14 @@ func TestAFileIsOutOfDateWithARetiredKeyOrTooFewAddresses(t *testing.T) {
 		want    string
 	}{
 		"a current file":             {epochs: []string{"abcd", "abed"}, file: "abed", reached: "abed"},
-		"a retired key":              {epochs: []string{"abcd", "abed"}, file: "abcd", want: "keys of the replicas [2]"},
+		"a retired key":              {epochs: []string{"abcd", "abed"}, file: "abcd", want: "key of replica 2"},
 		"a replica is not listed":    {epochs: []string{"abcd", "abcde"}, file: "abcd", reached: "abcd"},
 		"one replica has moved":      {epochs: []string{"abcd", "Abcd"}, file: "abcd", reached: "Abcd"},
-		"two have moved":             {epochs: []string{"abcd", "ABcd"}, file: "abcd", reached: "ABcd", want: "[0 1]"},
+		"two have moved":             {epochs: []string{"abcd", "ABcd"}, file: "abcd", reached: "ABcd", want: "0 and 1"},
 		"two have moved and stopped": {epochs: []string{"abcd", "ABcd"}, file: "abcd", want: "old addresses"},
 		"tunnels that work":          {epochs: []string{"abcd", "abed"}, file: "ABED", reached: "ABED"},
 		"tunnels to stopped ones":    {epochs: []string{"abcd", "abed"}, file: "ABED"},
-		"two tunnels lead nowhere":   {epochs: []string{"abcd", "abed"}, file: "ABED", reached: "abED", want: "[0 1]"},
+		"two tunnels lead nowhere":   {epochs: []string{"abcd", "abed"}, file: "ABED", reached: "abED", want: "0 and 1"},
 	} {
 		first, _ := FromFile(fileOf(t, tt.epochs[0]))
 		file, _ := FromFile(fileOf(t, tt.file))

@@ -147,17 +147,3 @@ func (a *adviser) converge() {
 		a.say(`But first see "Two histories" in docs/recovery.md, because the longer history may be the wrong one.`)
 	}
 }
-
-// nameReplicas returns a phrase such as "replicas 0, 1 and 3". There must be at least one.
-func nameReplicas(replicas []int) string {
-	var names []string
-	for _, i := range replicas {
-		names = append(names, strconv.Itoa(i))
-	}
-
-	last := len(names) - 1
-	if last == 0 {
-		return "replica " + names[0]
-	}
-	return fmt.Sprintf("replicas %s and %s", strings.Join(names[:last], ", "), names[last])
-}

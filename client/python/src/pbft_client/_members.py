@@ -92,11 +92,11 @@ class Members:
         """Return why a client that starts from a file might not find these members, or the empty string."""
         listed = {i: replica for i, replica in enumerate(file.replicas[: len(self.replicas)]) if replica}
         if retired := [i for i, replica in listed.items() if replica.key != self.keys.get(i)]:
-            return f"it lists the retired keys of the replicas {retired}"
+            return f"it lists the retired {'key' if len(retired) == 1 else 'keys'} of {_name_replicas(retired)}"
 
         moved = [i for i, replica in listed.items() if self._has_left(i, replica)]
         if len(listed) - len(moved) < quorum(len(listed)):
-            return f"it has old addresses for the replicas {moved}"
+            return f"it has old addresses for {_name_replicas(moved)}"
         return ""
 
     def _has_left(self, index: int, listed: Replica) -> bool:
@@ -159,3 +159,9 @@ class Members:
         check(len(incarnations) == len(listed), "an epoch has the wrong number of replicas")
         replicas = (replace(replica, votes=n > 0) if replica else None for replica, n in zip(listed, incarnations))
         return replace(self, replicas=tuple(replicas))
+
+
+def _name_replicas(indexes: list[int]) -> str:
+    """Return a phrase such as "replica 1" or "replicas 0, 1 and 3"."""
+    *others, last = map(str, indexes)
+    return f"replicas {', '.join(others)} and {last}" if others else f"replica {last}"
