@@ -20,6 +20,10 @@ var ErrOutdatedConfig = membership.ErrOutdated
 var errOtherMembers = fmt.Errorf("%w: the members have changed; get the current pbft.yaml from an operator, "+
 	"and start again with it", ErrOutdatedConfig)
 
+// errOutOfReach is the reason for distrusting a file that leads to f+1 replicas of a later epoch, but to no quorum.
+var errOutOfReach = errors.New("the replicas that answer are in a later epoch, and too few answer to confirm it; " +
+	"if a seal has moved the others, start again with the current file")
+
 // leftBehind reports whether the last round has found that the client needs a new configuration.
 func (c *Client) leftBehind() bool { return errors.Is(c.confirm.refusal, ErrOutdatedConfig) }
 
@@ -104,8 +108,14 @@ func (p privateClient) CheckFile() (known bool, outdated error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	connected := c.voters.Where(func(i int) bool { return c.conns[i].connected() })
-	if !c.voters.Decide(connected) {
-		return false, nil
+	if c.voters.Decide(connected) {
+		return true, membership.CheckFile(c.known, file, c.reached)
 	}
-	return true, membership.CheckFile(c.known, file, c.reached)
+
+	// No proof leads across a seal, so the client cannot follow one that has moved too many replicas.
+	later := c.voters.Where(func(i int) bool { return c.ahead().Has(i) && c.conns[i].info.Epoch > file.Epoch() })
+	if c.voters.Vouch(connected & later) {
+		return true, errOutOfReach
+	}
+	return false, nil
 }

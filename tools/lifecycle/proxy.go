@@ -131,7 +131,10 @@ func (r *run) checkAlert(ctx context.Context, s *step) (alerted bool, err error)
 	}
 	warnings := strings.Count(string(log), "the configuration file is out of date")
 	isOld := retired > 0 || moved > 0
-	if warnings > p.warnings && !isOld && !p.excused {
+
+	// Until a quorum has started after a seal, the proxy cannot tell whether the others have moved.
+	wasInDoubt := s.seals() && strings.Contains(string(log), "too few answer to confirm it")
+	if warnings > p.warnings && !isOld && !p.excused && !wasInDoubt {
 		return false, errors.New("the proxy has called a current file outdated")
 	}
 	p.warnings = warnings

@@ -104,7 +104,7 @@ func (p *program) patientListen(ctx context.Context) late.ListenFunc {
 	return late.Listen(ctx, p.log, p.listen)
 }
 
-// announce tells the user that a proxy has started.
+// announce tells the user that a proxy or a page is being served.
 func (p *program) announce(format string, args ...any) {
 	cli.Briefly(func() { fmt.Fprintf(p.stdout, "%s\nPress Ctrl-C to stop.\n", fmt.Sprintf(format, args...)) })
 }
@@ -185,23 +185,30 @@ func (p *program) proxyOptions(c *cluster) pbftclient.Options {
 
 	quiet := p.options
 	quiet.warn = nil
-	last := &cluster{file: c.file, own: c.own}
+	atStart := &cluster{file: c.file, own: c.own}
+	wasRegular := isRegular(quiet.config)
 	shared := private.Of(&o)
 	shared.Reread = func() (*membership.Cluster, error) {
-		// A pipe, or a copy that was provided only for the start, cannot be read again.
-		if info, err := os.Stat(quiet.config); err != nil || !info.Mode().IsRegular() {
-			return last.first()
+		switch {
+		case !wasRegular: // A pipe cannot be read again.
+			return atStart.first()
+		case !isRegular(quiet.config):
+			return nil, fmt.Errorf("the file %s is gone, or can no longer be reached", quiet.config)
 		}
 
 		now := &cluster{own: quiet.replicas}
 		if err := now.load(&quiet); err != nil {
 			return nil, err
 		}
-		last = now
-		return last.first()
+		return now.first()
 	}
 	private.Set(&o, shared)
 	return o
+}
+
+func isRegular(file string) bool {
+	info, err := os.Stat(file)
+	return err == nil && info.Mode().IsRegular()
 }
 
 // succession returns where a proxy whose client has the given options finds its next key, or nil if it has none.

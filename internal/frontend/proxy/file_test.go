@@ -3,11 +3,12 @@
 package proxy
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,7 @@ import (
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
+	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -103,30 +105,35 @@ func TestAClientWarnsOnceOfARetiredKeyInItsFile(t *testing.T) {
 	})
 }
 
+// watchFile runs a proxy's monitor with the cluster's present file. want checks its warnings so far, and its metric.
+func watchFile(
+	t *testing.T, c *replicatest.Cluster,
+) (onDisk *atomic.Pointer[config.Config], want func(warnings int, metric float64)) {
+	onDisk = new(atomic.Pointer[config.Config])
+	onDisk.Store(c.Config)
+	w := newWatcher(t, c, c.Config, privateapi.Shared{
+		Reread: func() (*membership.Cluster, error) { return membership.FromFile(onDisk.Load()) },
+	})
+
+	keeper := service.NewKeeper(w.Client, request.AdminClient, nil, w.log)
+	monitor := service.NewMonitor(keeper.Client, keeper.Unready, w.log)
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { keeper.Run(t.Context(), monitor) })
+
+	return onDisk, func(warnings int, metric float64) {
+		t.Helper()
+		w.wantWarnings(t, warnings)
+		if got := gauge(t, monitor, "pbft_proxy_config_outdated"); got != metric {
+			t.Errorf("the metric is %v, want %v", got, metric)
+		}
+	}
+}
+
 func TestAProxyReportsAnOutdatedFileUntilItIsReplaced(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartSigned(t, 5, "")
-		var onDisk atomic.Pointer[config.Config]
-		onDisk.Store(c.Config)
-		w := newWatcher(t, c, c.Config, privateapi.Shared{
-			Reread: func() (*membership.Cluster, error) { return membership.FromFile(onDisk.Load()) },
-		})
-
-		keeper := service.NewKeeper(w.Client, request.AdminClient, nil, w.log)
-		monitor := service.NewMonitor(keeper.Client, keeper.Unready, w.log)
-		ctx, stop := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		defer running.Wait()
-		defer stop()
-		running.Go(func() { keeper.Run(ctx, monitor) })
-
-		want := func(warnings int, metric float64) {
-			t.Helper()
-			w.wantWarnings(t, warnings)
-			if got := gauge(t, monitor, "pbft_proxy_config_outdated"); got != metric {
-				t.Errorf("the metric is %v, want %v", got, metric)
-			}
-		}
+		onDisk, want := watchFile(t, c)
 		change(t, c, setLimit(7000))
 		want(0, 0)
 
@@ -135,5 +142,50 @@ func TestAProxyReportsAnOutdatedFileUntilItIsReplaced(t *testing.T) {
 
 		onDisk.Store(current)
 		want(1, 0)
+	})
+}
+
+// sealAndMove starts the cluster again in a new epoch, with other ports for the given replicas.
+func sealAndMove(t *testing.T, c *replicatest.Cluster, moved ...int) {
+	c.Stop()
+	next := *c.Config
+	next.Epoch++
+	next.Sealed = nil
+	next.DataDir = t.TempDir()
+	next.Nodes = slices.Clone(next.Nodes)
+	for _, i := range moved {
+		free := testport.Listen(t)
+		next.Nodes[i].Port = int(netip.MustParseAddrPort(free.Addr().String()).Port())
+		free.Close()
+	}
+
+	var votes []string
+	for i := range next.Nodes {
+		sealed, err := replica.Seal(replica.SealOptions{Dir: c.DataDir(i), Config: &next, Index: i, KeyFile: c.Keys[i]})
+		check(t, err)
+		votes = append(votes, sealed.Vote)
+	}
+	next.Sealed = votes
+	c.Config = &next
+	c.RestartAll()
+	time.Sleep(20 * time.Second)
+}
+
+func TestAProxyTellsASealThatHasMovedItsQuorumFromAnOutage(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartSigned(t, 4, "durability: disk")
+		_, want := watchFile(t, c)
+		want(0, 0)
+
+		// The file is now older than the cluster, but still leads to it.
+		sealAndMove(t, c)
+		c.StopReplica(2)
+		c.StopReplica(3)
+		want(0, 0)
+
+		c.RestartAll()
+		want(0, 0)
+		sealAndMove(t, c, 2, 3)
+		want(1, 1)
 	})
 }
