@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"os/signal"
@@ -143,10 +144,10 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	}
 	defer ln.Close()
 	if !config.IsLoopback(host) {
-		names.Notef(stderr, "%s", ui.PublicWarning)
+		cli.Briefly(func() { names.Notef(stderr, "%s", ui.PublicWarning) })
 	}
 	if platform.Windows { // The replicas say so too, but only in their log files.
-		names.Notef(stderr, "%s", platform.TrialWarning)
+		cli.Briefly(func() { names.Notef(stderr, "%s", platform.TrialWarning) })
 	}
 	c, err := newCluster(app)
 	if err != nil {
@@ -163,11 +164,18 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	if err != nil {
 		return err
 	}
-	page, err := ui.New(ui.Options{Client: c.clientOptions(), Host: host, Controls: c, LoadClient: loadClient})
+
+	log, flush := cli.NewLog(stderr, "text", slog.LevelWarn)
+	defer flush()
+	page, err := ui.New(ui.Options{
+		Client: c.clientOptions(), Host: host, Controls: c, LoadClient: loadClient, Logger: log,
+	})
 	if err != nil {
 		return err
 	}
-	return o.serve(ctx, c, page, ln, func(hints []string) { o.printBanner(stdout, names, c, page.URL(ln.Addr()), hints) })
+	return o.serve(ctx, c, page, ln, func(hints []string) {
+		cli.Briefly(func() { o.printBanner(stdout, names, c, page.URL(ln.Addr()), hints) })
+	})
 }
 
 // serve runs the page, the load and the services until ctx ends or one of them fails.

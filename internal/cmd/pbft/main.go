@@ -114,7 +114,7 @@ func (p *program) main(args []string) int {
 // explain prints the error with which a command has ended.
 func (p *program) explain(cmd *cobra.Command, err error) {
 	write := func() { fmt.Fprint(p.stderr, p.names.Within(cmd).Describe(err)) }
-	if cmd.Name() == "serve" { // Its supervisor can restart it only once it has ended.
+	if cmd.Name() == "serve" || cmd.Name() == "ui" { // Its supervisor can restart it only once it has ended.
 		cli.Briefly(write)
 		return
 	}

@@ -40,7 +40,7 @@ func (p *program) serveUI(ctx context.Context, c *cluster, listen, name string) 
 	if err != nil {
 		return cli.Misused(err)
 	}
-	o := ui.Options{Client: c.clientOptions(), Host: host}
+	o := ui.Options{Client: c.clientOptions(), Host: host, Logger: p.log}
 	o.Client.ClientID, err = c.id(name)
 	if err != nil {
 		return err
@@ -55,8 +55,8 @@ func (p *program) serveUI(ctx context.Context, c *cluster, listen, name string) 
 		return err
 	}
 	if !config.IsLoopback(host) {
-		p.names.Notef(p.stderr, "%s", ui.PublicWarning)
+		cli.Briefly(func() { p.names.Notef(p.stderr, "%s", ui.PublicWarning) })
 	}
-	fmt.Fprintf(p.stdout, "Open %s\nPress Ctrl-C to stop.\n", server.URL(ln.Addr()))
+	p.announce("Open %s", server.URL(ln.Addr()))
 	return server.Serve(ctx, ln)
 }

@@ -3,12 +3,15 @@
 package pbft
 
 import (
+	"io"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
@@ -56,5 +59,70 @@ func TestBothProxiesServeAndStopAlthoughNothingReadsTheirOutput(t *testing.T) {
 			signals <- syscall.SIGTERM
 			testport.Until(t, "the proxy has stopped", func() bool { return len(ended) > 0 })
 		}
+	})
+}
+
+// startUntilStopped runs a command that listens, with the given output. stop sends it SIGTERM, and waits for its end.
+func startUntilStopped(t *testing.T, output io.Writer, args ...string) (stop func()) {
+	ln := testport.Listen(t)
+	signals := make(chan os.Signal, 1)
+	b := newTestbed("")
+	b.program.stdout = output
+	b.program.stderr = output
+	b.signals = signals
+	b.listen = func(string, string) (net.Listener, error) { return ln, nil }
+
+	ended := make(chan int, 1)
+	go func() { ended <- b.main(args) }()
+	time.Sleep(10 * time.Second)
+	if len(ended) > 0 {
+		t.Fatalf("%q has ended with %d", args, <-ended)
+	}
+
+	return func() {
+		signals <- syscall.SIGTERM
+		testport.Until(t, "the command has stopped", func() bool { return len(ended) > 0 })
+	}
+}
+
+func TestThePageStopsAlthoughNothingReadsItsOutput(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "")
+		key := filepath.Join(t.TempDir(), "viewer.pem")
+		r.want(t, exitOK, "grant", "viewer", "--key-file", key)
+
+		output := make(stalled)
+		defer close(output)
+		stop := startUntilStopped(t, output, "ui", "-c", r.file, "--key", key, "--listen", "0.0.0.0:0")
+		stop()
+	})
+}
+
+func TestAProxyReportsThatItsFileWasDeleted(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "")
+		key := filepath.Join(t.TempDir(), "proxy.pem")
+		r.want(t, exitOK, "grant", "web", "--key-file", key)
+
+		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = log.Close() })
+		logged := func(phrase string) bool {
+			text, _ := os.ReadFile(log.Name())
+			return strings.Contains(string(text), phrase)
+		}
+
+		stop := startUntilStopped(t, log, "serve", "-c", r.file, "--key", key)
+		defer stop()
+		if logged("out of date") {
+			t.Error("the proxy has called a current file out of date")
+		}
+
+		if err := os.Remove(r.file); err != nil {
+			t.Fatal(err)
+		}
+		testport.Until(t, "the proxy has missed its file", func() bool { return logged(r.file + " is gone") })
 	})
 }

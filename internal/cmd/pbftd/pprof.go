@@ -37,7 +37,10 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 		http.MaxBytesHandler(http.DefaultServeMux, 1<<20).ServeHTTP(w, r)
 	}
 
-	server := &http.Server{Handler: http.HandlerFunc(guard), ReadTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10}
+	server := &http.Server{
+		Handler: http.HandlerFunc(guard), ReadTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+	}
 	go localhttp.Serve(server, ln) //nolint:errcheck // Serve returns an error once closed
 	log.Info("serving profiles", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
 

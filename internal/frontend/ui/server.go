@@ -19,12 +19,14 @@
 package ui
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"embed"
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"net"
 	"net/http"
 	"path"
@@ -52,6 +54,8 @@ type Options struct {
 	Controls Controls
 	// LoadClient is the client id of the demo's load. If it is set, the page singles out all other requests as the user's.
 	LoadClient string
+	// Logger receives the errors of the HTTP server. If it is nil, they are discarded.
+	Logger *slog.Logger
 }
 
 // A Server serves the page for one cluster. Its methods are safe for concurrent use.
@@ -111,9 +115,11 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		s.stopwatch.clear()
 	}
 	ctx, cancel := context.WithCancel(ctx)
+	log := cmp.Or(s.o.Logger, slog.New(slog.DiscardHandler))
 	server := &http.Server{
 		Handler: s.handler(), BaseContext: func(net.Listener) context.Context { return ctx },
 		ReadTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { s.watcher.run(ctx, view) })
