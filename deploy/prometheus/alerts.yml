@@ -37,8 +37,8 @@ groups:
         annotations:
           summary: The replicas of {{ $labels.job }} refuse new writes.
           description: >-
-            A disk is low, and the running replicas with room are no quorum. "pbft status" names the others. Start any
-            that have stopped, and free some space as docs/disks.md describes.
+            A disk is low, and fewer than a quorum of replicas are running with enough free space. "pbft status" names
+            the others. Start any that have stopped, and free some space as docs/disks.md describes.
 
       # Replicas of release 0.5 and earlier lack pbft_connected_voters, so their links are counted instead.
       - alert: PBFTNoFaultTolerance
