@@ -5,8 +5,8 @@ import bisect
 import math
 import secrets
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
+from typing import NamedTuple
 
 from ._gate import MAX_IN_FLIGHT, Gate, wait_until
 
@@ -129,15 +129,9 @@ class Numbers:
         if collided:
             self._step = max(1, min(max(2 * self._step, _FIRST_STEP), self._window / 4))
 
-    @contextmanager
-    def hold(self, number: int) -> Iterator[None]:
+    def hold(self, number: int) -> AbstractContextManager[None]:
         """Keep this process's other requests from closing a number."""
-        bisect.insort(self._held, number)
-        try:
-            yield
-        finally:
-            self._held.remove(number)
-            self._wake()
+        return _Hold(self, number)
 
     async def await_turn(self, number: int, deadline: float) -> None:
         """Wait until a held number is close enough to the lowest one."""
@@ -148,3 +142,17 @@ class Numbers:
         """Have the waiting requests look again, because the end of the window may have moved."""
         self._freed.set()
         self._freed.clear()
+
+
+class _Hold(NamedTuple):
+    """Every write holds a number, and this costs much less than a generator."""
+
+    numbers: Numbers
+    number: int
+
+    def __enter__(self) -> None:
+        bisect.insort(self.numbers._held, self.number)
+
+    def __exit__(self, *exception: object) -> None:
+        self.numbers._held.remove(self.number)
+        self.numbers._wake()

@@ -76,7 +76,7 @@ class Service(Generic[W]):
         self._writer = writer
         self._moving = Chore()
         self._informants = Turns()
-        self._crowded = False
+        self.crowded = False  # Whether the next write must wait for a move.
         self._searches = 0
         self._next_search = 0.0
         self._successes = 0
@@ -90,7 +90,7 @@ class Service(Generic[W]):
         """Record a number that is proved to be lost. Writes that lose theirs together cause only one move."""
         if writer is self.current:
             self._successes = 0
-            self._crowded = self._crowded or time.monotonic() >= self._next_search
+            self.crowded = self.crowded or time.monotonic() >= self._next_search
 
     def go_home(self) -> None:
         """Leave an id that has been retired."""
@@ -98,14 +98,14 @@ class Service(Generic[W]):
 
     async def settle(self, deadline: float) -> None:
         """Move if a number has been lost. If that fails, the writes go on where they are."""
-        await self._moving.do(lambda: self._crowded, lambda: self._search(deadline), deadline)
+        await self._moving.do(lambda: self.crowded, lambda: self._search(deadline), deadline)
 
     async def _search(self, deadline: float) -> None:
         with suppress(PbftError):
             await self._move(min(deadline, time.monotonic() + _MOVE_PATIENCE))
         self._next_search = time.monotonic() + _FIRST_PAUSE * 2 ** min(self._searches, _MOST_DOUBLINGS)
         self._searches += 1
-        self._crowded = False
+        self.crowded = False
 
     async def _move(self, deadline: float) -> None:
         name = self._cluster.name

@@ -121,7 +121,7 @@ class Writer:
         job = _Job(op, check, kind, idempotency_key, grouped, renewal, alone=renewal)
         while True:
             async with self._queues_for(renewal).numbering.enter(deadline):  # Each loss may leave less room.
-                receipt = await self._scout(job, deadline) if self.service else None
+                receipt = await self._scout(job, deadline) if self._is_unsettled else None
                 if receipt := receipt or await self._try(job, deadline):
                     return receipt
 
@@ -136,6 +136,11 @@ class Writer:
     @property
     def _current(self) -> "Writer":
         return self.service.current if self.service else self
+
+    @property
+    def _is_unsettled(self) -> bool:
+        """Whether a service is about to move, or has yet to try its id. A settled one spares its writes those waits."""
+        return self.service is not None and (self.service.crowded or self._scouted is not self.service.current)
 
     def _queues_for(self, renewal: bool) -> _Queues:
         return self._renewals if renewal else self._queues
@@ -176,7 +181,8 @@ class Writer:
 
     async def _choose(self, job: _Job, deadline: float) -> "Writer":
         """Return the id for a write's next attempt, once it is ready to choose a number."""
-        await self._await_move(job, deadline)
+        if self._is_unsettled:
+            await self._await_move(job, deadline)
         writer = self._current
         try:
             await writer._prepare(writer._must_learn, writer._queues_for(job.renewal), deadline)
