@@ -94,7 +94,7 @@ func (m *members) absent() quorum.Set {
 	return quorum.NewVoters(m.Voters...).Where(func(i int) bool { return !m.status[i].takesPart() })
 }
 
-// isIndispensable reports whether the other replicas of c are no quorum without the given ones.
+// isIndispensable reports whether the other replicas of c cannot form a quorum without the given ones.
 func isIndispensable(c *config.Config, replicas quorum.Set) bool {
 	return !votersOf(c).Decide(presentIn(c) &^ replicas)
 }

@@ -18,7 +18,7 @@ import (
 // This file answers for a write whose result the replicas have not kept. Callers take any result that does not begin
 // with ERROR for a success, and many take a missing one for that too, so such an answer must never be silent.
 
-// resultGone is the status of such a write in the original API, and the reason in the ErrorInfo of errResultGone.
+// resultGone is the status of such a write for POST /request, and the reason in the ErrorInfo of errResultGone.
 const resultGone = "RESULT_GONE"
 
 // An executedWrite is what is known about the result of a write.

@@ -59,9 +59,9 @@ func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key stri
 	return out, nil
 }
 
-// orderOriginalKeyed is the part of Order for a request with an idempotency key. It waits for the outcome even if there
+// serveKeyedOrder is the part of Order for a request with an idempotency key. It waits for the outcome even if there
 // is a reply URL, because only that shows whether the call is a repeat or must be refused.
-func (a api) orderOriginalKeyed(
+func (a api) serveKeyedOrder(
 	ctx context.Context, in *pbftv1.OrderRequest, submit *pbftv1.SubmitRequest, key string,
 ) (*pbftv1.OrderResponse, error) {
 	first, err := a.orderKeyed(ctx, submit, orderFields, key)
@@ -109,7 +109,7 @@ func (a api) nameFirstWrite(out *pbftv1.OrderResponse, first *keyedOutcome) {
 	out.Warning = &warning
 }
 
-// executedOrder returns the response of the original API for an executed request, without its id.
+// executedOrder returns the response of POST /request for an executed request, without its id.
 func (a api) executedOrder(e *executedWrite) *pbftv1.OrderResponse {
 	out := &pbftv1.OrderResponse{
 		Status: resultGone, Seq: proto.Uint64(e.result.N), View: proto.Uint64(a.backend.Info().View), Warning: e.warning(),

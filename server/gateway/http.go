@@ -46,7 +46,7 @@ type route struct {
 	rpc    string            // rpc is the gRPC method whose policy applies to a POST.
 	plain  http.HandlerFunc  // plain is the handler, or nil if the route calls a service method.
 	stream http.HandlerFunc  // stream is like plain, but is called only after the checks of a service call.
-	legacy bool              // legacy is set if any Content-Type and any query are accepted.
+	lax    bool              // lax is set if any Content-Type and any query are accepted.
 	object bool              // object is set if the field "data" may be an object.
 	params map[string]uint64 // params maps each path or query parameter to its maximum, or to anyText.
 }
@@ -67,10 +67,10 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 
 	calls, err := s.newCalls()
 	return &httpHandler{s: s, calls: calls, routes: map[string]route{
-		"/request": {method: http.MethodPost, rpc: pbftv1.CompatService_Order_FullMethodName, legacy: true, object: true},
-		"/read":    {method: http.MethodPost, rpc: pbftv1.ClusterService_ReadText_FullMethodName, legacy: true, object: true},
+		"/request": {method: http.MethodPost, rpc: pbftv1.CompatService_Order_FullMethodName, lax: true, object: true},
+		"/read":    {method: http.MethodPost, rpc: pbftv1.ClusterService_ReadText_FullMethodName, lax: true, object: true},
 		"/view_change_request": {method: http.MethodPost, rpc: pbftv1.CompatService_RequestViewChange_FullMethodName,
-			legacy: true},
+			lax: true},
 		"/v1/submit":           {method: http.MethodPost, rpc: pbftv1.ClientService_Submit_FullMethodName},
 		"/v1/submit_group":     {method: http.MethodPost, rpc: pbftv1.ClusterService_SubmitGroup_FullMethodName},
 		"/v1/read":             {method: http.MethodPost, rpc: pbftv1.ReadService_Read_FullMethodName},
@@ -314,7 +314,7 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 
 // admitBody reads the body of a POST, or responds with an error.
 func (h *httpHandler) admitBody(w http.ResponseWriter, r *http.Request, rt *route, p policy, l *load) ([]byte, bool) {
-	if ct := r.Header.Get("Content-Type"); !rt.legacy && !isJSON(ct) {
+	if ct := r.Header.Get("Content-Type"); !rt.lax && !isJSON(ct) {
 		refuse(w, http.StatusUnsupportedMediaType, status.Newf(codes.InvalidArgument,
 			"Content-Type is %q, but must be application/json, text/plain, application/x-www-form-urlencoded (curl's default) "+
 				"or absent",
@@ -376,7 +376,7 @@ func (s *Server) writeCallError(_ context.Context, _ *runtime.ServeMux, _ runtim
 
 // checkParams refuses parameters that the generated code would ignore: unknown and repeated ones.
 func (rt *route) checkParams(u *url.URL, params url.Values) error {
-	if rt.legacy {
+	if rt.lax {
 		return nil
 	}
 

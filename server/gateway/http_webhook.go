@@ -367,8 +367,8 @@ func (s *Server) PostReply(p Posting) {
 	s.poster.add(item)
 }
 
-// postBody is the JSON body of a webhook. The fields of the original API come first, in their original order and with
-// the request echoed as it was sent. Newer fields follow.
+// postBody is the JSON body of a webhook. The fields keep the order in which they were released, and the request is
+// echoed as it was sent.
 type postBody struct {
 	Index    int    `json:"index"`
 	View     uint64 `json:"view"`

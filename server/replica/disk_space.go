@@ -17,8 +17,8 @@ import (
 
 // A full disk halts its replica, and identical replicas fill their disks at the same time. Each replica therefore
 // watches its own free space, and refuses new requests while there is still room for everything that it must write
-// anyway. It also tells its core, which tells the peers. If the running replicas with room are no quorum, the timers
-// are suspended, and those replicas refuse writes too, since the others would have to record them.
+// anyway. It also tells its core, which tells the peers. If the running replicas that still have room cannot form
+// a quorum, the timers are suspended, and those replicas refuse writes too, since the others would have to record them.
 
 // spaceCheck is the result of one check of the free space.
 type spaceCheck struct {
@@ -118,7 +118,7 @@ func (r *Replica) updateSpace(space storage.Space) {
 // checkSpace returns an error while the disk is too full for new requests.
 func (r *Replica) checkSpace() error { return r.lastSpace().low }
 
-// checkDisks is like checkSpace, but also returns an error while the voters with room are no quorum.
+// checkDisks is like checkSpace, but also returns an error while too few voters have room to form a quorum.
 func (r *Replica) checkDisks() error {
 	if err := r.checkSpace(); err != nil {
 		return err

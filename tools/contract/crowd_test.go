@@ -35,7 +35,7 @@ func testCrowd(t *testing.T, newCaller func(post poster, proxied bool) caller) {
 			}
 
 			var callers []caller
-			for _, post := range []poster{postOriginal, postJSON, callGRPC} {
+			for _, post := range []poster{postRequest, postJSON, callGRPC} {
 				callers = append(callers, newCaller(post, !noKeys))
 			}
 

@@ -7,7 +7,7 @@ import "context"
 // entrances lists every way of sending a request.
 var entrances = []entrance{
 	// The manual teaches these, which name each write with an idempotency key.
-	{name: "keyed-proxy-request", caller: viaProxy(postOriginal)},
+	{name: "keyed-proxy-request", caller: viaProxy(postRequest)},
 	{name: "keyed-proxy-v1-submit", caller: viaProxy(postJSON)},
 	{name: "keyed-proxy-grpc", caller: viaProxy(callGRPC)},
 	{name: "keyed-proxy-client-url", caller: viaProxy(postWithURL)},
@@ -21,20 +21,20 @@ var entrances = []entrance{
 	{name: "keyed-python-service", caller: keyed(pythonLibrary.submitWithKey), groups: true, service: true},
 	{name: "keyed-typescript-service", caller: keyed(typeScriptLibrary.submitWithKey), groups: true, service: true},
 
-	{name: "keyed-request", caller: atReplica(postOriginal), noKeys: true},
+	{name: "keyed-request", caller: atReplica(postRequest), noKeys: true},
 	{name: "keyed-v1-submit", caller: atReplica(postJSON), noKeys: true},
 	{name: "keyed-grpc", caller: atReplica(callGRPC), noKeys: true},
 	{name: "keyed-client-url", caller: atReplica(postWithURL), noKeys: true},
 	{name: "keyed-go-unsigned", caller: keyed(goLibrary.submitWithKey), noKeys: true},
 
-	// The rest rely on numbers and sessions, which the programs of earlier releases use. The original API has no field
+	// The rest rely on numbers and sessions, which the programs of earlier releases use. POST /request has no field
 	// for a signature, so a cluster with keys offers it only through the proxy.
-	{name: "request", caller: plain{post: postOriginal}, noKeys: true},
+	{name: "request", caller: plain{post: postRequest}, noKeys: true},
 	{name: "v1-submit", caller: plain{post: postJSON}},
 	{name: "v1-submit-sessions", caller: plain{post: postJSON, sessions: true}},
 	{name: "v1-submit-unsigned", caller: plain{post: postJSON, sessions: true}, noKeys: true},
 	{name: "grpc", caller: plain{post: callGRPC, sessions: true}},
-	{name: "proxy-request", caller: plain{post: postOriginal, proxied: true}},
+	{name: "proxy-request", caller: plain{post: postRequest, proxied: true}},
 	{name: "proxy-v1-submit", caller: plain{post: postJSON, proxied: true, sessions: true}},
 	{name: "proxy-grpc", caller: plain{post: callGRPC, proxied: true, sessions: true}},
 	{name: "pbft-submit", caller: submitCommand{}},
@@ -53,11 +53,11 @@ var entrances = []entrance{
 	{name: "look-up", caller: plain{post: lookUpFirst, sessions: true}, noKeys: true},
 	{name: "proxy-look-up", caller: plain{post: lookUpFirst, proxied: true, sessions: true}},
 
-	{name: "automatic-request", caller: automatic{post: postOriginal}, noKeys: true},
+	{name: "automatic-request", caller: automatic{post: postRequest}, noKeys: true},
 	{name: "automatic-v1-submit", caller: automatic{post: postJSON}, noKeys: true},
 	{name: "automatic-grpc", caller: automatic{post: callGRPC}, noKeys: true},
 	{name: "automatic-client-url", caller: automatic{post: postWithURL}, noKeys: true},
-	{name: "proxy-automatic-request", caller: automatic{post: postOriginal, proxied: true}},
+	{name: "proxy-automatic-request", caller: automatic{post: postRequest, proxied: true}},
 	{name: "proxy-automatic-v1-submit", caller: automatic{post: postJSON, proxied: true}},
 	{name: "proxy-automatic-grpc", caller: automatic{post: callGRPC, proxied: true}},
 	{name: "proxy-automatic-client-url", caller: automatic{post: postWithURL, proxied: true}},

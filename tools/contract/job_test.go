@@ -21,7 +21,7 @@ type job struct {
 	lab      *lab
 	entrance entrance
 	index    int    // index counts the jobs of one entrance.
-	id       uint64 // id is the client id after the key's name. The original API allows only numbers.
+	id       uint64 // id is the client id after the key's name. POST /request allows only numbers.
 	op       string
 
 	timeout  time.Duration

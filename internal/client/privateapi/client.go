@@ -79,7 +79,8 @@ type Client interface {
 	// and needs no right. Low disks make no difference.
 	CheckOrdering(ctx context.Context) error
 
-	// Refuses reports whether so many voters say that the given service is not serving that the rest are no quorum.
+	// Refuses reports whether so many voters say that the given service is not serving that the rest cannot form a
+	// quorum.
 	// It needs no right either.
 	Refuses(ctx context.Context, service string) bool
 

@@ -17,8 +17,7 @@ import (
 // maxAnswer is how much of a replica's response is read, in bytes.
 const maxAnswer = 64 << 10
 
-// orderRequest is the body of POST /request, with the fields in the order of the
-// original API.
+// orderRequest is the body of POST /request, with the fields in the order in which the original client sent them.
 type orderRequest struct {
 	ID        [2]uint64 `json:"id"`
 	ClientURL string    `json:"client_url"`

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// A server chooses an automatic client id for a caller that names none. Such an id is a number below 2^53, because the
-// original API has no other ids. It consists of eight fixed digits that a caller is unlikely to pick, six that stand
+// A server chooses an automatic client id for a caller that names none. Such an id is a number below 2^53, because
+// POST /request has no other ids. It consists of eight fixed digits that a caller is unlikely to pick, six that stand
 // for the server, and up to two that count the server's ids. The first fourteen digits are its stem.
 const automaticPrefix = "72380000"
 

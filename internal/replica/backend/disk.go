@@ -14,8 +14,8 @@ type LowDisk struct{ Reason string }
 
 func (e LowDisk) Error() string { return e.Reason }
 
-// ErrLowDisks is the error of a server that refuses writes because a disk is low, and the running voters
-// with room are no quorum.
+// ErrLowDisks is the error of a server that refuses writes because a disk is low, and too few running voters have
+// enough free space to form a quorum.
 var ErrLowDisks error = LowDisk{Reason: `the cluster refuses new writes, because too many replicas are low on disk ` +
 	`space or down; "pbft status" shows which ones (see docs/disks.md#a-full-disk)`}
 

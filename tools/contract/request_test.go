@@ -17,8 +17,8 @@ import (
 // replyPatience is how long a job waits for replies to its URL before it sends the request again.
 const replyPatience = 5 * time.Second
 
-// An original is the body of POST /request. It also holds the identity in a response.
-type original struct {
+// A requestBody is the body of POST /request. It also holds the identity in a response.
+type requestBody struct {
 	ID        []uint64 `json:"id,omitempty"`
 	Session   uint64   `json:"session,omitempty"`
 	Since     uint64   `json:"since,omitempty"`
@@ -26,10 +26,10 @@ type original struct {
 	ClientURL string   `json:"client_url,omitempty"`
 }
 
-func postOriginal(ctx context.Context, to endpoint, s submission) answer { return to.order(ctx, s, "") }
+func postRequest(ctx context.Context, to endpoint, s submission) answer { return to.order(ctx, s, "") }
 
 func (e endpoint) order(ctx context.Context, s submission, replyURL string) answer {
-	o := original{Session: s.Session, Since: s.Since, Data: string(s.Op), ClientURL: replyURL}
+	o := requestBody{Session: s.Session, Since: s.Since, Data: string(s.Op), ClientURL: replyURL}
 	if client, err := strconv.ParseUint(s.Client, 10, 64); err == nil {
 		o.ID = []uint64{client, s.Number}
 	}

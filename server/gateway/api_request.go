@@ -11,7 +11,8 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
-// This file implements the original API: POST /request and POST /view_change_request.
+// This file serves POST /request, which is how callers without a library write, and POST /view_change_request. Over
+// gRPC, both belong to CompatService.
 
 var orderFields = fieldNames{number: "id[1]", op: "data", replyURL: "client_url", clientTime: "timestamp"}
 
@@ -29,7 +30,7 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 	case err != nil:
 		return nil, err
 	case key != "":
-		return a.orderOriginalKeyed(ctx, in, submit, key)
+		return a.serveKeyedOrder(ctx, in, submit, key)
 	}
 
 	automatic := submit.GetClient() == ""
@@ -63,7 +64,7 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 	return out, nil
 }
 
-// asSubmit validates the fields that only the original API has, and translates the request.
+// asSubmit validates the fields that only POST /request has, and translates the request.
 func asSubmit(in *pbftv1.OrderRequest) (*pbftv1.SubmitRequest, error) {
 	out := &pbftv1.SubmitRequest{
 		Session: in.GetSession(), Since: in.Since, IdempotencyKey: in.IdempotencyKey,
