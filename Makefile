@@ -8,7 +8,7 @@ FUZZTIME ?= 500000x
 export GOFLAGS := -tags=pebblegozstd -trimpath $(shell go env GOFLAGS)
 
 .DEFAULT_GOAL := help
-.PHONY: help build release quick test long race lint generate api breaking vuln fuzz sim mutations faults
+.PHONY: help build release quick test long race lint generate api breaking vuln fuzz explore sim mutations faults
 .PHONY: browser pictures platforms lifecycle wan libraries contract liar etcd-diff etcd-faults etcd-compat compare ci ci-all run
 
 help: ## list these targets
@@ -50,7 +50,10 @@ vuln: ## look for known vulnerabilities, using the current database
 	bash .ci/run vuln
 
 fuzz: ## run every fuzz target on FUZZTIME new inputs (default: 500000x)
-	FUZZEXPLORE=true FUZZTIME=$(FUZZTIME) bash .ci/run fuzz
+	FUZZTIME=$(FUZZTIME) bash .ci/run fuzz
+
+explore: ## look for new faults for about half an hour, as CI does every night; DAY=20823 repeats a night's seeds (needs Linux)
+	DAY=$(DAY) bash .ci/run explore
 
 sim: ## simulate SEEDS=20000 clusters starting at seed FIRST=0, or run for a time with FOR=10m; READS=1 selects the seeds with liars and reads
 	go run ./server/sim/explore $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),20000)) -first $(or $(FIRST),0) $(if $(READS),-reads)
@@ -106,7 +109,7 @@ compare: ## run the same loads against this service, etcd and CometBFT (needs Li
 ci: ## run the gate, which every change must pass
 	bash .ci/run
 
-ci-all: ## run the gate and the slower checks, as CI does every night
+ci-all: ## run the gate and the slower checks, as before a release
 	bash .ci/run all
 
 run: ## run all replicas of pbft.yaml on this machine

@@ -1,5 +1,6 @@
-# Runs all checks every night, including those that are too slow for the gate. A step that cannot run fails here, so
-# those that need root have jobs of their own. A test in internal/testing/lint checks that no step is left out.
+# Looks for new faults with new seeds, and runs the checks that are too slow for the gate. A step that cannot run fails
+# here, so those that need root have jobs of their own. A test in internal/testing/lint checks that no step is left out
+# or run twice.
 name: Nightly
 
 on:
@@ -18,12 +19,16 @@ jobs:
       fail-fast: false
       matrix:
         command:
-          - bash .ci/run all versions format test suites samples seeds lint tidy proto generated breaking deploy mutations
-          - bash .ci/run all released race lifecycle examples browser libraries contract etcd
-          - bash .ci/run all vuln platforms processors tools package balancers stubs deployed fuzz slow
-          - bash .ci/run all liar
-          - bash .ci/run sweeps
-          - bash .ci/run longrace
+          - bash .ci/run explore
+          - bash .ci/run all released lifecycle browser libraries contract etcd
+          - bash .ci/run all tidy vuln platforms processors tools package balancers stubs deployed
+          # These two are the longest, and have the same cases every time, so they take turns.
+          - |
+            if (($(date +%s) / 86400 % 2)); then
+              bash .ci/run sweeps
+            else
+              bash .ci/run longrace
+            fi
           - sudo --preserve-env env "PATH=$PATH" bash .ci/run all systemd image secrets growth
           - sudo --preserve-env env "PATH=$PATH" bash .ci/run faults
           - bash .ci/run compat
@@ -41,6 +46,6 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - if: endsWith(matrix.command, 'compat') || contains(matrix.command, 'balancers')
         uses: mamba-org/setup-micromamba@v2
-      # The examples run in namespaces of their own, which Ubuntu denies to ordinary users by default.
+      # Some tests run in namespaces of their own, which Ubuntu denies to ordinary users by default.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: ${{ matrix.command }}

@@ -26,17 +26,20 @@ func TestEveryTestRunsInSomeTier(t *testing.T) {
 	report(t, checkTiers(sources, func(dir string) bool { return slices.Contains(tested, moduleOf(dir)) }))
 }
 
-func TestTheWorkflowsRunEveryStep(t *testing.T) {
+func TestTheWorkflowsRunEveryStepOnce(t *testing.T) {
 	t.Chdir(root)
 	script := readFile(t, ".ci/run")
 	gate := arrayIn(t, script, "gate")
-	full := slices.Concat(gate, arrayIn(t, script, "beyond"))
+	report(t, checkWorkflow(readFile(t, ".github/workflows/ci.yml"), gate))
 
-	report(t, checkWorkflow(readFile(t, ".github/workflows/ci.yml"), "bash .ci/run", gate))
-
-	nightly := readFile(t, ".github/workflows/nightly.yml")
-	report(t, checkWorkflow(nightly, "bash .ci/run all", full))
-	report(t, checkWorkflow(nightly, "bash .ci/run", []string{"sweeps", "longrace", "faults", "compat"}))
+	// The gate has run on every change, so the night repeats only those of its steps that do more in the full tier.
+	nightly := arrayIn(t, script, "separate")
+	for _, step := range slices.Concat(gate, arrayIn(t, script, "beyond")) {
+		if !slices.Contains(gate, step) || strings.Contains(functionIn(t, script, step), "$full") {
+			nightly = append(nightly, "all "+step)
+		}
+	}
+	report(t, checkWorkflow(readFile(t, ".github/workflows/nightly.yml"), nightly))
 }
 
 func TestTheGateRunsTheTestCommandOfTheREADME(t *testing.T) {
@@ -72,6 +75,16 @@ func arrayIn(t *testing.T, script, name string) []string {
 	return strings.Fields(match[1])
 }
 
+// functionIn returns the text of a function that a shell script declares.
+func functionIn(t *testing.T, script, name string) string {
+	t.Helper()
+	text := regexp.MustCompile(`(?ms)^` + name + `\(\) \{.*?^\}`).FindString(script)
+	if text == "" {
+		t.Fatalf("the script has no function %s", name)
+	}
+	return text
+}
+
 // moduleOf returns the directory of the module that a directory belongs to.
 func moduleOf(dir string) string {
 	for ; dir != "."; dir = path.Dir(dir) {
@@ -82,20 +95,29 @@ func moduleOf(dir string) string {
 	return dir
 }
 
-// checkWorkflow finds the steps that no line of a workflow passes to the command.
-func checkWorkflow(workflow, command string, steps []string) (problems []string) {
-	var named []string
+// checkWorkflow compares the steps that a workflow runs with those that it should run once each. A step of the full
+// tier is written as "all NAME".
+func checkWorkflow(workflow string, wanted []string) (problems []string) {
+	missing := slices.Clone(wanted)
 	for line := range strings.Lines(workflow) {
 		line, _, _ = strings.Cut(line, "#")
-		if _, arguments, found := strings.Cut(line, command+" "); found {
-			named = append(named, strings.Fields(arguments)...)
+		_, arguments, _ := strings.Cut(line, "bash .ci/run ")
+		arguments, full := strings.CutPrefix(arguments, "all ")
+
+		for step := range strings.FieldsSeq(arguments) {
+			if full {
+				step = "all " + step
+			}
+			if i := slices.Index(missing, step); i >= 0 {
+				missing = slices.Delete(missing, i, i+1)
+			} else {
+				problems = append(problems, fmt.Sprintf("the workflow repeats the work of bash .ci/run %s", step))
+			}
 		}
 	}
 
-	for _, step := range steps {
-		if !slices.Contains(named, step) {
-			problems = append(problems, fmt.Sprintf("no job of the workflow runs %s %s", command, step))
-		}
+	for _, step := range missing {
+		problems = append(problems, fmt.Sprintf("no job of the workflow runs bash .ci/run %s", step))
 	}
 	return problems
 }
@@ -185,6 +207,8 @@ func TestCheckTiers(t *testing.T) {
 }
 
 func TestCheckWorkflow(t *testing.T) {
-	const workflow = "- bash .ci/run all lint\n- bash .ci/run race\n# - bash .ci/run all fuzz\n"
-	want(t, checkWorkflow(workflow, "bash .ci/run all", []string{"lint", "race", "fuzz"}), "all race", "all fuzz")
+	const workflow = "- bash .ci/run all lint tidy\n- bash .ci/run race\n# - bash .ci/run all fuzz\n- bash .ci/run all tidy\n"
+	want(t, checkWorkflow(workflow, []string{"all lint", "all tidy", "all race", "all fuzz"}),
+		"repeats the work of bash .ci/run race", "repeats the work of bash .ci/run all tidy",
+		"runs bash .ci/run all race", "runs bash .ci/run all fuzz")
 }

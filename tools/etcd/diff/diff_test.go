@@ -43,6 +43,12 @@ func TestTheProxyBehavesLikeEtcd(t *testing.T) {
 	}
 	for seed := first; seed < first+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Cleanup(func() {
+				if t.Failed() {
+					t.Logf("repeat: go -C tools/etcd test ./diff -run Proxy -seed %d -seeds 1 -ops %d", seed, *ops)
+				}
+			})
+
 			reference := startEtcd(t)
 			c := cluster.Start(t, cluster.Options{})
 			strict := seed%2 == 1
@@ -65,7 +71,7 @@ func TestTheProxyBehavesLikeEtcd(t *testing.T) {
 			}
 			for _, part := range parts {
 				if found := s.run(part); found != "" {
-					t.Fatalf("%s\nto repeat this: go -C tools/etcd test ./diff -run Proxy -seed %d -ops %d", found, seed, *ops)
+					t.Fatal(found)
 				}
 			}
 			t.Logf("no difference in %d calls and %d events", s.step, s.seen["events"])
