@@ -72,8 +72,8 @@ func (r *Read) Add(voters quorum.Voters, from Sender, a Answer) (_ Result, confi
 	return r.byBatch(voters)
 }
 
-// dated returns the answers by batch. Most reads end with a quorum of equal answers, and never need that.
-func (r *Read) dated() *quorum.Read[crypto.Digest] {
+// perBatch returns the answers by batch. Most reads end with a quorum of equal answers, and never need that.
+func (r *Read) perBatch() *quorum.Read[crypto.Digest] {
 	for ; r.counted < len(r.first.ballots); r.counted++ {
 		if b := &r.first.ballots[r.counted]; b.hasN {
 			r.batches.AddCurrent(b.Replica, b.n, b.key)
@@ -83,7 +83,8 @@ func (r *Read) dated() *quorum.Read[crypto.Digest] {
 }
 
 // AddPinned counts a replica's answer as of batch n, and returns the result if it is confirmed now. The caller must
-// pass only one answer for each query that it has sent.
+// pass only one answer for each query that it has sent. The answer's epoch does not matter: it plays no part in choosing
+// the batch, and the state as of a batch never changes.
 func (r *Read) AddPinned(voters quorum.Voters, from Sender, n uint64, v ReadVote) (_ Result, confirmed bool) {
 	if v.IsZero() {
 		return Result{}, false
@@ -113,9 +114,9 @@ func (r *Read) byBatch(voters quorum.Voters) (_ Result, confirmed bool) {
 // agreedBatch returns a digest that f+1 voters have given as of the same batch, if that batch is recent enough.
 func (r *Read) agreedBatch(voters quorum.Voters) (n uint64, digest crypto.Digest, ok bool) {
 	if r.Given {
-		return r.dated().From(voters, r.At)
+		return r.perBatch().From(voters, r.At)
 	}
-	return r.dated().Latest(voters)
+	return r.perBatch().Latest(voters)
 }
 
 func (r *Read) valueOf(digest crypto.Digest) (value []byte, ok bool) {
@@ -145,14 +146,14 @@ func (r *Read) Clear() {
 // Answered returns the replicas that have given a first answer, with or without a result.
 func (r *Read) Answered() quorum.Set { return r.answered }
 
-// Dated returns the replicas whose first answers have said which batch they reflect.
-func (r *Read) Dated() quorum.Set { return r.dated().Heard() }
+// WithBatch returns the replicas whose first answers have said which batch they reflect.
+func (r *Read) WithBatch() quorum.Set { return r.perBatch().Heard() }
 
 // AnsweredAt returns the replicas that have given a result as of batch n.
-func (r *Read) AnsweredAt(n uint64) quorum.Set { return r.dated().Answered(n) }
+func (r *Read) AnsweredAt(n uint64) quorum.Set { return r.perBatch().Answered(n) }
 
 // Floor returns the batch to which the read should be pinned, or false until a quorum has named its batches.
-func (r *Read) Floor(voters quorum.Voters) (uint64, bool) { return r.dated().Batch(voters) }
+func (r *Read) Floor(voters quorum.Voters) (uint64, bool) { return r.perBatch().Batch(voters) }
 
 // Agreed returns a batch as of which the result's digest is confirmed.
 func (r *Read) Agreed(voters quorum.Voters) (n uint64, ok bool) {
@@ -177,7 +178,7 @@ func (r *Read) Outvoted(voters quorum.Voters) quorum.Set {
 	if most, _ := r.Leading(); most == r.answered && r.counted == 0 && !r.Given {
 		return 0 // All answers are equal.
 	}
-	return r.dated().Outvoted(voters)
+	return r.perBatch().Outvoted(voters)
 }
 
 // Useless returns the replicas whose first answers did not help: they withheld the result, or a quorum of the others

@@ -1,17 +1,30 @@
 // Package replies decides when a client may believe what the replicas have told it. Up to f of them may lie, so the
 // rules are these:
 //
-//   - The results of a batch need the same digest from f+1 voters (blocks.go).
+//   - A block, which holds one session's results from one batch, needs the same digest from f+1 voters (blocks.go).
 //   - The outcome of one request needs f+1 voters too, but "not executed" and a refusal need a quorum (request.go).
-//   - A read needs a quorum, or f+1 voters as of a batch that a quorum has shown to be recent enough (read.go).
+//   - A read needs equal answers from a quorum. If writes make them differ, the read is pinned to the earliest batch
+//     that a quorum's answers do not exceed, and needs f+1 voters as of one batch from there on (read.go).
+//
+// A pinned read is fresh because every quorum includes a correct replica that knows of any given write that was
+// answered before the read began, and that replica answers only once it has executed the write. Quorums of different
+// epochs need not overlap, so a replica's first answer must come from the epoch of the voters. Its answer as of a given
+// batch needs no such check, because an executed batch has the same state in every epoch.
 //
 // Two types make those rules hard to break. A Vote is either a digest, or a value that this package has copied and
 // hashed itself, so a value cannot travel under another's digest. A count holds one vote for each replica, and is the
 // only holder of unconfirmed values, which it charges to their senders (count.go).
 //
-// The caller authenticates each sender, and matches each reply to its question. The package uses no clocks, locks,
-// goroutines or I/O, so the Go client and the simulator run the same code. Its types are not safe for concurrent use,
-// and their zero values are empty.
+// The rules are safe only if the caller does the following:
+//
+//   - It authenticates each sender, and matches each reply to its question. A digest may also arrive as a voucher, which
+//     is a MAC that another replica has passed on. It counts as a vote of its issuer once the caller has checked it.
+//   - It passes in voters that a quorum has recently confirmed, because any number of former members may lie.
+//   - It drops a replica's votes when that replica's key changes. Votes are stored by index, so those of the retired key
+//     would count as its successor's.
+//
+// The package uses no clocks, locks, goroutines or I/O, so the Go client and the simulator run the same code. Its types
+// are not safe for concurrent use, and their zero values are empty.
 package replies
 
 import (

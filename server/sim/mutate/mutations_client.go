@@ -74,7 +74,7 @@ var clientMutations = []mutation{
 		{readRepliesFile, " || a.Epoch != r.Epoch", ""},
 	}},
 	{id: "c14", what: "a pinned read ignores the floor", scenario: readSteps, patches: []patch{
-		{readRepliesFile, "r.dated().Latest(voters)", "r.dated().From(voters, 0)"},
+		{readRepliesFile, "r.perBatch().Latest(voters)", "r.perBatch().From(voters, 0)"},
 	}},
 	{id: "c15", what: "the MAC of a voucher for a read is not checked", scenario: readSteps, patches: []patch{
 		{voucherFile, " && v.MAC.Equal(k.voucherKey.Read(v.Epoch, read.id, read.op, v.Digest))", ""},
