@@ -24,7 +24,8 @@ import (
 // nor does a stream that moves to a new primary (conn_move.go).
 
 const (
-	// confirmGrace is how long the client waits for the other replicas once a quorum has answered.
+	// confirmGrace is how long the client waits for the other replicas once a quorum has answered. A new client waits
+	// as long for the primary's first stream, because a request that goes through a backup takes one network delay more.
 	confirmGrace = 20 * time.Millisecond
 
 	// maxRecheck is the longest pause before an inconclusive round is repeated, for example while a replica claims

@@ -14,6 +14,9 @@ import (
 // stream only to the likely successor, and keeps its tickets. Once the successor says that it leads, the client makes a
 // roll call through it, in which the other replicas vouch for their epoch and view. A quorum thus confirms the new
 // stream, just as its greetings would. If anything else happens, the client returns to all streams after all.
+//
+// A frozen primary gives no sign on which to move. Its clients wait until their requests count as lost, and then need
+// all streams, in order to send those requests to the backups.
 
 // A move is the client's way from one primary to the next.
 type move struct {
@@ -192,7 +195,8 @@ func (c *Client) loseFormer() {
 }
 
 // noticeStored handles a request that the primary says it has executed earlier. No vouchers follow a stored result, so
-// the other replicas can confirm it only on streams of their own.
+// the other replicas can confirm it only on streams of their own. This affects the requests that were being ordered
+// when the former primary died, which in a small, busy crowd may be a third of all that are outstanding.
 func (c *Client) noticeStored() {
 	switch state := &c.streams; {
 	case state.move.former != nil && state.move.former.up:

@@ -11,11 +11,15 @@ import (
 // handle a stream's messages in order, so the answer to any later query shows what they may have missed.
 //
 // The first request that is sent after an Open is its pilot, and the replica is asked for the pilot's outcome. If it
-// has not executed the pilot, it has not executed the later requests either, and will report them all. Otherwise it is
-// asked about those too. An Open thus normally costs one query, however many requests are outstanding.
+// has not executed the pilot, it has not executed the later requests either, because the primary orders a session's
+// requests as they arrive. It will then report them all. Otherwise it is asked about those too. An Open thus normally
+// costs one query, however many requests are outstanding.
 //
 // Many sessions are opened for a single request, and the queries would add a tenth to their cost. While the pilot is
 // its session's only request, they are therefore put off until there is a reply to it that the others fail to confirm.
+//
+// Vouchers need no pilot. The primary subscribes to them before it orders the request, and a backup that is ahead
+// vouches for its recent blocks too.
 
 // An opening is the state of a session's latest Open on one stream.
 type opening struct {

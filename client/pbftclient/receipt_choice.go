@@ -9,7 +9,11 @@ import (
 )
 
 // This file chooses the replica that is asked first for a proof (docs/internals/client.md). That is the nearest one, as
-// long as it is no slower than a more distant one.
+// long as it is no slower than a more distant one, its rival.
+//
+// Questions are raced against the rival instead of being timed, because a page waits for changes, so its time says
+// nothing. A replica that notices a race from the rival's request for its signature could be prompt only then. It still
+// cannot delay a proof beyond Client.proofHedge.
 
 const (
 	// avoidFor is how long a replica is not asked first after another has overtaken it.

@@ -21,7 +21,8 @@ const (
 	// the same in all releases, or they would not vouch for the changes of the same batches.
 	noteOverhead = 64
 
-	// The recent past is kept for pastTicks after a reader has asked for it, and within these limits.
+	// The recent past is kept for pastTicks after a reader has asked for it, and within these limits. All readers share
+	// it, so that the memory does not grow with the number of mirrors that are copying.
 	pastTicks      = 1000
 	maxPastBytes   = 32 << 20
 	maxPastBatches = 4096

@@ -22,7 +22,8 @@ func IsReceipt(s pbftv1.Subject) bool {
 	return s == pbftv1.Subject_SUBJECT_RECEIPT || s == pbftv1.Subject_SUBJECT_DATED_RECEIPT
 }
 
-// A DatedReceipt is what an answer of SUBJECT_DATED_RECEIPT says.
+// A DatedReceipt is what an answer of SUBJECT_DATED_RECEIPT says. It has a subject of its own, because a page of the
+// log would disclose other requests, and a filtered one would prove a false absence.
 type DatedReceipt struct {
 	Receipt  *pbftv1.Receipt // Receipt has neither signatures nor a chain.
 	AgreedUS int64           // AgreedUS is the agreed time of the batch that executed the request.

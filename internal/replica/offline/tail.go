@@ -65,7 +65,8 @@ func (t *Tail) UpTo(n uint64) *Tail {
 }
 
 // Trimmed returns t without the idle batches at its end, except for those up to batch n. Replicas without a quorum
-// still propose empty batches and requests to rejoin. These have answered no client, and would only split the votes.
+// still propose empty batches and requests to rejoin. These have answered no client, and would only split the votes. A
+// timer that one of them has fired will fire again.
 func (t *Tail) Trimmed(n uint64) *Tail {
 	trimmed := *t
 	for trimmed.Last() > max(t.Committed, n) && trimmed.Batches[len(trimmed.Batches)-1].isIdle() {

@@ -14,7 +14,8 @@ const (
 	maxSpans   = 8192    // the number of spans beyond which neighbours are merged
 
 	// A span is full once its weight, which counts bytes of history and bits of its filter, reaches fullWeight. At that
-	// point a quarter of the bits are set at most, so one in 65,536 absent keys matches.
+	// point a quarter of the bits are set at most, so one in 65,536 absent keys matches. Merged spans match more
+	// often, so searches slow down beyond about 8 GB of history, or 8 million separately sent requests.
 	fullWeight = 1 << 20
 	bitWeight  = 4 * fullWeight / filterBits
 

@@ -63,6 +63,7 @@ const (
 
 	// While the replica executes requests, it transfers pages for only one part in busyShare of the time. minPageTicks
 	// limits their rate where they are too quick to measure, and burstTicks is the unused time that may be made up for.
+	// The scenario "refill" of tools/faults fails if refilling costs a client more than a fifth of its throughput.
 	busyShare    = 16
 	minPageTicks = 8
 	burstTicks   = 10

@@ -13,7 +13,8 @@ import (
 
 const second = 1_000_000
 
-// These are the budgets for execution time and for the history.
+// These are the budgets for execution time and for the history, which docs/time.md promises. The history is charged
+// with the events and stored changes of those timers that set further timers.
 const (
 	timeShare = 2
 	timeBurst = 200_000
