@@ -24,6 +24,8 @@ import (
 func (c *Client) confirmedProof(
 	ctx context.Context, fetch func(*clusterview.View) (*pbftv1.ProveResponse, error),
 ) (*pbftv1.ProveResponse, *clusterview.View, error) {
+	c.awaitReplicas(ctx)
+
 	for {
 		view, err := c.proofView(ctx)
 		if err != nil {

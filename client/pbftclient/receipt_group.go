@@ -19,11 +19,16 @@ func (c *Client) relayGroup(
 	ctx context.Context, in *pbftv1.SubmitGroupRequest, group *request.GroupView,
 ) (*pbftv1.SubmitGroupResponse, error) {
 	var out *pbftv1.SubmitGroupResponse
-	_, err := c.chainedProof(ctx, in.GetProofsAfter(), func(view *clusterview.View) (_ *pbftv1.ProveResponse, err error) {
+	proof, view, err := c.confirmedProof(ctx, func(view *clusterview.View) (_ *pbftv1.ProveResponse, err error) {
 		out, err = c.fetchGroupProof(ctx, view, in, group)
 		return &pbftv1.ProveResponse{Answer: out.GetAnswer()}, err
 	})
 	if err != nil {
+		return nil, err
+	}
+
+	// The proof shares its answer with out, which therefore gets the chain too.
+	if err := c.addChain(ctx, view, proof, in.GetProofsAfter()); err != nil {
 		return nil, err
 	}
 	return out, nil
