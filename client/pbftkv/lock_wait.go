@@ -43,13 +43,31 @@ const (
 // Locks need the application kv and version 8 of the rules. A cluster without them, like invalid options, causes an
 // error that matches [pbftclient.ErrInvalid].
 func (s *Store) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
-	return s.acquire(ctx, key, o, (*waiter).wait)
+	w, err := s.newWaiter(key, o)
+	if err != nil {
+		return nil, err
+	}
+
+	l, err := w.wait(ctx)
+	if err != nil {
+		w.withdraw(ctx)
+	}
+	return l, err
 }
 
 // TryLock is like [Store.Lock], but returns an error that matches [ErrLocked] if somebody else holds the lock. It
 // neither queues behind the client's waiters nor makes way for other clients.
 func (s *Store) TryLock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
-	return s.acquire(ctx, key, o, (*waiter).try)
+	w, err := s.newWaiter(key, o)
+	if err != nil {
+		return nil, err
+	}
+
+	l, err := w.try(ctx)
+	if err != nil {
+		w.withdraw(ctx)
+	}
+	return l, err
 }
 
 // A waiter is one call that wants a lock.
@@ -63,22 +81,31 @@ type waiter struct {
 	doubtful string
 }
 
-func (s *Store) acquire(
-	ctx context.Context, key string, o LockOptions, get func(*waiter, context.Context) (*Lock, error),
-) (*Lock, error) {
+func (s *Store) newWaiter(key string, o LockOptions) (*waiter, error) {
 	terms, err := s.lockTerms(key, o)
 	if err != nil {
 		return nil, err
 	}
+	return &waiter{terms: terms, prefix: newPrefix(terms.client.ID)}, nil
+}
 
-	w := &waiter{terms: terms, prefix: newPrefix(terms.client.ID)}
-	l, err := get(w, ctx)
-	if err != nil && w.doubtful != "" {
-		ended, cancel := context.WithCancel(ctx)
-		cancel()
-		_ = terms.release(ended, w.doubtful) // If this fails too, the key expires.
+// withdraw releases the lock that a doubtful write may have taken, which would otherwise keep others out until it
+// expired. The caller is about to get an error, so withdraw waits only briefly, and the release goes on without it.
+func (w *waiter) withdraw(ctx context.Context) {
+	if w.doubtful == "" {
+		return
 	}
-	return l, err
+
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = w.terms.deleteInTurn(context.WithoutCancel(ctx), w.doubtful) // If this fails too, the key expires.
+	}()
+
+	select {
+	case <-done:
+	case <-time.After(releaseGrace):
+	}
 }
 
 // wait queues behind the client's other waiters, and then tries until it has the lock, or until that is of no use.
