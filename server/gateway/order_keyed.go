@@ -78,8 +78,11 @@ func (s *Server) orderKeyed(
 
 // order makes attempts until one is decided.
 func (c *keyedCall) order(ctx context.Context) (*keyedOutcome, error) {
-	if c.in.GetClient() != "" {
-		return c.underOwnNumber(ctx)
+	switch hasNumber := c.in.GetClient() != ""; {
+	case hasNumber && c.auth != nil:
+		return c.underSignedNumber(ctx)
+	case hasNumber:
+		return c.underUnsignedNumber(ctx)
 	}
 
 	if err := c.checkUnnumbered(ctx, c.in, c.names); err != nil {
@@ -177,83 +180,102 @@ func (c *keyedCall) attemptAutomatic(ctx context.Context, probe bool) (*keyedOut
 	return out, verdict, nil
 }
 
-// underOwnNumber orders a request whose caller has chosen its identity, and may have signed it.
-func (c *keyedCall) underOwnNumber(ctx context.Context) (*keyedOutcome, error) {
+// underSignedNumber orders a request that its caller has numbered and signed. The server cannot sign another, so this
+// is the only attempt, and the caller must learn whether it is safe to sign a new one.
+func (c *keyedCall) underSignedNumber(ctx context.Context) (*keyedOutcome, error) {
 	o, err := c.newAttempt(ctx, c.in, c.in.GetSince(), 0)
 	if err != nil {
 		return nil, err
 	}
-	if c.auth != nil {
-		if err := c.signedBy(ctx, c.holderOf(o.group.Signer())); err != nil {
-			return nil, err
-		}
-	}
-
-	// This comes before the attempt is dated, because it also brings a proxy a new batch.
-	executed := c.wasExecuted(ctx, o)
-	if c.auth == nil {
-		if o, err = c.newDatedAttempt(ctx, c.in); err != nil {
-			return nil, err
-		}
-	}
-
-	out, err := c.attempt(ctx, o)
-	switch verdict := idempotency.VerdictOf(&out.result); {
-	case err != nil:
+	if err := c.signedBy(ctx, c.holderOf(o.group.Signer())); err != nil {
 		return nil, err
-	case out.result.Status == request.StatusOK && executed && c.auth == nil:
-		// The stored outcome does not say which key it had, and nobody has signed for this one.
-		return c.afterOwnNumber(ctx, o, out, idempotency.Verdict{})
+	}
+
+	executedBefore := c.wasExecuted(ctx, o)
+	out, err := c.attempt(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+
+	verdict := idempotency.VerdictOf(&out.result)
+	switch {
 	case out.result.Status == request.StatusOK:
-		out.repeated = executed
+		out.repeated = executedBefore
 		return out, nil
 	case verdict.Code == idempotency.Repeated, verdict.Code == idempotency.Reused:
 		return c.conclude(ctx, out, verdict)
-	default:
-		return c.afterOwnNumber(ctx, o, out, verdict)
-	}
-}
-
-// afterOwnNumber takes over when the caller's own number is spent or lost. v is the verdict on it, if any.
-func (c *keyedCall) afterOwnNumber(
-	ctx context.Context, o *order, lost *keyedOutcome, v idempotency.Verdict,
-) (out *keyedOutcome, err error) {
-	// A number that has got a verdict has executed nothing. A lost one may have, and without this key, so the server then
-	// only looks for the key.
-	if c.auth == nil {
-		out, err = c.underAutomaticNumbers(ctx, v.Code == 0)
-	} else {
-		out, err = c.lookUpKey(ctx)
 	}
 
-	switch {
-	case out != nil || err != nil:
-		return out, err
-	case v.Code == idempotency.Full:
+	// This attempt has executed nothing, but another request with the key may have.
+	if first, err := c.lookUpKey(ctx); first != nil || err != nil {
+		return first, err
+	}
+
+	switch verdict.Code {
+	case idempotency.Full:
 		// The libraries look for the reason in the text, because that is all that a relay passes on.
-		return nil, errKeysFull(reasonKeysFull + ": " + v.Shortage.Explain() +
+		return nil, errKeysFull(reasonKeysFull + ": " + verdict.Shortage.Explain() +
 			"; this request has used up its number, so sign another with the same key")
-	case v.Code == idempotency.Stale:
+	case idempotency.Stale:
 		return nil, status.Errorf(codes.AlreadyExists, "request %d of client %q was not executed, and never will be: "+
 			"it was signed too long ago; sign another with the same idempotency key", o.number, o.client)
+	default:
 	}
 
-	if lost.result.Status != request.StatusOK {
-		if lost.agreement, err = c.settle(ctx, o, &lost.result); err != nil {
+	// There is no verdict, so the number was used or closed. settle fails unless this very request was executed under it.
+	if out.agreement, err = c.settle(ctx, o, &out.result); err != nil {
+		return nil, err
+	}
+	out.repeated = true
+	out.settled = true
+	return out, nil
+}
+
+// underUnsignedNumber orders a request that its caller has numbered, but not signed. If the number is spent without
+// executing anything, the server goes on under numbers of its own.
+func (c *keyedCall) underUnsignedNumber(ctx context.Context) (*keyedOutcome, error) {
+	undated, err := c.newAttempt(ctx, c.in, c.in.GetSince(), 0)
+	if err != nil {
+		return nil, err
+	}
+
+	// This comes before the attempt is dated, because it also brings a proxy a new batch.
+	executedBefore := c.wasExecuted(ctx, undated)
+	o, err := c.newDatedAttempt(ctx, c.in)
+	if err != nil {
+		return nil, err
+	}
+	out, err := c.attempt(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+
+	switch verdict := idempotency.VerdictOf(&out.result); {
+	case out.result.Status == request.StatusOK && !executedBefore:
+		return out, nil
+	case verdict.Code == idempotency.Repeated, verdict.Code == idempotency.Reused:
+		return c.conclude(ctx, out, verdict)
+	case verdict.Code == idempotency.Full, verdict.Code == idempotency.Stale:
+		return c.underAutomaticNumbers(ctx, false)
+	}
+
+	// The number was used or closed before this call. It may have executed the operation without this key, so no further
+	// attempt is safe, and the server only looks for the key.
+	if first, err := c.findKey(ctx); first != nil || err != nil {
+		return first, err
+	}
+
+	// settle fails unless this very operation was executed under the number.
+	if out.result.Status != request.StatusOK {
+		if _, err := c.settle(ctx, o, &out.result); err != nil {
 			return nil, err
 		}
 	}
 
 	// A response would confirm a key that the replicas do not know, and would hide a new write that reuses the number.
-	if c.auth == nil {
-		return nil, status.Errorf(codes.AlreadyExists, "request %d of client %q has already executed this operation, but "+
-			"not under the idempotency key %q, or too long ago; if this is a new write, leave out the client and the "+
-			"number, which a write with a key does not need", o.number, o.client, c.key)
-	}
-
-	lost.repeated = true
-	lost.settled = true
-	return lost, nil
+	return nil, status.Errorf(codes.AlreadyExists, "request %d of client %q has already executed this operation, but "+
+		"not under the idempotency key %q, or too long ago; if this is a new write, leave out the client and the "+
+		"number, which a write with a key does not need", o.number, o.client, c.key)
 }
 
 // newAttempt validates a request, and encodes it with the key. session is as for newKeyedOrder.
