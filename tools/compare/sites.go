@@ -221,10 +221,17 @@ func (v *visitor) run(ctx context.Context, o order) (latencies []float64, whole 
 	whole = float64(time.Since(began)) / float64(delay)
 
 	r, err := v.end(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	if err := v.failure(r.Errors); err != nil {
+		return nil, 0, err
+	}
+
 	for _, call := range r.Calls {
 		latencies = append(latencies, float64(call[1]-call[0])/microseconds(delay))
 	}
-	return latencies, whole, cmp.Or(err, v.failure(r.Errors))
+	return latencies, whole, nil
 }
 
 // failure returns an error if any of the visitor's calls has failed.

@@ -25,8 +25,8 @@ var ErrOutdated = errors.New("the configuration file belongs to another cluster 
 // the proof that the keys of the objectors have been retired.
 const outdatedGrace = 2 * time.Second
 
-// outdated returns an error that wraps ErrOutdated if so many voters have left the party behind that the rest are no
-// quorum. That always takes more than f of them.
+// outdated returns an error that wraps ErrOutdated if so many voters have left the party behind that the rest cannot
+// form a quorum. That always takes more than f of them.
 func (s *search) outdated() error {
 	c := s.cluster
 	var reasons quorum.Tally[string]
