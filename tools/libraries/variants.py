@@ -2,10 +2,10 @@
 
     variants.py [--quick] python|typescript [NAME...]
 
-The variants are listed in variants/LIBRARY.toml. Each replaces some text in one file of a temporary copy, and names the
-test that must then fail an assertion. The TypeScript library must have been compiled. With --quick, only the variants
-that are marked as quick are run, and those for TypeScript are checked for syntax, but not for names that do not exist.
-All variants must apply in either case.
+The variants are listed in variants/LIBRARY*.toml. Each replaces some text in one file of a temporary copy, and names
+the test that must then fail an assertion. The TypeScript library must have been compiled. With --quick, only the
+variants that are marked as quick are run, and those for TypeScript are checked for syntax, but not for names that do
+not exist. All variants must apply in either case.
 """
 
 import argparse
@@ -172,7 +172,9 @@ def survives(library: Library, variant: Variant, path: Path, text: str) -> bool:
 
 
 def check(language: str, library: Library, names: list[str], quick: bool) -> bool:
-    listed = tomllib.loads((HERE / f"variants/{language}.toml").read_text(encoding="utf-8"))
+    # The files are read as one, so that a name which two of them use is an error.
+    files = sorted(HERE.glob(f"variants/{language}*.toml"))
+    listed = tomllib.loads("\n".join(file.read_text(encoding="utf-8") for file in files))
     variants = {name: Variant(name, **fields) for name, fields in listed.items()}
     for variant in variants.values():
         variant.apply(library.sources)

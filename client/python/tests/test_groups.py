@@ -309,6 +309,30 @@ class RetryTest(LedgerTest):
             self.order_and_refuse(code, ALL)
             await self.write(b"a", b"b")
 
+    async def test_a_number_that_is_closed_between_a_group_and_its_retry_is_not_taken_for_unused(self) -> None:
+        async def refuse_late(call: Json) -> Json:
+            self.execute(call)
+            self.lie("PROGRESS", self.answering(u64(NEXT + 5000), [BATCH + 2] * 2), at=ALL)
+            await self.client.writer().learn_numbers(deadline())
+            raise RefusedError("FAILED_PRECONDITION", "no")
+
+        async def closed(call: Json) -> Json:
+            if call["number"] in self.used:
+                raise RefusedError("OUT_OF_RANGE", "the number is closed")
+            return await self.order_single(call)
+
+        async def outcome(call: Json) -> Json:
+            """The replicas search only the batches after the one that the question names."""
+            question = Reader(from_base64(call["op"]))
+            number, since = question.uint(8), question.uint(8)
+            is_hidden = number == self.groups[0].requests[0].number and since > BATCH
+            return {"answer": answer(call, u8(0))} if is_hidden else await self.outcome(call)
+
+        self.serve("GROUP", refuse_late)
+        self.serve("WRITE", closed)
+        self.serve("OUTCOME", outcome)
+        await self.write(b"a")
+
     async def test_no_quorum_can_refuse_the_number_of_a_grouped_write_as_used(self) -> None:
         self.order_and_refuse("INVALID_ARGUMENT")
         self.lie("WRITE", lambda _: RefusedError("ALREADY_EXISTS", "used"), at=ALL)

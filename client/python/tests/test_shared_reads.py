@@ -71,6 +71,9 @@ class SharedReadsTest(ClusterTest):
         self.assertEqual(found, [b"1", b"\xfe", None, b"", b"NOT_FOUND", b"1"])
         self.assertEqual([len(json.loads(op)["steps"]) for op in self.questions], [5])
 
+    async def test_a_repeated_key_does_not_shift_the_values_of_later_ones(self) -> None:
+        self.assertEqual(await self.get("a", "a", "b", "c"), [b"1", b"1", b"2", b"3"])
+
     async def test_an_absent_key_is_read_once(self) -> None:
         self.assertEqual((await self.get("absent"), len(self.questions)), ([None], 1))
 

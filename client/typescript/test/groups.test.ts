@@ -86,6 +86,13 @@ await test("a write that goes alone has no proof either", async (t) => {
   assert.deepEqual(fake.seen, []);
 });
 
+await test("a refusal by the application fails a grouped write", async (t) => {
+  const { fake, client, singles } = setUp(t);
+  fake.respond = (call) => groupExecuted(groupIn(call), { fixed: "ERROR no" });
+  await assert.rejects(client.submit("a", { check: true }), { name: "ApplicationError" });
+  assert.deepEqual(singles, []);
+});
+
 await test("a group keeps to the limits on requests and bytes", async (t) => {
   const { fake, client, singles } = setUp(t);
   await warmUp(fake, client);
@@ -265,6 +272,34 @@ await test("an outcome with the group's session proves the execution", async (t)
   assert.equal((await client.submit("a")).text, "earlier");
   fake.lie("RECEIPT", refusing("OUT_OF_RANGE"), ALL);
   await assert.rejects(client.submit("a"), { name: "UnknownOutcomeError", executed: true });
+});
+
+await test("a number that is closed between a group and its retry is not taken for unused", async (t) => {
+  const { fake, client } = setUp(t);
+  fake.respond = async () => {
+    fake.lie("READ", answering(toBytes("true"), [BATCH + 2, BATCH + 2, BATCH + 2]), ALL);
+    await client.read("get a");
+    return new RefusedError("FAILED_PRECONDITION", "no");
+  };
+
+  let retry: Call | undefined;
+  const closed: Respond = (call) => {
+    retry ??= call;
+    return call.number === retry.number ? new RefusedError("OUT_OF_RANGE", "closed") : executed(call, "again");
+  };
+  // The replicas search only the batches after the one that the question names.
+  const outcome: Respond = async (call) => {
+    const since = Buffer.from(call.op, "base64").readBigUInt64BE(8);
+    const { result } = (await executed(retry ?? assert.fail(), "", 2, true)).outcome;
+    return { answer: answer(call, since <= BATCH ? fromBase64(result) : u8(0)) };
+  };
+  fake.lie("WRITE", closed, ALL);
+  fake.lie("OUTCOME", outcome, ALL);
+  fake.lie("RECEIPT", () => ({ receipt: receipt(retry ?? assert.fail(), "once") }), ALL);
+
+  const call = watch(client.submit("a"));
+  await fake.pass(2);
+  assert.equal(call.value?.text, "once");
 });
 
 await test("a proved loss gives a write a new number", async (t) => {

@@ -81,6 +81,12 @@ await test("two gets of one key share a step, but no buffer", async (t) => {
   assert.deepEqual(fake.seen.map(keysIn), [["a"]]);
 });
 
+await test("a repeated key does not shift the values of later ones", async (t) => {
+  const client = store(t).client();
+  const keys = ["a", "a", "b", "c"];
+  assert.deepEqual(await Promise.all(keys.map((key) => client.get(key))), keys);
+});
+
 await test("a get waits for slow questions for at most 20 ms", async (t) => {
   const fake = store(t);
   const client = fake.client();

@@ -74,7 +74,7 @@ func groupers(t *testing.T, settings ...string) *sharedID {
 }
 
 func (s *sharedID) signRequests(session uint64, requests ...request.Request) *pbftv1.SubmitGroupRequest {
-	signed := (&request.Group{Client: "alice", Session: session, Requests: requests}).AppendSigned(nil)
+	signed := (&request.Group{Client: s.options.ClientID, Session: session, Requests: requests}).AppendSigned(nil)
 	signature := request.SignGroup(crypto.NewSigner(s.options.Key), s.Config.ClusterID, signed)
 	return &pbftv1.SubmitGroupRequest{Group: signed, Signature: signature[:]}
 }
@@ -262,6 +262,45 @@ func TestGroupsThatCompeteForTheirNumbersEachLearnTheirShare(t *testing.T) {
 			t.Errorf("the groups have been told %q, want each number from 10 to 52 once", won)
 		}
 		s.wantCounter(43)
+	})
+}
+
+// A caller chooses its session, so one client can copy another's.
+func TestTwoClientsWithOneSessionEachLearnOnlyTheirOwnResults(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		s := groupers(t)
+		s.Spread(10 * time.Millisecond)
+		twin := *s
+		twin.options.ClientID = "alice/twin"
+
+		primary := pbftv1.NewClusterServiceClient(s.Conn(0))
+		clients := []*sharedID{s, &twin}
+		for _, c := range clients {
+			sure(primary.SubmitGroup(t.Context(), c.signGroup(99, grouped{1, "get n", ""})))
+		}
+
+		// The primary gets more groups at once than batches can be under way, so some pairs share a batch.
+		var callers sync.WaitGroup
+		var sums [40]string
+		for i := range sums {
+			callers.Go(func() {
+				time.Sleep(time.Duration(i) * time.Microsecond)
+				in := clients[i%2].signGroup(7, additions(uint64(10+i/2), 1)...)
+				out, err := primary.SubmitGroup(t.Context(), in)
+				if results := out.GetResults(); len(results) != 1 {
+					t.Errorf("got the results %q and %v, want only that of the client's own write", results, err)
+					return
+				}
+				_, sums[i], _ = strings.Cut(s.proven(in, out)[0], "=")
+			})
+		}
+		callers.Wait()
+
+		if distinct := slices.Compact(slices.Sorted(slices.Values(sums[:]))); len(distinct) != len(sums) {
+			t.Errorf("the clients have been told the sums %q, want each once", sums)
+		}
+		s.wantCounter(len(sums))
 	})
 }
 

@@ -21,4 +21,9 @@ var groupMutations = []mutation{
 		scenario: "TestTheAnswerForAGroupListsOnlyWhatItHasExecuted", says: `proves ["12=3"], want []`, patches: []patch{
 			{"internal/history/signedanswer/group.go", ", r.Key, r.Op)", ", r.Key)"},
 		}},
+	{id: "g14", what: "the answer for a group lists the writes of other clients",
+		scenario: "TestTwoClientsWithOneSessionEachLearnOnlyTheirOwnResults", says: "the client's own write",
+		patches: []patch{
+			{"server/replica/serve_group.go", " || string(item.Group.Client) != query.Client", ""},
+		}},
 }
