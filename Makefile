@@ -91,7 +91,7 @@ libraries: ## lint, type-check and test the client libraries for TypeScript and 
 contract: ## check that every way of sending a request tells the truth, also beside the latest release (needs Linux)
 	bash .ci/run all contract
 
-liar: ## set a faulty replica against the three clients; CLIENT=Python selects one, and RANGE=0-51 the seeds (needs Linux)
+liar: ## set a faulty replica against the clients; CLIENT=Python selects Go, Python, TypeScript or Verifiers, and RANGE=0-51 the seeds (needs Linux)
 	LIAR_CLIENT=$(CLIENT) LIAR_SEEDS=$(RANGE) bash .ci/run liar
 
 etcd-diff: ## compare this service's answers through etcd's API with those of etcd itself, for SEEDS=10 new seeds (needs Linux)
