@@ -10,23 +10,20 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
-from fakes import config_of
 from pbft_client import (
+    Answer,
     ApplicationError,
     Client,
     ConditionError,
     ConfigError,
     LockedError,
     LockLostError,
-    RefusedError,
     UnavailableError,
     UnknownOutcomeError,
 )
-from pbft_client._calls import Calls
 from pbft_client._holder import Holder
 from pbft_client._lock import PendingLock, take_async_lock, take_lock
 from pbft_client._places import Place
-from pbft_client._reads import not_a_read
 
 PATIENCE = 120
 SAFE = 22.75  # This is how long a lock with the default settings is held without a renewal.
@@ -58,7 +55,7 @@ class FakeCalls:
         self.writes += 1
         expected = conditions[0].get("value")
         if self.holder != (expected.encode() if isinstance(expected, str) else expected):
-            raise ConditionError(NOTHING, 0)
+            raise ConditionError(Answer(b"", 1, 0, (), ""), 0)
         self.holder = steps[0]["value"].encode() if "value" in steps[0] else None
         self.fence += len(steps) - 1
 
@@ -384,16 +381,11 @@ class LockTest(unittest.TestCase):
     def test_errors_speak_of_what_the_caller_knows(self) -> None:
         for step, name in enumerate(["the lock's key", "the counter"]):
             self.calls.holder = None
-            self.calls.answer = mock.AsyncMock(side_effect=ApplicationError(f"ERROR steps[{step}]: no", NOTHING))
-            self.assertRaisesRegex(ApplicationError, f"ERROR {name}: no", take_lock, *self.arguments())
+            refusal = Answer(b"ERROR steps[%d]: why" % step, 1, 0, (), "")
+            self.calls.answer = mock.AsyncMock(side_effect=ApplicationError("no", refusal))
+            self.assertRaisesRegex(ApplicationError, f"{name}: why$", take_lock, *self.arguments())
 
         self.assertRaisesRegex(ConfigError, "wait=False", Client._lock_deadline, mock.Mock(), True, 0)
-
-        calls = Calls(mock.Mock(config=config_of("abcd")), "shop")
-        with mock.patch.object(Calls, "read", side_effect=not_a_read("")):
-            atomic = calls.atomic([{"op": "get", "key": "k"}], (), None, 0)
-            for call in atomic, calls.page("", "", 1, False, 0), calls.get("k", 0), calls.keys("", 0):
-                self.assertRaisesRegex(RefusedError, "--app kv", asyncio.run, call)
 
     def test_a_lock_that_could_not_be_safe_is_refused(self) -> None:
         self.assertRaisesRegex(ConfigError, "at least 14.5,", self.arguments, ttl_seconds=14)

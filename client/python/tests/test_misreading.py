@@ -3,10 +3,9 @@ import ctypes
 import unittest
 from typing import Any
 
-from pbft_client import Answer, ApplicationError, ConfigError
-from pbft_client._atomic import add_command, atomic_command
+from pbft_client import ConfigError
+from pbft_client._atomic import atomic_command
 from pbft_client._encoding import to_bytes
-from pbft_client._kv import json_result
 
 
 class MisreadingTest(unittest.TestCase):
@@ -21,8 +20,3 @@ class MisreadingTest(unittest.TestCase):
         conditions: Any
         for conditions in {}, False, "", {"key": "a", "exists": False}:
             self.assertRaises(ConfigError, atomic_command, [{"op": "delete", "key": "a"}], conditions)
-
-    def test_an_add_with_an_expiry_names_the_rules_that_it_needs(self) -> None:
-        for result in b'ERROR add has no field "ttl_seconds"', b'ERROR field "amount": no operation has it':
-            answer = Answer(result, 1, 0, (), "", add_command("a", 1, None, 1))
-            self.assertRaisesRegex(ApplicationError, "rules_version 9", json_result, answer)

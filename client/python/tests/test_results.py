@@ -11,7 +11,17 @@ class ResultsTest(unittest.TestCase):
         with self.assertRaises(pbft.ApplicationError):
             check_result("program", answer, True)
 
-    def test_a_cluster_without_the_json_form_is_named_as_the_cause(self) -> None:
-        result = b"ERROR unknown command: put K V, get K, delete K, cas K OLD NEW"
-        with self.assertRaisesRegex(pbft.ConfigError, "rules_version 6"):
-            json_result(pbft.Answer(result, 1, 0, (0, 1, 2), "{}", b'{"op":"get","key":"a b"}'))
+    def test_old_rules_are_named_as_the_cause_whichever_field_they_lack(self) -> None:
+        lacks_json = b"ERROR unknown command: put K V, get K, delete K, cas K OLD NEW"
+        cases = [
+            (b'{"op":"get","key":"a b"}', lacks_json, pbft.ConfigError),
+            (b'{"op":"atomic"}', lacks_json, pbft.ApplicationError),
+            (b'{"amount":1}', b'ERROR field "amount": no operation has it', pbft.ApplicationError),
+            (b'{"op":"atomic"}', b'ERROR steps[1]: add has no field "future"', pbft.ApplicationError),
+        ]
+        for op, result, kind in cases:
+            self.assertRaisesRegex(kind, "rules_version", json_result, pbft.Answer(result, 1, 0, (), "", op))
+
+    def test_the_callers_own_operation_may_have_a_misspelt_field(self) -> None:
+        answer = pbft.Answer(b'ERROR field "vaule": no operation has it', 1, 0, (), "", b'{"vaule":1}')
+        self.assertRaisesRegex(pbft.ApplicationError, "vaule.*mistake.*rules_version", check_result, "kv", answer, True)

@@ -52,17 +52,13 @@ export interface AtomicResult {
   outcome: Receipt | Answer;
 }
 
-/** These are the sets of fields, in order, that each step and a condition may have. */
-const STEP_FORMS = new Map([
-  ["put", ["key, op, value", "key, op, ttlSeconds, value"]],
-  ["delete", ["key, op"]],
-  ["get", ["key, op"]],
-  [
-    "add",
-    ["amount, key, op", "amount, key, min, op", "amount, key, op, ttlSeconds", "amount, key, min, op, ttlSeconds"],
-  ],
+/** These are the required and the optional fields of each step. */
+const FORMS = new Map([
+  ["put", { required: ["op", "key", "value"], optional: ["ttlSeconds"] }],
+  ["delete", { required: ["op", "key"], optional: [] }],
+  ["get", { required: ["op", "key"], optional: [] }],
+  ["add", { required: ["op", "key", "amount"], optional: ["min", "ttlSeconds"] }],
 ]);
-const CONDITION_FORMS = ["key, value", "exists, key"];
 
 function encodeInteger(name: string, value: unknown): string {
   const isText = typeof value === "string" && /^[+-]?\d+$/.test(value);
@@ -100,23 +96,35 @@ function encodeField(name: string, value: unknown): string {
   return `"${name}":${JSON.stringify(value)}`;
 }
 
-/**
- * Sorts the fields, as POST /request does. An idempotency key belongs to these bytes, so they must never change. A
- * misspelt field is refused, since leaving it out could remove a safeguard.
- */
-function encodeObject(item: object, forms: string[]): string {
+/** Sorts the fields, as POST /request does. An idempotency key belongs to these bytes, so they must never change. */
+function encodeObject(item: object): string {
   const fields = item as Record<string, unknown>;
   const names = Object.keys(fields).sort();
-  if (!forms.includes(names.join(", "))) {
-    throw new ConfigError(`the fields must be { ${forms.join(" } or { ")} }, got { ${names.join(", ")} }`);
-  }
   return `{${names.map((name) => encodeField(name, fields[name])).join(",")}}`;
 }
 
+function encodeCondition(condition: Condition): string {
+  const given = Object.keys(condition).sort().join(", ");
+  if (given !== "key, value" && given !== "exists, key") {
+    throw new ConfigError(`a condition needs a key, and either value or exists, got { ${given} }`);
+  }
+  return encodeObject(condition);
+}
+
+/** Refuses a misspelt field, since leaving it out could remove a safeguard. */
 function encodeStep(step: Step): string {
-  const forms = STEP_FORMS.get(step.op);
-  if (!forms) throw new ConfigError(`op must be put, delete, get or add, got ${quoted(step.op)}`);
-  return encodeObject(step, forms);
+  const form = FORMS.get(step.op);
+  if (!form) throw new ConfigError(`op must be put, delete, get or add, got ${quoted(step.op)}`);
+
+  const { required, optional } = form;
+  const given = Object.keys(step);
+  const isComplete = required.every((name) => given.includes(name));
+  const isKnown = given.every((name) => required.includes(name) || optional.includes(name));
+  if (!isComplete || !isKnown) {
+    const also = optional.length > 0 ? `, and may have { ${optional.join(", ")} }` : "";
+    throw new ConfigError(`${step.op} needs the fields { ${required.join(", ")} }${also}; got { ${given.join(", ")} }`);
+  }
+  return encodeObject(step);
 }
 
 function encodeList<T>(kind: string, items: readonly T[], encode: (item: T) => string): string[] {
@@ -143,7 +151,7 @@ export async function runAtomically(
   conditions: readonly Condition[],
 ): Promise<AtomicResult> {
   const fields = [
-    ...encodeList("conditions", conditions, (condition) => encodeObject(condition, CONDITION_FORMS)),
+    ...encodeList("conditions", conditions, encodeCondition),
     '"op":"atomic"',
     ...encodeList("steps", steps, encodeStep),
   ];

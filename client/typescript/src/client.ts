@@ -40,7 +40,7 @@ import { fullestReceipt } from "./outcome.js";
 import { type Page, readPage } from "./page.js";
 import { Backlog, type Place } from "./places.js";
 import { Reader } from "./reader.js";
-import { adviseKv } from "./reads.js";
+import { NEEDS_KV } from "./reads.js";
 import { clientOf } from "./request.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 import { checkOptions, checkSurplus } from "./safeguards.js";
@@ -221,7 +221,7 @@ export class Client {
    */
   async page(prefix: string | Uint8Array = "", options: PageOptions = {}): Promise<Page> {
     const checked = checkOptions("page", options, "after", "limit", "values");
-    return readPage((op, check) => this.read(op, { ...checked, check }).catch(adviseKv), prefix, checked);
+    return this.#call(checked, (signal) => readPage(this.#storeReader(signal), prefix, checked));
   }
 
   /**
@@ -327,12 +327,13 @@ export class Client {
   }
 
   #atomic(steps: readonly Step[], options: AtomicOptions, place?: Place): Promise<AtomicResult> {
-    const read: Read = (op, check) => this.read(op, { ...options, check }).catch(adviseKv);
+    const read: Read = (op, check) => this.#call(options, (signal) => this.#storeReader(signal)(op, check));
     return runAtomically(read, this.#submitter(options, place), steps, options.conditions ?? []);
   }
 
+  /** Only another application takes a read of kv for a write, so the advice to submit it would not help. */
   #storeReader(signal: Signal): Read {
-    return (op, check) => this.#reader.read(op, check, signal).catch(adviseKv);
+    return (op, check) => this.#reader.read(op, check, signal, NEEDS_KV);
   }
 
   /** Returns a function that submits operations with options that have been checked. */

@@ -2,6 +2,7 @@
 
 import { concat, equal, fromBase64, printable, toBase64, toBytes, toText, u8 } from "./encoding.js";
 import { ApplicationError, ConfigError, explainRepeat } from "./errors.js";
+import { BATCH_FULL, ERROR, LACKS_FIELD, LACKS_JSON, LIST_NEEDS_JSON } from "./phrases.js";
 import type { Answer, Receipt } from "./results.js";
 
 const MAX_KEY = 1024;
@@ -12,17 +13,7 @@ const SPACE = 0x20;
 const SEPARATOR = u8(SPACE);
 /** As in Python, a byte of a key that is not UTF-8 appears in text as this surrogate plus the byte. */
 const ESCAPE = 0xdc00;
-/** A list in the text form gives this result if it cannot show a key. */
-const LIST_NEEDS_JSON = "ERROR a key in this list contains a space";
-/** Only earlier rules, which take the JSON form for a malformed text command, give it these results. */
-const LACKS_JSON = /^ERROR (the command needs a key: put|unknown command: put|the key has )/;
-/** Only the rules before version 8 refuse one of these fields as unknown. */
-const LACKS_ATOMIC = /^ERROR field "(values|ttl_seconds|amount|min|conditions|steps)": no operation/;
-const NEEDS_8 =
-  "atomic, add, ttlSeconds and a list with values need a cluster with rules_version 8: see docs/upgrade.md";
-/** Only version 8 of the rules refuses this field of an add. */
-const LACKS_EXPIRING_ADD = /^ERROR (steps\[\d+]: )?add has no field "ttl_/;
-const NEEDS_9 = "add with ttlSeconds needs a cluster with rules_version 9: see docs/upgrade.md";
+const OLD_RULES = "the cluster's rules are too old for this operation: raise its rules_version (see docs/upgrade.md)";
 
 export type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
 export type Submit = (op: Uint8Array, check: boolean) => Promise<Receipt>;
@@ -63,27 +54,16 @@ function checkEtcdResult(outcome: Receipt | Answer, check: boolean): void {
 
 /** Applies the same rule as `pbft submit`. */
 function checkTextResult(application: string | undefined, outcome: Receipt | Answer): void {
-  if (!outcome.text?.startsWith("ERROR ")) return;
+  if (!outcome.text?.startsWith(ERROR)) return;
   // The result of a get is a stored value, which may itself begin with ERROR. In a program, it is an error.
   const isGet = application !== "program" && /^get [^ ]+$/.test(toText(outcome.op ?? new Uint8Array()));
-  if (isGet && !outcome.text.startsWith("ERROR the values of this batch have ")) return;
-  const remedy = application === "kv" && isTooNew(outcome) ? `; ${remedyFor(outcome)}` : "";
-  throw refusal(`the application has refused the operation: ${printable(outcome.text)}${remedy}`, outcome);
-}
+  if (isGet && !outcome.text.startsWith(BATCH_FULL)) return;
 
-/** Reports whether the cluster's rules have refused a field that later ones accept. */
-function isTooNew({ text = "" }: Receipt | Answer): boolean {
-  return LACKS_ATOMIC.test(text) || LACKS_EXPIRING_ADD.test(text);
-}
-
-/** Reports whether the answer to an atomic operation shows that the cluster's rules have no such operation. */
-export function lacksAtomic({ text }: Answer): boolean {
-  return LACKS_ATOMIC.test(text) || LACKS_JSON.test(text);
-}
-
-/** Names the rules that an operation needs, which the cluster has found too new. */
-function remedyFor({ op = new Uint8Array(), text = "" }: Receipt | Answer): string {
-  return toText(op).includes('"op":"add","ttl_seconds":') || LACKS_EXPIRING_ADD.test(text) ? NEEDS_9 : NEEDS_8;
+  let problem = `the application has refused the operation: ${printable(outcome.text)}`;
+  if (application === "kv" && LACKS_FIELD.test(outcome.text)) {
+    problem += `; unless that field is a mistake, ${OLD_RULES}`;
+  }
+  throw refusal(problem, outcome);
 }
 
 function refusal(problem: string, outcome: Receipt | Answer): ApplicationError {
@@ -172,14 +152,18 @@ export function decodeData(data: Data): Uint8Array {
   return typeof data === "string" ? toBytes(data) : fromBase64(data.base64);
 }
 
+/** Reports whether the rules are too old for an operation that the library has built, and whose fields are valid. */
+export function hasOldRules({ text = "" }: Receipt | Answer): boolean {
+  return LACKS_JSON.test(text) || LACKS_FIELD.test(text);
+}
+
 /** Throws an error if the cluster has not understood an operation in the JSON form. */
 function checkJsonForm(outcome: Receipt | Answer): void {
-  if (isTooNew(outcome)) throw refusal(remedyFor(outcome), outcome);
-  if (LACKS_JSON.test(outcome.text ?? "")) {
-    const isOld = /^{"op":"(?!atomic)/.test(toText(outcome.op ?? new Uint8Array()));
-    if (!isOld) throw refusal(remedyFor(outcome), outcome);
-    throw new ConfigError("cas, page and keys with a space need a cluster with rules_version 6: see docs/upgrade.md");
-  }
+  if (!hasOldRules(outcome)) return;
+
+  // Programs expect a ConfigError from the first operations in that form, which all begin with their verb.
+  if (/^{"op":"(?!atomic)/.test(toText(outcome.op ?? new Uint8Array()))) throw new ConfigError(OLD_RULES);
+  throw refusal(OLD_RULES, outcome);
 }
 
 /** Submits an operation in the JSON form. */
@@ -221,7 +205,7 @@ export async function getValue(read: Read, key: Uint8Array): Promise<Uint8Array 
   }
 
   const { result, text } = await read(textCommand("get", key), false);
-  if (text !== "NOT_FOUND" && !text.startsWith("ERROR ")) return result;
+  if (text !== "NOT_FOUND" && !text.startsWith(ERROR)) return result;
   // That text may be the stored value. This command changes nothing, and its result is never ambiguous.
   const answer = await read(textCommand("cas", key, "NOT_FOUND", "NOT_FOUND"), true);
   const word = firstWord(answer, "MISMATCH", "OK", "NOT_FOUND");

@@ -18,6 +18,7 @@ import {
 import { checkedKey } from "./kv.js";
 import { Line, pause, SILENCE } from "./line.js";
 import type { AtomicOptions, LockOptions } from "./options.js";
+import { REFUSED_STEP } from "./phrases.js";
 import type { Place } from "./places.js";
 import { stopwatch } from "./stopwatch.js";
 
@@ -175,10 +176,13 @@ class Terms {
     try {
       return await this.store.atomic(steps, options, place);
     } catch (error) {
-      if (!(error instanceof ApplicationError && error.message.includes("ERROR steps["))) throw error;
-      // The caller has never seen these steps.
-      const text = error.message.replace("ERROR steps[0]", "ERROR the lock's key");
-      throw new ApplicationError(text.replace("ERROR steps[1]", "ERROR the counter"), error.outcome);
+      if (!(error instanceof ApplicationError)) throw error;
+      const [, step, problem] = REFUSED_STEP.exec(error.outcome.text ?? "") ?? [];
+      if (problem === undefined) throw error;
+
+      // The caller has never seen these steps, so they are named by their keys.
+      const key = step === "0" ? "the lock's key" : "the counter";
+      throw new ApplicationError(`the application has refused to change ${key}: ${printable(problem)}`, error.outcome);
     }
   }
 

@@ -7,6 +7,7 @@ import { concat, equal, printable, Reader, toBytes, toHex, toText } from "./enco
 import { ConfigError, RefusedError } from "./errors.js";
 import { type Key, OPERATION } from "./key.js";
 import { fullestReceipt } from "./outcome.js";
+import { ERROR } from "./phrases.js";
 import { platform } from "./platform.js";
 import { keyDigest } from "./request.js";
 import type { Answer, Receipt } from "./results.js";
@@ -96,7 +97,7 @@ export async function firstReceipt(cluster: Cluster, answer: Answer, op: Uint8Ar
 /** Returns what stands in for a result. Callers look for an error there, but could mistake any other part for data. */
 function abridged(beginning: Uint8Array): Uint8Array | undefined {
   const text = toText(beginning).replace(/\ufffd$/, ""); // The last character may have been cut in two.
-  return text.startsWith("ERROR") ? toBytes(text + REST_IS_GONE) : undefined;
+  return text.startsWith(ERROR.trimEnd()) ? toBytes(text + REST_IS_GONE) : undefined;
 }
 
 /** Reads a number that has seven bits in each byte, beginning with the lowest. */

@@ -10,7 +10,7 @@ import type { Message } from "./message.js";
 import { hasOtherSigner, type Session, signedSession, signRequest } from "./request.js";
 import type { Receipt, SignedRequest } from "./results.js";
 import type { Signal } from "./signal.js";
-import type { Endpoint } from "./transport.js";
+import { type Endpoint, KeysFullError } from "./transport.js";
 import type { Turns } from "./turns.js";
 
 /** A write takes about as long as this many probes. */
@@ -20,8 +20,6 @@ const [NEVER, EXECUTED] = [u8(0), u8(1)];
 const BUSY = ["RESOURCE_EXHAUSTED", "UNAVAILABLE"];
 /** When a question about a number fails with these codes, the reason for refusing the request is the better error. */
 const NO_NEWS = FINAL.filter((code) => code !== "OUT_OF_RANGE");
-/** The refusal of an idempotency key for lack of room has this text. */
-const KEYS_FULL = "IDEMPOTENCY_KEYS_FULL";
 
 /** The proven reason why a request has not been executed, and never will be. */
 export type Loss = "taken" | "closed";
@@ -121,7 +119,7 @@ export class Delivery {
 
   /** Looks behind a refusal. Whatever its reason, an earlier attempt may have been executed. */
   async #investigate(endpoint: Endpoint, refusal: RefusedError, signal: AbortSignal): Promise<Receipt | Loss> {
-    if (refusal.message.includes(KEYS_FULL)) this.noRoom = refusal.message;
+    if (refusal instanceof KeysFullError) this.noRoom = refusal.message;
     else if (BUSY.includes(refusal.code)) throw refusal;
 
     try {

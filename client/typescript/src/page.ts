@@ -26,7 +26,7 @@ export async function readPage(read: Read, name: string | Uint8Array, options: P
   const prefix = encodeData(checkedKey(name, 0));
   const after = encodeData(checkedKey(options.after ?? "", 0));
 
-  // By the order of the fields, an error can tell which rules the operation needs.
+  // By the order of the fields, checkJsonForm tells a list with values from the first form of a list.
   const op = options.values ? { after, limit, op: "list", prefix, values: true } : { op: "list", prefix, after, limit };
   const { keys = [], values = [], more = false } = jsonResult(await read(toBytes(JSON.stringify(op)), false));
 

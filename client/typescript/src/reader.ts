@@ -1,22 +1,13 @@
 import { newQuestion, Subject } from "./answer.js";
 import type { Cluster } from "./cluster.js";
-import { equal, toText } from "./encoding.js";
+import { toText } from "./encoding.js";
 import { describe, isRefusal, RefusedError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 import type { Gate } from "./gate.js";
 import { OPERATION, READ } from "./key.js";
 import { checkResult } from "./kv.js";
 import { isLostNumber } from "./outcome.js";
-import {
-  AGAIN,
-  answerIn,
-  askIfWrites,
-  isKvWrite,
-  KV_AGAIN,
-  notARead,
-  ORDERED_READS_SINCE,
-  UNSUPPORTED,
-  WRITES,
-} from "./reads.js";
+import { KV_AGAIN, READ_AGAIN, READ_UNSUPPORTED, READ_WRITES } from "./phrases.js";
+import { answerIn, askIfWrites, isKvWrite, notARead, ORDERED_READS_SINCE, USE_SUBMIT, WouldWrite } from "./reads.js";
 import type { Answer, Receipt } from "./results.js";
 import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
@@ -34,12 +25,18 @@ export class Reader {
     readonly writer: (id?: string) => Writer,
   ) {}
 
-  async read(op: Uint8Array, check: boolean, signal: Signal): Promise<Answer> {
+  /** Answers a read. The advice is the message of the refusal if the operation would write. */
+  async read(op: Uint8Array, check: boolean, signal: Signal, advice = USE_SUBMIT): Promise<Answer> {
     const application = this.cluster.config.stateMachine;
     // This needs no quorum, nor replicas of any particular release.
-    if (application === "kv" && isKvWrite(op)) throw notARead(application);
+    if (application === "kv" && isKvWrite(op)) throw notARead(application, advice);
 
-    const answer = (await this.#tryRead(op, signal)) ?? (await this.#readDeclined(op, signal));
+    let answer;
+    try {
+      answer = (await this.#tryRead(op, signal)) ?? (await this.#readDeclined(op, signal));
+    } catch (error) {
+      throw error instanceof WouldWrite ? notARead(application, advice) : error;
+    }
     checkResult(application, answer, check);
     return answer;
   }
@@ -64,7 +61,7 @@ export class Reader {
   /** Throws an error if a quorum says that an operation would write. */
   async #refuseWrite(op: Uint8Array, signal: Signal): Promise<void> {
     const answer = await this.#tryRead(askIfWrites(op), signal);
-    if (answer && equal(answer.result, WRITES)) throw notARead(this.cluster.config.stateMachine);
+    if (answer?.text === READ_WRITES) throw new WouldWrite();
   }
 
   get #ordersReads(): boolean {
@@ -100,14 +97,14 @@ export class Reader {
       throw error.cause;
     }
 
-    if (!receipt.result || equal(receipt.result, AGAIN)) return undefined;
-    if (equal(receipt.result, UNSUPPORTED)) {
+    if (!receipt.result || receipt.text === READ_AGAIN) return undefined;
+    if (receipt.text === READ_UNSUPPORTED) {
       this.#strictFrom = epoch + 1;
       return undefined;
     }
 
     const result = answerIn(receipt.result);
-    if (!result) throw notARead(this.cluster.config.stateMachine);
+    if (!result) throw new WouldWrite();
     return asAnswer(receipt, result);
   }
 
@@ -117,7 +114,7 @@ export class Reader {
     for (;;) {
       try {
         const receipt = await this.#send(op, OPERATION, signal);
-        if (harmless && receipt.result && equal(receipt.result, KV_AGAIN)) continue;
+        if (harmless && receipt.text === KV_AGAIN) continue;
         if (receipt.result) return asAnswer(receipt, receipt.result);
 
         const lost = "the read was ordered, but no endpoint has returned its result";

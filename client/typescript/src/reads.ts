@@ -2,18 +2,15 @@
 
 import { concat, equal, toBytes, toText } from "./encoding.js";
 import { RefusedError } from "./errors.js";
+import { READ_MARK } from "./phrases.js";
 
 export const ORDERED_READS_SINCE = 7;
 
-const MARK = "ERROR pbft read: ";
-export const WRITES = toBytes(`${MARK}the operation would write`);
-export const AGAIN = toBytes(`${MARK}the batch is full`);
-export const UNSUPPORTED = toBytes(`${MARK}the application does not tell reads from writes`);
+export const USE_SUBMIT = "the operation is not a read, so it was not executed: use submit";
+export const NEEDS_KV = 'this call needs the application kv, which "pbftd init DIR --app kv" gives a new cluster';
 
-/** This is what kv gives an ordinary operation in place of AGAIN. */
-export const KV_AGAIN = toBytes(
-  "ERROR the values of this batch have 16777216 bytes already: ask again, under a new number",
-);
+/** An operation is not a read. The caller gets a refusal instead, with the advice that suits its call. */
+export class WouldWrite extends Error {}
 
 /** Returns the operation of a read that asks whether another operation would write. */
 export const askIfWrites = (op: Uint8Array) => concat([toBytes("\0pbft: does this write? "), op]);
@@ -21,8 +18,8 @@ export const askIfWrites = (op: Uint8Array) => concat([toBytes("\0pbft: does thi
 /** Returns the application's answer, or undefined if the result is a refusal. */
 export function answerIn(result: Uint8Array): Uint8Array | undefined {
   const begins = (text: string) => equal(result.subarray(0, text.length), toBytes(text));
-  if (begins(`${MARK}=`)) return result.slice(MARK.length + 1);
-  return begins(MARK) ? undefined : result;
+  if (begins(`${READ_MARK}=`)) return result.slice(READ_MARK.length + 1);
+  return begins(READ_MARK) ? undefined : result;
 }
 
 /** Reports whether an operation of the application kv would write. A cas in text with equal values does not. */
@@ -52,9 +49,7 @@ function split(op: Uint8Array): Uint8Array[] {
   return [...words, op];
 }
 
-const USE_SUBMIT = "the operation is not a read, so it was not executed: use submit";
-
-export function notARead(application: string | undefined): RefusedError {
+export function notARead(application: string | undefined, advice: string): RefusedError {
   // On a log, the usual advice would append the read to it.
   if (application === "log") {
     return new RefusedError(
@@ -63,12 +58,5 @@ export function notARead(application: string | undefined): RefusedError {
         'for a key-value store, create a cluster with "pbftd init DIR --app kv"',
     );
   }
-  return new RefusedError("FAILED_PRECONDITION", USE_SUBMIT);
-}
-
-/** Rewords the error of a read of kv. Only another application takes that for a write, so submitting would not help. */
-export function adviseKv(error: unknown): never {
-  if (!(error instanceof RefusedError && error.message === USE_SUBMIT)) throw error;
-  const remedy = 'this call needs the application kv, which "pbftd init DIR --app kv" gives a new cluster';
-  throw new RefusedError(error.code, remedy);
+  return new RefusedError("FAILED_PRECONDITION", advice);
 }

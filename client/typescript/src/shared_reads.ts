@@ -6,7 +6,7 @@ import { toBytes } from "./encoding.js";
 import { ApplicationError, ConfigError, isRefusal, RefusedError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import { Gatherer, Trip } from "./gatherer.js";
-import { type Data, decodeData, encodeData, jsonResult, lacksAtomic } from "./kv.js";
+import { type Data, decodeData, encodeData, hasOldRules, jsonResult } from "./kv.js";
 import type { Answer } from "./results.js";
 import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
@@ -101,7 +101,7 @@ export class SharedReads {
       return jsonResult(answer).values;
     } catch (error) {
       if (!(error instanceof ApplicationError || error instanceof ConfigError)) throw error;
-      if (lacksAtomic(answer)) this.#usableFrom = answer.epoch + 1;
+      if (hasOldRules(answer)) this.#usableFrom = answer.epoch + 1;
       return undefined;
     }
   }

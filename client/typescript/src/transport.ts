@@ -1,13 +1,12 @@
 import { printable, toText } from "./encoding.js";
-import { check, describe, PbftError, RefusedError, VerificationError } from "./errors.js";
+import { describe, PbftError, RefusedError, VerificationError } from "./errors.js";
 import { Intake } from "./intake.js";
 import { Message } from "./message.js";
+import { KEYS_FULL, UNTRUSTED } from "./phrases.js";
 
 const TOO_LARGE = 413;
 const NO_ROUTE = [404, 405, 501];
 const DENIALS: Record<number, string> = { 401: "UNAUTHENTICATED", 403: "PERMISSION_DENIED" };
-/** These are the codes with which Node.js rejects a server's certificate. */
-const UNTRUSTED = /(^|_)CERT(_|$)|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^INVALID_(CA|PURPOSE)$/;
 
 /** A replica, or a relay such as `pbft serve`. */
 export interface Endpoint {
@@ -40,6 +39,9 @@ export class UntrustedError extends PbftError {}
 
 /** A server does not know a path, or a web server in front of a relay does not pass it on. */
 export class NoRouteError extends VerificationError {}
+
+/** An endpoint says that the cluster has no room for another idempotency key. */
+export class KeysFullError extends RefusedError {}
 
 const intake = new Intake();
 
@@ -85,16 +87,26 @@ export function parseResponse(status: number, body: Uint8Array): Message {
   }
 
   // A web server in front of a relay refuses callers in a format of its own.
-  const denial = DENIALS[status];
-  if (denial && !text.includes(`"${denial}"`)) {
-    throw new RefusedError(denial, `the response has the HTTP status ${status}: check the URL's user and password`);
-  }
-
-  const problem = `the response has the HTTP status ${status}`;
-  if (NO_ROUTE.includes(status) && !text.includes('"code"')) throw new NoRouteError(problem);
-
-  check(text.startsWith("{"), problem);
-  const error = Message.parse(text);
+  const error = statusIn(text);
   const code = printable(error.string("code"));
-  throw new RefusedError(code, `${code}: ${printable(error.string("message"))}`);
+  const problem = `the response has the HTTP status ${status}`;
+  const denial = DENIALS[status];
+  if (denial && code !== denial) throw new RefusedError(denial, `${problem}: check the URL's user and password`);
+  if (!code) throw NO_ROUTE.includes(status) ? new NoRouteError(problem) : new VerificationError(problem);
+
+  const message = printable(error.string("message"));
+  const reasons = error.messages("details").map((detail) => detail.fields.reason);
+  const Refusal = reasons.includes(KEYS_FULL) || message.includes(KEYS_FULL) ? KeysFullError : RefusedError;
+  throw new Refusal(code, `${code}: ${message}`);
+}
+
+/** Returns the gRPC status in the body of an error, or an empty message if it holds something else. */
+function statusIn(text: string): Message {
+  try {
+    const error = Message.parse(text);
+    if (error.string("code")) return error;
+  } catch (error) {
+    if (!(error instanceof VerificationError)) throw error;
+  }
+  return new Message({});
 }

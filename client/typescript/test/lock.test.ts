@@ -355,8 +355,8 @@ await test("a lock's errors speak of what the caller knows", async (t) => {
   const store = new FakeStore(t);
   for (const [step, name] of ["the lock's key", "the counter"].entries()) {
     store.holder = undefined;
-    store.answer = () => Promise.reject(new ApplicationError(`ERROR steps[${step}]: no`, {} as never));
-    await assert.rejects(takeLock(store, "k", {}), { name: "ApplicationError", message: `ERROR ${name}: no` });
+    store.answer = () => Promise.reject(new ApplicationError("no", { text: `ERROR steps[${step}]: why` } as never));
+    await assert.rejects(takeLock(store, "k", {}), { name: "ApplicationError", message: new RegExp(`${name}: why$`) });
   }
   await assert.rejects(takeLock(store, "k", { timeout: 0 }), /set wait to false/);
   await assert.rejects(takeLock(store, "k", { ttlSeconds: "60" as never }), /got "60"/);

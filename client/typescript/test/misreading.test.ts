@@ -3,10 +3,7 @@ import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 
 import { toBytes } from "../src/encoding.js";
-import { ApplicationError, Client, ConfigError } from "../src/index.js";
-import { jsonResult } from "../src/kv.js";
-import { Reader } from "../src/reader.js";
-import { notARead } from "../src/reads.js";
+import { Client, ConfigError } from "../src/index.js";
 import { checkOptions } from "../src/safeguards.js";
 
 await test("only containers of bytes are taken for bytes", () => {
@@ -63,25 +60,10 @@ await test("every write refuses options that would drop a safeguard", async (t) 
       await assert.rejects(async () => untyped[method]?.(...new Array<string>(count).fill("1"), {}, surplus), ignored);
     }
   }
-
-  // The file does not name the application, so only the replicas can tell that it is not kv.
-  t.mock.method(Reader.prototype, "read", () => Promise.reject(notARead(undefined)));
-  await assert.rejects(client.get("a"), /--app kv/);
-  await assert.rejects(client.list(), /--app kv/);
-  await assert.rejects(client.page(), /--app kv/);
-  await assert.rejects(client.atomic([{ op: "get", key: "a" }]), /--app kv/);
 });
 
 await test("other options are ignored, and inherited ones are obeyed", () => {
   const others = { traceId: 1, throttle: 1, settlement: 1, seconds: 1, maxRetries: 1, identity: 1, ttl: undefined };
   const options = Object.assign(Object.create({ idempotencyKey: "k" }) as { idempotencyKey?: string }, others);
   assert.equal({ ...checkOptions("put", options, "idempotencyKey") }.idempotencyKey, "k");
-});
-
-await test("an add with an expiry names the rules that it needs", () => {
-  const op = toBytes('{"amount":1,"key":"a","op":"add","ttl_seconds":1}');
-  for (const text of ['ERROR add has no field "ttl_seconds"', 'ERROR field "amount": no operation has it']) {
-    const refuse = () => jsonResult({ op, text } as never);
-    assert.throws(refuse, (error) => error instanceof ApplicationError && error.message.includes("rules_version 9"));
-  }
 });

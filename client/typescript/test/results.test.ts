@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { toBytes } from "../src/encoding.js";
 import type { Answer } from "../src/index.js";
-import { checkResult, getValue } from "../src/kv.js";
+import { checkResult, jsonResult } from "../src/kv.js";
 
 await test("a failed get of a program is not a stored value", () => {
   const answer = { op: new TextEncoder().encode("get x"), text: "ERROR no such name" } as unknown as Answer;
@@ -14,11 +15,20 @@ await test("a failed get of a program is not a stored value", () => {
   assert.throws(checkAs("program"), { name: "ApplicationError" });
 });
 
-await test("a cluster without the JSON form is named as the cause", async () => {
-  const text = "ERROR unknown command: put K V, get K, delete K, cas K OLD NEW";
-  const read = (op: Uint8Array) => Promise.resolve({ op, text } as unknown as Answer);
-  await assert.rejects(getValue(read, new TextEncoder().encode("a b")), {
-    name: "ConfigError",
-    message: /rules_version 6/,
-  });
+await test("old rules are named as the cause, whichever field they lack", () => {
+  const lacksJson = "ERROR unknown command: put K V, get K, delete K, cas K OLD NEW";
+  const cases = [
+    ['{"op":"get","key":"a b"}', lacksJson, "ConfigError"],
+    ['{"op":"atomic"}', lacksJson, "ApplicationError"],
+    ['{"amount":1}', 'ERROR field "amount": no operation has it', "ApplicationError"],
+    ['{"op":"atomic"}', 'ERROR steps[1]: add has no field "future"', "ApplicationError"],
+  ] as const;
+  for (const [op, text, name] of cases) {
+    assert.throws(() => jsonResult({ op: toBytes(op), text } as Answer), { name, message: /rules_version/ });
+  }
+});
+
+await test("the caller's own operation may have a misspelt field", () => {
+  const answer = { text: 'ERROR field "vaule": no operation has it' } as Answer;
+  assert.throws(() => checkResult("kv", answer, true), /vaule.*mistake.*rules_version/);
 });

@@ -12,7 +12,6 @@ from ._errors import ApplicationError, ConfigError, RefusedError, UnavailableErr
 from ._gate import MAX_IN_FLIGHT, Gate
 from ._key import OPERATION, READ
 from ._kv import (
-    LIST_NEEDS_JSON,
     check_json_form,
     check_result,
     decode_data,
@@ -26,16 +25,14 @@ from ._kv import (
 from ._line import Line
 from ._outcome import fullest_receipt, is_lost_number
 from ._page import Page, page_command, page_result
+from ._phrases import ERROR, KV_AGAIN, LIST_NEEDS_JSON, READ_AGAIN, READ_UNSUPPORTED, READ_WRITES
 from ._places import Backlog, Place
 from ._reads import (
-    AGAIN,
     ASK_IF_WRITES,
-    KV_AGAIN,
     NEEDS_KV,
     ORDERED_READS_SINCE,
-    UNSUPPORTED,
     USE_SUBMIT,
-    WRITES,
+    WouldWrite,
     answer_in,
     is_kv_write,
     not_a_read,
@@ -89,12 +86,16 @@ class Calls:
         )
         return await (self._backlog.including(write) if place is Place.IN_TURN else write)
 
-    async def read(self, op: bytes, check: bool, deadline: float) -> Answer:
+    async def read(self, op: bytes, check: bool, deadline: float, advice: str = USE_SUBMIT) -> Answer:
+        """Answer a read. The advice is the message of the refusal if the operation would write."""
         application = self.cluster.config.state_machine
         if application == "kv" and is_kv_write(op):  # This needs no quorum, nor replicas of any particular release.
-            raise not_a_read(application)
+            raise not_a_read(application, advice)
 
-        answer = await self._try_read(op, deadline) or await self._read_declined(op, deadline)
+        try:
+            answer = await self._try_read(op, deadline) or await self._read_declined(op, deadline)
+        except WouldWrite:
+            raise not_a_read(application, advice) from None
         check_result(application, answer, check)
         return answer
 
@@ -124,7 +125,7 @@ class Calls:
             return decode_data(result["value"]) if "value" in result else None
 
         answer = await self._read_store(b"get " + key, deadline)
-        if answer.result != b"NOT_FOUND" and not answer.result.startswith(b"ERROR "):
+        if answer.result != b"NOT_FOUND" and not answer.result.startswith(ERROR):
             return answer.result
         # That text may be the stored value. This command changes nothing, and its result is never ambiguous.
         answer = await self.read(b"cas %s NOT_FOUND NOT_FOUND" % key, True, deadline)
@@ -193,12 +194,7 @@ class Calls:
 
     async def _read_store(self, op: bytes, deadline: float) -> Answer:
         """Send a read of kv. Only another application takes it for a write, so submitting it would not help."""
-        try:
-            return await self.read(op, False, deadline)
-        except RefusedError as error:
-            if str(error) == USE_SUBMIT:
-                raise RefusedError(error.code, NEEDS_KV) from None
-            raise
+        return await self.read(op, False, deadline, NEEDS_KV)
 
     async def _keys_after(self, prefix: bytes, after: bytes, deadline: float) -> tuple[list[bytes], bool]:
         """Return a page of keys, and whether more follow."""
@@ -248,8 +244,8 @@ class Calls:
     async def _refuse_write(self, op: bytes, deadline: float) -> None:
         """Raise an error if a quorum says that an operation would write."""
         answer = await self._try_read(ASK_IF_WRITES + op, deadline)
-        if answer and answer.result == WRITES:
-            raise not_a_read(self.cluster.config.state_machine)
+        if answer and answer.result == READ_WRITES:
+            raise WouldWrite
 
     async def _read_declined(self, op: bytes, deadline: float) -> Answer:
         """Answer a read that the replicas have declined to answer directly."""
@@ -278,12 +274,12 @@ class Calls:
                 await self._refuse_write(op, deadline)
             raise cause or error from None
 
-        if receipt.result == UNSUPPORTED:
+        if receipt.result == READ_UNSUPPORTED:
             self._strict_from = epoch + 1
-        if receipt.result is None or receipt.result in (AGAIN, UNSUPPORTED):
+        if receipt.result is None or receipt.result in (READ_AGAIN, READ_UNSUPPORTED):
             return None
         if (result := answer_in(receipt.result)) is None:
-            raise not_a_read(self.cluster.config.state_machine)
+            raise WouldWrite
         return Answer(result, receipt.batch, receipt.epoch, receipt.signers, receipt.proof, op)
 
     async def _submit_read(self, op: bytes, deadline: float) -> Answer:

@@ -26,6 +26,7 @@ from ._errors import (
 )
 from ._kv import decode_key, encode_key
 from ._line import SILENCE, Line
+from ._phrases import REFUSED_STEP
 from ._places import Place
 from ._stopwatch import Stopwatch
 
@@ -224,10 +225,15 @@ class Holder:
     ) -> AtomicResult:
         try:
             return await self._calls.atomic(steps, [condition], None, deadline, place)
-        except ApplicationError as error:  # The caller has never seen these steps.
-            text = str(error).replace("ERROR steps[0]", "ERROR the lock's key")
-            error.args = (text.replace("ERROR steps[1]", "ERROR the counter"),)
-            raise
+        except ApplicationError as error:
+            refused = REFUSED_STEP.match(error.outcome.result or b"")
+            if not refused:
+                raise
+
+            # The caller has never seen these steps, so they are named by their keys.
+            key = "the lock's key" if int(refused[1]) == 0 else "the counter"
+            problem = printable(refused[2].decode(errors="replace"))
+            raise ApplicationError(f"the application has refused to change {key}: {problem}", error.outcome) from None
 
     async def _watch(self, keeper: asyncio.Task[None]) -> None:
         """End the lock when its time is up, even if nobody asks."""

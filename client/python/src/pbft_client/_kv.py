@@ -7,23 +7,14 @@ from typing import Any
 
 from ._encoding import printable, to_bytes
 from ._errors import ApplicationError, ConfigError, explain_repeat
+from ._phrases import BATCH_FULL, ERROR, LACKS_FIELD, LACKS_JSON
 from ._results import Answer, Receipt
 
 _MAX_KEY = 1024
 _NEEDS_BASE64 = re.compile(r"[^\t\n\r -\ud7ff\ue000-\U0010ffff]")  # A control character, or a byte that is not UTF-8.
 _ETCD_MALFORMED = 65  # This is ErrMalformed in internal/etcd/op.
 _ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd"
-
-# A list in the text form gives this result if it cannot show a key.
-LIST_NEEDS_JSON = b"ERROR a key in this list contains a space"
-# Only earlier rules, which take the JSON form for a malformed text command, give it these results.
-_LACKS_JSON = (b"ERROR the command needs a key: put", b"ERROR unknown command: put", b"ERROR the key has ")
-# Only the rules before version 8 refuse one of these fields as unknown.
-_LACKS_ATOMIC = re.compile(b'ERROR field "(values|ttl_seconds|amount|min|conditions|steps)": no operation')
-_NEEDS_8 = "atomic, add, ttl_seconds and a list with values need a cluster with rules_version 8: see docs/upgrade.md"
-# Only version 8 of the rules refuses this field of an add.
-_LACKS_EXPIRING_ADD = re.compile(rb'ERROR (steps\[\d+]: )?add has no field "ttl_')
-_NEEDS_9 = "add with ttl_seconds needs a cluster with rules_version 9: see docs/upgrade.md"
+_OLD_RULES = "the cluster's rules are too old for this operation: raise its rules_version (see docs/upgrade.md)"
 
 
 def check_operation(application: str, op: bytes) -> None:
@@ -53,17 +44,13 @@ def _check_text_result(application: str, outcome: Receipt | Answer) -> None:
     """Apply the same rule as `pbft submit`."""
     # The result of a get is a stored value, which may itself begin with ERROR. In a program, it is an error.
     is_get = application != "program" and re.fullmatch(b"get [^ ]+", outcome.op)
-    prefix = b"ERROR the values of this batch have " if is_get else b"ERROR "
-    if outcome.result and outcome.result.startswith(prefix):
-        is_too_new = _LACKS_ATOMIC.match(outcome.result) or _LACKS_EXPIRING_ADD.match(outcome.result)
-        remedy = f"; {_remedy(outcome)}" if application == "kv" and is_too_new else ""
-        raise _refusal(f"the application has refused the operation: {printable(outcome.text or '')}{remedy}", outcome)
+    if not outcome.result or not outcome.result.startswith(BATCH_FULL if is_get else ERROR):
+        return
 
-
-def _remedy(outcome: Receipt | Answer) -> str:
-    """Name the rules that an operation needs, which the cluster has found too new."""
-    is_expiring_add = b'"op":"add","ttl_seconds":' in outcome.op or _LACKS_EXPIRING_ADD.match(outcome.result or b"")
-    return _NEEDS_9 if is_expiring_add else _NEEDS_8
+    problem = f"the application has refused the operation: {printable(outcome.text or '')}"
+    if application == "kv" and LACKS_FIELD.match(outcome.result):
+        problem += f"; unless that field is a mistake, {_OLD_RULES}"
+    raise _refusal(problem, outcome)
 
 
 def _refusal(problem: str, outcome: Receipt | Answer) -> ApplicationError:
@@ -126,17 +113,21 @@ def decode_data(data: str | dict[str, str]) -> bytes:
     return data.encode() if isinstance(data, str) else base64.b64decode(data["base64"])
 
 
+def has_old_rules(outcome: Receipt | Answer) -> bool:
+    """Report whether the rules are too old for an operation that the library has built, and whose fields are valid."""
+    result = outcome.result or b""
+    return bool(LACKS_JSON.match(result) or LACKS_FIELD.match(result))
+
+
 def check_json_form(outcome: Receipt | Answer) -> None:
     """Raise an error if the cluster has not understood an operation in the JSON form."""
-    result = outcome.result or b""
-    lacks_json = result.startswith(_LACKS_JSON)
+    if not has_old_rules(outcome):
+        return
 
-    # Only the operations that version 8 has added do not always begin with this field.
-    is_new = outcome.op.startswith(b'{"op":"atomic"') or not outcome.op.startswith(b'{"op":')
-    if _LACKS_ATOMIC.match(result) or _LACKS_EXPIRING_ADD.match(result) or (lacks_json and is_new):
-        raise _refusal(_remedy(outcome), outcome)
-    if lacks_json:
-        raise ConfigError("cas, page and keys with a space need a cluster with rules_version 6: see docs/upgrade.md")
+    # Programs expect a ConfigError from the first operations in that form, which all begin with their verb.
+    if re.match(b'{"op":"(?!atomic)', outcome.op):
+        raise ConfigError(_OLD_RULES)
+    raise _refusal(_OLD_RULES, outcome)
 
 
 def json_result(outcome: Receipt | Answer) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from ._encoding import Reader, printable
 from ._errors import ConfigError, RefusedError
 from ._key import OPERATION, Key
 from ._outcome import fullest_receipt
+from ._phrases import ERROR
 from ._request import key_digest
 from ._results import Answer, Receipt
 from ._transport import Endpoint
@@ -88,7 +89,7 @@ async def first_receipt(cluster: Cluster, answer: Answer, op: bytes, deadline: f
 
 def _abridged(beginning: bytes) -> bytes | None:
     """Return what stands in for a result. Callers look for an error there, but would take any other part for data."""
-    if not beginning.startswith(b"ERROR"):
+    if not beginning.startswith(ERROR.rstrip()):
         return None
     return beginning.decode(errors="ignore").encode() + _REST_IS_GONE
 

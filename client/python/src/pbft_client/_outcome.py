@@ -13,7 +13,7 @@ from ._key import OPERATION, READ, Key
 from ._message import Message
 from ._request import has_other_signer, signed_session, with_signature
 from ._results import Receipt, SignedRequest
-from ._transport import Endpoint
+from ._transport import Endpoint, KeysFullError
 from ._turns import Turns
 
 WRITE_COST = 3  # A write takes about as long as this many probes.
@@ -22,7 +22,6 @@ _IN_A_GROUP = bytes(4)  # The second half of a group's signed session.
 _BUSY = {"RESOURCE_EXHAUSTED", "UNAVAILABLE"}  # An endpoint that says so is not asked further questions.
 # When a question about a number fails with these codes, the reason for refusing the request is the better error.
 _NO_NEWS = FINAL - {"OUT_OF_RANGE"}
-_KEYS_FULL = "IDEMPOTENCY_KEYS_FULL"  # The refusal of a key for lack of room has this text.
 
 T = TypeVar("T")
 
@@ -117,7 +116,7 @@ class Delivery:
 
     async def _investigate(self, endpoint: Endpoint, refusal: RefusedError) -> Receipt | Loss:
         """Look behind a refusal. Whatever its reason, an earlier attempt may have been executed."""
-        if _KEYS_FULL in str(refusal):
+        if isinstance(refusal, KeysFullError):
             self.no_room = str(refusal)
         elif refusal.code in _BUSY:
             raise refusal

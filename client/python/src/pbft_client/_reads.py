@@ -4,28 +4,24 @@ import json
 from contextlib import suppress
 
 from ._errors import RefusedError
+from ._phrases import READ_MARK
 
 ORDERED_READS_SINCE = 7
-
-_MARK = b"ERROR pbft read: "
-WRITES = _MARK + b"the operation would write"
-AGAIN = _MARK + b"the batch is full"
-UNSUPPORTED = _MARK + b"the application does not tell reads from writes"
-
-# This is what kv gives an ordinary operation in place of AGAIN.
-KV_AGAIN = b"ERROR the values of this batch have 16777216 bytes already: ask again, under a new number"
-
 ASK_IF_WRITES = b"\0pbft: does this write? "
 
 USE_SUBMIT = "the operation is not a read, so it was not executed: use submit"
 NEEDS_KV = 'this call needs the application kv, which "pbftd init DIR --app kv" gives a new cluster'
 
 
+class WouldWrite(Exception):
+    """An operation is not a read. The caller gets a refusal instead, with the advice that suits its call."""
+
+
 def answer_in(result: bytes) -> bytes | None:
     """Return the application's answer, or None if the result is a refusal."""
-    if result.startswith(_MARK + b"="):
-        return result[len(_MARK) + 1 :]
-    return None if result.startswith(_MARK) else result
+    if result.startswith(READ_MARK + b"="):
+        return result[len(READ_MARK) + 1 :]
+    return None if result.startswith(READ_MARK) else result
 
 
 def is_kv_write(op: bytes) -> bool:
@@ -39,11 +35,11 @@ def is_kv_write(op: bytes) -> bool:
     return verb in (b"put", b"delete") or (verb == b"cas" and not compares)
 
 
-def not_a_read(application: str) -> RefusedError:
+def not_a_read(application: str, advice: str) -> RefusedError:
     if application == "log":  # The usual advice would append the read to the log.
         return RefusedError(
             "FAILED_PRECONDITION",
             'the operation is not a read, because the application "log" has none, so it was not executed; '
             'for a key-value store, create a cluster with "pbftd init DIR --app kv"',
         )
-    return RefusedError("FAILED_PRECONDITION", USE_SUBMIT)
+    return RefusedError("FAILED_PRECONDITION", advice)

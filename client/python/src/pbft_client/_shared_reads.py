@@ -7,10 +7,10 @@ import time
 from ._answer import Question, Subject
 from ._atomic import MAX_ITEMS
 from ._cluster import PATIENCE, Cluster
-from ._errors import ApplicationError, ConfigError, RefusedError
+from ._errors import ApplicationError, RefusedError
 from ._gate import Gate
 from ._gatherer import Gatherer, Limits, Trip
-from ._kv import check_json_form, decode_data, get_command, json_result
+from ._kv import decode_data, get_command, has_old_rules, json_result
 from ._results import Answer
 from ._transport import Endpoint
 
@@ -95,9 +95,7 @@ class SharedReads:
 
     def _values_in(self, answer: Answer, count: int) -> list[bytes | None] | None:
         """Return a value for each step, or None if the store has refused the question."""
-        try:
-            check_json_form(answer)
-        except (ApplicationError, ConfigError):
+        if has_old_rules(answer):
             self._usable_from = answer.epoch + 1  # A quorum has signed this, and only a new epoch changes the rules.
             return None
 

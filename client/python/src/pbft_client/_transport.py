@@ -21,6 +21,7 @@ from ._gate import MAX_IN_FLIGHT
 from ._http import Response, encode_request, read_response
 from ._intake import Intake, Share
 from ._message import Message, to_json
+from ._phrases import KEYS_FULL
 from ._runtime import in_thread, runtime
 from ._stopwatch import Stopwatch
 
@@ -67,6 +68,10 @@ class UntrustedError(PbftError):
 
 class NoRouteError(VerificationError):
     """A web server in front of a relay does not know a path."""
+
+
+class KeysFullError(RefusedError):
+    """An endpoint says that the cluster has no room for another idempotency key."""
 
 
 class Transport:
@@ -257,12 +262,24 @@ def _refusal(status: int, data: bytes) -> RefusedError:
         )
 
     # A web server in front of a relay refuses callers in a format of its own.
-    denial = _DENIALS.get(status)
-    if denial and f'"{denial}"'.encode() not in data:
-        return RefusedError(denial, f"the response has the HTTP status {status}: check the URL's user and password")
-
-    if not data.startswith(b"{"):
-        raise (NoRouteError if status in _NO_ROUTE else VerificationError)(f"the response has the HTTP status {status}")
-    error = Message.parse(data)
+    error = _status_in(data)
     code = printable(error.string("code"))
-    return RefusedError(code, f"{code}: {printable(error.string('message'))}")
+    problem = f"the response has the HTTP status {status}"
+    if (denial := _DENIALS.get(status)) and code != denial:
+        return RefusedError(denial, f"{problem}: check the URL's user and password")
+    if not code:
+        raise (NoRouteError if status in _NO_ROUTE else VerificationError)(problem)
+
+    message = printable(error.string("message"))
+    reasons = [detail.fields.get("reason") for detail in error.messages("details")]
+    kind = KeysFullError if KEYS_FULL in reasons or KEYS_FULL in message else RefusedError
+    return kind(code, f"{code}: {message}")
+
+
+def _status_in(data: bytes) -> Message:
+    """Return the gRPC status in the body of an error, or an empty message if it holds something else."""
+    with suppress(VerificationError):
+        error = Message.parse(data)
+        if error.string("code"):
+            return error
+    return Message({})
