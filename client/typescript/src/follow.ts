@@ -44,9 +44,11 @@ export class Pager {
   ) {}
 
   /** Asks a question that the replicas answer at once. */
-  ask<T>(subject: number, op: Uint8Array, parse: (result: Uint8Array) => T, isShort?: (value: T) => boolean) {
+  async ask<T>(subject: number, op: Uint8Array, parse: (result: Uint8Array) => T, isShort?: (value: T) => boolean) {
     const attempt: Attempt<T> = async (endpoint, signal) => parse(await this.#askAt(endpoint, subject, op, signal));
-    return this.#call(attempt, { declines: true }, isShort);
+    const value = await this.#call(attempt, { declines: true });
+    this.#judge({ useless: !!isShort?.(value) });
+    return value;
   }
 
   /** Asks whether a position is in the cluster's history. Without one, the page's next position is the present. */
@@ -104,16 +106,18 @@ export class Pager {
     return parsePage(await this.#askAt(endpoint, subject, toBytes(place), signal), false);
   }
 
-  /** Asks for a page that the replicas hold back for a period while there is nothing new. */
-  #poll(attempt: Attempt<Page>, period: number, { declines }: { declines: boolean }): Promise<Page> {
-    const { executed } = this.cluster;
+  /** Waits for the next page. If there is nothing new, a correct replica says so only after `period` milliseconds. */
+  async #poll(attempt: Attempt<Page>, period: number, { declines }: { declines: boolean }): Promise<Page> {
+    const knownBatch = this.cluster.executed;
     const began = performance.now();
-    const isShort = (page: Page) => {
-      // A replica that says "nothing new" without waiting would keep the client asking at full speed.
-      const hasty = page.state === PageState.IDLE && performance.now() - began < period / 2;
-      return hasty || page.next.batch <= executed;
-    };
-    return this.#call(attempt, { declines, patience: period + PATIENCE }, isShort);
+    const page = await this.#call(attempt, { declines, patience: period + PATIENCE });
+
+    // A faulty replica could hold the feed back by leaving out batches that are known to exist.
+    const endsEarly = page.next.batch <= knownBatch;
+    // It could also keep the client asking at full speed, by saying "nothing new" without waiting.
+    const isHasty = page.state === PageState.IDLE && performance.now() - began < period / 2;
+    this.#judge({ useless: endsEarly || isHasty });
+    return page;
   }
 
   async #askAt(to: Endpoint, subject: number, op: Uint8Array, signal: AbortSignal, number = 0): Promise<Uint8Array> {
@@ -122,18 +126,14 @@ export class Pager {
     return answer.result;
   }
 
-  async #call<T>(
-    attempt: Attempt<T>,
-    policy: { declines: boolean; patience?: number },
-    isShort?: (value: T) => boolean,
-  ): Promise<T> {
-    const turns = this.#turns;
-    const value = await this.run((signal) => this.cluster.call(signal, attempt, { ...policy, turns, warns: true }));
+  #call<T>(attempt: Attempt<T>, policy: { declines: boolean; patience?: number }): Promise<T> {
+    return this.run((signal) => this.cluster.call(signal, attempt, { ...policy, turns: this.#turns, warns: true }));
+  }
 
-    // Short pages must not let one replica hold us back.
-    if (isShort?.(value)) turns.useless();
-    else turns.useful();
-    return value;
+  /** After a useless page, has the next question go to another replica first. */
+  #judge({ useless }: { useless: boolean }): void {
+    if (useless) this.#turns.useless();
+    else this.#turns.useful();
   }
 }
 

@@ -87,6 +87,7 @@ export class Gatherer<Item, Result> {
     else if (this.#waiting.size > 0) this.#timer ??= setTimeout(() => this.#leave(), LONGEST_WAIT);
   }
 
+  /** Sends off all waiting calls. The next call to arrive begins a new wait. */
   #leave(): void {
     const calls = [...this.#waiting];
     this.#waiting.clear();

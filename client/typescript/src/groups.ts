@@ -89,6 +89,10 @@ export class Groups {
     for (const endpoint of asked) this.#passed.set(nameOf(endpoint), performance.now() + PASSED_FOR);
   }
 
+  /**
+   * Signs and delivers a group. The writes get their ids before anything is awaited, because a caller that gives up is
+   * told that nothing was sent if its write has none, although the group would still contain it.
+   */
   async #send(writes: Write[], trip: Trip): Promise<(Receipt | undefined)[]> {
     const { cluster, client, numbers } = this.sender;
     const session = newSession();

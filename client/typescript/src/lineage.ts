@@ -79,7 +79,7 @@ export class Lineage {
     this.#shown.set(source, { epoch, claims });
     this.#encoded.clear();
 
-    await this.#checking.enter(signal, () => this.#confirm(epoch, signal));
+    await this.#checking.enter(signal, () => this.#review(epoch, signal));
   }
 
   /** Returns the chain up to an epoch, in base64. A receipt needs only the changes of keys and voters. */
@@ -89,7 +89,7 @@ export class Lineage {
     const complete = async (signal: Signal) => {
       if (this.#encoded.has(id)) return;
 
-      await this.#confirm(epoch, signal); // A probe may have run out of time for this.
+      await this.#review(epoch, signal); // A probe may have run out of time for this.
       // If too few endpoints can be reached, their word is better than no chain at all.
       if (this.#shown.size < this.#weakQuorum) await this.#collect(this.#shown.size, unconfirmed, signal);
       this.#encoded.set(id, this.#encode(unconfirmed, epoch, abridged));
@@ -114,21 +114,28 @@ export class Lineage {
     return (this.relays ? Math.floor(this.relays / 2) : maxFaulty(this.#members.voters)) + 1;
   }
 
-  /** Adds the proofs that enough sources have shown, and notes if there is no more to learn up to an epoch. */
-  async #confirm(epoch: number, signal: Signal): Promise<void> {
+  /** Extends the chain by what enough sources have shown, and notes if there is no more to learn up to an epoch. */
+  async #review(epoch: number, signal: Signal): Promise<void> {
     const agreed: Proof[] = [];
     try {
       await this.#collect(this.#weakQuorum, agreed, signal);
     } finally {
-      if (agreed.length > 0) this.#add(agreed); // A long chain may need several calls.
+      // If the time runs out in a long chain, the next call need not check these proofs again.
+      if (agreed.length > 0) this.#add(agreed);
     }
 
-    // A chain stays incomplete if the cluster has been sealed, or if no replica has kept its beginning.
+    if (this.#isExhausted(epoch)) this.settled = Math.max(this.settled, epoch);
+  }
+
+  /**
+   * Reports whether a quorum, or every relay, has reached an epoch without showing a proof that the chain lacks. The
+   * chain may still have a gap, if the cluster has been sealed, or if no replica has kept its beginning.
+   */
+  #isExhausted(epoch: number): boolean {
     const known = new Set(this.#chain.map((proof) => toBase64(proof.state.encoded)));
-    const exhausted = [...this.#shown.values()].filter(
-      (shown) => shown.epoch >= epoch && [...shown.claims.values()].every(({ state }) => known.has(state)),
-    );
-    if (exhausted.length >= (this.relays || quorum(this.#members.voters))) this.settled = Math.max(this.settled, epoch);
+    const current = [...this.#shown.values()].filter((shown) => shown.epoch >= epoch);
+    const withoutNews = current.filter(({ claims }) => [...claims.values()].every(({ state }) => known.has(state)));
+    return withoutNews.length >= (this.relays || quorum(this.#members.voters));
   }
 
   /** Appends the new proofs that enough sources have shown to a list. */

@@ -164,7 +164,7 @@ class Copy {
       yield* this.#entries(start);
     } else {
       // An earlier mark is checked along with the first page of changes.
-      if (start.batch >= at.batch) await this.#confirm(start);
+      if (start.batch >= at.batch) await this.#checkPosition(start);
       at = start;
     }
     if (at.batch >= this.#target.batch) yield [this.#synced(at)];
@@ -180,7 +180,7 @@ class Copy {
       // batches of the entries. The copy would then keep dropped writes, or wait for a batch that is gone.
       const idle = page.state === PageState.IDLE;
       const decisive = idle || page.next.batch >= this.#target.batch;
-      if (this.syncedAt === undefined && decisive) await this.#confirm(this.#target);
+      if (this.syncedAt === undefined && decisive) await this.#checkPosition(this.#target);
 
       // If there is nothing new, the last page's mark may not have been due then, and no later one will replace it.
       if (!idle) at = page.next;
@@ -188,7 +188,8 @@ class Copy {
     }
   }
 
-  async #confirm(position: Position): Promise<void> {
+  /** Has the copy start afresh unless a position is in the cluster's current history. */
+  async #checkPosition(position: Position): Promise<void> {
     const page = await this.pager.position(resume(position));
     requireHistory(page.state);
   }

@@ -71,23 +71,36 @@ export class Delivery {
     }
   }
 
+  /** Returns the request's receipt, or how it has lost its number. After an error, its outcome is unknown. */
   async run(signal: Signal, turns?: Turns): Promise<Receipt | Loss> {
     this.#session = await signedSession(this.cluster.members.cluster, this.request, this.#op);
     try {
       return await fullestReceipt(this.cluster, signal, (to, signal) => this.#attempt(to, signal), WRITE_COST, turns);
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
-
-      // A quorum has said so, over connections that are pinned to its keys.
-      const needsProof = this.known.grouped || this.executed;
-      if (error.code === "ALREADY_EXISTS" && this.cluster.direct && !needsProof) return "taken";
-
-      if (["UNAUTHENTICATED", "PERMISSION_DENIED"].includes(error.code) && (await this.#hasOtherSigner())) {
-        const advice = "another key has signed it; if that key was yours, send it with { signAgain: true }";
-        throw new RefusedError(error.code, `${advice}; ${error.message}`);
-      }
-      throw error;
+      if (this.#showsNumberTaken(error)) return "taken";
+      throw await this.#withAdvice(error);
     }
+  }
+
+  /**
+   * Reports whether to believe a refusal which says that another request has the number. Refusals are not signed. A
+   * direct client gets one only from a quorum, over connections that are pinned to its keys, but relays could all
+   * invent it.
+   */
+  #showsNumberTaken(refusal: RefusedError): boolean {
+    // If the rules are older than our file says, correct replicas take our own group for another's request.
+    const mayBeOurs = this.known.grouped || this.executed;
+    return refusal.code === "ALREADY_EXISTS" && this.cluster.direct && !mayBeOurs;
+  }
+
+  /** Says what to do if a stored request may have been refused because its key has been replaced since. */
+  async #withAdvice(refusal: RefusedError): Promise<RefusedError> {
+    const isDenied = ["UNAUTHENTICATED", "PERMISSION_DENIED"].includes(refusal.code);
+    if (!isDenied || !(await this.#hasOtherSigner())) return refusal;
+
+    const advice = "another key has signed it; if that key was yours, send it with { signAgain: true }";
+    return new RefusedError(refusal.code, `${advice}; ${refusal.message}`);
   }
 
   async #attempt(endpoint: Endpoint, signal: AbortSignal): Promise<Receipt | Loss> {

@@ -51,7 +51,9 @@ class Pager:
         self, subject: Subject, op: bytes, parse: Callable[[bytes], T], is_short: Callable[[T], bool] = lambda _: False
     ) -> T:
         """Ask a question that the replicas answer at once."""
-        return await self._call(lambda to: self._ask_at(to, subject, op, parse), is_short, None, declines=True)
+        value = await self._call(lambda to: self._ask_at(to, subject, op, parse), declines=True)
+        self._judge(useless=is_short(value))
+        return value
 
     async def position(self, resume: str = "") -> Page:
         """Ask whether a position is in the cluster's history. Without one, the page's next position is the present."""
@@ -96,16 +98,17 @@ class Pager:
         return await self._ask_at(endpoint, subject, plain.encode(), lambda result: parse_page(result, False))
 
     async def _poll(self, attempt: Attempt[Page], period: float, declines: bool) -> Page:
-        """Ask for a page that the replicas hold back for a period while there is nothing new."""
-        executed = self.cluster().executed
+        """Wait for the next page. If there is nothing new, a correct replica says so only after `period` seconds."""
+        known_batch = self.cluster().executed
         began = time.monotonic()
+        page = await self._call(attempt, declines, patience=period + PATIENCE)
 
-        def is_short(page: Page) -> bool:
-            # A replica that says "nothing new" without waiting would keep the client asking at full speed.
-            hasty = page.state == PageState.IDLE and time.monotonic() - began < period / 2
-            return hasty or page.next.batch <= executed
-
-        return await self._call(attempt, is_short, period + PATIENCE, declines)
+        # A faulty replica could hold the feed back by leaving out batches that are known to exist.
+        ends_early = page.next.batch <= known_batch
+        # It could also keep the client asking at full speed, by saying "nothing new" without waiting.
+        is_hasty = page.state == PageState.IDLE and time.monotonic() - began < period / 2
+        self._judge(useless=ends_early or is_hasty)
+        return page
 
     async def _ask_at(
         self, endpoint: Endpoint, subject: Subject, op: bytes, parse: Callable[[bytes], T], number: int = 0
@@ -115,16 +118,16 @@ class Pager:
         answer = await cluster.ask_at(endpoint, Question(subject, op, number))
         return parse(answer.result)
 
-    async def _call(
-        self, attempt: Attempt[T], is_short: Callable[[T], bool], patience: float | None, declines: bool
-    ) -> T:
+    async def _call(self, attempt: Attempt[T], declines: bool, patience: float | None = None) -> T:
         deadline = time.monotonic() + self._timeout + _LONG_POLL
-        value = await self.cluster().call(deadline, attempt, patience=patience, declines=declines, turns=self._turns)
-        if is_short(value):  # Short pages must not let one replica hold us back.
+        return await self.cluster().call(deadline, attempt, patience=patience, declines=declines, turns=self._turns)
+
+    def _judge(self, useless: bool) -> None:
+        """After a useless page, have the next question go to another replica first."""
+        if useless:
             self._turns.useless()
         else:
             self._turns.useful()
-        return value
 
 
 class Source(Protocol[T]):

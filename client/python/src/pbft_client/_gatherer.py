@@ -68,8 +68,8 @@ class Gatherer(Generic[Item, Result]):
         self._size = 0  # The size of all items in the queue.
         self._under_way: dict[Trip[Item], asyncio.Task[None]] = {}
         self._timer: asyncio.TimerHandle | None = None
-        self._overdue = False
-        self._leaving = False
+        self._overdue = False  # Whether the timer has ended the wait of the calls in the queue.
+        self._leaving = False  # Whether a trip is to leave in the next turn of the loop.
         self._departed = 0.0  # When the last trip left.
         self._returned = math.inf  # How many calls the last trip to end has served.
 
@@ -127,21 +127,32 @@ class Gatherer(Generic[Item, Result]):
         self._overdue = True
         self._consider()
 
-    def _depart(self) -> None:
-        self._leaving = False
-        if calls := self._take():
-            trip = Trip([call.item for call in calls], max(call.deadline for call in calls))
-            for call in calls:
-                call.trip = trip
-            self._departed = asyncio.get_running_loop().time()
-            self._under_way[trip] = asyncio.create_task(self._run(trip, calls, self._serve(trip)))
+    def _regain_patience(self) -> None:
+        self._overdue = False
+        if self._timer:
+            self._timer.cancel()
+            self._timer = None
 
-        if not self._queue:
-            self._overdue = False
-            if self._timer:
-                self._timer.cancel()
-                self._timer = None
-        self._consider()
+    def _depart(self) -> None:
+        """Send off the trip that `_consider` has arranged."""
+        self._leaving = False
+        if calls := self._take():  # They may all have given up in the meantime.
+            self._start_trip(calls)
+
+        # Calls that did not fit keep the time that they have waited. Otherwise the next call begins a new wait.
+        if self._queue:
+            self._consider()
+        else:
+            self._regain_patience()
+
+    def _start_trip(self, calls: list[_Call[Item, Result]]) -> None:
+        trip = Trip([call.item for call in calls], deadline=max(call.deadline for call in calls))
+        for call in calls:
+            call.trip = trip
+
+        work = self._serve(trip)
+        self._under_way[trip] = asyncio.create_task(self._run(trip, calls, work))
+        self._departed = asyncio.get_running_loop().time()
 
     def _take(self) -> list[_Call[Item, Result]]:
         """Remove as many calls from the front of the queue as fit into a trip."""

@@ -73,7 +73,7 @@ class Groups:
         self._key = key
         self._client = client
         self._limits = Limits(items=_MAX_REQUESTS, size=_MAX_BYTES - len(sized(client)) - _HEAD)
-        self._gatherer = Gatherer(self._limits, self._depart)
+        self._gatherer = Gatherer(self._limits, self._send)
         self._passed: dict[str, float] = {}  # Until when each endpoint has lost its turn.
 
     @property
@@ -95,8 +95,12 @@ class Groups:
             return None
         return await self._gatherer.join(write, size, deadline)
 
-    def _depart(self, trip: Trip[Write]) -> Awaitable[list[Proved | None]]:
-        """Mark the writes at once, so that no caller is told that nothing was sent while the group is being signed."""
+    def _send(self, trip: Trip[Write]) -> Awaitable[list[Proved | None]]:
+        """Give the writes of a trip their session, and return the work that signs and delivers their group.
+
+        This is not a coroutine, because no other task may run first. A caller that gives up is told that nothing was
+        sent if its write has no session, although the group would still contain it.
+        """
         session = new_session()
         for write in trip.items:
             write.session = session

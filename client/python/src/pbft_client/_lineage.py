@@ -70,7 +70,7 @@ class Lineage:
         self._encoded.clear()
 
         async with self._checking:
-            await self._confirm(epoch)
+            await self._review(epoch)
 
     async def encode(self, epoch: int, abridged: bool, deadline: float) -> str:
         """Return the chain up to an epoch, in base64. A receipt needs only the changes of keys and voters."""
@@ -82,7 +82,7 @@ class Lineage:
         with suppress(TimeoutError):  # The result is valid in any case.
             async with asyncio.timeout_at(max(deadline, time.monotonic() + _GRACE)), self._checking:
                 if key not in self._encoded:
-                    await self._confirm(epoch)  # A probe may have run out of time for this.
+                    await self._review(epoch)  # A probe may have run out of time for this.
                     # If too few endpoints can be reached, their word is better than no chain at all.
                     if len(self._shown) < self._weak_quorum:
                         await self._collect(len(self._shown), unconfirmed)
@@ -99,21 +99,27 @@ class Lineage:
     def _weak_quorum(self) -> int:
         return self._relays // 2 + 1 if self._relays else max_faulty(len(self._members.voters)) + 1
 
-    async def _confirm(self, epoch: int) -> None:
-        """Add the proofs that enough sources have shown, and note if there is no more to learn up to an epoch."""
+    async def _review(self, epoch: int) -> None:
+        """Extend the chain by what enough sources have shown, and note if there is no more to learn up to an epoch."""
         agreed: list[Proof] = []
         try:
             await self._collect(self._weak_quorum, agreed)
-        finally:  # A long chain may need several calls.
+        finally:  # If the time runs out in a long chain, the next call need not check these proofs again.
             if agreed:
                 self._add(agreed)
 
-        # A chain stays incomplete if the cluster has been sealed, or if no replica has kept its beginning.
+        if self._is_exhausted(epoch):
+            self.settled = max(self.settled, epoch)
+
+    def _is_exhausted(self, epoch: int) -> bool:
+        """Report whether a quorum, or every relay, has reached an epoch without showing a proof that the chain lacks.
+
+        The chain may still have a gap, if the cluster has been sealed, or if no replica has kept its beginning.
+        """
         known = {proof.state.encoded for proof in self.chain}
         current = [shown for shown in self._shown.values() if shown.epoch >= epoch]
-        exhausted = sum(all(claim.state in known for claim in shown.claims.values()) for shown in current)
-        if exhausted >= (self._relays or quorum(len(self._members.voters))):
-            self.settled = max(self.settled, epoch)
+        without_news = [shown for shown in current if all(claim.state in known for claim in shown.claims.values())]
+        return len(without_news) >= (self._relays or quorum(len(self._members.voters)))
 
     async def _collect(self, needed: int, agreed: list[Proof]) -> None:
         """Append the new proofs that enough sources have shown to a list."""

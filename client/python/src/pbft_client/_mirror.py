@@ -160,7 +160,7 @@ class Mirror:
                     async for items in self._copy(self._reason):
                         yield items
                 elif self._at.batch >= self._target.batch:  # Otherwise the first page of changes checks the mark.
-                    await self._confirm(self._at)
+                    await self._check_position(self._at)
 
                 if self._at.batch >= self._target.batch:
                     yield [self._synced(self._at)]
@@ -175,7 +175,8 @@ class Mirror:
             await asyncio.sleep(self._pause)
             self._pause = min(max(2 * self._pause, _FIRST_PAUSE), _LONGEST_PAUSE)
 
-    async def _confirm(self, position: Position) -> None:
+    async def _check_position(self, position: Position) -> None:
+        """Have the copy start afresh unless a position is in the cluster's current history."""
         _require_history((await self.pager.position(position.resume)).state)
 
     async def _copy(self, reason: _Reason) -> AsyncIterator[list[Item]]:
@@ -204,7 +205,7 @@ class Mirror:
         # batches of the entries. The copy would then keep dropped writes, or wait for a batch that is gone.
         idle = page.state == PageState.IDLE
         if self._synced_at is None and (idle or page.next.batch >= self._target.batch):
-            await self._confirm(self._target)
+            await self._check_position(self._target)
         if idle:  # The last page's mark may not have been due then, and no later one will replace it.
             return self._mark_if_new(self._at)
 

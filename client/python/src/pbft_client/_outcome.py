@@ -78,17 +78,30 @@ class Delivery:
             self.request = await with_signature(self._key, self._cluster.members.cluster, self.request)
 
     async def run(self, deadline: float, turns: Turns | None) -> Receipt | Loss:
+        """Return the request's receipt, or how it has lost its number. After an error, its outcome is unknown."""
         try:
             return await fullest_receipt(self._cluster, deadline, self._attempt, WRITE_COST, turns)
-        except RefusedError as error:
-            # If the rules are older than our file says, correct replicas take our own group for another's request.
-            may_be_ours = self._grouped or self.executed
-            if error.code == "ALREADY_EXISTS" and self._cluster.direct and not may_be_ours:
-                return Loss.TAKEN  # A quorum has said so, over connections that are pinned to its keys.
-            if error.code in ("UNAUTHENTICATED", "PERMISSION_DENIED") and self._has_other_signer():
-                advice = "another key has signed it; if that key was yours, send it with sign_again=True"
-                raise RefusedError(error.code, f"{advice}; {error}") from None
-            raise
+        except RefusedError as refusal:
+            if self._shows_number_taken(refusal):
+                return Loss.TAKEN
+            raise self._with_advice(refusal) from None
+
+    def _shows_number_taken(self, refusal: RefusedError) -> bool:
+        """Report whether to believe a refusal which says that another request has the number.
+
+        Refusals are not signed. A direct client gets one only from a quorum, over connections that are pinned to its
+        keys, but relays could all invent it.
+        """
+        # If the rules are older than our file says, correct replicas take our own group for another's request.
+        may_be_ours = self._grouped or self.executed
+        return refusal.code == "ALREADY_EXISTS" and self._cluster.direct and not may_be_ours
+
+    def _with_advice(self, refusal: RefusedError) -> RefusedError:
+        """Say what to do if a stored request may have been refused because its key has been replaced since."""
+        if refusal.code not in ("UNAUTHENTICATED", "PERMISSION_DENIED") or not self._has_other_signer():
+            return refusal
+        advice = "another key has signed it; if that key was yours, send it with sign_again=True"
+        return RefusedError(refusal.code, f"{advice}; {refusal}")
 
     async def _attempt(self, endpoint: Endpoint) -> Receipt | Loss:
         body = dict(self.request, prove=True)
