@@ -4,15 +4,17 @@ import (
 	"bytes"
 	"regexp"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/base/phrase"
 )
 
 // foundingMark matches the comment that limits the founding of a cluster, and captures the date. It is not a setting,
 // because the clients that are built on earlier releases refuse a file with a setting that they do not know.
-var foundingMark = regexp.MustCompile(`(?im)(?:^|\r)[ \t]*#[ \t]*may be founded until\b:?([^\r\n]*)`)
+var foundingMark = regexp.MustCompile(`(?im)(?:^|\r)[ \t]*#[ \t]*` + phrase.FoundUntil + `\b:?([^\r\n]*)`)
 
 // FoundingMark returns the line of a configuration file that sets [Config.FoundUntil] to the given day.
 func FoundingMark(day time.Time) string {
-	return "# may be founded until: " + day.UTC().Format(time.DateOnly)
+	return "# " + phrase.FoundUntil + ": " + day.UTC().Format(time.DateOnly)
 }
 
 // readFoundUntil sets FoundUntil from the marks in the file. The last one counts, so that appending a line is enough to

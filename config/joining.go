@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+
+	"github.com/pbft-go/pbft/internal/base/phrase"
 )
 
 // joiningMark matches the comment that marks a replica as not yet voting, and captures the replica's key. A setting
 // would be more straightforward than a comment, but earlier releases reject unknown settings, and they must be able
 // to start a new replica from such a file.
-var joiningMark = regexp.MustCompile(`(?m)^[ \t]*# no vote yet: (\S+)[ \t\r]*(\n|\z)`)
+var joiningMark = regexp.MustCompile(`(?m)^[ \t]*` + phrase.NoVoteYet + `(\S+)[ \t\r]*(\n|\z)`)
 
 // readJoining sets Joining from the marks in the text of a file.
 func (c *Config) readJoining(text []byte) {
@@ -34,7 +36,7 @@ func (c *Config) MarkJoining(text []byte) []byte {
 	}
 	for _, n := range c.Nodes {
 		if slices.Contains(c.Joining, n.Key) {
-			text = fmt.Appendf(text, "# no vote yet: %s\n", n.Key)
+			text = fmt.Appendf(text, phrase.NoVoteYet+"%s\n", n.Key)
 		}
 	}
 	return text

@@ -12,6 +12,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
@@ -143,7 +144,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 	}
 }
 
-var yamlError = regexp.MustCompile(`(?s)^yaml: (?:line (\d+): )?(.*)$`)
+var yamlError = regexp.MustCompile(phrase.YAMLError)
 
 // syntax reports an error of the YAML library in the usual format.
 func (p *parser) syntax(text []byte, err error) {

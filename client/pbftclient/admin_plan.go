@@ -278,7 +278,8 @@ func (adm *admin) sendPlan(ctx context.Context, p *Plan) (Effect, error) {
 	if act, approved := rules.ApprovedIn(effect.Message); approved {
 		return adm.awaitActivation(ctx, act, "")
 	}
-	if _, err := fmt.Sscanf(effect.Message, "epoch %d", &effect.Epoch); err != nil && p.After != nil {
+	_, err = fmt.Sscanf(effect.Message, string(rules.EpochBegins), &effect.Epoch, new(uint64))
+	if err != nil && p.After != nil {
 		effect.Epoch = p.epoch + 1
 	}
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/feed"
@@ -79,7 +80,7 @@ func (s feedSource) Stream(
 		from = page.Next
 	}
 
-	if status.Code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "larger than max") {
+	if status.Code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), phrase.GRPCTooLarge) {
 		s.c.mu.Lock()
 		s.c.conns[replica].oversized = true
 		s.c.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -125,7 +126,7 @@ func (s *Session) orderRead(ctx context.Context, op []byte, submit func(request.
 // replicas refuse an ordinary request too.
 func refusesKind(err error) bool {
 	refusal, ok := errors.AsType[*RefusedError](err)
-	return ok && (refusal.Reason == "INVALID" || strings.Contains(refusal.Message, rules.ErrNoOrderedReads.Error()))
+	return ok && (refusal.Reason == "INVALID" || strings.Contains(refusal.Message, phrase.NoOrderedReads))
 }
 
 func (c *Client) noteOnlyApply(epoch uint64) {

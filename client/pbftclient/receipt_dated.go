@@ -5,9 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
+	"slices"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -114,13 +115,20 @@ func collectDated(ctx context.Context, view *clusterview.View, q *pbftv1.ProveRe
 	return nil, status.Error(code, quorum.Explain(&reasons, voters))
 }
 
+// blamesSubject reports whether a detail of a status says that the question's subject is invalid.
+func blamesSubject(detail any) bool {
+	bad, _ := detail.(*errdetails.BadRequest)
+	violations := bad.GetFieldViolations()
+	return len(violations) > 0 && violations[0].GetField() == "subject"
+}
+
 // askDated returns a dated receipt that has the valid signature of one replica, and no other.
 func askDated(ctx context.Context, view *clusterview.View, i int, q *pbftv1.ProveRequest) (*pbftv1.Answer, error) {
 	own := proto.CloneOf(q)
 	own.Own = true
 	fetch := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
 		x, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, own, grpc.MaxCallRecvMsgSize(wire.MaxPageMessage))
-		if s := status.Convert(err); s.Code() == codes.InvalidArgument && strings.HasPrefix(s.Message(), "subject") {
+		if s := status.Convert(err); s.Code() == codes.InvalidArgument && slices.ContainsFunc(s.Details(), blamesSubject) {
 			return nil, signedanswer.ErrNoDates
 		}
 		return x, err

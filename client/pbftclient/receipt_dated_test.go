@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -235,9 +236,26 @@ func TestADatedReceiptHasTheResultUnlessThatSpoilsItsTime(t *testing.T) {
 	})
 }
 
-// errUnknownSubject is what release 0.9 answers.
-var errUnknownSubject = status.Error(codes.InvalidArgument,
-	"subject: is 13, but must be one of those in docs/internals/answers.md, such as SUBJECT_READ")
+// errUnknownSubject has the code and the details with which releases 0.4 to 0.9 answer. Its words do not matter.
+var errUnknownSubject = invalidField("subject")
+
+func invalidField(field string) error {
+	violations := []*errdetails.BadRequest_FieldViolation{{Field: field}}
+	s, _ := status.New(codes.InvalidArgument, "subject").WithDetails(&errdetails.BadRequest{FieldViolations: violations})
+	return s.Err()
+}
+
+func TestALiarCannotBlameAnEarlierReleaseForAnotherMistake(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		s := newSigningCluster(t)
+		copy(s.errs[:], slices.Repeat([]error{invalidField("nonce")}, 4))
+		s.errs[liar] = errUnknownSubject
+
+		if _, err := collectDated(t.Context(), s.view, datedQuestion); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("got %v, want the refusal of the correct replicas", err)
+		}
+	})
+}
 
 func TestReplicasOfAnEarlierReleaseRefuseADatedReceiptAtOnce(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
@@ -99,9 +100,9 @@ func (t *lockTerms) holder(ctx context.Context) ([]byte, error) {
 	r, err := t.store.Atomic(ctx, nil, Get{Key: t.key})
 	refused, isRefused := errors.AsType[*ApplicationError](err)
 	switch {
-	case isRefused && strings.Contains(refused.advice, fmt.Sprint("rules_version ", rules.KVAtomicSince)):
+	case isRefused && refused.rulesTooOld:
 		return nil, invalid("a lock needs rules_version %d or later: see docs/upgrade.md", rules.KVAtomicSince)
-	case isRefused && cmp.Or(refused.advice, needsKV) == needsKV, errors.Is(err, pbftclient.ErrNotARead):
+	case isRefused && !kvop.IsBatchFull([]byte(refused.Result)), errors.Is(err, pbftclient.ErrNotARead):
 		return nil, invalid("%s", needsKV)
 	case err != nil:
 		return nil, err
@@ -125,8 +126,8 @@ func (t *lockTerms) take(ctx context.Context, token string) (fence int64, err er
 // nameSteps makes a refusal say which key it is about. The caller has never seen the steps of a lock's operations.
 func nameSteps(err error) error {
 	if refused, ok := errors.AsType[*ApplicationError](err); ok {
-		names := strings.NewReplacer("ERROR steps[0]", "ERROR the lock's key", "ERROR steps[1]", "ERROR the counter")
-		refused.shown = names.Replace(refused.Result)
+		named := strings.Replace(refused.Result, fmt.Sprintf(phrase.Step, 0), "ERROR the lock's key", 1)
+		refused.shown = strings.Replace(named, fmt.Sprintf(phrase.Step, 1), "ERROR the counter", 1)
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -24,6 +25,8 @@ type ApplicationError struct {
 	// Repeated is set if the result is that of an earlier call with the same idempotency key. Trying again takes a new
 	// key.
 	Repeated bool
+
+	rulesTooOld bool // rulesTooOld is set if a later version of the rules would accept the operation.
 
 	advice string
 	shown  string // shown, unless it is empty, replaces Result in the error's text.
@@ -70,7 +73,7 @@ func failure(r pbftclient.Result) *ApplicationError {
 // listFailure is like failure, for a list in the text form.
 func listFailure(r pbftclient.Result) error {
 	e := failure(r)
-	if strings.Contains(e.Result, "put K V") { // The cluster does not know the command, and lists those that it does.
+	if strings.Contains(e.Result, phrase.TextCommands) {
 		e.advice = fmt.Sprintf("list needs rules_version %d or later: see docs/upgrade.md", rules.RightsSince)
 	}
 	return e
@@ -148,8 +151,7 @@ func (s *Store) sendJSON(ctx context.Context, op kvop.Op) (jsonResult, error) {
 	}
 
 	e := failure(r)
-	if remedy := kvop.Remedy(encoded, r.Value); remedy != "" {
-		e.advice = remedy
-	}
+	e.rulesTooOld = kvop.NeedsLaterRules(encoded, r.Value)
+	e.advice = cmp.Or(kvop.Remedy(encoded, r.Value), e.advice)
 	return jsonResult{}, e
 }

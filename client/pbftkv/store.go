@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 )
 
@@ -181,7 +182,7 @@ func (s *Store) pageOfKeys(ctx context.Context, prefix, after string) (page []En
 	if err != nil {
 		return nil, false, err
 	}
-	if string(r.Value) == kvop.ListNeedsJSON {
+	if string(r.Value) == phrase.ListNeedsJSON {
 		return s.pageInJSON(ctx, inJSON)
 	}
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -289,7 +290,7 @@ func (a *Auth) mayUse(k crypto.PublicKey, id string, needed request.Rights) (kno
 		return a.known, fmt.Errorf("client %q is not yours: your key may use only the client id %q, and ids that begin "+
 			"with it followed by a slash", id, ownName)
 	case grant.Rights != 0:
-		return a.known, fmt.Errorf("client %q is registered with a key other than %s: if its key has been changed, "+
+		return a.known, fmt.Errorf("client %q is registered with a key other than %s"+phrase.KeyChanged+", "+
 			"use the new one, and sign any earlier request again with the same number and session",
 			id, crypto.FormatPublicKey(k))
 	case granted:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
@@ -222,9 +223,7 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 
 // errKeepsRacing has the code on which the client libraries order a read.
 var errKeepsRacing = status.Errorf(codes.FailedPrecondition, "no quorum signed the same answer in %d attempts, "+
-	"%s: order the read instead", proofAttempts, keepsRacing)
-
-const keepsRacing = "probably because the value is being written"
+	"%s: order the read instead", proofAttempts, phrase.KeepsRacing)
 
 func asksForNow(q *message.FetchSignature) bool {
 	return pbftv1.Subject(q.Subject) == pbftv1.Subject_SUBJECT_POSITION && len(q.Op) == 0

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -22,7 +23,7 @@ import (
 // These are the reasons in the ErrorInfo of a refusal.
 const (
 	reasonKeyReused = "IDEMPOTENCY_KEY_REUSED"
-	reasonKeysFull  = "IDEMPOTENCY_KEYS_FULL"
+	reasonKeysFull  = phrase.KeysFull
 )
 
 // A keyedCall is a call that has an idempotency key.
@@ -214,7 +215,7 @@ func (c *keyedCall) underSignedNumber(ctx context.Context) (*keyedOutcome, error
 	switch verdict.Code {
 	case idempotency.Full:
 		// The libraries look for the reason in the text, because that is all that a relay passes on.
-		return nil, errKeysFull(reasonKeysFull + ": " + verdict.Shortage.Explain() +
+		return nil, errKeysFull(phrase.KeysFull + ": " + verdict.Shortage.Explain() +
 			"; this request has used up its number, so sign another with the same key")
 	case idempotency.Stale:
 		return nil, status.Errorf(codes.AlreadyExists, "request %d of client %q was not executed, and never will be: "+

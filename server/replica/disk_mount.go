@@ -9,14 +9,12 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // A disk that is not mounted yet looks like one that was lost. A replica that rejoined on the bare mount point would
 // halt when the disk arrived, so the founding record notes which disk holds the data.
-
-// diskNote is the format of that note. It has the data directory and the mount point.
-const diskNote = "The data in %q is on the disk at %q.\n"
 
 // foundingRecord returns the text for a founding record at the given path.
 func (r *Replica) foundingRecord(path string) string {
@@ -24,7 +22,7 @@ func (r *Replica) foundingRecord(path string) string {
 	if mount == "" || mount == "/" || mount == mountPoint(filepath.Dir(path)) {
 		return foundingText // Whenever the record can be read, the disk is there.
 	}
-	return foundingText + fmt.Sprintf(diskNote, r.dir, mount)
+	return foundingText + fmt.Sprintf(phrase.DiskNote, r.dir, mount)
 }
 
 // awaitDisk waits while the data seems to be on a disk that has yet to be mounted.
@@ -71,7 +69,7 @@ func notedDisk(dir, record string) string {
 	text, _ := os.ReadFile(record) // An unreadable record has no note.
 	for line := range strings.Lines(string(text)) {
 		var noted, mount string
-		if _, err := fmt.Sscanf(line, diskNote, &noted, &mount); err == nil && noted == dir {
+		if _, err := fmt.Sscanf(line, phrase.DiskNote, &noted, &mount); err == nil && noted == dir {
 			return mount
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/base/phrase"
 )
 
 func TestAReplicaWaitsForAnAbsentDiskButNotForLostData(t *testing.T) {
@@ -19,12 +21,12 @@ func TestAReplicaWaitsForAnAbsentDiskButNotForLostData(t *testing.T) {
 		dir, note string
 		waits     bool
 	}{
-		"the disk is not mounted":       {dir: dir, note: fmt.Sprintf(diskNote, dir, bare), waits: true},
-		"the mount point is missing":    {dir: dir, note: fmt.Sprintf(diskNote, dir, dir), waits: true},
+		"the disk is not mounted":       {dir: dir, note: fmt.Sprintf(phrase.DiskNote, dir, bare), waits: true},
+		"the mount point is missing":    {dir: dir, note: fmt.Sprintf(phrase.DiskNote, dir, dir), waits: true},
 		"a link leads nowhere yet":      {dir: filepath.Join(link, "2"), waits: true},
-		"an empty disk is mounted":      {dir: dir, note: fmt.Sprintf(diskNote, dir, mountPoint(bare))},
-		"the directory was made for it": {dir: bare, note: fmt.Sprintf(diskNote, bare, bare)},
-		"data_dir has changed":          {dir: dir, note: fmt.Sprintf(diskNote, link, bare)},
+		"an empty disk is mounted":      {dir: dir, note: fmt.Sprintf(phrase.DiskNote, dir, mountPoint(bare))},
+		"the directory was made for it": {dir: bare, note: fmt.Sprintf(phrase.DiskNote, bare, bare)},
+		"data_dir has changed":          {dir: dir, note: fmt.Sprintf(phrase.DiskNote, link, bare)},
 		"it had no disk of its own":     {dir: dir},
 	} {
 		record := filepath.Join(bare, "founded")

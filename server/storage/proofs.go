@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -54,13 +55,10 @@ func ReadProofs(dir string) ([]byte, error) {
 	return chain, nil
 }
 
-// retiredFormat is the format of the contents of the retiredName file.
-const retiredFormat = "This replica has no part in epoch %d, and the others know it.\n"
-
 // MarkRetired records that the replica of a data directory has left its cluster, and has
 // nothing more to hand over up to the given epoch.
 func MarkRetired(dir string, epoch uint64) error {
-	return file.WriteFileAtomic(filepath.Join(dir, retiredName), fmt.Appendf(nil, retiredFormat, epoch))
+	return file.WriteFileAtomic(filepath.Join(dir, retiredName), fmt.Appendf(nil, phrase.RetiredNote, epoch))
 }
 
 // Retired reports whether MarkRetired was called for the given epoch or a later one. An earlier mark does not
@@ -72,6 +70,6 @@ func Retired(dir string, epoch uint64) bool {
 	}
 
 	var marked uint64
-	_, err = fmt.Sscanf(string(b), retiredFormat, &marked)
+	_, err = fmt.Sscanf(string(b), phrase.RetiredNote, &marked)
 	return err == nil && marked >= epoch
 }

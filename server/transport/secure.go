@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -201,7 +202,7 @@ func linger(c net.Conn) {
 
 // hungUp matches gRPC's report of a connection that broke during the handshake. That is how a stopped replica looks
 // through a tunnel or a load balancer.
-var hungUp = regexp.MustCompile(`handshake failed: (EOF|unexpected EOF|read |write |context )`)
+var hungUp = regexp.MustCompile(phrase.GRPCHungUp)
 
 // explain turns the error from a failed TLS handshake into one that an operator can act on, since the refusing end
 // reports only that it refused. Other errors are returned unchanged.
@@ -210,16 +211,16 @@ func (p *peer) explain(err error) error {
 	switch {
 	case !p.t.o.Config.Keyed(), hungUp.MatchString(text):
 		return err
-	case strings.Contains(text, "remote error: tls: "):
+	case strings.Contains(text, phrase.TLSRefused):
 		return status.Errorf(codes.PermissionDenied,
 			"replica %d refuses the key of this replica, %s: its configuration has a different key for replica %d, or none",
 			p.index, p.t.o.Config.Nodes[p.t.o.Index].Key, p.t.o.Index)
-	case strings.Contains(text, "first record does not look like a TLS handshake"):
+	case strings.Contains(text, phrase.TLSAbsent):
 		return status.Errorf(codes.PermissionDenied, "replica %d does not use TLS, because its configuration has no keys",
 			p.index)
 	}
 
-	if _, why, found := strings.Cut(text, "authentication handshake failed: "); found {
+	if _, why, found := strings.Cut(text, phrase.GRPCHandshake); found {
 		return status.Errorf(codes.PermissionDenied, "refused the peer that answers as replica %d: %s",
 			p.index, strings.TrimSuffix(why, "\""))
 	}

@@ -10,17 +10,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
 // tlsFirstByte is the first byte of a TLS connection (RFC 8446, section 5.1). HTTP and gRPC never start with it.
 const tlsFirstByte = 0x16
 
-const tellsTLS = "this port speaks TLS"
-
 // useHTTPS is the response to a plaintext HTTP request on a TLS port.
 const useHTTPS = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" +
-	tellsTLS + ": use https\n"
+	phrase.SpeaksTLS + ": use https\n"
 
 var errPlaintext = errors.New("received plaintext on a TLS port")
 
@@ -123,7 +122,7 @@ func refuseHTTP2(raw net.Conn) (answer []byte, err error) {
 	}
 
 	const allStreams, inadequateSecurity = "\x7f\xff\xff\xff", "\x00\x00\x00\x0c"
-	return connectionFrame(frameGoAway, allStreams+inadequateSecurity+tellsTLS), nil
+	return connectionFrame(frameGoAway, allStreams+inadequateSecurity+phrase.SpeaksTLS), nil
 }
 
 // maxPlaintext is the number of bytes of a plaintext request that are drained before the connection is closed.

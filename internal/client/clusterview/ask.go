@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -125,7 +126,7 @@ func GetStatus(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetStat
 // Describe returns the text of a gRPC error as one printable line, without gRPC's own prefixes.
 func Describe(err error) string {
 	text := membership.Describe(err)
-	if strings.Contains(text, "this port speaks TLS") {
+	if strings.Contains(text, phrase.SpeaksTLS) {
 		return "it speaks TLS, and only the configuration file has its key (pass that file to pbft with -c)"
 	}
 	return text

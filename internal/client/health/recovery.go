@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
 
@@ -35,7 +36,7 @@ func (c *Cluster) Reason(i int) string {
 	// A learner keeps the reason that it last gave, even if a quorum has come back since.
 	ready := c.saying(func(x *Claim) bool { return x.GetStatusReason() == "" }) & c.InState(Normal)
 	reason := claim.GetStatusReason()
-	if c.InState(Learner).Has(i) && c.Voters.Decide(ready) && strings.Contains(reason, "docs/recovery.md") {
+	if c.InState(Learner).Has(i) && c.Voters.Decide(ready) && strings.Contains(reason, phrase.RecoveryPage) {
 		return ""
 	}
 	return reason

@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/protocol"
 )
@@ -223,7 +224,7 @@ func (r *report) unchanging() bool { return status.Code(r.err) == codes.Unimplem
 // HasOtherKey reports whether a call failed in the TLS handshake, which may mean that the endpoint has an unexpected
 // key.
 func HasOtherKey(err error) bool {
-	return status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), "authentication handshake failed")
+	return status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), phrase.GRPCHandshake)
 }
 
 // Describe returns the text of an error from a call to a replica, without the wrapping that gRPC adds. The
@@ -242,13 +243,13 @@ func unwrapped(err error) string {
 	}
 	text := s.Message()
 	// gRPC's messages look like this: connection error: desc = "transport: Error while dialing: dial tcp …"
-	for _, wrapping := range []string{"Error while dialing: ", "authentication handshake failed: "} {
+	for _, wrapping := range []string{phrase.GRPCDialling, phrase.GRPCHandshake} {
 		if _, inner, found := strings.Cut(text, wrapping); found {
 			text = strings.TrimSuffix(inner, `"`)
 		}
 	}
-	if strings.Contains(text, "this port speaks TLS") {
-		return "this port speaks TLS, and only a current configuration file has the replica's key"
+	if strings.Contains(text, phrase.SpeaksTLS) {
+		return phrase.SpeaksTLS + ", and only a current configuration file has the replica's key"
 	}
 	return text
 }

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/internal/base/platform"
 )
@@ -88,7 +90,7 @@ func (n Names) Root(cmd *cobra.Command, program string) {
 
 // explainFlagError marks err as a misuse. An unknown short flag may be meant as an argument, such as a negative number.
 func explainFlagError(_ *cobra.Command, err error) error {
-	if strings.HasPrefix(err.Error(), "unknown shorthand flag") {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && unknown.GetSpecifiedShortnames() != "" {
 		err = fmt.Errorf(`%w (if this is an argument, put "--" before it, after all flags)`, err)
 	}
 	return Misused(err)

@@ -11,17 +11,15 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/client/pbftkv"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// These are the beginnings of errors of the application kv.
-const (
-	kvError   = "ERROR "
-	kvTooMuch = kvError + "the values of this batch have " // the only error that a get of a valid key can return
-)
+// kvError begins the errors of the application kv.
+const kvError = "ERROR "
 
 // isError reports whether an application's result is an error, which by convention starts with ERROR. A get needs
 // special treatment, because its result is a stored value, which may itself start with ERROR.
@@ -32,7 +30,7 @@ func (c *cluster) isError(op, result []byte) bool {
 	}
 
 	if key, ok := bytes.CutPrefix(op, []byte("get ")); ok && len(key) > 0 && !bytes.Contains(key, []byte(" ")) {
-		return bytes.HasPrefix(result, []byte(kvTooMuch))
+		return bytes.HasPrefix(result, []byte(phrase.BatchFullBeginning)) // A get of a valid key has no other error.
 	}
 	return bytes.HasPrefix(result, []byte(kvError))
 }

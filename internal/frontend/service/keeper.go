@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -262,7 +263,7 @@ func (k *Keeper) noteRefusal(ctx context.Context, refused *pbftclient.RefusedErr
 
 // addressOperator rewords a refusal. The replicas' advice to sign again is for the holder of the key, not for callers.
 func (k *Keeper) addressOperator(refused *pbftclient.RefusedError) *pbftclient.RefusedError {
-	reason, _, _ := strings.Cut(refused.Message, ": if its key has been changed")
+	reason, _, _ := strings.Cut(refused.Message, phrase.KeyChanged)
 	return &pbftclient.RefusedError{Reason: refused.Reason, Message: fmt.Sprintf("%s; the proxy's operator must give it "+
 		"a key that is granted to %q, as in docs/keys.md#change-a-proxys-key", reason, k.name)}
 }

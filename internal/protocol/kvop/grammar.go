@@ -34,13 +34,19 @@ type grammar struct {
 
 // grammars lists the grammars from the oldest to the newest, each with the first version of the rules that has it. Each
 // accepts all that the one before it does, with the same meaning.
-var grammars = []struct {
-	since uint64
+var grammars = []edition{
+	{grammar: &version6, since: rules.KVJSONSince, adds: "the JSON form of kv"},
+	{grammar: &version8, since: rules.KVAtomicSince, adds: "atomic, add, ttl_seconds and a list with values"},
+	{
+		grammar: &version9, since: rules.KVExpiringCountersSince,
+		adds: "add with ttl_seconds, and null in place of leaving out an optional field",
+	},
+}
+
+type edition struct {
 	*grammar
-}{
-	{rules.KVJSONSince, &version6},
-	{rules.KVAtomicSince, &version8},
-	{rules.KVExpiringCountersSince, &version9},
+	since uint64
+	adds  string // adds tells the user of an older cluster what is new.
 }
 
 func grammarOf(version uint64) *grammar {
@@ -65,9 +71,6 @@ var version6 = grammar{
 	noun:   "operation",
 }
 
-// fieldsSince8 lists the fields that version 8 has added. Each of its new operations has at least one of them.
-var fieldsSince8 = []string{"values", "ttl_seconds", "amount", "min", "conditions", "steps"}
-
 var version8 = grammar{
 	forms: map[Verb]form{
 		Put:    steps8.forms[Put],
@@ -78,7 +81,7 @@ var version8 = grammar{
 		Add:    steps8.forms[Add],
 		Atomic: {fields: []string{"conditions", "steps"}},
 	},
-	fields: slices.Concat(version6.fields, fieldsSince8),
+	fields: slices.Concat(version6.fields, []string{"values", "ttl_seconds", "amount", "min", "conditions", "steps"}),
 	verbs:  "put, get, delete, add, cas, list or atomic",
 	noun:   "operation",
 	steps:  &steps8,

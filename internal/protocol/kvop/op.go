@@ -9,6 +9,8 @@ import (
 	"bytes"
 	"slices"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/base/phrase"
 )
 
 // Limits on operations.
@@ -122,10 +124,8 @@ func IsWrite(op []byte) bool {
 
 // IsBatchFull reports whether a result says that its batch had no room for the value. A stored value can look the same.
 func IsBatchFull(result []byte) bool {
-	return string(result) == batchFull
+	return string(result) == phrase.BatchFull
 }
-
-const batchFull = "ERROR the values of this batch have 16777216 bytes already: ask again, under a new number"
 
 // IsPlainPut reports whether an operation begins as a put does in the text form, from the encoder, or with its fields
 // sorted. A second "op" makes an operation invalid, so that beginning cannot disguise another verb.

@@ -3,8 +3,12 @@ package kvop
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 const (
@@ -185,11 +189,51 @@ func TestEarlierRulesGetTheRemedyForWhatVersion9Accepts(t *testing.T) {
 		for _, result := range []string{lacksJSON[0], "ERROR " + outcome(7, v[0]), "ERROR " + v[2]} {
 			for _, kept := range []int{shortestKept, 1000} {
 				got := remedy(result, kept)
-				if !strings.Contains(got, "rules_version 9") || strings.Contains(got, "null") != strings.Contains(v[0], "null") {
+				if !strings.Contains(got, "rules_version 9") {
 					t.Errorf("%s with the result %s has the remedy %q", v[0], result, got)
 				}
 			}
 		}
+	}
+}
+
+func TestTheRemedyNamesTheOldestVersionThatAcceptsAnOperation(t *testing.T) {
+	for _, v := range append(vectors8, vectors...) {
+		op := []byte(v[0])
+		needed := slices.IndexFunc(grammars, func(e edition) bool { return json.Valid([]byte(outcome(e.since, v[0]))) })
+		if needed < 0 {
+			continue
+		}
+
+		want := fmt.Sprintf("rules_version %d ", grammars[needed].since)
+		refusals := slices.Clone(lacksJSON)
+		for _, older := range grammars[:needed] {
+			refusals = append(refusals, "ERROR "+outcome(older.since, v[0]))
+		}
+		for _, refusal := range refusals {
+			if got := Remedy(op, []byte(refusal)); !strings.Contains(got, want) || !NeedsLaterRules(op, []byte(refusal)) {
+				t.Errorf("%s with the result %s has the remedy %q, want %q", op, refusal, got, want)
+			}
+		}
+
+		if full := []byte("ERROR the state is full"); Remedy(op, full) != "" || NeedsLaterRules(op, full) {
+			t.Errorf("%s blames the rules for a full state", op)
+		}
+	}
+}
+
+func TestAVersionWithoutAPatternOfItsOwnGetsItsRemedy(t *testing.T) {
+	const op = `{"op":"add","key":"k","amount":1,"min":null}`
+	refusal := "ERROR " + outcome(9, op)
+
+	next := version9
+	next.nullable = append(slices.Clone(next.nullable), "min")
+	released := grammars
+	t.Cleanup(func() { grammars = released })
+	grammars = append(slices.Clone(released), edition{grammar: &next, since: rules.Latest, adds: "a null for min"})
+
+	if got := Remedy([]byte(op), []byte(refusal)); !strings.Contains(got, "a null for min") {
+		t.Errorf("the remedy is %q", got)
 	}
 }
 

@@ -3,14 +3,17 @@ package kvop
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
+
+	"github.com/pbft-go/pbft/internal/base/phrase"
 )
 
 // The results of earlier rules are frozen, and cannot say that a later version would accept the operation. Whoever
 // passes such a result on adds that. Nothing in this file is replicated state.
 
 // lacksJSON holds the beginnings of the errors that the rules before version 6 give for the JSON form.
-var lacksJSON = []string{"ERROR the command needs a key: put", "ERROR unknown command: put", "ERROR the key has "}
+var lacksJSON = []string{phrase.NeedsKey, phrase.UnknownCommand, phrase.LongKey}
 
 // shortestKept is the length of the beginning that an idempotency key keeps of a longer result.
 const shortestKept = 40
@@ -23,7 +26,7 @@ func Remedy(op, result []byte) string {
 	}
 
 	const manual = "see docs/upgrade.md"
-	if bytes.HasPrefix(result, []byte(batchFull[:shortestKept])) {
+	if isKeptOf(phrase.BatchFull, result) {
 		return "nothing has changed, so send the operation again, with a new idempotency key if it has one; " +
 			"from rules_version 9 on, this happens only to results above 4 KiB"
 	}
@@ -31,49 +34,60 @@ func Remedy(op, result []byte) string {
 		return "the keys of other clients may be the cause, which rules_version 9 prevents: " + manual
 	}
 
-	begins := func(beginning string) bool { return bytes.HasPrefix(result, []byte(beginning)) }
-	refuses := func(field string) bool { return begins(`ERROR field "` + field + `": no operation`) }
-	precedes8 := slices.ContainsFunc(lacksJSON, begins) || slices.ContainsFunc(fieldsSince8, refuses)
+	if !refusesForm(op, result) {
+		return ""
+	}
 
-	_, err6 := version6.parse(op)
-	_, err8 := version8.parse(op)
-	o, err9 := version9.parse(op)
-	precedes9 := precedes8 || isResultOf(err6, result) || isResultOf(err8, result)
+	// No version accepts an operation with a mistake, but one may know the form or the field that was refused.
+	_, mistake := Parse(op)
+	refuses := func(field string) bool { return bytes.HasPrefix(result, fmt.Appendf(nil, phrase.UnknownField, field)) }
+	for _, e := range grammars {
+		_, err := e.parse(op)
+		getsFurther := takesForText(result) || slices.ContainsFunc(e.fields, refuses)
+		if err == nil || (mistake != nil && getsFurther) {
+			return fmt.Sprintf("the operation needs a cluster with rules_version %d or later, which brings %s: %s",
+				e.since, e.adds, manual)
+		}
+	}
 
-	switch {
-	case precedes9 && err8 != nil && err9 == nil && o.hasExpiringAdd():
-		return "add with ttl_seconds needs a cluster with rules_version 9 or later: " + manual
-	case precedes9 && err8 != nil && err9 == nil:
-		return "null for an optional field needs a cluster with rules_version 9 or later: leave the field out, or " + manual
-	case precedes8 && err6 == nil:
-		return "the JSON form of kv needs a cluster with rules_version 6 or later: " + manual
-	case precedes8:
-		return "atomic, add, ttl_seconds and a list with values need a cluster with rules_version 8 or later: " + manual
-	case precedes9 && errors.Is(err9, errNull) && !isResultOf(err9, result):
-		return err9.Error()
+	// Earlier rules do not say that a null is the mistake.
+	if errors.Is(mistake, errNull) && !isResultOf(mistake, result) {
+		return mistake.Error()
 	}
 	return ""
 }
 
-// isIndexFull reports whether a refusal is TooManyExpiries, for a step or alone.
-func isIndexFull(refusal []byte) bool {
-	reason := bytes.TrimPrefix(refusal, []byte("ERROR "))
-	if bytes.HasPrefix(reason, []byte("steps[")) {
-		_, reason, _ = bytes.Cut(reason, []byte("]: "))
-	}
-	return len(refusal) >= shortestKept && len(reason) > 0 && bytes.HasPrefix([]byte(TooManyExpiries), reason)
+// NeedsLaterRules reports whether op is valid, and its result shows that the cluster's rules are too old for it.
+func NeedsLaterRules(op, result []byte) bool {
+	_, err := Parse(op)
+	return err == nil && refusesForm(op, result)
 }
 
-// isResultOf reports whether a result is the refusal for err, or what an idempotency key keeps of it.
-func isResultOf(err error, result []byte) bool {
-	if err == nil {
-		return false
-	}
-	refusal := []byte("ERROR " + err.Error())
-	return len(result) >= min(len(refusal), shortestKept) && bytes.HasPrefix(refusal, result)
+// refusesForm reports whether result is the answer of some version of the rules that cannot parse op.
+func refusesForm(op, result []byte) bool {
+	return takesForText(result) || slices.ContainsFunc(grammars, func(e edition) bool {
+		_, err := e.parse(op)
+		return err != nil && isResultOf(err, result)
+	})
 }
 
-func (o *Op) hasExpiringAdd() bool {
-	expires := func(step Op) bool { return step.Verb == Add && step.TTL > 0 }
-	return expires(*o) || slices.ContainsFunc(o.Steps, expires)
+func takesForText(result []byte) bool {
+	return slices.ContainsFunc(lacksJSON, func(text string) bool { return bytes.HasPrefix(result, []byte(text)) })
+}
+
+// isIndexFull reports whether a result refuses a step or an operation because too many keys are waiting to expire.
+func isIndexFull(result []byte) bool {
+	place := "ERROR "
+	var step int
+	if _, err := fmt.Sscanf(string(result), phrase.Step, &step); err == nil {
+		place = fmt.Sprintf(phrase.Step+": ", step)
+	}
+	return isKeptOf(place+phrase.TooManyExpiries, result)
+}
+
+func isResultOf(err error, result []byte) bool { return isKeptOf("ERROR "+err.Error(), result) }
+
+// isKeptOf reports whether a result is the given refusal, or what an idempotency key keeps of it.
+func isKeptOf(refusal string, result []byte) bool {
+	return len(result) >= min(len(refusal), shortestKept) && bytes.HasPrefix([]byte(refusal), result)
 }

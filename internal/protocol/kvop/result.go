@@ -21,15 +21,6 @@ const (
 	BelowMin Status = "BELOW_MIN"
 )
 
-// ListNeedsJSON is the result of a list in the text form whose page has a key with a space. That key would be taken for
-// several others, and leaving it out would make an incomplete list look complete.
-const ListNeedsJSON = `ERROR a key in this list contains a space: upgrade the client, ` +
-	`or send {"op":"list","prefix":"PREFIX"}`
-
-// TooManyExpiries is the error for a further key that expires if the index is full, under version 8 of the rules.
-const TooManyExpiries = "too many keys are waiting to expire: their index may take only a quarter of " +
-	"max_state_bytes; use shorter times, or have the administrators raise that setting"
-
 // maxPageBytes is the size after which a page of keys ends, so that its result stays below 1 MiB.
 const maxPageBytes = 1000 << 10
 

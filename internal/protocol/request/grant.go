@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/phrase"
 )
 
 // Rights are what a client may do.
@@ -44,12 +45,12 @@ func Allows(granted, needed Rights) bool {
 }
 
 // Missing returns the words that begin a refusal for lack of a right. If any of several rights would do, it names the
-// first. Clients recognise these words, so they must not change.
-func Missing(needed Rights) string { return fmt.Sprintf("the %s right is missing", needed&-needed) }
+// first.
+func Missing(needed Rights) string { return fmt.Sprintf(phrase.MissingRight, needed&-needed) }
 
-// Lacks reports whether err is the cluster's refusal for lack of a right.
+// Lacks reports whether err is the cluster's refusal for lack of the given single right.
 func Lacks(err error, right Rights) bool {
-	return err != nil && strings.Contains(err.Error(), Missing(right))
+	return err != nil && strings.Contains(err.Error(), fmt.Sprintf(phrase.MissingRight, right))
 }
 
 // LacksRightToRead reports whether err is the cluster's refusal for lack of a right that only allows reading.

@@ -1,6 +1,10 @@
 package request
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/pbft-go/pbft/internal/base/phrase"
+)
 
 // A request of KindRead changes nothing, and has the status OK whether or not the application answers it. A refusal is
 // therefore part of the result, where replies and receipts authenticate it like any value (docs/encoding.md).
@@ -32,15 +36,15 @@ const (
 )
 
 // readPrefix begins every result of an ordered read that is not simply the application's answer.
-const readPrefix = "ERROR pbft read: "
+const readPrefix = phrase.ReadPrefix
 
 // verdictTexts holds what follows readPrefix. The texts are replicated state. That of Answered precedes an answer that
 // itself begins with readPrefix, so that no value can pass for a refusal.
 var verdictTexts = [...]string{
 	Answered:    "=",
-	Writes:      "the operation would write",
-	Again:       "the batch is full",
-	Unsupported: "the application does not tell reads from writes",
+	Writes:      phrase.ReadWrites,
+	Again:       phrase.ReadAgain,
+	Unsupported: phrase.ReadUnsupported,
 }
 
 // AppendReadResult appends the result of an ordered read to b. The answer counts only if the verdict is Answered.

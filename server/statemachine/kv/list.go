@@ -3,6 +3,7 @@ package kv
 import (
 	"bytes"
 
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -35,7 +36,7 @@ func (c *command) list(st statemachine.View, b []byte) []byte {
 			break
 		}
 		if bytes.Contains(key, space) && hasJSON(st) {
-			return append(b, kvop.ListNeedsJSON...)
+			return append(b, phrase.ListNeedsJSON...) // Without the key, the list would look complete.
 		}
 		page = append(page, key)
 	}

@@ -3,6 +3,7 @@ package kv
 import (
 	"errors"
 
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -14,7 +15,7 @@ import (
 // version 9 of the rules on, the store charges it to the owners of the keys. It derives that charge from the timers.
 
 // errTooManyExpiries is a result under version 8 of the rules, so its text is replicated state.
-var errTooManyExpiries = errors.New(kvop.TooManyExpiries)
+var errTooManyExpiries = errors.New(phrase.TooManyExpiries)
 
 // sizeOf returns what an entry or a timer counts towards the state's own size.
 func sizeOf(key []byte, valueSize int, exists bool) int {

@@ -11,6 +11,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/pbft-go/pbft/internal/base/phrase"
 )
 
 // A damaged file that belongs to an expendable table is deleted from the database, so that neither readers nor
@@ -181,7 +183,7 @@ func (d *DB) onBackgroundError(err error) {
 }
 
 // fileNumber finds the number of a file in the text of an error.
-var fileNumber = regexp.MustCompile(`\bfile (\d+)\b`)
+var fileNumber = regexp.MustCompile(phrase.PebbleFile)
 
 // traceDamage calls onCorruption for each part of the numbered file that the database still uses.
 func (d *DB) traceDamage(number string, details error) error {
