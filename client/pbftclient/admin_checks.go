@@ -7,7 +7,6 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -29,7 +28,7 @@ func (m *members) checkWithout(i int, removed bool) error {
 	if !voters.Decide(up) {
 		silent := voters.Where(func(k int) bool { return k != i && !up.Has(k) })
 		return notYetError{fmt.Errorf("without replica %d, %d replicas take part, and a quorum needs %d: start %s first",
-			i, up.Len(), voters.Quorum(), health.Names(silent))}
+			i, up.Len(), voters.Quorum(), quorum.Names(silent))}
 	}
 	return nil
 }

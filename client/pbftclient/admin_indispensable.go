@@ -7,7 +7,6 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -76,7 +75,7 @@ func (m *members) newcomerWarning(after *config.Config, added int) string {
 
 	return fmt.Sprintf("warning: this makes the new host %s indispensable: a quorum would need %d of %d replicas, "+
 		"and the cluster is already running without %s; start what is missing first, or replace it with %s",
-		after.Nodes[added].Addr(), all.Quorum(), all.Len(), health.Names(absent), command)
+		after.Nodes[added].Addr(), all.Quorum(), all.Len(), quorum.Names(absent), command)
 }
 
 // replaceCommand returns the quoted command that puts the added replica in the place of the old one.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -52,7 +51,7 @@ func MoveReplicas(moves ...Move) Edit {
 		err := m.checkRemaining(p.After)
 		if err != nil && stopping.Len() > 1 {
 			return notYetError{fmt.Errorf("%s are not known to run at the new addresses, and the others are no quorum: "+
-				"move one at a time, or follow \"Change all addresses\" in docs/network.md", health.Names(stopping))}
+				"move one at a time, or follow \"Change all addresses\" in docs/network.md", quorum.Names(stopping))}
 		}
 		return err
 	}}

@@ -12,7 +12,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
@@ -228,7 +227,7 @@ func (c *Client) Evidence(ctx context.Context) (_ *pbftv1.Evidence, skipped []er
 		if m := evidence.Accused(x); view.Voters().Vouch(holders[m]) {
 			book.Keep(x)
 		} else {
-			skipped = append(skipped, fmt.Errorf("only %s can show an inconclusive exhibit", health.Names(holders[m])))
+			skipped = append(skipped, fmt.Errorf("only %s can show an inconclusive exhibit", quorum.Names(holders[m])))
 		}
 	}
 

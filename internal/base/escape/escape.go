@@ -1,4 +1,5 @@
-// Package escape makes arbitrary text safe to show on a terminal, or to paste into a shell.
+// Package escape makes arbitrary text safe to show on a terminal, or to paste into a shell. It also shortens
+// texts and joins words for messages.
 package escape
 
 import (
@@ -63,4 +64,12 @@ func Clip(s string, most int) string {
 		return s
 	}
 	return strings.ToValidUTF8(s[:most], "") + "…"
+}
+
+// Enumerate returns a phrase such as "a, b and c".
+func Enumerate(words []string) string {
+	if last := len(words) - 1; last > 0 {
+		return strings.Join(words[:last], ", ") + " and " + words[last]
+	}
+	return strings.Join(words, "")
 }

@@ -34,7 +34,7 @@ func staleAddresses(c *Cluster) Problem {
 
 // DescribeStale says that the recorded addresses of some replicas are stale, and what to do about it.
 func DescribeStale(stale quorum.Set) string {
-	return "the addresses that the cluster has recorded for " + Names(stale) + " are no longer in use; an " +
+	return "the addresses that the cluster has recorded for " + quorum.Names(stale) + " are no longer in use; an " +
 		"administrator whose file has the new ones can record them with \"pbft member move\""
 }
 

@@ -98,7 +98,7 @@ func lowDisks(c *Cluster) Problem {
 		return c.Voters.Vouch(c.saying(func(x *Claim) bool { return slices.Contains(x.GetLowDisks(), uint32(i)) }))
 	})
 	return problem("low_disks", "new writes are refused until a quorum of replicas is running and has disk space; it is "+
-		"reported to be low at %s (see docs/disks.md#a-full-disk)", Names(low))
+		"reported to be low at %s (see docs/disks.md#a-full-disk)", quorum.Names(low))
 }
 
 // refusesWrites reports whether a replica claims to refuse writes. One of release 0.10 only lists the low disks.
@@ -145,8 +145,8 @@ func unheard(c *Cluster, r *Replica) Problem {
 		p := Problem{Kind: "unreachable", Text: "does not answer", plural: "do not answer", Quote: r.Err.Error()}
 		if linked := c.reporters(r.Index, (*pbftv1.PeerInfo).GetConnected); c.Voters.Vouch(linked) {
 			const causes = "may be stuck, or cut off only from this machine"
-			p.Text += ", but is connected to " + Names(linked) + ", so it " + causes
-			p.plural += ", but are connected to " + Names(linked) + ", so they " + causes
+			p.Text += ", but is connected to " + quorum.Names(linked) + ", so it " + causes
+			p.plural += ", but are connected to " + quorum.Names(linked) + ", so they " + causes
 		}
 		return p
 	case state != Stranger:
@@ -234,10 +234,10 @@ func adrift(c *Cluster, r *Replica) Problem {
 func disconnected(c *Cluster, r *Replica) Problem {
 	down := func(p *pbftv1.PeerInfo) bool { return !p.GetConnected() }
 	if who := c.reporters(r.Index, down); c.Voters.Vouch(who) {
-		return problem("disconnected", "has no link to %s, according to them", Names(who))
+		return problem("disconnected", "has no link to %s, according to them", quorum.Names(who))
 	}
 	if peers := c.unsupported(r, down) &^ c.InState(Connecting, Unreachable, Refuses, Stranger); peers != 0 {
-		return problem("disconnected", "says that it is not connected to %s", Names(peers))
+		return problem("disconnected", "says that it is not connected to %s", quorum.Names(peers))
 	}
 	return none
 }
@@ -267,7 +267,7 @@ func diverged(c *Cluster, r *Replica) Problem {
 	}
 	if d, ok := others.Agreed(c.Voters); ok && digest != "" {
 		return problem("diverged", "reports a state at checkpoint %d that differs from that of %s",
-			n, Names(others.Saying(d)))
+			n, quorum.Names(others.Saying(d)))
 	}
 	return none
 }
@@ -277,7 +277,7 @@ func hasEquivocated(p *pbftv1.PeerInfo) bool { return p.GetEquivocations() > 0 }
 // equivocated is only a warning, because each replica remembers an equivocation until it is restarted.
 func equivocated(c *Cluster, r *Replica) Problem {
 	if who := c.reporters(r.Index, hasEquivocated); c.Voters.Vouch(who) {
-		return warning("equivocation", "has sent contradictory messages, according to %s", Names(who))
+		return warning("equivocation", "has sent contradictory messages, according to %s", quorum.Names(who))
 	}
 	return none
 }
@@ -291,7 +291,8 @@ func accuses(c *Cluster, r *Replica) Problem {
 	}
 	if peers != 0 {
 		return warning("accuses", "says that it has received false or contradictory messages from %s, "+
-			"which too few others confirm to tell who is at fault; pbft evidence exports any signed proof", Names(peers))
+			"which too few others confirm to tell who is at fault; pbft evidence exports any signed proof",
+			quorum.Names(peers))
 	}
 	return none
 }

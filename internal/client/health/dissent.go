@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -68,9 +69,9 @@ func dissented(c *Cluster, r *Replica) Problem {
 		observers = append(observers, "this client")
 	}
 	if d.Reporters != 0 {
-		observers = append(observers, Names(d.Reporters))
+		observers = append(observers, quorum.Names(d.Reporters))
 	}
-	p := warning("dissent", "has sent false %s, according to %s", enumerate(d.Kinds), enumerate(observers))
+	p := warning("dissent", "has sent false %s, according to %s", escape.Enumerate(d.Kinds), escape.Enumerate(observers))
 	if d.Proven {
 		p.Text += "; pbft evidence exports the signed proof"
 	}

@@ -13,7 +13,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
@@ -212,28 +211,4 @@ func (c *Cluster) Problems() (all []Problem) {
 		}
 	}
 	return all
-}
-
-// Names returns a phrase such as "replica 1" or "replicas 0, 2 and 3".
-func Names(s quorum.Set) string {
-	var words []string
-	for i := range s.All() {
-		words = append(words, strconv.Itoa(i))
-	}
-	switch len(words) {
-	case 0:
-		return "no replica"
-	case 1:
-		return "replica " + words[0]
-	default:
-		return "replicas " + enumerate(words)
-	}
-}
-
-// enumerate returns a phrase such as "a, b and c".
-func enumerate(words []string) string {
-	if last := len(words) - 1; last > 0 {
-		return strings.Join(words[:last], ", ") + " and " + words[last]
-	}
-	return strings.Join(words, "")
 }

@@ -100,11 +100,12 @@ func scarceHistory(c *Cluster) Problem {
 	switch {
 	case len(pending) > 0:
 		return problem("scarce_history", text+"replace no disk until the others have copied it", scarce, need,
-			Names(holders))
+			quorum.Names(holders))
 	case len(scarce) == 0 || !c.historyIsKnown():
 		return none
 	default:
-		return warning("scarce_history", text+"the others cannot verify it (docs/disks.md)", scarce, need, Names(holders))
+		return warning("scarce_history", text+"the others cannot verify it (docs/disks.md)", scarce, need,
+			quorum.Names(holders))
 	}
 }
 
@@ -121,7 +122,7 @@ func lostHistory(c *Cluster) Problem {
 		return warning("lost_history", "a part of the history is held by no replica: batches %s", lost)
 	case len(lost) > 0 && silent != 0:
 		return warning("lost_history", "a part of the history (batches %s) may be held only by %s, which cannot pass it on; "+
-			"finish any upgrade before you replace a disk", lost, Names(silent))
+			"finish any upgrade before you replace a disk", lost, quorum.Names(silent))
 	}
 	return none
 }
@@ -148,7 +149,7 @@ func mixedHistoryKeep(c *Cluster) Problem {
 		if keep > 0 {
 			size = fmt.Sprintf("%.10g MiB", float64(keep)/(1<<20))
 		}
-		list = append(list, size+" on "+Names(groups[keep]))
+		list = append(list, size+" on "+quorum.Names(groups[keep]))
 	}
 	return warning("mixed_history_keep", "the replicas report different values of history_keep (%s), and clients can "+
 		"read only what %d of them keep; agree on one value (docs/disks.md)", strings.Join(list, "; "),
@@ -173,5 +174,5 @@ func unsharedHistory(c *Cluster) Problem {
 	}
 	holders := c.saying(func(x *Claim) bool { return len(batches.of(x).Intersect(few)) > 0 })
 	return warning("scarce_history", "batches %s are kept only by %s, so replacing a disk there can lose the only copy; "+
-		"first raise history_keep on the others (docs/disks.md)", few, Names(holders))
+		"first raise history_keep on the others (docs/disks.md)", few, quorum.Names(holders))
 }

@@ -84,7 +84,7 @@ func mixedVersions(c *Cluster) Problem {
 		return none
 	}
 	for _, v := range versions {
-		groups = append(groups, "one on "+Names(running[v]))
+		groups = append(groups, "one on "+quorum.Names(running[v]))
 	}
 	p := warning("mixed_versions", "the replicas report different versions of the server (%s); "+
 		"finish the upgrade (see docs/upgrade.md)", strings.Join(groups, ", "))

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // An operator who has only a replica's key cannot ask the other replicas, but can ask that one what it knows of them.
@@ -80,14 +81,14 @@ func lowPeers(c *Cluster, r *Replica) Problem {
 
 	switch {
 	case refusesWrites(c, r.Claim):
-		return warning("low_disks", "refuses new writes, because disk space is low at %s"+page, Names(low))
+		return warning("low_disks", "refuses new writes, because disk space is low at %s"+page, quorum.Names(low))
 	case low.Without(r.Index) == 0:
 		return none
 	case !c.Voters.Decide(^low.With(r.Index)):
 		return warning("low_disks", "is needed for writes, because disk space is low at %s: while it is stopped, all "+
-			"writes pause, and locks and leases may end"+page, Names(low))
+			"writes pause, and locks and leases may end"+page, quorum.Names(low))
 	default:
-		return warning("low_disks", "has heard that disk space is low at %s"+page, Names(low))
+		return warning("low_disks", "has heard that disk space is low at %s"+page, quorum.Names(low))
 	}
 }
 

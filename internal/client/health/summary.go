@@ -65,7 +65,7 @@ func (c *Cluster) Verdict() (level, text string) {
 }
 
 func (c *Cluster) verdictOnLiars(liars quorum.Set) (level, text string) {
-	caught := "R" + Names(liars)[1:]
+	caught := "R" + quorum.Names(liars)[1:]
 	them := "them"
 	if liars.Len() == 1 {
 		caught += " has been caught lying."
@@ -118,7 +118,7 @@ func (c *Cluster) Distinct() (distinct []Problem) {
 // sharedBy returns the text of the problem for several replicas.
 func (p Problem) sharedBy(replicas quorum.Set) string {
 	if p.plural != "" {
-		return Names(replicas) + " " + p.plural
+		return quorum.Names(replicas) + " " + p.plural
 	}
-	return "each of " + Names(replicas) + " " + p.predicate
+	return "each of " + quorum.Names(replicas) + " " + p.predicate
 }

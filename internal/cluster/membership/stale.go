@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
+
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // A running party follows every change, but forgets them when it is restarted. Its file may therefore work for months
@@ -23,24 +23,24 @@ func CheckFile(c, file *Cluster, reached func(i int) string) error {
 		return errors.New("it belongs to another cluster")
 	}
 
-	var retired, moved []int
+	var retired, moved quorum.Set
 	for _, i := range file.anchor.Voters {
 		switch listed := file.file[i]; {
 		case listed.Key == "", i >= len(c.anchor.Keys): // The file may know of a new replica before this party does.
 		case !file.anchor.Keys[i].Equal(c.anchor.Keys[i]):
-			retired = append(retired, i)
+			retired = retired.With(i)
 		case c.hasLeft(i, listed.Addr, reached(i)):
-			moved = append(moved, i)
+			moved = moved.With(i)
 		}
 	}
 
 	switch {
-	case len(retired) == 1:
-		return fmt.Errorf("it lists the retired key of %s", NameReplicas(retired))
-	case retired != nil:
-		return fmt.Errorf("it lists the retired keys of %s", NameReplicas(retired))
-	case len(file.anchor.Voters)-len(moved) < file.anchor.Quorum:
-		return fmt.Errorf("it has old addresses for %s", NameReplicas(moved))
+	case retired.Len() == 1:
+		return fmt.Errorf("it lists the retired key of %s", quorum.Names(retired))
+	case retired != 0:
+		return fmt.Errorf("it lists the retired keys of %s", quorum.Names(retired))
+	case len(file.anchor.Voters)-moved.Len() < file.anchor.Quorum:
+		return fmt.Errorf("it has old addresses for %s", quorum.Names(moved))
 	}
 	return nil
 }
@@ -55,18 +55,4 @@ func (c *Cluster) hasLeft(i int, addr, reached string) bool {
 		return reached != withoutZone(addr)
 	}
 	return i < len(c.recorded) && slices.ContainsFunc(c.recorded[i], func(r Replica) bool { return r.Addr == addr })
-}
-
-// NameReplicas returns a phrase such as "replicas 0, 1 and 3". There must be at least one.
-func NameReplicas(replicas []int) string {
-	var names []string
-	for _, i := range replicas {
-		names = append(names, strconv.Itoa(i))
-	}
-
-	last := len(names) - 1
-	if last == 0 {
-		return "replica " + names[0]
-	}
-	return fmt.Sprintf("replicas %s and %s", strings.Join(names[:last], ", "), names[last])
 }

@@ -146,12 +146,12 @@ func (c *cluster) addressNotes(diagnosis *health.Cluster) (lines []string) {
 
 	if outdated != 0 {
 		lines = append(lines, fmt.Sprintf("warning: %s has an old address for %s; \"pbft member list --write\" updates it",
-			c.path, health.Names(outdated)))
+			c.path, quorum.Names(outdated)))
 	}
 	if own != 0 {
 		lines = append(lines, fmt.Sprintf("%s and the cluster have different addresses for %s; unless the file names a "+
 			"tunnel, correct it, or record the move with \"pbft member move INDEX=HOST:PORT\"",
-			c.path, health.Names(own)))
+			c.path, quorum.Names(own)))
 	}
 	return lines
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 )
 
@@ -207,7 +207,7 @@ func (r *recovery) reportTrust(c *offline.Count, voters []*ballot) {
 	if copied && len(owners) < protocol.WeakQuorum(c.Voters) {
 		who := "the supplier of the copy"
 		if len(owners) > 0 {
-			who = membership.NameReplicas(owners)
+			who = quorum.Names(quorum.SetOf(owners...))
 		}
 		r.warnAll([]string{fmt.Sprintf(`you are trusting %s with all that "recover seal" could not verify, because fewer `+
 			"than %d replicas confirm this state from their own data", who, protocol.WeakQuorum(c.Voters))})

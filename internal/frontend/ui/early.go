@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -38,7 +37,7 @@ func (b *batchSketch) findEarly(digest uint64) {
 	}
 	const fellBack = " The early commit needs the prepares of all %d replicas, but %s, so the batch took all three phases."
 	if missing := b.voters.Where(func(i int) bool { return !heard.Has(i) }); missing != 0 {
-		b.fallback = fmt.Sprintf(fellBack, b.voters.Len(), "none came from "+health.Names(missing)+" in time")
+		b.fallback = fmt.Sprintf(fellBack, b.voters.Len(), "none came from "+quorum.Names(missing)+" in time")
 	} else if !b.voters.Vouch(b.early) {
 		b.fallback = fmt.Sprintf(fellBack, b.voters.Len(), "a quorum of commits came just as soon")
 	}
@@ -85,6 +84,6 @@ func (b *batchSketch) markEarly() {
 		}
 	}
 	if b.early != 0 && b.early != b.reporting(is(kindCommitted)) {
-		b.notef("Only %s committed early, on the prepares of all %d replicas.", health.Names(b.early), b.voters.Len())
+		b.notef("Only %s committed early, on the prepares of all %d replicas.", quorum.Names(b.early), b.voters.Len())
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -54,7 +53,7 @@ func (b *batchSketch) explainOutvoted() (text string) {
 			b.outvoted = b.outvoted.With(a.From)
 			b.setRole(a.From, "outvoted")
 			text += fmt.Sprintf(" Replica %d replied %q, but was outvoted: the client accepted %q from %s.",
-				a.From, e.answer.text, accepted.text, health.Names(right))
+				a.From, e.answer.text, accepted.text, quorum.Names(right))
 		}
 	}
 	return text
@@ -106,7 +105,7 @@ func (c *change) explainCarried() {
 	misled := c.reporting(func(e event) bool { return e.kind == kindPrePrepare && !e.sent && e.value != c.carried.digest })
 	if misled != 0 {
 		text += fmt.Sprintf(" According to %s, the primary also sent a different version. That one cannot get a quorum too.",
-			health.Names(misled))
+			quorum.Names(misled))
 	}
 	for i, a := range c.Arrows { // The receiver's word alone must not brand the primary.
 		c.Arrows[i].False = a.Kind == messageNames[kindPrePrepare] && misled.Has(a.To) && c.liars.Has(a.From)

@@ -55,7 +55,7 @@ func requestDiagram(s *snapshot, n uint64, reports map[int]report, own *ownReque
 	b.Summary += outvoted
 	if others := digests.Heard() &^ digests.Saying(digest); others != 0 {
 		k.notef("%s %s to have committed a different batch under this number than %s did.",
-			subject(others), pick(others.Len(), "claims", "claim"), health.Names(digests.Saying(digest)))
+			subject(others), pick(others.Len(), "claims", "claim"), quorum.Names(digests.Saying(digest)))
 	}
 	if silent := k.silent(); silent != 0 {
 		k.notef("%s reported nothing about this batch. The protocol does not wait for more than %d replicas.",

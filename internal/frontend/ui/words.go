@@ -7,7 +7,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
@@ -18,7 +17,7 @@ const maxQuoted = 400
 func quote(text string) string { return escape.Printable(escape.Clip(text, maxQuoted)) }
 
 // subject names replicas at the beginning of a sentence.
-func subject(s quorum.Set) string { return capital(health.Names(s)) }
+func subject(s quorum.Set) string { return capital(quorum.Names(s)) }
 
 func capital(text string) string {
 	if text == "" || text[0] >= utf8.RuneSelf {

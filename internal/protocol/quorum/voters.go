@@ -13,7 +13,9 @@ import (
 	"iter"
 	"math/bits"
 	"slices"
+	"strconv"
 
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
@@ -53,6 +55,23 @@ func (s Set) All() iter.Seq[int] {
 				return
 			}
 		}
+	}
+}
+
+// Names returns a phrase such as "replica 1" or "replicas 0, 2 and 3".
+func Names(s Set) string {
+	var words []string
+	for i := range s.All() {
+		words = append(words, strconv.Itoa(i))
+	}
+
+	switch len(words) {
+	case 0:
+		return "no replica"
+	case 1:
+		return "replica " + words[0]
+	default:
+		return "replicas " + escape.Enumerate(words)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/etcd/app"
 	program "github.com/pbft-go/pbft/internal/program/app"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -95,22 +96,13 @@ func (t Table) Find(name string) (App, error) {
 		}
 	}
 	return App{}, fmt.Errorf("state_machine is %q, but this server runs only %s; "+
-		"use the server that was built for that application (docs/application.md)", name, list(t.Names()))
+		"use the server that was built for that application (docs/application.md)", name, escape.Enumerate(t.Names()))
 }
 
 // IsBuiltin reports whether an application is the built-in one of the given name.
 func IsBuiltin(sm statemachine.StateMachine, name string) bool {
 	builtin, err := Builtin.Find(name)
 	return err == nil && reflect.TypeOf(builtin.New()) == reflect.TypeOf(sm)
-}
-
-// list joins words as in "a, b and c".
-func list(words []string) string {
-	last := len(words) - 1
-	if last < 1 {
-		return strings.Join(words, "")
-	}
-	return strings.Join(words[:last], ", ") + " and " + words[last]
 }
 
 // MaxVersion returns the newest version of the application that Choose returns, or 0 if there is none.
