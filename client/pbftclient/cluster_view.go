@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 )
@@ -34,11 +35,9 @@ func (c *Client) openView(ctx context.Context) (_ context.Context, view *cluster
 		}
 	}
 
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
+	ctx, release := wait.While(ctx, c.ctx, ErrClosed)
 	done = func() {
-		stop()
-		cancel(nil)
+		release()
 		if view != c.o.shared().View {
 			view.Close()
 		}

@@ -37,3 +37,14 @@ func Send[T any](ctx context.Context, ch chan<- T, v T) error {
 		return ctx.Err()
 	}
 }
+
+// While returns a context that ends with ctx, and also when condition ends. It then has the given cause. The caller
+// must call release.
+func While(ctx, condition context.Context, cause error) (_ context.Context, release func()) {
+	ctx, end := context.WithCancelCause(ctx)
+	unregister := context.AfterFunc(condition, func() { end(cause) })
+	return ctx, func() {
+		unregister()
+		end(nil)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 // This file applies a connection's pass to the calls of both servers.
@@ -21,16 +22,6 @@ func WhileCertified(ctx context.Context) context.Context {
 		return p.valid
 	}
 	return context.Background()
-}
-
-// endingWith returns a context that also ends when access does. It then has the given cause.
-func endingWith(ctx, access context.Context, cause error) (_ context.Context, release func()) {
-	ctx, end := context.WithCancelCause(ctx)
-	unregister := context.AfterFunc(access, func() { end(cause) })
-	return ctx, func() {
-		unregister()
-		end(nil)
-	}
 }
 
 // ReceiveWhile makes recv refuse a request that arrives after access has ended. A caller could otherwise begin calls in
@@ -63,7 +54,7 @@ func (d *Door) certifyRequests(next http.Handler) http.HandlerFunc {
 		release := p.end
 		if d.o.IsStream(r) {
 			p.end()
-			ctx, release = endingWith(ctx, p.valid, errLapsed)
+			ctx, release = wait.While(ctx, p.valid, errLapsed)
 		}
 		defer release()
 
@@ -112,7 +103,7 @@ func certifyStream(handle grpc.StreamHandler) grpc.StreamHandler {
 			return errLapsed
 		}
 
-		ctx, release := endingWith(stream.Context(), p.valid, errLapsed)
+		ctx, release := wait.While(stream.Context(), p.valid, errLapsed)
 		defer release()
 		err := handle(srv, certifiedStream{ServerStream: streamWith{ServerStream: stream, ctx: ctx}, pass: p})
 		return cmp.Or(context.Cause(p.valid), err)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/internal/base/ingress"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 )
 
@@ -55,7 +56,7 @@ func (d *Door) AdmitRequest(w http.ResponseWriter, r *http.Request) (_ context.C
 	if err != nil || !d.o.IsStream(r) {
 		return r.Context(), func() {}, err
 	}
-	ctx, release := endingWith(r.Context(), user.WhileListed(), errRemoved)
+	ctx, release := wait.While(r.Context(), user.WhileListed(), errRemoved)
 	return ctx, release, nil
 }
 
@@ -100,7 +101,7 @@ func (d *Door) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
 			return err
 		}
 
-		ctx, release := endingWith(stream.Context(), user.WhileListed(), errRemoved)
+		ctx, release := wait.While(stream.Context(), user.WhileListed(), errRemoved)
 		defer release()
 
 		// Only returning from here interrupts a handler that waits for its caller, so it needs another goroutine.

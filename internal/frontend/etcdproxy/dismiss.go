@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 // This file applies package dismiss to etcd's calls, while the proxy is cut off from the cluster.
@@ -46,14 +48,7 @@ func (p *proxy) dismissible(serviceName string, handle grpc.MethodHandler) grpc.
 // untilDismissed returns a context that ends at the next round. Its cause tells etcd's clients that a write may have
 // been executed.
 func (s *store) untilDismissed(ctx context.Context) (_ context.Context, release func()) {
-	ctx, end := context.WithCancelCause(ctx)
-	unregister := context.AfterFunc(s.dismisser.NextRound(), func() {
-		end(rpctypes.ErrGRPCTimeoutDueToConnectionLost)
-	})
-	return ctx, func() {
-		unregister()
-		end(nil)
-	}
+	return wait.While(ctx, s.dismisser.NextRound(), rpctypes.ErrGRPCTimeoutDueToConnectionLost)
 }
 
 // interruptOnDismissal arranges for a stream to be ended at the next round, or at once if the proxy is cut off already.
