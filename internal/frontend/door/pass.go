@@ -5,9 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"maps"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
@@ -40,7 +38,7 @@ type pass struct {
 	trust *trust    // trust is the one under which chain was last checked.
 	until time.Time // until is when chain must be checked again in any case.
 
-	enrolled, closed bool
+	closed           bool
 	calls            int // calls counts the accepted calls that have yet to be answered, apart from streams.
 	answered, lapsed time.Time
 }
@@ -81,9 +79,10 @@ func (p *pass) enrol() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if !p.enrolled && !p.closed {
-		p.enrolled = true
-		p.tls.passes.add(p)
+	if p.closed {
+		return
+	}
+	if _, wasEnrolled := p.tls.passes.LoadOrStore(p, nil); !wasEnrolled {
 		p.check()
 	}
 }
@@ -92,7 +91,7 @@ func (p *pass) enrol() {
 func (p *pass) Close() error {
 	p.mu.Lock()
 	p.closed = true
-	p.tls.passes.remove(p)
+	p.tls.passes.Delete(p)
 	p.mu.Unlock()
 	return p.Conn.Close()
 }
@@ -153,36 +152,10 @@ func (p *pass) end() {
 	p.answered = time.Now()
 }
 
-// passes is the set of the open connections that have a pass. The limit on a port's connections bounds it.
-type passes struct {
-	mu  sync.Mutex
-	all map[*pass]struct{}
-}
-
-func (s *passes) add(p *pass) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if s.all == nil {
-		s.all = make(map[*pass]struct{})
-	}
-	s.all[p] = struct{}{}
-}
-
-func (s *passes) remove(p *pass) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.all, p)
-}
-
-// review checks all passes, and closes those that are over.
-func (s *passes) review() {
-	s.mu.Lock()
-	all := slices.Collect(maps.Keys(s.all))
-	s.mu.Unlock()
-
-	for _, p := range all {
-		if p.review() {
+// reviewPasses checks all passes, and closes those that are over.
+func (t *TLS) reviewPasses() {
+	for key := range t.passes.Range {
+		if p := key.(*pass); p.review() {
 			_ = p.Close() // The connection's server notices, and cleans up.
 		}
 	}

@@ -43,7 +43,7 @@ type TLS struct {
 	log    *slog.Logger
 	config *tls.Config           // config holds the keys of the session tickets, so all connections share it.
 	trust  atomic.Pointer[trust] // trust is nil if callers need no certificate.
-	passes passes
+	passes sync.Map              // passes holds each open *pass as a key. The limit on a port's connections bounds it.
 
 	mu          sync.Mutex
 	own         source[tls.Certificate]
@@ -99,7 +99,7 @@ func (t *TLS) refresh(thorough bool) (tls.Certificate, *trust) {
 func (t *TLS) follow(ctx context.Context) {
 	for wait.Sleep(ctx, tlsInterval) {
 		t.refresh(true)
-		t.passes.review()
+		t.reviewPasses()
 
 		t.mu.Lock()
 		t.own.warn(t.log)
