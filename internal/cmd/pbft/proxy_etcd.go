@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
@@ -79,10 +78,7 @@ func (p *program) serveEtcd(
 	if err != nil {
 		return err
 	}
-	options := p.proxyOptions(c)
-	options.Logger = p.log
-	options.ClientID = name
-	options.Streams = pbftclient.AllStreams
+	options := p.proxyOptions(c, name)
 	client, err := c.client(options)
 	if err != nil {
 		return err

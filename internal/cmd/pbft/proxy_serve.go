@@ -130,10 +130,7 @@ func (p *program) serve(
 	if err != nil {
 		return err
 	}
-	o := p.proxyOptions(c)
-	o.Logger = p.log
-	o.ClientID = name
-	o.Streams = pbftclient.AllStreams
+	o := p.proxyOptions(c, name)
 	client, err := c.client(o)
 	if err != nil {
 		return err
@@ -177,8 +174,11 @@ func (p *program) warnIfPublic(listen, name string) {
 }
 
 // proxyOptions returns the options for a proxy's client, which keeps an eye on the configuration file.
-func (p *program) proxyOptions(c *cluster) pbftclient.Options {
+func (p *program) proxyOptions(c *cluster, name string) pbftclient.Options {
 	o := c.clientOptions()
+	o.Logger = p.log
+	o.ClientID = name
+	o.Streams = pbftclient.AllStreams
 	if c.file == nil {
 		return o
 	}
