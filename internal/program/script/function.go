@@ -28,11 +28,6 @@ type definition struct {
 	captured []*resolve.Binding // captured says where the outer frame keeps each free variable.
 }
 
-// Params returns the names of the parameters, apart from *args and **kwargs.
-func (f *Function) Params() []string {
-	return transform(f.params, func(p parameter) string { return p.name })
-}
-
 // Accepts reports whether the function can be called with that many positional arguments.
 func (f *Function) Accepts(count int) bool {
 	if count > f.positional && !f.hasArgs {

@@ -125,8 +125,8 @@ func TestEntryPointsCanBeInspected(t *testing.T) {
 	}
 
 	apply := program.Function("apply")
-	got := fmt.Sprint(apply.Line(), apply.Params(), transform([]int{0, 1, 2, 3}, apply.Accepts))
-	if want := "2 [op extra] [false true true false]"; got != want {
+	got := fmt.Sprint(apply.Line(), transform([]int{0, 1, 2, 3}, apply.Accepts))
+	if want := "2 [false true true false]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

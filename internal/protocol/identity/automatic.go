@@ -29,8 +29,8 @@ func ProxyStem(name string) string {
 	return fmt.Sprint(automaticPrefix, 100_000+crc32.ChecksumIEEE([]byte(name))%900_000)
 }
 
-// IsFromProxy reports whether a client id has the form of those that proxies choose, as their callers see them.
-func IsFromProxy(client string) bool {
+// isFromProxy reports whether a client id has the form of those that proxies choose, as their callers see them.
+func isFromProxy(client string) bool {
 	return IsAutomatic(client) && client[len(automaticPrefix)] != '0'
 }
 
@@ -53,13 +53,13 @@ func InCluster(proxy, client string) string {
 func CheckInCluster(client string) error {
 	name, rest, _ := strings.Cut(client, "/")
 	switch {
-	case IsFromProxy(client) && len(client) == len(ProxyStem("")):
+	case isFromProxy(client) && len(client) == len(ProxyStem("")):
 		return fmt.Errorf("%s was chosen by a proxy, and stands for that proxy's name in the cluster: "+
 			"use the name as the client id, or ask the proxy", client)
-	case IsFromProxy(client):
+	case isFromProxy(client):
 		return fmt.Errorf("%s was chosen by a proxy, whose name is part of the id in the cluster: "+
 			"write NAME/%[1]s, or ask the proxy", client)
-	case IsFromProxy(rest) && rest == ProxyStem(name):
+	case isFromProxy(rest) && rest == ProxyStem(name):
 		return fmt.Errorf("%s stands for the name of the proxy that chose it: use the client id %q", rest, name)
 	}
 	return nil
