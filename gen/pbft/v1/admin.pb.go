@@ -255,8 +255,8 @@ type GetStatusResponse struct {
 	// The number of seconds by which this replica's clock is ahead of those of all but max_faulty other voters, or 0 if
 	// that is at most twice max_drift.
 	ClockAheadS uint64 `protobuf:"varint,101,opt,name=clock_ahead_s,json=clockAheadS,proto3" json:"clock_ahead_s,omitempty"`
-	// Set if the replica refuses new writes, because a disk is low and the running voters with room are no quorum.
-	// Releases up to 0.10 do not say.
+	// Set if the replica refuses new writes, because a disk is low and too few running voters have enough free
+	// space to form a quorum. Releases up to 0.10 never set it.
 	WritesRefused bool `protobuf:"varint,102,opt,name=writes_refused,json=writesRefused,proto3" json:"writes_refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

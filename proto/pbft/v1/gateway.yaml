@@ -1,4 +1,4 @@
-# HTTP rules of the JSON API. The first three are the original HTTP API.
+# HTTP rules of the JSON API.
 type: google.api.Service
 config_version: 3
 http:
