@@ -7,8 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"path/filepath"
 	"regexp"
@@ -24,7 +22,6 @@ import (
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/testing/testport"
-	"github.com/pbft-go/pbft/wire"
 )
 
 // nameOfWrite runs a command with --json, and returns the client and the number that it prints.
@@ -105,7 +102,7 @@ func writeThroughProxy(t *testing.T, ids string) proxiedWrite {
 	w.key = w.grantKey(t, "web", "--rights", "submit", "--ids", ids)
 	w.proxy = "http://" + w.serveProxy(t, w.key)
 
-	response := post(t, &http.Client{Transport: testport.Transport()}, w.proxy+"/request", `{"data":"put bid 5"}`)
+	response := w.post(t, "/request", `{"data":"put bid 5"}`)
 	id := regexp.MustCompile(`"id":\[(\d+),(\d+)`).FindStringSubmatch(response)
 	w.given = id[1]
 	w.inCluster = identity.InCluster("web", w.given)
@@ -125,16 +122,10 @@ func (w proxiedWrite) questions(client string) (receipt, dated, outcome *pbftv1.
 
 func (w proxiedWrite) askTheProxy(t *testing.T) {
 	t.Helper()
-	client := &http.Client{Transport: testport.Transport()}
-	prove := func(q *pbftv1.ProveRequest) string {
-		return post(t, client, w.proxy+"/v1/prove", string(sure(wire.Marshaler{}.Marshal(q))))
-	}
 	wantExecuted := func(id string) {
 		op := url.QueryEscape(base64.StdEncoding.EncodeToString([]byte("put bid 5")))
-		response := sure(client.Get(fmt.Sprint(w.proxy, "/v1/clients/", url.PathEscape(id), "/outcomes/", w.number,
-			"?op=", op)))
-		defer response.Body.Close()
-		wantAll(t, string(sure(io.ReadAll(response.Body))), "REPLY_STATUS_OK")
+		wantAll(t, w.get(fmt.Sprint("/v1/clients/", url.PathEscape(id), "/outcomes/", w.number, "?op=", op)),
+			"REPLY_STATUS_OK")
 
 		address := strings.TrimPrefix(w.proxy, "http://")
 		newTestbed("").want(t, exitOK, "--replicas", address, "outcome", id, fmt.Sprint(w.number))
@@ -143,7 +134,7 @@ func (w proxiedWrite) askTheProxy(t *testing.T) {
 	for _, id := range []string{w.given, w.inCluster} {
 		receipt, dated, _ := w.questions(id)
 		for _, q := range []*pbftv1.ProveRequest{receipt, dated} {
-			wantVerdict(t, strings.TrimPrefix(prove(q), "200 "), w.file, exitOK, "client: "+w.inCluster+"\n", "put bid 5")
+			wantVerdict(t, strings.TrimPrefix(w.prove(t, q), "200 "), w.file, exitOK, "client: "+w.inCluster+"\n", "put bid 5")
 		}
 		wantVerdict(t, w.datedOf(t, "--key", w.key, id, fmt.Sprint(w.number)), w.file, exitOK, "put bid 5")
 		w.wants(t, exitOK, "result: OK", "--key", w.key, "outcome", id, fmt.Sprint(w.number))
@@ -156,11 +147,11 @@ func (w proxiedWrite) askTheProxy(t *testing.T) {
 	withToken, _, outcome := w.questions(w.given)
 	withToken.Token = "signed by the caller"
 	for _, q := range []*pbftv1.ProveRequest{withToken, outcome} {
-		wantAll(t, prove(q), "400 {", fmt.Sprintf(`use \"%s\"`, w.inCluster))
+		wantAll(t, w.prove(t, q), "400 {", fmt.Sprintf(`use \"%s\"`, w.inCluster))
 	}
 
 	foreign, _, _ := w.questions(identity.ProxyStem("shop") + "0")
-	wantAll(t, prove(foreign), "400 {", "write NAME/")
+	wantAll(t, w.prove(t, foreign), "400 {", "write NAME/")
 }
 
 // askTheReplicas expects every route to refuse an id, and to name the form that works.

@@ -34,17 +34,10 @@ func TestBothProxiesServeAndStopAlthoughNothingReadsTheirOutput(t *testing.T) {
 			output := make(stalled)
 			defer close(output)
 			api := testport.Listen(t)
-			signals := make(chan os.Signal, 1)
-			b := newTestbed("")
-			b.program.stdout = output
-			b.program.stderr = output
-			b.signals = signals
-			b.listen = func(string, string) (net.Listener, error) { return api, nil }
 
 			// An ignored variable makes the proxy log before it serves.
 			t.Setenv("ETCD_QUOTA_BACKEND_BYTES", "1")
-			ended := make(chan int, 1)
-			go func() { ended <- b.main([]string{"serve", "-c", r.file, "--key", key, flag, api.Addr().String()}) }()
+			stop := startUntilStopped(t, api, output, "serve", "-c", r.file, "--key", key, flag, api.Addr().String())
 
 			client := &http.Client{Transport: testport.Transport(), Timeout: testport.Patience}
 			testport.Until(t, "the proxy is ready", func() bool {
@@ -55,16 +48,13 @@ func TestBothProxiesServeAndStopAlthoughNothingReadsTheirOutput(t *testing.T) {
 				defer answer.Body.Close()
 				return answer.StatusCode == http.StatusOK
 			})
-
-			signals <- syscall.SIGTERM
-			testport.Until(t, "the proxy has stopped", func() bool { return len(ended) > 0 })
+			stop()
 		}
 	})
 }
 
-// startUntilStopped runs a command that listens, with the given output. stop sends it SIGTERM, and waits for its end.
-func startUntilStopped(t *testing.T, output io.Writer, args ...string) (stop func()) {
-	ln := testport.Listen(t)
+// startUntilStopped runs a command with the given listener and output. stop sends it SIGTERM, and waits for its end.
+func startUntilStopped(t *testing.T, ln net.Listener, output io.Writer, args ...string) (stop func()) {
 	signals := make(chan os.Signal, 1)
 	b := newTestbed("")
 	b.program.stdout = output
@@ -93,7 +83,7 @@ func TestThePageStopsAlthoughNothingReadsItsOutput(t *testing.T) {
 
 		output := make(stalled)
 		defer close(output)
-		stop := startUntilStopped(t, output, "ui", "-c", r.file, "--key", key, "--listen", "0.0.0.0:0")
+		stop := startUntilStopped(t, testport.Listen(t), output, "ui", "-c", r.file, "--key", key, "--listen", "0.0.0.0:0")
 		stop()
 	})
 }
@@ -114,7 +104,7 @@ func TestAProxyReportsThatItsFileWasDeleted(t *testing.T) {
 			return strings.Contains(string(text), phrase)
 		}
 
-		stop := startUntilStopped(t, log, "serve", "-c", r.file, "--key", key)
+		stop := startUntilStopped(t, testport.Listen(t), log, "serve", "-c", r.file, "--key", key)
 		defer stop()
 		if logged("out of date") {
 			t.Error("the proxy has called a current file out of date")
