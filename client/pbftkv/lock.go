@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 // ErrLockLost means that a lock has expired or was deleted, or that it could not be renewed in time and so may expire.
@@ -158,7 +159,7 @@ func (l *Lock) watch() {
 			go l.warnOfLapse(left) // Writing the warning may block.
 		}
 		wasOverdue = overdue
-		pause(l.ctx, min(left, clockCheck))
+		wait.Sleep(l.ctx, min(left, clockCheck))
 	}
 }
 
@@ -175,9 +176,9 @@ func (l *Lock) keep() {
 	due := l.terms.safe * 2 / 3
 	for left := l.Remaining(); left > 0; left = l.Remaining() {
 		if left > due {
-			pause(l.ctx, min(left-due, clockCheck))
+			wait.Sleep(l.ctx, min(left-due, clockCheck))
 		} else if !l.renew() {
-			pause(l.ctx, renewalPause)
+			wait.Sleep(l.ctx, renewalPause)
 		}
 	}
 }
@@ -208,14 +209,4 @@ func (l *Lock) renew() bool {
 		l.end(fmt.Errorf("%w: %w", ErrLockLost, pbftclient.ErrClosed))
 	}
 	return err == nil
-}
-
-// pause waits for some time, and reports false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

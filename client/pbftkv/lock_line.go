@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 	"weak"
+
+	"github.com/pbft-go/pbft/internal/base/wait"
 )
 
 const (
@@ -127,7 +129,7 @@ func (l *line) makeWay(ctx context.Context) {
 	if deadline, ok := ctx.Deadline(); ok {
 		rest = min(rest, time.Until(deadline)/2)
 	}
-	if pause(ctx, rest) {
+	if wait.Sleep(ctx, rest) {
 		l.mu.Lock()
 		l.began = time.Now()
 		l.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
@@ -172,7 +173,7 @@ func (t *lockTerms) deleteInTurn(ctx context.Context, token string) error {
 	defer expiry.Stop()
 
 	go func() {
-		for pause(ctx, t.safe/3) {
+		for wait.Sleep(ctx, t.safe/3) {
 			if t.renew(ctx, token) == nil {
 				expiry.Reset(t.ttl)
 			}
