@@ -23,13 +23,13 @@ def members(epoch: int, file: str) -> Members:
     return Members(CLUSTER, epoch, tuple(Replica(key_of(name), "h.test", int(port)) for name, port in entries(file)))
 
 
-def configuration(epoch: int, file: str, host: str = "h.test") -> Message:
+def configuration(epoch: int, file: str, host: str = "h.test", voters: int = 4, cluster: bytes = CLUSTER) -> Message:
     values = {"replicas": "4"}
     for i, (name, port) in enumerate(entries(file)):
         values |= {f"nodes[{i}].key": key_of(name), f"nodes[{i}].host": host, f"nodes[{i}].port": port}
     listed = [{"name": name, "value": value} for name, value in values.items()]
-    present = {"epoch": epoch, "members": [0, 1, 2, 3], "values": listed}
-    return Message({"cluster_id": base64.b64encode(CLUSTER).decode(), "present": present})
+    present = {"epoch": epoch, "members": list(range(voters)), "values": listed}
+    return Message({"cluster_id": base64.b64encode(cluster).decode(), "present": present})
 
 
 async def news(known: Members, epoch: int, *files: str) -> Members | None:
@@ -71,3 +71,17 @@ class ReportsTest(IsolatedAsyncioTestCase):
         self.assertEqual(await news(rejoined, 5, *[self.sealed] * 3), members(5, self.sealed))
         for known, epoch in (rejoined, 4), (changed, 5), (self.known, 5):
             self.assertIsNone(await news(known, epoch, *[self.sealed] * 3))
+
+    async def test_a_reported_newcomer_has_no_vote(self) -> None:
+        transport = mock.Mock(get=mock.AsyncMock(return_value=configuration(6, self.sealed, voters=3)))
+        reports = Reports(transport, KEY, CLUSTER)
+        for i in range(3):
+            await reports.fetch(Endpoint("https://h.test", self.known.keys[i]))
+
+        found = reports.news(self.known, 5)
+        self.assertEqual(found and list(found.voters), [0, 1, 2])
+
+    async def test_a_report_about_another_cluster_is_refused(self) -> None:
+        transport = mock.Mock(get=mock.AsyncMock(return_value=configuration(6, self.sealed, cluster=b"x" * 32)))
+        with self.assertRaises(VerificationError):
+            await Reports(transport, KEY, CLUSTER).fetch(Endpoint("https://h.test", self.known.keys[0]))

@@ -18,12 +18,12 @@ const replicasIn = (file: string) =>
 const config: Config = { clusterId: "00".repeat(32), epoch: 5, clientWindow: 1, replicas: replicasIn("a1 b2 c3 d4") };
 const sealed = "a1 b2 c3 e5";
 
-function configuration(epoch: number, file: string, host = "h.test"): Message {
+function configuration(epoch: number, file: string, host = "h.test", members = [0, 1, 2, 3], cluster = 0): Message {
   const nodes = replicasIn(file).flatMap(({ key, port }, i) =>
     Object.entries({ key, host, port }).map(([name, value]) => ({ name: `nodes[${i}].${name}`, value: `${value}` })),
   );
-  const present = { epoch, members: [0, 1, 2, 3], values: [{ name: "replicas", value: "4" }, ...nodes] };
-  return new Message({ cluster_id: Buffer.alloc(32).toString("base64"), present });
+  const present = { epoch, members, values: [{ name: "replicas", value: "4" }, ...nodes] };
+  return new Message({ cluster_id: Buffer.alloc(32, cluster).toString("base64"), present });
 }
 
 function reportsOf(responses: Message[]): Reports {
@@ -67,4 +67,18 @@ await test("only a proof without settings can hide a seal", async () => {
   assert.equal(await news(after(), 4, ...files), undefined);
   assert.equal(await news(after(new Map()), 5, ...files), undefined);
   assert.equal(await news(Members.of(config), 5, ...files), undefined);
+});
+
+await test("a reported newcomer has no vote", async (t) => {
+  const reports = reportsOf(config.replicas.map(() => configuration(6, sealed, "h.test", [0, 1, 2])));
+  for (const { key } of replicasIn("a1 b2 c3")) await reports.fetch({ url: "https://h.test", key }, t.signal);
+  assert.deepEqual(
+    reports.news(Members.of(config), 5)?.replicas.map((replica) => replica?.votes),
+    [true, true, true, false],
+  );
+});
+
+await test("a report about another cluster is refused", async (t) => {
+  const reports = reportsOf([configuration(6, sealed, "h.test", [0, 1, 2, 3], 1)]);
+  await assert.rejects(reports.fetch({ url: "https://h.test", key: keyOf("a") }, t.signal), VerificationError);
 });

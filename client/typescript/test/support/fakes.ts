@@ -33,7 +33,7 @@ import { Writer } from "../../src/writer.js";
 
 Object.assign(platform, native);
 
-const ID = new Uint8Array(32);
+export const ID = new Uint8Array(32);
 export const FOUNDERS = "abcd";
 /** The client id has closed all numbers below this, which is far ahead of the clock. */
 export const NEXT = 2 ** 52;
@@ -69,8 +69,8 @@ function secretOf(name: string): KeyObject {
 
 export const keyOf = (name: string) =>
   createPublicKey(secretOf(name)).export({ format: "der", type: "spki" }).toString("base64");
-const signAs = (name: string, data: Uint8Array) => new Uint8Array(sign(null, data, secretOf(name)));
-const digest = (tag: string, ...fields: Uint8Array[]) =>
+export const signAs = (name: string, data: Uint8Array) => new Uint8Array(sign(null, data, secretOf(name)));
+export const digest = (tag: string, ...fields: Uint8Array[]) =>
   createHash("sha256")
     .update(tagged(tag, ID, ...fields))
     .digest();
