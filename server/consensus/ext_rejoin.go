@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -76,7 +77,7 @@ func (r *Replica) othersCanOrder() bool {
 		r.setStatus(message.Learner, fmt.Sprintf("at least %d of %d replicas lost their data, including this one, but the "+
 			"cluster tolerates only %d. The others do not form a quorum of %d, so nothing can be ordered. Put back "+
 			"the data if it still exists. Otherwise keep a survivor's data with \"pbftd recover seal\" or, if there "+
-			"is no survivor, restore a backup (docs/recovery.md)",
+			"is no survivor, restore a backup ("+phrase.RecoveryPage+")",
 			lost, len(r.members), r.f, r.q))
 	}
 
