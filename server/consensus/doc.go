@@ -105,6 +105,7 @@
 //	Admitting and relaying requests      flow_admission.go, flow_relay.go, flow_members.go
 //	Limiting the primary's batches       flow_cost.go, flow_flight.go
 //	The order within an owner's queue    flow_order.go
+//	Groups that have no effect           flow_futile.go
 //	Measurements                         flow_measure.go, flow_roundtrip.go; internal/replica/flow has the estimators
 //
 // Section 14 lists the differences from the papers.

@@ -102,7 +102,7 @@ func (r *Replica) checkOrder() {
 func (r *Replica) wasJumped(g *group) bool {
 	c := g.client
 	number := g.view.FirstNumber()
-	waits := g.watch != nil && number < c.maxExecuted && !c.closed(number)
+	waits := g.watch != nil && number < c.maxExecuted && c.pending.get(number) != nil && !c.closed(number)
 
 	// Without an entry in the client table, nothing closes a number, so the client could repeat lower ones for ever.
 	return waits && isSmall(&g.view) && c.known && !r.isCostly(c.owner)

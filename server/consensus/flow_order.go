@@ -24,8 +24,7 @@ const (
 
 // order is what a primary needs to know to put one client's small groups first.
 type order struct {
-	maxQueued   uint64 // maxQueued is the highest first number of a group that has been queued.
-	maxProposed uint64 // maxProposed is the highest number that this replica has proposed in this view.
+	maxQueued uint64 // maxQueued is the highest first number of a group that has been queued.
 
 	// stragglers holds the queued small groups that arrived after a later number.
 	stragglers stragglers
@@ -99,7 +98,7 @@ func (o *order) noteDequeued(g *group) {
 // keepReminder is called for a relayed group that may not have been queued as it is.
 func (r *Replica) keepReminder(from message.ReplicaID, c *client, m *message.Relay) {
 	number := m.Group.FirstNumber()
-	if !r.c.Limits.Signed || !r.isPrimary() || !isSmall(&m.Group) || !r.isUnordered(c, number) {
+	if !r.c.Limits.Signed || !r.isPrimary() || !isSmall(&m.Group) || !r.beginsUnordered(c, &m.Group) {
 		return
 	}
 	if g := c.pending.get(number); g != nil && isSmall(&g.view) && g.view.FirstNumber() == number {
@@ -125,16 +124,13 @@ func (r *Replica) keepReminder(from message.ReplicaID, c *client, m *message.Rel
 // dropStaleReminders forgets the reminders whose first request would not be executed.
 func (r *Replica) dropStaleReminders(c *client) {
 	c.order.reminders = slices.DeleteFunc(c.order.reminders, func(x reminder) bool {
-		return !r.isUnordered(c, x.group.view.FirstNumber()) || r.revoked.After(x.known, &x.group.view)
+		return !r.beginsUnordered(c, &x.group.view) || r.revoked.After(x.known, &x.group.view)
 	})
 }
 
-// isUnordered reports whether a number will still be open once this replica's proposals have been executed.
-func (r *Replica) isUnordered(c *client, number uint64) bool {
-	g := c.pending.get(number)
-	proposed := g != nil && g.proposed != 0
-	expires := number+uint64(r.c.ClientWindow) <= c.order.maxProposed
-	return !c.closed(number) && !proposed && !expires
+// beginsUnordered reports whether the first number of a group will still be open after this replica's proposals.
+func (r *Replica) beginsUnordered(c *client, g *request.GroupView) bool {
+	return r.isUnordered(c, g, g.FirstNumber())
 }
 
 // nextInOrder returns the group to propose next for an owner. That is the first in its queue, unless the same client
@@ -147,7 +143,7 @@ func (r *Replica) nextInOrder(o *owner) *group {
 	}
 
 	// A group without effect must not use up the lead, because the backups would not see why the others have to wait.
-	for len(c.order.stragglers) > 0 && !r.isUnordered(c, c.order.stragglers[0].view.FirstNumber()) {
+	for len(c.order.stragglers) > 0 && !r.beginsUnordered(c, &c.order.stragglers[0].view) {
 		heap.Pop(&c.order.stragglers)
 	}
 	r.dropStaleReminders(c)
@@ -187,9 +183,4 @@ func (r *Replica) noteSelected(g *group, overtakes bool) {
 
 	number := g.view.FirstNumber()
 	o.reminders = slices.DeleteFunc(o.reminders, func(x reminder) bool { return x.group.view.FirstNumber() == number })
-
-	var req request.Request
-	for cur := g.view.Cursor(); cur.Next(&req); {
-		o.maxProposed = max(o.maxProposed, req.Number)
-	}
 }

@@ -36,14 +36,15 @@ func (w *clientWindow) closed(number uint64) bool {
 	return w.bits[x/64]&(1<<(x%64)) != 0
 }
 
-// A requestID identifies a request while its client has an entry.
-type requestID struct {
-	client string
-	number uint64
+// A groupID identifies a group within a batch.
+type groupID struct {
+	client    string
+	number    uint64 // number is its first open number.
+	signature string
 }
 
-// advances reports whether g has an open request, and the first of those is not also the first of an earlier group in
-// the batch that is being counted. The order of the groups must not matter, because clients choose their numbers.
+// advances reports whether g has an open request, and is not a copy of an earlier group in the batch that is being
+// counted. Neither the order of the groups nor their overlap must matter, because clients choose their numbers.
 func (p *pending) advances(c *client, g *request.GroupView) bool {
 	var req request.Request
 	for cur := g.Cursor(); cur.Next(&req); {
@@ -52,7 +53,7 @@ func (p *pending) advances(c *client, g *request.GroupView) bool {
 		}
 
 		// The window does not reflect the batch yet, so a group that the batch repeats would look open each time.
-		id := requestID{client: c.id, number: req.Number}
+		id := groupID{client: c.id, number: req.Number, signature: string(g.Signature)}
 		repeated := p.counted[id]
 		p.counted[id] = true
 		return !repeated

@@ -155,6 +155,8 @@ type rights struct {
 	grants map[string]request.Grant
 	ids    map[string]map[string]bool // ids holds the client ids that each name has used.
 	approvals
+
+	retired map[string]bool // retired holds the client ids that have been given back.
 }
 
 func newRights(w *world) rights {
@@ -162,6 +164,7 @@ func newRights(w *world) rights {
 	return rights{
 		signed: w.plan.Limits.Signed, board: w.plan.hasBoard(), admins: admins, grants: map[string]request.Grant{},
 		ids:       map[string]map[string]bool{},
+		retired:   map[string]bool{},
 		approvals: approvals{proposals: map[request.ProposalID]*modelProposal{}},
 	}
 }
@@ -176,7 +179,7 @@ func (r *rights) allows(g *request.GroupView) bool {
 		return slices.Contains(r.admins, key) && (id == request.AdminClient || id == request.AdminID(key))
 	}
 	x := r.grants[string(request.NameOf(g.Client))]
-	return x.Rights != 0 && x.Key == key && r.takeID(string(g.Client))
+	return x.Rights != 0 && x.Key == key && (r.retired[string(g.Client)] || r.takeID(string(g.Client)))
 }
 
 // apply executes an administrator's request, and fills in its outcome as far as the model knows it.
@@ -187,6 +190,8 @@ func (r *rights) apply(req adminRequest, o *outcome) {
 		o.free = true
 		r.requests = append(r.requests, req)
 	case op.Change != nil:
+		o.free = true
+	case op.Grant.Rights == 0 && r.grants[op.Grant.Name].Rights == 0: // There is nothing to revoke.
 		o.free = true
 	case op.Grant.Rights == 0:
 		r.grants[op.Grant.Name] = op.Grant

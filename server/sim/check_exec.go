@@ -75,7 +75,11 @@ func (k *checker) appendBatch(h *host, x *consensus.Exec, out *execution.Output)
 	k.compareResults(h, x, out, results)
 	k.checkApprovals(x, out)
 	for i := range out.Executed.Windows {
-		if w := &out.Executed.Windows[i]; w.Gone || !hist.client(w.Client).sameWindow(w, hist.window) {
+		w := &out.Executed.Windows[i]
+		if w.Gone && hist.rights.retired[w.Client] {
+			continue
+		}
+		if w.Gone || !hist.client(w.Client).sameWindow(w, hist.window) {
 			k.fail("I13", "replica %d: the window of client %s at batch %d differs from the model's", h.id, w.Client, x.N)
 		}
 	}

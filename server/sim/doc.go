@@ -49,7 +49,7 @@
 //
 // # How to see what a seed does
 //
-//	go test ./server/sim -run TestSeed -args -seed=17 -trace
+//	go test ./server/sim -v -run '^TestSeed$' -seed 17 -trace
 //
 // prints the plan, followed by one line per event. To run many seeds on all processors, use
 //

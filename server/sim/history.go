@@ -6,6 +6,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -157,6 +158,7 @@ func (h *history) run(
 	var reads []orderedRead // These are answered after the operations.
 	var r request.Request
 	var changes, retentions []adminRequest // These take effect after the batch.
+	var retiring []string
 	h.keys.followGrants(h.rights.grants)
 	h.keys.age(x)
 	for i := range x.Batch.Groups {
@@ -175,7 +177,7 @@ func (h *history) run(
 			m := modelResult{client: key.client, session: g.Session, number: r.Number, status: request.StatusOK}
 			c := h.client(key.client)
 			switch {
-			case r.Number < c.low:
+			case r.Number < c.low || h.rights.retired[key.client]:
 				m.status = request.StatusExpired
 			case c.executed[r.Number]:
 				m.outcome = h.answers[key]
@@ -189,6 +191,11 @@ func (h *history) run(
 				if rejected(g, &r) {
 					m.outcome.spent = true
 					m.status = request.StatusRejected
+					break
+				}
+				if r.Retires() {
+					m.outcome.value = []byte(rules.Retired.With())
+					retiring = append(retiring, key.client)
 					break
 				}
 				if r.Kind == request.KindConfig {
@@ -210,6 +217,7 @@ func (h *history) run(
 			out = append(out, m)
 		}
 	}
+	h.rights.retire(retiring)
 	for _, req := range changes {
 		h.rights.apply(req, h.answers[req.key])
 	}

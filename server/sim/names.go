@@ -49,3 +49,11 @@ func (r *rights) takeID(id string) bool {
 	}
 	return used[id]
 }
+
+// retire gives client ids back to their names. No run retires so many that one keeps its entry (rules.RetiredPerID).
+func (r *rights) retire(ids []string) {
+	for _, id := range ids {
+		r.retired[id] = true
+		delete(r.ids[request.NameOf(id)], id)
+	}
+}

@@ -122,7 +122,7 @@ func (w *world) countDataLoss() {
 
 // Replay returns the command that runs a seed again and prints all events.
 func Replay(seed uint64) string {
-	return fmt.Sprintf("go test ./server/sim -run TestSeed -args -seed=%d -trace", seed)
+	return fmt.Sprintf("go test ./server/sim -v -run '^TestSeed$' -seed %d -trace", seed)
 }
 
 // TraceHash runs a seed and returns the hash of its trace.

@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"flag"
+	"fmt"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -18,8 +19,8 @@ var (
 	seedFlag   = flag.Int64("seed", -1, "the seed that TestSeed runs")
 	traceFlag  = flag.Bool("trace", false, "make TestSeed print one line per event")
 	ignoreFlag = flag.String("ignore", "", "ignore violations that contain any of these texts, separated by |")
-	firstFlag  = flag.Uint64("first", 0, "the first seed that TestSeeds runs")
-	seedsFlag  = flag.Uint64("seeds", 0, "the number of seeds that TestSeeds runs (overrides the default)")
+	firstFlag  = flag.Uint64("first", 0, "the first seed of the tests whose names end in Seeds")
+	seedsFlag  = flag.Uint64("seeds", 0, "the number of seeds that each of those runs (overrides the default)")
 )
 
 func TestMain(m *testing.M) {
@@ -85,6 +86,25 @@ func TestSeeds(t *testing.T) {
 	}
 	wg.Wait()
 	t.Logf("%d seeds:\n%s", seeds, total)
+}
+
+// eachSeed runs a subtest for each of the seeds that -first and -seeds select, or for count seeds by default. A failure
+// prints the command that repeats it.
+func eachSeed(t *testing.T, count uint64, run func(t *testing.T, seed uint64)) {
+	t.Helper()
+	test := t.Name()
+	for i := range cmp.Or(*seedsFlag, count) {
+		seed := *firstFlag + i
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			t.Cleanup(func() { // This also runs after a panic.
+				if t.Failed() {
+					t.Logf("replay: go test ./server/sim -v -run '^%s$' -first %d -seeds 1", test, seed)
+				}
+			})
+			run(t, seed)
+		})
+	}
 }
 
 // sampleIsComplete reports whether a sweep over seeds may end early. By default, a sweep ends once the events

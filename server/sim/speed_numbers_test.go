@@ -161,31 +161,36 @@ func TestL9ALargeVersionOfARequestDoesNotHoldUpASmallOne(t *testing.T) {
 	wantTrickFails(t, nil, disguises, 6)
 }
 
-func TestL9NoChoiceOfNumbersOrSizesDeposesThePrimary(t *testing.T) {
-	longtest.Slow(t)
-	descends := func(size int, interval int64) func(trickster) {
-		return func(x trickster) {
-			x.counting(interval, func(n uint64) {
-				number := n/500*500 + 500 - n%500
-				if n%50 == 0 {
-					x.viaBackups(0, number, 100)
-				} else {
-					x.toPrimary(0, number, size)
-				}
-			})
-		}
-	}
-	shuffles := func(x trickster) {
-		x.counting(5*millisecond, func(n uint64) {
-			r := x.w.rnd
-			send := pick(r, x.toPrimary, x.toPrimary, x.toPrimary, x.viaLiar, x.viaBackups)
-			send(r.IntN(3), n+r.Uint64N(pick[uint64](r, 10, 500, 3000)), pick(r, 10, 10, 3000, 3800, 5000, 20<<10))
+// descends sends its numbers in descending runs, and gives a few of them only to the backups.
+func descends(size int, interval int64) func(trickster) {
+	return func(x trickster) {
+		x.counting(interval, func(n uint64) {
+			number := n/500*500 + 500 - n%500
+			if n%50 == 0 {
+				x.viaBackups(0, number, 100)
+			} else {
+				x.toPrimary(0, number, size)
+			}
 		})
 	}
-	trickles := func(x trickster) {
-		x.counting(3*millisecond, func(n uint64) { pick(x.w.rnd, x.toPrimary, x.viaBackups)(int(n%3), n, 10) })
-	}
+}
 
+// shuffles draws each group's route, id, number and size.
+func shuffles(x trickster) {
+	x.counting(5*millisecond, func(n uint64) {
+		r := x.w.rnd
+		send := pick(r, x.toPrimary, x.toPrimary, x.toPrimary, x.viaLiar, x.viaBackups)
+		send(r.IntN(3), n+r.Uint64N(pick[uint64](r, 10, 500, 3000)), pick(r, 10, 10, 3000, 3800, 5000, 20<<10))
+	})
+}
+
+// trickles sends many tiny groups, some of them only to the backups.
+func trickles(x trickster) {
+	x.counting(3*millisecond, func(n uint64) { pick(x.w.rnd, x.toPrimary, x.viaBackups)(int(n%3), n, 10) })
+}
+
+func TestL9NoChoiceOfNumbersOrSizesDeposesThePrimary(t *testing.T) {
+	longtest.Slow(t)
 	flood := func(p *Plan) {
 		p.Application, p.StateBytes, p.Clients = "kv", 4<<20, append(p.Clients, putting(16<<10, 16))
 	}

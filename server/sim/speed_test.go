@@ -119,10 +119,10 @@ func (w *world) causes() string {
 	return "[" + strings.Join(list, " ") + "]"
 }
 
-// signed returns a group with one request, signed with the client's own key.
+// signed returns a group with one request, under an id of the client's name.
 func (c *client) signed(id string, session, number uint64, size int) request.GroupView {
 	op := append([]byte("op"), bytes.Repeat([]byte{'x'}, size)...)
 	c.w.check.history.issued[requestKey{id, number}] = issuedRequest{string(op), session}
 	g := request.Group{Client: id, Session: session, Requests: []request.Request{newRequest(number, op)}}
-	return c.w.keys.signGroupAs(&g, request.NameOf(c.name))
+	return c.w.keys.signGroup(&g)
 }

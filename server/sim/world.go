@@ -59,6 +59,8 @@ type world struct {
 
 	deliveries int
 
+	authority *authority // authority is nil if clients have no keys.
+
 	// nextSettings, if set by a test, chooses the authority's next change. It returns now to change nothing.
 	nextSettings func(now settings) settings
 
@@ -151,7 +153,8 @@ func (w *world) run() {
 		c.start()
 	}
 	if w.plan.Limits.Signed {
-		(&authority{w: w, number: 1}).start()
+		w.authority = &authority{w: w, number: 1}
+		w.authority.start()
 	}
 	w.startReaders()
 

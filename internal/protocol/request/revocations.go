@@ -34,7 +34,12 @@ func (v *Revocations) Add(n uint64, names []string) {
 
 // After reports whether the name that g belongs to may have lost rights after batch known.
 func (v *Revocations) After(known uint64, g *GroupView) bool {
+	return known < v.installed || v.CertainlyAfter(known, g)
+}
+
+// CertainlyAfter is like After, but reports only the revocations that were recorded by name.
+func (v *Revocations) CertainlyAfter(known uint64, g *GroupView) bool {
 	name := NameOf(g.Client)
-	return known < v.installed || known < v.byName[string(name)] ||
+	return known < v.byName[string(name)] ||
 		(string(name) == AdminClient && known < v.byName[OwnerOf(string(g.Client))+"/"])
 }

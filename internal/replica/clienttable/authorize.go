@@ -48,8 +48,13 @@ func (t *Table) Authorize(b *message.Batch, latest *message.Params) (skipped []i
 }
 
 // OverQuota returns those of the skipped groups whose signers had the right to submit them, but no client id to spare.
+// That includes the groups of a holder of the admin right who reaches for the administrators' ids or numbers.
 func (t *Table) OverQuota(b *message.Batch, skipped []int, latest *message.Params) []int {
-	return slices.DeleteFunc(slices.Clone(skipped), func(i int) bool { return !t.authorize(&b.Groups[i], latest) })
+	return slices.DeleteFunc(slices.Clone(skipped), func(i int) bool {
+		g := &b.Groups[i]
+		byHolder := string(request.NameOf(g.Client)) == request.AdminClient && t.grants.holders[request.Key(g.Signer())]
+		return !byHolder && !t.authorize(g, latest)
+	})
 }
 
 // authorize reports whether a group's signer may submit it under its client id.

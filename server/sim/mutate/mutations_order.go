@@ -4,6 +4,7 @@ const (
 	consensusPackage = "server/consensus"
 	orderFile        = consensusPackage + "/flow_order.go"
 	jumpsFile        = consensusPackage + "/ext_pace_order.go"
+	futileFile       = consensusPackage + "/flow_futile.go"
 
 	wrongOrder      = "the primary has the wrong order"
 	laterMayGoFirst = "TestSection8_4_WhereLaterNumbersMayGoFirst"
@@ -35,7 +36,7 @@ var orderMutations = []mutation{
 		{orderFile, "g != nil && isSmall(&g.view) &&", "g != nil &&"},
 	}},
 	{id: "m417", what: "a number that is bound to expire displaces a reminder", pkg: consensusPackage, scenario: "TestSection8_4_ANumberThatIsBoundToExpireDisplacesNoOther", says: wrongOrder, patches: []patch{
-		{orderFile, "<= c.order.maxProposed", "<= 0"},
+		{futileFile, "<= x.highest", "<= 0"},
 	}},
 	{id: "m418", what: "the order is checked under earlier rules", pkg: consensusPackage, scenario: laterMayGoFirst, says: "under earlier rules", patches: []patch{
 		{jumpsFile, ">= rules.StrictTurnsSince", ">= rules.StrictTurnsSince-1"},
@@ -54,5 +55,21 @@ var orderMutations = []mutation{
 	}},
 	{id: "m422", what: "the turns are checked only in a saturated cluster", scenario: "TestL12UsefulWorkBelowSaturationIsNoExcuseForPassingARequestOver", patches: []patch{
 		{paceFile, "		if r.hasStrictTurns() {", "		if false {"},
+	}},
+	{id: "m424", what: "a group that is bound to expire is proposed", pkg: consensusPackage, scenario: "TestSection8_5_AGroupThatIsBoundToExpireIsNotProposed", says: wrongOrder, patches: []patch{
+		{consensusPackage + "/paper_batch.go", "limits.Signed && r.isFutile(next)", "false"},
+	}},
+	{id: "m425", what: "a skipped proposal still closes numbers for the primary", pkg: consensusPackage, scenario: "TestSection8_5_AProposalThatWasSkippedOrDiscardedClosesNothing", says: wrongOrder, patches: []patch{
+		{futileFile, "return x.batch <= executed || x.view != r.view", "return false"},
+		{futileFile, " && x.batch > r.lastExec", ""},
+	}},
+	{id: "m426", what: "a backup waits for what a skipped group has outrun", pkg: consensusPackage, scenario: "TestSection8_5_ABackupDoesNotWaitForWhatAGroupWithoutARecordOutran", says: "waits for the wrong requests", patches: []patch{
+		{pendingFile, "r.c.Limits.Signed && (wasSkipped || !client.known)", "false"},
+	}},
+	{id: "m427", what: "a forged group outruns genuine requests", pkg: consensusPackage, scenario: "TestSection8_5_ABackupDoesNotWaitForWhatAGroupWithoutARecordOutran", says: "a forgery has made", patches: []patch{
+		{futileFile, " && bytes.Equal(of.view.Signer(), g.Signer())", ""},
+	}},
+	{id: "m428", what: "groups in flight during a revocation are no excuse", pkg: consensusPackage, scenario: "TestSection8_5_ARevocationExcusesOnlyTheGroupsInFlight", says: "counts as work: false", patches: []patch{
+		{futileFile, "return r.revoked.CertainlyAfter(", "return false && r.revoked.CertainlyAfter("},
 	}},
 }
