@@ -150,19 +150,6 @@ class SharedReadsTest(ClusterTest):
         found = await self.get("a", "secret", "", "k" * 1025)
         self.assertEqual([type(value) for value in found], [bytes, RefusedError, ConfigError, ConfigError])
 
-    async def test_a_value_that_is_too_large_for_a_question_is_read_as_text(self) -> None:
-        self.lie("READ", lambda c: {"answer": answer(c, b"1" if from_base64(c["op"]) == b"get a" else TOO_LARGE)})
-        self.assertEqual(await self.get("a"), [b"1"])
-
-    async def test_a_lone_get_that_is_declined_is_repeated_as_text(self) -> None:
-        async def older(call: Json) -> Json:
-            if from_base64(call["op"]).startswith(b"{"):
-                raise RefusedError("FAILED_PRECONDITION", "it is not a read")
-            return await self.read(call)
-
-        self.serve("READ", older)
-        self.assertEqual((await self.get("a"), self.asked("WRITE")), ([b"1"], []))
-
     async def test_a_get_whose_time_runs_out_learns_what_was_tried(self) -> None:
         self.released.clear()
         hasty = asyncio.create_task(self.client.get("a", time.monotonic() + 3600))

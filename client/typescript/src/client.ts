@@ -89,7 +89,7 @@ export class Client {
 
     this.#cluster = new Cluster({ ...options }, this.clientId.replace(/\/.*/s, ""), transport);
     this.#reader = new Reader(this.#cluster, this.#reading, (id) => this.#writer(id));
-    this.#sharedReads = new SharedReads(this.#cluster, this.#reading);
+    this.#sharedReads = new SharedReads(this.#cluster);
   }
 
   /** The latest members that the client has verified. A later client can start from them. */

@@ -5,7 +5,7 @@ import { type Cluster, PATIENCE } from "./cluster.js";
 import { toBytes } from "./encoding.js";
 import { ApplicationError, ConfigError, isRefusal, RefusedError } from "./errors.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
-import { Gatherer, Trip } from "./gatherer.js";
+import { Gatherer, type Trip } from "./gatherer.js";
 import { type Data, decodeData, encodeData, hasOldRules, jsonResult } from "./kv.js";
 import type { Answer } from "./results.js";
 import type { Signal } from "./signal.js";
@@ -17,27 +17,20 @@ const MAX_KEYS = 100;
 /** A longer question would have to be ordered. */
 const MAX_QUESTION = 4096;
 
-/** This stands for the result of a get that has to ask again without the others. */
-const ALONE = Symbol();
-type Found = Data | null | typeof ALONE | undefined;
-
 const questionOf = (steps: string[]) => `{"op":"atomic","steps":[${steps.join(",")}]}`;
 
 /** A get joins only a question that has not been sent, so its answer reflects every write that preceded the get. */
 export class SharedReads {
   /** Before this epoch, a quorum has shown that the cluster lacks atomic operations, whatever its file says. */
   #usableFrom = 0;
+  /** Gets that go singly have another gate, so they cannot crowd out later questions. */
   readonly #questions = new Gate(() => MAX_IN_FLIGHT);
-  readonly #gatherer = new Gatherer<string, Found>(
+  readonly #gatherer = new Gatherer<string, Data | null>(
     { calls: MAX_KEYS, bytes: MAX_QUESTION - questionOf([]).length },
-    (steps, trip) => this.#read(steps, trip, this.#questions),
+    (steps, trip) => this.#read(steps, trip),
   );
 
-  constructor(
-    readonly cluster: Cluster,
-    /** Gets that are repeated alone pass this gate, so they cannot crowd out later questions. */
-    readonly singles: Gate,
-  ) {}
+  constructor(readonly cluster: Cluster) {}
 
   get usable(): boolean {
     const { config, members } = this.cluster;
@@ -48,34 +41,22 @@ export class SharedReads {
   /** Returns the value of a valid key, null if it is absent, or undefined if that needs a read that may be ordered. */
   async get(key: Uint8Array, signal: Signal): Promise<Uint8Array | null | undefined> {
     const step = `{"key":${JSON.stringify(encodeData(key))},"op":"get"}`;
-    let found = await this.#gatherer.join(step, toBytes(step).length + ",".length, signal);
-    if (found === ALONE) found = await this.#readAlone(step, signal);
-
-    if (found === undefined || found === ALONE) return undefined;
-    return found === null ? null : decodeData(found);
+    const found = await this.#gatherer.join(step, toBytes(step).length + ",".length, signal);
+    return found === undefined || found === null ? found : decodeData(found);
   }
 
-  async #readAlone(step: string, signal: Signal): Promise<Found> {
-    if (signal.aborted) return undefined;
-
-    const trip = new Trip(1);
-    signal.addEventListener("abort", () => trip.abort(signal.reason));
-    const [found] = await this.#read([step], trip, this.singles);
-    return found;
-  }
-
-  async #read(steps: string[], trip: Trip, gate: Gate): Promise<Found[]> {
+  async #read(steps: string[], trip: Trip): Promise<(Data | null | undefined)[]> {
     const distinct = [...new Set(steps)]; // A large value then counts once towards the limit of a result.
-    const answer = await this.#ask(toBytes(questionOf(distinct)), trip, gate);
+    const answer = await this.#ask(toBytes(questionOf(distinct)), trip);
     const values = answer && this.#valuesIn(answer);
-    if (values?.length !== distinct.length) return distinct.length > 1 && this.usable ? steps.map(() => ALONE) : [];
+    if (values?.length !== distinct.length) return [];
 
     const byStep = new Map(distinct.map((step, i) => [step, values[i]]));
     return steps.map((step) => byStep.get(step));
   }
 
   /** Returns the answer, unless the question is refused. It is never ordered, since only one key may need that. */
-  async #ask(op: Uint8Array, trip: Trip, gate: Gate): Promise<Answer | undefined> {
+  async #ask(op: Uint8Array, trip: Trip): Promise<Answer | undefined> {
     const { cluster } = this;
     let grace: ReturnType<typeof setTimeout> | undefined;
     const attempt = (to: Endpoint, signal: AbortSignal) =>
@@ -86,7 +67,7 @@ export class SharedReads {
       });
 
     try {
-      return await gate.enter(trip, () => cluster.call(trip, attempt, { cost: 1, declines: true, trip }));
+      return await this.#questions.enter(trip, () => cluster.call(trip, attempt, { cost: 1, declines: true, trip }));
     } catch (error) {
       if (error instanceof RefusedError || trip.aborted) return undefined;
       throw error;

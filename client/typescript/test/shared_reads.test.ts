@@ -18,7 +18,8 @@ const declined = new RefusedError("FAILED_PRECONDITION", "order it");
 /** Returns a cluster in which each key has itself as its value, except for "absent". */
 function store(t: TestContext, shared?: (call: Call) => object): SteppedCluster {
   return new SteppedCluster(t, "READ", (call) => {
-    if (!isShared(call)) return signing(call, opOf(call).slice("get ".length));
+    if (!isShared(call))
+      return signing(call, opOf(call).includes("absent") ? "NOT_FOUND" : opOf(call).slice("get ".length));
     const values = keysIn(call).map((key) => (key === "absent" ? null : key));
     return shared?.(call) ?? signing(call, JSON.stringify({ status: "OK", values }));
   });
@@ -114,7 +115,7 @@ await test("gets that go singly do not hold up later ones", async (t) => {
   const fake = store(t);
   const client = fake.client();
   const usual = fake.respond;
-  fake.respond = (call) => (keysIn(call).length > 1 ? declined : new Promise(() => undefined));
+  fake.respond = (call) => (isShared(call) ? declined : new Promise(() => undefined));
   for (const key of range(100)) watch(client.get(key));
   await fake.pass();
 
@@ -130,16 +131,10 @@ await test("gets go singly after an error, or a result with the wrong count", as
   const usual = fake.respond;
   const counts = [["x"], ["x", "y", "z"]].map((values) => JSON.stringify({ status: "OK", values }));
   for (const result of ["ERROR steps[1]: the values exceed the limit", "ERROR permission denied", ...counts]) {
-    fake.respond = (call) => (isShared(call) && keysIn(call).length > 1 ? signing(call, result) : usual(call));
+    fake.respond = (call) => (isShared(call) ? signing(call, result) : usual(call));
     assert.deepEqual(await Promise.all([client.get("a"), client.get("absent")]), ["a", undefined]);
-    assert.deepEqual(fake.seen.splice(0).map(keysIn), [["a", "absent"], ["a"], ["absent"]]);
+    assert.deepEqual(fake.seen.splice(0).map(isShared), [true, false, false, false]);
   }
-});
-
-await test("a value that is too large for an atomic operation is read in the text form", async (t) => {
-  const fake = store(t, (call) => signing(call, "ERROR steps[0]: the values exceed the limit"));
-  assert.equal(await fake.client().get("a"), "a");
-  assert.deepEqual(fake.seen.map(isShared), [true, false]);
 });
 
 await test("one liar cannot stop gets from sharing", async (t) => {
@@ -158,7 +153,7 @@ await test("a declined question does not wait for a relay that is down", async (
   const client = fake.client({ urls: [endpoint(0).url, endpoint(1).url] });
   fake.lie("READ", () => new Promise(() => undefined), [1]);
   const all = watch(Promise.all([client.get("a"), client.get("b")]));
-  for (const time of [1000, 50, 1000, 50]) await fake.pass(time);
+  for (const time of [1000, 50]) await fake.pass(time);
   assert.deepEqual(all.value, ["a", "b"]);
 });
 

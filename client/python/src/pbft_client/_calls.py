@@ -52,7 +52,7 @@ class Calls:
         self._writers: dict[str, Writer] = {}
         self._backlog = Backlog()
         self._reading = Gate(lambda: MAX_IN_FLIGHT)
-        self._gets = SharedReads(cluster, self._reading)
+        self._gets = SharedReads(cluster)
         self.lock_lines: WeakValueDictionary[bytes, Line] = WeakValueDictionary()  # By the lock's key.
         self._strict_from = 0  # Before this epoch, the application is known not to tell reads from writes.
 

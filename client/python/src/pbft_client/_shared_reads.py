@@ -8,7 +8,6 @@ from ._answer import Question, Subject
 from ._atomic import MAX_ITEMS
 from ._cluster import PATIENCE, Cluster
 from ._errors import ApplicationError, RefusedError
-from ._gate import Gate
 from ._gatherer import Gatherer, Limits, Trip
 from ._kv import decode_data, get_command, has_old_rules, json_result
 from ._results import Answer
@@ -24,8 +23,7 @@ _LIMITS = Limits(items=MAX_ITEMS, size=_MAX_QUESTION - len(_FRAME % b"") + 1)
 class Detour(enum.Enum):
     """What a get has to do if a question has not given it a value."""
 
-    ALONE = "ask again without the other gets"
-    TEXT = "use the commands that all rules have, which take any value, and may be ordered"
+    ALONE = "use the commands that all rules have, which take any value, and may be ordered"
 
 
 _Found = bytes | None | Detour
@@ -36,28 +34,20 @@ class SharedReads:
 
     No question is ordered here. That would put the keys of all callers into the log for the sake of one busy key, and
     older rules than the client's file names would take an atomic operation for a write.
-
-    Args:
-        singles: The gate for gets that are repeated alone, so that they cannot crowd out later questions.
     """
 
-    def __init__(self, cluster: Cluster, singles: Gate) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._singles = singles
         self._gatherer = Gatherer(_LIMITS, self._serve)
         self._usable_from = 0  # Before this epoch, the rules are known to be older than the client's file says.
 
     async def get(self, key: bytes, deadline: float) -> _Found:
-        """Return a key's value, None if it is absent, or Detour.TEXT."""
+        """Return a key's value, None if it is absent, or Detour.ALONE."""
         if not self._usable:
-            return Detour.TEXT
+            return Detour.ALONE
 
         step = get_command(key)
-        found = await self._gatherer.join(step, len(step) + 1, deadline)
-        if found is Detour.ALONE:
-            async with self._singles.enter(deadline):
-                (found,) = await self._serve(Trip([step], deadline))
-        return found
+        return await self._gatherer.join(step, len(step) + 1, deadline)
 
     @property
     def _usable(self) -> bool:
@@ -73,7 +63,7 @@ class SharedReads:
             values = None
 
         if values is None:
-            return [Detour.ALONE if len(distinct) > 1 and self._usable else Detour.TEXT] * len(trip.items)
+            return [Detour.ALONE] * len(trip.items)
         by_step = dict(zip(distinct, values))
         return [by_step[step] for step in trip.items]
 
