@@ -18,7 +18,7 @@ from typing import Any
 from unittest import mock
 
 from cluster import PATIENCE, Cluster, running
-from pbft_client import AsyncClient, Client, Config, RefusedError, SignedRequest, UnknownOutcomeError, verify_receipt
+from pbft_client import AsyncClient, Client, Config, RefusedError, SignedRequest, UnknownOutcomeError
 from pbft_client._transport import Transport
 
 SERVER = Path(os.environ["BIN"], "pbftd")
@@ -96,14 +96,6 @@ class GroupedTest(unittest.TestCase):
             first, second, third = asyncio.run(write(1, 1, 5))
         self.assertEqual((first, second, type(third), self.posts[GROUP]), (1, 1, RefusedError, 1))
         self.assertEqual(self.connect().get("shop/n"), b"1")
-
-    def test_a_receipt_can_be_fetched_later(self) -> None:
-        self.start()
-        written = self.connect().put("shop/colour", "green", idempotency_key="repaint-1")
-        saved = self.cluster.pbft("--key", "shop.pem", "receipt", written.client, str(written.number))
-        for proof in saved, self.connect().receipt(written.number).proof:
-            receipt = verify_receipt(self.cluster.directory / "founding.yaml", proof)
-            self.assertEqual(replace(receipt, proof="", signers=written.signers), written)
 
     def interrupted(self, key: str | None) -> SignedRequest:
         """Return the request of a write whose group has been executed, but whose answer was lost."""

@@ -8,15 +8,15 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from pbft_client import Config, Key, VerificationError
+from pbft_client import Config, Key, SignedRequest, VerificationError
 from pbft_client._answer import SUBJECTS, Question, Subject
 from pbft_client._cluster import Cluster
 from pbft_client._crypto import format_key
-from pbft_client._encoding import from_base64
+from pbft_client._encoding import from_base64, to_base64
 from pbft_client._key import sign_token
 from pbft_client._members import Members
 from pbft_client._message import Message
-from pbft_client._request import sign_request
+from pbft_client._request import with_signature
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 
@@ -49,7 +49,9 @@ class VectorTest(unittest.IsolatedAsyncioTestCase):
         manual = re.sub(r"\s", "", (DOCS / "signing.md").read_text(encoding="utf-8"))
         secret = Ed25519PrivateKey.from_private_bytes(bytes(range(32)))
         key, cluster = Key(format_key(secret.public_key()), secret.sign), bytes(range(0xA0, 0xC0))
-        request = await sign_request(key, cluster, "alice", 7, 0, b"put colour green")
+        op = to_base64(b"put colour green")
+        unsigned = SignedRequest(client="alice", number=7, session=0, op=op, signature="")
+        request = await with_signature(key, cluster, unsigned)
         self.assertIn(f"signature:{from_base64(request['signature']).hex()}`", manual)
         replica = bytes.fromhex(manual.partition("replicakey:")[2][:64])
         self.assertIn(f"token:{await sign_token(key, cluster, replica, 1800000000)}`", manual)

@@ -5,7 +5,6 @@ import { type Cluster, PATIENCE } from "./cluster.js";
 import { concat, printable, toBytes } from "./encoding.js";
 import { ConfigError, isRefusal, OtherHistoryError } from "./errors.js";
 import { type Gap, type Page, PageState, parsePage, plain, type RawEntry, resume } from "./feed.js";
-import { Waiters } from "./gate.js";
 import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
 import { Turns } from "./turns.js";
@@ -83,15 +82,6 @@ export class Pager {
       return page;
     };
     return this.#poll(attempt, QUIET_PERIOD, { declines: false });
-  }
-
-  /** Waits for a number of milliseconds, unless the iteration ends first. */
-  pause(duration: number): Promise<void> {
-    return this.run((signal) => {
-      const waiters = new Waiters();
-      const timer = setTimeout(() => waiters.wakeAll(), duration);
-      return waiters.wait(signal).finally(() => clearTimeout(timer));
-    });
   }
 
   async #wholePageAt(endpoint: Endpoint, subject: number, position: string, signal: AbortSignal): Promise<Page> {

@@ -34,8 +34,6 @@ const LASTING = [...FINAL, "FAILED_PRECONDITION"];
 export class Write {
   /** It is set when the write is signed, from when on it may be executed. */
   id: Identity | undefined;
-  /** Whether the key has failed to sign the group, so that nothing was sent after all. */
-  unsigned = false;
   /** The endpoints that the write's group has called, up to the one that has answered or refused it. */
   asked: readonly Endpoint[] = [];
 
@@ -119,7 +117,7 @@ export class Groups {
     for (const { id, op } of writes) if (id) members.push({ number: id.number, ...(await contentOf(id, op)) });
     const group = new Group(client, session, members);
     const body = await this.#sign(group).catch((error: unknown) => {
-      for (const write of writes) write.unsigned = true;
+      for (const write of writes) write.id = undefined; // Nothing has been sent after all.
       throw error;
     });
 

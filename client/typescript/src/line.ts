@@ -1,6 +1,7 @@
 // What the calls of one client that want or hold one lock have in common.
 
 import { Gate } from "./gate.js";
+import { pause } from "./signal.js";
 
 // These times are in milliseconds.
 
@@ -13,20 +14,6 @@ const LATELY = 3000;
 /** After this long without an answer, a waiter warns that it could not take the lock over. */
 export const SILENCE = 10_000;
 const LONGEST_READ = 25_000;
-
-/** Waits for some time, or until one of the signals is aborted. */
-export function pause(time: number, ...signals: AbortSignal[]): Promise<void> {
-  return new Promise((resolve) => {
-    const end = () => {
-      clearTimeout(timer);
-      for (const signal of signals) signal.removeEventListener("abort", end);
-      resolve();
-    };
-    const timer = setTimeout(end, Math.min(time, 2 ** 31 - 1));
-    for (const signal of signals) signal.addEventListener("abort", end);
-    if (signals.some((signal) => signal.aborted)) end();
-  });
-}
 
 export class Line {
   /** Admits one waiter at a time, in order. The reads of many would delay the holder's own writes. */

@@ -16,10 +16,11 @@ import {
   UnknownOutcomeError,
 } from "./errors.js";
 import { checkedKey } from "./kv.js";
-import { Line, pause, SILENCE } from "./line.js";
+import { Line, SILENCE } from "./line.js";
 import type { AtomicOptions, LockOptions } from "./options.js";
 import { REFUSED_STEP } from "./phrases.js";
 import type { Place } from "./places.js";
+import { pause } from "./signal.js";
 import { stopwatch } from "./stopwatch.js";
 
 /** A key that expires can be no longer. */

@@ -10,6 +10,7 @@ import { check, ConfigError } from "./errors.js";
 import { type Page, PageState, type Position, type RawEntry, resume, STAMP_SIZE } from "./feed.js";
 import type { Pager } from "./follow.js";
 import { platform } from "./platform.js";
+import { pause } from "./signal.js";
 
 const MAX_PREFIX = 1024;
 /** A page of entries that is not the last is normally much larger than this. */
@@ -106,7 +107,7 @@ export async function* mirror(
   const prefixTag = toHex((await platform.sha256([bytes])).subarray(0, 8));
   let start = parseMark(mark, clusterTag, prefixTag);
 
-  for (let pause = 0; ; pause = Math.min(Math.max(2 * pause, FIRST_PAUSE), LONGEST_PAUSE)) {
+  for (let rest = 0; ; rest = Math.min(Math.max(2 * rest, FIRST_PAUSE), LONGEST_PAUSE)) {
     // The first Synced must reflect every write that was answered before the call.
     const now = await pager.position();
     const copy = new Copy(pager, bytes, `_${clusterTag}_${prefixTag}`, now.next);
@@ -118,8 +119,8 @@ export async function* mirror(
     }
 
     // If the history never lasts as long as a copy takes, the copies must not follow each other at full speed.
-    if (copy.syncedAt !== undefined) pause = 0;
-    await pager.pause(pause);
+    if (copy.syncedAt !== undefined) rest = 0;
+    await pager.run((signal) => pause(rest, signal));
   }
 }
 

@@ -32,7 +32,7 @@ interface Circumstances {
   /** The kind with which the request was signed. */
   kind: number;
   /** Whether the request has been sent as part of a group, so that its number may be used by itself. */
-  grouped?: boolean | undefined;
+  grouped?: boolean;
 }
 
 /** Reports whether an error claims that a request's number is closed or used. */

@@ -54,3 +54,17 @@ export async function within<T>(limit: number, signal: Signal, work: (limited: S
     signal.removeEventListener("abort", stop);
   }
 }
+
+/** Waits for some time, or until one of the signals is aborted. */
+export function pause(time: number, ...signals: Signal[]): Promise<void> {
+  return new Promise((resolve) => {
+    const end = () => {
+      clearTimeout(timer);
+      for (const signal of signals) signal.removeEventListener("abort", end);
+      resolve();
+    };
+    const timer = setTimeout(end, Math.min(time, 2 ** 31 - 1));
+    for (const signal of signals) signal.addEventListener("abort", end);
+    if (signals.some((signal) => signal.aborted)) end();
+  });
+}

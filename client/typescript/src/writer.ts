@@ -24,21 +24,6 @@ const REGROUPED_LOSSES = 2;
 /** Whatever the application makes of it, an ordered read changes nothing. */
 const HARMLESS_READ = toBytes("get ~");
 
-interface Manner {
-  check: boolean;
-  /** Whether the request has never been sent before. */
-  isNew?: boolean;
-  signAgain?: boolean;
-  kind?: number;
-  couriers?: Turns;
-  /** Whether the request has been sent as part of a group. */
-  grouped?: boolean;
-  withoutProof?: boolean;
-  renewal?: boolean;
-  /** How many numbers the write has lost, if it gets new ones automatically. */
-  losses?: number;
-}
-
 /** What a caller says about a write. */
 interface Order {
   check: boolean;
@@ -47,21 +32,21 @@ interface Order {
   /** Lets the write share a signature with others. Its receipt then has no proof, whichever way it has gone. */
   mayGroup?: boolean;
   renewal?: boolean;
+  signAgain?: boolean;
 }
 
 /** An operation that gets new numbers until one of them is not lost. */
 class Job {
   alone: boolean;
-  readonly manner: Manner & { losses: number };
+  losses = 0;
+  /** A faulty replica can hold each request back until other processes have closed its number. */
+  readonly couriers = new Turns();
 
   constructor(
     readonly op: Uint8Array,
     readonly order: Order,
   ) {
-    const { check, kind = OPERATION, mayGroup = false, renewal = false } = order;
-    this.alone = renewal || !mayGroup;
-    // A faulty replica can hold each request back until other processes have closed its number.
-    this.manner = { check, kind, renewal, isNew: true, withoutProof: mayGroup, couriers: new Turns(), losses: 0 };
+    this.alone = !!order.renewal || !order.mayGroup;
   }
 }
 
@@ -93,7 +78,6 @@ export class Writer {
   #followers: Waiters | undefined;
   /** The last id under which a scout has kept its number. */
   #scouted: Writer | undefined;
-  #exists = false;
   #signsOutcomes = false;
   #honoursKeys = false;
 
@@ -108,8 +92,11 @@ export class Writer {
 
   async sign(op: Uint8Array, chosen: number | undefined, signal: Signal): Promise<SignedRequest> {
     checkNumber(chosen);
-    if (chosen === undefined) await this.#prepare(() => this.numbers.stale, this.#queues, signal);
-    return this.#sign(op, chosen ?? this.numbers.take(), chosen);
+    checkOperation(this.cluster.config.stateMachine, op);
+    if (chosen !== undefined) return this.#signChosen(op, chosen);
+
+    await this.#prepare(() => this.numbers.stale, this.#queues, signal);
+    return this.#signNew(op, this.numbers.take());
   }
 
   async submit(op: Uint8Array, chosen: number | undefined, order: Order, signal: Signal): Promise<Receipt> {
@@ -120,7 +107,7 @@ export class Writer {
     if (chosen !== undefined) {
       return this.numbers.hold(chosen, async () => {
         await this.#prepare(() => false, this.#queues, signal);
-        return this.send(await this.#sign(op, chosen, chosen), { check: order.check, isNew: true }, signal);
+        return this.send(await this.#signChosen(op, chosen), { check: order.check }, signal);
       });
     }
 
@@ -137,17 +124,20 @@ export class Writer {
 
   /** Reports whether the id exists. A read creates it, because a liar could keep a write that is refused. */
   async open(create: boolean, informants: Turns, signal: Signal): Promise<boolean> {
-    await this.learnNumbers(signal, informants);
-    if (create && !this.#exists) await this.#attempt(new Job(HARMLESS_READ, { check: false, kind: READ }), signal);
+    let exists = (await this.learnNumbers(signal, informants)) > 0;
+    if (create && !exists) {
+      await this.#attempt(new Job(HARMLESS_READ, { check: false, kind: READ }), signal);
+      exists = true;
+    }
     this.numbers.forgetOthers();
-    return this.#exists;
+    return exists;
   }
 
   get #current(): Writer {
     return this.service?.current ?? this;
   }
 
-  #queuesFor({ renewal }: Pick<Order, "renewal">): Queues {
+  #queuesFor({ renewal }: Order): Queues {
     return renewal ? this.#renewals : this.#queues;
   }
 
@@ -165,11 +155,11 @@ export class Writer {
 
     const followers = (this.#followers = new Waiters());
     writer.numbers.used = true; // The scout leaves no gap, so that it meets any other process's.
-    const { losses } = job.manner;
+    const { losses } = job;
     try {
       return await this.#try(job, signal);
     } finally {
-      this.#scouted = job.manner.losses === losses ? writer : undefined;
+      this.#scouted = job.losses === losses ? writer : undefined;
       this.#followers = undefined;
       followers.wakeAll();
     }
@@ -187,7 +177,7 @@ export class Writer {
     }
 
     // A write that goes alone can aim further ahead than its neighbours, and choose its courier.
-    const losses = ++job.manner.losses;
+    const losses = ++job.losses;
     job.alone ||= losses > (this.service ? REGROUPED_LOSSES : 0);
 
     // The move begins here, because the crowded id has no room for a write until the others have lost too.
@@ -223,37 +213,37 @@ export class Writer {
   }
 
   /** Sends a write under a new number. A NumberTakenError proves that it will never be executed under that. */
-  async #attempt({ op, order, manner, alone }: Job, signal: Signal): Promise<Receipt> {
+  async #attempt(job: Job, signal: Signal): Promise<Receipt> {
     const { numbers } = this;
-    const { losses } = manner;
+    const { op, order, losses } = job;
     const number = order.renewal ? numbers.keepForRenewal(losses) : await numbers.keepInTurn(losses, signal);
     try {
-      const receipt = alone
+      const receipt = job.alone
         ? undefined
-        : await this.#inGroup(new Write(number, op, order.idempotencyKey), manner, signal);
+        : await this.#inGroup(new Write(number, op, order.idempotencyKey), job, signal);
       if (receipt) return receipt;
-      return await this.send(await this.#sign(op, number, undefined, order.kind, order.idempotencyKey), manner, signal);
+      return await this.send(await this.#signNew(op, number, order.kind, order.idempotencyKey), order, signal, job);
     } finally {
       numbers.release(number);
     }
   }
 
   /** Returns the receipt of a write, or undefined if it has not been part of a group, so that nothing has been sent. */
-  async #inGroup(write: Write, manner: Manner, signal: Signal): Promise<Receipt | undefined> {
+  async #inGroup(write: Write, job: Job, signal: Signal): Promise<Receipt | undefined> {
     const receipt = await this.#groups.submit(write, signal).catch(async (cause: unknown) => {
-      if (!write.id || write.unsigned) throw cause;
+      if (!write.id) throw cause;
       throw new UnknownOutcomeError(await this.#signAlone(write.id, write.op), cause);
     });
     if (receipt) {
       this.#informants.useful();
-      checkResult(this.cluster.config.stateMachine, receipt, manner.check);
+      checkResult(this.cluster.config.stateMachine, receipt, job.order.check);
       return receipt;
     }
     if (!write.id) return undefined;
 
     // The group may have executed the write, whatever anybody has said, so only the same request is safe to send.
     const request = await this.#signAlone(write.id, write.op);
-    return this.send(request, { ...manner, grouped: true }, signal, () => this.#groups.passTurn(write));
+    return this.send(request, job.order, signal, job, write);
   }
 
   /** Signs a member of a group as a single request. */
@@ -266,25 +256,24 @@ export class Writer {
     }
   }
 
-  /** Sends a request. `succeeded` is called if this very request has been executed, whatever its result. */
-  async send(request: SignedRequest, manner: Manner, signal: Signal, succeeded?: () => void): Promise<Receipt> {
-    const { isNew, signAgain, kind = OPERATION, couriers, grouped } = manner;
+  /** Sends a request. It has a job if this process has just chosen its number, and `grouped` if a group had it. */
+  async send(request: SignedRequest, order: Order, signal: Signal, job?: Job, grouped?: Write): Promise<Receipt> {
     const { number } = request;
     const { numbers } = this;
     const delivery = new Delivery(this.cluster, this.key, request, {
       strict: this.#signsOutcomes || this.#mustSignOutcomes || (request.since ?? null) !== null,
-      contested: isNew || numbers.shared,
-      kind,
-      grouped,
+      contested: !!job || numbers.shared,
+      kind: order.kind ?? OPERATION,
+      grouped: !!grouped,
     });
 
     const deliver = async () => {
-      if (signAgain) await delivery.signAgain();
+      if (order.signAgain) await delivery.signAgain();
       await numbers.awaitTurn(number, signal);
-      const { connections, waves } = this.#queuesFor(manner);
+      const { connections, waves } = this.#queuesFor(order);
       return connections.enter(signal, async () => {
         await waves.join(connections.inside);
-        return delivery.run(signal, couriers);
+        return delivery.run(signal, job?.couriers);
       });
     };
 
@@ -299,22 +288,22 @@ export class Writer {
       }
       // Errors are not signed, so they prove nothing.
       if (!recalled) throw new UnknownOutcomeError(delivery.request, cause, delivery.executed);
-      return this.#checked(delivery.request, recalled, manner);
+      return this.#checked(delivery.request, recalled, order);
     }
 
     if (typeof ended === "string") {
-      return this.#checked(delivery.request, await this.#explain(delivery, ended, manner, signal), manner);
+      return this.#checked(delivery.request, await this.#explain(delivery, ended, job, signal), order);
     }
 
-    this.#exists = true;
     numbers.succeed(number, delivery.hint);
-    succeeded?.();
+    if (grouped) this.#groups.passTurn(grouped);
     this.#informants.useful();
     const recalled = ended.result ? undefined : await this.#recall(delivery.request, signal);
-    return this.#checked(delivery.request, recalled ?? ended, manner);
+    return this.#checked(delivery.request, recalled ?? ended, order);
   }
 
-  async learnNumbers(signal: Signal, turns = this.#informants): Promise<void> {
+  /** Asks for the id's next number, and returns it. It is 0 if the id does not exist. */
+  async learnNumbers(signal: Signal, turns = this.#informants): Promise<number> {
     const attempt = (endpoint: Endpoint, signal: AbortSignal) => this.#numbersAt(endpoint, signal);
     const { subject, result } = await this.cluster.call(signal, attempt, { turns });
     const next = new DataView(result.slice(-8).buffer).getBigUint64(0);
@@ -322,8 +311,8 @@ export class Writer {
       throw new ConfigError(`${this.client} has used up its numbers or has been retired: use another client id`);
     }
     this.#signsOutcomes = subject === "SUBJECT_PROGRESS";
-    this.#exists ||= next > 0;
     this.numbers.learn(Number(next));
+    return Number(next);
   }
 
   /** Records a lost number. Unless a write has succeeded since, the last report of the next number was useless. */
@@ -333,9 +322,9 @@ export class Writer {
   }
 
   /** Returns a receipt, unless the caller could mistake it for that of a success. */
-  #checked(request: SignedRequest, found: Receipt, { check, kind = OPERATION, withoutProof }: Manner): Receipt {
+  #checked(request: SignedRequest, found: Receipt, { check, kind = OPERATION, mayGroup }: Order): Receipt {
     // A program must not come to rely on the proof of a write that merely happened to go alone.
-    const receipt = withoutProof ? { ...found, proof: "" } : found;
+    const receipt = mayGroup ? { ...found, proof: "" } : found;
     const isBlank = !receipt.result && !receipt.beginning;
     if (isBlank && (check || request.idempotency_key)) {
       const cause = new RefusedError("DATA_LOSS", "only a digest is left, so the application may have refused it");
@@ -362,14 +351,14 @@ export class Writer {
   }
 
   /** Returns the receipt of an earlier request with the same idempotency key, or says why a request has none. */
-  async #explain(delivery: Delivery, loss: Loss, { losses, couriers }: Manner, signal: Signal): Promise<Receipt> {
+  async #explain(delivery: Delivery, loss: Loss, job: Job | undefined, signal: Signal): Promise<Receipt> {
     // A first collision needs no question about the key, because the next attempt will run into it too.
-    const isCollision = losses === 0 && loss === "taken";
+    const isCollision = job?.losses === 0 && loss === "taken";
     const first = isCollision ? undefined : await this.#findFirst(delivery, signal);
     if (first) return first;
 
     this.#lose(loss === "taken");
-    if (loss === "closed") couriers?.useless();
+    if (loss === "closed") job?.couriers.useless();
     const { number } = delivery.request;
     const reason =
       loss === "taken"
@@ -437,30 +426,22 @@ export class Writer {
     });
   }
 
-  async #sign(
-    op: Uint8Array,
-    number: number,
-    chosen: number | undefined,
-    kind = OPERATION,
-    idempotencyKey?: string,
-  ): Promise<SignedRequest> {
-    checkOperation(this.cluster.config.stateMachine, op);
-    const { client, key } = this;
-    const { executed, members } = this.cluster;
+  /**
+   * A program that restarts and chooses the same number must sign the same request, so it gets no session. Nor can any
+   * batch be said to precede it, because an earlier run may have had it executed.
+   */
+  #signChosen(op: Uint8Array, number: number): Promise<SignedRequest> {
+    return signRequest(this.key, this.cluster.members.cluster, { client: this.client, number, session: 0 }, op);
+  }
 
-    // A program that restarts and chooses the same number must sign the same request, so it gets no session. Nor can
-    // any batch be said to precede it, because an earlier run may have had it executed.
-    if (chosen !== undefined) return signRequest(key, members.cluster, { client, number, session: 0 }, op, kind);
+  /** Signs a write whose number has just been taken, and that has never been sent. */
+  #signNew(op: Uint8Array, number: number, kind = OPERATION, idempotencyKey?: string): Promise<SignedRequest> {
+    const named = idempotencyKey !== undefined && { idempotency_key: idempotencyKey };
+    // A key is signed together with this field. It also tells a later process that it can insist on an outcome.
+    const dated = (named || this.#signsOutcomes) && { since: this.cluster.executed };
 
-    const session = newSession();
-    if (idempotencyKey !== undefined) {
-      const id = { client, number, session, since: executed, idempotency_key: idempotencyKey };
-      return signRequest(key, members.cluster, id, op);
-    }
-
-    const request = await signRequest(key, members.cluster, { client, number, session }, op, kind);
-    // The field also tells a later process that it can insist on a signed outcome.
-    return this.#signsOutcomes ? { ...request, since: executed } : request;
+    const id = { client: this.client, number, session: newSession(), ...dated, ...named };
+    return signRequest(this.key, this.cluster.members.cluster, id, op, kind);
   }
 }
 

@@ -12,7 +12,7 @@ import {
   UnavailableError,
   UnknownOutcomeError,
 } from "../src/errors.js";
-import { pause } from "../src/line.js";
+import { pause } from "../src/signal.js";
 import { type Store, takeLock } from "../src/lock.js";
 import type { AtomicOptions, LockOptions } from "../src/options.js";
 import type { Place } from "../src/places.js";

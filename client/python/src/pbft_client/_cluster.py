@@ -152,7 +152,7 @@ class Cluster:
             await self._make_contact(deadline)
         patience = patience or self._hedges.stretch(PATIENCE)
         plan = Plan(
-            endpoints=lambda: self._ranking.order(self._endpoints),
+            endpoints=lambda: self._ranking.order(self.endpoints),
             attempt=observed,
             refusals_needed=refusals_needed,
             weak_quorum=weak_quorum,
@@ -171,10 +171,6 @@ class Cluster:
     async def confirm(self, deadline: float) -> None:
         """Have a quorum confirm the members."""
         await self.call(deadline, self._probe)
-
-    @property
-    def endpoints(self) -> list[Endpoint]:
-        return self._endpoints
 
     @property
     def unsealed(self) -> bool:
@@ -305,7 +301,7 @@ class Cluster:
         self.members = members
         self._lineage.advance(members)
         self._reconfirming.clear()
-        self._endpoints = self._relays or self._replica_endpoints()
+        self.endpoints = self._relays or self._replica_endpoints()
 
         if not self._outdated and (reason := members.outdates(self._file)):
             self._outdated = reason
@@ -336,7 +332,7 @@ class Cluster:
         if lost and self._progress == progress:
             self._progress = _Progress(answer.epoch, answer.batch)
 
-        if endpoint in self._endpoints:
+        if endpoint in self.endpoints:
             self._ranking.probed(endpoint, duration)
             if self._lineage.settled < answer.epoch:
                 await self._lineage.hear(endpoint.name, answer.epoch, document.string("chain"))
@@ -376,7 +372,7 @@ class Cluster:
         """Begin to probe all endpoints, for their distances and their chains, at most once for each epoch."""
         if self._surveyed < epoch and not self.closed:
             self._surveyed = epoch
-            for endpoint in self._ranking.order(self._endpoints):
+            for endpoint in self._ranking.order(self.endpoints):
                 probe = asyncio.create_task(self._try_probe(endpoint, greet=not self._in_contact.is_set()))
                 self._probes.add(probe)
                 probe.add_done_callback(self._end_probe)
@@ -405,7 +401,7 @@ class Cluster:
             self._survey(0)
 
             # The probe needs a task of its own, because its response is charged until that ends.
-            probe = asyncio.create_task(self._try_probe(self._endpoints[turn % len(self._endpoints)]))
+            probe = asyncio.create_task(self._try_probe(self.endpoints[turn % len(self.endpoints)]))
             if not await probe and not self.confirmed:
                 with suppress(PbftError):  # The next call will report it.
                     await self.confirm(time.monotonic() + _PROBE_TIMEOUT)

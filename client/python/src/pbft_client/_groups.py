@@ -31,7 +31,7 @@ _PASSED_FOR = 10  # An endpoint loses its turn for this many seconds if it has n
 
 @dataclass
 class Write:
-    """One caller's write. It has a session once it is in a group, and may then be executed at any time."""
+    """One caller's write. It has a session once it is being signed, and may then be executed at any time."""
 
     number: int
     op: bytes
@@ -89,9 +89,9 @@ class Groups:
         self._passed |= dict.fromkeys(write.couriers, time.monotonic() + _PASSED_FOR)
 
     async def submit(self, write: Write, deadline: float) -> Proved | None:
-        """Send a write in a group if it fits into one. Return None if it has to be sent alone, under its number."""
+        """Send a write in a group if that is possible. Return None if it has to be sent alone, under its number."""
         size = signed_size(write.op, write.idempotency_key)
-        if size > self._limits.size:
+        if size > self._limits.size or not self.usable:
             return None
         return await self._gatherer.join(write, size, deadline)
 

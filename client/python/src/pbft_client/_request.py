@@ -77,13 +77,6 @@ def signed_session(cluster: bytes, request: SignedRequest) -> tuple[bytes, bool]
     return u32((named ^ (named >> 32)) % (1 << 32)) + hashed[4:8], True
 
 
-async def sign_request(
-    key: Key, cluster: bytes, client: str, number: int, session: int, op: bytes, kind: int = OPERATION
-) -> SignedRequest:
-    unsigned = SignedRequest(client=client, number=number, session=session, op=to_base64(op), signature="")
-    return await with_signature(key, cluster, unsigned, kind)
-
-
 async def with_signature(key: Key, cluster: bytes, request: SignedRequest, kind: int = OPERATION) -> SignedRequest:
     """Return a copy that the key has signed. It is the same request, because the key is no part of its identity."""
     signature = await sign_bytes(key, _statement(cluster, request, kind))

@@ -18,7 +18,7 @@ from ._kv import check_operation, check_result
 from ._numbers import Numbers
 from ._once import KEYS_SINCE, NO_ROOM, ask_about, check_idempotency_key, explain_reused, first_receipt, is_of
 from ._outcome import Delivery, Loss, is_lost_number
-from ._request import new_session, sign_request, with_signature
+from ._request import new_session, with_signature
 from ._results import Receipt, SignedRequest
 from ._secrets import has_secret
 from ._service import Service, first_number
@@ -62,7 +62,7 @@ class _Job:
     idempotency_key: str | None = None
     grouped: bool = False
     renewal: bool = False
-    alone: bool = False
+    alone: bool = True
     losses: int = 0
     # A faulty replica can hold each request back until other processes have closed its number.
     couriers: Turns = field(default_factory=Turns)
@@ -86,14 +86,16 @@ class Writer:
         self._informants = Turns()  # A faulty replica can have f+1 sign a next number that is far too low.
         self._scouting = Chore()
         self._scouted: Writer | None = None  # The last id under which a scout has kept its number.
-        self._exists = False
         self._signs_outcomes = False
         self._honours_keys = False
 
     async def sign(self, op: bytes, chosen: int | None, deadline: float) -> SignedRequest:
-        if chosen is None:
-            await self._prepare(lambda: self.numbers.stale, self._queues, deadline)
-        return await self._sign(op, self.numbers.take() if chosen is None else chosen, chosen)
+        check_operation(self._cluster.config.state_machine, op)
+        if chosen is not None:
+            return await self._sign_chosen(op, chosen)
+
+        await self._prepare(lambda: self.numbers.stale, self._queues, deadline)
+        return await self._sign_new(Write(self.numbers.take(), op, None), OPERATION)
 
     async def submit(
         self,
@@ -107,18 +109,19 @@ class Writer:
         grouped: bool = False,
         renewal: bool = False,
     ) -> Receipt:
+        check_operation(self._cluster.config.state_machine, op)
         if idempotency_key is not None:
             await self._allow_key(idempotency_key, chosen, deadline)
 
         if chosen is not None:
             check_number(chosen)
             with self.numbers.hold(chosen):
-                request = await self._sign(op, chosen, chosen, kind)
+                request = await self._sign_chosen(op, chosen)
                 await self._prepare(lambda: False, self._queues, deadline)
-                return await self.send(request, check, deadline, kind=kind)
+                return await self.send(request, check, deadline)
 
         self._grouping |= grouped
-        job = _Job(op, check, kind, idempotency_key, grouped, renewal, alone=renewal)
+        job = _Job(op, check, kind, idempotency_key, grouped, renewal, alone=renewal or not grouped)
         while True:
             async with self._queues_for(renewal).numbering.enter(deadline):  # Each loss may leave less room.
                 receipt = await self._scout(job, deadline) if self._is_unsettled else None
@@ -127,11 +130,12 @@ class Writer:
 
     async def open(self, create: bool, informants: Turns, deadline: float) -> bool:
         """Report whether the id exists. A read creates it, because a liar could keep a write that is refused."""
-        await self.learn_numbers(deadline, informants)
-        if create and not self._exists:
+        exists = await self.learn_numbers(deadline, informants) > 0
+        if create and not exists:
             await self._attempt(_Job(_HARMLESS_READ, False, READ), deadline)
+            exists = True
         self.numbers.forget_others()
-        return self._exists
+        return exists
 
     @property
     def _current(self) -> "Writer":
@@ -224,51 +228,31 @@ class Writer:
         number = (
             numbers.take_for_renewal(job.losses) if job.renewal else await numbers.take_in_turn(job.losses, deadline)
         )
+        check_number(number)
+        write = Write(number, job.op, job.idempotency_key)
         with numbers.hold(number):
-            if job.grouped:
-                return await self._submit_grouped(Write(number, job.op, job.idempotency_key), job, deadline)
-            request = await self._sign(job.op, number, None, job.kind, job.idempotency_key)
-            return await self.send(request, job.check, deadline, job=job)
+            if not job.alone and (receipt := await self._submit_grouped(write, job, deadline)):
+                return receipt
+            return await self.send(await self._sign_new(write, job.kind), job.check, deadline, job=job)
 
-    async def _submit_grouped(self, write: Write, job: _Job, deadline: float) -> Receipt:
-        """Send a write in a group, unless it is to go alone."""
-        check_number(write.number)
-        check_operation(self._cluster.config.state_machine, write.op)
-
-        if self._groups.usable and not job.alone:
-            try:
-                proved = await self._groups.submit(write, deadline)
-            except PbftError as error:
-                if not write.session:
-                    raise
-                raise UnknownOutcomeError(await self._sign_alone(write), error) from error
-
-            if proved:
-                self._succeed(write.number, proved.hint)
-                check_result(self._cluster.config.state_machine, proved.receipt, job.check)
-                return proved.receipt
-
-        if write.session:
-            request = await self._sign_alone(write)
-        else:
-            request = await self._sign(write.op, write.number, None, OPERATION, write.idempotency_key)
-        return await self.send(request, job.check, deadline, job=job, grouped=write)
-
-    async def _sign_alone(self, write: Write) -> SignedRequest:
-        """Return the single request that the replicas take for the same as a write in a group."""
-        request = self._unsigned(write)
+    async def _submit_grouped(self, write: Write, job: _Job, deadline: float) -> Receipt | None:
+        """Return the receipt of a write, or None if it has not been part of a group, so that nothing has been sent."""
         try:
-            return await with_signature(self._key, self._cluster.members.cluster, request)
-        except Exception as error:  # A hardware module may fail, and its error would not say that a write was sent.
-            raise UnknownOutcomeError(request, error) from error
+            proved = await self._groups.submit(write, deadline)
+        except PbftError as error:
+            if not write.session:
+                raise
+            raise UnknownOutcomeError(await self._sign_alone(write), error) from error
 
-    def _unsigned(self, write: Write) -> SignedRequest:
-        op = to_base64(write.op)
-        request = SignedRequest(client=self.client, number=write.number, session=write.session, op=op, signature="")
-        if write.idempotency_key is not None:
-            request["idempotency_key"] = write.idempotency_key
-        request["since"] = write.since
-        return request
+        if proved:
+            self._succeed(write.number, proved.hint)
+            check_result(self._cluster.config.state_machine, proved.receipt, job.check)
+            return proved.receipt
+        if not write.session:
+            return None
+
+        # The group may have executed the write, whatever anybody has said, so only the same request is safe to send.
+        return await self.send(await self._sign_alone(write), job.check, deadline, job=job, grouped=write)
 
     def _room(self, grouping: bool) -> int:
         """Return how many writes may have a number. Those in a group need no connection of their own."""
@@ -281,18 +265,16 @@ class Writer:
         deadline: float,
         *,
         sign_again: bool = False,
-        kind: int = OPERATION,
         job: _Job | None = None,
         grouped: Write | None = None,
     ) -> Receipt:
-        """Send a request. It has a job if this process has just chosen its number."""
+        """Send a request. It has a job if this process has just chosen its number, and `grouped` if a group had it."""
         number = request["number"]
-        kind = job.kind if job else kind
+        kind = job.kind if job else OPERATION
         queues = self._queues_for(bool(job and job.renewal))
         strict = self._signs_outcomes or self._must_sign_outcomes or request.get("since") is not None
         contested = job is not None or self.numbers.shared
-        was_in_group = bool(grouped and grouped.session)
-        delivery = Delivery(self._cluster, self._key, request, strict, contested, kind, was_in_group)
+        delivery = Delivery(self._cluster, self._key, request, strict, contested, kind, grouped is not None)
 
         try:
             with self.numbers.hold(number):
@@ -309,7 +291,7 @@ class Writer:
                 recalled = await self._recall(delivery.request, deadline)
             if recalled is None:
                 raise UnknownOutcomeError(delivery.request, error, executed=delivery.executed) from error
-            return self._checked(delivery.request, recalled, check, kind, proof=not grouped)
+            return self._checked(delivery.request, recalled, check, job)
 
         if isinstance(outcome, Loss):
             outcome = await self._explain(delivery, outcome, job, deadline)
@@ -319,10 +301,9 @@ class Writer:
                 self._groups.pass_turn(grouped)
             if outcome.result is None:
                 outcome = await self._recall(delivery.request, deadline) or outcome
-        return self._checked(delivery.request, outcome, check, kind, proof=not grouped)
+        return self._checked(delivery.request, outcome, check, job)
 
     def _succeed(self, number: int, hint: int) -> None:
-        self._exists = True
         self.numbers.succeed(number, hint)
         self._informants.useful()
 
@@ -331,15 +312,15 @@ class Writer:
         self.numbers.lose(collided)
         self._informants.useless()
 
-    def _checked(self, request: SignedRequest, receipt: Receipt, check: bool, kind: int, proof: bool) -> Receipt:
+    def _checked(self, request: SignedRequest, receipt: Receipt, check: bool, job: _Job | None) -> Receipt:
         """Return a receipt, unless the caller could mistake it for that of a success."""
-        if not proof:
+        if job and job.grouped:  # A program must not come to rely on the proof of a write that happened to go alone.
             receipt = replace(receipt, proof="")
         is_blank = receipt.result is None and receipt.beginning is None
         if is_blank and (check or request.get("idempotency_key")):
             cause = RefusedError("DATA_LOSS", "only a digest is left, so the application may have refused it")
             raise UnknownOutcomeError(request, cause, executed=True) from cause
-        if kind == OPERATION:
+        if not job or job.kind == OPERATION:
             check_result(self._cluster.config.state_machine, receipt, check)
         return receipt
 
@@ -410,13 +391,14 @@ class Writer:
             raise RefusedError(error.code, f"idempotency keys need newer rules: raise them with {advice}") from error
         self._honours_keys = True
 
-    async def learn_numbers(self, deadline: float, informants: Turns | None = None) -> None:
+    async def learn_numbers(self, deadline: float, informants: Turns | None = None) -> int:
+        """Ask for the id's next number, and return it. It is 0 if the id does not exist."""
         turns = informants or self._informants
         self._signs_outcomes, number = await self._cluster.call(deadline, self._next_number_at, turns=turns)
         if number >= _NUMBER_LIMIT - 2 * self._cluster.config.client_window:
             raise ConfigError(f"{self.client} has used up its numbers or has been retired: use another client id")
-        self._exists = self._exists or number > 0
         self.numbers.learn(number)
+        return number
 
     @property
     def _must_sign_outcomes(self) -> bool:
@@ -440,29 +422,40 @@ class Writer:
         if self._cluster.confirmed and not must_learn():
             return
 
-        def ask() -> Awaitable[None]:
+        def ask() -> Awaitable[object]:
             return self.learn_numbers(deadline) if must_learn() else self._cluster.confirm(deadline)
 
         await queues.preparing.do(lambda: must_learn() or not self._cluster.confirmed, ask, deadline)
 
-    async def _sign(
-        self, op: bytes, number: int, chosen: int | None, kind: int = OPERATION, idempotency_key: str | None = None
-    ) -> SignedRequest:
+    async def _sign_chosen(self, op: bytes, number: int) -> SignedRequest:
+        """A program that restarts and chooses the same number must sign the same request, so it gets no session.
+
+        Nor can any batch be said to precede it, because an earlier run may have had it executed.
+        """
         check_number(number)
-        check_operation(self._cluster.config.state_machine, op)
-        cluster = self._cluster.members.cluster
+        return await with_signature(self._key, self._cluster.members.cluster, self._unsigned(Write(number, op, None)))
 
-        # A program that restarts and chooses the same number must sign the same request, so it gets no session. Nor
-        # can any batch be said to precede it, because an earlier run may have had it executed.
-        if chosen is not None:
-            return await sign_request(self._key, cluster, self.client, number, 0, op, kind)
+    async def _sign_new(self, write: Write, kind: int) -> SignedRequest:
+        """Sign a write whose number has just been taken, and that has never been sent."""
+        write.session = new_session()
+        write.since = self._cluster.executed
+        return await with_signature(self._key, self._cluster.members.cluster, self._unsigned(write), kind)
 
-        session = new_session()
-        if idempotency_key is not None:
-            attempt = self._unsigned(Write(number, op, idempotency_key, session, self._cluster.executed))
-            return await with_signature(self._key, cluster, attempt)
+    async def _sign_alone(self, write: Write) -> SignedRequest:
+        """Return the single request that the replicas take for the same as a write in a group."""
+        request = self._unsigned(write)
+        try:
+            return await with_signature(self._key, self._cluster.members.cluster, request)
+        except Exception as error:  # A hardware module may fail, and its error would not say that a write was sent.
+            raise UnknownOutcomeError(request, error) from error
 
-        request = await sign_request(self._key, cluster, self.client, number, session, op, kind)
-        if self._signs_outcomes:  # The field also tells a later process that it can insist on a signed outcome.
-            request["since"] = self._cluster.executed
+    def _unsigned(self, write: Write) -> SignedRequest:
+        op = to_base64(write.op)
+        request = SignedRequest(client=self.client, number=write.number, session=write.session, op=op, signature="")
+        if write.idempotency_key is not None:
+            request["idempotency_key"] = write.idempotency_key
+
+        # A key is signed together with this field. It also tells a later process that it can insist on an outcome.
+        if write.session and (write.idempotency_key is not None or self._signs_outcomes):
+            request["since"] = write.since
         return request
