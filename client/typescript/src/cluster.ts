@@ -15,7 +15,7 @@ import { checkReceipt } from "./receipt.js";
 import { parseRelays } from "./relays.js";
 import { Reports } from "./reports.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
-import type { Signal } from "./signal.js";
+import { type Signal, Stopper, toAbortSignal, within } from "./signal.js";
 import { Tokens } from "./tokens.js";
 import { type Endpoint, fetchTransport, idOf, nameOf, type Transport, UnexpectedKeyError } from "./transport.js";
 
@@ -82,8 +82,7 @@ export class Cluster {
   readonly #surveyWaiters = new Waiters();
   /** The calls that wait until a handshake has ended, or all have failed. After that, it is undefined. */
   #firstCalls: Waiters | undefined;
-  readonly #chores = new Set<AbortController>();
-  #closed = false;
+  readonly #closing = new Stopper();
   /** Why the file is out of date, once the client has warned of that. */
   #outdated = "";
   readonly #hedges = new HedgeBudget();
@@ -111,8 +110,7 @@ export class Cluster {
   }
 
   close(): void {
-    this.#closed = true;
-    for (const chore of this.#chores) chore.abort();
+    this.#closing.abort();
     this.transport.close();
   }
 
@@ -443,7 +441,7 @@ export class Cluster {
   static #refreshLater(weakly: WeakRef<Cluster>, turn: number): void {
     const refresh = async () => {
       const cluster = weakly.deref();
-      if (!cluster || cluster.#closed) return;
+      if (!cluster || cluster.#closing.aborted) return;
       await cluster.#refresh(turn);
       Cluster.#refreshLater(weakly, turn + 1);
     };
@@ -460,19 +458,13 @@ export class Cluster {
 
   /** Does work in the background, and reports whether it has succeeded. A lasting failure will show in a call. */
   async #chore(work: (signal: AbortSignal) => Promise<void>): Promise<boolean> {
-    if (this.#closed) return false;
-    const chore = new AbortController();
-    const timer = setTimeout(() => chore.abort(), PROBE_TIMEOUT);
-    this.#chores.add(chore);
+    if (this.#closing.aborted) return false;
     try {
-      await work(chore.signal);
+      // The signal is also aborted at the end, which returns the room that the responses have taken.
+      await within(PROBE_TIMEOUT, this.#closing, (limited) => work(toAbortSignal(limited)));
       return true;
     } catch {
       return false;
-    } finally {
-      chore.abort(); // This returns the room that its responses have taken.
-      this.#chores.delete(chore);
-      clearTimeout(timer);
     }
   }
 

@@ -12,10 +12,10 @@ import {
   UnavailableError,
   UnknownOutcomeError,
 } from "../src/errors.js";
-import { pause } from "../src/signal.js";
 import { type Store, takeLock } from "../src/lock.js";
 import type { AtomicOptions, LockOptions } from "../src/options.js";
 import type { Place } from "../src/places.js";
+import { pause } from "../src/signal.js";
 import { FakeCluster } from "./support/fakes.js";
 
 /** This is how long a lock with the default settings is held without a renewal. */
