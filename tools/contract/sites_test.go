@@ -3,8 +3,6 @@
 package contract
 
 import (
-	"bytes"
-	"context"
 	"fmt"
 	"net"
 	"os"
@@ -13,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
@@ -115,50 +114,5 @@ func (l *lab) spread(m mix) {
 func (l *lab) link(replica, port int, delay time.Duration) {
 	ln, err := net.Listen("tcp", fmt.Sprint(l.Address(replica), ":", port))
 	l.must(err)
-	l.t.Cleanup(func() { ln.Close() })
-
-	go func() {
-		for {
-			near, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			far, err := net.Dial("tcp", fmt.Sprint(l.Address(behindLinks+replica), ":", port))
-			if err != nil {
-				near.Close()
-				continue
-			}
-
-			go carry(l.ctx, near, far, delay)
-			go carry(l.ctx, far, near, delay)
-		}
-	}()
-}
-
-// carry copies one direction of a connection, and then closes the receiving end.
-func carry(ctx context.Context, from, to net.Conn, delay time.Duration) {
-	defer context.AfterFunc(ctx, func() { from.Close() })()
-
-	type chunk struct {
-		due  time.Time
-		data []byte
-	}
-	line := make(chan chunk, 256) // When it is full, the sender has to wait.
-	go func() {
-		defer close(line)
-		buffer := make([]byte, 32<<10)
-		for {
-			n, err := from.Read(buffer)
-			if err != nil {
-				return
-			}
-			line <- chunk{due: time.Now().Add(delay), data: bytes.Clone(buffer[:n])}
-		}
-	}()
-
-	defer to.Close()
-	for c := range line {
-		time.Sleep(time.Until(c.due))
-		_, _ = to.Write(c.data) // The other direction notices a broken connection, and ends this one.
-	}
+	l.t.Cleanup(testport.Delay(ln, fmt.Sprint(l.Address(behindLinks+replica), ":", port), delay))
 }

@@ -82,15 +82,15 @@ func (c *cluster) check(err error) {
 	}
 }
 
-// startCluster starts four replicas. It completes the liar's options itself.
-func startCluster(t *testing.T, o liar.Options, settings ...setting) *cluster {
+// startCluster starts four replicas of the named application. It completes the liar's options itself.
+func startCluster(t *testing.T, o liar.Options, app string, settings ...setting) *cluster {
 	c := &cluster{t: t, dir: t.TempDir(), truth: new(register)}
 	c.adminKey = must(keys.MakeKey(c.keyFile(request.AdminClient)))
 	c.userKey = must(keys.MakeKey(c.keyFile(user)))
 
-	text := fmt.Sprintf("cluster_id: a%063d\nclient_auth: signature\nadmins: [%s]\nstate_machine: register\n"+
+	text := fmt.Sprintf("cluster_id: a%063d\nclient_auth: signature\nadmins: [%s]\nstate_machine: %s\n"+
 		"rules_version: %d\nckpt_interval: 16\nview_change_timeout: 10\nmax_drift: 3600\ndata_dir: %s\nnodes:\n",
-		o.Seed, crypto.FormatPublicKey(keys.Public(c.adminKey)), rules.Latest, t.TempDir())
+		o.Seed, crypto.FormatPublicKey(keys.Public(c.adminKey)), app, rules.Latest, t.TempDir())
 	for range 4 {
 		n := c.addNode()
 		text += fmt.Sprintf("  - {host: %s, port: %d, peer_port: %d, key: %s}\n", n.Host, n.Port, n.PeerPort, n.Key)
@@ -109,7 +109,7 @@ func startCluster(t *testing.T, o liar.Options, settings ...setting) *cluster {
 
 	c.administer(func(ctx context.Context, admin *pbftclient.Client) {
 		_, err := admin.Grant(ctx, pbftclient.Grant{
-			Name: user, Key: [ed25519.PublicKeySize]byte(keys.Public(c.userKey)), IDs: 64,
+			Name: user, Key: [ed25519.PublicKeySize]byte(keys.Public(c.userKey)), IDs: 256,
 			Rights: pbftclient.RightSubmit | pbftclient.RightRead | pbftclient.RightBackup,
 		})
 		c.check(err)
@@ -162,7 +162,8 @@ func (c *cluster) runAt(i int, cfg *config.Config, peerAddr string) (stop func()
 	listen := func(addr string) net.Listener { return testport.ListenOn(c.t, addr) }
 	log := slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
 	r, err := replica.New(replica.Options{
-		Config: cfg, Index: i, StateMachine: c.truth, KeyFile: c.keyFile(i), Logger: log.With("replica", i),
+		Config: cfg, Index: i, StateMachine: application(cfg, c.truth), KeyFile: c.keyFile(i),
+		Logger:         log.With("replica", i),
 		PublicListener: listen(c.nodes[i].behind), PeerListener: listen(peerAddr),
 	})
 	c.check(err)
@@ -189,20 +190,24 @@ func (c *cluster) stop() {
 	stopping.Wait()
 }
 
-// administer calls f with an administrator's client, which goes round the fronts and so hears no lies.
 func (c *cluster) administer(f func(context.Context, *pbftclient.Client)) {
+	c.callDirectly(request.AdminClient, c.adminKey, f)
+}
+
+// callDirectly calls f with a client that goes round the fronts, and so hears no lies.
+func (c *cluster) callDirectly(id string, key ed25519.PrivateKey, f func(context.Context, *pbftclient.Client)) {
 	o := pbftclient.FromConfig(c.config)
-	o.Key = c.adminKey
-	o.ClientID = request.AdminClient
+	o.Key = key
+	o.ClientID = id
 	for _, i := range c.members() {
 		o.Replicas[i] = c.nodes[i].behind
 	}
-	admin := must(pbftclient.New(o))
-	defer admin.Close()
+	client := must(pbftclient.New(o))
+	defer client.Close()
 
 	ctx, cancel := context.WithTimeout(c.t.Context(), testport.Patience)
 	defer cancel()
-	f(ctx, admin)
+	f(ctx, client)
 }
 
 // awaitCalm waits until all members vote and have executed the same batches, and returns their epoch.
@@ -267,7 +272,8 @@ func (c *cluster) seal() {
 	var votes []string
 	for _, i := range c.members() {
 		sealed, err := replica.Seal(replica.SealOptions{
-			Dir: must(c.config.LocateData(i)), Config: &next, Index: i, KeyFile: c.keyFile(i), StateMachine: c.truth,
+			Dir: must(c.config.LocateData(i)), Config: &next, Index: i, KeyFile: c.keyFile(i),
+			StateMachine: application(&next, c.truth),
 		})
 		c.check(err)
 		votes = append(votes, sealed.Vote)

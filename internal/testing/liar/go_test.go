@@ -29,7 +29,7 @@ func TestALiarCanNeitherDeceiveStopNorExhaustTheGoClient(t *testing.T) {
 	longtest.Slow(t)
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		testport.Simulate(t, func(t *testing.T) {
-			x := newTrial(t, seed, goDistance)
+			x := newTrial(t, seed, applicationOf(seed), goDistance)
 			x.patience = time.Minute
 			x.usesEach = 8
 			x.allowance = 2 * heapBound

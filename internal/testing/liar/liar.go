@@ -8,7 +8,8 @@
 // need a signature or a special encoding know the types that they forge.
 //
 // liar.go chooses the tactics, front.go serves the ports, and relay.go applies the tactics to calls. The lies
-// themselves are in alter.go, sign.go, useless.go and burden.go, and draw on what memory.go has overheard.
+// themselves are in alter.go, sign.go, useless.go and burden.go, and draw on what memory.go has overheard. rival.go
+// adds the requests of other callers, and saved.go edits saved proofs.
 package liar
 
 import (
@@ -47,6 +48,10 @@ const (
 	// Sever is the network's help. It fails JSON calls to correct replicas, which drives the libraries back to a liar
 	// that they have learnt to avoid. The Go client listens to all replicas anyway.
 	Sever Tactic = "sever"
+
+	// These need [Rivals], and apply to the groups that the libraries send.
+	Outrun Tactic = "outrun" // Outrun carries a group out, has its numbers closed, and then refuses it.
+	Copy   Tactic = "copy"   // Copy has a group compete with another client's that has the same session.
 )
 
 // lies lists the tactics of the liar itself.
@@ -101,6 +106,8 @@ type Options struct {
 	Caller ed25519.PrivateKey
 	// Distance is the least time by which the messages of correct replicas are delayed, so that the liar is the nearest.
 	Distance time.Duration
+	// Rivals, if it is set, adds the tactics Outrun and Copy to the plan.
+	Rivals *Rivals
 }
 
 // A Liar is one faulty replica. It is safe for concurrent use.
@@ -125,6 +132,10 @@ func New(o Options) *Liar {
 	l := &Liar{
 		o: o, plan: PlanOf(o.Seed), random: rand.New(rand.NewPCG(o.Seed, 0)),
 		signers: map[int]crypto.Signer{}, memory: newMemory(), told: map[Tactic]int{},
+	}
+	if o.Rivals != nil {
+		l.plan[Outrun] = 2
+		l.plan[Copy] = 6
 	}
 	if l.plan[Junk] > 0 {
 		l.junk = junkChains(o.Cluster)

@@ -18,7 +18,13 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/liar"
 )
 
-var loaders = flag.String("loaders", "", "the directory with the programs loader-python and loader-typescript")
+var loaders = flag.String("loaders", "", "the directory with the programs loader-python, loader-typescript and pbft")
+
+func needLoaders(t *testing.T) {
+	if *loaders == "" {
+		t.Skip("this test needs -loaders; run: bash .ci/run liar")
+	}
+}
 
 const (
 	// residentBound limits how much a library's process may grow. It may hold 128 MiB of one replica's responses. The
@@ -31,10 +37,6 @@ const (
 
 	// libraryDistance is how much further away the correct replicas are than the liar. The libraries must notice it.
 	libraryDistance = 30 * time.Millisecond
-
-	// groupSize is the number of writes that a caller makes at once. It exceeds the number of groups that can be under
-	// way, so that some writes must share one.
-	groupSize = 8
 )
 
 func TestALiarCanNeitherDeceiveStopNorExhaustThePythonLibrary(t *testing.T) {
@@ -47,17 +49,14 @@ func TestALiarCanNeitherDeceiveStopNorExhaustTheTypeScriptLibrary(t *testing.T) 
 
 // tryLibrary runs the trials of a library. They run on the real clock and mostly wait, so several run at once.
 func tryLibrary(t *testing.T, name string, settings ...setting) {
-	if *loaders == "" {
-		t.Skip("this test needs -loaders; run: bash .ci/run liar")
-	}
-
+	needLoaders(t)
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		if plan := liar.PlanOf(seed); plan[liar.Repeat] == 1 || plan[liar.Flood] == 1 {
 			t.Skipf("the libraries have no streams for the plan %v", plan)
 		}
 		t.Parallel()
 
-		x := newTrial(t, seed, libraryDistance, settings...)
+		x := newTrial(t, seed, applicationOf(seed), libraryDistance, settings...)
 		x.patience = 2 * time.Minute
 		x.usesEach = 3
 		x.allowance = residentBound / 4
@@ -75,9 +74,10 @@ type libraryProgram struct {
 	stopWatching func()
 }
 
-func (x *trial) launchLibrary(path string, file *config.Config, id string) program {
-	text := fmt.Sprintf("cluster_id: %x\nepoch: %d\nrules_version: %d\nnodes:\n",
-		file.ClusterID[:], file.Epoch, file.RulesVersion)
+// libraryFile returns what a library needs of a configuration.
+func libraryFile(file *config.Config) []byte {
+	text := fmt.Sprintf("cluster_id: %x\nepoch: %d\nrules_version: %d\nstate_machine: %s\nnodes:\n",
+		file.ClusterID[:], file.Epoch, file.RulesVersion, file.StateMachine)
 	for _, n := range file.Nodes {
 		if n.Removed {
 			text += "  - {removed: true}\n"
@@ -85,11 +85,16 @@ func (x *trial) launchLibrary(path string, file *config.Config, id string) progr
 			text += fmt.Sprintf("  - {host: %s, port: %d, key: %s}\n", n.Host, n.Port, n.Key)
 		}
 	}
+	return []byte(text)
+}
+
+func (x *trial) launchLibrary(path string, file *config.Config, id string) program {
 	name := filepath.Join(x.t.TempDir(), "pbft.yaml")
-	x.fail("writing a file", os.WriteFile(name, []byte(text), 0o600))
+	x.fail("writing a file", os.WriteFile(name, libraryFile(file), 0o600))
 
 	p := &libraryProgram{loader: startLoader(path, name, x.keyFile(user), id), x: x}
 	p.groups = x.veteran == nil // The veteran has concurrent callers. The visitors send their writes alone.
+	p.service = x.books != nil
 	ctx, cancel := context.WithCancel(x.ctx)
 	var watching sync.WaitGroup
 	p.stopWatching = func() {

@@ -34,17 +34,18 @@ type outcome struct {
 	ID                    int
 	Item                  *item
 	Result, Stored, Error string
-	Batch                 uint64
+	Number, Batch         uint64
 	Never                 bool
 }
 
 // A loader is a process that runs one instance of a library.
 type loader struct {
-	cmd    *exec.Cmd
-	client string
-	groups bool          // groups is set if the library is to group its writes.
-	stderr bytes.Buffer  // stderr is valid once ended is closed.
-	ended  chan struct{} // ended is closed when the process has ended.
+	cmd     *exec.Cmd
+	client  string
+	groups  bool          // groups is set if the library is to group its writes.
+	service bool          // service is set if it is to have the option service.
+	stderr  bytes.Buffer  // stderr is valid once ended is closed.
+	ended   chan struct{} // ended is closed when the process has ended.
 
 	mu       sync.Mutex
 	requests *json.Encoder
@@ -92,6 +93,7 @@ func (l *loader) kill() {
 // do carries out an operation, and passes its items to see, if it has any.
 func (l *loader) do(ctx context.Context, op operation, see func(item) error) (outcome, error) {
 	op.Client, op.Group = l.client, l.groups
+	op.Service = op.Service || l.service
 	if deadline, ok := ctx.Deadline(); ok && op.Timeout == 0 {
 		op.Timeout = max(time.Until(deadline)*9/10, 1) // The library's own error says more than that of ctx.
 	}

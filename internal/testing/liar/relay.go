@@ -33,6 +33,13 @@ type move struct {
 
 // unary answers a call that has a single response.
 func (f *front) unary(ctx context.Context, m method, in proto.Message) (proto.Message, metadata.MD, error) {
+	if group, ok := in.(*pbftv1.SubmitGroupRequest); ok {
+		wait, err := f.plot(ctx, group)
+		if err != nil {
+			return nil, nil, err
+		}
+		defer wait()
+	}
 	in, moves := f.onRequest(m, in)
 
 	// Even a liar that has answered already may carry the call out.

@@ -43,17 +43,14 @@ type service struct {
 }
 
 func tryService(t *testing.T, name string) {
-	if *loaders == "" {
-		t.Skip("this test needs -loaders; run: bash .ci/run liar")
-	}
-
+	needLoaders(t)
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		if plan := liar.PlanOf(seed); plan[liar.Repeat] == 1 || plan[liar.Flood] == 1 {
 			t.Skipf("the libraries have no streams for the plan %v", plan)
 		}
 		t.Parallel()
 
-		s := &service{trial: newTrial(t, seed, libraryDistance)}
+		s := &service{trial: newTrial(t, seed, "register", libraryDistance)}
 		s.patience = 2 * time.Minute
 		s.liar.Allow(residentBound / 4)
 		s.limitIDs(2 * serviceShare)

@@ -45,7 +45,7 @@ func TestRunOneReplica(t *testing.T) {
 	}
 
 	r, err := replica.New(replica.Options{
-		Config: cfg, Index: *serveIndex, StateMachine: new(register), KeyFile: *serveKey,
+		Config: cfg, Index: *serveIndex, StateMachine: application(cfg, new(register)), KeyFile: *serveKey,
 		PublicListener: listen(*servePublic), PeerListener: listen(*servePeer),
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 	})

@@ -4,10 +4,8 @@ package liar_test
 
 import (
 	"bytes"
-	"context"
 	"flag"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,14 +33,12 @@ func TestALiarGainsNothingBetweenSitesOfDifferentReleases(t *testing.T) {
 
 // trySites runs the trials of all clients with distant replicas. If release is set, one replica runs that program.
 func trySites(t *testing.T, release string) {
-	if *loaders == "" {
-		t.Skip("this test needs -loaders; run: bash .ci/run liar")
-	}
+	needLoaders(t)
 
 	sites := func(c *cluster, liarIndex int) {
 		c.runReplica = func(i int, cfg *config.Config) func() {
 			peerAddr := testport.Addr(testport.Reserve(c.t))
-			stopLink := delayLink(testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr()), peerAddr)
+			stopLink := testport.Delay(testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr()), peerAddr, siteDelay)
 
 			// With only one replica in another process, every result also comes from one that has recorded it here.
 			var stop func()
@@ -63,7 +59,7 @@ func trySites(t *testing.T, release string) {
 	t.Run("Go", func(t *testing.T) {
 		eachSeed(t, func(t *testing.T, seed uint64) {
 			t.Parallel()
-			x := newTrial(t, seed, libraryDistance, sites)
+			x := newTrial(t, seed, applicationOf(seed), libraryDistance, sites)
 			x.patience = 2 * time.Minute
 			x.usesEach = 3
 			x.allowance = heapBound / 4
@@ -92,60 +88,4 @@ func (c *cluster) runReleased(program string, i int, cfg *config.Config, peerAdd
 			c.t.Errorf("replica %d of the release has failed: %v\n%s", i, err, &output)
 		}
 	})
-}
-
-// delayLink passes on the connections of a listener to an address, with siteDelay in each direction.
-func delayLink(ln net.Listener, addr string) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() {
-		for {
-			near, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			far, err := net.Dial("tcp", addr)
-			if err != nil {
-				near.Close()
-				continue
-			}
-
-			running.Go(func() { carryLate(ctx, near, far) })
-			running.Go(func() { carryLate(ctx, far, near) })
-		}
-	})
-
-	return func() {
-		ln.Close()
-		cancel()
-		running.Wait()
-	}
-}
-
-// carryLate copies one direction of a connection, and then closes the receiving end.
-func carryLate(ctx context.Context, from, to net.Conn) {
-	defer context.AfterFunc(ctx, func() { from.Close() })()
-
-	type chunk struct {
-		due  time.Time
-		data []byte
-	}
-	line := make(chan chunk, 256) // When it is full, the sender has to wait.
-	go func() {
-		defer close(line)
-		buffer := make([]byte, 32<<10)
-		for {
-			n, err := from.Read(buffer)
-			if err != nil {
-				return
-			}
-			line <- chunk{due: time.Now().Add(siteDelay), data: bytes.Clone(buffer[:n])}
-		}
-	}()
-
-	defer to.Close()
-	for c := range line {
-		time.Sleep(time.Until(c.due))
-		_, _ = to.Write(c.data) // The other direction notices a broken connection, and ends this one.
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/testing/liar"
 )
@@ -33,9 +35,25 @@ func eachSeed(t *testing.T, run func(t *testing.T, seed uint64)) {
 	}
 
 	for seed := first; seed <= last; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { run(t, seed) })
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			returned := false // A panic has not yet marked the test as failed.
+			t.Cleanup(func() {
+				if t.Failed() || (!returned && !t.Skipped()) {
+					t.Logf("to repeat this, run: make liar CLIENT=%s RANGE=%d", clientName.FindString(t.Name()), seed)
+				}
+			})
+			run(t, seed)
+			returned = true
+		})
 	}
 }
+
+// clientName finds, in the name of a test, the value of CLIENT that selects it.
+var clientName = regexp.MustCompile(`Go|Python|TypeScript|Verifiers`)
+
+// applicationOf returns the application for a seed. Any four seeds in a row have both. Within the first 52, each tactic
+// meets both, and the next 52 have the other one for each plan.
+func applicationOf(seed uint64) string { return []string{"register", "kv"}[(seed/2+seed/52)%2] }
 
 // A program is a running instance of one of the clients. Its methods return an error if a call fails, or if its result
 // is not true.
@@ -47,6 +65,8 @@ type program interface {
 	feeds() []string
 	// follow passes the items of a feed to see, until either of them fails or ctx ends.
 	follow(ctx context.Context, feed string, see func(item) error) error
+	// store returns the client's calls for kv.
+	store() store
 	close()
 }
 
@@ -66,6 +86,7 @@ type trial struct {
 	allowance int           // allowance is how many bytes of padding and junk the liar may send in each round.
 	launch    func(file *config.Config, id string) program
 
+	books     *books          // books is nil unless the application is kv.
 	ctx       context.Context // ctx ends at the first failure.
 	cancel    func()
 	round     atomic.Value
@@ -76,13 +97,17 @@ type trial struct {
 }
 
 // newTrial starts a cluster. The caller must set the fields that depend on the client.
-func newTrial(t *testing.T, seed uint64, distance time.Duration, settings ...setting) *trial {
+func newTrial(t *testing.T, seed uint64, app string, distance time.Duration, settings ...setting) *trial {
 	x := &trial{seed: seed, followers: map[string]*follower{}}
 	x.liarIndex = x.random("liar").IntN(leaver)
 	o := liar.Options{Seed: seed, Index: x.liarIndex, Distance: distance}
-	t.Logf("replica %d lies: %v", o.Index, liar.PlanOf(seed))
+	if app == "kv" {
+		o.Rivals = rivals
+		x.books = &books{highest: map[string]int64{}}
+	}
+	t.Logf("replica %d of %s lies: %v", o.Index, app, liar.PlanOf(seed))
 
-	x.cluster = startCluster(t, o, settings...)
+	x.cluster = startCluster(t, o, app, settings...)
 	x.ctx, x.cancel = context.WithCancel(t.Context())
 	x.round.Store("before the first round")
 	return x
@@ -116,11 +141,20 @@ func (x *trial) step(what string, calls func(context.Context) error) {
 	}
 }
 
-// run plays all rounds. It calls last with the veteran, while the liar is still at work.
+// startProgram launches a program for the cluster's application.
+func (x *trial) startProgram(file *config.Config, id string) program {
+	p := x.launch(file, id)
+	if x.books != nil {
+		return &storeProgram{program: p, x: x}
+	}
+	return p
+}
+
+// run plays all rounds. For the register, it then calls last with the veteran, while the liar is still at work.
 func (x *trial) run(last func(program)) {
 	founding := x.config
 	x.liar.Allow(x.allowance)
-	x.veteran = x.launch(founding, user+"/veteran")
+	x.veteran = x.startProgram(founding, user+"/veteran")
 
 	var following sync.WaitGroup
 	defer x.veteran.close()
@@ -150,10 +184,13 @@ func (x *trial) run(last func(program)) {
 	x.play("after the seal", x.config, x.burst)
 
 	x.round.Store("at the end")
-	if x.ctx.Err() == nil {
-		last(x.veteran)
-		x.conclude()
+	if x.ctx.Err() != nil {
+		return
 	}
+	if x.books == nil {
+		last(x.veteran)
+	}
+	x.conclude()
 }
 
 func (x *trial) newFollower() *follower {
@@ -190,13 +227,16 @@ func (x *trial) use(who string, p program, caller int, random *rand.Rand) {
 
 // visit runs a visitor. It reads first, so that it has found the nearest replica by the time that it writes.
 func (x *trial) visit(file *config.Config, random *rand.Rand) {
-	p := x.launch(file, user+"/visitor")
+	p := x.startProgram(file, user+"/visitor")
 	defer p.close()
 
 	for range 4 {
 		x.step("the visitor's read", p.read)
 	}
 	x.use("the visitor", p, 0, random)
+	if x.books != nil {
+		return
+	}
 
 	x.step("the visitor's first copy", func(ctx context.Context) error {
 		ctx, stop := context.WithCancel(ctx)
@@ -237,9 +277,15 @@ func (x *trial) awaitEnd(ctx context.Context, f *follower) error {
 	return nil
 }
 
-// conclude checks that no write was executed again after its answer, and that the trial had a liar at all.
+// conclude checks the results against the final history, and that the trial had a liar at all.
 func (x *trial) conclude() {
-	if got, want := len(x.truth.facts()), int(x.writes.Load()); got != want {
+	if x.books != nil {
+		x.callDirectly(user+"/auditor", x.userKey, func(ctx context.Context, honest *pbftclient.Client) {
+			history, err := readHistory(ctx, honest)
+			x.check(err)
+			x.fail("the history", x.books.audit(history))
+		})
+	} else if got, want := len(x.truth.facts()), int(x.writes.Load()); got != want {
 		x.fail("the history", falsehood("%d writes have been executed %d times", want, got))
 	}
 

@@ -11,7 +11,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/kv"
 )
 
 const (
@@ -31,6 +33,14 @@ type register struct {
 type fact struct {
 	batch      uint64
 	client, op string
+}
+
+// application returns the state machine for a replica, which is either the register or the store that pbftd runs.
+func application(cfg *config.Config, g *register) statemachine.StateMachine {
+	if cfg.StateMachine == "kv" {
+		return &kv.WithPast{}
+	}
+	return g
 }
 
 func falsehood(format string, args ...any) error { return fmt.Errorf("FALSE: "+format, args...) }

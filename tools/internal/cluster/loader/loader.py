@@ -1,10 +1,12 @@
 """Runs the Python library for the tools. ../loader.go describes the arguments, the input and the output."""
 
+import base64
 import json
 import math
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any
 
 from pbft_client import (
@@ -20,11 +22,15 @@ from pbft_client import (
     SignedRequest,
     Synced,
     UnknownOutcomeError,
+    VerificationError,
+    verify_answer,
+    verify_receipt,
 )
 
 Fields = dict[str, Any]
 
 output = threading.Lock()
+releases: dict[str, Callable[..., bool]] = {}  # The function that releases each lock, by its token.
 
 
 def reply(message: Fields) -> None:
@@ -88,6 +94,44 @@ def follow(op: Fields, items: Iterator[Fields]) -> Fields:
     raise RuntimeError("the items have ended without an error")
 
 
+def verify(client: Client, text: str) -> Fields:
+    """Return the verdict on a saved proof, under the names that `pbft verify --json` uses."""
+
+    def verdict(op: bytes | None, result: bytes | None, **others: object) -> Fields:
+        op64, result64 = (base64.b64encode(data or b"").decode() for data in (op, result))
+        return {"valid": True, "operation_base64": op64, "result_base64": result64, **others}
+
+    with suppress(VerificationError):
+        r = verify_receipt(client.config, text)
+        return verdict(r.op, r.result, epoch=r.epoch, signers=r.signers, client=r.client, number=r.number, n=r.batch)
+    with suppress(VerificationError):
+        a = verify_answer(client.config, text)
+        subject = a.subject.removeprefix("SUBJECT_").lower()
+        return verdict(a.op, a.result, epoch=a.epoch, signers=a.signers, subject=subject)
+    return {"valid": False}
+
+
+def for_liar(client: Client, op: Fields, timeout: float) -> Fields:
+    """Carry out an action that only internal/testing/liar uses."""
+    match op["Action"]:
+        case "add":
+            total = client.add(op["Op"], op["Number"], idempotency_key=op["Key"] or None, timeout=timeout)
+            return {"Result": str(total)}
+        case "get":
+            return {"Result": (client.get(op["Op"], timeout=timeout) or b"").decode()}
+        case "check":
+            return {"Result": client.submit(op["Op"], check=True, timeout=timeout).text}
+        case "lock":
+            lock = client.lock(op["Op"], ttl_seconds=op["Number"], timeout=timeout)
+            releases[lock.token] = lock.release
+            return {"Result": lock.token, "Number": lock.fence}
+        case "unlock":
+            return {} if releases.pop(op["Op"])(timeout=timeout) else {"Error": "the lock was lost"}
+        case "verify":
+            return {"Result": json.dumps(verify(client, op["Op"]))}
+    raise ValueError(f"there is no action {op['Action']}")
+
+
 def carry_out(client: Client, op: Fields) -> Fields:
     timeout = op["Timeout"] / 1e9 or math.inf
     match op["Action"]:
@@ -103,7 +147,7 @@ def carry_out(client: Client, op: Fields) -> Fields:
             return follow(op, log(client, op["From"]))
         case "mirror":
             return follow(op, mirror(client, op["Op"], op["From"]))
-    raise ValueError(f"there is no action {op['Action']}")
+    return for_liar(client, op, timeout)
 
 
 def failure(op: Fields, error: Exception) -> Fields:

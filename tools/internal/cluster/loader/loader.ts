@@ -5,12 +5,16 @@ import { createInterface } from "node:readline";
 import {
   type Client,
   connect,
+  type Lock,
   NumberTakenError,
   OtherHistoryError,
   PbftError,
   type Receipt,
   type SignedRequest,
   UnknownOutcomeError,
+  VerificationError,
+  verifyAnswer,
+  verifyReceipt,
 } from "../../../../client/typescript/src/node.js";
 
 interface Operation {
@@ -32,6 +36,8 @@ interface Operation {
 type Fields = Record<string, unknown>;
 
 const decoder = new TextDecoder();
+/** The locks that are held, by their tokens. */
+const locks = new Map<string, Lock>();
 
 function reply(message: Fields): void {
   console.log(JSON.stringify(message));
@@ -81,6 +87,54 @@ async function follow(op: Operation, items: AsyncIterable<object>): Promise<neve
   throw new Error("the items have ended without an error");
 }
 
+/** Returns the verdict on a saved proof, under the names that `pbft verify --json` uses. */
+async function verify({ config }: Client, text: string): Promise<Fields> {
+  const refused = (error: unknown): undefined => {
+    if (!(error instanceof VerificationError)) throw error;
+  };
+  const receipt = await verifyReceipt(config, text).catch(refused);
+  const answer = receipt ? undefined : await verifyAnswer(config, text).catch(refused);
+  const proof = receipt ?? answer;
+  if (!proof) return { valid: false };
+
+  return {
+    valid: true,
+    operation_base64: Buffer.from(proof.op).toString("base64"),
+    result_base64: Buffer.from(proof.result ?? []).toString("base64"),
+    epoch: proof.epoch,
+    signers: proof.signers,
+    client: receipt?.client,
+    number: receipt?.number,
+    n: receipt?.batch,
+    subject: answer?.subject.replace("SUBJECT_", "").toLowerCase(),
+  };
+}
+
+/** Carries out an action that only internal/testing/liar uses. */
+async function forLiar(client: Client, op: Operation, timeout: number): Promise<Fields> {
+  switch (op.Action) {
+    case "add":
+      return { Result: String(await client.add(op.Op, op.Number, { idempotencyKey: op.Key || undefined, timeout })) };
+    case "get":
+      return { Result: await client.get(op.Op, { timeout }) };
+    case "check":
+      return { Result: (await client.submit(op.Op, { check: true, timeout })).text };
+    case "lock": {
+      const lock = await client.lock(op.Op, { ttlSeconds: op.Number, timeout });
+      locks.set(lock.token, lock);
+      return { Result: lock.token, Number: Number(lock.fence) };
+    }
+    case "unlock":
+      await locks.get(op.Op)?.release();
+      locks.delete(op.Op);
+      return {};
+    case "verify":
+      return { Result: JSON.stringify(await verify(client, op.Op)) };
+    default:
+      throw new Error(`there is no action ${op.Action}`);
+  }
+}
+
 async function carryOut(client: Client, op: Operation): Promise<Fields> {
   const timeout = op.Timeout / 1e6 || Infinity;
   switch (op.Action) {
@@ -96,7 +150,7 @@ async function carryOut(client: Client, op: Operation): Promise<Fields> {
     case "mirror":
       return follow(op, client.mirror(op.Op, { from: op.From || undefined }));
     default:
-      throw new Error(`there is no action ${op.Action}`);
+      return forLiar(client, op, timeout);
   }
 }
 
@@ -123,8 +177,9 @@ const clients = new Map<string, Client>();
 for await (const line of createInterface({ input: process.stdin })) {
   const op = JSON.parse(line) as Operation;
   const name = `${op.Connection} ${op.Client}`;
-  // Released libraries may lack these options.
-  const options = { ...(op.Group && { groupWrites: true }), ...(op.Service && { service: true }) };
+  // Released libraries may lack these options. The timeout is for the release of a lock, which takes none of its own.
+  const service = op.Service && { service: true, timeout: Infinity };
+  const options = { ...(op.Group && { groupWrites: true }), ...service };
   const client = clients.get(name) ?? (await connect({ config, key, clientId: op.Client, ...options }));
   clients.set(name, client);
   void answer(client, op);
