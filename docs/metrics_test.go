@@ -26,6 +26,7 @@ import (
 	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/testing/testpki"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -78,8 +79,13 @@ func gatherProxy(t *testing.T) families {
 	present := func() *pbftclient.Client { return client }
 	monitor := service.NewMonitor(present, func() error { return nil }, slog.New(slog.DiscardHandler))
 	check(t, monitor.CheckKey(t.Context(), "proxy"))
+
+	files := testpki.NewFiles(t)
+	secure, err := (&door.Certificates{CertFile: files.Cert, KeyFile: files.Key}).Load(slog.New(slog.DiscardHandler))
+	check(t, err)
+
 	registry := monitor.Registry()
-	registry.MustRegister(users.Health{}, door.TLSHealth{}, door.NewLostLines())
+	registry.MustRegister(users.Health{}, secure, door.NewLostLines())
 	all, err := registry.Gather()
 	check(t, err)
 	for _, family := range all {

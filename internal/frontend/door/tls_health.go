@@ -1,10 +1,6 @@
 package door
 
-import (
-	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
-)
+import "github.com/prometheus/client_golang/prometheus"
 
 var (
 	unusableMetric = prometheus.NewDesc("pbft_proxy_tls_file_unusable",
@@ -16,34 +12,18 @@ var (
 		"Time at which the proxy's own certificate expires.", nil, nil)
 )
 
-// TLSHealth holds the metrics of a TLS at one moment.
-type TLSHealth struct {
-	own, authorities, lists error
-	start, expiry           time.Time
-}
+// Describe implements prometheus.Collector.
+func (t *TLS) Describe(to chan<- *prometheus.Desc) { prometheus.DescribeByCollect(t, to) }
 
-func (t *TLS) health() TLSHealth {
+// Collect implements prometheus.Collector.
+func (t *TLS) Collect(to chan<- prometheus.Metric) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-
 	leaf := t.own.value.Leaf
-	return TLSHealth{
-		own: t.own.err, authorities: t.authorities.err, lists: t.lists.err, start: leaf.NotBefore, expiry: leaf.NotAfter,
+	faults := map[string]error{
+		"cert-file": t.own.err, "trusted-ca-file": t.authorities.err, "client-crl-file": t.lists.err,
 	}
-}
+	t.mu.Unlock()
 
-// Describe implements prometheus.Collector.
-func (t *TLS) Describe(to chan<- *prometheus.Desc) { t.health().Describe(to) }
-
-// Collect implements prometheus.Collector.
-func (t *TLS) Collect(to chan<- prometheus.Metric) { t.health().Collect(to) }
-
-// Describe implements prometheus.Collector.
-func (h TLSHealth) Describe(to chan<- *prometheus.Desc) { prometheus.DescribeByCollect(h, to) }
-
-// Collect implements prometheus.Collector.
-func (h TLSHealth) Collect(to chan<- prometheus.Metric) {
-	faults := map[string]error{"cert-file": h.own, "trusted-ca-file": h.authorities, "client-crl-file": h.lists}
 	for flag, err := range faults {
 		unusable := 0.0
 		if err != nil {
@@ -52,6 +32,6 @@ func (h TLSHealth) Collect(to chan<- prometheus.Metric) {
 		to <- prometheus.MustNewConstMetric(unusableMetric, prometheus.GaugeValue, unusable, flag)
 	}
 
-	to <- prometheus.MustNewConstMetric(startMetric, prometheus.GaugeValue, float64(h.start.Unix()))
-	to <- prometheus.MustNewConstMetric(expiryMetric, prometheus.GaugeValue, float64(h.expiry.Unix()))
+	to <- prometheus.MustNewConstMetric(startMetric, prometheus.GaugeValue, float64(leaf.NotBefore.Unix()))
+	to <- prometheus.MustNewConstMetric(expiryMetric, prometheus.GaugeValue, float64(leaf.NotAfter.Unix()))
 }

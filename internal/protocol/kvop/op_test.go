@@ -65,7 +65,7 @@ var vectors = [][2]string{
 
 func TestOperationsAndTheirErrorsAreFrozen(t *testing.T) {
 	for _, v := range vectors {
-		o, err := ParseVersion6([]byte(v[0]))
+		o, err := version6.parse([]byte(v[0]))
 		got := string(o.Encode())
 		if err != nil {
 			got = err.Error()
@@ -108,7 +108,7 @@ func FuzzParse(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, op []byte) {
 		before := bytes.Clone(op)
-		got, err := ParseVersion6(op)
+		got, err := version6.parse(op)
 		if !bytes.Equal(op, before) {
 			t.Fatalf("Parse changed its input to %q", op)
 		}

@@ -12,9 +12,6 @@ import (
 // Parse decodes and validates an operation under the latest rules. The result may point into op.
 func Parse(op []byte) (Op, error) { return ParseUnder(rules.Latest, op) }
 
-// ParseVersion6 is like Parse, but follows versions 6 and 7 of the rules.
-func ParseVersion6(op []byte) (Op, error) { return version6.parse(op) }
-
 // ParseUnder is like Parse, but follows the given version of the rules, which must have the JSON form.
 func ParseUnder(version uint64, op []byte) (Op, error) { return grammarOf(version).parse(op) }
 
