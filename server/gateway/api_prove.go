@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -221,9 +222,8 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 	}
 }
 
-// errKeepsRacing has the code on which the client libraries order a read.
-var errKeepsRacing = status.Errorf(codes.FailedPrecondition, "no quorum signed the same answer in %d attempts, "+
-	"%s: order the read instead", proofAttempts, phrase.KeepsRacing)
+var errKeepsRacing = signedanswer.RaceError(fmt.Sprintf("no quorum signed the same answer in %d attempts, "+
+	"%s: order the read instead", proofAttempts, phrase.KeepsRacing))
 
 func asksForNow(q *message.FetchSignature) bool {
 	return pbftv1.Subject(q.Subject) == pbftv1.Subject_SUBJECT_POSITION && len(q.Op) == 0

@@ -5,14 +5,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"math"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
@@ -137,7 +135,7 @@ func (s *Server) explainRead(ctx context.Context, op []byte, err error) error {
 		return err
 	case ctx.Err() != nil:
 		return errUnavailable(ctx, err)
-	case code == codes.FailedPrecondition && strings.Contains(err.Error(), phrase.KeepsRacing):
+	case signedanswer.IsRace(err):
 		return repeat("no quorum gave the same answer, because the value keeps changing, or replicas are down or faulty")
 	case code == codes.DeadlineExceeded:
 		return repeat("too few replicas have answered in time")

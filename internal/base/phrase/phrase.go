@@ -18,8 +18,8 @@ const (
 	// then orders the read like a write.
 	NoOrderedReads = "REQUEST_KIND_READ needs rules_version 7: see docs/upgrade.md"
 
-	// KeepsRacing is in the refusal to prove a read whose value keeps changing. The gateway of a replica or a proxy
-	// searches for it since 0.7, and asks its caller to read again.
+	// KeepsRacing is in the refusal to prove a read whose value keeps changing. Proxies search for it since 0.7, and
+	// ask their callers to read again. Today's need it only for replicas up to 0.10, whose refusal has no ErrorInfo.
 	KeepsRacing = "probably because the value is being written"
 
 	// KeysFull begins the refusal of a signed request for whose idempotency key there is no room. The libraries search

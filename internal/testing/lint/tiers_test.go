@@ -207,7 +207,8 @@ func TestCheckTiers(t *testing.T) {
 }
 
 func TestCheckWorkflow(t *testing.T) {
-	const workflow = "- bash .ci/run all lint tidy\n- bash .ci/run race\n# - bash .ci/run all fuzz\n- bash .ci/run all tidy\n"
+	const workflow = "- bash .ci/run all lint tidy\n- bash .ci/run race\n" +
+		"# - bash .ci/run all fuzz\n- bash .ci/run all tidy\n"
 	want(t, checkWorkflow(workflow, []string{"all lint", "all tidy", "all race", "all fuzz"}),
 		"repeats the work of bash .ci/run race", "repeats the work of bash .ci/run all tidy",
 		"runs bash .ci/run all race", "runs bash .ci/run all fuzz")
