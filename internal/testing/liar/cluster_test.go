@@ -264,12 +264,24 @@ func (c *cluster) replaceLeaver() {
 
 // seal stops the cluster and seals it, without losing a batch. The caller starts it again.
 func (c *cluster) seal() {
+	// A request that was held back may be ordered just as the replicas stop, so that only some of them have it.
+	for attempts := 1; !c.trySeal(); attempts++ {
+		if attempts == 5 {
+			c.t.Fatal("the replicas never stop at the same batch")
+		}
+		c.startAll()
+	}
+}
+
+// trySeal reports false, and keeps the configuration, if the replicas have stopped at different batches.
+func (c *cluster) trySeal() bool {
 	next := *c.config
 	next.Epoch = c.awaitCalm() + 1
 	next.DataDir = c.t.TempDir()
 	c.stop()
 
 	var votes []string
+	var ends []uint64
 	for _, i := range c.members() {
 		sealed, err := replica.Seal(replica.SealOptions{
 			Dir: must(c.config.LocateData(i)), Config: &next, Index: i, KeyFile: c.keyFile(i),
@@ -277,9 +289,16 @@ func (c *cluster) seal() {
 		})
 		c.check(err)
 		votes = append(votes, sealed.Vote)
+		ends = append(ends, sealed.Executed)
 	}
+	if slices.Min(ends) != slices.Max(ends) {
+		c.t.Logf("the replicas have stopped at the batches %d, so they start again", ends)
+		return false
+	}
+
 	next.Sealed = votes
 	c.config = &next
+	return true
 }
 
 // lag delays what the leaver hears from its peers. It needs the simulated network.
