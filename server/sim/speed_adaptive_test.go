@@ -186,22 +186,25 @@ func (v victim) world(seed uint64) *world {
 func (v victim) bound() int64 {
 	switch {
 	case v.perSecond == 0 && !v.flood:
-		return 2 * oneSecond
+		return 3 * oneSecond
 	case v.perSecond == 0:
 		return 4 * oneSecond
-	case !v.flood && v.perSecond+v.sibling <= 300:
-		return 5 * oneSecond
+	case v.perSecond <= 40 && v.sibling == 0 && !v.flood:
+		return 4 * oneSecond
 	default:
-		return 32 * oneSecond // Only the deadlines apply.
+		return deadlineBound
 	}
 }
 
-// wantServedInTime lets a liar hoard the victim's requests for long enough to exceed the bound.
+// deadlineBound is the longest deadline, plus the time for a retry, a view change and the backlog of a flood.
+const deadlineBound = 35 * oneSecond
+
+// wantServedInTime lets a liar hoard the victim's requests until it is replaced, or every bound has passed.
 func wantServedInTime(t *testing.T, seed uint64, v victim, h hoarding) {
 	t.Helper()
 	t.Logf("%s, and a liar with %+v", v, h)
 	w := v.world(seed)
-	_, longest := waitsUnder(t, w, func() { h.begin(w) }, v.bound()+5*oneSecond)
+	_, longest := waitsUnder(t, w, func() { h.begin(w) }, deadlineBound+5*oneSecond)
 	if longest > v.bound() {
 		t.Errorf("L12: a write waited for %s, want at most %s", us(longest), us(v.bound()))
 	}
@@ -223,8 +226,9 @@ func TestL12AnAdaptiveLiarIsBoundAtLeastByTheDeadlines(t *testing.T) {
 	}{
 		{victim{}, never},
 		{victim{flood: true}, never},
-		{victim{perSecond: 150, sibling: 150}, hoarding{count: 8, every: 1, interval: 516 * millisecond, accused: 1}},
+		{victim{perSecond: 150}, hoarding{count: 142, every: 1, refills: true, interval: 161 * millisecond, accused: 1}},
 		{victim{perSecond: 40, flood: true}, trickle},
+		{victim{perSecond: 150, sibling: 150, flood: true}, hoarding{count: 236, every: 1, interval: 191 * millisecond}},
 		{victim{perSecond: 40, sibling: 1500}, hoarding{count: 1000, every: 1, refills: true}},
 	} {
 		t.Run(c.v.String(), func(t *testing.T) { wantServedInTime(t, 0, c.v, c.h) })

@@ -11,7 +11,7 @@ import (
 
 const (
 	// A spell of long waits ends after a gap of this length, and is reported once it has lasted as long. It therefore
-	// takes at least three waits. The gap is longer than a primary can hold a request of the Go client.
+	// takes at least three waits. The gap is longer than the usual deadline for a request.
 	spellTime = 20 * time.Second
 
 	// A wait is long if it reaches leastWait, half of the timeout, and roundTrips round trips to a quorum.
