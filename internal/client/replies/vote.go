@@ -17,11 +17,11 @@
 //
 // The rules are safe only if the caller does the following:
 //
-//   - It authenticates each sender, and matches each reply to its question. A digest may also arrive as a voucher, which
-//     is a MAC that another replica has passed on. It counts as a vote of its issuer once the caller has checked it.
+//   - It authenticates each sender, and matches each reply to its question. A digest may also arrive as a voucher,
+//     which is a MAC that another replica has passed on. It counts as a vote of its issuer once it has been checked.
 //   - It passes in voters that a quorum has recently confirmed, because any number of former members may lie.
-//   - It drops a replica's votes when that replica's key changes. Votes are stored by index, so those of the retired key
-//     would count as its successor's.
+//   - It drops a replica's votes when that replica's key changes. Votes are stored by index, so those of the retired
+//     key would count as its successor's.
 //
 // The package uses no clocks, locks, goroutines or I/O, so the Go client and the simulator run the same code. Its types
 // are not safe for concurrent use, and their zero values are empty.
