@@ -31,6 +31,9 @@ type signingCluster struct {
 	responses [4]proto.Message
 	errs      [4]error
 	delays    [4]time.Duration
+
+	// prove, if it is set, answers questions in place of responses.
+	prove func(*pbftv1.ProveRequest) *pbftv1.Answer
 }
 
 func newSigningCluster(t *testing.T) *signingCluster {
@@ -45,17 +48,23 @@ func newSigningCluster(t *testing.T) *signingCluster {
 	s := &signingCluster{view: &clusterview.View{Known: known}}
 	for i := range known.Replicas() {
 		respond := func(
-			ctx context.Context, _ string, _, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption,
+			ctx context.Context, _ string, in, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption,
 		) error {
 			select {
 			case <-time.After(s.delays[i]):
 			case <-ctx.Done():
 				return status.FromContextError(ctx.Err()).Err()
 			}
-			if s.errs[i] == nil {
-				proto.Merge(reply.(proto.Message), s.responses[i])
+			if s.errs[i] != nil {
+				return s.errs[i]
 			}
-			return s.errs[i]
+
+			response := s.responses[i]
+			if q, ok := in.(*pbftv1.ProveRequest); ok && s.prove != nil {
+				response = &pbftv1.ProveResponse{Answer: s.prove(q)}
+			}
+			proto.Merge(reply.(proto.Message), response)
+			return nil
 		}
 
 		link, err := membership.Dialer{Options: []grpc.DialOption{grpc.WithUnaryInterceptor(respond)}}.Dial(known.Endpoint(i))
@@ -83,7 +92,12 @@ func (s *signingCluster) answer(q *pbftv1.ProveRequest, result string, signers .
 		ClusterId: anchor.Cluster[:], Voters: 4, VotersDigest: signedanswer.VotersDigest(anchor),
 		Subject: q.GetSubject(), Nonce: q.GetNonce(), Op: q.GetOp(), Result: []byte(result),
 	}
+	return s.signAnswer(a, signers...)
+}
 
+// signAnswer adds the signatures of the given replicas to an answer, and returns it.
+func (s *signingCluster) signAnswer(a *pbftv1.Answer, signers ...int) *pbftv1.Answer {
+	anchor := s.view.Known.Anchor()
 	signed := signedanswer.Dated(signedanswer.Statement(anchor.Cluster, a), 0, 0)
 	for _, i := range signers {
 		signature := crypto.DevelopmentSigner(anchor.Cluster, i).Sign(anchor.Cluster, signedanswer.Tag, signed)
@@ -96,7 +110,12 @@ func (s *signingCluster) answer(q *pbftv1.ProveRequest, result string, signers .
 func (s *signingCluster) receipt(number uint64, result string, signers ...int) *pbftv1.Receipt {
 	cluster := s.view.Known.Anchor().Cluster
 	x := &pbftv1.Receipt{ClusterId: cluster[:], Client: "me", Number: number, N: 5, Result: []byte(result)}
+	return s.signReceipt(x, signers...)
+}
 
+// signReceipt adds the signatures of the given replicas to a receipt, and returns it.
+func (s *signingCluster) signReceipt(x *pbftv1.Receipt, signers ...int) *pbftv1.Receipt {
+	cluster := s.view.Known.Anchor().Cluster
 	r, _ := receiptOf(cluster, x) // It is well formed.
 	for _, i := range signers {
 		signature := r.Sign(crypto.DevelopmentSigner(cluster, i), cluster)
@@ -127,8 +146,12 @@ func (s *signingCluster) falseReceipts(signers ...int) []*pbftv1.Receipt {
 	padded := s.receipt(7, "x", signers...)
 	padded.Signatures = append(padded.Signatures, &pbftv1.ReceiptSignature{Signature: make([]byte, padding)})
 
+	otherClient := s.receipt(7, "another client's")
+	otherClient.Client = "you"
+
 	return []*pbftv1.Receipt{
 		altered, stripped, besideTombstone, impersonating, padded, nil,
+		s.signReceipt(otherClient, signers...), s.receipt(7, "unsigned"),
 		s.receipt(7, "lie", liar), s.receipt(7, "lie", liar, liar), s.receipt(8, "another request's", signers...),
 	}
 }
@@ -146,12 +169,7 @@ func (s *signingCluster) checkReceipt(x *pbftv1.Receipt) error {
 func (s *signingCluster) askProof(
 	t *testing.T, random *rand.Rand, q *pbftv1.ProveRequest, truth, lie *pbftv1.ProveResponse,
 ) (*pbftv1.ProveResponse, error) {
-	c, _ := settled(t, 4)
-	c.o.Keys = make([]string, 4)
-	for i := 1; i < 4; i++ {
-		c.avoid(i, time.Hour)
-	}
-
+	c := askingLiarFirst(t)
 	s.shuffle(random)
 	s.responses = [4]proto.Message{lie, truth, truth, truth}
 	if random.IntN(4) == 0 {
