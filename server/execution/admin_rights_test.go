@@ -63,6 +63,27 @@ func TestAHolderCannotUseUpTheAdministratorsIDsOrNumbers(t *testing.T) {
 	}
 }
 
+// The backups count a group beyond a quota as service to the owner of its id, and remember that owner. A lying primary
+// must not get that for ids which no correct replica admits, since it could invent any number of them.
+func TestOnlyIDsThatAHolderMayUseCountAsBeyondItsQuota(t *testing.T) {
+	a := withHolder(t, 3)
+	for _, c := range []struct {
+		id        string
+		overQuota bool
+	}{
+		{"admin", true},
+		{"admin/load", true},
+		{request.AdminID(keyOfClient(0)), false},
+		{request.AdminID(request.Key{7}), false},
+	} {
+		e := a.exec(signedBy(t, 1, c.id, request.KindConfig, request.MaxNumber, revocationOf("x"))).Executed
+		if len(e.Skipped) != 1 || (len(e.OverQuota) == 1) != c.overQuota {
+			t.Errorf("%s: skipped %v, of which %v are beyond a quota; want that to be %t",
+				c.id, e.Skipped, e.OverQuota, c.overQuota)
+		}
+	}
+}
+
 func TestALockedOutAdministratorRecoversUnderTheOldRules(t *testing.T) {
 	a, own := withHolder(t, 2), request.AdminID(keyOfClient(0))
 	a.wantUnder(1, "admin", request.MaxNumber, revocationOf("x"), "no rights")

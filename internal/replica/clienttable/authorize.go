@@ -48,13 +48,20 @@ func (t *Table) Authorize(b *message.Batch, latest *message.Params) (skipped []i
 }
 
 // OverQuota returns those of the skipped groups whose signers had the right to submit them, but no client id to spare.
-// That includes the groups of a holder of the admin right who reaches for the administrators' ids or numbers.
+// That includes the groups of a holder of the admin right who takes too much of what it shares with the administrators.
 func (t *Table) OverQuota(b *message.Batch, skipped []int, latest *message.Params) []int {
 	return slices.DeleteFunc(slices.Clone(skipped), func(i int) bool {
 		g := &b.Groups[i]
-		byHolder := string(request.NameOf(g.Client)) == request.AdminClient && t.grants.holders[request.Key(g.Signer())]
-		return !byHolder && !t.authorize(g, latest)
+		return !t.authorize(g, latest) && !t.isOpenToHolder(g, latest)
 	})
+}
+
+// isOpenToHolder reports whether a holder of the admin right has signed g, under an administrative id that is open to
+// its key. No correct replica admits a group under the id of another key.
+func (t *Table) isOpenToHolder(g *request.GroupView, latest *message.Params) bool {
+	key := request.Key(g.Signer())
+	isAdministrative := string(request.NameOf(g.Client)) == request.AdminClient
+	return isAdministrative && t.grants.holders[key] && AdminRulesOf(latest).Allow(key, string(g.Client))
 }
 
 // authorize reports whether a group's signer may submit it under its client id.
