@@ -146,3 +146,21 @@ func TestSection8_5_ADebtOutlivesTheGroupThatCausedIt(t *testing.T) {
 		t.Error("the backup has forgotten the name's debt")
 	}
 }
+
+// A liar can invent any number of owners for the groups that execution skips.
+func TestSection8_5_AnOwnerWithoutClientsIsForgottenWithItsDebt(t *testing.T) {
+	l := newOrderLab(t, 1, rules.Latest)
+	l.tick = 100
+	l.weigh(signedBy(1, "a/1", 1, strings.Repeat("x", 40<<10)), asOverQuota)
+
+	l.truncate(l.h)
+	if len(l.pend.owners) != 1 {
+		t.Fatalf("the backup has %d owners while the debt lasts, want 1", len(l.pend.owners))
+	}
+
+	l.tick += fairFactor * l.timeout()
+	l.truncate(l.h)
+	if len(l.pend.owners) != 0 {
+		t.Errorf("the backup has %d owners after the debt has lapsed, want none", len(l.pend.owners))
+	}
+}

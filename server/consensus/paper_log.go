@@ -153,6 +153,7 @@ func (r *Replica) eachSlot(f func(*slot)) {
 func (r *Replica) truncate(h uint64) {
 	old := r.h
 	r.h = h
+	r.forgetLapsedDebts()
 
 	for i := range r.slots {
 		s := &r.slots[i]
