@@ -83,8 +83,8 @@ func (r *Read) perBatch() *quorum.Read[crypto.Digest] {
 }
 
 // AddPinned counts a replica's answer as of batch n, and returns the result if it is confirmed now. The caller must
-// pass only one answer for each query that it has sent. The answer's epoch does not matter: it plays no part in
-// choosing the batch, and the state as of a batch never changes.
+// pass only one answer for each query that it has sent. Unlike Add, it need not check the answer's epoch, because
+// the answer plays no part in choosing the batch.
 func (r *Read) AddPinned(voters quorum.Voters, from Sender, n uint64, v ReadVote) (_ Result, confirmed bool) {
 	if v.IsZero() {
 		return Result{}, false

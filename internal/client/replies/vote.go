@@ -9,7 +9,7 @@
 // A pinned read is fresh because every quorum includes a correct replica that knows of any given write that was
 // answered before the read began, and that replica answers only once it has executed the write. Quorums of different
 // epochs need not overlap, so a replica's first answer must come from the epoch of the voters. Its answer as of a given
-// batch needs no such check, because an executed batch has the same state in every epoch.
+// batch needs no such check, because a change of members leaves the state as of an executed batch as it was.
 //
 // Two types make those rules hard to break. A Vote is either a digest, or a value that this package has copied and
 // hashed itself, so a value cannot travel under another's digest. A count holds one vote for each replica, and is the
@@ -22,6 +22,8 @@
 //   - It passes in voters that a quorum has recently confirmed, because any number of former members may lie.
 //   - It drops a replica's votes when that replica's key changes. Votes are stored by index, so those of the retired
 //     key would count as its successor's.
+//   - It begins a read afresh when it learns of a new epoch, which has other quorums, and may follow a seal that uses
+//     the numbers of batches again.
 //
 // The package uses no clocks, locks, goroutines or I/O, so the Go client and the simulator run the same code. Its types
 // are not safe for concurrent use, and their zero values are empty.
