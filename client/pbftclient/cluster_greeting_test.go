@@ -12,7 +12,23 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// The client is in epoch 1, and has reopened the streams to replicas 0, 1 and 2, which are just a quorum.
+// greetedBy returns a client in epoch 1 that holds back some new streams, whose greetings agree with it.
+func greetedBy(t *testing.T, replicas quorum.Set) *Client {
+	t.Helper()
+	c, _ := newSigningCluster(t).unconfirmedClient(t)
+	c.epoch = 1
+	c.confirm.reopening = reopening{streams: replicas, began: time.Now()}
+
+	voters := crypto.Digest(signedanswer.VotersDigest(c.known.Anchor()))
+	for i := range replicas.All() {
+		k := c.conns[i]
+		k.up = false
+		k.unconfirmed = true
+		k.info = &wire.ServerInfo{Index: i, Replicas: 4, Epoch: 1, VotersDigest: voters}
+	}
+	return c
+}
+
 func TestGreetingsAdmitStreamsOnlyIfAQuorumAgreesInTime(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -28,17 +44,7 @@ func TestGreetingsAdmitStreamsOnlyIfAQuorumAgreesInTime(t *testing.T) {
 		{name: "a claim of a later epoch", change: func(c *Client) { c.conns[3].info = &wire.ServerInfo{Epoch: 2} }},
 	} {
 		testport.Bubble(t, func(t *testing.T) {
-			c, _ := newSigningCluster(t).unconfirmedClient(t)
-			c.epoch = 1
-			c.confirm.reopening = reopening{streams: quorum.SetOf(0, 1, 2), began: time.Now()}
-
-			voters := crypto.Digest(signedanswer.VotersDigest(c.known.Anchor()))
-			for i, k := range c.conns[:3] {
-				k.up = false
-				k.unconfirmed = true
-				k.info = &wire.ServerInfo{Index: i, Replicas: 4, Epoch: 1, VotersDigest: voters}
-			}
-
+			c := greetedBy(t, quorum.SetOf(0, 1, 2))
 			test.change(c)
 			c.confirmHeld()
 			if admitted := !c.conns[0].unconfirmed; admitted != test.want {
@@ -46,4 +52,16 @@ func TestGreetingsAdmitStreamsOnlyIfAQuorumAgreesInTime(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAQuorumOfGreetingsDoesNotAdmitAStreamThatDisagrees(t *testing.T) {
+	testport.Bubble(t, func(t *testing.T) {
+		c := greetedBy(t, quorum.SetOf(0, 1, 2, 3))
+		c.conns[3].info.VotersDigest[0]++
+
+		c.confirmHeld()
+		if held := c.voters.Where(func(i int) bool { return c.conns[i].unconfirmed }); held != quorum.SetOf(3) {
+			t.Errorf("the streams %b are held back, want only that of replica 3", held)
+		}
+	})
 }

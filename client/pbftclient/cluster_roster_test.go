@@ -3,7 +3,9 @@ package pbftclient
 import (
 	"testing"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -40,5 +42,31 @@ func TestNothingThatARetiredKeyHasSaidCountsForItsSuccessor(t *testing.T) {
 				t.Errorf("%s (late: %t): two current voters have not decided the result", name, arrivesLate)
 			}
 		}
+	}
+}
+
+func TestOnlyAReplicaWithANewKeyLosesItsStream(t *testing.T) {
+	replicas := make([]membership.Replica, 4)
+	for i := range replicas {
+		replicas[i].Addr = testport.Addr(testport.Reserve(t))
+	}
+	known, err := membership.FromReplicas(crypto.ClusterID{}, replicas)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	c, _ := newSigningCluster(t).unconfirmedClient(t)
+	c.cancel() // The successor's stream ends at once.
+	retired, kept := c.conns[0], c.conns[1]
+	retired.key = "a retired key"
+	retired.end = func() {}
+
+	c.mu.Lock()
+	c.adopt(known)
+	c.mu.Unlock()
+	c.wg.Wait()
+
+	if !retired.replaced() || kept.replaced() {
+		t.Errorf("replicas 0 and 1 are replaced: %t and %t, want only the first", retired.replaced(), kept.replaced())
 	}
 }
