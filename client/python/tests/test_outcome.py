@@ -3,7 +3,7 @@
 import hashlib
 
 from fakes import BATCH, ID, KEY, NEXT, ClusterTest, Json, deadline, executed, receipt
-from pbft_client import NumberTakenError, Receipt, RefusedError, SignedRequest, UnknownOutcomeError
+from pbft_client import NumberTakenError, PbftError, Receipt, RefusedError, SignedRequest, UnknownOutcomeError
 from pbft_client._crypto import digest
 from pbft_client._encoding import to_base64, u8, u64
 from pbft_client._outcome import Delivery
@@ -57,9 +57,9 @@ class OutcomeTest(ClusterTest):
         self.refuse("WRITE", "ALREADY_EXISTS")
         self.execute_under(AUTOMATIC)
         self.refuse("RECEIPT", "NOT_FOUND")
-        with self.assertRaises(UnknownOutcomeError) as caught:
+        with self.assertRaises(PbftError) as caught:
             await self.send(AUTOMATIC)
-        self.assertTrue(caught.exception.executed)
+        self.assertTrue(isinstance(caught.exception, UnknownOutcomeError) and caught.exception.executed)
 
     async def test_the_execution_of_another_operation_does_not_prove_ours(self) -> None:
         self.refuse("WRITE", "OUT_OF_RANGE")
