@@ -33,6 +33,21 @@ func init() {
 		m.says = "the client was deceived"
 		mutations = append(mutations, m)
 	}
+	mutations = append(mutations, countingMutations...)
+}
+
+// countingMutations break rules that only the counting package's own tests reach.
+var countingMutations = []mutation{
+	{
+		id: "c57", what: "an answer that names no batch lowers a read's floor", pkg: repliesPackage,
+		scenario: "TestOnlyAResultThatNamesItsBatchCountsTowardsTheFloor", says: "has confirmed the stale result",
+		patches: []patch{{readRepliesFile, "b := &r.first.ballots[r.counted]; b.hasN {", "b := &r.first.ballots[r.counted]; true {"}},
+	},
+	{
+		id: "c58", what: "a refusal is proof although a reply may have been lost", pkg: repliesPackage,
+		scenario: "TestARefusalProvesNothingIfAReportOfTheExecutionMayHavePrecededIt", says: "NeverExecuted = true",
+		patches: []patch{{requestRepliesFile, "mayBeLost := reopened > begun && !r.unexecuted.Has(replica)", "mayBeLost := false"}},
+	},
 }
 
 // clientMutations break the rules by which the Go client believes the replicas (docs/internals/client.md). Its step
@@ -57,6 +72,9 @@ var clientMutations = []mutation{
 	}},
 	{id: "c6", what: "replies count on a stream that has not been admitted", scenario: "TestAStreamThatIsNotAdmittedHasNoVote", patches: []patch{
 		{receiveFile, "if k.unconfirmed || k.rejected != nil {", "if false {"},
+	}},
+	{id: "c59", what: "a retired key's vote counts for its successor", scenario: "TestNothingThatARetiredKeyHasSaidCountsForItsSuccessor", patches: []patch{
+		{clientPackage + "/cluster_roster.go", "return from.Replica == index })", "return false })"},
 	}},
 
 	// Reads.
