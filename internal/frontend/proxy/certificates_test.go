@@ -158,8 +158,15 @@ func TestOnlyTheWritesThatWereReadBeforeALapseAreServed(t *testing.T) {
 
 		f.Revoke(f.Root.List(2))
 		time.Sleep(time.Second)
-		want("503 Service Unavailable", func() string { return alice.call("GET", "/v1/status", nil) })
-		want("Unavailable", codeOf("late"))
+
+		// These must come first. The refusal of the withheld body sends later calls to a new connection.
+		if got := alice.call("GET", "/v1/status", nil); !strings.Contains(got, "503 Service Unavailable") {
+			t.Errorf("a late request got %s, want 503", got)
+		}
+		if err := alice.submit(t, "late"); !isLapse(err) {
+			t.Errorf("a late write ended with %v", err)
+		}
+
 		_, _ = io.WriteString(withheld, `{"data":"withheld"}`) // The response shows any failure.
 		check(t, withheld.Close())
 
