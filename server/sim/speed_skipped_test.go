@@ -70,6 +70,14 @@ func overdrawsBeyondTheQuota(x trickster) {
 	x.w.after(oneSecond, func() { x.viaBackups(1, 1, 100) })
 }
 
+// queuesBeyondTheQuota has the backups wait for a group behind a long backlog, all of which execution skips.
+func queuesBeyondTheQuota(x trickster) {
+	for n := range uint64(700) {
+		x.viaLiar(0, 1+n, 3000)
+	}
+	x.w.after(oneSecond, func() { x.viaBackups(1, 1, 100) })
+}
+
 // overdrawsWhileRevoked runs into debt with a large group that its revocation overtakes, as may happen when a key is
 // replaced. It then gets its rights back.
 func overdrawsWhileRevoked(x trickster) {
@@ -157,6 +165,14 @@ func TestL9ASkippedNumberDoesNotHoldUpALowerOne(t *testing.T) {
 	w := wantTrickFails(t, withIDs(2, onLinksOf(10*mbit)), skipsAHighNumber, 6)
 	if w.cover["batches with skipped groups"] == 0 || w.check.history.answers[requestKey{"c1/1", 1}] == nil {
 		t.Error("want the high number to be skipped, and the lower one to be executed")
+	}
+}
+
+func TestL9ASkippedBacklogExtendsTheDeadlineOfItsName(t *testing.T) {
+	t.Parallel()
+	w := wantTrickFails(t, withIDs(1, onLinksOf(5*mbit)), queuesBeyondTheQuota, 13)
+	if w.cover["batches with skipped groups"] == 0 {
+		t.Error("want the backlog to be skipped")
 	}
 }
 
