@@ -57,15 +57,23 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	return OK
 }
 
-// wasTimely reports whether b's time was plausible when the primary's Prepare for it arrived. That vote fixes the
-// batch's content, and overtakes a large proposal by many seconds on a slow link. The delay counts only as far as a few
-// batches can explain it.
+// wasTimely reports whether b's time was plausible when the primary's Prepare for it arrived.
 func (r *Replica) wasTimely(s *slot, b *message.Batch) bool {
-	delay := min(r.tick-s.announcedAt, r.grace(fairFactor*max(r.bodySize, len(b.Body))))
-	announced := s.announcedAt != 0 && s.prepares[r.primary()] == vote{gen: r.gen(), digest: b.Digest}
+	delay := r.proposalDelay(s, b, r.tick)
 
 	// A negative value is a correction rather than a timestamp, and gets no such allowance (ext_correction.go).
-	return announced && b.Header.WallUS > 0 && r.acceptsTime(b.Header.WallUS+int64(delay)*TickUS)
+	return b.Header.WallUS > 0 && r.acceptsTime(b.Header.WallUS+int64(delay)*TickUS)
+}
+
+// proposalDelay returns the number of ticks by which b, arriving at the given tick, trailed the primary's Prepare for
+// it. That vote fixes the batch's content, and overtakes a large proposal by many seconds on a slow link. The delay
+// counts only as far as a few batches can explain it.
+func (r *Replica) proposalDelay(s *slot, b *message.Batch, arrivedAt uint64) uint64 {
+	announced := s.announcedAt != 0 && s.prepares[r.primary()] == vote{gen: r.gen(), digest: b.Digest}
+	if !announced || arrivedAt < s.announcedAt {
+		return 0
+	}
+	return min(arrivedAt-s.announcedAt, r.grace(fairFactor*max(r.bodySize, len(b.Body))))
 }
 
 // onPrePrepare handles a proposal. Batch is nil if the proposal was invalid.

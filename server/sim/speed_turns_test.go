@@ -213,6 +213,20 @@ func TestL9AnOwnerInDebtIsNotPassedOver(t *testing.T) {
 	}, 7*oneSecond)
 }
 
+// On these links, a batch reaches the backups two seconds after the primary has composed it.
+func TestL9BatchesThatPredateARequestDoNotPassItOver(t *testing.T) {
+	longtest.Slow(t)
+	for seed := range uint64(10) {
+		plan := withIDs(3, func(p *Plan) {
+			p.Seed, p.Application, p.StateBytes, p.Net.Rate = seed, "kv", 4<<20, 5*mbit
+			for _, size := range []int{16 << 10, 16 << 10, 16 << 10, 16 << 10, 3 << 10, 3 << 10} {
+				p.Clients = append(p.Clients, putting(size, 8))
+			}
+		})
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { wantTrickFails(t, plan, churns(10*millisecond), 12) })
+	}
+}
+
 func TestL9ABusyPrimaryServesInTurn(t *testing.T) {
 	longtest.Slow(t)
 	with := func(edit func(*Plan)) func(*Plan) {

@@ -72,4 +72,10 @@ var orderMutations = []mutation{
 	{id: "m428", what: "groups in flight during a revocation are no excuse", pkg: consensusPackage, scenario: "TestSection8_5_ARevocationExcusesOnlyTheGroupsInFlight", says: "counts as work: false", patches: []patch{
 		{futileFile, "return r.revoked.CertainlyAfter(", "return false && r.revoked.CertainlyAfter("},
 	}},
+	{id: "m429", what: "a skipped backlog does not extend the deadline of its name", scenario: "TestL9ASkippedBacklogExtendsTheDeadlineOfItsName", patches: []patch{
+		{"server/consensus/flow_admission.go", "if serves && c.owner.requests > 0 {", "if fresh && c.owner.requests > 0 {"},
+	}},
+	{id: "m430", what: "a batch is dated by its arrival", scenario: "TestL9BatchesThatPredateARequestDoNotPassItOver", patches: []patch{
+		{turnsFile, "at -= r.proposalDelay(s, b, at)", "_ = b"},
+	}},
 }
