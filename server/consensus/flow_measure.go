@@ -19,6 +19,8 @@ const (
 	minRate = 512
 	// slowestLink is the rate of the slowest link that deadlines allow for, in bytes per tick. It is about 3.3 Mbit/s.
 	slowestLink = 4 << 10
+	// leastDelays is the number of message delays from proposing a batch to committing it early.
+	leastDelays = 2
 	// maxDoublings bounds the exponent of each backoff. Other limits take effect sooner.
 	maxDoublings = 8
 )
@@ -51,13 +53,14 @@ func (r *Replica) measureBatch(b *message.Batch) {
 	// Only the primary knows when a batch was sent, and only if it proposed the batch in this view.
 	if s := r.peek(b.Header.N); s != nil && s.acceptedAt > 0 && s.freshSize > 0 && r.isPrimary() {
 		r.adjustFlight(s)
-		r.noteDelivery(s.freshSize, r.tick+1-s.acceptedAt)
+		r.noteDelivery(s.freshSize, r.tick+1-s.acceptedAt, leastDelays)
 	}
 }
 
-// noteDelivery updates linkRate, given the size of a message and the number of ticks from sending to executing it.
-func (r *Replica) noteDelivery(bytes int, ticks uint64) {
-	r.noteTransfer(bytes, ticks-min(ticks, r.ticksToQuorum()*3/2)) // Deduct the three message delays of the protocol.
+// noteDelivery updates linkRate, given the size of a message, the number of ticks from sending to executing it, and the
+// number of message delays that this must have included. Deducting more would make the link look faster than it is.
+func (r *Replica) noteDelivery(bytes int, ticks, delays uint64) {
+	r.noteTransfer(bytes, ticks-min(ticks, r.ticksToQuorum()*delays/2))
 }
 
 // noteTransfer updates linkRate, given the size of a message and an upper bound on its transfer time, in ticks.

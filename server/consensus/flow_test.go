@@ -81,6 +81,24 @@ func TestSection8_1_AProposalInTransitIsNotSentAgain(t *testing.T) {
 	l.want(l.hear(2, lacks), again)
 }
 
+// A batch that is committed early has waited for one round trip, so all the rest of its latency may be its transfer.
+func TestSection8_1_AnEarlyCommitDoesNotMakeALinkLookFaster(t *testing.T) {
+	const size, roundTrip, transfer = 40 << 10, 20, 10
+	l := newLab(t, 4, 0, nil)
+	for i := 1; i < 4; i++ {
+		l.peers[i].trip.Receive(roundTrip, 0, 1, roundTrip, 1)
+	}
+
+	l.offer(sizedGroup("a", 1, size), Source{})
+	l.tick += roundTrip + transfer
+	s := l.peek(1)
+	l.measureBatch(s.body(s.digest))
+
+	if l.linkRate == 0 || l.linkRate > s.freshSize/transfer {
+		t.Errorf("the primary assumes %d bytes per tick, want 1 to %d", l.linkRate, s.freshSize/transfer)
+	}
+}
+
 func TestSection8_1_RetriesCostABoundedNumberOfBytes(t *testing.T) {
 	const size = 16 << 10
 	l := newLab(t, 4, 1, roomy)
