@@ -106,8 +106,12 @@ func TestASilentClusterGetsFewRetries(t *testing.T) {
 			t.Errorf("a backup received %d KiB in 10 s, want at most 200", got/kib)
 		}
 
-		// A new primary gets all remaining requests at once. The other replicas get only the retries that fall due, whose
-		// number depends on the order in which the client hears of the new view.
+		// The client asks the backups about the first request that it redirects. If the one that sends full results has
+		// already executed that request, it is asked about all later ones too, which takes up to 16 KiB. The fakes execute
+		// a request everywhere as soon as it arrives, so only a more distant primary lets the query always come first.
+		testport.Shape(t, c.replicas[1].addr, testport.Link{Delay: 5 * time.Millisecond})
+
+		// A new primary gets all remaining requests at once, but the other replicas do not.
 		before := c.replicas[2].received()
 		c.do(func() {
 			c.info.View, c.replicas[1].ignore = 1, false
@@ -120,8 +124,8 @@ func TestASilentClusterGetsFewRetries(t *testing.T) {
 			}
 		})
 		time.Sleep(100 * time.Millisecond)
-		if n, got := c.executed(), c.replicas[2].received()-before; n < 800 || got > 64*kib {
-			t.Errorf("in the new view, %d requests were executed and a backup got %d bytes; want at least 800, at most 64 KiB",
+		if n, got := c.executed(), c.replicas[2].received()-before; n < 800 || got > 20*kib {
+			t.Errorf("in the new view, %d requests were executed and a backup got %d bytes; want at least 800, at most 20 KiB",
 				n, got)
 		}
 		wait()
