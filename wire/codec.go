@@ -25,8 +25,8 @@ const maxReuse = 1 << 20
 type Segments struct{ Parts [][]byte }
 
 // Codec returns the codec that all of this project's clients and servers use. It passes *Raw and *Segments through
-// unchanged and encodes everything else as protobuf. It goes by the name of the protobuf codec, so that generated stubs
-// and grpcurl work with the same server.
+// unchanged, as well as a mem.BufferSlice to send, which gRPC then frees. It encodes everything else as protobuf. It
+// goes by the name of the protobuf codec, so that generated stubs and grpcurl work with the same server.
 func Codec() encoding.CodecV2 {
 	return codec{encoding.GetCodecV2(proto.Name)}
 }
@@ -47,6 +47,8 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		return out, nil
 	case *Raw:
 		return mem.BufferSlice{mem.SliceBuffer(m.Data)}, nil
+	case mem.BufferSlice:
+		return m, nil
 	}
 	return c.generated.Marshal(v)
 }

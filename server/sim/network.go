@@ -14,6 +14,7 @@ type network struct {
 	plan        NetPlan  // plan is the current behaviour of the links, which changes at Plan.End.
 	up, down    []shaper // up and down limit each replica's outgoing and incoming bandwidth.
 	bulkRuns    []int    // bulkRuns holds the countdown of routeProposal for each link.
+	relays      []relays // relays holds each link's backlog of small relays.
 
 	// drop, if set by a test, decides whether a message between replicas is lost.
 	drop func(from, to int, m message.Message) bool
@@ -22,7 +23,8 @@ type network struct {
 func newNetwork(w *world) *network {
 	n := w.plan.slots() + len(w.plan.Clients)
 	return &network{
-		w: w, nodes: n, plan: w.plan.Net, bulkRuns: make([]int, n*n), up: newShapers(w, n), down: newShapers(w, n),
+		w: w, nodes: n, plan: w.plan.Net, up: newShapers(w, n), down: newShapers(w, n),
+		bulkRuns: make([]int, n*n), relays: make([]relays, n*n),
 		cuts: make([]int, n*n), lastArrival: make([]int64, n*n), lossPercent: make([]int64, n), lag: make([]int64, n),
 	}
 }
@@ -40,16 +42,22 @@ func (t *network) send(from int, to *host, m message.Message) {
 
 	boot := to.boot
 	epoch := t.w.hosts[from].core.EpochStart()
+	deliver := func() {
+		if !to.down && (boot == 0 || boot == to.boot) {
+			t.w.deliver(from, to, epoch, m)
+		}
+	}
+
 	bytes, bulk := sizeOf(m)
 	if _, ok := m.(*message.PrePrepare); ok {
 		bulk = t.routeProposal(t.link(from, to.id), bulk)
 	}
 
-	t.carry(from, to.id, bytes, bulk, func() {
-		if !to.down && (boot == 0 || boot == to.boot) {
-			t.w.deliver(from, to, epoch, m)
-		}
-	})
+	if _, ok := m.(*message.Relay); ok && !bulk {
+		t.carryRelay(from, to.id, bytes, deliver)
+	} else {
+		t.carry(from, to.id, bytes, bulk, deliver)
+	}
 }
 
 // transmit sends a message between any two nodes, and calls f when it arrives. f is never called if the

@@ -184,11 +184,9 @@ func shuffles(x trickster) {
 	})
 }
 
-// trickles sends many tiny groups, some of them only to the backups. It slows down on the thinnest links, where the
-// relays would otherwise exceed a backup's share of the primary's link (see the bounds in flow-control.md).
+// trickles sends many tiny groups, some of them only to the backups.
 func trickles(x trickster) {
-	interval := 3 * millisecond * max(1, 10*mbit/x.w.plan.Net.Rate)
-	x.counting(interval, func(n uint64) { pick(x.w.rnd, x.toPrimary, x.viaBackups)(int(n%3), n, 10) })
+	x.counting(3*millisecond, func(n uint64) { pick(x.w.rnd, x.toPrimary, x.viaBackups)(int(n%3), n, 10) })
 }
 
 func TestL9NoChoiceOfNumbersOrSizesDeposesThePrimary(t *testing.T) {

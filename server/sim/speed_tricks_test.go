@@ -25,6 +25,7 @@ func drawTrick(r *rand.Rand) trick {
 		trick{"disguises", disguises},
 		trick{"skips a high number", skipsAHighNumber},
 		trick{"overdraws beyond the quota", overdrawsBeyondTheQuota},
+		trick{"queues beyond the quota", queuesBeyondTheQuota},
 		trick{"overdraws while revoked", overdrawsWhileRevoked},
 		trick{"uploads while revoked", uploadsWhileRevoked},
 		trick{"uploads under a retired id", uploadsUnderARetiredID},

@@ -19,7 +19,7 @@
 //   - forgotten.go: replacing a connection that a firewall has forgotten.
 //   - secure.go, conns.go: TLS, and the limits on connections to the peer port.
 //   - epoch.go, proofs.go, departed.go: changes of epoch, and the exchange of their proofs.
-//   - route.go, outbox.go, socket*.go: the choice of stream, and the send queues.
+//   - route.go, outbox.go, written.go, socket*.go: the choice of stream, and the send queues.
 //   - encode.go, decode.go, messages.go, state.go, size.go, abridge.go: the wire format and its size limits.
 //   - verified.go, reason.go, limiter.go: the signature cache, the reasons for refusals, and log rate limits.
 //

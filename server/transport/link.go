@@ -37,6 +37,7 @@ type link struct {
 	// return.
 	cancel func()
 	pongs  chan uint64
+	marker *marker       // ends the frames of the Connect stream
 	closed chan struct{} // closed when the link starts to close
 	ended  chan struct{} // closed when all its goroutines have ended
 
@@ -61,6 +62,7 @@ func newLink(p *peer, remote string, e *epoch, cancel func()) *link {
 		cancel: cancel,
 		router: router{connect: newOutbox(&p.dropped), bulk: newBulkOutbox(&p.dropped)},
 		pongs:  make(chan uint64, 1),
+		marker: newMarker(),
 		closed: make(chan struct{}),
 		ended:  make(chan struct{}),
 	}
@@ -188,18 +190,14 @@ func (l *link) write(s stream, out *outbox) error {
 		}
 
 		if len(urgent) == 0 && len(entries) == 0 {
-			select {
-			case <-out.bell:
-				continue
-			case <-l.closed:
-				return l.cause()
-			}
+			l.await(out.bell)
+			continue
 		}
 
-		frame := wire.Segments{Parts: encodeFrame(l.epoch.verifier.Epoch, urgent, entries)}
+		parts := encodeFrame(l.epoch.verifier.Epoch, urgent, entries)
 		clear(entries) // The buffer is reused, and must not keep the messages alive.
 		buf = entries
-		if err := s.SendMsg(&frame); err != nil {
+		if err := l.send(s, out, parts); err != nil {
 			return err
 		}
 	}

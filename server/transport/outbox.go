@@ -37,6 +37,9 @@ const (
 	// maxBulkFrame is the corresponding limit for the Bulk stream. It is small because the receiver sees nothing of a
 	// frame until all of it has arrived, and interprets a long silence as a loss.
 	maxBulkFrame = 64 << 10
+	// maxFrameRelays is the number of bytes of relays at which a frame of the Connect stream takes no more of them.
+	// Clients decide how many relays there are, so a backlog of those must not delay the votes that are queued after it.
+	maxFrameRelays = 8 << 10
 	// maxUrgent is the maximum total size of the queued pings, pongs and requests for whole view changes, in bytes. Any
 	// more are dropped, since a correct peer causes only a few at a time.
 	maxUrgent = 1 << 10
@@ -144,7 +147,8 @@ func (o *outbox) putUrgent(field []byte) {
 }
 
 // take removes up to one frame's worth of messages and returns them in buf. They come in the order in which they were
-// queued, unless the classes take turns. Pings and pongs are returned separately, because they are sent first.
+// queued, unless the classes take turns or relays have to wait for a later frame. Pings and pongs are returned
+// separately, because they are sent first.
 func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -157,11 +161,16 @@ func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 	}
 
 	bytes := len(urgent)
-	for q := o.oldest(); q != nil; q = o.oldest() {
+	relayed := 0
+	for q := o.oldest(true); q != nil; q = o.oldest(relayed < maxFrameRelays) {
 		// The first message is taken whatever its size, or a large one would never leave.
 		bytes += q.first().size
 		if bytes > maxFrame && len(taken) > 0 {
 			break
+		}
+
+		if q == &o.queues[relays] {
+			relayed += q.first().size
 		}
 		taken = append(taken, q.pop())
 	}
@@ -189,11 +198,15 @@ func (o *outbox) takeTurn(taken []entry) []entry {
 	return taken
 }
 
-// oldest returns the queue with the oldest message, or nil if all are empty.
-func (o *outbox) oldest() (found *fifo) {
-	for c := range o.queues {
+// oldest returns the queue with the oldest message, or nil if all are empty. It passes over the relays unless
+// withRelays is set.
+func (o *outbox) oldest(withRelays bool) (found *fifo) {
+	for c := range numClasses {
 		q := &o.queues[c]
-		if !q.empty() && (found == nil || q.first().seq < found.first().seq) {
+		if q.empty() || (c == relays && !withRelays) {
+			continue
+		}
+		if found == nil || q.first().seq < found.first().seq {
 			found = q
 		}
 	}

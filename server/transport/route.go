@@ -8,12 +8,12 @@ import (
 )
 
 // Votes and view changes must never wait behind bulk data. gRPC interleaves the two streams of a link in chunks of 16
-// KiB, so it is enough to keep large messages off the Connect stream. Every release accepts any message on either
-// stream.
+// KiB, so large messages are kept off the Connect stream. Every release accepts any message on either stream.
 
 const (
-	// maxInline is the number of bytes of proposals, and likewise of relays, that may be queued on the Connect stream
-	// along with the votes. Small ones stay there, because a separate frame would cost more than it saves.
+	// maxInline is the number of bytes of proposals that may be queued on the Connect stream along with the votes. Small
+	// ones stay there, because a separate frame would cost more than it saves. It is also the size of the largest relay
+	// on that stream. Small relays may queue up there, since the votes overtake them (see maxFrameRelays).
 	maxInline = 16 << 10
 	// bulkRun is the number of proposals that follow a large one onto the Bulk stream. This keeps them in order, which
 	// matters because a backup interprets a gap between proposals as a loss.
@@ -44,7 +44,7 @@ func (r *router) put(m message.Message, size int) {
 		r.putProposal(m, size)
 		return
 	case relays:
-		if !r.connect.hasRoom(c, size, maxInline) {
+		if size > maxInline {
 			out = r.bulk
 		}
 	case control:

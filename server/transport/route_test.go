@@ -40,14 +40,15 @@ func TestVotesDoNotWaitBehindBulkData(t *testing.T) {
 	r := newRouter()
 	r.put(proposalAt(0, 1), 100)
 	r.put(&message.Relay{}, maxInline)
-	r.put(&message.Relay{}, 100) // Small relays add up, so this one exceeds maxInline.
+	r.put(&message.Relay{}, 100) // The first frame has enough relays, so this one waits for the next.
+	r.put(&message.Relay{}, maxInline+1)
 	r.put(proposalAt(0, 2), maxBulkFrame)
 	r.put(proposalAt(0, 3), 100) // This one is small, but must stay behind the previous proposal.
 	r.put(&message.Piece{}, maxBulkFrame)
 	r.put(&message.Piece{}, maxBulkFrame)
 	r.put(&message.Commit{}, 100)
 	r.put(&message.ViewChange{}, maxBulkFrame)
-	wantFrames(t, r.connect, "PrePrepare.Relay.Commit.ViewChange")
+	wantFrames(t, r.connect, "PrePrepare.Relay.Commit.ViewChange", "Relay")
 	wantFrames(t, r.bulk, "PrePrepare", "Piece", "Relay", "PrePrepare", "Piece")
 }
 
