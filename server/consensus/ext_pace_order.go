@@ -155,7 +155,7 @@ func (r *Replica) reviewJumped() (broken bool) {
 			j.offeredAt = now
 		case j.repeats < offerRepeats:
 			if now >= j.offeredAt+(j.repeats+1)*repeatTicks && offers < maxRelayAgain {
-				r.send(r.primary(), &message.Relay{Group: g.view})
+				r.send(r.primary(), &message.Relay{Group: g.view, Offer: true})
 				offers++
 				j.repeats++
 			}

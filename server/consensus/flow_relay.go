@@ -98,7 +98,9 @@ func (r *Replica) forward(g *group) {
 		g.forwarded = true
 		g.relayedAt = r.tick
 		g.tries = 0
-		r.send(r.primary(), &message.Relay{Group: g.view})
+
+		// A witness makes no further offer before it accuses (see wasOfferedSince).
+		r.send(r.primary(), &message.Relay{Group: g.view, Offer: g.from >= 0 && isSmall(&g.view)})
 	}
 }
 

@@ -190,6 +190,10 @@ type Relay struct {
 	Watch  bool // Watch asks the receiver to forward the group to the primary and to start a timer for it.
 	Answer bool // Answer asks the receiver to POST the reply if it has already executed the request.
 
+	// Offer marks a copy of a small group on which the sender may base an accusation. It overtakes the sender's backlog
+	// of other relays. This field is not sent.
+	Offer bool
+
 	// Known is the last batch that was reflected in the receiver's table of client rights when it admitted the group. This
 	// field is not sent: the receiver sets it.
 	Known uint64

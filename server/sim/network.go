@@ -15,6 +15,7 @@ type network struct {
 	up, down    []shaper // up and down limit each replica's outgoing and incoming bandwidth.
 	bulkRuns    []int    // bulkRuns holds the countdown of routeProposal for each link.
 	relays      []relays // relays holds each link's backlog of small relays.
+	offers      []relays // offers holds its backlog of offers, which do not wait for the other relays.
 
 	// drop, if set by a test, decides whether a message between replicas is lost.
 	drop func(from, to int, m message.Message) bool
@@ -24,7 +25,7 @@ func newNetwork(w *world) *network {
 	n := w.plan.slots() + len(w.plan.Clients)
 	return &network{
 		w: w, nodes: n, plan: w.plan.Net, up: newShapers(w, n), down: newShapers(w, n),
-		bulkRuns: make([]int, n*n), relays: make([]relays, n*n),
+		bulkRuns: make([]int, n*n), relays: make([]relays, n*n), offers: make([]relays, n*n),
 		cuts: make([]int, n*n), lastArrival: make([]int64, n*n), lossPercent: make([]int64, n), lag: make([]int64, n),
 	}
 }
@@ -53,8 +54,8 @@ func (t *network) send(from int, to *host, m message.Message) {
 		bulk = t.routeProposal(t.link(from, to.id), bulk)
 	}
 
-	if _, ok := m.(*message.Relay); ok && !bulk {
-		t.carryRelay(from, to.id, bytes, deliver)
+	if relay, ok := m.(*message.Relay); ok && !bulk {
+		t.carryRelay(from, to.id, relay.Offer, chunk{bytes: bytes, done: deliver})
 	} else {
 		t.carry(from, to.id, bytes, bulk, deliver)
 	}

@@ -189,6 +189,20 @@ func trickles(x trickster) {
 	x.counting(3*millisecond, func(n uint64) { pick(x.w.rnd, x.toPrimary, x.viaBackups)(int(n%3), n, 10) })
 }
 
+// The floods leave each backup so little of the primary's link that its relays queue up.
+func TestL9ABacklogOfRelaysDoesNotDeposeThePrimary(t *testing.T) {
+	t.Parallel()
+	wantTrickFails(t, func(p *Plan) {
+		p.Application, p.StateBytes, p.Net.Rate = "kv", 4<<20, 5*mbit
+		for range 3 {
+			p.Clients = append(p.Clients, putting(3<<10, 8), putting(16<<10, 8))
+		}
+	}, func(x trickster) {
+		trickles(x)
+		trickles(x)
+	}, 8)
+}
+
 func TestL9NoChoiceOfNumbersOrSizesDeposesThePrimary(t *testing.T) {
 	longtest.Slow(t)
 	flood := func(p *Plan) {

@@ -18,6 +18,7 @@ const (
 	bodies                 // Body, state transfer and padded Pace messages, which use the Bulk stream
 	vouchers               // Voucher, and the Subscribe and Read messages that ask for vouchers
 	relays                 // Relay and Reply, which carry the requests and results of clients
+	offers                 // a Relay that must not wait for the others
 	numClasses
 )
 
@@ -29,6 +30,7 @@ var maxQueued = [numClasses]int{
 	bodies:    64 << 20,
 	vouchers:  8 << 20,
 	relays:    16 << 20,
+	offers:    4 << 20,
 }
 
 const (
@@ -37,8 +39,8 @@ const (
 	// maxBulkFrame is the corresponding limit for the Bulk stream. It is small because the receiver sees nothing of a
 	// frame until all of it has arrived, and interprets a long silence as a loss.
 	maxBulkFrame = 64 << 10
-	// maxFrameRelays is the number of bytes of relays at which a frame of the Connect stream takes no more of them.
-	// Clients decide how many relays there are, so a backlog of those must not delay the votes that are queued after it.
+	// maxFrameRelays is the number of bytes of relays, and likewise of offers, at which a frame of the Connect stream
+	// takes no more of them. Clients decide how many there are, so a backlog must not delay the votes behind it.
 	maxFrameRelays = 8 << 10
 	// maxUrgent is the maximum total size of the queued pings, pongs and requests for whole view changes, in bytes. Any
 	// more are dropped, since a correct peer causes only a few at a time.
@@ -53,7 +55,12 @@ func classOf(m message.Message) class {
 		return bodies
 	case *message.Subscribe, *message.Read, *message.Voucher, *message.FetchSignature, *message.Signature:
 		return vouchers
-	case *message.Relay, *message.Reply:
+	case *message.Relay:
+		if m.Offer {
+			return offers
+		}
+		return relays
+	case *message.Reply:
 		return relays
 	case *message.Pace:
 		if len(m.Padding) > 0 {
@@ -161,17 +168,17 @@ func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 	}
 
 	bytes := len(urgent)
-	relayed := 0
-	for q := o.oldest(true); q != nil; q = o.oldest(relayed < maxFrameRelays) {
+	var framed [numClasses]int
+	for c := o.oldest(framed); c < numClasses; c = o.oldest(framed) {
+		q := &o.queues[c]
+
 		// The first message is taken whatever its size, or a large one would never leave.
 		bytes += q.first().size
 		if bytes > maxFrame && len(taken) > 0 {
 			break
 		}
 
-		if q == &o.queues[relays] {
-			relayed += q.first().size
-		}
+		framed[c] += q.first().size
 		taken = append(taken, q.pop())
 	}
 	return urgent, taken
@@ -198,16 +205,18 @@ func (o *outbox) takeTurn(taken []entry) []entry {
 	return taken
 }
 
-// oldest returns the queue with the oldest message, or nil if all are empty. It passes over the relays unless
-// withRelays is set.
-func (o *outbox) oldest(withRelays bool) (found *fifo) {
+// oldest returns the class of the oldest message that may join a frame, given the bytes of each class that the frame
+// already has. It returns numClasses if there is none.
+func (o *outbox) oldest(framed [numClasses]int) class {
+	found := numClasses
 	for c := range numClasses {
 		q := &o.queues[c]
-		if q.empty() || (c == relays && !withRelays) {
+		hasEnough := (c == relays || c == offers) && framed[c] >= maxFrameRelays
+		if q.empty() || hasEnough {
 			continue
 		}
-		if found == nil || q.first().seq < found.first().seq {
-			found = q
+		if found == numClasses || q.first().seq < o.queues[found].first().seq {
+			found = c
 		}
 	}
 	return found

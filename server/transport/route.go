@@ -49,8 +49,8 @@ func (r *router) put(m message.Message, size int) {
 		}
 	case control:
 		r.note(m, size)
-	case vouchers, numClasses:
-		// Vouchers always take the Connect stream.
+	case vouchers, offers, numClasses:
+		// Vouchers and offers always take the Connect stream.
 	}
 	out.put(m, size)
 }

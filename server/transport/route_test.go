@@ -52,6 +52,16 @@ func TestVotesDoNotWaitBehindBulkData(t *testing.T) {
 	wantFrames(t, r.bulk, "PrePrepare", "Piece", "Relay", "PrePrepare", "Piece")
 }
 
+func TestAnOfferOvertakesABacklogOfRelays(t *testing.T) {
+	r := newRouter()
+	r.put(&message.Reply{}, maxFrameRelays)
+	r.put(&message.Reply{}, maxFrameRelays)
+	r.put(&message.Relay{Offer: true}, maxFrameRelays)
+	r.put(&message.Relay{Offer: true}, 100) // Offers have the same limit, or they could hold up the votes.
+	r.put(&message.Commit{}, 100)
+	wantFrames(t, r.connect, "Reply.Relay.Commit", "Reply.Relay")
+}
+
 func TestAProposalDoesNotOvertakeItsNewView(t *testing.T) {
 	r := newRouter()
 	r.put(&message.NewView{View: 1}, 100)
