@@ -42,7 +42,7 @@ type jumped struct {
 	repeats   uint64 // repeats is the number of times that the offer has been repeated.
 	count     int    // count is the number of times that later numbers have gone first in spite of that.
 
-	// A batch adds to the count only if it is above afterBatch, and was accepted after afterTick. The latter is 0 for as
+	// A batch adds to the count only if it is above afterBatch, and was composed after afterTick. The latter is 0 for as
 	// long as proposals may predate the offer.
 	afterBatch, afterTick uint64
 }
@@ -64,8 +64,7 @@ func (r *Replica) noteOrder(c *client, g *request.GroupView, s *slot) bool {
 		return false
 	}
 
-	// acceptedAt is stored plus one.
-	if j.afterTick != 0 && s.n > j.afterBatch && s.acceptedAt > j.afterTick+1 {
+	if j.afterTick != 0 && s.n > j.afterBatch && r.composedAt(s) > j.afterTick+1 {
 		j.count++
 		r.awaitJump(j)
 	}

@@ -57,7 +57,8 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	return OK
 }
 
-// wasTimely reports whether b's time was plausible when the primary's Prepare for it arrived.
+// wasTimely reports whether b's time was plausible when the primary's Prepare for it arrived, or is so now if
+// there has been none.
 func (r *Replica) wasTimely(s *slot, b *message.Batch) bool {
 	delay := r.proposalDelay(s, b, r.tick)
 

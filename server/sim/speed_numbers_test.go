@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
@@ -185,22 +186,26 @@ func shuffles(x trickster) {
 }
 
 // trickles sends many tiny groups, some of them only to the backups.
-func trickles(x trickster) {
-	x.counting(3*millisecond, func(n uint64) { pick(x.w.rnd, x.toPrimary, x.viaBackups)(int(n%3), n, 10) })
+func trickles(interval int64) func(trickster) {
+	return func(x trickster) {
+		x.counting(interval, func(n uint64) { pick(x.w.rnd, x.toPrimary, x.viaBackups)(int(n%3), n, 10) })
+	}
 }
 
-// The floods leave each backup so little of the primary's link that its relays queue up.
+// The floods leave each backup so little of the primary's link that its relays queue up. With the last two seeds, the
+// primary's proposals queue up too.
 func TestL9ABacklogOfRelaysDoesNotDeposeThePrimary(t *testing.T) {
-	t.Parallel()
-	wantTrickFails(t, func(p *Plan) {
-		p.Application, p.StateBytes, p.Net.Rate = "kv", 4<<20, 5*mbit
-		for range 3 {
-			p.Clients = append(p.Clients, putting(3<<10, 8), putting(16<<10, 8))
+	longtest.Slow(t)
+	for _, seed := range []uint64{0, 1, 2, 3, 4, 5, 6, 7, 63, 86} {
+		r := rand.New(rand.NewPCG(seed, 0))
+		plan := func(p *Plan) {
+			p.Seed, p.Application, p.StateBytes, p.Net.Rate = seed, "kv", 4<<20, 5*mbit
+			for range 6 {
+				p.Clients = append(p.Clients, putting(pick(r, 3<<10, 16<<10), 8))
+			}
 		}
-	}, func(x trickster) {
-		trickles(x)
-		trickles(x)
-	}, 8)
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { wantTrickFails(t, plan, trickles(2*millisecond), 12) })
+	}
 }
 
 func TestL9NoChoiceOfNumbersOrSizesDeposesThePrimary(t *testing.T) {
@@ -225,7 +230,7 @@ func TestL9NoChoiceOfNumbersOrSizesDeposesThePrimary(t *testing.T) {
 		{"large groups in descending order", nil, descends(5000, 4*millisecond)},
 		{"any order", nil, shuffles},
 		{"any order during a flood", flood, shuffles},
-		{"many tiny groups during a flood", twoFloods, trickles},
+		{"many tiny groups during a flood", twoFloods, trickles(3 * millisecond)},
 		{"no room", withLittleRoom, fillsTheBackupsRoom},
 		{"two versions", nil, disguises},
 	} {

@@ -21,7 +21,7 @@ func drawTrick(r *rand.Rand) trick {
 		trick{"undercuts", undercuts(pick(r, 1, 3), size, interval)},
 		trick{"descends", descends(size, interval)},
 		trick{"shuffles", shuffles},
-		trick{"trickles", trickles},
+		trick{"trickles", trickles(3 * millisecond)},
 		trick{"disguises", disguises},
 		trick{"skips a high number", skipsAHighNumber},
 		trick{"overdraws beyond the quota", overdrawsBeyondTheQuota},

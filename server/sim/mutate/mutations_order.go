@@ -7,6 +7,7 @@ const (
 	futileFile       = consensusPackage + "/flow_futile.go"
 
 	wrongOrder      = "the primary has the wrong order"
+	backlogOfRelays = "TestL9ABacklogOfRelaysDoesNotDeposeThePrimary"
 	laterMayGoFirst = "TestSection8_4_WhereLaterNumbersMayGoFirst"
 )
 
@@ -77,5 +78,16 @@ var orderMutations = []mutation{
 	}},
 	{id: "m430", what: "a batch is dated by its arrival", scenario: "TestL9BatchesThatPredateARequestDoNotPassItOver", patches: []patch{
 		{turnsFile, "at -= r.proposalDelay(s, b, at)", "_ = b"},
+	}},
+	{id: "m431", what: "the check of the order dates a batch by its arrival", scenario: backlogOfRelays, patches: []patch{
+		{jumpsFile, "r.composedAt(s) > j.afterTick+1", "s.acceptedAt > j.afterTick+1"},
+	}},
+	{id: "m432", what: "offers wait behind other relays", scenario: backlogOfRelays, patches: []patch{
+		{turnsFile, "Offer: true", "Offer: false"},
+		{jumpsFile, "Offer: true", "Offer: false"},
+		{consensusPackage + "/flow_relay.go", "Offer: g.from >= 0 && isSmall(&g.view)", "Offer: false"},
+	}},
+	{id: "m433", what: "an early commit counts as three message delays", pkg: consensusPackage, scenario: "TestSection8_1_AnEarlyCommitDoesNotMakeALinkLookFaster", says: "the primary assumes", patches: []patch{
+		{consensusPackage + "/flow_measure.go", "r.tick+1-s.acceptedAt, leastDelays)", "r.tick+1-s.acceptedAt, 3)"},
 	}},
 }
