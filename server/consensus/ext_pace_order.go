@@ -64,6 +64,7 @@ func (r *Replica) noteOrder(c *client, g *request.GroupView, s *slot) bool {
 		return false
 	}
 
+	// A batch that was accepted in the tick afterTick itself is dated one tick later, and must not count.
 	if j.afterTick != 0 && s.n > j.afterBatch && r.composedAt(s) > j.afterTick+1 {
 		j.count++
 		r.awaitJump(j)

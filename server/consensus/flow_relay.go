@@ -94,14 +94,20 @@ func (r *Replica) isQueuedBehindOthers(g *group) bool {
 // forward relays a group to the primary, unless it has already been sent to the current one. The primary must not be
 // suspected over a group that it never received.
 func (r *Replica) forward(g *group) {
-	if !g.forwarded && !r.isPrimary() {
-		g.forwarded = true
-		g.relayedAt = r.tick
-		g.tries = 0
-
-		// A witness makes no further offer before it accuses (see wasOfferedSince).
-		r.send(r.primary(), &message.Relay{Group: g.view, Offer: g.from >= 0 && isSmall(&g.view)})
+	if g.forwarded || r.isPrimary() {
+		return
 	}
+	g.forwarded = true
+	g.relayedAt = r.tick
+	g.tries = 0
+
+	// The peer has already waited for a group that it shows, so a witness offers that at once. It does so for only one
+	// group of an owner, or a faulty peer could build up a backlog of offers too.
+	offers := g.from >= 0 && isSmall(&g.view) && g.client.owner.queue.Len() == 1
+	if offers {
+		g.offeredAt = r.serviceTime()
+	}
+	r.send(r.primary(), &message.Relay{Group: g.view, Offer: offers})
 }
 
 // makeUrgent has all replicas watch a group. If only one replica watched it,

@@ -293,3 +293,30 @@ func TestL9AnOwnerThatRestsIsNotPassedOver(t *testing.T) {
 		})
 	}
 }
+
+// The faulty backup has the others watch a long backlog of one name, and then a single group of another. They forward
+// all of that to the primary, which needs several seconds to receive it.
+func TestL9AGroupBehindALongBacklogIsNotPassedOver(t *testing.T) {
+	t.Parallel()
+	plan := func(p *Plan) { p.Net.Rate, p.Clients = 5*mbit, append(p.Clients, manual) }
+	w := wantTrickFails(t, plan, func(x trickster) {
+		show := func(c *client, number uint64, size int) {
+			g := c.signed(c.name+"/0", 1, number, size)
+			for _, witness := range x.w.hosts[1:3] {
+				witness.accept(3, &message.Relay{Group: g, Watch: true})
+			}
+		}
+
+		// The second name has yet to be granted its rights.
+		x.w.after(2*oneSecond, func() {
+			for n := range uint64(300) {
+				show(x.client, 1+n, 3800)
+			}
+			show(x.w.clients[2], 1, 100)
+		})
+	}, 12)
+
+	if w.check.history.answers[requestKey{"c2/0", 1}] == nil {
+		t.Errorf("L9 at %s: the single group is still waiting", us(w.now))
+	}
+}

@@ -40,7 +40,8 @@ const (
 	// frame until all of it has arrived, and interprets a long silence as a loss.
 	maxBulkFrame = 64 << 10
 	// maxFrameRelays is the number of bytes of relays, and likewise of offers, at which a frame of the Connect stream
-	// takes no more of them. Clients decide how many there are, so a backlog must not delay the votes behind it.
+	// takes no more of them. Clients decide how many there are, so a backlog must not delay the votes behind it. While
+	// the Bulk stream is busy, about one frame fits into each write buffer, so this also sets their share of the link.
 	maxFrameRelays = 8 << 10
 	// maxUrgent is the maximum total size of the queued pings, pongs and requests for whole view changes, in bytes. Any
 	// more are dropped, since a correct peer causes only a few at a time.

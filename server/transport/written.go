@@ -12,7 +12,8 @@ import (
 // own, and relays would pile up where no vote can overtake them. It therefore waits until gRPC has written one
 // frame before it takes the next. Meanwhile, the messages collect in the outbox, and then share a frame.
 
-// send sends a frame that was taken from out. On the Connect stream, it returns only once the next frame may be taken.
+// send sends a frame that was taken from out. On the Connect stream, it then waits until the frame has been written and
+// there is more to send, or until the link is closed.
 func (l *link) send(s stream, out *outbox, parts [][]byte) error {
 	if out != l.connect {
 		return s.SendMsg(&wire.Segments{Parts: parts})

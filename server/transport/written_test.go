@@ -81,3 +81,28 @@ func TestAVoteOvertakesABacklogOfSmallRelays(t *testing.T) {
 		wantVoteWithin(t, sender, receiver, 2*tlsWriteBuffer)
 	})
 }
+
+func TestSmallRelaysKeepAShareOfABusyLink(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		sender, receiver := thinPair(t)
+		const large, small, each = 2 * maxInline, 1000, 2 << 20
+		for _, size := range []int{large, small} {
+			for range each / size {
+				sender.Send(1, &message.Relay{Group: testGroup("carol", string(make([]byte, size)))})
+			}
+		}
+
+		var pending []message.Message
+		all, inSmall := 0, 0
+		for all < each {
+			size := len(receiver.next(t, &pending, 0).(*message.Relay).Group.Raw)
+			all += size
+			if size < large {
+				inSmall += size
+			}
+		}
+		if inSmall < all/6 {
+			t.Errorf("%d of %d bytes were in small relays, want at least a sixth", inSmall, all)
+		}
+	})
+}

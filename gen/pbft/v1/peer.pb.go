@@ -391,14 +391,14 @@ func (x *BulkResponse) GetFrame() *PeerFrame {
 	return nil
 }
 
-// PeerFrame carries all the messages that were queued for one peer.
+// PeerFrame carries messages that were queued for one peer.
 type PeerFrame struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The epoch of all messages in the frame.
 	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Identifies the sender. It is set only in the first frame.
 	Hello *Hello `protobuf:"bytes,2,opt,name=hello,proto3" json:"hello,omitempty"`
-	// Messages in the order in which they were sent.
+	// Messages in the order in which they were queued. Relays and replies may be left for a later frame.
 	Messages []*PeerMessage `protobuf:"bytes,3,rep,name=messages,proto3" json:"messages,omitempty"`
 	// A bitmap of the replicas to which the sender has no link. It is sent on the Connect stream whenever it
 	// changes, and is 0 until then. Earlier releases neither send nor read it.

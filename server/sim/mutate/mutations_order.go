@@ -85,9 +85,12 @@ var orderMutations = []mutation{
 	{id: "m432", what: "offers wait behind other relays", scenario: backlogOfRelays, patches: []patch{
 		{turnsFile, "Offer: true", "Offer: false"},
 		{jumpsFile, "Offer: true", "Offer: false"},
-		{consensusPackage + "/flow_relay.go", "Offer: g.from >= 0 && isSmall(&g.view)", "Offer: false"},
+		{consensusPackage + "/flow_relay.go", "Offer: offers", "Offer: false"},
 	}},
 	{id: "m433", what: "an early commit counts as three message delays", pkg: consensusPackage, scenario: "TestSection8_1_AnEarlyCommitDoesNotMakeALinkLookFaster", says: "the primary assumes", patches: []patch{
 		{consensusPackage + "/flow_measure.go", "r.tick+1-s.acceptedAt, leastDelays)", "r.tick+1-s.acceptedAt, 3)"},
+	}},
+	{id: "m434", what: "a witness offers every group at once", scenario: "TestL9AGroupBehindALongBacklogIsNotPassedOver", patches: []patch{
+		{consensusPackage + "/flow_relay.go", " && g.client.owner.queue.Len() == 1", ""},
 	}},
 }
