@@ -246,7 +246,9 @@ func TestAnInterruptReachesACommandThatHasStoppedItself(t *testing.T) {
 
 // The system signals only the leader of a session whose terminal is closed, and leaves the rest to that.
 func TestAHangupIsNotTakenForAReload(t *testing.T) {
-	s := startSession(t, `hold '(trap "touch hung-up; exit" HUP; echo started; while :; do sleep 0.05; done); :'`, true)
+	// The first process survives the signal, because its end would have the second killed before it can report.
+	const second = `trap "touch hung-up; exit" HUP; echo started; while :; do sleep 0.05; done`
+	s := startSession(t, `hold 'trap : HUP; (`+second+`); :'`, true)
 	s.Await("started")
 	s.HangUp()
 	s.Signal("holder", syscall.SIGHUP)
