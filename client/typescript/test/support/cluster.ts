@@ -137,11 +137,26 @@ export class TestCluster {
     const indexes = [0, 1, 2];
     const recover = (i: number, ...args: string[]) =>
       this.run(this.#program(this.server), "recover", ...args, "-i", `${i}`, "-c", `${i}.yaml`);
-    for (const i of indexes) {
-      await copyFile(this.path("pbft.yaml"), this.path(`${i}.yaml`));
-      await writeFile(this.path(`${i}.vote`), await recover(i, "seal", ...changes));
+    const finish = (i: number) => recover(i, "finish", ...indexes.map((voter) => `${voter}.vote`));
+    for (const i of indexes) await copyFile(this.path("pbft.yaml"), this.path(`${i}.yaml`));
+
+    // While clients write, the replicas may stop at different batches. They then catch up and vote again, as advised.
+    for (let again: string[] = []; ;) {
+      for (const i of indexes) await writeFile(this.path(`${i}.vote`), await recover(i, "seal", ...changes, ...again));
+      try {
+        await finish(0);
+        break;
+      } catch (error) {
+        const epoch = /stopped at different batches.*?--epoch (\d+)/s.exec(String(error))?.[1];
+        if (epoch === undefined) throw error;
+        again = ["--epoch", epoch];
+      }
+      for (const i of this.#replicas.keys()) this.startReplica(i);
+      await this.healthy();
+      await this.#halt();
     }
-    for (const i of indexes) await recover(i, "finish", ...indexes.map((voter) => `${voter}.vote`));
+
+    for (const i of indexes.slice(1)) await finish(i);
     await copyFile(this.path("0.yaml"), this.path("pbft.yaml"));
     for (const i of indexes) this.startReplica(i);
   }
