@@ -37,10 +37,10 @@ type link struct {
 	// return.
 	cancel func()
 	pongs  chan uint64
-	marker *marker       // ends the frames of the Connect stream
 	closed chan struct{} // closed when the link starts to close
 	ended  chan struct{} // closed when all its goroutines have ended
 
+	backlog    backlog
 	delivering atomic.Int32 // number of readers that are in a call of Handler.Receive
 
 	told     uint64        // the value of Transport.unlinked that was last sent
@@ -56,15 +56,15 @@ type link struct {
 
 func newLink(p *peer, remote string, e *epoch, cancel func()) *link {
 	return &link{
-		p:      p,
-		epoch:  e,
-		remote: remote,
-		cancel: cancel,
-		router: router{connect: newOutbox(&p.dropped), bulk: newBulkOutbox(&p.dropped)},
-		pongs:  make(chan uint64, 1),
-		marker: newMarker(),
-		closed: make(chan struct{}),
-		ended:  make(chan struct{}),
+		p:       p,
+		epoch:   e,
+		remote:  remote,
+		cancel:  cancel,
+		router:  router{connect: newOutbox(&p.dropped), bulk: newBulkOutbox(&p.dropped)},
+		pongs:   make(chan uint64, 1),
+		backlog: backlog{connect: newMarker(), bulk: newMarker()},
+		closed:  make(chan struct{}),
+		ended:   make(chan struct{}),
 	}
 }
 

@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"sync/atomic"
+
 	"google.golang.org/grpc/mem"
 
 	"github.com/pbft-go/pbft/internal/base/wait"
@@ -8,25 +10,42 @@ import (
 )
 
 // gRPC queues up to 64 KiB for each stream, and a stream's turn ends with each frame, however small. If the sender of
-// the Connect stream handed its frames over as they came, every queued vote would wait for a chunk of bulk data of its
-// own, and relays would pile up where no vote can overtake them. It therefore waits until gRPC has written one
-// frame before it takes the next. Meanwhile, the messages collect in the outbox, and then share a frame.
+// the Connect stream always handed its frames over as they came, every queued vote would wait for a chunk of bulk data
+// of its own, and relays would pile up where no vote can overtake them. The sender therefore pauses until gRPC has
+// written its frames. Meanwhile, the messages collect in the outbox, and then share a frame.
+//
+// A pause after every frame would cost a busy replica several percent of its throughput. While the Bulk stream is idle,
+// only the size of the queued frames matters, so the sender pauses less often.
 
-// send sends a frame that was taken from out. On the Connect stream, it then waits until the frame has been written and
-// there is more to send, or until the link is closed.
+// pauseEvery is the number of bytes after which the sender of the Connect stream pauses if the Bulk stream is idle.
+const pauseEvery = maxFrameRelays
+
+// A backlog tracks the frames of a link that gRPC has accepted but not yet written.
+type backlog struct {
+	connect, bulk *marker
+	sincePause    int // the number of bytes sent on the Connect stream since its sender last paused
+}
+
+// send sends a frame that was taken from out. On the Connect stream, it may then wait until the frame has been written
+// or the link is closed.
 func (l *link) send(s stream, out *outbox, parts [][]byte) error {
-	if out != l.connect {
+	b := &l.backlog
+	if out == l.bulk {
+		return s.SendMsg(b.bulk.after(parts))
+	}
+
+	for _, part := range parts {
+		b.sincePause += len(part)
+	}
+	if b.sincePause < pauseEvery && b.bulk.unwritten.Load() == 0 {
 		return s.SendMsg(&wire.Segments{Parts: parts})
 	}
-	if err := s.SendMsg(l.marker.after(parts)); err != nil {
+
+	b.sincePause = 0
+	if err := s.SendMsg(b.connect.after(parts)); err != nil {
 		return err
 	}
-
-	// Waiting for the next message first saves a wake-up, because the frame has usually been written by then.
-	if out.queued() == 0 {
-		l.await(out.bell)
-	}
-	l.await(l.marker.written)
+	l.await(b.connect.written)
 	return nil
 }
 
@@ -38,20 +57,24 @@ func (l *link) await(bell wait.Bell) {
 	}
 }
 
-// markerRoom gives a marker its capacity, and is never modified. gRPC does not release buffers of up to 1 KiB.
-var markerRoom [2 << 10]byte
+// markerData is the content of every marker, and is never modified. It needs some capacity, because gRPC does not
+// release buffers of up to 1 KiB.
+var markerData = make([]byte, 0, 2<<10)
 
 // A marker is an empty buffer at the end of a frame, which gRPC releases once it has written the frame.
 type marker struct {
 	mem.NopBufferPool
-	data    []byte
-	written wait.Bell
+	unwritten atomic.Int32 // the number of marked frames that gRPC still holds
+	written   wait.Bell
 }
 
-func newMarker() *marker { return &marker{data: markerRoom[:0], written: wait.NewBell()} }
+func newMarker() *marker { return &marker{written: wait.NewBell()} }
 
 // Put implements mem.BufferPool.
-func (m *marker) Put(*[]byte) { m.written.Ring() }
+func (m *marker) Put(*[]byte) {
+	m.unwritten.Add(-1)
+	m.written.Ring()
+}
 
 // after returns a frame that consists of the parts and the marker.
 func (m *marker) after(parts [][]byte) mem.BufferSlice {
@@ -59,5 +82,7 @@ func (m *marker) after(parts [][]byte) mem.BufferSlice {
 	for _, part := range parts {
 		frame = append(frame, mem.SliceBuffer(part))
 	}
-	return append(frame, mem.NewBuffer(&m.data, m))
+
+	m.unwritten.Add(1)
+	return append(frame, mem.NewBuffer(&markerData, m))
 }
