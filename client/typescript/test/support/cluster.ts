@@ -141,14 +141,15 @@ export class TestCluster {
     for (const i of indexes) await copyFile(this.path("pbft.yaml"), this.path(`${i}.yaml`));
 
     // While clients write, the replicas may stop at different batches. They then catch up and vote again, as advised.
-    for (let again: string[] = []; ;) {
+    let again: string[] = [];
+    for (let round = 1; ; round++) {
       for (const i of indexes) await writeFile(this.path(`${i}.vote`), await recover(i, "seal", ...changes, ...again));
       try {
         await finish(0);
         break;
       } catch (error) {
         const epoch = /stopped at different batches.*?--epoch (\d+)/s.exec(String(error))?.[1];
-        if (epoch === undefined) throw error;
+        if (epoch === undefined || round === 5) throw error;
         again = ["--epoch", epoch];
       }
       for (const i of this.#replicas.keys()) this.startReplica(i);
