@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/storage/state"
 )
 
 // refuses runs a command that must fail with text, and leave neither a vote nor a prepared state.
@@ -55,6 +56,35 @@ func TestReplicasThatRestartedEmptyCannotOutvoteTheSurvivor(t *testing.T) {
 		for i := range 4 {
 			j.finish(i, exitOK, "only 1 of these votes")
 		}
+		j.resume()
+	})
+}
+
+func TestAReplicaThatWasKilledWhileCreatingItsDirectoryIsToldToBorrow(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(_ *testing.T, j *joint) {
+		j.halt()
+
+		// A replica creates its marker, its state and its log, in that order. Each of these has got one step further.
+		for i := 1; i < 4; i++ {
+			dir := j.DataDir(i)
+			j.ok(os.RemoveAll(filepath.Join(dir, "state")), os.RemoveAll(filepath.Join(dir, "log")))
+			if i >= 2 {
+				empty, err := state.Open(state.Options{Dir: filepath.Join(dir, "state")})
+				j.ok(err)
+				j.ok(empty.Close())
+			}
+			if i >= 3 {
+				j.ok(os.Mkdir(filepath.Join(dir, "log"), 0o700))
+			}
+
+			j.refuses(i, offline.BorrowData, "seal")
+		}
+		runs(j.t, exitOK, "", "check", j.DataDir(2))
+
+		j.vote(0, "seal COPY >NAME.vote", "seal")
+		j.borrow(0, 1, 2, 3)
+		j.finishAll()
 		j.resume()
 	})
 }

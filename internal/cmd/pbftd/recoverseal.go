@@ -3,6 +3,7 @@ package pbftd
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,9 +45,10 @@ Voting again is safe, because a different vote takes a higher epoch.`,
 	defineAcceptLoss(cmd, &r.acceptLoss)
 	return r.bindVoting(cmd, func(args []string) (err error) {
 		o.Dir = append(args, r.live)[0]
-		if agreed, err := storage.Agreed(o.Dir); agreed == nil && err == nil && len(args) == 0 {
-			return fmt.Errorf("there is no data in %s; check the working directory and --data-dir. If this replica has "+
-				"lost its data, %s", o.Dir, offline.BorrowData)
+		if len(args) == 0 {
+			if err := r.checkHasData(); err != nil {
+				return fmt.Errorf("%w. If this replica has lost its data, %s", err, offline.BorrowData)
+			}
 		}
 		r.command = "recover seal"
 		if len(args) > 0 {
@@ -60,6 +62,19 @@ Voting again is safe, because a different vote takes a higher epoch.`,
 		}
 		return r.seal(o)
 	})
+}
+
+// checkHasData returns an error if this replica's directory is missing or empty, or lacks a state.
+func (r *recovery) checkHasData() error {
+	if agreed, err := storage.Agreed(r.live); agreed == nil && err == nil {
+		return fmt.Errorf("there is no data in %s; check the working directory and --data-dir", r.live)
+	}
+
+	opened := r.held.Cluster != crypto.ClusterID{}
+	if !opened && errors.Is(r.damaged, fs.ErrNotExist) {
+		return r.damaged
+	}
+	return nil
 }
 
 // seal prepares the next epoch from the data in o.Dir, and votes for it.

@@ -263,8 +263,8 @@ func (f *finisher) readLog(loaded *execution.Loaded) (*logReader, error) {
 		what = fmt.Sprintf("%s is damaged: %v", damage.Path, damage.Found)
 	}
 	if !f.o.AcceptLoss {
-		return nil, fmt.Errorf("%s. Use the data of another replica if you can. Otherwise \"pbftd recover seal\" with "+
-			"--accept-loss seals the readable part of this log, and names what is known to be lost", what)
+		return nil, fmt.Errorf("%s. If you can, %s. Otherwise \"pbftd recover seal\" with "+
+			"--accept-loss seals the readable part of this log, and names what is known to be lost", what, BorrowData)
 	}
 
 	f.damaged = true
