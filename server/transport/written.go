@@ -20,14 +20,14 @@ import (
 // pauseEvery is the number of bytes after which the sender of the Connect stream pauses if the Bulk stream is idle.
 const pauseEvery = maxFrameRelays
 
-// A backlog tracks the frames of a link that gRPC has accepted but not yet written.
+// A backlog holds what the sender of the Connect stream needs to know about the frames that gRPC has yet to write.
 type backlog struct {
 	connect, bulk *marker
 	sincePause    int // the number of bytes sent on the Connect stream since its sender last paused
 }
 
-// send sends a frame that was taken from out. On the Connect stream, it may then wait until the frame has been written
-// or the link is closed.
+// send sends a frame that was taken from out. On the Connect stream, it then pauses if the Bulk stream is busy or
+// pauseEvery bytes have been sent. A pause lasts until the frame has been written or the link is closed.
 func (l *link) send(s stream, out *outbox, parts [][]byte) error {
 	b := &l.backlog
 	if out == l.bulk {

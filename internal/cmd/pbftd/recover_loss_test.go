@@ -79,11 +79,16 @@ func TestAReplicaThatWasKilledWhileCreatingItsDirectoryIsToldToBorrow(t *testing
 			}
 
 			j.refuses(i, offline.BorrowData, "seal")
+			j.refuses(i, offline.BorrowData, "seal", dir)
 		}
-		runs(j.t, exitOK, "", "check", j.DataDir(2))
+
+		// A log that was never created looks like a deleted one, which may have been the only copy of the data.
+		runs(j.t, exitFailed, "log", "check", j.DataDir(2))
+		j.refuses(1, "get another copy", "seal", j.DataDir(2))
 
 		j.vote(0, "seal COPY >NAME.vote", "seal")
-		j.borrow(0, 1, 2, 3)
+		j.vote(1, "was not compared with its log", "seal", j.DataDir(0))
+		j.borrow(0, 2, 3)
 		j.finishAll()
 		j.resume()
 	})

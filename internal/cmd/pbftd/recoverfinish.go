@@ -25,7 +25,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -160,9 +159,7 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *of
 			"confirms it: add a survivor's vote, or, if there is none, --accept-loss")
 	}
 
-	if agreed, _ := storage.Agreed(r.live); agreed != nil && r.damaged != nil {
-		r.warnAll([]string{"this host's own data is damaged, so the state was compared only with what is readable of it"})
-	}
+	r.warnOfOwnDamage()
 	r.reportTrust(c, voters)
 	if len(ruling.Losses) > 0 {
 		fmt.Fprintln(r.stderr, "warning:", describeLosses(ruling.Losses))

@@ -12,6 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/replica/offline"
+	"github.com/pbft-go/pbft/server/storage"
 )
 
 // This file puts the ballots and this host's data before the rules in package offline, and reports what would be lost.
@@ -73,13 +74,25 @@ func (r *recovery) ownLog(cluster crypto.ClusterID, others ...*offline.Tail) *of
 		var err error
 		log = cmp.Or(r.heldLog, &offline.Tail{Epoch: r.held.Epoch, Committed: r.held.Committed})
 		if log, err = log.Extended(r.live, others...); err != nil {
-			r.warnAll([]string{"cannot compare this host's own history: " + err.Error()})
+			r.warnAll([]string{"cannot compare this host's own history: " + offline.DescribeDamage(err)})
 		}
 	}
 	if r.own.ClusterID != cluster {
 		return log
 	}
 	return r.past.Complete(log)
+}
+
+// warnOfOwnDamage says how far damage to this host's own data limits the comparison of a new state with it.
+func (r *recovery) warnOfOwnDamage() {
+	switch agreed, _ := storage.Agreed(r.live); {
+	case agreed == nil || r.damaged == nil:
+	case r.heldLog == nil:
+		r.warnAll([]string{"this host's own data is damaged, so the state was not compared with its log, and may lack " +
+			"requests that it has answered"})
+	default:
+		r.warnAll([]string{"this host's own data is damaged, so the state was compared only with what is readable of it"})
+	}
 }
 
 // encodeHeldTail returns the encoded tail of this host's own log, or nil if it has none.

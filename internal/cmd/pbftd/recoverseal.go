@@ -45,7 +45,7 @@ Voting again is safe, because a different vote takes a higher epoch.`,
 	defineAcceptLoss(cmd, &r.acceptLoss)
 	return r.bindVoting(cmd, func(args []string) (err error) {
 		o.Dir = append(args, r.live)[0]
-		if len(args) == 0 {
+		if len(args) == 0 || offline.SameDirectory(o.Dir, r.live) {
 			if err := r.checkHasData(); err != nil {
 				return fmt.Errorf("%w. If this replica has lost its data, %s", err, offline.BorrowData)
 			}
@@ -72,7 +72,7 @@ func (r *recovery) checkHasData() error {
 
 	opened := r.held.Cluster != crypto.ClusterID{}
 	if !opened && errors.Is(r.damaged, fs.ErrNotExist) {
-		return r.damaged
+		return fmt.Errorf("the state in %s is missing or incomplete", r.live)
 	}
 	return nil
 }
@@ -94,7 +94,11 @@ func (r *recovery) seal(o offline.SealOptions) error {
 		b.reach.origin = copiedData
 	}
 
-	dropsOwn := b.reach.origin != ownData && r.compareWithOwnLog(o.Dir, b, s)
+	dropsOwn := false
+	if b.reach.origin != ownData {
+		dropsOwn = r.compareWithOwnLog(o.Dir, b, s)
+		r.warnOfOwnDamage()
+	}
 	if !dropsOwn || r.acceptLoss {
 		if err := r.checkFirst(b, s); err != nil {
 			return err

@@ -2,6 +2,7 @@ package offline
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 
 	"github.com/pbft-go/pbft/internal/replica/setup"
@@ -10,6 +11,15 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 	"github.com/pbft-go/pbft/server/storage/wal"
 )
+
+// DescribeDamage returns the text of err. If that is a file.DamageError, it leaves out the advice for a replica whose
+// peers are running, which does not apply to a seal.
+func DescribeDamage(err error) string {
+	if damage, ok := errors.AsType[*file.DamageError](err); ok {
+		return fmt.Sprintf("%s is damaged: %v", damage.Path, damage.Found)
+	}
+	return err.Error()
+}
 
 // A readLog is a log that has been read as far as that is possible.
 type readLog struct {

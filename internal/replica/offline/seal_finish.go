@@ -21,7 +21,6 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
-	"github.com/pbft-go/pbft/server/storage/file"
 )
 
 // A finisher brings the state in a data directory to the end of its epoch, on behalf of Seal. It replays the log as a
@@ -257,14 +256,14 @@ func (f *finisher) readLog(loaded *execution.Loaded) (*logReader, error) {
 		return log.logReader, nil
 	}
 
-	// The text of a DamageError ends with advice for a replica whose peers are running, which does not apply here.
-	what := log.damage.Error()
-	if damage, ok := errors.AsType[*file.DamageError](log.damage); ok {
-		what = fmt.Sprintf("%s is damaged: %v", damage.Path, damage.Found)
-	}
+	what := DescribeDamage(log.damage)
 	if !f.o.AcceptLoss {
-		return nil, fmt.Errorf("%s. If you can, %s. Otherwise \"pbftd recover seal\" with "+
-			"--accept-loss seals the readable part of this log, and names what is known to be lost", what, BorrowData)
+		remedy := BorrowData
+		if f.copied {
+			remedy = "get another copy"
+		}
+		return nil, fmt.Errorf("%s. If you can, %s. Otherwise, the same command with "+
+			"--accept-loss seals the readable part of this log, and names what is known to be lost", what, remedy)
 	}
 
 	f.damaged = true

@@ -53,9 +53,6 @@ func (l *Log) files() (leftover []string, err error) {
 	}
 
 	names, err := l.o.FS.List(l.o.Dir)
-	if errors.Is(err, fs.ErrNotExist) && !l.o.MustExist {
-		return nil, nil // The replica was stopped before it had created its log.
-	}
 	if err != nil {
 		return nil, err
 	}
