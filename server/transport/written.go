@@ -15,7 +15,7 @@ import (
 // written its frames. Meanwhile, the messages collect in the outbox, and then share a frame.
 //
 // A pause after every frame would cost a busy replica several percent of its throughput. While the Bulk stream is idle,
-// only the size of the queued frames matters, so the sender pauses less often.
+// a vote waits only for the bytes ahead of it, however many frames they fill, so the sender pauses less often.
 
 // pauseEvery is the number of bytes after which the sender of the Connect stream pauses if the Bulk stream is idle.
 const pauseEvery = maxFrameRelays

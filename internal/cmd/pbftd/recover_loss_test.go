@@ -87,7 +87,7 @@ func TestAReplicaThatWasKilledWhileCreatingItsDirectoryIsToldToBorrow(t *testing
 		j.refuses(1, "get another copy", "seal", j.DataDir(2))
 
 		j.vote(0, "seal COPY >NAME.vote", "seal")
-		j.vote(1, "was not compared with its log", "seal", j.DataDir(0))
+		j.vote(1, "was not compared with this host's log", "seal", j.DataDir(0))
 		j.borrow(0, 2, 3)
 		j.finishAll()
 		j.resume()

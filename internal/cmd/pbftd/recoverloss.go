@@ -88,8 +88,8 @@ func (r *recovery) warnOfOwnDamage() {
 	switch agreed, _ := storage.Agreed(r.live); {
 	case agreed == nil || r.damaged == nil:
 	case r.heldLog == nil:
-		r.warnAll([]string{"this host's own data is damaged, so the state was not compared with its log, and may lack " +
-			"requests that it has answered"})
+		r.warnAll([]string{"this host's own data is damaged, so the new state was not compared with this host's log, " +
+			"and may lack requests that this host has answered"})
 	default:
 		r.warnAll([]string{"this host's own data is damaged, so the state was compared only with what is readable of it"})
 	}
