@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/mem"
+
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -50,6 +52,41 @@ func wantVoteWithin(t *testing.T, sender, receiver *node, bytes int) {
 	}
 	if took := time.Since(sent); took > limit {
 		t.Errorf("the vote took %v, want at most %v", took, limit)
+	}
+}
+
+// A heldStream keeps the marked frames that it is sent, as gRPC does until it has written them.
+type heldStream struct {
+	stream
+	marked []mem.BufferSlice
+}
+
+func (s *heldStream) SendMsg(m any) error {
+	if frame, ok := m.(mem.BufferSlice); ok {
+		s.marked = append(s.marked, frame)
+	}
+	return nil
+}
+
+func TestTheSenderOfVotesPausesOnlyWhileBulkDataIsUnwritten(t *testing.T) {
+	l := newLink(&peer{}, "", nil, nil)
+	close(l.closed) // A pause then ends at once, and shows only in the marker of its frame.
+	send := func(out *outbox) []mem.BufferSlice {
+		var s heldStream
+		if err := l.send(&s, out, [][]byte{{1}}); err != nil {
+			t.Fatal(err)
+		}
+		return s.marked
+	}
+
+	bulk := send(l.bulk)
+	if len(send(l.connect)) == 0 {
+		t.Error("the sender did not pause, although bulk data was waiting to be written")
+	}
+
+	bulk[0].Free()
+	if len(send(l.connect)) > 0 {
+		t.Error("the sender paused, although all bulk data had been written")
 	}
 }
 
