@@ -83,7 +83,7 @@ func TestAReplicaThatWasKilledWhileCreatingItsDirectoryIsToldToBorrow(t *testing
 		}
 
 		// A log that was never created looks like a deleted one, which may have been the only copy of the data.
-		runs(j.t, exitFailed, "log", "check", j.DataDir(2))
+		runs(j.t, exitFailed, "log: damaged", "check", j.DataDir(2))
 		j.refuses(1, "get another copy", "seal", j.DataDir(2))
 
 		j.vote(0, "seal COPY >NAME.vote", "seal")
