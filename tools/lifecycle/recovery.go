@@ -281,7 +281,9 @@ func (r *run) sealLostDisks(ctx context.Context, s *step) error {
 		}
 
 		// With an outdated file, the replica may rightly complain or refuse to start, so it is not watched.
-		r.logOf(hostName(s.before.members[i].host)).quiet = false
+		l := r.logOf(hostName(s.before.members[i].host))
+		l.quiet = false
+		l.mayDisagree = true
 		p, err := r.spawn(s.before, i)
 		if err != nil {
 			return err
