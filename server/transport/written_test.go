@@ -68,7 +68,7 @@ func (s *heldStream) SendMsg(m any) error {
 	return nil
 }
 
-func TestTheSenderOfVotesPausesOnlyWhileBulkDataIsUnwritten(t *testing.T) {
+func TestTheSenderOfVotesStopsPausingOnceBulkDataIsWritten(t *testing.T) {
 	l := newLink(&peer{}, "", nil, nil)
 	close(l.closed) // A pause then ends at once, and shows only in the marker of its frame.
 	send := func(out *outbox) []mem.BufferSlice {

@@ -36,8 +36,8 @@ type logFile struct {
 	quiet   bool // quiet is set if the current process must not log unexpected warnings.
 	mayLose bool // mayLose is set while that process may still warn, once, that it lacks its data.
 
-	// mayDisagree is set for a process that starts empty, beside other empty ones whose files may be older or newer.
-	// Until they learn the cluster's epoch, they have only these files to compare.
+	// mayDisagree is set if the current process may halt on a configuration mismatch. Replicas that start without data
+	// may have different configuration files, which they compare until they learn the cluster's epoch.
 	mayDisagree bool
 }
 

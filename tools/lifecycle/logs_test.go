@@ -40,7 +40,7 @@ func TestOnlyExpectedWarningsPass(t *testing.T) {
 	}
 }
 
-func TestOnlyAnEmptyReplicaMayHaltOverTheOthersFiles(t *testing.T) {
+func TestOnlyAnEmptyReplicaMayHaltOnAConfigurationMismatch(t *testing.T) {
 	const (
 		overFiles = `time=x level=ERROR msg="replica halts" replica=1 reason="2 replicas use another configuration"` + "\n"
 		overDisk  = `time=x level=ERROR msg="replica halts" replica=1 reason="the disk has failed"` + "\n"

@@ -262,8 +262,8 @@ func (f *finisher) readLog(loaded *execution.Loaded) (*logReader, error) {
 		if f.copied {
 			remedy = "get another copy"
 		}
-		return nil, fmt.Errorf("%s. If you can, %s. Otherwise, repeating the command that you just ran "+
-			"with --accept-loss seals the readable part of this log, and names what is known to be lost", what, remedy)
+		return nil, fmt.Errorf("%s. If you can, %s. Otherwise, repeat the command that you just ran with one more flag: "+
+			"--accept-loss seals the readable part of this log, and names what is known to be lost", what, remedy)
 	}
 
 	f.damaged = true
