@@ -103,7 +103,6 @@ func (r *run) startAsIs(m *model, indexes ...int) error {
 		l := r.logOf(hostName(host))
 		l.quiet = !m.released && !r.released
 		l.mayLose = false
-		l.mayDisagree = false
 	}
 	return nil
 }

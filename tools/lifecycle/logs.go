@@ -18,9 +18,7 @@ var (
 	// alarming matches the output that no process of any release may print.
 	alarming = regexp.MustCompile(`(?m)^.*(diverged|split at|replica halts|the core failed|equivocation of|` +
 		`contradicted what was agreed|is damaged|panic|fatal error|DATA RACE).*$`)
-	// disagreement matches the line with which a replica halts if f+1 others in its epoch have another configuration.
-	disagreement = regexp.MustCompile(`(?m)^.* msg="replica halts" .* reason="\d+ replicas use another configuration.*$`)
-	warning      = regexp.MustCompile(`(?m)^.* level=(WARN|ERROR) .*$`)
+	warning = regexp.MustCompile(`(?m)^.* level=(WARN|ERROR) .*$`)
 	// lossWarning matches the warnings of a replica that lacks its data.
 	lossWarning = regexp.MustCompile(`msg="this replica (will rejoin|lacks its data|is not taking part yet)`)
 	// timeoutWarning matches the warnings that a timer raises. They are right after a replica was killed or suspended,
@@ -35,10 +33,6 @@ type logFile struct {
 	checked int  // checked is the number of bytes that have been checked.
 	quiet   bool // quiet is set if the current process must not log unexpected warnings.
 	mayLose bool // mayLose is set while that process may still warn, once, that it lacks its data.
-
-	// mayDisagree is set if the current process may halt on a configuration mismatch. Replicas that start without data
-	// may have different configuration files, which they compare until they learn the cluster's epoch.
-	mayDisagree bool
 }
 
 // checkLog returns an error with the first alarming line of a log.
@@ -65,12 +59,7 @@ func (r *run) checkLogs() error {
 		if err != nil {
 			return err
 		}
-		end := bytes.LastIndexByte(text, '\n') + 1
-		text = text[l.checked:end]
-		if l.mayDisagree {
-			text = disagreement.ReplaceAll(text, nil)
-		}
-
+		text = text[l.checked : bytes.LastIndexByte(text, '\n')+1]
 		if err := checkLog(name, text); err != nil {
 			return err
 		}
@@ -88,7 +77,7 @@ func (r *run) checkLogs() error {
 				return fmt.Errorf("%s has an unexpected warning: %s", name, line)
 			}
 		}
-		l.checked = end
+		l.checked += len(text)
 	}
 	return nil
 }

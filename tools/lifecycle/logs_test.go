@@ -39,24 +39,3 @@ func TestOnlyExpectedWarningsPass(t *testing.T) {
 		wantError(t, r.checkLogs(), c.want)
 	}
 }
-
-func TestOnlyAnEmptyReplicaMayHaltOnAConfigurationMismatch(t *testing.T) {
-	const (
-		overFiles = `time=x level=ERROR msg="replica halts" replica=1 reason="2 replicas use another configuration"` + "\n"
-		overDisk  = `time=x level=ERROR msg="replica halts" replica=1 reason="the disk has failed"` + "\n"
-	)
-	for _, c := range []struct {
-		empty      bool
-		text, want string
-	}{
-		{true, overFiles, ""},
-		{false, overFiles, "another configuration"},
-		{true, overFiles + overDisk, "the disk has failed"},
-	} {
-		r := &run{dir: t.TempDir(), logs: map[string]*logFile{"host-1.log": {mayDisagree: c.empty}}}
-		if err := os.WriteFile(filepath.Join(r.dir, "host-1.log"), []byte(c.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		wantError(t, r.checkLogs(), c.want)
-	}
-}

@@ -281,9 +281,7 @@ func (r *run) sealLostDisks(ctx context.Context, s *step) error {
 		}
 
 		// With an outdated file, the replica may rightly complain or refuse to start, so it is not watched.
-		l := r.logOf(hostName(s.before.members[i].host))
-		l.quiet = false
-		l.mayDisagree = true
+		r.logOf(hostName(s.before.members[i].host)).quiet = false
 		p, err := r.spawn(s.before, i)
 		if err != nil {
 			return err
