@@ -56,6 +56,7 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 		return nil, err
 	}
 
+	r.provisional = c.Invited
 	r.core, err = consensus.New(c, c.Sign)
 	if err != nil {
 		return nil, err
@@ -161,6 +162,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	r.core = recovery.Replica()
 	r.loaded = loaded.State
 	position := recovery.Position()
+	r.provisional = !position.Joined && (coreConfig.Invited || r.isBarredFromFounding())
 	if err := r.checkData(position, loaded.N); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}

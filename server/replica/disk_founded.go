@@ -171,6 +171,11 @@ func (r *Replica) checkFounding(at consensus.Position) error {
 	return nil
 }
 
+// isBarredFromFounding reports whether checkFounding would keep an empty replica from founding its cluster.
+func (r *Replica) isBarredFromFounding() bool {
+	return r.findFounding() != "" || r.lapsedError() != nil
+}
+
 // checkPermission keeps an empty replica from founding its cluster unless it has a valid permission, or needs none.
 func (r *Replica) checkPermission(alone bool) error {
 	lapsed := r.lapsedError()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/evidence"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/replica/setup"
@@ -127,12 +128,14 @@ func (r *Replica) adoptEpoch(start *message.EpochStart) (*departure, error) {
 func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport, error) {
 	cfg := r.config()
 	p := setup.Params(cfg)
-	return transport.New(transport.Options{
+	o := transport.Options{
 		Config: cfg, Index: r.o.Index, Verifier: message.NewVerifier(&p), Epoch: start, Limits: setup.Limits(cfg),
 		Logger: r.log, Addrs: r.o.PeerAddrs, ConfigMismatch: r.configMismatch, Key: r.key, Auth: r.auth,
 		Cluster: r.known, Forged: func(peer int) { r.noteDissent(memberOf(cfg, peer), evidence.Messages) },
 		Banned: (*handler)(r).banned,
-	}, (*handler)(r))
+	}
+	private.Set(&o, r.provisional)
+	return transport.New(o, (*handler)(r))
 }
 
 // BeginEpoch switches the links, the gateway and the queues to a new epoch.

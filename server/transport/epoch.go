@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/message"
@@ -68,6 +69,7 @@ func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 		h := newHello(&t.o, i)
 		h.Incarnation = e.verifier.Members[t.o.Index].Incarnation
 		h.Rebuilds = voters >= abridgeFrom
+		h.Provisional = start == nil && private.Of(&t.o)
 		if start != nil {
 			h.EpochStart = start.Append(nil)
 		}

@@ -166,9 +166,10 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 		return nil
 	}
 
-	// Only voters count towards f+1, because any number of the other replicas may be faulty.
+	// Only voters count towards f+1, because any number of the other replicas may be faulty. A peer with provisional
+	// values does not count either, because it may differ although both replicas are correct.
 	differing := differences(t.o.Config.Agreed(), h.GetValues())
-	if e.isVoter(from) {
+	if e.isVoter(from) && !h.GetProvisional() {
 		t.mismatch.differs(from, d, differing, e.weakQuorum)
 	}
 	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, but that of replica %d is %s: %v",

@@ -45,6 +45,8 @@ type Handler interface {
 
 // Options configure a Transport.
 type Options struct {
+	provisionalPart
+
 	Config   *config.Config
 	Index    int
 	Verifier *message.Verifier   // verifies signatures in the epoch of Config
@@ -69,9 +71,14 @@ type Options struct {
 
 	// ConfigMismatch, if not nil, is called once f+1 peers report the same configuration digest and it differs from this
 	// replica's, which means that at least one correct replica runs with different values. differing lists the differences
-	// from the last of these peers. ConfigMismatch is called at most once, and must not block.
+	// from the last of these peers. Peers that have no data and may not found the cluster are not counted. ConfigMismatch
+	// is called at most once, and must not block.
 	ConfigMismatch func(digest crypto.Digest, differing []string)
 }
+
+// provisionalPart lets this module say that the values in Config may be those of any epoch. The hellos pass that on for
+// as long as the transport has no proof of an epoch.
+type provisionalPart = private.Part[bool]
 
 // A Transport owns this replica's links to its peers, and the gRPC server on the peer port. The set of peers is fixed
 // when it is created. Its methods are safe for concurrent use, but Serve and Start must each be called only once.

@@ -496,7 +496,10 @@ type Hello struct {
 	// Whether the sender understands the subjects from SUBJECT_CHANGES to SUBJECT_POSITION.
 	Mirrors bool `protobuf:"varint,13,opt,name=mirrors,proto3" json:"mirrors,omitempty"`
 	// Whether the sender understands SUBJECT_DATED_RECEIPT.
-	Dates         bool `protobuf:"varint,14,opt,name=dates,proto3" json:"dates,omitempty"`
+	Dates bool `protobuf:"varint,14,opt,name=dates,proto3" json:"dates,omitempty"`
+	// Whether the sender took its settings from a file that may describe a later epoch, because it
+	// has no data and may not found the cluster. If they differ, the receiver's need not be wrong.
+	Provisional   bool `protobuf:"varint,15,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -625,6 +628,13 @@ func (x *Hello) GetMirrors() bool {
 func (x *Hello) GetDates() bool {
 	if x != nil {
 		return x.Dates
+	}
+	return false
+}
+
+func (x *Hello) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
 	}
 	return false
 }
@@ -3661,7 +3671,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x05hello\x18\x02 \x01(\v2\x0e.pbft.v1.HelloR\x05hello\x120\n" +
 	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\x12\x1f\n" +
 	"\bunlinked\x18\x04 \x01(\x06H\x00R\bunlinked\x88\x01\x01B\v\n" +
-	"\t_unlinked\"\x92\x03\n" +
+	"\t_unlinked\"\xb4\x03\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3679,7 +3689,8 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x05signs\x18\v \x01(\bR\x05signs\x12\x1a\n" +
 	"\brebuilds\x18\f \x01(\bR\brebuilds\x12\x18\n" +
 	"\amirrors\x18\r \x01(\bR\amirrors\x12\x14\n" +
-	"\x05dates\x18\x0e \x01(\bR\x05dates\"7\n" +
+	"\x05dates\x18\x0e \x01(\bR\x05dates\x12 \n" +
+	"\vprovisional\x18\x0f \x01(\bR\vprovisional\"7\n" +
 	"\vConfigValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xef\x0e\n" +

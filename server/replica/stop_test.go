@@ -1,0 +1,111 @@
+package replica_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+)
+
+// wantRunning checks that replicas do not stop by themselves in the time that they need to meet each other.
+func (l *epochLab) wantRunning(which ...int) {
+	l.t.Helper()
+	time.Sleep(5 * time.Second) // The clock is simulated.
+	for _, i := range which {
+		select {
+		case <-l.runs[i].done:
+			l.t.Fatalf("replica %d has stopped: %v", i, l.runs[i].err)
+		default:
+		}
+	}
+}
+
+// startWithATypo starts replica 3 with a wrong agreed value, and checks that it halts and names the value.
+func (l *epochLab) startWithATypo() {
+	l.t.Helper()
+	mistyped := *l.file
+	mistyped.MaxClients++
+	l.startWith(&mistyped, 3)
+
+	got := fmt.Sprint(l.awaitEnd(3))
+	if !strings.Contains(got, "2 replicas use another configuration") || !strings.Contains(got, "max_clients") {
+		l.t.Errorf("replica 3 stopped with %q, want an error that names max_clients", got)
+	}
+}
+
+func TestEmptyReplicasWithFilesOfDifferentAgesDoNotHaltEachOther(t *testing.T) {
+	for name, forbidFounding := range map[string]func(*epochLab, *config.Config){
+		"they have their founding records": func(*epochLab, *config.Config) {},
+		"their file says that the cluster exists": func(l *epochLab, file *config.Config) {
+			l.loseRecords(1, 2)
+			file.ClusterState = config.Existing
+		},
+		"their permission has lapsed": func(l *epochLab, file *config.Config) {
+			l.loseRecords(1, 2)
+			file.FoundUntil = time.Now().AddDate(0, 0, -2)
+		},
+		"they keep their data in memory": func(_ *epochLab, file *config.Config) {
+			file.Durability, file.ClusterState = config.Memory, config.Existing
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				l := labWithBalance(t, 1)
+				l.change(func(c *config.Config) { c.MaxClients++ })
+				l.awaitVotes(1, 0, 1, 2, 3)
+
+				l.stop(3)
+				l.loseDisks(0, 1, 2)
+				newer := *l.present
+				forbidFounding(l, &newer)
+				l.start(0)
+				l.startWith(&newer, 1, 2)
+				l.wantRunning(0, 1, 2)
+
+				l.start(3)
+				l.await("the replica with the old file has learnt the epoch", func() bool { return l.info(0).Epoch == 1 })
+			})
+		})
+	}
+}
+
+func TestEmptyReplicasDoNotHaltOneThatMissedAChange(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := labWithBalance(t, 1)
+		l.stop(3)
+		l.change(func(c *config.Config) { c.MaxClients++ })
+		l.awaitVotes(1, 0, 1, 2)
+
+		l.stop(2)
+		l.loseDisks(0, 1)
+		l.startWith(l.present, 0, 1)
+		l.start(3)
+		l.wantRunning(0, 1, 3)
+
+		l.start(2)
+		l.await("the replica that missed the change has learnt the epoch", func() bool { return l.info(3).Epoch == 1 })
+	})
+}
+
+func TestAFounderWithAWrongValueHalts(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, "")
+		l.start(0, 1) // They are too few to found the cluster, so they stay empty.
+		l.startWithATypo()
+	})
+}
+
+func TestAnEmptyReplicaWithAWrongValueHaltsBesidePeersWithData(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := labWithBalance(t, 1)
+		l.stop(0, 1, 2)
+		l.loseDisks(3)
+
+		existing := *l.file
+		existing.ClusterState = config.Existing
+		l.startWith(&existing, 0, 1, 2)
+		l.startWithATypo()
+	})
+}
