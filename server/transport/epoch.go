@@ -69,7 +69,7 @@ func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 		h := newHello(&t.o, i)
 		h.Incarnation = e.verifier.Members[t.o.Index].Incarnation
 		h.Rebuilds = voters >= abridgeFrom
-		h.Provisional = start == nil && private.Of(&t.o)
+		h.Provisional = start == nil && private.Of(&t.o.provisionalPart)
 		if start != nil {
 			h.EpochStart = start.Append(nil)
 		}
