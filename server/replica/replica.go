@@ -165,8 +165,8 @@ type Replica struct {
 	startingReason string         // startingReason explains the status Starting to operators.
 	started        time.Time
 
-	// provisional is set if the replica started without data, and may not found its cluster. It then begins in the first
-	// epoch with the values of a file that may be from any epoch, so its peers must not halt if theirs differ.
+	// provisional is set if the replica started without data and is barred from founding its cluster. Its file may be
+	// from any epoch, so a peer with other values need not be wrong.
 	provisional bool
 
 	replaying []consensus.Exec // replaying collects the batches of the first iteration, and is nil after it.

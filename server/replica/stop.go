@@ -107,5 +107,6 @@ func (r *Replica) halt(why string) {
 func (r *Replica) configMismatch(d crypto.Digest, differing []string) {
 	r.halt(fmt.Sprintf("%d replicas use another configuration (digest %s); these values differ here: %v. "+
 		"If the others have sealed the cluster without this host, catch up with \"pbftd recover finish --fetch *.vote\" "+
-		"(see \"If you missed a recovery\" in docs/recovery.md)", r.config().F()+1, d.Hex(), differing))
+		"(see \"If you missed a recovery\" in docs/recovery.md). Otherwise, compare this host's pbft.yaml with theirs",
+		r.config().F()+1, d.Hex(), differing))
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // wantRunning checks that replicas do not stop by themselves in the time that they need to meet each other.
@@ -86,6 +87,40 @@ func TestEmptyReplicasDoNotHaltOneThatMissedAChange(t *testing.T) {
 
 		l.start(2)
 		l.await("the replica that missed the change has learnt the epoch", func() bool { return l.info(3).Epoch == 1 })
+	})
+}
+
+// sealWithoutReplica3 stops the cluster, seals it on the other replicas, and returns the file from before the seal.
+func (l *epochLab) sealWithoutReplica3() *config.Config {
+	l.t.Helper()
+	before := l.file
+	l.stop(0, 1, 2, 3)
+	l.app = func(int) statemachine.StateMachine { return nil }
+	l.seal(1, map[int]int{0: 0, 1: 0, 2: 0}, nil)
+	return before
+}
+
+func TestEmptyReplicasWithFilesFromBeforeASealDoNotHaltASealedOne(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := labWithBalance(t, 1)
+		stale := *l.sealWithoutReplica3()
+		stale.DataDir = t.TempDir()
+		l.startWith(&stale, 2, 3)
+		l.start(0)
+		l.wantRunning(0)
+	})
+}
+
+func TestAReplicaThatMissedASealHaltsEvenIfItsPeersStartedEmpty(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := labWithBalance(t, 1)
+		stale := l.sealWithoutReplica3()
+		l.loseDisks(1)
+		l.start(0, 1)
+		l.startWith(stale, 3)
+		if got := fmt.Sprint(l.awaitEnd(3)); !strings.Contains(got, "recover finish --fetch") {
+			t.Errorf("replica 3 stopped with %q, want advice on joining the sealed cluster", got)
+		}
 	})
 }
 

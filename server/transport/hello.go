@@ -166,10 +166,12 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 		return nil
 	}
 
-	// Only voters count towards f+1, because any number of the other replicas may be faulty. A peer with provisional
-	// values does not count either, because it may differ although both replicas are correct.
+	// A provisional hello comes from a file of any age, so it shows this replica to be wrong only if it has a later seal.
+	conclusive := !h.GetProvisional() || sealedEpoch(h) > t.o.Config.Epoch
+
+	// Only voters count towards f+1, because any number of the other replicas may be faulty.
 	differing := differences(t.o.Config.Agreed(), h.GetValues())
-	if e.isVoter(from) && !h.GetProvisional() {
+	if conclusive && e.isVoter(from) {
 		t.mismatch.differs(from, d, differing, e.weakQuorum)
 	}
 	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, but that of replica %d is %s: %v",

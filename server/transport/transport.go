@@ -71,13 +71,13 @@ type Options struct {
 
 	// ConfigMismatch, if not nil, is called once f+1 peers report the same configuration digest and it differs from this
 	// replica's, which means that at least one correct replica runs with different values. differing lists the differences
-	// from the last of these peers. Peers that have no data and may not found the cluster are not counted. ConfigMismatch
-	// is called at most once, and must not block.
+	// from the last of these peers. A peer whose hello is provisional counts only if it reports a later seal.
+	// ConfigMismatch is called at most once, and must not block.
 	ConfigMismatch func(digest crypto.Digest, differing []string)
 }
 
-// provisionalPart lets this module say that the values in Config may be those of any epoch. The hellos pass that on for
-// as long as the transport has no proof of an epoch.
+// provisionalPart holds whether the values in Config may belong to another epoch. If so, the hellos are marked as
+// provisional until the transport has the proof of an epoch.
 type provisionalPart = private.Part[bool]
 
 // A Transport owns this replica's links to its peers, and the gRPC server on the peer port. The set of peers is fixed

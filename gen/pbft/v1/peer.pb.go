@@ -497,8 +497,8 @@ type Hello struct {
 	Mirrors bool `protobuf:"varint,13,opt,name=mirrors,proto3" json:"mirrors,omitempty"`
 	// Whether the sender understands SUBJECT_DATED_RECEIPT.
 	Dates bool `protobuf:"varint,14,opt,name=dates,proto3" json:"dates,omitempty"`
-	// Whether the sender took its settings from a file that may describe a later epoch, because it
-	// has no data and may not found the cluster. If they differ, the receiver's need not be wrong.
+	// Whether the sender started without data, is barred from founding the cluster, and has no proof
+	// of an epoch. Its settings then come from a file that may describe another epoch.
 	Provisional   bool `protobuf:"varint,15,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
