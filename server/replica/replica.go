@@ -166,7 +166,7 @@ type Replica struct {
 	started        time.Time
 
 	// provisional is set if the replica started without data and is barred from founding its cluster. Its file may be
-	// from any epoch, so a peer with other values need not be wrong.
+	// from any epoch, so its hellos tell the peers not to halt merely because their values differ.
 	provisional bool
 
 	replaying []consensus.Exec // replaying collects the batches of the first iteration, and is nil after it.

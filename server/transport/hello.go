@@ -166,7 +166,8 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 		return nil
 	}
 
-	// A provisional hello comes from a file of any age, so it shows this replica to be wrong only if it has a later seal.
+	// A provisional hello may come from a file of any epoch, so it counts against this replica only if that file records
+	// a later seal than ours.
 	conclusive := !h.GetProvisional() || sealedEpoch(h) > t.o.Config.Epoch
 
 	// Only voters count towards f+1, because any number of the other replicas may be faulty.

@@ -76,7 +76,7 @@ type Options struct {
 	ConfigMismatch func(digest crypto.Digest, differing []string)
 }
 
-// provisionalPart holds whether the values in Config may belong to another epoch. If so, the hellos are marked as
+// provisionalPart records whether the values in Config may belong to another epoch. If so, the hellos are marked as
 // provisional until the transport has the proof of an epoch.
 type provisionalPart = private.Part[bool]
 
