@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -27,6 +28,9 @@ const (
 	forLost   = "Those that lost their data run:"
 	forFinish = "Once you have their votes, run:"
 )
+
+// raiseAdvice matches the command with which a host repeats its vote in the later epoch of another member's.
+var raiseAdvice = regexp.MustCompile(`This host runs:\n\S+ +(.*)\n`)
 
 // errDisagree means that no host could finish a recovery with the votes that were cast.
 var errDisagree = errors.New("the votes were refused")
@@ -80,18 +84,21 @@ func (r *run) vote(ctx context.Context, s *step, args []string, intact, lost []i
 			return nil, err
 		}
 
-		for _, to := range order {
-			if err := r.sendVote(m, i, to); err != nil {
-				return nil, err
-			}
+		if err := r.sendVote(m, i, order...); err != nil {
+			return nil, err
 		}
 	}
 	return reports, nil
 }
 
-func (r *run) sendVote(m *model, from, to int) error {
+func (r *run) sendVote(m *model, from int, to ...int) error {
 	vote := fmt.Sprint(from, ".vote")
-	return copyFile(r.onHost(m.members[from].host, vote), r.onHost(m.members[to].host, vote))
+	for _, i := range to {
+		if err := copyFile(r.onHost(m.members[from].host, vote), r.onHost(m.members[i].host, vote)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // finishAndStart has the hosts that have voted finish, and starts them. The writers are waiting for them meanwhile.
@@ -145,31 +152,80 @@ func (r *run) voteWithoutData(ctx context.Context, s *step, i int, mistake, repo
 // lendsAltered reports whether the survivor of a step lends an altered copy. An old release cannot tell.
 func (r *run) lendsAltered(s *step) bool { return s.altersCopy() && !r.released }
 
-// finish runs, on each host, the last command that its own vote has printed. It returns the replicas that were
-// outvoted, and will fetch the state. Only a hasty seal may have any.
-func (r *run) finish(ctx context.Context, s *step, reports map[int]string) (outvoted []int, err error) {
-	commands := map[int]string{}
-	for _, i := range slices.Sorted(maps.Keys(reports)) {
-		if commands[i], err = printed(reports[i], forFinish); err != nil {
-			return nil, err
-		}
-		_, err = r.paste(ctx, s, i, commands[i])
-		if s.hasty() && (refusedWith(err, "votes differ") || refusedWith(err, "--fetch") || refusedWith(err, "be lost")) {
-			outvoted = append(outvoted, i)
-		} else if err != nil {
-			return nil, err
-		}
+// finish has each host finish. It returns the replicas that were outvoted, and will fetch the state.
+func (r *run) finish(ctx context.Context, s *step, reports map[int]string) ([]int, error) {
+	refusals, err := r.tryFinish(ctx, s, reports)
+	if err == nil && len(refusals) == len(reports) {
+		refusals, err = r.raiseVotes(ctx, s, reports, refusals)
 	}
+	if err != nil {
+		return nil, err
+	}
+
+	outvoted := slices.Sorted(maps.Keys(refusals))
 	if len(outvoted) == len(reports) {
-		return nil, fmt.Errorf("%w: %w", errDisagree, err)
+		return nil, fmt.Errorf("%w: %w", errDisagree, refusals[outvoted[len(outvoted)-1]])
 	}
 	for _, i := range outvoted {
 		r.observed["outvoted in a seal"]++
-		if _, err := r.paste(ctx, s, i, commands[i]+" --fetch"); err != nil {
+		command, err := printed(reports[i], forFinish)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := r.paste(ctx, s, i, command+" --fetch"); err != nil {
 			return nil, err
 		}
 	}
 	return outvoted, nil
+}
+
+// tryFinish runs, on each host, the last command that its own vote has printed. It returns the refusals, which only a
+// hasty seal may have.
+func (r *run) tryFinish(ctx context.Context, s *step, reports map[int]string) (map[int]error, error) {
+	refusals := map[int]error{}
+	for _, i := range slices.Sorted(maps.Keys(reports)) {
+		command, err := printed(reports[i], forFinish)
+		if err != nil {
+			return nil, err
+		}
+		_, err = r.paste(ctx, s, i, command)
+		if s.hasty() && (refusedWith(err, "votes differ") || refusedWith(err, "--fetch") || refusedWith(err, "be lost")) {
+			refusals[i] = err
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return refusals, nil
+}
+
+// raiseVotes follows those refusals that tell a host to repeat its vote in a later epoch. If there are any, all hosts
+// try to finish again. It returns the refusals that stand.
+func (r *run) raiseVotes(ctx context.Context, s *step, reports map[int]string, refusals map[int]error) (
+	map[int]error, error,
+) {
+	voters := slices.Sorted(maps.Keys(reports))
+	raised := false
+	for _, i := range voters {
+		refusal, _ := errors.AsType[*commandError](refusals[i])
+		advice := raiseAdvice.FindStringSubmatch(refusal.stderr)
+		if advice == nil {
+			continue
+		}
+
+		if _, err := r.paste(ctx, s, i, advice[1]); err != nil {
+			return nil, err
+		}
+		if err := r.sendVote(s.after, i, voters...); err != nil {
+			return nil, err
+		}
+		raised = true
+	}
+
+	if !raised {
+		return refusals, nil
+	}
+	r.observed["epoch raised in a seal"]++
+	return r.tryFinish(ctx, s, reports)
 }
 
 // standstill pauses the load, and waits until all replicas have executed the same batches.

@@ -207,6 +207,32 @@ func TestASealThatRaisesTheIntervalSkipsTheEpochsThatTheOldClusterCanReachFirst(
 	})
 }
 
+func TestAQuorumDoesNotLeaveBehindAHostWhoseShorterLogSkipsMoreEpochs(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(_ *testing.T, j *joint) {
+		// Host 3 stops at a checkpoint, and the others one batch later.
+		for time.Sleep(time.Second); j.Status(0).GetLastExecuted()%8 != 0; time.Sleep(time.Second) {
+			j.submit("alice", "put k 1", "OK")
+		}
+		before := j.crashAfter("put k 2")
+		j.cutPower(3, before, before+1)
+		for i := range 4 {
+			j.vote(i, "", "seal", "--set", "ckpt_interval=128")
+		}
+
+		for i := range 3 {
+			remedy, _ := j.advised(i, "--epoch")
+			j.vote(i, "", remedy...)
+		}
+		for i := range 3 {
+			j.finish(i, exitOK, "put the new state")
+		}
+		j.finish(3, exitOK, "will fetch", "--fetch")
+		j.resume()
+		j.submit("alice/later", "get k", "2")
+	})
+}
+
 // overtakeProposal strands a proposal at the primary, and lets the backups begin a view without it.
 func (j *joint) overtakeProposal() (primary int, backups []int) {
 	_, primary, backups = j.strandProposal()

@@ -96,7 +96,7 @@ func (a *adviser) follow() {
 
 func (a *adviser) raise() {
 	c := a.count
-	a.say("The members have voted unequally often, and no host can finish below its highest vote. "+
+	a.say("The votes are for different epochs, and no host can finish below its highest vote. "+
 		"Those that have voted for an earlier epoch repeat their command with --epoch %d.", a.ruling.Epoch)
 	if c.Mine != nil && c.Mine.Epoch < a.ruling.Epoch {
 		a.say("This host runs:")

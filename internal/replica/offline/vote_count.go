@@ -107,9 +107,10 @@ func (c *Count) Decide() Ruling {
 		return Ruling{Remedy: Fetch, Losses: losses}
 	}
 
-	// A member that wants the same state in a later epoch could not follow. Its vote can be left out, so it only delays.
+	// A member that wants the same changes in a later epoch could not follow. Even a first vote can be such a vote,
+	// because its epoch depends on where the log ends. It can be left out, so it only delays.
 	highest := c.highestEpoch()
-	strands := func(v *Vote) bool { return v.Epoch > won.Epoch && v.Epoch <= highest && v.isAlike(won) }
+	strands := func(v *Vote) bool { return v.Epoch > won.Epoch && v.Epoch <= highest && v.Changes == won.Changes }
 	if !c.Fetch && slices.ContainsFunc(c.Votes, strands) {
 		return Ruling{Remedy: Raise, Epoch: highest}
 	}

@@ -23,6 +23,30 @@ func TestNoHostFinishesBelowItsHighestVote(t *testing.T) {
 	}
 }
 
+func TestAQuorumWaitsForAMemberThatWantsTheSameChangesInALaterEpoch(t *testing.T) {
+	for name, test := range map[string]struct {
+		vote Vote
+		want Remedy
+	}{
+		"a shorter log in the same epoch": {Vote{Epoch: 2, Log: tailOf(0, 0, "a"), Executed: 1}, Finish},
+		"a shorter log":                   {Vote{Epoch: 4, Log: tailOf(0, 0, "a"), Executed: 1}, Raise},
+		"the same log":                    {Vote{Epoch: 4, Log: tailOf(0, 0, "ab"), Executed: 2}, Raise},
+		"other changes":                   {Vote{Epoch: 4, Log: tailOf(0, 0, "ab"), Executed: 2, Changes: "other"}, Finish},
+		"an epoch out of reach":           {Vote{Epoch: 2 + MaxJump, Log: tailOf(0, 0, "a"), Executed: 1}, Finish},
+	} {
+		c := fetching("ab", "ab", "ab")
+		c.Mine = c.Won[0]
+		c.Fetch = false
+		test.vote.Replica = 3
+		c.Votes = append(c.Votes, &test.vote)
+
+		got := c.Decide()
+		if got.Remedy != test.want || (got.Remedy == Raise && got.Epoch != test.vote.Epoch) {
+			t.Errorf("beside a vote for %s, the ruling is %+v, want the remedy %d", name, got, test.want)
+		}
+	}
+}
+
 func TestItTakesFPlusOneVotesToShowThatAStateHasTheHostsLog(t *testing.T) {
 	for listing, logs := range [][]string{{"a", "a", "a"}, {"ab", "a", "a"}, {"ab", "ab", "a"}} {
 		c := fetching(logs...)
