@@ -29,7 +29,7 @@ const (
 	forFinish = "Once you have their votes, run:"
 )
 
-// raiseAdvice matches the command with which a host repeats its vote in the later epoch of another member's.
+// raiseAdvice matches the command with which a host repeats its vote in a later epoch.
 var raiseAdvice = regexp.MustCompile(`This host runs:\n\S+ +(.*)\n`)
 
 // errDisagree means that no host could finish a recovery with the votes that were cast.

@@ -207,15 +207,35 @@ func TestASealThatRaisesTheIntervalSkipsTheEpochsThatTheOldClusterCanReachFirst(
 	})
 }
 
+// crashAcrossACheckpoint stops host 3 at a checkpoint, and the others one batch later, with the value 2 in k.
+func (j *joint) crashAcrossACheckpoint() {
+	for time.Sleep(time.Second); j.Status(0).GetLastExecuted()%8 != 0; time.Sleep(time.Second) {
+		j.submit("alice", "put k 1", "OK")
+	}
+	before := j.crashAfter("put k 2")
+	j.cutPower(3, before, before+1)
+}
+
+func TestALateVoteForALaterEpochIsLeftOutOnceSomebodyHasFinished(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(_ *testing.T, j *joint) {
+		j.crashAcrossACheckpoint()
+		for i := range 3 {
+			j.vote(i, "", "seal", "--set", "ckpt_interval=128")
+		}
+		j.finish(0, exitOK, "put the new state")
+
+		j.vote(3, "", "seal", "--set", "ckpt_interval=128")
+		j.finish(1, exitFailed, "do not vote again")
+		j.ok(os.Remove(j.path(3, "vote")))
+		j.finish(1, exitOK, "put the new state")
+	})
+}
+
 func TestAQuorumDoesNotLeaveBehindAHostWhoseShorterLogSkipsMoreEpochs(t *testing.T) {
 	longtest.Slow(t)
 	withJoint(t, func(_ *testing.T, j *joint) {
-		// Host 3 stops at a checkpoint, and the others one batch later.
-		for time.Sleep(time.Second); j.Status(0).GetLastExecuted()%8 != 0; time.Sleep(time.Second) {
-			j.submit("alice", "put k 1", "OK")
-		}
-		before := j.crashAfter("put k 2")
-		j.cutPower(3, before, before+1)
+		j.crashAcrossACheckpoint()
 		for i := range 4 {
 			j.vote(i, "", "seal", "--set", "ckpt_interval=128")
 		}

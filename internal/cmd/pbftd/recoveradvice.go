@@ -101,13 +101,18 @@ func (a *adviser) raise() {
 	if c.Mine != nil && c.Mine.Epoch < a.ruling.Epoch {
 		a.say("This host runs:")
 	} else {
-		a.say("For example:")
+		a.say("For example, they run:")
 	}
 	a.sayVote(a.voted.command())
 
-	if c.Won != nil && c.Won[0].Epoch < c.Record.Epoch {
+	switch {
+	case c.Won == nil:
+	case c.Won[0].Epoch < c.Record.Epoch:
 		a.say("This host has voted for epoch %d. If a quorum has already finished with epoch %d, get its configuration "+
 			"instead (\"If you missed a recovery\" in docs/recovery.md).", c.Record.Epoch, c.Won[0].Epoch)
+	default:
+		a.say("But ask the others first. If somebody has already finished with epoch %d, do not vote again: "+
+			"leave out the votes for later epochs, and finish.", c.Won[0].Epoch)
 	}
 }
 

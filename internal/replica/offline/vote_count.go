@@ -108,7 +108,7 @@ func (c *Count) Decide() Ruling {
 	}
 
 	// A member that wants the same changes in a later epoch could not follow. Even a first vote can be such a vote,
-	// because its epoch depends on where the log ends. It can be left out, so it only delays.
+	// because its epoch depends on where the log ends. The vote can be left out, so it only delays.
 	highest := c.highestEpoch()
 	strands := func(v *Vote) bool { return v.Epoch > won.Epoch && v.Epoch <= highest && v.Changes == won.Changes }
 	if !c.Fetch && slices.ContainsFunc(c.Votes, strands) {
