@@ -94,6 +94,29 @@ func TestAReplicaThatWasKilledWhileCreatingItsDirectoryIsToldToBorrow(t *testing
 	})
 }
 
+func TestOnlyDataThatCannotBeHalfCreatedIsCalledDamaged(t *testing.T) {
+	longtest.Slow(t)
+	withJoint(t, func(_ *testing.T, j *joint) {
+		j.saveState()
+		j.halt()
+		remove := func(i int, name string) { j.ok(os.RemoveAll(filepath.Join(j.DataDir(i), name))) }
+		const incomplete = "own data is incomplete"
+
+		remove(1, "state")
+		j.vote(1, "own data is damaged", "seal", j.DataDir(0))
+		remove(2, "log")
+		j.vote(2, "own data is damaged", "seal", j.DataDir(0))
+
+		remove(3, "state")
+		remove(3, "log")
+		j.vote(3, incomplete, "seal", j.DataDir(0))
+		empty, err := state.Open(state.Options{Dir: filepath.Join(j.DataDir(3), "state")})
+		j.ok(err)
+		j.ok(empty.Close())
+		j.vote(3, incomplete, "seal", j.DataDir(0))
+	})
+}
+
 func TestAQuorumOfOldSnapshotsDropsAnswersOnlyIfToldTo(t *testing.T) {
 	longtest.Slow(t)
 	withJoint(t, func(_ *testing.T, j *joint) {

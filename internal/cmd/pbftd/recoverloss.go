@@ -2,8 +2,11 @@ package pbftd
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -13,6 +16,8 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/server/storage"
+	"github.com/pbft-go/pbft/server/storage/file"
+	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
 // This file puts the ballots and this host's data before the rules in package offline, and reports what would be lost.
@@ -87,12 +92,28 @@ func (r *recovery) ownLog(cluster crypto.ClusterID, others ...*offline.Tail) *of
 func (r *recovery) warnOfOwnDamage() {
 	switch agreed, _ := storage.Agreed(r.live); {
 	case agreed == nil || r.damaged == nil:
+	case r.mayBeHalfCreated():
+		r.warnAll([]string{"this host's own data is incomplete, so the new state was not compared with this host's log. " +
+			"That is harmless if its replica was killed while creating the directory. If the files were deleted, " +
+			"the state may lack requests that this host has answered"})
 	case r.heldLog == nil:
 		r.warnAll([]string{"this host's own data is damaged, so the new state was not compared with this host's log, " +
 			"and may lack requests that this host has answered"})
 	default:
 		r.warnAll([]string{"this host's own data is damaged, so the state was compared only with what is readable of it"})
 	}
+}
+
+// mayBeHalfCreated reports whether this host's directory has neither a log nor a saved state. A replica that is killed
+// during its first start leaves it so.
+func (r *recovery) mayBeHalfCreated() bool {
+	if logged, err := wal.Exists(file.ReadOnly(), filepath.Join(r.live, "log")); logged || err != nil {
+		return false
+	}
+	if r.held.Cluster == (crypto.ClusterID{}) { // The state could not be opened.
+		return errors.Is(r.damaged, fs.ErrNotExist)
+	}
+	return r.heldLog != nil && r.held.Saved == 0
 }
 
 // encodeHeldTail returns the encoded tail of this host's own log, or nil if it has none.
