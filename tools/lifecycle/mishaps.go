@@ -89,21 +89,12 @@ func (r *run) changePrimaryBeside(ctx context.Context, s *step, stray int) error
 	}
 	defer p.Kill()
 
-	if err := r.submit(ctx, m, s.number, commandClient); err != nil {
-		return err
-	}
-	before, err := r.await(ctx, m, func(all []*observation) string {
-		if status := all[0].status; status.State != cluster.Normal || status.Primary == stray {
-			return "the replicas have no primary"
-		}
-		return ""
-	})
+	// The cluster may need the primary for its quorum, but one that has proposed gives up its view when it restarts.
+	proposed, err := r.makePrimaryPropose(ctx, s, stray)
 	if err != nil {
 		return err
 	}
-
-	// The cluster may need the primary for its quorum, but one that has proposed gives up its view when it restarts.
-	old := before[0].status
+	old := proposed.status
 	if err := r.stop(ctx, m, true, old.Primary); err != nil {
 		return err
 	}
@@ -121,6 +112,33 @@ func (r *run) changePrimaryBeside(ctx context.Context, s *step, stray int) error
 		return ""
 	})
 	return err
+}
+
+// makePrimaryPropose submits writes until one begins and ends in the same view, whose primary has therefore proposed.
+// It returns what a replica reports in that view.
+func (r *run) makePrimaryPropose(ctx context.Context, s *step, stray int) (last *observation, err error) {
+	err = cluster.Poll(ctx, pollInterval, r.patience, func() (string, error) {
+		if err := r.submit(ctx, s.after, s.number, commandClient); err != nil {
+			return "", err
+		}
+		all, err := r.await(ctx, s.after, func(all []*observation) string {
+			if status := all[0].status; status.State != cluster.Normal || status.Primary == stray {
+				return "the replicas have no primary"
+			}
+			return ""
+		})
+		if err != nil {
+			return "", err
+		}
+
+		before := last
+		last = all[0]
+		if before == nil || before.status.View != last.status.View {
+			return "the view changes during every write", nil
+		}
+		return "", nil
+	})
+	return last, err
 }
 
 // follow gives a host the votes with which the others have finished, runs a command on it, and starts its replica.
