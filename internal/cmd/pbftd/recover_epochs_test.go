@@ -209,9 +209,11 @@ func TestASealThatRaisesTheIntervalSkipsTheEpochsThatTheOldClusterCanReachFirst(
 
 // crashAcrossACheckpoint stops host 3 at a checkpoint, and the others one batch later, with the value 2 in k.
 func (j *joint) crashAcrossACheckpoint() {
-	for time.Sleep(time.Second); j.Status(0).GetLastExecuted()%8 != 0; time.Sleep(time.Second) {
+	time.Sleep(time.Second) // On the fake clock, this lets all replicas catch up.
+	for range 8 - j.Status(0).GetLastExecuted()%8 {
 		j.submit("alice", "put k 1", "OK")
 	}
+
 	before := j.crashAfter("put k 2")
 	j.cutPower(3, before, before+1)
 }

@@ -2,9 +2,7 @@ package pbftd
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -110,10 +108,7 @@ func (r *recovery) mayBeHalfCreated() bool {
 	if logged, err := wal.Exists(file.ReadOnly(), filepath.Join(r.live, "log")); logged || err != nil {
 		return false
 	}
-	if r.held.Cluster == (crypto.ClusterID{}) { // The state could not be opened.
-		return errors.Is(r.damaged, fs.ErrNotExist)
-	}
-	return r.heldLog != nil && r.held.Saved == 0
+	return r.lacksState() || (r.heldLog != nil && r.held.Saved == 0)
 }
 
 // encodeHeldTail returns the encoded tail of this host's own log, or nil if it has none.
@@ -207,7 +202,8 @@ func describeLoss(loss offline.Loss) string {
 		return fmt.Sprintf("replica %d says that it had accepted a batch %d, which this state may lack", v.Replica, first)
 	}
 
-	text := fmt.Sprintf("this host's own data goes on to batch %d, and the state may lack batch %d", last, first)
+	text := fmt.Sprintf("this host's own data goes on to batch %d or further, and the state may lack batch %d",
+		last, first)
 	if loss.Forked {
 		text = fmt.Sprintf("this host's own batch %d is not in the state: either the state has been altered, or the "+
 			"cluster has two histories", first)

@@ -70,11 +70,16 @@ func (r *recovery) checkHasData() error {
 		return fmt.Errorf("there is no data in %s; check the working directory and --data-dir", r.live)
 	}
 
-	opened := r.held.Cluster != crypto.ClusterID{}
-	if !opened && errors.Is(r.damaged, fs.ErrNotExist) {
+	if r.lacksState() {
 		return fmt.Errorf("the state in %s is missing or incomplete", r.live)
 	}
 	return nil
+}
+
+// lacksState reports whether the state in this replica's directory could not be opened because files are missing.
+func (r *recovery) lacksState() bool {
+	opened := r.held.Cluster != crypto.ClusterID{}
+	return !opened && errors.Is(r.damaged, fs.ErrNotExist)
 }
 
 // seal prepares the next epoch from the data in o.Dir, and votes for it.
