@@ -30,8 +30,10 @@ func (p *program) certsCommand() *cobra.Command {
 standard output), for use with curl --cacert FILE or grpcurl -cacert FILE. It accepts
 only certificates that come from the replica's key and are restricted to its host.
 Run it again whenever a replica is added, moves or changes its key. All voters must
-answer, unless --partial or --replica is given.`,
-		Args: cli.Args(0, 1, "one file"),
+answer, unless --partial or --replica is given. On a host without an administrator's
+key, certs uses the replica's key.`,
+		Args:   cli.Args(0, 1, "one file"),
+		PreRun: func(*cobra.Command, []string) { p.options.defaultToHostKey() },
 	}
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = p.withQuorum(func(ctx context.Context, c *cluster, args []string) error {

@@ -90,7 +90,7 @@ func TestAnOperatorNeedsOnlyTheReplicasKey(t *testing.T) {
 	}
 
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(r.want(t, exitOK, "certs")))
+	roots.AppendCertsFromPEM([]byte(r.hostOf(t, 2).want(t, exitOK, "certs")))
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	defer transport.CloseIdleConnections()
 	metrics := func(replica int, token string) int {

@@ -63,22 +63,23 @@ func TestAReplicasKeyWithAGrantSeesAllReplicas(t *testing.T) {
 	})
 }
 
+// hostOf returns a directory like that of an operator, which holds only the configuration and the key of replica i.
+func (r *running) hostOf(t *testing.T, i int) *running {
+	t.Helper()
+	host := &running{Cluster: r.Cluster, file: filepath.Join(t.TempDir(), "pbft.yaml")}
+	for from, to := range map[string]string{r.file: "pbft.yaml", r.Keys[i]: "replica.pem"} {
+		if err := os.WriteFile(filepath.Join(filepath.Dir(host.file), to), sure(os.ReadFile(from)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return host
+}
+
 func TestAnOperatorWaitsUntilItIsSafeToRestartTheNextReplica(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "durability: disk")
-
-		// The host has only its own key, and the command finds it.
-		host := &running{Cluster: r.Cluster, file: filepath.Join(t.TempDir(), "pbft.yaml")}
-		for from, to := range map[string]string{r.file: "pbft.yaml", r.Keys[2]: "replica.pem"} {
-			text, err := os.ReadFile(from)
-			if err == nil {
-				err = os.WriteFile(filepath.Join(filepath.Dir(host.file), to), text, 0o600)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
+		host := r.hostOf(t, 2)
 
 		r.StopReplica(2)
 		host.wants(t, exitFailed, "replica 2 does not answer", "status", "--wait", "--timeout=20s")
