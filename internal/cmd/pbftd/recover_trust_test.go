@@ -191,6 +191,10 @@ func TestALongerHistoryDoesNotContainAShorterOne(t *testing.T) {
 			j.vote(i, "", "seal")
 		}
 		j.finish(1, exitFailed, "replica 0 says that it had committed another batch")
+		report := j.refusal(1)
+		if before, _, _ := strings.Cut(report, "start the replicas"); !strings.Contains(before, `"Two histories"`) {
+			t.Errorf("want a warning before the advice that could replace the survivor's state:\n%s", report)
+		}
 
 		held, _, err := offline.ExamineLog(j.DataDir(0))
 		j.ok(err, offline.NoteHalt(j.DataDir(0), held.Committed))

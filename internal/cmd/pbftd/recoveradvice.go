@@ -94,30 +94,38 @@ func (a *adviser) follow() {
 	}
 }
 
+// raise says how to arrive at one epoch. If somebody has finished, another vote would split the quorum and could not be
+// taken back, so that warning comes before the command.
 func (a *adviser) raise() {
 	c := a.count
-	a.say("The votes are for different epochs, and no host can finish below its highest vote. "+
-		"Those that have voted for an earlier epoch repeat their command with --epoch %d.", a.ruling.Epoch)
+	a.say("The votes are for different epochs, and no host can finish below its highest vote.")
+
+	switch {
+	case c.Won == nil:
+	case c.Won[0].Epoch < c.Record.Epoch:
+		a.say("This host has voted for epoch %d. First ask whether a quorum has already finished with epoch %d. If so, "+
+			"get its configuration (\"If you missed a recovery\" in docs/recovery.md), and ignore the steps below.",
+			c.Record.Epoch, c.Won[0].Epoch)
+	default:
+		a.say("First ask whether anybody has already finished with epoch %d. If so, do not vote again: "+
+			"leave out the votes for later epochs, finish, and ignore the steps below.", c.Won[0].Epoch)
+	}
+
+	a.say("Those that have voted for an earlier epoch repeat their command with --epoch %d.", a.ruling.Epoch)
 	if c.Mine != nil && c.Mine.Epoch < a.ruling.Epoch {
 		a.say("This host runs:")
 	} else {
 		a.say("For example, they run:")
 	}
 	a.sayVote(a.voted.command())
-
-	switch {
-	case c.Won == nil:
-	case c.Won[0].Epoch < c.Record.Epoch:
-		a.say("This host has voted for epoch %d. If a quorum has already finished with epoch %d, get its configuration "+
-			"instead (\"If you missed a recovery\" in docs/recovery.md).", c.Record.Epoch, c.Won[0].Epoch)
-	default:
-		a.say("But ask the others first. If somebody has already finished with epoch %d, do not vote again: "+
-			"leave out the votes for later epochs, and finish.", c.Won[0].Epoch)
-	}
 }
 
 // converge says how to arrive at equal logs.
 func (a *adviser) converge() {
+	if slices.ContainsFunc(a.ruling.Losses, func(l offline.Loss) bool { return l.Forked }) {
+		a.say(`First see "Two histories" in docs/recovery.md, because the steps below may keep the wrong history.`)
+	}
+
 	c := a.count
 	restarts := a.ruling.Remedy == offline.Restart
 	if restarts {
@@ -147,8 +155,4 @@ func (a *adviser) converge() {
 	a.sayVote("recover seal COPY")
 	a.say("If a host refuses that copy, try its data instead. If every copy is refused, take the one that needs " +
 		"--accept-loss on the fewest hosts.")
-
-	if slices.ContainsFunc(a.ruling.Losses, func(l offline.Loss) bool { return l.Forked }) {
-		a.say(`But first see "Two histories" in docs/recovery.md, because the longer history may be the wrong one.`)
-	}
 }
