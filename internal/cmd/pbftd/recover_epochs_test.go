@@ -228,10 +228,7 @@ func TestALateVoteForALaterEpochIsLeftOutOnceSomebodyHasFinished(t *testing.T) {
 		j.finish(0, exitOK, "put the new state")
 
 		j.vote(3, "", "seal", "--set", "ckpt_interval=128")
-		report := j.refusal(1)
-		if before, _, _ := strings.Cut(report, "NAME.vote"); !strings.Contains(before, "do not vote again") {
-			t.Errorf("want a warning before the command that would split the quorum:\n%s", report)
-		}
+		j.warnsBefore(1, "do not vote again", "NAME.vote")
 		j.ok(os.Remove(j.path(3, "vote")))
 		j.finish(1, exitOK, "put the new state")
 	})

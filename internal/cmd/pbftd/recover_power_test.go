@@ -115,6 +115,15 @@ func (j *joint) refusal(i int) string {
 	return b.stderr.String()
 }
 
+// warnsBefore checks that a failing finish prints a warning before the advice that it qualifies.
+func (j *joint) warnsBefore(i int, warning, advice string) {
+	j.t.Helper()
+	report := j.refusal(i)
+	if before, _, found := strings.Cut(report, advice); !found || !strings.Contains(before, warning) {
+		j.t.Errorf("host %d: want %q, and then %q:\n%s", i, warning, advice, report)
+	}
+}
+
 // advised returns the arguments of the command with the given word that a failing finish recommends to host i, and the
 // replica whose data it recommends, or -1.
 func (j *joint) advised(i int, word string) (args []string, lender int) {
@@ -123,6 +132,9 @@ func (j *joint) advised(i int, word string) (args []string, lender int) {
 	match := regexp.MustCompile(`recover (seal.*` + word + `.*) >NAME.vote`).FindStringSubmatch(report)
 	if match == nil {
 		j.t.Fatalf("want a refusal that recommends %s:\n%s", word, report)
+	}
+	if strings.Contains(report, "Two histories") {
+		j.t.Errorf("logs that merely end at different batches are taken for two histories:\n%s", report)
 	}
 
 	lender = -1

@@ -187,14 +187,15 @@ func TestALongerHistoryDoesNotContainAShorterOne(t *testing.T) {
 
 		j.refuses(0, "two histories", "seal", j.DataDir(1), "--borrowed")
 		j.refuses(0, "repeat with --accept-loss", "seal", j.DataDir(1), "--borrowed")
-		for i := range 4 {
+		for i := range 3 {
 			j.vote(i, "", "seal")
 		}
+		j.warnsBefore(1, `"Two histories"`, "let them catch up")
+
+		j.vote(3, "", "seal")
 		j.finish(1, exitFailed, "replica 0 says that it had committed another batch")
-		report := j.refusal(1)
-		if before, _, _ := strings.Cut(report, "start the replicas"); !strings.Contains(before, `"Two histories"`) {
-			t.Errorf("want a warning before the advice that could replace the survivor's state:\n%s", report)
-		}
+		j.warnsBefore(1, `"Two histories"`, "let them catch up")
+		j.warnsBefore(0, `"Two histories"`, "finish --fetch")
 
 		held, _, err := offline.ExamineLog(j.DataDir(0))
 		j.ok(err, offline.NoteHalt(j.DataDir(0), held.Committed))

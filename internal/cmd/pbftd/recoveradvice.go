@@ -1,6 +1,7 @@
 package pbftd
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -46,7 +47,7 @@ func (a *adviser) advise(seals bool) error {
 
 	switch remedy := a.ruling.Remedy; {
 	case remedy == offline.Fetch:
-		a.follow()
+		a.follow(seals)
 		return a.conclude()
 	case remedy == offline.Collect:
 		a.say("Ask for the missing votes.")
@@ -85,8 +86,15 @@ func (a *adviser) fetchFlag() string {
 	return " --fetch"
 }
 
-func (a *adviser) follow() {
-	a.say("A quorum agrees on another state. Only this host has more to do. To follow the quorum, add --fetch:")
+func (a *adviser) follow(seals bool) {
+	if seals && isUnconfirmed(a.count) {
+		a.say("A quorum agrees on another state, but the votes do not show whether it continues this host's history. " +
+			`If finish reports two histories on the other hosts, see "Two histories" in docs/recovery.md. ` +
+			"Otherwise, follow the quorum by adding --fetch:")
+	} else {
+		a.say("A quorum agrees on another state. Only this host has more to do. To follow the quorum, add --fetch:")
+	}
+
 	if a.acceptLoss {
 		a.sayFinish(" --fetch --accept-loss")
 	} else {
@@ -122,8 +130,9 @@ func (a *adviser) raise() {
 
 // converge says how to arrive at equal logs.
 func (a *adviser) converge() {
-	if slices.ContainsFunc(a.ruling.Losses, func(l offline.Loss) bool { return l.Forked }) {
-		a.say(`First see "Two histories" in docs/recovery.md, because the steps below may keep the wrong history.`)
+	if a.seesTwoHistories() {
+		a.say(`The cluster may have two histories, so read "Two histories" in docs/recovery.md before you start any ` +
+			"replica. The steps below may keep the wrong history, and overwrite the other.")
 	}
 
 	c := a.count
@@ -155,4 +164,24 @@ func (a *adviser) converge() {
 	a.sayVote("recover seal COPY")
 	a.say("If a host refuses that copy, try its data instead. If every copy is refused, take the one that needs " +
 		"--accept-loss on the fewest hosts.")
+}
+
+// seesTwoHistories reports whether the logs contradict each other. The ruling says so only if it had a quorum's state
+// to compare them with.
+func (a *adviser) seesTwoHistories() bool {
+	if a.count.Won != nil {
+		return slices.ContainsFunc(a.ruling.Losses, func(l offline.Loss) bool { return l.Forked })
+	}
+
+	var logs []*offline.Tail
+	for _, v := range a.count.Votes {
+		logs = append(logs, v.Log)
+	}
+
+	// A vote lists only some batches, but this host can look up the others in its own data.
+	own := cmp.Or(a.ownLog(a.own.ClusterID, logs...), a.count.Mine.Log)
+	return slices.ContainsFunc(logs, func(log *offline.Tail) bool {
+		_, diverges := own.Diverges(log)
+		return diverges
+	})
 }

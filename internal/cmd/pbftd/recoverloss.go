@@ -215,14 +215,20 @@ func describeLoss(loss offline.Loss) string {
 	return strings.Join(lines, "\n    ")
 }
 
+// isUnconfirmed reports whether this host cannot tell that the quorum's state continues its own history.
+func isUnconfirmed(c *offline.Count) bool {
+	hasState := c.Mine != nil && c.Mine.State == c.Won[0].State
+	confirms := func(v *offline.Vote) bool { return v.Log.Confirms(c.Held) }
+	return c.Held != nil && !hasState && !slices.ContainsFunc(c.Won, confirms)
+}
+
 // reportTrust says on whose word the state of a quorum's seal rests.
 func (r *recovery) reportTrust(c *offline.Count, voters []*ballot) {
 	if voters[0].plan.restores() || voters[0].reach.origin == importedData {
 		return
 	}
 
-	confirms := func(v *offline.Vote) bool { return v.Log.Confirms(c.Held) }
-	if c.Held != nil && !slices.ContainsFunc(c.Won, confirms) && (c.Mine == nil || c.Mine.State != c.Won[0].State) {
+	if isUnconfirmed(c) {
 		r.warnAll([]string{fmt.Sprintf("you are trusting the quorum that its state continues this host's history, which "+
 			"ends with batch %d; the votes do not list that batch", c.Held.Committed)})
 	}
