@@ -139,7 +139,7 @@ func (s *Server) orderGroup(ctx context.Context, o *order, numbers []uint64) (n 
 // place among the waiters first, so that a group for which there is no room is refused before it can be ordered.
 func (s *Server) awaitUse(ctx context.Context, o *order, number uint64, begin func() error) (agreement, error) {
 	key := waitKey{client: o.client, number: number}
-	w, ok := s.collector.waitLocally(key)
+	w, ok := s.collector.waitLocally(key, o.group.Session)
 	if !ok {
 		return agreement{}, errTooManyWaiters
 	}

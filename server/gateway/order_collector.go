@@ -54,7 +54,7 @@ type waitKey struct {
 // waiter is one caller. All fields except the channels are guarded by the collector's mutex.
 type waiter struct {
 	key     waitKey
-	session uint64 // session is the session that replies must have, or 0 for any.
+	session uint64 // session is the caller's session, which replies must have, or 0 for any.
 	query   bool   // query is set if NOT_EXECUTED counts as an answer.
 	local   bool   // local is set if the caller waits for this replica alone to use the number, under any session.
 	votes   []vote // votes holds at most one vote per replica.
@@ -109,8 +109,8 @@ func (c *collector) wait(client string, session, number uint64, query bool) (*wa
 }
 
 // waitLocally is like wait, for a caller that needs no replies. Its answer has no value, and names no replicas.
-func (c *collector) waitLocally(key waitKey) (*waiter, bool) {
-	return c.add(&waiter{key: key, local: true})
+func (c *collector) waitLocally(key waitKey, session uint64) (*waiter, bool) {
+	return c.add(&waiter{key: key, session: session, local: true})
 }
 
 func (c *collector) add(w *waiter) (*waiter, bool) {
@@ -196,6 +196,9 @@ func (w *waiter) conclude(a agreement) {
 // announce passes on the results of a block that this replica has executed. It answers the local waiters, and tells the
 // callers whose numbers another session has just used. Their requests were dropped as duplicates, so no replica will
 // reply unless it is asked.
+//
+// Another session's duplicate answers no local waiter. It does not say who has used the number, and that may be the
+// waiter's own group, in a block that was announced before the wait began.
 func (c *collector) announce(client string, session uint64, results []request.Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,7 +210,7 @@ func (c *collector) announce(client string, session uint64, results []request.Re
 		for _, w := range c.waiters[waitKey{client: client, number: results[i].Number}] {
 			used := results[i].Status == request.StatusOK || idempotency.VerdictOf(&results[i]).Code != 0
 			switch {
-			case w.local:
+			case w.local && (used || w.session == session):
 				w.conclude(agreement{session: session, result: results[i]})
 			case used && w.session != session:
 				w.taken.Ring()

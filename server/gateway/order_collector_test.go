@@ -116,6 +116,32 @@ func TestCollectorAnswersEverybodyWhoWaits(t *testing.T) {
 	}
 }
 
+// A group may begin to wait for a number just after it has won it, and hear first of a later group that has lost it.
+func TestAnotherGroupsRejectionDoesNotSayWhoHasUsedANumber(t *testing.T) {
+	const own, other = 5, 6
+	for _, test := range []struct {
+		name     string
+		session  uint64
+		status   request.Status
+		answered bool
+	}{
+		{"the group has won", own, request.StatusOK, true},
+		{"the group has lost", own, request.StatusRejected, true},
+		{"the group's number was closed", own, request.StatusExpired, true},
+		{"another has won", other, request.StatusOK, true},
+		{"another has lost", other, request.StatusRejected, false},
+		{"another came after the number was closed", other, request.StatusExpired, false},
+	} {
+		c := newCollector(testCluster, 4, 4)
+		w, _ := c.waitLocally(waitKey{client: "a", number: 7}, own)
+		c.announce("a", test.session, []request.Result{{N: 3, Number: 7, Status: test.status}})
+
+		if answered := len(w.done) > 0; answered != test.answered {
+			t.Errorf("%s: answered is %v, want %v", test.name, answered, test.answered)
+		}
+	}
+}
+
 func TestCollectorCopiesWhatItKeeps(t *testing.T) {
 	k := newCollector(testCluster, 4, 4)
 	w, _ := k.wait("a", 5, 7, false)
