@@ -42,7 +42,7 @@ import (
 const maxSteps = (maxHost - minReplicas) / maxReplicas
 
 // defaultRelease is the release from which upgrades start, unless -release names another.
-const defaultRelease = "0.10"
+const defaultRelease = "0.11"
 
 type options struct {
 	seeds, first    uint64

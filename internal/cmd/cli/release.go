@@ -9,7 +9,7 @@ import (
 const (
 	modulePath = "github.com/pbft-go/pbft"
 	// latestRelease is the version of the newest release in CHANGELOG.md.
-	latestRelease = "0.10.0"
+	latestRelease = "0.11.0"
 )
 
 // "make release" sets these variables with the linker's -X flag. It does not use the go command's own record of the
