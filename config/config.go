@@ -76,7 +76,8 @@ type Config struct {
 	Joining []string
 
 	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of the application's
-	// rules. Both are 0 in a cluster that has never raised them.
+	// rules. A file without rules_version stands for the rules of the earliest clusters, but never founds a cluster with
+	// those (docs/configuration.md).
 	RulesVersion uint64
 	AppVersion   uint64
 
@@ -163,6 +164,9 @@ type Config struct {
 
 	// Notes describes the values that were adjusted during validation. It is meant for the log.
 	Notes []string
+
+	// omitted maps each single-valued key that the file lacks to the value that it got instead.
+	omitted map[string]string
 }
 
 // Values of ClientAuth.

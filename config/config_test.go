@@ -71,6 +71,7 @@ func TestTheOriginalSampleLoads(t *testing.T) {
 	want.SyncInterval = 5 * time.Second
 	want.Pipeline, want.Depth = 30, diskDepth
 	want.ClusterID = c.ClusterID
+	want.omitted = c.omitted
 	want.Notes = []string{"pipeline was lowered from 32 to 30, " +
 		"which is the window of 40 batches minus one checkpoint interval"}
 	if !reflect.DeepEqual(c, want) {
@@ -177,7 +178,8 @@ func TestPrintedConfigurationReadsBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := parse(t, string(out))
-		c.Notes = nil // The printed values are already adjusted, so parsing them produces no notes.
+		c.Notes = nil         // The printed values are already adjusted, so parsing them produces no notes.
+		c.omitted = d.omitted // The printed file spells out the defaults.
 		if !reflect.DeepEqual(c, d) {
 			t.Errorf("parsing the printed configuration\n%s\ngot  %+v\nwant %+v", out, d, c)
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/internal/base/phrase"
 )
 
-// foundingMark matches the comment that limits the founding of a cluster, and captures the date. It is not a setting,
-// because the clients that are built on earlier releases refuse a file with a setting that they do not know.
+// foundingMark matches the comment that limits the founding of a cluster, and captures the date. It is a comment
+// because the files of existing clusters have it in that form.
 var foundingMark = regexp.MustCompile(`(?im)(?:^|\r)[ \t]*#[ \t]*` + phrase.FoundUntil + `\b:?([^\r\n]*)`)
 
 // FoundingMark returns the line of a configuration file that sets [Config.FoundUntil] to the given day.

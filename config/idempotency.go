@@ -1,7 +1,6 @@
 package config
 
 import (
-	"slices"
 	"strconv"
 	"time"
 
@@ -25,12 +24,6 @@ func (k retention) text() string { return strconv.FormatInt(int64(*k.field/time.
 
 func (c *Config) keyLimits() rules.KeyLimits {
 	return rules.KeyLimits{Retention: c.IdempotencyRetention, Memory: c.IdempotencyMemory}
-}
-
-// omitsKeyLimit reports whether name is a setting for idempotency keys that has its default.
-func (c *Config) omitsKeyLimit(name string) bool {
-	changed := slices.ContainsFunc(c.keyLimits().Values(), func(v rules.Value) bool { return v.Name == name })
-	return !changed && (name == rules.KeyRetentionName || name == rules.KeyMemoryName)
 }
 
 // checkKeyLimits refuses the settings for idempotency keys under rules that have no such keys.

@@ -80,6 +80,7 @@ func (p *parser) parse(data []byte) (*Config, error) {
 	}
 
 	p.config.readJoining(p.text)
+	p.noteOmitted()
 	return p.config, nil
 }
 
@@ -165,5 +166,5 @@ func (p *parser) syntax(text []byte, err error) {
 var local []byte
 
 // Local returns the text of a configuration file for a cluster on this machine, for users who do not have one yet.
-// It lists only addresses, so append a rules_version for a new cluster.
+// It lists only addresses.
 func Local() []byte { return local }

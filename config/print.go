@@ -40,38 +40,8 @@ func (c *Config) YAML() ([]byte, error) {
 	}
 	add(root, keyReplyHosts, list(c.AllowReplyHosts))
 	add(root, keyPublicHosts, list(c.PublicHosts))
-	misc := &yaml.Node{Kind: yaml.MappingNode}
-	for _, k := range keysOf(c) {
-		if k.name == "depth" && !c.FixedDepth {
-			continue // Writing the key would set FixedDepth when the file is read back.
-		}
-		v := plain(k.kind.text())
-		switch k.kind.(type) {
-		case name, path, address:
-			v = str(v.Value)
-		case owners:
-			if v = str(c.settings().Organisations); v.Value == "" {
-				continue
-			}
-		case version, optOut:
-			if v.Value == k.defaultValue {
-				continue // Earlier releases do not know the key, and must be able to read the file.
-			}
-		}
-		if (k.name == rules.AdminQuorumName && c.AdminQuorum <= 1) || (k.name == keyReplyPolicy && v.Value != ReplyListed) {
-			continue // Earlier releases do not know these keys either.
-		}
-		if c.omitsKeyLimit(k.name) {
-			continue // Nor do they know these.
-		}
-		v.LineComment = k.note
-		if rest, ok := strings.CutPrefix(k.name, keyMisc+"."); ok {
-			add(misc, rest, v)
-		} else {
-			add(root, k.name, v)
-		}
-	}
-	add(root, keyMisc, misc)
+	c.addSingleValues(root)
+
 	var out bytes.Buffer
 	enc := yaml.NewEncoder(&out)
 	enc.SetIndent(2)
@@ -79,6 +49,50 @@ func (c *Config) YAML() ([]byte, error) {
 		return nil, fmt.Errorf("cannot encode the configuration: %w", err)
 	}
 	return c.markFounding(c.MarkJoining(out.Bytes())), enc.Close()
+}
+
+// addSingleValues adds the keys in the table of keys to a mapping.
+func (c *Config) addSingleValues(root *yaml.Node) {
+	// A program may have set these fields to zero, which stands for their defaults but is not valid in a file.
+	effective := *c
+	effective.AdminQuorum = max(c.AdminQuorum, 1)
+	effective.IdempotencyRetention = c.keyLimits().WithDefaults().Retention
+	effective.IdempotencyMemory = c.keyLimits().WithDefaults().Memory
+	effective.Organisations = c.settings().Organisations
+
+	misc := &yaml.Node{Kind: yaml.MappingNode}
+	for _, k := range keysOf(&effective) {
+		if effective.leavesOut(k.name) {
+			continue
+		}
+
+		v := plain(k.kind.text())
+		switch k.kind.(type) {
+		case name, path, address, owners:
+			v = str(v.Value)
+		}
+		v.LineComment = k.note
+
+		if rest, ok := strings.CutPrefix(k.name, keyMisc+"."); ok {
+			add(misc, rest, v)
+		} else {
+			add(root, k.name, v)
+		}
+	}
+	add(root, keyMisc, misc)
+}
+
+// leavesOut reports whether the absence of a key means something that none of its values would.
+func (c *Config) leavesOut(name string) bool {
+	switch name {
+	case "depth":
+		return !c.FixedDepth
+	case rules.OrganisationsName:
+		return c.Organisations == ""
+	case rules.RulesVersionName: // Only a file that names version 0 may found a cluster with it.
+		return c.RulesVersion == 0 && c.Omits(name)
+	}
+	return false
 }
 
 // list returns a YAML list with one line per item.

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,12 +25,10 @@ func withAdmins(admins ...int) string {
 	return text
 }
 
-func TestAnAdminQuorumOf1IsLeftOut(t *testing.T) {
+func TestAnAdminQuorumOf1IsLeftOutOfTheDigest(t *testing.T) {
 	absent, one := parse(t, withAdmins(0, 1)), parse(t, withAdmins(0, 1)+"admin_quorum: 1\n")
-	text, err := one.YAML()
-	if err != nil || one.Digest() != absent.Digest() || one.RulesVersion != 0 ||
-		bytes.Contains(text, []byte("admin_quorum")) {
-		t.Errorf("admin_quorum 1 appears in the digest, the version or the file: %v\n%s", err, text)
+	if one.Digest() != absent.Digest() || one.RulesVersion != 0 {
+		t.Error("admin_quorum 1 appears in the digest or the version")
 	}
 }
 

@@ -70,11 +70,6 @@ func (c *Config) WithShared(settings []byte) (*Config, error) {
 	return &next, nil
 }
 
-// Present is the former name of [Config.NumReplicas].
-//
-// Deprecated: Use NumReplicas.
-func (c *Config) Present() int { return c.NumReplicas() }
-
 // NumReplicas returns the number of replicas, not counting those that have been removed.
 func (c *Config) NumReplicas() (n int) {
 	for i := range c.Nodes {
@@ -134,6 +129,7 @@ func (c *Config) SetAgreed(name, value string) error {
 			return err
 		}
 		c.RulesVersion = c.versions().Rules
+		c.noteChosen(name)
 		return nil
 	}
 	return fmt.Errorf("%q is not one of the values that all replicas agree on, which are %s",

@@ -38,7 +38,7 @@ func TestSharedValuesReplaceThoseOfAFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.MaxClients != 20000 || got.Present() != 5 || !got.Nodes[0].Removed || got.Nodes[4] != next.Nodes[4] ||
+	if got.MaxClients != 20000 || got.NumReplicas() != 5 || !got.Nodes[0].Removed || got.Nodes[4] != next.Nodes[4] ||
 		got.MaxPending != 6*256 {
 		t.Errorf("WithShared = %+v, want the new nodes and max_clients, and max_pending raised to fit", got)
 	}

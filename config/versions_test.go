@@ -1,17 +1,15 @@
 package config
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 	"testing"
 )
 
-func TestVersion0IsLeftOut(t *testing.T) {
+func TestVersion0IsLeftOutOfTheDigest(t *testing.T) {
 	absent, zero := parse(t, nodesOnly(4)), parse(t, nodesOnly(4)+"rules_version: 0\napp_version: 0\n")
-	text, err := zero.YAML()
-	if err != nil || zero.Digest() != absent.Digest() || bytes.Contains(text, []byte("_version")) {
-		t.Errorf("version 0 appears in the digest or in the file: %v\n%s", err, text)
+	if zero.Digest() != absent.Digest() {
+		t.Error("version 0 appears in the digest")
 	}
 }
 

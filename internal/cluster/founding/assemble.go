@@ -58,7 +58,7 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 		c.Certificates = append(c.Certificates, d.Certificates.PEM()...)
 	}
 
-	// Founders who ask for earlier rules may have an earlier release, and all must arrive at the same file.
+	// The descriptions of an existing cluster must yield the file that the release with its rules made from them.
 	version, err := strconv.Atoi(settings[rules.RulesVersionName])
 	if err != nil {
 		version = rules.Latest
@@ -83,7 +83,7 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 		}
 	}
 
-	if version >= 3 { // Earlier releases lack this key.
+	if version >= 3 {
 		values["reply_policy"] = config.ReplyListed
 	}
 	maps.Copy(values, settings)

@@ -2,14 +2,10 @@ package founding
 
 import (
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
-
-	"gopkg.in/yaml.v3"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -101,58 +97,4 @@ func checkPair(n config.Node, blocks []keys.Block) (stored keys.Stored, err erro
 		stored = append(stored, c)
 	}
 	return stored, stored.Check(key, n.Host)
-}
-
-// Settings returns the settings that differ from their defaults, sorted by name. It leaves out
-// the cluster's id and its members.
-func Settings(c *config.Config) ([]config.Value, error) {
-	plain, err := config.Parse("the defaults", []byte("nodes: [{host: localhost, port: 30000}]"))
-	if err != nil {
-		return nil, err
-	}
-	defaults, err := valuesOf(plain)
-	if err != nil {
-		return nil, err
-	}
-	values, err := valuesOf(c)
-	if err != nil {
-		return nil, err
-	}
-	var settings []config.Value
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if values[name] != defaults[name] && !slices.Contains([]string{"cluster_id", "nodes", "admins"}, name) {
-			settings = append(settings, config.Value{Name: name, Value: values[name]})
-		}
-	}
-	return settings, nil
-}
-
-// valuesOf returns the effective value of every configuration key. It reads them from the configuration's YAML
-// form, so that keys which are added in future are covered automatically.
-func valuesOf(c *config.Config) (map[string]string, error) {
-	text, err := c.YAML()
-	if err != nil {
-		return nil, err
-	}
-	var keys map[string]yaml.Node
-	if err := yaml.Unmarshal(text, &keys); err != nil {
-		return nil, fmt.Errorf("reading back the configuration: %w", err)
-	}
-	values := map[string]string{}
-	for name, node := range keys {
-		values[name] = node.Value
-		if node.Kind == yaml.ScalarNode {
-			continue
-		}
-		var value any
-		if err := node.Decode(&value); err != nil {
-			return nil, fmt.Errorf("reading back %s: %w", name, err)
-		}
-		line, err := json.Marshal(value)
-		if err != nil {
-			return nil, fmt.Errorf("reading back %s: %w", name, err)
-		}
-		values[name] = string(line)
-	}
-	return values, nil
 }

@@ -2,15 +2,17 @@ package founding
 
 import (
 	"bytes"
+	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// The permission to found a cluster is a comment, because the clients of earlier releases refuse a setting that they do
-// not know. Tools that rewrite YAML drop comments, so something else has to say that a permission is needed. The
-// cluster's id does that: every release accepts any id, and no tool can lose it without making another cluster.
+// The permission to found a cluster is a comment. Tools that rewrite YAML drop comments, so something else has to say
+// that a permission is needed. The cluster's id does that, because no tool can lose it without making another cluster.
 
 // guardedSuffix ends the id of a cluster that cannot be founded without a permission. A random id has it once in 2^48.
 const guardedSuffix = "permit"
@@ -30,6 +32,18 @@ func IsFirstFile(c *config.Config) bool { return c.ClusterState != config.Existi
 // LacksPermission reports whether a configuration needs a permission to found its cluster, and has lost it.
 func LacksPermission(c *config.Config) bool {
 	return IsFirstFile(c) && c.FoundUntil.IsZero() && IsGuarded(c.ClusterID)
+}
+
+// CheckRules returns an error if a cluster with keys must not be founded from a configuration, because that names no
+// version of the rules. The newest cannot be assumed, since the members may run different releases, and their
+// fingerprints would not show it.
+func CheckRules(c *config.Config) error {
+	if !c.Keyed() || !IsFirstFile(c) || !c.Omits(rules.RulesVersionName) {
+		return nil
+	}
+	return fmt.Errorf("%s names no %s, so it cannot found a cluster with keys. If the cluster has never run, "+
+		"add the line \"%[2]s: %d\" to the file of every replica, and restart them",
+		cmp.Or(c.File, "the configuration"), rules.RulesVersionName, rules.Latest)
 }
 
 // distantDays is how far ahead the last day may lie before it is as good as none.
