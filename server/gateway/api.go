@@ -49,7 +49,7 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 	ctx, end := a.signing.expectProof(ctx, a.proofsOf(in)...)
 	defer end()
 
-	key, warning, err := a.idempotencyKey(ctx, in)
+	key, err := a.idempotencyKey(ctx, in)
 	switch {
 	case err != nil:
 		return nil, err
@@ -71,7 +71,7 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 		return nil, a.adviseRetry(ctx, err, in, in)
 	}
 
-	out.Warning = a.withRemedy(warning, in.GetOp(), out.GetResult())
+	out.Warning = a.withRemedy(nil, in.GetOp(), out.GetResult())
 	if out.GetTombstone() != nil && in.GetKind() != pbftv1.RequestKind_REQUEST_KIND_READ {
 		out.Warning = new(idempotency.ExplainGone)
 	}

@@ -25,7 +25,7 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 		return nil, err
 	}
 
-	key, warning, err := a.idempotencyKey(ctx, submit)
+	key, err := a.idempotencyKey(ctx, submit)
 	switch {
 	case err != nil:
 		return nil, err
@@ -56,7 +56,7 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 
 	// A caller that has no result yet needs the whole identity, in case no reply arrives.
 	out.Id = in.GetId()
-	out.Warning = a.withRemedy(warning, submit.GetOp(), []byte(out.GetResult()))
+	out.Warning = a.withRemedy(nil, submit.GetOp(), []byte(out.GetResult()))
 	if out.Seq == nil {
 		out.Session = in.Session
 		out.Since = in.Since

@@ -61,35 +61,28 @@ func (s *Server) honoursKeys() bool {
 	return version >= rules.KeysSince
 }
 
-// idempotencyKey returns the key of a write, or "" if it has none that can be honoured.
-//
-// Earlier releases ignored the header, and some HTTP clients add it to every call. Under earlier rules, such a call
-// therefore still works, but gets a warning. The field is new, so it is refused.
-func (a api) idempotencyKey(ctx context.Context, in *pbftv1.SubmitRequest) (key string, warning *string, err error) {
+// idempotencyKey returns the key of a write, or "" if it has none. It refuses a key that the rules in force cannot
+// honour, because the caller would take its repeats for safe.
+func (a api) idempotencyKey(ctx context.Context, in *pbftv1.SubmitRequest) (string, error) {
 	values := metadata.ValueFromIncomingContext(ctx, keyHeader)
 	if h, isHTTP := ctx.Value(keyHeadersKey{}).(keyHeaders); isHTTP {
 		values = h.values
 	}
 	if in.IdempotencyKey == nil && (len(values) == 0 || in.GetKind() > pbftv1.RequestKind_REQUEST_KIND_OPERATION) {
-		return "", nil, nil
+		return "", nil
 	}
 
 	if err := a.role.learnRules(ctx); err != nil {
-		return "", nil, err
+		return "", err
 	}
 
 	switch {
 	case a.honoursKeys():
-		key, err = a.parseKey(in, values)
-		return key, nil, err
+		return a.parseKey(in, values)
 	case in.IdempotencyKey != nil:
-		return "", nil, invalid(keyField, "%v", rules.ErrNoKeys)
+		return "", invalid(keyField, "%v", rules.ErrNoKeys)
 	}
-
-	text := "the header Idempotency-Key was not honoured, so a repeat of this call may be executed again: " +
-		rules.ErrNoKeys.Error()
-	a.unhonoured.Do(func() { a.log.Warn(text) })
-	return "", &text, nil
+	return "", invalid(keyHeader, "%v", rules.ErrNoKeys)
 }
 
 // parseKey returns the one key that the field and the headers of a request name.

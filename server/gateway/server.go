@@ -107,7 +107,6 @@ type Server struct {
 	reservations  reservations
 	dispenser     *dispenser
 	recent        idempotency.Recent // recent dates the attempts that this server makes for its callers.
-	unhonoured    rate.Sometimes     // unhonoured limits the warnings about idempotency keys under earlier rules.
 
 	// strictFromEpoch is the epoch before which the application is known not to tell reads from writes.
 	strictFromEpoch atomic.Uint64
@@ -150,7 +149,6 @@ func New(o Options, b Backend) (*Server, error) {
 		receipts:  newCallRate(maxReceipts),
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
-	s.unhonoured.Interval = time.Hour
 	s.setBackend(b)
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})

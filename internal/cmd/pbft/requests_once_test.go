@@ -221,22 +221,17 @@ func TestARepeatWithAReplyURLGetsItsReply(t *testing.T) {
 	}
 }
 
-func TestUnderEarlierRulesOnlyTheHeaderIsAcceptedUntilTheyAreRaised(t *testing.T) {
+func TestUnderEarlierRulesAnIdempotencyKeyIsRefusedUntilTheyAreRaised(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "rules_version: 6", "durability: disk")
 		key := r.grantKey(t, "web")
 		proxy := namerAt(t, r.serveProxy(t, key))
 
-		for range 2 {
-			response := proxy("/request", "a", unnumberedDeposit)
-			if wantAll(t, response, "status 200", "not honoured", "rules_version=7"); strings.Contains(response, "repeated") {
-				t.Errorf("the key seems to have been honoured: %s", response)
-			}
-		}
+		wantAll(t, proxy("/request", "a", unnumberedDeposit), "status 400", "Idempotency-Key", "rules_version=7")
 		wantAll(t, proxy("/request", "", `{"data":"deposit","idempotency_key":"a"}`), "status 400", "rules_version=7")
 		wantAll(t, r.want(t, exitRefused, "--key", key, "submit", "--idempotency-key=a", "deposit"), "rules_version=7")
-		r.wantDeposits(t, 2)
+		r.wantDeposits(t, 0)
 		wantAll(t, r.want(t, exitApplication, "member", "set", "idempotency_retention=1h"), "member set rules_version=7")
 
 		r.want(t, exitOK, "member", "set", "rules_version=7")
@@ -245,7 +240,7 @@ func TestUnderEarlierRulesOnlyTheHeaderIsAcceptedUntilTheyAreRaised(t *testing.T
 		wantAll(t, r.want(t, exitOK, "member", "set", "idempotency_retention=7 days"), "epoch 2")
 		wantAll(t, r.want(t, exitOK, "audit"), "idempotency_retention: 86400 -> 604800")
 		wantAll(t, proxy("/request", "a", unnumberedDeposit), repeatedCall)
-		r.wantDeposits(t, 3)
+		r.wantDeposits(t, 1)
 	})
 }
 

@@ -14,7 +14,7 @@ const KeysSince = 7
 
 // ErrNoKeys refuses such a write under earlier rules. It never becomes a result.
 var ErrNoKeys = errors.New(`idempotency keys need rules_version 7, which an administrator can set with ` +
-	`"pbft member set rules_version=7" (see docs/upgrade.md)`)
+	`"pbft member set rules_version=7"; a cluster without administrators needs a seal (see docs/upgrade.md)`)
 
 // These are the names, the defaults and the bounds of the settings for idempotency keys.
 const (
