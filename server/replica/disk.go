@@ -56,9 +56,13 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 		return nil, err
 	}
 
-	r.provisional = c.Invited
+	r.provisional = c.Invited || r.permissionError() != nil
+	r.awaitOlderRules()
 	r.core, err = consensus.New(c, c.Sign)
 	if err != nil {
+		return nil, err
+	}
+	if err := r.checkPermission(r.runsAll()); err != nil {
 		return nil, err
 	}
 

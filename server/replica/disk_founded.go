@@ -173,21 +173,33 @@ func (r *Replica) checkFounding(at consensus.Position) error {
 
 // isBarredFromFounding reports whether checkFounding would keep an empty replica from founding its cluster.
 func (r *Replica) isBarredFromFounding() bool {
-	return r.findFounding() != "" || r.lapsedError() != nil
+	return r.findFounding() != "" || r.permissionError() != nil
 }
 
-// checkPermission keeps an empty replica from founding its cluster unless it has a valid permission, or needs none.
+// checkPermission keeps an empty replica from founding its cluster unless its configuration permits that.
 func (r *Replica) checkPermission(alone bool) error {
-	lapsed := r.lapsedError()
-	if lapsed == nil || alone {
-		return lapsed
+	refusal := r.permissionError()
+	if refusal == nil || alone {
+		return refusal
 	}
 
 	r.core.ForbidFounding()
-	r.startingReason = "it is waiting for peers that have data: " + lapsed.Error()
-	r.events.lostData("this replica will join its cluster, but will not found it", "reason", lapsed)
+	r.startingReason = "it is waiting for peers that have data: " + refusal.Error()
+	r.events.lostData("this replica will join its cluster, but will not found it", "reason", refusal)
 	return nil
 }
+
+// permissionError returns an error if the configuration does not permit founding the cluster. A replica without a disk
+// starts afresh every time, so the date does not apply to it.
+func (r *Replica) permissionError() error {
+	if r.file.Durability == config.Memory {
+		return permission.CheckRules(r.file)
+	}
+	return cmp.Or(r.lapsedError(), permission.CheckRules(r.file))
+}
+
+// runsAll reports whether this process runs all replicas of the cluster.
+func (r *Replica) runsAll() bool { return max(r.o.ReplicasInProcess, 1) >= r.file.NumReplicas() }
 
 // lapsedError returns an error if the last day on which the cluster may be founded is over, or has been lost.
 func (r *Replica) lapsedError() error {
@@ -213,13 +225,12 @@ func (r *Replica) lapsedError() error {
 // checkAnyData returns an error if this process runs all replicas of a cluster that they must not found, and none of
 // them has data. They would wait for each other forever.
 func (r *Replica) checkAnyData() error {
-	refusal := cmp.Or(r.existingError(), r.lapsedError())
+	refusal := cmp.Or(r.existingError(), r.permissionError())
 	if record := r.findFounding(); record != "" {
 		refusal = r.noDataError(record)
 	}
 
-	runsAll := max(r.o.ReplicasInProcess, r.o.Together, 1) >= r.file.NumReplicas()
-	if refusal == nil || !runsAll || r.file.Epoch > 0 {
+	if refusal == nil || !r.runsAll() || r.file.Epoch > 0 {
 		return nil // After a seal, requireFirstState has better advice.
 	}
 

@@ -132,7 +132,7 @@ func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport,
 		Config: cfg, Index: r.o.Index, Verifier: message.NewVerifier(&p), Epoch: start, Limits: setup.Limits(cfg),
 		Logger: r.log, Addrs: r.o.PeerAddrs, ConfigMismatch: r.configMismatch, Key: r.key, Auth: r.auth,
 		Cluster: r.known, Forged: func(peer int) { r.noteDissent(memberOf(cfg, peer), evidence.Messages) },
-		Banned: (*handler)(r).banned,
+		Banned: (*handler)(r).banned, MayAdopt: r.hasOlderRules,
 	}
 	private.Set(&o, r.provisional)
 	return transport.New(o, (*handler)(r))

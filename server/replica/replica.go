@@ -23,7 +23,7 @@
 // The name of a file begins with its subject:
 //
 //	replica.go, stop.go      creating, running and stopping a replica
-//	start_*.go               the configuration file, the keys and the listeners
+//	start_*.go               the configuration file, the version of the rules, the keys and the listeners
 //	application.go           hosting the application
 //	loop.go, executor.go     the two main goroutines
 //	executor_timers.go       resting between slow batches of timers
@@ -168,6 +168,7 @@ type Replica struct {
 	// provisional is set if the replica started without data and is barred from founding its cluster. Its file may be
 	// from any epoch, so its hellos tell the peers not to halt merely because their values differ.
 	provisional bool
+	olderRules  olderRules
 
 	replaying []consensus.Exec // replaying collects the batches of the first iteration, and is nil after it.
 
@@ -380,6 +381,14 @@ const flushTimeout = time.Second
 // returns an error if the replica had to halt, if its state is in doubt when it stops, or if this process can no longer
 // take part for another reason, such as a change of its address (see [ErrLeft]).
 func (r *Replica) Run(ctx context.Context) error {
+	err := r.run(ctx)
+	if older, ok := errors.AsType[olderRulesError](err); ok {
+		return r.runWithRules(ctx, older.version)
+	}
+	return err
+}
+
+func (r *Replica) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.started = time.Now() // New may have taken a long time
@@ -413,6 +422,9 @@ func (r *Replica) Run(ctx context.Context) error {
 		err = r.finishLeaving(ctx)
 	case <-r.halted:
 		err = errors.New(*r.reason.Load())
+	case version := <-r.olderRules.found:
+		err = olderRulesError{version}
+		r.log.Info("this replica has no data, and starts again", "reason", err)
 	case err = <-failed:
 	}
 

@@ -22,6 +22,7 @@ import (
 // cluster as far as the file and the data directory describe it. It reports whether there is data.
 func (r *Replica) resolveCluster() (hasData bool, err error) {
 	r.limitFileVersions()
+	r.assumeNewestRules()
 
 	var chain epochproof.Chain
 	var store func(epochproof.Chain)
@@ -143,8 +144,11 @@ func (r *Replica) checkData(at consensus.Position, saved uint64) error {
 
 	// A directory whose damaged data was set aside looks blank too, but its replica may well have taken part.
 	blank := !at.Joined && !at.Lost && at.Highest == 0 && saved == 0 && len(r.known.Cluster().Chain()) == 0
-	if blank && r.cfg != r.file && !storage.HasAside(r.dir) {
-		return errBlank
+	if blank && !storage.HasAside(r.dir) {
+		if r.cfg != r.file {
+			return errBlank
+		}
+		r.awaitOlderRules()
 	}
 	return r.checkFile()
 }
@@ -174,10 +178,10 @@ func (r *Replica) checkFile() error {
 		return err
 	}
 
-	file := r.file
+	file := r.fileWithRulesOfData()
 	canChange := now.Signed() && file.Signed() && len(now.Nodes) > 1 &&
 		now.StateMachine == file.StateMachine && now.ClientWindow == file.ClientWindow
-	differsFromData := r.cfg != file
+	differsFromData := r.cfg != r.file
 	clusterIsUnchanged := now == r.cfg
 	if differsFromData && clusterIsUnchanged && !canChange && file.Epoch == now.Epoch {
 		return storage.Matches(r.dir, r.identity(file))

@@ -146,6 +146,17 @@ func (t *Transport) checkAnswer(e *epoch, h *pbftv1.Hello, want message.ReplicaI
 // checkAgreement checks that an identified peer has the same epoch and configuration. The epoch comes first, because
 // correct replicas in different epochs may have different settings.
 func (t *Transport) checkAgreement(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
+	if len(h.GetConfigDigest()) != len(t.digest) {
+		return status.Errorf(codes.InvalidArgument, "config_digest has %d bytes instead of %d",
+			len(h.GetConfigDigest()), len(t.digest))
+	}
+
+	// This precedes the epoch, because a replica cannot verify the proof of an epoch under other settings.
+	if t.o.MayAdopt != nil && t.o.MayAdopt(int(from), crypto.Digest(h.GetConfigDigest())) {
+		return status.Errorf(codes.Unavailable, "replica %d has no data, and will adopt the older rules of replica %d "+
+			"once f+1 of its peers have them", t.self, from)
+	}
+
 	if err := t.checkEpoch(e, h, from); err != nil {
 		return err
 	}
@@ -154,11 +165,6 @@ func (t *Transport) checkAgreement(e *epoch, h *pbftv1.Hello, from message.Repli
 
 // checkConfig checks that the peer agrees on the configuration values that must be equal on all replicas.
 func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
-	if len(h.GetConfigDigest()) != len(t.digest) {
-		return status.Errorf(codes.InvalidArgument, "config_digest has %d bytes instead of %d",
-			len(h.GetConfigDigest()), len(t.digest))
-	}
-
 	d := crypto.Digest(h.GetConfigDigest())
 	if d == t.digest {
 		t.mismatch.agrees(from)

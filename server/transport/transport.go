@@ -74,6 +74,9 @@ type Options struct {
 	// from the last of these peers. A peer whose hello is provisional counts only if it reports a later seal.
 	// ConfigMismatch is called at most once, and must not block.
 	ConfigMismatch func(digest crypto.Digest, differing []string)
+	// MayAdopt, if not nil, gets the configuration digest in each hello, and reports whether the replica may yet switch
+	// to that configuration. The peer then gets no link, and does not count for ConfigMismatch. MayAdopt must not block.
+	MayAdopt func(peer int, digest crypto.Digest) bool
 }
 
 // provisionalPart records whether the values in Config may belong to another epoch. If so, the hellos are marked as

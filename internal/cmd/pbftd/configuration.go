@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,7 +15,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -50,38 +50,15 @@ func (p *program) makeConfig(o *options) (made string, err error) {
 	return filepath.Join(dir, file), nil
 }
 
-// keepRulesOfData lets a cluster without keys keep the rules that its data began with, if the file names newer ones.
-// That happens without any edit: a new release updates the repository's file, and the one that makeConfig writes.
-func keepRulesOfData(cfg *config.Config) {
-	if cfg.Keyed() || cfg.Signed() || cfg.Epoch > 0 || cfg.Durability == config.Memory {
-		return
-	}
-	for i := range cfg.Nodes { // A replica that has lost its data must follow the others.
-		dir, _ := cfg.LocateData(i)      // loadConfig has checked the path.
-		agreed, _ := storage.Agreed(dir) // The replica reports any damage.
-		if agreed == nil {
-			continue
-		}
-		first, err := config.ParseShared(cfg.ClusterID, config.EncodeValues(agreed))
-		if err == nil && first.RulesVersion < cfg.RulesVersion {
-			cfg.Notes = append(cfg.Notes, fmt.Sprintf("%s is %d, but the data began with version %d, which stays in force; "+
-				"docs/upgrade.md explains how to raise it", rules.RulesVersionName, cfg.RulesVersion, first.RulesVersion))
-			cfg.RulesVersion = first.RulesVersion
-		}
-		return
-	}
-}
-
 func (p *program) configCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:   "config [FILE | -c FILE]",
 		Short: "Check a configuration and print its effective values",
 		Long: `config checks FILE (default: $PBFT_CONFIG, or ` + defaultConfig + `) and prints the effective
-configuration as YAML. That includes most defaults, the cluster id, the number
+configuration as YAML. That includes the defaults, the cluster id, the number
 of replicas that may be faulty, and the digest of the values that all replicas
-must agree on. If a setting such as admin_quorum is not printed, it has the default
-in docs/configuration.md. The output is itself a valid configuration file.
+must agree on. The output is itself a valid configuration file.
 
 Exit codes: 0 the file is valid; 2 it is not.`,
 		Example: p.names.Example("config -c demo/pbft.yaml"),
@@ -115,6 +92,11 @@ func (p *program) printConfig(file string) error {
 		return err
 	}
 
+	noRules := founding.CheckRules(cfg)
+	if noRules != nil && isAboutToFound(cfg) {
+		return cli.BadConfig(noRules)
+	}
+
 	out, err := cfg.YAML()
 	if err != nil {
 		return err
@@ -123,6 +105,9 @@ func (p *program) printConfig(file string) error {
 	var b strings.Builder
 	for _, note := range cfg.Notes {
 		fmt.Fprintf(&b, "# note: %s\n", note)
+	}
+	if noRules != nil {
+		fmt.Fprintf(&b, "# note: %v\n", noRules)
 	}
 	if founding.LacksPermission(cfg) {
 		fmt.Fprintf(&b, "# note: %s", describePermission(cfg))
@@ -138,4 +123,16 @@ func (p *program) printConfig(file string) error {
 		return err
 	}
 	return p.emitConfig(cfg, out)
+}
+
+// isAboutToFound reports whether a configuration can only be meant for a new cluster, because its permission to found
+// one is current and no replica has left data beside it.
+func isAboutToFound(cfg *config.Config) bool {
+	for i := range cfg.Nodes {
+		dir, _ := cfg.LocateData(i)                                          // loadConfig has checked the path.
+		if agreed, err := storage.Agreed(dir); agreed != nil || err != nil { // The replica reports any damage.
+			return false
+		}
+	}
+	return time.Now().Before(cfg.FoundUntil.AddDate(0, 0, 1))
 }

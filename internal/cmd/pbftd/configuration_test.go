@@ -3,51 +3,56 @@
 package pbftd
 
 import (
+	"fmt"
 	"os"
+	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
-	"github.com/pbft-go/pbft/server/storage"
 )
 
-func TestTheQuickStartGivesOnlyNewClustersTheNewestRules(t *testing.T) {
+func TestTheQuickStartNamesTheNewestRules(t *testing.T) {
 	bundled := string(must(os.ReadFile("../../../pbft.yaml")))
-	for name, c := range map[string]struct {
-		file    string
-		oldData bool
-		want    uint64
-	}{
-		"an empty directory":      {want: rules.Latest},
-		"a new clone":             {file: bundled, want: rules.Latest},
-		"an old file":             {file: string(config.Local())},
-		"an updated clone":        {file: bundled, oldData: true},
-		"old data without a file": {oldData: true},
-	} {
+	for name, file := range map[string]string{"an empty directory": "", "a new clone": bundled} {
 		t.Run(name, func(t *testing.T) {
 			t.Chdir(t.TempDir())
-			if c.file != "" {
-				writeText(t, defaultConfig, c.file)
-			}
-			if c.oldData { // The other replicas have lost theirs.
-				old, err := config.Parse(defaultConfig, config.Local())
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := os.MkdirAll(old.ReplicaDir(2), 0o700); err != nil {
-					t.Fatal(err)
-				}
-				id := &storage.Identity{Cluster: old.ClusterID, Replica: 2, Agreed: old.Agreed()}
-				if err := storage.Reclaim(old.ReplicaDir(2), id); err != nil {
-					t.Fatal(err)
-				}
+			if file != "" {
+				writeText(t, defaultConfig, file)
 			}
 			b := newTestbed(4, untilEnd, syscall.SIGTERM)
 			expectRun(t, b, exitOK, []string{"--all"})
-			if got := b.options[0].Config.RulesVersion; got != c.want {
-				t.Errorf("rules_version is %d, want %d", got, c.want)
+			if got := b.options[0].Config.RulesVersion; got != rules.Latest {
+				t.Errorf("rules_version is %d, want %d", got, rules.Latest)
 			}
 		})
+	}
+}
+
+func TestConfigRefusesANewClustersFileWithKeysButWithoutRules(t *testing.T) {
+	t.Chdir(t.TempDir())
+	run := func(want int, args ...string) string {
+		t.Helper()
+		b := newTestbed(4, untilEnd, syscall.SIGTERM)
+		expectRun(t, b, want, args)
+		return b.stdout.String() + b.stderr.String()
+	}
+	remove := func(line string) {
+		text := must(os.ReadFile("c/pbft.yaml"))
+		writeText(t, "c/pbft.yaml", regexp.MustCompile("(?m)^"+line+".*\n").ReplaceAllString(string(text), ""))
+	}
+	advice := fmt.Sprintf(`add the line "rules_version: %d"`, rules.Latest)
+
+	run(exitOK, "init", "c", "--app", "kv")
+	remove("rules_version")
+	if out := run(exitUsage, "config", "c/pbft.yaml"); !strings.Contains(out, advice) {
+		t.Errorf("the refusal lacks the line to add:\n%s", out)
+	}
+
+	// Without the date, it may be the file of an existing cluster.
+	remove("# may be founded until")
+	if out := run(exitOK, "config", "c/pbft.yaml"); !strings.Contains(out, advice) {
+		t.Errorf("the output lacks the line to add:\n%s", out)
 	}
 }

@@ -53,7 +53,6 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 	if err := o.host.applyFoundUntil(cfg); err != nil {
 		return err
 	}
-	keepRulesOfData(cfg)
 
 	indices, err := o.chooseReplicas(cfg)
 	if err != nil {

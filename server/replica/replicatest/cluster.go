@@ -10,6 +10,7 @@
 // memory, even for [StartOn]. view_change_timeout has its largest value, so that a slow or paused machine does not
 // cause a view change. A cluster that starts on existing data keeps the usual view_change_timeout, because it begins
 // with a view change and the next primary may have lost its data. In all clusters, max_drift defaults to an hour.
+// Unlike [StartApp], they use the version of the rules that their YAML stands for, which is 0 if it names none.
 package replicatest
 
 import (
@@ -40,6 +41,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/protocol/request"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
@@ -156,6 +158,7 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 	var err error
 	c.Config, err = config.Parse("", []byte(nodes.String()+extra))
 	check(t, err)
+	check(t, c.Config.SetAgreed(rules.RulesVersionName, fmt.Sprint(c.Config.RulesVersion))) // Even 0 counts as chosen.
 	if !strings.Contains(extra, "durability:") {
 		c.Config.Durability = config.Memory // faster, and most tests are not about the disk
 	}
