@@ -16,8 +16,6 @@ var (
 	generatedPages = []string{"commands.md", "metrics.md"}
 	// pinnedInternals would be in the folder internals if released programs did not name their paths.
 	pinnedInternals = []string{"encoding.md", "log-format.md", "signing.md"}
-	// pointerPages only lead to another page. They exist because released programs name their paths.
-	pointerPages = []string{"answers.md", "history.md", "proxy-service.md"}
 
 	// pastVersion matches the ways in which prose refers to an earlier release or to a particular version of the rules.
 	pastVersion = regexp.MustCompile(`(?i)` + strings.ReplaceAll(strings.Join([]string{
@@ -30,29 +28,10 @@ var (
 )
 
 func TestEveryPageIsInTheIndex(t *testing.T) {
-	listed := append(linksOf(read(t, "README.md")), pointerPages...)
+	listed := linksOf(read(t, "README.md"))
 	for _, page := range markdownFiles(t, ".") {
 		if page != "README.md" && !slices.Contains(listed, page) {
 			t.Errorf("docs/README.md does not list %s", page)
-		}
-	}
-}
-
-func TestThePointerPagesLeadOn(t *testing.T) {
-	for _, page := range pointerPages {
-		if links := linksOf(read(t, page)); len(links) != 1 {
-			t.Errorf("docs/%s links to %q, but should name the one page that covers its subject", page, links)
-		}
-	}
-}
-
-func TestNoPageLinksToAPointerPage(t *testing.T) {
-	for _, page := range markdownFiles(t, ".") {
-		for _, target := range linksOf(read(t, page)) {
-			name, _, _ := strings.Cut(target, "#")
-			if slices.Contains(pointerPages, path.Join(path.Dir(page), name)) {
-				t.Errorf("docs/%s links to %s: link to the page that it points to instead", page, target)
-			}
 		}
 	}
 }
