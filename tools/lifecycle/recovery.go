@@ -74,8 +74,8 @@ func (r *run) vote(ctx context.Context, s *step, args []string, intact, lost []i
 		var err error
 		if slices.Contains(lost, i) {
 			reports[i], err = r.voteWithoutData(ctx, s, i, command, reports[order[0]])
-		} else if reports[i], err = r.paste(ctx, s, i, command); refusedWith(err, "add --again") {
-			reports[i], err = r.paste(ctx, s, i, command+" --again")
+		} else {
+			reports[i], err = r.paste(ctx, s, i, command)
 		}
 		if err != nil {
 			return nil, err

@@ -210,28 +210,6 @@ func TestOrganisationsImportWithTheirOwnKeys(t *testing.T) {
 	s.same(s.contents(s.serve(), compacted), s.contents(old, compacted))
 }
 
-func TestTheVotesOfAnImportCanBePastedIntoTheConfiguration(t *testing.T) {
-	s, old := newSite(t), startEtcd(t)
-	compacted, file := s.populate(old), s.save(old)
-	sites, descriptions, votes := []site{s, newSite(t), newSite(t), newSite(t)}, "", "sealed:\n"
-	for i, o := range sites {
-		descriptions = s.appendTo("all.txt", o.run("pbftd describe", host(i)))
-	}
-	for i, o := range sites {
-		o.run("pbftd assemble --set state_machine=etcd", descriptions)
-		o.appendTo("pbft.yaml", "epoch: 1\n")
-		o.run("pbftd fingerprint")
-		o.refuses("9", "pbftd import", file, "-c pbft.yaml -i 9")
-		votes += o.run("pbftd import", file, "-c pbft.yaml -i", fmt.Sprint(i))
-		o.refuses("not empty", "pbftd import", file, "-c pbft.yaml -i", fmt.Sprint(i))
-	}
-	for i, o := range sites {
-		o.appendTo("pbft.yaml", votes)
-		cluster.Background(t, o.command("pbftd -i", fmt.Sprint(i)))
-	}
-	s.same(s.contents(s.serve(), compacted), s.contents(old, compacted))
-}
-
 func TestAFailedImportLeavesNothingBehind(t *testing.T) {
 	s, old := newSite(t), startEtcd(t)
 	s.populate(old)
