@@ -20,9 +20,8 @@ LABEL org.opencontainers.image.title="pbft" \
 COPY ${RELEASE}/pbftd ${RELEASE}/pbft /usr/bin/
 COPY ${RELEASE}/LICENSE ${RELEASE}/THIRD-PARTY-LICENSES /usr/share/doc/pbft/
 
-# Replies to https:// URLs need the root certificates, whose terms are among the licences. The pattern
-# lets this file also build releases up to 0.8, which have none.
-COPY ${RELEASE}/THIRD-PARTY-LICENSES ${RELEASE}/*.crt /etc/ssl/certs/
+# Replies to https:// URLs need the root certificates, whose terms are among the licences.
+COPY ${RELEASE}/ca-certificates.crt /etc/ssl/certs/
 
 # The image has no shell, so COPY creates the data directory. A new volume inherits the directory's
 # owner.

@@ -40,18 +40,13 @@ groups:
             A disk is low, and fewer than a quorum of replicas are running with enough free space. "pbft status" names
             the others. Start any that have stopped, and free some space as docs/disks.md describes.
 
-      # Replicas of release 0.5 and earlier lack pbft_connected_voters, so their links are counted instead.
       - alert: PBFTNoFaultTolerance
         expr: |
-          count by (job) (
-            (max by (job, instance) (pbft_connected_voters) or sum by (job, instance) (pbft_peer_connected) + 1)
-              == max by (job, instance) (pbft_quorum)
-          )
+          count by (job) (max by (job, instance) (pbft_connected_voters) == max by (job, instance) (pbft_quorum))
             unless on (job) (
-              3 * count by (job) (group by (job, instance) (
-                (max by (job, instance) (pbft_connected_voters) or sum by (job, instance) (pbft_peer_connected) + 1)
-                  == max by (job, instance) (pbft_quorum)
-              ))
+              3 * count by (job) (
+                max by (job, instance) (pbft_connected_voters) == max by (job, instance) (pbft_quorum)
+              )
                 <= count by (job) (group by (job, instance) (up{job=~"pbft.*", job!~"pbft-(etcd|proxy|app)"}))
             )
         for: 5m

@@ -44,15 +44,9 @@ tests:
   - name: PBFTNoFaultTolerance, although one replica lies
     interval: 1m
     input_series:
-      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="1"}', values: '1x30'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="2"}', values: '1x30'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="3"}', values: '0x30'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="0"}', values: '1x30'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="2"}', values: '1x30'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="3"}', values: '0x30'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="c", peer="0"}', values: '1x30'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="c", peer="1"}', values: '1x30'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="c", peer="3"}', values: '0x30'}
+      - {series: 'pbft_connected_voters{job="pbft", instance="a"}', values: '3x30'}
+      - {series: 'pbft_connected_voters{job="pbft", instance="b"}', values: '3x30'}
+      - {series: 'pbft_connected_voters{job="pbft", instance="c"}', values: '3x30'}
       - {series: 'pbft_quorum{job="pbft", instance="a"}', values: '3x30'}
       - {series: 'pbft_quorum{job="pbft", instance="b"}', values: '3x30'}
       - {series: 'pbft_quorum{job="pbft", instance="c"}', values: '1x30'}
@@ -638,6 +632,7 @@ tests:
       - {series: 'up{job="pbft", instance="a"}', values: '1x30'}
       - {series: 'pbft_ready{job="pbft", instance="a"}', values: '1x30'}
       - {series: 'pbft_quorum{job="pbft", instance="a"}', values: '3x30'}
+      - {series: 'pbft_connected_voters{job="pbft", instance="a"}', values: '4x30'}
       - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="1"}', values: '1x30'}
       - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="2"}', values: '1x30'}
       - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="3"}', values: '1x30'}
@@ -664,6 +659,7 @@ tests:
       - {series: 'up{job="pbft", instance="d", copy="2"}', values: '1x20'}
       - {series: 'pbft_ready{job="pbft", instance="d"}', values: '0x20'}
       - {series: 'pbft_peer_connected{job="pbft", instance="d", peer="8"}', values: '1x20'}
+      - {series: 'pbft_connected_voters{job="pbft", instance="d"}', values: '2x20'}
       - {series: 'pbft_quorum{job="pbft", instance="d"}', values: '2x20'}
       - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="d"}', values: '0+1x20'}
       - {series: 'pbft_peer_dissent_total{job="pbft", instance="d", peer="3"}', values: '1x20'}
@@ -698,7 +694,7 @@ tests:
       - {series: 'up{job="pbft", instance="c"}', values: '0x20'}
       - {series: 'up{job="pbft", instance="d"}', values: '1x20'}
       - {series: 'pbft_ready{job="pbft", instance="a"}', values: '0x20'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="8"}', values: '1x20'}
+      - {series: 'pbft_connected_voters{job="pbft", instance="a"}', values: '2x20'}
       - {series: 'pbft_quorum{job="pbft", instance="a"}', values: '2x20'}
       - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="a"}', values: '0+1x20'}
       - {series: 'pbft_peer_dissent_total{job="pbft", instance="a", peer="3"}', values: '1x20'}
@@ -715,7 +711,7 @@ tests:
       - {series: 'pbft_idempotency_share_bytes{job="pbft", instance="a"}', values: '9x20'}
       - {series: 'pbft_idempotency_share_limit_bytes{job="pbft", instance="a"}', values: '9x20'}
       - {series: 'pbft_ready{job="pbft", instance="b"}', values: '0x20'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="8"}', values: '1x20'}
+      - {series: 'pbft_connected_voters{job="pbft", instance="b"}', values: '2x20'}
       - {series: 'pbft_quorum{job="pbft", instance="b"}', values: '2x20'}
       - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="b"}', values: '0+1x20'}
       - {series: 'pbft_peer_dissent_total{job="pbft", instance="b", peer="3"}', values: '1x20'}
@@ -741,7 +737,7 @@ tests:
       - {series: 'pbft_ready{job="pbft", instance="d", severity="2"}', values: '0x20'}
       - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="d", severity="2"}', values: '0+1x20'}
       - {series: 'pbft_ready{job="pbft", instance="d"}', values: '1x20'}
-      - {series: 'pbft_peer_connected{job="pbft", instance="d", peer="0"}', values: 'Inf Inf Inf Inf Inf Inf'}
+      - {series: 'pbft_connected_voters{job="pbft", instance="d"}', values: 'Inf Inf Inf Inf Inf Inf'}
       - {series: 'pbft_quorum{job="pbft", instance="d"}', values: '3x20'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing", instance!="d"})
