@@ -36,7 +36,7 @@ func TestWrongAdviceIsFound(t *testing.T) {
 		"run \"pbft --key k member\nlsit\"":   `no command "pbft member lsit"`,
 		`run "recover end"`:                   `no command "pbftd recover end"`,
 		`as pbftd determinism shows`:          `"pbftd determinism" is superseded`,
-		`continue with "pbftd seal"`:          `"pbftd seal" is superseded`,
+		`continue with "pbftd seal"`:          `no command "pbftd seal"`,
 		`run "pbft status --file"`:            `"pbft status" has no flag --file`,
 		"Then:\n  pbftd check -z\n":           `"pbftd check" has no flag -z`,
 		`add --no-such-thing`:                 "no command has the flag --no-such-thing",

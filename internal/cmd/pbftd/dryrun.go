@@ -8,19 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
-	"github.com/pbft-go/pbft/internal/replica/offline"
 )
-
-// printState prints the state with which a replica begins and, unless this is a dry run, the replica's vote for it.
-// verb is "sealed" or "restored".
-func (p *program) printState(verb string, s *offline.Sealed, dryRun bool) {
-	if dryRun {
-		fmt.Fprintf(p.stdout, "dry run: the replica would be %s at %d %s in %s\n", verb, s.N, s.State.Hex(), s.Dir)
-		return
-	}
-	fmt.Fprintf(p.stderr, "%s at %d %s in %s\n", verb, s.N, s.State.Hex(), s.Dir)
-	fmt.Fprintf(p.stdout, "  - %s\n", s.Vote)
-}
 
 // rehearseCluster does the work of restoreCluster in a temporary directory, and reports what dir would hold.
 func (p *program) rehearseCluster(r *restoration, b *openBackup, dir string) (err error) {

@@ -187,11 +187,8 @@ func TestCompareFindsWhereAClusterHasSplit(t *testing.T) {
 	// The disputed batches are executed again by seal, which therefore needs the application.
 	seal := sealCommand(t, c)
 	expectRun(t, stock(), exitFailed, seal, `state_machine is "app", but this server runs only`)
-	expectRun(t, own(), exitOK, seal, "sealed at")
-	text, _ := c.Config.YAML()
-	file := filepath.Join(t.TempDir(), defaultConfig)
-	writeText(t, file, string(text))
-	expectRun(t, own(), exitOK, []string{"recover", "seal", "--replay", "-i=0", "-c", file}, "recover seal --replay >")
+	expectRun(t, own(), exitOK, seal, "begin epoch 1 ")
+	expectRun(t, own(), exitOK, append(seal, "--replay"), "recover seal --replay >")
 
 	// Simulate a crash, which saves no effects. All replicas returned the same results, so only their votes show the
 	// split.
@@ -220,21 +217,13 @@ func TestAHealthyClusterIsComparedAndSealedWithoutItsApplication(t *testing.T) {
 	expectRun(t, stock(), exitOK, compare, "nothing differs in what the replicas have recorded", "warning")
 	expectRun(t, own(), exitUsage, append(compare, "--runs", "0"), "--runs must be between", ` compare --help" for usage`)
 	expectRun(t, own(), exitFailed, append(compare, c.DataDir(0)+"/"), "is listed twice")
-	expectRun(t, stock(), exitOK, sealCommand(t, c), "sealed at")
+	expectRun(t, stock(), exitOK, sealCommand(t, c), "begin epoch 1 ")
 }
 
-// sealCommand writes the configuration of a cluster's next epoch, and returns the command line that seals replica 0.
+// sealCommand writes a cluster's configuration to a file, and returns the command line that seals replica 0.
 func sealCommand(t *testing.T, c *replicatest.Cluster) []string {
 	t.Helper()
-	next := *c.Config
-	next.Epoch, next.DataDir = 1, t.TempDir()
-	text, err := next.YAML()
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(t.TempDir(), "next.yaml")
-	if err := os.WriteFile(file, text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return []string{"seal", c.DataDir(0), "-i", "0", "-c", file}
+	file := filepath.Join(t.TempDir(), defaultConfig)
+	writeText(t, file, string(must(c.Config.YAML())))
+	return []string{"recover", "seal", "-i", "0", "-c", file}
 }

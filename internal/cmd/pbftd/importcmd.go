@@ -35,9 +35,15 @@ nor are any without DIR. import says so, and on a terminal asks whether to go on
 		Args: cli.Args(1, 2, "a snapshot, and a directory for the new cluster"),
 	}
 
-	r.defineFlags(cmd)
-	set := cmd.Flags().StringArray("set", nil, "a `KEY=VALUE` of the configuration in DIR; may be repeated")
-	yes := cmd.Flags().Bool("yes", false, "accept the loss of etcd's authentication without being asked")
+	fs := cmd.Flags()
+	fs.StringSliceVar(&r.hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: all on this machine)")
+	fs.IntVarP(&r.Index, "index", "i", 0, "create only the replica with this `INDEX`, counting from 0")
+	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster; requires -i")
+	fs.StringVar(&r.KeyFile, "key", "",
+		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
+	r.host.defineDataDir(fs)
+	set := fs.StringArray("set", nil, "a `KEY=VALUE` of the configuration in DIR; may be repeated")
+	yes := fs.Bool("yes", false, "accept the loss of etcd's authentication without being asked")
 	var epoch uint64
 	defineEpoch(cmd, &epoch)
 
@@ -50,9 +56,9 @@ nor are any without DIR. import says so, and on a terminal asks whether to go on
 			return err
 		}
 
-		given := cmd.Flags().Changed
+		given := fs.Changed
 		oneReplica := len(args) == 1 && !given("hosts") && !given("set")
-		wholeCluster := len(args) == 2 && !slices.ContainsFunc(locatingFlags, given) && !given("epoch") && !given("again")
+		wholeCluster := len(args) == 2 && !slices.ContainsFunc(locatingFlags, given) && !given("epoch")
 		if !oneReplica && !wholeCluster {
 			return cli.Misused(errors.New("--hosts and --set need DIR; -c, -i, --key, --data-dir and --epoch exclude it"))
 		}
@@ -64,7 +70,7 @@ nor are any without DIR. import says so, and on a terminal asks whether to go on
 
 		b := &openBackup{args: r, name: args[0]}
 		if oneReplica {
-			return p.importHere(cmd.Flags(), b, epoch)
+			return p.importHere(fs, b, epoch)
 		}
 		return p.importCluster(b, args[1], app, *set, usersFile)
 	}
@@ -103,25 +109,4 @@ func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []s
 			"directory in which it will run", data, dataName)})
 	}
 	return p.emitCluster(filepath.Join(dir, defaultConfig))
-}
-
-// importReplica serves scripts that raise the epoch in the configuration, and paste the votes into it.
-func (p *program) importReplica(r *restoration, b *openBackup) error {
-	next, err := r.loadConfig()
-	if err != nil {
-		return err
-	}
-	if next.Epoch == 0 || next.StateMachine != "etcd" || next.RulesVersion < 3 || next.Durability == config.Memory {
-		return cli.BadConfig(fmt.Errorf("for an import, every copy of %s needs epoch: 1, state_machine: etcd, "+
-			"durability: disk, and rules_version: 3 or higher", r.config))
-	}
-	done, err := b.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile}, false)
-	if err != nil {
-		return err
-	}
-	if err := addPasted(&r.options, next, done.Replicas[0], ""); err != nil {
-		return err
-	}
-	p.printState("imported", done.Replicas[0], false)
-	return p.emit(stateAsJSON(done.Replicas[0], false))
 }

@@ -226,12 +226,12 @@ type stateJSON struct {
 	Vote   string `json:"vote,omitempty"`
 }
 
-func stateAsJSON(s *offline.Sealed, dryRun bool) stateJSON {
-	return stateJSON{DryRun: dryRun, N: s.N, State: s.State.Hex(), Dir: s.Dir, Vote: s.Vote}
+func stateAsJSON(s *offline.Sealed) stateJSON {
+	return stateJSON{N: s.N, State: s.State.Hex(), Dir: s.Dir, Vote: s.Vote}
 }
 
-// emitSealed emits the result of seal.
-func (p *program) emitSealed(s *offline.Sealed, dryRun bool) error {
+// emitSealed emits the result of "recover seal".
+func (p *program) emitSealed(s *offline.Sealed) error {
 	return p.emit(struct {
 		stateJSON
 		Executed    uint64   `json:"executed"`
@@ -241,7 +241,7 @@ func (p *program) emitSealed(s *offline.Sealed, dryRun bool) error {
 		Differences []string `json:"differences"`
 		Warnings    []string `json:"warnings"`
 	}{
-		stateJSON:   stateAsJSON(s, dryRun),
+		stateJSON:   stateAsJSON(s),
 		Executed:    s.Executed,
 		Lacks:       s.Lacks,
 		Undecided:   s.Undecided,
@@ -251,13 +251,14 @@ func (p *program) emitSealed(s *offline.Sealed, dryRun bool) error {
 	})
 }
 
-// emitRestored emits the result of restore, with its warnings. cluster is nil if only one replica was restored.
+// emitRestored emits the result of "recover restore". cluster is nil if only one replica was restored.
 func (p *program) emitRestored(r *restoration, b *openBackup, done *offline.Restored, cluster *clusterJSON) error {
-	state := stateAsJSON(done.Replicas[0], *r.dryRun)
+	state := stateAsJSON(done.Replicas[0])
+	state.DryRun = r.dryRun
 	if cluster != nil {
 		state.Dir = filepath.Dir(cluster.Config)
 		state.Vote = "" // The votes are in the configuration file.
-		if *r.dryRun {
+		if r.dryRun {
 			state.State = "" // The digest depends on the new keys.
 		}
 	}

@@ -158,7 +158,7 @@ func (p *program) command() *cobra.Command {
 	}
 	cli.Group(cmd, "Examining files and data",
 		append(p.reporting(p.configCommand(), p.checkCommand(), p.compareCommand()), p.dumpCommand())...)
-	cli.Group(cmd, "Recovery", p.reporting(p.recoverCommand(), p.sealCommand(), p.restoreCommand())...)
+	cli.Group(cmd, "Recovery", p.reporting(p.recoverCommand())...)
 	cmd.AddCommand(cli.VersionCommand(p.title))
 	p.overview().Install(cmd)
 	return cmd

@@ -111,27 +111,6 @@ func TestAVoteOfAnImportIsRecordedToo(t *testing.T) {
 	runs(t, exitOK, "begin epoch 7 ", append(vote, "--epoch=7")...)
 }
 
-func TestTheHiddenSealSignsOneStatePerEpoch(t *testing.T) {
-	longtest.Slow(t)
-	withJoint(t, func(t *testing.T, j *joint) {
-		j.halt()
-		seal := func(code int, text string, epoch uint64, maxBatch int) {
-			t.Helper()
-			next := *j.Config
-			next.Epoch = epoch
-			next.MaxBatch = maxBatch
-			next.DataDir = t.TempDir()
-			writeText(t, j.path(0, "next.yaml"), string(must(next.YAML())))
-			runs(t, code, text, "seal", j.DataDir(0), "-i=0", "-c", j.path(0, "next.yaml"))
-		}
-
-		seal(exitOK, "sealed at", 2, 998)
-		seal(exitOK, "sealed at", 2, 998)
-		seal(exitFailed, `write "epoch: 3"`, 2, 999)
-		seal(exitOK, "sealed at", 3, 999)
-	})
-}
-
 func TestOneMemberCannotUseUpTheEpochs(t *testing.T) {
 	longtest.Slow(t)
 	withVotes(t, func(t *testing.T, j *joint) {

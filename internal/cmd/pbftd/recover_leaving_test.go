@@ -43,7 +43,7 @@ func TestARecoveryCompletesAnInterruptedDeparture(t *testing.T) {
 		j.ok(err)
 		j.halt()
 
-		runs(t, exitOK, "", "restore", saved, dir, "--from", j.path(0, defaultConfig))
+		runs(t, exitOK, "", "recover", "restore", saved, dir, "--from", j.path(0, defaultConfig))
 		runs(t, exitFailed, "as LEAVING: remove them", "recover", "seal", "--set=organisations=LEAVING=3",
 			"-c", j.path(0, defaultConfig))
 		for i := range 3 {

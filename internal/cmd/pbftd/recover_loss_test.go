@@ -253,7 +253,7 @@ func TestFinishKeepsTheDataIfThePreparedStateIsDamaged(t *testing.T) {
 	withVotes(t, func(_ *testing.T, j *joint) {
 		j.ok(os.RemoveAll(filepath.Join(j.Config.DataDir, "recovering", "0", "state")))
 		j.finish(0, exitFailed, "no longer opens")
-		j.vote(0, "", "seal", "--again")
+		j.vote(0, "", "seal")
 		j.finish(0, exitOK, "agree")
 	})
 }

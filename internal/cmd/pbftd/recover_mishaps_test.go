@@ -64,7 +64,7 @@ func TestAnInterruptedFinishCanOnlyBeCompleted(t *testing.T) {
 			if i < 2 {
 				j.ok(os.Rename(live+".old-1", live))
 			}
-			runs(t, exitFailed, "was interrupted", "recover", "seal", "--again", "-c", j.path(i, defaultConfig))
+			runs(t, exitFailed, "was interrupted", "recover", "seal", "-c", j.path(i, defaultConfig))
 			j.finish(i, exitOK, "agree")
 		}
 		j.resume()
@@ -101,7 +101,7 @@ func TestARemovedReplicaDoesNotFinish(t *testing.T) {
 	withVotes(t, func(t *testing.T, j *joint) {
 		key := strings.TrimSpace(runs(t, exitOK, "created", "key", j.path(3, "newcomer.pem")))
 		for i := range 3 {
-			j.vote(i, "", "seal", "--again", "--remove=3", "--address=4=127.0.0.9:22900", "--replica-key=4="+key)
+			j.vote(i, "", "seal", "--remove=3", "--address=4=127.0.0.9:22900", "--replica-key=4="+key)
 		}
 		j.finish(3, exitFailed, "without replica 3", "--fetch")
 		j.finish(3, exitFailed, "without replica 9", "--fetch", "-i=9")
@@ -113,7 +113,7 @@ func TestASealFollowsALinkToTheHostsOwnData(t *testing.T) {
 	withVotes(t, func(_ *testing.T, j *joint) {
 		disk := j.DataDir(0) + "-disk"
 		j.ok(os.Rename(j.DataDir(0), disk), os.Symlink(disk, j.DataDir(0)))
-		j.vote(0, "", "seal", "--again")
+		j.vote(0, "", "seal")
 		j.finish(0, exitOK, "was a link to "+disk)
 	})
 }
@@ -122,9 +122,8 @@ func TestBorrowedDataMustNotLinkToTheHostsFiles(t *testing.T) {
 	longtest.Slow(t)
 	withVotes(t, func(t *testing.T, j *joint) {
 		j.ok(os.Symlink(j.Keys[1], filepath.Join(j.DataDir(0), "notes")))
-		args := []string{"recover", "seal", j.DataDir(0), "--borrowed", "-i=1", "-c", j.path(1, defaultConfig), "--again"}
+		args := []string{"recover", "seal", j.DataDir(0), "--borrowed", "-i=1", "-c", j.path(1, defaultConfig)}
 		runs(t, exitFailed, "is a link or a special file", args...)
-		runs(t, exitFailed, "is a link or a special file", args[1:len(args)-1]...)
 	})
 }
 

@@ -92,7 +92,7 @@ func (j *joint) borrow(survivor int, hosts ...int) {
 	j.t.Helper()
 	for _, i := range hosts {
 		j.ok(os.RemoveAll(j.DataDir(i)))
-		j.vote(i, "", "seal", j.DataDir(survivor), "--borrowed", "--again")
+		j.vote(i, "", "seal", j.DataDir(survivor), "--borrowed")
 	}
 }
 

@@ -73,14 +73,6 @@ func TestTheRecordOfVotesMovesWithTheReplica(t *testing.T) {
 		j.runServer(2)
 		j.move(2)
 		j.vote(2, "begin epoch 3 ", "seal", "--set", "max_batch=999")
-
-		j.move(3)
-		next := *j.Config
-		next.Epoch = 2
-		next.MaxBatch = 999
-		next.DataDir = j.t.TempDir()
-		writeText(j.t, j.path(3, "next.yaml"), string(must(next.YAML())))
-		runs(j.t, exitFailed, `write "epoch: 3"`, "seal", j.DataDir(3), "-i=3", "-c", j.path(3, "next.yaml"))
 	})
 }
 

@@ -165,7 +165,7 @@ func TestOnePartyCannotAlterASeal(t *testing.T) {
 		j.vote(3, "move replica 1", "seal", "--address", "1=127.0.0.9:9")
 		j.finish(0, exitFailed, "vote it would: move replica 1")
 
-		j.vote(3, "", "seal", "--again")
+		j.vote(3, "", "seal")
 		text, _ := os.ReadFile(j.path(3, "vote"))
 		block, _ := pem.Decode(text)
 		block.Bytes = []byte(strings.Replace(string(block.Bytes), "127.0.0.1", "127.0.0.9", 1))
@@ -174,7 +174,7 @@ func TestOnePartyCannotAlterASeal(t *testing.T) {
 		j.finish(0, exitFailed, "edited or damaged")
 
 		// This vote is a quorum of the cluster that it describes.
-		j.vote(3, "remove replica 0", "seal", "--again", "--remove=0", "--remove=1", "--remove=2")
+		j.vote(3, "remove replica 0", "seal", "--remove=0", "--remove=1", "--remove=2")
 		j.finish(2, exitFailed, "fewer than 3", "--fetch")
 
 		j.vote(2, "", "seal")
@@ -242,28 +242,6 @@ func TestAJointRestoreListsTheRevocationsThatItUndoes(t *testing.T) {
 			j.finish(i, exitOK, "the replicas [0 1 2 3] agree")
 		}
 		j.resume()
-	})
-}
-
-func TestSealReportsEverythingThatAFileChanges(t *testing.T) {
-	testport.Simulate(t, func(t *testing.T) {
-		c, dir := replicatest.StartOn(t, t.TempDir(), 4, "durability: disk"), t.TempDir()
-		c.Stop()
-		old, _ := c.Config.YAML()
-		next := *c.Config
-		next.Epoch, next.DataDir, next.Nodes = 1, filepath.Join(dir, "data"), slices.Clone(next.Nodes)
-		next.Nodes[3].Port, next.LossPercent, next.AllowReplyHosts = 999, 90, []string{"x.example"}
-		text, _ := next.YAML()
-		writeText(t, filepath.Join(dir, "next.yaml"), string(text))
-		for range 2 { // Only the second run finds the host's current file.
-			got := fmt.Sprint(runJSON(t, exitOK, "seal", c.DataDir(0), "-i=0", "-c", dir+"/next.yaml", "--dry-run"))
-			for _, change := range []string{"127.0.0.1:999", "loss%", "x.example"} {
-				if !strings.Contains(got, change) {
-					t.Errorf("the report lacks %s: %s", change, got)
-				}
-			}
-			writeText(t, filepath.Join(dir, defaultConfig), string(old))
-		}
 	})
 }
 

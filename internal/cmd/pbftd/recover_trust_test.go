@@ -105,7 +105,7 @@ func TestAQuorumWithItsOwnDataIsNeverSentToTheOneWhoClaimsMost(t *testing.T) {
 		j.finish(0, exitFailed, "replica 3 says that it had accepted")
 
 		j.invent(3, invention{unsigned: true, committed: true})
-		j.vote(3, "", "seal", "--again")
+		j.vote(3, "", "seal")
 		advice := j.refusal(1)
 		if strings.Contains(advice, "COPY") || !strings.Contains(advice, "leave the other votes out") {
 			t.Errorf("the advice is:\n%s", advice)
@@ -136,7 +136,7 @@ func TestABorrowerChecksTheCertificate(t *testing.T) {
 		j.refuses(0, "cannot be genuine", "seal", j.DataDir(2), "--borrowed")
 
 		j.vote(0, "replica 1's data with the whole state", "seal", j.DataDir(1), "--borrowed", "--replay")
-		j.vote(0, "the state before them is verified", "seal", j.DataDir(3), "--borrowed", "--again")
+		j.vote(0, "the state before them is verified", "seal", j.DataDir(3), "--borrowed")
 	})
 }
 
@@ -204,7 +204,7 @@ func TestALongerHistoryDoesNotContainAShorterOne(t *testing.T) {
 
 		j.vote(0, "", "seal", "--epoch=3")
 		for i := 1; i < 4; i++ {
-			j.vote(i, "", "seal", "--again", j.DataDir(0), "--borrowed", "--accept-loss")
+			j.vote(i, "", "seal", j.DataDir(0), "--borrowed", "--accept-loss")
 		}
 		j.finishAll("--accept-loss")
 		if notes, _ := filepath.Glob(filepath.Join(j.Config.DataDir, "?", "halted")); notes != nil {

@@ -63,7 +63,6 @@ func (a *adviser) advise(seals bool) error {
 	}
 
 	a.say("Then exchange the new votes, and finish. If a member does not do its part, leave its vote out.")
-	a.say("A host with release 0.7 or earlier must upgrade before it votes again.")
 	if a.here != "" {
 		a.say("On this host, each command also needs%s", a.here)
 	}

@@ -162,8 +162,6 @@ func (r *recovery) bindVoting(cmd *cobra.Command, run func(args []string) error)
 func defineEpoch(cmd *cobra.Command, epoch *uint64) {
 	cmd.Flags().Uint64Var(epoch, "epoch", 0,
 		"vote for epoch `N`, or for the first later one that this host can (default: the next)")
-	cmd.Flags().Bool("again", false, "has no effect, because voting again is safe")
-	cmd.Flags().Lookup("again").Hidden = true
 }
 
 // prepare calls vote with an empty staging directory, in place of any earlier vote.
@@ -260,7 +258,7 @@ its series with --base.`,
 
 	r.defineSources(cmd)
 	id := cmd.Flags().BytesHex("id", nil, "the new cluster's `ID`, which must never have been used (default: random)")
-	r.dryRun = cmd.Flags().Bool("dry-run", false, "with DIR, check and report everything, but create nothing")
+	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "with DIR, check and report everything, but create nothing")
 	cmd.Flags().StringSliceVar(&r.hosts, "hosts", nil,
 		"with DIR, one `HOST[:PORT],…` for each replica (default: all on this machine)")
 
@@ -282,7 +280,7 @@ its series with --base.`,
 		switch {
 		case len(args) == 2:
 			return r.restoreAlone(cmd.Flags(), args[0], args[1])
-		case *r.dryRun || r.hosts != nil:
+		case r.dryRun || r.hosts != nil:
 			return cli.Misused(errors.New("--dry-run and --hosts need a directory for the whole cluster; without one, " +
 				`--address moves a replica, and nothing changes before "recover finish"`))
 		}
@@ -293,7 +291,7 @@ its series with --base.`,
 
 // restoreAlone creates a whole cluster in dir from a backup.
 func (r *recovery) restoreAlone(flags *pflag.FlagSet, backup, dir string) error {
-	given := slices.DeleteFunc([]string{"id", "epoch", "again", "index", "key", "data-dir"},
+	given := slices.DeleteFunc([]string{"id", "epoch", "index", "key", "data-dir"},
 		func(name string) bool { return !flags.Changed(name) })
 	for _, edit := range r.list {
 		if edit.Name != "set" {
@@ -349,7 +347,7 @@ func (r *recovery) restore(planned plan, in *openBackup) error {
 		}
 	}
 	next.DataDir = filepath.Dir(r.staged)
-	done, err := in.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile}, false)
+	done, err := in.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile})
 	if err != nil {
 		return err
 	}

@@ -15,11 +15,6 @@ import (
 // importHere prepares this host's replica of a newly founded cluster from a snapshot of etcd, and prints its vote for
 // "recover finish". A cluster in epoch 0 always starts empty, so a first vote is for epoch 1.
 func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, epoch uint64) error {
-	// Scripts for release 0.5 raise the epoch in the file themselves, and paste the votes into it.
-	if c, err := config.Load(in.args.config); err == nil && c.Epoch > 0 && flags.Changed("index") {
-		return p.importReplica(in.args, in)
-	}
-
 	r := &recovery{program: p, epoch: epoch}
 	root := pflag.NewFlagSet("", pflag.ContinueOnError)
 	r.options.define(root)
@@ -57,7 +52,7 @@ func (r *recovery) voteForImport(in *openBackup) (err error) {
 	}
 
 	b.next.DataDir = filepath.Dir(r.staged)
-	done, err := in.restore(b.next, map[int]string{r.Index: r.of(b.next, r.Index).KeyFile}, false)
+	done, err := in.restore(b.next, map[int]string{r.Index: r.of(b.next, r.Index).KeyFile})
 	if err != nil {
 		return err
 	}
@@ -70,5 +65,5 @@ func (r *recovery) voteForImport(in *openBackup) (err error) {
 	if err := r.vote(b, state, nil, "import SNAPSHOT"); err != nil {
 		return err
 	}
-	return r.emit(stateAsJSON(state, false))
+	return r.emit(stateAsJSON(state))
 }

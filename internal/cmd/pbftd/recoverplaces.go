@@ -36,8 +36,6 @@ type recordPlaces struct {
 	trial bool
 	// data is the replica's data directory. It is empty if that holds a copy, whose lender could have put anything there.
 	data string
-	// former is an earlier data directory of the replica, which is only read. It may be empty.
-	former string
 }
 
 // recordPlaces returns the places of a replica of the configuration c.
@@ -69,7 +67,7 @@ func (p recordPlaces) nameFor(cluster crypto.ClusterID) string {
 
 // readable returns all directories that may hold a copy.
 func (p recordPlaces) readable() []string {
-	all := slices.Concat(p.host, p.memory, []string{p.data, p.former})
+	all := slices.Concat(p.host, p.memory, []string{p.data})
 	return slices.DeleteFunc(all, func(dir string) bool { return dir == "" })
 }
 

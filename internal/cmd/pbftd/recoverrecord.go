@@ -122,25 +122,6 @@ func (r *record) finish(won *ballot, keep *offline.Tail) error {
 	return r.save()
 }
 
-// addPasted is like add, for the commands that take their epoch from the configuration next. If it fails, it deletes
-// the state s. former is the replica's own previous data directory, or empty if that is unknown.
-func addPasted(o *options, next *config.Config, s *offline.Sealed, former string) error {
-	places := o.recordPlaces(next, o.Index)
-	places.former = former
-
-	r, err := loadRecord(places, next, next.ClusterID)
-	if err == nil {
-		err = r.add(next.Epoch, s.State)
-	}
-	if errors.Is(err, errVotedOtherwise) {
-		err = fmt.Errorf("%w: on every host, write \"epoch: %d\" into %s, and repeat the command", err, r.Epoch+1, o.config)
-	}
-	if err != nil {
-		return errors.Join(err, os.RemoveAll(s.Dir))
-	}
-	return nil
-}
-
 // save writes the record to all its places. It succeeds if any copy that outlasts the data is durable, because
 // loadRecord reads them all.
 func (r *record) save() error {

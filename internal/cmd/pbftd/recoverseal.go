@@ -1,18 +1,22 @@
 package pbftd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -61,6 +65,45 @@ Voting again is safe, because a different vote takes a higher epoch.`,
 			return err
 		}
 		return r.seal(o)
+	})
+}
+
+func defineSealFlags(cmd *cobra.Command, o *offline.SealOptions) {
+	cmd.Flags().BoolVar(&o.Replay, "replay", false,
+		"execute the batches after the last stable checkpoint again, even if a graceful stop saved them")
+	cmd.Flags().BoolVar(&o.Borrowed, "borrowed", false,
+		"the data comes from another replica, although it is in this replica's own directory")
+
+	const upTo = "end the state with `BATCH`, unless later batches are known to be committed"
+	cmd.Flags().Func("up-to", upTo, func(arg string) error {
+		n, err := strconv.ParseUint(strings.TrimSpace(arg), 10, 64)
+		if err != nil {
+			return errors.New("it must be the number of a batch")
+		}
+		o.UpTo = &n
+		return nil
+	})
+}
+
+// sealSource returns the directory to seal, which dir may be a link to. A borrowed directory must contain only plain
+// files, or its sender could make the seal copy this host's private key, or read from a device forever.
+func sealSource(dir string, borrowed bool) (string, error) {
+	target, _ := filepath.EvalSymlinks(dir) // If this fails, so does reading the directory.
+	target = cmp.Or(target, dir)
+	if !exists(target) {
+		return "", fmt.Errorf("%s does not exist: name a replica's data directory, or a copy of one", dir)
+	}
+	if !borrowed {
+		return target, nil
+	}
+	return target, filepath.WalkDir(target, func(name string, e os.DirEntry, err error) error {
+		if err == nil && name != target && e.IsDir() && platform.IsClutter(e.Name()) {
+			return filepath.SkipDir // It may be unreadable, and is not copied.
+		}
+		if err == nil && !e.IsDir() && !e.Type().IsRegular() {
+			return fmt.Errorf("%q is a link or a special file, which no replica writes: ask for another copy", name)
+		}
+		return err
 	})
 }
 
@@ -128,7 +171,7 @@ func (r *recovery) seal(o offline.SealOptions) error {
 	if err := r.vote(b, s, chain, commands...); err != nil {
 		return err
 	}
-	return r.emitSealed(s, false)
+	return r.emitSealed(s)
 }
 
 // buildState seals the data in o.Dir into the staging directory, and adds the plan and the tail to b.
@@ -223,6 +266,24 @@ func (r *recovery) warnOfOverlap(next *config.Config, s *offline.Sealed) {
 	if shared < protocol.WeakQuorum(len(old)) {
 		s.Warnings += "warning: the members change so much that the new quorum need not include a correct replica with " +
 			"the last answers; finish with the votes of as many old members as you can, and keep the others stopped\n"
+	}
+}
+
+// reportSeal tells the operator what starting the sealed state would change or lose.
+func (p *program) reportSeal(s *offline.Sealed) {
+	fmt.Fprintf(p.stderr, "the state contains the batches up to %d\n%s%s", s.Executed, s.Settings, s.Warnings)
+	if s.Fetched {
+		fmt.Fprintln(p.stderr, "warning: this state is from a replica that lost its data, and has only what that replica "+
+			"has fetched since; a survivor's vote must confirm it")
+	}
+	if s.ChangedAt > 0 {
+		fmt.Fprintf(p.stderr, "warning: %s; later answers may have changed too\n", s.Changed)
+	}
+	if s.Lacks > 0 {
+		fmt.Fprintf(p.stderr, "warning: the state lacks %d later batches that were committed, "+
+			"and their answered requests would be lost. But if this replica stopped with \"The cluster has two histories\", "+
+			"those batches belong to the other history, and this is the state to keep "+
+			"(see \"Two histories\" in docs/recovery.md)\n", s.Lacks)
 	}
 }
 

@@ -51,7 +51,7 @@ func TestRestoreDropsNoHistorySilently(t *testing.T) {
 			{[]string{full, "--base", increment}, exitFailed, "restore the newest backup"},
 		} {
 			b := newTestbed(0, untilEnd)
-			code := b.main(append(append([]string{"restore"}, test.args...), t.TempDir(), "--from", from))
+			code := b.main(append(append([]string{"recover", "restore"}, test.args...), t.TempDir(), "--from", from))
 			if got := b.stderr.String(); code != test.code || !strings.Contains(got, test.want) || test.want == "" && got != "" {
 				t.Errorf("%v: got exit code %d and %q, want %d and %q", test.args, code, got, test.code, test.want)
 			}

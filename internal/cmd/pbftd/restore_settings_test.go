@@ -39,7 +39,7 @@ func mustLoad(t *testing.T, name string) *config.Config {
 func wantRestore(t *testing.T, code int, args []string, parts ...string) {
 	t.Helper()
 	b := newTestbed(0, untilEnd)
-	got := b.main(append([]string{"restore", sampleBackup, "--from", sampleFirst}, args...))
+	got := b.main(append([]string{"recover", "restore", sampleBackup, "--from", sampleFirst}, args...))
 	out := b.stdout.String() + b.stderr.String()
 	if got != code {
 		t.Fatalf("%q: exit code %d, want %d:\n%s", args, got, code, out)
@@ -66,7 +66,7 @@ func touch(t *testing.T, dir string, names ...string) {
 
 func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	t.Parallel()
-	first, last, dir := mustLoad(t, sampleFirst), mustLoad(t, sampleLast), t.TempDir()
+	last, dir := mustLoad(t, sampleLast), t.TempDir()
 	touch(t, dir, unfinishedName, adminKey, "replica-0.pem", "data/0/restoring/x") // left by an interrupted restore
 	touch(t, dir, ".DS_Store")
 	wantRestore(t, exitOK, []string{dir}, "keys that have since been retired", last.Admins[0], "max_clients         20000")
@@ -75,28 +75,16 @@ func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 		t.Errorf("the new cluster has %v, want the settings in the backup", next.Agreed())
 	}
 	wantRestore(t, exitFailed, []string{dir}, "already exists")
+}
 
-	// Restore a single replica, as its host would, into an existing directory.
-	one := func(code int, edit func(*config.Config), parts ...string) {
-		t.Helper()
-		c := *next
-		c.DataDir, c.Sealed = filepath.Join(dir, "again"), nil
-		edit(&c)
-		file := filepath.Join(dir, "again.yaml")
-		if err := os.WriteFile(file, must(c.YAML()), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		wantRestore(t, code, []string{"-c", file, "-i", "1"}, parts...)
+func TestRestoreRefusesSettingsThatDoNotFitTheBackup(t *testing.T) {
+	t.Parallel()
+	for setting, want := range map[string]string{
+		"admins=" + strings.Join(mustLoad(t, sampleFirst).Admins, ","): "who was removed before the backup",
+		"app_version=2": "supports only versions up to 0",
+	} {
+		wantRestore(t, exitFailed, []string{t.TempDir(), "--set", setting}, want)
 	}
-	touch(t, dir, "again/1/lost+found/x", "again/1/restoring/x", "again/1/state/x")
-	one(exitFailed, func(c *config.Config) { c.Admins = first.Admins }, "who was removed before the backup")
-	one(exitFailed, func(c *config.Config) { c.RulesVersion = 0 }, "a version cannot be lowered")
-	one(exitFailed, func(c *config.Config) { c.AppVersion = 2 }, "supports only versions up to 0")
-	touch(t, dir, "again/1/.DS_Store")
-	one(exitOK, func(c *config.Config) { c.MaxClients, c.RulesVersion = 10000, 3 },
-		"max_clients is 10000 in the new configuration, but 20000 in the backup", "rules_version is 3",
-		"who is not in the backup")
-	one(exitFailed, func(*config.Config) {}, "already exists and is not empty")
 }
 
 func TestRestoreLeavesOtherFilesAlone(t *testing.T) {
@@ -141,7 +129,7 @@ func TestRestoreWarnsIfOnePartyGetsAClusterOfSeveral(t *testing.T) {
 			return c
 		})
 		b := newTestbed(0, untilEnd)
-		code := b.main([]string{"restore", file, filepath.Join(t.TempDir(), "new"), "--from", from})
+		code := b.main([]string{"recover", "restore", file, filepath.Join(t.TempDir(), "new"), "--from", from})
 		out, warning := b.stdout.String(), b.stderr.String()
 		if code != exitOK || !strings.Contains(out, "one of 3 administrators, of whom 2 must approve") ||
 			!strings.Contains(warning, "you now hold the keys of all 4 replicas") {

@@ -52,7 +52,7 @@ func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 		file, from := backedUp(t, replicatest.Start)
 		dir := filepath.Join(t.TempDir(), "new")
 		b := newTestbed(0, untilEnd)
-		if code := b.main([]string{"restore", file, dir, "--from", from}); code != exitOK {
+		if code := b.main([]string{"recover", "restore", file, dir, "--from", from}); code != exitOK {
 			t.Fatalf("exit code %d: %s", code, b.stderr.String())
 		}
 		if out := b.stdout.String(); !strings.Contains(out,
@@ -111,33 +111,13 @@ func TestRestoreForHostsThatHaveKeys(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "new")
 		b := newTestbed(0, untilEnd)
 		if code := b.main([]string{
-			"restore", file, dir, "--from", from, "--hosts", "a.example,b.example,c.example,d.example",
+			"recover", "restore", file, dir, "--from", from, "--hosts", "a.example,b.example,c.example,d.example",
 		}); code != exitOK {
 			t.Fatalf("exit code %d: %s", code, b.stderr.String())
 		}
 		cfg, err := config.Load(filepath.Join(dir, "pbft.yaml"))
 		if err != nil || cfg.DataDir != "data" || len(cfg.Admins) != 2 || cfg.Nodes[3].Addr() != "d.example:30000" {
 			t.Errorf("got %+v and error %v, want the given hosts, a relative data_dir and two administrators", cfg, err)
-		}
-
-		// Restoring a single replica, as its host would, yields the same state.
-		cfg.DataDir, cfg.Sealed = filepath.Join(dir, "again"), nil
-		text, err := cfg.YAML()
-		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, "again.yaml"), text, 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		one := newTestbed(0, untilEnd)
-		if code := one.main([]string{
-			"restore", file, "--from", from, "-c", filepath.Join(dir, "again.yaml"), "-i", "2",
-		}); code != exitOK {
-			t.Fatalf("exit code %d: %s", code, one.stderr.String())
-		}
-		if vote := strings.TrimSpace(one.stdout.String()); !strings.Contains(
-			string(must(os.ReadFile(filepath.Join(dir, "pbft.yaml")))), vote) {
-			t.Errorf("restore printed the vote %s, which is missing from the whole cluster's file", vote)
 		}
 	})
 }
@@ -173,18 +153,15 @@ func TestRestoreRefusesWhatItCannotProve(t *testing.T) {
 			code int
 			want string
 		}{
-			{[]string{file, next}, exitUsage, "restore needs --from"},
-			{[]string{file, "--from", from}, exitUsage, "either a directory for the new cluster, or -c and -i"},
 			{[]string{file, next, "--from", other}, exitFailed, "the configuration is for cluster abab"},
 			{[]string{write("cut.pbft", whole[:1000]), next, "--from", from}, exitFailed,
 				"cut.pbft: at byte 1000: it is cut short here; use another copy of it, or another backup"},
 			{[]string{write("changed.pbft", changed), next, "--from", from}, exitFailed,
 				"it was changed or damaged; use another copy of it"},
 			{[]string{file, dir, "--from", from}, exitFailed, "name another directory"},
-			{[]string{file, "--from", from, "-c", from, "-i", "0"}, exitFailed, "the new cluster needs an id of its own"},
 		} {
 			b := newTestbed(0, untilEnd)
-			if code := b.main(append([]string{"restore"}, test.args...)); code != test.code ||
+			if code := b.main(append([]string{"recover", "restore"}, test.args...)); code != test.code ||
 				!strings.Contains(b.stderr.String(), test.want) {
 				t.Errorf("%q: exit code %d, %q, want %q", test.args, code, b.stderr.String(), test.want)
 			}

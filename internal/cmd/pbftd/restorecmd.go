@@ -27,9 +27,9 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// restoration holds the arguments of the restore command.
+// restoration holds the arguments of "recover restore", or of an import.
 type restoration struct {
-	options // options is used when a single replica is restored.
+	options // options locates this host's configuration and replica.
 	file    string
 	from    string
 	hosts   []string
@@ -37,49 +37,8 @@ type restoration struct {
 	newer   []string
 	history bool
 	changes []config.Value // changes holds the agreed values that a whole cluster gets in place of the backup's.
-	dryRun  *bool
+	dryRun  bool
 	fill    func(statemachine.State) error // fill replaces the backup in an import.
-}
-
-func (p *program) restoreCommand() *cobra.Command {
-	r := &restoration{}
-	cmd := &cobra.Command{
-		Use:    "restore FILE DIR --from OLD",
-		Short:  "Create a new cluster from a backup",
-		Hidden: true,
-		Long: `"` + p.names.Self + ` recover restore" has replaced this command, which remains for existing scripts.
-With -c NEW and -i in place of DIR, it creates one replica of a configuration that you
-have written, and prints its vote (docs/alternatives.md).`,
-		Args: cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 2, "a file, and a directory for the new cluster")),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			r.file = args[0]
-			if r.from == "" {
-				return cli.Misused(errors.New("restore needs --from with a configuration of the cluster that was " +
-					"backed up, whose keys verify the backup"))
-			}
-			one := cmd.Flags().Changed("index") && cmd.Flags().Changed("config")
-			if one == (len(args) == 2) || (one && r.hosts != nil) {
-				return cli.Misused(errors.New("restore needs either a directory for the new cluster, " +
-					"or -c and -i for one replica of it"))
-			}
-			if !one && r.host.dataDir != "" {
-				return cli.Misused(errors.New("--data-dir can only be used together with -c and -i"))
-			}
-			if !r.history && r.bases != nil {
-				return cli.Misused(errors.New("--base supplies history, so it cannot be used with --history=false"))
-			}
-			return p.withBackup(r, func(b *openBackup) error {
-				if one {
-					return p.restoreReplica(r, b)
-				}
-				return p.restoreCluster(r, b, args[1])
-			})
-		},
-	}
-	r.dryRun = cli.DryRunFlag(cmd)
-	r.defineSources(cmd)
-	r.defineFlags(cmd)
-	return cmd
 }
 
 func (r *restoration) defineSources(cmd *cobra.Command) {
@@ -90,16 +49,6 @@ func (r *restoration) defineSources(cmd *cobra.Command) {
 	fs.StringSliceVar(&r.newer, "newer", nil,
 		"list what is dropped or undone, according to these later `RECORD,…`: "+
 			"data directories, backups or the output of \"pbft audit --json\"")
-}
-
-func (r *restoration) defineFlags(cmd *cobra.Command) {
-	fs := cmd.Flags()
-	fs.StringSliceVar(&r.hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: all on this machine)")
-	fs.IntVarP(&r.Index, "index", "i", 0, "create only the replica with this `INDEX`, counting from 0")
-	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster; requires -i")
-	fs.StringVar(&r.KeyFile, "key", "",
-		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
-	r.host.defineDataDir(fs)
 }
 
 // An openBackup is a backup whose header has been verified.
@@ -155,15 +104,11 @@ func (p *program) warnAll(warnings []string) {
 }
 
 // restore creates the data directories of the replicas in keys, which maps their indices to their key files.
-func (b *openBackup) restore(next *config.Config, keys map[int]string, dryRun bool) (*offline.Restored, error) {
-	restore := offline.Restore
-	if dryRun {
-		restore = offline.RehearseRestore
-	}
+func (b *openBackup) restore(next *config.Config, keys map[int]string) (*offline.Restored, error) {
 	if app, err := apps.Builtin.Find(next.StateMachine); err == nil && b.args.fill != nil {
 		b.app = app.New() // An import is always for a built-in application.
 	}
-	done, err := restore(offline.RestoreOptions{
+	done, err := offline.Restore(offline.RestoreOptions{
 		Backup: b.whole, Bases: b.args.bases, SkipHistory: !b.args.history, From: b.from, Config: next, KeyFiles: keys,
 		Fill: b.args.fill, Newer: b.args.newer, StateMachine: b.app,
 	})
@@ -181,42 +126,10 @@ func (b *openBackup) explain(err error) error {
 	return fmt.Errorf("%s: %w", b.name, err)
 }
 
-// restoreReplica creates the data directory of one replica, and prints its vote.
-func (p *program) restoreReplica(r *restoration, b *openBackup) error {
-	next, err := r.loadConfig()
-	if err != nil {
-		return err
-	}
-	if _, err := r.indices(len(next.Nodes)); err != nil {
-		return err
-	}
-	done, err := b.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile}, *r.dryRun)
-	if err != nil {
-		return err
-	}
-	s := done.Replicas[0]
-	if !*r.dryRun {
-		if err := addPasted(&r.options, next, s, ""); err != nil {
-			return err
-		}
-	}
-
-	fmt.Fprintf(p.stderr, "%s\n%s\nThe backup has these settings:\n%s",
-		done.Backup, laterAnswersDropped, b.head.Header.DescribeSettings())
-	p.warnAll(done.Differences)
-	if len(done.Differences) > 0 && !*r.dryRun {
-		fmt.Fprintf(p.stderr, "If that is not intended, correct %s, raise its epoch, delete %s, and restore again.\n",
-			r.config, s.Dir)
-	}
-	p.printState("restored", s, *r.dryRun)
-	p.warnAll(done.Warnings)
-	return p.emitRestored(r, b, done, nil)
-}
-
 // restoreCluster creates all the files of a new cluster in dir.
 func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) error {
 	r.consultOldData(b)
-	if *r.dryRun {
+	if r.dryRun {
 		return p.rehearseCluster(r, b, dir)
 	}
 	next, err := r.newConfig(b, dir)
@@ -375,7 +288,7 @@ func (r *restoration) createCluster(b *openBackup, dir string, next *config.Conf
 	for i := range next.Nodes {
 		keys[i] = keyFile(file, i)
 	}
-	done, err := b.restore(next, keys, false)
+	done, err := b.restore(next, keys)
 	if err != nil {
 		return nil, err
 	}

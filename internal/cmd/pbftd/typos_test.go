@@ -12,6 +12,8 @@ func TestATypoGetsASuggestion(t *testing.T) {
 		"inti demo --app kv": `unknown command "inti"; did you mean "init"?`,
 		"recover finsh":      `did you mean "finish"?`,
 		"finish":             `did you mean "recover finish"?`,
+		"seal data/2 -i 2":   `did you mean "recover seal"?`,
+		"restore f --from c": `did you mean "recover restore"?`,
 		"-all":               `did you mean "--all"?`,
 		"--datadir d":        `did you mean "--data-dir"?`,
 		"init d --host a":    `did you mean "--hosts"?`,

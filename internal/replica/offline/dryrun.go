@@ -13,10 +13,7 @@ import (
 
 // RehearseSeal is like Seal, but does its work in a temporary directory, which it deletes. The result names the
 // directory that Seal would create. Its Vote is empty, because the replica has not committed itself to the state.
-func RehearseSeal(o SealOptions) (*Sealed, error) { return Sealing{SealOptions: o}.Rehearse() }
-
-// Rehearse is like RehearseSeal.
-func (o Sealing) Rehearse() (s *Sealed, err error) {
+func RehearseSeal(o SealOptions) (s *Sealed, err error) {
 	dir, err := o.Config.LocateData(o.Index)
 	if err != nil {
 		return nil, err
@@ -24,7 +21,7 @@ func (o Sealing) Rehearse() (s *Sealed, err error) {
 
 	err = inScratch(o.Config, func(scratch *config.Config) error {
 		o.Config = scratch
-		s, _, err = o.Seal()
+		s, err = Seal(o)
 		return err
 	})
 	if err != nil {
