@@ -38,7 +38,7 @@ nor are any without DIR. import says so, and on a terminal asks whether to go on
 	fs := cmd.Flags()
 	fs.StringSliceVar(&r.hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: all on this machine)")
 	fs.IntVarP(&r.Index, "index", "i", 0, "create only the replica with this `INDEX`, counting from 0")
-	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster; requires -i")
+	fs.StringVarP(&r.config, "config", "c", defaultConfig, "without DIR, the configuration `FILE` of the founded cluster")
 	fs.StringVar(&r.KeyFile, "key", "",
 		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
 	r.host.defineDataDir(fs)

@@ -111,6 +111,13 @@ func TestAVoteOfAnImportIsRecordedToo(t *testing.T) {
 	runs(t, exitOK, "begin epoch 7 ", append(vote, "--epoch=7")...)
 }
 
+func TestAnImportRefusesAReplicaThatDoesNotExist(t *testing.T) {
+	dir := t.TempDir()
+	runs(t, exitOK, "", "init", dir, "--app", "etcd")
+	runs(t, exitFailed, "index 9 is out of range",
+		"import", snapshotWith(t), "-c", filepath.Join(dir, defaultConfig), "-i=9")
+}
+
 func TestOneMemberCannotUseUpTheEpochs(t *testing.T) {
 	longtest.Slow(t)
 	withVotes(t, func(t *testing.T, j *joint) {
