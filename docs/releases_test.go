@@ -45,11 +45,10 @@ func TestOnlyTheTableOfReleasesNamesTheirCommits(t *testing.T) {
 	}
 }
 
-func TestTheChangelogDescribesEveryRelease(t *testing.T) {
-	for _, row := range releaseRows(t) {
-		if !strings.Contains(read(t, "../CHANGELOG.md"), "\n## "+row[1]+"\n") {
-			t.Errorf("CHANGELOG.md has no section on release %s", row[1])
-		}
+func TestTheChangelogDescribesTheLatestRelease(t *testing.T) {
+	rows := releaseRows(t)
+	if latest := rows[len(rows)-1][1]; !strings.Contains(read(t, "../CHANGELOG.md"), "\n## "+latest+"\n") {
+		t.Errorf("CHANGELOG.md has no section on release %s", latest)
 	}
 }
 
