@@ -86,7 +86,8 @@ func TestAnApplicationOfAProgramMovesToANewCluster(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		parse := func(extra string) *config.Config {
 			t.Helper()
-			c, err := config.Parse("test", []byte("nodes: [{host: localhost, port: 1}]\nstate_machine: tally\n"+extra))
+			c, err := config.Parse("test",
+				[]byte("nodes: [{host: localhost, port: 1}]\nstate_machine: tally\nrules_version: 0\n"+extra))
 			if err != nil {
 				t.Fatal(err)
 			}
