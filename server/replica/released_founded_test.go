@@ -45,6 +45,7 @@ type foundedCluster struct {
 	ctx    context.Context // ctx limits every wait.
 	dir    string
 	cfg    *config.Config // cfg is the configuration of the running cluster.
+	keys   []string       // keys names the key files of its replicas.
 	backup *pbftbackup.Info
 }
 
@@ -86,9 +87,27 @@ func (c *foundedCluster) load(name string) *config.Config {
 	return cfg
 }
 
-func (c *foundedCluster) keyFiles() (files []string) {
-	for i := range 4 {
-		files = append(files, filepath.Join(c.dir, fmt.Sprintf("replica-%d.pem", i)))
+func (c *foundedCluster) has(name string) bool {
+	_, err := os.Stat(filepath.Join(c.dir, name))
+	return err == nil
+}
+
+// loadLatest loads the last configuration that the release wrote.
+func (c *foundedCluster) loadLatest() *config.Config {
+	if c.has("current.yaml") {
+		return c.load("current.yaml")
+	}
+	return c.load("pbft.yaml")
+}
+
+// keyFiles returns the key file of each replica, which is empty if the replica has no key.
+func (c *foundedCluster) keyFiles() []string {
+	nodes := c.loadLatest().Nodes
+	files := make([]string, len(nodes))
+	for i, node := range nodes {
+		if node.Key != "" {
+			files[i] = filepath.Join(c.dir, fmt.Sprintf("replica-%d.pem", i))
+		}
 	}
 	return files
 }
@@ -103,24 +122,41 @@ func (c *foundedCluster) start() *pbftclient.Status {
 		if r.Claim.GetLastExecuted() < c.backup.N || r.Claim.GetLowWatermark() < c.backup.N {
 			c.t.Errorf("replica %d is behind the checkpoint at batch %d: %v", r.Index, c.backup.N, r.Claim)
 		}
+	}
+	c.checkOwnStates(status)
+	return status
+}
+
+// checkOwnStates checks that no replica has diverged, or has needed the state of the others.
+func (c *foundedCluster) checkOwnStates(status *pbftclient.Status) {
+	for _, r := range status.Replicas {
 		for _, counter := range r.Claim.GetCounters() {
 			if name := counter.GetName(); (name == "diverged" || name == "states_installed") && counter.GetValue() > 0 {
 				c.t.Errorf("replica %d did not arrive at the certified state by itself: %v", r.Index, counter)
 			}
 		}
 	}
-	return status
 }
 
 // restore starts a new cluster from the release's backup.
 func (c *foundedCluster) restore() {
-	old := c.load("current.yaml")
+	old := c.loadLatest()
 	files, lines := replicatest.MakeKeys(c.t, len(old.Nodes))
 	next, keyFiles := *old, map[int]string{}
 	next.ClusterID, next.FormerIDs = crypto.ClusterID{1}, []crypto.ClusterID{old.ClusterID}
-	next.Epoch, next.DataDir, next.Nodes = 1, c.t.TempDir(), slices.Clone(old.Nodes)
-	for i := range next.Nodes {
-		next.Nodes[i].Key, keyFiles[i] = strings.TrimPrefix(lines[i], ", key: "), files[i]
+	next.Epoch, next.DataDir, next.Nodes = 1, filepath.Join(c.dir, "restored"), slices.Clone(old.Nodes)
+	for i, node := range old.Nodes {
+		made := files[i]
+		files[i] = ""
+		if node.Key != "" {
+			// The keys stay with the sample, so that they outlast this run of the cluster.
+			files[i] = filepath.Join(c.dir, fmt.Sprintf("restored-%d.pem", i))
+			c.must(os.Rename(made, files[i]))
+			next.Nodes[i].Key = strings.TrimPrefix(lines[i], ", key: ")
+		}
+		if !node.Removed {
+			keyFiles[i] = files[i]
+		}
 	}
 	var bases []string
 	for _, name := range c.bases {
@@ -147,11 +183,15 @@ func (c *foundedCluster) restore() {
 // serve runs the replicas of a configuration, except for those that are down, until the test ends.
 func (c *foundedCluster) serve(cfg *config.Config, keyFiles []string, down ...int) {
 	c.cfg = cfg
+	c.keys = keyFiles
 	listeners := c.listen()
 	var running sync.WaitGroup
 	c.t.Cleanup(running.Wait)
 	logger := slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	for i, node := range cfg.Nodes {
+		if node.Removed {
+			continue
+		}
 		if slices.Contains(down, i) {
 			c.must(listeners[node.Addr()].Close())
 			c.must(listeners[node.PeerAddr()].Close())
@@ -195,9 +235,15 @@ func (c *foundedCluster) key(name string) ed25519.PrivateKey {
 
 // client returns a client with the named key, such as alice or admin-0.
 func (c *foundedCluster) client(name string) *pbftclient.Client {
+	id, _, _ := strings.Cut(name, "-")
+	return c.connect(id, c.key(name))
+}
+
+// connect returns a client with an id and a key, which is nil if the cluster has no keys.
+func (c *foundedCluster) connect(id string, key ed25519.PrivateKey) *pbftclient.Client {
 	o := pbftclient.FromConfig(c.cfg)
-	o.Key = c.key(name)
-	o.ClientID, _, _ = strings.Cut(name, "-")
+	o.Key = key
+	o.ClientID = id
 	client, err := pbftclient.New(o)
 	c.must(err)
 	c.t.Cleanup(func() { _ = client.Close() })
@@ -273,6 +319,17 @@ func (c *foundedCluster) checkLog(client *pbftclient.Client) (entries []pbftclie
 		}
 	})
 	return entries
+}
+
+// checkEvents checks that followers get the events that the release reported.
+func (c *foundedCluster) checkEvents(client *pbftclient.Client) {
+	next, stop := iter.Pull2(client.FollowEvents(c.ctx, pbftclient.Position{}))
+	defer stop()
+	c.expectFeed("events.json", func() feedLine {
+		e, err, _ := next()
+		c.must(err)
+		return feedLine{Position: e.Position.String(), Time: e.Time.UTC(), Topic: e.Topic, Data: e.Data}
+	})
 }
 
 // checkReceipt verifies the release's receipt, and checks that the replicas can still sign the same statement.

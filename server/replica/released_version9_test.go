@@ -53,7 +53,7 @@ func TestTheCountersQuotasAndLocksOfAReleaseAreKept(t *testing.T) {
 		c.compareSpaces(admin)
 
 		c.checkCounters()
-		c.checkHeldLocks()
+		c.checkHeldLocks(c.client("bob"))
 	})
 }
 
@@ -205,8 +205,9 @@ func (c *foundedCluster) releasedLocks() (locks []releasedLock) {
 }
 
 // checkHeldLocks checks that each lock keeps today's waiters out until its token releases it.
-func (c *foundedCluster) checkHeldLocks() {
-	store := pbftkv.New(c.client("bob")) // The holders had this name too.
+// The client has the name that the holders had.
+func (c *foundedCluster) checkHeldLocks(holder *pbftclient.Client) {
+	store := pbftkv.New(holder)
 	for _, old := range c.releasedLocks() {
 		if _, err := store.TryLock(c.ctx, old.Key, pbftkv.LockOptions{}); !errors.Is(err, pbftkv.ErrLocked) {
 			c.t.Fatalf("trying to take %s gives %v, want ErrLocked", old.Key, err)
