@@ -135,7 +135,7 @@ func (c connection) open(ctx context.Context) (store, error) {
 		return proxyJSON{client: new(load).dialJSON("http://"+c.Proxy, nil)}, nil
 	case c.URL != "":
 		return openEtcd(c.Certificate, c.URL)
-	case c.Option == "":
+	case !c.Service:
 		client, err := connectMember(".", c.ClientID)
 		return goStore{kv: pbftkv.New(client)}, err
 	}

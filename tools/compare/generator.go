@@ -35,9 +35,7 @@ type connection struct {
 	Certificate string // Certificate names the file for TLS with etcd.
 	Proxy       string // Proxy, if it is not empty, makes the generator for Go send JSON to that address.
 	ClientID    string // ClientID begins with the name of the key.
-	// Option, if it is not empty, is an option of our library that is turned on, by its name in Python. In Go, any
-	// option makes the process claim a client id.
-	Option string
+	Service     bool   // Service turns on our library's option of that name. In Go, the process claims a client id.
 }
 
 // An order tells a generator which calls to make.

@@ -21,9 +21,6 @@ const (
 	typescript language = "TypeScript"
 )
 
-// serviceOption is the option that the manual teaches for a service, by its name in Python.
-const serviceOption = "service"
-
 // libraryShapes returns the loads that are made through the libraries for a language.
 func libraryShapes(in language) []shape {
 	var all []shape
@@ -109,7 +106,7 @@ func (r *libraryReplicas) measure(ctx context.Context, l *load) (*figures, error
 	to := connection{ClientID: strings.ToLower(fmt.Sprint(l.Library, "-", l.Connections))}
 	if l.Service {
 		to.ClientID += "-service"
-		to.Option = r.generators.option
+		to.Service = true
 	}
 	if !r.granted[to.ClientID] {
 		if err := r.Grant(ctx, to.ClientID); err != nil {

@@ -58,7 +58,7 @@ func TestACallThroughALibraryCountsOnlyWithTheRightAnswer(t *testing.T) {
 		longtest.Unable(t, "this test needs Debian's python3-etcd3: %v", err)
 	}
 
-	o := &options{tls: true, libraries: "../..", option: serviceOption}
+	o := &options{tls: true, libraries: "../.."}
 	var err error
 	o.programs, err = cluster.Source{Prebuilt: os.Getenv("PBFT_BIN")}.Programs(t.Context(), t.TempDir(),
 		"pbft", "pbftd", "etcd")
@@ -84,7 +84,7 @@ func TestACallThroughALibraryCountsOnlyWithTheRightAnswer(t *testing.T) {
 		checkGenerator(t, s, golang, connection{Proxy: s.Endpoint(replicas)})
 		checkGenerator(t, s, golang, connection{ClientID: "web"})
 		for _, in := range []language{golang, python, typescript} {
-			checkGenerator(t, s, in, connection{ClientID: "web", Option: o.option})
+			checkGenerator(t, s, in, connection{ClientID: "web", Service: true})
 		}
 	})
 

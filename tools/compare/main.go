@@ -53,8 +53,8 @@
 // entrances in docs/performance.md. It takes about four minutes, and any call that fails ends it. The flag --only then
 // selects columns, such as Python, and those for rounds, durations and tuning have no effect.
 //
-// To measure another release, name its programs with --bin and its sources with --libraries. Release 0.10 also needs
-// --option group_writes. The Go client is always that of this source.
+// To measure another release, name its programs with --bin and its sources with --libraries. The Go client is always
+// that of this source.
 //
 // The consortium has no counterpart in the other systems. Up to four banks with unequal loads make transfers in
 // examples/programs/ledger.star, which shows what they cost each other.
@@ -99,7 +99,6 @@ type options struct {
 
 	nodeWarmup time.Duration
 	libraries  string
-	option     string
 	wan        bool
 
 	programs   cluster.Programs
@@ -121,7 +120,6 @@ func (o *options) define(fs *flag.FlagSet) {
 		"how long each load for Node.js runs before the first round, so that its code is compiled")
 	fs.StringVar(&o.libraries, "libraries", "../..",
 		"take the libraries from the clone in this `DIR`; a relative path starts from tools/compare")
-	fs.StringVar(&o.option, "option", serviceOption, "the `NAME` in Python of the libraries' option for a service")
 	fs.BoolVar(&o.wan, "wan", false, "measure every entrance between emulated sites, instead of the loads on one host")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools/compare run . [flags]\n\nflags:")

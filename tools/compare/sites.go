@@ -143,9 +143,7 @@ func (s *sites) startReplicas(ctx context.Context, columns []column) error {
 				return err
 			}
 
-			if c.language != golang {
-				v.Option = s.o.option
-			}
+			v.Service = c.language != golang
 			if c.name == curlColumn {
 				v.Proxy = "127.0.0.1:8400"
 				if _, err := startProxy(ctx, s.Cluster, host, v.Proxy); err != nil {

@@ -27,8 +27,8 @@ var entrances = []entrance{
 	{name: "keyed-client-url", caller: atReplica(postWithURL), noKeys: true},
 	{name: "keyed-go-unsigned", caller: keyed(goLibrary.submitWithKey), noKeys: true},
 
-	// The rest rely on numbers and sessions, which the programs of earlier releases use. POST /request has no field
-	// for a signature, so a cluster with keys offers it only through the proxy.
+	// The rest rely on numbers and sessions. POST /request has no field for a signature, so a cluster with keys offers
+	// it only through the proxy.
 	{name: "request", caller: plain{post: postRequest}, noKeys: true},
 	{name: "v1-submit", caller: plain{post: postJSON}},
 	{name: "v1-submit-sessions", caller: plain{post: postJSON, sessions: true}},

@@ -5,7 +5,6 @@ package contract
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -38,11 +37,6 @@ func (l *lab) loader(name library) (*cluster.Loader, error) {
 	started, err := l.StartLoader(l.Programs[string(name)], l.Path("pbft.yaml"), key)
 	l.loaders[name] = started
 	return started, err
-}
-
-// isCurrent reports whether a library comes from the sources under test.
-func (l *lab) isCurrent(name library) bool {
-	return strings.HasPrefix(l.Programs[string(name)], filepath.Join(*work, "source"))
 }
 
 func (l *lab) killLoaders() {
@@ -86,7 +80,7 @@ func (name library) call(ctx context.Context, j *job, op cluster.Operation) answ
 	if op.Group = j.entrance.groups; op.Group {
 		op.Connection = -1 - j.index/2 // Only the jobs of one instance can be in one group.
 	}
-	op.Service = j.entrance.service && j.lab.isCurrent(name) // Release 0.10 lacks the option.
+	op.Service = j.entrance.service
 	op.Client = j.client()
 	op.Op = j.op
 	op.Timeout = j.timeout

@@ -40,8 +40,7 @@ var (
 	allWriters = []callerKind{goWriter, jsonWriter, proxyWriter}
 )
 
-// usualKey returns the idempotency key of a caller's write. Every fourth write has none and relies on its number, as
-// the programs of earlier releases do.
+// usualKey returns the idempotency key of a caller's write. Every fourth write has none, and relies on its number.
 func usualKey(op operation) string {
 	if op.Number%4 == 0 {
 		return ""

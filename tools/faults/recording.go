@@ -31,7 +31,7 @@ func idOf(o operation) string {
 
 const (
 	recordingClients = 16
-	// The first of those clients rely on numbers, as the programs of earlier releases do. The others name their writes.
+	// The first of those clients rely on numbers. The others name their writes.
 	numberingClients = 4
 	// answerTimeout is the time after which an operation counts as failed.
 	answerTimeout = 30 * time.Second

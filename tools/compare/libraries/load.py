@@ -32,9 +32,8 @@ class Store(Protocol):
 
 
 class Replicas:
-    def __init__(self, client_id: str, option: str) -> None:
-        options: Fields = {option: True} if option else {}
-        self._client = Client("pbft.yaml", client_id.partition("/")[0] + ".pem", client_id=client_id, **options)
+    def __init__(self, client_id: str, service: bool) -> None:
+        self._client = Client("pbft.yaml", client_id.partition("/")[0] + ".pem", client_id=client_id, service=service)
 
     def get(self, key: str) -> bytes | None:
         return self._client.get(key)
@@ -74,17 +73,17 @@ class Etcd:
 
 
 @functools.cache
-def connect(url: str, certificate: str, client_id: str, option: str) -> Store:
+def connect(url: str, certificate: str, client_id: str, service: bool) -> Store:
     if url:
         return Etcd(url, certificate)
-    return Replicas(client_id, option)
+    return Replicas(client_id, service)
 
 
 class Callers:
     """The threads of one load. They share a client, and each keeps one call in flight."""
 
     def __init__(self, order: Fields) -> None:
-        self._store = connect(order["URL"], order["Certificate"], order["ClientID"], order["Option"])
+        self._store = connect(order["URL"], order["Certificate"], order["ClientID"], order["Service"])
         self._keys: int = order["Keys"]
         self._kind: str = order["Call"]
         self._count: int = order["Count"]

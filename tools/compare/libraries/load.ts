@@ -13,7 +13,7 @@ interface Order {
   URL: string;
   Certificate: string;
   ClientID: string;
-  Option: string;
+  Service: boolean;
   Call: "put" | "get" | "lock";
   Keys: number;
   Count: number;
@@ -34,9 +34,7 @@ const ERROR_PAUSE_MS = 10;
 
 async function replicas(order: Order): Promise<Store> {
   const key = order.ClientID.replace(/\/.*/, "") + ".pem";
-  const option = order.Option.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
-  const options = option ? { [option]: true } : {};
-  const client = await connect({ config: "pbft.yaml", key, clientId: order.ClientID, ...options });
+  const client = await connect({ config: "pbft.yaml", key, clientId: order.ClientID, service: order.Service });
 
   return {
     get: (key) => client.get(key),
@@ -73,7 +71,7 @@ function etcd(order: Order): Store {
 const stores = new Map<string, Store>();
 
 async function storeFor(order: Order): Promise<Store> {
-  const name = JSON.stringify([order.URL, order.ClientID, order.Option]);
+  const name = JSON.stringify([order.URL, order.ClientID, order.Service]);
   const store = stores.get(name) ?? (order.URL ? etcd(order) : await replicas(order));
   stores.set(name, store);
   return store;

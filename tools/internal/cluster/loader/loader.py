@@ -178,9 +178,7 @@ def main(file: str, key_file: str) -> None:
         op = json.loads(line)
         name = (op["Connection"], op["Client"])
         if name not in clients:
-            # Released libraries may lack these options.
-            wanted = {"group_writes": op["Group"], "service": op["Service"]}
-            options: Fields = {option: True for option, is_wanted in wanted.items() if is_wanted}
+            options: Fields = {"group_writes": op["Group"], "service": op["Service"]}
             clients[name] = Client(file, key_file, client_id=op["Client"], **options)
         threading.Thread(target=answer, args=(clients[name], op), daemon=True).start()
 

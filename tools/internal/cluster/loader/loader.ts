@@ -177,7 +177,7 @@ const clients = new Map<string, Client>();
 for await (const line of createInterface({ input: process.stdin })) {
   const op = JSON.parse(line) as Operation;
   const name = `${op.Connection} ${op.Client}`;
-  // Released libraries may lack these options. The timeout is for the release of a lock, which takes none of its own.
+  // The timeout is for the release of a lock, which takes none of its own.
   const service = op.Service && { service: true, timeout: Infinity };
   const options = { ...(op.Group && { groupWrites: true }), ...service };
   const client = clients.get(name) ?? (await connect({ config, key, clientId: op.Client, ...options }));

@@ -3,10 +3,7 @@
 package programs
 
 import (
-	"os"
-	"path/filepath"
 	"strconv"
-	"syscall"
 	"testing"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
@@ -21,20 +18,8 @@ def apply(op):
     return increment("count") if op == "count" else language
 `
 
-// The test builds release 0.6, which knows only language 0, unless PBFT_06_BIN names a directory with its commands.
 func TestABusyClusterMovesToLanguageOneWithoutStopping(t *testing.T) {
-	find := func(source cluster.Source) cluster.Programs {
-		found, err := source.Programs(t.Context(), t.TempDir(), "pbft", "pbftd")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return found
-	}
-	current := find(cluster.Source{Prebuilt: os.Getenv("PBFT_BIN")})
-	released := find(cluster.Source{Prebuilt: os.Getenv("PBFT_06_BIN"), Commit: "0.6"})
-
-	t.Setenv("PBFT_BIN", filepath.Dir(released["pbftd"]))
-	c := prepareConsortium(t)
+	c := prepareConsortium(t, "app_version: 0")
 	c.open()
 	source := c.source() + telltale
 	c.deploy(source)
@@ -45,15 +30,7 @@ func TestABusyClusterMovesToLanguageOneWithoutStopping(t *testing.T) {
 	c.flood, err = c.Spawn(cluster.Clients, "load", load)
 	c.must(err)
 
-	c.Programs = current
-	for i := range c.Replicas {
-		c.must(c.Procs[i].Signal(syscall.SIGTERM))
-		c.must(c.Procs[i].Wait(t.Context(), patience))
-		c.start(i)
-		c.must(c.AwaitReady(t.Context()))
-		c.speaks(0)
-	}
-
+	c.speaks(0)
 	c.decide(exitOK, "member", "set", "app_version=1")
 	c.speaks(0)
 	c.deploy(source + "# This file is new.\n")
