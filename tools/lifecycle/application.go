@@ -14,36 +14,27 @@ import (
 // This file holds the application that uses the cluster in the ways that the manual teaches, and the checks of its
 // writers and readers.
 
-// keysSince is the version of the rules that release 0.8 brought, together with idempotency keys and mirrors.
-const keysSince = 7
-
-// offersMirrors reports whether the replicas' programs have mirrors, and feeds that name their history.
-func (r *run) offersMirrors() bool { return r.newest >= keysSince }
-
-// offersKeys reports whether the rules in force have idempotency keys.
-func (r *run) offersKeys(m *model) bool {
-	return r.oldest >= keysSince || (m.raised && r.newest >= keysSince)
+// startCallers creates the callers, and starts their feeds and mirrors.
+func (r *run) startCallers(ctx context.Context) {
+	r.callers = []*caller{
+		{name: "python", transport: r.python},
+		{name: "typescript", transport: r.typescript},
+		{name: "go", transport: r.goClient},
+		{name: "curl", transport: curl{ctx: ctx, run: r}},
+	}
+	for _, c := range r.callers {
+		r.startFollowers(ctx, c)
+	}
 }
 
-// growApplication starts those parts of the application that the cluster offers, unless they are running already. The
+// startWriters starts the callers' writers, unless they are running already, or the rules lack idempotency keys. The
 // load must be paused.
-func (r *run) growApplication(ctx context.Context, m *model) {
-	if r.callers == nil && r.offersMirrors() {
-		r.callers = []*caller{
-			{name: "python", transport: r.python},
-			{name: "typescript", transport: r.typescript},
-			{name: "go", transport: r.goClient},
-			{name: "curl", transport: curl{ctx: ctx, run: r}},
-		}
-		for _, c := range r.callers {
-			r.startFollowers(ctx, c)
-		}
+func (r *run) startWriters(ctx context.Context, m *model) {
+	if r.writers != nil || (m.fromZero && !m.raised) {
+		return
 	}
-
-	if r.writers == nil && r.offersKeys(m) {
-		for _, c := range r.callers {
-			r.writers = append(r.writers, r.startWorker(ctx, c.name, func() error { return r.writeAndRead(ctx, c) }))
-		}
+	for _, c := range r.callers {
+		r.writers = append(r.writers, r.startWorker(ctx, c.name, func() error { return r.writeAndRead(ctx, c) }))
 	}
 }
 

@@ -52,17 +52,14 @@ type caller struct {
 func (c *caller) id() string { return libraryClient + "/" + c.name }
 
 // startProcesses starts the clients and the proxy with the given configuration file, in place of any previous ones.
-// Their calls in flight are lost, as in a crash. Before release 0.8, only the Go client runs.
+// Their calls in flight are lost, as in a crash.
 func (r *run) startProcesses(ctx context.Context, m *model, file int) error {
 	for _, p := range r.processes {
 		p.Kill()
 	}
 	r.processes = nil
 
-	if err := r.startLibrary(ctx, r.goClient, m, file); err != nil || !r.offersMirrors() {
-		return err
-	}
-	for _, l := range []*library{r.python, r.typescript} {
+	for _, l := range []*library{r.goClient, r.python, r.typescript} {
 		if err := r.startLibrary(ctx, l, m, file); err != nil {
 			return err
 		}

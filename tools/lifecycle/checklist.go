@@ -10,8 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
 
 // This file holds the edits that the manual's checklist for production asks every operator to make in pbft.yaml.
@@ -91,7 +89,7 @@ func drawEdit(random *rand.Rand) *edit {
 
 // chooseEdit ends one step in four with an edit. The check of a rolling restart needs all replicas to be up.
 func (p *planner) chooseEdit(s *step) {
-	if p.edits.IntN(4) != 0 || s.linger || !p.names {
+	if p.edits.IntN(4) != 0 || s.linger {
 		return
 	}
 
@@ -105,22 +103,9 @@ func (p *planner) chooseEdit(s *step) {
 	}
 }
 
-// sturdySince is the version of the rules that release 0.10 brought.
-const sturdySince = 9
-
-// runsFragileRelease reports whether the replicas run a release up to 0.9. An edit can stop those, and they then still
-// claim to be ready.
-func (r *run) runsFragileRelease(m *model) bool {
-	return (m.released || r.released) && r.newest < sturdySince
-}
-
 // applyEdit carries out an edit, unless it is nil, and checks the cluster afterwards.
 func (r *run) applyEdit(ctx context.Context, m *model, e *edit) error {
 	if e == nil {
-		return nil
-	}
-	if r.runsFragileRelease(m) {
-		r.logf("--- left out, because this release would not survive it: %v", e)
 		return nil
 	}
 
@@ -203,7 +188,7 @@ func (r *run) doChore(ctx context.Context, m *model, i int, c chore) error {
 	return os.WriteFile(file, editText(text, c), 0o600)
 }
 
-// editText does a chore in an editor, which unlike [cluster.Config] leaves the comments as they are.
+// editText does a chore in an editor, which unlike cluster.Config leaves the comments as they are.
 func editText(text []byte, c chore) []byte {
 	var settings []string
 	switch c {
@@ -221,45 +206,4 @@ func editText(text []byte, c chore) []byte {
 		text = fmt.Appendln(text, line)
 	}
 	return text
-}
-
-// reviveByUpgrade adds cluster_state to the files of a young cluster, which stops it under releases 0.8 and 0.9, and
-// then upgrades it. The write that has been waiting must be answered, although the line stays in the files.
-func (r *run) reviveByUpgrade(ctx context.Context, s *step) error {
-	all := s.before.indexes()
-	for _, i := range all {
-		if err := r.doChore(ctx, s.before, i, addExisting); err != nil {
-			return err
-		}
-	}
-
-	// After a graceful stop, the replicas would begin with the state that they have saved.
-	if err := r.restartAsIs(ctx, s.before, true, all...); err != nil {
-		return err
-	}
-
-	wait := r.startSubmit(ctx, s.before, s.file, commandClient+"/upgrade")
-	if err := cluster.Sleep(ctx, unattended); err != nil {
-		return err
-	}
-	stopped, err := r.await(ctx, s.before, func([]*observation) string { return "" })
-	if err != nil {
-		return err
-	}
-	if !slices.ContainsFunc(stopped, func(o *observation) bool { return o.status.LastExecuted > 0 }) {
-		r.observed["stopped clusters upgraded"]++
-	}
-
-	for _, i := range all {
-		if err := r.restartAsIs(ctx, s.after, false, i); err != nil {
-			return err
-		}
-		if err := r.awaitLinks(ctx, s.after, i); err != nil {
-			return fmt.Errorf("after the upgrade of replica %d: %w", i, err)
-		}
-	}
-	if err := r.watchReadiness(ctx, s.after, wait); err != nil {
-		return err
-	}
-	return r.publish(ctx, s)
 }

@@ -138,8 +138,7 @@ func (r *run) change(ctx context.Context, s *step, from, to *model, args ...stri
 	if err := copyFile(r.file(s.file), file); err != nil {
 		return err
 	}
-	write := s.write && !r.released
-	if write {
+	if s.write {
 		args = append(slices.Clone(args), "--write")
 	}
 	switch s.slow {
@@ -159,7 +158,7 @@ func (r *run) change(ctx context.Context, s *step, from, to *model, args ...stri
 		defer func() { <-resumed }()
 	}
 	atOnce, err := r.decide(ctx, from, to, r.facts(to), file, args...)
-	if atOnce && write {
+	if atOnce && s.write {
 		return r.checkFile(file, to, s.slow == tunneled, s.movedSinceFile()...)
 	}
 	return err

@@ -17,15 +17,11 @@ import (
 // the mirrors are measured against it.
 type history struct {
 	entries []cluster.Item
-	early   int // early counts the entries that an old release has executed, perhaps without recording their results.
 }
 
 // checkHistory checks that a new follower can confirm every request that was ever answered, and that the running ones
 // have seen the same. The load must be paused.
 func (r *run) checkHistory(ctx context.Context, m *model, file int) error {
-	if !r.offersMirrors() {
-		return nil // Some of these releases do not fill gaps.
-	}
 	out, err := r.insist(ctx, r.pbft(m, r.file(file), "dump", "--json")...)
 	if err != nil {
 		return err
@@ -68,10 +64,8 @@ func (l *ledger) checkLog(lines string) (*history, error) {
 			return nil, fmt.Errorf("the log has %s, which was executed before, or should have been lost", describeEntry(e))
 		case q.Key == "" && e.Client != q.Client:
 			return nil, fmt.Errorf("the log has %s from %s, but %s sent it", describeEntry(e), e.Client, q.Client)
-		case e.Result != q.Result && (!e.NoResult || !q.early):
+		case e.Result != q.Result:
 			return nil, fmt.Errorf("the log has %s, but the answer was %q", describeEntry(e), q.Result)
-		case q.early:
-			h.early = len(h.entries)
 		}
 		delete(unlisted, e.Op)
 	}
@@ -82,21 +76,10 @@ func (l *ledger) checkLog(lines string) (*history, error) {
 	return h, nil
 }
 
-// markEarly notes that the requests so far were executed by an old release, which may not have recorded their results.
-func (l *ledger) markEarly() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, q := range l.all() {
-		q.early = true
-	}
-}
-
 // matches reports whether a feed's item is the history's entry with the given index.
 func (h *history) matches(i int, got cluster.Item) bool {
 	want := h.entries[i]
-	unrecorded := i < h.early && (got.NoResult || want.NoResult)
-	sameRequest := got.Position == want.Position && got.Client == want.Client && got.Op == want.Op
-	return sameRequest && (unrecorded || got.Result == want.Result)
+	return got.Position == want.Position && got.Client == want.Client && got.Op == want.Op && got.Result == want.Result
 }
 
 // lastChange returns the last batch that has changed a mirrored entry. A mirror need not report any later one.

@@ -101,7 +101,7 @@ func (r *run) startAsIs(m *model, indexes ...int) error {
 		r.watch(hostName(host), p)
 		r.replicas[host] = p
 		l := r.logOf(hostName(host))
-		l.quiet = !m.released && !r.released
+		l.quiet = true
 		l.mayLose = false
 	}
 	return nil

@@ -17,22 +17,19 @@ type kind struct {
 	plan     func(*planner, *step)                    // plan draws the arguments, and updates the step's model.
 	run      func(*run, context.Context, *step) error // run does what an operator would.
 
-	command   string // command is the subcommand of pbft that orders the change, if there is one.
-	faults    int    // faults is the number of replicas that the operation itself makes unavailable for a while.
-	growth    int    // growth is the change in the number of replicas.
-	forgets   bool   // forgets is true if the target starts without its current data.
-	offline   bool   // offline is true if the whole cluster stops.
-	onRelease bool   // onRelease is true if the operation may come before the upgrade.
+	command string // command is the subcommand of pbft that orders the change, if there is one.
+	faults  int    // faults is the number of replicas that the operation itself makes unavailable for a while.
+	growth  int    // growth is the change in the number of replicas.
+	forgets bool   // forgets is true if the target starts without its current data.
+	offline bool   // offline is true if the whole cluster stops.
+	rolling bool   // rolling is true if all replicas are up, and change their programs in turn while the load runs.
 }
 
 var kinds = []*kind{
-	{
-		name: "add", theme: growing, possible: canGrow, plan: planAdd, run: add, command: "member", growth: 1,
-		onRelease: true,
-	},
+	{name: "add", theme: growing, possible: canGrow, plan: planAdd, run: add, command: "member", growth: 1},
 	{
 		name: "remove", theme: growing, possible: canShrink, plan: planRemove, run: (*run).remove, command: "member",
-		growth: -1, onRelease: true,
+		growth: -1,
 	},
 	{
 		name: "remove-dead", theme: growing, possible: canShrink, plan: planRemove, run: afterDeath((*run).remove),
@@ -43,18 +40,12 @@ var kinds = []*kind{
 	{name: "move", theme: disks, plan: planMove, run: afterDeath(move), command: "member", faults: 1},
 	{name: "move-running", theme: hosts, plan: planMove, run: move, command: "member", faults: 1},
 	{name: "renumber", theme: upgrading, plan: planRenumber, run: (*run).renumber, offline: true},
-	{
-		name: "rotate", theme: upgrading, plan: planRotate, run: (*run).rotate, command: "member", faults: 1,
-		onRelease: true,
-	},
+	{name: "rotate", theme: upgrading, plan: planRotate, run: (*run).rotate, command: "member", faults: 1},
 	{name: "lose-key", theme: disks, plan: planLoseKey, run: loseKey, command: "member", faults: 1},
-	{name: "set", theme: upgrading, plan: planSet, run: (*run).set, command: "member", onRelease: true},
+	{name: "set", theme: upgrading, plan: planSet, run: (*run).set, command: "member"},
 	{name: "admins", theme: hosts, plan: planAdmins, run: (*run).changeAdmins, command: "member"},
-	{name: "grant", theme: upgrading, plan: planGrant, run: (*run).grant, command: "grant", onRelease: true},
-	{
-		name: "revoke", theme: upgrading, possible: canRevoke, plan: planRevoke, run: (*run).revoke, command: "revoke",
-		onRelease: true,
-	},
+	{name: "grant", theme: upgrading, plan: planGrant, run: (*run).grant, command: "grant"},
+	{name: "revoke", theme: upgrading, possible: canRevoke, plan: planRevoke, run: (*run).revoke, command: "revoke"},
 	{name: "lose-disk", theme: disks, plan: planLoseDisk, run: loseDisk, faults: 1, forgets: true},
 	{
 		name: "old-disk", theme: disks, possible: hasOldDisk, plan: planOldDisk, run: returnWithOldDisk,
@@ -70,7 +61,8 @@ var kinds = []*kind{
 		offline: true,
 	},
 	{name: "seal-replay", theme: hosts, possible: runsTill, plan: planSealReplay, run: (*run).sealReplay, offline: true},
-	{name: "upgrade", theme: upgrading, possible: canUpgrade, plan: planUpgrade, run: (*run).upgrade, onRelease: true},
+	{name: "upgrade", theme: upgrading, possible: canUpgrade, plan: planRoll, run: (*run).roll, rolling: true},
+	{name: "go-back", theme: upgrading, possible: canGoBack, plan: planRoll, run: (*run).roll, rolling: true},
 	{name: "raise", theme: upgrading, possible: canRaise, plan: planRaise, run: (*run).raise, command: "member"},
 }
 
@@ -82,7 +74,8 @@ func canShrink(m *model) bool  { return m.size() > minReplicas }
 func canRevoke(m *model) bool  { return len(grantedGuests(m)) > 0 }
 func hasOldDisk(m *model) bool { return len(withOldDisk(m)) > 0 }
 func canUpgrade(m *model) bool { return m.released }
-func canRaise(m *model) bool   { return !m.raised }
+func canGoBack(m *model) bool  { return !m.released && !m.raised }
+func canRaise(m *model) bool   { return !m.released && !m.raised }
 func isRaised(m *model) bool   { return m.raised }
 func runsTill(m *model) bool   { return m.machine == "till" }
 
@@ -261,12 +254,20 @@ func planSealReplay(p *planner, s *step) {
 	planSeal(p, s)
 }
 
-func planUpgrade(p *planner, s *step) {
-	s.revives = p.revives
-	s.after.released = false
-	s.after.firstFile = s.number
+// planRoll plans an upgrade, or the way back. Each operator first fetches the current file, because the command that
+// ends their turn cannot work with an outdated one.
+func planRoll(_ *planner, s *step) {
+	s.after.released = !s.before.released
+	for _, i := range s.after.indexes() {
+		s.after.members[i].file = s.number - 1
+	}
 }
-func planRaise(p *planner, s *step) { p.raise(s.after) }
+
+// planRaise also changes a limit, so that there is a change to make even if the release has the newest rules.
+func planRaise(p *planner, s *step) {
+	p.raise(s.after)
+	p.changeLimit(s, 0)
+}
 
 // raise switches a model to the newest rules, and adds the partners if the plan calls for several administrators.
 func (p *planner) raise(m *model) {

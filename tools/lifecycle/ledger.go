@@ -18,8 +18,7 @@ const notFound = "NOT_FOUND"
 // A request is one operation of the load.
 type request struct {
 	cluster.Operation
-	least int  // least is the lowest position that the log may give to the request.
-	early bool // early is set if an old release executed the request.
+	least int // least is the lowest position that the log may give to the request.
 
 	lasting  bool // lasting is set for a keyed write whose entry no later write changes.
 	failures int  // failures counts the calls of a keyed write that got no answer.

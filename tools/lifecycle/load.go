@@ -102,7 +102,7 @@ func (r *run) startWorker(ctx context.Context, name string, round func() error) 
 	return w
 }
 
-// orderByNumber is one round of the load that uses no idempotency keys, and so works with every release.
+// orderByNumber is one round of the load that uses no idempotency keys, and so works under every version of the rules.
 func (r *run) orderByNumber() error {
 	for _, session := range []string{numberedSession, plainSession} {
 		if err := r.order(session); err != nil {

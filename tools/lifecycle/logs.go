@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	// alarming matches the output that no process of any release may print.
+	// alarming matches the output that no process may print.
 	alarming = regexp.MustCompile(`(?m)^.*(diverged|split at|replica halts|the core failed|equivocation of|` +
 		`contradicted what was agreed|is damaged|panic|fatal error|DATA RACE).*$`)
 	warning = regexp.MustCompile(`(?m)^.* level=(WARN|ERROR) .*$`)
@@ -31,8 +31,8 @@ var (
 // A logFile is the log of the successive processes on a host, or of a client or the proxy.
 type logFile struct {
 	checked int  // checked is the number of bytes that have been checked.
-	quiet   bool // quiet is set if the current process must not log unexpected warnings.
-	mayLose bool // mayLose is set while that process may still warn, once, that it lacks its data.
+	quiet   bool // quiet is set for a replica, which must not log unexpected warnings.
+	mayLose bool // mayLose is set while its current process may still warn, once, that it lacks its data.
 }
 
 // checkLog returns an error with the first alarming line of a log.
@@ -93,7 +93,7 @@ func (r *run) expectLoss(m *model, indexes ...int) {
 func (r *run) awaitLossWarning(ctx context.Context, s *step) error {
 	l := r.logOf(hostName(s.after.members[s.target].host))
 	return cluster.Poll(ctx, pollInterval, r.patience, func() (string, error) {
-		if err := r.checkLogs(); err != nil || !l.quiet || !l.mayLose {
+		if err := r.checkLogs(); err != nil || !l.mayLose {
 			return "", err
 		}
 		return fmt.Sprintf("replica %d has not warned of its lost disk", s.target), nil

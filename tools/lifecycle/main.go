@@ -41,17 +41,12 @@ import (
 // maxSteps limits a plan to the hosts that fit into one subnet. A single step may move every replica to a new host.
 const maxSteps = (maxHost - minReplicas) / maxReplicas
 
-// defaultRelease is the release from which upgrades start, unless -release names another.
-const defaultRelease = "0.11"
-
 type options struct {
 	seeds, first    uint64
 	steps, parallel int
 	duration        time.Duration
 	patience        time.Duration
 	bin, old        string
-	release         string
-	released        bool
 	keep, planOnly  bool
 
 	newPrograms, oldPrograms *programs
@@ -66,11 +61,7 @@ func parseFlags() (*options, error) {
 	flag.IntVar(&o.parallel, "parallel", 4, "`number` of seeds that run at the same time")
 	flag.DurationVar(&o.patience, "patience", 2*time.Minute, "fail a seed if any wait exceeds this `duration`")
 	flag.StringVar(&o.bin, "bin", "", "`directory` with pbftd and pbft (default: build them)")
-	flag.StringVar(&o.old, "old", "", "`directory` with pbftd and pbft of the old release (default: build them)")
-	flag.StringVar(&o.release, "release", defaultRelease,
-		"`number` or commit of the old release, whose libraries are built, and its programs unless -old names them")
-	flag.BoolVar(&o.released, "released", false,
-		"test the programs of -old throughout, without the commands that they lack")
+	flag.StringVar(&o.old, "old", "", "`directory` with pbftd and pbft of the latest release (default: build them)")
 	flag.BoolVar(&o.keep, "keep", false, "also keep the directories of seeds that pass")
 	flag.BoolVar(&o.planOnly, "plan", false, "print the steps of the seeds without running them")
 	flag.Parse()
@@ -100,7 +91,7 @@ func main() {
 
 func printPlans(o *options) {
 	for n := range o.seeds {
-		first, steps := plan(o.first+n, o.steps, !o.released)
+		first, steps := plan(o.first+n, o.steps)
 		fmt.Printf("seed %d, state_machine %s, ckpt_interval %d\n%v%s",
 			o.first+n, first.machine, first.interval(), planOpening(o.first+n), describe(steps))
 	}
@@ -135,7 +126,7 @@ func (o *options) runAll(ctx context.Context, scratch string) error {
 
 // runSeed runs one seed, and reports its outcome.
 func runSeed(ctx context.Context, o *options, seed uint64, total *tally) {
-	first, steps := plan(seed, o.steps, !o.released)
+	first, steps := plan(seed, o.steps)
 	edits := planOpening(seed)
 	dir, err := os.MkdirTemp("", fmt.Sprintf("lifecycle-%d-", seed))
 	r := newRun(o, dir, first)

@@ -30,15 +30,15 @@ type model struct {
 	machine     string // machine is the application: "log", "kv", or "till", which has a server of its own.
 	corrections int    // corrections counts the times that this server was replaced with one that pays more.
 
-	released bool // released is true while the replicas run the programs of the release.
-	raised   bool // raised is true if rules_version is the newest one, and not the one that the old release began with.
+	released bool // released is true while the replicas run the programs of the latest release.
+	fromZero bool // fromZero is true if that release founded the cluster with rules_version 0, and not with its newest.
+	raised   bool // raised is true if rules_version is the newest one, and no longer the one that the release founded.
 	halfway  bool // halfway is true while rules_version is 1, on the way from 0 to the newest.
 	saved    bool // saved is true once a change of epoch has made the replicas save their history.
 	recorded bool // recorded is true if a change since the last seal or restore has made the cluster record addresses.
 
-	// firstFile is the oldest file from which a newcomer can reach the current epoch. Three things make older files
-	// useless: a seal or a restore, which begins a new chain of proofs; an upgrade, because the old release kept no
-	// proofs; and a renumbering, which changes every address.
+	// firstFile is the oldest file from which a newcomer can reach the current epoch. Two things make older files
+	// useless: a seal or a restore, which begins a new chain of proofs, and a renumbering, which changes every address.
 	firstFile int
 }
 

@@ -18,10 +18,6 @@ import (
 
 // This file holds the operations that create a cluster or stop all of its replicas.
 
-// keptRules is the lowest rules version that a cluster keeps from its old release. The clusters of earlier releases
-// begin with version 0, so that the longest way up is tested too.
-const keptRules = 3
-
 // open takes a seed up to its first step.
 func (r *run) open(ctx context.Context, m *model, o opening) error {
 	if err := r.initialize(ctx, m); err != nil {
@@ -43,10 +39,8 @@ func (r *run) open(ctx context.Context, m *model, o opening) error {
 		}
 	}
 
-	if !m.released && !r.released {
-		if err := r.rebuildHosts(ctx, m); err != nil {
-			return err
-		}
+	if err := r.rebuildHosts(ctx, m); err != nil {
+		return err
 	}
 	return r.startApplication(ctx, m)
 }
@@ -68,10 +62,10 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	for name, value := range m.settings {
 		f[name] = value
 	}
-	if r.oldest, _ = f["rules_version"].(int); !m.raised && r.oldest < keptRules {
-		r.oldest = 0
-		delete(f, "rules_version")
+	if m.fromZero {
+		f["rules_version"] = 0
 	}
+	r.oldest, _ = f["rules_version"].(int) // Any other type shows up as a difference.
 	if m.partners != nil {
 		if err := r.makePartners(ctx, m); err != nil {
 			return err
@@ -187,10 +181,6 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 // recordAddresses corrects the cluster's record with the command that the status recommends. Until then, no file with
 // the old addresses may be handed out.
 func (r *run) recordAddresses(ctx context.Context, s *step) error {
-	if r.released {
-		return r.recordEachAddress(ctx, s)
-	}
-
 	file := r.file(s.number)
 	_, report, err := r.capture(ctx, r.dir, r.pbft(s.after, file, "status")...)
 	if err != nil {
@@ -210,21 +200,6 @@ func (r *run) recordAddresses(ctx context.Context, s *step) error {
 	return err
 }
 
-// recordEachAddress is for the releases that need a change for each replica.
-func (r *run) recordEachAddress(ctx context.Context, s *step) error {
-	recorded := s.before.clone()
-	for _, i := range s.after.indexes() {
-		recorded.members[i] = s.after.members[i]
-		args := []string{
-			"member", "replace", strconv.Itoa(i), r.endpoint(s.after.members[i].host), r.keys[s.after.members[i].key],
-		}
-		if _, err := r.decide(ctx, s.after, s.after, r.facts(recorded), r.file(s.number), args...); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (r *run) lastBackup(s *step) string {
 	return filepath.Join(r.dir, "backups", fmt.Sprintf("before-%d.pbft", s.number))
 }
@@ -237,11 +212,7 @@ func (r *run) abandon(ctx context.Context, s *step) (backup string, err error) {
 	}
 
 	backup = r.lastBackup(s)
-	args := []string{"backup", backup}
-	if r.offersMirrors() {
-		args = append(args, "--history")
-	}
-	if _, err := r.insist(ctx, r.pbft(s.before, r.file(s.file), args...)...); err != nil {
+	if _, err := r.insist(ctx, r.pbft(s.before, r.file(s.file), "backup", backup, "--history")...); err != nil {
 		return "", err
 	}
 

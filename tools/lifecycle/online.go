@@ -108,10 +108,6 @@ func (r *run) reassign(ctx context.Context, s *step) error {
 
 // announceMove gives the target the address that it has after the step.
 func (r *run) announceMove(ctx context.Context, s *step) error {
-	if r.released {
-		return r.reassign(ctx, s)
-	}
-
 	r.expectEnd(s.before, s.target)
 	to := r.endpoint(s.after.members[s.target].host)
 	return r.administer(ctx, s, "member", "move", fmt.Sprintf("%d=%s", s.target, to))
@@ -149,7 +145,7 @@ func (r *run) moveHost(ctx context.Context, s *step) error {
 }
 
 func (r *run) rotate(ctx context.Context, s *step) error {
-	if s.rekeys() && !r.released {
+	if s.rekeys() {
 		return r.rekey(ctx, s)
 	}
 	file := r.targetKey(s)
@@ -158,12 +154,6 @@ func (r *run) rotate(ctx context.Context, s *step) error {
 	}
 	if err := r.administer(ctx, s, "member", "key", strconv.Itoa(s.target)); err != nil {
 		return err
-	}
-	if s.before.released {
-		// The release may report the change before the replica has entered the new epoch.
-		if _, err := r.settle(ctx, s.after); err != nil {
-			return err
-		}
 	}
 	return os.Rename(file+".next", file) // This destroys the old key.
 }
@@ -227,35 +217,43 @@ func (r *run) mountOldDisk(_ context.Context, s *step) error {
 	return os.Rename(r.onHost(s.after.members[s.target].host, oldDisk), r.disk(s.after, s.target))
 }
 
-// upgrade restarts one replica after the other with the new program. The commands of both
-// versions must work at every stage.
-func (r *run) upgrade(ctx context.Context, s *step) error {
-	if s.revives && r.offersMirrors() { // Some releases before 0.8 do not know cluster_state.
-		return r.reviveByUpgrade(ctx, s)
-	}
-
+// roll restarts one replica after the other with the programs of the other version.
+func (r *run) roll(ctx context.Context, s *step) error {
 	for _, i := range s.before.indexes() {
-		if err := r.stop(ctx, s.before, false, i); err != nil {
-			return err
-		}
-		mixed := s.after.clone()
-		mixed.members[i].file = s.before.members[i].file
-		if err := r.start(mixed, i); err != nil {
-			return err
-		}
-		if err := r.awaitLinks(ctx, s.after, i); err != nil {
-			return fmt.Errorf("after the upgrade of replica %d: %w", i, err)
-		}
-		if err := r.checkCluster(ctx, s.before); err != nil {
-			return fmt.Errorf("after the upgrade of replica %d: %w", i, err)
-		}
-		for _, m := range []*model{s.before, s.after} {
-			if err := r.submit(ctx, m, s.file, commandClient+"/upgrade"); err != nil {
-				return fmt.Errorf("after the upgrade of replica %d: %w", i, err)
-			}
+		if err := r.replaceServer(ctx, s, i); err != nil {
+			return fmt.Errorf("in the turn of replica %d: %w", i, err)
 		}
 	}
 	return r.publish(ctx, s)
+}
+
+// replaceServer takes the turn of one operator. The commands of both versions must work afterwards.
+func (r *run) replaceServer(ctx context.Context, s *step, i int) error {
+	if err := r.stop(ctx, s.before, false, i); err != nil {
+		return err
+	}
+	mixed := s.after.clone()
+	mixed.members[i].file = s.number - 1 // The step's later restart may use another.
+	if err := r.start(mixed, i); err != nil {
+		return err
+	}
+	if err := r.awaitLinks(ctx, s.after, i); err != nil {
+		return err
+	}
+	if err := r.checkCluster(ctx, s.before); err != nil {
+		return err
+	}
+
+	for _, m := range []*model{s.before, s.after} {
+		if err := r.submit(ctx, m, s.file, commandClient+"/upgrade"); err != nil {
+			return err
+		}
+	}
+
+	// This mix of versions must answer the load's open requests. The pause also resets the workers' think times, which
+	// would otherwise leave the last turns with hardly any load.
+	defer r.resumeLoad(s)
+	return r.pauseLoad(ctx)
 }
 
 // awaitLinks runs the command with which the operator of replica i ends a step of a rolling restart.
@@ -265,18 +263,14 @@ func (r *run) awaitLinks(ctx context.Context, m *model, i int) error {
 	return err
 }
 
-// raise switches to the newest rules. In odd-numbered steps, it first switches from version 0 to 1.
+// raise switches to the newest rules. In odd-numbered steps, a cluster with version 0 first switches to 1.
 func (r *run) raise(ctx context.Context, s *step) error {
-	if r.oldest == r.newest && s.after.partners == nil {
-		return r.publish(ctx, s) // The old release already had the newest rules.
-	}
-
 	var force []string
 	if len(s.down) > 0 {
 		force = []string{"--force"} // A replica that is down cannot confirm that it supports the new rules.
 	}
 	from := s.before
-	if s.number%2 == 1 && r.oldest == 0 {
+	if s.number%2 == 1 && s.before.fromZero {
 		from = s.before.clone()
 		from.halfway = true
 		args := append([]string{"member", "set", "rules_version=1"}, force...)
@@ -284,7 +278,7 @@ func (r *run) raise(ctx context.Context, s *step) error {
 			return err
 		}
 	}
-	args := append([]string{"member", "set", fmt.Sprint("rules_version=", r.newest)}, force...)
+	args := slices.Concat([]string{"member", "set", fmt.Sprint("rules_version=", r.newest)}, s.values, force)
 	if s.after.partners != nil {
 		if err := r.makePartners(ctx, s.after); err != nil {
 			return err

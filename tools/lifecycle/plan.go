@@ -11,7 +11,7 @@ import (
 type theme uint64
 
 const (
-	upgrading theme = iota // The plan starts with the programs of the old release.
+	upgrading theme = iota // The plan starts with the programs of the latest release.
 	growing                // The cluster grows to seven replicas and shrinks again.
 	disks
 	hosts
@@ -47,17 +47,15 @@ type planner struct {
 	used     map[*kind]bool
 	shrinks  bool // shrinks is true from the time the cluster has seven replicas until it has four.
 	several  bool // several is true if changes need several administrators, as soon as the rules allow that.
-	names    bool // names is false if the whole run uses a release, which has no organisations.
 	lastHost int
 	lastKey  int
 
 	edits         *rand.Rand
 	keepsInterval bool
-	revives       bool // revives is true if the cluster is upgraded before its first checkpoint, after an edit.
 }
 
-// plan returns the initial model of a seed, and its first n steps. If upgrade is false, the plan includes no upgrade.
-func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
+// plan returns the initial model of a seed, and its first n steps.
+func plan(seed uint64, n int) (*model, []*step) {
 	p := &planner{
 		Rand: rand.New(rand.NewPCG(seed, stepStream)), edits: rand.New(rand.NewPCG(seed, editStream)),
 		theme: theme(seed) % themes, keepsInterval: keepsInterval(seed), used: map[*kind]bool{}, last: &step{},
@@ -66,18 +64,18 @@ func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
 		machine: pick(p, "log", "kv", "kv", "till", "till"), admins: []int{p.newKey()},
 		settings: map[string]int{"ckpt_interval": pick(p, 4, 8), "max_batch_bytes": 512 << 10},
 		grants:   map[string]grant{libraryClient: {p.newKey(), "submit,read", 16}, commandClient: {p.newKey(), "submit", 16}},
-		released: upgrade && p.theme == upgrading,
+		released: p.theme == upgrading,
 	}
-	if p.theme == upgrading && m.machine == "till" {
-		m.machine = "kv" // Not every release can build a server around an application.
+	if m.released && m.machine == "till" {
+		m.machine = "kv" // That server is built only from the current sources.
 	}
 	if p.keepsInterval {
 		delete(m.settings, "ckpt_interval")
-		p.revives = seed/uint64(themes)%2 == 0
 	}
 	p.several = (seed+seed/uint64(themes))%2 == 0
-	p.names = upgrade
-	if !m.released {
+	if m.released {
+		m.fromZero = seed/uint64(themes)%4 >= 2 // This is independent of p.several.
+	} else {
 		p.raise(m)
 	}
 	for range minReplicas {
@@ -97,21 +95,11 @@ func (p *planner) next() *step {
 	s.kind.plan(p, s)
 	s.after.saved = m.saved || s.kind.command == "member"
 	s.after.recorded = s.kind.command == "member" || (m.recorded && (!s.kind.offline || s.kind.name == "renumber"))
-	if p.names {
-		planOrganisations(s)
-	}
-	if m.released {
-		// The old release has known bugs under all the harder circumstances, such as outages, so none is chosen.
-		s.file = s.number - 1
-		s.checkFile = s.number
-	} else {
-		p.chooseOutage(s)
-		p.chooseClients(s)
-	}
+	planOrganisations(s)
+	p.chooseOutage(s)
+	p.chooseClients(s)
 	s.filed = p.history[s.file]
-	if !s.after.released {
-		p.chooseRestart(s)
-	}
+	p.chooseRestart(s)
 	p.history = append(p.history, s.after)
 	p.chooseEdit(s)
 	p.last = s
@@ -125,11 +113,8 @@ func (p *planner) next() *step {
 func (p *planner) chooseKind(m *model) *kind {
 	var lots []*kind
 	for _, k := range kinds {
-		if (m.released && !k.onRelease) || (k.possible != nil && !k.possible(m)) {
+		if k.possible != nil && !k.possible(m) {
 			continue
-		}
-		if m.released && p.revives && k.command == "member" {
-			continue // A change of epoch makes a checkpoint.
 		}
 		weight := 1
 		switch {
@@ -137,8 +122,8 @@ func (p *planner) chooseKind(m *model) *kind {
 			if k.growth < 0 == p.shrinks {
 				weight = 100
 			}
-		case m.released && k.name == "upgrade":
-			weight = 20 * (len(p.history) - 1) // Let something happen on the old release first.
+		case k.name == "upgrade":
+			weight = 100 * len(p.history) // The release has been tested already, so a plan soon leaves it.
 		case !p.used[k] && (k.theme == p.theme || k.name == "seal-replay"): // Few plans have the server that it needs.
 			weight = 20
 		case !p.used[k]:
@@ -153,7 +138,7 @@ func (p *planner) chooseKind(m *model) *kind {
 // makes unavailable, they never number more than f.
 func (p *planner) chooseOutage(s *step) {
 	spare := min(s.before.f(), s.after.f()) - s.kind.faults
-	if s.kind.offline || spare <= 0 {
+	if s.kind.offline || s.kind.rolling || spare <= 0 {
 		return
 	}
 	if old := p.last.down; p.last.linger && len(old) <= spare && !slices.Contains(old, s.target) {
@@ -171,7 +156,9 @@ func (p *planner) chooseOutage(s *step) {
 
 // chooseClients decides how the commands and the load reach the cluster.
 func (p *planner) chooseClients(s *step) {
-	s.load = pick(p, "", "", "", idle, asleep)
+	if !s.kind.rolling {
+		s.load = pick(p, "", "", "", idle, asleep)
+	}
 	if s.kind.offline {
 		if s.load == asleep || s.kind.name == "seal-lagging" { // That seal counts batches, so it needs an idle cluster.
 			s.load = idle

@@ -13,12 +13,12 @@ import (
 
 func TestAPlanFollowsFromItsSeedAlone(t *testing.T) {
 	for seed := range uint64(20) {
-		_, long := plan(seed, 30, true)
-		_, short := plan(seed, 12, true)
+		_, long := plan(seed, 30)
+		_, short := plan(seed, 12)
 		if !reflect.DeepEqual(long[:12], short) {
 			t.Fatalf("seed %d: the short plan is not a prefix of the long one:\n%s\n%s", seed, describe(short), describe(long))
 		}
-		if _, other := plan(seed+uint64(themes), 12, true); describe(other) == describe(short) {
+		if _, other := plan(seed+uint64(themes), 12); describe(other) == describe(short) {
 			t.Fatalf("seeds %d and %d have the same plan", seed, seed+uint64(themes))
 		}
 	}
@@ -28,7 +28,7 @@ func TestAPlanFollowsFromItsSeedAlone(t *testing.T) {
 func forEachStep(t *testing.T, check func(s *step, history []*model) (problem string)) {
 	t.Helper()
 	for seed := range uint64(100) {
-		first, steps := plan(seed, maxSteps, true)
+		first, steps := plan(seed, maxSteps)
 		history := []*model{first}
 		for _, s := range steps {
 			history = append(history, s.after)
@@ -52,9 +52,11 @@ func TestPlansStayWithinWhatTheClusterTolerates(t *testing.T) {
 			return "a replica that stays down is restarted"
 		case s.edit != nil && s.linger:
 			return "an edit needs a replica that is down"
-		case s.revives && s.before.saved:
-			return "the cluster is too old for an edit to stop it"
-		case !s.after.released && len(s.restart) == 0:
+		case s.kind.rolling && (len(s.down) > 0 || s.load != ""):
+			return "the servers are replaced during an outage, or without load"
+		case s.after.released && s.after.raised:
+			return "the release runs rules that it may not know"
+		case len(s.restart) == 0:
 			return "nothing is restarted"
 		case s.lost != nil && s.before.size()-len(s.lost) >= s.before.quorum():
 			return "the lost disks leave a quorum, so no seal is needed"
@@ -92,7 +94,7 @@ func TestPlansUseOnlyFilesThatCanWork(t *testing.T) {
 func TestAThirdOfTheSeedsKeepTheDefaultIntervalThroughout(t *testing.T) {
 	kept := 0
 	for seed := range uint64(99) {
-		_, steps := plan(seed, maxSteps, true)
+		_, steps := plan(seed, maxSteps)
 		if !slices.ContainsFunc(steps, func(s *step) bool { return s.after.interval() != defaultInterval }) {
 			kept++
 		}
@@ -116,7 +118,7 @@ func TestEveryChoreMeetsAClusterOfEveryAgeWithBothKindsOfRestart(t *testing.T) {
 	}
 
 	for seed := range uint64(200) {
-		_, steps := plan(seed, 4, true)
+		_, steps := plan(seed, 4)
 		o := planOpening(seed)
 		note("unused", o.unused)
 		note("young", o.young)
@@ -132,7 +134,7 @@ func TestTheSeedsOfCICoverEverything(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	match := regexp.MustCompile(`lifecycle_from 0\.2 -first (\d+) -seeds (\d+) -steps (\d+)`).FindSubmatch(script)
+	match := regexp.MustCompile(`\$full \|\| lifecycle_seeds -first (\d+) -seeds (\d+) -steps (\d+)`).FindSubmatch(script)
 	if match == nil {
 		t.Fatal(".ci/run does not run the lifecycle test with -first, -seeds and -steps")
 	}
@@ -153,29 +155,49 @@ func TestTheSeedsOfCICoverEverything(t *testing.T) {
 	}
 }
 
-func TestTheSeedOfTheGateUpgradesAndThenSealsBesideMirrors(t *testing.T) {
+func TestTheSeedOfTheGateUpgradesGoesBackRaisesAndSeals(t *testing.T) {
 	script, err := os.ReadFile("../../.ci/run")
 	if err != nil {
 		t.Fatal(err)
 	}
-	match := regexp.MustCompile(`lifecycle_from "\$latest" -first (\d+) -seeds 1 -steps (\d+)`).FindSubmatch(script)
+	match := regexp.MustCompile(`\n +lifecycle_seeds -first (\d+) -seeds 1 -steps (\d+)`).FindSubmatch(script)
 	if match == nil {
-		t.Fatal("the gate does not run one seed of the lifecycle test from the latest release")
+		t.Fatal("the gate does not run one seed of the lifecycle test")
 	}
 	seed, _ := strconv.ParseUint(string(match[1]), 10, 64) // The pattern matches only digits.
 	n, _ := strconv.Atoi(string(match[2]))
 
-	first, steps := plan(seed, n, true)
-	if !first.released || first.machine == "log" || !slices.ContainsFunc(steps, (*step).seals) {
-		t.Errorf("seed %d must begin with the release, have a state, and include a seal:\n%s", seed, describe(steps))
+	if suitsTheGate(seed, n) {
+		return
 	}
+	_, steps := plan(seed, n)
+	t.Errorf("seed %d must have a state and the release's own rules, and must upgrade, go back, raise and seal:\n%s",
+		seed, describe(steps))
+	for seed := uint64(upgrading); seed < 4_000_000; seed += uint64(themes) {
+		if suitsTheGate(seed, n) {
+			t.Fatalf("to get that, use -first %d in .ci/run", seed)
+		}
+	}
+}
+
+// suitsTheGate reports whether a seed takes a cluster as the release founds it to the current programs and back, and
+// later raises it and seals it with a loss of batches. It needs a state, so that all callers write and mirror.
+func suitsTheGate(seed uint64, n int) bool {
+	first, steps := plan(seed, n)
+	wanted := []string{"upgrade", "go-back", "upgrade", "raise", "seal-lagging"}
+	for _, s := range steps {
+		if len(wanted) > 0 && s.kind.name == wanted[0] {
+			wanted = wanted[1:]
+		}
+	}
+	return len(wanted) == 0 && first.released && !first.fromZero && first.machine != "log"
 }
 
 // uncovered returns the kinds of steps and the circumstances that a range of seeds lacks.
 func uncovered(first, seeds, n int) (missing []string) {
 	total := newTally()
 	for i := range seeds {
-		_, steps := plan(uint64(first+i), n, true)
+		_, steps := plan(uint64(first+i), n)
 		total.addSteps(steps)
 	}
 	for _, k := range kinds {
@@ -187,7 +209,7 @@ func uncovered(first, seeds, n int) (missing []string) {
 		"f rises", "f falls", "replicas down", "long outage", "stale client file", "stale replica file", "newer replica file",
 		"several administrators", "--write", "seal after a write and SIGKILL", "all killed after a write", "member rekey",
 		"stale votes", "writes waiting for a seal", "altered copy", "renumbering by proposal",
-		"edit and kill of all", "edit and rolling restart",
+		"edit and kill of all", "edit and rolling restart", "raise from version 0",
 		string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
 	} {
 		if total.circumstances[name] == 0 {

@@ -31,22 +31,18 @@ func (o *options) prepare(ctx context.Context, scratch string) (err error) {
 	var needsOld bool
 	var tills []string
 	for n := range min(o.seeds, 100) { // So many seeds need everything.
-		first, _ := plan(o.first+n, 0, !o.released)
+		first, _ := plan(o.first+n, 0)
 		needsOld = needsOld || first.released
 		if runsTill(first) {
 			tills = []string{"till"}
 		}
 	}
 
-	old := cluster.Source{Prebuilt: o.old, Commit: o.release}
-	tested := cluster.Source{Prebuilt: o.bin}
-	if o.released {
-		tested = old
-	}
-	if o.newPrograms, err = newPrograms(ctx, tested, scratch, tills...); err != nil {
+	if o.newPrograms, err = newPrograms(ctx, cluster.Source{Prebuilt: o.bin}, scratch, tills...); err != nil {
 		return err
 	}
 	if needsOld {
+		old := cluster.Source{Prebuilt: o.old, Released: true}
 		if o.oldPrograms, err = newPrograms(ctx, old, scratch); err != nil {
 			return err
 		}
@@ -79,8 +75,8 @@ func (o *options) till(m *model) string {
 	return filepath.Join(o.newPrograms.scratch, "till-"+m.tillPayment())
 }
 
-// fixture is like program, for the loaders and the forger. They are built when they are first needed, because only the
-// running replicas of a release tell which of them it supports.
+// fixture is like program, for the loaders and the forger. They are built when they are first needed, because few seeds
+// need all of them.
 func (o *options) fixture(ctx context.Context, m *model, name string) (string, error) {
 	p := o.version(m)
 	p.mu.Lock()

@@ -122,10 +122,7 @@ func (r *run) checkProposals(ctx context.Context, s *step) error {
 // missingProposals describes the first proposal in want that some running replica does not list. It returns "" if all
 // are listed.
 func (r *run) missingProposals(ctx context.Context, m *model, want ...proposal) string {
-	path := "/v1/proposals?enacted=true"
-	if !r.released {
-		path += "&spaces=true" // This also lists the proposals with a reason.
-	}
+	const path = "/v1/proposals?enacted=true&spaces=true" // With spaces, it also lists the proposals with a reason.
 	for _, i := range r.running(m) {
 		var listed struct{ Proposals []proposal }
 		if err := r.get(ctx, m.members[i], m.admin(), path, &listed); err != nil {

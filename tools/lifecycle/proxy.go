@@ -33,9 +33,8 @@ const (
 // A proxy is the process that serves curl.
 type proxy struct {
 	*cluster.Process
-	watchesFile bool // watchesFile is false for a released program.
-	warnings    int  // warnings is how often the log had called the file outdated at the last check.
-	excused     bool // excused is set if the file has been outdated since then.
+	warnings int  // warnings is how often the log had called the file outdated at the last check.
+	excused  bool // excused is set if the file has been outdated since then.
 }
 
 func (r *run) proxyFile() string { return filepath.Join(r.dir, "proxy", "pbft.yaml") }
@@ -57,10 +56,8 @@ func (r *run) startProxy(ctx context.Context, m *model) error {
 	}
 
 	key := r.keyFiles[m.grants[libraryClient].key]
-	args := []string{"-c", r.proxyFile(), "--key", key, "serve", "--listen", r.proxy()}
-	r.served.watchesFile = !m.released && !r.released
-	if r.served.watchesFile {
-		args = append(args, "--listen-metrics-urls", r.proxyMetrics(""))
+	args := []string{
+		"-c", r.proxyFile(), "--key", key, "serve", "--listen", r.proxy(), "--listen-metrics-urls", r.proxyMetrics(""),
 	}
 
 	p, err := r.cluster.Spawn(cluster.Clients, "proxy", exec.Command(r.program(m, "pbft"), args...))
@@ -91,9 +88,6 @@ func (r *run) awaitGauge(ctx context.Context, name string, value int, limit time
 // checkProxyFile checks that the proxy raises its alert if, and only if, it should, and that it survives a restart
 // unless it has.
 func (r *run) checkProxyFile(ctx context.Context, s *step) error {
-	if !r.served.watchesFile {
-		return nil
-	}
 	alerted, err := r.checkAlert(ctx, s)
 	if err != nil {
 		return err

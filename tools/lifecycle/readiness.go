@@ -103,10 +103,6 @@ func (p *probe) check(ctx context.Context) error {
 // watchReadiness calls write, which must succeed. It ends the run early if a replica stays ready for longer than it may
 // while that write is waiting.
 func (r *run) watchReadiness(ctx context.Context, m *model, write func() error) error {
-	if r.runsFragileRelease(m) {
-		return write()
-	}
-
 	var probes []*probe
 	for _, i := range r.running(m) {
 		p, err := r.newProbe(m, i)

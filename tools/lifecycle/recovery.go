@@ -143,14 +143,11 @@ func (r *run) voteWithoutData(ctx context.Context, s *step, i int, mistake, repo
 	}
 
 	report, err = r.paste(ctx, s, i, command)
-	if err == nil && r.lendsAltered(s) != strings.Contains(report, "has been altered") {
+	if err == nil && s.altersCopy() != strings.Contains(report, "has been altered") {
 		return "", fmt.Errorf("replica %d should warn of an altered copy, and of no other, but says: %s", i, report)
 	}
 	return report, err
 }
-
-// lendsAltered reports whether the survivor of a step lends an altered copy. An old release cannot tell.
-func (r *run) lendsAltered(s *step) bool { return s.altersCopy() && !r.released }
 
 // finish has each host finish. It returns the replicas that were outvoted, and will fetch the state.
 func (r *run) finish(ctx context.Context, s *step, reports map[int]string) ([]int, error) {
@@ -270,7 +267,7 @@ func (r *run) seal(ctx context.Context, s *step) error {
 	if err := r.standstill(ctx, s.before); err != nil {
 		return err
 	}
-	if s.staleVotes() && !r.released {
+	if s.staleVotes() {
 		return r.sealBesideStaleVotes(ctx, s)
 	}
 	return r.stopAndSeal(ctx, s, false)
@@ -286,7 +283,7 @@ func (r *run) stopAndSeal(ctx context.Context, s *step, kill bool, lost ...int) 
 			return err
 		}
 	}
-	if r.lendsAltered(s) {
+	if s.altersCopy() {
 		if err := r.alterCopy(ctx, s); err != nil {
 			return err
 		}

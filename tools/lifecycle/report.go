@@ -86,11 +86,5 @@ func (o *options) repeat(seed uint64, steps int) string {
 	if o.old != "" {
 		line += fmt.Sprintf(" -old %q", o.old)
 	}
-	if o.release != defaultRelease {
-		line += " -release " + o.release
-	}
-	if o.released {
-		line += " -released"
-	}
 	return line
 }

@@ -40,7 +40,7 @@ type run struct {
 
 	processes []*cluster.Process // processes holds the running libraries and the proxy.
 	served    proxy
-	callers   []*caller // callers is nil until the replicas' programs offer what the application needs.
+	callers   []*caller
 	numbered  *worker
 	writers   []*worker // writers holds a worker for each caller, once the rules have idempotency keys.
 
@@ -104,7 +104,8 @@ func (r *run) startApplication(ctx context.Context, m *model) error {
 		return err
 	}
 	r.numbered = r.startWorker(ctx, "the Go client", r.orderByNumber)
-	r.growApplication(ctx, m)
+	r.startCallers(ctx)
+	r.startWriters(ctx, m)
 	return nil
 }
 
@@ -125,7 +126,7 @@ func (r *run) step(ctx context.Context, s *step) error {
 		{"in the write after the step", r.checkService},
 		{"in the check of the requests", r.audit},
 		{"in the check of the application", r.checkApplication},
-		{"after the upgrade of the application", r.upgradeApplication},
+		{"after the replacement of the application", r.replaceApplication},
 		{"in the check of the proxy's file", r.checkProxyFile},
 	}
 	for _, phase := range phases {
@@ -223,16 +224,13 @@ func (r *run) restart(ctx context.Context, s *step) error {
 // backUp takes a backup, and verifies it with a configuration file that may be older than the backup. It also verifies
 // the previous step's backup with the current file, which may be newer than that backup.
 func (r *run) backUp(ctx context.Context, s *step) error {
-	if s.after.released {
-		return nil // The old release cannot always take a backup.
-	}
 	backup := func(n int) string { return filepath.Join(r.dir, "backups", fmt.Sprintf("%d.pbft", n)) }
-	lines := [][]string{r.pbft(s.after, r.file(s.checkFile), "backup", backup(s.number))}
-	if !r.released {
-		lines = append(lines, r.pbft(s.after, r.file(s.checkFile), "backup", "verify", backup(s.number)))
-		if s.number > max(1, s.after.firstFile) {
-			lines = append(lines, r.pbft(s.after, r.file(s.number), "backup", "verify", backup(s.number-1)))
-		}
+	lines := [][]string{
+		r.pbft(s.after, r.file(s.checkFile), "backup", backup(s.number)),
+		r.pbft(s.after, r.file(s.checkFile), "backup", "verify", backup(s.number)),
+	}
+	if s.number > max(1, s.after.firstFile) {
+		lines = append(lines, r.pbft(s.after, r.file(s.number), "backup", "verify", backup(s.number-1)))
 	}
 	for _, line := range lines {
 		if _, err := r.insist(ctx, line...); err != nil {
@@ -256,31 +254,21 @@ func (r *run) audit(ctx context.Context, s *step) error {
 
 // checkApplication checks the callers, the log, the feeds and the mirrors. The load must be paused.
 func (r *run) checkApplication(ctx context.Context, s *step) error {
-	if s.kind.name == "upgrade" {
-		r.ledger.markEarly()
-	} else {
-		r.growApplication(ctx, s.after)
-	}
-
+	r.startWriters(ctx, s.after)
 	if err := r.checkCallers(ctx, s); err != nil {
 		return err
 	}
 	return r.checkHistory(ctx, s.after, s.checkFile)
 }
 
-// upgradeApplication upgrades the clients and the proxy after the replicas. They continue from the resumes and the
-// marks of the old release.
-func (r *run) upgradeApplication(ctx context.Context, s *step) error {
-	if s.kind.name != "upgrade" {
+// replaceApplication gives the clients and the proxy the version that the replicas have changed to. They continue from
+// the resumes and the marks of the other version.
+func (r *run) replaceApplication(ctx context.Context, s *step) error {
+	if !s.kind.rolling {
 		return nil
 	}
 	if err := r.startProcesses(ctx, s.after, s.number); err != nil {
 		return err
 	}
-
-	r.growApplication(ctx, s.after)
-	if err := r.checkCallers(ctx, s); err != nil {
-		return err
-	}
-	return r.checkHistory(ctx, s.after, s.checkFile)
+	return r.checkApplication(ctx, s)
 }

@@ -20,9 +20,6 @@ type step struct {
 	lost   []int    // lost holds the replicas that lose their disks before a seal.
 	byKey  bool     // byKey is true if "member key" replaces a lost key, and false if "member replace" does.
 
-	// revives is true if the operators first make an edit that stops a young cluster of the old release.
-	revives bool
-
 	// These fields describe the circumstances of the operation.
 	down   []int    // down holds the replicas that are stopped throughout the operation.
 	linger bool     // linger is true if they stay down until the next step.
@@ -93,7 +90,7 @@ func (s *step) blackout() bool { return s.kill && len(s.restart) == s.after.size
 // rekeys reports whether the step changes a key with "pbft member rekey". The commands that it prints are run as they
 // are, so a step with other flags or delays handles the key files itself.
 func (s *step) rekeys() bool {
-	return s.kind.name == "rotate" && !s.before.released && s.slow == "" && !s.write
+	return s.kind.name == "rotate" && s.slow == "" && !s.write
 }
 
 // circumstances returns the names of everything that makes the step harder, for the statistics.
@@ -127,7 +124,7 @@ func (s *step) circumstances() (names []string) {
 	add(s.renumbersByProposal(), "renumbering by proposal")
 	add(s.blackout(), "all killed after a write")
 	add(s.rekeys(), "member rekey")
-	add(s.revives, "upgrade of a stopped cluster")
+	add(s.kind.name == "raise" && s.before.fromZero, "raise from version 0")
 	add(s.edit != nil && s.edit.kill, "edit and kill of all")
 	add(s.edit != nil && !s.edit.kill, "edit and rolling restart")
 	add(s.write, "--write")
@@ -161,7 +158,7 @@ func (s *step) String() string {
 	add(s.altersCopy(), "from an altered copy")
 	add(s.renumbersByProposal(), "recorded by one proposal")
 	add(s.rekeys(), "by member rekey")
-	add(s.revives, "after cluster_state has stopped it")
+	add(s.before.fromZero && !s.before.raised, "under version 0")
 	add(s.fetches(), "fetching the state")
 	add(s.byKey, "by member key")
 	add(s.write, "--write")

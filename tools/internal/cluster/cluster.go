@@ -8,8 +8,8 @@
 // Unless a tool asks otherwise, a cluster is what "pbftd init" creates for a user: the replicas have keys and disks,
 // all connections use TLS, and clients sign their requests.
 //
-// The package imports nothing from the main module. It therefore works with the programs of any release, and does not
-// rely on the client that it tests.
+// The package imports nothing from the main module. It therefore works with the programs of the latest release too, and
+// does not rely on the client that it tests.
 package cluster
 
 import (

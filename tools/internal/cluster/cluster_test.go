@@ -86,7 +86,7 @@ func TestOnlyFixturesMayBeMissingFromPrebuiltPrograms(t *testing.T) {
 // The loader is built as part of the main module, so go vet ./... in this module does not cover it.
 func TestTheLoaderCompiles(t *testing.T) {
 	const dir = "tools/internal/cluster/loader/"
-	if err := System(t.Context(), "go", "-C", "../../..", "vet", dir+"main.go", dir+"recent.go"); err != nil {
+	if err := System(t.Context(), "go", "-C", "../../..", "vet", dir+"main.go", dir+"calls.go"); err != nil {
 		t.Error(err)
 	}
 }

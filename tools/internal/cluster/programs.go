@@ -36,16 +36,12 @@ var fixtures = []string{
 	"forger", "loader", "loader-python", "loader-typescript", "holder", "holder-python", "holder-typescript", "till",
 }
 
-// formerNames holds the other names that prebuilt programs may have.
-var formerNames = map[string]string{"pbft": "client", "pbftd": "server", "liar": "liar-server"}
-
 // A Source says where programs come from.
 type Source struct {
 	// Prebuilt, if it is not empty, is a directory with programs. Only the fixtures may be missing.
 	Prebuilt string
-	// Commit, if it is not empty, is built from the history in place of the working tree. It may be the number of a
-	// release, such as 0.4.
-	Commit string
+	// Released has the latest release built from the history, in place of the working tree.
+	Released bool
 	// Tree, if it is not empty, is a directory with sources that are built in place of the working tree.
 	Tree string
 }
@@ -56,7 +52,7 @@ func (s Source) Programs(ctx context.Context, scratch string, names ...string) (
 	for _, name := range names {
 		path, err := s.prebuilt(name)
 		if s.Prebuilt == "" || (err != nil && slices.Contains(fixtures, name)) {
-			path = filepath.Join(scratch, "bin"+s.Commit, name)
+			path = filepath.Join(scratch, s.folder(), name)
 			err = s.build(ctx, scratch, name, path)
 		}
 		if err != nil {
@@ -67,11 +63,18 @@ func (s Source) Programs(ctx context.Context, scratch string, names ...string) (
 	return found, nil
 }
 
+// folder names the directory for what is built, so that the release and the working tree can share a scratch directory.
+func (s Source) folder() string {
+	if s.Released {
+		return "released-bin"
+	}
+	return "bin"
+}
+
 func (s Source) prebuilt(name string) (string, error) {
-	for _, file := range []string{name, cmp.Or(formerNames[name], name)} {
-		if info, err := os.Stat(filepath.Join(s.Prebuilt, file)); err == nil && !info.IsDir() {
-			return filepath.Abs(filepath.Join(s.Prebuilt, file))
-		}
+	path := filepath.Join(s.Prebuilt, name)
+	if info, err := os.Stat(path); err == nil && !info.IsDir() {
+		return filepath.Abs(path)
 	}
 	return "", fmt.Errorf("the directory %s lacks the program %s", s.Prebuilt, name)
 }
@@ -92,10 +95,7 @@ func (s Source) build(ctx context.Context, scratch, name, path string) error {
 	case "loader-python", "loader-typescript", "holder-python", "holder-typescript":
 		return System(ctx, "bash", filepath.Join(loader, "run"), "build", tree, filepath.Dir(path), name)
 	case "loader":
-		recipe = []string{".", filepath.Join(loader, "main.go")}
-		if _, err := os.Stat(filepath.Join(tree, "internal/history/mirror")); err == nil { // It came with release 0.8.
-			recipe = append(recipe, filepath.Join(loader, "recent.go"))
-		}
+		recipe = []string{".", filepath.Join(loader, "main.go"), filepath.Join(loader, "calls.go")}
 	case "holder":
 		recipe = []string{".", filepath.Join(root, "tools/faults/holder/main.go")}
 	case "till":
@@ -106,12 +106,12 @@ func (s Source) build(ctx context.Context, scratch, name, path string) error {
 	return System(ctx, "go", slices.Concat(build, recipe[1:])...)
 }
 
-// tree returns the directory with the sources. It extracts those of a commit into the directory scratch.
+// tree returns the directory with the sources. It extracts those of the release into the directory scratch.
 func (s Source) tree(ctx context.Context, root, scratch string) (string, error) {
-	if s.Commit == "" {
+	if !s.Released {
 		return cmp.Or(s.Tree, root), nil
 	}
-	commit, err := resolveRelease(root, s.Commit)
+	commit, err := latestRelease(root)
 	if err != nil {
 		return "", err
 	}
@@ -119,28 +119,25 @@ func (s Source) tree(ctx context.Context, root, scratch string) (string, error) 
 	tree := filepath.Join(scratch, commit)
 	const extract = `[ -d "$3" ] || { git -C "$1" archive -o "$3.tar" "$2"; mkdir "$3"; tar -xf "$3.tar" -C "$3"; }`
 	if err := System(ctx, "sh", "-ec", extract, "sh", root, commit, tree); err != nil {
-		return "", fmt.Errorf("%w\nfetch the whole history, or supply the programs of %s", err, s.Commit)
+		return "", fmt.Errorf("%w\nfetch the whole history, or supply the programs of commit %s", err, commit)
 	}
 	return tree, nil
 }
 
-var releaseNumber = regexp.MustCompile(`^\d+(\.\d+)+$`)
+// releaseRow matches a row in the manual's table of releases.
+var releaseRow = regexp.MustCompile("(?m)^\\| [0-9.]+ \\| `([0-9a-f]+)` ")
 
-// resolveRelease returns the commit that the manual's table gives for the number of a release. It returns any other
-// name unchanged.
-func resolveRelease(root, name string) (string, error) {
-	if !releaseNumber.MatchString(name) {
-		return name, nil
-	}
+// latestRelease returns the commit of the last release in that table.
+func latestRelease(root string) (string, error) {
 	page, err := os.ReadFile(filepath.Join(root, "docs/upgrade.md"))
 	if err != nil {
 		return "", err
 	}
-	row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(name) + " \\| `([0-9a-f]+)` ").FindSubmatch(page)
-	if row == nil {
-		return "", fmt.Errorf("there is no release %s; docs/upgrade.md lists the releases", name)
+	rows := releaseRow.FindAllSubmatch(page, -1)
+	if rows == nil {
+		return "", errors.New("docs/upgrade.md has no table of releases")
 	}
-	return string(row[1]), nil
+	return string(rows[len(rows)-1][1]), nil
 }
 
 // repository returns the root of the repository that contains the working directory.

@@ -3,20 +3,29 @@
 package cluster
 
 import (
-	"regexp"
+	"os"
+	"path/filepath"
 	"testing"
 )
 
-func TestASourceMayNameAReleaseOrACommit(t *testing.T) {
-	const root = "../../.."
-	commit, err := resolveRelease(root, "0.4")
-	if err != nil || !regexp.MustCompile(`^[0-9a-f]{7,}$`).MatchString(commit) {
-		t.Errorf("release 0.4 has the commit %q (%v)", commit, err)
+func TestTheLatestReleaseIsTheLastInTheManualsTable(t *testing.T) {
+	if _, err := latestRelease("../../.."); err != nil {
+		t.Error(err)
 	}
-	if commit, err := resolveRelease(root, "1234567"); err != nil || commit != "1234567" {
-		t.Errorf("the commit 1234567 became %q (%v)", commit, err)
+
+	root := t.TempDir()
+	if err := os.Mkdir(filepath.Join(root, "docs"), 0o700); err != nil {
+		t.Fatal(err)
 	}
-	if commit, err := resolveRelease(root, "0.0"); err == nil {
-		t.Errorf("release 0.0 does not exist, but has the commit %q", commit)
+	page := filepath.Join(root, "docs/upgrade.md")
+
+	write(t, page, "| 0.9 | `aaaaaaa` | 8 |\n| 0.10 | `bbbbbbb` | 9 |\n\n| `name` | `ccccccc` |\n")
+	if commit, err := latestRelease(root); err != nil || commit != "bbbbbbb" {
+		t.Errorf("got the commit %q (%v), want bbbbbbb", commit, err)
+	}
+
+	write(t, page, "There are no releases.\n")
+	if commit, err := latestRelease(root); err == nil {
+		t.Errorf("got the commit %q from a page without a table", commit)
 	}
 }

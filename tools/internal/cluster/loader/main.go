@@ -3,8 +3,7 @@
 // Command loader runs the Go client for the tools. ../loader.go describes its arguments, its input and its output.
 //
 // The loader imports the client library from the main module, so a build constraint excludes it from the harness. It is
-// built against the current source, and against that of old releases. This file uses only what all of them have, and
-// recent.go adds the rest.
+// built against the current source, and against that of the latest release, so it uses only what both have.
 package main
 
 import (
@@ -32,14 +31,6 @@ type operation struct {
 	Result, Error                                string
 	Known, Gone, Repeated, Unsent, Never, Failed bool
 	OtherHistory                                 bool
-}
-
-// carryOut carries out an operation, and records its outcome. It is replaced if recent.go is part of the build.
-var carryOut = func(ctx context.Context, op *operation, _ *pbftclient.Client, s *pbftclient.Session) {
-	if op.Action != "" || op.Key != "" || op.Stored != "" {
-		log.Fatalf("this release of the client cannot carry out %+v", *op)
-	}
-	op.record(op.send(ctx, s))
 }
 
 func main() {
@@ -111,41 +102,4 @@ func (op *operation) run(c *pbftclient.Client, s *pbftclient.Session) {
 func reply(message any) {
 	line, _ := json.Marshal(message)           // Marshalling these fields cannot fail.
 	_, _ = os.Stdout.Write(append(line, '\n')) // A file serialises its writes, and SIGPIPE ends the program.
-}
-
-// record notes the outcome of a write or a read.
-func (op *operation) record(r pbftclient.Result, err error) {
-	if err == nil {
-		op.Known = true
-		op.Number = r.Number
-		op.Batch = r.N
-		op.Gone = r.Gone
-		op.Result = string(r.Value)
-		return
-	}
-
-	op.Error = err.Error()
-	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok {
-		op.Number = unknown.Number
-		return
-	}
-
-	readTimedOut := op.Read && errors.Is(err, context.DeadlineExceeded)
-	op.Unsent = errors.Is(err, pbftclient.ErrNotSent)
-	op.Failed = !op.Unsent && !readTimedOut
-}
-
-func (op *operation) send(ctx context.Context, s *pbftclient.Session) (r pbftclient.Result, err error) {
-	if op.Read && op.Try {
-		if r, op.Read, _ = s.TryRead(ctx, []byte(op.Op)); op.Read {
-			return pbftclient.Result{Value: r.Value}, nil
-		}
-	}
-	switch {
-	case op.Read:
-		return s.Read(ctx, []byte(op.Op))
-	case op.Number == 0:
-		return s.Submit(ctx, []byte(op.Op))
-	}
-	return s.SubmitNumber(ctx, op.Number, []byte(op.Op))
 }

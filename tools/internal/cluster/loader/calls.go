@@ -12,11 +12,8 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 )
 
-// This file holds the calls that the client has had since release 0.8.
-
-func init() { carryOut = carryOutAny }
-
-func carryOutAny(ctx context.Context, op *operation, c *pbftclient.Client, s *pbftclient.Session) {
+// carryOut carries out an operation, and records its outcome.
+func carryOut(ctx context.Context, op *operation, c *pbftclient.Client, s *pbftclient.Session) {
 	switch op.Action {
 	case "":
 		op.writeOrRead(ctx, s)
@@ -49,6 +46,43 @@ func (op *operation) writeOrRead(ctx context.Context, s *pbftclient.Session) {
 	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok && op.Key == "" {
 		op.store(unknown.ID())
 	}
+}
+
+// record notes the outcome of a write or a read.
+func (op *operation) record(r pbftclient.Result, err error) {
+	if err == nil {
+		op.Known = true
+		op.Number = r.Number
+		op.Batch = r.N
+		op.Gone = r.Gone
+		op.Result = string(r.Value)
+		return
+	}
+
+	op.Error = err.Error()
+	if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); ok {
+		op.Number = unknown.Number
+		return
+	}
+
+	readTimedOut := op.Read && errors.Is(err, context.DeadlineExceeded)
+	op.Unsent = errors.Is(err, pbftclient.ErrNotSent)
+	op.Failed = !op.Unsent && !readTimedOut
+}
+
+func (op *operation) send(ctx context.Context, s *pbftclient.Session) (r pbftclient.Result, err error) {
+	if op.Read && op.Try {
+		if r, op.Read, _ = s.TryRead(ctx, []byte(op.Op)); op.Read {
+			return pbftclient.Result{Value: r.Value}, nil
+		}
+	}
+	switch {
+	case op.Read:
+		return s.Read(ctx, []byte(op.Op))
+	case op.Number == 0:
+		return s.Submit(ctx, []byte(op.Op))
+	}
+	return s.SubmitNumber(ctx, op.Number, []byte(op.Op))
 }
 
 func (op *operation) sendStored(ctx context.Context, s *pbftclient.Session) (pbftclient.Result, error) {
