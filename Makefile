@@ -8,7 +8,7 @@ FUZZTIME ?= 500000x
 export GOFLAGS := -tags=pebblegozstd -trimpath $(shell go env GOFLAGS)
 
 .DEFAULT_GOAL := help
-.PHONY: help build release quick test long race lint generate api breaking vuln fuzz explore sim mutations faults
+.PHONY: help build release quick test long race lint generate breaking vuln fuzz explore sim mutations faults
 .PHONY: browser pictures platforms lifecycle wan libraries contract liar etcd-diff etcd-faults etcd-compat compare ci ci-all run
 
 help: ## list these targets
@@ -40,10 +40,7 @@ generate: ## regenerate gen, docs/api and wire/descriptor from proto
 	$(BUF) generate
 	$(BUF) build --as-file-descriptor-set --exclude-imports -o wire/descriptor/pbft.binpb
 
-api: ## record the names that were exported since the last release in api/next.txt
-	go test -count=1 ./api -run Listed -update
-
-breaking: ## check that the protobuf API is compatible with that of the branch main
+breaking: ## check that the changelog lists every break of the latest release's API, in protobuf, Go and the libraries
 	bash .ci/run breaking
 
 vuln: ## look for known vulnerabilities, using the current database

@@ -28,7 +28,7 @@ jobs:
           - name: tests
             command: bash .ci/run versions format test suites samples
           - name: lint
-            command: bash .ci/run lint proto generated breaking released deploy
+            command: bash .ci/run lint proto generated breaking deploy
           - name: race
             command: bash .ci/run race
           - name: simulator
@@ -40,7 +40,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The checks against earlier releases need the whole history.
+          # The checks against the latest release need the whole history.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-go@v5

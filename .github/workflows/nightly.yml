@@ -20,7 +20,7 @@ jobs:
       matrix:
         command:
           - bash .ci/run explore
-          - bash .ci/run all released lifecycle browser libraries contract etcd
+          - bash .ci/run all lifecycle browser libraries contract etcd
           - bash .ci/run all tidy vuln platforms processors tools package balancers stubs deployed
           # These two are the longest, and have the same cases every time, so they take turns.
           - |
@@ -35,7 +35,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The checks against earlier releases need the whole history.
+          # The checks against the latest release need the whole history.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-go@v5

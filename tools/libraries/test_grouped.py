@@ -1,6 +1,6 @@
 """Tests Python's groups and shared gets against real replicas, where the scenarios for both libraries cannot.
 
-BIN names the directory with pbft and pbftd. RELEASE names the sources of a release.
+BIN names the directory with pbft and pbftd. LATEST names the sources of the latest release.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from pbft_client import AsyncClient, Client, Config, RefusedError, SignedRequest
 from pbft_client._transport import Transport
 
 SERVER = Path(os.environ["BIN"], "pbftd")
-RELEASE = os.environ.get("RELEASE", "")
+LATEST = os.environ.get("LATEST", "")
 GROUP, SINGLE = "/v1/submit_group", "/v1/submit"
 
 SEND = """
@@ -111,12 +111,12 @@ class GroupedTest(unittest.TestCase):
             client.add("shop/n", 1, idempotency_key=key)
         return caught.exception.request
 
-    @unittest.skipUnless(RELEASE, "RELEASE is not set")
+    @unittest.skipUnless(LATEST, "LATEST is not set")
     def test_the_library_of_the_release_recognises_the_request_of_an_error(self) -> None:
         self.start()
         for count, key in enumerate([None, "order-1"], 1):
             request = self.interrupted(key)
-            old = "env", f"PYTHONPATH={RELEASE}/client/python/src", sys.executable, "-B", "-c", SEND
+            old = "env", f"PYTHONPATH={LATEST}/client/python/src", sys.executable, "-B", "-c", SEND
             batch = self.cluster.run(*old, stdin=json.dumps(request))
 
             client = self.connect()
