@@ -1,4 +1,4 @@
-"""Prints the package's public names for "tools/libraries/run", in the format that api/README.md describes.
+"""Prints the package's public names as lines of the form NAME: FACT, which tools/breaking compares.
 
 It reads the source, because that shows annotations in the same way under every version of Python.
 """
