@@ -13,7 +13,6 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
@@ -223,7 +222,7 @@ func (s *Server) signedDraft(ctx context.Context, in *pbftv1.ProveRequest, n uin
 }
 
 var errKeepsRacing = signedanswer.RaceError(fmt.Sprintf("no quorum signed the same answer in %d attempts, "+
-	"%s: order the read instead", proofAttempts, phrase.KeepsRacing))
+	"probably because the value is being written: order the read instead", proofAttempts))
 
 func asksForNow(q *message.FetchSignature) bool {
 	return pbftv1.Subject(q.Subject) == pbftv1.Subject_SUBJECT_POSITION && len(q.Op) == 0

@@ -3,9 +3,7 @@ package replica
 import (
 	"time"
 
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
-	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/replica/backend"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -26,24 +24,7 @@ func (b served) draftDated(draft *backend.Draft, question *message.FetchSignatur
 
 		// The history holds only executed batches, so this clock is read after the execution, whatever the primary did.
 		draft.TimeUS = time.Now().UnixMicro()
-		return b.checkDaters(draft)
+		return nil
 	}
 	return errNotCurrent
-}
-
-// checkDaters refuses a dated receipt if so many voters run an earlier release that asking again would not help.
-func (b served) checkDaters(draft *backend.Draft) error {
-	t := b.transport.Load()
-	dates := private.Of(t)
-	able := 0
-	for peer := range quorum.SetOf(draft.Anchor.Voters...).All() {
-		if dates(peer) || !t.Signs(peer) { // Without a link, the release is unknown.
-			able++
-		}
-	}
-
-	if able < signedanswer.Needed(draft.Anchor, draft.Answer) {
-		return signedanswer.ErrNoDates
-	}
-	return nil
 }
