@@ -17,6 +17,7 @@ import { Reports } from "./reports.js";
 import type { Answer, Receipt, SignedRequest } from "./results.js";
 import { type Signal, Stopper, toAbortSignal, within } from "./signal.js";
 import { Tokens } from "./tokens.js";
+import { explainTooOld } from "./too_old.js";
 import { type Endpoint, fetchTransport, idOf, nameOf, type Transport, UnexpectedKeyError } from "./transport.js";
 
 /** For how many milliseconds a quorum's answer counts as confirming the members. */
@@ -351,8 +352,12 @@ export class Cluster {
     const to = pinned ?? endpoint;
 
     const body = { ...(await encodeQuestion(question, this.members.cluster, signer)), ...more };
-    if (SIGNED_BY_A_QUORUM.includes(question.subject)) return this.#post(to, "/v1/prove", body, signal);
-    return this.post(to, "/v1/prove", body, signal);
+    try {
+      if (SIGNED_BY_A_QUORUM.includes(question.subject)) return await this.#post(to, "/v1/prove", body, signal);
+      return await this.post(to, "/v1/prove", body, signal);
+    } catch (error) {
+      throw explainTooOld(error, question.subject, { direct: this.direct });
+    }
   }
 
   /** Asks for the numbers of the empty client id. Every key may do so, and no write interferes with the answer. */

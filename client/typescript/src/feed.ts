@@ -62,16 +62,16 @@ export function resume(position: Position): string {
 export type RawEntry = ReturnType<typeof readEntry>;
 export type Page = ReturnType<typeof parsePage>;
 
-/** Decodes a page. It ends with a stamp if the question asked for one. */
-export function parsePage(encoded: Uint8Array, stamped: boolean) {
-  const stamp = stamped ? encoded.slice(-STAMP_SIZE) : new Uint8Array();
+/** Decodes a page, which ends with its stamp. */
+export function parsePage(encoded: Uint8Array) {
+  const stamp = encoded.slice(-STAMP_SIZE);
   const r = new Reader(encoded);
   const state = r.uint(1);
   check(state <= PageState.OTHER_HISTORY, `a page has the unknown state ${state}`);
 
   const next: Position = { batch: r.uint(8), index: r.uint(4), stamp };
   const entries = r.list(encoded.length, () => readEntry(r, stamp.subarray(0, ERA_SIZE)));
-  r.take(stamp.length);
+  r.take(STAMP_SIZE);
   r.end();
   return { state, next, entries };
 }

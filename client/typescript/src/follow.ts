@@ -3,7 +3,7 @@
 import { newQuestion, Subject } from "./answer.js";
 import { type Cluster, PATIENCE } from "./cluster.js";
 import { concat, printable, toBytes } from "./encoding.js";
-import { ConfigError, isRefusal, OtherHistoryError } from "./errors.js";
+import { ConfigError, OtherHistoryError } from "./errors.js";
 import { type Gap, type Page, PageState, parsePage, plain, type RawEntry, resume } from "./feed.js";
 import type { Signal } from "./signal.js";
 import type { Endpoint } from "./transport.js";
@@ -13,10 +13,8 @@ import { Turns } from "./turns.js";
 export const LONG_POLL = 5000;
 /** The same for a question about changes or a topic. */
 const QUIET_PERIOD = 1000;
-/** How long all events are fetched after a replica has refused to filter them. */
-const UNFILTERED_PERIOD = 30_000;
-/** Every replica that runs this version of the rules can stamp its pages. */
-const STAMPS_SINCE = 7;
+/** No prefix that the replicas accept is longer, nor is any topic. */
+export const MAX_PREFIX = 1024;
 
 /** Runs work with a signal that is aborted once the iteration has ended, or has waited for too long. */
 export type Run = <T>(work: (signal: Signal) => Promise<T>) => Promise<T>;
@@ -27,15 +25,9 @@ function pageOp(position: string, prefix: Uint8Array): Uint8Array {
   return concat([toBytes(`${place}@${stamp} `), prefix]);
 }
 
-/** Reports whether the replica that was asked, or too many of its peers, may not have understood the question. */
-function mayBeTooOld(error: unknown): boolean {
-  return isRefusal(error, "INVALID_ARGUMENT") || isRefusal(error, "UNAVAILABLE");
-}
-
 /** Asks the questions of one iteration. */
 export class Pager {
   readonly #turns = new Turns();
-  #filtersFrom = 0;
 
   constructor(
     readonly cluster: Cluster,
@@ -52,48 +44,23 @@ export class Pager {
 
   /** Asks whether a position is in the cluster's history. Without one, the page's next position is the present. */
   position(resume = ""): Promise<Page> {
-    return this.ask(Subject.POSITION, toBytes(resume), (result) => parsePage(result, true));
+    return this.ask(Subject.POSITION, toBytes(resume), parsePage);
   }
 
   /** Waits for the changes at a position. Up to the batch `awaited`, a page is not held back for lack of any. */
   changes(position: string, prefix: Uint8Array, awaited: number): Promise<Page> {
     const op = pageOp(position, prefix);
     const attempt: Attempt<Page> = async (endpoint, signal) =>
-      parsePage(await this.#askAt(endpoint, Subject.CHANGES, op, signal, awaited), true);
+      parsePage(await this.#askAt(endpoint, Subject.CHANGES, op, signal, awaited));
     return this.#poll(attempt, QUIET_PERIOD, { declines: true });
   }
 
-  /** Waits for the page of the log or the events that begins at a position. It may have other topics too. */
+  /** Waits for the page of the log or the events that begins at a position. */
   page(subject: number, position: string, topic = ""): Promise<Page> {
-    const whole: Attempt<Page> = (endpoint, signal) => this.#wholePageAt(endpoint, subject, position, signal);
-    if (topic === "" || performance.now() < this.#filtersFrom) {
-      return this.#poll(whole, LONG_POLL, { declines: false });
-    }
-
-    const attempt: Attempt<Page> = async (endpoint, signal) => {
-      try {
-        return parsePage(await this.#askAt(endpoint, subject, pageOp(position, toBytes(topic)), signal), true);
-      } catch (error) {
-        if (!mayBeTooOld(error)) throw error;
-      }
-
-      const page = await whole(endpoint, signal);
-      this.#filtersFrom = performance.now() + UNFILTERED_PERIOD;
-      return page;
-    };
-    return this.#poll(attempt, QUIET_PERIOD, { declines: false });
-  }
-
-  async #wholePageAt(endpoint: Endpoint, subject: number, position: string, signal: AbortSignal): Promise<Page> {
     const [place = "", stamp = ""] = position.split("@");
-    try {
-      return parsePage(await this.#askAt(endpoint, subject, toBytes(`${place}@${stamp}`), signal), true);
-    } catch (error) {
-      // Refusals are not signed, so they must not cost a stamp unless some replicas may really lack stamps.
-      const optional = !stamp && (this.cluster.config.rulesVersion ?? 0) < STAMPS_SINCE;
-      if (!optional || !mayBeTooOld(error)) throw error;
-    }
-    return parsePage(await this.#askAt(endpoint, subject, toBytes(place), signal), false);
+    const op = topic ? pageOp(position, toBytes(topic).subarray(0, MAX_PREFIX)) : toBytes(`${place}@${stamp}`);
+    const attempt: Attempt<Page> = async (to, signal) => parsePage(await this.#askAt(to, subject, op, signal));
+    return this.#poll(attempt, topic ? QUIET_PERIOD : LONG_POLL, { declines: false });
   }
 
   /** Waits for the next page. If there is nothing new, a correct replica says so only after `period` milliseconds. */
@@ -136,7 +103,7 @@ export async function* follow<T>(
   topic = "",
 ): AsyncGenerator<(T | Gap)[], never> {
   let position = from === "now" ? resume((await pager.position()).next) : String(from);
-  if (!/^\d+(\.\d+)?(@([0-9a-fA-F]{32})?)?$/.test(position)) {
+  if (!/^\d{1,19}(\.\d{1,9})?(@([0-9a-fA-F]{32})?)?$/.test(position)) {
     throw new ConfigError(
       `a position must look like "12.3", or be "now" or the resume of an item, got "${printable(position)}"`,
     );

@@ -8,11 +8,10 @@ import { Subject } from "./answer.js";
 import { concat, fromHex, printable, Reader, sized, toBytes, toHex, toText } from "./encoding.js";
 import { check, ConfigError } from "./errors.js";
 import { type Page, PageState, type Position, type RawEntry, resume, STAMP_SIZE } from "./feed.js";
-import type { Pager } from "./follow.js";
+import { MAX_PREFIX, type Pager } from "./follow.js";
 import { platform } from "./platform.js";
 import { pause } from "./signal.js";
 
-const MAX_PREFIX = 1024;
 /** A page of entries that is not the last is normally much larger than this. */
 const SHORT_PAGE = 128 << 10;
 /** While only other keys change, a new mark is reported about this often. */
@@ -177,8 +176,8 @@ class Copy {
       if (page.state === PageState.GAP && page.next.stamp.some(Boolean)) throw new Restart("other_history");
       requireHistory(page.state);
 
-      // Replicas of release 0.8 leave no such gap, so their changes would not reveal that a seal has dropped the
-      // batches of the entries. The copy would then keep dropped writes, or wait for a batch that is gone.
+      // A replica that is too old may leave no such gap, and its pages do not give it away. If a seal has dropped the
+      // batches of the entries, the copy would then keep dropped writes, or wait for a batch that is gone.
       const idle = page.state === PageState.IDLE;
       const decisive = idle || page.next.batch >= this.#target.batch;
       if (this.syncedAt === undefined && decisive) await this.#checkPosition(this.#target);

@@ -105,7 +105,8 @@ export class Delivery {
 
   async #attempt(endpoint: Endpoint, signal: AbortSignal): Promise<Receipt | Loss> {
     const kind = this.known.kind === READ ? { kind: "REQUEST_KIND_READ" } : {};
-    const since = this.request.idempotency_key ? this.request.since : undefined; // Replicas up to 0.5 refuse it.
+    // Without a key, since is not signed, and only the question about the outcome needs it.
+    const since = this.request.idempotency_key ? this.request.since : undefined;
     const body = { ...this.request, ...kind, since, prove: true };
     let response;
     try {

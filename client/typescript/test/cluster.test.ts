@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { browser } from "./scenarios/browser.js";
 import { calls } from "./scenarios/calls.js";
-import { groups, groupsSurvive, withoutGroups } from "./scenarios/groups.js";
+import { groups, groupsSurvive } from "./scenarios/groups.js";
 import { kv } from "./scenarios/kv.js";
 import { lies } from "./scenarios/lies.js";
 import { manual } from "./scenarios/manual.js";
@@ -105,17 +105,6 @@ if (!process.env.QUICK) {
   try {
     await cluster.start();
     await test("the writes of a name's many processes run exactly once", limit, (t) => servicesSurvive(t, cluster));
-  } finally {
-    await cluster.stop();
-  }
-}
-
-// RELEASE is the directory of a release's sources.
-if (process.env.RELEASE) {
-  cluster = new TestCluster("pbftd", "kv", `${process.env.RELEASE}.bin`);
-  try {
-    await startWithSpaces();
-    await inBothLanguages(withoutGroups);
   } finally {
     await cluster.stop();
   }

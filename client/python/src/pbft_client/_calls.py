@@ -89,7 +89,7 @@ class Calls:
     async def read(self, op: bytes, check: bool, deadline: float, advice: str = USE_SUBMIT) -> Answer:
         """Answer a read. The advice is the message of the refusal if the operation would write."""
         application = self.cluster.config.state_machine
-        if application == "kv" and is_kv_write(op):  # This needs no quorum, nor replicas of any particular release.
+        if application == "kv" and is_kv_write(op):  # This needs no quorum.
             raise not_a_read(application, advice)
 
         try:

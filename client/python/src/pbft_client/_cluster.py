@@ -25,6 +25,7 @@ from ._receipt import check_receipt
 from ._reports import Reports
 from ._results import Answer, Receipt
 from ._tokens import Tokens
+from ._too_old import explain_too_old
 from ._transport import Endpoint, Transport, UnexpectedKeyError
 from ._turns import Turns
 
@@ -315,7 +316,10 @@ class Cluster:
         post = self._post if question.subject in _SIGNED_BY_A_QUORUM else self.post
         token = await self._tokens.for_replica(endpoint)
         body = await question.encode(self.members.cluster, None if token else self.key)
-        return await post(endpoint, "/v1/prove", body | more, token)
+        try:
+            return await post(endpoint, "/v1/prove", body | more, token)
+        except RefusedError as refusal:
+            raise explain_too_old(refusal, question.subject, self.direct) from None
 
     async def _probe(self, endpoint: Endpoint) -> None:
         """Ask for the numbers of the empty client id. Every key may do so, and no write interferes with it."""

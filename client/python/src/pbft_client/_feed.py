@@ -110,16 +110,16 @@ class Page(NamedTuple):
     entries: list[RawEntry]
 
 
-def parse_page(encoded: bytes, stamped: bool) -> Page:
-    """Decode a page. It ends with a stamp if the question asked for one."""
-    stamp = encoded[-STAMP_SIZE:] if stamped else b""
+def parse_page(encoded: bytes) -> Page:
+    """Decode a page, which ends with its stamp."""
+    stamp = encoded[-STAMP_SIZE:]
     r = Reader(encoded)
     state = r.uint(1)
     check(state <= PageState.OTHER_HISTORY, f"a page has the unknown state {state}")
 
     following = Position(r.uint(8), r.uint(4), stamp)
     entries = [_read_entry(r, stamp[:_ERA_SIZE]) for _ in r.items(len(encoded))]
-    r.take(len(stamp))
+    r.take(STAMP_SIZE)
     r.end()
     return Page(PageState(state), following, entries)
 

@@ -10,7 +10,7 @@ from typing import Generic, Protocol, TypeVar
 from ._answer import Question, Subject
 from ._cluster import PATIENCE, Cluster
 from ._encoding import printable
-from ._errors import ConfigError, OtherHistoryError, RefusedError, UnavailableError
+from ._errors import ConfigError, OtherHistoryError, UnavailableError
 from ._failover import Attempt
 from ._feed import Gap, Page, PageState, RawEntry, parse_page
 from ._transport import Endpoint
@@ -18,8 +18,8 @@ from ._turns import Turns
 
 _LONG_POLL = 5  # How long a replica holds the question for a page while there is nothing new.
 _QUIET_PERIOD = 1  # The same for a question about changes or a topic.
-_UNFILTERED_PERIOD = 30  # How long all events are fetched after a replica has refused to filter them.
-_STAMPS_SINCE = 7  # Every replica that runs this version of the rules can stamp its pages.
+MAX_PREFIX = 1024  # No prefix that the replicas accept is longer, nor is any topic.
+_POSITION = re.compile(r"[0-9]{1,19}(\.[0-9]{1,9})?(@([0-9a-fA-F]{32})?)?")
 
 T = TypeVar("T")
 
@@ -29,15 +29,6 @@ def _page_op(position: str, prefix: bytes) -> bytes:
     return f"{plain}@{stamp} ".encode() + prefix
 
 
-def _parse_stamped(result: bytes) -> Page:
-    return parse_page(result, True)
-
-
-def _may_be_too_old(error: RefusedError) -> bool:
-    """Report whether the replica that was asked, or too many of its peers, may not have understood the question."""
-    return error.code in ("INVALID_ARGUMENT", "UNAVAILABLE")
-
-
 class Pager:
     """Asks the questions of one iteration. It looks the cluster up each time, because the process may have forked."""
 
@@ -45,7 +36,6 @@ class Pager:
         self.cluster = cluster
         self._timeout = timeout
         self._turns = Turns()
-        self._filters_from = 0.0
 
     async def ask(
         self, subject: Subject, op: bytes, parse: Callable[[bytes], T], is_short: Callable[[T], bool] = lambda _: False
@@ -57,45 +47,23 @@ class Pager:
 
     async def position(self, resume: str = "") -> Page:
         """Ask whether a position is in the cluster's history. Without one, the page's next position is the present."""
-        return await self.ask(Subject.POSITION, resume.encode(), _parse_stamped)
+        return await self.ask(Subject.POSITION, resume.encode(), parse_page)
 
     async def changes(self, position: str, prefix: bytes, awaited: int) -> Page:
         """Wait for the changes at a position. Up to the batch `awaited`, a page is not held back for lack of any."""
 
         async def attempt(endpoint: Endpoint) -> Page:
-            return await self._ask_at(endpoint, Subject.CHANGES, _page_op(position, prefix), _parse_stamped, awaited)
+            return await self._ask_at(endpoint, Subject.CHANGES, _page_op(position, prefix), parse_page, awaited)
 
         return await self._poll(attempt, _QUIET_PERIOD, declines=True)
 
     async def page(self, subject: Subject, position: str, topic: str = "") -> Page:
-        """Wait for the page of the log or the events that begins at a position. It may have other topics too."""
-        if not topic or time.monotonic() < self._filters_from:
-            return await self._poll(lambda to: self._whole_page_at(to, subject, position), _LONG_POLL, declines=False)
-
-        async def attempt(endpoint: Endpoint) -> Page:
-            try:
-                op = _page_op(position, topic.encode(errors="replace"))
-                return await self._ask_at(endpoint, subject, op, _parse_stamped)
-            except RefusedError as error:
-                if not _may_be_too_old(error):
-                    raise
-
-            page = await self._whole_page_at(endpoint, subject, position)
-            self._filters_from = time.monotonic() + _UNFILTERED_PERIOD
-            return page
-
-        return await self._poll(attempt, _QUIET_PERIOD, declines=False)
-
-    async def _whole_page_at(self, endpoint: Endpoint, subject: Subject, position: str) -> Page:
+        """Wait for the page of the log or the events that begins at a position."""
         plain, _, stamp = position.partition("@")
-        try:
-            return await self._ask_at(endpoint, subject, f"{plain}@{stamp}".encode(), _parse_stamped)
-        except RefusedError as error:
-            # Refusals are not signed, so they must not cost a stamp unless some replicas may really lack stamps.
-            optional = not stamp and self.cluster().config.rules_version < _STAMPS_SINCE
-            if not optional or not _may_be_too_old(error):
-                raise
-        return await self._ask_at(endpoint, subject, plain.encode(), lambda result: parse_page(result, False))
+        prefix = topic.encode(errors="replace")[:MAX_PREFIX]
+        op = _page_op(position, prefix) if topic else f"{plain}@{stamp}".encode()
+        period = _QUIET_PERIOD if topic else _LONG_POLL
+        return await self._poll(lambda to: self._ask_at(to, subject, op, parse_page), period, declines=False)
 
     async def _poll(self, attempt: Attempt[Page], period: float, declines: bool) -> Page:
         """Wait for the next page. If there is nothing new, a correct replica says so only after `period` seconds."""
@@ -168,7 +136,7 @@ class Follower(Generic[T]):
             self._position = (await self.pager.position()).next.resume
 
         position = self._position
-        if not isinstance(position, str) or not re.fullmatch(r"[0-9]+(\.[0-9]+)?(@([0-9a-fA-F]{32})?)?", position):
+        if not isinstance(position, str) or not _POSITION.fullmatch(position):
             got = printable(repr(position))
             raise ConfigError(f'a position must look like "12.3", or be "now" or the resume of an item, got {got}')
 

@@ -16,9 +16,8 @@ from ._answer import Subject
 from ._encoding import Reader, printable, sized, to_bytes
 from ._errors import ConfigError, check
 from ._feed import STAMP_SIZE, Page, PageState, Position, RawEntry
-from ._follow import Pager
+from ._follow import MAX_PREFIX, Pager
 
-_MAX_PREFIX = 1024
 _SHORT_PAGE = 128 << 10  # A page of entries that is not the last is normally much larger than this.
 _QUIET_INTERVAL = 1.0  # While only other keys change, a new mark is reported about this often.
 _FIRST_PAUSE = 0.1
@@ -116,8 +115,8 @@ class Mirror:
     def __init__(self, pager: Pager, prefix: str | bytes, mark: str | None) -> None:
         self.pager = pager
         self._prefix = to_bytes(prefix, "surrogateescape")
-        if len(self._prefix) > _MAX_PREFIX:
-            raise ConfigError(f"a prefix may have at most {_MAX_PREFIX} bytes, got {len(self._prefix)}")
+        if len(self._prefix) > MAX_PREFIX:
+            raise ConfigError(f"a prefix may have at most {MAX_PREFIX} bytes, got {len(self._prefix)}")
 
         self._cluster_tag = pager.cluster().members.cluster[:8].hex()
         self._prefix_tag = hashlib.sha256(self._prefix).hexdigest()[:16]
@@ -201,8 +200,8 @@ class Mirror:
             raise _Restart("other_history")
         _require_history(page.state)
 
-        # Replicas of release 0.8 leave no such gap, so their changes would not reveal that a seal has dropped the
-        # batches of the entries. The copy would then keep dropped writes, or wait for a batch that is gone.
+        # A replica that is too old may leave no such gap, and its pages do not give it away. If a seal has dropped the
+        # batches of the entries, the copy would then keep dropped writes, or wait for a batch that is gone.
         idle = page.state == PageState.IDLE
         if self._synced_at is None and (idle or page.next.batch >= self._target.batch):
             await self._check_position(self._target)

@@ -106,7 +106,7 @@ class Delivery:
     async def _attempt(self, endpoint: Endpoint) -> Receipt | Loss:
         body = dict(self.request, prove=True)
         if "idempotency_key" not in body:
-            body.pop("since", None)  # Replicas up to release 0.5 refuse this field.
+            body.pop("since", None)  # It is not signed then, and only the question about the outcome needs it.
         if self._kind == READ:
             body["kind"] = "REQUEST_KIND_READ"
         try:

@@ -94,27 +94,23 @@ export const calls: Scenarios = {
     assert.deepEqual(await waiting, []);
   },
 
-  async "the replicas filter a topic, unless they are too old for that"(open, _cluster, t) {
+  async "the replicas filter a topic"(open, _cluster, t) {
     const writer = await open();
     const [a, b] = [await openAccount(writer), await openAccount(writer)];
     const from = await writer.position();
     await writer.submit(`deposit ${a} 5`);
     await writer.submit(`transfer ${a} ${b} 2`);
 
-    for (const old of [false, true]) {
-      const relay = await Relay.start(t);
-      let received = "";
-      relay.otherwise = async (call, forward) => {
-        if (call.subject !== "SUBJECT_EVENTS") return forward(call);
-        if (old && atob(call.op).includes(" ")) return { code: "INVALID_ARGUMENT" };
-        const reply = await forward(call);
-        received += atob(reply.answer?.result ?? "");
-        return reply;
-      };
+    const relay = await Relay.start(t);
+    let received = "";
+    relay.otherwise = async (call, forward) => {
+      const reply = await forward(call);
+      if (call.subject === "SUBJECT_EVENTS") received += atob(reply.answer?.result ?? "");
+      return reply;
+    };
 
-      const [event] = await (await open({ urls: [relay.url] })).events(1, { from, topic: "trans" });
-      assert.equal(event?.text, `${a} ${b} 2`);
-      assert.equal(received.includes("deposit"), old);
-    }
+    const [event] = await (await open({ urls: [relay.url] })).events(1, { from, topic: "trans" });
+    assert.equal(event?.text, `${a} ${b} 2`);
+    assert.ok(received.includes("transfer") && !received.includes("deposit"));
   },
 };

@@ -1,7 +1,6 @@
 // Concurrent gets share a question, and concurrent writes a group.
 
 import assert from "node:assert/strict";
-import { readFile, writeFile } from "node:fs/promises";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
@@ -126,7 +125,7 @@ export const groups: Scenarios = {
     const key = unique();
     const direct = await open();
     const senders: Pick<Program, "send">[] = [direct, await open({ urls: [PROXY] })];
-    if (process.env.RELEASE) senders.push(await opener(t, cluster, "node", process.env.RELEASE)());
+    if (process.env.LATEST) senders.push(await opener(t, cluster, "node", process.env.LATEST)());
 
     let total = 0;
     for (const [i, isOrdered] of [true, true, false, false].entries()) {
@@ -181,20 +180,3 @@ export async function groupsSurvive(t: TestContext, cluster: TestCluster): Promi
   await t.test("a new member", () => during(() => cluster.replace(3, PORT + 13)));
   await t.test("a seal", () => during(() => cluster.seal()));
 }
-
-/** These need the replicas and the proxy of a release that has no groups. */
-export const withoutGroups: Scenarios = {
-  async "replicas and proxies without groups serve a client that has the option"(open, cluster) {
-    const newer = cluster.path("newer.yaml");
-    const file = await readFile(cluster.path("founding.yaml"), "utf8");
-    await writeFile(newer, file.replace(/^rules_version:.*/m, "rules_version: 9"));
-
-    for (const options of [{}, { config: newer }, { config: newer, urls: [PROXY] }]) {
-      const [program, key] = [await open({ ...GROUPING, ...options }), unique()];
-      assert.equal((await program.put([key, "0"])).proof, "");
-      const append = (i: string) => program.atomic([{ op: "add", key, amount: 1 }], { idempotencyKey: key + i });
-      await Promise.all(range(8).map(append));
-      assert.deepEqual(await Promise.all([program.get(key), program.get(key)]), ["8", "8"]);
-    }
-  },
-};

@@ -1,10 +1,9 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { readFile, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { TestContext } from "node:test";
 
-import { concat, fromBase64, toBase64, toText, u32, u64, u8 } from "../../src/encoding.js";
+import { concat, fromBase64, toBase64, u32, u64, u8 } from "../../src/encoding.js";
 import type { MirrorItem } from "../../src/mirror.js";
 import { eventually, PYTHON, type TestCluster } from "../support/cluster.js";
 import { forge } from "../support/forge.js";
@@ -214,23 +213,6 @@ export const mirrors: Scenarios = {
     }
   },
 
-  async "a feed does without stamps only if the replicas may be too old for them"(open, cluster, t) {
-    const relay = await Relay.start(t);
-    relay.otherwise = async (call, forward) =>
-      toText(fromBase64(call.op)).includes("@") ? { code: "INVALID_ARGUMENT" } : forward(call);
-    const { batch, number } = await (await open()).put([unique(), "1"]);
-    const from = `${batch}.0`;
-    await assert.rejects((await open({ urls: [relay.url] })).log(1, { from }), { code: "INVALID_ARGUMENT" });
-
-    const config = cluster.path("old-rules.yaml");
-    const file = await readFile(cluster.path("founding.yaml"), "utf8");
-    await writeFile(config, file.replace(/^rules_version:.*/m, "rules_version: 6"));
-    const old = await open({ urls: [relay.url], config });
-    const [entry] = await old.log(1, { from });
-    assert.deepEqual([entry?.number, entry?.resume], [number, `${batch}.1`]);
-    await assert.rejects(old.log(1, { from: `${from}@${"1".repeat(32)}` }), { code: "INVALID_ARGUMENT" });
-  },
-
   async "a mirror that the application cannot serve fails with the replicas' reason"(open, _cluster, t) {
     const relay = await Relay.start(t);
     const refusal = { code: "FAILED_PRECONDITION", message: "there is no index" };
@@ -279,7 +261,7 @@ export const mirrors: Scenarios = {
     const truth = new Truth(await open());
     await truth.write("key", "1");
 
-    // Replicas of release 0.8 answer after every batch, as these do if the caller says that it is waiting.
+    // The replicas answer after every batch if the caller says that it is waiting.
     const relay = await Relay.start(t);
     relay.otherwise = async (call, forward) =>
       forward(isAbout(call, "CHANGES") ? { ...call, token: "", number: Number.MAX_SAFE_INTEGER } : call);
