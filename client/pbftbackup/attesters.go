@@ -50,7 +50,6 @@ type attesters struct {
 	suppliers []supplier
 
 	failed   quorum.Set // failed holds the voters that are no longer asked.
-	old      quorum.Set // old holds those among them that do not know the calls.
 	problems []error
 }
 
@@ -69,12 +68,11 @@ func (at *attesters) fail(i int, err error) {
 		return
 	}
 	at.failed = at.failed.With(i)
-	if status.Code(err) == codes.Unimplemented {
-		at.old = at.old.With(i)
-		err = errors.New("it runs a release that cannot supply it")
-	}
-	at.problems = append(at.problems,
-		fmt.Errorf("history of replica %d at %s: %s", i, at.view.Addrs[i], clusterview.Describe(err)))
+	at.problems = append(at.problems, historyFailure(at.view, i, err))
+}
+
+func historyFailure(v *clusterview.View, i int, err error) error {
+	return fmt.Errorf("history of replica %d at %s: %s", i, v.Addrs[i], clusterview.Describe(err))
 }
 
 // next returns the first batch from n on that f+1 voters may attest.

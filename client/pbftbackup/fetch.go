@@ -74,7 +74,7 @@ func (j *job) fetchOnce(ctx context.Context, out output) error {
 		}
 	} else if j.wantsHistory() {
 		j.info.Warnings = append(j.info.Warnings, fmt.Sprintf("the backup has no history, because fewer than %d voters "+
-			"answer and run a release that can supply it; \"pbft dump\" saves the requests", j.Voters().WeakQuorum()))
+			"can supply it; \"pbft dump\" saves the requests", j.Voters().WeakQuorum()))
 	}
 	j.info.describe(j.state, j.o)
 	return nil

@@ -10,12 +10,11 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/server/backup"
@@ -88,23 +87,27 @@ func (j *job) wantsHistory() bool {
 	return j.o.History == WithHistory
 }
 
-// canAttest reports false if the backup has to do without the history. Unless the caller expects replicas to be down,
-// that takes f+1 voters that do not know the call, so faulty ones cannot bring it about.
+// canAttest reports false if the backup has to do without the history, which only a caller that expects replicas to be
+// down accepts.
 func (j *job) canAttest(ctx context.Context) bool {
-	var able, old quorum.Set
+	if !j.o.Stable {
+		return true
+	}
+
+	var able quorum.Set
 	for a := range clusterview.Poll(ctx, j.View, func(ctx context.Context, g grpc.ClientConnInterface) ([]byte, error) {
 		return attest(ctx, g, archive.Range{First: 1, Last: 1}, crypto.Digest{})
 	}) {
 		if a.Err == nil {
 			able = able.With(a.Replica)
-		} else if j.o.Stable || status.Code(a.Err) == codes.Unimplemented {
-			old = old.With(a.Replica)
+		} else if errors.Is(a.Err, membership.ErrTooOld) {
+			j.info.Failures = append(j.info.Failures, historyFailure(j.View, a.Replica, a.Err))
 		}
 		if j.Voters().Vouch(able) {
 			return true
 		}
 	}
-	return !j.Voters().Vouch(old)
+	return false
 }
 
 // base returns the backup that the new one continues, or nil.
@@ -161,7 +164,7 @@ func (j *job) appendHistory(ctx context.Context, r *backup.Reader, to io.Writer)
 	if j.CanChange() && j.resolve(ctx) == nil && !reflect.DeepEqual(keys, j.Known.Anchor().Keys) {
 		return errors.New("the members changed while the history was being copied")
 	}
-	if !j.o.Stable && at.Voters.Vouch(at.failed&^at.old) {
+	if !j.o.Stable && at.Voters.Vouch(at.failed) {
 		return errors.Join(append(at.problems, errors.New("too many replicas failed while the history was being copied: "+
 			"remove the cause and try again, or leave the history out with --history=false"))...)
 	}

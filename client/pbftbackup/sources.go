@@ -201,16 +201,7 @@ func (j *job) othersReach(answers []prepared, n uint64) bool {
 // named a checkpoint. It takes the highest one named within a quorum, because a quorum may contain only one replica
 // that is both correct and up to date.
 func (j *job) covering(named *quorum.Tally[uint64]) uint64 {
-	n, ok := j.Voters().Covering(named.Of)
-	if !ok {
-		return 0
-	}
-	for _, r := range j.Found.Responses {
-		// Earlier releases cannot back up the state with which an epoch begins, so use the next checkpoint.
-		if r.GetPresent().GetBeginsAfter() == n {
-			return n + uint64(j.cfg.CheckpointInterval)
-		}
-	}
+	n, _ := j.Voters().Covering(named.Of)
 	return n
 }
 

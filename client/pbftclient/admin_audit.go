@@ -3,15 +3,11 @@ package pbftclient
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"iter"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -102,9 +98,6 @@ func (adm *admin) askActs(ctx context.Context, trail *trailReader, last bool) ([
 	replies := newListing()
 	page := &actPage{}
 	for a := range clusterview.Poll(ctx, view, ask) {
-		if status.Code(a.Err) == codes.Unimplemented {
-			a.Err = errNoTrail
-		}
 		if a.Err != nil {
 			if err := replies.fail(view.Voters(), a.Replica, a.Err); err != nil {
 				return nil, err
@@ -116,21 +109,9 @@ func (adm *admin) askActs(ctx context.Context, trail *trailReader, last bool) ([
 
 	if last && len(page.confirmed) == 0 && !trail.done && ctx.Err() == nil {
 		return nil, fmt.Errorf("pbftclient: the audit trail is confirmed only up to act %d: %w",
-			trail.after, whyUnconfirmed(view.Voters(), replies.failures))
+			trail.after, &quorum.Disagreement{Needed: view.Voters().Quorum(), Failures: replies.failures})
 	}
 	return page.confirmed, ctx.Err()
-}
-
-var errNoTrail = errors.New("its release has no audit trail: upgrade it")
-
-// whyUnconfirmed explains why no quorum has confirmed the trail. Retrying is futile if too few voters know the call.
-func whyUnconfirmed(voters quorum.Voters, failures []quorum.Failure) error {
-	d := &quorum.Disagreement{Needed: voters.Quorum(), Failures: failures}
-	old := d.Failed(func(err error) bool { return errors.Is(err, errNoTrail) })
-	if voters.Len()-voters.Count(old) >= d.Needed {
-		return d
-	}
-	return fmt.Errorf("upgrade the replicas %v, whose release has no audit trail", slices.Collect(old.All()))
 }
 
 // A trailReader holds the progress of one call of Audit.

@@ -2,13 +2,11 @@ package pbftclient
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
-	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 func TestALiarCanNeitherForgeNorHideAnAct(t *testing.T) {
@@ -37,16 +35,6 @@ func TestALiarCanNeitherForgeNorHideAnAct(t *testing.T) {
 		}
 		if got != "abc" || !r.done {
 			t.Errorf("beside the lie %q, the trail is %q and done is %t, want abc and true", lie, got, r.done)
-		}
-	}
-}
-
-func TestAuditAsksForAnUpgradeIfRetryingCannotHelp(t *testing.T) {
-	var failures []quorum.Failure
-	for i, want := range []string{"try again", "upgrade the replicas [0 1]"} {
-		failures = append(failures, quorum.Failure{Replica: i, Err: errNoTrail})
-		if err := whyUnconfirmed(quorum.Everybody(4), failures); !strings.Contains(err.Error(), want) {
-			t.Errorf("with %d old replicas, got %q, want %q", i+1, err, want)
 		}
 	}
 }

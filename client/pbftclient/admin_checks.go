@@ -85,9 +85,6 @@ func (m *members) lacksSupport(i int, next *config.Config) string {
 	switch s := m.status[i]; {
 	case next.Nodes[i].Key != m.Config.Nodes[i].Key: // A faulty replica must not be able to block its own removal.
 		return ""
-	// Under any later version of the rules, a replica that makes this claim is lying.
-	case slices.Contains(m.unchanging, i) && m.Config.RulesVersion == 0:
-		return "runs a release that cannot change its members"
 	case (newRules || newApp) && s.Err != nil:
 		return "does not answer (" + escape.Printable(s.Err.Error()) + ")"
 	case newRules && s.Claim.GetMaxRulesVersion() < next.RulesVersion:

@@ -24,7 +24,6 @@ type forecast struct {
 	rejection         string
 	approvals, needed int
 	denial            string // denial is the reason why the replica refuses the key, or empty.
-	outdated          bool   // outdated is set if the replica's release does not support rehearsals.
 }
 
 func (adm *admin) dryRun(ctx context.Context, plan *Plan) (Effect, error) {
@@ -46,7 +45,7 @@ func (adm *admin) dryRun(ctx context.Context, plan *Plan) (Effect, error) {
 	case predicted.rejection != "":
 		return Effect{}, &RejectedError{predicted.rejection}
 	case predicted.needed == 0:
-		return Effect{Unchecked: predicted.outdated}, nil
+		return Effect{}, nil
 	}
 
 	w := &Waiting{Approvals: predicted.approvals, Needed: predicted.needed}
@@ -56,8 +55,7 @@ func (adm *admin) dryRun(ctx context.Context, plan *Plan) (Effect, error) {
 	return Effect{Waiting: w}, nil
 }
 
-// rehearse returns the forecast that f+1 voters make for an operation. If f+1 voters run a release that does not
-// support rehearsals, it reports that only if no f+1 others agree on an actual forecast.
+// rehearse returns the forecast that f+1 voters make for an operation.
 func rehearse(ctx context.Context, view *clusterview.View, op []byte) (forecast, error) {
 	if err := view.Resolve(ctx, clusterview.ResolveTimeout); err != nil {
 		return forecast{}, err
@@ -68,13 +66,10 @@ func rehearse(ctx context.Context, view *clusterview.View, op []byte) (forecast,
 		return forecast{}, err
 	}
 
-	// A refusal and a lack of support count as forecasts, so that they too are believed only from f+1 voters.
+	// A refusal counts as a forecast, so that it too is believed only from f+1 voters.
 	query := func(ctx context.Context, g grpc.ClientConnInterface) (forecast, error) {
 		r, err := pbftv1.NewRehearsalServiceClient(g).Rehearse(ctx, &pbftv1.RehearseRequest{Operation: op})
-		switch {
-		case status.Code(err) == codes.Unimplemented:
-			return forecast{outdated: true}, nil
-		case clusterview.Denied(err):
+		if clusterview.Denied(err) {
 			return forecast{denial: cmp.Or(clusterview.Describe(err), "this key is not allowed to do that")}, nil
 		}
 		return forecast{rejection: r.GetRejection(), approvals: int(r.GetApprovals()), needed: int(r.GetNeeded())}, err
@@ -89,14 +84,9 @@ func rehearse(ctx context.Context, view *clusterview.View, op []byte) (forecast,
 				continue
 			}
 
-			same := tally.Add(a.Replica, a.Value)
-			if view.Voters().Vouch(same) && !a.Value.outdated {
+			if view.Voters().Vouch(tally.Add(a.Replica, a.Value)) {
 				return a.Value, nil
 			}
-		}
-
-		if f, ok := tally.Agreed(view.Voters()); ok {
-			return f, nil
 		}
 
 		// Correct replicas can differ while some have executed more than others, so another round may agree.
@@ -110,9 +100,6 @@ func rehearse(ctx context.Context, view *clusterview.View, op []byte) (forecast,
 type Handover struct {
 	From Lead // From is the current view.
 	To   Lead // To is the next view. If its primary is down, another view follows after view_change_timeout.
-
-	// Unchecked is set if the primary runs a release that cannot say in advance whether it would hand over.
-	Unchecked bool
 }
 
 func (adm *admin) dryRunHandOver(ctx context.Context) (Handover, error) {
@@ -132,8 +119,6 @@ func (adm *admin) dryRunHandOver(ctx context.Context) (Handover, error) {
 		_, err = primary.RehearseHandOver(ctx, &pbftv1.RehearseHandOverRequest{View: old.View})
 		switch status.Code(err) {
 		case codes.OK:
-		case codes.Unimplemented:
-			handover.Unchecked = true
 		case codes.DeadlineExceeded, codes.Canceled:
 			return Handover{}, fmt.Errorf("replica %d, the primary, did not answer in time", old.Primary)
 		default:

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
@@ -129,16 +128,12 @@ func ChangeKey(index int, key string) Edit {
 		p.NeedsStart = reported != next
 
 		// A replica that switches keys while it runs is never missing, so the others need not form a quorum without it.
-		if !p.NeedsStart && replica.takesPart() && keepsProofs(replica.Claim) {
+		if !p.NeedsStart && replica.takesPart() {
 			return nil
 		}
 		return m.checkWithout(index, false)
 	})
 }
-
-// keepsProofs reports whether a replica runs a release that keeps the chain of proofs. Such a replica stays available
-// while it changes its key.
-func keepsProofs(s *pbftv1.GetStatusResponse) bool { return s.GetMaxRulesVersion() > 0 }
 
 // SetValues changes values on which all replicas agree, such as max_clients or admin_quorum. Names and values are
 // written as in the configuration file, except that the keys in admins are separated by commas.

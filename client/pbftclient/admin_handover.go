@@ -12,7 +12,6 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 // handoverPoll is the interval at which the replicas are asked whether the new view has begun.
@@ -67,8 +66,6 @@ func handoverError(old Lead, err error) error {
 	switch status.Code(err) {
 	case codes.DeadlineExceeded, codes.Canceled:
 		return errNoNewView(old)
-	case codes.Unimplemented:
-		return because(errNoHandover.Error())
 	case codes.Unauthenticated, codes.PermissionDenied, codes.ResourceExhausted:
 		return markedError{error: because(why), mark: ErrRefused}
 	case codes.Unavailable:
@@ -78,13 +75,8 @@ func handoverError(old Lead, err error) error {
 	}
 }
 
-var errNoHandover = errors.New("it runs a release without this command: restart it instead, which also hands over")
-
 func getPrimary(ctx context.Context, g grpc.ClientConnInterface) (Lead, error) {
 	r, err := pbftv1.NewHandoverServiceClient(g).GetPrimary(ctx, &pbftv1.GetPrimaryRequest{})
-	if status.Code(err) == codes.Unimplemented {
-		err = errNoHandover
-	}
 	return Lead{View: r.GetView(), Primary: int(r.GetPrimary())}, err
 }
 
@@ -115,21 +107,14 @@ func findPrimary(ctx context.Context, v *clusterview.View) (found Lead, agreed b
 // disagreement is the reason why f+1 replicas have not named the primary.
 func findOwnPrimary(ctx context.Context, v *clusterview.View, disagreement error) (Lead, error) {
 	var denied error
-	var outdated quorum.Set
 	answers := clusterview.AskAll(ctx, v, getPrimary)
-	for i, a := range answers {
+	for _, a := range answers {
 		if errors.Is(a.Err, clusterview.ErrDenied) {
 			denied = a.Err
-		} else if errors.Is(a.Err, errNoHandover) {
-			outdated = outdated.With(i)
 		}
 	}
 
 	// If no replica refuses the key, it is not a replica's own, and there is no reason to settle for one answer.
-	if denied == nil && v.Voters().Vouch(outdated) {
-		return Lead{}, fmt.Errorf("%d replicas run a release without this command: "+
-			"upgrade them, or restart the primary, which also hands over", outdated.Len())
-	}
 	if denied == nil {
 		return Lead{}, fmt.Errorf("cannot tell which replica is the primary: %w", disagreement)
 	}

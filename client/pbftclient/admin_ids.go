@@ -50,7 +50,7 @@ func (adm *admin) submit(ctx context.Context, op []byte, kind request.Kind) (Res
 	id, number, err := adm.chooseNumber(ctx, kind)
 	switch {
 	case err != nil, kind != request.KindConfig, adm.hasRoomFor(ctx, id):
-	case adm.canRescue(ctx):
+	case adm.ids.standing().listed:
 		op = request.Rescue(op)
 	default:
 		id = request.AdminClient
@@ -142,24 +142,4 @@ func (adm *admin) hasRoomFor(ctx context.Context, id string) bool {
 	}
 	ids, err := adm.ids.IDs(ctx, request.AdminClient)
 	return err == nil && (len(ids) < most || slices.Contains(ids, id))
-}
-
-// canRescue reports whether this key may use request.Rescue. That would leave replicas of earlier releases behind, so
-// it needs the support of all voters, or of a quorum if the id "admin" offers no alternative.
-func (adm *admin) canRescue(ctx context.Context) bool {
-	if !adm.ids.standing().listed {
-		return false
-	}
-	m, err := withView(ctx, adm.cluster, confirmedMembers)
-	if err != nil {
-		return false
-	}
-
-	next := *m.Config
-	next.RulesVersion = rules.RightsSince
-
-	// A refusal shows that the shared id cannot be used either.
-	_, err = adm.ids.freeNumber(ctx, request.AdminClient, minSpread)
-	noAlternative := errors.As(err, new(*RefusedError))
-	return m.checkSupport(&next, noAlternative) == nil
 }

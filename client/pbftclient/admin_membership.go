@@ -42,10 +42,9 @@ type Membership struct {
 // members is what the replicas say about the configuration and about themselves.
 type members struct {
 	*membership.Latest
-	view       *clusterview.View
-	status     []ReplicaStatus // status has an entry for each index of the configuration.
-	unchanging []int           // unchanging lists the replicas whose release cannot change its members.
-	own        string          // own is this client's public key, or empty if it has none.
+	view   *clusterview.View
+	status []ReplicaStatus // status has an entry for each index of the configuration.
+	own    string          // own is this client's public key, or empty if it has none.
 }
 
 func (adm *admin) membership(ctx context.Context) (*Membership, error) {
@@ -100,7 +99,6 @@ func askMembers(ctx context.Context, view *clusterview.View, timeout time.Durati
 		return nil, cmp.Or(needQuorum(view), err)
 	}
 	m.Latest = latest
-	m.unchanging = view.Found.Unchanging
 
 	// The latest configuration may not be in force yet, so it can list members that the view has not asked.
 	owners := rules.ParseOwners(m.Config.Organisations)
@@ -199,12 +197,5 @@ func hasEntered(v *clusterview.View, epoch uint64) bool {
 		// Replicas leave in successive epochs, and the change is complete only when the last one has gone.
 		return !v.Known.Changed() || rules.OwnersOf(membership.SettingsOf(now)).Leavers() == nil
 	})
-
-	// If the replicas run a release that keeps no proofs, too few of them may remain to confirm the epoch after a member
-	// has left. However, a quorum confirmed these members a moment ago, so any f+1 of them still include a correct
-	// replica.
-	if v.Unconfirmed != nil && len(v.Known.Chain()) == 0 {
-		return voters.Vouch(entered)
-	}
 	return voters.Decide(entered)
 }

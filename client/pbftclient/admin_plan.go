@@ -110,10 +110,6 @@ type Effect struct {
 	// Message is the cluster's own answer, such as "granted", or says when a program became active. It is empty if
 	// Waiting is set, and after a dry run.
 	Message string
-
-	// Unchecked is set by a dry run if too few replicas run a release that can check requests in advance. In that case,
-	// the plan has passed only the client's own checks.
-	Unchecked bool
 }
 
 func (adm *admin) planEdit(ctx context.Context, edit Edit, force bool) (*Plan, error) {

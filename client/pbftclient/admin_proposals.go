@@ -49,7 +49,6 @@ type Proposal struct {
 
 	Program *Deployment // Program is nil unless the proposal deploys a program.
 
-	// State may be out of date if the replicas run an earlier release: an open proposal may have expired.
 	State ProposalState
 
 	Author    string   // Author is the public key of the proposing administrator, as written in the configuration.

@@ -72,10 +72,9 @@ func (c *Client) successor(view uint64) *conn {
 	}
 }
 
-// canCallRoll reports whether a replica and the issuers of the tickets are a quorum, and all take part in roll calls.
+// canCallRoll reports whether a replica and the issuers of the tickets are a quorum, and it takes roll calls.
 func (c *Client) canCallRoll(through *conn, tickets []wire.Ticket) bool {
-	abstains := func(t wire.Ticket) bool { return !c.conns[t.Replica].info.RollCalls }
-	return 1+len(tickets) >= c.quorum() && through.info.RollCalls && !slices.ContainsFunc(tickets, abstains)
+	return 1+len(tickets) >= c.quorum() && through.info.RollCalls
 }
 
 // isSuccessor reports whether the client is moving to this replica.

@@ -3,9 +3,10 @@ package pbftclient
 import (
 	"errors"
 	"fmt"
-	"time"
 
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
+	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
 
 var (
@@ -98,16 +99,19 @@ type RefusedError struct {
 
 	// Message explains what was wrong with the request.
 	Message string
-
-	// RetryAfter is always zero.
-	//
-	// Deprecated: The client handles temporary refusals itself.
-	RetryAfter time.Duration
 }
 
 // Error implements error.
 func (e *RefusedError) Error() string {
 	return fmt.Sprintf("pbftclient: refused (%s): %s", e.Reason, e.Message)
+}
+
+// whyUnserved explains an answer that lacks what every supported replica provides. A proxy poses as a cluster of one.
+func whyUnserved(voters quorum.Voters) error {
+	if voters.Len() == 1 {
+		return errors.New(`this client is connected to "pbft serve", which does not serve this call: ask the replicas`)
+	}
+	return membership.ErrTooOld
 }
 
 // invalid returns the error for a request that every replica would refuse.

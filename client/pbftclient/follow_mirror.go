@@ -8,7 +8,6 @@ import (
 	"iter"
 	"math"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -130,14 +129,9 @@ func (s feedSource) Prove(ctx context.Context, wanted feed.Selection, from feed.
 	return signedanswer.DecodePage(proof.GetAnswer().GetResult(), from)
 }
 
-// oldReleaseAttempts is how often a question is asked although f+1 replicas do not know its subject. During an upgrade,
-// the others may be enough to answer it.
-const oldReleaseAttempts = 6
-
 // Ask implements mirror.Source. It keeps trying until the replicas answer or refuse.
 func (s feedSource) Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error) {
 	c := s.c
-	unknown := 0
 	for pauses := mirror.Pauses(); ; {
 		if _, err := s.Members(ctx); err != nil {
 			return nil, err
@@ -153,13 +147,8 @@ func (s feedSource) Ask(ctx context.Context, subject pbftv1.Subject, op []byte) 
 			return nil, ErrClosed
 		case clusterview.Denied(err):
 			return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: message}
-		case status.Code(err) == codes.FailedPrecondition:
-			return nil, invalid("%s", message)
 		case !mirror.MayPass(err):
-			if unknown++; unknown == oldReleaseAttempts {
-				return nil, invalid("the replicas run a release that knows neither mirrors nor positions with a history; "+
-					"upgrade them first (%s)", message)
-			}
+			return nil, invalid("%s", message)
 		}
 
 		if !pauses.Sleep(ctx) {

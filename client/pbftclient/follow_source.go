@@ -73,8 +73,11 @@ func (s feedSource) Stream(
 			page, err = wire.ParsePage(raw.Data, from)
 		}
 
-		// Replicas of release 0.8 ignore the prefix, and their pages have to agree with those of the others.
-		if err == nil && !take(page.WithPrefix(wanted.Kind, wanted.Prefix)) {
+		// A replica that cannot filter its pages would contradict the others, and be taken for a liar.
+		if err == nil && len(page.WithPrefix(wanted.Kind, wanted.Prefix).Entries) < len(page.Entries) {
+			return membership.ErrTooOld
+		}
+		if err == nil && !take(page) {
 			break
 		}
 		from = page.Next
@@ -146,15 +149,12 @@ func (s feedSource) release() {
 // Verdict implements feed.Source.
 func (feedSource) Verdict(voters quorum.Voters, failures map[int]error) error {
 	var denials, refusals quorum.Tally[string]
-	var unable quorum.Set
 	for replica, err := range failures {
 		switch code := status.Code(err); {
 		case clusterview.Denied(err):
 			denials.Add(replica, membership.Describe(err))
-		case code == codes.FailedPrecondition:
+		case code == codes.FailedPrecondition, code == codes.Unimplemented:
 			refusals.Add(replica, status.Convert(err).Message())
-		case code == codes.Unimplemented:
-			unable = unable.With(replica)
 		}
 	}
 
@@ -163,8 +163,6 @@ func (feedSource) Verdict(voters quorum.Voters, failures map[int]error) error {
 		return &RefusedError{Reason: "UNAUTHENTICATED", Message: quorum.Explain(&denials, voters)}
 	case voters.Decide(refusals.Heard()):
 		return invalid("%s", quorum.Explain(&refusals, voters))
-	case voters.Decide(unable):
-		return invalid("the replicas run a release that does not support following; upgrade them first")
 	}
 	return nil
 }

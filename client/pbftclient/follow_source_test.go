@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -12,6 +13,42 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
+// linkSending returns a link to a replica that answers every call with the given page.
+func linkSending(t *testing.T, c *Client, page any) *membership.Link {
+	t.Helper()
+	respond := func(_ any, s grpc.ServerStream) error { return s.SendMsg(page) }
+	server := grpc.NewServer(grpc.UnknownServiceHandler(respond))
+	listener := testport.Listen(t)
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(server.Stop)
+
+	link, err := c.dialer().Dial(membership.Endpoint{Addrs: []string{listener.Addr().String()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = link.Close() })
+	return link
+}
+
+// The page must not reach the merger, which would outvote its sender.
+func TestAReplicaThatIgnoresThePrefixIsTooOld(t *testing.T) {
+	c, _ := readingClient(t)
+	from := feed.Position{Batch: 1}
+	c.conns[1].grpc = linkSending(t, c, wire.FollowResponse(&feed.Page{
+		From: from, Next: feed.Position{Batch: 2}, Entries: []feed.Entry{{Position: from, Topic: "other"}},
+	}))
+
+	take := func(feed.Page) bool {
+		t.Error("the page was taken")
+		return false
+	}
+	wanted := feed.Selection{Kind: feed.Events, Prefix: "topic"}
+	err := feedSource{c}.Stream(t.Context(), feed.Members{}, 1, wanted, from, take)
+	if !errors.Is(err, membership.ErrTooOld) {
+		t.Errorf("got %v, want ErrTooOld", err)
+	}
+}
+
 func TestAnOversizedPageIsReadOnlyIfThereIsNoQuorumWithoutIt(t *testing.T) {
 	c, _ := readingClient(t)
 	from := feed.Position{Batch: 1}
@@ -20,17 +57,7 @@ func TestAnOversizedPageIsReadOnlyIfThereIsNoQuorumWithoutIt(t *testing.T) {
 		Entries: []feed.Entry{{Position: from, Op: make([]byte, c.limits.operation+pageSlack)}},
 	})
 
-	respond := func(_ any, s grpc.ServerStream) error { return s.SendMsg(page) }
-	server := grpc.NewServer(grpc.UnknownServiceHandler(respond))
-	listener := testport.Listen(t)
-	go func() { _ = server.Serve(listener) }()
-	defer server.Stop()
-
-	link, err := c.dialer().Dial(membership.Endpoint{Addrs: []string{listener.Addr().String()}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = link.Close() }()
+	link := linkSending(t, c, page)
 
 	for i, step := range []struct {
 		replica int

@@ -7,6 +7,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // problemsAfter returns the problems of a healthy cluster of four, once change has edited the replicas' claims.
@@ -26,6 +27,7 @@ func problemsAfter(t *testing.T, change func(claims []*pbftv1.GetStatusResponse)
 	for i := range 4 {
 		claim := &pbftv1.GetStatusResponse{
 			Index: uint32(i), ClusterId: cfg.ClusterID[:], Status: pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL,
+			MaxRulesVersion: rules.Latest,
 		}
 		for peer := range 4 {
 			if peer != i {

@@ -166,7 +166,7 @@ func (c *Client) preparePinned(ctx context.Context, op []byte) error {
 	case c.settled && len(op) > c.limits.operation:
 		return invalid("an operation must not be larger than %d bytes, got %d", c.limits.operation, len(op))
 	case c.voters.Decide(unable):
-		return fmt.Errorf("%w: they run an earlier release, or this client is connected to \"pbft serve\"", ErrNoAnswer)
+		return fmt.Errorf("%w: %w", ErrNoAnswer, whyUnserved(c.voters))
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *p
 		return Result{Value: proof.GetAnswer().GetResult()}, proof, nil
 	}
 
-	// Ordering also works with replicas of earlier releases, and explains any refusal.
+	// Ordering also works for a value that keeps changing, and explains any refusal.
 	var receipt *pbftv1.Receipt
 	order := func(kind request.Kind) (Result, error) {
 		return s.underReadersID(ctx, func(under *Session) (r Result, err error) {

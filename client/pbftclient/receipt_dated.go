@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -42,7 +40,7 @@ func (p privateSession) DatedReceipt(ctx context.Context, number uint64) (*pbftv
 
 		reason := status.Convert(err).Message()
 		switch status.Code(err) {
-		case codes.FailedPrecondition:
+		case codes.FailedPrecondition, codes.Unimplemented:
 			return nil, invalid("%s", reason)
 		case codes.Unauthenticated, codes.PermissionDenied:
 			return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: reason}
@@ -71,14 +69,10 @@ func collectDated(ctx context.Context, view *clusterview.View, q *pbftv1.ProveRe
 
 	var refusals quorum.Tally[codes.Code]
 	var reasons quorum.Tally[string]
-	var outdated quorum.Set
 	merged := map[string]*pbftv1.Answer{}
 	for a := range quorum.Poll(ctx, voters, ask) {
 		if a.Err != nil {
 			refusals.Add(a.Replica, status.Code(a.Err))
-			if errors.Is(a.Err, signedanswer.ErrNoDates) {
-				outdated = outdated.With(a.Replica)
-			}
 			reasons.Add(a.Replica, a.Err.Error())
 			if !voters.Vouch(^refusals.Heard()) {
 				break
@@ -107,19 +101,13 @@ func collectDated(ctx context.Context, view *clusterview.View, q *pbftv1.ProveRe
 	}
 	code, agreed := refusals.Agreed(voters)
 
-	// If enough replicas have been upgraded, those that are down are to blame, and may come back.
-	mayRecover := voters.Vouch(outdated) && voters.Vouch(^outdated)
+	// While enough replicas are not too old, those that are down are to blame, and may come back.
+	unable := refusals.Saying(codes.Unimplemented)
+	mayRecover := voters.Vouch(unable) && voters.Vouch(^unable)
 	if !agreed || mayRecover || code == codes.Unknown || code == codes.DeadlineExceeded {
 		code = codes.Unavailable
 	}
 	return nil, status.Error(code, quorum.Explain(&reasons, voters))
-}
-
-// blamesSubject reports whether a detail of a status says that the question's subject is invalid.
-func blamesSubject(detail any) bool {
-	bad, _ := detail.(*errdetails.BadRequest)
-	violations := bad.GetFieldViolations()
-	return len(violations) > 0 && violations[0].GetField() == "subject"
 }
 
 // askDated returns a dated receipt that has the valid signature of one replica, and no other.
@@ -127,11 +115,7 @@ func askDated(ctx context.Context, view *clusterview.View, i int, q *pbftv1.Prov
 	own := proto.CloneOf(q)
 	own.Own = true
 	fetch := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ProveResponse, error) {
-		x, err := pbftv1.NewClusterServiceClient(g).Prove(ctx, own, grpc.MaxCallRecvMsgSize(wire.MaxPageMessage))
-		if s := status.Convert(err); s.Code() == codes.InvalidArgument && slices.ContainsFunc(s.Details(), blamesSubject) {
-			return nil, signedanswer.ErrNoDates
-		}
-		return x, err
+		return pbftv1.NewClusterServiceClient(g).Prove(ctx, own, grpc.MaxCallRecvMsgSize(wire.MaxPageMessage))
 	}
 	x, err := clusterview.AskOne(ctx, view, i, fetch)
 	if err != nil {

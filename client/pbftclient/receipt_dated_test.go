@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -18,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/signedanswer"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
@@ -163,7 +163,7 @@ func falseDates(anchor epochproof.Anchor) []*pbftv1.Answer {
 	}
 }
 
-// One correct replica may be slow, and another may run an earlier release.
+// One correct replica may be slow, and another may be too old.
 func TestNoOrderOfSignaturesLetsALiarSpoilADatedReceipt(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		s := newSigningCluster(t)
@@ -178,7 +178,7 @@ func TestNoOrderOfSignaturesLetsALiarSpoilADatedReceipt(t *testing.T) {
 			s.delays[2] += pick(random, 0, 3*time.Second)
 			s.responses[liar] = &pbftv1.ProveResponse{Answer: pick(random, lies...)}
 			s.errs[liar] = pick(random, nil, nil, nil, status.Error(codes.PermissionDenied, "a lie"))
-			s.errs[3] = pick(random, nil, errUnknownSubject)
+			s.errs[3] = pick(random, nil, membership.ErrTooOld)
 
 			proof, err := collectDated(t.Context(), s.view, datedQuestion)
 			if err != nil {
@@ -236,20 +236,11 @@ func TestADatedReceiptHasTheResultUnlessThatSpoilsItsTime(t *testing.T) {
 	})
 }
 
-// errUnknownSubject has the code and the details with which releases 0.4 to 0.9 answer. Its words do not matter.
-var errUnknownSubject = invalidField("subject")
-
-func invalidField(field string) error {
-	violations := []*errdetails.BadRequest_FieldViolation{{Field: field}}
-	s, _ := status.New(codes.InvalidArgument, "subject").WithDetails(&errdetails.BadRequest{FieldViolations: violations})
-	return s.Err()
-}
-
 func TestALiarCannotBlameAnEarlierReleaseForAnotherMistake(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		s := newSigningCluster(t)
-		copy(s.errs[:], slices.Repeat([]error{invalidField("nonce")}, 4))
-		s.errs[liar] = errUnknownSubject
+		copy(s.errs[:], slices.Repeat([]error{status.Error(codes.InvalidArgument, "nonce")}, 4))
+		s.errs[liar] = membership.ErrTooOld
 
 		if _, err := collectDated(t.Context(), s.view, datedQuestion); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("got %v, want the refusal of the correct replicas", err)
@@ -260,12 +251,12 @@ func TestALiarCannotBlameAnEarlierReleaseForAnotherMistake(t *testing.T) {
 func TestReplicasOfAnEarlierReleaseRefuseADatedReceiptAtOnce(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		s := newSigningCluster(t)
-		copy(s.errs[:], slices.Repeat([]error{errUnknownSubject}, 4))
+		copy(s.errs[:], slices.Repeat([]error{membership.ErrTooOld}, 4))
 		s.delays[0] = time.Hour
 
 		began := time.Now()
 		_, err := collectDated(t.Context(), s.view, datedQuestion)
-		explained := status.Code(err) == codes.FailedPrecondition && strings.Contains(err.Error(), "earlier release")
+		explained := status.Code(err) == codes.Unimplemented && strings.Contains(err.Error(), "upgraded to release 0.11")
 		if !explained || time.Since(began) > 0 {
 			t.Errorf("got %v after %v", err, time.Since(began))
 		}
@@ -276,7 +267,7 @@ func TestAnUpgradedReplicaThatIsDownMakesNoRefusalFinal(t *testing.T) {
 	testport.Bubble(t, func(t *testing.T) {
 		s := newSigningCluster(t)
 		s.responses[0] = &pbftv1.ProveResponse{Answer: datedBy(s.view.Known.Anchor(), datedResult("x"), 0, clockUS)}
-		s.errs = [4]error{nil, status.Error(codes.Unavailable, "down"), errUnknownSubject, errUnknownSubject}
+		s.errs = [4]error{nil, status.Error(codes.Unavailable, "down"), membership.ErrTooOld, membership.ErrTooOld}
 
 		if _, err := collectDated(t.Context(), s.view, datedQuestion); status.Code(err) != codes.Unavailable {
 			t.Errorf("got %v, want UNAVAILABLE", err)

@@ -15,7 +15,7 @@ import (
 // A proxy asks its caller to repeat a read that has raced with writes, and tells it to give up any other.
 func TestALiarCannotChooseWhyAReadIsRefused(t *testing.T) {
 	racing := signedanswer.RaceError("in any words")
-	released := status.Error(codes.FailedPrecondition, "no quorum signed the same answer in 8 attempts, "+
+	inWords := status.Error(codes.FailedPrecondition, "no quorum signed the same answer in 8 attempts, "+
 		"probably because the value is being written: order the read instead")
 	other := status.Error(codes.FailedPrecondition, "the operation is not a read")
 
@@ -28,10 +28,8 @@ func TestALiarCannotChooseWhyAReadIsRefused(t *testing.T) {
 			racing bool
 		}{
 			{[4]error{other, racing, racing, racing}, true},
-			{[4]error{other, released, released, released}, true},
-			{[4]error{other, racing, released, racing}, true},
 			{[4]error{racing, other, other, other}, false},
-			{[4]error{released, other, other, other}, false},
+			{[4]error{inWords, other, other, other}, false},
 		} {
 			c, _ := settled(t, 4)
 			for i := 1; i < 4; i++ {

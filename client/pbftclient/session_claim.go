@@ -14,6 +14,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -22,8 +23,6 @@ import (
 // A program holds a client id by keeping a session for that id open on its streams. To claim an id, the program opens a
 // session, and then waits until a quorum has seen that session and no other. If two programs try at the same time,
 // their quorums share a correct replica, which tells at least one program about the other.
-
-var errNoClaims = errors.New("pbftclient: the replicas are too old to say which client ids are in use: upgrade them")
 
 // Claim returns a session for the first unused client id in the sequence prefix+"0", prefix+"1" and so on. An id is
 // unused if no running program holds it. Claim is meant for programs that share a key and have no lasting identity,
@@ -145,7 +144,7 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened *
 			case view.Voters().Decide(free), view.Voters().Vouch(taken):
 				return view.Voters().Decide(free), nil
 			case view.Voters().Vouch(old):
-				return false, errNoClaims
+				return false, fmt.Errorf("pbftclient: %w", membership.ErrTooOld)
 			case view.Voters().Decide(denials.Heard()):
 				return false, notClaimable(id, quorum.Explain(&denials, view.Voters()))
 			}

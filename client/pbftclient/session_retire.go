@@ -133,7 +133,7 @@ func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.
 		disagreement, unsettled := errors.AsType[*quorum.Disagreement](err)
 		switch {
 		case err == nil && info.RulesVersion == nil:
-			return nil, errors.New("pbftclient: the replicas are too old to list or retire client ids: upgrade them")
+			return nil, fmt.Errorf("pbftclient: %w", whyUnserved(view.Voters()))
 		case !unsettled:
 			return info, err
 		case view.Voters().Decide(disagreement.Failed(clusterview.Denied)):

@@ -8,7 +8,6 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/identity"
 	"github.com/pbft-go/pbft/internal/protocol/request"
-	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // SubmitOnce executes a write that the caller has named with an idempotency key. It is safe to call it again with the
@@ -229,13 +228,6 @@ func errNotFetched(ctx context.Context, client string, number uint64, cause erro
 func (s *Session) keyedFailure(err error, doubtful *attempt) error {
 	if doubtful != nil && !errors.Is(err, ErrOutcomeUnknown) {
 		return withID(s.unknown(doubtful.id.Number, causeOf(context.Background(), err)), doubtful.id)
-	}
-
-	// The replicas of an earlier release only say that they do not know the kind of the request.
-	refused, isRefusal := errors.AsType[*RefusedError](err)
-	version := s.c.standing().version
-	if isRefusal && refused.Reason == "INVALID" && version > 0 && version < rules.KeysSince {
-		return invalid("%v", rules.ErrNoKeys)
 	}
 	return err
 }

@@ -18,7 +18,7 @@ import (
 // oneMove is the work that a client causes by moving its stream.
 var oneMove = map[string]int{"Session": 1, "roll call": 1}
 
-// withoutRollCalls makes a replica look like one of release 0.7.
+// withoutRollCalls makes a replica say that it takes no roll calls, so that its clients cannot move.
 func withoutRollCalls(out *wire.SessionResponse) {
 	if out.Info != nil {
 		out.Info.RollCalls = false
@@ -220,11 +220,6 @@ func TestAMoveSurvivesWhateverGoesWrong(t *testing.T) {
 			m.WaitReady(2)
 			m.fronts[2].standFor(m.Cluster, 2)
 			m.swap(beforeAnyTimeout, func() { m.kill(0) })
-		},
-		"a replica runs release 0.7": func(t *testing.T) {
-			m := newMover(t, 4, func(m *mover) { m.fronts[2].tamperAs(withoutRollCalls) })
-			m.swap(beforeAnyTimeout, func() { m.kill(0) })
-			m.wantWork(map[string]int{"Session": 3})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -18,10 +18,6 @@ const (
 	// then orders the read like a write.
 	NoOrderedReads = "REQUEST_KIND_READ needs rules_version 7: see docs/upgrade.md"
 
-	// KeepsRacing is in the refusal to prove a read whose value keeps changing. Proxies search for it since 0.7, and
-	// ask their callers to read again. Today's need it only for replicas up to 0.10, whose refusal has no ErrorInfo.
-	KeepsRacing = "probably because the value is being written"
-
 	// KeysFull begins the refusal of a signed request for whose idempotency key there is no room. The libraries search
 	// for it since 0.8, because a proxy passes on only the text. It is also the reason in the refusal's ErrorInfo.
 	KeysFull = "IDEMPOTENCY_KEYS_FULL"
@@ -103,6 +99,11 @@ const (
 const (
 	// GRPCTooLarge is in gRPC's refusal of a message. The Go client searches for it when it follows the history.
 	GRPCTooLarge = "larger than max"
+
+	// GRPCNoService and GRPCNoMethod begin gRPC's refusal of a call that the server does not know. The Go client
+	// concludes that the replica is too old.
+	GRPCNoService = "unknown service "
+	GRPCNoMethod  = "unknown method "
 
 	// GRPCDialling and GRPCHandshake precede the cause of a failed connection. Clients and replicas cut them off, and
 	// suspect a wrong key if they find the second.

@@ -14,7 +14,6 @@ import (
 var pinned = map[string]string{
 	"MissingRight":   "the %s right is missing",
 	"NoOrderedReads": "REQUEST_KIND_READ needs rules_version 7: see docs/upgrade.md",
-	"KeepsRacing":    "probably because the value is being written",
 	"KeysFull":       "IDEMPOTENCY_KEYS_FULL",
 	"KeyChanged":     ": if its key has been changed",
 	"RecoveryPage":   "docs/recovery.md",
@@ -46,6 +45,8 @@ var pinned = map[string]string{
 	"RetiredNote": "This replica has no part in epoch %d, and the others know it.\n",
 
 	"GRPCTooLarge":  "larger than max",
+	"GRPCNoService": "unknown service ",
+	"GRPCNoMethod":  "unknown method ",
 	"GRPCDialling":  "Error while dialing: ",
 	"GRPCHandshake": "authentication handshake failed: ",
 	"GRPCHungUp":    "authentication handshake failed: (EOF|unexpected EOF|read |write |context )",

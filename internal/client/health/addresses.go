@@ -60,9 +60,6 @@ func (c *Cluster) StaleAddresses() (stale quorum.Set) {
 	return stale
 }
 
-// steadySince is the newest version of the rules in the first release that reports its preferred address for a peer.
-const steadySince = 7
-
 // Dialled returns the address at which f+1 voters dial the peer port of replica i, or "" if there is none. An operator
 // sees only their own replica, and may rely on its word.
 func (c *Cluster) Dialled(i int) string {
@@ -70,14 +67,7 @@ func (c *Cluster) Dialled(i int) string {
 		if c.Claim(k).GetEpoch() != c.view.Known.Epoch() { // The replica may have moved in between.
 			return ""
 		}
-
-		// Earlier releases may report an old address that they have tried in vain, so the client's own must agree.
-		addr := c.about(c.Claim(k), i).GetAddress()
-		routes := c.view.Known.Routes(i)
-		if c.Claim(k).GetMaxRulesVersion() < steadySince && (len(routes) == 0 || routes[0].PeerAddr != addr) {
-			return ""
-		}
-		return addr
+		return c.about(c.Claim(k), i).GetAddress()
 	}
 
 	var said quorum.Tally[string]

@@ -22,7 +22,7 @@ var (
 		timersFailing, timersDue, timersSuspended,
 	}
 	replicaConditions = []func(*Cluster, *Replica) Problem{
-		unfit, diverged, equivocated, dissented, accuses, clockBehind, clockAhead, staleFile,
+		unfit, diverged, equivocated, dissented, accuses, clockBehind, clockAhead, staleFile, tooOld,
 	}
 
 	none Problem
@@ -89,7 +89,7 @@ func isReady(x *Claim) bool {
 
 // lowDisks names the replicas that f+1 voters have heard to be low, if that many refuse writes.
 func lowDisks(c *Cluster) Problem {
-	refusing := c.saying(func(x *Claim) bool { return refusesWrites(c, x) })
+	refusing := c.saying((*Claim).GetWritesRefused)
 	if !c.Voters.Vouch(refusing) {
 		return none
 	}
@@ -99,11 +99,6 @@ func lowDisks(c *Cluster) Problem {
 	})
 	return problem("low_disks", "new writes are refused until a quorum of replicas is running and has disk space; it is "+
 		"reported to be low at %s (see docs/disks.md#a-full-disk)", quorum.Names(low))
-}
-
-// refusesWrites reports whether a replica claims to refuse writes. One of release 0.10 only lists the low disks.
-func refusesWrites(c *Cluster, x *Claim) bool {
-	return x.GetWritesRefused() || !c.Voters.Decide(^lowIn(c, x))
 }
 
 // lowIn returns the voters whose disks are low according to a claim.

@@ -48,8 +48,7 @@ func (c *Cluster) gapsAround(r *Replica) (all []Problem) {
 	return all
 }
 
-// gapsAmong returns the links within a set that either end has reported as missing to the author of a claim. A replica
-// of an earlier release reports none.
+// gapsAmong returns the links within a set that either end has reported as missing to the author of a claim.
 func (c *Cluster) gapsAmong(among quorum.Set, claim *Claim) *gaps {
 	// The author's own missing links are reported already, and a stopped replica would be named once for each peer.
 	among &= c.Voters.Where(func(i int) bool { return c.about(claim, i).GetConnected() })

@@ -29,6 +29,7 @@ func fourReplicas(t *testing.T, change func(r []Replica)) *Cluster {
 		x := &Claim{
 			Index: uint32(i), ClusterId: id[:], Status: pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL,
 			View: 5, Primary: 1, LastExecuted: 10, Checkpoint: &pbftv1.CheckpointInfo{N: 8, Digest: []byte{1}},
+			MaxRulesVersion: previousRules,
 		}
 		for peer := range uint32(4) {
 			x.Peers = append(x.Peers, &pbftv1.PeerInfo{Index: peer, Connected: true})
@@ -69,6 +70,8 @@ func TestOneReplicaCanSpoilOnlyItsOwnStatus(t *testing.T) {
 		{"3:behind", func(x *Claim) { x.LastExecuted = 0 }},
 		{"3:ahead", func(x *Claim) { x.LastExecuted = 1<<64 - 1 }},
 		{"3:diverged", func(x *Claim) { x.Checkpoint.Digest = []byte{2} }},
+		{"-1:mixed_versions? 3:too_old?", func(x *Claim) { x.MaxRulesVersion = 8 }},
+		{"3:too_old?", func(x *Claim) { x.LowDisks = []uint32{0, 1} }},
 		{"3:accuses?", func(x *Claim) { x.Peers[0].Equivocations, x.Peers[1].Equivocations = 1, 1 }},
 	} {
 		c := fourReplicas(t, func(r []Replica) { test.lie(r[3].Claim) })

@@ -47,7 +47,7 @@ func (c *Cluster) listed(list rangeList) (byAny, byEnough archive.Ranges) {
 	return archive.InAtLeast(1, claims), archive.InAtLeast(c.Voters.WeakQuorum(), claims)
 }
 
-// historyIsKnown reports whether every voter has said what it holds. Earlier releases do not.
+// historyIsKnown reports whether every voter has said what it holds.
 func (c *Cluster) historyIsKnown() bool {
 	return c.Voters.Count(c.saying(func(x *Claim) bool { return x.GetHistory() != nil })) == c.Voters.Len()
 }
@@ -116,13 +116,8 @@ func lostHistory(c *Cluster) Problem {
 	if len(c.historyKeeps()) > 1 { // Those who keep less do not miss what the others have lost.
 		want = bySome
 	}
-	lost := want.Minus(held)
-	switch silent := c.saying(func(x *Claim) bool { return x.GetHistory() == nil }); {
-	case len(lost) > 0 && c.historyIsKnown():
+	if lost := want.Minus(held); len(lost) > 0 && c.historyIsKnown() {
 		return warning("lost_history", "a part of the history is held by no replica: batches %s", lost)
-	case len(lost) > 0 && silent != 0:
-		return warning("lost_history", "a part of the history (batches %s) may be held only by %s, which cannot pass it on; "+
-			"finish any upgrade before you replace a disk", lost, quorum.Names(silent))
 	}
 	return none
 }

@@ -45,7 +45,7 @@ func idempotencyLimit(c *Cluster) Problem {
 		}
 	}
 	if list == nil {
-		return fullestShare(c)
+		return none
 	}
 	return warning("idempotency_limit", "%s (see docs/retries.md)", strings.Join(list, "; "))
 }
@@ -93,17 +93,4 @@ func (c *Cluster) remedyForKeys(advice keyAdvice) string {
 
 func boundedSeconds(s uint64) time.Duration {
 	return time.Duration(min(s, uint64(rules.MaxKeyRetention/time.Second))) * time.Second
-}
-
-// fullestShare makes do with what the replicas of release 0.8 report.
-func fullestShare(c *Cluster) Problem {
-	used, limit, yes := c.nearlyFull((*Claim).GetIdempotencyUsage)
-	if !yes {
-		return none
-	}
-
-	name, _ := Agreed(c, func(x *Claim) string { return x.GetIdempotencyUsage().GetName() })
-	return warning("idempotency_limit", "%s take up %.0f%% of the memory that is open to them, and new keys that do not "+
-		"fit are refused; shorten idempotency_retention, or raise idempotency_memory (see docs/retries.md)",
-		keysOf(name), percentOf(used, limit))
 }

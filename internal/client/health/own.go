@@ -22,6 +22,7 @@ func (c *Cluster) OwnProblems(r *Replica) (all []Problem) {
 			found = append(found, missingVoter(c, r, peer))
 		}
 		found = append(found, lacksHistory(r), lowPeers(c, r), clockBehind(c, r), clockAhead(c, r), staleFile(c, r))
+		found = append(found, tooOld(c, r))
 	}
 
 	if p := staleAddresses(c); p != none {
@@ -80,7 +81,7 @@ func lowPeers(c *Cluster, r *Replica) Problem {
 	const page = " (see docs/disks.md#a-full-disk)"
 
 	switch {
-	case refusesWrites(c, r.Claim):
+	case r.Claim.GetWritesRefused():
 		return warning("low_disks", "refuses new writes, because disk space is low at %s"+page, quorum.Names(low))
 	case low.Without(r.Index) == 0:
 		return none

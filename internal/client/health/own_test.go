@@ -21,7 +21,7 @@ func TestAnOperatorLearnsWhatTheirReplicaMisses(t *testing.T) {
 		"replica 1, which reports the status le": func(x *Claim) { x.Peers[1].Status = learner },
 		"replica 3, which votes but executes no": func(x *Claim) { x.Peers[3].Stalled = true },
 		"while it is stopped, all writes pause":  func(x *Claim) { x.LowDisks = []uint32{0} },
-		"replica 2 refuses new writes":           func(x *Claim) { x.LowDisks = []uint32{0, 1} },
+		"replica 2 is too old":                   func(x *Claim) { x.MaxRulesVersion = 8 },
 		"replica 2 refuses new writes, because":  func(x *Claim) { x.LowDisks, x.WritesRefused = []uint32{0}, true },
 		"its clock is 1h0m0s ahead":              func(x *Claim) { x.ClockAheadS = 3600 },
 		"replica 2 is a learner":                 func(x *Claim) { x.Status = learner },
@@ -52,24 +52,11 @@ func TestOneReplicaCannotMakeUpAnAddress(t *testing.T) {
 		c := fourReplicas(t, func(all []Replica) {
 			for _, r := range all[:reporters] {
 				r.Claim.Peers[3].Address = "b:2"
-				r.Claim.MaxRulesVersion = steadySince
 			}
 		})
 		if got := c.Dialled(3); got != want {
 			t.Errorf("with %d reporters, the address is %q, want %q", reporters, got, want)
 		}
-	}
-}
-
-func TestAnAddressThatEarlierReleasesHaveMerelyTriedIsIgnored(t *testing.T) {
-	c := fourReplicas(t, func(all []Replica) {
-		for _, r := range all {
-			r.Claim.Peers[3].Address = "b:2"
-			r.Claim.MaxRulesVersion = steadySince - 1
-		}
-	})
-	if got := c.Dialled(3); got != "" {
-		t.Errorf("the address is %q, want none", got)
 	}
 }
 

@@ -13,7 +13,6 @@ func TestTheVerdictSaysWhetherTheClusterDoesItsWork(t *testing.T) {
 		x.LongWaits = &pbftv1.LongWaits{Cause: overloaded, RequestsPerS: 1}
 	}
 	refuse := func(x *Claim) { x.LowDisks, x.WritesRefused = []uint32{3}, true }
-	refuseAsReleased := func(x *Claim) { x.LowDisks = []uint32{2, 3} }
 	unready := func(x *Claim) { x.StatusReason = "its disk does not respond" }
 
 	for name, test := range map[string]struct {
@@ -27,7 +26,6 @@ func TestTheVerdictSaysWhetherTheClusterDoesItsWork(t *testing.T) {
 		"a liar claims a stall":      {stall, 1, "working with 3 of 4", "0:not_ready"},
 		"none is ready":              {unready, 4, "only 0 of 4 replicas are ready", "0:not_ready"},
 		"f+1 refuse writes":          {refuse, 2, "refuses new writes", "-1:low_disks"},
-		"f+1 of release 0.10 refuse": {refuseAsReleased, 2, "refuses new writes", "-1:low_disks"},
 		"a liar claims to refuse":    {refuse, 1, "All 4 replicas are working", ""},
 		"one disk is low, all agree": {func(x *Claim) { x.LowDisks = []uint32{3} }, 4, "All 4 replicas are working", ""},
 		"a clock is fast":            {func(x *Claim) { x.ClockAheadS = 3600 }, 1, "needs attention", "0:clock_ahead?"},

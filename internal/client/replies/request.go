@@ -62,7 +62,7 @@ func (r *Request) Add(voters quorum.Voters, from Sender, v ResultVote) (_ Outcom
 // before refusing.
 
 // RefusalGrace is how long a quorum must keep refusing a request before it ends, in nanoseconds, unless the refusals
-// are conclusive on their own. Replicas of earlier releases refuse without catching up first.
+// are conclusive on their own.
 const RefusalGrace = 2_000_000_000
 
 // Refuse records a replica's final refusal.

@@ -18,6 +18,7 @@
 //   - latest.go, admins.go: what administrators need to know from a Resolution.
 //   - settings.go, values.go: the encodings of an epoch's settings.
 //   - dial.go, pool.go, handshake.go, hop_*.go: a client's connections, and their round trips.
+//   - too_old.go: how those connections recognise a replica that is older than the previous release.
 //   - decode.go: the limits on what a client decodes of a replica's response.
 package membership
 

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // verbatim is a server's codec that sends bytes as they are.
@@ -29,16 +28,7 @@ func (verbatim) Marshal(v any) (mem.BufferSlice, error) {
 func receive(t *testing.T, response []byte, out proto.Message) error {
 	t.Helper()
 	respond := func(_ any, s grpc.ServerStream) error { return s.SendMsg(response) }
-	server := grpc.NewServer(grpc.UnknownServiceHandler(respond), grpc.ForceServerCodecV2(verbatim{}))
-	listener := testport.Listen(t)
-	go func() { _ = server.Serve(listener) }()
-	defer server.Stop()
-
-	link, err := Dialer{}.Dial(Endpoint{Addrs: []string{listener.Addr().String()}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = link.Close() }()
+	link := linkTo(t, grpc.NewServer(grpc.UnknownServiceHandler(respond), grpc.ForceServerCodecV2(verbatim{})))
 	return link.Invoke(t.Context(), "/any/Call", new(pbftv1.GetStatusRequest), out, grpc.MaxCallRecvMsgSize(8<<20))
 }
 

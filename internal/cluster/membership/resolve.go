@@ -47,8 +47,8 @@ var (
 // keys and voters. f+1 replicas are never enough, because that many keys may have been retired, and then
 // stolen, since the client last heard from the cluster.
 //
-// If no proof can be verified, because the client's file is newer than the proofs or the replicas run a release
-// that does not keep them, the Resolver believes what a quorum of the trusted voters reports.
+// If no proof can be verified, because the client's file is newer than the proofs or a seal has left none, the
+// Resolver believes what a quorum of the trusted voters reports.
 type Resolver struct {
 	// Dialer opens the connections that Conn does not provide. Resolve closes them before it returns.
 	Dialer Dialer
@@ -79,9 +79,6 @@ type Resolution struct {
 	// Responses holds the last response of each current replica by index, or nil.
 	Responses []*pbftv1.GetConfigurationResponse
 
-	// Unchanging lists the replicas that run a release which cannot change its members.
-	Unchanging []int
-
 	// Refused reports whether at least f+1 voters have refused the client's key. Unless they form a quorum, the error is
 	// not ErrDenied, because they may simply not have executed the key's grant yet.
 	Refused bool
@@ -105,9 +102,6 @@ func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 	}
 	for _, src := range s.current {
 		found.Responses = append(found.Responses, src.last.response)
-		if src.last.unchanging() {
-			found.Unchanging = append(found.Unchanging, src.Index)
-		}
 	}
 	return found, err
 }

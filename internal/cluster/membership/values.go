@@ -6,8 +6,8 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
-// A Configuration carries the versions and admin_quorum in fields of their own, because clients of
-// earlier releases refuse values that they do not know. These functions convert in both directions.
+// A Configuration carries the versions and admin_quorum in fields of their own, and the encoded settings have them
+// among the other values. These functions convert in both directions.
 
 // SettingsOf returns the encoded settings of a configuration, including its versions.
 func SettingsOf(x *pbftv1.Configuration) []byte {

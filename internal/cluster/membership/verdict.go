@@ -104,11 +104,6 @@ func (s *search) verdict() error {
 	needed := c.anchor.Quorum
 	voters := len(c.anchor.Voters)
 	confirming := s.count(func(r *report) bool { return c.confirms(r) && IsRecent(r.at) })
-	// Before the first change, some replicas may run a release that cannot report its configuration while others
-	// can, so count both kinds.
-	if !c.established() && s.count((*report).unchanging) > 0 {
-		confirming += s.count(func(r *report) bool { return r.present != nil && r.present.sameMembers(c.Named(r.id).anchor) })
-	}
 	if confirming >= needed {
 		return nil
 	}

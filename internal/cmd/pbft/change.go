@@ -64,7 +64,6 @@ type changeJSON struct {
 	Status    string   `json:"status"` // Status is done, waiting, unchanged, rejected, ordered or unknown.
 	DryRun    bool     `json:"dry_run"`
 	Changes   []string `json:"changes"`
-	Unchecked bool     `json:"unchecked,omitempty"`
 	Reason    string   `json:"reason,omitempty"`
 	Proposal  string   `json:"proposal,omitempty"`
 	Approvals int      `json:"approvals,omitempty"`
@@ -159,7 +158,7 @@ func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
 
 // report returns the JSON output for the outcome of a change. Its Status is empty if the request was never executed.
 func (x *change) report(e pbftclient.Effect, err error) changeJSON {
-	r := changeJSON{DryRun: *x.dryRun, Changes: cli.List(x.Changes), Unchecked: e.Unchecked, Epoch: e.Epoch}
+	r := changeJSON{DryRun: *x.dryRun, Changes: cli.List(x.Changes), Epoch: e.Epoch}
 	r.Program = x.program
 	if x.Replica >= 0 {
 		r.Replica = &x.Replica
@@ -209,10 +208,6 @@ func (p *program) say(o *changeOptions, format string, args ...any) error {
 func (p *program) showDryRun(x *change, e pbftclient.Effect) error {
 	if x.Unneeded {
 		return p.say(x.changeOptions, "dry run: nothing would change")
-	}
-	if e.Unchecked {
-		p.names.Notef(p.stderr, "warning: the replicas run a release that cannot check a change in advance, "+
-			"so only this command has checked it")
 	}
 	head := "dry run: the cluster would accept this. It would:"
 	if w := e.Waiting; w != nil {

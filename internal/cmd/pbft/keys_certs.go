@@ -9,13 +9,13 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/quorum"
 )
@@ -43,7 +43,7 @@ key, certs uses the replica's key.`,
 		var all []byte
 		var err error
 		if cmd.Flags().Changed("replica") {
-			all, err = p.certificatesOf(ctx, c, only)
+			all, err = c.certificatesOf(ctx, only)
 		} else {
 			all, err = p.certificates(ctx, c, partial)
 		}
@@ -87,7 +87,7 @@ func (p *program) certificates(ctx context.Context, c *cluster, partial bool) (a
 		}
 		err := errs[i]
 		if err == nil {
-			err = p.checkCertificates(c, i, shown[i])
+			err = c.checkCertificates(i, shown[i])
 		}
 		switch {
 		case err == nil:
@@ -105,13 +105,13 @@ func (p *program) certificates(ctx context.Context, c *cluster, partial bool) (a
 }
 
 // certificatesOf returns the certificates of one replica, in PEM format.
-func (p *program) certificatesOf(ctx context.Context, c *cluster, i int) ([]byte, error) {
+func (c *cluster) certificatesOf(ctx context.Context, i int) ([]byte, error) {
 	if err := c.checkIndex(i); err != nil {
 		return nil, err
 	}
 	shown, err := c.fetchCertificates(ctx, i)
 	if err == nil {
-		err = p.checkCertificates(c, i, shown)
+		err = c.checkCertificates(i, shown)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("replica %d at %s: %w", i, c.addrs[i], err)
@@ -141,7 +141,7 @@ func (c *cluster) fetchCertificates(ctx context.Context, i int) (keys.Stored, er
 }
 
 // checkCertificates checks that the certificates make replica i an authority for its own host and no other.
-func (p *program) checkCertificates(c *cluster, i int, shown keys.Stored) error {
+func (c *cluster) checkCertificates(i int, shown keys.Stored) error {
 	key, err := crypto.ParsePublicKey(c.Known.Endpoint(i).Key)
 	if err != nil {
 		return err
@@ -150,11 +150,7 @@ func (p *program) checkCertificates(c *cluster, i int, shown keys.Stored) error 
 	for _, host := range c.hostsOf(i) {
 		err := shown.Check(key, host)
 		if errors.Is(err, keys.ErrSubdomains) {
-			if other := c.hostBelow(host); other != "" {
-				return fmt.Errorf("%w, among them %s: upgrade the replica", err, other)
-			}
-			p.names.Notef(p.stderr, "warning: replica %d: %v; run this again once it is upgraded", i, err)
-			return nil
+			return membership.ErrTooOld
 		}
 		if err == nil {
 			return nil
@@ -189,19 +185,4 @@ func (c *cluster) hostsOf(i int) (hosts []string) {
 		hosts = append(hosts, host)
 	}
 	return slices.Compact(hosts)
-}
-
-// hostBelow returns a replica's host name that is a subdomain of host, or "" if there is none.
-func (c *cluster) hostBelow(host string) string {
-	for i, addr := range c.addrs {
-		if addr == "" {
-			continue
-		}
-		for _, other := range c.hostsOf(i) {
-			if strings.HasSuffix(other, "."+host) {
-				return other
-			}
-		}
-	}
-	return ""
 }

@@ -240,8 +240,22 @@ func TestOneReplicaCannotBlockAChange(t *testing.T) {
 		replicas := r.withKeyedFake(t, func(s *grpc.Server) { pbftv1.RegisterAdminServiceServer(s, pretender{}) })
 
 		r.wants(t, exitFailed, "replica 3 supports app_version 0", "member", "set", "app_version=1", replicas)
+		r.want(t, exitOK, "member", "set", "max_clients=20000", "--dry-run", replicas)
 		r.want(t, exitOK, "member", "set", "max_clients=20000", replicas)
 		r.want(t, exitOK, "member", "replace", "3", r.Addr(3), r.newActor(t, "next").key, replicas)
+	})
+}
+
+func TestADryRunFailsIfTheReplicasAreTooOldToCheckIt(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "ckpt_interval: 8")
+		var addrs []string
+		for range 4 {
+			addrs = append(addrs, serve(t, func(s *grpc.Server) { pbftv1.RegisterAdminServiceServer(s, pretender{}) }))
+		}
+		r.wants(t, exitFailed, "must be upgraded to release 0.11", "handover", "--dry-run",
+			"--replicas="+strings.Join(addrs, ","))
 	})
 }
 

@@ -172,7 +172,7 @@ func (p *program) renewCertificates(ctx context.Context, c *cluster, now *config
 	for i, n := range now.Nodes {
 		pair := founding.FindCertificates(n, old)
 		if pair == nil && !n.Removed {
-			fetched, err := p.certificatesOf(ctx, c, i)
+			fetched, err := c.certificatesOf(ctx, i)
 			pair = fetched
 			lacking = cmp.Or(lacking, err)
 		}

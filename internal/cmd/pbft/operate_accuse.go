@@ -8,8 +8,6 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -101,8 +99,6 @@ func (c *cluster) accuse(ctx context.Context, own, primary int, withdraw bool) (
 		&pbftv1.AccuseRequest{Primary: uint32(primary), Withdraw: withdraw})
 	out = accuseJSON{Replica: own, View: r.GetView(), Primary: int(r.GetPrimary())}
 	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return out, "", fmt.Errorf("replica %d runs a release without this command: upgrade it first", own)
 	case clusterview.Denied(err):
 		return out, "", coded{
 			error: fmt.Errorf("replica %d takes this order only from its own operator: %s",

@@ -129,7 +129,7 @@ func TestABackupHoldsExactlyWhatEnoughVotersAttest(t *testing.T) {
 				r.Body = bytes.ReplaceAll(r.Body, []byte("genuine"), []byte("planted"))
 			}}
 			drips     = archivist{delay: partTimeout - time.Second}
-			old       = archivist{err: status.Error(codes.Unimplemented, "")}
+			old       = archivist{err: status.Error(codes.Unimplemented, "unknown method AttestHistory")}
 			down      = archivist{err: status.Error(codes.Unavailable, "down")}
 			noResults = lacking(archive.Results)
 			noEvents  = lacking(archive.Events)
@@ -151,7 +151,6 @@ func TestABackupHoldsExactlyWhatEnoughVotersAttest(t *testing.T) {
 			{"a liar in a gap", [4]archivist{plants, holed, holed, good}, "lacks 2 batches (3"},
 			{"one copy of a part", [4]archivist{good, noResults, noResults, noResults}, "results or events of 16 batches"},
 			{"trimming", [4]archivist{trims, trims, trims, trims}, "lacks 5 batches (1"},
-			{"an old release", [4]archivist{old, old, old, good}, "has no history"},
 		} {
 			began := time.Now()
 			file, _, out := r.saved(t, r.withArchivists(t, test.fakes))
@@ -165,6 +164,8 @@ func TestABackupHoldsExactlyWhatEnoughVotersAttest(t *testing.T) {
 		}
 		r.wants(t, exitFailed, "too many replicas failed", "backup", full+"x",
 			r.withArchivists(t, [4]archivist{down, down, down, good}))
+		r.wants(t, exitFailed, "must be upgraded to release 0.11", "backup", full+"x",
+			r.withArchivists(t, [4]archivist{old, old, old, good}))
 		r.wants(t, exitFailed, "batch 16 differs", "backup", full+"x", "--since", full,
 			r.withArchivists(t, [4]archivist{plants, plants, plants, plants}))
 	})

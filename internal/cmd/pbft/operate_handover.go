@@ -16,10 +16,9 @@ const handoverTimeout = 30 * time.Second
 
 // handoverJSON is the output of handover --json.
 type handoverJSON struct {
-	DryRun    bool   `json:"dry_run"`
-	View      uint64 `json:"view"`
-	Primary   int    `json:"primary"`
-	Unchecked bool   `json:"unchecked,omitempty"`
+	DryRun  bool   `json:"dry_run"`
+	View    uint64 `json:"view"`
+	Primary int    `json:"primary"`
 }
 
 func (p *program) handoverCommand() *cobra.Command {
@@ -57,9 +56,6 @@ over; 3 it refuses this key or was asked too recently; 4 no new view began in ti
 		if err != nil {
 			return refusedIfDenied(err)
 		}
-		if report.Unchecked {
-			p.names.Notef(p.stderr, "warning: the primary runs a release that cannot check a handover in advance")
-		}
 		return p.report(*o.json, report, []byte(text))
 	})
 	return cmd
@@ -73,7 +69,7 @@ func handOver(ctx context.Context, client *pbftclient.Client, dryRun bool) (hand
 			fmt.Sprintf("replica %d is the primary of view %d\n", next.Primary, next.View), err
 	}
 	h, err := client.DryRunHandOver(ctx)
-	return handoverJSON{DryRun: true, View: h.To.View, Primary: h.To.Primary, Unchecked: h.Unchecked},
+	return handoverJSON{DryRun: true, View: h.To.View, Primary: h.To.Primary},
 		fmt.Sprintf("dry run: replica %d would give up view %d, and replica %d would be the primary of view %d\n",
 			h.From.Primary, h.From.View, h.To.Primary, h.To.View), err
 }

@@ -115,7 +115,7 @@ func exportProblem(p health.Problem) pbftclient.Problem {
 }
 
 // disowns reports whether the operator's replica runs, but no longer with the operator's key. That the others refuse
-// the key is not enough, because early releases know no replicas' keys.
+// the key shows nothing, because a replica accepts no other replica's key.
 func disowns(r *pbftclient.ReplicaStatus) bool {
 	return r.State == health.Refuses || membership.HasOtherKey(errors.Unwrap(r.Err))
 }

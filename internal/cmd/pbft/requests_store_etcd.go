@@ -116,7 +116,7 @@ func prefixSpan(prefix string) op.Span {
 }
 
 // etcdFailure returns the error in the result of a raw operation, or nil if there is none or the cluster does not run
-// etcd. Replicas up to release 0.5 also order text, which ends in such an error.
+// etcd.
 func (c *cluster) etcdFailure(result []byte) error {
 	if c.cfg == nil || c.cfg.StateMachine != "etcd" {
 		return nil

@@ -18,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/internal/client/clusterview"
 	"github.com/pbft-go/pbft/internal/client/health"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // fourReplicas returns a snapshot in which all replicas agree, except for the changes that lie makes to the status of
@@ -35,6 +36,7 @@ func fourReplicas(t *testing.T, lie func(*pbftv1.GetStatusResponse)) *snapshot {
 			status := &pbftv1.GetStatusResponse{
 				Index: uint32(i), ClusterId: id[:],
 				Status: pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL, View: 5, Primary: 1, LastExecuted: 200,
+				MaxRulesVersion:  rules.Latest,
 				ExecutedRequests: uint64(1000 + 10*k), Checkpoint: &pbftv1.CheckpointInfo{N: 128, Digest: []byte{1}},
 			}
 			if i == 3 {

@@ -81,7 +81,7 @@ func (w *watcher) poll(ctx context.Context, i int) {
 	x.status, err = clusterview.AskOne(ctx, s.view, i, clusterview.GetStatus)
 	x.answered = time.Now()
 	if err == nil {
-		// The status is useful without the trace, which earlier releases do not keep and a stuck replica cannot provide.
+		// The status is useful without the trace, which a stuck replica cannot provide.
 		brief, cancel := context.WithTimeout(ctx, traceTimeout/2+2*x.answered.Sub(x.asked))
 		x.report, _ = clusterview.AskOne(brief, s.view, i, getTrace(&pbftv1.GetTraceRequest{ViewChanges: true}))
 		cancel()

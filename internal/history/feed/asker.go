@@ -11,7 +11,7 @@ import (
 const askAgainAfter = 30 * time.Second
 
 // errUnproved matches the error of an asker that cannot go on. Streams find out what is the matter, because they
-// compare what all voters have, and they work with every release.
+// compare what all voters have.
 var errUnproved = errors.New("the replicas have not signed the page")
 
 // An asker gets the pages of a narrow selection from one replica at a time, with the signatures of f+1 voters. The

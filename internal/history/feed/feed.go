@@ -165,8 +165,8 @@ type Page struct {
 	Entries    []Entry
 	Gap        bool
 
-	// Stamp is that of the cursor at Next. All batches of a page have its era. It is zero in the pages of release 0.7 and
-	// earlier, and for a gap, unless SealedAt has made it.
+	// Stamp is that of the cursor at Next. All batches of a page have its era. It is zero for a gap, unless SealedAt has
+	// made it.
 	Stamp Stamp
 }
 

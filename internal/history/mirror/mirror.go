@@ -273,7 +273,7 @@ func (r *run) check(ctx context.Context, p *feed.Page) error {
 	}
 
 	// A seal may have dropped the batch of the last entries, and kept the one from which the changes are followed.
-	// Replicas of release 0.8 report no gap in that case.
+	// A replica that is too old may report no gap in that case, and its signed pages do not give it away.
 	reaches := p.Next.Seen() >= r.target.Seen()
 	if !r.fresh || (!reaches && p.Stamp.Era == r.checked) {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
-// hasty is a source with an empty state after batch 1. It then sends its pages at once, as release 0.8 does.
+// hasty is a source with an empty state after batch 1. It then sends its pages at once.
 type hasty []feed.Page
 
 var afterFirst = feed.Cursor{Position: feed.Position{Batch: 2}}

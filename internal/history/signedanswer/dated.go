@@ -4,18 +4,11 @@ import (
 	"errors"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/protocol"
 )
-
-// ErrNoDates is the refusal of a cluster in which too few replicas know SUBJECT_DATED_RECEIPT.
-var ErrNoDates = status.Error(codes.FailedPrecondition, "too few replicas can sign a dated receipt, "+
-	"because some run an earlier release: have them upgraded, or ask for an ordinary receipt")
 
 // IsReceipt reports whether a subject is that of an ordinary or a dated receipt.
 func IsReceipt(s pbftv1.Subject) bool {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// GroupsSince is the rules version from which replicas sign SUBJECT_GROUP. It does not affect the state, but a replica
-	// of release 0.9 would tell whoever retries a request of a group alone that another request has used its number.
+	// GroupsSince is the rules version from which replicas sign SUBJECT_GROUP. It does not affect the state, but the
+	// libraries go by this version.
 	GroupsSince = 9
 
 	// MaxGroupResults bounds the results that the answer for a group lists, in bytes. With the rest of the response, they

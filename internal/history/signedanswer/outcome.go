@@ -7,7 +7,7 @@ import (
 )
 
 // OutcomesSince is the rules version from which replicas sign SUBJECT_OUTCOME and SUBJECT_PROGRESS. Neither affects the
-// state, but a peer of release 0.4 would close its link if it were asked.
+// state, but the libraries go by this version.
 const OutcomesSince = 4
 
 // An OutcomeQuery asks what has become of a request number. Programs that share a client id need to know that, because

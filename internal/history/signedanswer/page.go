@@ -23,7 +23,7 @@ const (
 type PageQuery struct {
 	From    feed.Cursor
 	Prefix  string // Prefix selects changes, or events.
-	Stamped bool   // Stamped is set if the page is to end with its stamp, which the libraries of release 0.7 refuse.
+	Stamped bool   // Stamped is set if the page is to end with its stamp.
 }
 
 // PageOp returns the op of a question about the changes or the events with a prefix.

@@ -29,7 +29,7 @@ var Feeds = map[pbftv1.Subject]feed.Kind{
 	pbftv1.Subject_SUBJECT_CHANGES: feed.Changes,
 }
 
-// IsForMirrors reports whether a subject is one of the three that a mirror uses. Release 0.7 knows none of them.
+// IsForMirrors reports whether a subject is one of the three that a mirror uses.
 func IsForMirrors(s pbftv1.Subject) bool {
 	return s >= pbftv1.Subject_SUBJECT_CHANGES && s <= pbftv1.Subject_SUBJECT_POSITION
 }
