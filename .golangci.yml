@@ -71,9 +71,6 @@ linters:
     rules:
       - path: _test\.go
         linters: [dupl, funlen, revive, unparam]
-      - path: _test\.go # These are deprecated only because other modules cannot use them.
-        text: 'SA1019: .*\.(Spread|ClientTraffic) is deprecated'
-        linters: [staticcheck]
       - path: internal/protocol/rules/(v0/)?texts\.go|server/sim/mutate/mutations.*\.go # frozen texts, and quotations of source lines
         linters: [lll]
       # Package private reaches these embedded fields through an unexported method.

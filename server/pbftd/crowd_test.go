@@ -59,8 +59,8 @@ func (all crowd) run(t *testing.T, do call, cost time.Duration, calls int) (usef
 	return float64(len(all)*calls) * cost.Seconds() / time.Since(began).Seconds(), count.Load()
 }
 
-func connections(c *replicatest.Cluster) (total int) {
-	for _, traffic := range c.ClientTraffic() {
+func connections(t *testing.T, c *replicatest.Cluster) (total int) {
+	for _, traffic := range testport.ClientTraffic(t, c.Config.Nodes) {
 		total += traffic.Connections
 	}
 	return total
@@ -75,9 +75,9 @@ func TestACrowdThatSuddenlyOverloadsTheClusterQueues(t *testing.T) {
 			c := startSleepers(t, nil)
 			all := gather(t, c, size)
 
-			before := connections(c)
+			before := connections(t, c)
 			useful, _ := all.run(t, (*pbftclient.Client).Submit, latency/size, 15)
-			opened := connections(c) - before
+			opened := connections(t, c) - before
 			view := c.Status(1).GetView()
 
 			t.Logf("at %v: %d connections, %.2f of the capacity, view %d", latency, opened, useful, view)
@@ -86,9 +86,9 @@ func TestACrowdThatSuddenlyOverloadsTheClusterQueues(t *testing.T) {
 			}
 
 			// By now, the clients have no reason to send the backups more than their pings.
-			before = c.ClientTraffic()[2].In
+			before = testport.ClientTraffic(t, c.Config.Nodes)[2].In
 			all.run(t, (*pbftclient.Client).Submit, latency/size, 10)
-			if perCall := (c.ClientTraffic()[2].In - before) / (10 * size); perCall > 100 {
+			if perCall := (testport.ClientTraffic(t, c.Config.Nodes)[2].In - before) / (10 * size); perCall > 100 {
 				t.Errorf("at %v: a backup received %d bytes from clients per call, want at most 100", latency, perCall)
 			}
 		})
@@ -102,10 +102,10 @@ func TestAnOverloadingCrowdMovesToTheNextPrimaryOnce(t *testing.T) {
 		c := startSleepers(t, nil)
 		all := gather(t, c, size)
 
-		before := c.ClientTraffic()[2].Connections
+		before := testport.ClientTraffic(t, c.Config.Nodes)[2].Connections
 		time.AfterFunc(3*time.Second, func() { c.StopReplica(0) })
 		useful, _ := all.run(t, (*pbftclient.Client).Submit, 20*time.Millisecond, 25)
-		opened := c.ClientTraffic()[2].Connections - before
+		opened := testport.ClientTraffic(t, c.Config.Nodes)[2].Connections - before
 		view := c.Status(1).GetView()
 
 		t.Logf("%d connections to a backup, %.2f of the capacity, view %d", opened, useful, view)

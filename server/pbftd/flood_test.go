@@ -76,7 +76,7 @@ func TestALightClientWaitsBrieflyBesideAFlood(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) {
 				c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
 					replicatest.Options{Keys: true})
-				c.Spread(5 * time.Millisecond)
+				testport.Spread(t, c.Config.Nodes, 5 * time.Millisecond)
 				f.judge(t, c.Client("light"), c.Client("heavy"), func() {
 					must(c.AdminClient().Grant(t.Context(), pbftclient.Grant{Name: "heavy"}))
 				})
@@ -90,7 +90,7 @@ func TestABusyNameKeepsItsRateBesideALightOne(t *testing.T) {
 	for _, cost := range []string{"100us", "270us"} {
 		testport.Simulate(t, func(t *testing.T) {
 			c := startSleepers(t, map[string]string{"max_batch": "256"})
-			c.Spread(time.Millisecond)
+			testport.Spread(t, c.Config.Nodes, time.Millisecond)
 			busy, light := c.Client("busy"), c.Client("light")
 			must(light.Submit(t.Context(), []byte(cost)))
 
@@ -136,7 +136,7 @@ func TestANameThatTurnsExpensiveIsRevokedPromptly(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
 			replicatest.Options{Keys: true})
-		c.Spread(10 * time.Millisecond)
+		testport.Spread(t, c.Config.Nodes, 10 * time.Millisecond)
 		ctx, stop := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		defer wg.Wait()
@@ -157,7 +157,7 @@ func TestALongOperationCausesNoViewChange(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
 			replicatest.Options{Keys: true})
-		c.Spread(10 * time.Millisecond)
+		testport.Spread(t, c.Config.Nodes, 10 * time.Millisecond)
 		light, heavy := c.Client("light"), c.Client("heavy")
 		for i := range 150 {
 			if i == 100 {

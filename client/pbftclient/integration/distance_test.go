@@ -36,7 +36,7 @@ func TestADistantClientKeepsAllStreamsAndSendsNothingTwice(t *testing.T) {
 			t.Parallel()
 			testport.Simulate(t, func(t *testing.T) {
 				c := replicatest.StartSigned(t, 4, "state_machine: kv")
-				c.Spread(d)
+				testport.Spread(t, c.Config.Nodes, d)
 				for range 16 { // with this many clients, the primary recommends one stream
 					join(t, c, request.AdminClient, c.Admin)
 				}
@@ -45,14 +45,14 @@ func TestADistantClientKeepsAllStreamsAndSendsNothingTwice(t *testing.T) {
 					t.Errorf("the first read took %.1f delays, want 8", got)
 				}
 				delaysOf(t, d, k.Submit, "put k v")
-				before := c.ClientTraffic()
+				before := testport.ClientTraffic(t, c.Config.Nodes)
 				for i := range 3 {
 					write := delaysOf(t, d, k.Submit, "put k "+strings.Repeat("v", 20*kib))
 					if read := delaysOf(t, d, k.Read, "get other"); write > 5.3 || read > 2.1 {
 						t.Errorf("round %d: the write took %.1f delays and the read %.1f, want 5 and 2", i, write, read)
 					}
 				}
-				if got := c.ClientTraffic()[1].In - before[1].In; got > 10*kib {
+				if got := testport.ClientTraffic(t, c.Config.Nodes)[1].In - before[1].In; got > 10*kib {
 					t.Errorf("a backup received %d bytes from clients, want at most 10 KiB", got)
 				}
 			})
@@ -137,7 +137,7 @@ func TestAReplicaReadsForItsCallerAtAnyDistance(t *testing.T) {
 			return pbftclient.Result{}, err
 		}
 		for _, d := range []time.Duration{160 * time.Millisecond, time.Millisecond, 800 * time.Millisecond} {
-			c.Spread(d)
+			testport.Spread(t, c.Config.Nodes, d)
 			delaysOf(t, d, read, "get k") // the replica may have to notice the new distance
 			if got := delaysOf(t, d, read, "get k"); got > 4.2 && d > time.Millisecond {
 				t.Errorf("with a delay of %v a read took %.1f delays, want 4", d, got)
@@ -151,7 +151,7 @@ func TestADistantReadWaitsForTheBatchesInFlight(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		const d = 400 * time.Millisecond
 		c := replicatest.Start(t, 4, "state_machine: kv")
-		c.Spread(d)
+		testport.Spread(t, c.Config.Nodes, d)
 		time.Sleep(5 * time.Second) // the replicas measure the new distance
 		k, err := pbftclient.New(pbftclient.FromConfig(c.Config))
 		if err != nil {

@@ -47,7 +47,7 @@ func (b burst) run(t *testing.T) {
 		testport.Shape(t, c.Addr(i), link)
 	}
 	sent := func() (n int) {
-		for _, traffic := range c.ClientTraffic() {
+		for _, traffic := range testport.ClientTraffic(t, c.Config.Nodes) {
 			n += traffic.Out
 		}
 		return n

@@ -144,7 +144,7 @@ func TestAGroupIsExecutedOnceWhereverItIsSent(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		s := groupers(t)
-		s.Spread(time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, time.Millisecond)
 		in := s.signGroup(7, grouped{10, addOne, ""}, grouped{11, addOne, "k"}, grouped{15, addOne, ""})
 		want := []string{"10=1", "11=2", "15=3"}
 
@@ -197,7 +197,7 @@ func TestTheAnswerForAGroupListsOnlyWhatItHasExecuted(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		s := groupers(t, "client_window: 64")
-		s.Spread(time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, time.Millisecond)
 		began := time.Now()
 
 		// Another process has used 10, with the same operation, and 11 has overtaken its own group.
@@ -234,7 +234,7 @@ func TestGroupsThatCompeteForTheirNumbersEachLearnTheirShare(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		s := groupers(t)
-		s.Spread(10 * time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, 10 * time.Millisecond)
 		primary := pbftv1.NewClusterServiceClient(s.Conn(0))
 		sure(primary.SubmitGroup(t.Context(), s.signGroup(99, grouped{1, "get n", ""})))
 
@@ -270,7 +270,7 @@ func TestTwoClientsWithOneSessionEachLearnOnlyTheirOwnResults(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		s := groupers(t)
-		s.Spread(10 * time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, 10 * time.Millisecond)
 		twin := *s
 		twin.options.ClientID = "alice/twin"
 

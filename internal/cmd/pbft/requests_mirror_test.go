@@ -228,7 +228,7 @@ func TestAProxyDownloadsOnlyWhatItsMirrorsWant(t *testing.T) {
 		}
 
 		sent := func() (bytes int) {
-			for _, port := range r.ClientTraffic() {
+			for _, port := range testport.ClientTraffic(t, r.Config.Nodes) {
 				bytes += port.Out
 			}
 			return bytes

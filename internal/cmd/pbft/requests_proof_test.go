@@ -156,7 +156,7 @@ func TestAProvedReadTakesNoExtraRoundTrip(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		const delay = 200 * time.Millisecond
 		r := startSigned(t, "state_machine: kv")
-		r.Spread(delay)
+		testport.Spread(t, r.Config.Nodes, delay)
 		time.Sleep(10 * time.Second)
 		r.StopReplica(3)
 		took := func(prove bool) time.Duration {

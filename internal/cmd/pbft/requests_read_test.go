@@ -110,7 +110,7 @@ func TestAPlainReadCopesWithAValueThatEveryBatchChanges(t *testing.T) {
 // readBesideWrites reads a value that is written after every pause, while every quorum needs all running replicas.
 func readBesideWrites(t *testing.T, delay, pause time.Duration) {
 	r := startSigned(t, "state_machine: kv", "rules_version: 6")
-	r.Spread(delay)
+	testport.Spread(t, r.Config.Nodes, delay)
 	r.StopReplica(3)
 	writer := r.Client("alice")
 	sure(writer.Submit(t.Context(), []byte("put k 000000")))

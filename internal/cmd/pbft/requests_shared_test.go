@@ -117,7 +117,7 @@ func TestTheLosersOfANumberLearnItWithoutATimeout(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		s := shareID(t, 4)
-		s.Spread(time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, time.Millisecond)
 		var callers sync.WaitGroup
 		var losers atomic.Int32
 		began := time.Now()
@@ -140,7 +140,7 @@ func TestGoProgramsAndCommandsShareAnID(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		const programs, rounds = 3, 12
 		s := shareID(t, 4)
-		s.Spread(time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, time.Millisecond)
 		var all sync.WaitGroup
 		done := func(_ pbftclient.Result, err error) {
 			if err != nil {
@@ -180,7 +180,7 @@ func TestAGoProgramJoinsTheNumbersOfBusyLibraries(t *testing.T) {
 		sure(s.submit(0, 10, 1))
 		c := s.program()
 		sure(c.Status(t.Context()))
-		s.Spread(10 * time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, 10 * time.Millisecond)
 		var workers sync.WaitGroup
 		defer workers.Wait()
 		start := time.Now().Add(time.Second)

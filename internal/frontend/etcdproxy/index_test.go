@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestWatchesThatComeAndGoGetExactlyTheirEvents(t *testing.T) {
@@ -114,7 +115,7 @@ func TestWatchesShareRoundTripsButSeeTheProxysOwnChanges(t *testing.T) {
 			return must(stream.Recv())(t)
 		}
 		const trip = 20 * time.Millisecond
-		l.Spread(trip / 2)
+		testport.Spread(t, l.Config.Nodes, trip / 2)
 		began := time.Now()
 		for range 300 {
 			add()

@@ -104,7 +104,7 @@ func TestKeepAlivesShareARoundTripAndLeasesEndInAnIdleCluster(t *testing.T) {
 		must(p.Put(ctx, &pb.PutRequest{Key: []byte("k"), Lease: 1}))(t)
 		w := p.watch(ctx, &pb.WatchCreateRequest{Key: []byte("k")})
 		time.Sleep(3 * time.Second)
-		l.Spread(delay)
+		testport.Spread(t, l.Config.Nodes, delay)
 		stream, renewed := must(p.LeaseKeepAlive(ctx))(t), time.Now()
 		for id := range int64(leases) {
 			must(0, stream.Send(&pb.LeaseKeepAliveRequest{ID: id + 1}))(t)

@@ -25,7 +25,7 @@ func TestSmallCallsOvertakeBulkWritesThatCrossTheUplinkOnce(t *testing.T) {
 			withKeys(t, 2, func(t *testing.T, l *lab) {
 				p := l.start()
 				sent := func() (n int) {
-					for _, traffic := range l.ClientTraffic() {
+					for _, traffic := range testport.ClientTraffic(t, l.Config.Nodes) {
 						n += traffic.In
 					}
 					return n

@@ -91,7 +91,7 @@ func (l *lab) client() *pbftclient.Client {
 
 // clientBytes returns the traffic between the replicas and their clients so far.
 func (l *lab) clientBytes() (total int) {
-	for _, port := range l.ClientTraffic() {
+	for _, port := range testport.ClientTraffic(l.t, l.Config.Nodes) {
 		total += port.In + port.Out
 	}
 	return total

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 func TestClaimIsRefusedIfTheKeyMayNotUseTheID(t *testing.T) {
@@ -39,7 +40,7 @@ func TestClaimIsRefusedIfTheKeyMayNotUseTheID(t *testing.T) {
 func TestProgramsThatStartTogetherClaimDifferentIDsAndReleaseThemAtOnce(t *testing.T) {
 	const programs = 5
 	withKeys(t, programs, func(t *testing.T, l *lab) {
-		l.Spread(40 * time.Millisecond)
+		testport.Spread(t, l.Config.Nodes, 40 * time.Millisecond)
 		var together sync.WaitGroup
 		var releases sync.Map // releases maps each claimed id to the function that releases it.
 		for range programs {

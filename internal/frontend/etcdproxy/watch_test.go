@@ -178,7 +178,7 @@ func TestALargeRevisionDelaysOnlyItsOwnWatches(t *testing.T) {
 		both, second := p.watch(t.Context(), dir), p.watch(t.Context(), dir)
 		must(0, both.Send(create(&pb.WatchCreateRequest{Key: []byte("other")})))(t)
 		must(both.Recv())(t)
-		l.Spread(10 * time.Millisecond)
+		testport.Spread(t, l.Config.Nodes, 10 * time.Millisecond)
 		must(p.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: dir.Key, RangeEnd: dir.RangeEnd}))(t)
 		other := p.put("other", "")
 		must(0, both.Send(progress))(t)
@@ -229,7 +229,7 @@ func deleteWatchedRanges(t *testing.T, l *lab, ranges int) {
 	other := p.watch(ctx, &pb.WatchCreateRequest{Key: []byte("other")})
 	// A watch of only a few of the deleted keys need not wait for the rest.
 	single := p.watch(ctx, &pb.WatchCreateRequest{Key: fmt.Appendf(nil, "dir/%02d/%0200d", ranges-1, txns*puts-1)})
-	l.Spread(delay)
+	testport.Spread(t, l.Config.Nodes, delay)
 	go func() { // New watches of the deleted range must not keep the feed at the deletion either.
 		future := rangeOf(0)
 		future.StartRevision = 999
@@ -274,7 +274,7 @@ func TestAWatchCatchesUpAfterALargeRevisionWithoutDelayingOthers(t *testing.T) {
 		all := &pb.DeleteRangeRequest{Key: []byte("dir/"), RangeEnd: []byte("dir0")}
 		dir := p.watch(t.Context(), &pb.WatchCreateRequest{Key: all.Key, RangeEnd: all.RangeEnd, PrevKv: true})
 		other := p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("other")})
-		l.Spread(delay)
+		testport.Spread(t, l.Config.Nodes, delay)
 		must(p.DeleteRange(t.Context(), all))(t)
 		for i := range keys / 2 { // The deletion arrives during these puts, each of which fills a page.
 			revision := p.put("other", value)
@@ -327,7 +327,7 @@ func TestALargeRevisionIsFetchedOnlyWhileAWatchNeedsIt(t *testing.T) {
 				if c.another {
 					another = p.watch(t.Context(), q)
 				}
-				l.Spread(delay)
+				testport.Spread(t, l.Config.Nodes, delay)
 				must(p.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: q.Key, RangeEnd: q.RangeEnd}))(t)
 				if c.late {
 					stream = p.watch(t.Context(), q)

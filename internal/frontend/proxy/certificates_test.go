@@ -143,7 +143,8 @@ func TestOnlyTheWritesThatWereReadBeforeALapseAreServed(t *testing.T) {
 			return func() string { return status.Code(alice.submit(t, op)).String() }
 		}
 
-		r.Spread(time.Second) // A write now outlasts the time for which an idle connection would stay open.
+		// A write now outlasts the time for which an idle connection would stay open.
+		testport.Spread(t, r.Config.Nodes, time.Second)
 		want("200 OK", func() string { return alice.write("accepted") })
 		want("OK", codeOf("accepted"))
 

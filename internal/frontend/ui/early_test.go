@@ -29,7 +29,7 @@ func TestTheDiagramTellsAnEarlyCommitFromThreePhases(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) {
 				const delay = 2 * time.Millisecond
 				cluster := replicatest.StartSigned(t, 4, c.settings)
-				cluster.Spread(delay)
+				testport.Spread(t, cluster.Config.Nodes, delay)
 				l := newLab(t, cluster, nil)
 				l.await("All 4 replicas are working")
 				if c.down {

@@ -19,7 +19,7 @@ func TestThePageShowsHowAPrimaryThatHoldsARequestIsReplaced(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		id := demofault.ClusterID("secret")
 		c := replicatest.StartSigned(t, 4, fmt.Sprintf("view_change_timeout: 2\ncluster_id: %x\n", id[:]))
-		c.Spread(time.Millisecond)
+		testport.Spread(t, c.Config.Nodes, time.Millisecond)
 		l := newLab(t, c, nil)
 		l.await("All 4 replicas are working")
 		l.submit("prompt")
