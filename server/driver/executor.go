@@ -21,8 +21,6 @@ type Outlet interface {
 	View() uint64
 	// Send sends a message to another replica.
 	Send(to int, m message.Message)
-	// Await is never called; see Query.
-	Await(q *Query)
 
 	// Answer sends the results of batch n to a client's streams. The block is valid only during the call.
 	Answer(n, view uint64, b *execution.Block)

@@ -13,15 +13,3 @@ func (x *Executor) ReceiveHistory(from message.ReplicaID, m message.Message, tic
 	x.Engine.ReceiveHistory(from, m, tick, x.send)
 	x.ready(nil)
 }
-
-// Answered is like ReceiveHistory, at the time of the last call to Refill.
-//
-// Deprecated: Use ReceiveHistory.
-func (x *Executor) Answered(from message.ReplicaID, m message.Message) { x.ReceiveHistory(from, m, 0) }
-
-// Query is not used, because the answers to the executor's queries do not pass through the event loop. It remains for
-// programs that implement Outlet.
-type Query struct {
-	To      message.ReplicaID
-	Message message.Message
-}

@@ -32,7 +32,6 @@ type Item struct {
 	// Decided, if not nil, is called with the core's decision on the client's group in Input.
 	Decided func(consensus.Reason)
 	Run     func() // Run, if not nil, is called on the event loop instead of stepping the core.
-	Query   *Query // Query is not used.
 }
 
 // These are the values of Item.From for senders that are not peers.

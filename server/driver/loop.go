@@ -267,8 +267,3 @@ func (l *Loop) send() {
 
 // abandoned reports whether s is a vote in a view that the core has given up.
 func (l *Loop) abandoned(s *consensus.Send) bool { return s.Gen > 0 && s.Gen < l.out.LiveGen }
-
-// Deferred returns 0.
-//
-// Deprecated: The loop sends every message as soon as its record is durable.
-func (l *Loop) Deferred() int { return 0 }

@@ -115,8 +115,3 @@ func (r *Reading) size(c message.Component) int {
 		return 1
 	}
 }
-
-// Read is the former name of OpenSnapshot.
-//
-// Deprecated: Use OpenSnapshot.
-func (e *Engine) Read(n uint64) *Reading { return e.OpenSnapshot(n) }

@@ -80,7 +80,7 @@ func TestAStateMovesToAnotherCluster(t *testing.T) {
 	old.one("a", 7, 2, "put colour blue")
 	old.one("b", 7, 1, "put long "+text(5000))
 	old.exec()
-	r := old.Read(old.lastN)
+	r := old.OpenSnapshot(old.lastN)
 	next := newLab(t, kv.New(), func(c *Config) { c.Cluster = [32]byte{9} })
 	a := next.Adopt()
 	readAll(t, r, a.Add)
@@ -101,7 +101,7 @@ func TestAStateMovesToAnotherCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	readAll(t, next.Read(next.lastN), check.Add)
+	readAll(t, next.OpenSnapshot(next.lastN), check.Add)
 	if err := check.Done(); err != nil {
 		t.Error(err)
 	}
@@ -117,7 +117,7 @@ func TestAStateNeedsRoomInTheNewCluster(t *testing.T) {
 		"max_clients":     func(c *Config) { c.MaxClients = 1 },
 	} {
 		next := newLab(t, kv.New(), limit)
-		a, r := next.Adopt(), old.Read(old.lastN)
+		a, r := next.Adopt(), old.OpenSnapshot(old.lastN)
 		var failed error
 		readAll(t, r, func(p *Piece) error {
 			if err := a.Add(p); failed == nil {

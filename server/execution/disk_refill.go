@@ -56,13 +56,6 @@ func (e *Engine) ReceiveHistory(from message.ReplicaID, m message.Message, tick 
 	}
 }
 
-// ReceiveBatches is like ReceiveHistory, at the time of the last call to Tick.
-//
-// Deprecated: Use ReceiveHistory.
-func (e *Engine) ReceiveBatches(from message.ReplicaID, m message.Message, post Post) {
-	e.ReceiveHistory(from, m, e.tick, post)
-}
-
 // atRest reports whether no save is in progress or overdue.
 func (s *saver) atRest() bool { return s.gathering == nil && s.pending == nil && !s.lacksRequired() }
 

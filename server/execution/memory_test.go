@@ -52,7 +52,7 @@ func TestAStateNeedsTheSameMemoryHoweverItWasObtained(t *testing.T) {
 
 		restored := empty()
 		adoption := restored.Adopt()
-		backup := h.Read(1)
+		backup := h.OpenSnapshot(1)
 		readAll(t, backup, adoption.Add)
 		adoption.Done(backup.State())
 

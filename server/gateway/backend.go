@@ -98,10 +98,6 @@ type Options struct {
 
 	// ReplicasInProcess is the number of replicas in this process, which share its file descriptors. Zero means one.
 	ReplicasInProcess int
-	// Together is the former name of ReplicasInProcess, and is used if that is zero.
-	//
-	// Deprecated: Use ReplicasInProcess.
-	Together int
 
 	// Metrics are the replica's own metrics for /metrics, or nil. They must be safe for
 	// concurrent use, and are not collected before Serve.

@@ -227,11 +227,6 @@ type permanentError struct{ error }
 // asked to retry.
 func Permanent(err error) error { return permanentError{err} }
 
-// Lasting is the former name of [Permanent].
-//
-// Deprecated: Use Permanent.
-func Lasting(err error) error { return Permanent(err) }
-
 // errorBody is the body of every response other than 2xx.
 type errorBody struct {
 	Code    string            `json:"code"`

@@ -311,7 +311,7 @@ func (s *Server) startWatchers(running *sync.WaitGroup) {
 }
 
 func (s *Server) connLimits() (open, silent int) {
-	return maxConns(openFiles(), max(cmp.Or(s.o.ReplicasInProcess, s.o.Together), 1))
+	return maxConns(openFiles(), max(s.o.ReplicasInProcess, 1))
 }
 
 // maxConns derives two limits from the process's file descriptor limit: one for open connections, and one for

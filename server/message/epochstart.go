@@ -100,11 +100,6 @@ func ReadEpochStart(r *crypto.Reader) (*EpochStart, error) {
 // correct replica vouches for its content.
 var ErrUnknownSigners = errors.New("the members that certified it are not those that this replica knows")
 
-// ErrStrangers is the former name of ErrUnknownSigners.
-//
-// Deprecated: Use ErrUnknownSigners.
-var ErrStrangers = ErrUnknownSigners
-
 // EpochStart verifies the proof that an epoch has begun, and returns the verifier for that epoch. If the error is
 // [ErrUnknownSigners], it returns the verifier as well. v may belong to any earlier epoch.
 func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {

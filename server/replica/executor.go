@@ -367,7 +367,6 @@ type outlet executor
 func (o *outlet) Input(in consensus.Input) {
 	o.r.inbox.put(driver.Item{From: driver.FromSelf, Input: in})
 }
-func (o *outlet) Await(*driver.Query)  {}
 func (o *outlet) View() uint64         { return o.r.view.Load() }
 func (o *outlet) State(*message.State) {}
 func (o *outlet) Dead() bool           { return false }

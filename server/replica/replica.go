@@ -37,7 +37,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,10 +80,6 @@ type Options struct {
 	Version string
 	// ReplicasInProcess is the number of replicas in this process, which share its limit on open files. Zero means one.
 	ReplicasInProcess int
-	// Together is the former name of ReplicasInProcess, and is used if that is zero.
-	//
-	// Deprecated: Use ReplicasInProcess.
-	Together int
 	// KeyFile names the file with this replica's private key. It is required if Config lists keys.
 	KeyFile string
 	// TLSCert optionally names a file with an additional certificate for the public port, such as one that browsers
@@ -358,7 +353,7 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 
 	r.gateway, err = gateway.New(gateway.Options{
 		Config: r.config(), Index: r.o.Index, Logger: r.log, Version: r.o.Version,
-		ReplicasInProcess: cmp.Or(r.o.ReplicasInProcess, r.o.Together),
+		ReplicasInProcess: r.o.ReplicasInProcess,
 		Metrics:           &metrics{r: r, timeout: askTimeout},
 		Key:               r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth, Send: r.sendToGateway,
 	}, served{r})

@@ -82,9 +82,6 @@ func (h *host) Input(in consensus.Input) {
 	h.enqueueInput(in)
 }
 
-// Await is never called.
-func (h *host) Await(*driver.Query) {}
-
 // View returns the core's view.
 func (h *host) View() uint64 { return h.core.View() }
 

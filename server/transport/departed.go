@@ -16,11 +16,7 @@ import (
 // Departed describes a replica that was removed, or a key that a replica no longer has.
 type Departed struct {
 	Index int
-	// Addr is the address of its peer port.
-	//
-	// Deprecated: Addr is ignored, because a departed replica asks for the proofs itself.
-	Addr string
-	Key  crypto.PublicKey
+	Key   crypto.PublicKey
 }
 
 // hasDeparted reports whether a key belongs to a departed replica, and returns that replica's index.

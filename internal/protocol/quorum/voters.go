@@ -177,13 +177,3 @@ func (v Voters) WeakQuorumWithNewcomer() int {
 	}
 	return protocol.WeakQuorum(v.Len()-1) + 1
 }
-
-// Witnesses is the released name of WeakQuorum.
-//
-// Deprecated: Use WeakQuorum.
-func (v Voters) Witnesses() int { return v.WeakQuorum() }
-
-// WitnessesWithNewcomer is the released name of WeakQuorumWithNewcomer.
-//
-// Deprecated: Use WeakQuorumWithNewcomer.
-func (v Voters) WitnessesWithNewcomer() int { return v.WeakQuorumWithNewcomer() }

@@ -73,11 +73,6 @@ type Fingerprints struct {
 	size int // the size of each fingerprint, in bytes
 }
 
-// Prints is the former name of Fingerprints.
-//
-// Deprecated: Use Fingerprints.
-type Prints = Fingerprints
-
 // Empty reports whether the peer sent no fingerprints.
 func (p Fingerprints) Empty() bool { return len(p.list) == 0 }
 

@@ -94,8 +94,3 @@ func (l sharedLock) Close() error { return unlockAndClose(l.f) }
 // unlockAndClose releases the lock on f. Closing f would not be enough, because a child process that is just starting
 // shares the open file, and would keep it locked until it executes its program.
 func unlockAndClose(f *os.File) error { return errors.Join(platform.Unlock(f), f.Close()) }
-
-// LockToLook is the former name of [LockReadOnly].
-//
-// Deprecated: Use LockReadOnly.
-func LockToLook(name string) (io.Closer, error) { return LockReadOnly(name) }
