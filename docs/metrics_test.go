@@ -41,8 +41,6 @@ var (
 	seriesSuffix = regexp.MustCompile(`_(bucket|sum|count)$`)
 	// metricRow matches a row of metrics.md, and captures the metric's name and the notes in the last cell.
 	metricRow = regexp.MustCompile("(?m)^\\| `(pbft_\\w+)`.*\\|([^|\n]*)\\|\n")
-	// formerRow matches a row of the table of renamed metrics in upgrade.md, and captures the former name.
-	formerRow = regexp.MustCompile("(?m)^\\| `pbft_\\w+` \\| `(pbft_\\w+)` \\|$")
 )
 
 // families holds the metrics of one scrape, by name.
@@ -51,12 +49,8 @@ type families = map[string]*dto.MetricFamily
 func TestTheManualMatchesAScrape(t *testing.T) {
 	var metrics, ofProxy families
 	testport.Simulate(t, func(t *testing.T) { metrics, ofProxy = scrape(t), gatherProxy(t) })
-	current := maps.Clone(metrics)
-	for _, row := range formerRow.FindAllStringSubmatch(read(t, "upgrade.md"), -1) {
-		delete(current, row[1])
-	}
 	page := read(t, "metrics.md")
-	if want := withMetrics(page, current); *update {
+	if want := withMetrics(page, metrics); *update {
 		check(t, os.WriteFile("metrics.md", []byte(want), 0o644))
 	} else if page != want {
 		t.Error("docs/metrics.md differs from what a replica exports: run go test ./docs -update")

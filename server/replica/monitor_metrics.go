@@ -28,46 +28,24 @@ type metrics struct {
 	timeout time.Duration // timeout is askTimeout, except in tests.
 }
 
-// formerNames maps metrics to the names that they had in earlier releases. A scrape reports both.
-var formerNames = map[string]string{
-	"pbft_checkpoint_disagreements_total": "pbft_splits_total",
-	"pbft_client_groups_rejected_total":   "pbft_refused_groups_total",
-	"pbft_event_loop_duration_seconds":    "pbft_turn_seconds",
-	"pbft_executor_queries":               "pbft_executor_questions",
-	"pbft_persisted_checkpoint":           "pbft_saved",
-	"pbft_state_mismatches_total":         "pbft_divergences_total",
-	"pbft_state_transfers_total":          "pbft_states_installed_total",
-	"pbft_wal_fsync_duration_seconds":     "pbft_sync_seconds",
-	"pbft_wal_size_bytes":                 "pbft_log_bytes",
-}
-
 // A scrape receives the metrics for one call of Collect.
 type scrape chan<- prometheus.Metric
 
-// describe calls f with a metric's descriptor, and again with that of its former name if it has one. labels holds
-// alternating names and values.
-func describe(name, help string, labels []string, f func(*prometheus.Desc)) {
+// describe returns a metric's descriptor. labels holds alternating names and values.
+func describe(name, help string, labels []string) *prometheus.Desc {
 	fixed := make(prometheus.Labels, len(labels)/2)
 	for i := 0; i < len(labels); i += 2 {
 		fixed[labels[i]] = labels[i+1]
 	}
-
-	f(prometheus.NewDesc(name, help, nil, fixed))
-	if old, ok := formerNames[name]; ok {
-		f(prometheus.NewDesc(old, help, nil, fixed))
-	}
+	return prometheus.NewDesc(name, help, nil, fixed)
 }
 
 func gauge[N int | uint64 | float64](to scrape, name, help string, value N, labels ...string) {
-	describe(name, help, labels, func(d *prometheus.Desc) {
-		to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value))
-	})
+	to <- prometheus.MustNewConstMetric(describe(name, help, labels), prometheus.GaugeValue, float64(value))
 }
 
 func counter[N int | uint64 | float64](to scrape, name, help string, value N, labels ...string) {
-	describe(name, help, labels, func(d *prometheus.Desc) {
-		to <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(value))
-	})
+	to <- prometheus.MustNewConstMetric(describe(name, help, labels), prometheus.CounterValue, float64(value))
 }
 
 func histogram(to scrape, name, help string, h *dto.Histogram) {
@@ -76,9 +54,7 @@ func histogram(to scrape, name, help string, h *dto.Histogram) {
 		buckets[b.GetUpperBound()] = b.GetCumulativeCount()
 	}
 
-	describe(name, help, nil, func(d *prometheus.Desc) {
-		to <- prometheus.MustNewConstHistogram(d, h.GetSampleCount(), h.GetSampleSum(), buckets)
-	})
+	to <- prometheus.MustNewConstHistogram(describe(name, help, nil), h.GetSampleCount(), h.GetSampleSum(), buckets)
 }
 
 // truth converts a boolean to 1 or 0, following the Prometheus convention.
