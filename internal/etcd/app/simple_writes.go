@@ -2,8 +2,8 @@ package app
 
 import "github.com/pbft-go/pbft/internal/etcd/op"
 
-// This file is frozen. It decides which writes a full batch still executes under version 3 of the rules, so any change
-// would make old logs replay to a different state. No other part of the package requires you to read it.
+// This file decides which writes a full batch still executes from version 3 of the rules on. A change needs a new
+// version, or old logs would replay to a different state.
 
 // A batch that has reached its limits on work admits up to batchSimpleWrites extended simple writes, and at most
 // nameSimpleWrites per name. Each is limited to simpleWriteBytes. The callers behind a proxy share a name, so a put

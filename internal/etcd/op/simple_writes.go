@@ -1,7 +1,7 @@
 package op
 
-// This file is frozen. It decides which writes a full batch still executes under version 3 of the rules, so any change
-// would make old logs replay to a different state. No other part of the package requires you to read it.
+// This file decides which writes a full batch still executes from version 3 of the rules on. A change needs a new
+// version, or old logs would replay to a different state.
 
 // IsSimpleWrite reports whether b encodes an operation that costs about as much as a put, whatever the store holds.
 // That is a put or deletion of one key without IgnoreValue, or a transaction that compares at most one key and has at
