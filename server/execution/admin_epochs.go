@@ -50,9 +50,6 @@ func (s *epochs) number(c *Config) uint64 {
 	return c.Epoch
 }
 
-// isPlain reports whether the epoch of the configuration file is still current and no other has been ordered.
-func (s *epochs) isPlain() bool { return s.now == nil && s.next == nil }
-
 // describe adds the digests of the epochs to the description of a state.
 func (s *epochs) describe(to *message.State, c *Config) {
 	to.Epoch = s.number(c)

@@ -21,20 +21,18 @@ func bytesWritten(b *testing.B) (written float64) {
 	return written
 }
 
-// BenchmarkGrowth measures kv with 100 MB and 1 GB of keys and values, under the rules that save by bucket and those
-// that save by entry. Run it with -benchtime 1x. The bytes written include compactions, and one copy of each batch.
-// With -short, it measures only listing and the restart.
+// BenchmarkGrowth measures kv with 100 MB and 1 GB of keys and values. Run it with -benchtime 1x. The bytes written
+// include compactions, and one copy of each batch. With -short, it measures only listing and the restart.
 func BenchmarkGrowth(b *testing.B) {
-	for _, version := range []uint64{rowsSince - 1, rowsSince} {
-		for _, mb := range []int{100, 1000} {
-			b.Run(fmt.Sprintf("rules=%d/MB=%d", version, mb), func(b *testing.B) { benchmarkGrowth(b, version, mb*10_000) })
-		}
+	for _, mb := range []int{100, 1000} {
+		b.Run(fmt.Sprintf("MB=%d", mb), func(b *testing.B) { benchmarkGrowth(b, mb*10_000) })
 	}
 }
 
-func benchmarkGrowth(b *testing.B, version uint64, keys int) {
+func benchmarkGrowth(b *testing.B, keys int) {
 	cfg := benchConfig()
-	cfg.RulesVersion, cfg.SaveBytes = version, 0
+	cfg.RulesVersion = 3
+	cfg.SaveBytes = 0
 	e, db := savedEngine(b, 0, cfg)
 	h, value, rnd := &host{t: b, Engine: e}, []byte(text(92)), rand.New(rand.NewPCG(1, 1))
 	for i := range keys {

@@ -10,7 +10,7 @@ import (
 )
 
 // The inventory says which parts of which batches are on disk, so that a replica knows its gaps without reading its
-// whole history. It is saved together with the position, under a key that older programs ignore.
+// whole history. It is saved together with the position, under a key of its own, which old data lacks.
 
 var inventoryKey = []byte{tablePosition, 'h'}
 
@@ -59,7 +59,7 @@ func (s *saver) putPosition(p *PendingSave) error {
 	for _, batches := range s.heldAfter(p) {
 		b = batches.Append(b)
 	}
-	if len(disk.withdrawn) > 0 { // Older programs stop reading before this list.
+	if len(disk.withdrawn) > 0 { // The list is optional.
 		b = disk.withdrawn.Append(b)
 	}
 
@@ -69,7 +69,7 @@ func (s *saver) putPosition(p *PendingSave) error {
 	return p.save.Put(inventoryKey, withChecksum(&crypto.Digest{}, b))
 }
 
-// loadInventory reads the inventory, and adds any batches that an older program has saved since it was written.
+// loadInventory reads the inventory, and adds any batches that an old release has saved without listing them.
 func (s *saver) loadInventory() error {
 	disk := &s.disk
 	b, _, err := s.db.Get(inventoryKey)
@@ -106,7 +106,7 @@ func (s *saver) loadInventory() error {
 	return err
 }
 
-// list returns the batches from first on that an older program has saved. To be quick, it verifies nothing.
+// list returns the batches from first on that an old release has saved. To be quick, it verifies nothing.
 func (s *saver) list(first uint64) (found archive.Holdings, err error) {
 	if first > s.disk.state.N {
 		return found, nil
@@ -131,7 +131,7 @@ func (s *saver) list(first uint64) (found archive.Holdings, err error) {
 		return nil
 	})
 
-	// An older program may have trimmed a batch and left its outputs behind. A null batch has no outputs, so it counts
+	// An old release may have trimmed a batch and left its outputs behind. A null batch has no outputs, so it counts
 	// as complete.
 	outputs = outputs.Intersect(found[archive.Batch]).Union(nulls)
 	found[archive.Results] = outputs

@@ -12,10 +12,9 @@ import (
 )
 
 // This file defines the layout of the state on disk. A save updates all tables atomically, and records in
-// tablePosition which batch the state belongs to. An incompatible change requires a new layoutVersion. In version
-// 1, all bodies are in table 'i' and the position lists no segments. In version 2, the position has no epochs. A
-// state without epochs is still written as version 2, so that older programs can read it. Version 4 replaces the
-// tables 'b' and 'v' with 'e'; see disk_rows.go.
+// tablePosition which batch the state belongs to. An incompatible change requires a new layoutVersion. Only the latest
+// version is written, but all are read. In version 1, all bodies are in table 'i' and the position lists no segments.
+// In version 2, the position has no epochs. Version 4 replaces the tables 'b' and 'v' with 'e'; see disk_rows.go.
 //
 //	key                     value
 //	b u16 bucket            the bucket's entries, with digests in place of long values; omitted if empty
@@ -23,11 +22,11 @@ import (
 //	e u64 swept, u16 bucket the bucket's row in the save whose position has that value of swept
 //	h u64 n                 a batch of the history, without its body
 //	i u64 n                 the batch's body, unless the write-ahead log holds it
-//	l u64 n                 the batch's link to the history tree; older programs ignore this table
+//	l u64 n                 the batch's link to the history tree; old data may lack it
 //	p u64 id, u64 index     a page of the client's outcomes
-//	r u64 n                 the results and events of a batch of the history; older programs ignore this table
+//	r u64 n                 the results and events of a batch of the history; old data may lack them
 //	s                       the position
-//	s h                     the inventory of the history; older programs ignore it
+//	s h                     the inventory of the history; old data may lack it
 //	t u64 number            a piece of another state that is being fetched: that state's batch number (u64),
 //	                        the component (u8), the bucket (u32), the digest and the piece
 //	v u16 bucket, digest    a long value of the bucket, stored once even if several keys have it
@@ -45,8 +44,8 @@ const (
 	tableValues   = 'v'
 
 	layoutVersion = 4
-	layoutBuckets = 3 // the version that is written before rowsSince
-	layoutPlain   = 2 // the version that is written for a state without epochs
+	layoutBuckets = 3 // the last version without rows
+	layoutPlain   = 2 // the last version without epochs
 )
 
 // Expendable lists the tables that a replica can afford to lose: the history and the fetched pieces.
@@ -75,7 +74,7 @@ type position struct {
 	frontier crypto.Frontier
 	executed uint64
 	nextID   uint64 // the highest id that has been assigned to a client
-	swept    uint64 // the number of buckets that all saves have swept, or 0 before layout 4
+	swept    uint64 // the number of buckets that all saves have swept; 0 until a state is saved as rows
 	epochs   epochs
 	history  []span    // oldest first
 	segments []segment // the log segments that the history refers to, in ascending order
@@ -109,15 +108,7 @@ type span struct {
 
 // put adds the position to a save, which makes it the state on disk once the save is committed.
 func (p *position) put(out Save, c *Config) error {
-	// A newer layout is used only if the state needs it, so that an operator can still go back to an older program.
-	version := uint16(layoutBuckets)
-	if p.swept > 0 {
-		version = layoutVersion
-	} else if p.epochs.isPlain() {
-		version = layoutPlain
-	}
-
-	b := crypto.AppendU16(nil, version)
+	b := crypto.AppendU16(nil, layoutVersion)
 	b = append(b, c.Cluster[:]...)
 	b = p.state.Append(b)
 	b = crypto.AppendBytes(b, appendFrontier(nil, &p.frontier))
@@ -135,12 +126,8 @@ func (p *position) put(out Save, c *Config) error {
 		b = crypto.AppendU64(crypto.AppendU64(b, s.number), s.last)
 	}
 
-	if version > layoutPlain {
-		b = p.epochs.append(b)
-	}
-	if version > layoutBuckets {
-		b = crypto.AppendU64(b, p.swept)
-	}
+	b = p.epochs.append(b)
+	b = crypto.AppendU64(b, p.swept)
 
 	d := c.Cluster.ValueDigest(b)
 	return out.Put([]byte{tablePosition}, append(b, d[:]...))

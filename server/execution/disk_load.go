@@ -105,7 +105,7 @@ func emptyEngine(c Config, sm statemachine.StateMachine) (*Engine, error) {
 
 // useDisk makes the engine keep its state in db, of which it assumes for now that it is empty.
 func (e *Engine) useDisk(db StateStore) *saver {
-	e.saver = &saver{e: e, db: db, large: map[int][]crypto.Digest{}, headStart: int(e.cfg.Self % saveTurns)}
+	e.saver = &saver{e: e, db: db, headStart: int(e.cfg.Self % saveTurns)}
 	e.saver.lost = func(_ uint64, err error) {
 		if e.cfg.Lost != nil {
 			e.cfg.Lost(err)
@@ -178,17 +178,13 @@ func (s *saver) loadStore(swept uint64) error {
 	}
 
 	err := load(tableValues, 3+len(crypto.Digest{}), func(i int, key, value []byte) error {
-		s.large[i] = append(s.large[i], crypto.Digest(key[3:]))
 		return loader.AddValue(i, crypto.Digest(key[3:]), value)
 	})
 	if err != nil {
 		return err
 	}
 
-	err = load(tableBuckets, 3, func(i int, _, value []byte) error {
-		_, err := loader.AddBucket(i, value)
-		return err
-	})
+	err = load(tableBuckets, 3, func(i int, _, value []byte) error { return loader.AddBucket(i, value) })
 	if err != nil {
 		return err
 	}

@@ -27,8 +27,10 @@ func damagedHost(t *testing.T) *host {
 }
 
 // TestDamagedEntriesAreNotLoaded corrupts each entry on disk, and expects an error that names the damaged part.
+// TestADamagedRowIsNotLoaded does the same for the table that the older layout lacks.
 func TestDamagedEntriesAreNotLoaded(t *testing.T) {
 	h := damagedHost(t)
+	h.useLayout3()
 	type entry struct{ key, value []byte }
 	var entries []entry
 	if err := h.db.Scan([]byte{0}, []byte{255}, func(key, value []byte) error {
@@ -113,6 +115,7 @@ func (h *host) altered(change func(s Save) error) *state.DB {
 
 func TestUnexpectedEntriesAreNotLoaded(t *testing.T) {
 	h := damagedHost(t)
+	h.useLayout3()
 	for name, change := range map[string]func(s Save) error{
 		"application: bucket 77": func(s Save) error {
 			return s.Put(append(bucketKey(nil, tableValues, 77), digestOf(text(999))...), []byte(text(999)))

@@ -89,7 +89,7 @@ func TestThousandsOfSavesAreLoadedWithFewSeeks(t *testing.T) {
 }
 
 func TestTheLoadedStateDoesNotDependOnHowTheWorkIsDivided(t *testing.T) {
-	h, _ := quietHost(t, func(c *Config) { c.RulesVersion = rowsSince })
+	h, _ := quietHost(t, nil)
 	rnd := rand.New(rand.NewPCG(8, 8))
 	for h.saver.swept < merkle.NumBuckets*7/2 {
 		h.scribble(rnd, 100)
@@ -121,7 +121,7 @@ func TestTheLoadedStateDoesNotDependOnHowTheWorkIsDivided(t *testing.T) {
 
 func TestALargeStateIsLoadedAtEveryStageOfItsConversion(t *testing.T) {
 	longtest.Slow(t)
-	h, _ := quietHost(t, func(c *Config) { c.RulesVersion = rowsSince - 1 })
+	h, _ := quietHost(t, nil)
 	rnd := rand.New(rand.NewPCG(9, 9))
 	for h.saver.swept < merkle.NumBuckets*3/2 {
 		for range 8000 {
@@ -132,7 +132,9 @@ func TestALargeStateIsLoadedAtEveryStageOfItsConversion(t *testing.T) {
 		h.save()
 
 		want := outline(h.store)
-		h.cfg.RulesVersion = rowsSince
+		if h.lastN == 1 {
+			h.useLayout3()
+		}
 		h.reload()
 		if got := outline(h.store); got != want {
 			t.Fatalf("after a sweep of %d buckets: loaded %s, want %s", h.saver.swept, got, want)

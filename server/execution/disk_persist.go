@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/history/archive"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -90,8 +89,7 @@ type saver struct {
 	gaveUp   bool           // whether unverifiable batches have been reported
 	executed uint64         // the value of Engine.executed at the last call to Refill
 
-	large    map[int][]crypto.Digest // the sorted digests that each bucket has in tableValues; unused in layout 4
-	progress progress                // the fetched pieces of a state transfer
+	progress progress // the fetched pieces of a state transfer
 
 	unsaved  []*LogEntry      // batches that a state transfer removed from memory before they were saved
 	deferred []*message.State // checkpoints to report once the required save is durable
@@ -99,7 +97,6 @@ type saver struct {
 	// These buffers are reused by all saves.
 	key, value []byte
 	bucket     merkle.Bucket
-	values     []merkle.LongValue
 }
 
 // PendingSave is a save that has been gathered but is not yet durable.

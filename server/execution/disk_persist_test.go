@@ -313,7 +313,7 @@ func TestACrashedReplicaComesBackAsOneThatNeverCrashed(t *testing.T) {
 	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(seed, 5))
 		cfg := persistConfig()
-		cfg.RulesVersion = seed % 2 * rowsSince
+		cfg.RulesVersion = seed % 2 * 3
 		cfg.SaveBytes = 1 + rnd.IntN(20_000)
 		cfg.HistoryBytes = rnd.IntN(20_000)
 		interval := 1 + rnd.Uint64N(7)

@@ -12,10 +12,6 @@ import (
 // An older layout is converted by the first lap of the sweep. Until a bucket is swept, its rows apply on top of
 // tableBuckets and tableValues, so the conversion has no steps besides ordinary, atomic saves.
 
-// rowsSince is the rules version from which layout 4 is written. No program that lacks the layout supports that
-// version, so an operator can go back to such a program for as long as the versions allow it.
-const rowsSince = 3
-
 // dropSwept deletes what the sweep of w makes obsolete.
 func (s *saver) dropSwept(w *save) (err error) {
 	swept := w.disk.swept
@@ -23,9 +19,9 @@ func (s *saver) dropSwept(w *save) (err error) {
 	// The tables of the older layout shrink during the first lap, and disappear with the save that completes it. A full
 	// save has deleted them already.
 	for _, table := range []byte{tableBuckets, tableValues} {
-		if swept > 0 && swept < merkle.NumBuckets {
+		if swept < merkle.NumBuckets {
 			err = w.save.DeleteRange([]byte{table}, bucketKey(nil, table, int(swept)))
-		} else if swept > 0 && s.disk.swept < merkle.NumBuckets && !w.full {
+		} else if s.disk.swept < merkle.NumBuckets && !w.full {
 			err = w.save.DeleteRange([]byte{table}, []byte{table + 1})
 		}
 		if err != nil {

@@ -78,20 +78,6 @@ func (h *host) tableBytes(tables ...byte) (n int) {
 	return n
 }
 
-func TestTheLayoutChangesOnlyWithTheRules(t *testing.T) {
-	h, _ := quietHost(t, nil)
-	rnd := rand.New(rand.NewPCG(1, 1))
-	for version, want := range []byte{2, 2, 2, 4} {
-		h.Engine.cfg.RulesVersion = uint64(version)
-		h.scribble(rnd, 50)
-		h.save()
-		if b, _, _ := h.db.Get([]byte{tablePosition}); b[1] != want || (h.tableBytes(tableRows) > 0) != (want == 4) {
-			t.Fatalf("rules %d: got layout %d with %d bytes of rows, want %d", version, b[1], h.tableBytes(tableRows), want)
-		}
-	}
-	h.reload()
-}
-
 // crashing is a file system that keeps what a power failure before each write would have left.
 type crashing struct {
 	*vfs.MemFS
@@ -124,17 +110,18 @@ func (c *crashing) count() int {
 
 func TestTheConversionSurvivesACrashAtEveryFileOperation(t *testing.T) {
 	longtest.Slow(t)
-	h, _ := quietHost(t, func(c *Config) { c.RulesVersion = rowsSince - 1 })
+	h, _ := quietHost(t, nil)
 	rnd := rand.New(rand.NewPCG(2, 2))
 	h.scribble(rnd, 600)
 	h.save()
+	h.useLayout3()
 	closed(t, h.db)
 	fs := &crashing{MemFS: h.fs, rnd: rand.New(rand.NewPCG(3, 3))}
 	var err error
 	if h.db, err = state.Open(state.Options{FS: errorfs.Wrap(fs, fs), Dir: "db", Small: true}); err != nil {
 		t.Fatal(err)
 	}
-	h.saver.db, h.cfg.RulesVersion, h.Engine.cfg.RulesVersion = h.db, rowsSince, rowsSince
+	h.saver.db = h.db
 	want, durableAt := map[uint64]string{1: outline(h.store)}, []int{0}
 	for h.saver.swept < merkle.NumBuckets*3/2 {
 		h.scribble(rnd, 250)
@@ -163,7 +150,7 @@ func TestTheConversionSurvivesACrashAtEveryFileOperation(t *testing.T) {
 }
 
 func TestRowsHoldTheStateAtTheirCheckpoint(t *testing.T) {
-	h, _ := quietHost(t, func(c *Config) { c.RulesVersion = rowsSince })
+	h, _ := quietHost(t, nil)
 	rnd := rand.New(rand.NewPCG(4, 4))
 	for round := range longtest.Pick(24, 600) {
 		h.scribble(rnd, rnd.IntN(200))
@@ -180,7 +167,7 @@ func TestRowsHoldTheStateAtTheirCheckpoint(t *testing.T) {
 
 // A restart reads the rows once, so the bound on their size also bounds its work.
 func TestSavesFollowTheChangesAndTheDiskFollowsTheState(t *testing.T) {
-	h, w := quietHost(t, func(c *Config) { c.RulesVersion = rowsSince })
+	h, w := quietHost(t, nil)
 	keys := findKeys("", 4000, func(bucket int) bool { return bucket%512 == 0 }) // The buckets are those of a large state.
 	rnd := rand.New(rand.NewPCG(5, 5))
 	for _, key := range keys {
@@ -205,10 +192,11 @@ func TestSavesFollowTheChangesAndTheDiskFollowsTheState(t *testing.T) {
 
 func TestATransferReplacesTheRowsAndTheIndex(t *testing.T) {
 	for _, converting := range []bool{false, true} {
-		r, h := transferred(t, 10)
+		r, h := transferred(t, 8)
 		h.settle()
+		h.useLayout3()
+		r.engines[3] = h.Engine
 		merkle.SetOrdered(h.store, []string{""})
-		h.Engine.cfg.RulesVersion = rowsSince
 		rnd := rand.New(rand.NewPCG(6, 6))
 		if h.scribble(rnd, 100); converting {
 			h.save()
@@ -226,7 +214,7 @@ func TestATransferReplacesTheRowsAndTheIndex(t *testing.T) {
 }
 
 func TestADamagedRowIsNotLoaded(t *testing.T) {
-	h, _ := quietHost(t, func(c *Config) { c.RulesVersion = rowsSince })
+	h, _ := quietHost(t, nil)
 	h.run("a", 0, "put k1 short")
 	rows := map[string][]byte{}
 	_ = scanTable(h.db, tableRows, func(key, row []byte) error { rows[string(key)] = bytes.Clone(row); return nil })

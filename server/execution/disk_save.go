@@ -17,8 +17,8 @@ type save struct {
 	checkpoint checkpoint // the state being saved; it shares its snapshots with the engine's checkpoint
 	piece      int        // the units of work to do with each batch
 
-	delta   *merkle.Delta // nil before layout 4
-	buckets []int         // the buckets still to be written
+	delta   *merkle.Delta
+	buckets []int // the buckets still to be written
 	clients []clienttable.Unsaved
 	entries []*LogEntry // the batches still to be added to the history on disk
 	added   int64       // the size of all batches that the save adds, in bytes
@@ -42,22 +42,16 @@ const (
 func (s *saver) begin(c *checkpoint, full bool) {
 	e := s.e
 	delta := merkle.TakeDelta(e.store, uint16(s.swept), full)
+	s.swept += uint64(delta.Swept) // If this save is dropped, a full one follows, so no bucket is passed over.
+
 	w := &save{
 		checkpoint: checkpoint{state: c.state, snapshot: c.snapshot.Share(),
 			frontier: c.frontier, clients: c.clients.Share(), epochs: c.epochs},
-		buckets: e.store.TakeUnsaved(full), clients: e.clients.TakeUnsaved(full),
+		delta: delta, buckets: delta.Buckets, clients: e.clients.TakeUnsaved(full),
 	}
 	w.bytes = s.bytes
 	w.full = full
-	w.disk = position{executed: e.executed, nextID: e.clients.LastID()}
-
-	// A disk that has rows keeps layout 4, whatever the version of the rules.
-	if s.swept > 0 || e.cfg.RulesVersion >= rowsSince {
-		s.swept += uint64(delta.Swept) // If this save is dropped, a full one follows, so no bucket is passed over.
-		w.delta = delta
-		w.buckets = delta.Buckets
-		w.disk.swept = s.swept
-	}
+	w.disk = position{executed: e.executed, nextID: e.clients.LastID(), swept: s.swept}
 
 	// A save for which checkpoint votes have to wait is done in larger steps.
 	pieces := min(int(c.state.N-s.startedAt)/2, maxPieces)
@@ -163,7 +157,6 @@ func (s *saver) open(w *save) (err error) {
 		if err := s.deleteFetched(w.save); err != nil {
 			return err
 		}
-		clear(s.large)
 	}
 
 	w.disk.history = slices.Clone(s.disk.history)

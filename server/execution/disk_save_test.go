@@ -102,8 +102,9 @@ func TestASaveWritesWhatChanged(t *testing.T) {
 		restart()
 		_, next := h.ClientInfo("b")
 		h.run("b", next, "put key7 x", "delete key8", "delete key9", "put key9 x")
-		if w.puts[tableBuckets]+w.deletes[tableBuckets] > 3 || w.puts[tableClients] != 1 || w.puts[tablePages] != 1 {
-			t.Fatalf("%s: got puts %v and deletes %v, want writes for just three keys and one client", name, w.puts, w.deletes)
+		// The sweep adds one byte for every two that were written, which pays for at most three more rows.
+		if w.puts[tableRows] > 3+3 || w.puts[tableClients] != 1 || w.puts[tablePages] != 1 {
+			t.Fatalf("%s: got puts %v, want writes for just three keys, their sweep and one client", name, w.puts)
 		}
 		if w.puts[tableHistory] != 1 || w.puts[tableBodies] != 1 || w.puts[tablePosition] != 2 {
 			t.Fatalf("%s: got puts %v, want one history entry, one body, the position and the inventory", name, w.puts)
@@ -118,42 +119,13 @@ func TestASaveWritesWhatChanged(t *testing.T) {
 	}
 }
 
-// TestALongValueIsWrittenOnce checks that a long value is stored once per bucket, however many entries have it, and
-// is not rewritten when a neighbouring entry changes.
-func TestALongValueIsWrittenOnce(t *testing.T) {
-	h, w := quietHost(t, nil)
-	keys, number := crowded(), uint64(0)
-	run := func(values, deleted int, commands ...string) {
-		t.Helper()
-		h.run("a", number, commands...)
-		number += uint64(len(commands))
-		if w.puts[tableValues] != values || w.deletes[tableValues] != deleted {
-			t.Fatalf("after %d commands: %d values were written and %d deleted, want %d and %d",
-				number, w.puts[tableValues], w.deletes[tableValues], values, deleted)
-		}
-		h.reload()
-	}
-	long, longer := text(4000), text(5000)
-	run(2, 0, "put "+keys[0]+" "+long, "put "+keys[1]+" "+long, "put "+keys[2]+" "+longer)
-	run(0, 0, "put "+keys[3]+" short")
-	run(0, 0, "delete "+keys[0])
-	run(0, 0, "put "+keys[0]+" "+longer, "put "+keys[4]+" "+long)
-	run(0, 1, "delete "+keys[0], "delete "+keys[2])
-	run(1, 1, "put "+keys[1]+" "+longer, "put "+keys[4]+" 1")
-	run(0, 1, "delete "+keys[1])
-	run(0, 0, "put "+keys[5]+" 1")
-	if h.saver.large[merkle.BucketOf([]byte(keys[0]))] != nil {
-		t.Fatal("the bucket is still marked as having long values")
-	}
-}
-
-// TestEqualLongValuesAreIndependentOnceLoaded checks that entries with equal long values, which share one copy on disk,
-// are independent of each other after loading.
+// TestEqualLongValuesAreIndependentOnceLoaded checks that entries with equal long values, which share one copy in an
+// older layout, are independent of each other after loading.
 func TestEqualLongValuesAreIndependentOnceLoaded(t *testing.T) {
 	h, _ := quietHost(t, nil)
 	keys := crowded()
 	h.run("a", 0, "put "+keys[0]+" "+text(400), "put "+keys[1]+" "+text(400))
-	h.reload()
+	h.useLayout3()
 	h.run("a", 2, "put "+keys[0]+" short")
 	h.run("a", 3, "get k") // The next checkpoint frees the old value.
 	h.run("a", 4, "put "+keys[2]+" "+strings.Repeat("w", 400))
@@ -288,7 +260,7 @@ func TestASaveIsOfTheStateWhenItBegan(t *testing.T) {
 				size := (round*13 + i*7) % 300
 				list = append(list, op{
 					uint64(round*40 + i),
-					fmt.Sprintf("put %s%d %s%d", []string{"k", crowded()[i]}[i%2], c, text(size), round),
+					fmt.Sprintf("put %s%d %s%d", []string{fmt.Sprint("k", i, "-"), crowded()[i]}[i%2], c, text(size), round),
 				})
 			}
 			groups = append(groups, group(t, fmt.Sprint("c", c), 1, list...))
@@ -402,12 +374,14 @@ func TestTheDirectoryStaysSmall(t *testing.T) {
 func TestWithoutADiskNothingIsSaved(t *testing.T) {
 	l := newLab(t, kv.New(), func(c *Config) { c.SaveBytes = 1 })
 	for i := range uint64(10) {
-		l.exec(group(t, "a", 1, op{i, "put k v"}))
+		l.exec(group(t, "a", 1, op{i, fmt.Sprintf("put k%d v", i)}))
 		if l.TakeSave() != nil || l.HasWork() || l.SavedN() != 0 {
 			t.Fatal("an engine without a disk has started a save")
 		}
 	}
-	if l.clients.LastID() > 0 || l.store.TakeUnsaved(false) != nil {
+
+	// A store that has listed no writes can offer only a sweep of all its buckets.
+	if l.clients.LastID() > 0 || merkle.TakeDelta(l.store, 0, false).Swept < merkle.NumBuckets {
 		t.Fatal("changes are still being tracked for saves")
 	}
 }

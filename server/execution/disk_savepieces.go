@@ -1,60 +1,17 @@
 package execution
 
-import (
-	"bytes"
-
-	"github.com/pbft-go/pbft/internal/replica/clienttable"
-)
+import "github.com/pbft-go/pbft/internal/replica/clienttable"
 
 // clientUnits is the estimated cost of one client, used to pace a save.
 const clientUnits = 4
 
-// saveBucket writes bucket i as it was at the checkpoint. Before layout 4, long values have their own keys, so that
-// they are not rewritten when another entry in the bucket changes.
+// saveBucket writes the row of bucket i, as it was at the checkpoint.
 func (s *saver) saveBucket(w *save, i int) (units int, err error) {
 	bucket := w.checkpoint.snapshot.Bucket(i, &s.bucket)
-	old := s.large[i]
-	delete(s.large, i)
-
-	if w.delta != nil {
-		s.key = rowKey(s.key, w.disk.swept, i)
-		row, work := w.delta.AppendRow(s.value[:0], s.e.store, &bucket)
-		s.value = row
-		return 1 + max(work, len(row))/unitBytes, w.save.Put(s.key, row)
-	}
-
-	// The bucket's long values and those on disk are both sorted by digest. Merging the two lists deletes the values
-	// that are gone and writes the new ones, in the ascending order that a save requires.
-	s.values = bucket.LongValues(s.values[:0])
-	for values := s.values; err == nil && len(values)+len(old) > 0; units++ {
-		s.key = bucketKey(s.key, tableValues, i)
-		oldIsGone := len(values) == 0 || (len(old) > 0 && bytes.Compare(values[0].Digest[:], old[0][:]) > 0)
-		if oldIsGone {
-			err = w.save.Delete(append(s.key, old[0][:]...))
-			old = old[1:]
-			continue
-		}
-
-		v := takeFirst(&values)
-		s.large[i] = append(s.large[i], v.Digest)
-		if len(old) > 0 && v.Digest == old[0] {
-			old = old[1:]
-			continue
-		}
-
-		value := s.e.store.LongValue(v)
-		units += len(value) / unitBytes
-		err = w.save.Put(append(s.key, v.Digest[:]...), value)
-	}
-	if err != nil {
-		return units, err
-	}
-
-	s.key = bucketKey(s.key, tableBuckets, i)
-	if len(bucket.Entries) == 0 {
-		return units + 1, w.save.Delete(s.key)
-	}
-	return units + 1 + len(bucket.Entries)/unitBytes, w.save.Put(s.key, bucket.Entries)
+	row, work := w.delta.AppendRow(s.value[:0], s.e.store, &bucket)
+	s.key = rowKey(s.key, w.disk.swept, i)
+	s.value = row
+	return 1 + max(work, len(row))/unitBytes, w.save.Put(s.key, row)
 }
 
 // saveClient writes a client as it was at the checkpoint, skipping unchanged pages, or deletes an evicted client.

@@ -92,7 +92,7 @@ func (s *saver) trimTo(history []span) *PendingSave {
 	pending.disk.segments = slices.DeleteFunc(slices.Clone(s.disk.segments), func(x segment) bool { return x.last < to })
 
 	// Each table is deleted from its very start, which makes the store remove the files at once, however small they are.
-	// That includes any keys and files that an older program has left before the history.
+	// That includes any keys and files that an old release has left before the history.
 	pending.save, pending.err = s.db.NewSave()
 	for _, table := range []byte{tableHistory, tableBodies, tableOutputs, tableLinks} {
 		if pending.err == nil {

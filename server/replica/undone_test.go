@@ -29,6 +29,9 @@ type saves struct {
 	cfg *config.Config
 	dir string
 	end map[uint64]int // end is the length of the database's manifest after each save.
+
+	// tables holds the database's other files after each save, because the next one may make them obsolete.
+	tables map[uint64]map[string][]byte
 }
 
 const lastSave = 8
@@ -79,7 +82,7 @@ func (noApplication) Apply(b *statemachine.Batch, _ statemachine.State, r *state
 
 func makeSaves(t *testing.T, k kept) saves {
 	t.Helper()
-	s := saves{end: map[uint64]int{}}
+	s := saves{end: map[uint64]int{}, tables: map[uint64]map[string][]byte{}}
 	var err error
 	root := t.TempDir()
 	if s.cfg, err = config.Parse("test", []byte("nodes: [{host: a, port: 1}, {host: b, port: 1}, "+
@@ -107,7 +110,7 @@ func makeSaves(t *testing.T, k kept) saves {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.end[0] = len(s.manifest(t))
+	s.remember(t, 0)
 	records := []consensus.Record{{Kind: consensus.RecJoined}}
 	for n := uint64(1); n <= lastSave; n++ {
 		x := batchOf(t, s.cfg.ClusterID, n, n%4 == 0)
@@ -123,7 +126,7 @@ func makeSaves(t *testing.T, k kept) saves {
 		if e.SavedN() != n {
 			t.Fatalf("the state on disk is at batch %d, want %d", e.SavedN(), n)
 		}
-		s.end[n] = len(s.manifest(t))
+		s.remember(t, n)
 		if !k.untold {
 			w.Saved(n)
 		}
@@ -145,6 +148,22 @@ func makeSaves(t *testing.T, k kept) saves {
 		t.Fatal(err)
 	}
 	return s
+}
+
+// remember notes what the database consists of after batch n. It starts again if a compaction gets in between.
+func (s *saves) remember(t *testing.T, n uint64) {
+	t.Helper()
+	for s.tables[n] == nil || s.end[n] != len(s.manifest(t)) {
+		s.end[n] = len(s.manifest(t))
+		s.tables[n] = map[string][]byte{}
+
+		names, _ := filepath.Glob(filepath.Join(s.dir, "state", "*.sst"))
+		for _, name := range names {
+			if b, err := os.ReadFile(name); err == nil { // An obsolete file may just have been deleted.
+				s.tables[n][name] = b
+			}
+		}
+	}
 }
 
 func (s *saves) manifestName(t *testing.T) string {
@@ -227,12 +246,18 @@ func (s *saves) judge(t *testing.T, who string, err error, want bool, back uint6
 	}
 }
 
-// undo damages the manifest's record of the save that follows the one after batch n, and removes all later records.
+// undo damages the manifest's first record after the save of batch n, and removes all later records. It puts back the
+// files of that save, without which the database would notice the loss itself.
 func (s *saves) undo(t *testing.T, n uint64) {
 	t.Helper()
-	b := s.manifest(t)[:s.end[n+4]]
-	b[len(b)-20] ^= 1
-	if err := os.WriteFile(s.manifestName(t), b, 0o600); err != nil {
+	b := s.manifest(t)[:s.end[n]+20]
+	b[len(b)-1] ^= 1
+
+	err := os.WriteFile(s.manifestName(t), b, 0o600)
+	for name, table := range s.tables[n] {
+		err = errors.Join(err, os.WriteFile(name, table, 0o600))
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 }

@@ -45,8 +45,8 @@ func (s *Store) noteWrite(i int, key []byte, size int) {
 	}
 }
 
-// TakeDelta returns the changes since it or TrackUnsaved was last called. Call it right after a checkpoint, and before
-// TakeUnsaved. The sweep begins at bucket first, and covers every bucket if all is set.
+// TakeDelta returns the changes since it or TrackUnsaved was last called. Call it right after a checkpoint. The sweep
+// begins at bucket first, and covers every bucket if all is set.
 func TakeDelta(s *Store, first uint16, all bool) *Delta {
 	d := s.delta
 	s.delta = Delta{keys: new(writes), size: s.size}
@@ -68,6 +68,8 @@ func TakeDelta(s *Store, first uint16, all bool) *Delta {
 			d.Buckets = append(d.Buckets, i)
 		}
 	}
+
+	clear(s.unsaved)
 	return &d
 }
 

@@ -69,12 +69,18 @@ func wholeSize(data []byte, large []ref) int {
 // order of bucket. The Loader verifies each long value; the caller verifies the rest by checking the store's root.
 type Loader struct {
 	store  *Store
-	values map[int][]LongValue // the values whose buckets have not been added yet
+	values map[int][]longValue // the values whose buckets have not been added yet
 	mu     sync.Mutex          // guards the store during AddRow, except for the bucket that is being added to
 }
 
+// A longValue is stored outside its bucket, whose entry holds only the digest.
+type longValue struct {
+	digest crypto.Digest
+	ref    ref
+}
+
 // NewLoader returns a loader that fills s.
-func NewLoader(s *Store) *Loader { return &Loader{store: s, values: map[int][]LongValue{}} }
+func NewLoader(s *Store) *Loader { return &Loader{store: s, values: map[int][]longValue{}} }
 
 // AddValue verifies a long value against its digest, and adds it to the values of the given bucket.
 func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error {
@@ -83,15 +89,15 @@ func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error 
 			bucket, got.Hex(), digest.Hex())
 	}
 
-	l.values[bucket] = append(l.values[bucket], LongValue{Digest: digest, ref: l.store.values.add(value)})
+	l.values[bucket] = append(l.values[bucket], longValue{digest: digest, ref: l.store.values.add(value)})
 	return nil
 }
 
-// AddBucket adds bucket i, and reports whether it has long values.
-func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
+// AddBucket adds bucket i.
+func (l *Loader) AddBucket(i int, entries []byte) error {
 	digests, err := ValueDigests(entries)
 	if err != nil {
-		return false, fmt.Errorf("bucket %d: %w", i, err)
+		return fmt.Errorf("bucket %d: %w", i, err)
 	}
 
 	own := l.values[i]
@@ -100,11 +106,11 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 	used := map[int]bool{}
 	refs := make([]ref, 0, len(digests))
 	for _, d := range digests {
-		at := slices.IndexFunc(own, func(v LongValue) bool { return v.Digest == d })
+		at := slices.IndexFunc(own, func(v longValue) bool { return v.digest == d })
 		if used[at] {
 			// Equal values are saved once per bucket. In memory each entry needs its own copy, because overwriting an
 			// entry frees its value.
-			refs = append(refs, l.store.values.add(l.store.LongValue(own[at])))
+			refs = append(refs, l.store.values.add(l.store.values.get(own[at].ref)))
 		} else if at >= 0 {
 			refs = append(refs, own[at].ref)
 			used[at] = true
@@ -113,11 +119,11 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 
 	// Every entry must have found its value, and every value must belong to an entry.
 	if len(refs) < len(digests) || len(used) < len(own) {
-		return false, fmt.Errorf("bucket %d does not match its long values", i)
+		return fmt.Errorf("bucket %d does not match its long values", i)
 	}
 
 	l.store.fillBucket(i, bytes.Clone(entries), refs)
-	return len(refs) > 0, nil
+	return nil
 }
 
 // AddRow applies a row to bucket i. Add the rows after all buckets, oldest first. They need not have been verified.

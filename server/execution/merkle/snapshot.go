@@ -1,7 +1,6 @@
 package merkle
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -127,25 +126,3 @@ func (s *Store) appendPiece(b []byte, bucket *Bucket) []byte {
 	})
 	return append(b, bucket.Entries[from:]...)
 }
-
-// LongValue identifies a value that is stored outside its bucket. The bucket's entry holds only its digest.
-type LongValue struct {
-	Digest crypto.Digest
-	ref    ref
-}
-
-// LongValues appends the bucket's long values to list, and returns the list sorted by digest and without duplicates.
-func (b *Bucket) LongValues(list []LongValue) []LongValue {
-	eachLong(b.Entries, b.large, func(at int, r ref) {
-		list = append(list, LongValue{
-			Digest: crypto.Digest(b.Entries[at:]),
-			ref:    r,
-		})
-	})
-
-	slices.SortFunc(list, func(a, b LongValue) int { return bytes.Compare(a.Digest[:], b.Digest[:]) })
-	return slices.CompactFunc(list, func(a, b LongValue) bool { return a.Digest == b.Digest })
-}
-
-// LongValue returns the bytes of a long value. They are valid until the store next changes.
-func (s *Store) LongValue(v LongValue) []byte { return s.values.get(v.ref) }

@@ -35,7 +35,7 @@ func TestStagedBucketsFormTheTargetState(t *testing.T) {
 		base := s.Checkpoint()
 		s.CheckpointRoot()
 		saved := base.Leaves()
-		s.TakeUnsaved(false)
+		TakeDelta(s, 0, false)
 		write(rnd.IntN(100), other)
 		want := other.Checkpoint()
 		root := other.Root()
@@ -71,12 +71,8 @@ func TestStagedBucketsFormTheTargetState(t *testing.T) {
 		if got := s.Root(); got != root || now.Root() != root || s.Size() != other.Size() {
 			t.Fatalf("round %d: root %s of %d bytes, want %s of %d", round, got, s.Size(), root, other.Size())
 		}
-		unsaved := newBitset()
-		for _, i := range s.TakeUnsaved(false) {
-			unsaved.add(i)
-		}
 		for i := range saved {
-			if saved[i] != now.Leaf(i) && !unsaved.has(i) {
+			if saved[i] != now.Leaf(i) && !s.unsaved.has(i) {
 				t.Fatalf("round %d: bucket %d would not be saved", round, i)
 			}
 		}

@@ -158,24 +158,10 @@ func (s *Store) Keys() int { return s.count(func(i int, key []byte) bool { retur
 // Changed returns the number of buckets that have changed since the last checkpoint.
 func (s *Store) Changed() int { return s.dirty.count() }
 
-// TrackUnsaved starts recording what changes, for TakeUnsaved and TakeDelta.
+// TrackUnsaved starts recording what changes, for TakeDelta.
 func (s *Store) TrackUnsaved() {
 	s.unsaved = newBitset()
 	s.delta = Delta{keys: new(writes), size: s.size}
-}
-
-// TakeUnsaved returns the buckets that changed, up to the last checkpoint, and that no earlier call has returned.
-// If all is set, it returns every non-empty bucket instead.
-func (s *Store) TakeUnsaved(all bool) []int {
-	if all {
-		clear(s.unsaved)
-		for i := range s.buckets {
-			if !s.buckets[i].empty() {
-				s.unsaved.add(i)
-			}
-		}
-	}
-	return s.unsaved.pop(0, NumBuckets, nil)
 }
 
 // Held counts the objects that a store retains: the data behind its snapshots, and its long values.
