@@ -1,9 +1,6 @@
 package etcdflags
 
 import (
-	"crypto/tls"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -49,22 +46,5 @@ func TestASocketIsPlainOnlyInAListThatIsWrittenForEtcd(t *testing.T) {
 		if all, err := new(Flags).parseAPI(strings.Split(list, ","), true); err != nil || all[0].Secure != secure {
 			t.Errorf("%s: got %v and the error %v", list, all, err)
 		}
-	}
-}
-
-func TestAPlainSocketStillServesCallersWithTLS(t *testing.T) {
-	model := httptest.NewTLSServer(nil) // This provides a certificate, and a client that trusts it.
-	defer model.Close()
-	server := httptest.NewUnstartedServer(http.NotFoundHandler())
-	server.Listener = optionalTLS{Listener: server.Listener, config: &tls.Config{Certificates: model.TLS.Certificates}}
-	server.Start()
-	defer server.Close()
-
-	for _, scheme := range []string{"http://", "https://"} {
-		answer, err := model.Client().Get(scheme + server.Listener.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		answer.Body.Close()
 	}
 }

@@ -1,7 +1,6 @@
 package etcdflags
 
 import (
-	"crypto/tls"
 	"log/slog"
 	"strings"
 	"testing"
@@ -67,8 +66,7 @@ func TestEmptyValuesAreAcceptedButTheProxySaysWhatIsOff(t *testing.T) {
 
 	var text strings.Builder
 	log := slog.New(slog.NewTextHandler(&text, nil))
-	e, err := f.CheckJSON(":1", log)
-	if err != nil {
+	if _, err := f.CheckJSON(":1", log); err != nil {
 		t.Fatal(err)
 	}
 	f.LogProtections(log)
@@ -77,7 +75,7 @@ func TestEmptyValuesAreAcceptedButTheProxySaysWhatIsOff(t *testing.T) {
 		t.Errorf("the log is %q, want %s", text.String(), want)
 	}
 
-	if config, _ := e.TLS.Config().GetConfigForClient(new(tls.ClientHelloInfo)); config.NextProtos[0] != "h2" {
-		t.Errorf("the proxy prefers %q, so a browser could open only six feeds", config.NextProtos)
+	if !f.certificates.PreferHTTP2 {
+		t.Error("the proxy does not prefer HTTP/2, so a browser could open only six feeds")
 	}
 }

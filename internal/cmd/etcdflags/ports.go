@@ -163,8 +163,6 @@ func (f *Flags) open(
 
 		if a.Secure {
 			port.TLS = f.tls
-		} else if f.isOpenSocket(a) {
-			port.Listener = optionalTLS{Listener: port.Listener, config: f.tls.Config()}
 		}
 		ports = append(ports, port)
 	}

@@ -109,9 +109,6 @@ func (t *TLS) follow(ctx context.Context) {
 	}
 }
 
-// Config returns the configuration of a server. Only the connections of a Port are checked again after the handshake.
-func (t *TLS) Config() *tls.Config { return t.config }
-
 // configFor returns the configuration for one handshake.
 func (t *TLS) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	own, trust := t.refresh(false)

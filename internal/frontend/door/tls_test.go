@@ -176,3 +176,22 @@ func TestAProxyUsesAHybridKeyExchange(t *testing.T) {
 		t.Errorf("got the key exchange %v (%v), but docs/security.md promises X25519MLKEM768", state.CurveID, err)
 	}
 }
+
+func TestHTTP2ComesFirstOnlyIfItIsPreferred(t *testing.T) {
+	files := testpki.NewFiles(t)
+	for prefer, want := range map[bool]string{false: "http/1.1", true: "h2"} {
+		certificates := Certificates{CertFile: files.Cert, KeyFile: files.Key, PreferHTTP2: prefer}
+		secure, err := certificates.Load(slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		config, err := secure.configFor(new(tls.ClientHelloInfo))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if config.NextProtos[0] != want {
+			t.Errorf("the protocols are %q, want %s first", config.NextProtos, want)
+		}
+	}
+}
