@@ -20,25 +20,10 @@ func (a api) ListProposals(ctx context.Context,
 		all, err := a.backend.Proposals(ctx, in.GetEnacted())
 		out := &pbftv1.ListProposalsResponse{}
 		for i := range all {
-			if understands(in, &all[i]) {
-				out.Proposals = append(out.Proposals, proposalOf(&all[i]))
-			}
+			out.Proposals = append(out.Proposals, proposalOf(&all[i]))
 		}
 		return out, err
 	})
-}
-
-// understands reports whether the caller can decode a proposal. Older clients fail on the newer kinds, so those are
-// listed only on request.
-func understands(in *pbftv1.ListProposalsRequest, p *request.Proposal) bool {
-	op, _ := request.ParseConfigOp(p.Op) // It was validated with its batch.
-	switch {
-	case op.Program != nil:
-		return in.GetPrograms()
-	case op.Space != nil, op.Grant.Rights&request.NarrowRights != 0, op.NotesOrRejects():
-		return in.GetSpaces()
-	}
-	return true
 }
 
 func proposalOf(p *request.Proposal) *pbftv1.AdminProposal {

@@ -44,9 +44,9 @@ func TestSpacesAreRehearsedApprovedListedAndAudited(t *testing.T) {
 		r.want(t, exitProposed, "grant", "south", keyFile(t, filepath.Join(t.TempDir(), "south.pem")))
 		r.want(t, exitProposed, "grant", "west", keyFile(t, filepath.Join(t.TempDir(), "west.pem")), "--rights", "query")
 		synctest.Wait()
-		old, err := pbftv1.NewProposalServiceClient(r.Conn(0)).ListProposals(t.Context(), &pbftv1.ListProposalsRequest{})
-		if all := old.GetProposals(); len(all) != 1 || all[0].GetId() == id {
-			t.Errorf("an older program gets %v (%v), want only the grant to south", all, err)
+		list, err := pbftv1.NewProposalServiceClient(r.Conn(0)).ListProposals(t.Context(), &pbftv1.ListProposalsRequest{})
+		if all := list.GetProposals(); len(all) != 3 || all[0].GetId() != id {
+			t.Errorf("a request without options gets %v (%v), want the space and both grants", all, err)
 		}
 		r.wants(t, exitOK, "space removed", "approve", id, "--key", second)
 		wantAll(t, r.want(t, exitOK, "audit"), "quota: 100 -> 943718400", `prefix: "n/" -> (none)`)

@@ -90,8 +90,8 @@ func (l *programLab) source(i int, name string) (string, error) {
 	return string(out.GetSource()), err
 }
 
-func (l *programLab) proposals(programs bool) int {
-	in := &pbftv1.ListProposalsRequest{Enacted: true, Spaces: true, Programs: programs}
+func (l *programLab) proposals() int {
+	in := &pbftv1.ListProposalsRequest{Enacted: true}
 	out, err := pbftv1.NewProposalServiceClient(l.Conn(0)).ListProposals(l.t.Context(), in)
 	check(l.t, err)
 	return len(out.GetProposals())
@@ -129,7 +129,7 @@ func TestTheSourceOfAnOldProgramOutlivesItsProposal(t *testing.T) {
 		for i := range programs {
 			l.deploy(largestProgram(i))
 		}
-		if listed := l.proposals(true); listed != 21 {
+		if listed := l.proposals(); listed != 21 {
 			t.Fatalf("the record has %d of the %d programs, want 21", listed, programs)
 		}
 
@@ -206,8 +206,8 @@ func TestTheAPIOfPrograms(t *testing.T) {
 				t.Errorf("asking for %s gave %v, want %v", name, err, want)
 			}
 		}
-		if l.proposals(false) != 0 || l.proposals(true) != 1 {
-			t.Error("programs must be listed only on request, because older clients cannot decode them")
+		if listed := l.proposals(); listed != 1 {
+			t.Errorf("%d proposals are listed, want the program's", listed)
 		}
 
 		l.Stop()
