@@ -4,10 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"sync"
 	"testing"
 
-	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -75,42 +76,46 @@ func TestSection9_OnlyWhatDiffersIsSent(t *testing.T) {
 	r.same(51, manyPerBucket)
 }
 
-// older makes the sources in olds answer like the previous release. That release rejects queries with new fields,
-// so the test fails if one of them is asked for a difference.
-func older(t *testing.T, from int, m message.Message, olds ...int) message.Message {
-	for _, old := range olds {
-		if from != old {
-			continue
+func TestAManifestOffersThePreviousReleaseDifferences(t *testing.T) {
+	r := newNearlyCurrent(t, 1)
+	var offers []bool
+	r.lie = func(_ int, m message.Message) message.Message {
+		if manifest, ok := m.(*message.Manifest); ok && manifest.State.N > 0 {
+			offers = append(offers, manifest.Differences)
 		}
-		switch x := m.(type) {
-		case *message.Manifest:
-			return &message.Manifest{State: x.State}
-		case *message.Nodes:
-			if x.Level != 3 || len(x.Same)+len(x.Indexes) > 0 {
-				t.Errorf("replica %d of the previous version was asked for the difference: %+v", from, x)
-			}
-		case *message.Piece:
-			if x.Difference {
-				t.Errorf("replica %d of the previous version was asked for the difference of piece %d", from, x.Index)
-			}
-		}
+		return m
 	}
-	return m
+
+	r.install(50)
+	if len(offers) == 0 || slices.Contains(offers, false) {
+		t.Errorf("the manifests say %v, want all of them to offer differences", offers)
+	}
 }
 
-func TestSection9_SourcesOfThePreviousVersionAreAskedForAll(t *testing.T) {
-	for _, olds := range longtest.Pick([][]int{{0}, {0, 1, 2}}, [][]int{{0}, {0, 1}, {1, 2}, {0, 1, 2}}) {
-		for _, missed := range []int{1, 50} {
-			t.Run(fmt.Sprint(olds, " missed ", missed), func(t *testing.T) {
-				r := newNearlyCurrent(t, missed)
-				r.lie = func(from int, m message.Message) message.Message { return older(t, from, m, olds...) }
-				r.install(50)
-				if errs := r.engines[3].sourceErrors; len(errs) > 0 {
-					t.Error(errors.Join(errs...))
+func TestSection9_SourcesWhoseDifferencesHaveFailedAreAskedForAll(t *testing.T) {
+	for _, missed := range []int{1, 50} {
+		r := newNearlyCurrent(t, missed)
+		r.lie = func(from int, m message.Message) message.Message {
+			switch x := m.(type) {
+			case *message.Manifest:
+				r.engines[3].transfer.sources[from].failedDeltas = math.MaxInt32
+			case *message.Nodes:
+				if len(x.Same) > 0 {
+					t.Errorf("replica %d was asked for the difference of some nodes", from)
 				}
-				r.same(51, manyPerBucket)
-			})
+			case *message.Piece:
+				if x.Difference {
+					t.Errorf("replica %d was asked for the difference of piece %d", from, x.Index)
+				}
+			}
+			return m
 		}
+
+		r.install(50)
+		if errs := r.engines[3].sourceErrors; len(errs) > 0 {
+			t.Error(errors.Join(errs...))
+		}
+		r.same(51, manyPerBucket)
 	}
 }
 
@@ -143,7 +148,7 @@ func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 			len(wrong), whole, errors.Join(e.sourceErrors...))
 	}
 	r.same(51, manyPerBucket)
-	s := source{offer: offer{differences: true}}
+	var s source
 	for range 10 {
 		s.failedDeltas += failedDeltaWeight
 	}

@@ -10,12 +10,11 @@ import (
 )
 
 // treeDigests holds the digests of the state that is being fetched. A single source sends all of them: first those
-// of the buckets' parent nodes, and then those of the buckets below each node that differs from this replica's. A
-// source that runs an older release sends the digests of all buckets, which can be verified only against the root.
+// of the buckets' parent nodes, and then those of the buckets below each node that differs from this replica's.
 type treeDigests struct {
 	digestsLeft  int             // the number of outstanding wants for digests
 	ownNodes     []crypto.Digest // the local digests of the buckets' parent nodes
-	nodes        []crypto.Digest // the fetched digests of those nodes, or nil if they are not known
+	nodes        []crypto.Digest // the fetched digests of those nodes, or nil until they have arrived
 	leaves       []crypto.Digest // the digests of all buckets; each is the local one until it has been fetched
 	clientLeaves []crypto.Digest
 }
@@ -109,7 +108,7 @@ func (t *transfer) addNodes(from int, w want, m *message.Nodes) error {
 	return nil
 }
 
-// addLeaves stores the digests of the buckets below one or more nodes, verifying them if the nodes are known.
+// addLeaves verifies and stores the digests of the buckets below one or more nodes.
 func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 	// An answer lists its nodes only if they are not consecutive. Otherwise its length says how many there are.
 	indexes := m.Indexes
@@ -131,17 +130,12 @@ func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 		return errors.New("it sent an incomplete list of digests")
 	}
 
-	// If the nodes are not known, the digests are accepted for now, and verifyDigests checks them against the root.
-	var nodes []crypto.Digest
-	if t.nodes != nil {
-		nodes = merkle.Parents(t.e.cfg.Cluster, all)
-	}
-
+	nodes := merkle.Parents(t.e.cfg.Cluster, all)
 	for k, i := range indexes {
 		w.index = i
 		switch {
 		case !t.isAskedOf(w, from): // An earlier request has already delivered this node.
-		case nodes == nil || nodes[k] == t.nodes[i]:
+		case nodes[k] == t.nodes[i]:
 			copy(t.leaves[i*merkle.Fanout:], all[k*merkle.Fanout:(k+1)*merkle.Fanout])
 			t.complete(w)
 		case !t.noteFailedDelta(from, w):
@@ -151,13 +145,11 @@ func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 	return nil
 }
 
-// verifyDigests checks the digests against the certified roots, and then queues wants for the missing pieces.
+// verifyDigests checks the clients' leaves against the certified root, and then queues wants for the missing pieces.
+// The digests of the buckets were verified as they arrived.
 func (t *transfer) verifyDigests() error {
-	// If the nodes are known, the buckets' digests have been verified against them already. The clients' leaves are
-	// copied because MerkleRoot overwrites its argument.
-	cluster := t.e.cfg.Cluster
-	bucketsMatch := t.nodes != nil || merkle.RootOf(cluster, t.leaves) == t.state.AppRoot
-	if !bucketsMatch || cluster.MerkleRoot(slices.Clone(t.clientLeaves)) != t.state.ClientsRoot {
+	// The leaves are copied because MerkleRoot overwrites its argument.
+	if t.e.cfg.Cluster.MerkleRoot(slices.Clone(t.clientLeaves)) != t.state.ClientsRoot {
 		t.digestsLeft++ // Otherwise the transfer would appear to be complete.
 		return errors.New("its digests do not hash to the certified roots")
 	}
@@ -175,7 +167,7 @@ const (
 )
 
 // sendsDifferences reports whether the source should be asked for differences rather than whole pieces.
-func (s *source) sendsDifferences() bool { return s.differences && s.failedDeltas < maxFailedDeltas }
+func (s *source) sendsDifferences() bool { return s.failedDeltas < maxFailedDeltas }
 
 // noteFailedDelta handles an answer for w that failed verification. If the request allowed differences, the cause may
 // be a collision of fingerprints, so it queues w to be fetched whole. Otherwise it returns false: the sender is faulty.

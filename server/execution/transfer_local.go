@@ -118,8 +118,6 @@ func (q *query) add(t *transfer, w want) bool {
 		}
 		return true
 	case w.component != message.Application: // Only the application's state has fingerprints.
-	case !q.differences && w.level != 0 && len(q.indexes) > 0 && q.indexes[len(q.indexes)-1]+1 != w.index:
-		return false // Older releases answer as if the indexes were consecutive.
 	case !q.differences:
 	case w.level == merkle.BucketLevel:
 		first := w.index * merkle.Fanout

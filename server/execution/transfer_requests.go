@@ -208,19 +208,12 @@ func (t *transfer) start(state *message.State, shared bool) {
 		whole:   make(map[want]bool),
 	}
 
-	// Which buckets and clients are missing is known only once the digests have arrived. A source that sends
-	// differences is first asked for the buckets' parent nodes, and any other for the digests of all buckets.
+	// Which buckets and clients are missing is known only once the digests have arrived.
 	t.leafSource, _ = t.nextUsable(true)
 	t.todo = []want{
 		{component: message.History, level: 0, index: 0},
 		{component: message.Clients, level: merkle.BucketLevel, index: 0},
-	}
-	if t.sources[t.leafSource].sendsDifferences() {
-		t.todo = append(t.todo, want{component: message.Application, level: nodeLevel, index: 0})
-	} else {
-		for i := merkle.NumBuckets/merkle.Fanout - 1; i >= 0; i-- {
-			t.todo = append(t.todo, want{component: message.Application, level: merkle.BucketLevel, index: uint32(i)})
-		}
+		{component: message.Application, level: nodeLevel, index: 0},
 	}
 	t.leaves = make([]crypto.Digest, merkle.NumBuckets)
 	t.digestsLeft = len(t.todo) - 1 // Only the history's frontier is a piece.

@@ -23,11 +23,10 @@ type search struct {
 
 // offer describes the state that a source offers.
 type offer struct {
-	state       *message.State // nil if the source has not answered yet
-	certified   bool           // whether a certificate proves the state
-	differences bool           // whether the source can send differences; see message.Manifest
-	askedAt     uint64         // the tick of the unanswered query, plus one; 0 if there is none
-	retries     uint           // the number of queries that have timed out
+	state     *message.State // nil if the source has not answered yet
+	certified bool           // whether a certificate proves the state
+	askedAt   uint64         // the tick of the unanswered query, plus one; 0 if there is none
+	retries   uint           // the number of queries that have timed out
 }
 
 const (
@@ -105,7 +104,6 @@ func (t *transfer) onManifest(from int, m *message.Manifest) {
 	withdrawn := src.has(t.state)
 	src.state = offered
 	src.certified = certified
-	src.differences = m.Differences
 
 	// A source that takes back the chosen state is banned, or a faulty one could keep switching the transfer between
 	// states for ever.
@@ -179,8 +177,8 @@ func (t *transfer) canContinueFrom(s *message.State) bool {
 	}
 }
 
-// mayExceed reports whether a state that is newer than the certificate is acceptable. At the end of an epoch,
-// replicas of earlier releases save their state before they vote for it. If they all restart at that point, none of
+// mayExceed reports whether a state that is newer than the certificate is acceptable. Old data may hold a state from
+// the end of an epoch that was saved before its replica voted for it. If all replicas restart with such data, none of
 // them has the certified state any more, and certifying the later state may require this replica's vote.
 func (t *transfer) mayExceed(s *message.State) bool {
 	return t.e.saver != nil && t.e.tick-t.since >= preferSharedTicks &&

@@ -56,7 +56,7 @@ func (f *falseState) Send(l *Liar, to int, m message.Message) []Outgoing {
 func (l *Liar) falseManifest(m *message.Manifest) *message.Manifest {
 	x := *m
 	s := &x.State
-	switch l.Rand.IntN(6) {
+	switch l.Rand.IntN(5) {
 	case 0:
 		s.AppRoot = l.invented(s.N)
 	case 1: // Claim a different configuration.
@@ -68,8 +68,6 @@ func (l *Liar) falseManifest(m *message.Manifest) *message.Manifest {
 		s.N += l.Plan.Interval
 	case 4:
 		s.N = 0
-	case 5: // Behave like an older release.
-		x.Differences = false
 	}
 	return &x
 }
