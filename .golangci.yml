@@ -74,7 +74,7 @@ linters:
       - path: internal/protocol/rules/(v0/)?texts\.go|server/sim/mutate/mutations.*\.go # frozen texts, and quotations of source lines
         linters: [lll]
       # Package private reaches these embedded fields through an unexported method.
-      - text: '(options|client|session|expiry|meter|keys|dates)Part is unused'
+      - text: '(options|client|session|expiry|meter|keys)Part is unused'
         linters: [unused]
       - path-except: server/consensus/
         linters: [forbidigo]

@@ -8,6 +8,9 @@ const MaxReplicas = 64
 // MaxClients is the maximum value of the max_clients setting.
 const MaxClients = 1_000_000
 
+// PreviousRelease is the oldest release that is supported beside this one. An older cluster is upgraded through it.
+const PreviousRelease = "0.11"
+
 // M is the maximum number of distinct fresh digests that a replica accepts for one sequence number (protocol.md
 // section 7.4).
 const M = 2

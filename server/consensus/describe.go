@@ -54,8 +54,8 @@ func Describe(m message.Message) string {
 	case *message.FetchViewChange:
 		return fmt.Sprintf("fetch-view-change v%d by=%d %s", m.View, m.Ref.Replica, m.Ref.Digest)
 	case *message.Pace:
-		return fmt.Sprintf("pace v%d ask=%t echo=%t proposed=%d reach=%d trial=%d padding=%d slow=%t",
-			m.View, m.Ask != 0, m.Echo != 0, m.Proposed, m.Reach, m.Trial, len(m.Padding), m.Slow)
+		return fmt.Sprintf("pace v%d ask=%t echo=%t reach=%d trial=%d padding=%d slow=%t",
+			m.View, m.Ask != 0, m.Echo != 0, m.Reach, m.Trial, len(m.Padding), m.Slow)
 	default:
 		return fmt.Sprintf("%T", m)
 	}

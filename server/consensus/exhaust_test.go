@@ -49,11 +49,8 @@ func TestSection4_1_OneBacklogDoesNotKeepALargeGroupOut(t *testing.T) {
 	}
 }
 
-func TestSection8_2_ASlowPrimaryCannotPoseAsAnEarlierRelease(t *testing.T) {
+func TestSection8_2_ASlowPrimaryGainsNothingByOmittingItsStamps(t *testing.T) {
 	s := newSpread(t, 4, 2)
-	for _, n := range s.nodes {
-		n.Replica.c.RulesVersion = 1
-	}
 	s.slowFrom(func(e envelope) bool { return e.from == 0 })
 	s.rewrite = func(e *envelope) {
 		if m, ok := e.msg.(*message.Status); ok && e.from == 0 {

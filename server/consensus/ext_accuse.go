@@ -101,13 +101,9 @@ func (r *Replica) weighAccusations() {
 		r.broadcastPace(message.Pace{})
 	}
 
-	// Leaving the view cannot be undone, so it takes a quorum. Peers that run the earliest releases do not understand
-	// accusations, but follow f+1 view changes, so they count towards that quorum once f+1 replicas accuse.
+	// Leaving the view cannot be undone, so it takes a quorum.
 	standing := r.countAccusers(func(a accusation) bool { return a.stands && r.tick <= a.at+r.timeout()/2 })
-	deaf := r.countPeers(func(p *peer) bool {
-		return r.c.RulesVersion == 0 && p.takesPart() && !p.trip.Stamps() && p.accusation.gen == 0
-	})
-	if standing > r.f && standing+deaf >= r.q {
+	if standing >= r.q {
 		r.changeView(view+1, Joined)
 	}
 }

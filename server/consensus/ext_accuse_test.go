@@ -60,13 +60,14 @@ func TestSection7_2_ALateOrBadNewViewStrandsNobody(t *testing.T) {
 	l.want(l.hear(3, l.newView(1, set...)), "event view 1")
 }
 
-func TestSection7_2_NobodyWaitsForTheAccusationOfAnEarlierRelease(t *testing.T) {
+func TestSection7_2_APeerWithoutStampsCountsOnlyIfItAccuses(t *testing.T) {
 	l := newLab(t, 4, 2, nil)
 	l.alone = true
 	l.hear(3, &message.Status{Status: message.Normal})
 	l.watched(1)
 	l.wantNone(l.ticks(300), "view-change")
-	l.want(l.hear(1, &message.Pace{Slow: true}), "send all: view-change v1")
+	l.wantNone(l.hear(1, &message.Pace{Slow: true}), "view-change")
+	l.want(l.hear(3, &message.Pace{Slow: true}), "send all: view-change v1")
 }
 
 func TestSection7_2_AnAnnouncedBatchExtendsTheDeadlineByABoundedTime(t *testing.T) {

@@ -176,7 +176,7 @@ func (r *Replica) startTrial() {
 	}
 
 	for _, i := range r.members {
-		if r.understandsPace(i) && i != r.primary() {
+		if r.isOtherVoter(i) && i != r.primary() {
 			r.askForPadding(i, flow.FirstTransfer)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 // its own that changes nothing. No batch that was committed earlier can contain it, so the state that follows the
 // barrier is recent enough for every read that had arrived before the barrier was sent. [differs]
 
-// barrierIncarnation marks a request to rejoin as a barrier. Earlier releases order such a request too. It has no
-// effect, because incarnations are granted in sequence, with a pause that puts this one centuries away.
+// barrierIncarnation marks a request to rejoin as a barrier. Such a request has no effect, because incarnations are
+// granted in sequence, with a pause that puts this one centuries away.
 const barrierIncarnation = math.MaxUint32
 
 // barriers is the state of this process's barriers, which are numbered from 1.
@@ -51,7 +51,7 @@ func (r *Replica) sendBarrier() {
 	}
 
 	pending := b.latest != nil && b.latest.open > 0
-	if pending || !r.peersKnowBarriers() || !b.pauses.Allow(r.tick, r.c.RetryFirst) {
+	if pending || !b.pauses.Allow(r.tick, r.c.RetryFirst) {
 		return
 	}
 
@@ -65,12 +65,6 @@ func (r *Replica) sendBarrier() {
 	b.latest.urgent = true
 	b.latest.urgentAt = r.tick
 	r.announce(b.latest)
-}
-
-// peersKnowBarriers reports whether no voter runs one of the earliest releases, which reject requests to rejoin. Those
-// know only version 0 of the rules, so above that version a faulty peer cannot pose as one.
-func (r *Replica) peersKnowBarriers() bool {
-	return r.c.RulesVersion > 0 || r.countPeers(func(p *peer) bool { return p.takesPart() && !p.status.Rejoins }) == 0
 }
 
 // signBarrier returns the barrier with the given number. Its nonce depends on that of the process, so a barrier from

@@ -63,7 +63,7 @@ func TestSection5_6_ALaterIncarnationThatLostVotesAsksToRejoin(t *testing.T) {
 	r := restoreFrom(t, Restored{N: 64},
 		Record{Kind: RecRejoin, View: 7}, Record{Kind: RecEpoch, N: 64, View: 1, Replica: 1, Selected: true, Msg: startOf(7)})
 	var out Effects
-	hear(r, message.Status{Status: message.Normal, Rejoins: true, HighestVote: message.PQ{N: 65, View: 401}}, &out)
+	hear(r, message.Status{Status: message.Normal, HighestVote: message.PQ{N: 65, View: 401}}, &out)
 	if r.status != message.Learner {
 		t.Fatalf("the status is %s, want learner", r.status)
 	}

@@ -4,31 +4,25 @@ import "github.com/pbft-go/pbft/server/message"
 
 // This file sends and receives Pace messages, which carry accusations, the backups' reach, and trials of the links.
 
-// understandsPace reports whether replica i is a voting peer that runs a release with Pace messages. Such a peer
-// stamps its Status messages. Earlier releases know only version 0 of the rules, so above that version every voter
-// qualifies.
-func (r *Replica) understandsPace(i int) bool {
-	return i != int(r.c.Self) && r.peers[i].votes && (r.peers[i].trip.Stamps() || r.c.RulesVersion > 0)
-}
+// isOtherVoter reports whether replica i is a peer that has a vote.
+func (r *Replica) isOtherVoter(i int) bool { return i != int(r.c.Self) && r.peers[i].votes }
 
 // sendPace adds this replica's current opinion of the primary to m, and sends it.
 func (r *Replica) sendPace(to int, m message.Pace) {
 	m.View = r.views.asked
 	m.Slow = r.takesPart() && r.accuses()
 
-	if r.normal() && r.isPrimary() {
-		m.Proposed = r.lastProposed // Earlier releases time the arrival of these proposals.
-	} else {
+	if leads := r.normal() && r.isPrimary(); !leads {
 		m.Reach, _ = r.measuredReach()
 	}
 
 	r.send(to, &m)
 }
 
-// broadcastPace sends m to every voting peer that understands it.
+// broadcastPace sends m to every voting peer.
 func (r *Replica) broadcastPace(m message.Pace) {
 	for _, i := range r.members {
-		if r.understandsPace(i) {
+		if r.isOtherVoter(i) {
 			r.sendPace(i, m)
 		}
 	}
@@ -39,13 +33,8 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 	sender := int(from)
 	peer := &r.peers[from].pace
 
-	// Earlier releases send queries outside trials too, and accuse a primary that does not answer them.
-	switch {
-	case m.Ask == 0 || !r.hasVote(r.c.Self):
-	case m.Trial > 0:
+	if m.Ask != 0 && m.Trial > 0 && r.hasVote(r.c.Self) {
 		r.answerTrial(sender, m)
-	default:
-		r.sendPace(sender, message.Pace{Echo: m.Ask})
 	}
 
 	// Each Pace replaces the peer's previous opinion, so one without an accusation is a withdrawal. An answer with

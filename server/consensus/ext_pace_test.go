@@ -3,7 +3,6 @@ package consensus
 import (
 	"fmt"
 	"math"
-	"slices"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -123,31 +122,6 @@ func TestSection8_2_AnIdleClusterSendsNoPaceAndWritesNothing(t *testing.T) {
 	}
 }
 
-// Earlier releases time the answers to their queries and the proposals that those name, and rely on the backups' reach.
-func TestSection8_2_TheProbesOfEarlierReleasesAreAnsweredInFull(t *testing.T) {
-	s := newSpread(t, 4, 5)
-	s.run(320, true)
-
-	answers := map[int]message.Pace{}
-	s.rewrite = func(e *envelope) {
-		if m, ok := e.msg.(*message.Pace); ok && m.Echo == 7 {
-			answers[e.from] = *m
-		}
-	}
-	for _, n := range s.nodes[:2] {
-		n.step(Input{Kind: InMessage, From: 3, Msg: &message.Pace{Ask: 7}})
-		n.flush()
-	}
-	s.run(1, false)
-
-	if got, want := answers[0].Proposed, s.nodes[0].lastProposed; got != want {
-		t.Errorf("the primary names proposal %d, want %d", got, want)
-	}
-	if got := answers[1].Reach / fine; got < 15 || got > 17 {
-		t.Errorf("the backup reports a reach of %d ticks, want about one and a half round trips of 10", got)
-	}
-}
-
 func TestSection8_2_ASlowPrimaryIsReplacedWhileABackupIsDown(t *testing.T) {
 	s := newSpread(t, 4, 2)
 	s.run(300, true)
@@ -208,27 +182,6 @@ func TestSection8_2_ALiarCannotStrandAnAccuser(t *testing.T) {
 	}
 	s.run(1200, true)
 	s.wantView(0)
-}
-
-func TestSection8_2_ReplicasOfAnEarlierReleaseGetNoPaceAndAreNotDeposed(t *testing.T) {
-	for _, old := range [][]int{{0}, {0, 1}, {2}, {2, 3}, {1, 2, 3}} {
-		s := newSpread(t, 4, 2)
-		s.rewrite = func(e *envelope) {
-			switch m := e.msg.(type) {
-			case *message.Status:
-				if slices.Contains(old, e.from) || slices.Contains(old, e.to) {
-					plain := *m
-					plain.Stamp, plain.Echo, e.msg = 0, 0, &plain
-				}
-			case *message.Pace:
-				if slices.Contains(old, e.to) {
-					t.Fatalf("replica %d was sent a Pace, although it runs an earlier release", e.to)
-				}
-			}
-		}
-		s.run(800, true)
-		s.wantView(0)
-	}
 }
 
 func TestSection8_2_ViewChangesStopEvenIfEveryPrimaryIsSlow(t *testing.T) {

@@ -65,11 +65,10 @@ func (r *Replica) askToRejoin() {
 	r.post(Send{To: Everyone, Msg: &message.Relay{Group: g, Watch: true}, After: r.rejoin.recorded})
 }
 
-// othersCanOrder reports whether a quorum of other replicas is voting and understands requests to rejoin, which
-// older releases treat as invalid. If too many replicas have lost their data, it reports that once in a status
-// event.
+// othersCanOrder reports whether a quorum of other replicas is voting. If too many replicas have lost their data, it
+// reports that once in a status event.
 func (r *Replica) othersCanOrder() bool {
-	able := r.countPeers(func(p *peer) bool { return p.status.Rejoins && p.takesPart() })
+	able := r.countPeers((*peer).takesPart)
 	lost := 1 + r.countPeers(func(p *peer) bool { return p.status.Status == message.Learner })
 
 	if r.hasVote(r.c.Self) && lost > r.f && able < r.q && !r.restart.tooMany {

@@ -39,7 +39,7 @@ func TestSection5_6_OnlyTheNonceMustBeDurable(t *testing.T) {
 			r.Step(&Input{Kind: InStart}, &out)
 			for i := range message.ReplicaID(4) {
 				if i != 1 {
-					r.Step(&Input{Kind: InMessage, From: i, Msg: &message.Status{Status: message.Normal, Rejoins: true}}, &out)
+					r.Step(&Input{Kind: InMessage, From: i, Msg: &message.Status{Status: message.Normal}}, &out)
 				}
 			}
 			asked := false
@@ -59,6 +59,24 @@ func TestSection5_6_OnlyTheNonceMustBeDurable(t *testing.T) {
 				t.Error("the replica did not ask to rejoin")
 			}
 		})
+	}
+}
+
+func TestAStatusTellsThePreviousReleaseThatItMayAskToRejoin(t *testing.T) {
+	s := newSpread(t, 4, 2)
+	statuses := 0
+	s.rewrite = func(e *envelope) {
+		if m, ok := e.msg.(*message.Status); ok {
+			statuses++
+			if !m.Rejoins {
+				t.Errorf("replica %d has not set Rejoins", e.from)
+			}
+		}
+	}
+
+	s.run(600, false)
+	if statuses == 0 {
+		t.Error("no replica has sent its status")
 	}
 }
 

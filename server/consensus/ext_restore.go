@@ -112,7 +112,7 @@ func (y *Recovery) takeEpoch(rec *Record) error {
 func (y *Recovery) isOver(epoch uint64) bool { return y.r.epoch.began != nil && epoch < y.r.c.Epoch }
 
 // SavedRecord returns a record stating that the state at n is on the disk of replica self, so that the log up to n
-// may be discarded. It takes the form of a RecSeen for the replica itself, which older releases ignore.
+// may be discarded. It takes the form of a RecSeen for the replica itself.
 func SavedRecord(self message.ReplicaID, n uint64) Record {
 	return Record{Kind: RecSeen, Replica: self, N: n}
 }

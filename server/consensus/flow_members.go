@@ -16,9 +16,6 @@ const (
 	// These are the numbers of one signer's requests that may arrive at once, from the signer and from each other peer.
 	directBurst    = 32
 	forwardedBurst = 1024
-
-	// forwardsLimitedSince is the first version of the rules under which every correct backup limits what it takes.
-	forwardsLimitedSince = 6
 )
 
 // A memberRoute is one way in which the requests of a replica arrive.
@@ -46,7 +43,7 @@ func (r *Replica) admitsRelay(from message.ReplicaID, g *request.GroupView) bool
 		ok = r.takeMemberQuota(route, r.c.RetryFirst*4/5, directBurst) // This is a little more than barriers need.
 	case leads:
 		// A backup may repeat a request that has just been executed here, so it is allowed four copies of each.
-		ok = r.c.RulesVersion < forwardsLimitedSince || r.takeMemberQuota(route, r.c.RetryFirst/5, forwardedBurst)
+		ok = r.takeMemberQuota(route, r.c.RetryFirst/5, forwardedBurst)
 	default:
 		return false // A correct signer sends its request to all replicas itself.
 	}

@@ -249,8 +249,8 @@ func TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState(t *tes
 	}
 }
 
-// TestSection5_6_ALapsedReplicaCountsItselfOnlyInAClusterThatHasRun has peers that vote, as those of earlier releases
-// do once they have counted this replica's answer.
+// TestSection5_6_ALapsedReplicaCountsItselfOnlyInAClusterThatHasRun has peers that vote although they may not be a
+// quorum.
 func TestSection5_6_ALapsedReplicaCountsItselfOnlyInAClusterThatHasRun(t *testing.T) {
 	for name, tt := range map[string]struct {
 		idle, executing []message.ReplicaID

@@ -106,7 +106,7 @@ func (d *decider) decideAs(want crypto.Digest) (*decision, error) {
 		return x, err
 	}
 
-	// The primary may run an earlier release. Accepting its decision is safe, because the versions differ only in how
+	// An old log may hold a decision of the first version. Accepting it is safe, because the versions differ only in how
 	// many numbers they fill with null batches, at none of which anything can have been committed.
 	d.firstVersion = true
 	x, err = d.decide()

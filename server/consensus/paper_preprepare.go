@@ -45,7 +45,7 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 		return OK // A correct replica, possibly this one, has already checked it.
 	case r.c.RulesVersion < 3 && slices.ContainsFunc(b.Groups, request.NeedsRules3),
 		slices.ContainsFunc(b.Groups, r.misusesRescue):
-		return BadBatch // Replicas of earlier releases could not parse it.
+		return BadBatch // These rules do not have the operation, so the other backups refuse it too.
 	case !r.acceptsTime(b.Header.WallUS) && !r.wasTimely(s, b):
 		return ClockSkew // rule 7
 	case s.countFresh() >= protocol.M:

@@ -91,7 +91,7 @@ func (r *Replica) fitsBatch(g *request.GroupView) bool {
 }
 
 // misusesRescue reports whether g holds a rescue operation that its signer is not allowed to submit under the current
-// rules, because it would leave the replicas of earlier releases behind.
+// rules. Every replica must judge this alike, or a correct primary could propose what its backups refuse.
 func (r *Replica) misusesRescue(g request.GroupView) bool {
 	return r.c.RulesVersion < 3 && g.MisusesRescue(r.c.Admins, r.c.AdminQuorum <= 1)
 }

@@ -61,7 +61,7 @@ func (s *Server) findPageEnd(ctx context.Context, q *message.FetchSignature, fai
 		if failure == nil {
 			s.holdQuestion(ctx, replica, wanted, from)
 		} else if errors.Is(failure, errNoAgreement) && q.Batch > 0 {
-			// The peers may not have watched the prefix for as long, or may run release 0.8.
+			// The peers may not have watched the prefix for as long.
 			replica.Shorten(wanted)
 		}
 		end, err = replica.PageEnd(ctx, wanted, from)

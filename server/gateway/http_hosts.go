@@ -135,10 +135,10 @@ func (s *Server) checkSite(r *http.Request) error {
 		return nil
 	}
 
-	// Released programs call a replica by whatever name their own file has, either with TLS or with a POST to one of
+	// Our own clients call a replica by whatever name their file has, either with TLS or with a POST to one of
 	// these two paths. In both cases a browser adds one of these headers, which a page can neither change nor remove.
-	released := s.o.Key != nil || r.URL.Path == "/request" || r.URL.Path == "/view_change_request"
-	if released && r.Header["Origin"] == nil && r.Header["Sec-Fetch-Site"] == nil {
+	anyName := s.o.Key != nil || r.URL.Path == "/request" || r.URL.Path == "/view_change_request"
+	if anyName && r.Header["Origin"] == nil && r.Header["Sec-Fetch-Site"] == nil {
 		return nil
 	}
 

@@ -57,15 +57,13 @@ func (g *signing) askEarly(ctx context.Context, o *order) {
 	}
 
 	members := *g.s.members.Load()
-	willing := slices.DeleteFunc(g.writeSigners.order(members, g.s.index), func(peer int) bool {
-		return g.refusesEarly[peer].Load()
-	})
+	signers := g.writeSigners.order(members, g.s.index)
 
 	early.mu.Lock()
 	defer early.mu.Unlock()
 	for _, subject := range early.subjects {
 		p := g.newPoll(false)
-		p.early = &round{question: earlyQuestionAbout(o, subject), spared: willing}
+		p.early = &round{question: earlyQuestionAbout(o, subject), spared: signers}
 		p.early.question.ID = p.newID()
 		p.ask(p.early, g.peersNeeded(members))
 		early.polls = append(early.polls, p)
@@ -134,10 +132,8 @@ func (p *poll) hearEarly(m *peerSignature) {
 	p.early.open = p.early.open.Without(m.peer)
 	m.early = true
 
-	// Only an earlier release refuses. It charges the question to the same budget as those that writes depend on.
 	if m.isBlank() {
-		p.g.refusesEarly[m.peer].Store(true)
-		return
+		return // A refusal says nothing about the question that follows.
 	}
 
 	if first := p.rounds[0]; p.continuesEarly(first) {

@@ -231,8 +231,8 @@ func TestNoEarlyQuestionIsAskedNearby(t *testing.T) {
 	})
 }
 
-// asRelease10 has an early question answered at once, as a usual one about batch 0.
-func asRelease10(q *message.FetchSignature) bool {
+// answerAtOnce has an early question answered at once, as a usual one about batch 0.
+func answerAtOnce(q *message.FetchSignature) bool {
 	q.Index = 0
 	return true
 }
@@ -240,10 +240,10 @@ func asRelease10(q *message.FetchSignature) bool {
 func TestAPeerThatIgnoresOrRefusesEarlyQuestionsDelaysNoWrite(t *testing.T) {
 	for name, treat := range map[string]func(*message.FetchSignature) bool{
 		"ignores": func(*message.FetchSignature) bool { return false },
-		"refuses": asRelease10,
+		"refuses": answerAtOnce,
 		"refuses late": func(q *message.FetchSignature) bool {
 			time.Sleep(2 * oneWay)
-			return asRelease10(q)
+			return answerAtOnce(q)
 		},
 	} {
 		for _, wait := range []time.Duration{0, oneWay} {
@@ -264,24 +264,6 @@ func TestAPeerThatIgnoresOrRefusesEarlyQuestionsDelaysNoWrite(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestAPeerThatRefusesGetsNoEarlyQuestionsUntilItHasANewLink(t *testing.T) {
-	testport.Bubble(t, func(t *testing.T) {
-		all := settledSites(t, 4)
-		all[1].treat = asRelease10
-		all[0].write(t, 0)
-		all[1].treat = nil
-		if took := all[0].write(t, 0); took != 4*oneWay+ms {
-			t.Errorf("a write took %v, want the early signature of the second peer", took)
-		}
-
-		all[0].linked(1)
-		if took := all[0].write(t, 0); took != 4*oneWay {
-			t.Errorf("a write took %v, want the early signature of the first peer", took)
-		}
-		tally(all)
-	})
 }
 
 func TestAFalseEarlySignatureDoesNotCountAndBecomesEvidence(t *testing.T) {

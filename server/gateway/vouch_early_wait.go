@@ -173,7 +173,7 @@ func (g *signing) executed(client string, results []request.Result) {
 	for peer, room := range g.rooms[:len(g.s.config().Nodes)] {
 		for _, q := range room.release(client, results) {
 			g.drafter.Draft(peer, &q.FetchSignature, func(d *backend.Draft) {
-				if d.Err == nil { // The peer would take a refusal for the sign of an earlier release.
+				if d.Err == nil { // After a refusal, release 0.11 would send no more early questions.
 					q.signed.Store(q.Batch)
 					go g.reply(peer, q.ID, d)
 				}
@@ -182,8 +182,5 @@ func (g *signing) executed(client string, results []request.Result) {
 	}
 }
 
-// linked starts afresh with a peer. It may have been upgraded, and the old link may have lost early signatures.
-func (g *signing) linked(peer int) {
-	g.refusesEarly[peer].Store(false)
-	g.rooms[peer].clear()
-}
+// linked starts afresh with a peer, because the old link may have lost early signatures.
+func (g *signing) linked(peer int) { g.rooms[peer].clear() }

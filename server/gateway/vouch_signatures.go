@@ -34,8 +34,7 @@ type signing struct {
 	peers   [protocol.MaxReplicas]*rate.Limiter
 	awaited sync.Map // awaited maps the peerQuestion of each open question to a chan peerSignature.
 
-	rooms        [protocol.MaxReplicas]*waitingRoom
-	refusesEarly [protocol.MaxReplicas]atomic.Bool // refusesEarly marks the peers that get no early questions.
+	rooms [protocol.MaxReplicas]*waitingRoom
 
 	writeSigners *signerRanking
 	pageSigners  *signerRanking

@@ -19,7 +19,7 @@ import (
 // maxProofs, it bounds the number of open questions that a silent peer can cause.
 const stragglerWait = time.Second
 
-var errFewSigners = errors.New("too few replicas sign its answer: they are down, behind, or run an earlier release")
+var errFewSigners = errors.New("too few replicas sign its answer: they are down or behind")
 
 // A poll gathers the signatures for one caller's question, in at most proofAttempts rounds. A signature covers the
 // caller's nonce and not the round, so it also counts in every later round in which this replica has the same answer.

@@ -160,7 +160,7 @@ type Status struct {
 	WantStatus bool
 	// Probe asks the primary to propose a batch, even an empty one.
 	Probe bool
-	// Rejoins is set if the sender supports requests to rejoin.
+	// Rejoins is always set, because release 0.11 otherwise does not count on the sender to order a request to rejoin.
 	Rejoins bool
 	// Patient is set if the sender expects to commit early, so that the receiver may briefly hold its Commits back.
 	Patient bool
@@ -175,12 +175,12 @@ type Status struct {
 	// Stalled is set if the sender votes, but fails to execute.
 	Stalled bool
 
-	// Stamp is the sender's current tick plus one. Earlier releases, which do not understand Pace either, send 0.
+	// Stamp is the sender's current tick plus one.
 	Stamp uint64
 	// Echo is the last Stamp from the receiver plus the number of ticks since that Stamp arrived, or 0 if there was none.
 	// The receiver uses it to measure the round-trip time.
 	Echo uint64
-	// WallUS is the sender's clock in microseconds since 1970, or 0 if it runs an earlier release.
+	// WallUS is the sender's clock in microseconds since 1970.
 	WallUS int64
 }
 
@@ -262,8 +262,7 @@ type FetchManifest struct {
 // does not have the requested state and offers this one instead.
 type Manifest struct {
 	State State
-	// Differences is set if the sender understands the Prints and Since fields of queries. An older version would reject
-	// queries that these fields make too long.
+	// Differences is always set, because release 0.11 otherwise asks the sender only for whole pieces.
 	Differences bool
 }
 

@@ -62,7 +62,7 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 }
 
 // CheckGroup is like the function [CheckGroup], but also refuses programs and reads unless the cluster has them.
-// Earlier releases do not accept these, so any cluster that might include one must find them just as invalid.
+// Earlier versions of the rules do not have these, and all replicas must find the same groups invalid.
 func (l Limits) CheckGroup(g *request.GroupView) error {
 	if err := CheckGroup(g, l.Signed); err != nil {
 		return err

@@ -80,7 +80,7 @@ func (b served) PageEnd(ctx context.Context, s feed.Selection, from feed.Positio
 }
 
 // plainPage returns a page that ends no later than batch last, and reports false if there is none yet. Where it ends
-// depends only on the whole feed, as it does in release 0.8. It runs on the executor.
+// depends only on the whole feed. It runs on the executor.
 func (x *executor) plainPage(p pageName, last uint64) (feed.Page, bool) {
 	e := x.Engine
 	last = min(last, e.LastExecuted())

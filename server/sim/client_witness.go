@@ -20,8 +20,8 @@ type witnessing struct {
 
 func duration(us int64) time.Duration { return time.Duration(us) * time.Microsecond }
 
-// bringsWitnesses reports whether the client behaves like today's Go client. With even seeds, it behaves like those of
-// earlier releases, which involve the backups only when they retry.
+// bringsWitnesses reports whether the client behaves like today's Go client. With even seeds, it is a simpler one,
+// which involves the backups only when it retries.
 func (c *client) bringsWitnesses() bool {
 	return c.plan.Mode == ModeStream && c.w.plan.Seed%2 == 1 && c.w.plan.N > 1
 }

@@ -74,7 +74,6 @@ func (falsePace) Send(l *Liar, to int, m message.Message) []Outgoing {
 		lie := *x
 		lie.View = wild(x.View)
 		lie.Reach = wild(x.Reach)
-		lie.Proposed = wild(x.Proposed)
 		lie.Slow = l.Rand.IntN(2) == 0
 		lie.Ask = wild(x.Ask)
 		lie.Echo = wild(x.Echo)

@@ -206,9 +206,8 @@ func (h loopEnv) Note(e *consensus.Event) {
 	}
 }
 
-// leaveHastily makes an accuser leave its view at once, as those of earlier releases do, by telling it that
-// everybody agrees. Safety must not depend on replicas leaving together, and they would otherwise seldom do anything
-// else.
+// leaveHastily makes an accuser leave its view at once, by telling it that everybody agrees. Safety must not
+// depend on replicas leaving together, and they would otherwise seldom do anything else.
 func (h *host) leaveHastily(view uint64) {
 	w := h.w
 	p := h.w.plan

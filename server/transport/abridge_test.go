@@ -50,15 +50,14 @@ type tap struct {
 	call stream
 }
 
-// newTap connects with the hello of this release, or with that of an earlier one.
-func newTap(t *testing.T, n int, earlier bool) *tap {
+// newTap connects to a node in a cluster of n.
+func newTap(t *testing.T, n int) *tap {
 	nd := cluster(t, 1, sized(t, n))[0]
 	h, err := parseHello(nd.epoch.Load().hellos[1])
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.Index, h.To, h.Rebuilds = 1, 0, h.GetRebuilds() && !earlier
-	h.Dates = h.GetDates() && !earlier
+	h.Index, h.To = 1, 0
 	s := dialStranger(t, nd.addr)
 	return &tap{s, nd, s.connect(false, h)}
 }
@@ -102,7 +101,7 @@ func (p *tap) broadcast(m message.Message) *pbftv1.PeerMessage {
 func TestTheSizeOfAViewChangeDoesNotGrowWithTheCluster(t *testing.T) {
 	size := func(n int) int {
 		m := certifiedChange(n, 1)
-		short, receiver := newTap(t, n, false).broadcast(m), newTap(t, n, false)
+		short, receiver := newTap(t, n).broadcast(m), newTap(t, n)
 		receiver.broadcast(&m.Certificate.Votes[0])
 		for _, v := range m.Certificate.Votes[1:] {
 			receiver.exchange(toWire(&v))
@@ -118,20 +117,15 @@ func TestTheSizeOfAViewChangeDoesNotGrowWithTheCluster(t *testing.T) {
 	}
 }
 
-func TestSmallClustersAndEarlierReleasesGetWholeViewChanges(t *testing.T) {
+func TestSmallClustersGetWholeViewChanges(t *testing.T) {
 	m := certifiedChange(13, 1)
-	for name, got := range map[string]*pbftv1.PeerMessage{
-		"12 replicas":        newTap(t, 12, false).broadcast(m),
-		"an earlier release": newTap(t, 13, true).broadcast(m),
-	} {
-		if !proto.Equal(got, toWire(m)) {
-			t.Errorf("%s: got %v, want the whole view change", name, got)
-		}
+	if got := newTap(t, 12).broadcast(m); !proto.Equal(got, toWire(m)) {
+		t.Errorf("got %v, want the whole view change", got)
 	}
 }
 
 func TestAResentViewChangeIsAbridgedButAForwardedOneIsNot(t *testing.T) {
-	p := newTap(t, 13, false)
+	p := newTap(t, 13)
 	p.node.Send(1, certifiedChange(13, 1), testViewChange())
 	if _, sent := p.exchange(); sent[0].GetAbridgedViewChange() == nil || sent[1].GetViewChange() == nil {
 		t.Errorf("got %v, want an abridged view change and a whole one", sent)
@@ -165,7 +159,7 @@ func TestAReceiverThatLacksAVoteGetsTheWholeViewChangeAndBlamesNobody(t *testing
 }
 
 func TestEachWholeViewChangeTakesOneRoundTripAndIsSentOnlyOnce(t *testing.T) {
-	sender, receiver := newTap(t, 13, false), newTap(t, 13, false)
+	sender, receiver := newTap(t, 13), newTap(t, 13)
 	first, second := certifiedChange(13, 1), certifiedChange(13, 2)
 	_, requests := receiver.exchange(sender.broadcast(first), sender.broadcast(second))
 	_, answers := sender.exchange(slices.Repeat(requests, 50)...)
@@ -178,7 +172,7 @@ func TestEachWholeViewChangeTakesOneRoundTripAndIsSentOnlyOnce(t *testing.T) {
 }
 
 func TestARebuiltViewChangeIsVerified(t *testing.T) {
-	p, m := newTap(t, 13, false), certifiedChange(13, 1)
+	p, m := newTap(t, 13), certifiedChange(13, 1)
 	m.Signature[0]++
 	if got, _ := p.exchange(p.broadcast(m)); len(got) > 0 || p.node.Peers()[0].Reasons[BadSignature] != 1 {
 		t.Errorf("a forged view change was not refused: got %v and %+v", got, p.node.Peers()[0])
@@ -186,7 +180,7 @@ func TestARebuiltViewChangeIsVerified(t *testing.T) {
 }
 
 func TestAPeerPaysForTheVotesThatAreRebuiltForIt(t *testing.T) {
-	p, m := newTap(t, 31, false), certifiedChange(31, 1)
+	p, m := newTap(t, 31), certifiedChange(31, 1)
 	p.node.peers[1].work.SetLimit(0)
 	most := workBurst / len(m.Certificate.Votes)
 	got, _ := p.exchange(slices.Repeat([]*pbftv1.PeerMessage{p.broadcast(m)}, 2*most)...)
@@ -196,7 +190,7 @@ func TestAPeerPaysForTheVotesThatAreRebuiltForIt(t *testing.T) {
 }
 
 func TestAPeerCanEvictOnlyItsOwnVotes(t *testing.T) {
-	p, m := newTap(t, 13, false), certifiedChange(13, 1)
+	p, m := newTap(t, 13), certifiedChange(13, 1)
 	p.exchange(toWire(&message.StableCertificate{Certificate: m.Certificate}))
 	for i := range uint64(votesKept) {
 		own, replayed, forged := voteAt(1, m.H+1+i, "own"), voteAt(2, i, "old"), voteAt(1, m.H+1+i, "forged")

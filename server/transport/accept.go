@@ -118,6 +118,11 @@ func (t *Transport) identify(s stream, e *epoch) (*peer, error) {
 			p.index, wait.Round(time.Millisecond))
 	}
 
+	// An old peer gets no hello, because it would take that for a link, and report only that the link has broken.
+	if err := t.checkRelease(h); err != nil {
+		return p, err
+	}
+
 	if err := t.checkAgreement(e, h, p.index); err != nil {
 		// Send our hello anyway: the caller may be the misconfigured one, or the one that is
 		// behind, and needs our values.

@@ -249,7 +249,7 @@ func largestMessages() []message.Message {
 			Subject: message.HistoryMarks, Last: top, Offset: top, Data: make([]byte, message.MaxHistory), More: true,
 		},
 		&message.Pace{
-			View: top, Slow: true, Reach: top, Ask: top, Trial: message.MaxPadding, Echo: top, Proposed: top,
+			View: top, Slow: true, Reach: top, Ask: top, Trial: message.MaxPadding, Echo: top,
 			Padding: make([]byte, message.MaxPadding),
 		},
 		&message.Read{Owner: client, ID: top, Nonce: top, Op: make([]byte, message.MaxReadBytes), RollCall: true},

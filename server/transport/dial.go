@@ -100,7 +100,8 @@ func (p *peer) noLink(msg string, where slog.Attr, err error) {
 	switch {
 	case unavailable(err):
 		p.links.say(p.t.log, slog.LevelInfo, msg, args...)
-	case status.Code(err) == codes.InvalidArgument: // No correct replica sends an invalid hello.
+	case errors.As(err, new(tooOldError)), // This does not pass until an operator acts.
+		status.Code(err) == codes.InvalidArgument: // No correct replica sends an invalid hello.
 		p.links.say(p.t.log, slog.LevelWarn, msg, args...)
 	default:
 		p.links.warnIfLasting(p.t.log, msg, args...)

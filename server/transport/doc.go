@@ -15,7 +15,8 @@
 //
 // The files are organised as follows:
 //   - transport.go, peer.go, link.go: the main types.
-//   - dial.go, accept.go, hello.go, mismatch.go, sealed.go: establishing a link, and comparing configurations.
+//   - dial.go, accept.go, hello.go: establishing a link.
+//   - release.go, mismatch.go, sealed.go: refusing a peer for its release, its configuration or its seal.
 //   - forgotten.go: replacing a connection that a firewall has forgotten.
 //   - secure.go, conns.go: TLS, and the limits on connections to the peer port.
 //   - epoch.go, proofs.go, departed.go: changes of epoch, and the exchange of their proofs.

@@ -179,8 +179,8 @@ func (t *Transport) requireSameEpoch(e *epoch, from message.ReplicaID, theirs ui
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d is catching up from epoch %d",
 			from, theirs, t.self, own)
 	case theirs < own:
-		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one is in epoch %d; if the former "+
-			"does not catch up, check that its release supports epochs", from, theirs, own)
+		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and has yet to catch up with epoch %d",
+			from, theirs, own)
 	}
 	return nil
 }

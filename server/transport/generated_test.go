@@ -90,7 +90,7 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 	case *message.Pace:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Pace{Pace: &pbftv1.Pace{
 			View: m.View, Slow: m.Slow, Reach: m.Reach, Ask: m.Ask, Trial: m.Trial,
-			Echo: m.Echo, Proposed: m.Proposed, Padding: m.Padding, Sending: m.Sending,
+			Echo: m.Echo, Padding: m.Padding, Sending: m.Sending,
 		}}}
 	case *message.FetchReply:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchReply{

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -33,7 +32,7 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 		To:           uint32(to),
 		ConfigDigest: digest[:],
 
-		// A peer sends the corresponding messages only if these are set, because earlier releases do not know them.
+		// Release 0.11 sends the corresponding messages only if these are set.
 		Vouches: true,
 		Refills: true,
 		Signs:   true,
@@ -140,6 +139,9 @@ func (t *Transport) checkAnswer(e *epoch, h *pbftv1.Hello, want message.ReplicaI
 		return status.Errorf(codes.PermissionDenied,
 			"replica %d answered instead of replica %d: their hosts or peer ports are mixed up", h.GetIndex(), want)
 	}
+	if err := t.checkRelease(h); err != nil {
+		return err
+	}
 	return t.checkAgreement(e, h, want)
 }
 
@@ -168,7 +170,7 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 	d := crypto.Digest(h.GetConfigDigest())
 	if d == t.digest {
 		t.mismatch.agrees(from)
-		t.peers[from].noteFeatures(h)
+		t.peers[from].rebuilds.Store(h.GetRebuilds())
 		return nil
 	}
 
@@ -184,25 +186,3 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, but that of replica %d is %s: %v",
 		from, d, t.self, t.digest, differing)
 }
-
-// noteFeatures records which optional messages the peer accepts, according to a valid hello.
-func (p *peer) noteFeatures(h *pbftv1.Hello) {
-	p.vouches.Store(h.GetVouches())
-	p.refills.Store(h.GetRefills())
-	p.signs.Store(h.GetSigns())
-	p.mirrors.Store(h.GetMirrors())
-	p.dates.Store(h.GetDates())
-	p.rebuilds.Store(h.GetRebuilds())
-}
-
-// Signs is like Vouches, for FetchSignature messages.
-func (t *Transport) Signs(peer int) bool { return t.Vouches(peer) && t.peers[peer].signs.Load() }
-
-// Mirrors is like Signs, for the subjects that mirrors use.
-func (t *Transport) Mirrors(peer int) bool { return t.Signs(peer) && t.peers[peer].mirrors.Load() }
-
-// datesPart gives this module the method dates.
-type datesPart = private.Part[func(peer int) bool]
-
-// dates is like Signs, for dated receipts.
-func (t *Transport) dates(peer int) bool { return t.Signs(peer) && t.peers[peer].dates.Load() }

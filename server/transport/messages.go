@@ -250,7 +250,6 @@ func pace(c *protobuf.Coder, m *message.Pace) {
 	protobuf.Int(c, 5, &m.Trial)
 	c.Check(m.Trial <= message.MaxPadding, "trial must be at most %d bytes, got %d", message.MaxPadding, m.Trial)
 	c.Fixed64(6, &m.Echo)
-	protobuf.Int(c, 7, &m.Proposed)
 	c.Bytes(8, &m.Padding)
 	c.Limit("padding", len(m.Padding), message.MaxPadding)
 	protobuf.Int(c, 9, &m.Sending)

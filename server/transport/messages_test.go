@@ -98,7 +98,7 @@ func everyMessage() []message.Message {
 		&message.FetchHistory{Subject: message.HistoryRecords, First: 3, Last: 90, Offset: 1 << 20, NoBodies: true},
 		&message.FetchHistory{Subject: message.HistoryMarks, First: 3, Last: 90, Digest: digestOf("marks")},
 		&message.HistoryAnswer{Subject: message.HistoryRecords, Last: 90, Offset: 1 << 20, Data: []byte("page"), More: true},
-		&message.Pace{Echo: 9, Proposed: 131, Padding: []byte("padding"), Sending: 1 << 20},
+		&message.Pace{Echo: 9, Padding: []byte("padding"), Sending: 1 << 20},
 		&message.Status{Status: message.Starting},
 		&message.Relay{Group: testGroup("carol", "op"), Watch: true},
 		&message.Relay{Group: testGroup("carol", ""), Answer: true},

@@ -42,6 +42,8 @@ type node struct {
 	gate   chan struct{} // if not nil, Receive blocks until it is closed
 	served chan error
 	epochs chan *message.EpochStart // receives the epochs that peers have proven; may be nil
+
+	beforeStart func() // beforeStart, if set, may alter the new transport.
 }
 
 func (n *node) Receive(from message.ReplicaID, _ uint64, msgs []message.Message, _ int) {
@@ -172,6 +174,9 @@ func serve(t testing.TB, i int, ln net.Listener, addrs []string, change ...func(
 	var err error
 	if n.Transport, err = New(o, n); err != nil {
 		t.Fatal(err)
+	}
+	if n.beforeStart != nil {
+		n.beforeStart()
 	}
 	go func() { n.served <- n.Serve(ln) }()
 	n.Start()

@@ -65,11 +65,6 @@ type peer struct {
 
 	link    atomic.Pointer[link] // the link on which messages are sent, or nil
 	epoch   atomic.Uint64        // the epoch in the peer's latest hello
-	vouches atomic.Bool          // whether the peer's latest valid hello announced support for vouchers
-	refills atomic.Bool          // likewise for FetchHistory
-	signs   atomic.Bool          // likewise for FetchSignature
-	mirrors atomic.Bool          // likewise for the subjects that mirrors use
-	dates   atomic.Bool          // likewise for dated receipts
 	dropped atomic.Uint64
 	work    *rate.Limiter // limits the rate at which the peer's signatures are verified
 

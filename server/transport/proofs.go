@@ -43,7 +43,7 @@ const (
 var errGap = errors.New("its proofs cannot be verified")
 
 // gapWarning tells the operator what to do if no peer has the proofs that this replica lacks, which can happen because
-// earlier releases kept only the latest one. A faulty peer can also trigger the warning, so it asks the operator to
+// old data holds only the latest one. A faulty peer can also trigger the warning, so it asks the operator to
 // check first.
 const gapWarning = "a peer's proofs of later epochs cannot be verified. " +
 	"If \"pbft status\" confirms that this replica stays behind, " +
@@ -155,7 +155,7 @@ func (t *Transport) followKeeper() {
 func (t *Transport) exchangeWith(index int) {
 	wantAll := !t.o.Cluster.Cluster().Chain().Complete()
 	for pause := exchangeFirst; wait.Sleep(t.ctx, pause); {
-		if t.linked(index) && !wantAll {
+		if t.Linked(index) && !wantAll {
 			pause = exchangeFirst
 			continue
 		}
@@ -163,7 +163,7 @@ func (t *Transport) exchangeWith(index int) {
 		pause = min(2*pause, redialMost)
 		for _, addr := range t.o.contacts(index) {
 			err := t.exchange(addr, wantAll)
-			if err == nil || status.Code(err) == codes.Unimplemented { // Earlier releases do not keep a chain.
+			if err == nil {
 				wantAll = false
 			}
 
@@ -190,7 +190,8 @@ func (o *Options) contacts(i int) (addrs []string) {
 	return addrs
 }
 
-func (t *Transport) linked(index int) bool {
+// Linked reports whether there is a link to a peer.
+func (t *Transport) Linked(index int) bool {
 	p := t.peerAt(index)
 	return p != nil && p.link.Load() != nil
 }
@@ -199,7 +200,7 @@ func (t *Transport) linked(index int) bool {
 // has been left behind, for example by a restore.
 func (t *Transport) linkedToQuorum() bool {
 	voters := t.o.Cluster.Cluster().Voters()
-	reachable := voters.Where(func(i int) bool { return i == int(t.self) || t.linked(i) })
+	reachable := voters.Where(func(i int) bool { return i == int(t.self) || t.Linked(i) })
 	return voters.Decide(reachable)
 }
 

@@ -103,8 +103,6 @@ type provisionalPart = private.Part[bool]
 //     There is no order between the two streams.
 //   - Every send queue is bounded, so a slow peer can neither block this replica nor exhaust its memory.
 type Transport struct {
-	datesPart
-
 	o       Options
 	h       Handler
 	log     *slog.Logger
@@ -181,7 +179,6 @@ func New(o Options, h Handler) (*Transport, error) {
 		votes:    recentVotes{by: make(map[message.ReplicaID][]message.Checkpoint)},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	private.Set(t, t.dates)
 	t.conns.init(t, n)
 	t.verified.init(n)
 
@@ -299,17 +296,9 @@ func (t *Transport) Send(to message.ReplicaID, msgs ...message.Message) {
 
 	p := t.peers[to]
 	for _, m := range msgs {
-		_, isRefill := m.(*message.FetchHistory)
-		if isRefill && p != nil && !p.refills.Load() {
-			continue // An earlier release would treat the message as a sign of a faulty sender.
-		}
 		t.send(m, p)
 	}
 }
-
-// Vouches reports whether there is a link to the peer and the peer understands Subscribe, Read and Voucher messages. An
-// earlier release would treat them as a sign of a faulty sender.
-func (t *Transport) Vouches(peer int) bool { return t.linked(peer) && t.peers[peer].vouches.Load() }
 
 // Broadcast queues a message for every peer.
 func (t *Transport) Broadcast(m message.Message) { t.send(m, t.peers...) }

@@ -14,7 +14,7 @@ type Trip struct {
 
 // Send returns the fields for a message to the peer.
 func (t *Trip) Send(now uint64) (stamp, echo uint64) {
-	if t.Stamps() {
+	if t.stamp != 0 {
 		echo = t.stamp + (now - t.stampAt)
 	}
 	return now + 1, echo // A stamp of 0 would mean that there is none.
@@ -48,9 +48,6 @@ func (t *Trip) Receive(now, stamp, echo, longest, span uint64) {
 	t.Last = sample
 	t.Add(sample)
 }
-
-// Stamps reports whether the peer stamps its messages, which the first releases do not.
-func (t *Trip) Stamps() bool { return t.stamp != 0 }
 
 // Least returns the shortest recent round trip, which excludes queueing delay.
 func (t *Trip) Least() uint64 { return min(t.least[0], t.least[1]) }
