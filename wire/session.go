@@ -149,7 +149,7 @@ type ServerInfo struct {
 	PastReads bool
 	// RollCalls is set if the replica takes part in roll calls.
 	RollCalls bool
-	// VotersDigest is the digest of the keys of the epoch's voters. It is zero up to release 0.8.
+	// VotersDigest is the digest of the keys of the epoch's voters.
 	VotersDigest crypto.Digest
 }
 

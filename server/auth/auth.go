@@ -223,7 +223,7 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	case !a.admins[signer] && !idempotency.HolderMaySend(g, a.version):
 		return known, fmt.Errorf("the admin right allows %q to grant and revoke, and nothing else: "+
 			"this request needs a key that is listed under admins", a.names[signer])
-	// A replica that runs an earlier release would ban any peer that relayed an administrator's vote on a proposal.
+	// These rules have no proposals, so an administrator's vote on one is kept out of the batches.
 	case a.adminRules.Version == 0 && g.HasVote():
 		return known, errors.New("there are no proposals in this cluster, because its rules_version is 0")
 	case a.version < rules.SpacesSince && request.HasSpace(g): // The same goes for spaces.

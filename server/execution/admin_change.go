@@ -119,7 +119,7 @@ func (e *Engine) readChange(
 		return asked, params, err
 	}
 
-	// An older client knows neither the versions nor admin_quorum, and must not reset them by leaving them out.
+	// A change that leaves out the versions and admin_quorum, as those in old logs do, must not reset them.
 	settings = rules.KeepNewer(asked, versionsOf(old), old.AdminQuorum)
 	if len(settings) > request.MaxSettings {
 		return nil, params, rules.SettingsTooLarge.Err(request.MaxSettings, len(settings))

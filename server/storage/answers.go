@@ -15,8 +15,8 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// answersNames are the two files of an AnswerLog. They live beside the segments of the write-ahead log, where
-// older releases ignore them, and are set aside or removed together with it.
+// answersNames are the two files of an AnswerLog. They live beside the segments of the write-ahead log, and
+// are set aside or removed together with it.
 var answersNames = [2]string{"answers.0", "answers.1"}
 
 // Answers holds fingerprints of the results of one batch.

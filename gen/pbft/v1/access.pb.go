@@ -140,8 +140,7 @@ type Grant struct {
 	// The holder of the admin right who made this grant and manages it, while admin_quorum is above
 	// 1. If this field is empty, only the administrators can change the grant.
 	Manager string `protobuf:"bytes,5,opt,name=manager,proto3" json:"manager,omitempty"`
-	// The further rights, which may be any of query, events, history, metrics and backup. They have
-	// their own field, because older programs show no rights at all if one of them is unknown.
+	// The further rights, which may be any of query, events, history, metrics and backup.
 	NarrowRights []string `protobuf:"bytes,6,rep,name=narrow_rights,json=narrowRights,proto3" json:"narrow_rights,omitempty"`
 	// The organisation that the name belongs to. It is empty or "none" if there is none.
 	Organisation  string `protobuf:"bytes,7,opt,name=organisation,proto3" json:"organisation,omitempty"`

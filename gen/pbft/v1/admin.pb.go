@@ -256,7 +256,7 @@ type GetStatusResponse struct {
 	// that is at most twice max_drift.
 	ClockAheadS uint64 `protobuf:"varint,101,opt,name=clock_ahead_s,json=clockAheadS,proto3" json:"clock_ahead_s,omitempty"`
 	// Set if the replica refuses new writes, because a disk is low and too few running voters have enough free
-	// space to form a quorum. Releases up to 0.10 never set it.
+	// space to form a quorum.
 	WritesRefused bool `protobuf:"varint,102,opt,name=writes_refused,json=writesRefused,proto3" json:"writes_refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1032,7 +1032,7 @@ type HistoryStatus struct {
 	Checking bool `protobuf:"varint,6,opt,name=checking,proto3" json:"checking,omitempty"`
 	// The wanted batches whose absence neither a trim nor a restore would explain.
 	Expected []*BatchRange `protobuf:"bytes,7,rep,name=expected,proto3" json:"expected,omitempty"`
-	// The replica's history_keep in bytes, or -1 if it keeps everything. Releases up to 0.4 report 0.
+	// The replica's history_keep in bytes, or -1 if it keeps everything.
 	KeepBytes     int64 `protobuf:"varint,8,opt,name=keep_bytes,json=keepBytes,proto3" json:"keep_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1497,9 +1497,9 @@ type PeerInfo struct {
 	// Set if this replica has evidence against the peer. Only a small exhibit about views is shown in
 	// full; any other has just its subject.
 	Exhibit *Exhibit `protobuf:"bytes,22,opt,name=exhibit,proto3" json:"exhibit,omitempty"`
-	// The indexes of the replicas to which the peer says that it has no link. Releases up to 0.8 do not say.
+	// The indexes of the replicas to which the peer says that it has no link.
 	Unlinked []uint32 `protobuf:"varint,23,rep,packed,name=unlinked,proto3" json:"unlinked,omitempty"`
-	// Set if the peer says that it votes, but fails to execute. Releases up to 0.9 do not say.
+	// Set if the peer says that it votes, but fails to execute.
 	Stalled       bool `protobuf:"varint,24,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

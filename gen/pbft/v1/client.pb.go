@@ -1505,8 +1505,7 @@ type ServerInfo struct {
 	PastReads bool `protobuf:"varint,16,opt,name=past_reads,json=pastReads,proto3" json:"past_reads,omitempty"`
 	// Whether the replica takes part in roll calls.
 	RollCalls bool `protobuf:"varint,17,opt,name=roll_calls,json=rollCalls,proto3" json:"roll_calls,omitempty"`
-	// The digest of the keys of the epoch's voters, 32 bytes, as in a signed answer. It is absent in
-	// release 0.8 and earlier.
+	// The digest of the keys of the epoch's voters, 32 bytes, as in a signed answer.
 	VotersDigest  []byte `protobuf:"bytes,18,opt,name=voters_digest,json=votersDigest,proto3" json:"voters_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

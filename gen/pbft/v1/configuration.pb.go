@@ -168,7 +168,7 @@ type Configuration struct {
 	// The digest that a change must name in order to replace this configuration, 32 bytes.
 	Digest []byte `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The version of the service's execution rules. It is an agreed value, but is not listed in
-	// values, because older clients refuse values that they do not know.
+	// values.
 	RulesVersion uint64 `protobuf:"varint,6,opt,name=rules_version,json=rulesVersion,proto3" json:"rules_version,omitempty"`
 	// The version of the application's rules. Like rules_version, it is not listed in values.
 	AppVersion uint64 `protobuf:"varint,7,opt,name=app_version,json=appVersion,proto3" json:"app_version,omitempty"`

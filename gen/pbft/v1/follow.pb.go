@@ -152,15 +152,14 @@ type FollowRequest struct {
 	LimitBytes uint32 `protobuf:"varint,3,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
 	// If this is not 0, the server also sends an empty response at this interval, which keeps a load
 	// balancer from closing an idle stream. Its "next" field repeats the position that the stream has
-	// reached. The limit is 3600. Releases before 0.7 ignore this field.
+	// reached. The limit is 3600.
 	HeartbeatSeconds uint32 `protobuf:"varint,4,opt,name=heartbeat_seconds,json=heartbeatSeconds,proto3" json:"heartbeat_seconds,omitempty"`
 	// Replaces "from" with the "resume" field of an earlier response, or with "now" for new entries
 	// only. The call fails with OUT_OF_RANGE if a restore or a seal has dropped the batches that the
-	// follower has seen. Releases before 0.8 ignore this field.
+	// follower has seen.
 	Resume string `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Selects the events whose topics, or the changes whose keys, begin with these bytes. While there
-	// are none, a response that reports the progress arrives about once a second. Releases before 0.9
-	// ignore this field.
+	// are none, a response that reports the progress arrives about once a second.
 	Prefix        []byte `protobuf:"bytes,6,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -401,7 +401,7 @@ type PeerFrame struct {
 	// Messages in the order in which they were queued. Relays and replies may be left for a later frame.
 	Messages []*PeerMessage `protobuf:"bytes,3,rep,name=messages,proto3" json:"messages,omitempty"`
 	// A bitmap of the replicas to which the sender has no link. It is sent on the Connect stream whenever it
-	// changes, and is 0 until then. Earlier releases neither send nor read it.
+	// changes, and is 0 until then.
 	Unlinked      *uint64 `protobuf:"fixed64,4,opt,name=unlinked,proto3,oneof" json:"unlinked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -485,17 +485,17 @@ type Hello struct {
 	// The proof that the sender's epoch began, in canonical bytes. If this field is empty, the sender
 	// is in the epoch that the configuration file defines.
 	EpochStart []byte `protobuf:"bytes,8,opt,name=epoch_start,json=epochStart,proto3" json:"epoch_start,omitempty"`
-	// Whether the sender understands Subscribe, PeerRead and PeerVoucher.
+	// Always set. Release 0.11 otherwise sends no Subscribe, PeerRead or PeerVoucher.
 	Vouches bool `protobuf:"varint,9,opt,name=vouches,proto3" json:"vouches,omitempty"`
-	// Whether the sender understands FetchHistory.
+	// Always set. Release 0.11 otherwise sends no FetchHistory.
 	Refills bool `protobuf:"varint,10,opt,name=refills,proto3" json:"refills,omitempty"`
-	// Whether the sender understands FetchSignature.
+	// Always set. Release 0.11 otherwise sends no FetchSignature.
 	Signs bool `protobuf:"varint,11,opt,name=signs,proto3" json:"signs,omitempty"`
 	// Whether the sender wants AbridgedViewChange messages. It does if at least 13 replicas vote.
 	Rebuilds bool `protobuf:"varint,12,opt,name=rebuilds,proto3" json:"rebuilds,omitempty"`
-	// Whether the sender understands the subjects from SUBJECT_CHANGES to SUBJECT_POSITION.
+	// Always set. Release 0.11 otherwise asks about no subject from SUBJECT_CHANGES to SUBJECT_POSITION.
 	Mirrors bool `protobuf:"varint,13,opt,name=mirrors,proto3" json:"mirrors,omitempty"`
-	// Whether the sender understands SUBJECT_DATED_RECEIPT.
+	// Whether the sender understands SUBJECT_DATED_RECEIPT. One that does not is too old, and gets no link.
 	Dates bool `protobuf:"varint,14,opt,name=dates,proto3" json:"dates,omitempty"`
 	// Whether the sender started without data, is barred from founding the cluster, and has no proof
 	// of an epoch. Its settings then come from a file that may describe another epoch.
@@ -1372,7 +1372,7 @@ type Status struct {
 	// Whether the sender already has a NewView for vc_view, and is waiting to install it.
 	HasNewView bool `protobuf:"varint,12,opt,name=has_new_view,json=hasNewView,proto3" json:"has_new_view,omitempty"`
 	// Whether the sender has seen a vote or a view change from the receiver, in this epoch or an
-	// earlier one. Earlier releases report only on this epoch.
+	// earlier one.
 	SeenYou bool `protobuf:"varint,13,opt,name=seen_you,json=seenYou,proto3" json:"seen_you,omitempty"`
 	// The highest vote that the sender has seen from the receiver.
 	HighestVote *PQEntry `protobuf:"bytes,14,opt,name=highest_vote,json=highestVote,proto3" json:"highest_vote,omitempty"`
@@ -1382,16 +1382,15 @@ type Status struct {
 	WantStatus bool `protobuf:"varint,16,opt,name=want_status,json=wantStatus,proto3" json:"want_status,omitempty"`
 	// Set if a client has complained. The primary should then propose a batch, even if it is empty.
 	Probe bool `protobuf:"varint,17,opt,name=probe,proto3" json:"probe,omitempty"`
-	// Whether the sender supports requests to rejoin.
+	// Always set. Release 0.11 otherwise does not count on the sender to order a request to rejoin.
 	Rejoins bool `protobuf:"varint,18,opt,name=rejoins,proto3" json:"rejoins,omitempty"`
-	// The sender's clock, in ticks of 10 ms since an arbitrary origin. A non-zero value also shows
-	// that the sender understands Pace.
+	// The sender's clock, in ticks of 10 ms since an arbitrary origin.
 	Stamp uint64 `protobuf:"varint,19,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	// The last stamp that the sender got from the receiver, plus the ticks that have passed since, or
 	// 0 if there is none. The receiver uses it to measure the round trip.
 	Echo uint64 `protobuf:"varint,20,opt,name=echo,proto3" json:"echo,omitempty"`
-	// The sender's clock in microseconds since 1970, or 0 if it runs an earlier release. The primary
-	// uses it to avoid timestamps for which the backups would have to wait.
+	// The sender's clock in microseconds since 1970. The primary uses it to avoid timestamps for which
+	// the backups would have to wait.
 	WallUs int64 `protobuf:"varint,21,opt,name=wall_us,json=wallUs,proto3" json:"wall_us,omitempty"`
 	// Set if the sender expects to commit batches on the Prepares of all voters. While all voters say
 	// so, the receiver may hold its Commits back for up to 20 ms, to share a sync with the next batch.
@@ -1404,7 +1403,7 @@ type Status struct {
 	// Set if the sender's disk is low, or if it is the primary and has suspended the application's
 	// timers because of the others' disks.
 	LowDisk bool `protobuf:"varint,28,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`
-	// Set only if the sender's own disk is low. Releases up to 0.9 do not say.
+	// Set only if the sender's own disk is low.
 	OwnDiskLow bool `protobuf:"varint,29,opt,name=own_disk_low,json=ownDiskLow,proto3" json:"own_disk_low,omitempty"`
 	// Set if the sender does not vote, and must not help to found the cluster, so that the receiver
 	// cannot count its seen_you towards being new.
@@ -1652,13 +1651,13 @@ type Pace struct {
 	// The response time that the sender would allow a primary that is as far away as the other
 	// backups. It is given in 64ths of a tick, and is 0 if the sender has not measured the backups.
 	Reach uint64 `protobuf:"varint,3,opt,name=reach,proto3" json:"reach,omitempty"`
-	// A nonce that the receiver should return at once, or 0.
+	// A nonce that the receiver should return at once with the padding, or 0.
 	Ask uint64 `protobuf:"fixed64,4,opt,name=ask,proto3" json:"ask,omitempty"`
 	// The number of bytes of padding that the answer should have, at most 256 KiB.
 	Trial uint32 `protobuf:"varint,5,opt,name=trial,proto3" json:"trial,omitempty"`
 	// The nonce that this message answers, or 0.
 	Echo uint64 `protobuf:"fixed64,6,opt,name=echo,proto3" json:"echo,omitempty"`
-	// The last sequence number that the sender has proposed, if it is the primary.
+	// Ignored. A primary of release 0.11 sets it to the last sequence number that it has proposed.
 	Proposed uint64 `protobuf:"varint,7,opt,name=proposed,proto3" json:"proposed,omitempty"`
 	// Up to 256 KiB of arbitrary bytes, which are used to measure the link's bandwidth.
 	Padding []byte `protobuf:"bytes,8,opt,name=padding,proto3" json:"padding,omitempty"`
@@ -2899,8 +2898,7 @@ type Manifest struct {
 	ConfigDigest []byte `protobuf:"bytes,8,opt,name=config_digest,json=configDigest,proto3" json:"config_digest,omitempty"`
 	// Digest of the next epoch's configuration, 32 bytes, or empty if there is none yet.
 	NextConfigDigest []byte `protobuf:"bytes,9,opt,name=next_config_digest,json=nextConfigDigest,proto3" json:"next_config_digest,omitempty"`
-	// Whether the sender understands the fields "prints" and "since" in queries. A query that uses
-	// them may be longer than an earlier release accepts.
+	// Always set. Release 0.11 otherwise does not use the fields "prints" and "since" in its queries.
 	Differences   bool `protobuf:"varint,10,opt,name=differences,proto3" json:"differences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

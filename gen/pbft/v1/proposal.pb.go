@@ -98,10 +98,11 @@ type ListProposalsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether to include the proposals that have taken effect.
 	Enacted bool `protobuf:"varint,1,opt,name=enacted,proto3" json:"enacted,omitempty"`
-	// Whether to include proposals about spaces or narrow rights, and those with a reason or an
-	// organisation. Older programs cannot decode any of these.
+	// Ignored, except by replicas of release 0.11. Unless it is set, those leave out the proposals about
+	// spaces or narrow rights, and those with a reason or an organisation.
 	Spaces bool `protobuf:"varint,2,opt,name=spaces,proto3" json:"spaces,omitempty"`
-	// Whether to include proposals to deploy a program, which releases up to 0.5 cannot decode.
+	// Ignored, except by replicas of release 0.11. Unless it is set, those leave out the proposals to
+	// deploy a program.
 	Programs      bool `protobuf:"varint,3,opt,name=programs,proto3" json:"programs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

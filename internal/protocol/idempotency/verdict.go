@@ -121,8 +121,7 @@ func (r *Record) KeepWithBeginning(cluster crypto.ClusterID, value []byte) {
 }
 
 // A record has two encodings, which differ only if it has a beginning. In the table, other records follow it, so it
-// has to announce the beginning. In a verdict or a signed answer, the beginning comes last and unannounced, because the
-// clients of release 0.8 ignore whatever follows a record.
+// has to announce the beginning. In a verdict or a signed answer, the beginning comes last and unannounced.
 
 // Append appends the encoding under which r is stored.
 func (r *Record) Append(b []byte) []byte {

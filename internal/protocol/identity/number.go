@@ -4,7 +4,7 @@ import "time"
 
 // Jobs that ask for a client id's next number at the same time all get the same answer. A job can therefore ask
 // GetClientInfo to reserve a number, which the replica gives to no other job. A reservation binds nobody and proves
-// nothing, so it travels as gRPC metadata, which replicas of earlier releases ignore.
+// nothing, so it travels as gRPC metadata.
 const (
 	// ReserveHeader asks for a number. Its value is a [Purpose].
 	ReserveHeader = "pbft-reserve"
@@ -12,8 +12,7 @@ const (
 	ReservedTrailer = "pbft-reserved"
 )
 
-// The response of GetClientInfo also has one of these trailers, by which a proxy foresees a refusal. Replicas up to
-// release 0.6 send neither.
+// The response of GetClientInfo also has one of these trailers, by which a proxy foresees a refusal.
 const (
 	// SpareIDsTrailer holds the number of further client ids that the caller may use, in decimal.
 	SpareIDsTrailer = "pbft-spare-ids"

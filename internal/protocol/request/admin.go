@@ -47,7 +47,7 @@ func (r AdminRules) Separate() bool { return r.Quorum > 1 }
 
 // Allow reports whether a key with RightAdmin may use the given client id under the name "admin".
 //
-// The id "admin" itself remains open to all such keys, because it is the only one that older programs use.
+// The id "admin" itself remains open to all such keys, because old logs have their requests under it.
 func (r AdminRules) Allow(key Key, id string) bool {
 	switch owner := OwnerOf(id); {
 	case r.Version == 0 || id == AdminClient:
@@ -67,7 +67,7 @@ const MaxHolderPool = 256
 // administrators. next is the next number of the group's id, and used is the number of ids under the name "admin". The
 // verdict is part of version 3 of the rules, but the text is not.
 //
-// Older programs know only the id "admin", so a holder may still use it, in steps as small as theirs.
+// A holder may also use the id "admin", but only in small steps.
 func (r AdminRules) CheckHolder(g *GroupView, next uint64, window, used int) error {
 	id := string(g.Client)
 	own := AdminID(Key(g.Signer()))
@@ -98,7 +98,7 @@ func (r AdminRules) CheckHolder(g *GroupView, next uint64, window, used int) err
 
 // opRescue may precede any administrative operation, and gets an administrator its own client id even if the name
 // "admin" has none left. It works under all versions of the rules, because a cluster needs such a request to raise its
-// version. Earlier releases treat it as invalid, so they never execute it differently.
+// version.
 const opRescue = 9
 
 // Rescue returns an administrative operation with the prefix opRescue.
@@ -205,9 +205,8 @@ func codeOf(op []byte) byte {
 	return op[0]
 }
 
-// MisusesRescue reports whether a group has an operation from Rescue that must not be ordered. Replicas of earlier
-// releases cannot parse one, and would be left behind. While the rules still allow such replicas, only an
-// administrator who could also remove them alone may bring that about.
+// MisusesRescue reports whether a group has an operation from Rescue that must not be ordered before version 3 of the
+// rules. Under those versions, only an administrator who can decide alone may use one.
 func (g *GroupView) MisusesRescue(admins []Key, alone bool) bool {
 	return string(NameOf(g.Client)) == AdminClient && g.HasRescue() &&
 		(!alone || !slices.Contains(admins, Key(g.Signer())))

@@ -1,7 +1,7 @@
 package rules
 
-// StrictTurnsSince is the first version of the rules under which every primary orders a small group before the later
-// numbers of its client id, so that the backups may insist on it.
+// StrictTurnsSince is the first version of the rules under which the backups insist that the primary orders a small
+// group before the later numbers of its client id.
 const StrictTurnsSince = 9
 
 // KVExpiringCountersSince is the first version of the rules in which add takes ttl_seconds in the application kv, and

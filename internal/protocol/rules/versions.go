@@ -82,7 +82,7 @@ func (v Versions) Check(maxApp uint64) error {
 }
 
 // KeepNewer adds the cluster's versions and its admin_quorum to the settings of a change that does not name a
-// version, such as one from an older client. It returns malformed settings unchanged.
+// version, such as one in an old log. It returns malformed settings unchanged.
 func KeepNewer(settings []byte, v Versions, adminQuorum int) []byte {
 	values, err := decode(settings)
 	if err != nil || hasVersions(values) {
