@@ -68,3 +68,16 @@ func TestTheCommandsAndLibrariesHaveTheVersionOfTheLatestRelease(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOlderClusterIsToldToGoThroughTheLatestRelease(t *testing.T) {
+	rows := releaseRows(t)
+	for file, format := range map[string]string{
+		"internal/protocol/protocol.go":             "PreviousRelease = %q",
+		"client/python/src/pbft_client/_too_old.py": "PREVIOUS_RELEASE = %q",
+		"client/typescript/src/too_old.ts":          "PREVIOUS_RELEASE = %q",
+	} {
+		if want := fmt.Sprintf(format, rows[len(rows)-1][1]); !strings.Contains(read(t, "../"+file), want) {
+			t.Errorf("%s lacks %s", file, want)
+		}
+	}
+}

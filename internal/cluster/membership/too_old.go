@@ -12,17 +12,15 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/phrase"
+	"github.com/pbft-go/pbft/internal/protocol"
 )
 
 // A client relies on all that the replicas of the previous release can do. It recognises an older replica by a missing
 // feature, because a build between two releases has the version of the earlier one. A call that the previous release
 // lacks must be exempted here.
 
-// previousRelease is the oldest release whose replicas a client supports.
-const previousRelease = "0.11"
-
 // TooOld completes a sentence about a replica that lacks a feature of the previous release.
-const TooOld = "is too old for this client, and must be upgraded to release " + previousRelease +
+const TooOld = "is too old for this client, and must be upgraded to release " + protocol.PreviousRelease +
 	" first (see docs/upgrade.md)"
 
 // ErrTooOld is the error for a call to such a replica, and has the code UNIMPLEMENTED. Any replica can pose as too old,
