@@ -408,7 +408,7 @@ func TestARestartedReplicaIsReadyOnlyOnceItHasCaughtUp(t *testing.T) {
 			}
 			last = r.N
 		}
-		testport.Spread(t, c.Config.Nodes, 100 * time.Millisecond)
+		testport.Spread(t, c.Config.Nodes, 100*time.Millisecond)
 		c.Restart(3)
 		c.WaitReady(3)
 		if got := c.Status(3).GetLastExecuted(); got < last {

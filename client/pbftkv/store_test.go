@@ -323,7 +323,7 @@ func replayLog(t *testing.T, client *pbftclient.Client, model *kvmodel.Model, co
 func TestReadsOfSeveralKeysAreLinearizableBesideTransfers(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := start(t, true)
-		testport.Spread(t, c.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, c.Config.Nodes, 10*time.Millisecond)
 		writer, reader := pbftkv.New(c.Client("writer")), pbftkv.New(c.Client("reader"))
 
 		var begun, answered atomic.Int64

@@ -76,7 +76,7 @@ func TestALightClientWaitsBrieflyBesideAFlood(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) {
 				c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
 					replicatest.Options{Keys: true})
-				testport.Spread(t, c.Config.Nodes, 5 * time.Millisecond)
+				testport.Spread(t, c.Config.Nodes, 5*time.Millisecond)
 				f.judge(t, c.Client("light"), c.Client("heavy"), func() {
 					must(c.AdminClient().Grant(t.Context(), pbftclient.Grant{Name: "heavy"}))
 				})
@@ -136,7 +136,7 @@ func TestANameThatTurnsExpensiveIsRevokedPromptly(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
 			replicatest.Options{Keys: true})
-		testport.Spread(t, c.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, c.Config.Nodes, 10*time.Millisecond)
 		ctx, stop := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		defer wg.Wait()
@@ -157,7 +157,7 @@ func TestALongOperationCausesNoViewChange(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartApp(t, func() statemachine.StateMachine { return spinner{sleeps: true} },
 			replicatest.Options{Keys: true})
-		testport.Spread(t, c.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, c.Config.Nodes, 10*time.Millisecond)
 		light, heavy := c.Client("light"), c.Client("heavy")
 		for i := range 150 {
 			if i == 100 {

@@ -120,7 +120,7 @@ func TestABadWriteNeitherFailsNorDelaysTheOthersInItsGroup(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startCounters(t)
-		testport.Spread(t, c.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, c.Config.Nodes, 10*time.Millisecond)
 		stub, _ := startGroupingProxy(t, c)
 		usual := writeTogether(t, stub, 100, 20)
 

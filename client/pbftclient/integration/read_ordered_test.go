@@ -185,7 +185,7 @@ func TestAnOrderedReadThatFindsItsBatchFullStillGetsItsValue(t *testing.T) {
 			k := behindFronts(t, c, fronts)
 			value := strings.Repeat("v", 100*kib)
 			wantValue(t, k.Submit, "put k "+value, "OK")
-			testport.Spread(t, c.Config.Nodes, 10 * time.Millisecond) // The reads share a batch.
+			testport.Spread(t, c.Config.Nodes, 10*time.Millisecond) // The reads share a batch.
 
 			var readers sync.WaitGroup
 			for range 250 {

@@ -165,7 +165,7 @@ func TestNoRequestOfARevokedKeyIsBothExecutedAndRefused(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartSigned(t, 4, "")
-		testport.Spread(t, cluster.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, cluster.Config.Nodes, 10*time.Millisecond)
 		admin := join(t, cluster, "admin", cluster.Admin)
 		revoke := func(name string, streams pbftclient.Streams) []error {
 			o := pbftclient.FromConfig(cluster.Config)

@@ -143,7 +143,7 @@ func TestADatedReceiptHoldsNoByteOfAnotherRequestInItsBatch(t *testing.T) {
 		s := sure(r.Client("alice").Session("alice"))
 		rival := sure(r.Client("rival").Session("rival"))
 		sure(rival.Submit(t.Context(), []byte("put sealed-bid 987654")))
-		testport.Spread(t, r.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, r.Config.Nodes, 10*time.Millisecond)
 
 		// The neighbours have a secret in the operation or in the result, and half of them come from the same client.
 		var writers sync.WaitGroup

@@ -293,7 +293,7 @@ func TestDistanceAndViewChangesAreNoLongWaits(t *testing.T) {
 	longtest.Slow(t)
 	testport.Simulate(t, func(t *testing.T) {
 		r := startLabour(t, true, nil)
-		testport.Spread(t, r.Config.Nodes, 300 * time.Millisecond)
+		testport.Spread(t, r.Config.Nodes, 300*time.Millisecond)
 		time.Sleep(70 * time.Second) // The replicas remember the shortest round trip for a minute.
 		r.keepWriting(t, "far", 3, 1, 0, 0)
 		r.wantProblems(t, 40*time.Second, "none")

@@ -134,7 +134,7 @@ func TestLargeUnaryReadsAreNotOrdered(t *testing.T) {
 		r := startCluster(t, "state_machine: kv\nrules_version: 7")
 		value := strings.Repeat("v", 1_000_000)
 		sure(r.Client("writer").Submit(t.Context(), []byte("put k "+value)))
-		testport.Spread(t, r.Config.Nodes, 20 * time.Millisecond)
+		testport.Spread(t, r.Config.Nodes, 20*time.Millisecond)
 		before := r.Status(0).GetLastExecuted()
 
 		// Together, the results exceed what a replica holds while it waits for its peers.

@@ -234,7 +234,7 @@ func TestGroupsThatCompeteForTheirNumbersEachLearnTheirShare(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		s := groupers(t)
-		testport.Spread(t, s.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, 10*time.Millisecond)
 		primary := pbftv1.NewClusterServiceClient(s.Conn(0))
 		sure(primary.SubmitGroup(t.Context(), s.signGroup(99, grouped{1, "get n", ""})))
 
@@ -270,7 +270,7 @@ func TestTwoClientsWithOneSessionEachLearnOnlyTheirOwnResults(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		s := groupers(t)
-		testport.Spread(t, s.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, 10*time.Millisecond)
 		twin := *s
 		twin.options.ClientID = "alice/twin"
 

@@ -169,7 +169,7 @@ func TestTheAdviceAfterAChangeHasTimedOutNamesThatRequest(t *testing.T) {
 		r := startSigned(t)
 		r.grantAlice(t)
 		admin := r.AdminClient()
-		testport.Spread(t, r.Config.Nodes, 100 * time.Millisecond)
+		testport.Spread(t, r.Config.Nodes, 100*time.Millisecond)
 
 		err := pbftclient.ErrNotSent
 		for timeout := time.Duration(0); errors.Is(err, pbftclient.ErrNotSent); timeout += 50 * time.Millisecond {

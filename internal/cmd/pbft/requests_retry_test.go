@@ -19,7 +19,7 @@ func TestTheAdviceAfterATimeoutExecutesTheOperationOnce(t *testing.T) {
 		r := startSigned(t, "state_machine: kv\nckpt_interval: 8")
 		for _, submit := range [][]string{{r.grantAlice(t), "submit"}, {"submit"}} {
 			r.want(t, exitOK, "submit", "put a 1")
-			testport.Spread(t, r.Config.Nodes, 1100 * time.Millisecond)
+			testport.Spread(t, r.Config.Nodes, 1100*time.Millisecond)
 			out := r.want(t, exitUnknown, append(submit, "--timeout", "11s", "cas a 1 2")...)
 			_, flags, _ := strings.Cut(out, "repeat the command with: ")
 			retry := append(submit, strings.Fields(flags)...)

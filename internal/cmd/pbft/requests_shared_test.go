@@ -180,7 +180,7 @@ func TestAGoProgramJoinsTheNumbersOfBusyLibraries(t *testing.T) {
 		sure(s.submit(0, 10, 1))
 		c := s.program()
 		sure(c.Status(t.Context()))
-		testport.Spread(t, s.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, s.Config.Nodes, 10*time.Millisecond)
 		var workers sync.WaitGroup
 		defer workers.Wait()
 		start := time.Now().Add(time.Second)

@@ -117,7 +117,7 @@ func (d *drill) pause(most time.Duration) { time.Sleep(time.Duration(d.random.In
 // stopUnderLoad ends the cluster while clients write or timers fire, and notes which writes were answered.
 func (d *drill) stopUnderLoad() {
 	d.submit("alice", "first", "OK")
-	testport.Spread(d.t, d.Config.Nodes, 5 * time.Millisecond)
+	testport.Spread(d.t, d.Config.Nodes, 5*time.Millisecond)
 	writers := d.random.IntN(4)
 	if writers == 0 || d.random.IntN(2) == 0 {
 		d.submit("alice", "tick", "OK")

@@ -115,7 +115,7 @@ func TestWatchesShareRoundTripsButSeeTheProxysOwnChanges(t *testing.T) {
 			return must(stream.Recv())(t)
 		}
 		const trip = 20 * time.Millisecond
-		testport.Spread(t, l.Config.Nodes, trip / 2)
+		testport.Spread(t, l.Config.Nodes, trip/2)
 		began := time.Now()
 		for range 300 {
 			add()

@@ -40,7 +40,7 @@ func TestClaimIsRefusedIfTheKeyMayNotUseTheID(t *testing.T) {
 func TestProgramsThatStartTogetherClaimDifferentIDsAndReleaseThemAtOnce(t *testing.T) {
 	const programs = 5
 	withKeys(t, programs, func(t *testing.T, l *lab) {
-		testport.Spread(t, l.Config.Nodes, 40 * time.Millisecond)
+		testport.Spread(t, l.Config.Nodes, 40*time.Millisecond)
 		var together sync.WaitGroup
 		var releases sync.Map // releases maps each claimed id to the function that releases it.
 		for range programs {

@@ -42,7 +42,7 @@ func TestAStoppingProxyIsNotReadyButFinishesItsCalls(t *testing.T) {
 			t.Errorf("the health service reports %v", health.Status)
 		}
 
-		testport.Spread(t, l.Config.Nodes, 400 * time.Millisecond)
+		testport.Spread(t, l.Config.Nodes, 400*time.Millisecond)
 		p.put("k", "v")
 		wantError(t, errorOf(watch.Recv()), codes.Unavailable, "server stopped")
 	})
@@ -53,7 +53,7 @@ func TestAStoppingProxyStillTakesALockThatIsFree(t *testing.T) {
 		p := l.start()
 		lease := must(p.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 60}))(t)
 
-		testport.Spread(t, l.Config.Nodes, 50 * time.Millisecond)
+		testport.Spread(t, l.Config.Nodes, 50*time.Millisecond)
 		var stopping sync.WaitGroup
 		defer stopping.Wait()
 		stopping.Go(func() {

@@ -178,7 +178,7 @@ func TestALargeRevisionDelaysOnlyItsOwnWatches(t *testing.T) {
 		both, second := p.watch(t.Context(), dir), p.watch(t.Context(), dir)
 		must(0, both.Send(create(&pb.WatchCreateRequest{Key: []byte("other")})))(t)
 		must(both.Recv())(t)
-		testport.Spread(t, l.Config.Nodes, 10 * time.Millisecond)
+		testport.Spread(t, l.Config.Nodes, 10*time.Millisecond)
 		must(p.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: dir.Key, RangeEnd: dir.RangeEnd}))(t)
 		other := p.put("other", "")
 		must(0, both.Send(progress))(t)

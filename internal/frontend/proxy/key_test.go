@@ -122,7 +122,7 @@ func TestAProxyMovesToItsNextKeyWithoutLosingOrRepeatingAWrite(t *testing.T) {
 		p.write("early", "Idempotency-Key", "early")
 		feed := p.send(t, "GET", "/v1/follow/log", "")
 		makeKey(t, p.file+keys.Next)
-		testport.Spread(t, p.Config.Nodes, 20 * time.Millisecond) // Writes are now in progress at every moment.
+		testport.Spread(t, p.Config.Nodes, 20*time.Millisecond) // Writes are now in progress at every moment.
 
 		// A caller without an idempotency key repeats a write only after a 503.
 		const callers, writes = 8, 12

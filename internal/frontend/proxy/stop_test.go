@@ -154,7 +154,7 @@ func TestAStoppingProxyIsNotReadyButFinishesItsCalls(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		testport.Spread(t, r.Config.Nodes, 700 * time.Millisecond) // A write now outlasts the first two steps of a stop.
+		testport.Spread(t, r.Config.Nodes, 700*time.Millisecond) // A write now outlasts the first two steps of a stop.
 		var callers sync.WaitGroup
 		defer callers.Wait()
 		r.stop()

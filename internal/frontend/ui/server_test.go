@@ -122,7 +122,7 @@ func TestThePageShowsARequestAndThenAViewChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) {
 				c := start(t, 4, "state_machine: kv\n")
-				testport.Spread(t, c.Config.Nodes, 10 * time.Millisecond)
+				testport.Spread(t, c.Config.Nodes, 10*time.Millisecond)
 				l := newLab(t, c, nil)
 				l.await("All 4 replicas are working")
 				d := l.submit("put <b> \x1b\u202e")
