@@ -53,9 +53,9 @@ var Expendable = []byte{tableHistory, tableBodies, tableFetched, tableOutputs, t
 
 func keyOf(b []byte, table byte, id uint64) []byte { return crypto.AppendU64(append(b[:0], table), id) }
 
-// bucketKey returns the key prefix of bucket i in a table. It reuses the memory of b.
-func bucketKey(b []byte, table byte, i int) []byte {
-	return crypto.AppendU16(append(b[:0], table), uint16(i))
+// bucketKey returns the key prefix of bucket i in a table.
+func bucketKey(table byte, i int) []byte {
+	return crypto.AppendU16([]byte{table}, uint16(i))
 }
 
 func bucketOfKey(key []byte) int { return int(key[1])<<8 | int(key[2]) }

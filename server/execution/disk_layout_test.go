@@ -23,12 +23,12 @@ func (h *host) useLayout3() {
 			continue
 		}
 
-		entries[string(bucketKey(nil, tableBuckets, i))] = bytes.Clone(bucket.Entries)
+		entries[string(bucketKey(tableBuckets, i))] = bytes.Clone(bucket.Entries)
 		for piece := crypto.NewReader(snapshot.Piece(i)); piece.Len() > 0; {
 			piece.Bytes() // This is the key.
 			if value := piece.Bytes(); len(value) > merkle.MaxInline {
 				digest := h.cfg.Cluster.ValueDigest(value)
-				entries[string(append(bucketKey(nil, tableValues, i), digest[:]...))] = bytes.Clone(value)
+				entries[string(append(bucketKey(tableValues, i), digest[:]...))] = bytes.Clone(value)
 			}
 		}
 	}

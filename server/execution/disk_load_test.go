@@ -118,13 +118,13 @@ func TestUnexpectedEntriesAreNotLoaded(t *testing.T) {
 	h.useLayout3()
 	for name, change := range map[string]func(s Save) error{
 		"application: bucket 77": func(s Save) error {
-			return s.Put(append(bucketKey(nil, tableValues, 77), digestOf(text(999))...), []byte(text(999)))
+			return s.Put(append(bucketKey(tableValues, 77), digestOf(text(999))...), []byte(text(999)))
 		},
 		"long values for bucket 78": func(s Save) error {
-			return s.Put(append(bucketKey(nil, tableValues, 78), digestOf(text(999))...), []byte(text(999)))
+			return s.Put(append(bucketKey(tableValues, 78), digestOf(text(999))...), []byte(text(999)))
 		},
 		"application's state after batch": func(s Save) error {
-			return s.Put(bucketKey(nil, tableBuckets, 3), crypto.AppendString(crypto.AppendString(nil, "k"), "v"))
+			return s.Put(bucketKey(tableBuckets, 3), crypto.AppendString(crypto.AppendString(nil, "k"), "v"))
 		},
 		"page 0 of entry 99":           func(s Save) error { return s.Put(pageKey(nil, 99, 0), nil) },
 		"entry 99 of the client table": func(s Save) error { return s.Put(keyOf(nil, tableClients, 99), nil) },

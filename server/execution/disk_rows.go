@@ -20,7 +20,7 @@ func (s *saver) dropSwept(w *save) (err error) {
 	// save has deleted them already.
 	for _, table := range []byte{tableBuckets, tableValues} {
 		if swept < merkle.NumBuckets {
-			err = w.save.DeleteRange([]byte{table}, bucketKey(nil, table, int(swept)))
+			err = w.save.DeleteRange([]byte{table}, bucketKey(table, int(swept)))
 		} else if s.disk.swept < merkle.NumBuckets && !w.full {
 			err = w.save.DeleteRange([]byte{table}, []byte{table + 1})
 		}

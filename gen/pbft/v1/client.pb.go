@@ -337,8 +337,7 @@ type SubmitResponse struct {
 	// Whether an earlier call with that key has executed the operation. The response then describes
 	// that execution.
 	Repeated *bool `protobuf:"varint,14,opt,name=repeated,proto3,oneof" json:"repeated,omitempty"`
-	// Says that the header Idempotency-Key was not honoured, that the result is gone, or that it is an
-	// error from an earlier call, and what to do about it.
+	// Says that the result is gone, or that it is an error from an earlier call, and what to do about it.
 	Warning *string `protobuf:"bytes,15,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	// The first 40 bytes of a result that is gone, if its idempotency key has kept them.
 	ResultBeginning []byte `protobuf:"bytes,16,opt,name=result_beginning,json=resultBeginning,proto3,oneof" json:"result_beginning,omitempty"`

@@ -39,8 +39,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ClusterService is open to additions: every new call is added here, and the other services never
-// change. A replica that runs an older release answers UNIMPLEMENTED to a call that it does not know.
+// ClusterService has the calls that belong to no other service. Any service may gain calls.
+// A replica that runs an older release answers UNIMPLEMENTED to a call that it does not know.
 //
 // The interfaces that are generated from this service grow with it. If you implement one of them, for
 // example in a mock, embed the generated interface or the generated base type, so that your program
@@ -238,8 +238,8 @@ type ClusterService_MirrorClient = grpc.ServerStreamingClient[MirrorResponse]
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
 //
-// ClusterService is open to additions: every new call is added here, and the other services never
-// change. A replica that runs an older release answers UNIMPLEMENTED to a call that it does not know.
+// ClusterService has the calls that belong to no other service. Any service may gain calls.
+// A replica that runs an older release answers UNIMPLEMENTED to a call that it does not know.
 //
 // The interfaces that are generated from this service grow with it. If you implement one of them, for
 // example in a mock, embed the generated interface or the generated base type, so that your program

@@ -70,8 +70,10 @@ func idLimit(c *Cluster) Problem {
 func mixedVersions(c *Cluster) Problem {
 	var versions, groups []string
 	running := make(map[string]quorum.Set)
+	skips := false
 	for _, r := range c.Replicas {
 		if x := c.Claim(r.Index); x != nil {
+			skips = skips || x.GetMaxRulesVersion() < previousRules
 			program, _, _ := strings.Cut(x.GetVersion(), " go1")
 			v := fmt.Sprintf("%.120s (rules %d, application %d)", program, x.GetMaxRulesVersion(), x.GetMaxAppVersion())
 			if running[v] == 0 {
@@ -86,8 +88,14 @@ func mixedVersions(c *Cluster) Problem {
 	for _, v := range versions {
 		groups = append(groups, "one on "+quorum.Names(running[v]))
 	}
-	p := warning("mixed_versions", "the replicas report different versions of the server (%s); "+
-		"finish the upgrade (see docs/upgrade.md)", strings.Join(groups, ", "))
+
+	// Continuing an upgrade that skips a release would leave neither side with a quorum.
+	advice := "finish the upgrade"
+	if skips {
+		advice = "a running cluster can only be upgraded one release at a time"
+	}
+	p := warning("mixed_versions", "the replicas report different versions of the server (%s); %s (see docs/upgrade.md)",
+		strings.Join(groups, ", "), advice)
 	p.Quote = strings.Join(versions, "; ")
 	return p
 }

@@ -42,7 +42,8 @@ func CheckRules(c *config.Config) error {
 		return nil
 	}
 	return fmt.Errorf("%s names no %s, so it cannot found a cluster with keys. If the cluster has never run, "+
-		"add the line \"%[2]s: %d\" to the file of every replica, and restart them",
+		"add the line \"%[2]s: %d\" to the file of every replica, and restart them. "+
+		"If it has run, leave the file as it is",
 		cmp.Or(c.File, "the configuration"), rules.RulesVersionName, rules.Latest)
 }
 

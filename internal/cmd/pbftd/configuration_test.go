@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
 func TestTheQuickStartNamesTheNewestRules(t *testing.T) {
@@ -54,5 +55,19 @@ func TestConfigRefusesANewClustersFileWithKeysButWithoutRules(t *testing.T) {
 	remove("# may be founded until")
 	if out := run(exitOK, "config", "c/pbft.yaml"); !strings.Contains(out, advice) {
 		t.Errorf("the output lacks the line to add:\n%s", out)
+	}
+}
+
+func TestASealWithoutKeysTakesTheRulesOfTheDataIfTheFileNamesNone(t *testing.T) {
+	t.Chdir(t.TempDir())
+	c := replicatest.Start(t, 1, fmt.Sprintf("durability: disk\nrules_version: %d\n", rules.Latest))
+	c.Stop()
+	named := string(must(c.Config.YAML()))
+	writeText(t, defaultConfig, regexp.MustCompile("(?m)^rules_version.*\n").ReplaceAllString(named, ""))
+
+	b := newTestbed(4, untilEnd, syscall.SIGTERM)
+	expectRun(t, b, exitOK, []string{"recover", "seal", "-i", "0"})
+	if report := b.stderr.String(); strings.Contains(report, rules.RulesVersionName) {
+		t.Errorf("the seal reports a change of the rules:\n%s", report)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/offline"
 	"github.com/pbft-go/pbft/internal/replica/setup"
 	"github.com/pbft-go/pbft/server/storage"
@@ -64,8 +65,22 @@ Voting again is safe, because a different vote takes a higher epoch.`,
 		if r.own.ClusterID, err = storage.SameCluster(o.Dir, r.own); err != nil {
 			return err
 		}
+		r.completeRules(o.Dir)
 		return r.seal(o)
 	})
+}
+
+// completeRules gives the first file of a cluster without keys the version of the rules that the data in dir began
+// with, if the file names none. Otherwise the seal would report a change, and could not follow the epochs of a copy.
+func (r *recovery) completeRules(dir string) {
+	if r.own.Keyed() || r.own.Epoch > 0 || !r.own.Omits(rules.RulesVersionName) {
+		return
+	}
+
+	agreed, _ := storage.Agreed(dir) // The seal reports any damage.
+	if first, err := config.ParseShared(r.own.ClusterID, config.EncodeValues(agreed)); err == nil && first.Epoch == 0 {
+		r.own.RulesVersion = first.RulesVersion
+	}
 }
 
 func defineSealFlags(cmd *cobra.Command, o *offline.SealOptions) {
