@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/phrase"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/orderedread"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -26,7 +27,7 @@ func (r *Replica) host(sm statemachine.StateMachine) apps.Host {
 // failedRead is the result of a read in which the application panicked. It is the same at all
 // replicas, so that a client accepts it. If the read were refused instead, the client would have it
 // ordered, and the same fault in Apply would stop every replica.
-const failedRead = "ERROR the application failed to answer this read"
+const failedRead = phrase.FailedRead
 
 // guardedReader wraps an application so that a panic in a read does not stop the replica.
 type guardedReader struct {

@@ -44,6 +44,10 @@ const (
 	ReadUnsupported = "the application does not tell reads from writes"
 )
 
+// FailedRead is the result of a read at which the application has panicked. All three clients tell it from a stored
+// value.
+const FailedRead = "ERROR the application failed to answer this read"
+
 // The application kv has these in its results, which are replicated state.
 const (
 	// BatchFull is the result of an operation whose values find no room in their batch. The Go client and the gateway

@@ -19,6 +19,7 @@ var pinned = map[string]string{
 	"RecoveryPage":   "docs/recovery.md",
 	"SpeaksTLS":      "this port speaks TLS",
 
+	"FailedRead":      "ERROR the application failed to answer this read",
 	"ReadPrefix":      "ERROR pbft read: ",
 	"ReadWrites":      "the operation would write",
 	"ReadAgain":       "the batch is full",
