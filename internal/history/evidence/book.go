@@ -77,6 +77,14 @@ func (b *Book) Count(m Member, kind string) uint64 {
 	return b.counts[charge{Member: m, kind: kind}]
 }
 
+// Clear empties the book.
+func (b *Book) Clear() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.counts = nil
+	b.exhibits = nil
+}
+
 // Keep adds an exhibit that the caller has verified. It reports false if the exhibit adds nothing or does not fit.
 func (b *Book) Keep(x *pbftv1.Exhibit) bool {
 	b.mu.Lock()
