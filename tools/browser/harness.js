@@ -128,7 +128,7 @@ export function press(page, name) {
 export async function submit(page, operation) {
   await page.getByLabel("Submit a request").fill(operation);
   await page.keyboard.press("Enter");
-  const link = page.locator("#outcome button");
+  const link = page.locator("#outcome button", { hasText: "See how" });
   const batch = (await link.innerText()).replace(/\D/g, "");
   await link.press("Enter");
   await see(page, "#request .summary", `Batch ${batch}.`);

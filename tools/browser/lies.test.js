@@ -21,7 +21,7 @@ test("a primary that holds requests back is timed by the others, and replaced", 
   await see(page, "#journal li", new RegExp(`in place of replica ${liar}.*kept requests waiting`));
   await see(page, "#change .phases", /Witnesses.*time it themselves.*Accusation.*New view/);
   await submit(page, "put patience rewarded");
-  await see(page, "#outcome", "The result is OK");
+  await see(page, "#outcome", "is OK");
 
   // A delay proves no lie, but the replica still counts as the demo's one liar.
   assert.equal(await page.locator(".badge", { hasText: "caught lying" }).count(), 0);
@@ -41,7 +41,7 @@ test("a wrong result is outvoted, and only the liar is named", async () => {
   assert.equal(await page.locator("#request .arrow.false").count(), 1);
   assert.equal(await page.locator(".badge", { hasText: "caught lying" }).count(), 1);
   await submit(page, "put truth told");
-  await see(page, "#outcome", "The result is OK");
+  await see(page, "#outcome", "is OK");
 
   await press(page, `Lie as replica ${(liar + 1) % 4}`);
   await see(page, "#action-error", `Tell replica ${liar} to stop lying first`);
@@ -68,4 +68,31 @@ test("an equivocating primary is replaced, its batch is carried over, and the ac
   await see(page, "#journal", "A quorum votes again");
   await page.reload();
   assert.equal((await entry.innerText()).split(" See how")[0], before.split(" See how")[0]);
+});
+
+test("liars who took turns do not overwhelm the cluster, and the demo can forget them", async () => {
+  await see(page, ".badge", "caught lying");
+  const honest = page.locator(".replica", { hasNotText: "caught lying" }).first();
+  await honest.getByRole("button", { name: /^Lie as/ }).click();
+  await see(page, "#verdict", "have been caught lying");
+  assert.doesNotMatch(await page.locator("#verdict").innerText(), /more than the cluster tolerates/);
+
+  await page.getByRole("button", { name: "forget the lies" }).press("Enter");
+  await see(page, "#journal", "forget the lies");
+  await healthy(page);
+  assert.equal(await page.evaluate(() => document.activeElement?.id), "verdict");
+  await submit(page, "get truth");
+  await see(page, "#outcome", "is told");
+  assert.doesNotMatch(await page.locator("main").innerText(), /caught lying|To start afresh/);
+
+  await press(page, "Lie as replica 2");
+  await see(page, "#verdict", "Replica 2 has been caught lying");
+});
+
+test("a phone shows why a button had no effect", async () => {
+  await page.setViewportSize({ width: 360, height: 640 });
+  await press(page, "Lie as replica 0");
+  await see(page, ".replica:first-child #action-error", "Tell replica 2 to stop lying first");
+  const box = await page.locator("#action-error").boundingBox();
+  assert.ok(box && box.y >= 0 && box.y + box.height <= 641, `the reason is at ${JSON.stringify(box)}`);
 });

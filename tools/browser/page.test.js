@@ -58,12 +58,17 @@ test("a write with curl stays in sight beside the load, and can be drawn", async
   assert.equal(await page.locator("#yours-box").isVisible(), false);
   await write(demo.api, "first", "put colour red");
   await see(page, "#yours li", /put colour red.*OK.*guest/);
-  const link = page.locator("#yours button");
+  const link = page.locator("#yours button", { hasText: "See batch" });
   const batch = Number((await link.innerText()).replace(/\D/g, ""));
   await page.waitForFunction((n) => Number(document.querySelector("#log button")?.textContent) > n + 4, batch);
   assert.equal(await page.locator("#yours li").count(), 1);
   await link.click();
   await see(page, "#request .summary", `Batch ${batch}.`);
+
+  await press(page, "In the log");
+  await see(page, "#log .own", /guest.*\(you\).*put colour red/);
+  assert.equal(await page.locator("#log .own").count(), 1);
+  await press(page, "Follow");
 });
 
 test("a website cannot write through the demo's proxy", async () => {
@@ -74,7 +79,7 @@ test("a website cannot write through the demo's proxy", async () => {
 
 test("a request is drawn with every kind of message, and a sentence for each phase", async () => {
   await submit(page, "put colour green");
-  await see(page, "#outcome", "The result is OK");
+  await see(page, "#outcome", "The result of put colour green is OK");
   await see(page, "#request .summary", "put colour green");
   for (const kind of ["request", "pre-prepare", "prepare", "commit", "reply"]) {
     await see(page, `#request .phases .kind-${kind}`, /\d m?s.*\./);
@@ -90,8 +95,8 @@ test("markup in an operation or a result stays text", async () => {
   await submit(page, `put markup ${markup}`);
   await page.getByLabel("Submit a request").fill("get markup");
   await page.keyboard.press("Enter");
-  await see(page, "#outcome code", markup);
-  const batch = (await page.locator("#outcome button").innerText()).replace(/\D/g, "");
+  await see(page, "#outcome", `The result of get markup is ${markup}`);
+  const batch = (await page.locator("#outcome button").first().innerText()).replace(/\D/g, "");
   await page.getByLabel("Batch", { exact: true }).fill(batch);
   await page.keyboard.press("Enter");
   await see(page, "#log .result", markup);
@@ -226,6 +231,9 @@ test("the page follows the system's colour scheme, unless the user chooses one",
   await page.emulateMedia({ colorScheme: "dark" });
   assert.equal(await isDark(), true);
   await press(page, "Light mode");
+  assert.equal(await isDark(), false);
+  await page.reload();
+  await healthy(page);
   assert.equal(await isDark(), false);
 });
 

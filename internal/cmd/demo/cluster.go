@@ -190,6 +190,20 @@ func (c *cluster) Liar() int {
 // Do implements ui.Controls.
 func (c *cluster) Do(replica int, a ui.Action) error { return c.processes[replica].do(a) }
 
+// ForgetLies implements ui.Controls.
+func (c *cluster) ForgetLies() (err error) {
+	// All stop before any starts, so that no liar is still at work beside a replica that has forgotten.
+	for _, p := range c.processes {
+		err = errors.Join(err, p.do(ui.Stop))
+	}
+
+	for _, p := range c.processes {
+		evidence := filepath.Join(p.data, "log", "evidence")
+		err = errors.Join(err, os.RemoveAll(evidence), p.do(ui.Restart))
+	}
+	return err
+}
+
 // EarlyCommit implements ui.Controls.
 func (c *cluster) EarlyCommit() bool { return c.early.Load() }
 

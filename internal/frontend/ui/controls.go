@@ -21,6 +21,8 @@ type Controls interface {
 	EarlyCommit() bool
 	// SetEarlyCommit changes that setting, and restarts the running replicas. Calls must not overlap.
 	SetEarlyCommit(on bool) error
+	// ForgetLies restarts all replicas, and deletes their evidence against each other.
+	ForgetLies() error
 }
 
 // These are the conditions of a replica's process.
@@ -114,6 +116,21 @@ func (s *Server) postEarlyCommit(r *http.Request) (any, error) {
 		s.watcher.note(entry{Time: time.Now(), Level: levelInfo,
 			Text: "You turned the early commit " + value + ". The running replicas were restarted with that setting."})
 	}
+	return struct{}{}, nil
+}
+
+// postForgetLies makes the replicas and the page forget who has lied.
+func (s *Server) postForgetLies(*http.Request) (any, error) {
+	s.acting.Lock()
+	defer s.acting.Unlock()
+	if err := s.o.Controls.ForgetLies(); err != nil {
+		return nil, err
+	}
+
+	// This comes last, because the page's client could catch a liar again for as long as that was running.
+	s.watcher.snapshot().view.Dissent.Clear()
+	s.watcher.note(entry{Time: time.Now(), Level: levelInfo,
+		Text: "You made everybody forget the lies. The replicas were restarted with their data, but without the evidence."})
 	return struct{}{}, nil
 }
 

@@ -37,8 +37,12 @@ func (l *lab) wantProblems(healthy bool, kinds ...string) {
 		l.t.Errorf("got Healthy() = %v with the problems %+v, want %v with %q", s.Healthy(), s.Problems, healthy, kinds)
 	}
 	o := call[overview](l, "GET", "/api/overview", "")
-	if !slices.Equal(o.Problems, want) || (o.Verdict.Level == levelGood) != (len(want) == 0) {
-		l.t.Errorf("the page shows %q with the problems\n%q, but the client reports\n%q", o.Verdict, o.Problems, want)
+	shown := slices.Concat(o.Problems, o.Consequences)
+	for _, list := range [][]problem{shown, want} {
+		slices.SortFunc(list, func(a, b problem) int { return strings.Compare(a.Text, b.Text) })
+	}
+	if !slices.Equal(shown, want) || (o.Verdict.Level == levelGood) != (len(want) == 0) {
+		l.t.Errorf("the page shows %q with the problems\n%q, but the client reports\n%q", o.Verdict, shown, want)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 )
 
 const (
@@ -32,6 +33,9 @@ type logLine struct {
 	Op     string    `json:"op"`
 	Result string    `json:"result"`
 	Notice string    `json:"notice,omitempty"`
+
+	Refused bool `json:"refused,omitempty"` // Refused is set if the application has refused the operation.
+	Yours   bool `json:"yours,omitempty"`   // Yours is set in the demo, unless the operation is part of its load.
 }
 
 // streamLog sends a page of the log, oldest first, as one line of JSON for each entry that f+1 voters confirm. The page
@@ -156,6 +160,8 @@ func unreadable(err error) logLine {
 func (s *Server) logLineOf(e *feed.Entry) logLine {
 	line := logLine{Batch: e.Batch, Index: e.Index, Time: time.UnixMicro(e.TimeUS), Client: quote(e.Client)}
 	line.Op, line.Result = s.describe(e.Op, e.Value)
+	line.Refused = kvop.IsRefusal(s.watcher.application(), e.Op, e.Value)
+	line.Yours = s.o.LoadClient != "" && e.Client != s.o.LoadClient
 	switch {
 	case e.NoResult:
 		line.Result = "(not kept)"

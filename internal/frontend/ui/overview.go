@@ -2,9 +2,11 @@ package ui
 
 import (
 	"encoding/hex"
+	"slices"
 	"strconv"
 
 	"github.com/pbft-go/pbft/internal/client/health"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // An overview is everything on the page except the diagrams and the log. page/types.js describes the same format.
@@ -15,9 +17,12 @@ type overview struct {
 	Keys        bool   `json:"keys"`
 	Demo        bool   `json:"demo"`
 	EarlyCommit bool   `json:"earlyCommit"` // EarlyCommit is the position of the demo's switch.
+	Unnamed     bool   `json:"unnamed"`     // Unnamed is set if the cluster's rules are too old for idempotency keys.
 
-	Verdict  problem   `json:"verdict"`
-	Problems []problem `json:"problems"`
+	Verdict      problem   `json:"verdict"`
+	Problems     []problem `json:"problems"`
+	Consequences []problem `json:"consequences"` // Consequences holds the problems that a lost quorum explains.
+	Accusations  bool      `json:"accusations"`  // Accusations is set if a problem reports a lie, whether proved or not.
 
 	// These fields are nil unless f+1 voters vouch for them.
 	Position *health.Position `json:"position"`
@@ -69,7 +74,9 @@ type claim struct {
 }
 
 func (s *Server) overview() *overview {
-	o := summarise(s.watcher.snapshot())
+	latest := s.watcher.snapshot()
+	o := summarise(latest)
+	o.Application = quote(s.watcher.application())
 	o.Client = quote(s.client.ID())
 	o.Keys = s.hasKey()
 	o.Demo = s.o.Controls != nil
@@ -78,6 +85,7 @@ func (s *Server) overview() *overview {
 	o.Yours = s.yours.get()
 
 	if o.Demo {
+		o.Verdict = demoVerdict(latest)
 		o.EarlyCommit = s.o.Controls.EarlyCommit()
 		for i := range o.Replicas {
 			o.Replicas[i].Process = s.o.Controls.Condition(o.Replicas[i].Index)
@@ -91,18 +99,19 @@ func (s *Server) overview() *overview {
 func summarise(s *snapshot) *overview {
 	o := &overview{
 		Voters: s.Voters.Len(), Quorum: s.Voters.Quorum(), Tolerated: s.view.Known.F(), Position: s.Position,
-		Problems: []problem{}, Replicas: []replicaView{}, // The page expects lists, even empty ones.
+		Replicas: []replicaView{}, // The page expects lists, even empty ones.
 	}
-	for _, p := range s.Problems() {
-		o.Problems = append(o.Problems, problemOf(p))
-	}
+	o.Problems, o.Consequences = sortProblems(s)
+	o.Accusations = slices.ContainsFunc(s.Problems(), func(p health.Problem) bool {
+		return p.NamesLiar() || p.Kind == "accuses"
+	})
 	o.Verdict = verdict(s)
 
 	if id, known := s.view.Known.ID(); known {
 		o.Cluster = hex.EncodeToString(id[:4])
 	}
-	application, _ := health.Agreed(s.Cluster, (*health.Claim).GetStateMachine)
-	o.Application = quote(application)
+	version, known := s.Reached((*health.Claim).GetRulesVersion)
+	o.Unnamed = known && version < rules.KeysSince
 	o.Program = optional(s.Program())
 	o.Executed = optional(s.Reached((*health.Claim).GetLastExecuted))
 	o.Latest = optional(s.reached(func(r replica) (uint64, bool) {

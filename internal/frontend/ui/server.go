@@ -150,6 +150,7 @@ func (s *Server) handler() http.Handler {
 	if s.o.Controls != nil {
 		api.Handle("POST /api/replicas/{index}/{action}", endpoint(s.postAction))
 		api.Handle("POST /api/early-commit/{value}", endpoint(s.postEarlyCommit))
+		api.Handle("POST /api/forget-lies", endpoint(s.postForgetLies))
 	}
 	all := http.NewServeMux()
 	all.Handle("/api/", s.requireSecret(api))

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/ed25519"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -97,9 +98,18 @@ func (l *lab) await(text string) (o overview) {
 	return o
 }
 
+// send submits an operation as the browser does, which names it if the cluster allows that.
+func (l *lab) send(name, op string) submission {
+	l.t.Helper()
+	if call[overview](l, "GET", "/api/overview", "").Unnamed {
+		name = ""
+	}
+	return call[submission](l, "POST", "/api/submit?name="+name, op)
+}
+
 func (l *lab) submit(op string) *diagram {
 	l.t.Helper()
-	n := call[submission](l, "POST", "/api/submit", op).Batch
+	n := l.send(rand.Text(), op).Batch
 	time.Sleep(100 * time.Millisecond) // This lets the last messages arrive.
 	return call[*diagram](l, "GET", fmt.Sprint("/api/request?batch=", n), "")
 }

@@ -1,6 +1,9 @@
 package ui
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/pbft-go/pbft/internal/client/health"
 )
 
@@ -28,8 +31,34 @@ func problemOf(p health.Problem) problem {
 	return problem{Level: level, Text: capital(p.Text) + ".", Quote: p.Quote}
 }
 
+// sortProblems sets apart the problems that follow from a lost quorum, which would bury the reason for the loss.
+func sortProblems(s *snapshot) (problems, consequences []problem) {
+	problems = []problem{} // The page expects lists, even empty ones.
+	consequences = []problem{}
+
+	all := s.Problems()
+	lost := slices.ContainsFunc(all, func(p health.Problem) bool { return p.Kind == "no_quorum" })
+	for _, p := range all {
+		if lost && slices.Contains([]string{"unconfirmed", "no_execution", "not_ready", "changing"}, p.Kind) {
+			consequences = append(consequences, problemOf(p))
+		} else {
+			problems = append(problems, problemOf(p))
+		}
+	}
+	return problems, consequences
+}
+
 // verdict is the headline above the problems.
 func verdict(s *snapshot) problem {
 	level, text := s.Verdict()
 	return problem{Level: level, Text: text}
+}
+
+// demoVerdict is like verdict, but knows that the demo's liars take turns, so that the cluster tolerates all of them.
+func demoVerdict(s *snapshot) problem {
+	v := verdict(s)
+	if caught := subject(s.liars()) + " have been caught lying"; strings.HasPrefix(v.Text, caught) {
+		return problem{Level: levelWarning, Text: caught + ", one after the other. The others outvoted each of them."}
+	}
+	return v
 }

@@ -10,6 +10,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/client/health"
 )
 
 const (
@@ -28,6 +29,7 @@ type watcher struct {
 	current bool
 	samples []sample
 	journal journal
+	app     string // app is the application that f+1 voters last named.
 
 	onSeal func() // onSeal, if not nil, is called when the numbers of past batches may have come to mean other batches.
 }
@@ -101,6 +103,19 @@ func (w *watcher) snapshot() *snapshot {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return newSnapshot(w.view, maps.Clone(w.polled), w.current)
+}
+
+// application returns the name of the cluster's application. It is remembered, because results can arrive before the
+// polls have noticed that an outage is over.
+func (w *watcher) application() string {
+	app, ok := health.Agreed(w.snapshot().Cluster, (*health.Claim).GetStateMachine)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if ok {
+		w.app = app
+	}
+	return w.app
 }
 
 // record adds a point to the charts, and any news to the journal.

@@ -1,29 +1,50 @@
 // Calls to the program that serves the page.
 
 /** An error that is worded for the user. */
-class CallError extends Error {}
+export class CallError extends Error {
+  /**
+   * @param {string} message
+   * @param {number} status is the HTTP status, or 0 if there was no answer.
+   * @param {ErrorOptions} [options]
+   */
+  constructor(message, status, options) {
+    super(message, options);
+    this.status = status;
+  }
+}
 
 /**
  * @param {unknown} cause
  * @returns {never}
  */
 function cutOff(cause) {
-  throw new CallError("The command that serves this page does not answer. It may have been stopped.", { cause });
+  throw new CallError("The command that serves this page does not answer. It may have been stopped.", 0, { cause });
 }
 
 /** The secret from the page's URL. It is moved from the address bar to storage that only this origin can read. */
 let secret = "";
 
+/**
+ * Calls a function that uses the browser's storage, which the user may have disabled.
+ * @param {() => unknown} use
+ */
+export function withStorage(use) {
+  try {
+    use();
+  } catch {
+    // The page works without it.
+  }
+}
+
 export function readSecret() {
   const given = new URLSearchParams(location.hash.slice(1)).get("key");
   secret = given ?? secret;
-  try {
+  // Without storage, the secret stays in the URL for the next reload.
+  withStorage(() => {
     if (given) localStorage.setItem("key", given);
     secret = localStorage.getItem("key") ?? secret;
     if (given) history.replaceState(null, "", location.pathname);
-  } catch {
-    // Storage is disabled, so the secret stays in the URL for the next reload.
-  }
+  });
 }
 
 /**
@@ -35,7 +56,7 @@ async function call(path, options) {
   const response = await fetch(`api/${path}`, { ...options, headers }).catch(cutOff);
   if (response.ok) return response;
   const body = await response.json().catch(() => ({}));
-  throw new CallError(body.error ?? `The server answered with status ${response.status}.`);
+  throw new CallError(body.error ?? `The server answered with status ${response.status}.`, response.status);
 }
 
 /**

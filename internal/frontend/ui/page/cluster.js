@@ -3,7 +3,7 @@
 import { explain, post } from "./api.js";
 import { byId, clock, html, number, refresh, setText, size, span } from "./dom.js";
 
-/** @import {Entry, Level, Overview, Position, Proposal, ReplicaView} from "./types.js" */
+/** @import {Entry, Level, Overview, Position, Problem, Proposal, ReplicaView} from "./types.js" */
 
 /** How long a view change is mentioned at the top of the page, in milliseconds. */
 const newsMs = 60000;
@@ -15,17 +15,25 @@ export function showCluster(o) {
   showIdentity(o);
   byId("state").className = `state ${o.verdict.level}`;
   setText(byId("verdict"), o.verdict.text);
-  refresh(byId("problems"), o.problems, () =>
-    o.problems.map((p) => html("li", { class: p.level }, p.text, " ", p.quote && html("q", {}, p.quote))),
-  );
+  refresh(byId("problems"), o.problems, () => o.problems.map(problem));
+  refresh(byId("consequences"), o.consequences, () => o.consequences.map(problem));
+  byId("consequences-box").hidden = o.consequences.length === 0;
+  byId("remedy").hidden = o.demo || !o.replicas.some((r) => r.caught);
+  byId("amnesty").hidden = !o.demo || !o.accusations;
   const now = Date.parse(o.samples.at(-1)?.time ?? "");
   const news = o.journal.find((e) => e.viewChange && now - Date.parse(e.time) < newsMs);
   byId("invitation").hidden = !o.demo || o.verdict.level !== "good" || news !== undefined;
+  byId("news").hidden = o.verdict.level === "bad"; // The new primary is of no use then.
   refresh(byId("news"), news ?? null, () => (news ? story(news) : []));
   showFigures(o);
   showReplicas(o);
   refresh(byId("journal"), o.journal, () => o.journal.map(journalEntry).reverse());
   showProposals(o);
+}
+
+/** @param {Problem} p */
+function problem(p) {
+  return html("li", { class: p.level }, p.text, " ", p.quote && html("q", {}, p.quote));
 }
 
 /**
@@ -35,7 +43,7 @@ export function showCluster(o) {
 export function showFailure(text) {
   byId("state").className = "state bad";
   setText(byId("verdict"), text);
-  byId("invitation").hidden = byId("outvoted").hidden = true;
+  for (const id of ["invitation", "consequences-box", "remedy", "amnesty", "outvoted"]) byId(id).hidden = true;
   for (const id of ["problems", "news"]) refresh(byId(id), null, () => []);
   byId("content").classList.add("stale");
 }
@@ -76,17 +84,30 @@ const states = {
   halted: ["Halted", "bad"],
 };
 
+const actionError = html("p", { id: "action-error", class: "error", role: "alert" });
+
 /** @type {ReturnType<typeof setTimeout> | undefined} */
 let actionErrorTimer;
 
 /**
- * Explains why a button had no effect. The reason soon becomes outdated, so the text disappears after a while.
- * @param {string} text
+ * Performs an action of the demo, and reports whether that has worked. If not, the reason appears below the given
+ * element. It soon becomes outdated, so it disappears after a while.
+ * @param {string} path
+ * @param {Element} place
  */
-export function showActionError(text) {
-  setText(byId("action-error"), text);
-  clearTimeout(actionErrorTimer);
-  actionErrorTimer = setTimeout(() => setText(byId("action-error"), ""), 15000);
+export async function act(path, place) {
+  actionError.remove();
+  try {
+    await post(path);
+    return true;
+  } catch (error) {
+    setText(actionError, explain(error));
+    place.after(actionError);
+    actionError.scrollIntoView({ block: "nearest" });
+    clearTimeout(actionErrorTimer);
+    actionErrorTimer = setTimeout(() => actionError.remove(), 15000);
+    return false;
+  }
 }
 
 /** The card of one replica. It is updated in place, so that its buttons keep the keyboard's focus. */
@@ -120,8 +141,7 @@ class Card {
   button(action) {
     const button = html("button", { type: "button" });
     button.addEventListener("click", () => {
-      showActionError("");
-      post(`replicas/${this.index}/${action()}`).catch((error) => showActionError(explain(error)));
+      if (button.ariaDisabled !== "true") void act(`replicas/${this.index}/${action()}`, this.buttons);
     });
     return button;
   }
@@ -165,8 +185,10 @@ class Card {
       const lies = [this.lie, this.equivocate, this.hold].includes(button);
       button.ariaLabel = `${label}${lies ? " as" : ""} replica ${this.index}`;
     }
-    this.speed.disabled = this.lie.disabled = this.process === "stopped";
-    this.equivocate.disabled = this.hold.disabled = this.lie.disabled || !primary;
+    // A button with the attribute "disabled" would lose the keyboard's focus.
+    const stopped = this.process === "stopped";
+    this.speed.ariaDisabled = this.lie.ariaDisabled = String(stopped);
+    this.equivocate.ariaDisabled = this.hold.ariaDisabled = String(stopped || !primary);
     if (!this.buttons.isConnected) this.element.append(this.buttons);
   }
 }

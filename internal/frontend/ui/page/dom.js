@@ -16,12 +16,20 @@ function build(element, attributes, children) {
 }
 
 /**
- * Replaces the children of an element, skipping those that are absent.
+ * Replaces the children of an element, skipping those that are absent. If one of the old ones has the keyboard's focus,
+ * that passes to its like among the new ones or, failing that, to the element itself.
  * @param {Element} element
  * @param {Child[]} children
  */
 export function fill(element, ...children) {
+  const focused = document.activeElement;
+  const inside = element.contains(focused);
   element.replaceChildren(...children.flatMap((child) => (child ? [child] : [])));
+  if (!focused || !inside || document.activeElement === focused) return;
+
+  const like = [...element.querySelectorAll(focused.localName)].find((e) => e.isEqualNode(focused));
+  if (!like && !element.hasAttribute("tabindex")) element.setAttribute("tabindex", "-1");
+  /** @type {HTMLElement} */ (like ?? element).focus({ preventScroll: true });
 }
 
 /**
@@ -42,6 +50,30 @@ export function html(tag, attributes = {}, ...children) {
  */
 export function svg(tag, attributes = {}, ...children) {
   return build(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+}
+
+/**
+ * Returns a button that looks like a link.
+ * @param {string} text
+ * @param {string} title
+ * @param {() => void} action
+ */
+export function link(text, title, action) {
+  const button = html("button", { type: "button", class: "link", title }, text);
+  button.addEventListener("click", action);
+  return button;
+}
+
+/**
+ * Calls a function instead of sending a form.
+ * @param {string} id
+ * @param {() => Promise<void>} action
+ */
+export function onSubmit(id, action) {
+  byId(id).addEventListener("submit", (event) => {
+    event.preventDefault();
+    void action();
+  });
 }
 
 /** @param {string} id */

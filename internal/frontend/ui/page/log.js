@@ -1,15 +1,12 @@
-// The ordered log, the form that adds to it, and the demo's list of the user's requests.
+// The ordered log.
 
-import { explain, lines, post } from "./api.js";
-import { byId, clock, fill, html, inputById, refresh, setText, sleep } from "./dom.js";
+import { explain, lines } from "./api.js";
+import { byId, clock, fill, goTo, html, inputById, link, onSubmit, setText, sleep } from "./dom.js";
 
-/** @import {LogLine, Overview, Submission} from "./types.js" */
+/** @import {LogLine, Overview} from "./types.js" */
 
 /** The number of lines in one of the server's responses, and on the page. */
 const pageSize = 20;
-
-/** @type {Record<string, string>} */
-const examples = { kv: "put colour green", log: "hello" };
 
 /** Shows a page of the log, with the newest entry at the top. In follow mode, the page advances with the log. */
 export class Log {
@@ -24,32 +21,19 @@ export class Log {
     this.epoch = 0; // the last epoch that the replicas have agreed on
     this.head = 0; // the last batch that is known to hold a request
     this.following = true;
-    this.submitting = false;
     /** @type {AbortController | undefined} */
     this.reading = undefined;
 
     byId("follow").addEventListener("click", () => (this.following ? this.pause() : void this.follow()));
     byId("older").addEventListener("click", () => void this.browse("before", this.first()));
     byId("newer").addEventListener("click", () => void this.browse("from", this.next()));
-    this.onSubmit("jump", () => this.browse("from", `${inputById("batch").valueAsNumber}`));
-    this.onSubmit("submit", () => this.submit());
+    onSubmit("jump", () => this.browse("from", `${inputById("batch").valueAsNumber}`));
     // Rows must not move while one of them has the keyboard focus.
     this.body.addEventListener("focusin", () => this.following && this.pause());
     // A browser allows only a few connections to one server, so a hidden tab closes its connection.
     document.addEventListener("visibilitychange", () => {
       if (document.hidden) this.reading?.abort();
       else if (this.following && this.reading) void this.follow();
-    });
-  }
-
-  /**
-   * @param {string} id
-   * @param {() => Promise<void>} action
-   */
-  onSubmit(id, action) {
-    byId(id).addEventListener("submit", (event) => {
-      event.preventDefault();
-      void action();
     });
   }
 
@@ -63,11 +47,8 @@ export class Log {
     this.epoch = epoch;
     this.executed = o.executed ?? this.executed;
     this.head = o.latest ?? this.executed;
-    inputById("operation").placeholder = examples[o.application] ?? "";
     setText(byId("log-hint"), `Every line is confirmed by at least ${o.tolerated + 1} of ${o.voters} replicas.`);
     if (o.executed !== null && (outdated || !this.reading)) void this.follow();
-    byId("yours-box").hidden = o.yours.length === 0;
-    refresh(byId("yours"), o.yours, () => o.yours.map((line) => this.yourRow(line)).reverse());
   }
 
   /** @param {boolean} following */
@@ -171,25 +152,12 @@ export class Log {
   row(line) {
     return html(
       "tr",
-      {},
+      line.yours ? { class: "own" } : {},
       html("td", {}, this.diagramButton(line.batch, `${line.batch}`)),
       html("td", { class: "when" }, html("time", { datetime: line.time, title: line.time }, clock(line.time))),
-      html("td", { class: "who" }, html("bdi", {}, line.client)),
+      html("td", { class: "who" }, html("bdi", {}, line.client), line.yours && html("strong", {}, " (you)")),
       html("td", { class: "op" }, html("code", {}, line.op)),
-      html("td", { class: "result" }, html("code", {}, line.result)),
-    );
-  }
-
-  /** @param {LogLine} line */
-  yourRow(line) {
-    return html(
-      "li",
-      {},
-      html("code", {}, line.op),
-      "→",
-      html("code", {}, line.result),
-      html("bdi", { title: line.client }, `${line.client.split("/")[0]}, ${clock(line.time)}`),
-      this.diagramButton(line.batch, `See batch ${line.batch}`),
+      html("td", { class: "result" }, ...resultOf(line)),
     );
   }
 
@@ -198,27 +166,28 @@ export class Log {
    * @param {string} text
    */
   diagramButton(batch, text) {
-    const button = html("button", { type: "button", class: "link", title: `Draw batch ${batch}` }, text);
-    button.addEventListener("click", () => this.draw(batch));
-    return button;
+    return link(text, `Draw batch ${batch}`, () => this.draw(batch));
   }
 
-  async submit() {
-    if (this.submitting) return;
-    this.submitting = true;
-    const outcome = byId("outcome");
-    outcome.className = "outcome";
-    fill(outcome, "Waiting for the replicas…");
-    try {
-      const { batch, result } = /** @type {Submission} */ (await post("submit", inputById("operation").value));
-      const answer = result ? ["The result is ", html("code", {}, result), ". "] : ["The result is empty. "];
-      fill(outcome, ...answer, this.diagramButton(batch, `See how it was ordered in batch ${batch}.`));
-    } catch (error) {
-      outcome.className = "outcome error";
-      fill(outcome, explain(error));
-    }
-    this.submitting = false;
+  /**
+   * Returns a button that shows the log with a batch at its top.
+   * @param {number} batch
+   * @param {string} text
+   */
+  logButton(batch, text) {
+    return link(text, `Show batch ${batch} in the log`, async () => {
+      goTo("log-title");
+      await this.browse("before", `${batch + 1}`);
+    });
   }
+}
+
+/**
+ * Returns a line's result, marked if it is a refusal.
+ * @param {LogLine} line
+ */
+export function resultOf(line) {
+  return [line.refused && html("strong", { class: "refused" }, "Refused: "), html("code", {}, line.result)];
 }
 
 /** @param {string} text */

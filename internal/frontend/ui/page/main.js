@@ -1,10 +1,11 @@
 // Starts the page, and keeps it up to date.
 
-import { explain, get, post, readSecret } from "./api.js";
+import { explain, get, readSecret, withStorage } from "./api.js";
 import { drawChart } from "./chart.js";
-import { showActionError, showCluster, showFailure } from "./cluster.js";
+import { act, showCluster, showFailure } from "./cluster.js";
 import { DiagramPanel } from "./diagram.js";
 import { byId, goTo, number, setText, sleep, span } from "./dom.js";
+import { Form } from "./form.js";
 import { Log } from "./log.js";
 
 /** @import {Diagram, Overview} from "./types.js" */
@@ -15,6 +16,7 @@ const log = new Log((batch) => {
   goTo("request-title");
   void showRequest(batch);
 });
+const form = new Form(log);
 
 /** Counts the calls to showRequest, so that a slow response does not replace the response to a later call. */
 let requestsShown = 0;
@@ -45,7 +47,7 @@ async function showRequest(batch) {
   }
 }
 
-const noRequest = "The replicas report no recent request. Submit one below to see how it is ordered.";
+const noRequest = "The replicas report no recent request. Submit one above to see how it is ordered.";
 
 /** The replica whose lie the demo has last drawn without being asked. */
 let liarShown = -1;
@@ -69,14 +71,15 @@ async function showLie(o) {
 }
 
 async function toggleEarlyCommit() {
-  try {
-    await post(`early-commit/${byId("early").ariaChecked === "true" ? "off" : "on"}`);
-    requestsShown++;
-    request.show(null, "The replicas are restarting. The next request will be drawn here.");
-    switched = true;
-  } catch (error) {
-    showActionError(explain(error));
-  }
+  if (!(await act(`early-commit/${byId("early").ariaChecked === "true" ? "off" : "on"}`, byId("early-switch")))) return;
+  requestsShown++;
+  request.show(null, "The replicas are restarting. The next request will be drawn here.");
+  switched = true;
+}
+
+async function forgetLies() {
+  byId("verdict").focus(); // The button is about to disappear.
+  await act("forget-lies", byId("amnesty"));
 }
 
 /** @param {Overview} o */
@@ -101,6 +104,7 @@ async function update() {
   drawChart("throughput", o.samples, (value) => `${number(value)} ${number(value) === "1" ? "request" : "requests"}/s`);
   drawChart("latency", o.samples, (value) => span(value * 1e3));
   log.update(o);
+  form.update(o);
   const unknown = o.executed === null ? "Too few replicas answer this page to draw anything." : undefined;
   if (requestsShown === 0 && o.latest !== null) void showRequest();
   else if (requestsShown === 0) request.show(null, unknown ?? noRequest);
@@ -121,7 +125,9 @@ function setUpTheme() {
   byId("theme").addEventListener("click", () => {
     root.dataset.theme = isDark() ? "light" : "dark";
     label();
+    withStorage(() => localStorage.setItem("theme", root.dataset.theme ?? ""));
   });
+  withStorage(() => (root.dataset.theme = localStorage.getItem("theme") ?? ""));
   system.addEventListener("change", label);
   label();
 }
@@ -133,12 +139,16 @@ async function run() {
   setUpTheme();
   byId("latest").addEventListener("click", () => void showRequest());
   byId("early").addEventListener("click", () => void toggleEarlyCommit());
+  byId("forget").addEventListener("click", () => void forgetLies());
   for (;;) {
+    // A frozen command keeps its connections open, so the calls would take long to fail.
+    const late = setTimeout(() => showFailure("The command that serves this page is slow to answer."), 5000);
     try {
       if (!document.hidden || byId("content").hidden) await update();
     } catch (error) {
       showFailure(explain(error));
     }
+    clearTimeout(late);
     await sleep(500);
   }
 }

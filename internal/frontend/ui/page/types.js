@@ -9,7 +9,7 @@
  * @typedef {{
  *   id: string, changes: string[], approvals: string[], needed: number, expires: string, program: boolean,
  * }} Proposal
- * @typedef {{batch: number, result: string}} Submission
+ * @typedef {{batch: number, result: string, refused: boolean}} Submission
  */
 
 /**
@@ -27,7 +27,7 @@
 /**
  * @typedef {{
  *   cluster: string, application: string, client: string, keys: boolean, demo: boolean, earlyCommit: boolean,
- *   verdict: Problem, problems: Problem[],
+ *   unnamed: boolean, verdict: Problem, problems: Problem[], consequences: Problem[], accusations: boolean,
  *   position: Position | null, executed: number | null, latest: number | null,
  *   voters: number, quorum: number, tolerated: number, replicas: ReplicaView[],
  *   proposals: {open: Proposal[], known: boolean}, samples: Sample[], journal: Entry[], program: string | null,
@@ -38,6 +38,7 @@
 /**
  * @typedef {{
  *   batch: number, index: number, time: string, client: string, op: string, result: string, notice?: string,
+ *   refused?: true, yours?: true,
  * }} LogLine
  */
 
