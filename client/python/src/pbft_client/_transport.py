@@ -2,19 +2,19 @@
 
 import asyncio
 import functools
-import socket
 import ssl
 import time
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from ._crypto import format_key
+from ._dial import dial
 from ._encoding import printable
 from ._errors import PbftError, RefusedError, VerificationError
 from ._gate import MAX_IN_FLIGHT
@@ -22,10 +22,8 @@ from ._http import Response, encode_request, read_response
 from ._intake import Intake, Share
 from ._message import Message, to_json
 from ._phrases import KEYS_FULL
-from ._runtime import in_thread, runtime
 from ._stopwatch import Stopwatch
 
-_CONNECT_TIMEOUT = 10
 _MAX_DIALING = 4  # A handshake costs more than a call, so a burst of calls mostly waits for connections to be free.
 # An abandoned call gets this many seconds to finish. Breaking its connection would add a handshake to an overload.
 _LINGER = 10
@@ -190,7 +188,7 @@ class Transport:
 
     async def _connect(self, endpoint: Endpoint) -> _Connection:
         url = urlsplit(endpoint.url)
-        sock = await _dial(url.hostname or "", url.port or (443 if url.scheme == "https" else 80))
+        sock = await dial(url.hostname or "", url.port or (443 if url.scheme == "https" else 80))
         if url.scheme != "https":
             return await asyncio.open_connection(sock=sock)
         name = "pbft" if self._direct else url.hostname  # "pbft" selects the certificate of a replica's own key.
@@ -223,36 +221,6 @@ class Transport:
 def _key_of(tls: ssl.SSLObject) -> str | None:
     key = x509.load_der_x509_certificate(tls.getpeercert(binary_form=True) or b"").public_key()
     return format_key(key) if isinstance(key, Ed25519PublicKey) else None
-
-
-async def _dial(host: str, port: int) -> socket.socket:
-    """Connect to the first address of a host that accepts."""
-
-    async def connect(family: int, address: tuple[object, ...]) -> socket.socket:
-        sock = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
-        runtime().sockets.add(sock)
-        try:
-            sock.setblocking(False)
-            async with asyncio.timeout(_CONNECT_TIMEOUT):
-                await asyncio.get_running_loop().sock_connect(sock, address)
-        except BaseException:
-            sock.close()
-            raise
-        return sock
-
-    def resolve(flags: int) -> list[Any]:
-        # eventlet replaces this function with one whose parameters have other names.
-        return socket.getaddrinfo(host, port, socket.AF_UNSPEC, socket.SOCK_STREAM, 0, flags)
-
-    try:
-        found = resolve(socket.AI_NUMERICHOST)
-    except socket.gaierror:
-        found = await in_thread(lambda: resolve(0))
-    *others, last = [(family, address) for family, _, _, _, address in found]
-    for other in others:
-        with suppress(OSError):
-            return await connect(*other)
-    return await connect(*last)
 
 
 def _refusal(status: int, data: bytes) -> RefusedError:
