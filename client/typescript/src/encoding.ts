@@ -9,18 +9,8 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 /** V8 keeps this many bytes on its heap. An array that is larger, or that TextEncoder returns, costs far more. */
 const SMALL_ARRAY = 64;
 
-const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-const PADDING_CODE = 0x3d;
-const INVALID = -1;
-const PADDING = -2;
-const SPACE = -3;
-/** The meaning of each ASCII character in base64: a digit's value, or one of the constants above. */
-const BASE64 = Int8Array.from({ length: 128 }, (_, code) => {
-  const character = String.fromCharCode(code);
-  if (character === "=") return PADDING;
-  if (" \t\n\f\r".includes(character)) return SPACE;
-  return DIGITS.indexOf(character);
-});
+/** A function can take this many arguments on any platform. */
+const MAX_ARGUMENTS = 8192;
 
 /** Returns a copy of the bytes, or the UTF-8 encoding of the text. */
 export function toBytes(data: string | Uint8Array): Uint8Array {
@@ -85,40 +75,25 @@ export function fromHex(text: string): Uint8Array {
 }
 
 export function toBase64(data: Uint8Array): string {
-  const text = new Uint8Array(4 * Math.ceil(data.length / 3));
-  for (let from = 0, to = 0; from < data.length; from += 3) {
-    const bits = ((data[from] ?? 0) << 16) | ((data[from + 1] ?? 0) << 8) | (data[from + 2] ?? 0);
-    for (let shift = 18; shift >= 0; shift -= 6) text[to++] = DIGITS.charCodeAt((bits >> shift) & 63);
+  let binary = "";
+  for (let i = 0; i < data.length; i += MAX_ARGUMENTS) {
+    // Spreading the bytes would take several times as long.
+    binary += Reflect.apply(String.fromCharCode, undefined, data.subarray(i, i + MAX_ARGUMENTS)) as string;
   }
-
-  const padding = (3 - (data.length % 3)) % 3;
-  return toText(text.fill(PADDING_CODE, text.length - padding));
+  return btoa(binary);
 }
 
-/** Accepts what atob does. That function takes Node.js 20 several seconds for a large value. */
 export function fromBase64(text: string): Uint8Array {
-  const bytes = new Uint8Array(Math.floor((text.length * 3) / 4));
-  let size = 0;
-  let digits = 0;
-  let padding = 0;
-  let bits = 0;
-  for (let i = 0; i < text.length; i++) {
-    const value = BASE64[text.charCodeAt(i)] ?? INVALID;
-    if (value >= 0 && padding === 0) {
-      // Each digit but the first of four completes a byte.
-      bits = (bits << 6) | value;
-      const place = digits++ & 3;
-      if (place > 0) bytes[size++] = bits >> (6 - 2 * place);
-    } else if (value === PADDING) {
-      padding++;
-    } else {
-      check(value === SPACE, "a value is not valid base64");
-    }
+  let binary: string;
+  try {
+    binary = atob(text);
+  } catch {
+    throw new VerificationError("a value is not valid base64");
   }
 
-  const complete = padding === 0 ? digits % 4 !== 1 : padding <= 2 && (digits + padding) % 4 === 0;
-  check(complete, "a value is not valid base64");
-  return size === bytes.length ? bytes : bytes.slice(0, size);
+  const bytes = new Uint8Array(binary.length);
+  for (let i = 0; i < binary.length; i++) bytes[i] = binary.charCodeAt(i);
+  return bytes;
 }
 
 export function equal(a: Uint8Array, b: Uint8Array): boolean {

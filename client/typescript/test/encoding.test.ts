@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
 
-import { toBase64, toBytes, u32, u64 } from "../src/encoding.js";
+import { fromBase64, toBase64, toBytes, u32, u64 } from "../src/encoding.js";
 import { VerificationError } from "../src/errors.js";
 import { native } from "../src/native.js";
 import { platform } from "../src/platform.js";
@@ -12,13 +12,20 @@ import { platform } from "../src/platform.js";
 const bytesOf = (length: number) => Uint8Array.from({ length }, (_, i) => 251 * (i + length));
 
 await test("base64 and digests are right for any length", async () => {
-  for (const length of [0, 1, 2, 3, 4, 64, 65, 256, 4095, 4096, 4097]) {
+  for (const length of [0, 1, 2, 3, 4, 64, 65, 256, 4095, 4096, 4097, 8192, 8193, 1 << 20]) {
     const data = bytesOf(length);
     assert.equal(toBase64(data), Buffer.from(data).toString("base64"));
+    assert.deepEqual(fromBase64(toBase64(data)), data);
 
     const expected = new Uint8Array(createHash("sha256").update(data).digest());
     const parts = [data.subarray(0, 1), data.subarray(1)];
     assert.deepEqual([await native.sha256(parts), await platform.sha256(parts)], [expected, expected]);
+  }
+});
+
+await test("a text that is not base64 fails verification", () => {
+  for (const text of ["a", "a-bc", "abcĀ", "YWJjZA=", "YWJjZA===", "YQ==YQ=="]) {
+    assert.throws(() => fromBase64(text), VerificationError, text);
   }
 });
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
-import { fromBase64, Reader, toBytes } from "../src/encoding.js";
+import { Reader, toBytes } from "../src/encoding.js";
 import { VerificationError } from "../src/errors.js";
 import { Lineage } from "../src/lineage.js";
 import { Members } from "../src/members.js";
@@ -182,22 +182,4 @@ await test("only short texts may take more memory than their bytes", () => {
     assert.throws(() => Message.parse(text), VerificationError);
     assert.throws(() => Message.parse(text.replace("€", "\\u20ac")), VerificationError);
   }
-});
-
-await test("base64 is decoded as atob does it", () => {
-  const attempt = (decode: () => Uint8Array) => {
-    try {
-      return [...decode()].join();
-    } catch {
-      return "invalid";
-    }
-  };
-
-  const agree = (text: string) => {
-    const expected = attempt(() => Uint8Array.from(atob(text), (character) => character.charCodeAt(0)));
-    const actual = attempt(() => fromBase64(text));
-    assert.equal(actual, expected, JSON.stringify(text));
-    if (text.length < 5) for (const character of "Qz/= ") agree(text + character);
-  };
-  for (const text of ["", "a-bcd", "abcĀd", "YWJj\nZA==", "YWJjZA=", "YWJjZA===", "YQ==YQ=="]) agree(text);
 });
