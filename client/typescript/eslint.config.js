@@ -2,7 +2,7 @@ import js from "@eslint/js";
 import ts from "typescript-eslint";
 
 export default [
-  { ignores: ["build", "dist", "eslint.config.js"] },
+  { ignores: ["build", "dist", "bundle.js", "eslint.config.js"] },
   js.configs.recommended,
   ...ts.configs.recommendedTypeChecked,
   {

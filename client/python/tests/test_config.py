@@ -1,3 +1,4 @@
+import json
 import tempfile
 import unittest
 from pathlib import Path
@@ -7,6 +8,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from pbft_client import Config, ConfigError, Key, Replica
 
+SAMPLES = Path(__file__).parents[3] / "config/testdata/samples"
 A, B = (f"MCowBQYDK2VwAyEA{letter * 42}A=" for letter in "ab")
 FILE = f"""
 cluster_id: {"1" * 64}
@@ -18,7 +20,40 @@ nodes:
 """
 
 
+def expected_cluster(path: Path) -> Config:
+    cluster = json.loads(path.read_text())
+    return Config(
+        cluster_id=cluster["clusterId"],
+        replicas=tuple(replica and Replica(**replica) for replica in cluster["replicas"]),
+        epoch=cluster["epoch"],
+        client_window=cluster["clientWindow"],
+        rules_version=cluster["rulesVersion"],
+        state_machine=cluster["stateMachine"],
+        max_drift=cluster["maxDrift"],
+        view_change_timeout=cluster["viewChangeTimeout"],
+    )
+
+
 class ConfigTest(unittest.TestCase):
+    def samples(self, pattern: str) -> list[Path]:
+        paths = sorted(SAMPLES.glob(pattern))
+        self.assertTrue(paths, f"no sample matches {pattern}")
+        return paths
+
+    def test_each_sample_gives_the_cluster_that_the_replicas_read(self) -> None:
+        for expected in self.samples("*/cluster.json"):
+            for path in self.samples(f"{expected.parent.name}/*.yaml"):
+                with self.subTest(path):
+                    self.assertEqual(Config.load(path), expected_cluster(expected))
+
+    def test_the_faulty_samples_are_refused(self) -> None:
+        for path in self.samples("refused/*.yaml"):
+            with self.subTest(path):
+                self.assertRaises(ConfigError, Config.load, path)
+
+    def test_a_cluster_without_keys_is_refused_for_that_reason(self) -> None:
+        self.assertRaisesRegex(ConfigError, "a cluster with keys", Config.parse, "nodes: [{host: a, port: 1}]")
+
     def test_removed_and_joining_replicas_keep_their_indexes(self) -> None:
         self.assertEqual(Config.parse(FILE).replicas, (Replica(A, "::1", 1), None, Replica(B, "b", 2, votes=False)))
 
@@ -46,7 +81,7 @@ class ConfigTest(unittest.TestCase):
                 self.assertEqual(Key.load(path).public_key, Key.parse(pem).public_key)
 
     def test_unusable_files_are_refused(self) -> None:
-        for text in "", "[", FILE.replace("cluster_id", "id"), FILE.replace(B, A, 1), FILE.replace(A, "none"):
+        for text in "", "[", FILE.replace("nodes", "hosts"), FILE.replace(B, A, 1), FILE.replace(A, "none"):
             with self.subTest(text):
                 self.assertRaises(ConfigError, Config.parse, text)
         self.assertRaises(ConfigError, Key.parse, A)

@@ -1,13 +1,18 @@
 import { isPublicKey } from "./crypto.js";
+import { concat, sized, toHex, u32 } from "./encoding.js";
 import { ConfigError } from "./errors.js";
 import { hasSecret } from "./secrets.js";
+import { normalHost, normalKey, parseSeconds } from "./spelling.js";
+import { sha256 } from "./vendor.js";
+import { parseYaml, unreadable } from "./yaml.js";
 
 export const MAX_REPLICAS = 64;
 export const DEFAULT_MAX_DRIFT = 5;
 export const DEFAULT_VIEW_CHANGE_TIMEOUT = 2;
 
-const LONGEST_SETTING = 3600;
-const AMOUNT = /\+?((?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?)(ms(?:ec)?|milliseconds?|s[a-z]*|m[a-z]*|h[a-z]*|$)/g;
+const PEER_PORT_OFFSET = 100;
+
+const JOINING_MARK = /(?<=^|\n)[ \t]*# no vote yet: (\S+)[ \t\r]*(?=\n|$)/g;
 
 /** A member of a cluster. */
 export interface Replica {
@@ -38,32 +43,27 @@ export interface Config {
   readonly replicas: readonly (Replica | null)[];
 }
 
-/**
- * Parses the text of pbft.yaml. This is not a general parser for YAML: it reads plain and quoted values in block or
- * flow style, which covers every file that the programs write, and refuses anchors and tags in the values it needs.
- */
+/** Parses the text of pbft.yaml, or a Config that was stored as JSON. */
 export function parseConfig(text: string): Config {
   if (/^\s*\{.*"clusterId"/s.test(text)) return parseStored(text);
-  const joining = Array.from(text.matchAll(/^[ \t]*# no vote yet: (\S+)/gm), (match) => match[1]);
-  const sections = text.replace(/^\uFEFF|(^|[ \t])#.*/gm, "").split(/^(?=["']?\w+["']? *:)/m);
-  const section = (name: string) => {
-    const found = sections.filter((part) => unquote(part.split(":", 1).join("")) === name);
-    if (found.length > 1) throw new ConfigError(`the configuration has two values for ${name}`);
-    return found[0]?.replace(/^[^:]*:/, "");
-  };
-  const replicas = parseNodes(section("nodes") ?? "").map((node) => {
-    const key = node.get("key") ?? "";
-    if (node.get("removed") === "true") return null;
-    return { key, host: node.get("host") ?? "", port: Number(node.get("port")), votes: !joining.includes(key) };
+
+  const file = new Mapping(parseYaml(text.replace(/^\uFEFF/, "")), "the file");
+  const nodes = file.mappings("nodes");
+  const joining = Array.from(text.matchAll(JOINING_MARK), (match) => match[1]);
+  const replicas = nodes.map((node) => {
+    if (/^(true|yes)$/i.test(node.string("removed"))) return null;
+    const key = normalKey(node.string("key"));
+    return { key, host: normalHost(node.string("host")), port: node.integer("port", 0), votes: !joining.includes(key) };
   });
-  const stateMachine = /^\s*["']?([\w.-]+)/.exec(section("state_machine") ?? "")?.[1];
-  const maxDrift = parseSeconds(section("max_drift"));
-  const viewChangeTimeout = parseSeconds(section("view_change_timeout"));
+
+  const stateMachine = file.string("state_machine");
+  const maxDrift = parseSeconds(file.string("max_drift"));
+  const viewChangeTimeout = parseSeconds(file.string("view_change_timeout"));
   return checkConfig({
-    clusterId: unquote(section("cluster_id") ?? ""),
-    epoch: Number(unquote(section("epoch") ?? "0")),
-    clientWindow: Number(unquote(section("client_window") ?? "1024")),
-    rulesVersion: Number(unquote(section("rules_version") ?? "0")),
+    clusterId: file.has("cluster_id") ? file.string("cluster_id").toLowerCase() : deriveClusterId(nodes),
+    epoch: file.integer("epoch", 0),
+    clientWindow: file.integer("client_window", 1024),
+    rulesVersion: rulesVersion(file),
     ...(stateMachine && { stateMachine }),
     ...(maxDrift !== undefined && { maxDrift }),
     ...(viewChangeTimeout !== undefined && { viewChangeTimeout }),
@@ -82,44 +82,54 @@ function parseStored(json: string): Config {
   }
 }
 
-function unquote(value: string): string {
-  return value.trim().replace(/^(["'])(.*)\1$/, "$2");
-}
+/** The settings of the file, or of one of its nodes. Those that nobody asks for may be from a later release. */
+class Mapping {
+  readonly #values: Map<unknown, unknown>;
 
-/**
- * Reads a time such as 5, 500 ms or 1m30s. Only locks need it, so an unknown spelling is no error. It counts as the
- * most that the replicas allow.
- */
-function parseSeconds(value = ""): number | undefined {
-  // The section lasts until the next key that consists of a word, so it may include one such as loss%.
-  const text = unquote(value.split(/\n(?=\S)/, 1).join("")).replaceAll(" ", "");
-  if (["", "~", "null"].includes(text)) return undefined;
-  if (text.replace(AMOUNT, "")) return LONGEST_SETTING;
-
-  let seconds = 0;
-  for (const [, amount, unit = ""] of text.matchAll(AMOUNT)) {
-    const scale = /^(ms|milli)/.test(unit) ? 0.001 : ({ m: 60, h: 3600 }[unit.charAt(0)] ?? 1);
-    seconds += Number(amount) * scale;
+  constructor(value: unknown, name: string) {
+    if (!(value instanceof Map)) throw unreadable(`${name} must consist of names with values`);
+    this.#values = value;
   }
-  return seconds;
+
+  has(name: string): boolean {
+    return this.#values.has(name);
+  }
+
+  string(name: string): string {
+    const value = this.#values.get(name) ?? "";
+    if (typeof value !== "string") throw unreadable(`${name} must be a single value`);
+    return value.trim();
+  }
+
+  integer(name: string, omitted: number): number {
+    if (!this.has(name)) return omitted;
+    const digits = /^(?:-(?=0$))?(\d{1,15})$/.exec(this.string(name))?.[1];
+    if (!digits) throw unreadable(`${name} must be a whole number in plain digits`);
+    return Number(digits);
+  }
+
+  mappings(name: string): Mapping[] {
+    const items = this.#values.get(name);
+    if (!Array.isArray(items)) throw unreadable(`${name} must be a list`);
+    return items.map((item, i) => new Mapping(item, `${name}[${i}]`));
+  }
 }
 
-function parseNodes(text: string): Map<string, string>[] {
-  const flow = /^\s*\[(.*)\]\s*$/s.exec(text)?.[1];
-  const items = flow?.split("{") ?? text.split(/^ *-\s/m);
-  return items.slice(1).map((item) => {
-    const node = new Map<string, string>();
-    for (const field of item.split(/[{},\n]/).filter((part) => part.trim() !== "")) {
-      const [, name, value] = /^["']?(\w+)["']? *: *([^\s&*!|>]+)$/.exec(field.trim()) ?? [];
-      if (name === undefined || value === undefined || node.has(name)) {
-        throw new ConfigError(
-          'cannot parse the nodes of this configuration: use the one from "pbft member list --file"',
-        );
-      }
-      node.set(name, unquote(value));
-    }
-    return node;
+/** Returns the version of the rules, which other settings may imply. */
+function rulesVersion(file: Mapping): number {
+  const stated = file.integer("rules_version", file.string("state_machine") === "etcd" ? 2 : 0);
+  const needsVersion1 = file.integer("app_version", 0) > 0 || file.integer("admin_quorum", 1) > 1;
+  return Math.max(stated, needsVersion1 ? 1 : 0);
+}
+
+/** Returns the id of a cluster whose file has none. A removed node counts with no host, and with ports of 0. */
+function deriveClusterId(nodes: Mapping[]): string {
+  const addresses = nodes.flatMap((node) => {
+    const port = node.integer("port", 0);
+    const peerPort = node.integer("peer_port", port > 0 ? port + PEER_PORT_OFFSET : 0);
+    return [sized(normalHost(node.string("host"))), Uint8Array.of(port >> 8, port, peerPort >> 8, peerPort)];
   });
+  return toHex(sha256(concat([u32(nodes.length), ...addresses])));
 }
 
 /** Returns the configuration if it is valid, and throws a ConfigError otherwise. */
@@ -146,6 +156,7 @@ export function checkConfig(config: Config): Config {
   const keys = new Set<string>();
   for (const [i, replica] of config.replicas.entries()) {
     if (!replica) continue;
+    demand(replica.key !== "", `nodes[${i}] has no key, but the library needs a cluster with keys; see "pbftd init"`);
     demand(isPublicKey(replica.key) && !keys.has(replica.key), `nodes[${i}] needs a public key of its own`);
     const hasHost = replica.host !== "" && !hasSecret(`https://${replica.host}`);
     demand(hasHost && replica.port > 0 && replica.port < 65536, `nodes[${i}] needs a host and a port`);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { basename, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { test } from "node:test";
 
 import ts from "typescript";
@@ -55,6 +55,20 @@ await test("a CommonJS project finds the types, and runs", () => {
   const older = ["--no-experimental-require-module"].filter((flag) => process.allowedNodeEnvironmentFlags.has(flag));
   for (const flags of [[], older]) {
     assert.equal(execFileSync(process.execPath, [...flags, "common.js"], { cwd: APP, encoding: "utf8" }), "true\n");
+  }
+});
+
+await test("both builds have the licences of the packages that they contain", () => {
+  const require = createRequire(import.meta.url);
+  const directories = [
+    dirname(require.resolve("yaml/package.json")),
+    dirname(require.resolve("@noble/hashes/sha2.js")),
+  ];
+  for (const build of ["dist", "dist/commonjs"]) {
+    const bundle = readFileSync(join(APP, "node_modules/pbft-client", build, "vendor.js"), "utf8");
+    for (const directory of directories) {
+      assert.ok(bundle.includes(readFileSync(join(directory, "LICENSE"), "utf8")), `${directory} in ${build}`);
+    }
   }
 });
 

@@ -1,0 +1,32 @@
+cluster_id: 696cfe1e0c81a7f76e45ce04e7bc2e4f0a83d20df296965e23b37065726d6974
+nodes:
+  - host: north.example
+    port: 30000
+    key: |
+      -----BEGIN PUBLIC KEY-----
+      MCowBQYDK2VwAyEAiojj3XQJ8ZX9UtstPLpdcspnCb8dlBIb83SIAbQPb1w=
+      -----END PUBLIC KEY-----
+  - host: 192.0.2.1
+    port: 30001
+    peer_port: 40001
+    key: "-----BEGIN PUBLIC KEY-----
+MCowBQYDK2VwAyEAgTl3Dqh9F19Wo1Rmw0x+zMuNipG07jeiXfYPW4/Js5Q=
+-----END PUBLIC KEY-----"
+  - {removed: true}
+  - host: "2001:db8::1"
+    port: 30003
+    key: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIO1JKMYo0cLG6ukDOJBZlWEpWSc6XGP5NjbBRhSshzfR root@south
+  - host: "fe80::1%eth0"
+    port: 30004
+    key: MCowBQYDK2VwAyEAypOsFwUYcHHWe4PH/w7+gQjo7EUwV113JoeTM9vavnw
+  - host: localhost
+    port: 30005
+    key: MCowBQYDK2VwAyEAbnoc3Smwt4/ROv
+      TFWY/v9O8qlxZuPKby5Pv8zYBQW/E=
+epoch: 3
+rules_version: 9
+state_machine: kv
+client_window: 128
+max_drift: 90
+view_change_timeout: 0.5
+# no vote yet: MCowBQYDK2VwAyEAbnoc3Smwt4/ROvTFWY/v9O8qlxZuPKby5Pv8zYBQW/E=
