@@ -122,3 +122,15 @@ func (p Problem) sharedBy(replicas quorum.Set) string {
 	}
 	return "each of " + quorum.Names(replicas) + " " + p.predicate
 }
+
+// VerdictNamesLiars reports whether the verdict is about the liars, because nothing more urgent is amiss.
+func (c *Cluster) VerdictNamesLiars() bool {
+	liars := c.Liars()
+	if liars == 0 {
+		return false
+	}
+
+	_, verdict := c.Verdict()
+	_, onLiars := c.verdictOnLiars(liars)
+	return verdict == onLiars
+}

@@ -2,7 +2,6 @@ package ui
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/pbft-go/pbft/internal/client/health"
 )
@@ -56,9 +55,9 @@ func verdict(s *snapshot) problem {
 
 // demoVerdict is like verdict, but knows that the demo's liars take turns, so that the cluster tolerates all of them.
 func demoVerdict(s *snapshot) problem {
-	v := verdict(s)
-	if caught := subject(s.liars()) + " have been caught lying"; strings.HasPrefix(v.Text, caught) {
-		return problem{Level: levelWarning, Text: caught + ", one after the other. The others outvoted each of them."}
+	if s.liars().Len() < 2 || !s.VerdictNamesLiars() {
+		return verdict(s)
 	}
-	return v
+	text := subject(s.liars()) + " have been caught lying, one after the other. The others outvoted each of them."
+	return problem{Level: levelWarning, Text: text}
 }
