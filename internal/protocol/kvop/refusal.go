@@ -16,8 +16,8 @@ import (
 func MayBeStore(app string) bool { return app != "log" && app != "etcd" && app != rules.ProgramApp }
 
 // IsRefusal reports whether a result, or the beginning that an idempotency key has kept of it, says that an application
-// has refused an operation. That is so if it begins with ERROR and is no stored value, or if a condition, a minimum or a
-// cas of the store does not hold.
+// has refused an operation. That is so if it begins with ERROR and is no stored value, or if a condition, a minimum or
+// a cas of the store does not hold.
 func IsRefusal(app string, op, result []byte) bool {
 	if !bytes.HasPrefix(result, []byte("ERROR")) {
 		return Unmet(app, op, result) != ""
