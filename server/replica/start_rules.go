@@ -74,7 +74,7 @@ func (r *Replica) awaitOlderRules() {
 	o.versions = map[crypto.Digest]uint64{}
 	o.found = make(chan uint64, 1)
 	o.peers = map[uint64]quorum.Set{}
-	for version := range r.file.RulesVersion {
+	for version := range min(r.file.RulesVersion, rules.Latest) { // A later check refuses any higher version.
 		if older := withRules(r.file, version); older.RulesVersion == version {
 			o.versions[older.Digest()] = version
 		}

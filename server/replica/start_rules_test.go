@@ -245,3 +245,11 @@ func TestWithKeysAFileThatNamesNoRulesStillServesAClusterOfVersion0(t *testing.T
 		l.await("replica 3 has rejoined", func() bool { return l.info(3).Status == message.Normal })
 	})
 }
+
+func TestWithoutKeysTheHighestVersionThatAFileMayNameIsRefused(t *testing.T) {
+	l := newKeylessLab(t, 1, "durability: memory\n")
+	file := l.file(fmt.Sprintf("rules_version: %d\n", rules.MaxVersion))
+	if _, err := replica.New(replica.Options{Config: file}); !strings.Contains(fmt.Sprint(err), "a newer release") {
+		t.Errorf("got the error %v, want one that asks for a newer release", err)
+	}
+}
