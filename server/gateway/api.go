@@ -38,6 +38,7 @@ var submitFields = fieldNames{number: "number", op: "op", replyURL: "reply_url",
 //   - After ALREADY_EXISTS, it was not executed and never will be: another request has used or closed the number.
 //   - After OUT_OF_RANGE, it may have been executed: the number is closed, and the replicas cannot tell. With
 //     the reason RESULT_GONE, it was executed.
+//   - After FAILED_PRECONDITION with the reason REFUSED, it was executed, and the application has refused it.
 //   - After DEADLINE_EXCEEDED, it may have been executed, or may still be.
 //   - Any other code means that this call has not passed it on, though an earlier one may have. A caller cannot rely on
 //     that for UNAVAILABLE, which its own library also reports for a broken connection.
@@ -57,48 +58,75 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 		return a.submitKeyed(ctx, in, key)
 	}
 
-	submit := a.submitPlain
-	if in.GetProve() {
-		submit = a.role.submitProved
-	}
-
+	unnamed := in.GetClient() == ""
 	var out *pbftv1.SubmitResponse
+	var result request.Result
 	send := func(ctx context.Context) (n uint64, await func() (uint64, error), err error) {
-		out, err = submit(ctx, in)
+		if in.GetProve() {
+			out, err = a.role.submitProved(ctx, in)
+		} else {
+			out, result, err = a.submitPlain(ctx, in)
+		}
 		return out.GetN(), nil, err
 	}
 	if err := a.withIdentity(ctx, in, submitFields, send); err != nil {
-		return nil, a.adviseRetry(ctx, err, in, in)
+		return nil, a.adviseRetry(ctx, err, in, in, unnamed)
+	}
+
+	if !in.GetProve() {
+		return a.concludeSubmit(ctx, in, out, result)
 	}
 
 	out.Warning = a.withRemedy(nil, in.GetOp(), out.GetResult())
 	if out.GetTombstone() != nil && in.GetKind() != pbftv1.RequestKind_REQUEST_KIND_READ {
 		out.Warning = new(idempotency.ExplainGone)
 	}
+	return out, nil
+}
 
-	if err := openRead(in, out); err != nil {
-		return nil, err
+// concludeSubmit answers for an executed request whose caller has neither a key nor asked for a proof.
+func (a api) concludeSubmit(
+	ctx context.Context, in *pbftv1.SubmitRequest, out *pbftv1.SubmitResponse, result request.Result,
+) (*pbftv1.SubmitResponse, error) {
+	if in.GetKind() == pbftv1.RequestKind_REQUEST_KIND_READ {
+		if err := openRead(&result); err != nil {
+			return nil, err
+		}
+	}
+
+	e := a.recoverResult(ctx, in.GetClient(), in.GetOp(), result)
+	if e.isBlank() {
+		return nil, errResultGone(in.GetClient(), &e.result)
+	}
+
+	out.Result = e.result.Value
+	out.Tombstone = nil
+	out.Warning = a.withRemedy(nil, in.GetOp(), out.GetResult())
+	if e.refused {
+		return nil, a.errRefusedWrite(in.GetOp(), e, in.GetClient(), "", out)
 	}
 	return out, nil
 }
 
-// submitPlain orders a request that has an identity, and adds no receipt.
-func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
+// submitPlain orders a request that has an identity, and adds no receipt. It also returns the result as it was agreed.
+func (a api) submitPlain(
+	ctx context.Context, in *pbftv1.SubmitRequest,
+) (*pbftv1.SubmitResponse, request.Result, error) {
 	order, err := a.newOrder(ctx, in, submitFields)
 	if err != nil {
-		return nil, err
+		return nil, request.Result{}, err
 	}
 
 	// The signature has been verified, so the request can now be charged to its signer, even if a stranger brought it.
 	if a.auth != nil {
 		if err := a.signedBy(ctx, a.holderOf(order.group.Signer())); err != nil {
-			return nil, err
+			return nil, request.Result{}, err
 		}
 	}
 
 	agreed, err := a.submit(ctx, order)
 	if err != nil {
-		return nil, err
+		return nil, request.Result{}, err
 	}
 
 	out := &pbftv1.SubmitResponse{
@@ -107,7 +135,7 @@ func (a api) submitPlain(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1
 		View: a.backend.Info().View, Replicas: a.role.agreeing(&agreed),
 		Result: agreed.result.Value, Tombstone: tombstoneOf(&agreed.result),
 	}
-	return out, nil
+	return out, agreed.result, nil
 }
 
 // tombstoneOf returns the tombstone of a result of which only the digest is left, and otherwise nil.
@@ -192,6 +220,11 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 	}
 	if found.result.Status == request.StatusOK && found.result.Tombstone {
 		out.Warning = new(idempotency.ExplainGone)
+	}
+
+	// The look-up itself has succeeded. Only the operation tells a refusal from a stored value.
+	if found.result.Status == request.StatusOK && !found.result.Tombstone && q.hasOp {
+		out.Refused = new(a.refuses(q.op, found.result.Value))
 	}
 	return out, nil
 }

@@ -28,7 +28,7 @@ func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key stri
 	confirmKey(ctx, first.repeated)
 
 	// A proof of the execution is worth having even without the result, and whoever verifies it sees the tombstone.
-	e := first.write()
+	e := a.writeOf(in.GetOp(), first)
 	if e.isBlank() && !in.GetProve() {
 		return nil, errResultGone(a.role.asCaller(first.client), &first.result)
 	}
@@ -47,6 +47,9 @@ func (a api) submitKeyed(ctx context.Context, in *pbftv1.SubmitRequest, key stri
 	out.Warning = a.withRemedy(out.Warning, in.GetOp(), out.GetResult())
 
 	if !in.GetProve() {
+		if e.refused {
+			return nil, a.errRefusedWrite(in.GetOp(), e, out.GetClient(), key, out)
+		}
 		return out, nil
 	}
 
@@ -70,12 +73,12 @@ func (a api) serveKeyedOrder(
 	}
 	confirmKey(ctx, first.repeated)
 
-	e := first.write()
+	e := a.writeOf(submit.GetOp(), first)
 	if e.isBlank() {
 		return nil, errResultGone(a.role.asCaller(first.client), &first.result)
 	}
 
-	out := a.executedOrder(&e)
+	out := a.executedOrder(e)
 	out.Warning = a.withRemedy(out.Warning, submit.GetOp(), []byte(out.GetResult()))
 	out.IdempotencyKey = &key
 	out.Repeated = proto.Bool(first.repeated)
@@ -87,6 +90,9 @@ func (a api) serveKeyedOrder(
 	}
 	a.nameFirstWrite(out, first)
 
+	if e.refused {
+		return nil, a.errRefusedWrite(submit.GetOp(), e, a.role.asCaller(first.client), key, out)
+	}
 	if in.ClientUrl != nil && !first.settled {
 		out.Status = "ACCEPTED"
 		out.Index = proto.Uint32(uint32(a.index))
@@ -133,7 +139,7 @@ func (s *Server) postRepeat(item *post, p Posting, first *idempotency.Record) {
 	}
 	p.N = first.Result.N
 	e := repeatOf(first)
-	item.body = p.body(s.index, &e)
+	item.body = s.replyBody(&p, &e)
 	if !e.result.Tombstone {
 		return
 	}
@@ -147,6 +153,6 @@ func (s *Server) postRepeat(item *post, p Posting, first *idempotency.Record) {
 		defer cancel()
 
 		_ = s.role.fetchResult(ctx, first.Client, &e) // A reply that says that the result is gone is better than none.
-		return p.body(s.index, &e)
+		return s.replyBody(&p, &e)
 	}
 }

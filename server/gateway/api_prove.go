@@ -270,7 +270,7 @@ func (a api) submitWithReceipt(ctx context.Context, in *pbftv1.SubmitRequest) (*
 
 	ctx, cancel := withWait(ctx)
 	defer cancel()
-	out, err := a.submitPlain(ctx, in)
+	out, _, err := a.submitPlain(ctx, in)
 	if err != nil {
 		return nil, err
 	}

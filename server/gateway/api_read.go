@@ -22,7 +22,11 @@ import (
 
 // Read answers a read-only operation.
 func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
-	return a.checkAndRead(ctx, "op", in)
+	out, err := a.checkAndRead(ctx, "op", in)
+	if err == nil && !in.GetProve() && a.refuses(in.GetOp(), out.GetResult()) {
+		return nil, a.errRefusedRead(in.GetOp(), out.GetResult(), out)
+	}
+	return out, err
 }
 
 // ReadText is like Read, for an operation and a result in text.
@@ -30,13 +34,17 @@ func (a api) ReadText(ctx context.Context, in *pbftv1.ReadTextRequest) (*pbftv1.
 	if in.Data == nil {
 		return nil, errNoData
 	}
-	answer, err := a.checkAndRead(ctx, "data", &pbftv1.ReadRequest{Op: []byte(in.GetData())})
+	op := []byte(in.GetData())
+	answer, err := a.checkAndRead(ctx, "data", &pbftv1.ReadRequest{Op: op})
 	if err != nil {
 		return nil, err
 	}
 
 	out := &pbftv1.ReadTextResponse{Status: request.StatusOK.String(), Warning: answer.Warning}
 	out.Result, out.ResultBase64 = textOrBase64(answer.GetResult())
+	if a.refuses(op, answer.GetResult()) {
+		return nil, a.errRefusedRead(op, answer.GetResult(), out)
+	}
 	return out, nil
 }
 

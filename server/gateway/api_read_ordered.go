@@ -64,21 +64,23 @@ func errorOf(v request.Verdict) error {
 	}
 }
 
-// openRead replaces the result of a request that was ordered as a read with the answer, or returns its refusal. A
-// receipt keeps the result that was signed.
-func openRead(in *pbftv1.SubmitRequest, out *pbftv1.SubmitResponse) error {
-	if in.GetKind() != pbftv1.RequestKind_REQUEST_KIND_READ || in.GetProve() {
-		return nil
+// openRead replaces the result of a request that was ordered as a read with the answer, or says why there is none.
+func openRead(r *request.Result) error {
+	if r.Tombstone {
+		return errorOf(request.Again)
 	}
 
-	answer, verdict := request.ParseReadResult(out.GetResult())
-	out.Result = answer
+	answer, verdict := request.ParseReadResult(r.Value)
+	r.Value = answer
 	return errorOf(verdict)
 }
 
-// errSubmitted has the code of a write whose outcome is unknown, on which callers' libraries do not repeat a call.
-var errSubmitted = status.Error(codes.DeadlineExceeded, "the read had to be submitted as an ordinary operation, and "+
-	"has no result; if the operation can write, it may have done so: see docs/clients.md#reads")
+// errSubmitted is the error of an unnamed write whose outcome is unknown, on which callers do not repeat a call.
+var errSubmitted error = retryError{
+	error: status.Error(codes.DeadlineExceeded, "the read had to be submitted as an ordinary operation, and "+
+		"has no result; if the operation can write, it may have done so: see docs/clients.md#reads"),
+	unnamed: true,
+}
 
 // submitRead orders a read as an ordinary operation, which may write.
 func (a api) submitRead(ctx context.Context, op []byte) ([]byte, error) {
@@ -106,7 +108,7 @@ func (a api) submitUnnumbered(
 ) (out *pbftv1.SubmitResponse, err error) {
 	in := &pbftv1.SubmitRequest{Kind: kind, Op: op}
 	send := func(ctx context.Context) (n uint64, await func() (uint64, error), err error) {
-		out, err = a.submitPlain(ctx, in)
+		out, _, err = a.submitPlain(ctx, in)
 		return out.GetN(), nil, err
 	}
 

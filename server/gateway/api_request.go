@@ -34,10 +34,13 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 	}
 
 	automatic := submit.GetClient() == ""
-	var out *pbftv1.OrderResponse
+	var e *executedWrite
 	send := func(ctx context.Context) (n uint64, await func() (uint64, error), err error) {
-		out, await, err = a.orderOnce(ctx, submit, automatic)
-		return out.GetSeq(), await, err
+		e, await, err = a.orderOnce(ctx, submit, automatic)
+		if e != nil {
+			n = e.result.N
+		}
+		return n, await, err
 	}
 	err = a.withIdentity(ctx, submit, orderFields, send)
 
@@ -48,18 +51,24 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 		in.Since = submit.Since
 	}
 	if err != nil {
-		return nil, a.adviseRetry(ctx, err, submit, in)
-	}
-	if out.GetStatus() == resultGone {
-		return nil, errResultGone(submit.GetClient(), &request.Result{N: out.GetSeq(), Number: submit.GetNumber()})
+		return nil, a.adviseRetry(ctx, err, submit, in, automatic)
 	}
 
 	// A caller that has no result yet needs the whole identity, in case no reply arrives.
+	if e == nil {
+		return &pbftv1.OrderResponse{
+			Id: in.GetId(), Status: "ACCEPTED", Index: proto.Uint32(uint32(a.index)), Session: in.Session, Since: in.Since,
+		}, nil
+	}
+	if e.isBlank() {
+		return nil, errResultGone(submit.GetClient(), &e.result)
+	}
+
+	out := a.executedOrder(e)
 	out.Id = in.GetId()
-	out.Warning = a.withRemedy(nil, submit.GetOp(), []byte(out.GetResult()))
-	if out.Seq == nil {
-		out.Session = in.Session
-		out.Since = in.Since
+	out.Warning = a.withRemedy(nil, submit.GetOp(), e.result.Value)
+	if e.refused {
+		return nil, a.errRefusedWrite(submit.GetOp(), e, submit.GetClient(), "", out)
 	}
 	return out, nil
 }
@@ -93,11 +102,11 @@ func asSubmit(in *pbftv1.OrderRequest) (*pbftv1.SubmitRequest, error) {
 	return out, nil
 }
 
-// orderOnce sends a request that has an identity. If it merely accepts the request and follow is set, it also returns a
-// function that waits for the outcome.
+// orderOnce sends a request that has an identity. If it merely accepts the request, there is no execution yet. It then
+// returns a function that waits for the outcome, provided that follow is set.
 func (a api) orderOnce(
 	ctx context.Context, in *pbftv1.SubmitRequest, follow bool,
-) (out *pbftv1.OrderResponse, await func() (uint64, error), err error) {
+) (e *executedWrite, await func() (uint64, error), err error) {
 	o, err := a.newOrder(ctx, in, orderFields)
 	if err != nil {
 		return nil, nil, err
@@ -109,20 +118,14 @@ func (a api) orderOnce(
 		} else {
 			err = a.accept(ctx, o)
 		}
-		return &pbftv1.OrderResponse{Status: "ACCEPTED", Index: proto.Uint32(uint32(a.index))}, await, err
+		return nil, await, err
 	}
 
 	agreed, err := a.submit(ctx, o)
 	if err != nil {
 		return nil, nil, err
 	}
-
-	// The history may have a result that the client table has dropped. If not, the caller is told that it is gone.
-	ctx, cancel := withWait(ctx)
-	defer cancel()
-	e := executedWrite{result: agreed.result}
-	_ = a.role.fetchResult(ctx, o.client, &e)
-	return a.executedOrder(&e), nil, nil
+	return a.recoverResult(ctx, o.client, o.op, agreed.result), nil, nil
 }
 
 // textOrBase64 returns a result as text if it is valid UTF-8, and otherwise in base64.

@@ -46,6 +46,7 @@ type fake struct {
 	full    bool                                          // full makes the inbox refuse every group.
 	stuck   bool                                          // stuck admits groups but never orders them.
 	forgets bool                                          // forgets leaves executed requests out of the log.
+	results map[string]string                             // results holds the results of some operations.
 	sources []consensus.Source
 	relayed int
 	asked   int
@@ -129,6 +130,9 @@ func (f *fake) order(g request.GroupView) {
 		old, seen := f.table[waitKey{client, r.Number}]
 		res := request.Result{N: f.next, Number: r.Number, Status: request.StatusOK,
 			Value: fmt.Appendf(nil, "%d:%s", f.next, r.Op)}
+		if result, ok := f.results[string(r.Op)]; ok {
+			res.Value = []byte(result)
+		}
 		switch {
 		case r.Number < f.low:
 			res = request.Result{Number: r.Number, Status: request.StatusExpired}

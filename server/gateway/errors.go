@@ -236,6 +236,21 @@ type errorBody struct {
 	Example json.RawMessage `json:"example,omitempty"`
 	// Retry is the body that repeats a request whose identity the server has chosen.
 	Retry json.RawMessage `json:"retry,omitempty"`
+	// Status is set if the application has refused the operation.
+	Status string `json:"status,omitempty"`
+
+	more map[string]json.RawMessage // more holds further fields, which follow the others.
+}
+
+// marshal returns the body as a line of JSON.
+func (b *errorBody) marshal() []byte {
+	text, _ := json.Marshal(b) // This cannot fail for this package's own types.
+	if len(b.more) > 0 {
+		more, _ := json.Marshal(b.more)
+		text[len(text)-1] = ','
+		text = append(text, more[1:]...)
+	}
+	return append(text, '\n')
 }
 
 // writeError responds with the error of a service.
@@ -249,8 +264,14 @@ func writeError(w http.ResponseWriter, err error) {
 		httpCode = http.StatusUnprocessableEntity
 	}
 
+	// curl --retry and many HTTP clients repeat a call after 504, but none does after 424.
+	unknown, _ := errors.AsType[retryError](err)
+	if unknown.unnamed {
+		httpCode = http.StatusFailedDependency
+	}
+
 	var body errorBody
-	if unknown, ok := errors.AsType[retryError](err); ok {
+	if unknown.retry != nil {
 		body.Retry, _ = wire.Marshaler{}.Marshal(unknown.retry) // The message was read from JSON.
 	}
 	refuseWith(w, httpCode, s, body)
@@ -279,7 +300,7 @@ func refuseWith(w http.ResponseWriter, httpCode int, s *status.Status, body erro
 			body.Details = append(body.Details, j)
 		}
 	}
-	writeJSON(w, httpCode, body)
+	writeBody(w, httpCode, body.marshal())
 }
 
 func writeJSON(w http.ResponseWriter, code int, v any) {

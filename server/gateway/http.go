@@ -354,8 +354,13 @@ func (q *quiet) Write(b []byte) (int, error) {
 
 // writeCallError responds with a call's error. The generated code keeps only the text of a decoding error, so the field
 // is taken from the wire.Body.
-func (s *Server) writeCallError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler,
+func (s *Server) writeCallError(ctx context.Context, _ *runtime.ServeMux, _ runtime.Marshaler,
 	w http.ResponseWriter, r *http.Request, err error) {
+	if refused, ok := errors.AsType[refusedError](err); ok {
+		refused.write(ctx, w)
+		return
+	}
+
 	if b, ok := r.Body.(*wire.Body); ok && b.Err != nil {
 		err = status.Error(codes.InvalidArgument, b.Err.Error())
 		if b.Err.Field != "" {

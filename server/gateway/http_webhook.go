@@ -350,7 +350,7 @@ func (s *Server) PostReply(p Posting) {
 	if verdict := idempotency.VerdictOf(&p.Result); verdict.Code == idempotency.Repeated {
 		s.postRepeat(&item, p, verdict.First)
 	} else {
-		item.body = p.body(s.index, &executedWrite{result: p.Result})
+		item.body = s.replyBody(&p, &executedWrite{result: p.Result})
 	}
 
 	if s.auth != nil {
@@ -391,10 +391,10 @@ type postBody struct {
 	BeginningBase64 []byte  `json:"result_beginning_base64,omitempty"`
 }
 
-// body returns the JSON that the replica with the given index sends. e takes the place of p.Result.
-func (p *Posting) body(index int, e *executedWrite) []byte {
+// replyBody returns the JSON that this server sends. e takes the place of p.Result.
+func (s *Server) replyBody(p *Posting, e *executedWrite) []byte {
 	out := postBody{
-		Index: index, View: p.View, Type: "reply", N: p.N, Status: e.result.Status.String(), Repeated: e.repeated,
+		Index: s.index, View: p.View, Type: "reply", N: p.N, Status: e.result.Status.String(), Repeated: e.repeated,
 	}
 	out.Proposal.ID = [2]any{p.Client, p.Number}
 	if wire.IsNumber(p.Client) {
@@ -407,6 +407,7 @@ func (p *Posting) body(index int, e *executedWrite) []byte {
 
 	out.Proposal.Data, out.Proposal.DataBase64 = textOrBytes(p.Op)
 	if e.result.Status == request.StatusOK {
+		s.judge(p.Op, e)
 		out.setResult(e)
 	}
 
@@ -417,13 +418,16 @@ func (p *Posting) body(index int, e *executedWrite) []byte {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
-// setResult fills in the result of an execution, or says that it is gone.
+// setResult fills in the result of an execution, and says whether it is gone or a refusal.
 func (b *postBody) setResult(e *executedWrite) {
 	b.Warning = e.warning()
 	if value, ok := e.value(); ok {
 		b.Result, b.ResultBase64 = textOrBytes(value)
 	} else {
 		b.Status = resultGone
+	}
+	if e.refused {
+		b.Status = statusRefused
 	}
 
 	if len(e.beginning) > 0 {

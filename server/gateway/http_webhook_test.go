@@ -65,6 +65,7 @@ func TestReplyIsPostedWithTheRequestAsItWasSent(t *testing.T) {
 }
 
 func TestPostingAsJSON(t *testing.T) {
+	s := start(t).server
 	base := Posting{View: 1, Client: "12", Number: 3, N: 9, URL: []byte("http://localhost/"),
 		ClientTime: request.NoClientTime,
 		Op:         []byte("op"), Result: request.Result{Status: request.StatusOK, Value: []byte("r")}}
@@ -82,6 +83,7 @@ func TestPostingAsJSON(t *testing.T) {
 		{"operation that is not text", func(p *Posting) { p.Op = []byte{0xff} }, `"data_base64":"/w=="},`},
 		{"result that is not text", func(p *Posting) { p.Result.Value = []byte{0xff} },
 			`"status":"OK","result_base64":"/w=="}`},
+		{"refusal", func(p *Posting) { p.Result.Value = []byte("ERROR no") }, `"status":"REFUSED","result":"ERROR no"}`},
 		{"no result", func(p *Posting) { p.Result.Tombstone = true },
 			`"status":"RESULT_GONE","warning":"the write was executed, but its result is gone`},
 		{"rejected", func(p *Posting) { p.Result.Status = request.StatusRejected }, `"status":"REJECTED"}`},
@@ -91,22 +93,26 @@ func TestPostingAsJSON(t *testing.T) {
 	} {
 		p := base
 		c.change(&p)
-		if got := string(p.body(2, &executedWrite{result: p.Result})); !strings.Contains(got, c.want) {
+		if got := string(s.replyBody(&p, &executedWrite{result: p.Result})); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s does not contain %s", c.name, got, c.want)
 		}
 	}
 }
 
 func TestAReplyNeverPassesABeginningOffAsTheResult(t *testing.T) {
-	for beginning, want := range map[string]string{
-		"ERROR z\xc3": `"status":"OK","result":"ERROR z... [the rest of this result is gone]","repeated":true,"warning":`,
-		"MISMATCH a":  `"status":"RESULT_GONE","repeated":true,"warning":"the write was executed, but its result is gone`,
-		"\xff\x00":    `"result_beginning_base64":"/wA="`,
+	s := start(t, hostingKV).server
+	const isGone = `"repeated":true,"warning":"the write was executed, but its result is gone`
+	for _, c := range []struct{ op, beginning, want string }{
+		{"put k v", "ERROR z\xc3", `"status":"REFUSED","result":"ERROR z... [the rest of this result is gone]","repeated"`},
+		{"cas k a b", "MISMATCH a", `"status":"REFUSED",` + isGone},
+		{"get k", "MISMATCH a", `"status":"RESULT_GONE",` + isGone},
+		{"get k", "ERROR z", `"status":"RESULT_GONE",` + isGone},
+		{"get k", "\xff\x00", `"result_beginning_base64":"/wA="`},
 	} {
 		gone := request.Result{Status: request.StatusOK, Tombstone: true}
-		e := executedWrite{result: gone, beginning: []byte(beginning), repeated: true}
-		if got := string(new(Posting).body(0, &e)); !strings.Contains(got, want) {
-			t.Errorf("%q: %s does not contain %s", beginning, got, want)
+		e := executedWrite{result: gone, beginning: []byte(c.beginning), repeated: true}
+		if got := string(s.replyBody(&Posting{Op: []byte(c.op)}, &e)); !strings.Contains(got, c.want) {
+			t.Errorf("%q: %s does not contain %s", c.beginning, got, c.want)
 		}
 	}
 }

@@ -1,9 +1,13 @@
 package gateway
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -79,6 +83,45 @@ func TestPartOfAnIdentityIsNotReplaced(t *testing.T) {
 	p.wantExecutions(t, 1)
 }
 
+// wantNoInvitation checks the answer to an unnamed write whose outcome is unknown.
+func (a answered) wantNoInvitation(t *testing.T) {
+	t.Helper()
+	a.want(t, 424, `"code":"DEADLINE_EXCEEDED"`, "OUTCOME_UNKNOWN", `"retry":{`)
+	if a.header.Get("Retry-After") != "" || strings.Contains(a.body, sendAgain) {
+		t.Errorf("%v %s invites a second write", a.header, a.body)
+	}
+}
+
+func TestAnInterruptedWriteWithoutANameInvitesNoRepeat(t *testing.T) {
+	for path, body := range unnumbered {
+		for _, interrupt := range []func(*port, net.Conn){
+			func(p *port, _ net.Conn) { p.server.endCalls() },
+			func(_ *port, conn net.Conn) { _ = conn.(*net.TCPConn).CloseWrite() }, // This cancels the call.
+		} {
+			p := start(t)
+			p.locked(func() { p.stuck = true })
+			conn, err := net.Dial("tcp", p.addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { conn.Close() })
+
+			const form = "POST %s HTTP/1.1\r\nHost: localhost\r\nGrpc-Timeout: 60S\r\nContent-Length: %d\r\n\r\n%s"
+			fmt.Fprintf(conn, form, path, len(body), body)
+			testport.Until(t, "the write is waiting", func() bool { return p.server.Waiting() == 1 })
+			interrupt(p, conn)
+
+			response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text, _ := io.ReadAll(response.Body)
+			response.Body.Close()
+			answered{status: response.StatusCode, header: response.Header, body: string(text)}.wantNoInvitation(t)
+		}
+	}
+}
+
 func TestATimeoutComesEarlyAndCarriesTheRetry(t *testing.T) {
 	for path, body := range unnumbered {
 		testport.Simulate(t, func(t *testing.T) {
@@ -87,13 +130,16 @@ func TestATimeoutComesEarlyAndCarriesTheRetry(t *testing.T) {
 
 			began := time.Now()
 			lost := p.curl(t, path, body, "Grpc-Timeout", "5S")
-			lost.want(t, 504, "OUTCOME_UNKNOWN")
-			if time.Since(began) >= 5*time.Second || strings.Contains(lost.body, sendAgain) {
-				t.Errorf("got %s after %v, want other advice before the deadline", lost.body, time.Since(began))
+			lost.wantNoInvitation(t)
+			if took := time.Since(began); took >= 5*time.Second {
+				t.Errorf("got %s after %v, want it before the deadline", lost.body, took)
 			}
 
-			p.locked(func() { p.replies = nil })
+			// This call names its request, so anybody may repeat it.
 			retry, _ := json.Marshal(lost.field(t, "retry"))
+			p.curl(t, path, string(retry)).want(t, 504, `"retry"`)
+
+			p.locked(func() { p.replies = nil })
 			p.curl(t, path, string(retry)).want(t, 200)
 			p.wantExecutions(t, 1)
 		})

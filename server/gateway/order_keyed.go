@@ -46,8 +46,11 @@ type keyedOutcome struct {
 	settled   bool // settled is set if the outcome was looked up, so that no replica posts a reply.
 }
 
-func (o *keyedOutcome) write() executedWrite {
-	return executedWrite{result: o.result, beginning: o.beginning, repeated: o.repeated}
+// writeOf judges the execution of a key's operation.
+func (s *Server) writeOf(op []byte, o *keyedOutcome) *executedWrite {
+	e := &executedWrite{result: o.result, beginning: o.beginning, repeated: o.repeated}
+	s.judge(op, e)
+	return e
 }
 
 // orderKeyed executes the operation of a request unless an earlier call with the key has done so.

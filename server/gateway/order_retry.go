@@ -20,16 +20,23 @@ import (
 // A retryError says that the outcome of a request with an automatic identity is unknown.
 type retryError struct {
 	error
-	retry proto.Message // retry is the call that repeats the request. JSON callers get it with the error.
+	retry   proto.Message // retry, if set, is the call that repeats the request. JSON callers get it with the error.
+	unnamed bool          // unnamed is set if the call did not name its request, so that a repeat is a second write.
 }
 
 // GRPCStatus returns the status that gRPC sends.
 func (e retryError) GRPCStatus() *status.Status { return status.Convert(e.error) }
 
 // adviseRetry adds a request's automatic identity to an error that leaves its outcome unknown. It returns any other
-// error unchanged. retry is the caller's message with that identity filled in.
-func (a api) adviseRetry(ctx context.Context, err error, in *pbftv1.SubmitRequest, retry proto.Message) error {
-	if status.Code(err) != codes.DeadlineExceeded || !identity.IsAutomatic(in.GetClient()) {
+// error unchanged. retry is the caller's message with that identity filled in, and unnamed is set if this call has
+// chosen the identity.
+func (a api) adviseRetry(
+	ctx context.Context, err error, in *pbftv1.SubmitRequest, retry proto.Message, unnamed bool,
+) error {
+	// The caller of a cancelled call may still be listening, for example if it has closed only its half of a connection.
+	code := status.Code(err)
+	isUnknown := code == codes.DeadlineExceeded || code == codes.Canceled
+	if !isUnknown || !identity.IsAutomatic(in.GetClient()) {
 		return err
 	}
 
@@ -55,9 +62,9 @@ func (a api) adviseRetry(ctx context.Context, err error, in *pbftv1.SubmitReques
 	}
 
 	// The usual advice would be harmful here, because the same call would get another identity.
-	cause := strings.Replace(status.Convert(err).Message(), sendAgain, "retry it", 1)
-	text := fmt.Sprintf("%s. To do that safely, %s. A call without this identity would be a second write.", cause, advice)
+	cause := strings.Replace(status.Convert(err).Message(), sendAgain, "retry it only under this identity", 1)
+	text := fmt.Sprintf("%s. To do that, %s. A call without this identity would be a second write.", cause, advice)
 
 	info := &errdetails.ErrorInfo{Reason: "OUTCOME_UNKNOWN", Domain: "pbft", Metadata: fields}
-	return retryError{error: withDetails(codes.DeadlineExceeded, text, info), retry: retry}
+	return retryError{error: withDetails(codes.DeadlineExceeded, text, info), retry: retry, unnamed: unnamed}
 }

@@ -42,14 +42,15 @@ func main() {
 	defer conn.Close()
 
 	response, err := submit(pbftv1.NewClientServiceClient(conn), key, []byte(os.Args[2]))
+	if status.Code(err) == codes.FailedPrecondition { // A repeat would be refused too.
+		log.Fatal(status.Convert(err).Message())
+	}
 	if err != nil {
 		log.Fatalf("%v\nto try again, add the idempotency key %s as the third argument", err, key)
 	}
-	if response.GetIdempotencyKey() != key {
-		log.Print("warning: the server is too old to honour the key, so a repeat is a second write")
-	}
 	if response.GetTombstone() != nil {
-		log.Fatalf("the operation was executed, but its result is gone; it began with %q", response.GetResultBeginning())
+		log.Printf("the operation has succeeded, but its result is gone; it began with %q", response.GetResultBeginning())
+		return
 	}
 	fmt.Printf("%s\n", response.GetResult())
 }

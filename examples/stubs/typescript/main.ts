@@ -24,9 +24,6 @@ const feeds = new FollowServiceClient(address, credentials.createInsecure());
 
 async function main(): Promise<void> {
   const written = await submit("put colour green", randomUUID());
-  if (written.idempotencyKey === undefined) {
-    console.warn("The server is too old to honour the key, so a repeat is a second write.");
-  }
   console.log("Submit:", text(written.result));
 
   const query = GetOutcomeRequest.create({ client: written.client, number: written.number, session: written.session });

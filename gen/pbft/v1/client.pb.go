@@ -320,8 +320,8 @@ type SubmitResponse struct {
 	// The result. If it is gone, this field is empty, unless result_beginning shows an error. It then
 	// holds that beginning, and a remark that the rest is gone.
 	Result []byte `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
-	// Set if the request was executed, but the replicas no longer keep its result. The application may
-	// have refused the operation.
+	// Set if the request was executed, but the replicas no longer keep its result. Unless the request
+	// has asked for a proof, it comes with a result_beginning.
 	Tombstone *Tombstone `protobuf:"bytes,8,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
 	// The indexes of the replicas that agreed. A proxy leaves this empty.
 	Replicas []uint32 `protobuf:"varint,9,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
@@ -332,12 +332,13 @@ type SubmitResponse struct {
 	Outcome *Answer `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The client id's next number according to this replica. It may accompany outcome, and is not signed.
 	Next *uint64 `protobuf:"varint,12,opt,name=next,proto3,oneof" json:"next,omitempty"`
-	// The request's idempotency key. It is present only if the key was honoured.
+	// The request's idempotency key, if it has one.
 	IdempotencyKey *string `protobuf:"bytes,13,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"`
 	// Whether an earlier call with that key has executed the operation. The response then describes
 	// that execution.
 	Repeated *bool `protobuf:"varint,14,opt,name=repeated,proto3,oneof" json:"repeated,omitempty"`
-	// Says that the result is gone, or that it is an error from an earlier call, and what to do about it.
+	// Says that the result is gone, that it is a refusal from an earlier call, or that the operation
+	// needs newer rules, and what to do about it.
 	Warning *string `protobuf:"bytes,15,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
 	// The first 40 bytes of a result that is gone, if its idempotency key has kept them.
 	ResultBeginning []byte `protobuf:"bytes,16,opt,name=result_beginning,json=resultBeginning,proto3,oneof" json:"result_beginning,omitempty"`
@@ -2320,7 +2321,10 @@ type GetOutcomeResponse struct {
 	// whichever request has used the number, which may be another caller's.
 	NumberOnly *bool `protobuf:"varint,10,opt,name=number_only,json=numberOnly,proto3,oneof" json:"number_only,omitempty"`
 	// Says that the result is gone, and what to do about it. It accompanies tombstone.
-	Warning       *string `protobuf:"bytes,11,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
+	Warning *string `protobuf:"bytes,11,opt,name=warning,proto3,oneof" json:"warning,omitempty"`
+	// Whether the application has refused the operation. It is present if the query named the
+	// operation, and there is a result.
+	Refused       *bool `protobuf:"varint,12,opt,name=refused,proto3,oneof" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2430,6 +2434,13 @@ func (x *GetOutcomeResponse) GetWarning() string {
 		return *x.Warning
 	}
 	return ""
+}
+
+func (x *GetOutcomeResponse) GetRefused() bool {
+	if x != nil && x.Refused != nil {
+		return *x.Refused
+	}
+	return false
 }
 
 var File_pbft_v1_client_proto protoreflect.FileDescriptor
@@ -2635,7 +2646,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x02op\x18\x04 \x01(\fH\x00R\x02op\x88\x01\x01\x12\x19\n" +
 	"\x05since\x18\x05 \x01(\x04H\x01R\x05since\x88\x01\x01B\x05\n" +
 	"\x03_opB\b\n" +
-	"\x06_since\"\x86\x03\n" +
+	"\x06_since\"\xb1\x03\n" +
 	"\x12GetOutcomeResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x16\n" +
@@ -2649,11 +2660,14 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\vnumber_only\x18\n" +
 	" \x01(\bH\x01R\n" +
 	"numberOnly\x88\x01\x01\x12\x1d\n" +
-	"\awarning\x18\v \x01(\tH\x02R\awarning\x88\x01\x01B\b\n" +
+	"\awarning\x18\v \x01(\tH\x02R\awarning\x88\x01\x01\x12\x1d\n" +
+	"\arefused\x18\f \x01(\bH\x03R\arefused\x88\x01\x01B\b\n" +
 	"\x06_finalB\x0e\n" +
 	"\f_number_onlyB\n" +
 	"\n" +
-	"\b_warning*W\n" +
+	"\b_warningB\n" +
+	"\n" +
+	"\b_refused*W\n" +
 	"\tReplyForm\x12\x1a\n" +
 	"\x16REPLY_FORM_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12REPLY_FORM_RESULTS\x10\x01\x12\x16\n" +

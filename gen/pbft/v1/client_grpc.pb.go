@@ -40,12 +40,18 @@ type ClientServiceClient interface {
 	// At a proxy, or if clients have no keys, a request needs only op. Add an idempotency_key, and the
 	// same call can be repeated until it is answered (docs/retries.md).
 	//
-	// Without a key or a client id, each call is a new write. If it fails with DEADLINE_EXCEEDED, the
-	// trailers pbft-client, pbft-number, pbft-session and pbft-since hold the fields with which to
-	// retry it, and so does the error's ErrorInfo.
+	// If the application refuses the operation, a call without prove fails with FAILED_PRECONDITION
+	// and the reason REFUSED. The metadata of that ErrorInfo holds client, number and n, any
+	// idempotency_key and repeated, and the first 1024 bytes of the result as result or result_base64.
+	// If those are not all, it has result_size too, and GetOutcome returns the whole result. Over
+	// HTTP, the status is 412, and the error also has the fields of the response.
 	//
-	// If nothing is left of the result of a write with a key, a call without prove fails with
-	// OUT_OF_RANGE and the reason RESULT_GONE. The write was executed.
+	// Without a key or a client id, each call is a new write. If it fails with DEADLINE_EXCEEDED, which
+	// is then 424 over HTTP, the trailers pbft-client, pbft-number, pbft-session and pbft-since hold
+	// the fields with which to retry it, and so does the error's ErrorInfo.
+	//
+	// If nothing is left of the result of a write, a call without prove fails with OUT_OF_RANGE and
+	// the reason RESULT_GONE. The write was executed.
 	//
 	// Only ALREADY_EXISTS says that a request was not executed and never will be. In particular, a
 	// request may have been executed after UNAVAILABLE, which also stands for a broken connection.
@@ -124,12 +130,18 @@ type ClientServiceServer interface {
 	// At a proxy, or if clients have no keys, a request needs only op. Add an idempotency_key, and the
 	// same call can be repeated until it is answered (docs/retries.md).
 	//
-	// Without a key or a client id, each call is a new write. If it fails with DEADLINE_EXCEEDED, the
-	// trailers pbft-client, pbft-number, pbft-session and pbft-since hold the fields with which to
-	// retry it, and so does the error's ErrorInfo.
+	// If the application refuses the operation, a call without prove fails with FAILED_PRECONDITION
+	// and the reason REFUSED. The metadata of that ErrorInfo holds client, number and n, any
+	// idempotency_key and repeated, and the first 1024 bytes of the result as result or result_base64.
+	// If those are not all, it has result_size too, and GetOutcome returns the whole result. Over
+	// HTTP, the status is 412, and the error also has the fields of the response.
 	//
-	// If nothing is left of the result of a write with a key, a call without prove fails with
-	// OUT_OF_RANGE and the reason RESULT_GONE. The write was executed.
+	// Without a key or a client id, each call is a new write. If it fails with DEADLINE_EXCEEDED, which
+	// is then 424 over HTTP, the trailers pbft-client, pbft-number, pbft-session and pbft-since hold
+	// the fields with which to retry it, and so does the error's ErrorInfo.
+	//
+	// If nothing is left of the result of a write, a call without prove fails with OUT_OF_RANGE and
+	// the reason RESULT_GONE. The write was executed.
 	//
 	// Only ALREADY_EXISTS says that a request was not executed and never will be. In particular, a
 	// request may have been executed after UNAVAILABLE, which also stands for a broken connection.

@@ -131,7 +131,7 @@ type OrderResponse struct {
 	// The client id and the request number.
 	Id []uint64 `protobuf:"varint,1,rep,packed,name=id,proto3" json:"id,omitempty"`
 	// ACCEPTED if the result will be posted to client_url. Otherwise OK, or RESULT_GONE if the write
-	// was executed, but there is only a result_beginning.
+	// has succeeded, but there is only a result_beginning.
 	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
 	// The index of the answering replica. It is set if the status is ACCEPTED.
 	Index *uint32 `protobuf:"varint,3,opt,name=index,proto3,oneof" json:"index,omitempty"`
@@ -139,16 +139,16 @@ type OrderResponse struct {
 	Seq *uint64 `protobuf:"varint,4,opt,name=seq,proto3,oneof" json:"seq,omitempty"`
 	// The view of the answering replica. It accompanies seq.
 	View *uint64 `protobuf:"varint,5,opt,name=view,proto3,oneof" json:"view,omitempty"`
-	// The result. It is set if the status is OK and the result is valid UTF-8. If only the beginning of
-	// an error is left, this field holds that, and a remark that the rest is gone.
+	// The result, if it is valid UTF-8. If only the beginning of an error is left, this field holds
+	// that, and a remark that the rest is gone.
 	Result *string `protobuf:"bytes,6,opt,name=result,proto3,oneof" json:"result,omitempty"`
-	// The result in base64. It is set if the status is OK and the result is not valid UTF-8.
+	// The result in base64, if it is not valid UTF-8.
 	ResultBase64 *string `protobuf:"bytes,7,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
 	// The request's session, if it has one and the status is ACCEPTED. A retry must repeat it.
 	Session *uint64 `protobuf:"varint,8,opt,name=session,proto3,oneof" json:"session,omitempty"`
 	// The request's since, on the same conditions.
 	Since *uint64 `protobuf:"varint,9,opt,name=since,proto3,oneof" json:"since,omitempty"`
-	// The request's idempotency key. It is present only if the key was honoured.
+	// The request's idempotency key, if it has one.
 	IdempotencyKey *string `protobuf:"bytes,10,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"`
 	// Whether an earlier call with that key has executed the operation. The response then describes
 	// that execution.
@@ -479,8 +479,9 @@ type ReplyRequest struct {
 	Type string `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"`
 	// The sequence number at which the request was executed.
 	Seq uint64 `protobuf:"varint,5,opt,name=seq,proto3" json:"seq,omitempty"`
-	// OK, RESULT_GONE, EXPIRED or REJECTED. Only OK comes with a result. RESULT_GONE means that the
-	// write was executed, but that its result is no longer kept.
+	// OK, REFUSED, RESULT_GONE, EXPIRED or REJECTED. REFUSED means that the application has refused the
+	// operation, and the result or its beginning says why. RESULT_GONE means that the write was
+	// executed, but that its result is no longer kept. It has succeeded if there is a beginning.
 	Status string `protobuf:"bytes,6,opt,name=status,proto3" json:"status,omitempty"`
 	// The result, if it is valid UTF-8.
 	Result *string `protobuf:"bytes,7,opt,name=result,proto3,oneof" json:"result,omitempty"`

@@ -36,8 +36,8 @@ type CompatServiceClient interface {
 	// accepted, and every replica POSTs its reply to that URL. Otherwise, it returns once f+1
 	// replicas agree on the result. The proxy "pbft serve" POSTs only one reply, which f+1 replicas
 	// have confirmed. If no replies can be expected, as for a late retry, the call returns the
-	// outcome itself. It has the errors of ClientService.Submit, and fails with OUT_OF_RANGE and the
-	// reason RESULT_GONE whenever a write was executed, but nothing is left of its result.
+	// outcome itself. It has the errors of ClientService.Submit, including that for a refusal by the
+	// application.
 	Order(ctx context.Context, in *OrderRequest, opts ...grpc.CallOption) (*OrderResponse, error)
 	// RequestViewChange complains about the primary. This replica then relays its waiting requests to
 	// all other replicas, which replace the primary if it does not order those requests. If no
@@ -85,8 +85,8 @@ type CompatServiceServer interface {
 	// accepted, and every replica POSTs its reply to that URL. Otherwise, it returns once f+1
 	// replicas agree on the result. The proxy "pbft serve" POSTs only one reply, which f+1 replicas
 	// have confirmed. If no replies can be expected, as for a late retry, the call returns the
-	// outcome itself. It has the errors of ClientService.Submit, and fails with OUT_OF_RANGE and the
-	// reason RESULT_GONE whenever a write was executed, but nothing is left of its result.
+	// outcome itself. It has the errors of ClientService.Submit, including that for a refusal by the
+	// application.
 	Order(context.Context, *OrderRequest) (*OrderResponse, error)
 	// RequestViewChange complains about the primary. This replica then relays its waiting requests to
 	// all other replicas, which replace the primary if it does not order those requests. If no

@@ -37,6 +37,9 @@ type ReadServiceClient interface {
 	// An operation that would write is refused with FAILED_PRECONDITION. A read that needs the time is
 	// ordered as a read, except by a replica whose clients have keys, which fails with the same code.
 	//
+	// If the application refuses the read, a call without prove fails as in ClientService.Submit, with
+	// the reason REFUSED. A missing key is no refusal, and nor is a stored value that begins with ERROR.
+	//
 	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/clients.md
 	// describes the reads of clusters under earlier rules, and of applications that have not opted in.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
@@ -72,6 +75,9 @@ type ReadServiceServer interface {
 	//
 	// An operation that would write is refused with FAILED_PRECONDITION. A read that needs the time is
 	// ordered as a read, except by a replica whose clients have keys, which fails with the same code.
+	//
+	// If the application refuses the read, a call without prove fails as in ClientService.Submit, with
+	// the reason REFUSED. A missing key is no refusal, and nor is a stored value that begins with ERROR.
 	//
 	// A read that finds no quorum fails with UNAVAILABLE, and can be repeated. docs/clients.md
 	// describes the reads of clusters under earlier rules, and of applications that have not opted in.

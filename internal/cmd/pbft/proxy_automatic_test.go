@@ -31,12 +31,12 @@ func (r *running) proxyPoster(t *testing.T, key string) poster {
 	return func(body string) string { return post(t, client, url, body) }
 }
 
-// retryIn returns the body that a 504 tells its caller to post.
-func retryIn(t *testing.T, response string) string {
+// retryIn returns the body that a response with the given status tells its caller to post.
+func retryIn(t *testing.T, status, response string) string {
 	t.Helper()
 	var failure struct{ Retry json.RawMessage }
-	if err := json.Unmarshal([]byte(strings.TrimPrefix(response, "504 ")), &failure); err != nil || failure.Retry == nil {
-		t.Fatalf("got %s, want 504 with a body to retry", response)
+	if err := json.Unmarshal([]byte(strings.TrimPrefix(response, status)), &failure); err != nil || failure.Retry == nil {
+		t.Fatalf("got %s, want %s with a body to retry", response, status)
 	}
 	return string(failure.Retry)
 }
@@ -89,8 +89,8 @@ func TestAWriteThatTimedOutCanBeRetriedAtAnyProxyWithTheSameName(t *testing.T) {
 
 		r.StopReplica(2)
 		r.StopReplica(3)
-		retry := retryIn(t, first(unnumberedDeposit))
-		if again := retryIn(t, first(retry)); again != retry {
+		retry := retryIn(t, "424", first(unnumberedDeposit))
+		if again := retryIn(t, "504", first(retry)); again != retry {
 			t.Errorf("the second timeout advises %s, want %s", again, retry)
 		}
 		wantAll(t, sibling(unnumberedDeposit), "503 {", "was not sent")

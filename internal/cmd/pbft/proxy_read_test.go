@@ -120,7 +120,7 @@ func TestAReadThatHasBeenSubmittedIsNotToBeRepeated(t *testing.T) {
 	t.Parallel()
 	withAndWithoutKeys(t, slowTill{}, "6", func(t *testing.T, _ *running, call jsonCaller) {
 		got := call("/read", `{"data":"pay"}`)
-		wantAll(t, got, "504 {", "it may have done so")
+		wantAll(t, got, "424 {", "it may have done so")
 		if strings.Contains(got, "repeat") {
 			t.Errorf("got %s, want no advice to repeat the read", got)
 		}

@@ -70,7 +70,7 @@ func TestARepeatShowsARefusalAlthoughItsResultIsGone(t *testing.T) {
 		}
 		const cut, newKey = "the rest of this result is gone", "use a new key"
 
-		wantAll(t, proxy("/request", refusedWrite, dataOf(refusedWrite)), "status 200", `"result":"ERROR field`, cut, newKey)
+		wantAll(t, proxy("/request", refusedWrite, dataOf(refusedWrite)), "status 412", `"result":"ERROR field`, cut, newKey)
 		wantAll(t, repeat(exitApplication, refusedWrite), "ERROR field", cut, newKey)
 		wantAll(t, repeat(exitApplication, refusedWrite, "--json"), `"result":"ERROR field`, "result_digest")
 		if got, err := r.submitOnceAs(t, file, refusedWrite); err != nil || !got.Gone || string(got.Value[:5]) != "ERROR" {
@@ -80,8 +80,8 @@ func TestARepeatShowsARefusalAlthoughItsResultIsGone(t *testing.T) {
 		// A beginning that is not an error must pass neither for the result nor for a refusal.
 		for _, op := range []string{lostCAS, lostTextCAS} {
 			response := proxy("/request", op, dataOf(op))
-			wantAll(t, response, "status 200", `"status":"RESULT_GONE"`, `"result_beginning":"`, "MISMATCH", "was executed")
-			wantNone(t, response, `"result":`, "base64", newKey)
+			wantAll(t, response, "status 412", `"status":"REFUSED"`, `"result_beginning":"`, "MISMATCH", newKey)
+			wantNone(t, response, `"result":`, "base64")
 
 			wantAll(t, repeat(exitFailed, op), "was executed", "MISMATCH")
 			got, err := r.submitOnceAs(t, file, op)
@@ -91,7 +91,7 @@ func TestARepeatShowsARefusalAlthoughItsResultIsGone(t *testing.T) {
 		}
 
 		wantAll(t, proxy("/v1/submit", lostTextCAS, `{"op":"Y2FzIGsgYSBi"}`),
-			`"result":""`, `"tombstone":{`, `"result_beginning":"TUlTTUFUQ0gg`, "its result is gone")
+			"status 412", `"result":""`, `"tombstone":{`, `"result_beginning":"TUlTTUFUQ0gg`, "its result is gone")
 	})
 }
 
@@ -135,12 +135,13 @@ func TestARepeatByNumberSaysThatItsResultIsGone(t *testing.T) {
 		fill(1, put)
 		fill(6, "get filler")
 		wantAll(t, replica("/request", "", later), longValue)
+		wantAll(t, replica("/v1/submit", "", `{"client":"7","number":3,"op":"Y2FzIGsgYSBi"}`), "status 412", "TUlTTUFUQ0gg")
 
 		fill(32, put)
 		wantAll(t, replica("/request", "", plain), "status 410", "RESULT_GONE", "was executed")
-		wantAll(t, replica("/request", "a", keyed), `"status":"RESULT_GONE"`, `"result_beginning":"MISMATCH é`)
+		wantAll(t, replica("/request", "a", keyed), `"status":"REFUSED"`, `"result_beginning":"MISMATCH é`)
 		wantAll(t, replica("/v1/submit", "", `{"client":"7","number":1,"op":"Y2FzIGsgYSBi"}`),
-			`"tombstone":{`, "its result is gone")
+			"status 410", "RESULT_GONE", "its result is gone")
 	})
 }
 

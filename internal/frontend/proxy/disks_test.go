@@ -101,7 +101,7 @@ func TestAProxyWritesWhileAQuorumHasRoomEvenIfMoreThanFDisksAreLow(t *testing.T)
 func TestAWriteThatLowDisksOvertakeGets503OnlyIfItIsSafeToRepeat(t *testing.T) {
 	for body, want := range map[string][]string{
 		`{"data":"put a 1","idempotency_key":"k"}`: {"503", "low on disk space", "may have been executed"},
-		`{"data":"put a 1"}`:                       {"504", `"retry"`},
+		`{"data":"put a 1"}`:                       {"424", `"retry"`},
 	} {
 		withDisks(t, 4, func(t *testing.T, r *running) {
 			r.want(t, "POST", "/request", `{"data":"put a 0"}`, "200 OK")

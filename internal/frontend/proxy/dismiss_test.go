@@ -33,7 +33,7 @@ func TestACutOffProxyEndsItsCallsAndFeedsWithoutDenyingAWrite(t *testing.T) {
 		r.route.Each((*testport.Forwarder).Drop)
 		began := time.Now()
 
-		callers.Go(func() { r.want(t, "POST", "/request", `{"data":"b"}`, "504", lostCluster, "unknown", `"retry"`) })
+		callers.Go(func() { r.want(t, "POST", "/request", `{"data":"b"}`, "424", lostCluster, "unknown", `"retry"`) })
 		callers.Go(func() { r.want(t, "POST", "/v1/read", `{}`, "504") })
 		callers.Go(func() {
 			_, err := pbftv1.NewClientServiceClient(r.conn).Submit(t.Context(), &pbftv1.SubmitRequest{Client: "7"})

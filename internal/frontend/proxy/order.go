@@ -126,7 +126,8 @@ func (d *proxy) order(s session, g *request.GroupView, r request.Request) (*requ
 				got.Value = request.AppendReadResult(nil, read.Value, request.Answered)
 			}
 			err = nil
-		} else if lost := d.connected(); lost != nil {
+		} else if lost := d.connected(); lost != nil && !errors.As(err, new(*pbftclient.UnknownError)) {
+			// UNAVAILABLE invites a repeat, so it is only for a request that cannot have been executed.
 			return nil, unavailable(lost.Error())
 		}
 	}

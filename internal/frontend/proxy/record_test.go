@@ -29,6 +29,11 @@ type logLine struct {
 
 // withLog runs a proxy with an access log. added returns the lines since it was last called.
 func withLog(t *testing.T, needsUsers bool, test func(t *testing.T, r *running, added func() []logLine)) {
+	withLogOf(t, "", needsUsers, test)
+}
+
+// withLogOf is like withLog, for a cluster with the given settings.
+func withLogOf(t *testing.T, settings string, needsUsers bool, test func(*testing.T, *running, func() []logLine)) {
 	file := filepath.Join(t.TempDir(), "access.log")
 	adjust := func(t *testing.T, o *Options) {
 		var err error
@@ -40,7 +45,7 @@ func withLog(t *testing.T, needsUsers bool, test func(t *testing.T, r *running, 
 		}
 	}
 
-	runProxy(t, setUp{adjust: adjust}, func(t *testing.T, r *running) {
+	runProxy(t, setUp{settings: settings, adjust: adjust}, func(t *testing.T, r *running) {
 		test(t, r, func() (lines []logLine) {
 			time.Sleep(time.Second)
 			text, err := os.ReadFile(file)
@@ -123,6 +128,19 @@ func TestEachCallHasOneLineThatLeadsToTheReceiptOfItsWrite(t *testing.T) {
 				t.Errorf("the metrics lack %s", want)
 			}
 		}
+	})
+}
+
+func TestTheLineOfARefusedWriteLeadsToItsReceipt(t *testing.T) {
+	withLogOf(t, "state_machine: kv", false, func(t *testing.T, r *running, added func() []logLine) {
+		const op = "cas private a b"
+		for _, key := range []string{"", `,"idempotency_key":"k"`} {
+			r.statusOf(t, "POST", "/request", `{"data":"`+op+`"`+key+`}`)
+			r.wantLine(t, added(), logLine{Call: "POST /request", Status: "412"}, op)
+		}
+
+		_, _ = pbftv1.NewClientServiceClient(r.conn).Submit(t.Context(), &pbftv1.SubmitRequest{Op: []byte(op)})
+		r.wantLine(t, added(), logLine{Call: pbftv1.ClientService_Submit_FullMethodName, Status: "FAILED_PRECONDITION"}, op)
 	})
 }
 

@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"fmt"
@@ -75,6 +76,7 @@ func dial(t *testing.T, addr string) *grpc.ClientConn {
 // A setUp says how a proxy differs from the usual one.
 type setUp struct {
 	settings string // settings holds further lines of the configuration.
+	version  string // version is that of the rules.
 	routed   bool
 	connect  func(*testing.T, *replicatest.Cluster, *Options) // connect sets Options.Client.
 	adjust   func(*testing.T, *Options)
@@ -82,7 +84,8 @@ type setUp struct {
 
 func runProxy(t *testing.T, with setUp, test func(*testing.T, *running)) {
 	testport.Simulate(t, func(t *testing.T) {
-		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4\nrules_version: 7\n"+with.settings)
+		version := cmp.Or(with.version, "7")
+		c := replicatest.StartSigned(t, 4, "view_change_timeout: 4\nrules_version: "+version+"\n"+with.settings)
 
 		o := Options{Name: "web", Config: c.Config, Logger: slog.New(slog.DiscardHandler), StopDelay: door.StopDelay}
 		var route testport.Route
