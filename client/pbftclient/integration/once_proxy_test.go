@@ -141,7 +141,7 @@ func TestABadWriteNeitherFailsNorDelaysTheOthersInItsGroup(t *testing.T) {
 		}
 		others.Go(func() { send("reused", reused, time.Minute, codes.FailedPrecondition) })
 		others.Go(func() { send("oversized", oversized, time.Minute, codes.InvalidArgument) })
-		others.Go(func() { send("refused", refused, time.Minute, codes.OK) })
+		others.Go(func() { send("refused", refused, time.Minute, codes.FailedPrecondition) })
 		others.Go(func() { send("abandoned", addOnce(4), usual/4, codes.DeadlineExceeded) })
 
 		// Which writes get the first signature varies, and the rest may have to wait for the batch of those.
