@@ -23,17 +23,17 @@ Client ids that are not numbers are printed as strings, and data that is not UTF
 as {"base64": "…"}. Missing batches, and replicas that contradict the others, are
 reported on standard error.
 
-If too few replicas answer to confirm the rest of the history, it prints what a
-single replica reports, unchecked, and says on standard error where that begins. With
---replica, the whole output comes from that replica and is unchecked.
+The command fails unless a quorum confirms where the history ends, although it still
+prints the part that f+1 replicas confirm. To read what is left at one replica, trust
+it with --replica. Its output is then unchecked.
 
 With --json, --follow, --events or --from, it prints one JSON object per line instead.
 These lines include the results, and show only what f+1 replicas confirm. To resume,
 pass the last line's "resume" to --from, which fails if a restore or a seal has since
 dropped that line's batch. docs/feeds.md describes the format.
 
-Exit codes: 0 done; 1 no replica answers, or the replicas that hold the rest of the
-history stop answering, or --from belongs to another history.`
+Exit codes: 0 done; 1 too few replicas confirm the history, or --from belongs to
+another history.`
 
 func (p *program) dumpCommand() *cobra.Command {
 	var f dumpFlags
@@ -90,76 +90,35 @@ type dumper struct {
 	out   *bufio.Writer
 	line  []byte
 	begun bool // begun is set once the opening bracket has been written.
-
-	failures []quorum.Failure
 }
 
 // printHistory prints the history that the given replicas vouch for.
 func (p *program) printHistory(ctx context.Context, c *cluster, voters quorum.Voters) error {
 	d := &dumper{p: p, c: c, out: bufio.NewWriterSize(p.stdout, 64<<10)}
-	report, err := d.read(ctx, voters, 1)
-	if errors.Is(err, dump.ErrCutShort) && report.Ahead|report.Behind != 0 {
-		if voters.Vouch(report.Behind) {
-			err = nil // Otherwise a single liar could make the command fail while another replica is down.
-		} else {
-			report, err = d.readClaims(ctx, voters, &report)
-		}
+	reader := dump.Reader{Voters: voters, Fetch: d.fetch, Batch: d.printBatch, Gap: d.noteGap}
+	report, err := reader.Read(ctx, 1)
+	for i := range report.Liars.All() {
+		p.names.Notef(p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others",
+			i, c.addrs[i])
 	}
 	if err != nil && !errors.Is(err, dump.ErrCutShort) {
 		return err
 	}
+
 	if d.begun {
 		_, _ = d.out.WriteString("]\n") // Flush returns any error.
-	} else if err == nil {
+	} else if report.Complete {
 		_, _ = d.out.WriteString("[]\n")
 	}
 	if err := d.out.Flush(); err != nil {
 		return fmt.Errorf("standard output: %w", err)
 	}
-	if err != nil {
-		return d.cutShort(report.Next)
-	}
+
 	if !report.Complete {
 		d.pointTo(report.Ahead)
-		p.names.Notef(p.stderr, "warning: no quorum confirms the end, so there may be batches from %d on", report.Next)
+		return d.cutShort(&report)
 	}
 	return nil
-}
-
-// readClaims continues a dump from the point where too few replicas confirm it, taking the unconfirmed word of one
-// replica at a time. It is meant for an operator who has only a single replica left.
-func (d *dumper) readClaims(ctx context.Context, voters quorum.Voters, before *dump.Report) (dump.Report, error) {
-	d.p.names.Notef(d.p.stderr, "warning: too few replicas give the same answer to confirm the history, which takes %d",
-		voters.WeakQuorum())
-	next := before.Next
-	reached := before.Next
-	for i := range before.Ahead.All() {
-		d.p.names.Notef(d.p.stderr, "warning: from batch %d on, this is the claim of replica %d alone", next, i)
-		report, err := d.read(ctx, quorum.NewVoters(i), next)
-		if err != nil && !errors.Is(err, dump.ErrCutShort) {
-			return report, err
-		}
-		if err == nil && report.Next > next {
-			reached = report.Next
-		}
-		next = report.Next
-	}
-	if reached < next {
-		return dump.Report{Next: next}, dump.ErrCutShort
-	}
-	return dump.Report{Next: next}, nil
-}
-
-// read prints the batches that the given replicas vouch for.
-func (d *dumper) read(ctx context.Context, voters quorum.Voters, from uint64) (dump.Report, error) {
-	r := dump.Reader{Voters: voters, Fetch: d.fetch, Batch: d.printBatch, Gap: d.noteGap}
-	report, err := r.Read(ctx, from)
-	for i := range report.Liars.All() {
-		d.p.names.Notef(d.p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others",
-			i, d.c.addrs[i])
-	}
-	d.failures = append(d.failures, report.Failures...)
-	return report, err
 }
 
 func (d *dumper) fetch(ctx context.Context, i int, from uint64) (*pbftv1.DumpResponse, error) {
@@ -199,24 +158,25 @@ func (d *dumper) pointTo(claimants quorum.Set) {
 	}
 }
 
-// cutShort returns the error for a dump that lacks the batches from next on.
-func (d *dumper) cutShort(next uint64) error {
+// cutShort returns the error for a dump that may lack the batches from report.Next on.
+func (d *dumper) cutShort(report *dump.Report) error {
 	var errs []error
 	var denials quorum.Tally[string]
 	var reasons quorum.Reasons
-	for _, f := range d.failures {
+	for _, f := range report.Failures {
 		if errors.Is(f.Err, clusterview.ErrDenied) && d.c.voters().Vouch(denials.Add(f.Replica, f.Err.Error())) {
 			errs = []error{f.Err}
 			break
 		}
 		reasons.AddError(f.Replica, d.c.addrs[f.Replica], f.Err)
 	}
-	if errs == nil && len(d.failures) > 0 {
+	if errs == nil && len(report.Failures) > 0 {
 		errs = []error{reasons.Err()}
 	}
 
-	if next > 1 || len(errs) == 0 {
-		errs = append(errs, fmt.Errorf("batches from %d on are missing", next))
+	if report.Next > 1 || report.Ahead|report.Behind != 0 {
+		errs = append(errs, fmt.Errorf("no quorum confirms the end of the history, so batches from %d on may be missing",
+			report.Next))
 	}
 	return errors.Join(errs...)
 }

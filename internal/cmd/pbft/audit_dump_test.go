@@ -96,29 +96,29 @@ func TestADumpFillsOneReplicasGapsFromTheOthers(t *testing.T) {
 		{name: "the first replica is behind", replicas: []historian{holds("ab"), all, gone, all}, want: "abcdefgh"},
 		{
 			name: "two have everything", replicas: []historian{gone, all, all, gone}, want: "abcdefgh",
-			says: "there may be batches from 9 on\n",
+			says: "batches from 9 on may be missing\n", code: exitFailed,
 		},
 		{
-			name: "only one answers", replicas: []historian{gone, all, gone, gone}, want: "abcdefgh",
-			says: "from batch 1 on, this is the claim of replica 1 alone\n" +
-				"client: warning: no quorum confirms the end, so there may be batches from 9 on\n",
+			name: "only one answers", replicas: []historian{gone, all, gone, gone},
+			says: "batches from 1 on may be missing\n", code: exitFailed,
 		},
+		{name: "the only one is trusted", replicas: []historian{gone, all, gone, gone}, replica: "1", want: "abcdefgh",
+			says: "without --replica, f+1 replicas must agree\n"},
 		{
 			name: "only an empty one answers", replicas: []historian{gone, holds(""), gone, gone},
-			says: "there may be batches from 1 on\n",
+			says: "batches from 1 on may be missing\n", code: exitFailed,
 		},
 		{
-			name: "one of two is behind", replicas: []historian{holds("ab"), gone, gone, all}, want: "abcdefgh",
-			says: "from batch 3 on, this is the claim of replica 3 alone\n" +
-				"client: warning: no quorum confirms the end, so there may be batches from 9 on\n",
+			name: "one of two is behind", replicas: []historian{holds("ab"), gone, gone, all}, want: "ab",
+			says: "batches from 3 on may be missing\n", code: exitFailed,
 		},
 		{
-			name: "the only one fails", replicas: []historian{all.until(4, nil, errors.New("gone")), gone, gone, gone},
-			want: "abc", says: "batches from 4 on are missing\n", code: exitFailed,
+			name: "the trusted one fails", replicas: []historian{all.until(4, nil, errors.New("gone")), all, all, all},
+			replica: "0", want: "abc", says: "batches from 4 on may be missing\n", code: exitFailed,
 		},
 		{
 			name: "only one is ahead", replicas: []historian{holds("ab"), holds(""), gone, all}, want: "ab",
-			says: "there may be batches from 3 on\n",
+			says: "batches from 3 on may be missing\n", code: exitFailed,
 		},
 		{
 			name: "a replica fetched its state", want: "abcdefghijkl",
@@ -141,7 +141,7 @@ func TestADumpFillsOneReplicasGapsFromTheOthers(t *testing.T) {
 			want: "abc"},
 		{name: "a liar hides the end", replicas: []historian{holds("ab"), holds("ab"), all, all}, want: "abcdefgh"},
 		{
-			name: "a liar skips ahead", want: "ab", says: "there may be batches from 3 on\n",
+			name: "a liar skips ahead", want: "ab", says: "batches from 3 on may be missing\n", code: exitFailed,
 			replicas: []historian{
 				holds("").until(0, &pbftv1.DumpResponse{Begin: 1 << 60, End: 1 << 60}, nil), holds("ab"), holds("ab"), gone,
 			},
@@ -155,7 +155,7 @@ func TestADumpFillsOneReplicasGapsFromTheOthers(t *testing.T) {
 			want: "abcdefgh"},
 		{
 			name: "one of two fails", replicas: []historian{all.until(4, nil, errors.New("gone")), all, gone, gone},
-			want: "abcdefgh", says: "there may be batches from 9 on\n",
+			want: "abc", says: "batches from 4 on may be missing\n", code: exitFailed,
 		},
 		{name: "nobody answers", replicas: []historian{gone, gone, gone, gone}, says: "gone\n", code: exitFailed},
 		{name: "a liar stalls", replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 4, Next: 4},

@@ -74,7 +74,7 @@ func TestAChangeTakesNoValuesFromTheLocalFile(t *testing.T) {
 		r.StopReplica(1)
 		r.wants(t, exitFailed, "2 of 4 voters answer", "member", "list", "--file")
 		r.wants(t, exitOK, "warning: using the members of epoch 1", "member", "list")
-		r.wants(t, exitOK, "warning: using the members of epoch 1", "dump")
+		r.wants(t, exitFailed, "warning: using the members of epoch 1", "dump")
 	})
 }
 
