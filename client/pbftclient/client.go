@@ -70,6 +70,10 @@ type Options struct {
 	// load and distance.
 	Streams Streams
 
+	// Unchecked makes a call succeed whenever its operation was executed, so that none returns an [*ApplicationError] or
+	// [ErrResultGone]. It is for programs that only pass results on, or measure.
+	Unchecked bool
+
 	// optionsPart holds the connections that the client shares with this module's commands. Without the tag, package
 	// yaml would panic on it, because it does not skip unexported fields that are embedded.
 	optionsPart `yaml:"-"`
@@ -145,7 +149,8 @@ type Client struct {
 	// Reads are in read*.go, outcome queries in outcome*.go, receipts in receipt*.go, and the feeds in follow*.go.
 	// cluster_*.go tracks the members and the limits, and asks all replicas at once. Administration and status are the
 	// job of the type admin, in admin*.go.
-	// client*.go sets the client up and passes calls on to its parts, and errors.go declares its errors.
+	// client*.go sets the client up and passes calls on to its parts, and errors.go declares its errors. result.go
+	// decides which results are errors too.
 
 	clientPart // the API for the rest of this module; see client_private.go
 
@@ -166,6 +171,7 @@ type Client struct {
 	retryLoop  retryLoop
 	executed   atomic.Uint64               // a recent batch that a correct replica has executed
 	lastSigned atomic.Pointer[signedGroup] // see signExternally
+	app        atomic.Pointer[string]      // the application's name; see cluster_application.go
 
 	// mu guards the fields below, and the mutable fields of all sessions and conns.
 	mu sync.Mutex

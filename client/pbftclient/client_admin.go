@@ -157,11 +157,11 @@ func (c *Client) AwaitEpoch(ctx context.Context, epoch uint64) error {
 // client's own key must be listed under admins in the configuration, or have [RightAdmin]. From rules_version 3 on, any
 // key may also revoke its own name.
 //
-// A nil error only means that the request was executed. If the grant has not taken effect, the result's Value
-// begins with "ERROR", followed by the reason. If it is waiting for the approval of other administrators,
-// [Result.Waiting] returns the id of its proposal.
+// If the request was executed but the grant has not taken effect, Grant returns the result together with an
+// [*ApplicationError]. That includes a grant that is waiting for the approval of other administrators, for which
+// [Result.Waiting] returns the id of the proposal.
 func (c *Client) Grant(ctx context.Context, g Grant) (Result, error) {
-	return c.admin.submit(ctx, g.AppendOp(nil), request.KindConfig)
+	return c.checkedChange(c.admin.submit(ctx, g.AppendOp(nil), request.KindConfig))
 }
 
 // PlanChange fetches the cluster's latest configuration, lets edit modify it, and returns the corresponding change for
@@ -175,25 +175,25 @@ func (c *Client) PlanChange(ctx context.Context, edit func(next *config.Config) 
 
 // Reconfigure changes the cluster's members, their addresses and keys, or the values that they agree on,
 // starting with the next epoch. The client's key must be listed under admins in the configuration. The result
-// has the same form as that of [Client.Grant].
+// and the errors are as for [Client.Grant].
 func (c *Client) Reconfigure(ctx context.Context, change Change) (Result, error) {
-	return c.admin.submit(ctx, change.AppendOp(nil), request.KindConfig)
+	return c.checkedChange(c.admin.submit(ctx, change.AppendOp(nil), request.KindConfig))
 }
 
 // Approve approves a proposal. The client's key must be listed under admins in the configuration. If this is
-// the last approval that is needed, the result is that of the grant or the change. Otherwise the result's Value
-// begins with "ERROR", and [Result.Waiting] distinguishes an approval that was counted from one that was
-// refused.
+// the last approval that is needed, the result is that of the grant or the change. Otherwise the error is an
+// [*ApplicationError], and [Result.Waiting] distinguishes an approval that was counted from one that was refused.
 //
 // Like "pbft approve", Approve first makes the checks of [Client.PlanApproval], and sends nothing if they fail.
 func (c *Client) Approve(ctx context.Context, id ProposalID) (Result, error) {
-	return c.admin.approve(ctx, id)
+	return c.checkedChange(c.admin.approve(ctx, id))
 }
 
-// Withdraw withdraws a proposal that was made with this client's key. If the cluster refuses, the result's
-// Value begins with "ERROR", followed by the reason.
+// Withdraw withdraws a proposal that was made with this client's key. If the cluster refuses, the error is an
+// [*ApplicationError].
 func (c *Client) Withdraw(ctx context.Context, id ProposalID) (Result, error) {
-	return c.admin.submit(ctx, (&request.Vote{Proposal: id, Withdraw: true}).AppendOp(nil), request.KindConfig)
+	vote := request.Vote{Proposal: id, Withdraw: true}
+	return c.checkedChange(c.admin.submit(ctx, vote.AppendOp(nil), request.KindConfig))
 }
 
 // HandOver asks the primary to give up its view, waits until a later view has begun, and returns that view. The next
@@ -222,5 +222,6 @@ func (c *Client) AdminID(ctx context.Context) (string, error) {
 // SubmitAsAdmin orders an application operation under the client id that [Client.AdminID] returns. Like
 // [Session.SubmitShared], it may be called by several programs at the same time.
 func (c *Client) SubmitAsAdmin(ctx context.Context, op []byte) (Result, error) {
-	return c.admin.submit(ctx, op, request.KindOperation)
+	r, err := c.admin.submit(ctx, op, request.KindOperation)
+	return c.checked(ctx, op, r, err)
 }

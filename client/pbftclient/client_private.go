@@ -21,6 +21,7 @@ type (
 	optionsPart = private.Part[privateapi.Shared]
 	clientPart  = private.Part[privateapi.Client]
 	sessionPart = private.Part[privateapi.Session]
+	wordingPart = private.Part[privateapi.Wording]
 )
 
 // shared returns what the client shares with the command that has created it.
@@ -64,6 +65,8 @@ func (p privateClient) Rules() (version, epoch uint64) {
 
 func (p privateClient) Locking() privateapi.Locking { return privateSession{p.c.first}.Locking() }
 
+func (p privateClient) Application(ctx context.Context) (string, error) { return p.c.application(ctx) }
+
 func (p privateClient) RecentBatch() uint64 { return p.c.knownBatch() }
 
 func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, ok bool) {
@@ -75,6 +78,8 @@ func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, o
 type privateSession struct{ s *Session }
 
 func (p privateSession) Number() uint64 { return p.s.session }
+
+func (p privateSession) Client() privateapi.Client { return privateClient{p.s.c} }
 
 func (p privateSession) Locking() privateapi.Locking {
 	c := p.s.c

@@ -12,8 +12,10 @@
 // The client retries a request until it is answered or its context ends, and the operation is executed at most
 // once. If the context ends first, the error says whether the request was sent. [ErrNotSent] means that the
 // operation will never be executed. An [*UnknownError] means that it may have been. To be able to repeat a write then,
-// or after a crash, give it an idempotency key with [Client.SubmitOnce]. [ErrResultGone] means that such a write was
-// executed, but that the cluster no longer has its result.
+// or after a crash, give it an idempotency key with [Client.SubmitOnce].
+//
+// Two errors say that the operation was executed, and come together with its [Result]. An [*ApplicationError] means
+// that the application has refused it, and [ErrResultGone] that the cluster no longer has the result.
 //
 // # Client ids and request numbers
 //

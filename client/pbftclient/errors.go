@@ -49,8 +49,8 @@ var (
 	// with a *RefusedError.
 	ErrKeysFull = errors.New("pbftclient: there is no room for another idempotency key")
 
-	// ErrResultGone means that the operation of an idempotency key was executed, but that nothing is left of its result,
-	// so the application may have accepted or refused it. Calling again does not help.
+	// ErrResultGone means that an operation was executed, but that nothing is left of its result, so the application may
+	// have accepted or refused it. It comes with the Result. Calling again does not help.
 	ErrResultGone = errors.New("pbftclient: " + idempotency.ExplainGone)
 
 	// errUnsent is the error for a request that had not been sent when the client was closed.

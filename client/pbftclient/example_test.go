@@ -62,11 +62,16 @@ func ExampleSession_Submit() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	r, err := s.Submit(ctx, []byte("put colour green"))
+	var failed *pbftclient.ApplicationError
 	var refused *pbftclient.RefusedError
 	var unknown *pbftclient.UnknownError
 	switch {
 	case err == nil:
 		fmt.Printf("%s\n", r.Value)
+	case errors.As(err, &failed):
+		fmt.Println("executed, but the application has refused it:", failed.Result)
+	case errors.Is(err, pbftclient.ErrResultGone):
+		fmt.Println("executed, but the result is gone")
 	case errors.As(err, &refused):
 		fmt.Println("the operation breaks a rule:", refused.Message)
 	case errors.Is(err, pbftclient.ErrNotSent):

@@ -23,7 +23,8 @@ import (
 func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
 	w := s.c.newReadWaiter(op)
 	finished(s.start(ctx, []*Call{&w.Call}))
-	return s.await(ctx, w)
+	r, err := s.await(ctx, w)
+	return s.c.checked(ctx, op, r, err)
 }
 
 func (c *Client) newReadWaiter(op []byte) *waiter {
@@ -41,16 +42,19 @@ var (
 
 // TryRead is like [Session.Read], but never orders the operation. If the operation would have to be ordered,
 // TryRead returns false and a nil error. It uses no request number, so several programs may call it with the
-// same client id.
+// same client id. It returns true together with an [*ApplicationError].
 func (s *Session) TryRead(ctx context.Context, op []byte) (r Result, ok bool, err error) {
 	r, err = s.askRead(ctx, op, readGoal{kind: orFail})
-	switch {
-	case !errors.Is(err, errOrder):
-		return r, err == nil, err
-	case s.c.standing().readOnly: // The caller could not fall back on ordering.
-		return s.readAhead(ctx, op)
+	ok = err == nil
+	if errors.Is(err, errOrder) {
+		err = nil
+		if s.c.standing().readOnly { // The caller could not fall back on ordering.
+			r, ok, err = s.readAhead(ctx, op)
+		}
 	}
-	return r, false, nil
+
+	r, err = s.c.checked(ctx, op, r, err)
+	return r, ok, err
 }
 
 // persist calls attempt until it ends with something other than errAgain.

@@ -68,7 +68,7 @@ func (c *Client) lacksReads() bool {
 func (s *Session) probeRead(ctx context.Context, op []byte) error {
 	head, err := s.c.AwaitBatch(ctx, 0)
 	if err == nil {
-		_, err = s.ReadAt(ctx, head, op)
+		_, err = s.readAt(ctx, head, op)
 	}
 	return cmp.Or(err, errOrder)
 }

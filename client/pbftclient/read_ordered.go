@@ -47,7 +47,7 @@ func (s *Session) rescueLater(ctx context.Context, call *Call, failure error, en
 		s.c.mu.Unlock()
 		call.Result = r
 		call.Err = err
-		call.Done(call)
+		call.finish()
 	})
 	return ended
 }
@@ -102,7 +102,7 @@ func (s *Session) submitRead(ctx context.Context, op []byte, kind request.Kind) 
 // submitNextRead is like Submit, for a read.
 func (s *Session) submitNextRead(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
 	if kind == request.KindOperation {
-		return s.Submit(ctx, op)
+		return s.submit(ctx, op)
 	}
 
 	w := s.c.newReadWaiter(op)

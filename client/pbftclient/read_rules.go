@@ -33,6 +33,8 @@ func (c *Client) noteReadRules(found membership.Resolution) {
 		return
 	}
 
+	c.app.Store(new(latest.Config.StateMachine))
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.readRules = readRules{

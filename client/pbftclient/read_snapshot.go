@@ -45,7 +45,7 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 	for range latestAttempts {
 		got, err := s.readOnce(ctx, op, readGoal{kind: latestBatch})
 		if !errors.Is(err, errOrder) && !errors.Is(err, errForgotten) {
-			return got, err
+			return s.c.checkedSnapshot(ctx, op, got, err)
 		}
 	}
 
@@ -62,6 +62,12 @@ func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
 // waits until that batch has been executed, and never orders the operation. If the application no longer knows the
 // answer, the error matches [ErrNoAnswer].
 func (s *Session) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, error) {
+	got, err := s.readAt(ctx, n, op)
+	return s.c.checkedSnapshot(ctx, op, got, err)
+}
+
+// readAt is like ReadAt, but does not check the result.
+func (s *Session) readAt(ctx context.Context, n uint64, op []byte) (Snapshot, error) {
 	goal := readGoal{kind: givenBatch, at: n}
 	backoff := wait.Backoff{First: firstReadPause, Max: maxReadPause}
 	for {

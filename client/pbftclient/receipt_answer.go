@@ -3,6 +3,7 @@ package pbftclient
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 
 	"github.com/pbft-go/pbft/config"
@@ -13,9 +14,17 @@ import (
 )
 
 // SubmitProved is like [Session.Submit], but also returns the request's receipt. If the request was executed and only
-// the receipt is missing, it returns the result together with an error, and [Session.Receipt] can try again.
+// the receipt is missing, it returns the result together with an error, and [Session.Receipt] can try again. A refusal
+// has a receipt too, which comes with the [*ApplicationError].
 func (s *Session) SubmitProved(ctx context.Context, op []byte) (Result, *pbftv1.Receipt, error) {
-	return s.withReceipt(ctx, op, s.Submit)
+	r, receipt, err := s.withReceipt(ctx, op, s.submit)
+	if receipt == nil && r.N != 0 { // The lack of a receipt must not hide a refusal.
+		_, failure := s.c.checked(ctx, op, r, nil)
+		return r, nil, errors.Join(failure, err)
+	}
+
+	r, err = s.c.checked(ctx, op, r, err)
+	return r, receipt, err
 }
 
 func (s *Session) withReceipt(
@@ -38,13 +47,15 @@ func (s *Session) withReceipt(
 }
 
 // ReadProved is like [Session.Read], but also returns proof of the result for a third party. The proof holds an answer
-// for [VerifyAnswer] or, if the read had to be ordered, a receipt for [VerifyReceipt].
+// for [VerifyAnswer] or, if the read had to be ordered, a receipt for [VerifyReceipt]. It also comes with an
+// [*ApplicationError].
 func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *pbftv1.ProveResponse, err error) {
 	// The random nonce keeps a faulty replica from replaying a signed answer from before this call.
 	q := &pbftv1.ProveRequest{Subject: pbftv1.Subject_SUBJECT_READ, Op: op, Nonce: make([]byte, signedanswer.NonceSize)}
 	rand.Read(q.GetNonce())
 	if proof, err = s.c.relay(ctx, request.NameOf(s.id), q, nil); err == nil {
-		return Result{Value: proof.GetAnswer().GetResult()}, proof, nil
+		r, err = s.c.checked(ctx, op, Result{Value: proof.GetAnswer().GetResult()}, nil)
+		return r, proof, err
 	}
 
 	// Ordering also works for a value that keeps changing, and explains any refusal.
@@ -60,7 +71,9 @@ func (s *Session) ReadProved(ctx context.Context, op []byte) (r Result, proof *p
 	if err != nil {
 		return Result{}, nil, err
 	}
-	return r, &pbftv1.ProveResponse{Receipt: receipt}, nil
+
+	r, err = s.c.checked(ctx, op, r, nil)
+	return r, &pbftv1.ProveResponse{Receipt: receipt}, err
 }
 
 // VerifyAnswer checks a signed answer without contacting the cluster, and returns its valid signatures, sorted by

@@ -185,7 +185,7 @@ func (s *Session) checkRightToOpen(ctx context.Context, timeout time.Duration) e
 
 	head, err := s.c.AwaitBatch(ctx, 0)
 	if err == nil && head > 0 { // A cluster without batches has granted no keys.
-		_, err = s.ReadAt(ctx, head, nil)
+		_, err = s.readAt(ctx, head, nil)
 	}
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		return notClaimable(s.id, refused.Message)

@@ -87,7 +87,7 @@ func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
 	}
 
 	// The replicas recognise a retirement by this operation together with the highest number.
-	r, err := s.SubmitNumber(ctx, request.MaxNumber, []byte(request.RetireOp))
+	r, err := s.submitAs(ctx, s.idOf(request.MaxNumber), 0, []byte(request.RetireOp))
 	switch {
 	case errors.Is(err, ErrExpired): // The highest number expires only once the id has been retired.
 		return nil

@@ -16,10 +16,27 @@ type Call struct {
 	Read bool        // Read marks an operation that does not change the state; see Session.Read.
 
 	Number uint64 // Number is the number that Start assigned to the request.
-	Result Result // Result is valid if Err is nil.
+	Result Result // Result is valid if Err is nil, an *ApplicationError or ErrResultGone.
 	Err    error  // Err is nil or one of the errors that Session.Submit returns.
 
 	key []byte // key is set in an attempt of Session.SubmitOnce.
+
+	// These are set while the call's result has yet to be checked.
+	checker *Client
+	ctx     context.Context
+}
+
+// finish calls Done. The client's mutex must not be held.
+func (call *Call) finish() {
+	checker, ctx := call.checker, call.ctx
+	if checker == nil {
+		call.Done(call)
+		return
+	}
+
+	call.checker = nil
+	call.ctx = nil
+	checker.finishChecked(ctx, call)
 }
 
 // A Result is the outcome of an operation that was executed.
@@ -38,8 +55,8 @@ type Result struct {
 	Value []byte
 
 	// Gone is set if the operation was executed, but the replicas no longer store its result, because it was too large or
-	// too old. The application may have refused the operation, so do not take the lack of an error for a success. f+1
-	// replicas have confirmed Digest, and Value is empty, unless Beginning shows an error.
+	// too old. The call then returns an error too, unless Beginning shows a success. f+1 replicas have confirmed Digest,
+	// and Value is empty, unless Beginning shows an error.
 	Gone bool
 
 	// Beginning holds the first 40 bytes of a result that is gone, if [Session.SubmitOnce] has kept them. If they begin
@@ -50,8 +67,8 @@ type Result struct {
 	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is true.
 
 	// Repeated is set if an earlier call of [Session.SubmitOnce] with the same key has executed the operation. The result
-	// then describes that execution, and FirstClient is the client id under which it has used Number. An error in Value
-	// is that call's too, so trying the operation again takes a new key.
+	// then describes that execution, and FirstClient is the client id under which it has used Number. A refusal is
+	// that call's too, so trying the operation again takes a new key.
 	Repeated    bool
 	FirstClient string
 }
@@ -70,9 +87,18 @@ func (c *Client) resultOf(r *request.Result) Result {
 // If clients have keys, other programs may use the same client id. If one of them takes or closes the request's number,
 // Submit sends the operation again under a free one.
 //
-// A non-nil error matches [ErrNotSent], [ErrExpired] or [ErrNumberReused], or is an [*UnknownError] or a
+// If the application has refused the operation, Submit returns the result together with an [*ApplicationError]. If the
+// operation was executed but its result is gone, it returns [ErrResultGone] in the same way.
+//
+// Any other error matches [ErrNotSent], [ErrExpired] or [ErrNumberReused], or is an [*UnknownError] or a
 // [*RefusedError]. If the call ends because the client is closed, the error also matches [ErrClosed].
 func (s *Session) Submit(ctx context.Context, op []byte) (Result, error) {
+	r, err := s.submit(ctx, op)
+	return s.c.checked(ctx, op, r, err)
+}
+
+// submit is like Submit, but does not check the result.
+func (s *Session) submit(ctx context.Context, op []byte) (Result, error) {
 	a := s.attemptNext(ctx, op)
 	if s.mustRenumber(a.err) {
 		return s.rejoin(ctx, op, a)
@@ -92,7 +118,10 @@ func (s *Session) Go(ctx context.Context, op []byte, done func(Result, error)) {
 		}
 
 		// Renumbering waits for the replicas, and Done must not block the goroutine that reads their replies.
-		rejoin := func() { done(s.rejoin(ctx, op, attempt{id: s.ownID(call.Number, since), err: call.Err})) }
+		rejoin := func() {
+			r, err := s.rejoin(ctx, op, attempt{id: s.ownID(call.Number, since), err: call.Err})
+			done(s.c.checked(ctx, op, r, err))
+		}
 		if !s.c.spawn(rejoin) {
 			done(call.Result, call.Err)
 		}
@@ -122,6 +151,13 @@ func (c *Client) spawn(f func()) bool {
 func (s *Session) Start(ctx context.Context, calls ...*Call) {
 	if ctx.Done() != nil {
 		s.c.watchContexts()
+	}
+
+	if !s.c.o.Unchecked {
+		for _, call := range calls {
+			call.checker = s.c
+			call.ctx = ctx
+		}
 	}
 	finished(s.start(ctx, calls))
 }
@@ -191,6 +227,6 @@ func (s *Session) await(ctx context.Context, w *waiter) (Result, error) {
 // finished calls Done for each call. The client's mutex must not be held.
 func finished(calls []*Call) {
 	for _, call := range calls {
-		call.Done(call)
+		call.finish()
 	}
 }

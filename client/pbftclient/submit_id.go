@@ -46,7 +46,8 @@ func (s *Session) newID(number uint64) RequestID {
 // repeat the call with the same id and operation, and the operation is executed at most once.
 //
 // After an [*UnknownError], call Send again. [ErrNumberReused] means that the request was never executed and never will
-// be, so the operation needs a new id. Send can also return [ErrExpired] or a [*RefusedError].
+// be, so the operation needs a new id. Send can also return [ErrExpired] or a [*RefusedError], and checks the result as
+// [Session.Submit] does.
 func (s *Session) Send(ctx context.Context, id RequestID, op []byte) (Result, error) {
 	r, err := s.submitAs(ctx, id, 0, op)
 
@@ -61,7 +62,7 @@ func (s *Session) Send(ctx context.Context, id RequestID, op []byte) (Result, er
 		}
 		err = withID(s.unknown(id.Number, cause), id)
 	}
-	return r, err
+	return s.c.checked(ctx, op, r, err)
 }
 
 // checkID returns an error unless id can be that of a request under the session's client id.

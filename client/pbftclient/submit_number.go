@@ -35,14 +35,16 @@ type temporaryKey struct {
 // Do not use Submit and SubmitNumber with the same client id. Submit takes its numbers from the clock, which
 // causes all smaller numbers to expire. To retry a call of Submit, use [Session.Send].
 func (s *Session) SubmitNumber(ctx context.Context, number uint64, op []byte) (Result, error) {
-	return s.submitAs(ctx, s.idOf(number), 0, op)
+	r, err := s.submitAs(ctx, s.idOf(number), 0, op)
+	return s.c.checked(ctx, op, r, err)
 }
 
 // SubmitUnder is like [Session.SubmitNumber], but the caller also chooses the request's session number. It is
 // meant for programs that submit requests on behalf of others. Requests with different sessions are different
 // requests, even if their operations are equal. If session is 0, it is derived from the operation.
 func (s *Session) SubmitUnder(ctx context.Context, number, session uint64, op []byte) (Result, error) {
-	return s.submitAs(ctx, RequestID{Client: s.id, Number: number, Session: session}, session, op)
+	r, err := s.submitAs(ctx, RequestID{Client: s.id, Number: number, Session: session}, session, op)
+	return s.c.checked(ctx, op, r, err)
 }
 
 // submitAs orders op under an id that may have been sent before. If the signed session is 0, it follows from the id.

@@ -18,8 +18,9 @@ func (c *Client) SubmitOnce(ctx context.Context, key string, op []byte) (Result,
 
 // SubmitOnce is like [Session.Submit], but the caller names the write with an idempotency key of 1 to 255 bytes, such
 // as a UUID or an invoice's number. However often it is called with that key, by whichever program of the same name,
-// the operation is executed only once. The later calls get the first result, with [Result.Repeated] set. The cluster
-// remembers a key for the client's retention, which is 24 hours by default.
+// the operation is executed only once. The later calls get the first result, with [Result.Repeated] set, and the
+// same [*ApplicationError] if it was a refusal. The cluster remembers a key for the client's retention, which is 24
+// hours by default.
 //
 // After an [*UnknownError], or after a crash, call SubmitOnce again. Do not pass the error's ID to [Session.Send],
 // which would send the operation without its key. An error that matches [ErrNotSent] or is a [*RefusedError] means that
@@ -38,10 +39,7 @@ func (s *Session) SubmitOnce(ctx context.Context, key string, op []byte) (Result
 	if err == nil && r.Gone && !r.Repeated {
 		r, err = s.recall(ctx, key, op, r)
 	}
-	if err == nil && r.Gone && len(r.Beginning) == 0 {
-		err = ErrResultGone
-	}
-	return r, err
+	return s.c.checked(ctx, op, r, err)
 }
 
 // submitOnce makes attempts until one is decided.

@@ -49,7 +49,8 @@ func (s *Session) SubmitShared(ctx context.Context, op []byte) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	return s.submitFrom(ctx, number, op, request.KindOperation)
+	r, err := s.submitFrom(ctx, number, op, request.KindOperation)
+	return s.c.checked(ctx, op, r, err)
 }
 
 // submitFrom orders op under a number that was free a moment ago or, if it loses that one, under a later number.

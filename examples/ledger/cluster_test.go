@@ -32,6 +32,9 @@ type call func(context.Context, []byte) (pbftclient.Result, error)
 func expect(ctx context.Context, t *testing.T, do call, op, want string) {
 	t.Helper()
 	result, err := do(ctx, []byte(op))
+	if _, refused := errors.AsType[*pbftclient.ApplicationError](err); refused && strings.HasPrefix(want, "ERROR") {
+		err = nil
+	}
 	if err != nil || !strings.HasPrefix(string(result.Value), want) {
 		t.Fatalf("%s: got %q and error %v, want %q", op, result.Value, err, want)
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -317,7 +318,8 @@ func TestAPanicInAReadFailsOnlyThatRead(t *testing.T) {
 		defer c.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
-		if r, err := c.Read(ctx, []byte("boom")); err != nil || !bytes.HasPrefix(r.Value, []byte("ERROR")) {
+		r, err := c.Read(ctx, []byte("boom"))
+		if !errors.As(err, new(*pbftclient.ApplicationError)) || !bytes.HasPrefix(r.Value, []byte("ERROR")) {
 			t.Errorf("the read gave %q, %v, want an ERROR result", r.Value, err)
 		}
 		l.wantResult("add", 2)

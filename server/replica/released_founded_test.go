@@ -244,6 +244,7 @@ func (c *foundedCluster) connect(id string, key ed25519.PrivateKey) *pbftclient.
 	o := pbftclient.FromConfig(c.cfg)
 	o.Key = key
 	o.ClientID = id
+	o.Unchecked = true // The tests compare the results, refusals included, with those of the release.
 	client, err := pbftclient.New(o)
 	c.must(err)
 	c.t.Cleanup(func() { _ = client.Close() })

@@ -74,7 +74,7 @@ func (r *scaleRun) submitAll(client *pbftclient.Client, count int, op func(i int
 		callers.Go(func() {
 			for i := int(next.Add(1)) - 1; i < count && !r.b.Failed(); i = int(next.Add(1)) - 1 {
 				result, err := client.Submit(r.b.Context(), []byte(op(i)))
-				if err != nil || strings.HasPrefix(string(result.Value), "ERROR") {
+				if err != nil {
 					r.b.Errorf("%s: %s, %v", op(i), result.Value, err)
 				}
 			}

@@ -405,7 +405,8 @@ func TestResultsThatAreGoneAreVouchedForByDigest(t *testing.T) {
 			}
 			r, err = k.Submit(deadline(t), []byte("x"))
 		}
-		if err != nil || r.Size != 6 || r.Digest != c.id.ValueDigest([]byte("done x")) || r.Value != nil {
+		digest := c.id.ValueDigest([]byte("done x"))
+		if !errors.Is(err, pbftclient.ErrResultGone) || r.Size != 6 || r.Digest != digest || r.Value != nil {
 			t.Fatalf("got %+v, %v; want only the digest and the size of the result", r, err)
 		}
 	})

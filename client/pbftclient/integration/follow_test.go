@@ -49,7 +49,7 @@ func (m *member) change(t *testing.T, cluster *replicatest.Cluster, edit func(*c
 	edit(before.Config)
 	r, err := m.Reconfigure(t.Context(),
 		request.Change{From: before.Digest, Settings: config.EncodeValues(before.Config.Shared())})
-	if err != nil || strings.HasPrefix(string(r.Value), "ERROR") {
+	if err != nil {
 		t.Fatalf("change: %s, %v", r.Value, err)
 	}
 	behind := func(x *pbftv1.GetConfigurationResponse) bool { return x.GetPresent().GetEpoch() <= before.Epoch }

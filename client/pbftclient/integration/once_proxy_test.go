@@ -68,6 +68,7 @@ func startGroupingProxy(t *testing.T, c *replicatest.Cluster) (pbftv1.ClientServ
 	o.Signer = signer
 	o.ClientID = "admin"
 	o.Streams = pbftclient.AllStreams
+	o.Unchecked = true
 	client, err := pbftclient.New(o)
 	check(t, err)
 	t.Cleanup(func() { _ = client.Close() })

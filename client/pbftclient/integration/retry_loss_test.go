@@ -41,6 +41,7 @@ func startRoomy(t *testing.T) (*fakes, *pbftclient.Client) {
 func flood(t *testing.T, k *pbftclient.Client, count, size int) (wait func()) {
 	var wg sync.WaitGroup
 	ctx, op := deadline(t), make([]byte, size)
+	copy(op, "put k ") // The store must not refuse it.
 	for range count {
 		wg.Add(1)
 		k.Go(ctx, op, func(_ pbftclient.Result, err error) {

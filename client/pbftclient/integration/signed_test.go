@@ -47,7 +47,7 @@ func (m *member) grant(t *testing.T, name string, to *member, r request.Rights) 
 		copy(g.Key[:], to.key.Public().(ed25519.PublicKey))
 	}
 	result, err := m.Grant(t.Context(), g)
-	if err != nil || strings.HasPrefix(string(result.Value), "ERROR") {
+	if err != nil {
 		t.Fatalf("grant to %q: %s, %v", name, result.Value, err)
 	}
 }

@@ -58,6 +58,9 @@ type Client interface {
 	// Locking returns that of the default session.
 	Locking() Locking
 
+	// Application returns the name of the cluster's application, or "" behind a proxy. It asks at most once.
+	Application(ctx context.Context) (string, error)
+
 	// RecentBatch returns a batch that f+1 replicas have confirmed since the last seal, or 0. It asks nobody.
 	RecentBatch() uint64
 
@@ -112,4 +115,10 @@ type Survey struct {
 	Executed uint64 // Executed is a batch that has been executed.
 	SpareIDs uint64 // SpareIDs is how many more ids the key may use. It is very large if the replicas do not say.
 	ReadOnly bool   // ReadOnly is set if the key may not submit under the id.
+}
+
+// Wording is the private part of a pbftclient.ApplicationError.
+type Wording struct {
+	Shown  string // Shown, unless it is empty, replaces the result in the error's text.
+	Advice string // Advice, unless it is empty, follows it.
 }

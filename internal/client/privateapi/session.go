@@ -13,6 +13,9 @@ type Session interface {
 	// Number returns the number that tells this session from the others of its client id.
 	Number() uint64
 
+	// Client returns the private part of the session's client.
+	Client() Client
+
 	// Locking returns what a lock needs from the session.
 	Locking() Locking
 

@@ -121,6 +121,7 @@ func (c *cluster) admitGuest(ctx context.Context) (o pbftclient.Options, err err
 	o.Key = key
 	o.ClientID = guest
 	o.Streams = pbftclient.AllStreams
+	o.Unchecked = true
 	return o, err
 }
 

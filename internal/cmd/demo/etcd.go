@@ -72,6 +72,7 @@ func openEtcd(
 	return func() error {
 		options := c.clientOptions()
 		options.Streams = pbftclient.AllStreams
+		options.Unchecked = true
 		client, err := pbftclient.New(options)
 		if err != nil {
 			ln.Close()

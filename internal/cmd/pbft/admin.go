@@ -96,7 +96,7 @@ func (c *cluster) submitAsAdmin(ctx context.Context, op []byte) (pbftclient.Resu
 		return pbftclient.Result{}, err
 	}
 	r, err := client.SubmitAsAdmin(ctx, op)
-	if err == nil {
+	if executedAnyway(err) == nil {
 		id, _ := client.AdminID(ctx) // The client knows the id by now, so this does not wait.
 		c.name = cmp.Or(id, c.name)
 	}

@@ -149,7 +149,7 @@ func TestNobodyApprovesAmbiguousIndentationUnawares(t *testing.T) {
 
 			id = effect.Waiting.ID
 			result, err := client.Approve(t.Context(), id)
-			if err != nil || !bytes.HasPrefix(result.Value, []byte("ERROR nothing was approved")) {
+			if !isRefusal(err) || !bytes.HasPrefix(result.Value, []byte("ERROR nothing was approved")) {
 				t.Errorf("Approve returned %q, %v; want a refusal", result.Value, err)
 			}
 		}

@@ -207,7 +207,7 @@ func TestProgramsAdministerAClusterWithPublicNames(t *testing.T) {
 		}
 		result, err := clients[0].Reconfigure(ctx, change)
 		w, waiting := result.Waiting()
-		if err != nil || !waiting || w.Approvals != 1 || w.Needed != 2 {
+		if !isRefusal(err) || !waiting || w.Approvals != 1 || w.Needed != 2 {
 			t.Fatalf("Reconfigure returned %q, %v; want a proposal with 1 of 2 approvals", result.Value, err)
 		}
 		open, err := clients[1].Proposals(ctx, false)

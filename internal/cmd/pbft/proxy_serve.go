@@ -179,6 +179,7 @@ func (p *program) proxyOptions(c *cluster, name string) pbftclient.Options {
 	o.Logger = p.log
 	o.ClientID = name
 	o.Streams = pbftclient.AllStreams
+	o.Unchecked = true
 	if c.file == nil {
 		return o
 	}

@@ -203,7 +203,7 @@ func retentionIn(op idempotency.RetentionOp, r *pbftclient.Result, err error) (i
 		return idempotency.Retention{}, coded{code: exitRefused, error: rules.RetentionForeign.Err(op.Name)}
 	case errors.Is(err, pbftclient.ErrOutcomeUnknown):
 		return idempotency.Retention{}, fmt.Errorf("%w; it is safe to run the command again", err)
-	case err != nil:
+	case executedAnyway(err) != nil:
 		return idempotency.Retention{}, err
 	case r.Gone:
 		return idempotency.Retention{}, errors.New("the result is no longer kept: run the command again")

@@ -132,6 +132,7 @@ func serve(ctx context.Context, proxy *etcdflags.Proxy, dir string) (err error) 
 	o := pbftclient.FromConfig(proxy.Config)
 	o.Logger = proxy.Logger
 	o.Streams = pbftclient.AllStreams
+	o.Unchecked = true
 	if proxy.Config.Signed() {
 		if o.Signer, err = proxyKey(ctx, proxy.Config, dir); err != nil {
 			return err

@@ -47,7 +47,7 @@ func grantFile(t *testing.T, c *replicatest.Cluster, name, file string, rights p
 
 	grant := pbftclient.Grant{Name: name, Key: [32]byte(public), IDs: 16, Rights: rights}
 	r, err := c.AdminClient().Grant(t.Context(), grant)
-	if err != nil || strings.HasPrefix(string(r.Value), "ERROR") {
+	if err != nil {
 		t.Fatalf("grant: %s, %v", r.Value, err)
 	}
 }

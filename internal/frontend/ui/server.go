@@ -81,6 +81,7 @@ func New(o Options) (*Server, error) {
 	s.pool.Intercept = s.stopwatch.intercept
 	// With a stream to every replica, the diagrams can show when each reply arrived.
 	s.o.Client.Streams = pbftclient.AllStreams
+	s.o.Client.Unchecked = true
 	private.Set(&s.o.Client, privateapi.Shared{Pool: &s.pool})
 	client, err := pbftclient.New(s.o.Client)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"maps"
-	"strings"
 	"testing"
 	"time"
 
@@ -126,12 +125,8 @@ func (c *Cluster) administer(what string, do func(context.Context, *pbftclient.C
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
-	result, err := do(ctx, c.AdminClient())
-	if err != nil {
+	if _, err := do(ctx, c.AdminClient()); err != nil {
 		c.t.Fatalf("cannot %s: %v", what, err)
-	}
-	if strings.HasPrefix(string(result.Value), "ERROR") {
-		c.t.Fatalf("cannot %s: %s", what, result.Value)
 	}
 }
 

@@ -5,6 +5,7 @@ package replicatest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -70,6 +71,9 @@ func startCharged(t *testing.T) *chargedCluster {
 func (c *chargedCluster) want(name string, op kvop.Op, part string) {
 	c.t.Helper()
 	r, err := c.Client(name).Submit(c.ctx, op.Encode())
+	if errors.As(err, new(*pbftclient.ApplicationError)) { // The caller may want a refusal.
+		err = nil
+	}
 	if err != nil || !strings.Contains(string(r.Value), part) {
 		c.t.Fatalf("%.100s gave %.200s and the error %v, want %s", op.Encode(), r.Value, err, part)
 	}

@@ -4,6 +4,7 @@ package replicatest
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/etcd/app"
@@ -68,6 +70,9 @@ func TestSpacesSurviveRestartTransferSealAndRestore(t *testing.T) {
 			check := func(stage string) {
 				for i, try := range [][2]string{{"north", "n/a"}, {"north", "n/b"}, {"south", "n/a"}, {"north", "x/"}} {
 					r, err := c.Client(try[0]).Submit(t.Context(), a.put(try[1]))
+					if i > 0 && errors.As(err, new(*pbftclient.ApplicationError)) {
+						err = nil
+					}
 					if err != nil || a.ok(r.Value) != (i == 0) {
 						t.Fatalf("%s after %s: %v got %q (%v)", name, stage, try, r.Value, err)
 					}
