@@ -99,9 +99,9 @@ func locking(c Client) privateapi.Locking {
 // answers this read, and no other does.
 func (t *lockTerms) holder(ctx context.Context) ([]byte, error) {
 	r, err := t.store.Atomic(ctx, nil, Get{Key: t.key})
-	refused, isRefused := errors.AsType[*ApplicationError](err)
-	switch {
-	case isRefused && refused.rulesTooOld:
+	sent := kvop.Op{Verb: kvop.Atomic, Steps: []kvop.Op{Get{Key: t.key}.op()}}
+	switch refused, isRefused := errors.AsType[*ApplicationError](err); {
+	case isRefused && kvop.NeedsLaterRules(sent.Encode(), []byte(refused.Result)):
 		return nil, invalid("a lock needs rules_version %d or later: see docs/upgrade.md", rules.KVAtomicSince)
 	case isRefused && !kvop.IsBatchFull([]byte(refused.Result)), errors.Is(err, pbftclient.ErrNotARead):
 		return nil, invalid("%s", needsKV)
@@ -128,7 +128,9 @@ func (t *lockTerms) take(ctx context.Context, token string) (fence int64, err er
 func nameSteps(err error) error {
 	if refused, ok := errors.AsType[*ApplicationError](err); ok {
 		named := strings.Replace(refused.Result, fmt.Sprintf(phrase.Step, 0), "ERROR the lock's key", 1)
-		refused.shown = strings.Replace(named, fmt.Sprintf(phrase.Step, 1), "ERROR the counter", 1)
+		wording := private.Of(refused)
+		wording.Shown = strings.Replace(named, fmt.Sprintf(phrase.Step, 1), "ERROR the counter", 1)
+		private.Set(refused, wording)
 	}
 	return err
 }

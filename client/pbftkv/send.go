@@ -2,7 +2,6 @@ package pbftkv
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,36 +9,23 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/base/phrase"
+	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
 
 // An ApplicationError means that the store has refused an operation, for example because a space forbids it, and that
-// nothing has changed. It is also returned for a result which shows that the cluster's application is not kv.
-type ApplicationError struct {
-	// Result is the application's result, which begins with ERROR if it is a refusal.
-	Result string
-	// Repeated is set if the result is that of an earlier call with the same idempotency key. Trying again takes a new
-	// key.
-	Repeated bool
+// nothing has changed. It is also returned for a result which shows that a custom application does not embed the store.
+type ApplicationError = pbftclient.ApplicationError
 
-	rulesTooOld bool // rulesTooOld is set if a later version of the rules would accept the operation.
-
-	advice string
-	shown  string // shown, unless it is empty, replaces Result in the error's text.
-}
-
-func (e *ApplicationError) Error() string {
-	const mostShown = 400
-
-	text := escape.Printable(escape.Clip(cmp.Or(e.shown, e.Result), mostShown))
-	if e.advice != "" {
-		text += "; " + e.advice
-	}
-	return explainRepeat(text, e.Repeated)
+// applicationError returns the error for a result, with advice unless that is empty.
+func applicationError(r pbftclient.Result, advice string) *ApplicationError {
+	e := &ApplicationError{Result: string(r.Value), Repeated: r.Repeated}
+	private.Set(e, privateapi.Wording{Advice: advice})
+	return e
 }
 
 // An invalidError describes a mistake in a call's arguments. It matches pbftclient.ErrInvalid.
@@ -63,20 +49,19 @@ const needsKV = `this call needs the application kv, which "pbftd init DIR --app
 
 // failure returns the error for a result that is none of the usual ones.
 func failure(r pbftclient.Result) *ApplicationError {
-	e := &ApplicationError{Result: string(r.Value), Repeated: r.Repeated}
-	if !idempotency.IsError(r.Value) {
-		e.advice = needsKV
+	if idempotency.IsError(r.Value) {
+		return applicationError(r, "")
 	}
-	return e
+	return applicationError(r, needsKV)
 }
 
 // listFailure is like failure, for a list in the text form.
 func listFailure(r pbftclient.Result) error {
-	e := failure(r)
-	if strings.Contains(e.Result, phrase.TextCommands) {
-		e.advice = fmt.Sprintf("list needs rules_version %d or later: see docs/upgrade.md", rules.RightsSince)
+	if bytes.Contains(r.Value, []byte(phrase.TextCommands)) {
+		advice := fmt.Sprintf("list needs rules_version %d or later: see docs/upgrade.md", rules.RightsSince)
+		return applicationError(r, advice)
 	}
-	return e
+	return failure(r)
 }
 
 // text returns an operation in the text form.
@@ -96,8 +81,50 @@ func succeeded(r pbftclient.Result) (bool, error) {
 	}
 }
 
+// ownClient returns the private part of the client behind c. It is nil if c is not ours, and embeds none of ours.
+func ownClient(c Client) privateapi.Client {
+	switch c := c.(type) {
+	case private.Embedder[privateapi.Client]:
+		return private.Of(c)
+	case private.Embedder[privateapi.Session]:
+		return private.Of(c).Client()
+	}
+	return nil
+}
+
+// application returns the name of the cluster's application, or "" if the client cannot tell. It fails for one that is
+// no store, which could take an operation for one of its own, and even answer OK.
+func (s *Store) application(ctx context.Context) (string, error) {
+	client := ownClient(s.client)
+	if client == nil {
+		return "", nil
+	}
+
+	app, err := client.Application(ctx)
+	if err == nil && !kvop.MayBeStore(app) {
+		return "", invalid("%s; this cluster runs %q, so nothing was sent", needsKV, app)
+	}
+	return app, err
+}
+
+// unchecked undoes the client's check of a result, because the store's calls report a refusal in their own ways.
+func unchecked(r pbftclient.Result, err error) (pbftclient.Result, error) {
+	refused, ok := errors.AsType[*ApplicationError](err)
+	switch {
+	case !ok:
+		return r, err
+	case r.Value == nil && !r.Gone: // Whatever wraps the client may drop the result that comes with an error.
+		return pbftclient.Result{Value: []byte(refused.Result), Repeated: refused.Repeated}, nil
+	}
+	return r, nil
+}
+
 func (s *Store) read(ctx context.Context, op []byte) (pbftclient.Result, error) {
-	r, err := s.client.Read(ctx, op)
+	if _, err := s.application(ctx); err != nil {
+		return pbftclient.Result{}, err
+	}
+
+	r, err := unchecked(s.client.Read(ctx, op))
 	if errors.Is(err, pbftclient.ErrNotARead) {
 		return r, fmt.Errorf("%s: %w", needsKV, err)
 	}
@@ -106,13 +133,17 @@ func (s *Store) read(ctx context.Context, op []byte) (pbftclient.Result, error) 
 
 // write returns an error unless enough of the result is left to tell a success from a refusal.
 func (s *Store) write(ctx context.Context, op []byte) (r pbftclient.Result, err error) {
-	if s.idempotencyKey != nil {
-		r, err = s.client.SubmitOnce(ctx, *s.idempotencyKey, op)
-	} else {
-		r, err = s.client.Submit(ctx, op)
+	if _, err := s.application(ctx); err != nil {
+		return r, err
 	}
 
-	if err == nil && r.Gone && len(r.Beginning) == 0 {
+	if s.idempotencyKey != nil {
+		r, err = unchecked(s.client.SubmitOnce(ctx, *s.idempotencyKey, op))
+	} else {
+		r, err = unchecked(s.client.Submit(ctx, op))
+	}
+
+	if err == nil && r.Gone && len(r.Beginning) == 0 { // The client may have Options.Unchecked.
 		err = pbftclient.ErrResultGone
 	}
 	return r, err
@@ -129,7 +160,8 @@ func (s *Store) sendJSON(ctx context.Context, op kvop.Op) (jsonResult, error) {
 	// A mistake that is found here does not use up an idempotency key.
 	encoded := op.Encode()
 	if _, err := kvop.Parse(encoded); err != nil {
-		return jsonResult{}, &ApplicationError{Result: "ERROR " + err.Error(), advice: "the operation was not sent"}
+		refusal := pbftclient.Result{Value: []byte("ERROR " + err.Error())}
+		return jsonResult{}, applicationError(refusal, "the operation was not sent")
 	}
 
 	send := s.read
@@ -150,8 +182,8 @@ func (s *Store) sendJSON(ctx context.Context, op kvop.Op) (jsonResult, error) {
 		return out, nil
 	}
 
-	e := failure(r)
-	e.rulesTooOld = kvop.NeedsLaterRules(encoded, r.Value)
-	e.advice = cmp.Or(kvop.Remedy(encoded, r.Value), e.advice)
-	return jsonResult{}, e
+	if remedy := kvop.Remedy(encoded, r.Value); remedy != "" {
+		return jsonResult{}, applicationError(r, remedy)
+	}
+	return jsonResult{}, failure(r)
 }

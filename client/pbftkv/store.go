@@ -11,11 +11,14 @@ package pbftkv
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"iter"
 	"strings"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/base/phrase"
+	"github.com/pbft-go/pbft/internal/client/listing"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 )
 
@@ -34,7 +37,11 @@ type Store struct {
 	idempotencyKey *string
 }
 
-// New returns the store of a cluster that runs the application kv.
+// New returns the store of a cluster that runs the application kv, or a custom one that embeds it. If the cluster runs
+// log, etcd or program, the store's calls send nothing, and their errors match [pbftclient.ErrInvalid].
+//
+// That check, and a list of several pages, need a client that is connected to the replicas themselves. If c wraps one,
+// it must embed it.
 func New(c Client) *Store { return &Store{client: c} }
 
 // Once returns a Store for one write, which has the given idempotency key:
@@ -103,11 +110,15 @@ func (s *Store) Delete(ctx context.Context, key string) (existed bool, err error
 	return succeeded(r)
 }
 
-// Keys yields the keys that begin with a prefix, in ascending order. It reads them a page at a time, and the store may
-// change in between; [pbftclient.Client.Mirror] makes an exact copy. An error ends the iteration.
+// Keys yields the keys that begin with a prefix, in ascending order. They are the keys of one moment, so it reads all
+// of them before it yields the first. [Store.Page] needs less memory. An error ends the iteration.
+//
+// If the list needs several pages and the cluster is executing requests, Keys takes it from a copy that
+// [pbftclient.Client.Mirror] would make, which includes the values. A custom application has no such copy, so Keys then
+// tries a few times for a quiet moment, and fails if there is none.
 func (s *Store) Keys(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		for entry, err := range list(ctx, prefix, s.pageOfKeys) {
+		for entry, err := range s.list(ctx, prefix, false) {
 			if !yield(entry.Key, err) {
 				return
 			}
@@ -123,7 +134,7 @@ type Entry struct {
 
 // Entries is like [Store.Keys], but yields the values too. It needs version 8 of the rules.
 func (s *Store) Entries(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
-	return list(ctx, prefix, s.pageOfEntries)
+	return s.list(ctx, prefix, true)
 }
 
 // PageOptions select a page of [Store.Page]. The zero value selects the first 1,000 keys.
@@ -134,7 +145,8 @@ type PageOptions struct {
 }
 
 // Page returns the first entries whose keys begin with a prefix, in ascending order, and reports whether more follow.
-// It is a single read, so a page may end early if it nears 1 MiB. Pass its last key as After to get the next page.
+// It is a single read, so a page may end early if it nears 1 MiB. Pass its last key as After to get the next page,
+// which may show a later state.
 func (s *Store) Page(ctx context.Context, prefix string, o PageOptions) (page []Entry, more bool, err error) {
 	switch {
 	case o.Limit < 0 || o.Limit > kvop.MaxListed:
@@ -147,29 +159,41 @@ func (s *Store) Page(ctx context.Context, prefix string, o PageOptions) (page []
 	return s.pageInJSON(ctx, op)
 }
 
-// A pager returns the entries with a prefix that follow a key, and reports whether there are more.
-type pager func(ctx context.Context, prefix, after string) (page []Entry, more bool, err error)
-
-func list(ctx context.Context, prefix string, next pager) iter.Seq2[Entry, error] {
+func (s *Store) list(ctx context.Context, prefix string, values bool) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
-		for after := ""; ; {
-			page, more, err := next(ctx, prefix, after)
-			if err != nil {
-				yield(Entry{}, err)
-				return
-			}
+		all, err := s.readList(ctx, prefix, values)
+		if err != nil {
+			yield(Entry{}, err)
+			return
+		}
 
-			for _, entry := range page {
-				if !yield(entry, nil) {
-					return
-				}
-				after = entry.Key
-			}
-			if !more {
+		for _, entry := range all {
+			if !yield(entry, nil) {
 				return
 			}
 		}
 	}
+}
+
+func (s *Store) readList(ctx context.Context, prefix string, values bool) ([]Entry, error) {
+	app, err := s.application(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	list := listing.List[Entry]{Prefix: prefix, Values: values, Mirrored: app == "kv"}
+	list.Page = func(ctx context.Context, after string, _ int) ([]Entry, bool, error) {
+		return s.Page(ctx, prefix, PageOptions{After: after, Values: values})
+	}
+	if app != "" { // A proxy shows neither the application nor a position that this client could verify.
+		list.Source = ownClient(s.client).MirrorSource()
+	}
+
+	all, err := list.Read(ctx)
+	if errors.Is(err, listing.ErrNoMoment) {
+		return nil, fmt.Errorf("pbftkv: %w; Store.Page reads one page at a time", err)
+	}
+	return all, err
 }
 
 func (s *Store) pageOfKeys(ctx context.Context, prefix, after string) (page []Entry, more bool, err error) {
@@ -195,10 +219,6 @@ func (s *Store) pageOfKeys(ctx context.Context, prefix, after string) (page []En
 		page = append(page, Entry{Key: key})
 	}
 	return page, more, nil
-}
-
-func (s *Store) pageOfEntries(ctx context.Context, prefix, after string) (page []Entry, more bool, err error) {
-	return s.Page(ctx, prefix, PageOptions{After: after, Values: true})
 }
 
 func (s *Store) pageInJSON(ctx context.Context, op kvop.Op) (page []Entry, more bool, err error) {

@@ -215,6 +215,32 @@ func TestAReadOfALogSaysHowToGetAStore(t *testing.T) {
 	}
 }
 
+func TestTheStoreSendsNothingToAnotherApplication(t *testing.T) {
+	for app, start := range map[string]func(testing.TB, int, string) *replicatest.Cluster{
+		"log": replicatest.Start, "etcd": replicatest.StartSigned, "program": replicatest.StartSigned,
+	} {
+		testport.Simulate(t, func(t *testing.T) {
+			c := start(t, 4, "rules_version: 8\nstate_machine: "+app)
+			session, err := c.AdminClient().Session("admin/job")
+			want(t, results(err), nil)
+
+			for _, store := range []*pbftkv.Store{pbftkv.New(c.AdminClient()), pbftkv.New(session).Once("k")} {
+				_, deleting := store.Delete(t.Context(), "shop")
+				_, adding := store.Add(t.Context(), "shop", 1)
+				_, _, getting := store.Get(t.Context(), "shop")
+				for _, err := range []error{store.Put(t.Context(), "shop", nil), deleting, adding, getting} {
+					wantError(t, err, fmt.Sprintf("this cluster runs %q", app))
+					wantIs(t, err, pbftclient.ErrInvalid)
+				}
+			}
+
+			if executed := c.Dump(0); len(executed) > 0 {
+				t.Errorf("%s has executed %v", app, executed)
+			}
+		})
+	}
+}
+
 // replaceDisk restarts a replica without its data, and waits until it has fetched both the state and the history.
 func replaceDisk(t *testing.T, c *replicatest.Cluster, i int) {
 	c.StopReplica(i)
@@ -267,7 +293,8 @@ func TestRandomOperationsMatchTheModelAcrossRestartsAndStateTransfers(t *testing
 					op := kvmodel.Random(random).Encode()
 					key := fmt.Sprint(sent)
 					calls.Go(func() {
-						if _, err := client.SubmitOnce(t.Context(), key, op); err != nil {
+						_, err := client.SubmitOnce(t.Context(), key, op)
+						if err != nil && !errors.As(err, new(*pbftkv.ApplicationError)) {
 							t.Error(err)
 						}
 					})

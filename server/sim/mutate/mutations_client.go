@@ -34,6 +34,7 @@ func init() {
 		mutations = append(mutations, m)
 	}
 	mutations = append(mutations, countingMutations...)
+	mutations = append(mutations, resultMutations...)
 }
 
 // countingMutations break rules that only the counting package's own tests reach.
@@ -154,4 +155,16 @@ var clientMutations = []mutation{
 	{id: "c55", what: "a replica may send another's signature of a dated receipt", scenario: "TestASignatureThatALiarRepeatsMakesNoDatedReceipt", patches: []patch{
 		{collectDatedFile, "len(valid) == 1 && int(valid[0].GetReplica()) == i", "len(valid) == 1"},
 	}},
+}
+
+// resultMutations break the rules by which no call returns a wrong answer in silence.
+var resultMutations = []mutation{
+	{id: "c60", what: "a refusal is no error", pkg: clientPackage + "/integration",
+		scenario: "TestEveryCallReturnsARefusalTogetherWithAnError", says: "looks like a success", patches: []patch{
+			{clientPackage + "/result.go", "case !kvop.IsRefusal(app, op, left):", "case true:"},
+		}},
+	{id: "c61", what: "a list's pages may show different states", pkg: kvPackage,
+		scenario: "TestALongListShowsOneMoment", says: "the list is a mixture", patches: []patch{
+			{"internal/client/listing/listing.go", "case now != began:", "case now != began && false:"},
+		}},
 }
