@@ -114,8 +114,8 @@ func (c *pbft) bench(ctx context.Context, t *target, l *load) (*figures, error) 
 	if l.Reads {
 		workload = "kv-get"
 	}
-	p, err := c.StartBench("--workload %s --keys %d --outstanding %d --connections %d --seed %d --warmup %v --duration %v",
-		workload, keyCount, l.InFlight, l.Connections, l.Seed, l.Warmup, l.Duration)
+	p, err := c.StartBench("--workload %s --prefix k --overwrite --keys %d --outstanding %d --connections %d --seed %d "+
+		"--warmup %v --duration %v", workload, keyCount, l.InFlight, l.Connections, l.Seed, l.Warmup, l.Duration)
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,8 @@ func (r *scaleRun) metric(i int, name string) float64 {
 // puts starts a load of puts on new keys, and returns a function that waits for its report.
 func (r *scaleRun) puts(client, flags string) func() *cluster.Report {
 	r.Client, r.seed = client, r.seed+1
-	p, err := r.StartBench("--workload kv-put --keys 100000000 --size 113 --warmup 0s --seed %d %s", r.seed, flags)
+	p, err := r.StartBench("--workload kv-put --prefix k --overwrite --keys 100000000 --size 113 --warmup 0s "+
+		"--seed %d %s", r.seed, flags)
 	r.must(err)
 	return func() *cluster.Report {
 		report, err := p.Report(r.b.Context(), scaleLimit)

@@ -113,7 +113,8 @@ func startStateRun(b *testing.B, replicas int) *stateRun {
 func (r *stateRun) startLoad(flags string) (stop func()) {
 	r.seed++
 	r.must(r.Grant(r.b.Context(), fmt.Sprint("load", r.seed), "--ids", "100"))
-	p, err := r.StartBench("--workload kv-put --keys 100000000 --duration %v --seed %d %s", phaseLimit, r.seed, flags)
+	p, err := r.StartBench("--workload kv-put --prefix k --overwrite --keys 100000000 --duration %v --seed %d %s",
+		phaseLimit, r.seed, flags)
 	r.must(err)
 
 	r.load = p

@@ -29,7 +29,7 @@ const (
 // testBounds orders a very large number of requests on the same keys, and checks that the replicas' disk and memory
 // usage stay bounded.
 func testBounds(ctx context.Context, c *trial) error {
-	load := fmt.Sprintf("--workload kv-put --keys %d --outstanding %d", boundedKeys, boundedFlight)
+	load := fmt.Sprintf("--workload kv-put --prefix k --overwrite --keys %d --outstanding %d", boundedKeys, boundedFlight)
 	if err := c.startBench(boundedLimit, 0, load); err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func testLoopLatency(ctx context.Context, c *trial) error {
 	}
 	before := c.statuses(ctx)
 	length := loopLoadFactor * c.o.duration
-	load := fmt.Sprintf("--workload kv-put --keys %d --size %d", loopKeys, loopOpSize)
+	load := fmt.Sprintf("--workload kv-put --prefix k --overwrite --keys %d --size %d", loopKeys, loopOpSize)
 	if err := c.startBench(length, 10*c.o.rate, load); err != nil {
 		return err
 	}

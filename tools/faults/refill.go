@@ -25,7 +25,7 @@ const (
 
 // testRefill replaces the disk of a backup under load, and measures what it costs to refill a large history.
 func testRefill(ctx context.Context, c *trial) error {
-	const victim, load = 2, "--workload kv-put --keys 1000 --outstanding %d --size %d"
+	const victim, load = 2, "--workload kv-put --prefix k --overwrite --keys 1000 --outstanding %d --size %d"
 	if err := c.startBench(refillLimit, 0, fmt.Sprintf(load, 200, refillValue)); err != nil {
 		return err
 	}

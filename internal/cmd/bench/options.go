@@ -36,6 +36,8 @@ type Options struct {
 	rate        float64
 	workload    string
 	keys        int
+	prefix      string // prefix begins every key. Points adds the random name.
+	overwrite   bool
 	size        int
 	seed        uint64
 	duration    time.Duration
@@ -61,6 +63,9 @@ func (o *Options) Define(fs *pflag.FlagSet) {
 	fs.StringVar(&o.workload, "workload", "log", "log, kv-put, kv-get (unordered reads), kv-mixed (ordered gets and "+
 		"puts in equal parts), or one of the PBFT paper's micro-benchmarks 0/0, 4/0 and 0/4")
 	fs.IntVar(&o.keys, "keys", 100_000, "number of distinct keys in the kv workloads")
+	fs.StringVar(&o.prefix, "prefix", "", "put this `TEXT` before the random name with which the keys begin")
+	fs.BoolVar(&o.overwrite, "overwrite", false, "leave the random name out, and so overwrite any entry whose key is "+
+		"--prefix followed by a number")
 	fs.IntVar(&o.size, "size", 64, "size of a write in bytes; does not apply to the micro-benchmarks")
 	fs.Uint64Var(&o.seed, "seed", 1, "seed from which the operations are generated")
 	fs.DurationVar(&o.duration, "duration", 10*time.Second, "how long each load is measured")

@@ -55,9 +55,15 @@ func (o *Options) Points(fs *pflag.FlagSet) ([]*Options, error) {
 		return nil, errors.New("only one of --outstanding and --rate can be a list: give the other a single value")
 	}
 
+	prefix, err := o.keyPrefix()
+	if err != nil {
+		return nil, err
+	}
+
 	var points []*Options
 	for i := range max(1, len(o.outstandings), len(o.rates)) {
 		x := *o
+		x.prefix = prefix
 		x.outstanding = o.outstandings.at(i)
 		x.rate = o.rates.at(i)
 

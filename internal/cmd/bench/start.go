@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/private"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 )
 
 // A client's first answer takes handshakes and several round trips, which are no part of what a request costs. They
@@ -74,16 +76,31 @@ func (x *worker) firstRequest(ctx context.Context) (err error) {
 	case x.ops.readsUnordered():
 		_, err = x.s.Read(ctx, x.ops.next(nil))
 	default:
-		_, err = x.s.Submit(ctx, x.ops.next(nil))
+		err = x.firstWrite(ctx)
 	}
 	return err
+}
+
+// firstWrite fails if kv refuses the workload's operation, since the load would then measure only refusals.
+func (x *worker) firstWrite(ctx context.Context) error {
+	op := x.ops.next(nil)
+	r, err := x.s.Submit(ctx, op)
+	if err != nil || x.ops.kind == "log" || !kvop.IsRefusal("kv", op, r.Value) {
+		return err
+	}
+
+	if app, err := private.Of(x.s).Client().Application(ctx); app != "kv" {
+		return err
+	}
+	return fmt.Errorf("the store answered %.100q; if this client may write only in a space, pass its prefix as --prefix",
+		r.Value)
 }
 
 // storeValue stores the value that the client's operations read.
 func (x *worker) storeValue(ctx context.Context, size int) error {
 	o := x.l.o
 	value := letters(rand.New(rand.NewPCG(o.seed, 0)), size)
-	op := fmt.Appendf(nil, "put k%04d %s", x.index, value)
+	op := fmt.Appendf(nil, "put %s %s", o.microKey(x.index), value)
 
 	r, err := x.s.Submit(ctx, op)
 	if err == nil && !r.Gone && string(r.Value) != "OK" {

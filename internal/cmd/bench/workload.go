@@ -1,17 +1,34 @@
 package bench
 
 import (
+	cryptorand "crypto/rand"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 )
 
-// workload generates operations, which are determined by its seed. It is not safe for concurrent use.
+// keyPrefix returns the beginning of the keys of a run. Its random part does not come from the seed, which is the same
+// for everybody by default.
+func (o *Options) keyPrefix() (string, error) {
+	const nameLength = 8
+
+	switch {
+	case strings.Contains(o.prefix, " "): // The key would end there, and so be one without the random name.
+		return "", fmt.Errorf("--prefix must not contain a space, got %q", o.prefix)
+	case o.overwrite:
+		return o.prefix, nil
+	}
+	return o.prefix + "bench-" + strings.ToLower(cryptorand.Text()[:nameLength]) + "/", nil
+}
+
+// workload generates operations, which are determined by its seed and prefix. It is not safe for concurrent use.
 type workload struct {
 	random  *rand.Rand
 	kind    string
+	prefix  string
 	keys    int
 	digits  int
 	size    int
@@ -23,11 +40,11 @@ type workload struct {
 func newWorkload(o *Options, index int) *workload {
 	w := &workload{
 		random: rand.New(rand.NewPCG(o.seed, uint64(index))),
-		kind:   o.workload, keys: o.keys, digits: o.digits(), size: o.size,
+		kind:   o.workload, prefix: o.prefix, keys: o.keys, digits: o.digits(), size: o.size,
 	}
 	w.padding = letters(w.random, o.size)
 	if o.micro != nil {
-		w.fixed = o.micro.operation(index, w.padding)
+		w.fixed = o.micro.operation(o.microKey(index), w.padding)
 	}
 	return w
 }
@@ -48,9 +65,9 @@ func (o *Options) digits() int { return len(strconv.Itoa(o.keys - 1)) }
 // smallest returns the smallest size of an operation in bytes.
 func (o *Options) smallest() int {
 	if o.workload == "log" || o.micro != nil {
-		return 1
+		return max(len(o.prefix), 1)
 	}
-	return len("put k ") + o.digits()
+	return len("put  ") + len(o.prefix) + o.digits()
 }
 
 // workloads has a key for each valid workload. If the workload needs a key-value store, the value names an alternative
@@ -70,13 +87,13 @@ func (w *workload) next(buf []byte) []byte {
 		op = make([]byte, 0, w.size)
 	}
 	switch {
-	case w.kind == "log":
-		op = strconv.AppendUint(op, w.random.Uint64()>>11, 36)
+	case w.kind == "log": // Another application may take the whole operation for a key.
+		op = strconv.AppendUint(append(op, w.prefix...), w.random.Uint64()>>11, 36)
 		op = op[:min(len(op), w.size)]
 	case w.kind == "kv-get", w.kind == "kv-mixed" && w.random.Uint64()&1 == 0:
-		return w.appendKey(append(op, "get k"...))
+		return w.appendKey(append(op, "get "...))
 	default:
-		op = append(w.appendKey(append(op, "put k"...)), ' ')
+		op = append(w.appendKey(append(op, "put "...)), ' ')
 	}
 	return append(op, w.padding[len(op):]...)
 }
@@ -84,9 +101,10 @@ func (w *workload) next(buf []byte) []byte {
 // readsUnordered reports whether the operations are sent as reads, which the replicas answer without ordering them.
 func (w *workload) readsUnordered() bool { return w.kind == "kv-get" }
 
-// appendKey appends a random key number with leading zeros.
+// appendKey appends the prefix, and a random number with leading zeros.
 func (w *workload) appendKey(op []byte) []byte {
 	x := w.random.IntN(w.keys)
+	op = append(op, w.prefix...)
 	op = op[:len(op)+w.digits]
 	for i := len(op) - 1; i >= len(op)-w.digits; i-- {
 		op[i] = byte('0' + x%10)
@@ -107,22 +125,30 @@ const (
 // operation and the result in KB. The paper's service does nothing, whereas this one has to access one key per client.
 // As in the paper, each client repeats the same operation.
 type micro struct {
-	size   int // size of an operation, in bytes
+	size   int // size of an operation, in bytes; 0 means as small as its key allows
 	result int // size of a result, in bytes; 0 means at most tinyBytes
 }
 
 var micros = map[string]micro{
-	"0/0": {size: len("put k0000 0")},
+	"0/0": {},
 	"4/0": {size: microBytes},
-	"0/4": {size: len("get k0000"), result: microBytes},
+	"0/4": {result: microBytes},
 }
 
 // completeMicro sets size and keys for a micro-benchmark.
 func (o *Options) completeMicro() error {
 	m, ok := micros[o.workload]
-	switch {
-	case !ok:
+	if !ok {
 		return nil
+	}
+
+	key := o.microKey(0)
+	m.size = max(m.size, len("put "+key+" 0"))
+	if m.result > 0 {
+		m.size = len("get " + key)
+	}
+
+	switch {
 	case o.sizeGiven:
 		return fmt.Errorf("--size does not apply to --workload %s, whose operations have %d bytes: leave it out",
 			o.workload, m.size)
@@ -136,12 +162,15 @@ func (o *Options) completeMicro() error {
 	return nil
 }
 
-// operation returns the operation of a client, padded with text.
-func (m *micro) operation(client int, text []byte) []byte {
+// microKey returns the one key of a client in a micro-benchmark.
+func (o *Options) microKey(client int) string { return fmt.Sprintf("%s%04d", o.prefix, client) }
+
+// operation returns the operation on a key, padded with text.
+func (m *micro) operation(key string, text []byte) []byte {
 	if m.result > 0 {
-		return fmt.Appendf(nil, "get k%04d", client)
+		return []byte("get " + key)
 	}
-	op := fmt.Appendf(make([]byte, 0, m.size), "put k%04d ", client)
+	op := fmt.Appendf(make([]byte, 0, m.size), "put %s ", key)
 	return append(op, text[len(op):m.size]...)
 }
 

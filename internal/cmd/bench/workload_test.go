@@ -10,7 +10,7 @@ import (
 
 func ops(t *testing.T, kind string, size int, seed uint64, count int) []string {
 	t.Helper()
-	o := &Options{workload: kind, keys: 1000, size: size, seed: seed, connections: 1, duration: time.Second}
+	o := &Options{workload: kind, prefix: "k", keys: 1000, size: size, seed: seed, connections: 1, duration: time.Second}
 	if err := o.complete(); err != nil {
 		t.Fatal(err)
 	}
@@ -65,6 +65,21 @@ func TestOperationsHaveTheirSizeAndForm(t *testing.T) {
 		if len(op) != 9 || !strings.HasPrefix(op, "put k") || op[8] != ' ' {
 			t.Errorf("the smallest operation is %q, want a put of 9 bytes with an empty value", op)
 		}
+	}
+}
+
+func TestEveryWorkloadKeepsToARandomPrefix(t *testing.T) {
+	for kind := range workloads {
+		o, other := parse(t, "--prefix web/ --workload "+kind)[0], parse(t, "--prefix web/ --workload "+kind)[0]
+		op := string(newWorkload(o, 0).next(nil))
+		key := strings.TrimPrefix(strings.TrimPrefix(op, "put "), "get ")
+		if !strings.HasPrefix(o.prefix, "web/bench-") || o.prefix == other.prefix || !strings.HasPrefix(key, o.prefix) {
+			t.Errorf("%s: two runs have the prefixes %q and %q, and the first sends %.40q", kind, o.prefix, other.prefix, op)
+		}
+	}
+
+	if _, err := (&Options{prefix: "colour "}).keyPrefix(); err == nil {
+		t.Error("a prefix may end the key before the random name")
 	}
 }
 
@@ -128,7 +143,7 @@ func TestMicroBenchmarksHaveTheirSizesAndOneKeyPerClient(t *testing.T) {
 		{"4/0", "put k0042 ", 4096},
 		{"0/4", "get k0042", 9},
 	} {
-		o := parse(t, "--workload "+tt.kind)[0]
+		o := parse(t, "--prefix k --overwrite --workload "+tt.kind)[0]
 		w := newWorkload(o, 42)
 		op, again := string(w.next(nil)), string(w.next(nil))
 		if len(op) != tt.size || o.size != tt.size || !strings.HasPrefix(op, tt.prefix) || op != again {

@@ -121,7 +121,7 @@ func TestWrongCommandLinesSayWhatIsAllowed(t *testing.T) {
 		{"bench --workload put", `--workload must be log, kv-put, kv-get, kv-mixed, 0/0, 4/0 or 0/4, got "put"`},
 		{"bench --outstanding 10 --clients 11", "--clients must be between 1 and 10"},
 		{"bench --clients 2 --connections 3", "--connections must be between 1 and 2"},
-		{"bench --workload kv-put --size 10", "--size must be between 11 and"},
+		{"bench --workload kv-put --size 10", "--size must be between 25 and"},
 		{"bench --rate -1", "--rate must be between 0 and"},
 		{"bench --rate NaN", "--rate must be between 0 and"},
 		{"bench --duration 0s", "--duration must be positive, got 0s"},

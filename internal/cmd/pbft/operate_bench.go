@@ -28,6 +28,11 @@ the CPU time that a request costs in this process and in the replicas. The
 replicas report their own CPU time, and each process is counted once. In a
 cluster with keys, bench needs the rights submit and metrics.
 
+Its keys begin with bench- and a random name, and so do the operations of the workload
+log, so it overwrites no entry. It leaves those keys behind, and its requests stay in
+the history, so use a test cluster. To write in a space, give its prefix as --prefix.
+kv-get finds values only if it has the same --prefix and --overwrite as an earlier run.
+
 By default, bench keeps a fixed number of requests in flight (a closed loop),
 which measures capacity. With --rate, it sends at a fixed rate (an open loop),
 and counts latency from the time at which each request should have been sent.
@@ -138,10 +143,12 @@ func checkWorkload(o *bench.Options, answers []statusAnswer) error {
 type benchCluster struct{ *cluster }
 
 func (c benchCluster) NewClient(i int) (*pbftclient.Client, error) {
-	if i > 0 { // Only the first client shares the command's connections.
-		return pbftclient.New(c.separateOptions())
+	o := c.separateOptions()
+	if i == 0 { // Only the first client shares the command's connections.
+		o = c.clientOptions()
 	}
-	return pbftclient.New(c.clientOptions())
+	o.Unchecked = true
+	return pbftclient.New(o)
 }
 
 func (c benchCluster) IDPrefix(ctx context.Context) string {

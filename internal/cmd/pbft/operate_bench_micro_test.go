@@ -16,7 +16,7 @@ import (
 )
 
 // microSizes holds the size of an operation in each micro-benchmark.
-var microSizes = map[string]int{"0/0": 11, "4/0": 4096, "0/4": 9}
+var microSizes = map[string]int{"0/0": 25, "4/0": 4096, "0/4": 23}
 
 func TestOnlyAGetOf4KBNeedsAKeyValueStore(t *testing.T) {
 	answers := []statusAnswer{{Value: &pbftv1.GetStatusResponse{StateMachine: "log", Quorum: 1}}}

@@ -5,6 +5,7 @@ package pbft
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/spf13/pflag"
@@ -87,5 +88,28 @@ func TestBenchTakesNoClientIDsUnlessThereAreEnough(t *testing.T) {
 		settleReplicas()
 		web.wants(t, exitRefused, "would use 21 client ids, but its grant has 16", "bench", "--outstanding=10000")
 		web.wants(t, exitOK, "", "submit", "--client=web/billing", "x")
+	})
+}
+
+func TestBenchOverwritesNoEntry(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 8", "state_machine: kv")
+		r.want(t, exitOK, "put", "k0", "mine")
+
+		for range 2 {
+			r.bench(t, "--workload", "kv-put", "--keys", "1", "--outstanding", "1")
+		}
+		r.bench(t, "--workload", "kv-put", "--keys", "1", "--outstanding", "1", "--prefix", "k")
+		r.wants(t, exitOK, "mine", "get", "k0")
+		if keys := strings.Fields(r.want(t, exitOK, "list", "bench-")); len(keys) != 2 {
+			t.Errorf("two runs have left the keys %q, want one each", keys)
+		}
+
+		web := r.keyWith(t, "web", "submit,metrics")
+		r.want(t, exitOK, "space", "set", "web/", "--write", "web", "--quota", "1MiB")
+		r.wants(t, exitFailed, "as --prefix", web, "bench", "--workload", "kv-put")
+		r.bench(t, web, "--workload", "kv-put", "--keys", "1", "--outstanding", "1", "--prefix", "web/", "--overwrite")
+		r.wants(t, exitOK, "web/0\n", "list", "web/")
 	})
 }
