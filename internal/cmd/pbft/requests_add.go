@@ -68,7 +68,10 @@ func (p *program) add(ctx context.Context, c *cluster, o *submitOptions, add pbf
 
 	sum, err := pbftkv.New(kv).AddWith(ctx, add)
 	if _, tooLow := errors.AsType[*pbftkv.BelowMinError](err); tooLow {
-		err = errBelowMin(add.Key)
+		err = coded{
+			error: fmt.Errorf("nothing has changed, because the key %q would fall below its min", add.Key),
+			code:  exitApplication,
+		}
 	}
 	if err != nil {
 		return p.reportFailedWrite(o, withExitCode(err))

@@ -3,6 +3,7 @@
 package pbft
 
 import (
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -48,15 +49,21 @@ func TestSubmitFailsForAConditionOrAMinOnlyIfAsked(t *testing.T) {
 			"cas a x y": "a",
 			"cas b x y": "b",
 		} {
-			r.want(t, exitOK, "submit", op)
-			r.wants(t, exitApplication, `the key "`+key+`"`, "submit", "--fail", op)
+			r.want(t, exitOK, "submit", "--fail=false", op)
+			r.wants(t, exitApplication, `the key "`+key+`"`, "submit", op)
 		}
+
+		proof := filepath.Join(t.TempDir(), "proof.json")
+		r.wants(t, exitApplication, `"result":"MISMATCH `, "submit", "--fail", "--json", "--proof", proof, "cas a x y")
+		r.wants(t, exitOK, "MISMATCH", "verify", proof)
+		r.want(t, exitApplication, "submit", "--read", `{"op":"atomic","conditions":[{"key":"b","exists":true}]}`)
+		r.wants(t, exitOK, "ERROR put needs a value", "submit", "--fail=false", "put a")
 
 		for _, op := range []string{
 			"get a", "get b", "delete b", `{"op":"get","key":"b"}`, `{"op":"delete","key":"b"}`, "cas a MISMATCH x",
 			`{"op":"atomic","conditions":[{"key":"a","value":"x"}]}`,
 		} {
-			r.want(t, exitOK, "submit", "--fail", op)
+			r.want(t, exitOK, "submit", op)
 		}
 	})
 }

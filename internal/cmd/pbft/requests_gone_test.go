@@ -45,8 +45,8 @@ func afterResultsAreGone(t *testing.T, version string) (r *running, file string,
 
 	r.want(t, exitOK, shop, "put", "k", longValue)
 	wantNone(t, r.want(t, exitApplication, shop, "submit", "--idempotency-key", refusedWrite, refusedWrite), "new key")
-	r.want(t, exitOK, shop, "submit", "--idempotency-key", lostCAS, lostCAS)
-	r.want(t, exitOK, shop, "submit", "--idempotency-key", lostTextCAS, lostTextCAS)
+	r.want(t, exitApplication, shop, "submit", "--idempotency-key", lostCAS, lostCAS)
+	r.want(t, exitApplication, shop, "submit", "--idempotency-key", lostTextCAS, lostTextCAS)
 
 	r.beginAgain(t, true)
 	return r, file, namerAt(t, r.serveProxy(t, file))
@@ -61,6 +61,8 @@ func (r *running) submitOnceAs(t *testing.T, file, op string) (pbftclient.Result
 	return client.SubmitOnce(t.Context(), op, []byte(op))
 }
 
+func isRefusal(err error) bool { return errors.As(err, new(*pbftclient.ApplicationError)) }
+
 func TestARepeatShowsARefusalAlthoughItsResultIsGone(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -73,7 +75,8 @@ func TestARepeatShowsARefusalAlthoughItsResultIsGone(t *testing.T) {
 		wantAll(t, proxy("/request", refusedWrite, dataOf(refusedWrite)), "status 412", `"result":"ERROR field`, cut, newKey)
 		wantAll(t, repeat(exitApplication, refusedWrite), "ERROR field", cut, newKey)
 		wantAll(t, repeat(exitApplication, refusedWrite, "--json"), `"result":"ERROR field`, "result_digest")
-		if got, err := r.submitOnceAs(t, file, refusedWrite); err != nil || !got.Gone || string(got.Value[:5]) != "ERROR" {
+		got, err := r.submitOnceAs(t, file, refusedWrite)
+		if !isRefusal(err) || !got.Gone || string(got.Value[:5]) != "ERROR" {
 			t.Errorf("Go got %+v, %v", got, err)
 		}
 
@@ -83,9 +86,9 @@ func TestARepeatShowsARefusalAlthoughItsResultIsGone(t *testing.T) {
 			wantAll(t, response, "status 412", `"status":"REFUSED"`, `"result_beginning":"`, "MISMATCH", newKey)
 			wantNone(t, response, `"result":`, "base64")
 
-			wantAll(t, repeat(exitFailed, op), "was executed", "MISMATCH")
+			wantAll(t, repeat(exitApplication, op), `the key "k" does not match`, newKey)
 			got, err := r.submitOnceAs(t, file, op)
-			if err != nil || !got.Gone || got.Value != nil || !strings.Contains(string(got.Beginning), "MISMATCH") {
+			if !isRefusal(err) || !got.Gone || got.Value != nil || !strings.Contains(string(got.Beginning), "MISMATCH") {
 				t.Errorf("Go got %+v, %v", got, err)
 			}
 		}

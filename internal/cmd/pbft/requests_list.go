@@ -37,8 +37,9 @@ itself begins with a quote. --json gives the exact bytes.
 With --values, each key is followed by a tab and its value, which is quoted in the same
 way. To page through the keys, use --limit, and pass the last key to --after.
 
-The cluster must run the application kv or etcd. With etcd, the list is as of one
-revision. kv lists 1,000 keys at a time, and the store may change in between.`,
+The cluster must run the application kv or etcd. The list shows the store as it was at
+one moment. If a list of kv has more than 1,000 keys and the cluster is busy, it is
+taken from a copy like that of the mirror command, which fetches the values too.`,
 		Example: p.names.Example("list", "list weather/", "list --limit 1 --values"),
 		Args:    cli.Args(0, 1, "a prefix"),
 		PreRunE: func(cmd *cobra.Command, args []string) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/history/mirror"
 )
 
@@ -72,7 +74,7 @@ func (p *program) printMirror(ctx context.Context, c *cluster, wanted mirror.Req
 
 	source := private.Of(client).MirrorSource()
 	if wanted.Once {
-		source = impatientSource{source}
+		source = impatientSource{Source: source, patience: mirrorTimeout}
 	}
 
 	var lines []byte
@@ -89,17 +91,45 @@ func (p *program) printMirror(ctx context.Context, c *cluster, wanted mirror.Req
 // mirrorTimeout is how long a copy that is to end waits for one answer.
 const mirrorTimeout = time.Minute
 
-// An impatientSource gives up on a question that too few replicas answer.
-type impatientSource struct{ mirror.Source }
+// An impatientSource gives up on a question, or on a page of the changes, that too few replicas answer.
+type impatientSource struct {
+	mirror.Source
+	patience time.Duration
+}
 
 func (s impatientSource) Ask(ctx context.Context, subject pbftv1.Subject, op []byte) (*pbftv1.Answer, error) {
-	limited, cancel := context.WithTimeout(ctx, mirrorTimeout)
+	limited, cancel := context.WithTimeout(ctx, s.patience)
 	defer cancel()
 
 	answer, err := s.Source.Ask(limited, subject, op)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return nil, fmt.Errorf("too few replicas have answered within %v; \"pbft status\" shows which are down: %s",
-			mirrorTimeout, err.Error())
+		return nil, s.giveUp(err)
 	}
 	return answer, err
+}
+
+func (s impatientSource) Changes(
+	ctx context.Context, wanted feed.Selection, from feed.Cursor,
+) iter.Seq2[feed.Page, error] {
+	return func(yield func(feed.Page, error) bool) {
+		limited, cancel := context.WithCancel(ctx)
+		defer cancel()
+		alarm := time.AfterFunc(s.patience, cancel)
+		defer alarm.Stop()
+
+		for page, err := range s.Source.Changes(limited, wanted, from) {
+			if inTime := alarm.Stop(); err != nil && !inTime {
+				err = s.giveUp(err)
+			}
+			if !yield(page, err) {
+				return
+			}
+			alarm.Reset(s.patience)
+		}
+	}
+}
+
+func (s impatientSource) giveUp(cause error) error {
+	return fmt.Errorf("too few replicas have answered within %v; \"pbft status\" shows which are down: %s",
+		s.patience, cause.Error())
 }

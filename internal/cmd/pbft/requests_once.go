@@ -55,11 +55,8 @@ func (o *submitOptions) orderOnce(
 	}
 
 	r, err = s.SubmitOnce(ctx, o.key, op)
-	switch refused, _ := errors.AsType[*pbftclient.RefusedError](err); {
-	case errors.Is(err, pbftclient.ErrKeysFull): // Unlike other refusals, this one passes.
-		err = errors.New(refused.Message)
-	case errors.Is(err, pbftclient.ErrResultGone): // The commands report this for all writes alike.
-		err = nil
+	if refused, ok := errors.AsType[*pbftclient.RefusedError](err); ok && errors.Is(err, pbftclient.ErrKeysFull) {
+		err = errors.New(refused.Message) // Unlike other refusals, this one passes.
 	}
 
 	o.repeated = r.Repeated

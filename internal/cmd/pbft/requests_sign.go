@@ -23,7 +23,7 @@ func (p *program) signCommand() *cobra.Command {
 		Use:   "sign [OP]",
 		Short: "Sign one operation and print it as JSON, for POST /v1/submit",
 		Long: `sign signs the operation OP, and prints a body that any replica accepts at
-POST /v1/submit. If OP is - or missing, the operation is all of standard input.
+POST /v1/submit. If OP is - or missing, the operation is standard input, as for submit.
 
 Name the write with --idempotency-key, and you can retry it by signing and posting it
 again. Anybody who has the body can have the operation executed, but only once and only
@@ -62,7 +62,7 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 		return cli.Misused(errors.New("requests are not signed in this cluster: set client_auth: " +
 			"signature in its configuration, and specify that file with -c"))
 	}
-	op, err := p.operation(ctx, args)
+	op, err := p.operation(ctx, c, o.timeout, args)
 	if err != nil {
 		return err
 	}

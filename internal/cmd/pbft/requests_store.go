@@ -19,7 +19,7 @@ type store interface {
 	put(ctx context.Context, key string, value []byte, ttl time.Duration) error
 	delete(ctx context.Context, key string, isPrefix bool) (deleted int64, err error)
 
-	// list passes the entries of a selection to each, a page at a time and in ascending order.
+	// list passes the entries of a selection to each, in ascending order. They are the entries of one moment.
 	list(ctx context.Context, q selection, each func([]pbftkv.Entry) error) error
 }
 
@@ -82,6 +82,7 @@ func (a storeAccess) result(ctx context.Context, op []byte) ([]byte, error) {
 	defer cancel()
 
 	client, r, err := a.o.order(ctx, a.c, op)
+	err = executedAnyway(err) // The store interprets the result.
 	if r.Gone && a.o.read {
 		return nil, fmt.Errorf("the request was executed, but the replicas have not kept its result of %d bytes (see "+
 			"max_cached_result and reply_bytes)", r.Size)

@@ -1,39 +1,24 @@
 package pbft
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/client/pbftkv"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/base/phrase"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
+	"github.com/pbft-go/pbft/internal/client/listing"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/protocol/idempotency"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
-
-// kvError begins the errors of the application kv.
-const kvError = "ERROR "
-
-// isError reports whether an application's result is an error, which by convention starts with ERROR. A get needs
-// special treatment, because its result is a stored value, which may itself start with ERROR.
-func (c *cluster) isError(op, result []byte) bool {
-	// A program may call an operation "get" too, but no call that succeeds has a result that looks like an error.
-	if c.runsPrograms() {
-		return bytes.HasPrefix(result, []byte("ERROR"))
-	}
-
-	if key, ok := bytes.CutPrefix(op, []byte("get ")); ok && len(key) > 0 && !bytes.Contains(key, []byte(" ")) {
-		return bytes.HasPrefix(result, []byte(phrase.BatchFullBeginning)) // A get of a valid key has no other error.
-	}
-	return bytes.HasPrefix(result, []byte(kvError))
-}
 
 // kvStore is the store of the application kv. It leaves the operations to package pbftkv, whose client it is.
 type kvStore struct{ storeAccess }
@@ -132,7 +117,7 @@ func (s kvStore) get(ctx context.Context, key string) ([]byte, bool, error) {
 		if err != nil {
 			return nil, false, err
 		}
-		if string(value) != string(kvop.NotFound) && !bytes.HasPrefix(value, []byte(kvError)) {
+		if string(value) != string(kvop.NotFound) && !idempotency.IsError(value) {
 			return value, true, nil
 		}
 	}
@@ -161,18 +146,32 @@ func (s kvStore) delete(ctx context.Context, key string, isPrefix bool) (int64, 
 	return 1, nil
 }
 
-func (s kvStore) list(ctx context.Context, q selection, each func([]pbftkv.Entry) error) error {
-	for {
-		o := pbftkv.PageOptions{After: q.after, Limit: min(q.limit, kvop.MaxListed), Values: q.values}
-		page, more, err := pbftkv.New(s).Page(ctx, q.prefix, o)
-		if err != nil {
-			return withExitCode(err)
-		}
-		if err := each(page); err != nil || !more || len(page) == 0 || len(page) == q.limit {
+func (s kvStore) list(ctx context.Context, q selection, each func([]pbftkv.Entry) error) (err error) {
+	if s.o.opened, err = s.c.session(""); err != nil {
+		return err
+	}
+
+	list := listing.List[pbftkv.Entry]{
+		Prefix: q.prefix, After: q.after, Limit: q.limit, Values: q.values, Mirrored: true,
+		Source: impatientSource{Source: private.Of(s.o.opened).Client().MirrorSource(), patience: s.o.timeout},
+	}
+	list.Page = func(ctx context.Context, after string, limit int) ([]pbftkv.Entry, bool, error) {
+		o := pbftkv.PageOptions{After: after, Limit: min(limit, kvop.MaxListed), Values: q.values}
+		return pbftkv.New(s).Page(ctx, q.prefix, o)
+	}
+
+	all, err := list.Read(ctx)
+	switch {
+	case errors.Is(err, listing.ErrNoMoment):
+		return fmt.Errorf("%w\nto list one page at a time, use --limit %d and --after", err, kvop.MaxListed)
+	case err != nil:
+		return withExitCode(err)
+	}
+
+	for page := range slices.Chunk(all, kvop.MaxListed) {
+		if err := each(page); err != nil {
 			return err
 		}
-
-		q.after = page[len(page)-1].Key
-		q.limit = max(q.limit-len(page), 0)
 	}
+	return nil
 }

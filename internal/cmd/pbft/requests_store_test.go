@@ -3,13 +3,16 @@
 package pbft
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/client/pbftkv"
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -172,5 +175,69 @@ func TestOtherApplicationsAreNotTakenForStores(t *testing.T) {
 			r.wants(t, exitUsage, `the cluster runs "log"`, strings.Fields(line)...)
 		}
 		r.wantDeposits(t, 0)
+	})
+}
+
+func TestTheLineBreakOfEchoIsNoPartOfAKey(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		pipe := func(r *running, stdin, want string) {
+			t.Helper()
+			b := newTestbed(stdin)
+			b.want(t, exitOK, "submit", "-c", r.file)
+			if got := b.stdout.String(); got != want {
+				t.Errorf("%q gave %q, want %q", stdin, got, want)
+			}
+		}
+
+		store := startSigned(t, "rules_version: 8", "state_machine: kv")
+		for _, end := range []string{"\n", "\r\n"} {
+			pipe(store, "put colour red"+end, "OK")
+			pipe(store, "get colour"+end, "red"+end)
+			pipe(store, "list col"+end, "OK colour")
+			pipe(store, "delete colour"+end, "OK")
+		}
+
+		log := startSigned(t)
+		pipe(log, "delete colour\n", "0")
+		log.wants(t, exitOK, `"delete colour\n"`, "dump")
+	})
+}
+
+func TestALongListShowsOneMoment(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 8", "state_machine: kv")
+		reader := r.keyWith(t, "reader", "query")
+		store := pbftkv.New(r.Client("writer"))
+
+		steps := []pbftkv.Step{pbftkv.Put{Key: "a-job"}}
+		for i := range 1100 {
+			steps = append(steps, pbftkv.Put{Key: fmt.Sprintf("m%04d", i)})
+		}
+		for some := range slices.Chunk(steps, 100) {
+			sure(store.Atomic(t.Context(), nil, some...))
+		}
+
+		ctx, stop := context.WithCancel(t.Context())
+		var mover sync.WaitGroup
+		defer mover.Wait()
+		defer stop()
+		mover.Go(func() {
+			for from, to := "a-job", "z-job"; ctx.Err() == nil; from, to = to, from {
+				_, _ = store.Atomic(ctx, nil, pbftkv.Delete{Key: from}, pbftkv.Put{Key: to})
+			}
+		})
+
+		for range 5 {
+			if out := r.want(t, exitOK, reader, "list"); strings.Count(out, "job") != 1 || strings.Count(out, "\n") != 1101 {
+				t.Fatalf("the list has %d keys, and the job %d times", strings.Count(out, "\n"), strings.Count(out, "job"))
+			}
+		}
+
+		out := r.want(t, exitOK, reader, "list", "--after", "m0009", "--limit", "1050")
+		if keys := strings.Fields(out); len(keys) != 1050 || keys[0] != "m0010" || keys[1049] != "m1059" {
+			t.Errorf("got %d keys, want those from m0010 to m1059: %.40q", len(keys), out)
+		}
 	})
 }

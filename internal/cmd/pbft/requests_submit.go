@@ -2,6 +2,7 @@ package pbft
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -51,7 +53,8 @@ func (p *program) submitCommand() *cobra.Command {
 		Use:   "submit [OP]",
 		Short: "Order one operation and print its result",
 		Long: `submit orders the operation OP, and prints the result on which f+1 replicas agree.
-If OP is - or missing, the operation is all of standard input, including newlines.
+If OP is - or missing, the operation is all of standard input, including newlines. Only
+a get, delete or list of the application kv loses the line break that follows its key.
 The result is printed byte for byte, and followed by a newline only on a terminal.
 
 Name the write with --idempotency-key, and you can repeat the command after any failure:
@@ -60,13 +63,13 @@ each command is a new request. docs/numbers.md explains --number, --session and 
 
 Exit codes: 0 executed; 3 refused; 4 the outcome is unknown; 5 expired, and may
 have been executed; 6 never executed, because its number is used or closed;
-8 executed, but the result begins with ERROR, or with --fail, a condition or a min
-of kv does not hold. "` + p.names.Self + ` help all" lists the others.`,
+8 executed, but the application has refused it: the result begins with ERROR, or a
+condition, a min or a cas of kv does not hold. "` + p.names.Self + ` help all" lists the others.`,
 		Example: p.names.Example("submit --idempotency-key order-18 'put size 3'"),
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			op, err := p.operation(ctx, args)
+			op, err := p.operation(ctx, c, o.timeout, args)
 			if err != nil {
 				return err
 			}
@@ -79,8 +82,7 @@ of kv does not hold. "` + p.names.Self + ` help all" lists the others.`,
 	cmd.Flags().StringVar(&o.proofFile, "proof", "", proofUsage)
 	o.json = cli.JSONFlag(cmd)
 	cmd.Flags().BoolVar(&o.read, "read", false, "treat OP as a read, which is faster, and is refused if it would write")
-	cmd.Flags().BoolVar(&o.fail, "fail", false, "exit with 8 if an operation of kv changes nothing because of a "+
-		"condition or a min")
+	cmd.Flags().BoolVar(&o.fail, "fail", true, "exit with 8 if the application refuses OP; --fail=false exits with 0")
 	return cmd
 }
 
@@ -149,17 +151,29 @@ func (c *cluster) notARead(ctx context.Context, timeout time.Duration) error {
 	return errNotARead
 }
 
-// errAnswered returns the error for an operation whose result is an error.
-func errAnswered(op, result []byte) error {
-	text := "the operation was executed, and the application answered with an error"
-	if remedy := kvop.Remedy(op, result); remedy != "" {
-		text += "\n" + remedy
+// errAnswered returns the error for an operation that the application has refused. Its result is printed separately.
+func errAnswered(refused *pbftclient.ApplicationError) error {
+	wording := private.Of(refused)
+	text := cmp.Or(wording.Shown, "the operation was executed, and the application answered with an error")
+	if wording.Advice != "" {
+		text += "\n" + wording.Advice
 	}
 	return coded{error: errors.New(text), code: exitApplication}
 }
 
+// executedAnyway returns nil for the errors that come with the result of an executed operation, and otherwise err.
+func executedAnyway(err error) error {
+	if errors.As(err, new(*pbftclient.ApplicationError)) || errors.Is(err, pbftclient.ErrResultGone) {
+		return nil
+	}
+	return err
+}
+
 func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
 	client, r, err := o.order(ctx, c, op)
+	refused, isRefused := errors.AsType[*pbftclient.ApplicationError](err)
+	err = executedAnyway(err)
+
 	if *o.json {
 		if err := p.printSubmitted(client, o, &r, err); err != nil {
 			return err
@@ -183,11 +197,7 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 			err.Error(), p.line("receipt", client, r.Number))
 	}
 
-	failure := o.unmet(c, op, &r)
-	if c.isError(op, r.Value) {
-		failure = errAnswered(op, r.Value)
-	}
-	if r.Gone && failure == nil { // The beginning of an error is as good as all of it.
+	if r.Gone && !isRefused { // The beginning of a refusal is as good as all of it.
 		return errGone(client, &r)
 	}
 
@@ -196,11 +206,14 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 			return err
 		}
 	}
-	if failure != nil {
+	if !o.fail {
+		return nil
+	}
+	if isRefused {
 		if !*o.json && !cli.IsTerminal(p.stdout) && !bytes.HasSuffix(r.Value, []byte("\n")) && sameFile(p.stdout, p.stderr) {
 			fmt.Fprintln(p.stderr) // Otherwise the message would continue the result's line.
 		}
-		return failure
+		return errAnswered(refused)
 	}
 	return c.etcdFailure(r.Value)
 }
@@ -278,11 +291,33 @@ func (o *submitOptions) order(
 }
 
 // operation returns the operation given as an argument, or reads it from standard input.
-func (p *program) operation(ctx context.Context, args []string) ([]byte, error) {
+func (p *program) operation(ctx context.Context, c *cluster, timeout time.Duration, args []string) ([]byte, error) {
 	if len(args) == 1 && args[0] != "-" {
 		return []byte(args[0]), nil
 	}
-	return p.readStdin(ctx)
+
+	op, err := p.readStdin(ctx)
+	line, endsInKey := lineWithKey(op)
+	if err != nil || !endsInKey {
+		return op, err
+	}
+
+	ctx, cancel := c.withTimeout(ctx, timeout)
+	defer cancel()
+	application, err := c.application(ctx)
+	if application == "kv" {
+		return line, nil
+	}
+	return op, err
+}
+
+// lineWithKey cuts off the line break that echo adds, and reports whether kv would have taken it for part of a key.
+func lineWithKey(op []byte) (line []byte, ok bool) {
+	line, ok = bytes.CutSuffix(op, []byte("\n"))
+	line = bytes.TrimSuffix(line, []byte("\r"))
+
+	verb, _, _ := bytes.Cut(line, []byte(" "))
+	return line, ok && slices.Contains([]kvop.Verb{kvop.Get, kvop.Delete, kvop.List}, kvop.Verb(verb))
 }
 
 // readStdin returns all of standard input.
