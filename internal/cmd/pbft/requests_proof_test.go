@@ -49,7 +49,7 @@ func TestCommandsSaveProofsThatVerifyOffline(t *testing.T) {
 		proves(exitAbsent, "result: NOT_FOUND", alice, "get", "bob")
 		proves(exitOK, "operation: put bob 5\nresult: OK", alice, "submit", "put bob 5")
 		proves(exitOK, "client: admin", "submit", "--client", "admin", "put eve 6")
-		proves(exitOK, "client: alice/~reads", alice, "submit", "--read", "get "+strings.Repeat("k", 5000))
+		proves(exitApplication, "client: alice/~reads", alice, "submit", "--read", "get "+strings.Repeat("k", 5000))
 		proves(exitOK, "subject: read", alice, "get", "bob")
 		text := string(sure(os.ReadFile(file)))
 		wantVerdict(t, text, r.file, exitOK, "replicas 0 1 2", "operation: get bob\nresult: 5")

@@ -50,7 +50,10 @@ func (op *operation) writeOrRead(ctx context.Context, s *pbftclient.Session) {
 
 // record notes the outcome of a write or a read.
 func (op *operation) record(r pbftclient.Result, err error) {
-	if err == nil {
+	// A result that comes with an error is an outcome too. The loader must also build with the previous release, so it
+	// cannot name that error. A write with a key should never lose all of its result.
+	executed := len(r.Value) > 0 || len(r.Beginning) > 0 || (r.Gone && op.Key == "")
+	if err == nil || executed {
 		op.Known = true
 		op.Number = r.Number
 		op.Batch = r.N

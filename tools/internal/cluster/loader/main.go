@@ -48,7 +48,6 @@ func serve(file, keyFile string) error {
 		return err
 	}
 	o := pbftclient.FromConfig(cfg)
-	o.Unchecked = true // The caller compares the results with its model.
 	o.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	if keyFile != "" {
 		if o.Key, o.ClientID, err = pbftclient.ReadKey(keyFile); err != nil {
