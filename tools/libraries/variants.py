@@ -199,7 +199,8 @@ def main() -> None:
 
     with tempfile.TemporaryDirectory(prefix="pbft-variants-") as folder:
         copy = Path(folder)
-        (copy / "docs").symlink_to(ROOT / "docs")  # The tests read the vectors there.
+        for vectors in "docs", "internal":
+            (copy / vectors).symlink_to(ROOT / vectors)
         library = LIBRARIES[arguments.language](copy)
         try:
             sys.exit(0 if check(arguments.language, library, arguments.names, arguments.quick) else 1)
