@@ -7,7 +7,7 @@ from pbft_client import Client, NumberTakenError, Receipt, SignedRequest, Unknow
 
 # With --preload, every worker inherits a client that has connections and numbers already.
 client = Client("pbft.yaml", "shop.pem")
-client.submit("open shop/till", check=True)
+client.submit("open shop/till")
 
 
 def submit(op: bytes) -> Receipt:
@@ -15,9 +15,9 @@ def submit(op: bytes) -> Receipt:
     request: SignedRequest | None = None
     while True:
         try:
-            return client.send(request) if request else client.submit(op, check=True)
+            return client.send(request) if request else client.submit(op)
         except UnknownOutcomeError as error:
-            if not error.retryable:
+            if request and not error.retryable:  # Only the errors of send can be retryable here.
                 raise
             request = error.request
         except NumberTakenError:

@@ -30,7 +30,7 @@ def ledger_with_recipe() -> Iterator[Cluster]:
 
         cluster.pbft("grant", "north", cluster.pbft("key", "north.pem"))
         with Client("pbft.yaml", "north.pem", timeout=PATIENCE) as client:
-            client.submit(f"open {ACCOUNT}", check=True)
+            client.submit(f"open {ACCOUNT}")
         yield cluster
 
 

@@ -14,11 +14,11 @@ async_client = AsyncClient(config, key, timeout=120, service=service)
 
 
 async def submit_twice() -> None:
-    await asyncio.gather(*(async_client.submit(op, check=True) for _ in range(2)))
+    await asyncio.gather(*(async_client.submit(op) for _ in range(2)))
 
 
 def work() -> None:
-    client.submit(op, check=True)
+    client.submit(op)
     asyncio.run(submit_twice())
 
 

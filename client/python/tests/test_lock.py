@@ -69,7 +69,8 @@ class FakeCalls:
 
 
 async def no_answer() -> None:
-    raise UnknownOutcomeError(NOTHING, UnavailableError("no answer"))
+    cause = UnavailableError("no answer")
+    raise UnknownOutcomeError(NOTHING, cause, repeatable=False) from cause
 
 
 def until(condition: Callable[[], object]) -> None:
@@ -148,7 +149,9 @@ class LockTest(unittest.TestCase):
 
     def test_an_attempt_with_an_unknown_outcome_is_released(self) -> None:
         self.calls.answer = no_answer
-        self.assertRaises(UnknownOutcomeError, take_lock, *self.arguments(wait=False))
+        with self.assertRaises(UnknownOutcomeError) as caught:
+            take_lock(*self.arguments(wait=False))
+        self.assertTrue(caught.exception.retryable)
         until(lambda: self.calls.holder is None)
 
         self.calls.answer = no_answer

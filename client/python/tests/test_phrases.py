@@ -22,12 +22,13 @@ class PhrasesTest(unittest.TestCase):
     def test_the_phrases_are_those_that_released_replicas_send(self) -> None:
         found = {name: getattr(value, "pattern", value) for name, value in vars(_phrases).items() if name.isupper()}
         expected = {
-            "ERROR": b"ERROR ",
+            "ERROR": b"ERROR",
             "READ_MARK": b"ERROR pbft read: ",
             "READ_WRITES": b"ERROR pbft read: the operation would write",
             "READ_AGAIN": b"ERROR pbft read: the batch is full",
             "READ_UNSUPPORTED": b"ERROR pbft read: the application does not tell reads from writes",
-            "BATCH_FULL": b"ERROR the values of this batch have ",
+            "FAILED_READ": b"ERROR the application failed to answer this read",
+            "UNMET": rb'(?:{"status":")?(MISMATCH|NOT_FOUND|BELOW_MIN)',
             "KV_AGAIN": b"ERROR the values of this batch have 16777216 bytes already: ask again, under a new number",
             "LIST_NEEDS_JSON": b"ERROR a key in this list contains a space",
             "REFUSED_STEP": rb"ERROR steps\[(\d+)]: (.*)",

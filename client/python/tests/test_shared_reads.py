@@ -170,7 +170,7 @@ class SharedReadsTest(ClusterTest):
             self.assertEqual((type(error), str(error)), (UnavailableError, "the client is closed"))
 
     async def test_older_rules_and_other_applications_get_the_text_form(self) -> None:
-        for self.client in self.open(rules_version=7), self.open(state_machine="program"), self.open(state_machine=""):
+        for self.client in self.open(rules_version=7), self.open(state_machine="ledger"), self.open(state_machine=""):
             self.questions.clear()
             self.assertEqual(await self.get("a", "b"), [b"1", b"2"])
             self.assertEqual(self.questions, [b"get a", b"get b"])

@@ -13,6 +13,7 @@ import { answerIn } from "./reads.js";
 import { checkSavedReceipt } from "./receipt.js";
 import type { Answer } from "./results.js";
 import { isAnswer, parseSaved } from "./saved.js";
+import { guardResult } from "./text.js";
 
 export const Subject = {
   READ: 1,
@@ -54,7 +55,11 @@ export async function encodeQuestion({ subject, op, number, nonce }: Question, c
  * Checks the saved proof of a read without the cluster, and throws a VerificationError unless it is valid. The result
  * was true at some time, but may not be any more. Check that `op` and `subject` are what you expect.
  */
-export async function verifyAnswer(config: Config, json: string | Uint8Array): Promise<Required<Answer>> {
+export function verifyAnswer(config: Config, json: string | Uint8Array): Promise<Required<Answer>> {
+  return guardResult(checkSavedAnswer(config, json));
+}
+
+async function checkSavedAnswer(config: Config, json: string | Uint8Array): Promise<Required<Answer>> {
   const document = parseSaved(json);
   if (!isAnswer(document)) {
     // The proof of a read that had to be ordered is a receipt.

@@ -12,9 +12,9 @@ import {
   jsonResult,
   type Read,
   type Submit,
-  submitJson,
 } from "./kv.js";
 import type { Answer, Receipt } from "./results.js";
+import { guardText } from "./text.js";
 
 const MAX_ITEMS = 100;
 const MAX_TTL = 3_153_600_000;
@@ -43,7 +43,8 @@ export type Step =
 export interface AtomicResult {
   /**
    * For each step, the value of a get or the sum of an add, as text. The element is undefined for the other steps, and
-   * for an absent key. The list itself is undefined if a late repeat has found the values gone.
+   * for an absent key. The list itself is undefined if a late repeat has found the values gone. Reading it throws a
+   * ConfigError if a value is not UTF-8.
    */
   values: (string | undefined)[] | undefined;
   /** The bytes of those values. */
@@ -158,7 +159,7 @@ export async function runAtomically(
   if (fields.length === 1) throw new ConfigError("an atomic operation needs at least one step or condition");
 
   const op = toBytes(`{${fields.join(",")}}`);
-  const outcome = steps.every((step) => step.op === "get") ? await read(op, false) : await submitJson(submit, op);
+  const outcome = steps.every((step) => step.op === "get") ? await read(op) : await submit(op);
   const result = jsonResult(outcome);
   if (result.status !== "OK") {
     // The caller may have changed its lists in the meantime.
@@ -168,7 +169,8 @@ export async function runAtomically(
   }
 
   const valueBytes = result.values?.map((value) => (value === null ? undefined : decodeData(value)));
-  return { values: valueBytes?.map((value) => value && toText(value)), valueBytes, outcome };
+  const values = valueBytes?.map((value) => value && toText(value));
+  return guardText({ values, valueBytes, outcome }, "values", "valueBytes");
 }
 
 export async function addTo(
@@ -181,7 +183,7 @@ export async function addTo(
   const op = toBytes(encodeStep({ op: "add", key, amount, ...optional }));
   const name = decodeKeys(checkedKey(key));
 
-  const receipt = await submitJson(submit, op);
+  const receipt = await submit(op);
   const { status, value } = jsonResult(receipt);
   if (status !== "OK") throw new ConditionError(receipt, undefined, 0, name);
   if (typeof value === "string") return BigInt(value);
@@ -198,7 +200,7 @@ export async function putExpiring(
   value: string | Uint8Array,
   ttlSeconds: number,
 ): Promise<Receipt> {
-  const receipt = await submitJson(submit, toBytes(encodeStep({ op: "put", key, value, ttlSeconds })));
+  const receipt = await submit(toBytes(encodeStep({ op: "put", key, value, ttlSeconds })));
   jsonResult(receipt);
   return receipt;
 }

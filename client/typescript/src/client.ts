@@ -4,23 +4,23 @@ import { Subject } from "./answer.js";
 import { addTo, type AtomicResult, putExpiring, runAtomically, type Step } from "./atomic.js";
 import { Cluster } from "./cluster.js";
 import type { Config } from "./config.js";
-import { toText } from "./encoding.js";
-import { ConfigError, PbftError } from "./errors.js";
+import { ApplicationError, ConfigError, PbftError } from "./errors.js";
 import { type FeedEvent, type Gap, type LogEntry, toEvent, toLogEntry } from "./feed.js";
 import { follow, LONG_POLL, Pager } from "./follow.js";
 import { Gate, MAX_IN_FLIGHT } from "./gate.js";
 import {
   checkedKey,
   checkedValue,
+  checkStore,
   deleteKey,
   getValue,
-  listKeys,
   putValue,
   type Read,
   type Submit,
   swapValue,
 } from "./kv.js";
 import type { Line } from "./line.js";
+import { listKeys } from "./listing.js";
 import { type Lock, takeLock } from "./lock.js";
 import { type Delete, mirror, type Put, type Reset, type Synced } from "./mirror.js";
 import type {
@@ -47,6 +47,7 @@ import { checkOptions, checkSurplus } from "./safeguards.js";
 import { idOf, Service } from "./service.js";
 import { SharedReads } from "./shared_reads.js";
 import { type Signal, Stopper, toAbortSignal } from "./signal.js";
+import { exactText, guardResult } from "./text.js";
 import { type Endpoint, fetchTransport, type Transport } from "./transport.js";
 import { checkClientId, checkNumber, Writer } from "./writer.js";
 
@@ -55,7 +56,11 @@ const MAX_TIMER = 2 ** 31 - 1;
 /** These options name a write. */
 const NAMING = ["idempotencyKey", "number"] as const;
 
-/** A client that believes only what enough replicas have signed. Any number of calls may run at the same time. */
+/**
+ * A client that believes only what enough replicas have signed. Any number of calls may run at the same time.
+ *
+ * The calls of the kv application throw a ConfigError if the cluster runs the application log, etcd or program.
+ */
 export class Client {
   readonly clientId: string;
   readonly #cluster: Cluster;
@@ -100,13 +105,13 @@ export class Client {
   /**
    * Has an operation executed exactly once, and returns its receipt.
    *
-   * @throws ApplicationError if the application has ignored it, or if `check` is set and the result begins with ERROR.
+   * @throws ApplicationError if the result begins with ERROR, or a condition, a min or a cas of kv does not hold.
    * @throws UnknownOutcomeError if it may have been executed. After any other error, this call has not executed it.
    */
   async submit(op: string | Uint8Array, options: SubmitOptions = {}): Promise<Receipt> {
     checkSurplus("submit", arguments, 2);
     const checked = checkOptions("submit", options, ...NAMING);
-    return this.#submitter(checked)(checkedValue(op), !!checked.check);
+    return guardResult(this.#submit(checkedValue(op), checked.check ?? true, checked));
   }
 
   /** Numbers and signs an operation without sending it, so that a program can store the request first. */
@@ -128,22 +133,29 @@ export class Client {
     if (idempotencyKey !== undefined && idempotencyKey !== request.idempotency_key) {
       throw new ConfigError("send cannot give a request another idempotencyKey than it was signed with: use submit");
     }
-    return this.#call(options, (signal) => writer.send(request, { check: !!check, signAgain: !!signAgain }, signal));
+    const order = { check: check ?? true, signAgain: !!signAgain };
+    return guardResult(this.#call(options, (signal) => writer.send(request, order, signal)));
   }
 
   /**
    * Returns the current result of a read-only operation.
    *
    * @throws RefusedError with the code FAILED_PRECONDITION if the operation would write.
+   * @throws ApplicationError as `submit` does.
    */
   read(op: string | Uint8Array, options: CallOptions = {}): Promise<Answer> {
-    return this.#call(options, (signal) => this.#reader.read(checkedValue(op), !!options.check, signal));
+    const check = options.check ?? true;
+    return guardResult(this.#call(options, (signal) => this.#reader.read(checkedValue(op), check, signal)));
   }
 
-  /** Returns the value of a key of the kv application as text, or undefined if there is none. */
+  /**
+   * Returns the value of a key of the kv application as text, or undefined if there is none.
+   *
+   * @throws ConfigError if the value is not UTF-8.
+   */
   async get(key: string | Uint8Array, options: CallOptions = {}): Promise<string | undefined> {
     const value = await this.getBytes(key, options);
-    return value && toText(value);
+    return value && exactText(value, "getBytes");
   }
 
   /** Like `get`, but returns the value's bytes. */
@@ -158,7 +170,7 @@ export class Client {
   /** Stores a value in the kv application, and throws an ApplicationError if it refuses. */
   async put(key: string | Uint8Array, value: string | Uint8Array, options: PutOptions = {}): Promise<Receipt> {
     checkSurplus("put", arguments, 3);
-    const submit = this.#submitter(checkOptions("put", options, ...NAMING, "ttlSeconds"));
+    const submit = this.#storeWriter(checkOptions("put", options, ...NAMING, "ttlSeconds"));
     const { ttlSeconds } = options;
     return ttlSeconds === undefined ? putValue(submit, key, value) : putExpiring(submit, key, value, ttlSeconds);
   }
@@ -166,7 +178,7 @@ export class Client {
   /** Deletes a key of the kv application, and reports whether it existed. */
   async delete(key: string | Uint8Array, options: CallOptions = {}): Promise<boolean> {
     checkSurplus("delete", arguments, 2);
-    return deleteKey(this.#submitter(checkOptions("delete", options, ...NAMING)), key);
+    return deleteKey(this.#storeWriter(checkOptions("delete", options, ...NAMING)), key);
   }
 
   /**
@@ -180,7 +192,7 @@ export class Client {
     options: CallOptions = {},
   ): Promise<boolean> {
     checkSurplus("cas", arguments, 4);
-    return swapValue(this.#submitter(checkOptions("cas", options, ...NAMING)), key, old ?? null, value);
+    return swapValue(this.#storeWriter(checkOptions("cas", options, ...NAMING)), key, old ?? null, value);
   }
 
   /**
@@ -191,7 +203,7 @@ export class Client {
    */
   async add(key: string | Uint8Array, amount: number | bigint | string, options: AddOptions = {}): Promise<bigint> {
     checkSurplus("add", arguments, 3);
-    const submit = this.#submitter(checkOptions("add", options, ...NAMING, "min", "ttlSeconds"));
+    const submit = this.#storeWriter(checkOptions("add", options, ...NAMING, "min", "ttlSeconds"));
     return addTo(submit, key, amount, options);
   }
 
@@ -208,11 +220,16 @@ export class Client {
   }
 
   /**
-   * Returns all keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read. To limit
-   * their number, use `page`.
+   * Returns all keys of the kv application that have a prefix, in order, as they were at one moment. To limit their
+   * number, use `page`.
+   *
+   * @throws UnavailableError if they need several pages, the cluster keeps changing, and this client cannot mirror kv.
    */
   list(prefix: string | Uint8Array = "", options: CallOptions = {}): Promise<string[]> {
-    return this.#call(options, (signal) => listKeys(this.#storeReader(signal), prefix));
+    return this.#call(options, (signal) => {
+      const pager = new Pager(this.#cluster, (work) => work(signal));
+      return listKeys(this.#storeReader(signal), pager, prefix);
+    });
   }
 
   /**
@@ -256,7 +273,7 @@ export class Client {
       checkClientId(id.client);
       checkNumber(number);
       const attempt = (endpoint: Endpoint, signal: AbortSignal) => cluster.receiptAt(endpoint, id, signal);
-      return this.#reading.enter(signal, () => fullestReceipt(cluster, signal, attempt));
+      return guardResult(this.#reading.enter(signal, () => fullestReceipt(cluster, signal, attempt)));
     });
   }
 
@@ -327,27 +344,40 @@ export class Client {
   }
 
   #atomic(steps: readonly Step[], options: AtomicOptions, place?: Place): Promise<AtomicResult> {
-    const read: Read = (op, check) => this.#call(options, (signal) => this.#storeReader(signal)(op, check));
-    return runAtomically(read, this.#submitter(options, place), steps, options.conditions ?? []);
+    const read: Read = (op) => this.#call(options, (signal) => this.#storeReader(signal)(op));
+    return runAtomically(read, this.#storeWriter(options, place), steps, options.conditions ?? []);
   }
 
   /** Only another application takes a read of kv for a write, so the advice to submit it would not help. */
   #storeReader(signal: Signal): Read {
-    return (op, check) => this.#reader.read(op, check, signal, NEEDS_KV);
+    return (op) => {
+      checkStore(this.#cluster.config.stateMachine);
+      return this.#reader.read(op, false, signal, NEEDS_KV);
+    };
   }
 
-  /** Returns a function that submits operations with options that have been checked. */
-  #submitter(options: SubmitOptions, place: Place = "inTurn"): Submit {
+  /** Returns a function that submits operations of kv with options that have been checked. */
+  #storeWriter(options: SubmitOptions, place?: Place): Submit {
+    return async (op) => {
+      checkStore(this.#cluster.config.stateMachine);
+      try {
+        return await this.#submit(op, true, options, place); // The check also notices a lost result.
+      } catch (error) {
+        if (error instanceof ApplicationError) return error.outcome as Receipt;
+        throw error;
+      }
+    };
+  }
+
+  #submit(op: Uint8Array, check: boolean, options: SubmitOptions, place: Place = "inTurn"): Promise<Receipt> {
     const { number, idempotencyKey } = options;
     const { service, groupWrites } = this.#cluster.options;
-    const mayGroup = !!(service || groupWrites);
-    const renewal = place === "first";
-    return (op, check) =>
-      this.#call(options, async (signal) => {
-        const write = () => this.#writer().submit(op, number, { check, idempotencyKey, mayGroup, renewal }, signal);
-        if (place === "last") await this.#backlog.awaitEarlier(signal);
-        return place === "inTurn" ? this.#backlog.including(write) : write();
-      });
+    const order = { check, idempotencyKey, mayGroup: !!(service || groupWrites), renewal: place === "first" };
+    return this.#call(options, async (signal) => {
+      const write = () => this.#writer().submit(op, number, order, signal);
+      if (place === "last") await this.#backlog.awaitEarlier(signal);
+      return place === "inTurn" ? this.#backlog.including(write) : write();
+    });
   }
 
   #writer(id = this.clientId): Writer {

@@ -2,11 +2,12 @@ import type { Answer, Receipt, SignedRequest } from "./results.js";
 import type { Signal } from "./signal.js";
 
 const REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key";
+const DO_NOT_REPEAT = ", and another call could execute the write twice, so pass this error's request to send instead";
 
 /** The base class of this package's errors. */
 export class PbftError extends Error {
   override name = "PbftError";
-  /** Whether trying again may help, without anybody changing anything. */
+  /** Whether the same call is safe to repeat, and may then succeed without anybody changing anything. */
   retryable = false;
 }
 
@@ -105,8 +106,10 @@ export class OtherHistoryError extends PbftError {
 }
 
 /**
- * A request may or may not have been executed. It is safe to pass `request` to `Client.send` again. If `retryable` is
- * false, as it is when a quorum has refused the request, fix the cause first.
+ * A request may or may not have been executed. It is safe to pass `request` to `Client.send` again.
+ *
+ * It is not `retryable` for a write with neither an idempotency key nor a chosen number, because the same call would
+ * make a second request. Nor is it if a quorum has refused the request, in which case you must fix the cause first.
  */
 export class UnknownOutcomeError extends PbftError {
   override name = "UnknownOutcomeError";
@@ -116,16 +119,17 @@ export class UnknownOutcomeError extends PbftError {
     cause: unknown,
     /** Whether the replicas have proven that it was executed, so that only its result is unknown. */
     readonly executed = false,
+    repeatable = true,
   ) {
-    super(`${summarise(request, executed)}: ${describe(cause)}`, { cause });
-    this.retryable = !(cause instanceof PbftError) || cause.retryable;
+    super(`${summarise(request, executed, repeatable)}: ${describe(cause)}`, { cause });
+    this.retryable = repeatable && (!(cause instanceof PbftError) || cause.retryable);
   }
 }
 
-function summarise(request: SignedRequest, executed: boolean): string {
+function summarise(request: SignedRequest, executed: boolean, repeatable: boolean): string {
   const name = `request ${request.number} of ${request.client}`;
   if (executed) return `${name} was executed, so do not repeat it, but its result is not available`;
-  return `the outcome of ${name} is unknown`;
+  return `the outcome of ${name} is unknown${repeatable ? "" : DO_NOT_REPEAT}`;
 }
 
 /** Says if an earlier call has caused a problem. Its cause may have been removed since. */

@@ -2,6 +2,7 @@
 
 import { concat, Reader, toHex, toText, u64 } from "./encoding.js";
 import { check } from "./errors.js";
+import { guardText } from "./text.js";
 
 export const PageState = { ENTRIES: 0, GAP: 1, IDLE: 2, OTHER_HISTORY: 3 } as const;
 export const STAMP_SIZE = 16;
@@ -23,7 +24,7 @@ export interface FeedEvent extends Item {
   readonly topic: string;
   /** The data, unless it was too large for the history. */
   readonly data: Uint8Array | undefined;
-  /** The data, decoded as UTF-8. */
+  /** The data as text. Reading it throws a ConfigError if that is not UTF-8. */
   readonly text: string | undefined;
 }
 
@@ -93,7 +94,8 @@ function placeOf({ next, micros }: RawEntry) {
 
 export function toEvent(entry: RawEntry): FeedEvent {
   const { topic, value } = entry;
-  return { type: "event", ...placeOf(entry), topic, data: value, text: value && toText(value) };
+  const event: FeedEvent = { type: "event", ...placeOf(entry), topic, data: value, text: value && toText(value) };
+  return guardText(event, "text", "data");
 }
 
 export function toLogEntry(entry: RawEntry): LogEntry {

@@ -1,22 +1,23 @@
-// The commands and the results of the kv application, and the convention for an application's errors.
+// The commands and the results of the kv application, and the errors for an application's refusals.
 
 import { concat, equal, fromBase64, printable, toBase64, toBytes, toText, u8 } from "./encoding.js";
 import { ApplicationError, ConfigError, explainRepeat } from "./errors.js";
-import { BATCH_FULL, ERROR, LACKS_FIELD, LACKS_JSON, LIST_NEEDS_JSON } from "./phrases.js";
+import { ERROR, LACKS_FIELD, LACKS_JSON, LIST_NEEDS_JSON, UNMET } from "./phrases.js";
+import { NEEDS_KV } from "./reads.js";
+import { isRefused, MAX_KEY, mayBeStore, SPACE } from "./refusal.js";
 import type { Answer, Receipt } from "./results.js";
 
-const MAX_KEY = 1024;
 /** This is ErrMalformed in internal/etcd/op. */
 const ETCD_MALFORMED = 65;
 const ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd";
-const SPACE = 0x20;
 const SEPARATOR = u8(SPACE);
 /** As in Python, a byte of a key that is not UTF-8 appears in text as this surrogate plus the byte. */
 const ESCAPE = 0xdc00;
 const OLD_RULES = "the cluster's rules are too old for this operation: raise its rules_version (see docs/upgrade.md)";
 
-export type Read = (op: Uint8Array, check: boolean) => Promise<Answer>;
-export type Submit = (op: Uint8Array, check: boolean) => Promise<Receipt>;
+// These send an operation of the store, and return its outcome even if that is a refusal, for the caller to interpret.
+export type Read = (op: Uint8Array) => Promise<Answer>;
+export type Submit = (op: Uint8Array) => Promise<Receipt>;
 
 /** A key or a value in the JSON form of docs/kv.md. */
 export type Data = string | { base64: string };
@@ -37,33 +38,53 @@ export function checkOperation(application: string | undefined, op: Uint8Array):
   if (application === "etcd" && (op[0] ?? 0) >= SPACE) throw new ConfigError(ETCD_IGNORES);
 }
 
+/** Refuses a call of the store if the application is another, which would take its text for something else. */
+export function checkStore(application: string | undefined): void {
+  if (mayBeStore(application)) return;
+  const calls = application === "etcd" ? "a client for etcd" : "submit and read";
+  throw new ConfigError(`${NEEDS_KV}, but the state_machine of this one is ${application}: use ${calls}`);
+}
+
 /** Throws an error if the application has ignored an operation or, with `check`, if it has refused it. */
 export function checkResult(application: string | undefined, outcome: Receipt | Answer, check: boolean): void {
-  if (application === "etcd") checkEtcdResult(outcome, check);
-  else if (check) checkTextResult(application, outcome);
+  if (application === "etcd") return checkEtcdResult(outcome, check);
+
+  const result = remainsOf(outcome);
+  if (check && isRefused(application, outcome.op ?? new Uint8Array(), result)) {
+    throw refusal(describeRefusal(application, result), outcome);
+  }
+}
+
+function beginningOf(outcome: Receipt | Answer): Uint8Array {
+  return ("beginning" in outcome ? outcome.beginning : undefined) ?? new Uint8Array();
+}
+
+/** Returns a result, or what is left of it. */
+function remainsOf(outcome: Receipt | Answer): string {
+  return outcome.text ?? toText(beginningOf(outcome));
 }
 
 function checkEtcdResult(outcome: Receipt | Answer, check: boolean): void {
   // A result begins with one byte each for the version, the kind of operation and the error.
-  const code = outcome.result?.[2];
+  const code = (outcome.result ?? beginningOf(outcome))[2];
   if (code === ETCD_MALFORMED) throw new ApplicationError(ETCD_IGNORES, outcome);
   if (code && check) {
     throw refusal(`the application etcd has refused the operation with its error ${code}`, outcome);
   }
 }
 
-/** Applies the same rule as `pbft submit`. */
-function checkTextResult(application: string | undefined, outcome: Receipt | Answer): void {
-  if (!outcome.text?.startsWith(ERROR)) return;
-  // The result of a get is a stored value, which may itself begin with ERROR. In a program, it is an error.
-  const isGet = application !== "program" && /^get [^ ]+$/.test(toText(outcome.op ?? new Uint8Array()));
-  if (isGet && !outcome.text.startsWith(BATCH_FULL)) return;
+function describeRefusal(application: string | undefined, result: string): string {
+  const status = UNMET.exec(result)?.[1]; // The rest may be a stored value, which does not belong in a log.
+  if (status) return `nothing has changed, because a condition, a min or a cas does not hold: ${status}`;
 
-  let problem = `the application has refused the operation: ${printable(outcome.text)}`;
-  if (application === "kv" && LACKS_FIELD.test(outcome.text)) {
-    problem += `; unless that field is a mistake, ${OLD_RULES}`;
-  }
-  throw refusal(problem, outcome);
+  const problem = `the application has refused the operation: ${printable(result)}`;
+  const lacksField = application === "kv" && LACKS_FIELD.test(result);
+  return lacksField ? `${problem}; unless that field is a mistake, ${OLD_RULES}` : problem;
+}
+
+/** Throws an error for a refusal other than an unmet condition, which the calls of the store report themselves. */
+function checkError(outcome: Receipt | Answer): void {
+  checkResult("kv", outcome, remainsOf(outcome).startsWith(ERROR));
 }
 
 function refusal(problem: string, outcome: Receipt | Answer): ApplicationError {
@@ -76,7 +97,7 @@ function checkUnicode(data: string | Uint8Array): void {
   }
 }
 
-function encodeKey(key: string | Uint8Array): Uint8Array {
+export function encodeKey(key: string | Uint8Array): Uint8Array {
   if (typeof key !== "string") return toBytes(key);
   if (!/\p{Surrogate}/u.test(key)) return toBytes(key);
 
@@ -126,13 +147,14 @@ function textCommand(op: string, ...words: (string | Uint8Array)[]): Uint8Array 
 
 /** Returns the first word of a result, which must be one of those expected. */
 function firstWord(outcome: Receipt | Answer, ...expected: string[]): string {
+  checkError(outcome);
   const [word = ""] = (outcome.text ?? "").split(" ", 1);
   if (expected.includes(word)) return word;
   throw notKv(outcome);
 }
 
 function notKv(outcome: Receipt | Answer): ApplicationError {
-  const shown = printable(outcome.text ?? "");
+  const shown = printable(remainsOf(outcome));
   return new ApplicationError(`this call needs the kv application, but the result was "${shown}"`, outcome);
 }
 
@@ -166,26 +188,15 @@ function checkJsonForm(outcome: Receipt | Answer): void {
   throw refusal(OLD_RULES, outcome);
 }
 
-/** Submits an operation in the JSON form. */
-export async function submitJson(submit: Submit, op: Uint8Array): Promise<Receipt> {
-  try {
-    return await submit(op, true);
-  } catch (error) {
-    if (error instanceof ApplicationError) checkJsonForm(error.outcome);
-    throw error;
-  }
-}
-
 /**
- * Returns the result of an operation in the JSON form, or throws an error if it was refused. If only the beginning of
- * the result is left, so is only its status.
+ * Returns the result of an operation in the JSON form, or throws an error if it begins with ERROR. If only the
+ * beginning of the result is left, so is only its status.
  */
 export function jsonResult(outcome: Receipt | Answer): JsonResult {
   checkJsonForm(outcome);
-  checkTextResult("kv", outcome);
+  checkError(outcome);
 
-  const beginning = "beginning" in outcome ? outcome.beginning : undefined;
-  const status = beginning && /^{"status":"(OK|NOT_FOUND|MISMATCH)"/.exec(toText(beginning))?.[1];
+  const status = /^{"status":"(OK|NOT_FOUND|MISMATCH)"/.exec(toText(beginningOf(outcome)))?.[1];
   if (status) return { status };
 
   let result;
@@ -200,14 +211,14 @@ export function jsonResult(outcome: Receipt | Answer): JsonResult {
 
 export async function getValue(read: Read, key: Uint8Array): Promise<Uint8Array | undefined> {
   if (needsJson(key)) {
-    const { value } = jsonResult(await read(jsonCommand("get", { key }), false));
+    const { value } = jsonResult(await read(jsonCommand("get", { key })));
     return value === undefined ? undefined : decodeData(value);
   }
 
-  const { result, text } = await read(textCommand("get", key), false);
+  const { result, text } = await read(textCommand("get", key));
   if (text !== "NOT_FOUND" && !text.startsWith(ERROR)) return result;
   // That text may be the stored value. This command changes nothing, and its result is never ambiguous.
-  const answer = await read(textCommand("cas", key, "NOT_FOUND", "NOT_FOUND"), true);
+  const answer = await read(textCommand("cas", key, "NOT_FOUND", "NOT_FOUND"));
   const word = firstWord(answer, "MISMATCH", "OK", "NOT_FOUND");
   if (word === "MISMATCH") return answer.result.slice(word.length + 1);
   return word === "OK" ? toBytes("NOT_FOUND") : undefined;
@@ -217,20 +228,20 @@ export async function putValue(submit: Submit, name: string | Uint8Array, data: 
   const key = checkedKey(name);
   const value = checkedValue(data);
   if (needsJson(key)) {
-    const receipt = await submitJson(submit, jsonCommand("put", { key, value }));
+    const receipt = await submit(jsonCommand("put", { key, value }));
     jsonResult(receipt);
     return receipt;
   }
 
-  const receipt = await submit(textCommand("put", key, value), true);
+  const receipt = await submit(textCommand("put", key, value));
   firstWord(receipt, "OK");
   return receipt;
 }
 
 export async function deleteKey(submit: Submit, name: string | Uint8Array): Promise<boolean> {
   const key = checkedKey(name);
-  if (needsJson(key)) return jsonResult(await submitJson(submit, jsonCommand("delete", { key }))).status === "OK";
-  return firstWord(await submit(textCommand("delete", key), true), "OK", "NOT_FOUND") === "OK";
+  if (needsJson(key)) return jsonResult(await submit(jsonCommand("delete", { key }))).status === "OK";
+  return firstWord(await submit(textCommand("delete", key)), "OK", "NOT_FOUND") === "OK";
 }
 
 export async function swapValue(
@@ -240,29 +251,18 @@ export async function swapValue(
   value: string | Uint8Array,
 ): Promise<boolean> {
   const fields = { key: checkedKey(key), old: old === null ? null : checkedValue(old), new: checkedValue(value) };
-  return jsonResult(await submitJson(submit, jsonCommand("cas", fields))).status === "OK";
-}
-
-export async function listKeys(read: Read, prefix: string | Uint8Array): Promise<string[]> {
-  const start = checkedKey(prefix, 0);
-  const keys: string[] = [];
-  for (;;) {
-    const page = await keysAfter(read, start, encodeKey(keys.at(-1) ?? ""));
-    keys.push(...page.keys);
-    if (!page.more) return keys;
-  }
+  return jsonResult(await submit(jsonCommand("cas", fields))).status === "OK";
 }
 
 /** Returns a page of keys, and whether more follow. */
-async function keysAfter(read: Read, prefix: Uint8Array, after: Uint8Array) {
+export async function keysAfter(read: Read, prefix: Uint8Array, after: Uint8Array) {
   if (!needsJson(prefix) && !needsJson(after)) {
-    const page = await read(textCommand("list", prefix, after), false);
+    const page = await read(textCommand("list", prefix, after));
     if (!page.text.startsWith(LIST_NEEDS_JSON)) {
-      checkTextResult("kv", page);
       return { keys: decodeKeys(page.result).split(" ").slice(1), more: firstWord(page, "OK", "MORE") === "MORE" };
     }
   }
 
-  const { keys = [], more } = jsonResult(await read(jsonCommand("list", { prefix, after }), false));
+  const { keys = [], more } = jsonResult(await read(jsonCommand("list", { prefix, after })));
   return { keys: keys.map((key) => decodeKeys(decodeData(key))), more };
 }

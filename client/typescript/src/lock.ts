@@ -135,8 +135,8 @@ class Terms {
 
   /** Reads the token of the current holder. */
   async holder(signal: AbortSignal, timeout: number): Promise<string | undefined> {
-    const { values } = await this.store.atomic([{ op: "get", key: this.key }], { signal, timeout });
-    return values?.[0];
+    const { valueBytes } = await this.store.atomic([{ op: "get", key: this.key }], { signal, timeout });
+    return valueBytes?.[0] && toText(valueBytes[0]); // Another program's token need not be UTF-8.
   }
 
   /** Creates the key and returns the fencing number unless that is no longer kept, or throws a ConditionError. */
@@ -177,6 +177,10 @@ class Terms {
     try {
       return await this.store.atomic(steps, options, place);
     } catch (error) {
+      // The condition makes it safe to try again without an idempotency key.
+      if (error instanceof UnknownOutcomeError) {
+        throw new UnknownOutcomeError(error.request, error.cause, error.executed);
+      }
       if (!(error instanceof ApplicationError)) throw error;
       const [, step, problem] = REFUSED_STEP.exec(error.outcome.text ?? "") ?? [];
       if (problem === undefined) throw error;

@@ -5,12 +5,14 @@
 // exact.
 
 import { Subject } from "./answer.js";
-import { concat, fromHex, printable, Reader, sized, toBytes, toHex, toText } from "./encoding.js";
+import { concat, fromHex, printable, Reader, sized, toHex, toText } from "./encoding.js";
 import { check, ConfigError } from "./errors.js";
 import { type Page, PageState, type Position, type RawEntry, resume, STAMP_SIZE } from "./feed.js";
 import { MAX_PREFIX, type Pager } from "./follow.js";
+import { decodeKeys, encodeKey } from "./kv.js";
 import { platform } from "./platform.js";
 import { pause } from "./signal.js";
+import { guardText } from "./text.js";
 
 /** A page of entries that is not the last is normally much larger than this. */
 const SHORT_PAGE = 128 << 10;
@@ -27,7 +29,7 @@ export interface Reset {
   readonly reason: "new" | "other_cluster" | "other_prefix" | "other_history" | "trimmed";
 }
 
-/** A key has this value. `key` and `value` are decoded as UTF-8, so use the bytes if they may be anything else. */
+/** A key has this value. Reading `value` throws a ConfigError if it is not UTF-8. */
 export interface Put {
   readonly type: "put";
   readonly key: string;
@@ -66,11 +68,12 @@ function requireHistory(state: number): void {
 }
 
 function toPut(keyBytes: Uint8Array, valueBytes: Uint8Array): Put {
-  return { type: "put", key: toText(keyBytes), keyBytes, value: toText(valueBytes), valueBytes };
+  const put: Put = { type: "put", key: decodeKeys(keyBytes), keyBytes, value: toText(valueBytes), valueBytes };
+  return guardText(put, "value", "valueBytes");
 }
 
 function toChange({ topic, request: { op }, value }: RawEntry): Put | Delete {
-  if (topic === "delete") return { type: "delete", key: toText(op), keyBytes: op };
+  if (topic === "delete") return { type: "delete", key: decodeKeys(op), keyBytes: op };
   check(topic === "put" && value, "a change is neither a put nor a delete");
   return toPut(op, value);
 }
@@ -97,7 +100,7 @@ export async function* mirror(
   prefix: string | Uint8Array,
   mark: string,
 ): AsyncGenerator<MirrorItem[], never> {
-  const bytes = toBytes(prefix);
+  const bytes = encodeKey(prefix);
   if (bytes.length > MAX_PREFIX) {
     throw new ConfigError(`a prefix may have at most ${MAX_PREFIX} bytes, got ${bytes.length}`);
   }

@@ -9,6 +9,7 @@ import { type Key, OPERATION } from "./key.js";
 import { fullestReceipt } from "./outcome.js";
 import { ERROR } from "./phrases.js";
 import { platform } from "./platform.js";
+import { isRefused } from "./refusal.js";
 import { keyDigest } from "./request.js";
 import type { Answer, Receipt } from "./results.js";
 import type { Signal } from "./signal.js";
@@ -89,15 +90,15 @@ export async function firstReceipt(cluster: Cluster, answer: Answer, op: Uint8Ar
 
   if (receipt.result) return { ...receipt, repeated: true };
 
-  const result = onlyDigest ? abridged(beginning) : kept;
+  const result = onlyDigest ? abridged(cluster.config.stateMachine, op, beginning) : kept;
   const repeat = { ...receipt, result, text: result && toText(result), repeated: true };
   return onlyDigest && beginning.length > 0 ? { ...repeat, beginning } : repeat;
 }
 
 /** Returns what stands in for a result. Callers look for an error there, but could mistake any other part for data. */
-function abridged(beginning: Uint8Array): Uint8Array | undefined {
+function abridged(application: string | undefined, op: Uint8Array, beginning: Uint8Array): Uint8Array | undefined {
   const text = toText(beginning).replace(/\ufffd$/, ""); // The last character may have been cut in two.
-  return text.startsWith(ERROR.trimEnd()) ? toBytes(text + REST_IS_GONE) : undefined;
+  return text.startsWith(ERROR) && isRefused(application, op, text) ? toBytes(text + REST_IS_GONE) : undefined;
 }
 
 /** Reads a number that has seven bits in each byte, beginning with the lowest. */

@@ -37,7 +37,7 @@ export interface CallOptions {
   timeout?: number | undefined;
   /** Ends the call as a timeout would. */
   signal?: AbortSignal | undefined;
-  /** Makes `submit`, `send` and `read` throw an ApplicationError if the result begins with ERROR. */
+  /** If this is false, `submit`, `send` and `read` return a refusal instead of throwing an ApplicationError. */
   check?: boolean | undefined;
   /**
    * Names the write of `submit`, `put`, `delete`, `cas`, `add` or `atomic`. Calls with the same key, from any process

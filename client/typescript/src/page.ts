@@ -4,13 +4,14 @@ import { quoted, toBytes, toText } from "./encoding.js";
 import { ConfigError } from "./errors.js";
 import { checkedKey, decodeData, decodeKeys, encodeData, jsonResult, type Read } from "./kv.js";
 import type { PageOptions } from "./options.js";
+import { guardText } from "./text.js";
 
 const MAX_LISTED = 1000;
 
 /** The result of `Client.page`. */
 export interface Page {
   keys: string[];
-  /** The value of each key as text, if they were asked for. Otherwise the list is empty. */
+  /** Each key's value as text, if they were asked for. Reading this throws a ConfigError if one is not UTF-8. */
   values: string[];
   /** The bytes of those values. */
   valueBytes: Uint8Array[];
@@ -28,8 +29,9 @@ export async function readPage(read: Read, name: string | Uint8Array, options: P
 
   // By the order of the fields, checkJsonForm tells a list with values from the first form of a list.
   const op = options.values ? { after, limit, op: "list", prefix, values: true } : { op: "list", prefix, after, limit };
-  const { keys = [], values = [], more = false } = jsonResult(await read(toBytes(JSON.stringify(op)), false));
+  const { keys = [], values = [], more = false } = jsonResult(await read(toBytes(JSON.stringify(op))));
 
   const valueBytes = values.map((value) => decodeData(value ?? ""));
-  return { keys: keys.map((key) => decodeKeys(decodeData(key))), values: valueBytes.map(toText), valueBytes, more };
+  const names = keys.map((key) => decodeKeys(decodeData(key)));
+  return guardText({ keys: names, values: valueBytes.map(toText), valueBytes, more }, "values", "valueBytes");
 }

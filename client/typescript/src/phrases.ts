@@ -3,7 +3,7 @@
 // Results are replicated, so their words are frozen with each version of the rules. They must never change here either.
 
 /** By convention, this begins the result of an operation that the application has refused. */
-export const ERROR = "ERROR ";
+export const ERROR = "ERROR";
 
 // The replicas give these results to a request that is ordered as a read (docs/encoding.md).
 export const READ_MARK = "ERROR pbft read: ";
@@ -11,9 +11,12 @@ export const READ_WRITES = `${READ_MARK}the operation would write`;
 export const READ_AGAIN = `${READ_MARK}the batch is full`;
 export const READ_UNSUPPORTED = `${READ_MARK}the application does not tell reads from writes`;
 
+/** The application has panicked. */
+export const FAILED_READ = "ERROR the application failed to answer this read";
+
 // The application kv gives these results.
-export const BATCH_FULL = "ERROR the values of this batch have ";
-export const KV_AGAIN = `${BATCH_FULL}16777216 bytes already: ask again, under a new number`;
+export const UNMET = /^(?:{"status":")?(MISMATCH|NOT_FOUND|BELOW_MIN)/;
+export const KV_AGAIN = "ERROR the values of this batch have 16777216 bytes already: ask again, under a new number";
 export const LIST_NEEDS_JSON = "ERROR a key in this list contains a space";
 export const REFUSED_STEP = /^ERROR steps\[(\d+)]: (.*)/s;
 /** Rules that precede the JSON form take it for a malformed text command. */

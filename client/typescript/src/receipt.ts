@@ -7,6 +7,7 @@ import type { Message } from "./message.js";
 import { withChain } from "./proof.js";
 import type { Receipt } from "./results.js";
 import { isAnswer, parseSaved } from "./saved.js";
+import { guardResult } from "./text.js";
 
 const KINDS = ["UNSPECIFIED", "OPERATION", "READ", "CONFIG", "REJOIN"].map((name) => `REQUEST_KIND_${name}`);
 const STATUS_OK = 1;
@@ -15,7 +16,7 @@ const STATUS_OK = 1;
 export async function verifyReceipt(config: Config, json: string | Uint8Array): Promise<Receipt> {
   const document = parseSaved(json);
   check(!isAnswer(document), "this is an answer: use verifyAnswer");
-  return checkSavedReceipt(config, document);
+  return guardResult(checkSavedReceipt(config, document));
 }
 
 /** Follows the chain of a parsed receipt, and checks it. */

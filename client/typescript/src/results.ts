@@ -20,9 +20,9 @@ export interface Receipt {
   /** 1 for an operation of the application, 2 for a read that was ordered, and 3 for an administrator's request. */
   readonly kind: number;
   readonly op: Uint8Array;
-  /** The result, unless it is gone. The application may then have refused the operation; see `beginning`. */
+  /** The result, unless it is gone. See `beginning`. */
   readonly result: Uint8Array | undefined;
-  /** The result, decoded as UTF-8. */
+  /** The result as text. Reading it throws a ConfigError if that is not UTF-8. */
   readonly text: string | undefined;
   /** The batch that executed the request. */
   readonly batch: number;
@@ -36,8 +36,8 @@ export interface Receipt {
    */
   readonly repeated?: boolean;
   /**
-   * The first 40 bytes of a result that is gone, if its idempotency key has kept them. If they begin with ERROR, so
-   * does `result`, which then ends with a remark that the rest is gone.
+   * The first 40 bytes of a result that is gone, if its idempotency key has kept them. If they are those of an ERROR,
+   * `result` has them too, followed by a remark that the rest is gone.
    */
   readonly beginning?: Uint8Array;
 }
@@ -45,7 +45,7 @@ export interface Receipt {
 /** The verified result of a read. It reflects every write that was answered before the read began. */
 export interface Answer {
   readonly result: Uint8Array;
-  /** The result, decoded as UTF-8. */
+  /** The result as text. Reading it throws a ConfigError if that is not UTF-8. */
   readonly text: string;
   /** A batch that a correct signer had executed. */
   readonly batch: number;

@@ -48,6 +48,11 @@ class Job {
   ) {
     this.alone = !!order.renewal || !order.mayGroup;
   }
+
+  /** Whether the replicas would recognise a repeat of the call, although it gets another number. */
+  get repeatable(): boolean {
+    return this.order.idempotencyKey !== undefined;
+  }
 }
 
 /** All places where a write may wait for others. The renewals of locks have a set of their own. */
@@ -232,7 +237,7 @@ export class Writer {
   async #inGroup(write: Write, job: Job, signal: Signal): Promise<Receipt | undefined> {
     const receipt = await this.#groups.submit(write, signal).catch(async (cause: unknown) => {
       if (!write.id) throw cause;
-      throw new UnknownOutcomeError(await this.#signAlone(write.id, write.op), cause);
+      throw new UnknownOutcomeError(await this.#signAlone(write.id, write.op), cause, false, job.repeatable);
     });
     if (receipt) {
       this.#informants.useful();
@@ -252,7 +257,7 @@ export class Writer {
       return await signRequest(this.key, this.cluster.members.cluster, id, op);
     } catch (cause) {
       // Any other error would tell the caller that the write has not been executed.
-      throw new UnknownOutcomeError({ ...id, op: toBase64(op), signature: "" }, cause);
+      throw new UnknownOutcomeError({ ...id, op: toBase64(op), signature: "" }, cause, false, !!id.idempotency_key);
     }
   }
 
@@ -287,7 +292,7 @@ export class Writer {
         recalled = await this.#recall(delivery.request, signal);
       }
       // Errors are not signed, so they prove nothing.
-      if (!recalled) throw new UnknownOutcomeError(delivery.request, cause, delivery.executed);
+      if (!recalled) throw new UnknownOutcomeError(delivery.request, cause, delivery.executed, job?.repeatable);
       return this.#checked(delivery.request, recalled, order);
     }
 

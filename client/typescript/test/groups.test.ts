@@ -89,7 +89,7 @@ await test("a write that goes alone has no proof either", async (t) => {
 await test("a refusal by the application fails a grouped write", async (t) => {
   const { fake, client, singles } = setUp(t);
   fake.respond = (call) => groupExecuted(groupIn(call), { fixed: "ERROR no" });
-  await assert.rejects(client.submit("a", { check: true }), { name: "ApplicationError" });
+  await assert.rejects(client.submit("a"), { name: "ApplicationError" });
   assert.deepEqual(singles, []);
 });
 

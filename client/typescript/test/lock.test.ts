@@ -45,7 +45,7 @@ class FakeStore implements Store {
   async atomic([step, add]: Step[], { conditions: [condition] = [] }: AtomicOptions): Promise<AtomicResult> {
     if (!condition) {
       this.reads++;
-      return { values: [this.holder] } as AtomicResult;
+      return { valueBytes: [this.holder && new TextEncoder().encode(this.holder)] } as AtomicResult;
     }
 
     this.writes++;
@@ -98,7 +98,7 @@ class FakeStore implements Store {
     this.answer = () => {
       this.answer = () => undefined;
       then();
-      throw new UnknownOutcomeError({} as never, new Error("no answer"));
+      throw new UnknownOutcomeError({} as never, new Error("no answer"), false, false);
     };
   }
 }

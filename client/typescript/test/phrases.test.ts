@@ -18,12 +18,13 @@ const searches = (line: string) => SEARCHES.some((pattern) => pattern.test(line)
 
 await test("the phrases are those that released replicas send", () => {
   const expected = {
-    ERROR: "ERROR ",
+    ERROR: "ERROR",
     READ_MARK: "ERROR pbft read: ",
     READ_WRITES: "ERROR pbft read: the operation would write",
     READ_AGAIN: "ERROR pbft read: the batch is full",
     READ_UNSUPPORTED: "ERROR pbft read: the application does not tell reads from writes",
-    BATCH_FULL: "ERROR the values of this batch have ",
+    FAILED_READ: "ERROR the application failed to answer this read",
+    UNMET: /^(?:{"status":")?(MISMATCH|NOT_FOUND|BELOW_MIN)/,
     KV_AGAIN: "ERROR the values of this batch have 16777216 bytes already: ask again, under a new number",
     LIST_NEEDS_JSON: "ERROR a key in this list contains a space",
     REFUSED_STEP: /^ERROR steps\[(\d+)]: (.*)/s,

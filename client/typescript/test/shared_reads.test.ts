@@ -198,7 +198,7 @@ await test("a question ends when no caller is left, or the client is closed", as
 
 await test("older rules and other applications get the text form", async (t) => {
   const fake = store(t);
-  for (const file of [{ rulesVersion: 7 }, { stateMachine: "program" }]) {
+  for (const file of [{ rulesVersion: 7 }, { stateMachine: "ledger" }]) {
     const client = fake.client({}, file);
     assert.deepEqual(await Promise.all([client.get("a"), client.get("b")]), ["a", "b"]);
   }

@@ -1,7 +1,9 @@
 """The calls behind both public clients, which document them. They run on the loop of one process."""
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from weakref import WeakValueDictionary
 
 from ._answer import Question, Subject
@@ -9,11 +11,12 @@ from ._atomic import AtomicResult, Condition, Step, add_command, add_result, ato
 from ._cluster import Cluster
 from ._encoding import to_bytes
 from ._errors import ApplicationError, ConfigError, RefusedError, UnavailableError, UnknownOutcomeError
+from ._follow import Pager
 from ._gate import MAX_IN_FLIGHT, Gate
 from ._key import OPERATION, READ
 from ._kv import (
-    check_json_form,
     check_result,
+    check_store,
     decode_data,
     decode_key,
     encode_key,
@@ -23,6 +26,7 @@ from ._kv import (
     split_result,
 )
 from ._line import Line
+from ._listing import list_keys
 from ._outcome import fullest_receipt, is_lost_number
 from ._page import Page, page_command, page_result
 from ._phrases import ERROR, KV_AGAIN, LIST_NEEDS_JSON, READ_AGAIN, READ_UNSUPPORTED, READ_WRITES
@@ -128,7 +132,7 @@ class Calls:
         if answer.result != b"NOT_FOUND" and not answer.result.startswith(ERROR):
             return answer.result
         # That text may be the stored value. This command changes nothing, and its result is never ambiguous.
-        answer = await self.read(b"cas %s NOT_FOUND NOT_FOUND" % key, True, deadline)
+        answer = await self._read_store(b"cas %s NOT_FOUND NOT_FOUND" % key, deadline)
         word, value = split_result(answer, b"MISMATCH", b"OK", b"NOT_FOUND")
         return {b"MISMATCH": value, b"OK": b"NOT_FOUND"}.get(word)
 
@@ -182,11 +186,8 @@ class Calls:
 
     async def keys(self, prefix: str | bytes, deadline: float) -> list[str]:
         prefix = encode_key(prefix, least=0)
-        keys: list[bytes] = []
-        more = True
-        while more:
-            page, more = await self._keys_after(prefix, keys[-1] if keys else b"", deadline)
-            keys += page
+        pager = Pager(lambda: self.cluster, math.inf, deadline)
+        keys = await list_keys(pager, prefix, partial(self._keys_after, prefix, deadline=deadline), deadline)
         return [decode_key(key) for key in keys]
 
     async def page(self, prefix: str | bytes, after: str | bytes, limit: int, values: bool, deadline: float) -> Page:
@@ -194,6 +195,7 @@ class Calls:
 
     async def _read_store(self, op: bytes, deadline: float) -> Answer:
         """Send a read of kv. Only another application takes it for a write, so submitting it would not help."""
+        check_store(self.cluster.config.state_machine)
         return await self.read(op, False, deadline, NEEDS_KV)
 
     async def _keys_after(self, prefix: bytes, after: bytes, deadline: float) -> tuple[list[bytes], bool]:
@@ -201,7 +203,6 @@ class Calls:
         if not needs_json(prefix + after):
             answer = await self._read_store(b"list %s %s" % (prefix, after), deadline)
             if not answer.result.startswith(LIST_NEEDS_JSON):
-                check_result("kv", answer, True)
                 word, page = split_result(answer, b"OK", b"MORE")
                 return page.split(b" ") if page else [], word == b"MORE"
 
@@ -209,13 +210,13 @@ class Calls:
         return [decode_data(key) for key in result["keys"]], result["more"]
 
     async def _write(self, op: bytes, once: str | None, deadline: float, place: Place = Place.IN_TURN) -> Receipt:
-        """Submit an operation of kv."""
+        """Submit an operation of kv, and return its receipt even if that is a refusal, for the caller to interpret."""
+        check_store(self.cluster.config.state_machine)
         try:
-            return await self.submit(op, None, True, once, deadline, place)
+            return await self.submit(op, None, True, once, deadline, place)  # The check also notices a lost result.
         except ApplicationError as error:
-            if op.startswith(b"{"):
-                check_json_form(error.outcome)
-            raise
+            assert isinstance(error.outcome, Receipt)
+            return error.outcome
 
     async def _succeeds(self, op: bytes, once: str | None, deadline: float) -> bool:
         """Submit an operation in the JSON form, and report whether its status is OK."""

@@ -135,6 +135,8 @@ class _Base:
 class Client(_Base):
     """A client that believes only what enough replicas have signed. Threads and forked processes may share it.
 
+    The calls of the kv application raise a ConfigError if the cluster runs the application log, etcd or program.
+
     Args:
         config: The replicas to trust at first, or the path of pbft.yaml.
         key: The client's key, or the path of its file. Without one, the client cannot submit, and reads with the
@@ -165,7 +167,7 @@ class Client(_Base):
         self,
         op: str | bytes,
         *,
-        check: bool = False,
+        check: bool = True,
         number: int | None = None,
         idempotency_key: str | None = None,
         timeout: float | None = None,
@@ -176,10 +178,11 @@ class Client(_Base):
         first receipt. After a crash or a retryable error, simply repeat such a call. The writes of the kv application
         take a key too.
 
-        For each client id, either choose all numbers yourself or none.
+        For each client id, either choose all numbers yourself or none. With `check=False`, a refusal is returned like
+        any other result.
 
         Raises:
-            ApplicationError: The application has ignored it, or `check` is set and the result begins with ERROR.
+            ApplicationError: The result begins with ERROR, or a condition, a min or a cas of the store does not hold.
             UnknownOutcomeError: It may have been executed. After any other PbftError, this call has not executed it.
         """
         return block(self._calls.submit(to_bytes(op), number, check, idempotency_key, self._deadline(timeout)))
@@ -189,7 +192,7 @@ class Client(_Base):
         return block(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
 
     def send(
-        self, request: SignedRequest, *, check: bool = False, sign_again: bool = False, timeout: float | None = None
+        self, request: SignedRequest, *, check: bool = True, sign_again: bool = False, timeout: float | None = None
     ) -> Receipt:
         """Send a signed request, which may have been sent before, and return its receipt.
 
@@ -201,10 +204,11 @@ class Client(_Base):
         writer = self._calls.writer(client_of(request))
         return block(writer.send(request, check, self._deadline(timeout), sign_again=sign_again))
 
-    def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
+    def read(self, op: str | bytes, *, check: bool = True, timeout: float | None = None) -> Answer:
         """Return the current result of a read-only operation.
 
-        Raise a RefusedError with the code FAILED_PRECONDITION if the operation would write.
+        Raise a RefusedError with the code FAILED_PRECONDITION if the operation would write, and an ApplicationError as
+        `submit` does.
         """
         return block(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
 
@@ -287,7 +291,11 @@ class Client(_Base):
         return block(self._calls.atomic(steps, conditions, idempotency_key, self._deadline(timeout)))
 
     def list(self, prefix: str | bytes = "", *, timeout: float | None = None) -> list[str]:
-        """Return the keys of the kv application that have a prefix, in order. Each 1,000 keys are a separate read."""
+        """Return the keys of the kv application that have a prefix, in order, as they were at one moment.
+
+        Raises:
+            UnavailableError: They need several pages, the cluster keeps changing, and this client cannot mirror kv.
+        """
         return block(self._calls.keys(prefix, self._deadline(timeout)))
 
     def page(
@@ -395,7 +403,7 @@ class AsyncClient(_Base):
         self,
         op: str | bytes,
         *,
-        check: bool = False,
+        check: bool = True,
         number: int | None = None,
         idempotency_key: str | None = None,
         timeout: float | None = None,
@@ -408,13 +416,13 @@ class AsyncClient(_Base):
         return await schedule(self._calls.writer(self.client_id).sign(to_bytes(op), number, self._deadline(timeout)))
 
     async def send(
-        self, request: SignedRequest, *, check: bool = False, sign_again: bool = False, timeout: float | None = None
+        self, request: SignedRequest, *, check: bool = True, sign_again: bool = False, timeout: float | None = None
     ) -> Receipt:
         """See `Client.send`."""
         writer = self._calls.writer(client_of(request))
         return await schedule(writer.send(request, check, self._deadline(timeout), sign_again=sign_again))
 
-    async def read(self, op: str | bytes, *, check: bool = False, timeout: float | None = None) -> Answer:
+    async def read(self, op: str | bytes, *, check: bool = True, timeout: float | None = None) -> Answer:
         """See `Client.read`."""
         return await schedule(self._calls.read(to_bytes(op), check, self._deadline(timeout)))
 

@@ -3,12 +3,14 @@
 from ._results import Answer, Receipt, SignedRequest
 
 _REPLAYED = "this error is repeated from the first call with this idempotency key; to try again, use a new key"
+_DO_NOT_REPEAT = ", and another call could execute the write twice, so pass this error's request to send instead"
 
 
 class PbftError(Exception):
     """The base class of this package's exceptions. They can be pickled, together with their causes.
 
-    The attribute `retryable` says whether trying again may help, without anybody changing anything.
+    The attribute `retryable` says whether the same call is safe to repeat, and may then succeed without anybody
+    changing anything.
     """
 
     retryable = False
@@ -107,22 +109,25 @@ class OtherHistoryError(PbftError):
 class UnknownOutcomeError(PbftError):
     """A request may or may not have been executed. It is safe to pass `request` to `Client.send` again.
 
-    If `retryable` is false, as it is when a quorum has refused the request, fix the cause first. If `executed` is
-    true, the replicas have proven that it was executed, and only its result is unknown.
+    It is not `retryable` for a write with neither an idempotency key nor a chosen number, because the same call would
+    make a second request. Nor is it if a quorum has refused the request, in which case you must fix the cause first.
+    If `executed` is true, the replicas have proven that it was executed, and only its result is unknown.
     """
 
     executed = False
 
-    def __init__(self, request: SignedRequest, cause: Exception, *, executed: bool = False) -> None:
+    def __init__(
+        self, request: SignedRequest, cause: BaseException, *, executed: bool = False, repeatable: bool = True
+    ) -> None:
         name = f"request {request['number']} of {request['client']}"
         if executed:
             super().__init__(f"{name} was executed, so do not repeat it, but its result is not available: {cause}")
         else:
-            super().__init__(f"the outcome of {name} is unknown: {cause}")
+            super().__init__(f"the outcome of {name} is unknown{'' if repeatable else _DO_NOT_REPEAT}: {cause}")
 
         self.request = request
         self.executed = executed
-        self.retryable = not isinstance(cause, PbftError) or cause.retryable
+        self.retryable = repeatable and (not isinstance(cause, PbftError) or cause.retryable)
 
 
 def explain_repeat(problem: str, outcome: Receipt | Answer) -> str:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from ._encoding import Reader, u64
 from ._errors import check
+from ._results import as_text
 
 STAMP_SIZE = 16
 _ERA_SIZE = 8
@@ -40,8 +41,8 @@ class Event(_Item):
 
     @property
     def text(self) -> str | None:
-        """The data, decoded as UTF-8."""
-        return None if self.data is None else self.data.decode(errors="replace")
+        """The data as text. It raises a UnicodeDecodeError if that is not UTF-8."""
+        return None if self.data is None else as_text(self.data, "data")
 
 
 @dataclass(frozen=True)

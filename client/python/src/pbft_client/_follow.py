@@ -1,6 +1,7 @@
 """Fetches the verified pages of a feed, one after the other."""
 
 import asyncio
+import math
 import re
 import time
 from collections import deque
@@ -30,11 +31,15 @@ def _page_op(position: str, prefix: bytes) -> bytes:
 
 
 class Pager:
-    """Asks the questions of one iteration. It looks the cluster up each time, because the process may have forked."""
+    """Asks the questions of one iteration. It looks the cluster up each time, because the process may have forked.
 
-    def __init__(self, cluster: Callable[[], Cluster], timeout: float) -> None:
+    The timeout is for each question, and the deadline for all of them.
+    """
+
+    def __init__(self, cluster: Callable[[], Cluster], timeout: float, deadline: float = math.inf) -> None:
         self.cluster = cluster
         self._timeout = timeout
+        self._deadline = deadline
         self._turns = Turns()
 
     async def ask(
@@ -87,7 +92,7 @@ class Pager:
         return parse(answer.result)
 
     async def _call(self, attempt: Attempt[T], declines: bool, patience: float | None = None) -> T:
-        deadline = time.monotonic() + self._timeout + _LONG_POLL
+        deadline = min(time.monotonic() + self._timeout + _LONG_POLL, self._deadline)
         return await self.cluster().call(deadline, attempt, patience=patience, declines=declines, turns=self._turns)
 
     def _judge(self, useless: bool) -> None:

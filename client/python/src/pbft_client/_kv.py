@@ -1,4 +1,4 @@
-"""The commands and the results of the kv application, and the convention for an application's errors."""
+"""The commands and the results of the kv application, and the errors for an application's refusals."""
 
 import base64
 import json
@@ -7,10 +7,11 @@ from typing import Any
 
 from ._encoding import printable, to_bytes
 from ._errors import ApplicationError, ConfigError, explain_repeat
-from ._phrases import BATCH_FULL, ERROR, LACKS_FIELD, LACKS_JSON
+from ._phrases import ERROR, LACKS_FIELD, LACKS_JSON, UNMET
+from ._reads import NEEDS_KV
+from ._refusal import MAX_KEY, is_refusal, may_be_store
 from ._results import Answer, Receipt
 
-_MAX_KEY = 1024
 _NEEDS_BASE64 = re.compile(r"[^\t\n\r -\ud7ff\ue000-\U0010ffff]")  # A control character, or a byte that is not UTF-8.
 _ETCD_MALFORMED = 65  # This is ErrMalformed in internal/etcd/op.
 _ETCD_IGNORES = "this cluster runs the application etcd, which ignores such operations: use a client for etcd"
@@ -23,34 +24,53 @@ def check_operation(application: str, op: bytes) -> None:
         raise ConfigError(_ETCD_IGNORES)
 
 
+def check_store(application: str) -> None:
+    """Refuse a call of the store if the application is another, which would take its text for something else."""
+    if not may_be_store(application):
+        calls = "a client for etcd" if application == "etcd" else "submit and read"
+        raise ConfigError(f"{NEEDS_KV}, but the state_machine of this one is {application}: use {calls}")
+
+
 def check_result(application: str, outcome: Receipt | Answer, check: bool) -> None:
     """Raise an error if the application has ignored an operation or, with `check`, if it has refused it."""
     if application == "etcd":
         _check_etcd_result(outcome, check)
-    elif check:
-        _check_text_result(application, outcome)
+    elif check and is_refusal(application, outcome.op, _remains(outcome)):
+        raise _refusal(_describe_refusal(application, _remains(outcome)), outcome)
+
+
+def _remains(outcome: Receipt | Answer) -> bytes:
+    """Return a result, or what is left of it."""
+    beginning = outcome.beginning if isinstance(outcome, Receipt) else None
+    return outcome.result or beginning or b""
+
+
+def _shown(result: bytes) -> str:
+    return printable(result.decode(errors="replace"))
 
 
 def _check_etcd_result(outcome: Receipt | Answer, check: bool) -> None:
     # A result begins with one byte each for the version, the kind of operation and the error.
-    code = int.from_bytes((outcome.result or b"")[2:3], "big")
+    code = int.from_bytes(_remains(outcome)[2:3], "big")
     if code == _ETCD_MALFORMED:
         raise ApplicationError(_ETCD_IGNORES, outcome)
     if code and check:
         raise _refusal(f"the application etcd has refused the operation with its error {code}", outcome)
 
 
-def _check_text_result(application: str, outcome: Receipt | Answer) -> None:
-    """Apply the same rule as `pbft submit`."""
-    # The result of a get is a stored value, which may itself begin with ERROR. In a program, it is an error.
-    is_get = application != "program" and re.fullmatch(b"get [^ ]+", outcome.op)
-    if not outcome.result or not outcome.result.startswith(BATCH_FULL if is_get else ERROR):
-        return
+def _describe_refusal(application: str, result: bytes) -> str:
+    if unmet := UNMET.match(result):  # The rest may be a stored value, which does not belong in a log.
+        return f"nothing has changed, because a condition, a min or a cas does not hold: {unmet[1].decode()}"
 
-    problem = f"the application has refused the operation: {printable(outcome.text or '')}"
-    if application == "kv" and LACKS_FIELD.match(outcome.result):
+    problem = f"the application has refused the operation: {_shown(result)}"
+    if application == "kv" and LACKS_FIELD.match(result):
         problem += f"; unless that field is a mistake, {_OLD_RULES}"
-    raise _refusal(problem, outcome)
+    return problem
+
+
+def _check_error(outcome: Receipt | Answer) -> None:
+    """Raise an error for a refusal other than an unmet condition, which the calls of the store report themselves."""
+    check_result("kv", outcome, _remains(outcome).startswith(ERROR))
 
 
 def _refusal(problem: str, outcome: Receipt | Answer) -> ApplicationError:
@@ -59,8 +79,8 @@ def _refusal(problem: str, outcome: Receipt | Answer) -> ApplicationError:
 
 def encode_key(key: str | bytes, least: int = 1) -> bytes:
     encoded = to_bytes(key, "surrogateescape")
-    if not least <= len(encoded) <= _MAX_KEY:
-        raise ConfigError(f"a key must have between {least} and {_MAX_KEY} bytes, got {len(encoded)}")
+    if not least <= len(encoded) <= MAX_KEY:
+        raise ConfigError(f"a key must have between {least} and {MAX_KEY} bytes, got {len(encoded)}")
     return encoded
 
 
@@ -70,6 +90,7 @@ def decode_key(key: bytes) -> str:
 
 def split_result(outcome: Receipt | Answer, *expected: bytes) -> tuple[bytes, bytes]:
     """Return the first word of a result, which must be one of those expected, and the rest."""
+    _check_error(outcome)
     word, _, rest = (outcome.result or b"").partition(b" ")
     if word not in expected:
         raise _not_kv(outcome)
@@ -77,7 +98,7 @@ def split_result(outcome: Receipt | Answer, *expected: bytes) -> tuple[bytes, by
 
 
 def _not_kv(outcome: Receipt | Answer) -> ApplicationError:
-    problem = f'this call needs the kv application, but the result was "{printable(outcome.text or "")}"'
+    problem = f'this call needs the kv application, but the result was "{_shown(_remains(outcome))}"'
     return ApplicationError(problem, outcome)
 
 
@@ -119,7 +140,7 @@ def has_old_rules(outcome: Receipt | Answer) -> bool:
     return bool(LACKS_JSON.match(result) or LACKS_FIELD.match(result))
 
 
-def check_json_form(outcome: Receipt | Answer) -> None:
+def _check_json_form(outcome: Receipt | Answer) -> None:
     """Raise an error if the cluster has not understood an operation in the JSON form."""
     if not has_old_rules(outcome):
         return
@@ -131,12 +152,12 @@ def check_json_form(outcome: Receipt | Answer) -> None:
 
 
 def json_result(outcome: Receipt | Answer) -> dict[str, Any]:
-    """Return the result of an operation in the JSON form, or raise an error if it was refused.
+    """Return the result of an operation in the JSON form, or raise an error if it begins with ERROR.
 
     If only the beginning of the result is left, so is only its status.
     """
-    check_json_form(outcome)
-    _check_text_result("kv", outcome)
+    _check_json_form(outcome)
+    _check_error(outcome)
 
     beginning = outcome.beginning if isinstance(outcome, Receipt) else None
     if status := re.match(b'{"status":"(OK|NOT_FOUND|MISMATCH)"', beginning or b""):

@@ -12,6 +12,7 @@ from ._errors import ConfigError, RefusedError
 from ._key import OPERATION, Key
 from ._outcome import fullest_receipt
 from ._phrases import ERROR
+from ._refusal import is_refusal
 from ._request import key_digest
 from ._results import Answer, Receipt
 from ._transport import Endpoint
@@ -84,14 +85,11 @@ async def first_receipt(cluster: Cluster, answer: Answer, op: bytes, deadline: f
         return replace(receipt, repeated=True)
     if not only_digest:
         return replace(receipt, result=kept, repeated=True)
-    return replace(receipt, result=_abridged(beginning), beginning=beginning or None, repeated=True)
 
-
-def _abridged(beginning: bytes) -> bytes | None:
-    """Return what stands in for a result. Callers look for an error there, but would take any other part for data."""
-    if not beginning.startswith(ERROR.rstrip()):
-        return None
-    return beginning.decode(errors="ignore").encode() + _REST_IS_GONE
+    # Callers look for an error in the result, but would take any other part of it for data.
+    is_error = beginning.startswith(ERROR) and is_refusal(cluster.config.state_machine, op, beginning)
+    abridged = beginning.decode(errors="ignore").encode() + _REST_IS_GONE if is_error else None
+    return replace(receipt, result=abridged, beginning=beginning or None, repeated=True)
 
 
 def _varint(reader: Reader) -> int:

@@ -28,7 +28,7 @@ def page_command(prefix: str | bytes, after: str | bytes, limit: int, values: bo
         raise ConfigError(f"values must be True or False, got {printable(repr(values))}")
 
     fields = {"op": "list", "prefix": encode_key(prefix, least=0), "after": encode_key(after, least=0), "limit": limit}
-    if values:  # By the order of the fields, check_json_form tells this from the first form of a list.
+    if values:  # By the order of the fields, _check_json_form tells this from the first form of a list.
         fields = dict(sorted(fields.items()), values=True)
     return encode_json(fields).encode()
 

@@ -5,7 +5,7 @@ Results are replicated, so their words are frozen with each version of the rules
 
 import re
 
-ERROR = b"ERROR "  # By convention, this begins the result of an operation that the application has refused.
+ERROR = b"ERROR"  # By convention, this begins the result of an operation that the application has refused.
 
 # The replicas give these results to a request that is ordered as a read (docs/encoding.md).
 READ_MARK = b"ERROR pbft read: "
@@ -13,9 +13,11 @@ READ_WRITES = READ_MARK + b"the operation would write"
 READ_AGAIN = READ_MARK + b"the batch is full"
 READ_UNSUPPORTED = READ_MARK + b"the application does not tell reads from writes"
 
+FAILED_READ = b"ERROR the application failed to answer this read"  # The application has panicked.
+
 # The application kv gives these results.
-BATCH_FULL = b"ERROR the values of this batch have "
-KV_AGAIN = BATCH_FULL + b"16777216 bytes already: ask again, under a new number"
+UNMET = re.compile(rb'(?:{"status":")?(MISMATCH|NOT_FOUND|BELOW_MIN)')
+KV_AGAIN = b"ERROR the values of this batch have 16777216 bytes already: ask again, under a new number"
 LIST_NEEDS_JSON = b"ERROR a key in this list contains a space"
 REFUSED_STEP = re.compile(rb"ERROR steps\[(\d+)]: (.*)", re.DOTALL)
 # Rules that precede the JSON form take it for a malformed text command.

@@ -4,6 +4,15 @@ from dataclasses import dataclass, field
 from typing import NotRequired, TypedDict
 
 
+def as_text(data: bytes, attribute: str) -> str:
+    """Decode an attribute. Replacing bytes that are not UTF-8 would damage a value that is stored again."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError as error:
+        error.reason += f"; use the bytes in the attribute {attribute}"
+        raise
+
+
 class SignedRequest(TypedDict):
     """A request that is executed at most once, however often it is sent. It can be stored as JSON."""
 
@@ -28,7 +37,7 @@ class Receipt:
     """1 for an operation of the application, 2 for a read that was ordered, and 3 for an administrator's request."""
     op: bytes
     result: bytes | None
-    """The result, unless it is gone. The application may then have refused the operation; see `beginning`."""
+    """The result, unless it is gone. See `beginning`."""
     batch: int
     """The batch that executed the request."""
     epoch: int
@@ -43,13 +52,13 @@ class Receipt:
     beginning: bytes | None = None
     """The first 40 bytes of a result that is gone, if its idempotency key has kept them.
 
-    If they begin with ERROR, so does `result`, which then ends with a remark that the rest is gone.
+    If they are those of an ERROR, `result` has them too, followed by a remark that the rest is gone.
     """
 
     @property
     def text(self) -> str | None:
-        """The result, decoded as UTF-8."""
-        return None if self.result is None else self.result.decode(errors="replace")
+        """The result as text. It raises a UnicodeDecodeError if that is not UTF-8."""
+        return None if self.result is None else as_text(self.result, "result")
 
 
 @dataclass(frozen=True)
@@ -70,5 +79,5 @@ class Answer:
 
     @property
     def text(self) -> str:
-        """The result, decoded as UTF-8."""
-        return self.result.decode(errors="replace")
+        """The result as text. It raises a UnicodeDecodeError if that is not UTF-8."""
+        return as_text(self.result, "result")

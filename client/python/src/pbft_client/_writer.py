@@ -67,6 +67,11 @@ class _Job:
     # A faulty replica can hold each request back until other processes have closed its number.
     couriers: Turns = field(default_factory=Turns)
 
+    @property
+    def repeatable(self) -> bool:
+        """Whether the replicas would recognise a repeat of the call, although it gets another number."""
+        return self.idempotency_key is not None
+
 
 class Writer:
     """One client id.
@@ -242,7 +247,7 @@ class Writer:
         except PbftError as error:
             if not write.session:
                 raise
-            raise UnknownOutcomeError(await self._sign_alone(write), error) from error
+            raise UnknownOutcomeError(await self._sign_alone(write), error, repeatable=job.repeatable) from error
 
         if proved:
             self._succeed(write.number, proved.hint)
@@ -290,7 +295,9 @@ class Writer:
                 self._lose(collided=False)
                 recalled = await self._recall(delivery.request, deadline)
             if recalled is None:
-                raise UnknownOutcomeError(delivery.request, error, executed=delivery.executed) from error
+                raise UnknownOutcomeError(
+                    delivery.request, error, executed=delivery.executed, repeatable=job is None or job.repeatable
+                ) from error
             return self._checked(delivery.request, recalled, check, job)
 
         if isinstance(outcome, Loss):
@@ -447,7 +454,7 @@ class Writer:
         try:
             return await with_signature(self._key, self._cluster.members.cluster, request)
         except Exception as error:  # A hardware module may fail, and its error would not say that a write was sent.
-            raise UnknownOutcomeError(request, error) from error
+            raise UnknownOutcomeError(request, error, repeatable=write.idempotency_key is not None) from error
 
     def _unsigned(self, write: Write) -> SignedRequest:
         op = to_base64(write.op)

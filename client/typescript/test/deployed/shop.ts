@@ -12,9 +12,10 @@ const client = await connect({ config: "pbft.yaml", key: "shop.pem" });
 /** Executes an operation exactly once without an idempotency key, as docs/numbers.md describes. */
 async function submit(op: string, request?: SignedRequest): Promise<Receipt> {
   try {
-    return await (request ? client.send(request) : client.submit(op, { check: true }));
+    return await (request ? client.send(request) : client.submit(op));
   } catch (error) {
-    if (error instanceof UnknownOutcomeError && error.retryable) return submit(op, error.request);
+    // Only the errors of send can be retryable here.
+    if (error instanceof UnknownOutcomeError && (!request || error.retryable)) return submit(op, error.request);
     if (error instanceof NumberTakenError) return submit(op);
     throw error;
   }

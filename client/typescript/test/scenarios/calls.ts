@@ -3,7 +3,7 @@ import { writeFile } from "node:fs/promises";
 
 import { SINGLY, unique } from "../support/programs.js";
 import { Relay } from "../support/relay.js";
-import { balance, openAccount, ORDERED_READ, type Scenarios } from "../support/scenario.js";
+import { balance, openAccount, ORDERED_READ, type Scenarios, UNCHECKED } from "../support/scenario.js";
 
 export const calls: Scenarios = {
   async "more concurrent requests than the window holds are each executed once"(open) {
@@ -38,7 +38,7 @@ export const calls: Scenarios = {
     assert.equal((await program.submit(`open ${account}`, { number: 1 })).text, "OK");
     await assert.rejects(program.submit("other", { number: 1 }), { name: "NumberTakenError" });
     await assert.rejects(program.receipt(2), { name: "RefusedError", code: "NOT_FOUND" });
-    assert.match((await program.read(ORDERED_READ)).text, /^ERROR the operations are/);
+    assert.match((await program.read(ORDERED_READ, UNCHECKED)).text, /^ERROR the operations are/);
     assert.equal((await program.submit(`deposit ${account} 1`, { number: 2 })).text, "OK");
   },
 
@@ -52,8 +52,8 @@ export const calls: Scenarios = {
 
   async "numbers continue after those of a program whose clock was ahead"(open) {
     const [program, number] = [await open(), (Date.now() + 3_600_000) * 1000];
-    await program.submit("help", { number });
-    assert.ok((await program.submit("help")).number > number);
+    await program.submit("help", { ...UNCHECKED, number });
+    assert.ok((await program.submit("help", UNCHECKED)).number > number);
   },
 
   async "a key without rights is refused"(open, cluster) {
@@ -67,8 +67,8 @@ export const calls: Scenarios = {
 
   async "proofs are interchangeable with those of the pbft command"(open, cluster) {
     const [program, config] = [await open(SINGLY), cluster.path("founding.yaml")];
-    const receipt = await program.submit("grün");
-    for (const { proof } of [receipt, await program.read("balance north/none")]) {
+    const receipt = await program.submit("grün", UNCHECKED);
+    for (const { proof } of [receipt, await program.read("balance north/none", UNCHECKED)]) {
       await writeFile(cluster.path("proof.json"), proof);
       await cluster.pbft("-c", config, "verify", "proof.json");
     }

@@ -80,7 +80,8 @@ export const groups: Scenarios = {
     const [first, second, denied] = await Promise.all([
       program.submit(add(key), { idempotencyKey }),
       program.submit(add(key), { idempotencyKey }),
-      program.submit("put web/a x"),
+      program.submit("put web/a x", { check: false }),
+      assert.rejects(program.submit(`cas ${key} a b`), { name: "ApplicationError", message: /MISMATCH/ }),
       assert.rejects(program.put([key, "x".repeat(2 << 20)]), { name: "UnknownOutcomeError", retryable: false }),
     ]);
     assert.deepEqual([second.number, second.text, !second.repeated], [first.number, first.text, !!first.repeated]);

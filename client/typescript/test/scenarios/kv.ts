@@ -1,19 +1,23 @@
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 
+import type { Step } from "../../src/index.js";
 import { PORT } from "../support/cluster.js";
 import { forge } from "../support/forge.js";
 import { SINGLY, unique } from "../support/programs.js";
 import { Relay } from "../support/relay.js";
 import type { Scenarios } from "../support/scenario.js";
 
+const LONG = "x".repeat(100_000);
+
 export const kv: Scenarios = {
   async "every value comes back as it was stored"(open) {
     const program = await open();
     for (const key of [unique(), `${unique()} "two"\nwords`]) {
-      for (const value of ["", " grün \n", "\0", "NOT_FOUND", "ERROR no", "MISMATCH x", "x".repeat(100_000)]) {
+      for (const value of ["", " grün \n", "\0", "NOT_FOUND", "ERROR no", "MISMATCH x", "\ufeffa", LONG]) {
         await program.put([key, value]);
         assert.equal(await program.get(key), value);
+        if (!key.includes(" ")) assert.equal((await program.read(`get ${key}`)).text, value);
       }
       assert.deepEqual([await program.delete(key), await program.delete(key)], [true, false]);
       assert.ifError(await program.get(key));
@@ -32,7 +36,7 @@ export const kv: Scenarios = {
 
   async "cas stores a value only if the key is as expected"(open) {
     const [program, key] = [await open(), unique()];
-    const document = `{"text": "${"x".repeat(100_000)}"}`;
+    const document = `{"text": "${LONG}"}`;
     assert.equal(await program.cas([key, "", "x"]), false);
 
     const created = await Promise.all([1, 2, 3].map(() => program.cas([key, undefined, ""])));
@@ -130,8 +134,9 @@ export const kv: Scenarios = {
     await assert.rejects(program.put(["web/a b", "x"]), { name: "ApplicationError", message: /permission denied/ });
     await assert.rejects(program.cas(["web/a", undefined, "x"]), { name: "ApplicationError" });
     await assert.rejects(program.delete("web/a"), { name: "ApplicationError" });
-    await assert.rejects(program.submit("put web/a x", { check: true }), { name: "ApplicationError" });
-    assert.match((await program.submit("put web/a x")).text ?? "", /^ERROR /);
+    await assert.rejects(program.submit("put web/a x"), { name: "ApplicationError" });
+    assert.match((await program.submit("put web/a x", { check: false })).text ?? "", /^ERROR /);
+    await assert.rejects(program.submit(`cas ${unique()} a b`), { name: "ApplicationError", message: /NOT_FOUND/ });
   },
 
   async "an operation that the application etcd ignores is an error, even without check"(open, cluster, t) {
@@ -185,5 +190,43 @@ export const kv: Scenarios = {
     await program.put([spaced, ""]);
     assert.deepEqual(await program.list("north/list/"), [...keys, spaced].sort());
     await program.delete(spaced);
+  },
+
+  async "a list of several pages has a key that keeps moving once, even for a client that may only read"(
+    open,
+    cluster,
+  ) {
+    const [program, prefix] = [await open(), `${unique()}/`];
+    const name = prefix.replaceAll("/", "-") + "reader";
+    await cluster.pbft("grant", name, await cluster.pbft("key", `${name}.pem`), "--rights", "query");
+    const reader = await open({ key: cluster.path(`${name}.pem`), clientId: name });
+
+    const still = Array.from({ length: 1100 }, (_, i) => `${prefix}m${1000 + i}`);
+    const inHundreds = async (step: (key: string) => Step) => {
+      for (let i = 0; i < still.length; i += 100) await program.atomic(still.slice(i, i + 100).map(step));
+    };
+    await inHundreds((key) => ({ op: "put", key, value: "" }));
+    let [from, to] = [`${prefix}a`, `${prefix}z`];
+    await program.put([from, ""]);
+
+    const listed = new AbortController();
+    const move = async () => {
+      for (; !listed.signal.aborted; [from, to] = [to, from]) {
+        await program.atomic([
+          { op: "delete", key: from },
+          { op: "put", key: to, value: "" },
+        ]);
+      }
+    };
+    const list = async () => {
+      for (let i = 0; i < 10; i++) {
+        const keys = await reader.list(prefix);
+        assert.deepEqual(keys, keys[0] === `${prefix}a` ? [`${prefix}a`, ...still] : [...still, `${prefix}z`]);
+      }
+    };
+    await Promise.all([move(), list().finally(() => listed.abort())]);
+
+    await program.delete(from);
+    await inHundreds((key) => ({ op: "delete", key }));
   },
 };

@@ -96,7 +96,8 @@ export const lies: Scenarios = {
     relay.otherwise = edit(({ result }) => (result === btoa("OK") ? { result: "", tombstone } : {}));
     const alone = await open({ ...SINGLY, urls: [relay.url] });
     const op = `deposit ${await openAccount(alone)} 1`;
-    assert.ifError((await alone.submit(op)).text);
+    await assert.rejects(alone.submit(op), { name: "UnknownOutcomeError", executed: true });
+    assert.ifError((await alone.submit(op, { check: false })).text);
     assert.equal((await (await open({ ...SINGLY, urls: [relay.url, PROXY] })).submit(op)).text, "OK");
   },
 

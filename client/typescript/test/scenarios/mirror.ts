@@ -25,7 +25,7 @@ class Truth {
   /** Stores a value, or deletes the key. */
   async write(name: string, value?: string, prefix = this.prefix): Promise<void> {
     const key = prefix + name;
-    const { batch } = await this.writer.submit(value ? `put ${key} ${value}` : `delete ${key}`, { check: true });
+    const { batch } = await this.writer.submit(value ? `put ${key} ${value}` : `delete ${key}`);
     this.#writes.push({ batch, key, value });
   }
 

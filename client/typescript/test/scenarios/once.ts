@@ -30,7 +30,7 @@ export const once: Scenarios = {
   },
 
   async "a repeat gets a long result in full"(open) {
-    const options = { idempotencyKey: unique() };
+    const options = { idempotencyKey: unique(), check: false };
     const { text = "" } = await (await open()).submit("help", options);
     assert.ok(text.length > 40);
     assert.equal((await (await open()).submit("help", options)).text, text);
@@ -66,7 +66,7 @@ export const once: Scenarios = {
 
   async "a replayed error says that it is one"(open) {
     const program = await open();
-    const options = { idempotencyKey: unique(), check: true };
+    const options = { idempotencyKey: unique() };
     await assert.rejects(program.submit("deposit north/nobody 1", options), { message: /^(?!.*new key).*ERROR/ });
     await assert.rejects(program.submit("deposit north/nobody 1", options), { message: /ERROR.*use a new key/ });
   },
@@ -125,9 +125,9 @@ export const onceWithoutHistory: Scenarios = {
     const [refused, refusedKey] = ['{"op":"put","colour":"red"}', { idempotencyKey: unique() }];
     const [lost, lostKey, swapKey] = ["cas long a b", { idempotencyKey: unique() }, { idempotencyKey: unique() }];
     await before.put(["long", "v".repeat(5000)]);
-    await before.submit(refused, refusedKey);
+    await before.submit(refused, { ...refusedKey, check: false });
     await before.cas(["long", "a", "b"], swapKey);
-    const last = await before.submit(lost, lostKey);
+    const last = await before.submit(lost, { ...lostKey, check: false });
 
     await eventually(async () => {
       for (let i = 0; i < 16; i++) await after.put(["filler", randomBytes(50_000).toString("hex")]);
@@ -138,13 +138,14 @@ export const onceWithoutHistory: Scenarios = {
     assert.deepEqual([repeat.text, repeat.batch, repeat.repeated], ["OK", first.batch, true]);
 
     assert.match(
-      (await after.submit(refused, refusedKey)).text ?? "",
+      (await after.submit(refused, { ...refusedKey, check: false })).text ?? "",
       /^ERROR field .*the rest of this result is gone/,
     );
-    await assert.rejects(after.submit(refused, { ...refusedKey, check: true }), { name: "ApplicationError" });
+    await assert.rejects(after.submit(refused, refusedKey), { name: "ApplicationError" });
     assert.equal(await after.cas(["long", "a", "b"], swapKey), false);
 
-    const { text, beginning } = await after.submit(lost, lostKey);
+    await assert.rejects(after.submit(lost, lostKey), { name: "ApplicationError", message: /MISMATCH/ });
+    const { text, beginning } = await after.submit(lost, { ...lostKey, check: false });
     assert.ifError(text);
     assert.ok(beginning);
   },

@@ -11,7 +11,7 @@ import { signRequest } from "../../src/request.js";
 import { eventually, PROXY } from "../support/cluster.js";
 import { SINGLY, unique } from "../support/programs.js";
 import { Relay } from "../support/relay.js";
-import { balance, type Scenarios } from "../support/scenario.js";
+import { balance, type Scenarios, UNCHECKED } from "../support/scenario.js";
 
 /** After this many milliseconds, a client no longer counts its next number as known. */
 const NUMBERS_LIFETIME = 5100;
@@ -23,13 +23,13 @@ export const outcomes: Scenarios = {
   async "a chosen number that has been closed gets a verdict"(open) {
     const clientId = unique();
     const before = await open({ clientId });
-    const { batch } = await before.submit("help", { number: 100 });
-    await before.submit("help", { number: 5000 });
+    const { batch } = await before.submit("help", { ...UNCHECKED, number: 100 });
+    await before.submit("help", { ...UNCHECKED, number: 5000 });
 
     for (const route of ROUTES) {
       const after = await open({ clientId, ...route });
       await after.position(); // Knowing of later batches must not make it overlook the execution.
-      assert.equal((await after.submit("help", { number: 100 })).batch, batch);
+      assert.equal((await after.submit("help", { ...UNCHECKED, number: 100 })).batch, batch);
       await assert.rejects(after.submit("other", { number: 100 }), NEVER);
       await assert.rejects(after.submit("help", { number: 101 }), NEVER);
     }
@@ -44,7 +44,7 @@ export const outcomes: Scenarios = {
     const before = await open(await grant(`${clientId}-old.pem`));
     const account = `${clientId}/till`;
     const op = `deposit ${account} 1`;
-    await before.submit(`open ${account}`, { check: true });
+    await before.submit(`open ${account}`);
 
     const executed = await before.sign(op);
     const taken = await before.sign(op);
@@ -63,7 +63,7 @@ export const outcomes: Scenarios = {
     }
 
     for (const after of programs) {
-      await after.send(unsent, { signAgain: true, check: true });
+      await after.send(unsent, { signAgain: true });
       assert.equal(await balance(after, account), 3);
     }
   },
@@ -76,7 +76,7 @@ export const outcomes: Scenarios = {
     const under = (session: number) =>
       signRequest(key, fromHex(clusterId), { client, number: 1, session }, toBytes("help"));
 
-    await program.send(await under(2 ** 40 + 1));
+    await program.send(await under(2 ** 40 + 1), UNCHECKED);
     await assert.rejects(program.send(await under(2 ** 41 + 1)), NEVER);
   },
 
@@ -84,7 +84,7 @@ export const outcomes: Scenarios = {
     const clientId = unique();
     const before = await open({ clientId });
     const request = await before.sign("help");
-    const { proof } = await before.submit("help", { number: request.number });
+    const { proof } = await before.submit("help", { ...UNCHECKED, number: request.number });
 
     const relay = await Relay.start(t);
     relay.otherwise = async (call, forward) => (call.subject ? forward(call) : `{"receipt": ${proof}}`);

@@ -6,7 +6,7 @@ import { resolve } from "node:path";
 import { PYTHON, type TestCluster } from "../support/cluster.js";
 import { type Open, unique } from "../support/programs.js";
 import { honest, numbersIn, Relay } from "../support/relay.js";
-import { balance, openAccount, type Scenarios } from "../support/scenario.js";
+import { balance, openAccount, type Scenarios, UNCHECKED } from "../support/scenario.js";
 
 export const sharing: Scenarios = {
   async "identical operations under one id are each executed once"(open, cluster) {
@@ -42,7 +42,7 @@ export const sharing: Scenarios = {
         if (call.subject) return forward(call);
         relay.otherwise = honest;
         if (executed) await forward(call);
-        await other.submit("help", { number: (numbersIn(call)[0] ?? 0) + 1000 });
+        await other.submit("help", { ...UNCHECKED, number: (numbersIn(call)[0] ?? 0) + 1000 });
         return { code: "UNAVAILABLE" };
       };
       await program.submit(`deposit ${account} 1`);
@@ -54,8 +54,8 @@ export const sharing: Scenarios = {
     const clientId = unique();
     const [before, after] = [await open({ clientId }), await open({ clientId })];
     const [taken, closed] = [await before.sign("help"), await before.sign("help")];
-    await after.submit("help", { number: taken.number });
-    await after.submit("help", { number: closed.number + 1000 });
+    await after.submit("help", { ...UNCHECKED, number: taken.number });
+    await after.submit("help", { ...UNCHECKED, number: closed.number + 1000 });
     for (const request of [taken, closed]) await assert.rejects(after.send(request), { name: "NumberTakenError" });
   },
 };

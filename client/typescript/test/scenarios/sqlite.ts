@@ -19,7 +19,7 @@ export async function sqlite(t: TestContext, cluster: TestCluster): Promise<void
   await cluster.pbft("program", "propose", `${EXAMPLES}/programs/ledger.star`, "--reason", "a test");
   await cluster.pbft("grant", "report", "--key-file", "report.pem", "--rights", "backup");
   const bank = await opener(t, cluster, "node")();
-  const submit = (op: string) => bank.submit(op, { check: true });
+  const submit = (op: string) => bank.submit(op);
   for (const account of ACCOUNTS) {
     await submit(`open ${account}`);
     await submit(`deposit ${account} 100000`);

@@ -9,7 +9,7 @@ import { eventually, PORT, PROXY, type TestCluster } from "../support/cluster.js
 import { forge } from "../support/forge.js";
 import { LANGUAGES, opener, type Program, SINGLY } from "../support/programs.js";
 import { edit, LIES, Relay } from "../support/relay.js";
-import { balance, openAccount, ORDERED_READ, type Scenarios } from "../support/scenario.js";
+import { balance, openAccount, ORDERED_READ, type Scenarios, UNCHECKED } from "../support/scenario.js";
 import { poseAsReplica } from "./lies.js";
 
 /** Deposits, reads and follows without ever handling an error, and checks that each deposit happens once. */
@@ -117,11 +117,11 @@ export const afterChanges: Scenarios = {
     };
     for (const options of [{ config: posed }, { config: current, urls: [PROXY] }]) {
       const program = await open({ ...SINGLY, ...options });
-      const { client, number, proof } = await program.submit("help");
+      const { client, number, proof } = await program.submit("help", UNCHECKED);
       await program.verify(proof, { config });
       assert.deepEqual(unsigned(proof), unsigned(await cluster.pbft("receipt", client, `${number}`)));
       for (const op of ["balance north/none", ORDERED_READ]) {
-        const answer = await program.read(op);
+        const answer = await program.read(op, UNCHECKED);
         assert.equal((await program.verifyAnswer(answer.proof, { config })).text, answer.text);
         const altered = answer.proof.replace(btoa(op), btoa("other"));
         await assert.rejects(program.verifyAnswer(altered, { config }), { name: "VerificationError" });
@@ -142,7 +142,7 @@ export const afterChanges: Scenarios = {
     const relay = await Relay.start(t);
     relay.lies.push(edit(() => ({ chain: "" })));
     const [program, config] = [await open({ ...SINGLY, urls: [relay.url] }), cluster.path("founding.yaml")];
-    const receipt = JSON.parse((await program.submit("help")).proof) as { chain: string };
+    const receipt = JSON.parse((await program.submit("help", UNCHECKED)).proof) as { chain: string };
     const verify = (chain: Buffer) =>
       program.verify(JSON.stringify({ ...receipt, chain: chain.toString("base64") }), { config });
     const chain = Buffer.from(receipt.chain, "base64");

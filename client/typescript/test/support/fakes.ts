@@ -101,7 +101,7 @@ export function answering(result: Uint8Array, batches?: number[]): Respond {
   return (call) => ({ answer: answer(call, result, batches) });
 }
 
-export function receipt(call: Call, result: string, signers = 2) {
+export function receipt(call: Call, result: string | Uint8Array, signers = 2) {
   const { client = "", number = 0, op } = call;
   const kind = call.kind === "REQUEST_KIND_READ" ? 2 : 1;
   const request = [sized(client), u64(number), u64(BATCH), digest("request", u8(kind), fromBase64(op))];
@@ -109,11 +109,11 @@ export function receipt(call: Call, result: string, signers = 2) {
   const signatures = ALL.slice(0, signers).map((replica) => {
     return { replica, signature: toBase64(signAs(FOUNDERS.charAt(replica), statement)) };
   });
-  return { ...call, cluster_id: toBase64(ID), kind, n: BATCH, result: btoa(result), signatures };
+  return { ...call, cluster_id: toBase64(ID), kind, n: BATCH, result: toBase64(toBytes(result)), signatures };
 }
 
 /** Returns the response to a write that has been executed. */
-export async function executed(call: Call, result = "true", signers = 2, inGroup = false) {
+export async function executed(call: Call, result: string | Uint8Array = "true", signers = 2, inGroup = false) {
   const { client = "", number = 0, session = 0 } = call;
   const op = toBase64(concat([u64(number), u64(0), toBytes(client)]));
   const question = { subject: "SUBJECT_OUTCOME", op, nonce: toBase64(new Uint8Array(16)) };

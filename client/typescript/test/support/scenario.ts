@@ -6,6 +6,9 @@ import { type Open, type Program, unique } from "./programs.js";
 /** Tests by name, each of which runs once for each language. */
 export type Scenarios = Record<string, (open: Open, cluster: TestCluster, t: TestContext) => Promise<void>>;
 
+/** These options are for an operation whose result does not matter, such as "help", which the ledger refuses. */
+export const UNCHECKED = { check: false };
+
 /** A read of the ledger that is too large to be answered without ordering. */
 export const ORDERED_READ = "help".padEnd(5000);
 
