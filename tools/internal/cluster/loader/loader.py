@@ -40,20 +40,20 @@ def reply(message: Fields) -> None:
 
 def send(client: Client, request: SignedRequest, timeout: float) -> Receipt:
     try:
-        return client.send(request, timeout=timeout)
+        return client.send(request, check=False, timeout=timeout)
     except UnknownOutcomeError as error:
         if error.retryable:
             raise
         # The request is still open, but the key that signed it has been replaced.
-        return client.send(request, sign_again=True, timeout=timeout)
+        return client.send(request, check=False, sign_again=True, timeout=timeout)
 
 
 def write(client: Client, op: Fields, timeout: float) -> Fields:
     if op["Stored"]:
         receipt = send(client, json.loads(op["Stored"]), timeout)
     else:
-        number = op["Number"] or None
-        receipt = client.submit(op["Op"], number=number, idempotency_key=op["Key"] or None, timeout=timeout)
+        number, key = op["Number"] or None, op["Key"] or None
+        receipt = client.submit(op["Op"], check=False, number=number, idempotency_key=key, timeout=timeout)
 
     return {
         "Known": True,
@@ -136,7 +136,7 @@ def carry_out(client: Client, op: Fields) -> Fields:
     timeout = op["Timeout"] / 1e9 or math.inf
     match op["Action"]:
         case "" if op["Read"]:
-            return {"Known": True, "Result": client.read(op["Op"], timeout=timeout).text}
+            return {"Known": True, "Result": client.read(op["Op"], check=False, timeout=timeout).text}
         case "":
             return write(client, op, timeout)
         case "prepare":
@@ -150,10 +150,17 @@ def carry_out(client: Client, op: Fields) -> Fields:
     return for_liar(client, op, timeout)
 
 
+def has_given_up(error: BaseException | None) -> bool:
+    """Report whether a call has only run out of time. An unknown outcome need not be retryable even then."""
+    if isinstance(error, UnknownOutcomeError):
+        return error.retryable or has_given_up(error.__cause__)
+    return isinstance(error, PbftError) and error.retryable
+
+
 def failure(op: Fields, error: Exception) -> Fields:
     outcome: Fields = {
         "Error": f"{type(error).__name__}: {error}",
-        "Failed": not (isinstance(error, PbftError) and error.retryable),
+        "Failed": not has_given_up(error),
         "Unsent": not isinstance(error, UnknownOutcomeError),
         "Never": isinstance(error, NumberTakenError),
         "OtherHistory": isinstance(error, OtherHistoryError),

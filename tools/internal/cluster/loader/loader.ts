@@ -45,18 +45,19 @@ function reply(message: Fields): void {
 
 async function send(client: Client, request: SignedRequest, timeout: number): Promise<Receipt> {
   try {
-    return await client.send(request, { timeout });
+    return await client.send(request, { check: false, timeout });
   } catch (error) {
     if (!(error instanceof UnknownOutcomeError) || error.retryable) throw error;
     // The request is still open, but the key that signed it has been replaced.
-    return client.send(request, { signAgain: true, timeout });
+    return client.send(request, { check: false, signAgain: true, timeout });
   }
 }
 
 async function write(client: Client, op: Operation, timeout: number): Promise<Fields> {
+  const name = { number: op.Number || undefined, idempotencyKey: op.Key || undefined };
   const receipt = op.Stored
     ? await send(client, JSON.parse(op.Stored) as SignedRequest, timeout)
-    : await client.submit(op.Op, { number: op.Number || undefined, idempotencyKey: op.Key || undefined, timeout });
+    : await client.submit(op.Op, { ...name, check: false, timeout });
 
   return {
     Known: true,
@@ -140,7 +141,7 @@ async function carryOut(client: Client, op: Operation): Promise<Fields> {
   switch (op.Action) {
     case "":
       if (!op.Read) return write(client, op, timeout);
-      return { Known: true, Result: (await client.read(op.Op, { timeout })).text };
+      return { Known: true, Result: (await client.read(op.Op, { check: false, timeout })).text };
     case "prepare":
       return { Stored: JSON.stringify(await client.sign(op.Op, { timeout })) };
     case "position":
@@ -154,10 +155,16 @@ async function carryOut(client: Client, op: Operation): Promise<Fields> {
   }
 }
 
+/** Reports whether a call has only run out of time. An unknown outcome need not be retryable even then. */
+function hasGivenUp(error: unknown): boolean {
+  if (error instanceof UnknownOutcomeError) return error.retryable || hasGivenUp(error.cause);
+  return error instanceof PbftError && error.retryable;
+}
+
 function failure(op: Operation, error: unknown): Fields {
   const outcome = {
     Error: String(error),
-    Failed: !(error instanceof PbftError && error.retryable),
+    Failed: !hasGivenUp(error),
     Unsent: !(error instanceof UnknownOutcomeError),
     Never: error instanceof NumberTakenError,
     OtherHistory: error instanceof OtherHistoryError,
