@@ -95,7 +95,7 @@ export const lies: Scenarios = {
     const relay = await Relay.start(t);
     relay.otherwise = edit(({ result }) => (result === btoa("OK") ? { result: "", tombstone } : {}));
     const alone = await open({ ...SINGLY, urls: [relay.url] });
-    const op = `deposit ${await openAccount(alone)} 1`;
+    const op = `deposit ${await openAccount(await open())} 1`;
     await assert.rejects(alone.submit(op), { name: "UnknownOutcomeError", executed: true });
     assert.ifError((await alone.submit(op, { check: false })).text);
     assert.equal((await (await open({ ...SINGLY, urls: [relay.url, PROXY] })).submit(op)).text, "OK");
@@ -150,7 +150,7 @@ export const lies: Scenarios = {
 
   async "a stranger at a replica's address sees no operation"(open, cluster, t) {
     const { relay, config } = await poseAsReplica(t, cluster, "stranger.pem");
-    await balance(await open({ config }), "north/secret");
+    await (await open({ config })).read("balance north/secret", { check: false });
     assert.deepEqual(
       relay.calls.filter((call) => call.op !== ""),
       [],
