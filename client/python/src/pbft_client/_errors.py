@@ -117,7 +117,7 @@ class UnknownOutcomeError(PbftError):
     executed = False
 
     def __init__(
-        self, request: SignedRequest, cause: BaseException, *, executed: bool = False, repeatable: bool = True
+        self, request: SignedRequest, cause: Exception, *, executed: bool = False, repeatable: bool = True
     ) -> None:
         name = f"request {request['number']} of {request['client']}"
         if executed:

@@ -226,7 +226,7 @@ class Holder:
         try:
             return await self._calls.atomic(steps, [condition], None, deadline, place)
         except UnknownOutcomeError as error:  # The condition makes it safe to try again without an idempotency key.
-            cause = error.__cause__ or error
+            cause = error.__cause__ if isinstance(error.__cause__, Exception) else error
             raise UnknownOutcomeError(error.request, cause, executed=error.executed) from cause
         except ApplicationError as error:
             refused = REFUSED_STEP.match(error.outcome.result or b"")
