@@ -56,7 +56,7 @@ export function parseConfig(text: string): Config {
     return { key, host: normalHost(node.string("host")), port: node.integer("port", 0), votes: !joining.includes(key) };
   });
 
-  const stateMachine = file.string("state_machine");
+  const stateMachine = file.has("state_machine") ? file.string("state_machine") : "log";
   const maxDrift = parseSeconds(file.string("max_drift"));
   const viewChangeTimeout = parseSeconds(file.string("view_change_timeout"));
   return checkConfig({

@@ -107,7 +107,7 @@ class Config:
             epoch=file.integer("epoch", 0),
             client_window=file.integer("client_window", cls.client_window),
             rules_version=_rules_version(file),
-            state_machine=file.string("state_machine"),
+            state_machine=file.string("state_machine") if file.has("state_machine") else "log",
             max_drift=parse_seconds(file.string("max_drift"), cls.max_drift),
             view_change_timeout=parse_seconds(file.string("view_change_timeout"), cls.view_change_timeout),
         )
@@ -119,9 +119,7 @@ class Config:
     def _save(self, path: str | os.PathLike[str]) -> None:
         nodes = [{"host": r.host, "port": r.port, "key": r.key} if r else {"removed": True} for r in self.replicas]
         values = {"cluster_id": self.cluster_id, "epoch": self.epoch, "client_window": self.client_window}
-        if self.state_machine:
-            values["state_machine"] = self.state_machine
-        for name in "max_drift", "view_change_timeout":
+        for name in "state_machine", "max_drift", "view_change_timeout":
             values[name] = getattr(self, name)
 
         temporary = Path(f"{os.fspath(path)}.{secrets.token_hex(8)}")
