@@ -72,6 +72,7 @@ func withSuccession(t *testing.T, before func(p *rekeyed), test func(*testing.T,
 		options.Signer = key
 		options.ClientID = "web"
 		options.Streams = pbftclient.AllStreams
+		options.Unchecked = true
 		o.Succession = &service.Succession{File: p.file, Read: readKey, Options: options, Config: c.Config}
 		o.Client, err = pbftclient.New(options)
 		check(t, err)

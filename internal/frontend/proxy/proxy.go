@@ -31,7 +31,7 @@ import (
 // Options configure a proxy.
 type Options struct {
 	// Client is the client of the cluster, which holds the proxy's key. It should use pbftclient.AllStreams, without which
-	// the proxy cannot claim a client id.
+	// the proxy cannot claim a client id, and must be Unchecked, because the gateway judges the results.
 	Client *pbftclient.Client
 	// Succession, if it is not nil, lets the proxy replace Client when the cluster has replaced its key.
 	Succession *service.Succession

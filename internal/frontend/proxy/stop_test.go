@@ -51,6 +51,7 @@ func routedClient(t *testing.T, c *replicatest.Cluster) (*pbftclient.Client, tes
 	o.ClientID = grant.Name
 	o.Key = key
 	o.Streams = pbftclient.AllStreams
+	o.Unchecked = true
 	client, err := pbftclient.New(o)
 	if err != nil {
 		t.Fatal(err)
