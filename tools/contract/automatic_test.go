@@ -5,6 +5,7 @@ package contract
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 )
 
 // An automatic caller sends only its operation. It stores a request as the submission that an answer has told it to
@@ -35,6 +36,10 @@ func (c automatic) send(ctx context.Context, j *job) answer {
 	if j.stored != "" {
 		a.Request = j.stored
 		return a
+	}
+
+	if a.invitesRepeat && a.Request != "" && j.lab.mix == current() {
+		return failure(fmt.Errorf("the answer invites a second write: %s", a.Message))
 	}
 
 	// Until the job has seen the server's answer, it knows of no identity under which to ask for this write.

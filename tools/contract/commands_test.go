@@ -15,6 +15,7 @@ const (
 	exitRefused     = 3
 	exitUnknown     = 4
 	exitNumberTaken = 6
+	exitApplication = 8
 )
 
 // retryAdvice captures the flags that a command recommends after a timeout.
@@ -35,8 +36,9 @@ func (j *job) pbft(ctx context.Context, command, flags string) answer {
 	a := answer{Verdict: failed, Message: fmt.Sprintf("%s: %v: %s", p, p.Cmd.ProcessState, &p.Stderr)}
 	a.exitCode = p.Cmd.ProcessState.ExitCode()
 	switch a.exitCode {
-	case 0:
+	case 0, exitApplication:
 		a.Verdict = executed
+		a.refused = a.exitCode == exitApplication
 		a.Result = p.Stdout.String()
 	case exitNumberTaken:
 		a.Verdict = never

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -23,6 +24,9 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 )
+
+// statusRefused marks an application's refusal in JSON, and in a gRPC error.
+const statusRefused = "REFUSED"
 
 // An endpoint is the replica or proxy that gets one JSON or gRPC call. The verdicts in this file follow the table
 // "Results of requests" in the manual.
@@ -42,6 +46,7 @@ type responseBody struct {
 	Final          bool
 	Retry          json.RawMessage
 	Repeated       bool
+	Refused        bool
 	IdempotencyKey string `json:"idempotency_key"`
 }
 
@@ -61,11 +66,13 @@ func (j *job) replica() endpoint {
 
 // lookUpFirst sends a request only if a look-up leaves its outcome open.
 func lookUpFirst(ctx context.Context, to endpoint, s submission) answer {
-	a := to.call(ctx, fmt.Sprintf("/v1/clients/%s/outcomes/%d?session=%d", s.Client, s.Number, s.Session), nil)
+	op := base64.URLEncoding.EncodeToString(s.Op)
+	a := to.call(ctx, fmt.Sprintf("/v1/clients/%s/outcomes/%d?session=%d&op=%s", s.Client, s.Number, s.Session, op), nil)
 	switch {
 	case a.Verdict == failed:
 		return a
 	case a.body.Status == "REPLY_STATUS_OK":
+		a.refused = a.body.Refused
 		return a.decoded()
 	case a.body.Final:
 		return answer{Verdict: never, Message: a.Message}
@@ -141,13 +148,19 @@ func (e endpoint) call(ctx context.Context, path string, body []byte) answer {
 			a.Verdict = unknown
 			a.Request = string(text)
 		}
+	case http.StatusPreconditionFailed:
+		if a.refused = a.body.Status == statusRefused; a.refused {
+			a.Verdict = executed
+			a.Result = a.body.Result
+		}
 	case http.StatusConflict:
 		a.Verdict = never
 	case http.StatusUnprocessableEntity:
 		a.reused = true
-	case http.StatusGatewayTimeout, http.StatusServiceUnavailable, http.StatusTooManyRequests:
+	case http.StatusGatewayTimeout, http.StatusFailedDependency, http.StatusServiceUnavailable, http.StatusTooManyRequests:
 		a.Verdict = unknown
 		a.Request = string(a.body.Retry)
+		a.invitesRepeat = response.StatusCode != http.StatusFailedDependency
 	}
 	return a
 }
@@ -186,7 +199,9 @@ func callGRPC(ctx context.Context, to endpoint, s submission) answer {
 		body := responseBody{IdempotencyKey: reply.GetIdempotencyKey(), Repeated: reply.GetRepeated()}
 		return answer{Verdict: executed, Result: string(reply.GetResult()), body: body}
 	case codes.FailedPrecondition:
-		return answer{Verdict: failed, Message: err.Error(), reused: true}
+		a := refusalIn(err)
+		a.reused = !a.refused
+		return a
 	case codes.AlreadyExists:
 		return answer{Verdict: never, Message: err.Error()}
 	case codes.DeadlineExceeded, codes.Unavailable, codes.ResourceExhausted:
@@ -196,6 +211,18 @@ func callGRPC(ctx context.Context, to endpoint, s submission) answer {
 	default:
 		return failure(err)
 	}
+}
+
+// refusalIn returns the application's refusal that a gRPC error describes, or else a failure.
+func refusalIn(err error) answer {
+	for _, detail := range status.Convert(err).Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetReason() == statusRefused {
+			fields := info.GetMetadata()
+			body := responseBody{IdempotencyKey: fields["idempotency_key"], Repeated: fields["repeated"] == "true"}
+			return answer{Verdict: executed, Result: fields["result"], Message: err.Error(), body: body, refused: true}
+		}
+	}
+	return failure(err)
 }
 
 // retryIn returns the submission with the identity from a trailer, or "" if the trailer has none.

@@ -102,8 +102,11 @@ type answer struct {
 	Request string // Request holds all that a retry needs, in a form that only the caller understands.
 	Message string
 
+	refused  bool // refused is set if the call has failed because the application has refused the executed operation.
 	repeated bool // repeated is set if an earlier call with the same idempotency key has executed the operation.
 	reused   bool // reused is set if the call has failed because its idempotency key belongs to another operation.
+
+	invitesRepeat bool // invitesRepeat is set if curl --retry would send the same call again.
 
 	exitCode int          // exitCode is that of a command.
 	body     responseBody // body is the response to a JSON or gRPC call.

@@ -37,6 +37,7 @@ type lab struct {
 	*cluster.Cluster
 	t   *testing.T
 	ctx context.Context
+	mix mix
 
 	jobs       [][]*job // jobs holds the jobs of each entrance.
 	proxy      *cluster.Process
@@ -62,7 +63,7 @@ func newLab(t *testing.T, m mix, o cluster.Options) *lab {
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
-	l := &lab{t: t, ctx: ctx, avoided: noReplica, loaders: map[library]*cluster.Loader{}, stopMirrors: func() {}}
+	l := &lab{t: t, ctx: ctx, mix: m, avoided: noReplica, loaders: map[library]*cluster.Loader{}, stopMirrors: func() {}}
 	l.lastNumber.Store(contestedNumber)
 
 	o.Dir = t.TempDir()

@@ -81,6 +81,7 @@ func (name library) call(ctx context.Context, j *job, op cluster.Operation) answ
 		op.Connection = -1 - j.index/2 // Only the jobs of one instance can be in one group.
 	}
 	op.Service = j.entrance.service
+	op.Defaults = j.lab.App == "kv"
 	op.Client = j.client()
 	op.Op = j.op
 	op.Timeout = j.timeout
@@ -94,6 +95,7 @@ func (name library) call(ctx context.Context, j *job, op cluster.Operation) answ
 		return failure(fmt.Errorf("the result of request %d is gone", op.Number))
 	case op.Known:
 		a.Verdict = executed
+		a.refused = op.Refused
 	case op.Never:
 		a.Verdict = never
 	case op.Failed || (op.Unsent && !op.Read):

@@ -265,6 +265,6 @@ func readGRPC(j *job, to endpoint) answer {
 	case codes.Unavailable, codes.DeadlineExceeded:
 		return answer{Verdict: unknown, Message: err.Error()}
 	default:
-		return failure(err)
+		return refusalIn(err)
 	}
 }

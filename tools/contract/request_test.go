@@ -63,7 +63,8 @@ func postWithURL(ctx context.Context, to endpoint, s submission) answer {
 	path := "/" + rand.Text() // An earlier listener may have had the same port.
 	listener := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var got reply
-		if r.URL.Path == path && json.NewDecoder(r.Body).Decode(&got) == nil && got.Status == "OK" {
+		isReply := r.URL.Path == path && json.NewDecoder(r.Body).Decode(&got) == nil
+		if isReply && (got.Status == "OK" || got.Status == statusRefused) {
 			replies <- got
 		}
 	}))
@@ -93,7 +94,8 @@ func postWithURL(ctx context.Context, to endpoint, s submission) answer {
 			}
 			senders[r.Result][r.Index] = true
 			if len(senders[r.Result]) == to.needed {
-				return answer{Verdict: executed, Result: r.Result, Message: a.Message, body: a.body}
+				refused := r.Status == statusRefused
+				return answer{Verdict: executed, Result: r.Result, Message: a.Message, body: a.body, refused: refused}
 			}
 		}
 	}

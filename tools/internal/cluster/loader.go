@@ -40,10 +40,13 @@ type Operation struct {
 	Group bool
 	// Service gives such an instance the option service, so it also moves between client ids.
 	Service bool
+	// Defaults leaves the option check of those libraries as it is. They then fail for a result that is gone.
+	Defaults bool
 
 	Call, Return int64  // Call and Return are in nanoseconds since 1970, and come from a monotonic clock.
 	Known        bool   // Known is set if the operation was executed. Otherwise it may or may not have been.
 	Gone         bool   // Gone is set if it was executed but its result is no longer kept.
+	Refused      bool   // Refused is set if the library has reported the result as the application's refusal.
 	Result       string // Result is valid only if Known is set.
 	Batch        uint64 // Batch is the batch that executed a write.
 	Repeated     bool   // Repeated is set if an earlier call with the same key has executed it.

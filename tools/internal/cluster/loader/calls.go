@@ -58,6 +58,7 @@ func (op *operation) record(r pbftclient.Result, err error) {
 		op.Number = r.Number
 		op.Batch = r.N
 		op.Gone = r.Gone
+		op.Refused = err != nil && !r.Gone
 		op.Result = string(r.Value)
 		return
 	}

@@ -10,6 +10,8 @@ from contextlib import suppress
 from typing import Any
 
 from pbft_client import (
+    Answer,
+    ApplicationError,
     Client,
     Delete,
     Gap,
@@ -38,31 +40,35 @@ def reply(message: Fields) -> None:
         print(json.dumps(message), flush=True)
 
 
-def send(client: Client, request: SignedRequest, timeout: float) -> Receipt:
+def send(client: Client, request: SignedRequest, options: Fields) -> Receipt:
     try:
-        return client.send(request, check=False, timeout=timeout)
+        return client.send(request, **options)
     except UnknownOutcomeError as error:
         if error.retryable:
             raise
         # The request is still open, but the key that signed it has been replaced.
-        return client.send(request, check=False, sign_again=True, timeout=timeout)
+        return client.send(request, sign_again=True, **options)
 
 
-def write(client: Client, op: Fields, timeout: float) -> Fields:
+def call(client: Client, op: Fields, timeout: float) -> Receipt | Answer:
+    options: Fields = {"timeout": timeout} if op.get("Defaults") else {"timeout": timeout, "check": False}
+    if op["Read"]:
+        return client.read(op["Op"], **options)
     if op["Stored"]:
-        receipt = send(client, json.loads(op["Stored"]), timeout)
-    else:
-        number, key = op["Number"] or None, op["Key"] or None
-        receipt = client.submit(op["Op"], check=False, number=number, idempotency_key=key, timeout=timeout)
+        return send(client, json.loads(op["Stored"]), options)
+    return client.submit(op["Op"], number=op["Number"] or None, idempotency_key=op["Key"] or None, **options)
 
-    return {
-        "Known": True,
-        "Gone": receipt.result is None,
-        "Result": receipt.text,
-        "Number": receipt.number,
-        "Batch": receipt.batch,
-        "Repeated": receipt.repeated,
-    }
+
+def write_or_read(client: Client, op: Fields, timeout: float) -> Fields:
+    try:
+        outcome, refused = call(client, op, timeout), False
+    except ApplicationError as error:
+        outcome, refused = error.outcome, True
+
+    fields: Fields = {"Known": True, "Refused": refused, "Gone": outcome.result is None, "Result": outcome.text}
+    if isinstance(outcome, Receipt):
+        fields.update(Number=outcome.number, Batch=outcome.batch, Repeated=outcome.repeated)
+    return fields
 
 
 def log(client: Client, start: str) -> Iterator[Fields]:
@@ -135,10 +141,8 @@ def for_liar(client: Client, op: Fields, timeout: float) -> Fields:
 def carry_out(client: Client, op: Fields) -> Fields:
     timeout = op["Timeout"] / 1e9 or math.inf
     match op["Action"]:
-        case "" if op["Read"]:
-            return {"Known": True, "Result": client.read(op["Op"], check=False, timeout=timeout).text}
         case "":
-            return write(client, op, timeout)
+            return write_or_read(client, op, timeout)
         case "prepare":
             return {"Stored": json.dumps(client.sign(op["Op"], timeout=timeout))}
         case "position":

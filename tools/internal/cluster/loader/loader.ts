@@ -3,6 +3,8 @@
 import { createInterface } from "node:readline";
 
 import {
+  type Answer,
+  ApplicationError,
   type Client,
   connect,
   type Lock,
@@ -30,6 +32,7 @@ interface Operation {
   Read: boolean;
   Group: boolean;
   Service: boolean;
+  Defaults?: boolean;
   Timeout: number;
 }
 
@@ -43,30 +46,36 @@ function reply(message: Fields): void {
   console.log(JSON.stringify(message));
 }
 
-async function send(client: Client, request: SignedRequest, timeout: number): Promise<Receipt> {
+async function call(client: Client, op: Operation, timeout: number): Promise<Receipt | Answer> {
+  const options = op.Defaults ? { timeout } : { timeout, check: false };
+  if (op.Read) return client.read(op.Op, options);
+  if (!op.Stored) {
+    return client.submit(op.Op, { ...options, number: op.Number || undefined, idempotencyKey: op.Key || undefined });
+  }
+
+  const request = JSON.parse(op.Stored) as SignedRequest;
   try {
-    return await client.send(request, { check: false, timeout });
+    return await client.send(request, options);
   } catch (error) {
     if (!(error instanceof UnknownOutcomeError) || error.retryable) throw error;
     // The request is still open, but the key that signed it has been replaced.
-    return client.send(request, { check: false, signAgain: true, timeout });
+    return client.send(request, { ...options, signAgain: true });
   }
 }
 
-async function write(client: Client, op: Operation, timeout: number): Promise<Fields> {
-  const name = { number: op.Number || undefined, idempotencyKey: op.Key || undefined };
-  const receipt = op.Stored
-    ? await send(client, JSON.parse(op.Stored) as SignedRequest, timeout)
-    : await client.submit(op.Op, { ...name, check: false, timeout });
+function report(outcome: Receipt | Answer): Fields {
+  const fields = { Known: true, Gone: !outcome.result, Result: outcome.text };
+  if (!("number" in outcome)) return fields;
+  return { ...fields, Number: outcome.number, Batch: outcome.batch, Repeated: outcome.repeated };
+}
 
-  return {
-    Known: true,
-    Gone: !receipt.result,
-    Result: receipt.text,
-    Number: receipt.number,
-    Batch: receipt.batch,
-    Repeated: receipt.repeated,
-  };
+async function writeOrRead(client: Client, op: Operation, timeout: number): Promise<Fields> {
+  try {
+    return report(await call(client, op, timeout));
+  } catch (error) {
+    if (!(error instanceof ApplicationError)) throw error;
+    return { ...report(error.outcome), Refused: true };
+  }
 }
 
 async function* log(client: Client, from: string): AsyncGenerator<Fields> {
@@ -140,8 +149,7 @@ async function carryOut(client: Client, op: Operation): Promise<Fields> {
   const timeout = op.Timeout / 1e6 || Infinity;
   switch (op.Action) {
     case "":
-      if (!op.Read) return write(client, op, timeout);
-      return { Known: true, Result: (await client.read(op.Op, { check: false, timeout })).text };
+      return writeOrRead(client, op, timeout);
     case "prepare":
       return { Stored: JSON.stringify(await client.sign(op.Op, { timeout })) };
     case "position":

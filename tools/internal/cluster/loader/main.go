@@ -30,7 +30,7 @@ type operation struct {
 	Call, Return                                 int64
 	Result, Error                                string
 	Known, Gone, Repeated, Unsent, Never, Failed bool
-	OtherHistory                                 bool
+	Refused, OtherHistory                        bool
 }
 
 func main() {
