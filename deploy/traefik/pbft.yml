@@ -5,6 +5,15 @@
 http:
   routers:
     json: {entryPoints: [json], rule: "PathPrefix(`/`)", service: json}
+    # If a proxy crashes, curl --retry would repeat a write after 502, so one without a key gets 424.
+    unnamed-writes:
+      entryPoints: [json]
+      rule: "Method(`POST`) && (Path(`/request`) || Path(`/v1/submit`)) && !HeaderRegexp(`Idempotency-Key`, `.`)"
+      middlewares: [do-not-repeat]
+      service: json
+  middlewares:
+    do-not-repeat:
+      errors: {status: ["502"], statusRewrites: {"502": 424}, service: noop@internal}
   services:
     json:
       loadBalancer:
