@@ -76,9 +76,11 @@ func peek(ctx context.Context, conn net.Conn) (rewound net.Conn, isMixed bool, e
 
 // awaitCall does the work of peek.
 func (p *peeker) awaitCall(ctx context.Context) (isMixed bool, err error) {
-	// gRPC's clients make no call until they have the server's settings. These change nothing, and the real ones follow.
+	// gRPC's clients make no call until they have the server's settings, and the real ones follow a round trip later.
+	// Without a limit in these, the server would reset most of a burst of calls. Neither server's own limit is lower.
 	_ = p.conn.SetDeadline(time.Now().Add(frameTime))
-	if err := p.frames.WriteSettings(); err != nil {
+	limit := http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: maxStreams}
+	if err := p.frames.WriteSettings(limit); err != nil {
 		return false, err
 	}
 	if _, err := io.CopyN(io.Discard, p, int64(len(http2.ClientPreface))); err != nil {

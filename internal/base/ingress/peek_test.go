@@ -135,3 +135,13 @@ func TestAnUndecidedConnectionIsToldThatNoCallWasServed(t *testing.T) {
 		})
 	}
 }
+
+// A distant caller acts on the first settings for a whole round trip, and calls beyond the real limit would be reset.
+func TestTheFirstSettingsLimitABurstOfCalls(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		first := newLab(t).rawCaller().await(http2.FrameSettings).(*http2.SettingsFrame)
+		if most, isLimited := first.Value(http2.SettingMaxConcurrentStreams); !isLimited || most != maxStreams {
+			t.Errorf("the first settings limit the calls: %v, to %d, want %d", isLimited, most, maxStreams)
+		}
+	})
+}
