@@ -608,10 +608,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The proxy {{ $labels.instance }} cannot use its --{{ $labels.flag }}.
+          summary: The proxy {{ $labels.instance }} has a faulty --{{ $labels.flag }}.
           description: >-
-            Its log names the mistake. The file's previous contents remain in use, so a renewal or revocation in it has
-            no effect, and the proxy would not start again.
+            Its log names the mistake. If the file is unusable, its previous contents remain in use, and the proxy would
+            not start again. If a revocation list is overdue, later revocations are missing, so check what fetches it.
 
       # A certificate that lasts only days is usually renewed when a third of its life is left.
       - alert: PBFTProxyCertificateExpiring

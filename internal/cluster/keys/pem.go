@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/pem"
@@ -38,18 +39,32 @@ var (
 	quotedByte       = regexp.MustCompile(`=([0-9A-Fa-f]{2}|[ \t]*\r?\n)`)
 	base64Body       = regexp.MustCompile(`(?is)^base64.*?\n\r?\n([a-z0-9+/=\r\n]*)`)
 
+	// bareDER matches the first line of a block's content, which encodes the tag of a sequence and a length.
+	bareDER = regexp.MustCompile(`\bM[A-I][A-Za-z0-9+/]{58}`)
+
 	// escapes restores the line breaks of text that was stored in a JSON string or a variable.
 	escapes = strings.NewReplacer(`\r`, "\n", `\n`, "\n")
 )
+
+// derTags holds the tags of a number, a bit string and an object identifier. DER is full of them, and text has none.
+const derTags = "\x02\x03\x06"
 
 // Blocks returns the blocks in a file. It is the project's only PEM reader, and is used for keys, certificates and
 // descriptions alike. Unlike encoding/pem, it accepts files the way people actually save them: in UTF-16, with a
 // byte-order mark, indented, quoted in an email, or on one line. This leniency is safe, because the content of a block
 // has a strict format of its own.
 func Blocks(file []byte) []Block {
+	blocks, _ := scan(file)
+	return blocks
+}
+
+// scan returns the blocks in a file, and the text that belongs to no complete block.
+func scan(file []byte) (blocks []Block, between string) {
 	text := escapes.Replace(plainText(file))
 	markers := marker.FindAllStringSubmatchIndex(text, -1)
-	var blocks []Block
+
+	var skipped strings.Builder
+	done := 0
 	for i, m := range markers {
 		if text[m[2]:m[3]] != "BEGIN" {
 			continue
@@ -60,11 +75,13 @@ func Blocks(file []byte) []Block {
 			if text[end[2]:end[3]] == "END" && typeOf(text[end[4]:end[5]]) == b.Type {
 				b.Text = content(text[m[1]:end[0]])
 				b.Cut = false
+				skipped.WriteString(text[done:m[0]])
+				done = end[1]
 			}
 		}
 		blocks = append(blocks, b)
 	}
-	return blocks
+	return blocks, skipped.String() + text[done:]
 }
 
 // plainText decodes a file that may have been saved as UTF-16 or as a mail.
@@ -111,6 +128,41 @@ func (b Block) Bytes() ([]byte, error) {
 	return base64.RawStdEncoding.DecodeString(strings.TrimRight(b.Text, "="))
 }
 
+// DecodePEM decodes all blocks of a file. It allows comments between them, but fails if it would skip anything that
+// may be meant as a block.
+func DecodePEM(file []byte) (decoded []*pem.Block, _ error) {
+	blocks, between := scan(file)
+
+	// Decoding the file as UTF-16 would disguise a part that has another encoding, so this looks at its bytes.
+	narrow := bytes.ReplaceAll(file, []byte{0}, nil)
+	if bytes.ContainsAny(narrow, derTags) || strings.ContainsAny(between, "\x00"+derTags) {
+		return nil, errors.New("it is damaged, or mixes DER with text; all of it must be in one format")
+	}
+
+	for _, b := range blocks {
+		der, err := b.Bytes()
+		if err != nil {
+			return nil, fmt.Errorf("cannot read its %s: %w", b.Type, err)
+		}
+		decoded = append(decoded, &pem.Block{Type: b.Type, Bytes: der})
+	}
+
+	edges := bytes.Count(narrow, []byte("-----BEGIN")) + bytes.Count(narrow, []byte("-----END"))
+	if edges > 2*len(blocks) || bareDER.MatchString(between) {
+		return nil, errors.New("one of its blocks lacks its BEGIN or END line, or is in another encoding than the rest")
+	}
+	return decoded, nil
+}
+
+// StrictPEM is like DecodePEM, but returns the blocks in the form that crypto/tls needs.
+func StrictPEM(file []byte) (strict []byte, _ error) {
+	blocks, err := DecodePEM(file)
+	for _, b := range blocks {
+		strict = append(strict, pem.EncodeToMemory(b)...)
+	}
+	return strict, err
+}
+
 // maxPEM is the maximum size of a certificate chain file, in bytes.
 const maxPEM = 1 << 20
 
@@ -132,13 +184,10 @@ func readPEM(name string) ([]byte, error) {
 	if len(file) > maxPEM {
 		return nil, fmt.Errorf("%s is larger than the limit of %d bytes", name, maxPEM)
 	}
-	var strict []byte
-	for _, b := range Blocks(file) {
-		der, err := b.Bytes()
-		if err != nil {
-			return nil, fmt.Errorf("%s: cannot read its %s: %w", name, b.Type, err)
-		}
-		strict = append(strict, pem.EncodeToMemory(&pem.Block{Type: b.Type, Bytes: der})...)
+
+	strict, err := StrictPEM(file)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return strict, nil
 }

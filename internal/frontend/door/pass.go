@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -106,7 +107,7 @@ func (p *pass) check() {
 
 	// A new list is common, and must not cost the signatures of all open connections.
 	err := current.checkRestrictions(p.chain)
-	if err == nil && (hasExpired || current.authorities != p.trust.authorities) {
+	if err == nil && (hasExpired || !slices.Equal(current.anchors, p.trust.anchors)) {
 		p.until, err = current.verify(p.chain)
 	}
 	p.trust = current

@@ -4,14 +4,19 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
 // tlsInterval is the time between two looks at the files, and at the certificates of the open connections.
@@ -47,17 +52,19 @@ type TLS struct {
 
 	mu          sync.Mutex
 	own         source[tls.Certificate]
-	authorities source[*authorities]
+	authorities source[[]*x509.Certificate]
 	lists       source[[]revocations]
+	overdue     rate.Sometimes // overdue limits the warnings about an overdue list.
 }
 
 // Load reads the files. Their later changes and faults go to log.
 func (c *Certificates) Load(log *slog.Logger) (*TLS, error) {
-	t := &TLS{c: *c, log: log}
+	t := &TLS{c: *c, log: log, overdue: rate.Sometimes{Interval: faultInterval}}
 	t.config = &tls.Config{GetConfigForClient: t.configFor}
 	t.own = source[tls.Certificate]{files: []string{c.CertFile, c.KeyFile}, parse: t.parseOwn}
 	t.own.what = fmt.Sprintf("the certificate %s with the key %s", c.CertFile, c.KeyFile)
-	t.authorities = source[*authorities]{what: "the authorities", files: []string{c.CAFile}, parse: c.parseAuthorities}
+	t.authorities = source[[]*x509.Certificate]{files: []string{c.CAFile}, parse: c.parseAuthorities}
+	t.authorities.what = "the authorities"
 	t.lists = source[[]revocations]{what: "the revocations", files: []string{c.CRLFile}, parse: c.parseLists}
 
 	t.refresh(true)
@@ -69,7 +76,16 @@ func (c *Certificates) Load(log *slog.Logger) (*TLS, error) {
 
 // parseOwn refuses an expired certificate only if the one in use is still valid, so never at the start.
 func (t *TLS) parseOwn(texts [][]byte) (tls.Certificate, error) {
-	next, err := tls.X509KeyPair(texts[0], texts[1])
+	chain, err := keys.StrictPEM(texts[0])
+	if err != nil {
+		return tls.Certificate{}, fmt.Errorf("%s: %w", t.c.CertFile, err)
+	}
+	key, err := keys.StrictPEM(texts[1])
+	if err != nil {
+		return tls.Certificate{}, fmt.Errorf("%s: %w", t.c.KeyFile, err)
+	}
+
+	next, err := tls.X509KeyPair(chain, key)
 	inUse := t.own.value.Leaf
 	if err != nil || inUse == nil {
 		return next, err
@@ -90,9 +106,23 @@ func (t *TLS) refresh(thorough bool) (tls.Certificate, *trust) {
 	newAuthorities := t.authorities.refresh(thorough, t.log)
 	newLists := t.lists.refresh(thorough, t.log)
 	if t.authorities.value != nil && (newAuthorities || newLists) {
-		t.trust.Store(newTrust(&t.c, t.authorities.value, t.lists.value))
+		t.renewTrust()
 	}
 	return t.own.value, t.trust.Load()
+}
+
+// renewTrust puts the authorities and the lists into force. The caller holds t.mu.
+func (t *TLS) renewTrust() {
+	next := newTrust(&t.c, t.authorities.value, t.lists.value)
+	t.trust.Store(next)
+
+	// The refusals of their callers can only say that the authority is unknown.
+	for _, a := range t.authorities.value {
+		if !slices.Contains(next.anchors, a) {
+			t.log.Info("an authority has been revoked, and vouches for nobody", "subject", fmt.Sprintf("%.100v", a.Subject),
+				"serial", fmt.Sprintf("%x", a.SerialNumber))
+		}
+	}
 }
 
 // follow applies changes of the files to the open connections until ctx ends.
@@ -100,12 +130,23 @@ func (t *TLS) follow(ctx context.Context) {
 	for wait.Sleep(ctx, tlsInterval) {
 		t.refresh(true)
 		t.reviewPasses()
+		t.warn()
+	}
+}
 
-		t.mu.Lock()
-		t.own.warn(t.log)
-		t.authorities.warn(t.log)
-		t.lists.warn(t.log)
-		t.mu.Unlock()
+// warn logs the faults of the files.
+func (t *TLS) warn() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	t.own.warn(t.log)
+	t.authorities.warn(t.log)
+	t.lists.warn(t.log)
+	if err := checkDue(t.lists.value); err != nil {
+		t.overdue.Do(func() {
+			t.log.Warn("a revocation list is overdue, so later revocations are missing; replace it with the current one",
+				"file", t.c.CRLFile, "err", err)
+		})
 	}
 }
 
@@ -127,10 +168,10 @@ func (t *TLS) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	}
 
 	config.ClientAuth = tls.RequireAndVerifyClientCert
-	config.ClientCAs = trust.authorities.pool
+	config.ClientCAs = trust.pool
 	// Unlike VerifyPeerCertificate, this also checks resumed sessions.
 	config.VerifyConnection = func(s tls.ConnectionState) error {
-		if err := trust.checkRestrictions(s.PeerCertificates); err != nil {
+		if err := trust.checkHandshake(s); err != nil {
 			return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
 		}
 		if p, ok := hello.Conn.(*pass); ok {

@@ -1,10 +1,14 @@
 package door
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"cmp"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 var (
 	unusableMetric = prometheus.NewDesc("pbft_proxy_tls_file_unusable",
-		"Whether the TLS file of a flag is unreadable or invalid, so that its previous contents remain.",
+		"Whether the TLS file of a flag is unreadable or invalid, or holds an overdue revocation list.",
 		[]string{"flag"}, nil)
 	startMetric = prometheus.NewDesc("pbft_proxy_certificate_start_timestamp_seconds",
 		"Time from which the proxy's own certificate is valid.", nil, nil)
@@ -20,7 +24,8 @@ func (t *TLS) Collect(to chan<- prometheus.Metric) {
 	t.mu.Lock()
 	leaf := t.own.value.Leaf
 	faults := map[string]error{
-		"cert-file": t.own.err, "trusted-ca-file": t.authorities.err, "client-crl-file": t.lists.err,
+		"cert-file": t.own.err, "trusted-ca-file": t.authorities.err,
+		"client-crl-file": cmp.Or(t.lists.err, checkDue(t.lists.value)),
 	}
 	t.mu.Unlock()
 

@@ -2,11 +2,9 @@ package door
 
 import (
 	"bytes"
-	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"os"
-	"regexp"
 	"slices"
 	"time"
 )
@@ -62,7 +60,7 @@ func (s *source[T]) refresh(thorough bool, log *slog.Logger) (changed bool) {
 		return false
 	}
 
-	value, err := s.decode(texts)
+	value, err := s.parse(texts)
 	if err != nil {
 		s.fail(err)
 		return false
@@ -92,25 +90,6 @@ func (s *source[T]) read(stamps []os.FileInfo) (texts [][]byte, err error) {
 		}
 	}
 	return texts, nil
-}
-
-var blockStart = regexp.MustCompile(`(?m)^-----BEGIN `)
-
-// decode parses the texts. The parsers would skip a block that is cut short, and with it an authority or a whole list.
-func (s *source[T]) decode(texts [][]byte) (value T, _ error) {
-	for i, text := range texts {
-		if begun, whole := len(blockStart.FindAllIndex(text, -1)), len(pemBlocks(text)); whole < begun {
-			return value, fmt.Errorf("%s is damaged: only %d of its %d PEM blocks are complete", s.files[i], whole, begun)
-		}
-	}
-	return s.parse(texts)
-}
-
-func pemBlocks(text []byte) (all []*pem.Block) {
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		all = append(all, block)
-	}
-	return all
 }
 
 // warn logs a fault that has outlasted a renewal.

@@ -12,24 +12,36 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/pbft-go/pbft/internal/testing/testpki"
 )
 
 // handshake returns the state of a caller's connection, and the proxy's verdict on it.
 func handshake(server *TLS, caller *tls.Config) (tls.ConnectionState, error) {
-	near, far := net.Pipe()
-	defer near.Close()
+	_, state, err := connect(server, caller)
+	return state, err
+}
+
+// connect is like handshake, but also returns the proxy's end of the connection.
+func connect(server *TLS, caller *tls.Config) (*tls.Conn, tls.ConnectionState, error) {
+	ln := bufconn.Listen(1 << 16) // Both ends may write at once, which would block a pipe.
+	var accepted net.Conn
 	verdict := make(chan error, 1)
 	go func() {
+		far, _ := ln.Accept() // Accept and Dial fail only once the listener is closed.
 		defer far.Close()
-		_, err := server.secure(far)
+		conn, err := server.secure(far)
+		accepted = conn
 		verdict <- err
 	}()
 
+	near, _ := ln.Dial()
+	defer near.Close()
 	client := tls.Client(near, caller)
 	_, _ = client.Read(make([]byte, 1)) // The proxy hangs up in any case.
-	return client.ConnectionState(), <-verdict
+	err := <-verdict
+	return accepted.(*tls.Conn), client.ConnectionState(), err
 }
 
 func load(t *testing.T, f *testpki.Files) *TLS {

@@ -28,15 +28,32 @@ type Authority struct {
 
 // NewAuthority returns a root with a new key.
 func NewAuthority(t *testing.T, name string) *Authority {
-	a := &Authority{t: t}
-	a.own = &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(longLife),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
-	}
+	a := &Authority{t: t, own: authorityTemplate(name, 1)}
 	_, a.key, _ = ed25519.GenerateKey(nil)
 	a.own = a.sign(a.own, a.key)
 	return a
 }
+
+func authorityTemplate(name string, serial int64) *x509.Certificate {
+	return &x509.Certificate{
+		SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(longLife),
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+	}
+}
+
+// Intermediate returns an authority below a, with a new key.
+func (a *Authority) Intermediate(name string, serial int64) *Authority {
+	return a.Certify(NewAuthority(a.t, name), serial)
+}
+
+// Certify returns an authority with the name and the key of another, but with a certificate from a.
+func (a *Authority) Certify(other *Authority, serial int64) *Authority {
+	own := a.sign(authorityTemplate(other.own.Subject.CommonName, serial), other.key)
+	return &Authority{t: a.t, own: own, key: other.key}
+}
+
+// PEM returns the authority's certificate.
+func (a *Authority) PEM() []byte { return encode("CERTIFICATE", a.own.Raw) }
 
 func (a *Authority) must(err error) {
 	if err != nil {
@@ -52,19 +69,29 @@ func (a *Authority) sign(template *x509.Certificate, key ed25519.PrivateKey) *x5
 	return signed
 }
 
-// Issue returns a certificate with a new key.
-func (a *Authority) Issue(serial int64, life time.Duration) tls.Certificate {
+// Issue returns a certificate with a new key. Its holder sends the certificates of the given authorities with it.
+func (a *Authority) Issue(serial int64, life time.Duration, sent ...*Authority) tls.Certificate {
 	_, key, _ := ed25519.GenerateKey(nil)
 	leaf := a.sign(&x509.Certificate{
 		SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: "holder"}, NotAfter: time.Now().Add(life),
 		IPAddresses: []net.IP{{127, 0, 0, 1}},
 	}, key)
-	return tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}
+
+	chain := [][]byte{leaf.Raw}
+	for _, above := range sent {
+		chain = append(chain, above.own.Raw)
+	}
+	return tls.Certificate{Certificate: chain, PrivateKey: key, Leaf: leaf}
 }
 
 // List returns a revocation list in PEM.
 func (a *Authority) List(serials ...int64) []byte {
-	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(longLife)}
+	return a.ListUntil(time.Now().Add(longLife), serials...)
+}
+
+// ListUntil is like List, but says when the next list is due.
+func (a *Authority) ListUntil(due time.Time, serials ...int64) []byte {
+	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now(), NextUpdate: due}
 	for _, serial := range serials {
 		entry := x509.RevocationListEntry{SerialNumber: big.NewInt(serial), RevocationTime: time.Now()}
 		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, entry)
@@ -115,7 +142,7 @@ func (f *Files) Renew(c tls.Certificate) {
 func (f *Files) Trust(all ...*Authority) {
 	var texts [][]byte
 	for _, a := range all {
-		texts = append(texts, encode("CERTIFICATE", a.own.Raw))
+		texts = append(texts, a.PEM())
 	}
 	f.write(f.CA, texts...)
 }
@@ -145,5 +172,10 @@ var Lapses = map[string]func(*testing.T, *Files) (_ tls.Certificate, lapse func(
 		other := NewAuthority(t, "other")
 		f.Trust(f.Root, other)
 		return other.Issue(66, longLife), func() { f.Trust(f.Root) }
+	},
+	"authority revoked": func(_ *testing.T, f *Files) (tls.Certificate, func()) {
+		issuing := f.Root.Intermediate("issuing", 65)
+		f.Trust(issuing, f.Root)
+		return issuing.Issue(66, longLife), func() { f.Revoke(f.Root.List(65)) }
 	},
 }
