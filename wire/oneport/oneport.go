@@ -204,8 +204,8 @@ func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 		return nil, nil, err
 	}
 
-	if first[0] == tlsFirstByte && m.options.Secure == nil {
-		m.report.refused(raw, refusal.Protocol, errTLS) // The HTTP server's answer tells the caller of its mistake.
+	if err := checkPlaintext(first); err != nil && m.options.Secure == nil {
+		m.report.refused(raw, refusal.Protocol, err) // The HTTP server's answer tells the caller of its mistake.
 	}
 
 	to := m.http

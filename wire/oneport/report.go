@@ -11,7 +11,22 @@ import (
 	"github.com/pbft-go/pbft/internal/base/refusal"
 )
 
-var errTLS = errors.New("received TLS on a plaintext port")
+var (
+	errTLS         = errors.New("received TLS on a plaintext port")
+	errProxyHeader = errors.New("received version 2 of the PROXY protocol, which is not supported; " +
+		"turn it off in the balancer")
+)
+
+// checkPlaintext returns an error if the first bytes of a connection belong to a protocol other than HTTP or gRPC.
+func checkPlaintext(first []byte) error {
+	switch {
+	case first[0] == tlsFirstByte:
+		return errTLS
+	case string(first) == "\r\n\r":
+		return errProxyHeader
+	}
+	return nil
+}
 
 // A reporter is told of refused connections. It is nil unless the listener is a *refusal.Listener.
 type reporter func(from net.Addr, reason refusal.Reason, err error)

@@ -2,6 +2,7 @@ package oneport
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -36,7 +37,7 @@ func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {
 		return c, err
 	}
 
-	m.report.refused(raw, refusal.Protocol, errPlaintext)
+	m.report.refused(raw, refusal.Protocol, cmp.Or(checkPlaintext(first), errPlaintext))
 	answer := []byte(useHTTPS)
 	if bytes.Equal(first, preface) {
 		var err error
