@@ -3,8 +3,6 @@
 package main
 
 import (
-	"fmt"
-	"os"
 	"testing"
 
 	"github.com/pbft-go/pbft/internal/testing/longtest"
@@ -42,7 +40,11 @@ func TestCallersCannotUseUpTheFilesOfAProcess(t *testing.T) {
 			openFiles := func() int {
 				// A port accepts connections in order, so it has accepted all others once it reacts to a new one.
 				_ = statusOf(l.send(p, request))
-				return len(must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", p.pid))))
+				n, err := testport.OpenFiles(p.pid)
+				if err != nil {
+					longtest.Unable(t, "%v", err)
+				}
+				return n
 			}
 			before := openFiles()
 			for range files + 1 {

@@ -4,6 +4,7 @@
 //   - file_*.go open, lock, sync and examine files.
 //   - memory*.go recognise the file systems that are in memory.
 //   - clutter.go recognises the files that a system leaves in any directory.
+//   - dumps_*.go forbid core dumps.
 //   - errno_*.go recognise a system's errors.
 //   - usage*.go measure this process.
 package platform

@@ -36,6 +36,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/supervisor"
 )
@@ -45,6 +46,7 @@ const programName = "pbft client"
 
 // Main runs the program and returns its exit code. It does not return if an interrupt has ended the command.
 func Main(names cli.Names) int {
+	platform.ForbidCoreDumps()
 	supervisor.TakeOver()
 	beforeExit := watchInterrupts()
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
@@ -16,6 +17,7 @@ import (
 
 // MainWith runs a user's program, which contains only the given application, and returns its exit code.
 func MainWith(app apps.App) int {
+	platform.ForbidCoreDumps()
 	p := newProgram(embeddedNames(os.Args[0], mainPackage()))
 	p.title = p.names.Short
 	p.apps = apps.Table{app}

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/pbft-go/pbft/internal/base/platform"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
@@ -39,6 +40,7 @@ const programName = "pbft server"
 // Main runs pbftd with the built-in applications, and returns its exit code. The extra commands are passed in, rather
 // than imported here, so that users' programs do not link them or their dependencies.
 func Main(names cli.Names, extra ...*cobra.Command) int {
+	platform.ForbidCoreDumps()
 	p := newProgram(names)
 	p.extra = extra
 	return p.main(os.Args[1:])

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
 // curlOutput runs curl, and returns what it has printed.
@@ -47,9 +48,9 @@ func (l *lab) checkAbandonedFeeds(port int, method, path, body string) {
 	const followers = 40
 	sockets := func() (n int) {
 		for _, proxy := range l.proxies {
-			open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", proxy.Cmd.Process.Pid))
+			open, err := testport.OpenFiles(proxy.Cmd.Process.Pid)
 			l.must(err)
-			n += len(open)
+			n += open
 		}
 		return n
 	}
