@@ -1,6 +1,8 @@
 package escape
 
 import (
+	"bytes"
+	"encoding/json"
 	"strings"
 	"testing"
 	"unicode"
@@ -52,5 +54,18 @@ func TestShellWordIsOneWord(t *testing.T) {
 		if got := ShellWord(in); got != want {
 			t.Errorf("ShellWord(%q) = %s, want %s", in, got, want)
 		}
+	}
+}
+
+func TestEscapedJSONKeepsItsValue(t *testing.T) {
+	const text = "grün\x1b\x7f\u009b\u202e\U000e0041"
+	var b bytes.Buffer
+	if err := json.NewEncoder(JSON(&b)).Encode(text); err != nil {
+		t.Fatal(err)
+	}
+	var back string
+	err := json.Unmarshal(b.Bytes(), &back)
+	if line := strings.TrimSuffix(b.String(), "\n"); err != nil || back != text || Printable(line) != line {
+		t.Errorf("%q decodes to %q with error %v, want printable JSON that decodes to the original", &b, back, err)
 	}
 }

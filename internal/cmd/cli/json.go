@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
 // JSONFlag adds the flag --json to a command, and returns a pointer to its value.
@@ -23,7 +24,7 @@ func DryRunFlag(cmd *cobra.Command) *bool {
 
 // WriteJSON writes v to w as one line of JSON, which is safe to show on a terminal.
 func WriteJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(EscapingJSON(w))
+	e := json.NewEncoder(escape.JSON(w))
 	e.SetEscapeHTML(false)
 	if err := e.Encode(v); err != nil {
 		return fmt.Errorf("standard output: %w", err)

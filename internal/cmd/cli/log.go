@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/server/logqueue"
 )
 
@@ -17,7 +18,7 @@ func NewLog(w io.Writer, format string, level slog.Level) (_ *slog.Logger, flush
 	options := &slog.HandlerOptions{Level: level}
 	var h slog.Handler = slog.NewTextHandler(w, options)
 	if format == "json" {
-		h = slog.NewJSONHandler(EscapingJSON(w), options)
+		h = slog.NewJSONHandler(escape.JSON(w), options)
 	}
 
 	log, queue := logqueue.New(slog.New(h))

@@ -4,16 +4,12 @@ package cli
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	"github.com/pbft-go/pbft/internal/base/escape"
 )
 
 func TestAReplicaCannotForgeALineOfAnError(t *testing.T) {
@@ -42,18 +38,5 @@ func TestAPipeGetsTheExactResult(t *testing.T) {
 	result := []byte("a\n\x1b\xff")
 	if got := ForOutput(new(bytes.Buffer), result); !bytes.Equal(got, result) {
 		t.Errorf("got %q, want %q", got, result)
-	}
-}
-
-func TestEscapedJSONKeepsItsValue(t *testing.T) {
-	const text = "grün\x1b\x7f\u009b\u202e\U000e0041"
-	var b bytes.Buffer
-	if err := json.NewEncoder(EscapingJSON(&b)).Encode(text); err != nil {
-		t.Fatal(err)
-	}
-	var back string
-	err := json.Unmarshal(b.Bytes(), &back)
-	if line := strings.TrimSuffix(b.String(), "\n"); err != nil || back != text || escape.Printable(line) != line {
-		t.Errorf("%q decodes to %q with error %v, want printable JSON that decodes to the original", &b, back, err)
 	}
 }

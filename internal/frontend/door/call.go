@@ -1,15 +1,13 @@
 package door
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
-	"strconv"
+	"encoding/json"
 	"sync"
 	"time"
-	"unicode"
-	"unicode/utf16"
 
 	"github.com/pbft-go/pbft/internal/base/escape"
 )
@@ -123,54 +121,39 @@ func (c *Call) end(status string) {
 	}
 }
 
+// An entry is a line of the access log, as docs/metrics.md describes it.
+type entry struct {
+	Time         string  `json:"time"`
+	Caller       string  `json:"caller"`
+	Certificate  string  `json:"certificate,omitempty"`
+	From         string  `json:"from"`
+	ForwardedFor string  `json:"forwarded_for,omitempty"`
+	Call         string  `json:"call"`
+	Status       string  `json:"status"`
+	MS           float64 `json:"ms"`
+	Client       string  `json:"client,omitempty"`
+	Number       *uint64 `json:"number,omitempty"`
+	Repeated     bool    `json:"repeated,omitempty"`
+	Revision     int64   `json:"revision,omitempty"`
+}
+
 func (c *Call) line(user string, w Write, began time.Time, status string) []byte {
 	now := time.Now()
-	b := append(make([]byte, 0, 320), `{"time":"`...)
-	b = now.UTC().AppendFormat(b, `2006-01-02T15:04:05.000Z"`)
-
-	b = appendText(b, "caller", cmp.Or(user, c.certificate))
-	if c.certificate != "" {
-		b = appendText(b, "certificate", c.certificate)
+	e := entry{
+		Time: now.UTC().Format("2006-01-02T15:04:05.000Z"), MS: float64(now.Sub(began).Microseconds()) / 1000,
+		Caller: clip(cmp.Or(user, c.certificate)), Certificate: clip(c.certificate),
+		From: clip(c.from), ForwardedFor: clip(c.forwardedFor), Call: clip(c.name), Status: status,
+		Client: clip(w.Client), Repeated: w.Repeated, Revision: w.Revision,
 	}
-	b = appendText(b, "from", c.from)
-	if c.forwardedFor != "" {
-		b = appendText(b, "forwarded_for", c.forwardedFor)
-	}
-
-	b = appendText(b, "call", c.name)
-	b = appendText(b, "status", status)
-	b = strconv.AppendFloat(append(b, `,"ms":`...), float64(now.Sub(began).Microseconds())/1000, 'f', -1, 64)
-
 	if w.Client != "" {
-		b = appendText(b, "client", w.Client)
-		b = strconv.AppendUint(append(b, `,"number":`...), w.Number, 10)
+		e.Number = &w.Number
 	}
-	if w.Repeated {
-		b = append(b, `,"repeated":true`...)
-	}
-	if w.Revision != 0 {
-		b = strconv.AppendInt(append(b, `,"revision":`...), w.Revision, 10)
-	}
-	return append(b, "}\n"...)
+
+	var line bytes.Buffer
+	encoder := json.NewEncoder(escape.JSON(&line))
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(e) // Every entry can be encoded, and a buffer takes any line.
+	return line.Bytes()
 }
 
-// appendText appends a field. Unlike encoding/json, it escapes everything that a terminal would act upon.
-func appendText(b []byte, name, text string) []byte {
-	b = append(b, `,"`...)
-	b = append(b, name...)
-	b = append(b, `":"`...)
-
-	for _, c := range escape.Clip(text, maxText) {
-		switch {
-		case c == '"' || c == '\\':
-			b = append(b, '\\', byte(c))
-		case unicode.IsPrint(c):
-			b = append(b, string(c)...)
-		default:
-			for _, unit := range utf16.AppendRune(nil, c) {
-				b = fmt.Appendf(b, `\u%04x`, unit)
-			}
-		}
-	}
-	return append(b, '"')
-}
+func clip(text string) string { return escape.Clip(text, maxText) }
