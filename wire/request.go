@@ -22,7 +22,8 @@ var groupsOfRequests = nesting{
 }
 
 // requestOpens describes the fields of a SessionRequest that precede the groups, and requestRest describes those
-// between the groups and the reads. The groups themselves have a hand-written codec, because they must be fast.
+// between the groups and the reads. The groups themselves have a hand-written codec, which takes about 150 ns for each
+// request of a full group, against 380 ns for generated code. That counts only in bulk, so add no more such codecs.
 
 func requestOpens(c *protobuf.Coder, m *SessionRequest) {
 	protobuf.Messages(c, 1, "opens", &m.Opens, MaxItems, openFields)

@@ -23,7 +23,7 @@ var blocksOfResults = nesting{
 }
 
 // responseInfo describes the field of a SessionResponse that precedes the blocks, and responseRest describes those
-// between the blocks and the reads. The blocks themselves have a hand-written codec, because they must be fast.
+// between the blocks and the reads. The blocks themselves have a hand-written codec, as the groups of a request do.
 
 func responseInfo(c *protobuf.Coder, m *SessionResponse) {
 	if c.Decoding() && c.Present(fieldInfo) {
