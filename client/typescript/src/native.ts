@@ -1,5 +1,4 @@
-import * as nodeCrypto from "node:crypto";
-import { createHash, createPublicKey, KeyObject, sign, verify } from "node:crypto";
+import { createHash, createPublicKey, hash, KeyObject, sign, verify } from "node:crypto";
 import { setImmediate } from "node:timers";
 
 import type { Platform } from "./platform.js";
@@ -9,9 +8,8 @@ const scratch = new Uint8Array(4096);
 
 function sha256(parts: readonly Uint8Array[]): Uint8Array {
   const size = parts.reduce((sum, part) => sum + part.length, 0);
-  // Node.js has the function hash from version 20.12 on.
-  if (size > scratch.length || !nodeCrypto.hash) {
-    return new Uint8Array(parts.reduce((hash, part) => hash.update(part), createHash("sha256")).digest());
+  if (size > scratch.length) {
+    return new Uint8Array(parts.reduce((state, part) => state.update(part), createHash("sha256")).digest());
   }
 
   let offset = 0;
@@ -21,7 +19,7 @@ function sha256(parts: readonly Uint8Array[]): Uint8Array {
   }
 
   // As text, the digest needs no buffer either.
-  const text = nodeCrypto.hash("sha256", scratch.subarray(0, size), "binary");
+  const text = hash("sha256", scratch.subarray(0, size), "binary");
   const digest = new Uint8Array(text.length);
   for (let i = 0; i < text.length; i++) digest[i] = text.charCodeAt(i);
   return digest;
