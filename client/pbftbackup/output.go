@@ -5,33 +5,14 @@ import (
 	"errors"
 	"io"
 	"os"
-	"path/filepath"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/base/files"
 )
 
 // save writes the backup to a new file, which gets its name only once it is complete.
 func (j *job) save(ctx context.Context, name string) error {
-	// CreateTemp makes the file readable only by its owner.
-	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.part")
-	if err != nil {
-		return err
-	}
-	err = j.fetch(ctx, fileOutput{f})
-	if err == nil {
-		err = f.Sync()
-	}
-	err = errors.Join(err, f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	if dir, err := os.Open(filepath.Dir(name)); err == nil { // Not every directory can be opened or synced.
-		_ = dir.Sync()
-		_ = dir.Close()
-	}
-	return nil
+	return files.Replace(name, func(f *os.File) error { return j.fetch(ctx, fileOutput{f}) })
 }
 
 // stream writes the backup to a pipe. It buffers the backup in an unlinked temporary file for two reasons: a replica

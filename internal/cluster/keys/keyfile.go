@@ -27,6 +27,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/files"
 	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
@@ -168,16 +169,7 @@ func WriteNew(name string, text []byte, mode os.FileMode) error {
 	if err := redact.CheckPath(name); err != nil {
 		return err
 	}
-
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("%s: %w", name, errors.Join(err, os.Remove(name)))
-	}
-	return nil
+	return files.Create(name, mode, files.Bytes(text))
 }
 
 // MakeClient is like MakeKey, but for a client. Unless name is empty, the file also contains a certificate with that
@@ -195,19 +187,24 @@ func MakeClient(file, name string) (ed25519.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	return key, writeClient(file, name, key, text)
+	text, err = withCertificate(text, name, key)
+	if err != nil {
+		return nil, err
+	}
+	return key, WriteNew(file, text, 0o600)
 }
 
-// writeClient writes the text of a key to a new file, followed by a certificate unless name is empty.
-func writeClient(file, name string, key ed25519.PrivateKey, text []byte) error {
-	if name != "" {
-		c, err := ClientCertificate(key, name)
-		if err != nil {
-			return err
-		}
-		text = append(text, PEM(c.Certificate[0])...)
+// withCertificate returns the text of a client's key, followed by a certificate unless name is empty.
+func withCertificate(text []byte, name string, key ed25519.PrivateKey) ([]byte, error) {
+	if name == "" {
+		return text, nil
 	}
-	return WriteNew(file, text, 0o600)
+
+	c, err := ClientCertificate(key, name)
+	if err != nil {
+		return nil, err
+	}
+	return append(text, PEM(c.Certificate[0])...), nil
 }
 
 // NameOfFile returns the name of the client that a key file is named after.

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/pbft-go/pbft/internal/base/files"
 	"github.com/pbft-go/pbft/internal/base/redact"
 )
 
@@ -88,7 +89,7 @@ func scan(file []byte) (blocks []Block, between string) {
 func plainText(file []byte) string {
 	// Each part of a mail has its own encoding.
 	var text strings.Builder
-	for _, part := range transferEncoding.Split(string(DecodeText(file)), -1) {
+	for _, part := range transferEncoding.Split(string(files.DecodeText(file)), -1) {
 		if quotedPrintable.MatchString(part) {
 			part = quotedByte.ReplaceAllStringFunc(part, func(escape string) string {
 				b, _ := hex.DecodeString(escape[1:]) // A soft line break decodes to nothing.

@@ -2,7 +2,6 @@ package keys
 
 import (
 	"crypto/ed25519"
-	"crypto/rand"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/files"
 )
 
 // A protectedKey is the error for a key file that reveals only the public key.
@@ -113,14 +113,15 @@ func Protect(file, name string, passphrase func(file string) ([]byte, error)) er
 	if err != nil {
 		return err
 	}
-	if isNew {
-		return writeClient(file, name, key, pem.EncodeToMemory(block))
-	}
-	temporary := file + "." + rand.Text()
-	if err := writeClient(temporary, name, key, pem.EncodeToMemory(block)); err != nil {
+	text, err := withCertificate(pem.EncodeToMemory(block), name, key)
+	if err != nil {
 		return err
 	}
-	return os.Rename(temporary, file)
+
+	if isNew {
+		return WriteNew(file, text, 0o600)
+	}
+	return files.Replace(file, files.Bytes(text))
 }
 
 // AdminFile returns the path of the administrator's key in dir: admin.pem, or admin.pub if only that exists.

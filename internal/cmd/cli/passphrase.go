@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/pbft-go/pbft/internal/base/files"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 )
 
@@ -47,7 +48,7 @@ func readPassphrase(keyFile string) (secret, undecoded []byte, err error) {
 	} else {
 		input, err = askSecret("Passphrase for " + keyFile + ": ")
 	}
-	secret = firstLine(keys.DecodeText(input))
+	secret = firstLine(files.DecodeText(input))
 	if err == nil && (len(secret) == 0 || len(secret) > maxPassphrase) {
 		err = fmt.Errorf("the passphrase must have between 1 and %d bytes", maxPassphrase)
 	}

@@ -9,6 +9,7 @@ import (
 	"regexp"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/base/files"
 	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
@@ -34,8 +35,8 @@ func Write(name string, changed []string, next *config.Config, warn func(string)
 
 // Replace replaces the contents of a file atomically. It follows symbolic links, and keeps the
 // file's mode and, if the caller may set it, its owner.
-func Replace(name string, text []byte) (err error) {
-	name, err = filepath.EvalSymlinks(name)
+func Replace(name string, text []byte) error {
+	name, err := filepath.EvalSymlinks(name)
 	if err != nil {
 		return err
 	}
@@ -46,20 +47,11 @@ func Replace(name string, text []byte) (err error) {
 	if !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file", name)
 	}
-	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
-	if err != nil {
-		return err
-	}
-	copyOwner(f, info)
-	_, err = f.Write(text)
-	err = errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name()) // The first error is the one to report.
-	}
-	return err
+
+	return files.Replace(name, func(f *os.File) error {
+		copyOwner(f, info)
+		return errors.Join(files.Bytes(text)(f), f.Chmod(info.Mode().Perm()))
+	})
 }
 
 // copyOwner gives f the owner and group of another file, as far as the caller is permitted to.
@@ -95,13 +87,11 @@ func Copy(from, to string) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm())
-	if err != nil {
-		return err
-	}
-	copyOwner(f, info)
-	_, err = f.Write(text)
-	return errors.Join(err, f.Sync(), f.Close())
+
+	return files.Create(to, info.Mode().Perm(), func(f *os.File) error {
+		copyOwner(f, info)
+		return files.Bytes(text)(f)
+	})
 }
 
 // KeepOriginal copies a configuration file that has never been updated, because audits rest on the founding file. It

@@ -6,16 +6,15 @@ package transcript
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/pbft-go/pbft/internal/base/escape"
+	"github.com/pbft-go/pbft/internal/base/files"
 	"github.com/pbft-go/pbft/internal/replica/sandbox"
 )
 
@@ -42,8 +41,11 @@ const (
 	commentMark = "#"
 )
 
-// maxLine is the length of the longest line, in bytes.
-const maxLine = 4 << 20
+// These are the lengths of the longest line and the longest transcript, in bytes.
+const (
+	maxLine = 4 << 20
+	maxFile = 256 << 20
+)
 
 // A Player plays one transcript.
 type Player struct {
@@ -88,9 +90,16 @@ func (p *Player) Start(file, source string, language uint64) error {
 // Play reads and plays a transcript. It returns an error if a line is invalid.
 func (p *Player) Play(in io.Reader) (Verdict, error) {
 	if !p.Interactive {
-		// Some editors and shells on Windows write a byte-order mark, or even UTF-16.
-		in = transform.NewReader(in, unicode.BOMOverride(transform.Nop))
+		file, err := io.ReadAll(io.LimitReader(in, maxFile+1))
+		if err != nil {
+			return Verdict{}, err
+		}
+		if len(file) > maxFile {
+			return Verdict{}, fmt.Errorf("the transcript is larger than the limit of %d bytes", maxFile)
+		}
+		in = bytes.NewReader(files.DecodeText(file))
 	}
+
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, maxLine)
 

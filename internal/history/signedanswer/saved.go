@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/base/files"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -34,7 +34,7 @@ type Saved struct {
 // ParseSaved decodes a file from an untrusted source, which may hold the whole response to a call, or notes beside the
 // proof. It does not check the signatures.
 func ParseSaved(file []byte) (Saved, error) {
-	text := keys.DecodeText(file)
+	text := files.DecodeText(file)
 	if err := checkJSON(text); err != nil {
 		return Saved{}, err
 	}

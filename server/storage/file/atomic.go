@@ -1,11 +1,11 @@
 package file
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
+
+	"github.com/pbft-go/pbft/internal/base/files"
 )
 
 // WriteFileAtomic replaces the contents of a file. After a crash, the file has either its old or its new contents;
@@ -20,32 +20,8 @@ func WriteFileAtomic(name string, data []byte) error {
 
 // WriteAtomic is like WriteFileAtomic, but calls write to produce the contents.
 func WriteAtomic(name string, write func(io.Writer) error) error {
-	tmp := name + ".tmp"
-	err := writeSynced(tmp, write)
-	if err == nil {
-		err = os.Rename(tmp, name)
-	}
-	if err != nil {
-		if remove := os.Remove(tmp); !errors.Is(remove, os.ErrNotExist) {
-			err = errors.Join(err, remove)
-		}
+	if err := files.ReplaceOwn(name, func(f *os.File) error { return write(f) }); err != nil {
 		return fmt.Errorf("write %s: %w%s", name, err, advice(err))
 	}
-	if err := OS().SyncDir(filepath.Dir(name)); err != nil {
-		return fmt.Errorf("write %s: sync its directory: %w", name, err)
-	}
 	return nil
-}
-
-// writeSynced creates or truncates a file, fills it by calling write, and syncs it.
-func writeSynced(name string, write func(io.Writer) error) error {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	err = write(f)
-	if err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
 }
