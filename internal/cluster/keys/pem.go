@@ -137,7 +137,7 @@ func DecodePEM(file []byte) (decoded []*pem.Block, _ error) {
 	// Decoding the file as UTF-16 would disguise a part that has another encoding, so this looks at its bytes.
 	narrow := bytes.ReplaceAll(file, []byte{0}, nil)
 	if bytes.ContainsAny(narrow, derTags) || strings.ContainsAny(between, "\x00"+derTags) {
-		return nil, errors.New("it is damaged, or mixes DER with text; all of it must be in one format")
+		return nil, errors.New("it is not all text, so it is damaged, or has a part in DER that must be converted to PEM")
 	}
 
 	for _, b := range blocks {

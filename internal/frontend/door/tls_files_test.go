@@ -37,7 +37,7 @@ func wholeFiles(a, b []byte) map[string][]byte {
 		"a byte-order mark":    slices.Concat(a, []byte("\ufeff"), b),
 		"indentation":          bytes.ReplaceAll(slices.Concat(a, b), []byte("\n"), []byte("\n  ")),
 		"no line break":        slices.Concat(bytes.TrimSpace(a), b),
-		"comments in Latin-1":  slices.Concat([]byte("# M\xfcller's FRONT-END CA\n"), a, []byte("=====\nsubject=CN = b\n"), b),
+		"comments in Latin-1":  slices.Concat([]byte("# M\xfcller's FRONT-END CA\n"), a, []byte("===\nCN = b\n"), b),
 		"UTF-16":               inUTF16(slices.Concat(a, b)),
 	}
 }
