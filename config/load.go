@@ -114,11 +114,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 		p.fail(0, "the file is larger than the limit of %s", bytesText(maxFile))
 		return nil
 	}
-	text, err := p.decode(data)
-	if err != nil {
-		p.fail(0, "%v", err)
-		return nil
-	}
+	text := p.decode(data)
 	p.text = text
 	var root *yaml.Node
 	for dec := yaml.NewDecoder(bytes.NewReader(text)); ; {

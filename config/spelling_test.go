@@ -58,6 +58,7 @@ func TestAFileMeansTheSameHoweverItIsSaved(t *testing.T) {
 		"with a byte-order mark":              "\ufeff" + sample,
 		"by Windows":                          strings.ReplaceAll(sample, "\n", "\r\n"),
 		"in UTF-16":                           encode(unicode.LittleEndian),
+		"in UTF-16 without a mark":            encode(unicode.LittleEndian)[2:],
 		"in UTF-16, big endian":               encode(unicode.BigEndian),
 		"with a YAML version directive":       "# ours\n%YAML 1.2\n---\n" + sample,
 		"between lines of three hyphens":      "---\n" + sample + "---\n",
@@ -98,8 +99,7 @@ func TestAnInvisibleCharacterIsReportedWithItsPosition(t *testing.T) {
 			"f:1: invalid YAML: ``` marks a code block in Markdown; delete the lines that begin with it"},
 		{"Markdown at the end", four + "```\n",
 			"f:6: invalid YAML: ``` marks a code block in Markdown; delete the lines that begin with it"},
-		{"UTF-16 without a byte-order mark", "n\x00o\x00d\x00e\x00s\x00",
-			`f: byte 2 is zero, which suggests UTF-16 without a byte-order mark; save the file as UTF-8`},
+		{"zero byte", four + "\x00", `f:6: invalid YAML: column 1 contains a control character (U+0000); delete it`},
 		{"another encoding", four + "data_dir: caf\xe9\n",
 			`f:6: data_dir is "caf�", which contains bytes that are not valid UTF-8; save the file as UTF-8`},
 	} {

@@ -8,27 +8,18 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	encoding "golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"github.com/pbft-go/pbft/internal/base/files"
 )
 
 // yamlVersion matches a %YAML directive for any version 1.x. The library rejects versions newer than its own, but
 // they all agree on what this file may contain, so decode turns the directive into a comment.
 var yamlVersion = regexp.MustCompile(`\A((?:[ \t]*(?:#[^\n]*)?\r?\n)*)%(YAML[ \t]+1\.\d+)`)
 
-// decode converts a file to UTF-8, according to its byte-order mark. Invalid bytes
-// become U+FFFD, which is harmless in comments and refused in values.
-func (p *parser) decode(data []byte) ([]byte, error) {
-	text, _, err := transform.Bytes(encoding.BOMOverride(transform.Nop), data)
-	if err != nil {
-		return nil, err
-	}
-	if at := bytes.IndexByte(text, 0); at >= 0 {
-		return nil, fmt.Errorf("byte %d is zero, which suggests UTF-16 without a byte-order mark; "+
-			"save the file as UTF-8", at+1)
-	}
+// decode converts a file to UTF-8. Invalid bytes become U+FFFD, which is harmless in comments and refused in values.
+func (p *parser) decode(data []byte) []byte {
+	text := files.DecodeText(data)
 	p.damaged = !utf8.Valid(text)
-	return yamlVersion.ReplaceAll(bytes.ToValidUTF8(text, []byte(string(utf8.RuneError))), []byte("$1#$2")), nil
+	return yamlVersion.ReplaceAll(bytes.ToValidUTF8(text, []byte(string(utf8.RuneError))), []byte("$1#$2"))
 }
 
 // oddity describes a character that looks like another one or is invisible, and returns "" for all others. Word

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/pbft-go/pbft/internal/cluster/keys"
+	"github.com/pbft-go/pbft/internal/base/files"
 )
 
 const (
@@ -78,7 +78,7 @@ type listing struct {
 // parse reads a file of users. A mistake costs only its own user, since it must not hold up the removal of another.
 func parse(file []byte) listing {
 	l := listing{hashes: make(map[string]string), disabled: make(map[string]bool)}
-	for i, line := range lineEnd.Split(string(keys.DecodeText(file)), -1) {
+	for i, line := range lineEnd.Split(string(files.DecodeText(file)), -1) {
 		line = strings.TrimFunc(line, isPadding)
 		if line == "" || line[0] == '#' {
 			continue
