@@ -67,6 +67,11 @@ func (p privateClient) Locking() privateapi.Locking { return privateSession{p.c.
 
 func (p privateClient) Application(ctx context.Context) (string, error) { return p.c.application(ctx) }
 
+func (p privateClient) KnownApplication() string {
+	name, _ := p.c.knownApplication()
+	return name
+}
+
 func (p privateClient) RecentBatch() uint64 { return p.c.knownBatch() }
 
 func (p privateClient) ReadLong(ctx context.Context, op []byte) (value []byte, ok bool) {

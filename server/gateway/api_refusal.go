@@ -34,7 +34,7 @@ const (
 
 // refuses reports whether a result, or its beginning, says that the application has refused an operation.
 func (s *Server) refuses(op, result []byte) bool {
-	return kvop.IsRefusal(s.config().StateMachine, op, result)
+	return kvop.IsRefusal(s.role.application(), op, result)
 }
 
 // A refusedError says that the application has refused the operation of a call.
@@ -85,7 +85,7 @@ func (a api) errRefused(
 	if len(result) > maxDetailResult && !a.json {
 		text += fmt.Sprintf("; %s returns all %d bytes of the result", source, len(result))
 	}
-	if unmet := kvop.Unmet(a.config().StateMachine, op, result); unmet != "" {
+	if unmet := kvop.Unmet(a.role.application(), op, result); unmet != "" {
 		text += "; " + clip(unmet, maxQuotedResult)
 	}
 	if warning := response.GetWarning(); warning != "" {

@@ -31,6 +31,8 @@ type translating interface {
 	asCaller(client string) string
 	// rulesInForce returns the version of the rules, and the epoch. It asks nobody.
 	rulesInForce() (version, epoch uint64)
+	// application returns the name of the cluster's application. It asks nobody.
+	application() string
 	// learnRules asks the cluster for its rules, unless the server knows already whether they have idempotency keys.
 	learnRules(ctx context.Context) error
 }

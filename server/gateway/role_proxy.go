@@ -40,6 +40,11 @@ func (p proxyRole) asCaller(client string) string    { return p.cluster.CallerID
 // rulesInForce ignores the proxy's configuration, which does not follow the cluster's.
 func (p proxyRole) rulesInForce() (version, epoch uint64) { return p.cluster.Rules() }
 
+// application prefers the cluster's word, because a client's file need not name the application.
+func (p proxyRole) application() string {
+	return cmp.Or(p.cluster.Application(), p.s.config().StateMachine)
+}
+
 // learnRules waits for the cluster if the proxy has not heard from it yet. The proxy would otherwise refuse keys.
 func (p proxyRole) learnRules(ctx context.Context) error {
 	if p.s.honoursKeys() || p.cluster.RecentBatch() != 0 {

@@ -23,6 +23,8 @@ func (r replicaRole) rulesInForce() (version, epoch uint64) {
 	return r.s.config().RulesVersion, r.s.backend.Info().Epoch
 }
 
+func (r replicaRole) application() string { return r.s.config().StateMachine }
+
 func (replicaRole) learnRules(context.Context) error { return nil }
 
 // replicaIDs is the number of automatic client ids that a replica uses in rotation.

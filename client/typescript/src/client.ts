@@ -151,7 +151,7 @@ export class Client {
   /**
    * Returns the value of a key of the kv application as text, or undefined if there is none.
    *
-   * @throws ConfigError if the value is not UTF-8.
+   * @throws TypeError if the value is not UTF-8.
    */
   async get(key: string | Uint8Array, options: CallOptions = {}): Promise<string | undefined> {
     const value = await this.getBytes(key, options);

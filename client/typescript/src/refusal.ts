@@ -26,13 +26,14 @@ export function mayBeStore(application: string | undefined): boolean {
  * begins with ERROR and is no stored value, or if a condition, a minimum or a cas does not hold.
  */
 export function isRefused(application: string | undefined, op: Uint8Array, result: string): boolean {
+  const asStore = application !== "program"; // A file that lacks state_machine says log, even for a store.
   if (!result.startsWith(ERROR)) {
     const status = UNMET.exec(result)?.[1];
-    return !!status && mayBeStore(application) && !!STOPS.get(verbOf(op))?.includes(status);
+    return !!status && asStore && !!STOPS.get(verbOf(op))?.includes(status);
   }
 
   // A get in the text form returns the bare value, and has only these errors.
-  if (mayBeStore(application) && isTextGet(op)) return result === KV_AGAIN || result === FAILED_READ;
+  if (asStore && isTextGet(op)) return result === KV_AGAIN || result === FAILED_READ;
   return true;
 }
 

@@ -1,7 +1,7 @@
 // Gives callers stored bytes as text only if that loses nothing, because they may well store the text again.
 
 import { equal, toBytes, toText } from "./encoding.js";
-import { ApplicationError, ConfigError } from "./errors.js";
+import { ApplicationError } from "./errors.js";
 import type { Answer, Receipt } from "./results.js";
 
 /** Reports whether decoding has replaced some bytes. The character that replaces them may also have been stored. */
@@ -9,8 +9,9 @@ function isDamaged(text: string | undefined, bytes: Uint8Array | undefined): boo
   return !!bytes && !!text?.includes("\ufffd") && !equal(toBytes(text), bytes);
 }
 
-function notText(instead: string): ConfigError {
-  return new ConfigError(`the bytes are not UTF-8, so they cannot be returned as text: use ${instead}`);
+/** This is no PbftError, because those say whether the call has been executed, and it has. */
+function notText(instead: string): TypeError {
+  return new TypeError(`the bytes are not UTF-8, so they cannot be returned as text: use ${instead}`);
 }
 
 /** Decodes a value, or throws an error that names the call which returns its bytes. */

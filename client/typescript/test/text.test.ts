@@ -9,7 +9,7 @@ import { type ApplicationError, verifyAnswer } from "../src/index.js";
 import { ALL, answering, executed, FakeCluster, page } from "./support/fakes.js";
 
 const LATIN1 = Uint8Array.of(0x4d, 0xfc, 0x6c, 0x6c);
-const naming = (instead: string) => ({ name: "ConfigError", message: new RegExp(`not UTF-8.*use ${instead}$`) });
+const naming = (instead: string) => ({ name: "TypeError", message: new RegExp(`not UTF-8.*use ${instead}$`) });
 
 /** Returns a client whose every read in the JSON form finds one value. */
 function finding(t: TestContext, value: Uint8Array) {

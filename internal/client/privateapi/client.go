@@ -61,6 +61,9 @@ type Client interface {
 	// Application returns the name of the cluster's application, or "" behind a proxy. It asks at most once.
 	Application(ctx context.Context) (string, error)
 
+	// KnownApplication is like Application, but asks nobody, and returns "" if the client has yet to learn the name.
+	KnownApplication() string
+
 	// RecentBatch returns a batch that f+1 replicas have confirmed since the last seal, or 0. It asks nobody.
 	RecentBatch() uint64
 

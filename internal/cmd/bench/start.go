@@ -85,12 +85,15 @@ func (x *worker) firstRequest(ctx context.Context) (err error) {
 func (x *worker) firstWrite(ctx context.Context) error {
 	op := x.ops.next(nil)
 	r, err := x.s.Submit(ctx, op)
-	if err != nil || x.ops.kind == "log" || !kvop.IsRefusal("kv", op, r.Value) {
+	if err != nil || !kvop.IsRefusal("kv", op, r.Value) {
 		return err
 	}
 
 	if app, err := private.Of(x.s).Client().Application(ctx); app != "kv" {
 		return err
+	}
+	if x.ops.kind == "log" {
+		return errors.New("the application kv refuses the operations of the workload log; pass --workload kv-put")
 	}
 	return fmt.Errorf("the store answered %.100q; if this client may write only in a space, pass its prefix as --prefix",
 		r.Value)

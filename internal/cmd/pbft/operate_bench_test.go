@@ -106,6 +106,8 @@ func TestBenchOverwritesNoEntry(t *testing.T) {
 			t.Errorf("two runs have left the keys %q, want one each", keys)
 		}
 
+		r.wants(t, exitFailed, "pass --workload kv-put", "bench")
+
 		web := r.keyWith(t, "web", "submit,metrics")
 		r.want(t, exitOK, "space", "set", "web/", "--write", "web", "--quota", "1MiB")
 		r.wants(t, exitFailed, "as --prefix", web, "bench", "--workload", "kv-put")

@@ -93,6 +93,7 @@ type requestJSON struct {
 	N        uint64  `json:"n,omitempty"`
 	Lost     bool    `json:"lost,omitempty"`     // Lost is set if the request can never be executed.
 	Repeated *bool   `json:"repeated,omitempty"` // Repeated is set if the request has an idempotency key.
+	Refused  bool    `json:"refused,omitempty"`  // Refused is set if the application has refused the operation.
 	retryJSON
 	resultJSON
 }

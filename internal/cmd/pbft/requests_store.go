@@ -60,6 +60,11 @@ func (p *program) openStore(ctx context.Context, c *cluster, o *submitOptions, c
 func (c *cluster) application(ctx context.Context) (string, error) {
 	// A key may lack the right to read the status, so rely on the configuration, which all replicas share.
 	if c.key != nil {
+		if c.cfg.StateMachine == "log" { // A client's file may only have left the application out.
+			if err := c.confirm(ctx); err != nil {
+				return "", err
+			}
+		}
 		return c.cfg.StateMachine, nil
 	}
 
@@ -96,7 +101,7 @@ func (a storeAccess) result(ctx context.Context, op []byte) ([]byte, error) {
 	}
 
 	if *a.o.json { // A script needs the request's id in order to retry.
-		if err := a.p.printSubmitted(client, a.o, &r, err); err != nil {
+		if err := a.p.printSubmitted(client, a.o, &r, false, err); err != nil {
 			return nil, err
 		}
 	}

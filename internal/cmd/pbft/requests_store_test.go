@@ -5,6 +5,7 @@ package pbft
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -191,7 +192,7 @@ func TestTheLineBreakOfEchoIsNoPartOfAKey(t *testing.T) {
 		}
 
 		store := startSigned(t, "rules_version: 8", "state_machine: kv")
-		for _, end := range []string{"\n", "\r\n"} {
+		for _, end := range []string{"\n", "\r\n", "\n\n"} {
 			pipe(store, "put colour red"+end, "OK")
 			pipe(store, "get colour"+end, "red"+end)
 			pipe(store, "list col"+end, "OK colour")
@@ -201,6 +202,21 @@ func TestTheLineBreakOfEchoIsNoPartOfAKey(t *testing.T) {
 		log := startSigned(t)
 		pipe(log, "delete colour\n", "0")
 		log.wants(t, exitOK, `"delete colour\n"`, "dump")
+	})
+}
+
+func TestAFileWithoutTheApplicationStillFindsTheStore(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "rules_version: 8", "state_machine: kv")
+		text := strings.Replace(string(sure(os.ReadFile(r.file))), "state_machine: kv", "", 1)
+		if err := os.WriteFile(r.file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		r.want(t, exitOK, "put", "colour", "red")
+		r.wants(t, exitOK, "red", "get", "colour")
+		r.wants(t, exitApplication, `"refused":true`, "submit", "--json", "cas colour green blue")
 	})
 }
 

@@ -175,7 +175,7 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 	err = executedAnyway(err)
 
 	if *o.json {
-		if err := p.printSubmitted(client, o, &r, err); err != nil {
+		if err := p.printSubmitted(client, o, &r, isRefused, err); err != nil {
 			return err
 		}
 	}
@@ -220,8 +220,8 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 
 // printSubmitted prints the outcome of a submission as JSON. It prints nothing if the request was certainly not
 // executed.
-func (p *program) printSubmitted(client string, o *submitOptions, r *pbftclient.Result, err error) error {
-	out := requestJSON{Client: client}
+func (p *program) printSubmitted(client string, o *submitOptions, r *pbftclient.Result, refused bool, err error) error {
+	out := requestJSON{Client: client, Refused: refused}
 	var unknown *pbftclient.UnknownError
 	switch {
 	case errors.As(err, &unknown) && o.key != "": // Retrying the number alone would drop the key.
@@ -313,8 +313,8 @@ func (p *program) operation(ctx context.Context, c *cluster, timeout time.Durati
 
 // lineWithKey cuts off the line break that echo adds, and reports whether kv would have taken it for part of a key.
 func lineWithKey(op []byte) (line []byte, ok bool) {
-	line, ok = bytes.CutSuffix(op, []byte("\n"))
-	line = bytes.TrimSuffix(line, []byte("\r"))
+	line = bytes.TrimRight(op, "\r\n")
+	ok = bytes.HasSuffix(op, []byte("\n"))
 
 	verb, _, _ := bytes.Cut(line, []byte(" "))
 	return line, ok && slices.Contains([]kvop.Verb{kvop.Get, kvop.Delete, kvop.List}, kvop.Verb(verb))

@@ -166,6 +166,9 @@ func (d *proxy) TryRead(ctx context.Context, op []byte) (result []byte, ok bool)
 // Rules implements backend.StandIn.
 func (d *proxy) Rules() (version, epoch uint64) { return private.Of(d.key.Client()).Rules() }
 
+// Application implements backend.StandIn.
+func (d *proxy) Application() string { return private.Of(d.key.Client()).KnownApplication() }
+
 // Receipt implements gateway.Backend.
 func (d *proxy) Receipt(context.Context, string, uint64) (*pbftv1.Receipt, request.Result, error) {
 	return nil, request.Result{}, d.Unserved("receipts")

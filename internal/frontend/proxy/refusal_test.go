@@ -81,6 +81,18 @@ func TestARefusalIsAnErrorAtEveryRouteButAStoredValueIsNot(t *testing.T) {
 	})
 }
 
+func TestAProxyJudgesByTheClustersApplicationAndNotByItsFile(t *testing.T) {
+	misinform := func(_ *testing.T, o *Options) {
+		file := *o.Config
+		file.StateMachine = "program"
+		o.Config = &file
+	}
+	with := setUp{settings: "state_machine: kv", version: "8", routed: true, adjust: misinform}
+	runProxy(t, with, func(t *testing.T, r *running) {
+		r.want(t, "POST", "/request", `{"data":"cas k a b"}`, "412", "NOT_FOUND")
+	})
+}
+
 func TestTheRepeatOfARefusedWriteIsRefusedToo(t *testing.T) {
 	atBothServers(t, func(t *testing.T, r *running) {
 		bodies := map[string]string{"/request": `{"data":"cas k a b"}`, "/v1/submit": `{"op":"Y2FzIGsgYSBi"}`}

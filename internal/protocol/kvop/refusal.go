@@ -15,6 +15,10 @@ import (
 // MayBeStore reports whether the application with the given name is the store, or may embed it.
 func MayBeStore(app string) bool { return app != "log" && app != "etcd" && app != rules.ProgramApp }
 
+// answersAsStore reports whether an application's results are judged as the store's. That is harmless for log and etcd,
+// whose results resemble none of those, and it is right for a store whose client has a file without state_machine.
+func answersAsStore(app string) bool { return app != rules.ProgramApp }
+
 // IsRefusal reports whether a result, or the beginning that an idempotency key has kept of it, says that an application
 // has refused an operation. That is so if it begins with ERROR and is no stored value, or if a condition, a minimum or
 // a cas of the store does not hold.
@@ -25,7 +29,7 @@ func IsRefusal(app string, op, result []byte) bool {
 
 	// A get in the text form returns the bare value, and has only these errors. A value that equals one of them cannot be
 	// told from it.
-	if MayBeStore(app) && isTextGet(op) {
+	if answersAsStore(app) && isTextGet(op) {
 		return IsBatchFull(result) || string(result) == phrase.FailedRead
 	}
 	return true
@@ -40,7 +44,7 @@ func isTextGet(op []byte) bool {
 // shows none. A get or a delete has no condition, so for these even NOT_FOUND is a success.
 func Unmet(app string, op, result []byte) string {
 	status := unmetStatus(result)
-	if status == "" || !MayBeStore(app) {
+	if status == "" || !answersAsStore(app) {
 		return ""
 	}
 

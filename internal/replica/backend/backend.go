@@ -110,6 +110,8 @@ type StandIn interface {
 	Consult(ctx context.Context) error
 	// Rules returns the version of the rules that is in force, and the epoch, as far as a quorum has confirmed them.
 	Rules() (version, epoch uint64)
+	// Application returns the name of the application that the replicas have confirmed, or "". It asks nobody.
+	Application() string
 	// TryRead returns the result of a read, unless it has to be ordered or ctx ends first.
 	TryRead(ctx context.Context, op []byte) (result []byte, ok bool)
 	// OpenCounter returns a client id for the requests of callers that name none.

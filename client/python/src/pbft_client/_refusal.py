@@ -24,12 +24,13 @@ def is_refusal(application: str, op: bytes, result: bytes) -> bool:
 
     That is so if it begins with ERROR and is no stored value, or if a condition, a minimum or a cas does not hold.
     """
+    as_store = application != "program"  # A file that lacks state_machine says log, even for a store.
     if not result.startswith(ERROR):
         unmet = UNMET.match(result)
-        return unmet is not None and may_be_store(application) and unmet[1] in _STOPS.get(_verb_of(op), ())
+        return unmet is not None and as_store and unmet[1] in _STOPS.get(_verb_of(op), ())
 
     # A get in the text form returns the bare value, and has only these errors.
-    if may_be_store(application) and _TEXT_GET.fullmatch(op):
+    if as_store and _TEXT_GET.fullmatch(op):
         return result in (KV_AGAIN, FAILED_READ)
     return True
 
