@@ -68,8 +68,10 @@ type Config struct {
 	DataDir string
 	// Listen is the host name or IP address that a replica listens on. If it is empty, the replica's Host is used.
 	Listen string
-	// HistoryKeep is the number of bytes of executed batches to keep on disk, or All.
+	// HistoryKeep is the number of bytes of executed batches to keep on disk, or All. See [Config.HistoryLimit].
 	HistoryKeep int
+	// LogEntries is KeepEntries or DeleteOldest.
+	LogEntries string
 
 	// Joining holds the keys of the replicas that had been added but could not vote yet when the file was written. Files
 	// written by earlier releases do not list them.

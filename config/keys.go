@@ -66,6 +66,8 @@ func behaviourKeys(c *Config) []key {
 			"whether reply URLs may name any loopback address, or only the hosts that are listed"},
 		{"history_keep", "1 GiB", no, sizeOrAll{size{low: mib, high: tib, field: &c.HistoryKeep}},
 			"total size of the executed batches kept on disk; all means no limit"},
+		{keyLogEntries, KeepEntries, no, choice{allowed: []string{KeepEntries, DeleteOldest}, word: word{&c.LogEntries}},
+			"whether the application log keeps all its entries, or loses those that exceed history_keep"},
 		{"loss%", "0", no, percent{low: 0, high: 100, field: &c.LossPercent},
 			"percentage of messages between replicas that is dropped, for tests"},
 		{"retry_times_before_view_change", "2", no,
@@ -161,4 +163,5 @@ const (
 	keySealed      = "sealed"
 	keyListen      = "listen"
 	keyDataDir     = "data_dir"
+	keyLogEntries  = "log_entries"
 )

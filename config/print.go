@@ -82,11 +82,14 @@ func (c *Config) addSingleValues(root *yaml.Node) {
 	add(root, keyMisc, misc)
 }
 
-// leavesOut reports whether the absence of a key means something that none of its values would.
+// leavesOut reports whether a key is not printed, usually because its absence means something that none of its values
+// would.
 func (c *Config) leavesOut(name string) bool {
 	switch name {
 	case "depth":
 		return !c.FixedDepth
+	case keyLogEntries: // Release 0.11 refuses a file with this key.
+		return c.LogEntries != DeleteOldest
 	case rules.OrganisationsName:
 		return c.Organisations == ""
 	case rules.RulesVersionName: // Only a file that names version 0 may found a cluster with it.
