@@ -98,10 +98,13 @@ func (r *Replica) updateSpace(space storage.Space) {
 
 	check := &spaceCheck{Space: space}
 	if space.Free < space.Required {
+		remedy := "restart it with a smaller history_keep"
+		if r.config().KeepsAllEntries() {
+			remedy = "enlarge the file system"
+		}
 		reason := fmt.Sprintf("the disk of replica %d is low: the file system of %s has %d MiB free, "+
-			"but the replica needs %d MiB before it accepts new requests; "+
-			"free some space there, or restart it with a smaller history_keep",
-			r.o.Index, r.disk.dir, space.Free>>20, (space.Required+1<<20-1)>>20)
+			"but the replica needs %d MiB before it accepts new requests; free some space there, or %s",
+			r.o.Index, r.disk.dir, space.Free>>20, (space.Required+1<<20-1)>>20, remedy)
 		check.low = backend.LowDisk{Reason: reason}
 	}
 	r.space.last.Store(check)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/replay"
@@ -56,8 +57,7 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 		}
 	}
 	err := r.checkSpace()
-	for _, want := range []string{"replica 0", "/data/0", "5 MiB free", "needs 128 MiB",
-		"free some space there", "history_keep"} {
+	for _, want := range []string{"replica 0", "/data/0", "5 MiB free", "needs 128 MiB", "free some space there"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("the error %q does not contain %q", err, want)
 		}
@@ -69,6 +69,22 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 	served{r}.RelayAll(request.GroupView{})
 	if r.inbox.waiting() == before {
 		t.Error("the replica did not pass on what it had admitted earlier")
+	}
+}
+
+func TestALowDiskAdvisesASmallerHistoryOnlyIfThatLosesNoEntriesUnasked(t *testing.T) {
+	for _, test := range []struct {
+		app, entries string
+		advised      bool
+	}{{"kv", config.KeepEntries, true}, {"log", config.KeepEntries, false}, {"log", config.DeleteOldest, true}} {
+		r, _ := low(t)
+		r.config().StateMachine = test.app
+		r.config().LogEntries = test.entries
+
+		r.updateSpace(storage.Space{Free: 1, Required: 2})
+		if err := r.checkSpace(); strings.Contains(err.Error(), "smaller history_keep") != test.advised {
+			t.Errorf("with the application %s and log_entries: %s, the reason is %q", test.app, test.entries, err)
+		}
 	}
 }
 

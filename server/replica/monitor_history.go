@@ -31,7 +31,7 @@ func (r *Replica) historyStatus(h *execution.HistoryStatus) *pbftv1.HistoryStatu
 	return &pbftv1.HistoryStatus{
 		Wanted: list(h.Wanted), Expected: list(r.expected(h)), Unconfirmed: list(h.Unconfirmed), Checking: h.Suspect,
 		Batches: list(h.Held[archive.Batch]), Results: list(h.Held[archive.Results]), Events: list(h.Held[archive.Events]),
-		KeepBytes: int64(r.config().HistoryKeep),
+		KeepBytes: int64(r.config().HistoryLimit()),
 	}
 }
 

@@ -133,6 +133,14 @@ func (c *Cluster) historyKeeps() map[int64]quorum.Set {
 	return groups
 }
 
+// historySettings names the settings that decide how much of the history a replica keeps.
+func (c *Cluster) historySettings() string {
+	if app, _ := Agreed(c, (*Claim).GetStateMachine); app == "log" {
+		return "log_entries and history_keep"
+	}
+	return "history_keep"
+}
+
 func mixedHistoryKeep(c *Cluster) Problem {
 	groups := c.historyKeeps()
 	if len(groups) < 2 {
@@ -146,9 +154,9 @@ func mixedHistoryKeep(c *Cluster) Problem {
 		}
 		list = append(list, size+" on "+quorum.Names(groups[keep]))
 	}
-	return warning("mixed_history_keep", "the replicas report different values of history_keep (%s), and clients can "+
-		"read only what %d of them keep; agree on one value (docs/disks.md)", strings.Join(list, "; "),
-		c.Voters.WeakQuorum())
+	return warning("mixed_history_keep", "the replicas keep different amounts of history (%s), and clients can "+
+		"read only what %d of them keep; agree on one value of %s (docs/disks.md)", strings.Join(list, "; "),
+		c.Voters.WeakQuorum(), c.historySettings())
 }
 
 // unsharedHistory reports batches that too few voters hold because the others keep less. With equal settings, such
@@ -169,5 +177,5 @@ func unsharedHistory(c *Cluster) Problem {
 	}
 	holders := c.saying(func(x *Claim) bool { return len(batches.of(x).Intersect(few)) > 0 })
 	return warning("scarce_history", "batches %s are kept only by %s, so replacing a disk there can lose the only copy; "+
-		"first raise history_keep on the others (docs/disks.md)", few, quorum.Names(holders))
+		"first make the others keep as much, with %s (docs/disks.md)", few, quorum.Names(holders), c.historySettings())
 }

@@ -191,7 +191,8 @@ func TestTheAdviceAfterAChangeHasTimedOutNamesThatRequest(t *testing.T) {
 func TestAStoredRequestNeedsNoHistoryFromBeforeIt(t *testing.T) {
 	longtest.Slow(t)
 	testport.Simulate(t, func(t *testing.T) {
-		r := startSigned(t, "rules_version: 4", "ckpt_interval: 4", "history_bytes: 1 MiB", "history_keep: 1 MiB")
+		r := startSigned(t, "rules_version: 4", "ckpt_interval: 4", "history_bytes: 1 MiB", "history_keep: 1 MiB",
+			"log_entries: delete_oldest")
 		for range 24 {
 			sure(r.AdminClient().SubmitAsAdmin(t.Context(), make([]byte, 200<<10)))
 		}

@@ -25,7 +25,8 @@ func TestRestoreDropsNoHistorySilently(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c, dir := replicatest.StartSigned(t, 4, "ckpt_interval: 4\nhistory_keep: 1 MiB"), t.TempDir()
+		c := replicatest.StartSigned(t, 4, "ckpt_interval: 4\nhistory_keep: 1 MiB\nlog_entries: delete_oldest")
+		dir := t.TempDir()
 		from, full, increment := filepath.Join(dir, "old.yaml"), filepath.Join(dir, "full"), filepath.Join(dir, "increment")
 		text, err := c.Config.YAML()
 		check(err)
@@ -59,6 +60,14 @@ func TestRestoreDropsNoHistorySilently(t *testing.T) {
 			if code == exitOK && slices.Contains(test.args, "--base") && !strings.Contains(got, total) {
 				t.Errorf("%v: got %q, want %q", test.args, got, total)
 			}
+		}
+
+		// By default, a log keeps all that was restored, so there is nothing to warn about.
+		writeText(t, from, strings.Replace(string(text), "log_entries: delete_oldest", "", 1))
+		b := newTestbed(0, untilEnd)
+		code := b.main([]string{"recover", "restore", increment, "--base", full, t.TempDir(), "--from", from})
+		if got := b.stderr.String(); code != exitOK || got != "" {
+			t.Errorf("got exit code %d and %q, want a restore without a warning", code, got)
 		}
 	})
 }

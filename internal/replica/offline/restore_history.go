@@ -48,7 +48,7 @@ func restoreHistory(e *execution.Engine, in *backup.Reader, o RestoreOptions) (w
 		warnings = append(warnings, "the backup has no history, so the new cluster cannot list the entries of the old log")
 	}
 	size := e.SavedHistoryBytes()
-	keep := int64(o.Config.HistoryKeep)
+	keep := int64(o.Config.HistoryLimit())
 	if in.History != nil && keep != config.All && size > keep {
 		warnings = append(warnings, fmt.Sprintf("the restored history takes %d MiB, but history_keep is %d MiB, so a "+
 			"replica deletes the oldest batches as it starts. To keep them, write \"history_keep: all\" in the new "+

@@ -134,7 +134,7 @@ func (f *finisher) load(app *replay.Recorder, db blockingDB) (loaded *execution.
 	c := setup.Engine(first, f.old.Replica)
 	c.Bodies = f.old.Bodies
 	c.SaveBytes = math.MaxInt
-	c.HistoryKeep = int64(f.o.Config.HistoryKeep)
+	c.HistoryKeep = int64(f.o.Config.HistoryLimit())
 
 	if f.copied {
 		c.Remembers = f.o.Live != "" && !SameDirectory(f.o.Dir, f.o.Live) && storage.Remembers(f.o.Live, first.Digest())

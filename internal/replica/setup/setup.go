@@ -52,7 +52,7 @@ func Engine(c *config.Config, index int) execution.Config {
 	return execution.Config{
 		Params: Params(c), Self: message.ReplicaID(index), Agreed: config.EncodeValues(c.Agreed()),
 		HistoryBytes: c.HistoryBytes, ResultCache: c.ResultCache, SaveBytes: protocol.SaveBytes(c.HistoryBytes),
-		HistoryKeep: int64(c.HistoryKeep), // config.All is negative, which to the engine also means "keep everything"
+		HistoryKeep: int64(c.HistoryLimit()), // config.All is negative, which to the engine also means "keep everything"
 	}
 }
 
