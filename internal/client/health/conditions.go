@@ -74,8 +74,9 @@ func noPrimary(c *Cluster) Problem {
 }
 
 // noExecution needs the word of f+1 voters, and is silent if as many others are ready, since those can answer clients.
+// It is also silent without a quorum, which is then the cause.
 func noExecution(c *Cluster) Problem {
-	if !c.Voters.Vouch(c.saying((*Claim).GetStalled)) || c.Voters.Vouch(c.saying(isReady)) {
+	if noQuorum(c) != none || !c.Voters.Vouch(c.saying((*Claim).GetStalled)) || c.Voters.Vouch(c.saying(isReady)) {
 		return none
 	}
 	return problem("no_execution",

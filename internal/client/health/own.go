@@ -12,16 +12,16 @@ import (
 // An operator who has only a replica's key cannot ask the other replicas, but can ask that one what it knows of them.
 
 // OwnProblems is like Problems, but goes by the word of replica r alone. If it returns only warnings, the replica is
-// ready, and has a link to every other voter, each of which has told it that it votes and executes. By their own
-// word, those voters could also carry on without it.
-func (c *Cluster) OwnProblems(r *Replica) (all []Problem) {
+// ready or merely low on disk space. It also has a link to every other voter, each of which has told it that it votes,
+// and has executed the batch goal (see [Pace]). By their own word, stopping r would not stop the writes.
+func (c *Cluster) OwnProblems(r *Replica, goal uint64) (all []Problem) {
 	found := []Problem{unheard(c, r)}
 	if c.Claim(r.Index) != nil {
-		found[0] = cmp.Or(missedRecovery(c, r), unready(c, r), otherVoters(c, r))
+		found[0] = cmp.Or(missedRecovery(c, r), unreadyToRestart(c, r), short(r, goal), otherVoters(c, r))
 		for peer := range c.Voters.All() {
-			found = append(found, missingVoter(c, r, peer))
+			found = append(found, missingVoter(c, r, peer, goal))
 		}
-		found = append(found, lacksHistory(r), lowPeers(c, r), clockBehind(c, r), clockAhead(c, r), staleFile(c, r))
+		found = append(found, lacksHistory(r), lowVoters(c, r), clockBehind(c, r), clockAhead(c, r), staleFile(c, r))
 		found = append(found, tooOld(c, r))
 	}
 
@@ -39,6 +39,26 @@ func (c *Cluster) OwnProblems(r *Replica) (all []Problem) {
 	return append(all, c.gapsAround(r)...)
 }
 
+// unreadyToRestart is like unready, but overlooks a low disk, for which a restart may be the remedy. The reason that
+// such a replica gives is only a text, so the other signs of trouble decide.
+func unreadyToRestart(c *Cluster, r *Replica) Problem {
+	x := r.Claim
+	works := r.State() == Normal && x.GetInstalling() == 0 && !x.GetStalled()
+	if works && lowIn(c, x).Has(r.Index) {
+		return none
+	}
+	return unready(c, r)
+}
+
+// short reports that replica r has not caught up itself.
+func short(r *Replica, goal uint64) Problem {
+	if own := r.Claim.GetLastExecuted(); own < goal {
+		return problem("behind", "is catching up: it has executed up to batch %d, and the others at least up to batch %d",
+			own, goal)
+	}
+	return none
+}
+
 // otherVoters reports a replica whose peers are not the voters that the client knows.
 func otherVoters(c *Cluster, r *Replica) Problem {
 	epoch := c.view.Known.Epoch()
@@ -50,7 +70,7 @@ func otherVoters(c *Cluster, r *Replica) Problem {
 }
 
 // missingVoter reports a voter on which replica r could not count if another one stopped.
-func missingVoter(c *Cluster, r *Replica, peer int) Problem {
+func missingVoter(c *Cluster, r *Replica, peer int, goal uint64) Problem {
 	if peer == r.Index {
 		return none
 	}
@@ -65,28 +85,37 @@ func missingVoter(c *Cluster, r *Replica, peer int) Problem {
 		return p
 	case link.GetStalled():
 		return problem("not_ready", "cannot count on %s, which votes but executes nothing", name)
-	case status == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL:
-		return none
 	case status == 0:
 		return problem("not_ready", "has not heard from %s yet", name)
-	default:
+	case status != pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL:
 		word := strings.ToLower(strings.TrimPrefix(fmt.Sprint(status), "REPLICA_STATUS_"))
 		return problem("not_ready", "cannot count on the vote of %s, which reports the status %s", name, word)
+	case link.GetLastExecuted() < goal:
+		// Its votes are not enough, because signed answers and checkpoints need a quorum that has executed the batch.
+		return problem("behind", "cannot count on %s, which is catching up: it reports batch %d, and the cluster has "+
+			"executed at least up to batch %d", name, link.GetLastExecuted(), goal)
 	}
+	return none
 }
 
-// lowPeers is only a warning, because the remedy for a low disk may be a restart with a smaller history_keep.
-func lowPeers(c *Cluster, r *Replica) Problem {
+// lowVoters applies the rule for low disks to the time in which replica r would be stopped. If its own disk is low, the
+// rule does not count on it anyway.
+func lowVoters(c *Cluster, r *Replica) Problem {
 	low := lowIn(c, r.Claim)
 	const page = " (see docs/disks.md#a-full-disk)"
 
 	switch {
-	case r.Claim.GetWritesRefused():
-		return warning("low_disks", "refuses new writes, because disk space is low at %s"+page, quorum.Names(low))
-	case low.Without(r.Index) == 0:
+	case low == 0:
 		return none
+	case low.Has(r.Index):
+		p := warning("low_disks", "is low on disk space"+page)
+		if r.Claim.GetWritesRefused() {
+			p = warning("low_disks", "refuses new writes, because disk space is low at %s"+page, quorum.Names(low))
+		}
+		p.Quote = c.Reason(r.Index)
+		return p
 	case !c.Voters.Decide(^low.With(r.Index)):
-		return warning("low_disks", "is needed for writes, because disk space is low at %s: while it is stopped, all "+
+		return problem("low_disks", "is needed for writes, because disk space is low at %s: while it is stopped, all "+
 			"writes pause, and locks and leases may end"+page, quorum.Names(low))
 	default:
 		return warning("low_disks", "has heard that disk space is low at %s"+page, quorum.Names(low))

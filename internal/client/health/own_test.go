@@ -22,7 +22,7 @@ func TestAnOperatorLearnsWhatTheirReplicaMisses(t *testing.T) {
 		"replica 3, which votes but executes no": func(x *Claim) { x.Peers[3].Stalled = true },
 		"while it is stopped, all writes pause":  func(x *Claim) { x.LowDisks = []uint32{0} },
 		"replica 2 is too old":                   func(x *Claim) { x.MaxRulesVersion = 8 },
-		"replica 2 refuses new writes, because":  func(x *Claim) { x.LowDisks, x.WritesRefused = []uint32{0}, true },
+		"replica 2 refuses new writes, because":  func(x *Claim) { x.LowDisks, x.WritesRefused = []uint32{0, 2}, true },
 		"its clock is 1h0m0s ahead":              func(x *Claim) { x.ClockAheadS = 3600 },
 		"replica 2 is a learner":                 func(x *Claim) { x.Status = learner },
 		"replica 2 says that it is not ready":    func(x *Claim) { x.StatusReason = "it is catching up" },
@@ -40,7 +40,7 @@ func TestAnOperatorLearnsWhatTheirReplicaMisses(t *testing.T) {
 			change(own)
 		})
 
-		got := c.OwnProblems(&c.Replicas[2])
+		got := c.OwnProblems(&c.Replicas[2], 0)
 		if len(got) != min(len(want), 1) || (want != "" && !strings.Contains(got[0].Text, want)) {
 			t.Errorf("got the problems %q, want only %q", got, want)
 		}
@@ -78,7 +78,7 @@ func TestAnOperatorLearnsOfALinkThatIsMissingBetweenTwoOthers(t *testing.T) {
 			}
 		})
 
-		got := c.OwnProblems(&c.Replicas[2])
+		got := c.OwnProblems(&c.Replicas[2], 0)
 		if len(got) != min(len(tt.want), 1) {
 			t.Fatalf("%s: got the problems %q, want only %q", name, got, tt.want)
 		}

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"io"
 	"strings"
 	"testing"
 
@@ -41,5 +42,18 @@ func TestTheVerdictSaysWhetherTheClusterDoesItsWork(t *testing.T) {
 		if got := kinds(c); !strings.HasPrefix(got, test.kind) || (got == "") != (test.kind == "") {
 			t.Errorf("%s: the problems are %q, want them to begin with %q", name, got, test.kind)
 		}
+	}
+}
+
+func TestAStallIsNotReportedBesideTheLossOfTheQuorum(t *testing.T) {
+	c := fourReplicas(t, func(r []Replica) {
+		for i := range r {
+			r[i].Claim.Stalled, r[i].Claim.StatusReason = true, "it has executed nothing"
+		}
+		r[2].Claim, r[3].Claim = nil, nil
+		r[2].Err, r[3].Err = io.EOF, io.EOF
+	})
+	if got := kinds(c); !strings.Contains(got, "no_quorum") || strings.Contains(got, "no_execution") {
+		t.Errorf("the problems are %q, want no_quorum without no_execution", got)
 	}
 }

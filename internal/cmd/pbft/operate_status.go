@@ -44,9 +44,10 @@ With --wait, status waits until every replica is healthy: it answers, votes, is 
 for requests, is connected to the others and has caught up with them. If that takes
 longer than --timeout, status fails and says which replicas are not healthy, and why.
 A warning, such as that a replica has once contradicted itself, does not delay it.
-With a replica's key, status waits until that replica is ready and linked to every
-other voter, all of them vote and execute, and their links to each other would let
-them carry on without it. Use this at each step of a rolling restart.
+With a replica's key, status waits until that replica can be restarted: it is ready
+and linked to every other voter, all of them vote and have caught up, and their links
+and disks would let them carry on without it. Its own disk may be low. Use this at
+each step of a rolling restart.
 
 Exit codes: 0 a quorum answered or, with --wait, the wait has succeeded; 3 with
 --wait, the cluster refuses the key; 1 otherwise.`,

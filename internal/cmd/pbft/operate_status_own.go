@@ -76,6 +76,8 @@ var errNotOperator = errors.New("this key is not that of an operator")
 // awaitOwn waits until the operator's own replica is ready and linked to every other voter, and those could carry on
 // without it. If the deadline of ctx comes first, it returns the last status, which is then not healthy.
 func (c *cluster) awaitOwn(ctx context.Context, client *pbftclient.Client) (last *pbftclient.Status, err error) {
+	// A peer's report may be one interval old, and it may be as far behind as a replica that counts itself as ready.
+	pace := health.Pace{Allowance: c.cfg.SyncInterval + c.cfg.ViewChangeTimeout}
 	for {
 		s, err := client.Status(ctx)
 		switch {
@@ -89,7 +91,8 @@ func (c *cluster) awaitOwn(ctx context.Context, client *pbftclient.Client) (last
 
 		s.Problems = nil
 		diagnosis := c.diagnose(s)
-		for _, x := range diagnosis.OwnProblems(&diagnosis.Replicas[0]) {
+		own := &diagnosis.Replicas[0]
+		for _, x := range diagnosis.OwnProblems(own, pace.Goal(time.Now(), diagnosis, own)) {
 			s.Problems = append(s.Problems, exportProblem(x))
 		}
 		if s.Healthy() {
@@ -139,7 +142,7 @@ func (p *program) concludeOwn(c *cluster, s *pbftclient.Status, o *statusOptions
 	}
 
 	if len(problems) > 0 {
-		return fmt.Errorf("after %v, it is not safe to stop any replica\n%s", o.timeout, strings.Join(problems, "\n"))
+		return fmt.Errorf("after %v, a restart is still not safe\n%s", o.timeout, strings.Join(problems, "\n"))
 	}
 	if !o.json {
 		p.names.Notef(p.stderr, "replica %d votes, and is linked to every other voter", s.Replicas[0].Index)

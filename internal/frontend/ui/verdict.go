@@ -38,7 +38,7 @@ func sortProblems(s *snapshot) (problems, consequences []problem) {
 	all := s.Problems()
 	lost := slices.ContainsFunc(all, func(p health.Problem) bool { return p.Kind == "no_quorum" })
 	for _, p := range all {
-		if lost && slices.Contains([]string{"unconfirmed", "no_execution", "not_ready", "changing"}, p.Kind) {
+		if lost && slices.Contains([]string{"unconfirmed", "not_ready", "changing"}, p.Kind) {
 			consequences = append(consequences, problemOf(p))
 		} else {
 			problems = append(problems, problemOf(p))
