@@ -3,6 +3,7 @@ package founding
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -10,7 +11,6 @@ import (
 	"strconv"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 )
@@ -27,8 +27,9 @@ var fixed = []string{"nodes", "admins", "client_auth", "epoch", "sealed", rules.
 // A Cluster holds the public files of a new cluster.
 type Cluster struct {
 	Config       *config.Config
-	File         []byte // File is the text of pbft.yaml.
-	Certificates []byte // Certificates is the text of cluster.crt.
+	Founders     []*Description // Founders holds the descriptions, by the index of their replicas.
+	File         []byte         // File is the text of pbft.yaml.
+	Certificates []byte         // Certificates is the text of cluster.crt.
 }
 
 // Assemble returns the cluster that the founders' descriptions define. settings holds additional configuration
@@ -46,15 +47,13 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 		return cmp.Or(cmp.Compare(a.Node.Host, b.Node.Host), cmp.Compare(a.Node.Port, b.Node.Port))
 	})
 
-	c := &Cluster{}
-	var fields [][]byte
+	c := &Cluster{Founders: all}
 	owners := rules.Owners{}
 	for i, d := range all {
 		if d.Name != "" {
 			owners[strconv.Itoa(i)] = d.Name
 			owners[d.Admin] = d.Name
 		}
-		fields = append(fields, d.fields())
 		c.Certificates = append(c.Certificates, d.Certificates.PEM()...)
 	}
 
@@ -63,7 +62,7 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 	if err != nil {
 		version = rules.Latest
 	}
-	id := crypto.ClusterID(noCluster.Hash(tagFounders, fields...))
+	id, origins := idOf(all)
 	if version >= guardedSince {
 		id = Guard(id)
 	}
@@ -82,13 +81,17 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 			return nil, fmt.Errorf("%s cannot be set, because it follows from the descriptions", name)
 		}
 	}
+	if _, ok := settings["cluster_id"]; ok && anyNonce(all) {
+		return nil, errors.New("cluster_id cannot be set, because only an id that follows from the descriptions is " +
+			"certain to be new")
+	}
 
 	if version >= 3 {
 		values["reply_policy"] = config.ReplyListed
 	}
 	maps.Copy(values, settings)
 
-	c.File = fileOf(all, values)
+	c.File = append(fileOf(all, values), origins...)
 	if c.Config, err = config.Parse("the new configuration", c.File); err != nil {
 		return nil, err
 	}

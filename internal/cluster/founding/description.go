@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/x509"
 	"encoding/base64"
 	"errors"
@@ -30,9 +31,11 @@ const (
 	// maxText is the size limit for one description, in bytes. A typical description is about 2 KB.
 	maxText = 8 << 10
 
-	tagDescription crypto.Tag = "pbft1/description\x00"
-	tagFounders    crypto.Tag = "pbft1/founders\x00"
-	tagFingerprint crypto.Tag = "pbft1/fingerprint\x00"
+	tagDescription    crypto.Tag = "pbft1/description\x00"
+	tagFounder        crypto.Tag = "pbft1/founder\x00"
+	tagFounders       crypto.Tag = "pbft1/founders\x00"
+	tagFounderDigests crypto.Tag = "pbft1/founder-digests\x00"
+	tagFingerprint    crypto.Tag = "pbft1/fingerprint\x00"
 )
 
 // noCluster stands in for the cluster id in signatures and digests that are made before the cluster exists.
@@ -43,6 +46,7 @@ type Description struct {
 	Name         string      // Name is the name of the organisation, or empty.
 	Node         config.Node // Node has the replica's addresses and its public key.
 	Admin        string      // Admin is the public key of the organisation's administrator.
+	Nonce        string      // Nonce is a random text that makes the cluster's id new. Old descriptions lack it.
 	Certificates keys.Stored
 	Source       string // Source says where the description was read from, for error messages.
 
@@ -51,8 +55,8 @@ type Description struct {
 	signatures []byte
 }
 
-// Describe returns the signed description of a replica and its administrator. The same arguments always produce
-// the same description.
+// Describe returns the signed description of a replica and its administrator. Each description has a new nonce, so that
+// a cluster with the keys and addresses of an earlier one does not accept what was signed for that one.
 func Describe(name string, node config.Node, replica ed25519.PrivateKey, admin keys.Signer) (*Description, error) {
 	node, err := CheckAddress(node)
 	if err != nil {
@@ -66,7 +70,7 @@ func Describe(name string, node config.Node, replica ed25519.PrivateKey, admin k
 		return nil, err
 	}
 	node.Key = crypto.FormatPublicKey(keys.Public(replica))
-	d := &Description{Name: name, Node: node, Certificates: certificates.Stored()}
+	d := &Description{Name: name, Node: node, Nonce: rand.Text(), Certificates: certificates.Stored()}
 	d.Admin = crypto.FormatPublicKey(keys.Public(admin))
 	for _, key := range []keys.Signer{replica, admin} {
 		signature, err := keys.Sign(context.Background(), key, crypto.SignedBytes(noCluster, tagDescription, d.signed()))
@@ -94,13 +98,18 @@ func CheckAddress(n config.Node) (config.Node, error) {
 	return c.Nodes[0], nil
 }
 
-// fields returns the canonical bytes of the addresses, the keys and the name.
+// fields returns the canonical bytes of the addresses, the keys, the name and the nonce.
 func (d *Description) fields() []byte {
 	b := crypto.AppendString(nil, d.Node.Host)
 	b = crypto.AppendU16(crypto.AppendU16(b, uint16(d.Node.Port)), uint16(d.Node.PeerPort))
 	b = crypto.AppendString(crypto.AppendString(b, d.Node.Key), d.Admin)
-	if d.Name != "" { // A description without a name has the bytes that earlier releases gave it.
-		b = crypto.AppendString(b, d.Name)
+
+	// A description that lacks the later fields has the bytes that earlier releases gave it.
+	switch {
+	case d.Nonce != "":
+		return crypto.AppendString(crypto.AppendString(b, d.Name), d.Nonce)
+	case d.Name != "":
+		return crypto.AppendString(b, d.Name)
 	}
 	return b
 }
@@ -122,8 +131,13 @@ func (d *Description) Text() []byte {
 	if d.Name != "" {
 		fmt.Fprintf(&b, "name: %s\n", d.Name)
 	}
-	fmt.Fprintf(&b, "host: %s\nport: %d\npeer-port: %d\nreplica: %s\nadmin: %s\nproof:\n",
+	fmt.Fprintf(&b, "host: %s\nport: %d\npeer-port: %d\nreplica: %s\nadmin: %s\n",
 		d.Node.Host, d.Node.Port, d.Node.PeerPort, d.Node.Key, d.Admin)
+	if d.Nonce != "" {
+		fmt.Fprintf(&b, "nonce: %s\n", d.Nonce)
+	}
+
+	b.WriteString("proof:\n")
 	proof := base64.StdEncoding.AppendEncode(nil, slices.Concat(d.signatures, d.certificates()))
 	for line := range slices.Chunk(proof, 64) {
 		fmt.Fprintf(&b, "%s\n", line)
@@ -135,7 +149,8 @@ func (d *Description) Text() []byte {
 var (
 	// layout matches the text of a description without its white space.
 	layout = regexp.MustCompile(`^(?:name:([a-z0-9-]+))?` +
-		`host:(.+)port:(\d{1,5})peer-port:(\d{1,5})replica:([^:]+)admin:([^:]+)proof:([^:]+)$`)
+		`host:(.+)port:(\d{1,5})peer-port:(\d{1,5})replica:([^:]+)admin:([^:]+)` +
+		`(?:nonce:([A-Z2-7]+))?proof:([^:]+)$`)
 
 	// bareKey matches the beginning of an Ed25519 private key that lacks its BEGIN line.
 	bareKey = regexp.MustCompile(`MC4CAQAwBQYDK2Vw|MFECAQEwBQYDK2Vw`)
@@ -204,17 +219,18 @@ func parse(b keys.Block) (*Description, error) {
 
 	m := layout.FindStringSubmatch(b.Text)
 	if m == nil {
-		return nil, changed("it does not have the lines host, port, peer-port, replica, admin and proof, in this order")
+		return nil, changed("it does not have the lines host, port, peer-port, replica, admin, nonce and proof, " +
+			"in this order")
 	}
 	name := m[1]
 	m = m[1:]
 
-	proof, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(m[6], "="))
+	proof, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(m[7], "="))
 	if err != nil || len(proof) < 2*crypto.SignatureSize {
 		return nil, changed("its proof is incomplete")
 	}
 
-	d := &Description{Name: name, Node: config.Node{Host: m[1]}, signatures: proof[:2*crypto.SignatureSize]}
+	d := &Description{Name: name, Node: config.Node{Host: m[1]}, Nonce: m[6], signatures: proof[:2*crypto.SignatureSize]}
 	d.Node.Port, _ = strconv.Atoi(m[2]) // layout admits only digits
 	d.Node.PeerPort, _ = strconv.Atoi(m[3])
 	if d.Node, err = CheckAddress(d.Node); err != nil {

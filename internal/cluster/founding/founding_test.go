@@ -30,6 +30,16 @@ func describe(t testing.TB, host string, replica, admin int) *Description {
 	return d
 }
 
+// signedAgain replaces the signatures of a description that has been edited.
+func signedAgain(d *Description, replica, admin int) *Description {
+	d.signatures = nil
+	for _, seed := range []int{replica, admin} {
+		signature := crypto.NewSigner(keyOf(seed)).Sign(noCluster, tagDescription, d.signed())
+		d.signatures = append(d.signatures, signature[:]...)
+	}
+	return d
+}
+
 func founders(t *testing.T, n int) (all []*Description) {
 	t.Helper()
 	for i := range n {
@@ -104,12 +114,7 @@ func TestADescriptionProvesBothKeysAndTheAddress(t *testing.T) {
 	forged := func(edit func(*Description)) string {
 		d := *own
 		edit(&d)
-		d.signatures = nil
-		for _, seed := range []int{1, 2} {
-			signature := crypto.NewSigner(keyOf(seed)).Sign(noCluster, tagDescription, d.signed())
-			d.signatures = append(d.signatures, signature[:]...)
-		}
-		return string(d.Text())
+		return string(signedAgain(&d, 1, 2).Text())
 	}
 	const private = "MC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y"
 	const pem = "-----BEGIN PRIVATE KEY-----\n" + private + "\n-----END PRIVATE KEY-----\n"
@@ -263,7 +268,10 @@ func TestAReceivedClusterCrtHasNoFurtherAuthority(t *testing.T) {
 
 // FuzzRead checks that an edited description is either refused or read as the original.
 func FuzzRead(f *testing.F) {
-	text := describe(f, "a.example", 1, 2).Text()
+	// Fuzzing runs in several processes, which must all have the same description.
+	d := describe(f, "a.example", 1, 2)
+	d.Nonce = "NONCE"
+	text := signedAgain(d, 1, 2).Text()
 	f.Add(text)
 	f.Add([]byte(inUTF16("> "+string(text), false)))
 	f.Fuzz(func(t *testing.T, file []byte) {

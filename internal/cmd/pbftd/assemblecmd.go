@@ -2,7 +2,6 @@ package pbftd
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -32,6 +31,9 @@ organisation, including this one, and writes ` + defaultConfig + ` and ` + certi
 files may come in any order, and may be saved emails or chats that contain one or more
 descriptions. A FILE of - means standard input. Nothing is overwritten.
 
+The founders must agree on the application, because it can never change. Name it with
+--set state_machine=NAME, unless this server has only one.
+
 Every organisation gets one replica and one administrator, and a change needs a quorum
 of the administrators. The same descriptions and settings always give the same
 configuration, so each organisation can run assemble for itself. It prints a fingerprint,
@@ -56,7 +58,11 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	if err != nil {
 		return cli.Misused(err)
 	}
+	if err := p.chooseApp(settings); err != nil {
+		return cli.Misused(err)
+	}
 	p.addAppSettings(settings)
+
 	var all []*founding.Description
 	var errs []error
 	for _, file := range files {
@@ -79,6 +85,10 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	if err != nil {
 		return err
 	}
+	if err := p.checkOwnDescription(c, own); err != nil {
+		return err
+	}
+
 	file := filepath.Join(dir, defaultConfig)
 	c.Config.FoundUntil = lastDayFor(file)
 	text := c.File
@@ -107,9 +117,23 @@ func lastDayFor(file string) time.Time {
 	return founding.LastDay()
 }
 
+// chooseApp returns an error if the founders have a choice of applications, and have not made it.
+func (p *program) chooseApp(settings map[string]string) error {
+	switch {
+	case settings["state_machine"] != "":
+	case len(p.apps) == 1:
+		settings["state_machine"] = p.apps[0].Name
+	default:
+		return errors.New("assemble needs the application, which can never change, so agree on it with the other " +
+			"organisations. Add --set state_machine=kv for a key-value store, or name another in place of kv: " +
+			"etcd serves etcd's API, program runs your own rules, and log only appends operations to a list")
+	}
+	return nil
+}
+
 // addAppSettings adds the initial settings of the chosen application, unless the user has set the same keys.
 func (p *program) addAppSettings(settings map[string]string) {
-	app, err := p.apps.Find(cmp.Or(settings["state_machine"], p.apps[0].Name))
+	app, err := p.apps.Find(settings["state_machine"])
 	if err != nil {
 		return // assemble warns about the unknown application once it has written the files.
 	}
@@ -174,7 +198,7 @@ func writeOnce(files ...newFile) error {
 		}
 		if !bytes.Equal(old, f.text) {
 			return fmt.Errorf("%s already exists with different contents: if no replica has started with it, "+
-				"delete %s and %s and try again; otherwise use --dir", f.name, defaultConfig, certificates)
+				"delete %s and %s and try again; otherwise describe your replica again in another directory", f.name, defaultConfig, certificates)
 		}
 	}
 	for _, f := range files {

@@ -32,9 +32,12 @@ the private keys of this organisation's replica (` + founderKey + `) and adminis
 (default: 30000) are where the other organisations and the clients reach the replica.
 
 The description holds no secret: send it to the others, and continue with
-"` + p.names.Self + ` assemble". Existing keys are reused and never overwritten, so run
-describe again to print the description once more, or to correct the address.
-To join a running cluster, send it to an administrator for "` + p.names.Other + ` org add".
+"` + p.names.Self + ` assemble". To join a running cluster, send it to an administrator for
+"` + p.names.Other + ` org add".
+
+Existing keys are reused and never overwritten, so you can run describe again to correct
+the address. Every description is different, which gives each cluster an id of its own.
+Only the latest is valid for a founding, and ` + latestDescription + ` holds a copy of it.
 
 To sign through ssh-agent, first save the administrator's public key as admin.pub.`,
 		Args: cli.Args(1, 1, "the address of this organisation's replica"),
@@ -85,6 +88,10 @@ func (p *program) describe(name, dir, addr string, peerPort int) error {
 	if err != nil {
 		return err
 	}
+	if err := p.keepLatest(dir, d); err != nil {
+		return err
+	}
+
 	if _, err := p.stdout.Write(d.Text()); err != nil {
 		return err
 	}

@@ -4,14 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"gopkg.in/yaml.v3"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -34,6 +32,7 @@ organisation's keys, ` + founderKey + ` and ` + adminKey + `. It prints the memb
 that differs from its default, and the fingerprint that "` + p.names.Self + ` assemble" prints.
 The fingerprint covers everything except ` + strings.Join(founding.OfOneHost, " and ") + `. If there is a
 ` + certificates + ` beside FILE, it must contain no certificates but the replicas'.
+A new cluster's id must follow from the description that you have made last.
 
 Auditors and clients, who have no key in the configuration, add --no-keys.
 
@@ -68,6 +67,9 @@ func (p *program) fingerprint(dir, file string, noKeys bool) error {
 	own := ownKeys{replica: -1, admin: -1, outsider: true}
 	if !noKeys {
 		if own, err = findOwnKeys(dir, cfg); err != nil {
+			return err
+		}
+		if err := p.checkOrigin(file, cfg, dir); err != nil {
 			return err
 		}
 	}
@@ -238,16 +240,6 @@ func describePermission(c *config.Config) string {
 	return fmt.Sprintf("The file permits founding the cluster until %s.\n", lastDay)
 }
 
-// namesApp reports whether a configuration file has the key state_machine.
-func namesApp(file string) bool {
-	var keys map[string]yaml.Node
-	text, _ := os.ReadFile(file) // The file has just been loaded or written.
-	_ = yaml.Unmarshal(text, &keys)
-
-	_, named := keys["state_machine"]
-	return named
-}
-
 // startLine returns the command that starts this organisation's replica.
 func (p *program) startLine(file string, own ownKeys) string {
 	line := fmt.Sprintf("%s -i %d -c %s", p.names.Self, own.replica, escape.ShellWord(file))
@@ -270,9 +262,6 @@ func (p *program) warningsOf(file string, c *config.Config, own ownKeys) (warnin
 	warn(own.admin < 0 && !own.outsider, unchecked, filepath.Join(own.dir, adminKey), "administrator")
 	_, err := p.apps.Find(c.StateMachine)
 	warn(err != nil && !own.outsider, "this server cannot run the cluster: %v", err)
-	warn(c.StateMachine == defaultApp && founding.IsFirstFile(c) && !namesApp(file),
-		"%s, delete %s and %s before the first start, and assemble them with --set state_machine=kv",
-		unchosenApp, defaultConfig, certificates)
 	warn(len(c.Joining) > 0, "the comment \"# no vote yet\" marks %s, whose signatures would not count on receipts; "+
 		"a new cluster has no such comments", strings.Join(c.Joining, " and "))
 	return append(warnings, founding.Warnings(c)...)

@@ -20,7 +20,7 @@ func TestAFounderMayHaveAProtectedKey(t *testing.T) {
 	if err := keys.Protect("a/admin.pem", "", cli.NewPassphrase); err != nil {
 		t.Fatal(err)
 	}
-	runs(t, exitOK, plain, "describe", "--dir", "a", "a.example")
+	writeText(t, "a.txt", runs(t, exitOK, beforeNonce(plain), "describe", "--dir", "a", "a.example"))
 
 	public, err := keys.ReadPublic("a/admin.pem")
 	if err != nil || os.Remove("a/admin.pem") != nil {
@@ -28,5 +28,5 @@ func TestAFounderMayHaveAProtectedKey(t *testing.T) {
 	}
 	writeText(t, "a/admin.pub", crypto.FormatPublicKey(public))
 	runs(t, exitFailed, "ssh-agent", "describe", "--dir", "a", "a.example")
-	runs(t, exitOK, `"own_admin":0`, append([]string{"assemble", "--json", "--dir", "a"}, files...)...)
+	runs(t, exitOK, `"own_admin":0`, append(assembleIn("a", files...), "--json")...)
 }

@@ -45,6 +45,7 @@ var foreign = map[string]string{
 	"admin.pem":              "a file that pbftd init creates",
 	"alice.pem":              "a user's key file",
 	"cluster.crt":            "a file that pbftd init creates",
+	"latest.description":     "a file that pbftd describe creates",
 	"replica.pem":            "a file that pbftd describe creates",
 	"run.log":                "a file that the lifecycle test writes",
 	"Mutex.IsOwner":          "a method in etcd's client",
