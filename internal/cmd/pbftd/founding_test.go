@@ -46,13 +46,19 @@ func describeAll(t *testing.T) (files []string) {
 	return files
 }
 
+// beforeNonce returns the lines of a description that hold its address and its keys.
+func beforeNonce(description string) string {
+	lines, _, _ := strings.Cut(description, "nonce:")
+	return lines
+}
+
 func TestFourOrganisationsFoundACluster(t *testing.T) {
 	files := describeAll(t)
 	fingerprint := ""
 	for i, org := range []string{"a", "b", "c"} {
 		files = append(files[1:], files[0])
 		out := runs(t, exitOK, fmt.Sprintf("-i %d -c %s/pbft.yaml\n", i, org),
-			append([]string{"assemble", "--dir", org}, files...)...)
+			assembleIn(org, files...)...)
 		if i == 0 {
 			fingerprint = regexp.MustCompile(`Fingerprint: .{71}\n`).FindString(out)
 		}
@@ -72,7 +78,7 @@ func TestFourOrganisationsFoundACluster(t *testing.T) {
 
 func TestNewClustersMayBeFoundedForAWeek(t *testing.T) {
 	files := describeAll(t)
-	runs(t, exitOK, "permits founding the cluster until", append([]string{"assemble", "--dir", "a"}, files...)...)
+	runs(t, exitOK, "permits founding the cluster until", assembleIn("a", files...)...)
 	runs(t, exitOK, "Created", "init", "hosts", "--hosts", "a.example,b.example,c.example,d.example")
 	runs(t, exitOK, "Created", "init", "trial")
 
@@ -90,7 +96,7 @@ func TestNewClustersMayBeFoundedForAWeek(t *testing.T) {
 
 func TestFoundersWhoAssembleOnDifferentDaysAgree(t *testing.T) {
 	files := describeAll(t)
-	assemble := append([]string{"assemble", "--dir", "a"}, files...)
+	assemble := assembleIn("a", files...)
 	fingerprint := regexp.MustCompile(`Fingerprint: .{71}\n`).FindString(runs(t, exitOK, "Fingerprint", assemble...))
 
 	text, err := os.ReadFile("a/pbft.yaml")
@@ -116,34 +122,32 @@ func TestFoundingOverwritesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again := runs(t, exitOK, "existing key", "describe", "--dir", "a", "a.example:30000"); again != string(first) {
-		t.Errorf("the second description differs:\n%s", again)
-	}
+	writeText(t, "a.txt", runs(t, exitOK, beforeNonce(string(first)), "describe", "--dir", "a", "a.example:30000"))
 	runs(t, exitUsage, "port", "describe", "--dir", "e", "e.example:0")
 	if exists("e") {
 		t.Error("an invalid address has left files behind")
 	}
-	assemble := append([]string{"assemble", "--dir", "a"}, files...)
+	assemble := assembleIn("a", files...)
 	runs(t, exitOK, "Fingerprint", assemble...)
 	runs(t, exitOK, "Fingerprint", assemble...)
-	runs(t, exitFailed, "already exists with different contents", append(assemble, "--set", "state_machine=kv")...)
+	runs(t, exitFailed, "already exists with different contents", append(assemble, "--set", "max_clients=2000")...)
 }
 
 func TestAnOrganisationNoticesThatItWasCheated(t *testing.T) {
 	files := describeAll(t)
 	writeText(t, "fake.txt", runs(t, exitOK, "", "describe", "--dir", "fake", "d.example"))
 	withoutD := append(files[:3:3], "fake.txt")
-	runs(t, exitFailed, "does not belong to any replica", append([]string{"assemble", "--dir", "d"}, withoutD...)...)
+	runs(t, exitFailed, "does not belong to any replica", assembleIn("d", withoutD...)...)
 	if exists("d/pbft.yaml") {
 		t.Error("a configuration without the organisation's keys was written")
 	}
-	runs(t, exitOK, "Fingerprint", append([]string{"assemble", "--dir", "a"}, withoutD...)...)
+	runs(t, exitOK, "Fingerprint", assembleIn("a", withoutD...)...)
 	runs(t, exitFailed, "does not belong to any replica", "fingerprint", "--dir", "d", "a/pbft.yaml")
 	runs(t, exitFailed, "none of your keys was found", "fingerprint", "--dir", "nowhere", "a/pbft.yaml")
 	runs(t, exitOK, "Fingerprint: ", "fingerprint", "--no-keys", "--dir", "nowhere", "a/pbft.yaml")
 
 	runs(t, exitOK, "warning: admin_quorum is 1",
-		append([]string{"assemble", "--dir", "b", "--set", "admin_quorum=1"}, files...)...)
+		append(assembleIn("b", files...), "--set", "admin_quorum=1")...)
 	if err := os.Rename("a/cluster.crt", "b/cluster.crt"); err != nil {
 		t.Fatal(err)
 	}

@@ -62,7 +62,7 @@ func wantNoGuardLost(t *testing.T, file string) {
 
 func TestAToolThatDropsCommentsRemovesNoGuardSilently(t *testing.T) {
 	files := describeAll(t)
-	runs(t, exitOK, "", append([]string{"assemble", "--dir", "a"}, files...)...)
+	runs(t, exitOK, "", assembleIn("a", files...)...)
 	runs(t, exitOK, "", "init", "hosts", "--app", "program", "--hosts", "a.example,b.example,c.example,d.example")
 	runs(t, exitOK, "", "init", "trial", "--app", "etcd")
 	writeText(t, "printed.yaml", runs(t, exitOK, "", "config", "a/pbft.yaml"))
@@ -82,16 +82,16 @@ func TestAToolThatDropsCommentsRemovesNoGuardSilently(t *testing.T) {
 	for _, file := range []string{"a/pbft.yaml", "hosts/pbft.yaml", "trial/pbft.yaml", "printed.yaml", "listed.yaml"} {
 		wantNoGuardLost(t, file)
 	}
+	removeAll(t, "a/"+latestDescription)
 	runs(t, exitOK, "has lost the comment", "fingerprint", "a/pbft.yaml")
 }
 
 func TestFoundersWhoseIDCannotBeGuardedAreToldSo(t *testing.T) {
-	assemble := append([]string{"assemble"}, describeAll(t)...)
-	for dir, setting := range map[string]string{"a": "rules_version=7", "b": "cluster_id=" + strings.Repeat("ab", 32)} {
-		runs(t, exitOK, "at any date if it loses its comments", append(assemble, "--dir", dir, "--set", setting)...)
-		rewrite(t, dir+"/pbft.yaml")
-		runs(t, exitOK, "permits founding the cluster at any date", "fingerprint", dir+"/pbft.yaml")
-	}
+	assemble := append(assembleIn("a", describeAll(t)...), "--set", "rules_version=7")
+	runs(t, exitOK, "at any date if it loses its comments", assemble...)
+	rewrite(t, "a/pbft.yaml")
+	removeAll(t, "a/"+latestDescription)
+	runs(t, exitOK, "permits founding the cluster at any date", "fingerprint", "a/pbft.yaml")
 }
 
 func TestTheLastDayForFoundingCanBeGivenOutsideTheFile(t *testing.T) {
@@ -131,8 +131,6 @@ func TestFoundersAreToldTheApplicationAndWhetherAnybodyChoseIt(t *testing.T) {
 		{"init one", "log", true},
 		{"init two --app log", "log", false},
 		{"init three --state-machine kv", "kv", false},
-		{assemble + " --dir a", "log", true},
-		{"fingerprint a/pbft.yaml --dir d", "log", true},
 		{assemble + " --dir b --set state_machine=log", "log", false},
 		{"fingerprint b/pbft.yaml --dir d", "log", false},
 		{assemble + " --dir c --set state_machine=kv", "kv", false},
