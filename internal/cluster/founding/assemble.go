@@ -91,7 +91,7 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 	}
 	maps.Copy(values, settings)
 
-	c.File = append(fileOf(all, values), origins...)
+	c.File = fileOf(all, values, origins)
 	if c.Config, err = config.Parse("the new configuration", c.File); err != nil {
 		return nil, err
 	}
@@ -135,11 +135,12 @@ func scalar(text string) string {
 	return strconv.Quote(text)
 }
 
-// fileOf returns the text of pbft.yaml.
-func fileOf(all []*Description, values map[string]string) []byte {
+// fileOf returns the text of pbft.yaml. origins holds the comments from idOf.
+func fileOf(all []*Description, values map[string]string, origins []byte) []byte {
 	var b bytes.Buffer
 	b.WriteString("# All replicas and clients use this file. It contains no secrets.\n")
 	b.WriteString("# Before the first start, compare what \"pbftd fingerprint\" prints with the other organisations.\n")
+	b.Write(origins)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		fmt.Fprintf(&b, "%s: %s\n", scalar(name), scalar(values[name]))
 	}

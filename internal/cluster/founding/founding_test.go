@@ -222,9 +222,9 @@ func TestTheFingerprintCoversWhatAFileMeans(t *testing.T) {
 	}
 	replace := func(old, new string) string { return strings.Replace(text, old, new, 1) }
 	for _, other := range []string{
-		replace("admin_quorum: 3", "admin_quorum: 2"), replace("b.example", "z.example"),
-		replace("port: 30000", "port: 30001"),
-		replace("30100", "30101"), replace(all[2].Node.Key, stranger), replace(all[2].Admin, stranger),
+		replace("admin_quorum: 3", "admin_quorum: 2"), replace(`"b.example"`, `"z.example"`),
+		replace("port: 30000", "port: 30001"), replace("peer_port: 30100", "peer_port: 30101"),
+		replace(all[2].Node.Key, stranger), replace(all[2].Admin, stranger),
 		text + "  - " + stranger + "\n",
 		replace(fmt.Sprintf("%x", c.Config.ClusterID[:]), strings.Repeat("ab", 32)),
 		text + "max_clients: 2000\n", text + "durability: memory\n", text + "loss%: 50\n",

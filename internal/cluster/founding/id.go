@@ -15,7 +15,7 @@ import (
 // that a founder can also check the id in a file that somebody else has assembled.
 
 // originLine matches the comment with the digest of one description.
-var originLine = regexp.MustCompile(`(?m)^# The description of \S+ has the digest ([0-9a-f]{64})\b`)
+var originLine = regexp.MustCompile(`(?m)^# description_digest: ([0-9a-f]{64})\b`)
 
 // digest returns the description's contribution to the id.
 func (d *Description) digest() []byte {
@@ -34,7 +34,7 @@ func idOf(all []*Description) (id crypto.ClusterID, comments []byte) {
 	for _, d := range all {
 		fields = append(fields, d.fields())
 		digests = append(digests, d.digest())
-		comments = fmt.Appendf(comments, "# The description of %s has the digest %x.\n", d.Node.Addr(), d.digest())
+		comments = fmt.Appendf(comments, "# description_digest: %x (%s)\n", d.digest(), d.Node.Addr())
 	}
 
 	// The descriptions of an existing cluster must keep yielding its id.

@@ -50,8 +50,7 @@ func TestAFounderAcceptsOnlyAnIDThatFollowsFromItsDescription(t *testing.T) {
 			t.Errorf("the founder refuses its own cluster:\n%s", c.File)
 		}
 
-		listed := fmt.Appendf(nil, "%s# The description of c.example:30000 has the digest %x.\n", rehearsal.File,
-			own.digest())
+		listed := fmt.Appendf(nil, "%s# description_digest: %x\n", rehearsal.File, own.digest())
 		for name, file := range map[string][]byte{
 			"its own file": rehearsal.File, "the new file's comments": c.File, "an added comment": listed, "no comments": nil,
 		} {

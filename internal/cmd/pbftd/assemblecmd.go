@@ -198,7 +198,8 @@ func writeOnce(files ...newFile) error {
 		}
 		if !bytes.Equal(old, f.text) {
 			return fmt.Errorf("%s already exists with different contents: if no replica has started with it, "+
-				"delete %s and %s and try again; otherwise describe your replica again in another directory", f.name, defaultConfig, certificates)
+				"delete %s and %s and try again; otherwise describe your replica again in another directory",
+				f.name, defaultConfig, certificates)
 		}
 	}
 	for _, f := range files {

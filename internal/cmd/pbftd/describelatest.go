@@ -82,7 +82,7 @@ func (p *program) checkOwnDescription(c *founding.Cluster, own ownKeys) error {
 // checkOrigin is like checkOwnDescription, for a file that somebody else may have assembled. It accepts the file of a
 // cluster that has run, whose id owes nothing to a newcomer's description.
 func (p *program) checkOrigin(file string, c *config.Config, dir string) error {
-	if c.Epoch > 0 || c.ClusterState == config.Existing {
+	if !founding.IsFirstFile(c) {
 		return nil
 	}
 	latest, err := p.readLatest(dir)
