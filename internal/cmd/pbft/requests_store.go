@@ -59,13 +59,19 @@ func (p *program) openStore(ctx context.Context, c *cluster, o *submitOptions, c
 // application returns the name of the cluster's application.
 func (c *cluster) application(ctx context.Context) (string, error) {
 	// A key may lack the right to read the status, so rely on the configuration, which all replicas share.
-	if c.key != nil {
-		if c.cfg.StateMachine == "log" { // A client's file may only have left the application out.
-			if err := c.confirm(ctx); err != nil {
-				return "", err
-			}
-		}
+	if c.key != nil && c.cfg.StateMachine != "log" {
 		return c.cfg.StateMachine, nil
+	}
+
+	if c.key != nil { // A client's file may only have left the application out.
+		if err := c.confirm(ctx); err != nil {
+			return "", err
+		}
+		latest, err := c.Found.Latest()
+		if err != nil {
+			return "", fmt.Errorf("asking for the cluster's application: %w", err)
+		}
+		return latest.Config.StateMachine, nil
 	}
 
 	machineOf := (*pbftv1.GetStatusResponse).GetStateMachine
