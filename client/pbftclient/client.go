@@ -21,6 +21,7 @@ import (
 	"github.com/pbft-go/pbft/internal/client/privateapi"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/feed"
+	"github.com/pbft-go/pbft/internal/protocol/kvop"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
@@ -86,7 +87,7 @@ type Options struct {
 // addresses may have changed since the cluster was created, so the client asks the replicas for the id instead.
 func FromConfig(c *config.Config) Options {
 	o := Options{Retry: c.ClientRetry, Signed: c.Signed(), FormerIDs: c.FormerIDs}
-	private.Set(&o, privateapi.Shared{Backdating: c.MaxDrift + c.ViewChangeTimeout})
+	private.Set(&o, privateapi.Shared{ExpiryMargin: kvop.ExpiryMargin(c.MaxDrift, c.ViewChangeTimeout)})
 	if !c.Derived() {
 		id := c.ClusterID
 		o.ClusterID = &id

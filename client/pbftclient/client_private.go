@@ -89,7 +89,7 @@ func (p privateSession) Client() privateapi.Client { return privateClient{p.s.c}
 func (p privateSession) Locking() privateapi.Locking {
 	c := p.s.c
 	shared := c.o.shared()
-	l := privateapi.Locking{ID: p.s.id, Backdating: shared.Backdating, Warn: shared.Warn}
+	l := privateapi.Locking{ID: p.s.id, ExpiryMargin: shared.ExpiryMargin, Warn: shared.Warn}
 	if l.Warn == nil {
 		l.Warn = func(text string) { c.log.Warn(text) }
 	}

@@ -71,10 +71,10 @@ func (b backlog) run(t *testing.T) {
 
 func TestRenewalsOvertakeWritesThatWaitForANumber(t *testing.T) {
 	link := testport.Link{Delay: 500 * time.Millisecond}
-	testport.Simulate(t, backlog{window: "64", link: link, writes: 2000, size: 1, locks: 10}.run)
+	testport.Simulate(t, backlog{window: "64", link: link, writes: 2700, size: 1, locks: 10}.run)
 }
 
 func TestRenewalsOvertakeWritesThatWaitForTheLink(t *testing.T) {
 	link := testport.Link{Delay: 10 * time.Millisecond, BytesPerSecond: 125_000}
-	testport.Simulate(t, backlog{window: "1024", link: link, writes: 400, size: 10_000, locks: 1}.run)
+	testport.Simulate(t, backlog{window: "1024", link: link, writes: 540, size: 10_000, locks: 1}.run)
 }

@@ -19,12 +19,12 @@ import (
 
 // LockOptions adjust a lock. The zero value has the defaults.
 type LockOptions struct {
-	// TTL is how long the lock outlasts a holder that has crashed. The default is 30 seconds.
+	// TTL is how long the lock outlasts a holder that has crashed. With the usual settings, the default is 35
+	// seconds, and the minimum is 19.5.
 	//
-	// A faulty primary can make the key expire early by a margin of max_drift + view_change_timeout + 250 ms. The
-	// holder subtracts that margin, and TTL must be at least twice as long. The two settings are those that
-	// [pbftclient.FromConfig] was given, and otherwise their defaults, which make a margin of 7.25 seconds. The
-	// margin assumes that the correct replicas' clocks agree; see docs/locks.md.
+	// A faulty primary can make the key expire early by a margin of 2 × max_drift + view_change_timeout + 250 ms, which
+	// the holder subtracts. The default is 22.75 seconds more than the margin, and the minimum 7.25 seconds more. The
+	// two settings are those that [pbftclient.FromConfig] was given, and otherwise their defaults; see docs/locks.md.
 	TTL time.Duration
 
 	// Counter is the key that counts the fencing numbers. The default is the lock's key followed by "/fence".
@@ -32,12 +32,14 @@ type LockOptions struct {
 }
 
 const (
-	defaultLockTTL = 30 * time.Second
+	// The safe time is what the margin leaves of the time to live. A renewal has two thirds of it, and even the shortest
+	// must leave room for a change of primary.
+	defaultSafeTime = 22750 * time.Millisecond
+	minSafeTime     = 7250 * time.Millisecond
 
-	// earlyTimers is how far a faulty primary can set the agreed time ahead.
-	earlyTimers = 250 * time.Millisecond
-	// defaultBackdating is the sum of the defaults of max_drift and view_change_timeout.
-	defaultBackdating = 7 * time.Second
+	// These stand in for the settings if the client was not given a configuration.
+	defaultMaxDrift          = 5 * time.Second
+	defaultViewChangeTimeout = 2 * time.Second
 
 	// releaseGrace is how long a caller whose context has ended still waits for a release.
 	releaseGrace = 2 * time.Second
@@ -56,11 +58,9 @@ type lockTerms struct {
 
 // lockTerms applies the defaults to the options, and checks them.
 func (s *Store) lockTerms(key string, o LockOptions) (lockTerms, error) {
-	t := lockTerms{
-		store: s, client: locking(s.client),
-		key: key, counter: cmp.Or(o.Counter, key+"/fence"), ttl: cmp.Or(o.TTL, defaultLockTTL),
-	}
-	margin := cmp.Or(t.client.Backdating, defaultBackdating) + earlyTimers
+	t := lockTerms{store: s, client: locking(s.client), key: key, counter: cmp.Or(o.Counter, key+"/fence")}
+	margin := cmp.Or(t.client.ExpiryMargin, kvop.ExpiryMargin(defaultMaxDrift, defaultViewChangeTimeout))
+	t.ttl = cmp.Or(o.TTL, margin+defaultSafeTime)
 	t.safe = t.ttl - margin
 
 	switch {
@@ -70,9 +70,9 @@ func (s *Store) lockTerms(key string, o LockOptions) (lockTerms, error) {
 		return t, invalid("the key of a lock must have 1 to %d bytes, got %d", kvop.MaxExpiringKey, len(key))
 	case t.counter == key || len(t.counter) > kvop.MaxKey:
 		return t, invalid("the counter of a lock must be another key of at most %d bytes", kvop.MaxKey)
-	case t.ttl < 2*margin:
+	case t.ttl < margin+minSafeTime:
 		return t, invalid("a lock's time to live must be at least %v, got %v: a faulty primary can shorten it by %v, "+
-			"which is max_drift + view_change_timeout + 250 ms", 2*margin, t.ttl, margin)
+			"which is 2 * max_drift + view_change_timeout + 250 ms", margin+minSafeTime, t.ttl, margin)
 	case t.ttl > kvop.MaxTTL:
 		return t, invalid("a lock's time to live must be at most 100 years, got %v", t.ttl)
 	}

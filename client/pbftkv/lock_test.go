@@ -22,10 +22,10 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/log"
 )
 
-// shortest is the least time to live that the default settings allow, and margin is what its holder subtracts.
+// shortest is the least time to live that the default settings allow, and shortestSafe is what its holder counts on.
 const (
-	margin   = 7250 * time.Millisecond
-	shortest = 2 * margin
+	shortest     = 19500 * time.Millisecond
+	shortestSafe = 7250 * time.Millisecond
 )
 
 var short = pbftkv.LockOptions{TTL: shortest}
@@ -127,7 +127,32 @@ func TestAHolderCountsFromWhenItsLastWriteWasSent(t *testing.T) {
 		want(t, results(l.Held(), l.Remaining()), false, time.Duration(0))
 		wantIs(t, context.Cause(l.Context()), pbftkv.ErrLockLost)
 		wantIs(t, l.Unlock(t.Context()), pbftkv.ErrLockLost)
-		want(t, results(lost.Sub(sent[1])), shortest-margin)
+		want(t, results(lost.Sub(sent[1])), shortestSafe)
+	})
+}
+
+func TestTheDefaultTimeToLiveGrowsWithTheMargin(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		const safe = 22750 * time.Millisecond
+		for maxDrift, ttl := range map[string]string{"5": "35", "20": "65"} {
+			client := start(t, false, "max_drift", maxDrift).Client("alice")
+			var written []byte
+			var sent time.Time
+			note := func(ctx context.Context, op []byte) (pbftclient.Result, error) {
+				written = op
+				sent = time.Now()
+				return client.Submit(ctx, op)
+			}
+
+			l := mustLock(t, pbftkv.New(tampered{Client: client, submit: note}), pbftkv.LockOptions{})
+			if !bytes.Contains(written, []byte(`"ttl_seconds":`+ttl+",")) {
+				t.Errorf("with a max_drift of %s, the time to live is not %s s: %s", maxDrift, ttl, written)
+			}
+			if got := time.Since(sent) + l.Remaining(); got != safe {
+				t.Errorf("with a max_drift of %s, the holder counts on %v, want %v", maxDrift, got, safe)
+			}
+			want(t, results(l.Unlock(t.Context())), nil)
+		}
 	})
 }
 
@@ -176,7 +201,7 @@ func TestAnAttemptWithAnUnknownOutcomeIsReleased(t *testing.T) {
 		unanswered.Store(true)
 		began := time.Now()
 		l := mustLock(t, store, short)
-		want(t, results(l.Fence(), time.Since(began) < margin), 3, true)
+		want(t, results(l.Fence(), time.Since(began) < shortestSafe), 3, true)
 	})
 }
 
@@ -192,9 +217,9 @@ func TestALockThatCouldNotBeSafeIsRefused(t *testing.T) {
 			wantIs(t, err, pbftclient.ErrInvalid)
 			wantError(t, err, text)
 		}
-		refuses(store, "lock", pbftkv.LockOptions{TTL: shortest - 1}, "at least 14.5s")
-		refuses(pbftkv.New(drifting), "lock", pbftkv.LockOptions{}, "at least 44.5s, got 30s")
-		refuses(pbftkv.New(session), "lock", pbftkv.LockOptions{}, "at least 44.5s, got 30s")
+		refuses(store, "lock", pbftkv.LockOptions{TTL: shortest - 1}, "at least 19.5s")
+		refuses(pbftkv.New(drifting), "lock", short, "at least 49.5s, got 19.5s")
+		refuses(pbftkv.New(session), "lock", short, "at least 49.5s, got 19.5s")
 		refuses(store.Once("task-17"), "lock", short, "no idempotency key")
 		refuses(store, "", short, "1 to 256 bytes")
 		refuses(store, "lock", pbftkv.LockOptions{Counter: "lock"}, "another key")

@@ -73,7 +73,7 @@ func testLocks(ctx context.Context, t *trial) error {
 
 // lapse waits for longer than a holder would keep its lock without a renewal.
 func lapse(ctx context.Context, _ *trial, _ int) error {
-	return cluster.Sleep(ctx, lockTTL/2+time.Second)
+	return cluster.Sleep(ctx, lockSafeTime+time.Second)
 }
 
 // failPrimary applies steps to the primary while a holder keeps the lock.
@@ -187,9 +187,9 @@ func testBackdatedLocks(ctx context.Context, c *trial) error {
 			return err
 		}
 
-		// An honest primary would have kept the key for all but the sixth of lockTTL that lies between two renewals.
+		// An honest primary would have kept the key for all but the time between two renewals.
 		took := next.start.Sub(revoked[p.victim])
-		c.result.limit("the lie has failed: the lock of "+p.victim.name+" lasted", took, lockTTL*3/4)
+		c.result.limit("the lie has failed: the lock of "+p.victim.name+" lasted", took, lockTTL-lockSafeTime/2)
 		c.result.note += fmt.Sprintf(" %.1f s", took.Seconds())
 	}
 

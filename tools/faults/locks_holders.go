@@ -32,8 +32,12 @@ var (
 	holderKinds    = append(slices.Clone(holderFixtures), commandHolder)
 )
 
-// lockTTL is the least that the default settings allow.
-const lockTTL = 14500 * time.Millisecond
+const (
+	// lockTTL is the least that the default settings allow.
+	lockTTL = 19500 * time.Millisecond
+	// lockSafeTime is how much of that a holder counts on. It renews the lock after a third of this time.
+	lockSafeTime = 7250 * time.Millisecond
+)
 
 // commandLoop is the holder that uses pbft lock. Its job counts as holding the lock for as long as it is alive, and
 // does not go willingly.

@@ -37,6 +37,7 @@ class FakeCalls:
         config = SimpleNamespace(state_machine="kv", max_drift=5, view_change_timeout=2)
         self.cluster = SimpleNamespace(config=config, closed=False)
         self.holder: bytes | None = None
+        self.ttl: float | None = None
         self.fence = 0
         self.reads = 0
         self.writes = 0
@@ -57,6 +58,7 @@ class FakeCalls:
         if self.holder != (expected.encode() if isinstance(expected, str) else expected):
             raise ConditionError(Answer(b"", 1, 0, (), ""), 0)
         self.holder = steps[0]["value"].encode() if "value" in steps[0] else None
+        self.ttl = steps[0].get("ttl_seconds")
         self.fence += len(steps) - 1
 
         answer, self.answer = self.answer, None
@@ -91,7 +93,7 @@ class LockTest(unittest.TestCase):
         self.addCleanup(setattr, calls.cluster, "closed", True)
 
     def arguments(
-        self, wait: bool = True, ttl_seconds: float = 30, client_id: str = "shop"
+        self, wait: bool = True, ttl_seconds: float | None = None, client_id: str = "shop"
     ) -> tuple[Holder, bool, float, Any]:
         calls: Any = self.calls
         return Holder(calls, client_id, "k", ttl_seconds, None), wait, math.inf, lambda _: 1e6
@@ -370,7 +372,7 @@ class LockTest(unittest.TestCase):
         async def atomic(steps: Any, conditions: Any, once: None, deadline: float, place: Place) -> None:
             if place is Place.LAST:
                 await asyncio.Future()
-            self.calls.advance(30)
+            self.calls.advance(35)
             raise UnavailableError("nobody listens")
 
         holder, wait, deadline, _ = self.arguments()
@@ -390,9 +392,23 @@ class LockTest(unittest.TestCase):
 
         self.assertRaisesRegex(ConfigError, "wait=False", Client._lock_deadline, mock.Mock(), True, 0)
 
+    def test_a_holder_allows_for_clocks_that_differ_by_max_drift(self) -> None:
+        for max_drift, given, ttl, safe in (5, None, 35, SAFE), (20, None, 65, SAFE), (5, 60, 60, 47.75):
+            self.calls.cluster.config.max_drift = max_drift
+            lock = take_lock(*self.arguments(ttl_seconds=given))
+            self.assertEqual(self.calls.ttl, ttl)
+
+            with mock.patch.object(self.calls, "atomic", side_effect=UnavailableError("nobody listens")):
+                self.calls.advance(safe - 0.25)
+                self.assertTrue(lock.held())
+                self.calls.advance(0.25)
+                self.assertFalse(lock.held())
+            lock.release()
+
     def test_a_lock_that_could_not_be_safe_is_refused(self) -> None:
-        self.assertRaisesRegex(ConfigError, "at least 14.5,", self.arguments, ttl_seconds=14)
+        self.assertRaisesRegex(ConfigError, "at least 19.5,", self.arguments, ttl_seconds=19.499)
+        self.arguments(ttl_seconds=19.5)
         self.calls.cluster.config.max_drift = 20
-        self.assertRaisesRegex(ConfigError, "at least 44.5,", self.arguments)
+        self.assertRaisesRegex(ConfigError, "at least 49.5,", self.arguments, ttl_seconds=35)
         self.calls.cluster.config.state_machine = "etcd"
         self.assertRaisesRegex(ConfigError, "--app kv", self.arguments)

@@ -35,7 +35,7 @@ export interface Config {
   readonly rulesVersion?: number;
   /** The name of the cluster's application, if it is known. */
   readonly stateMachine?: string;
-  /** The replicas' max_drift in seconds, by default 5. A faulty primary can shorten a lock by this much. */
+  /** The replicas' max_drift in seconds, by default 5. A faulty primary can shorten a lock by twice this much. */
   readonly maxDrift?: number;
   /** The replicas' view_change_timeout in seconds, by default 2. A faulty primary can shorten a lock by this too. */
   readonly viewChangeTimeout?: number;

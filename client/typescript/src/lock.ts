@@ -25,7 +25,6 @@ import { stopwatch } from "./stopwatch.js";
 
 /** A key that expires can be no longer. */
 const MAX_KEY = 256;
-const DEFAULT_TTL_SECONDS = 30;
 const NOT_OURS = "has expired, or somebody has deleted or overwritten it";
 /** Whoever may write the key chooses its label, so that is only a claim. */
 const LABEL = /^([A-Za-z0-9._/-]{1,64}):/;
@@ -34,6 +33,10 @@ const LABEL = /^([A-Za-z0-9._/-]{1,64}):/;
 
 /** A faulty primary can set the agreed time this far ahead. */
 const EARLY_TIMERS = 250;
+/** The safe time is what the margin leaves of the time to live. A renewal has two thirds of it. */
+const DEFAULT_SAFE_TIME = 22_750;
+/** Even this must leave a renewal room for a change of primary. */
+const MIN_SAFE_TIME = 7250;
 /** Up to as much again is added at random, so that waiters rarely find the lock free together. */
 const POLL_PAUSE = 350;
 /** A timer alone would be late after the machine has slept. */
@@ -98,7 +101,7 @@ class Terms {
   constructor(
     readonly store: Store,
     key: string | Uint8Array,
-    { counter, ttlSeconds = DEFAULT_TTL_SECONDS }: LockOptions,
+    options: LockOptions,
   ) {
     const { stateMachine, maxDrift, viewChangeTimeout } = store.config;
     if (stateMachine && stateMachine !== "kv") {
@@ -106,6 +109,7 @@ class Terms {
       throw new ConfigError(`a lock needs the application kv, but the cluster runs "${stateMachine}": ${remedy}`);
     }
 
+    const { counter } = options;
     this.key = checkedKey(key);
     this.name = `"${printable(toText(this.key))}"`;
     this.label = store.clientId.replace(/[^A-Za-z0-9._/-]/gu, "_").slice(0, 64);
@@ -115,13 +119,16 @@ class Terms {
     }
     if (equal(this.#counter, this.key)) throw new ConfigError("the counter of a lock must be another key");
 
-    encodeSeconds(ttlSeconds);
-    const backdating = (maxDrift ?? DEFAULT_MAX_DRIFT) + (viewChangeTimeout ?? DEFAULT_VIEW_CHANGE_TIMEOUT);
+    // A faulty primary can backdate the write from the slowest correct clock, and expire the key by the fastest.
+    const backdating = 2 * (maxDrift ?? DEFAULT_MAX_DRIFT) + (viewChangeTimeout ?? DEFAULT_VIEW_CHANGE_TIMEOUT);
     const margin = Math.round(backdating * 1000) + EARLY_TIMERS;
-    if (!(ttlSeconds >= (2 * margin) / 1000)) {
+    const least = (margin + MIN_SAFE_TIME) / 1000;
+    const { ttlSeconds = (margin + DEFAULT_SAFE_TIME) / 1000 } = options;
+    encodeSeconds(ttlSeconds);
+    if (ttlSeconds < least) {
       throw new ConfigError(
-        `the ttlSeconds of a lock must be at least ${(2 * margin) / 1000}, got ${ttlSeconds}: a faulty primary can ` +
-          `shorten it by ${margin / 1000} s, which is max_drift + view_change_timeout + 250 ms`,
+        `the ttlSeconds of a lock must be at least ${least}, got ${ttlSeconds}: a faulty primary can ` +
+          `shorten it by ${margin / 1000} s, which is 2 * max_drift + view_change_timeout + 250 ms`,
       );
     }
     this.#ttlSeconds = ttlSeconds;

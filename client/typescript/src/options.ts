@@ -75,8 +75,9 @@ export interface PageOptions extends Pick<CallOptions, "timeout" | "signal"> {
 
 export interface LockOptions {
   /**
-   * How long the lock outlasts a holder that has crashed, in seconds. The default is 30. It must be at least twice the
-   * sum of max_drift, view_change_timeout and 250 ms, by which a faulty primary can shorten it.
+   * How long the lock outlasts a holder that has crashed, in seconds. With the usual settings, the default is 35, and
+   * the minimum is 19.5. Both grow with the margin by which a faulty primary can shorten it, which is
+   * 2 × max_drift + view_change_timeout + 250 ms.
    */
   ttlSeconds?: number | undefined;
   /** The key that counts the fencing numbers. The default is the lock's key followed by "/fence". */

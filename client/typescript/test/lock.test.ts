@@ -23,10 +23,11 @@ const SAFE = 22_750;
 
 /** Holds one lock, which never expires, and runs on clocks that the test moves. */
 class FakeStore implements Store {
-  config = { clusterId: "", epoch: 0, clientWindow: 1, replicas: [] };
+  config: Store["config"] = { clusterId: "", epoch: 0, clientWindow: 1, replicas: [] };
   clientId = "shop";
   timeout = 30_000;
   holder: string | undefined;
+  ttlSeconds: number | undefined;
   fence = 0;
   lines: Store["lines"] = new Map();
   reads = 0;
@@ -51,6 +52,7 @@ class FakeStore implements Store {
     this.writes++;
     if (this.holder !== ("value" in condition ? condition.value : undefined)) throw new ConditionError({} as never, 0);
     this.holder = step?.op === "put" ? (step.value as string) : undefined;
+    this.ttlSeconds = step?.op === "put" ? step.ttlSeconds : undefined;
     if (add) this.fence++;
     await this.answer();
     return { values: [undefined, String(this.fence)] } as AtomicResult;
@@ -336,12 +338,40 @@ await test("a release gives up once the key has expired", async (t) => {
   const backlog = store.holdReleases();
   store.answer = () => Promise.reject(new UnavailableError("nobody listens"));
   void lock.release();
-  await store.pass(31_000);
+  await store.pass(36_000);
 
   const { writes } = store;
   backlog.abort();
   await store.pass(SAFE);
   assert.equal(store.writes, writes);
+});
+
+await test("a holder allows for clocks that differ by max_drift", async (t) => {
+  const store = new FakeStore(t);
+  for (const { maxDrift, options, ttlSeconds, safe } of [
+    { maxDrift: 5, options: {}, ttlSeconds: 35, safe: SAFE },
+    { maxDrift: 20, options: {}, ttlSeconds: 65, safe: SAFE },
+    { maxDrift: 5, options: { ttlSeconds: 19.5 }, ttlSeconds: 19.5, safe: 7250 },
+  ]) {
+    store.config = { ...store.config, maxDrift };
+    store.holder = undefined;
+    const lock = await takeLock(store, `k${ttlSeconds}`, options);
+    assert.equal(store.ttlSeconds, ttlSeconds);
+
+    const reconnect = store.cutOff();
+    await store.pass(safe - 50);
+    assert.equal(lock.held(), true);
+    await store.pass(50);
+    assert.equal(lock.held(), false);
+    reconnect();
+  }
+});
+
+await test("a time to live that could not be safe is refused", async (t) => {
+  const store = new FakeStore(t);
+  await assert.rejects(takeLock(store, "k", { ttlSeconds: 19.499 }), /at least 19\.5,/);
+  store.config = { ...store.config, maxDrift: 20 };
+  await assert.rejects(takeLock(store, "k", { ttlSeconds: 35 }), /at least 49\.5,/);
 });
 
 await test("a callback is refused, because it would never run", async (t) => {

@@ -33,9 +33,9 @@ type Shared struct {
 	// Linger makes Close wait a moment for late replies, which may be false.
 	Linger bool
 
-	// Backdating is how far into the past a faulty primary can date a batch, going by the configuration file. It is 0 if
-	// the options do not come from one.
-	Backdating time.Duration
+	// ExpiryMargin is how much too soon a faulty primary can make a key expire, going by the configuration file. It is 0
+	// if the options do not come from one.
+	ExpiryMargin time.Duration
 
 	// Warn, if it is not nil, gets the warnings about locks, which otherwise go to the client's logger.
 	Warn func(text string)

@@ -7,8 +7,8 @@ import (
 
 // Locking is what the locks of package pbftkv need from a client or a session.
 type Locking struct {
-	ID         string        // ID is the client id.
-	Backdating time.Duration // Backdating is Shared.Backdating.
+	ID           string        // ID is the client id.
+	ExpiryMargin time.Duration // ExpiryMargin is Shared.ExpiryMargin.
 
 	// Warn passes a warning to Shared.Warn, or else to the client's logger.
 	Warn func(text string)

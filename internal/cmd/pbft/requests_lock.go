@@ -91,8 +91,8 @@ Exit codes: that of COMMAND, or 128 plus the signal that ended it, or one of the
 	fs.BoolVar(&o.try, "try", false, "do not wait if somebody else holds the lock, and give the cluster 10s to answer")
 	fs.DurationVar(&o.timeout, "timeout", 0, "give up if the lock has not been taken within this `DURATION` (default: "+
 		"no limit)")
-	fs.DurationVar(&o.TTL, "ttl", 30*time.Second, "the `DURATION` for which the lock outlasts a holder that has crashed; "+
-		"at least 14.5s with the usual settings")
+	fs.DurationVar(&o.TTL, "ttl", 0, "the `DURATION` for which the lock outlasts a holder that has crashed; with the "+
+		"usual settings, at least 19.5s (default: 35s with those settings)")
 	fs.StringVar(&o.Counter, "counter", "", "the `KEY` that counts the fencing numbers (default: the lock's key followed "+
 		"by /fence)")
 	fs.StringVar(&o.client, "client", "", clientUsage)
@@ -104,7 +104,7 @@ func (o *lockOptions) check(cmd *cobra.Command, _ []string) error {
 	switch {
 	case !supervisor.Supported:
 		return cli.Misused(fmt.Errorf("lock cannot stop a command's processes on %s: use a library's lock", runtime.GOOS))
-	case o.TTL <= 0:
+	case cmd.Flags().Changed("ttl") && o.TTL <= 0:
 		return cli.Misused(fmt.Errorf("--ttl must be positive, got %v", o.TTL))
 	case cmd.Flags().Changed("counter") && o.Counter == "":
 		return cli.Misused(errors.New("--counter must not be empty"))

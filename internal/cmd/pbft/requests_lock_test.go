@@ -57,11 +57,16 @@ func TestLockSaysAtOnceWhyItCannotWork(t *testing.T) {
 		for line, text := range map[string]string{
 			"k true":              "then --",
 			"k --":                "then --",
-			"--ttl 14s k -- true": "at least 14.5s",
+			"--ttl 19s k -- true": "at least 19.5s",
 			"--ttl 0 k -- true":   "must be positive",
 		} {
 			wantAll(t, r.lock(t, exitUsage, strings.Fields(line)...), text)
 		}
+
+		// The default time to live grows with the settings, so it is never what the command objects to.
+		drifting := startSigned(t, "rules_version: 7", "state_machine: kv", "max_drift: 600")
+		wantAll(t, drifting.lock(t, exitUsage, "k", "--", "true"), "a lock needs rules_version 8")
+
 		wantAll(t, r.lock(t, 127, "k", "--", "no-such-program"), "not found")
 		wantAll(t, r.lock(t, exitUsage, "k", "--", "true"), "a lock needs rules_version 8")
 		wantAll(t, startSigned(t).lock(t, exitUsage, "k", "--", "true"), `the cluster runs "log"`)

@@ -317,7 +317,7 @@ class Client(_Base):
         self,
         key: str | bytes,
         *,
-        ttl_seconds: float = 30,
+        ttl_seconds: float | None = None,
         counter: str | bytes | None = None,
         wait: bool = True,
         timeout: float | None = None,
@@ -328,8 +328,9 @@ class Client(_Base):
         particular order. A client that has kept it busy for five seconds leaves it free for one. It is not reentrant.
 
         Args:
-            ttl_seconds: How long the lock outlasts a holder that has crashed. It must be at least twice the sum of
-                max_drift, view_change_timeout and 250 ms, by which a faulty primary can shorten it.
+            ttl_seconds: How long the lock outlasts a holder that has crashed. With the usual settings, the default is
+                35, and the minimum is 19.5. Both grow with the margin by which a faulty primary can shorten it, which
+                is 2 * max_drift + view_change_timeout + 250 ms.
             counter: The key that counts the fencing numbers. The default is the lock's key followed by "/fence".
             wait: Whether to wait while somebody else holds the lock.
             timeout: How long the call may take, in seconds. If it waits, there is no limit by default. It takes up to
@@ -505,7 +506,7 @@ class AsyncClient(_Base):
         self,
         key: str | bytes,
         *,
-        ttl_seconds: float = 30,
+        ttl_seconds: float | None = None,
         counter: str | bytes | None = None,
         wait: bool = True,
         timeout: float | None = None,

@@ -56,9 +56,9 @@ class Config:
     state_machine: str = ""
     """The name of the cluster's application, if it is known."""
     max_drift: float = 5.0
-    """The replicas' setting, in seconds. A faulty primary can shorten a lock by this much."""
+    """The replicas' setting, in seconds. A faulty primary can shorten a lock by twice this much."""
     view_change_timeout: float = 2.0
-    """The replicas' setting, in seconds. A faulty primary can shorten a lock by this much too."""
+    """The replicas' setting, in seconds. A faulty primary can shorten a lock by this much more."""
 
     def __post_init__(self) -> None:
         if not re.fullmatch("[0-9a-fA-F]{64}", self.cluster_id):

@@ -35,6 +35,11 @@ _MAX_KEY = 256  # A key that expires can be no longer.
 _EARLY_TIMERS = 0.25  # A faulty primary can set the agreed time this far ahead.
 _LABEL = re.compile(rb"([A-Za-z0-9._/-]{1,64}):")  # Whoever may write the key chooses it, so it is only a claim.
 
+# The safe time is what the margin leaves of the time to live. A renewal has two thirds of it, and even the shortest
+# must leave room for a change of primary.
+_DEFAULT_SAFE_TIME = 22.75
+_MIN_SAFE_TIME = 7.25
+
 _POLL_PAUSE = 0.35  # Up to as much again is added at random, so that waiters rarely find the lock free together.
 _CLOCK_CHECK = 0.1  # A timer alone would be late after the machine has slept.
 _RENEWAL_PAUSE = 0.5
@@ -62,7 +67,7 @@ class Holder:
     _line: Line
 
     def __init__(
-        self, calls: Calls, client_id: str, key: str | bytes, ttl_seconds: float, counter: str | bytes | None
+        self, calls: Calls, client_id: str, key: str | bytes, ttl_seconds: float | None, counter: str | bytes | None
     ) -> None:
         config = calls.cluster.config
         if config.state_machine not in ("", "kv"):
@@ -79,12 +84,16 @@ class Holder:
         if self._counter == self._key:
             raise ConfigError("the counter of a lock must be another key")
 
+        # A faulty primary can backdate the write from the slowest correct clock, and expire the key by the fastest.
+        margin = 2 * config.max_drift + config.view_change_timeout + _EARLY_TIMERS
+        least = round(margin + _MIN_SAFE_TIME, 6)
+        if ttl_seconds is None:
+            ttl_seconds = margin + _DEFAULT_SAFE_TIME
         encode_seconds(ttl_seconds)
-        margin = config.max_drift + config.view_change_timeout + _EARLY_TIMERS
-        if ttl_seconds < round(2 * margin, 6):
+        if ttl_seconds < least:
             raise ConfigError(
-                f"the ttl_seconds of a lock must be at least {2 * margin:g}, got {ttl_seconds:g}: a faulty primary can "
-                f"shorten it by {margin:g} s, which is max_drift + view_change_timeout + 250 ms"
+                f"the ttl_seconds of a lock must be at least {least:.10g}, got {ttl_seconds:.10g}: a faulty primary "
+                f"can shorten it by {margin:.10g} s, which is 2 * max_drift + view_change_timeout + 250 ms"
             )
 
         self._calls = calls

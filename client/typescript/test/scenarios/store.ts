@@ -62,7 +62,7 @@ export const store: Scenarios = {
 
   async "a lock that cannot work fails at once"(open) {
     const program = await open();
-    await assert.rejects(program.lock(unique(), { ttlSeconds: 14 }), { name: "ConfigError", message: /least 14\.5,/ });
+    await assert.rejects(program.lock(unique(), { ttlSeconds: 19 }), { name: "ConfigError", message: /least 19\.5,/ });
     await assert.rejects(program.lock("web/lock", lasting), { name: "ApplicationError", message: /permission denied/ });
   },
 };
