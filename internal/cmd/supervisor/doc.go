@@ -2,15 +2,16 @@
 //
 // The process that holds the lock can be killed or frozen like any other, and its command must not run on without the
 // lock. The command is therefore the child of a second process of the same program, the supervisor. The holder sends
-// it signals and deadlines through a socket. The supervisor stops the command when the last deadline is near, or when
-// the socket is closed, and exits once no process of the command is left.
+// it the command, signals and deadlines through a socket. The supervisor stops the command when the last deadline is
+// near, or when the socket is closed, and exits once no process of the command is left.
 //
 // On Linux, the command stays in the holder's process group, as it would under flock. The terminal and the shell then
 // treat it as if there were no lock, and the supervisor finds its processes by their descent. The holder passes on only
 // those signals that the rest of the group has not had, which it learns from a bystander. Where descendants cannot be
 // found, as on macOS, the command gets a group of its own, and the supervisor lends it the terminal.
 //
-// The supervisor is in neither group, so that a signal for a whole group cannot kill or suspend it.
+// The supervisor is in neither group, so that a signal for a whole group cannot kill or suspend it. Nor does its
+// command line name the job, so that it survives "pkill -9 -f" with that name.
 //
 // This package is an implementation detail of the pbft command, not a supported API.
 package supervisor

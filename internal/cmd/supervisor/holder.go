@@ -6,11 +6,13 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -20,8 +22,8 @@ import (
 // Supported says whether Run works on this system.
 const Supported = true
 
-// processName is the first argument of a supervisor, by which it knows that it is one. The descriptor of its socket and
-// the command follow.
+// processName is the first argument of a supervisor, by which it knows that it is one. The descriptor of its socket
+// follows. The command does not, or whoever kills a job by its name would kill the supervisor too.
 const processName = "pbft-lock-supervisor"
 
 // tick is how often the holder sends the deadline, and the supervisor compares it with the clocks.
@@ -39,7 +41,28 @@ var (
 	ignoresInterrupts = signal.Ignored(os.Interrupt)
 )
 
-// terms are the holder's first message to the supervisor.
+// sendCommand writes the holder's first message to the supervisor: a length, and then the command and its arguments,
+// separated by the one byte that they cannot contain.
+func sendCommand(w io.Writer, args []string) error {
+	text := strings.Join(args, "\x00")
+	_, err := w.Write(append(binary.NativeEndian.AppendUint32(nil, uint32(len(text))), text...))
+	return err
+}
+
+func receiveCommand(r io.Reader) (args []string, err error) {
+	var size uint32
+	if err := binary.Read(r, binary.NativeEndian, &size); err != nil {
+		return nil, err
+	}
+
+	text := make([]byte, size)
+	if _, err := io.ReadFull(r, text); err != nil {
+		return nil, err
+	}
+	return strings.Split(string(text), "\x00"), nil
+}
+
+// terms are the second message.
 type terms struct {
 	Deadline      instant
 	Grace, Linger time.Duration
@@ -143,7 +166,7 @@ func (h *holder) startSupervisor() (*exec.Cmd, error) {
 	// The supervisor inherits its end, because ExtraFiles would replace descriptor 3, which the caller may have opened
 	// for the command.
 	supervisor := &exec.Cmd{
-		Path: self, Args: append([]string{processName, strconv.Itoa(ends[1])}, h.job.Args...), Env: h.job.Env,
+		Path: self, Args: []string{processName, strconv.Itoa(ends[1])}, Env: h.job.Env,
 		Stdin: h.job.Stdin, Stdout: h.job.Stdout, Stderr: h.job.Stderr, SysProcAttr: &syscall.SysProcAttr{Setpgid: true},
 	}
 	if err := supervisor.Start(); err != nil {
@@ -155,6 +178,8 @@ func (h *holder) startSupervisor() (*exec.Cmd, error) {
 
 // startCommand decides on the command's process group, and has the supervisor start it.
 func (h *holder) startCommand() {
+	_ = sendCommand(h.socket, h.job.Args)
+
 	// The bystander comes as late as possible, because a signal that it sees before the command exists is lost.
 	var findsDescendants bool
 	_ = binary.Read(h.socket, binary.NativeEndian, &findsDescendants)

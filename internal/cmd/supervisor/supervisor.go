@@ -22,7 +22,7 @@ const cutWarning = "pbft: warning: processes that the command had left running w
 
 // TakeOver returns at once, unless Run has started this process. In that case it supervises the command, and exits.
 func TakeOver() {
-	if len(os.Args) < 3 || os.Args[0] != processName {
+	if len(os.Args) != 2 || os.Args[0] != processName {
 		return
 	}
 	socket, err := strconv.Atoi(os.Args[1])
@@ -32,7 +32,7 @@ func TakeOver() {
 
 	runtime.LockOSThread() // Linux kills the command when the thread that has started it ends.
 	syscall.CloseOnExec(socket)
-	os.Exit(supervise(os.Args[2:], os.NewFile(uintptr(socket), "holder")))
+	os.Exit(supervise(os.NewFile(uintptr(socket), "holder")))
 }
 
 // readOrders returns the orders that arrive on a socket. The channel is closed when the holder has gone.
@@ -60,8 +60,8 @@ type supervision struct {
 	cut  bool // cut is set if it has ended, but processes other than daemons had to be stopped.
 }
 
-// supervise runs a command, and returns the supervisor's exit code.
-func supervise(args []string, holder *os.File) int {
+// supervise runs the holder's command, and returns the supervisor's exit code.
+func supervise(holder *os.File) int {
 	// A signal for all processes of a service also reaches the holder, which passes it on.
 	catch(make(chan os.Signal, 1), slices.Concat(passedOn, jobControl))
 	children := make(chan os.Signal, 1)
@@ -69,7 +69,8 @@ func supervise(args []string, holder *os.File) int {
 
 	var t terms
 	_ = binary.Write(holder, binary.NativeEndian, adoptOrphans()) // If the holder has gone, reading fails too.
-	if binary.Read(holder, binary.NativeEndian, &t) != nil || t.Deadline.left() <= killLead {
+	args, err := receiveCommand(holder)
+	if err != nil || binary.Read(holder, binary.NativeEndian, &t) != nil || t.Deadline.left() <= killLead {
 		fmt.Fprintln(os.Stderr, "pbft: the command was not started, because its lock could not be kept")
 		return ExitLost
 	}

@@ -103,6 +103,19 @@ func TestTheCommandsStreamsAndExitCodeArePassedOn(t *testing.T) {
 	}
 }
 
+func TestTheCommandsArgumentsArePassedOnUnchanged(t *testing.T) {
+	// Together they exceed a socket's buffer.
+	long := strings.Repeat("x", 100_000)
+	args := []string{"", "two words", "a\nb", "\xff", long, long, long, ""}
+
+	var out bytes.Buffer
+	job := script(`printf '%s|' "$@"`, &out)
+	job.Args = append(append(job.Args, "sh"), args...)
+	if code, err := Run(t.Context(), job); code != 0 || err != nil || out.String() != strings.Join(args, "|")+"|" {
+		t.Errorf("got the code %d, the error %v and the output %.100q", code, err, &out)
+	}
+}
+
 // A cue is an output that notes whether anything has been written to it.
 type cue struct {
 	text    bytes.Buffer
@@ -162,6 +175,30 @@ func TestNoProcessOutlivesAHolderThatIsKilled(t *testing.T) {
 	inBothGroups(t, func(t *testing.T) {
 		holder, out := startHolder(t, stubborn+"wait")
 		_ = holder.Process.Kill()
+		awaitEnd(t, out)
+	})
+}
+
+// This is what "pkill -9 -f nightly.sh" does, except that only the test's own descendants are considered.
+func TestNoProcessOutlivesAJobThatIsKilledByItsName(t *testing.T) {
+	inBothGroups(t, func(t *testing.T) {
+		const name = "nightly.sh"
+		_, out := startHolder(t, stubborn+"wait # "+name)
+
+		var named []int
+		for _, p := range descendants() {
+			line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.pid)) // The process may have ended.
+			if bytes.Contains(line, []byte(name)) {
+				named = append(named, p.pid)
+			}
+		}
+
+		// Suspending them first keeps one from noticing the end of another.
+		for _, sig := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
+			for _, pid := range named {
+				_ = syscall.Kill(pid, sig)
+			}
+		}
 		awaitEnd(t, out)
 	})
 }
