@@ -62,6 +62,12 @@ func (r *Replica) acceptsTime(us int64) bool {
 	return age >= -r.c.MaxDriftUS && age <= oldest
 }
 
+// AcceptsOlderTimes reports whether an outage or a lengthened timeout makes this replica accept proposals that are
+// older than max_drift plus the configured timeout. No lock's margin covers those.
+func (r *Replica) AcceptsOlderTimes() bool {
+	return r.tick < r.outage.over || r.timeout() > r.c.Timeout
+}
+
 // isPremature reports whether b's time has yet to come, both here and, as far as this replica knows, at every other
 // correct replica.
 func (r *Replica) isPremature(b *message.Batch) bool {

@@ -32,6 +32,7 @@ type checker struct {
 	replicas []replicaState
 
 	history         history
+	expiries        expiries
 	committed       map[uint64]crypto.Digest // committed holds the committed batches' digests, by sequence number.
 	states          map[uint64]crypto.Digest // states holds correct replicas' state digests, by sequence number.
 	certifiedStates map[uint64]crypto.Digest // certifiedStates holds the certified digests, by sequence number.

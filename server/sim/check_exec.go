@@ -59,6 +59,7 @@ func (k *checker) appendBatch(h *host, x *consensus.Exec, out *execution.Output)
 		k.w.cover.add("batches with skipped groups")
 	}
 	k.checkTime(h, x)
+	k.checkExpiry(x)
 	k.checkPrepared(h, x)
 	results, forged := hist.run(x, func(g *request.GroupView, r *request.Request) bool {
 		return k.verdictOn(x, out, g, r) != 0
@@ -193,9 +194,11 @@ func (h *host) checkPieces(n uint64) error {
 	return k.Done()
 }
 
-// issued records a request of a client (I4).
+// issued records a request of a client (I4, I42).
 func (k *checker) issued(c *client, r *operation, session uint64) {
-	k.history.issued[requestKey{client: c.name, number: r.number}] = issuedRequest{op: string(r.op), session: session}
+	key := requestKey{client: c.name, number: r.number}
+	k.history.issued[key] = issuedRequest{op: string(r.op), session: session}
+	k.noteSent(key)
 }
 
 // answered checks an outcome that a client has accepted. If gateway is negative, senders is the number of

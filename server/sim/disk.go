@@ -36,6 +36,11 @@ type disk struct {
 
 	proofs epochproof.Chain // proofs stands in for the file of proofs, which is replaced atomically.
 
+	// marked stands in for the file that permits founding the cluster (mark.go).
+	marked bool
+	// replaced means that the replica has lost its first disk.
+	replaced bool
+
 	opsLeft   int  // opsLeft counts down the log's file operations until power fails. Zero means never.
 	corrupted bool // corrupted means that a record in the log is damaged.
 	failed    bool // failed means that an operation has failed since the last start.
@@ -53,6 +58,7 @@ const (
 func newDisk(h *host) *disk {
 	d := &disk{h: h}
 	d.clear()
+	d.marked = !h.w.plan.hits(LateMark, h.id)
 	return d
 }
 
@@ -65,6 +71,7 @@ func (d *disk) clear() {
 	d.state.fs = vfs.NewCrashableMem()
 	d.corrupted = false
 	d.proofs = nil
+	d.marked = false
 }
 
 // crashed makes CrashClone drop all unsynced data when it copies the database's files.
@@ -222,7 +229,9 @@ func (d *disk) backUp() {
 	if d.log == nil {
 		return
 	}
-	d.backup = &disk{files: d.files.Copy(), proofs: d.proofs, state: stateFiles{fs: d.state.fs.CrashClone(crashed)}}
+	d.backup = &disk{
+		files: d.files.Copy(), proofs: d.proofs, marked: d.marked, state: stateFiles{fs: d.state.fs.CrashClone(crashed)},
+	}
 }
 
 // restoreBackup replaces the files with the backup, and reports whether there was one.
@@ -235,6 +244,7 @@ func (d *disk) restoreBackup() bool {
 	d.files = b.files.Copy().Crash(crashfs.Power{})
 	d.state.fs = b.state.fs.CrashClone(crashed)
 	d.proofs = b.proofs
+	d.marked = b.marked
 	return true
 }
 

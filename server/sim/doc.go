@@ -8,8 +8,8 @@
 // # What a seed does
 //
 // A run begins by drawing a Plan from the seed (draw*.go). The plan fixes the configuration, all durations,
-// the clients' workload, which replicas lie and how, and when each fault happens. At most f replicas lie,
-// stop permanently or lose data. Any number of replicas may temporarily lose power, be disconnected,
+// the clients' workload, which replicas lie and how, and when each fault happens. Except in the rebuilds below, at
+// most f replicas lie, stop permanently or lose data. Any number may temporarily lose power, be disconnected,
 // suspended or slow, or have a wrong clock. All faults end at Plan.End, but liars keep lying.
 //
 // Throughout the run, a checker (check*.go) tests the invariants I1 to I28 of testing.md against everything
@@ -27,6 +27,10 @@
 // Records are written by the production storage.Queue, which is driven by events instead of a goroutine
 // (persist.go).
 //
+// A replica with a disk may found the cluster only if that disk has the mark, which is lost with it (mark.go). Some
+// plans rebuild any number of hosts, even during the founding (draw_rebuilds.go). If those are more than f, only
+// safety is checked.
+//
 // # Epochs and keys
 //
 // In some plans an authority changes keys, settings and members (members.go), and some replicas start late.
@@ -41,6 +45,7 @@
 //   - client.go, client_replies.go, reads.go: correct clients
 //   - names.go, proxy.go: names with several client ids, and proxies that group the calls of many callers
 //   - timers.go: an application with timers, and its invariants I40, I41 and L20
+//   - check_expiry.go: the safe time of keys that expire (I42)
 //   - idempotency.go: clients that name their writes, and the invariants I70 to I73
 //   - authority.go, board.go: administrators
 //   - keys.go, verify.go: symbolic signatures and the verification of messages

@@ -24,6 +24,10 @@ const (
 	// replicas late.
 	resizeStream = 38
 	lateStream   = 91
+
+	// Likewise, none of those seeds has clocks that are far apart, or rebuilds hosts.
+	clockStream   = 24554
+	rebuildStream = 452
 )
 
 func pick[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }
@@ -106,11 +110,21 @@ func drawPace(r *rand.Rand, p *Plan) {
 	p.MaxDrift = pick[int64](r, 200_000, 1_000_000, 1_000_000)
 }
 
+// drawClocks draws clocks that stay within max_drift of each other. A third of the plans use all of that range, and the
+// others half of it.
 func drawClocks(r *rand.Rand, p *Plan) {
+	farApart := rand.New(rand.NewPCG(p.Seed, clockStream)).IntN(3) == 0
 	for range p.N {
-		p.Clocks = append(p.Clocks, ClockPlan{
-			OffsetUS: between(r, -p.MaxDrift/4, p.MaxDrift/4), DriftPPM: between(r, -200, 200),
-		})
+		c := ClockPlan{OffsetUS: between(r, -p.MaxDrift/4, p.MaxDrift/4), DriftPPM: between(r, -200, 200)}
+
+		// The limits matter most, so half of these clocks begin at one. They drift inwards, to stay within the range.
+		if farApart {
+			c.OffsetUS = min(max(4*c.OffsetUS, -p.MaxDrift/2), p.MaxDrift/2)
+			if c.OffsetUS*c.DriftPPM > 0 {
+				c.DriftPPM = -c.DriftPPM
+			}
+		}
+		p.Clocks = append(p.Clocks, c)
 	}
 }
 

@@ -12,10 +12,10 @@ func (p *Plan) losesData(replica int) bool {
 	})
 }
 
-// startsLate reports whether a replica is first started after the others.
-func (p *Plan) startsLate(replica int) bool {
+// hits reports whether the plan has a fault of the given kind for a replica.
+func (p *Plan) hits(kind FaultKind, replica int) bool {
 	return slices.ContainsFunc(p.Faults, func(f Fault) bool {
-		return f.Kind == LateStart && slices.Contains(f.Nodes, replica)
+		return f.Kind == kind && slices.Contains(f.Nodes, replica)
 	})
 }
 

@@ -117,6 +117,8 @@ func (h *host) beginFault(f *Fault) {
 		h.cutPower(f)
 	case LateStart:
 		h.power.outages++
+	case LateMark:
+		h.receiveMark()
 	case FullDisk:
 		h.power.outages++
 		h.diskError = syscall.ENOSPC

@@ -80,6 +80,7 @@ type process struct {
 	relaysFrom   []int64 // relaysFrom holds, for each peer, the time until which its relays are dropped.
 	epochToldAt  []int64 // epochToldAt holds when each peer was last told about a later epoch.
 	unlinked     uint64  // unlinked has a bit for each peer whose link the core believes to be down.
+	coreClock    int64   // coreClock is the last reading of the wall clock that the core has been given.
 	recordsSeen  int     // recordsSeen is how many of this iteration's records the coverage has counted.
 
 	exec          *driver.Executor
@@ -220,7 +221,7 @@ func (h *host) config(fresh bool) consensus.Config {
 		SyncInterval: p.SyncInterval, RetryFirst: p.RetryFirst, StatusBudget: p.StatusBudget, Fresh: fresh,
 		Nonce:     uint64(h.id+1)<<32 | uint64(h.boot),
 		SignGroup: h.w.keys.groupSigner(h.w.keys.replica(h.id)), Reconfigure: h.reconfigure,
-		Invited: h.id >= p.N, File: p.firstSettings(),
+		Invited: !h.mayFound(), File: p.firstSettings(),
 	}
 }
 

@@ -59,8 +59,17 @@ const livenessInterval = 5 * tick
 // calmRequests is the number of requests that each client issues after the faults, to see whether views change.
 const calmRequests = 4
 
+// watchedTimeouts is how long a run that checks only safety goes on after its faults, in timeouts. That is ample time
+// for a second history to begin.
+const watchedTimeouts = 10
+
 func (l *liveness) check() {
 	w := l.w
+	if w.plan.safetyOnly {
+		w.at(w.plan.End+watchedTimeouts*int64(w.plan.Timeout)*tick, func() { w.done = true })
+		return
+	}
+
 	l.checkWindows()
 	l.checkReadiness()
 	switch l.phase {

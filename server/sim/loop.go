@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"runtime/debug"
 	"strings"
 
@@ -103,6 +104,7 @@ func (h *host) checkInput(in *consensus.Input) bool {
 	switch in.Kind {
 	case consensus.InDurable:
 		h.w.check.durable(h, in.K)
+		h.spendMark()
 	case consensus.InMessage:
 		h.w.check.received(h, int(in.From), in.Msg)
 	}
@@ -112,8 +114,10 @@ func (h *host) checkInput(in *consensus.Input) bool {
 // afterStep counts and traces what the core did with an input.
 func (h *host) afterStep(in *consensus.Input, out *consensus.Effects) {
 	h.detector.Stepped(in, out)
+	h.coreClock = cmp.Or(in.WallUS, h.coreClock)
 	if n := len(out.Records); n > h.recordsSeen {
 		h.w.cover.records(h, in, out.Records[h.recordsSeen:])
+		h.w.check.noteAccepted(h, out.Records[h.recordsSeen:])
 		h.recordsSeen = n
 	}
 	if in.Kind == consensus.InFlush && h.w.trace.out != nil {

@@ -17,6 +17,7 @@ type Plan struct {
 	raisesRules bool   // raisesRules withholds the early commit until the first change of the settings.
 	classic     uint64 // classic has a bit for each replica that must have early_commit off.
 	leastSync   int64  // leastSync is added to every sync of a disk.
+	safetyOnly  bool   // safetyOnly means that so many disks are lost that the cluster may never order anything again.
 	keys        keysPlan
 
 	Seed uint64
@@ -155,7 +156,7 @@ type FaultKind uint8
 // replicas; the other kinds only cause delays. The kinds from DamagedLog to SlowDisk require disks. The comments
 // refer to the fields of Fault.
 const (
-	Crash      FaultKind = iota // Nodes stop between two effects, and restart without data.
+	Crash      FaultKind = iota // Nodes stop between two effects, and restart without data or a mark.
 	Stop                        // Nodes stop permanently.
 	DamagedLog                  // Nodes lose power and a log record is damaged; they must refuse the log.
 	LostTail                    // Nodes lose power, along with their last Amount synced writes.
@@ -177,13 +178,14 @@ const (
 	Reconnect                   // The links of Nodes are re-established.
 	Complain                    // A client complains to Nodes for no reason.
 	LateStart                   // Nodes are first started at Until.
+	LateMark                    // Nodes start without the mark, and are ordered to found the cluster at At.
 )
 
 func (k FaultKind) String() string {
 	return [...]string{
 		"crash", "stop", "damaged log", "lost tail", "old backup", "reboot", "full disk", "broken disk", "slow disk",
 		"cut", "mute", "deaf", "partition", "pause", "slow", "burst", "lag", "clock jump", "drain",
-		"reconnect", "complain", "late start",
+		"reconnect", "complain", "late start", "late mark",
 	}[k]
 }
 

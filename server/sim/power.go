@@ -133,6 +133,7 @@ func (h *host) applyLosses() {
 func (h *host) loseAll() {
 	if h.disk != nil {
 		h.disk.clear()
+		h.disk.replaced = true
 	}
 	h.lostAll = true
 	h.w.check.lost(h)

@@ -62,6 +62,7 @@ func Run(seed uint64, o Options) (r *Report) {
 		drawFloors(p)
 		drawOrderedReads(p)
 		drawProxies(p)
+		drawRebuilds(p)
 	}
 
 	w = newWorld(p, &o)

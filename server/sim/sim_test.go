@@ -112,12 +112,13 @@ func eachSeed(t *testing.T, count uint64, run func(t *testing.T, seed uint64)) {
 func sampleIsComplete(reached bool) bool { return reached && !longtest.Enabled() }
 
 // judge fails the test if a run had a violation, or did too little to be meaningful. In an overload, the load
-// itself is the fault.
+// itself is the fault. A cluster that loses too many disks may stop before it has done anything.
 func judge(t *testing.T, r *Report) {
 	t.Helper()
 	switch {
 	case len(r.Violations) > 0:
 		t.Error(r)
+	case r.Plan.safetyOnly:
 	case r.Deliveries < minDeliveries || r.Requests < 100 || r.Faults < 1 && r.Plan.Strain != Overload:
 		t.Errorf("%s\n%sthe run did too little to be meaningful", strings.TrimSpace(r.String()), r.Plan)
 	}

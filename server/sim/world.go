@@ -142,7 +142,7 @@ func (w *world) run() {
 			// The spare replica may join later.
 			h.down = true
 			h.gone = true
-		case w.plan.startsLate(h.id):
+		case w.plan.hits(LateStart, h.id):
 			h.down = true
 		default:
 			h.start(w.plan.Fresh)

@@ -28,6 +28,14 @@ var lockMutations = []mutation{
 		scenario: waitingForANumber, says: "without the lock", patches: []patch{
 			{kvPackage + "/lock_terms.go", "if t.renew(ctx, token) == nil {", "if true {"},
 		}},
+	{id: "lk7", what: "a lock's margin assumes that the correct clocks agree",
+		scenario: "TestNoKeyExpiresWithinItsHoldersSafeTime", patches: []patch{
+			{"internal/protocol/kvop/margin.go", "2*maxDrift", "maxDrift"},
+		}},
+	{id: "lk8", what: "a holder counts on the whole time to live", pkg: kvPackage,
+		scenario: "TestTheDefaultTimeToLiveGrowsWithTheMargin", says: "the holder counts on", patches: []patch{
+			{kvPackage + "/lock_terms.go", "t.safe = t.ttl - margin", "t.safe = t.ttl"},
+		}},
 	{id: "lk4", what: "a waiter knows its own tokens by their label", pkg: kvPackage,
 		scenario: "TestAWaiterIsToldTheLabelOfAHolderThatHasOne", says: "the lock of its sibling", patches: []patch{
 			{kvPackage + "/lock_wait.go", "bytes.HasPrefix(holder, []byte(w.prefix))", "bytes.HasPrefix(holder, []byte(labelOf([]byte(w.prefix))))"},

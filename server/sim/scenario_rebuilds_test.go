@@ -1,0 +1,74 @@
+package sim
+
+import (
+	"fmt"
+	"testing"
+)
+
+// runFounded runs a calm plan with disks, after edit has changed it. It fails the test if an invariant is violated.
+func runFounded(t *testing.T, edit func(*Plan)) *world {
+	t.Helper()
+	p := draw(1)
+	plain(p)
+	p.Durable, p.Timeout, p.MaxTimeout, p.SyncInterval, p.Retry, p.End = true, 20, 80, 10, 100_000, 1_500_000
+	p.Clients[0] = ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Requests: 40, Pause: 10_000}
+	edit(p)
+
+	w := newWorld(p, &Options{})
+	w.run()
+	if len(w.check.violations) > 0 {
+		t.Fatal(w.check.violations)
+	}
+	return w
+}
+
+func TestRebuiltHostsBeginNoSecondHistory(t *testing.T) {
+	t.Parallel()
+	const rebuiltAt = 800_000
+	three := Fault{Kind: Crash, Nodes: []int{0, 1, 2}, At: rebuiltAt, Until: rebuiltAt + tick}
+	for name, faults := range map[string][]Fault{
+		"the fourth is up":      {three},
+		"the fourth is down":    {three, {Kind: Reboot, Nodes: []int{3}, At: rebuiltAt, Until: 1_500_000}},
+		"the fourth is late":    {three, {Kind: LateStart, Nodes: []int{3}, Until: rebuiltAt}},
+		"the fourth is rebuilt": {three, {Kind: Crash, Nodes: []int{3}, At: rebuiltAt, Until: rebuiltAt + tick}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := runFounded(t, func(p *Plan) {
+				p.Faults = faults
+				p.checkOnlySafety()
+			})
+
+			if len(w.check.history.entries) == 0 {
+				t.Error("there was no first history")
+			}
+			for _, h := range w.hosts[:3] {
+				if h.votedAfterLoss {
+					t.Errorf("replica %d has voted without its data", h.id)
+				}
+			}
+		})
+	}
+}
+
+func TestAFoundingNeedsAQuorumOfMarks(t *testing.T) {
+	t.Parallel()
+	for marks, founds := range map[int]bool{2: false, 3: true} {
+		t.Run(fmt.Sprint(marks), func(t *testing.T) {
+			w := runFounded(t, func(p *Plan) {
+				const never = 1 << 40
+				for id := range p.N {
+					at := int64(never)
+					if id < marks {
+						at = int64(id+1) * 100_000
+					}
+					p.Faults = append(p.Faults, Fault{Kind: LateMark, Nodes: []int{id}, At: at, Until: at})
+				}
+				p.safetyOnly = !founds // Otherwise the fourth must come to vote as well.
+			})
+
+			if batches := len(w.check.history.entries); (batches > 0) != founds {
+				t.Errorf("%d batches were executed", batches)
+			}
+		})
+	}
+}
