@@ -125,7 +125,7 @@ class Terms {
     const least = (margin + MIN_SAFE_TIME) / 1000;
     const { ttlSeconds = (margin + DEFAULT_SAFE_TIME) / 1000 } = options;
     encodeSeconds(ttlSeconds);
-    if (ttlSeconds < least) {
+    if (!(ttlSeconds >= least)) {
       throw new ConfigError(
         `the ttlSeconds of a lock must be at least ${least}, got ${ttlSeconds}: a faulty primary can ` +
           `shorten it by ${margin / 1000} s, which is 2 * max_drift + view_change_timeout + 250 ms`,
