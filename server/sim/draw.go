@@ -25,7 +25,7 @@ const (
 	resizeStream = 38
 	lateStream   = 91
 
-	// Likewise, none of those seeds has clocks that are far apart, or rebuilds hosts.
+	// Likewise, no seed named by a test has clocks that are far apart, or rebuilds hosts.
 	clockStream   = 24554
 	rebuildStream = 452
 )

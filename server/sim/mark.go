@@ -6,8 +6,10 @@ import "github.com/pbft-go/pbft/server/consensus"
 // administrators' order, and keeps it until it has joined or the disk is lost.
 
 // mayFound reports whether the replica may take a lack of data for its cluster's first day. Otherwise it is invited,
-// and the core itself sees whether the log has a record of having joined.
-func (h *host) mayFound() bool { return h.id < h.w.plan.N && (h.disk == nil || h.disk.marked) }
+// and the core itself sees whether the log has a record of having joined. A liar needs no mark.
+func (h *host) mayFound() bool {
+	return h.id < h.w.plan.N && (h.liar != nil || h.disk == nil || h.disk.marked)
+}
 
 // hasJoined reports whether a correct replica has durably recorded that it has joined.
 func (h *host) hasJoined() bool {
