@@ -44,8 +44,8 @@ func noQuorum(c *Cluster) Problem {
 	p := problem("no_quorum", "only %d of %d voters are known to take part, and ordering requests takes %d",
 		c.Voters.Count(c.InState(Normal, Changing)), c.Voters.Len(), c.Voters.Quorum())
 	if lost := c.InState(Learner); c.Voters.Vouch(lost) {
-		p.Text += fmt.Sprintf("; %d voters say that they have no data to vote with, so if this continues, see "+
-			"\"Too many lost disks\" in docs/recovery.md", c.Voters.Count(lost))
+		p.Text += fmt.Sprintf("; %d voters say that they have no data to vote with, so run \"pbft found\" if the cluster "+
+			"has never run, and otherwise see \"Too many lost disks\" in docs/recovery.md", c.Voters.Count(lost))
 	}
 	return p
 }

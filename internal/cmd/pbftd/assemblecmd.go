@@ -9,11 +9,9 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
@@ -80,14 +78,9 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 		return err
 	}
 	file := filepath.Join(dir, defaultConfig)
-	c.Config.FoundUntil = lastDayFor(file)
-	text := c.File
-	if !c.Config.FoundUntil.IsZero() {
-		text = founding.Permit(text, c.Config.FoundUntil)
-	}
 	if err := writeOnce(newFile{
 		name: file,
-		text: text,
+		text: c.File,
 	}, newFile{
 		name: filepath.Join(dir, certificates),
 		text: c.Certificates,
@@ -97,14 +90,6 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	fmt.Fprintf(p.stdout, "Wrote %s and %s.\n\n",
 		escape.ShellWord(file), escape.ShellWord(filepath.Join(dir, certificates)))
 	return p.printFingerprint(file, c.Config, own)
-}
-
-// lastDayFor returns the last day for founding the cluster. Repeating the command does not extend it.
-func lastDayFor(file string) time.Time {
-	if earlier, err := config.Load(file); err == nil {
-		return earlier.FoundUntil
-	}
-	return founding.LastDay()
 }
 
 // addAppSettings adds the initial settings of the chosen application, unless the user has set the same keys.

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"gopkg.in/yaml.v3"
@@ -204,7 +203,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	b.WriteString("Compare the whole fingerprint with every other organisation, by telephone or in person.\n")
 	if own.replica >= 0 && c.Epoch == 0 { // A later epoch needs an imported or recovered state first.
 		fmt.Fprintf(&b, "If everyone has the same one, start your replica: %s\n", p.startLine(file, own))
-		b.WriteString(describePermission(c))
+		fmt.Fprintf(&b, "Once all replicas have started, the administrators run: %s found\n", p.names.Other)
 	}
 
 	for _, warning := range p.warningsOf(file, c, own) {
@@ -214,28 +213,6 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 		return err
 	}
 	return p.emitFingerprint(file, c, own, settings, fingerprint)
-}
-
-// describePermission returns a line about the permission to found the cluster, or "" if there is nothing to say.
-func describePermission(c *config.Config) string {
-	lastDay := c.FoundUntil.Format(time.DateOnly)
-
-	switch {
-	case founding.LacksPermission(c):
-		return "The file has lost the comment that permits founding the cluster, so a first start needs the date in " +
-			"PBFT_FOUND_UNTIL or --found-until.\n"
-	case founding.IsUnlimited(c):
-		return "The file permits founding the cluster at any date. Once it runs, add \"cluster_state: existing\".\n"
-	case c.FoundUntil.IsZero():
-		return ""
-	case time.Now().After(c.FoundUntil.AddDate(0, 0, 1)):
-		return fmt.Sprintf("The permission to found the cluster ended on %s. If it has never run, see \"A late "+
-			"first start\" in docs/founding.md.\n", lastDay)
-	case !founding.IsGuarded(c.ClusterID):
-		return fmt.Sprintf("The file permits founding the cluster until %s, or at any date if it loses its comments.\n",
-			lastDay)
-	}
-	return fmt.Sprintf("The file permits founding the cluster until %s.\n", lastDay)
 }
 
 // namesApp reports whether a configuration file has the key state_machine.

@@ -10,9 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
 )
 
@@ -68,40 +66,6 @@ func TestFourOrganisationsFoundACluster(t *testing.T) {
 	if code != exitOK || b.options[0].KeyFile != filepath.Join("b", founderKey) {
 		t.Errorf("got exit code %d, want 0 and a start with the founder's key: %s", code, b.stderr.String())
 	}
-}
-
-func TestNewClustersMayBeFoundedForAWeek(t *testing.T) {
-	files := describeAll(t)
-	runs(t, exitOK, "permits founding the cluster until", append([]string{"assemble", "--dir", "a"}, files...)...)
-	runs(t, exitOK, "Created", "init", "hosts", "--hosts", "a.example,b.example,c.example,d.example")
-	runs(t, exitOK, "Created", "init", "trial")
-
-	for _, dir := range []string{"a", "hosts", "trial"} {
-		cfg, err := config.Load(filepath.Join(dir, defaultConfig))
-		if err != nil {
-			t.Fatal(err)
-		}
-		days := time.Until(cfg.FoundUntil).Hours() / 24
-		if days < 5 || days > 7 {
-			t.Errorf("%s may be founded until %s", dir, cfg.FoundUntil)
-		}
-	}
-}
-
-func TestFoundersWhoAssembleOnDifferentDaysAgree(t *testing.T) {
-	files := describeAll(t)
-	assemble := append([]string{"assemble", "--dir", "a"}, files...)
-	fingerprint := regexp.MustCompile(`Fingerprint: .{71}\n`).FindString(runs(t, exitOK, "Fingerprint", assemble...))
-
-	text, err := os.ReadFile("a/pbft.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	writeText(t, "a/pbft.yaml", regexp.MustCompile(`until: .*`).ReplaceAllString(string(text), "until: 2020-01-01"))
-	runs(t, exitOK, fingerprint, "fingerprint", "--dir", "b", "a/pbft.yaml")
-
-	// Repeating the command does not renew the permission.
-	runs(t, exitOK, "ended on 2020-01-01", assemble...)
 }
 
 func TestFoundersWhoChooseEarlierRulesGetTheLanguageOfThatRelease(t *testing.T) {
