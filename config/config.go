@@ -33,7 +33,7 @@ const requestOverhead = 4 << 10
 // Config is a validated configuration, as returned by Load or Parse. Later changes to its fields are not validated. A
 // Config may be shared between goroutines as long as none of them modifies it.
 type Config struct {
-	// File is the path that Load read, or empty. A replica keeps its founding record beside it (docs/founding.md).
+	// File is the path that Load read, or empty. A replica keeps a note of its disk beside it.
 	File string
 
 	// Nodes lists the replicas by index, including those that have been removed.
@@ -59,9 +59,6 @@ type Config struct {
 	Sealed []string
 	// ClusterState is NewCluster or Existing.
 	ClusterState string
-	// FoundUntil is the start of the last day, in UTC, on which replicas without data may found the cluster. It comes from
-	// a comment in the file (see [FoundingMark]). If it is zero, only ClusterState and the founding records decide.
-	FoundUntil time.Time
 	// Durability is Disk or Memory.
 	Durability string
 	// DataDir is the data directory. Replica i uses the subdirectory named i.
@@ -186,7 +183,7 @@ const (
 
 // Values of ClusterState.
 const (
-	NewCluster = "new"      // replicas without data start a new cluster, provided that none of them has any
+	NewCluster = "new"      // the cluster may still be founded (see docs/founding.md)
 	Existing   = "existing" // a replica without data waits to receive the state from the others
 )
 

@@ -57,7 +57,7 @@ func behaviourKeys(c *Config) []key {
 			"number of administrators who must approve a change or a grant"},
 		{rules.OrganisationsName, "", yes, owners{word{&c.Organisations}}, "the members of each organisation"},
 		{"cluster_state", NewCluster, no, choice{allowed: []string{NewCluster, Existing}, word: word{&c.ClusterState}},
-			"if set to existing, a replica without data waits for the others' state instead of starting a new cluster"},
+			"if set to existing, the cluster cannot be founded from this file, even if it has no keys"},
 		{"durability", Disk, no, choice{allowed: []string{Disk, Memory}, word: word{&c.Durability}},
 			"where votes and state are kept; they survive a restart only on disk"},
 		{keyDataDir, "data", no, path{word{&c.DataDir}}, "data directory; replica i uses its subdirectory i"},

@@ -74,7 +74,6 @@ func (p *parser) parse(data []byte) (*Config, error) {
 	}
 
 	p.read(root)
-	p.readFoundUntil()
 	if len(p.errs) > 0 {
 		return nil, p.problems()
 	}

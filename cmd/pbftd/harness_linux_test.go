@@ -22,8 +22,8 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
-// The tests in this directory cover what only a real process can show: how many files and how much memory its callers
-// can make it use. All other limits are tested in the packages that enforce them.
+// The tests in this directory cover what only a real process can show: what survives its end, and how many files and
+// how much memory its callers can make it use. All other limits are tested in the packages that enforce them.
 
 func must[T any](value T, err error) T {
 	if err != nil {

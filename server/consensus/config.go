@@ -34,8 +34,8 @@ type Config struct {
 	// Sign is set by Reconfigure to the signer for the new epoch. If it is nil, the previous signer is kept.
 	Sign SignFunc
 
-	// Invited reports whether the cluster is known to have run before this replica's data was created. Such a replica
-	// starts as a learner and fetches the state, unless its log shows that it is a founder.
+	// Invited reports whether the cluster may have run before this replica's data was created. Such a replica starts as
+	// a learner and fetches the state, unless its log shows that it is a founder.
 	Invited bool
 	// SetAside reports whether the replica has set damaged data aside. Such a replica never considers itself new.
 	SetAside bool

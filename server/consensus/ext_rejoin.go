@@ -19,7 +19,6 @@ type rejoin struct {
 	recorded PersistID // recorded is the batch of records with the nonce, or 0 if the nonce was restored from disk.
 	askAt    uint64    // askAt is the tick at which to consider asking again.
 	lost     bool      // lost reports whether this replica has lost votes and has yet to rejoin.
-	emptied  bool      // emptied is set by LostData.
 }
 
 // spendNonce forgets the nonce once its incarnation has begun. A replica that loses the votes of that incarnation
@@ -73,11 +72,12 @@ func (r *Replica) othersCanOrder() bool {
 
 	if r.hasVote(r.c.Self) && lost > r.f && able < r.q && !r.restart.tooMany {
 		r.restart.tooMany = true
-		r.setStatus(message.Learner, fmt.Sprintf("at least %d of %d replicas lost their data, including this one, but the "+
+		why := fmt.Sprintf("at least %d of %d replicas lost their data, including this one, but the "+
 			"cluster tolerates only %d. The others do not form a quorum of %d, so nothing can be ordered. Put back "+
 			"the data if it still exists. Otherwise keep a survivor's data with \"pbftd recover seal\" or, if there "+
 			"is no survivor, restore a backup ("+phrase.RecoveryPage+")",
-			lost, len(r.members), r.f, r.q))
+			lost, len(r.members), r.f, r.q)
+		r.setStatus(message.Learner, r.orFound(why))
 	}
 
 	return able >= r.q

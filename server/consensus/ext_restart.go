@@ -18,9 +18,8 @@ type restart struct {
 	batches         []logged // batches are to be executed again. They lead from the state on disk up to h.
 	chosen          []choice // chosen holds the batches that the current view began with.
 
-	undecided   bool // undecided is set if the replica started empty and the answers do not yet show whether it is new.
-	tooMany     bool // tooMany is set once the replica has reported that more than f replicas lost their votes.
-	mayNotFound bool // mayNotFound is set by ForbidFounding.
+	undecided bool // undecided is set if the replica started empty and the answers do not yet show whether it is new.
+	tooMany   bool // tooMany is set once the replica has reported that more than f replicas lost their votes.
 }
 
 // logged is a committed batch from the log, with the epoch in which it was ordered.
@@ -45,7 +44,7 @@ func (r *Replica) onStart() {
 		if r.isInvited() && !r.rejoin.lost {
 			// A voter that has merely started late may yet turn out to be new (see countStartAnswers).
 			r.restart.undecided = r.hasVote(r.c.Self) && !r.c.SetAside
-			why = "this replica has no data, but its cluster is running: it will fetch the state, and then ask for its vote"
+			why = r.orFound("this replica has no data: it will fetch the state, and then ask for its vote")
 		}
 		r.setStatus(message.Learner, why)
 	}
@@ -68,8 +67,8 @@ func (r *Replica) onStart() {
 		}
 	})
 
-	// A cluster of one has no peers whose answers it could wait for.
-	if r.c.N == 1 {
+	// A cluster of one has no peers whose answers it could wait for. Without records, it is waiting to be founded.
+	if r.c.N == 1 && r.restart.restored {
 		r.resumeVoting()
 	}
 }
@@ -171,43 +170,23 @@ func (r *Replica) countUnseen() int {
 	// When a cluster is founded, nobody votes yet, so peers that are starting must count. They do so only between
 	// replicas that may found it, or replicas that all lost their data could declare each other new.
 	counts := func(p *peer) bool {
-		foundTogether := r.mayFound() && !p.status.MayNotFound
+		foundTogether := !r.isInvited() && !p.status.MayNotFound
 		return p.answered && !p.sawOwnVote && (p.takesPart() || foundTogether)
 	}
-	unseen := r.countPeers(counts)
+	return 1 + r.countPeers(counts)
+}
 
-	// Peers can be voting without being a quorum. A replica that may not found the cluster would complete the founding
-	// by joining them, unless a correct one has executed a batch, which shows that a quorum has formed before.
-	hasRun := r.countPeers(func(p *peer) bool { return counts(p) && p.status.LastExecuted > 0 }) > r.f
-	if r.restart.mayNotFound && !hasRun {
-		return unseen
+// orFound completes a report about missing data, if the reason may also be that the cluster has never run.
+func (r *Replica) orFound(why string) string {
+	hasRun := r.rejoin.lost || r.c.SetAside || r.c.Epoch > 0 || r.h > 0
+	if !r.isInvited() || hasRun || !r.hasVote(r.c.Self) {
+		return why
 	}
-	return 1 + unseen
+	return "if the cluster has never run, found it with \"pbft found\" (docs/founding.md). Otherwise, " + why
 }
 
-// mayFound reports whether this replica, if it has no data, may take that for its cluster's first day.
-func (r *Replica) mayFound() bool {
-	return !r.isInvited() && !r.rejoin.emptied && !r.restart.mayNotFound
-}
-
-// LostData tells the core, before InStart, that this replica has taken part although its records do not show it. It
-// then believes only peers that are voting, so it cannot found the cluster again.
-func (r *Replica) LostData() { r.rejoin.emptied = true }
-
-// ForbidFounding tells the core, before InStart, that this replica may only join a cluster that is running. As after
-// LostData, it believes only peers that are voting. However, it does not claim that the cluster has run, because its
-// peers would record that, and could then never found the cluster.
-func (r *Replica) ForbidFounding() { r.restart.mayNotFound = true }
-
-// mayHaveSeen reports whether this replica may have seen a vote from peer i. While it knows that it has lost its data,
-// it does not testify that anybody is new.
-func (r *Replica) mayHaveSeen(i int) bool {
-	return r.peers[i].hasVoted || (r.rejoin.emptied && !r.takesPart() && !r.restart.restored)
-}
-
-// isInvited reports whether this replica knows that its cluster has run before, but has no proof of an epoch. Such
-// a replica believes only peers that are voting. Otherwise replicas that all lost their data could start again from
-// nothing.
+// isInvited reports whether this replica may only join a running cluster, and has no proof of an epoch. Such a replica
+// believes only peers that are voting. Otherwise replicas that all lost their data could start again from nothing.
 func (r *Replica) isInvited() bool { return r.c.Invited && r.c.Current == nil }
 
 // mayBeNew reports whether a replica that entered the current epoch without votes may never have cast any. If so,

@@ -249,30 +249,6 @@ func TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState(t *tes
 	}
 }
 
-// TestSection5_6_ALapsedReplicaCountsItselfOnlyInAClusterThatHasRun has peers that vote although they may not be a
-// quorum.
-func TestSection5_6_ALapsedReplicaCountsItselfOnlyInAClusterThatHasRun(t *testing.T) {
-	for name, tt := range map[string]struct {
-		idle, executing []message.ReplicaID
-		want            message.ReplicaStatus
-	}{
-		"two peers have just begun": {idle: []message.ReplicaID{0, 2}, want: message.Starting},
-		"one of them claims a batch": {
-			idle: []message.ReplicaID{0}, executing: []message.ReplicaID{2}, want: message.Starting,
-		},
-		"both have executed a batch":    {executing: []message.ReplicaID{0, 2}, want: message.Normal},
-		"a quorum has begun without it": {idle: []message.ReplicaID{0, 2, 3}, want: message.Normal},
-	} {
-		s := startWith(t, nil, Restored{})
-		s.ForbidFounding()
-		s.hear(message.Status{Status: message.Normal}, tt.idle...)
-		s.hear(message.Status{Status: message.Normal, LastExecuted: 1}, tt.executing...)
-		if s.status != tt.want {
-			t.Errorf("%s: the status is %s, want %s", name, s.status, tt.want)
-		}
-	}
-}
-
 func TestSection5_6_AnInvitedReplicaThatJoinedAtACheckpointIsNoFounder(t *testing.T) {
 	stable := Record{Kind: RecStable, N: 64, Certificate: &message.Certificate{Votes: []message.Checkpoint{{N: 64}}}}
 	s := startWith(t, func(c *Config) { c.Invited = true }, Restored{}, stable, Record{Kind: RecJoined})

@@ -46,10 +46,10 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		LastCommitted: r.lastCommitted,
 
 		// These let the peer find out whether it has forgotten any votes (ext_amnesia.go).
-		SeenYou:           r.mayHaveSeen(to),
+		SeenYou:           r.peers[to].hasVoted,
 		HighestVote:       r.peers[to].highestVote,
 		HighestViewChange: r.peers[to].highestViewChange,
-		MayNotFound:       !r.mayFound() && !r.takesPart(),
+		MayNotFound:       r.isInvited() && !r.takesPart(),
 
 		Rejoins:    true,
 		VCView:     r.views.asked,

@@ -79,6 +79,7 @@ var policies = map[string]policy{
 	pbftv1.CompatService_RequestViewChange_FullMethodName: {right: request.RightSubmit, large: true, acts: true},
 	pbftv1.HandoverService_HandOver_FullMethodName:        {acts: true},
 	pbftv1.ClusterService_Accuse_FullMethodName:           {acts: true},
+	pbftv1.ClusterService_Found_FullMethodName:            {acts: true},
 	pbftv1.RehearsalService_Rehearse_FullMethodName:       {large: true}, // Any key may rehearse its own revocation.
 	pbftv1.ClusterService_ReadText_FullMethodName:         {right: request.RightQuery, large: true},
 	pbftv1.ReadService_Read_FullMethodName:                {right: request.RightQuery, large: true},

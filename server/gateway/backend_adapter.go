@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/history/feed"
 	"github.com/pbft-go/pbft/internal/protocol/request"
@@ -111,6 +112,10 @@ func (adapter) Trace(context.Context, *pbftv1.GetTraceRequest) (*pbftv1.GetTrace
 
 func (adapter) Rehearse(context.Context, *request.ConfigOp, request.Key) (execution.Rehearsal, error) {
 	return execution.Rehearsal{}, errNoReplica
+}
+
+func (adapter) Found(context.Context, *pbftv1.FoundRequest, crypto.PublicKey) (*pbftv1.FoundResponse, error) {
+	return nil, errNoReplica
 }
 
 func (adapter) Accuse(context.Context, *pbftv1.AccuseRequest) (*pbftv1.AccuseResponse, error) {

@@ -99,7 +99,9 @@ func (p *tlsPort) negotiate(common *tls.Config) func(*tls.ClientHelloInfo) (*tls
 
 		// Request a certificate only from clients that support Ed25519. The others could not present their key anyway, and a
 		// browser would prompt its user for one.
-		if p.asksForKeys && slices.Contains(h.SignatureSchemes, tls.Ed25519) {
+		// Even if clients have no keys, "pbft found" shows one.
+		wantsKey := p.asksForKeys || h.ServerName == keys.ServerName
+		if wantsKey && slices.Contains(h.SignatureSchemes, tls.Ed25519) {
 			c.ClientAuth = tls.RequestClientCert
 		}
 		return c, nil

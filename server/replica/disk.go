@@ -34,9 +34,8 @@ type disk struct {
 	// check is set when a file of the history has been lost. It triggers a scan of the history for missing batches.
 	check atomic.Bool
 
-	past     past
-	founding founding
-	present  func() error // present fails once dir no longer leads to the open data.
+	past    past
+	present func() error // present fails once dir no longer leads to the open data.
 
 	unsavedWork time.Duration // unsavedWork is how long batches have taken since the last save. The executor owns it.
 	lag         saveLag
@@ -48,21 +47,19 @@ type disk struct {
 	closed bool       // closed is guarded by saving.
 }
 
-// buildMemory creates the core and the engine for a replica without a data directory.
+// buildMemory creates the core and the engine for a replica that keeps no data.
 func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.Engine, err error) {
 	c := r.coreConfig(sm)
 	c.Fresh = true
+	c.Invited = c.Invited || r.waitsAlone()
 	if err := r.requireFirstState(&c, "memory"); err != nil {
 		return nil, err
 	}
 
-	r.provisional = c.Invited || r.permissionError() != nil
+	r.provisional = c.Invited
 	r.awaitOlderRules()
 	r.core, err = consensus.New(c, c.Sign)
 	if err != nil {
-		return nil, err
-	}
-	if err := r.checkPermission(r.runsAll()); err != nil {
 		return nil, err
 	}
 
@@ -72,10 +69,6 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 // buildDurable creates the core and the engine from the data directory. Damaged data is treated as lost: the replica
 // sets it aside, starts empty and rejoins.
 func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine, error) {
-	if err := r.checkAnyData(); err != nil {
-		return nil, err
-	}
-
 	dir := r.dir
 	engine, err := r.openData(dir, sm)
 
@@ -166,7 +159,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	r.core = recovery.Replica()
 	r.loaded = loaded.State
 	position := recovery.Position()
-	r.provisional = !position.Joined && (coreConfig.Invited || r.isBarredFromFounding())
+	r.provisional = !position.Joined && coreConfig.Invited
 	if err := r.checkData(position, loaded.N); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
@@ -197,12 +190,13 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	return engine, nil
 }
 
-// startWriting hands the log to a writer, unless the replica must not run on this data.
+// startWriting hands the log to a writer.
 func (d *disk) startWriting(log *wal.Log, saved uint64, at consensus.Position) (err error) {
 	r := d.r
-	if err := r.checkFounding(at); err != nil {
-		return err
+	if err := r.dropSpentMark(at); err != nil {
+		return fmt.Errorf("data directory %s: %w", d.dir, err)
 	}
+	r.noteDisk()
 
 	if d.present, err = d.store.WatchPresence(); err != nil {
 		return err
@@ -210,7 +204,7 @@ func (d *disk) startWriting(log *wal.Log, saved uint64, at consensus.Position) (
 
 	d.w = storage.NewWriter(log, saved, at, storage.WriterOptions{
 		Durable: func(k consensus.PersistID) {
-			d.noteDurable(k)
+			r.noteDurable(k)
 			r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDurable, K: k}})
 		},
 		Failed: r.diskFailed, Synced: d.synced, Working: r.writing.run,
@@ -349,7 +343,7 @@ func (r *Replica) coreConfig(sm statemachine.StateMachine) consensus.Config {
 	c.Reconfigure = r.reconfigure
 	c.File = config.EncodeValues(r.cfg.Shared())
 
-	// Nobody could give a state to a replica without peers. If it has no data, checkAnyData refuses to start it.
-	c.Invited = r.file.ClusterState == config.Existing && c.N > 1
+	// Nobody could give a state to a replica without peers. If it has no data, see waitsAlone.
+	c.Invited = !r.mayFound() && c.N > 1
 	return c
 }

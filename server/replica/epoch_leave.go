@@ -78,7 +78,7 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 	}
 
 	depart := func(final bool, why error) *departure {
-		d := &departure{error: why, epoch: epoch, final: final, idle: r.disk != nil && r.disk.founding.joined.Load() == 0}
+		d := &departure{error: why, epoch: epoch, final: final, idle: r.disk != nil && r.founder.joined.Load() == 0}
 		if r.key != nil {
 			d.key = setup.PublicLine(r.key)
 		}

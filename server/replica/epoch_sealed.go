@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/seals"
 	"github.com/pbft-go/pbft/internal/replica/setup"
@@ -54,7 +55,7 @@ func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 	}
 
 	first, err := setup.FirstState(r.cfg)
-	joinsRunningCluster := (c.Invited || r.cfg != r.file) && c.N > 1
+	joinsRunningCluster := (r.file.ClusterState == config.Existing || c.SetAside || r.cfg != r.file) && c.N > 1
 	if err != nil && joinsRunningCluster {
 		// The votes were signed by the members at the time of the seal. A replica that joins the running cluster does not
 		// need them, since it waits for the others' state in any case.

@@ -20,11 +20,11 @@ func (r *Replica) checkSupport(c *config.Config) error {
 	return rules.Versions{Rules: c.RulesVersion, App: c.AppVersion}.Check(r.maxAppVersion())
 }
 
-// limitFileVersions caps the versions in the configuration file at those that this server supports, if the replica is
-// joining a running cluster. Such a replica executes nothing until it has a certified state, and that state then
-// determines the versions.
+// limitFileVersions caps the versions in the configuration file at those that this server supports, if the replica may
+// not found its cluster. Such a replica executes nothing until it has a state of its own or a certified one, and that
+// state then determines the versions.
 func (r *Replica) limitFileVersions() {
-	if r.file.ClusterState != config.Existing || !r.file.Signed() || r.checkSupport(r.file) == nil {
+	if r.mayFound() || !r.file.Signed() || r.checkSupport(r.file) == nil {
 		return
 	}
 

@@ -9,7 +9,7 @@ import (
 // staleFile returns why the configuration file would not do for a start without data, or "". Administrators renew only
 // their own files, and the data hides the difference until the day on which it is lost.
 func (r *Replica) staleFile() string {
-	why := r.flawOf(r.file)
+	why := r.known.Cluster().Staleness(r.file, r.o.Index)
 	if why == "" || !r.hasFile() {
 		return ""
 	}
@@ -19,23 +19,7 @@ func (r *Replica) staleFile() string {
 	if err != nil {
 		return why
 	}
-	if renewed.FoundUntil.IsZero() {
-		renewed.FoundUntil = r.file.FoundUntil // The date may have come from a flag.
-	}
-	return r.flawOf(renewed)
-}
-
-// flawOf returns why a configuration would not do for a start without data, or "".
-func (r *Replica) flawOf(file *config.Config) string {
-	if why := r.known.Cluster().Staleness(file, r.o.Index); why != "" {
-		return why
-	}
-
-	// Until the replica has taken part, the permission is needed.
-	if r.disk != nil && r.disk.founding.over.Load() && foundsAtAnyDate(file) {
-		return "it permits founding the cluster again at any date"
-	}
-	return ""
+	return r.known.Cluster().Staleness(renewed, r.o.Index)
 }
 
 // hasFile reports whether the configuration comes from a file that an operator can renew.

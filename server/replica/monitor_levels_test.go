@@ -1,7 +1,6 @@
 package replica_test
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -103,20 +102,13 @@ func TestPlannedChangesAreQuiet(t *testing.T) {
 }
 
 func TestAReplacedDiskLogsOneWarning(t *testing.T) {
-	for _, record := range []bool{true, false} {
-		t.Run(fmt.Sprint("founding record ", record), func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				l := runningLab(t)
-				l.loseDisks(1)
-				if !record {
-					l.loseRecords(1)
-				}
-				l.start(1)
-				l.awaitVotes(1, 0, 1, 2, 3)
-				l.wantWarnings("a replaced disk", 1)
-			})
-		})
-	}
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		l.loseDisks(1)
+		l.start(1)
+		l.awaitVotes(1, 0, 1, 2, 3)
+		l.wantWarnings("a replaced disk", 1)
+	})
 }
 
 func TestACrashedPrimaryAndALostQuorumAreWarnings(t *testing.T) {

@@ -110,32 +110,21 @@ func TestAReleasedBackupKeepsVersion2OfTheLanguage(t *testing.T) {
 	})
 }
 
-func TestTheFileOfAReleaseFoundsItsClusterOnlyUntilItsDate(t *testing.T) {
+// The samples resume within the week for which their files have a permission, and the second has a guarded id.
+func TestTheDatedFileOfAReleaseFoundsNothing(t *testing.T) {
 	longtest.Slow(t)
-	for days, founds := range map[int]bool{7: true, 8: false} {
-		sample := keysSample
-		sample.resume = sample.resume.AddDate(0, 0, days)
+	rebuild := func(c *foundedCluster) {
+		c.must(os.RemoveAll(filepath.Join(c.dir, "data")))
+		c.serve(c.load("pbft.yaml"), c.keyFiles())
 
-		sample.run(t, func(c *foundedCluster) {
-			c.loseAllButKeys()
-			c.serve(c.load("pbft.yaml"), c.keyFiles())
-
-			ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
-			defer cancel()
-			if _, err := c.client("admin-0").WaitHealthy(ctx); (err == nil) != founds {
-				c.t.Errorf("after %d days, waiting for the cluster gives %v, but founding should be %t", days, err, founds)
-			}
-		})
+		ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
+		defer cancel()
+		if _, err := c.client("admin-0").WaitHealthy(ctx); err == nil {
+			c.t.Error("the rebuilt hosts have founded the cluster again")
+		}
 	}
-}
-
-// loseAllButKeys removes the data and the founding records, as if all hosts had been rebuilt.
-func (c *foundedCluster) loseAllButKeys() {
-	records, err := filepath.Glob(filepath.Join(c.dir, "founded-*"))
-	c.must(err)
-	for _, path := range append(records, filepath.Join(c.dir, "data")) {
-		c.must(os.RemoveAll(path))
-	}
+	keysSample.run(t, rebuild)
+	atomicSample.run(t, rebuild)
 }
 
 func ordersARead(b *message.Batch) bool {

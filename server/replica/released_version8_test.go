@@ -2,12 +2,9 @@ package replica_test
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"iter"
-	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -117,27 +114,6 @@ func TestTheMarksOfAReleaseAreContinuedThroughExpiries(t *testing.T) {
 			break
 		}
 	})
-}
-
-// The release notes in the cluster id that the file needs a date, because some tools drop the comment that holds it.
-func TestTheFileOfAReleaseFoundsItsClusterOnlyWithItsDate(t *testing.T) {
-	longtest.Slow(t)
-	for _, dated := range []bool{true, false} {
-		atomicSample.run(t, func(c *foundedCluster) {
-			if !dated {
-				bare := regexp.MustCompile(`(?m)^#.*\n`).ReplaceAll(c.read("pbft.yaml"), nil)
-				c.must(os.WriteFile(filepath.Join(c.dir, "pbft.yaml"), bare, 0o600))
-			}
-			c.loseAllButKeys()
-			c.serve(c.load("pbft.yaml"), c.keyFiles())
-
-			ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
-			defer cancel()
-			if _, err := c.client("admin-0").WaitHealthy(ctx); (err == nil) != dated {
-				c.t.Errorf("waiting for the cluster gives %v, but founding should be %t", err, dated)
-			}
-		})
-	}
 }
 
 // Dump does not audit, so it can know of the forgery only from the inventory.

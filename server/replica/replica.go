@@ -23,7 +23,7 @@
 // The name of a file begins with its subject:
 //
 //	replica.go, stop.go      creating, running and stopping a replica
-//	start_*.go               the configuration file, the version of the rules, the keys and the listeners
+//	start_*.go               the configuration file, the version of the rules, the keys, the listeners and restarts
 //	application.go           hosting the application
 //	loop.go, executor.go     the two main goroutines
 //	executor_timers.go       resting between slow batches of timers
@@ -48,6 +48,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/wait"
+	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/program/deployment"
 	"github.com/pbft-go/pbft/internal/replica/apps"
@@ -82,6 +83,9 @@ type Options struct {
 	ReplicasInProcess int
 	// KeyFile names the file with this replica's private key. It is required if Config lists keys.
 	KeyFile string
+	// Found lets this replica found a cluster with keys, without waiting for "pbft found". Set it only for the cluster's
+	// first start, for example from a flag. If it is always set, replicas that lose their data begin a second history.
+	Found bool
 	// TLSCert optionally names a file with an additional certificate for the public port, such as one that browsers
 	// accept. The file is reloaded when it changes.
 	TLSCert string
@@ -164,6 +168,8 @@ type Replica struct {
 	// from any epoch, so its hellos tell the peers not to halt merely because their values differ.
 	provisional bool
 	olderRules  olderRules
+	founder     founder
+	succeeded   atomic.Bool // succeeded is set once another replica is going to take over the ports.
 
 	replaying []consensus.Exec // replaying collects the batches of the first iteration, and is nil after it.
 
@@ -258,6 +264,8 @@ func New(o Options) (*Replica, error) {
 	r.events.seen = make(map[eventKey]*eventCount)
 	r.events.refused = make(map[consensus.Reason]uint64)
 	r.dissent.unsaved = wait.NewBell()
+	r.founder.orders = map[string]bool{}
+	r.founder.ordered = make(chan struct{})
 	r.trace = trace.New()
 	r.lies.init(r)
 
@@ -272,12 +280,19 @@ func New(o Options) (*Replica, error) {
 		r.logs.Flush(flushTimeout)
 		return nil, err
 	}
+
+	if r.provisional && founding.IsFirstFile(r.file) {
+		r.keepPorts()
+	}
 	return r, nil
 }
 
 func (r *Replica) build() error {
 	// The key and the address depend on what the data directory knows, which may be newer than the configuration file.
 	if err := r.awaitDisk(); err != nil {
+		return err
+	}
+	if err := r.findMark(); err != nil {
 		return err
 	}
 	hasData, err := r.resolveCluster()
@@ -302,8 +317,11 @@ func (r *Replica) build() error {
 		return err
 	}
 
+	if err := r.checkAnyData(); err != nil {
+		return err
+	}
 	build := r.buildDurable
-	if r.cfg.Durability == config.Memory {
+	if r.cfg.Durability == config.Memory || r.waitsAlone() {
 		build = r.buildMemory
 	}
 	engine, err := build(sm)
@@ -311,6 +329,9 @@ func (r *Replica) build() error {
 		return err
 	}
 	r.recallSeals(sm)
+	if r.provisional {
+		r.announceWaiting()
+	}
 
 	start := r.core.EpochStart()
 	departed, err := r.adoptEpoch(start)
@@ -377,6 +398,9 @@ const flushTimeout = time.Second
 // take part for another reason, such as a change of its address (see [ErrLeft]).
 func (r *Replica) Run(ctx context.Context) error {
 	err := r.run(ctx)
+	if errors.Is(err, errOrderedToFound) {
+		return r.runAsFounder(ctx)
+	}
 	if older, ok := errors.AsType[olderRulesError](err); ok {
 		return r.runWithRules(ctx, older.version)
 	}
@@ -419,6 +443,10 @@ func (r *Replica) run(ctx context.Context) error {
 		err = errors.New(*r.reason.Load())
 	case version := <-r.olderRules.found:
 		err = olderRulesError{version}
+		r.log.Info("this replica has no data, and starts again", "reason", err)
+	case <-r.founder.ordered:
+		err = errOrderedToFound
+		r.succeeded.Store(true)
 		r.log.Info("this replica has no data, and starts again", "reason", err)
 	case err = <-failed:
 	}

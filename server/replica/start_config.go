@@ -27,10 +27,6 @@ func (r *Replica) resolveCluster() (hasData bool, err error) {
 	var chain epochproof.Chain
 	var store func(epochproof.Chain)
 	if r.file.Durability != config.Memory {
-		r.dir, err = r.file.LocateData(r.o.Index)
-		if err != nil {
-			return false, err
-		}
 		if err := r.adoptClusterID(); err != nil {
 			return false, err
 		}

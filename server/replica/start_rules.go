@@ -109,17 +109,11 @@ func (e olderRulesError) Error() string {
 	return fmt.Sprintf("its cluster began with version %d of the rules", e.version)
 }
 
-// runWithRules runs a new replica in the place of this one, which has stopped without taking part. Every part of a
-// replica is built for its configuration, and an empty one has nothing to lose.
+// runWithRules runs a new replica under the given version of the rules.
 func (r *Replica) runWithRules(ctx context.Context, version uint64) error {
 	o := r.o
 	o.Config = withRules(r.file, version)
 	o.PublicListener = nil
 	o.PeerListener = nil
-
-	next, err := New(o)
-	if err != nil {
-		return err
-	}
-	return next.Run(ctx)
+	return runAgain(ctx, o)
 }

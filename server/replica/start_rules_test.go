@@ -239,7 +239,6 @@ func TestWithKeysAFileThatNamesNoRulesStillServesAClusterOfVersion0(t *testing.T
 
 		l.stop(0, 1, 2)
 		l.loseDisks(3)
-		l.loseRecords(3)
 		l.startWith(file, 0, 1, 2, 3)
 		l.wantAnswer("put a 1")
 		l.await("replica 3 has rejoined", func() bool { return l.info(3).Status == message.Normal })

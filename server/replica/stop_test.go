@@ -38,14 +38,10 @@ func (l *epochLab) startWithATypo() {
 
 func TestEmptyReplicasWithFilesOfDifferentAgesDoNotHaltEachOther(t *testing.T) {
 	for name, forbidFounding := range map[string]func(*epochLab, *config.Config){
-		"they have their founding records": func(*epochLab, *config.Config) {},
+		"they have no marks": func(*epochLab, *config.Config) {},
 		"their file says that the cluster exists": func(l *epochLab, file *config.Config) {
-			l.loseRecords(1, 2)
+			l.mark(1, 2)
 			file.ClusterState = config.Existing
-		},
-		"their permission has lapsed": func(l *epochLab, file *config.Config) {
-			l.loseRecords(1, 2)
-			file.FoundUntil = time.Now().AddDate(0, 0, -2)
 		},
 		"they keep their data in memory": func(_ *epochLab, file *config.Config) {
 			file.Durability, file.ClusterState = config.Memory, config.Existing

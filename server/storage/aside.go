@@ -19,7 +19,9 @@ const (
 
 // dataNames lists all that is set aside, including the notes that other packages keep about the data. Whatever else a
 // replica leaves in its directory must be known to claim, or the replica could not start again.
-var dataNames = []string{logName, stateName, sealedName, nodesName, remembersName, "halted", "seals", markerName}
+var dataNames = []string{
+	logName, stateName, sealedName, founderName, nodesName, remembersName, "halted", "seals", markerName,
+}
 
 // votedPrefix begins the names of the records of a key's votes, which outlast the data.
 const votedPrefix = "voted-"

@@ -127,8 +127,8 @@ func claim(dir string, id *Identity) (isNew bool, err error) {
 		return false, have.match(filepath.Join(dir, markerName), want)
 	}
 
-	// Without a marker, the directory must be empty, apart from what remains after data has been set aside, and the
-	// temporary files of interrupted writes.
+	// Without a marker, the directory must be empty, apart from what remains after data has been set aside, the
+	// founding mark, and the temporary files of interrupted writes.
 	entries, err := platform.ReadDir(dir)
 	if err != nil {
 		return false, fmt.Errorf("data directory: %w", err)

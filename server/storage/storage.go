@@ -4,6 +4,7 @@
 //	nodes.yaml    the replicas' addresses as of the last start (nodes.go)
 //	proofs        the proofs of the epochs that changed the settings or voters (proofs.go)
 //	LOCK          locked while a process is using the directory
+//	may-found.tmp present while the replica may found its cluster (founder.go)
 //	SEALED        present between sealing and the start of the next epoch (seal.go)
 //	RETIRED       present once the replica has left its cluster (proofs.go)
 //	remembers     present if no client had been evicted at the last seal or restore (remembers.go)

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/cluster/epochproof"
@@ -163,7 +162,7 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 func (t *Transport) requireSameEpoch(e *epoch, from message.ReplicaID, theirs uint64) error {
 	own := epochNumber(e.start)
 	unproven := theirs > t.provenEpoch()
-	joining := e.start == nil && t.o.Config.ClusterState == config.Existing
+	joining := e.start == nil && private.Of(&t.o.provisionalPart)
 
 	switch {
 	case t.leaving.Load():

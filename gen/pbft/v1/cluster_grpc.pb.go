@@ -33,6 +33,7 @@ const (
 	ClusterService_GetProgram_FullMethodName     = "/pbft.v1.ClusterService/GetProgram"
 	ClusterService_ReadText_FullMethodName       = "/pbft.v1.ClusterService/ReadText"
 	ClusterService_Mirror_FullMethodName         = "/pbft.v1.ClusterService/Mirror"
+	ClusterService_Found_FullMethodName          = "/pbft.v1.ClusterService/Found"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -86,6 +87,11 @@ type ClusterServiceClient interface {
 	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
 	// FAILED_PRECONDITION means that the application cannot be mirrored.
 	Mirror(ctx context.Context, in *MirrorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MirrorResponse], error)
+	// Found counts the caller's order to found the cluster. A replica without data obeys once
+	// admin_quorum administrators have given it since its start or, if clients have no keys, once its own
+	// key has. The caller must first make sure that no other replica has a history, as "pbft found" does.
+	// FAILED_PRECONDITION means that this replica must not found the cluster.
+	Found(ctx context.Context, in *FoundRequest, opts ...grpc.CallOption) (*FoundResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -234,6 +240,16 @@ func (c *clusterServiceClient) Mirror(ctx context.Context, in *MirrorRequest, op
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_MirrorClient = grpc.ServerStreamingClient[MirrorResponse]
 
+func (c *clusterServiceClient) Found(ctx context.Context, in *FoundRequest, opts ...grpc.CallOption) (*FoundResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FoundResponse)
+	err := c.cc.Invoke(ctx, ClusterService_Found_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -285,6 +301,11 @@ type ClusterServiceServer interface {
 	// version, and "pbft serve" only what f+1 replicas confirm. The caller needs the backup right.
 	// FAILED_PRECONDITION means that the application cannot be mirrored.
 	Mirror(*MirrorRequest, grpc.ServerStreamingServer[MirrorResponse]) error
+	// Found counts the caller's order to found the cluster. A replica without data obeys once
+	// admin_quorum administrators have given it since its start or, if clients have no keys, once its own
+	// key has. The caller must first make sure that no other replica has a history, as "pbft found" does.
+	// FAILED_PRECONDITION means that this replica must not found the cluster.
+	Found(context.Context, *FoundRequest) (*FoundResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -330,6 +351,9 @@ func (UnimplementedClusterServiceServer) ReadText(context.Context, *ReadTextRequ
 }
 func (UnimplementedClusterServiceServer) Mirror(*MirrorRequest, grpc.ServerStreamingServer[MirrorResponse]) error {
 	return status.Error(codes.Unimplemented, "method Mirror not implemented")
+}
+func (UnimplementedClusterServiceServer) Found(context.Context, *FoundRequest) (*FoundResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Found not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -554,6 +578,24 @@ func _ClusterService_Mirror_Handler(srv interface{}, stream grpc.ServerStream) e
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_MirrorServer = grpc.ServerStreamingServer[MirrorResponse]
 
+func _ClusterService_Found_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FoundRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).Found(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_Found_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).Found(ctx, req.(*FoundRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -600,6 +642,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadText",
 			Handler:    _ClusterService_ReadText_Handler,
+		},
+		{
+			MethodName: "Found",
+			Handler:    _ClusterService_Found_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

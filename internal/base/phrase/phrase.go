@@ -84,11 +84,10 @@ const (
 
 // One release writes these into files, and another reads them.
 const (
-	// FoundUntil and NoVoteYet begin comments in pbft.yaml. Package config reads both, and the libraries the second.
-	FoundUntil = "may be founded until"
-	NoVoteYet  = "# no vote yet: "
+	// NoVoteYet begins a comment in pbft.yaml, which package config and the libraries read.
+	NoVoteYet = "# no vote yet: "
 
-	// DiskNote is a line of a replica's founding record, with its data directory and the mount point.
+	// DiskNote is a line of a replica's note about its disk, with its data directory and the mount point.
 	DiskNote = "The data in %q is on the disk at %q.\n"
 
 	// HaltNote tells a recovery how much of a halted replica's log to trust.

@@ -39,7 +39,6 @@ var pinned = map[string]string{
 	"UnknownField":   `ERROR field "%s": no operation`,
 	"MisplacedField": `%s has no field "%s"`,
 
-	"FoundUntil":  "may be founded until",
 	"NoVoteYet":   "# no vote yet: ",
 	"DiskNote":    "The data in %q is on the disk at %q.\n",
 	"HaltNote":    "This replica halted after committing batch %d.\n",

@@ -82,7 +82,8 @@ func everyReleaseHas(method string) bool {
 func lacksMethod(method string, err error) bool {
 	s := status.Convert(err)
 	unknown := strings.HasPrefix(s.Message(), phrase.GRPCNoService) || strings.HasPrefix(s.Message(), phrase.GRPCNoMethod)
-	return s.Code() == codes.Unimplemented && unknown && !everyReleaseHas(method)
+	isNew := method == pbftv1.ClusterService_Found_FullMethodName
+	return s.Code() == codes.Unimplemented && unknown && !everyReleaseHas(method) && !isNew
 }
 
 // lacksSubject reports whether a replica does not know the subject of a question. The subjects that are not listed here

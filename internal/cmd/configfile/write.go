@@ -104,10 +104,20 @@ func Copy(from, to string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
+// Oldest returns the name of the oldest version that was kept of a file, or "" if there is none.
+func Oldest(name string) string {
+	for _, kept := range []string{name + ".original", name + ".old-1"} {
+		if _, err := os.Lstat(kept); err == nil {
+			return kept
+		}
+	}
+	return ""
+}
+
 // KeepOriginal copies a configuration file that has never been updated, because audits rest on the founding file. It
 // returns the name of the copy, or "" if none was needed.
 func KeepOriginal(name string) (kept string, err error) {
-	if earlier, _ := Former(name); len(earlier) > 0 {
+	if Oldest(name) != "" {
 		return "", nil
 	}
 	kept = name + ".original"

@@ -17,13 +17,13 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/frontend/ui"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
 	"github.com/pbft-go/pbft/internal/replica/demofault"
+	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
@@ -89,12 +89,14 @@ func (c *cluster) create(app apps.App) error {
 		text = fmt.Appendf(text, "  - {host: %s, port: %d, peer_port: %d, key: %s}\n",
 			host, ports[i], ports[replicas+i], crypto.FormatPublicKey(keys.Public(key)))
 	}
-	text = founding.Permit(text, founding.LastDay())
 	c.config, err = config.Parse(c.file, text)
 	if err != nil {
 		return err
 	}
 	for i := range replicas {
+		if err := storage.MarkFounder(c.config.ReplicaDir(i), c.config.Nodes[i].Key); err != nil {
+			return err
+		}
 		c.processes = append(c.processes, &process{
 			command: []string{program, "demo", replicaCommand, "-i", strconv.Itoa(i), "-c", c.file}, secret: secret,
 			dir: c.dir, data: c.config.ReplicaDir(i), log: filepath.Join(c.dir, fmt.Sprintf("replica-%d.log", i)),

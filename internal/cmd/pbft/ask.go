@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
+	"sync"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
@@ -14,6 +16,30 @@ import (
 // askAll queries all replicas concurrently, and returns their answers by index.
 func askAll[T any](ctx context.Context, c *cluster, ask clusterview.Query[T]) []clusterview.Answer[T] {
 	return clusterview.AskAll(ctx, &c.View, ask)
+}
+
+// askSome is like askAll for the chosen members, and yields their answers in the order of their indexes.
+func askSome[T any](
+	ctx context.Context, c *cluster, chosen func(i int) bool, ask clusterview.Query[T],
+) iter.Seq2[int, clusterview.Answer[T]] {
+	var asked quorum.Set
+	var wg sync.WaitGroup
+	answers := make([]clusterview.Answer[T], len(c.Conns))
+	for i := range answers {
+		if c.Conns[i] != nil && chosen(i) {
+			asked = asked.With(i)
+			wg.Go(func() { answers[i].Value, answers[i].Err = clusterview.AskOne(ctx, &c.View, i, ask) })
+		}
+	}
+	wg.Wait()
+
+	return func(yield func(int, clusterview.Answer[T]) bool) {
+		for i := range asked.All() {
+			if !yield(i, answers[i]) {
+				return
+			}
+		}
+	}
 }
 
 // voters returns the replicas whose answers count towards agreement.

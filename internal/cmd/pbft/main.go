@@ -7,7 +7,7 @@
 //   - requests_*.go: the store, locks, requests with their outcomes and proofs, retentions, and client ids.
 //   - keys_*.go: this client's key, tokens, certificates, grants and spaces.
 //   - members_*.go: organisations, members, programs and proposals, and updating the configuration file.
-//   - operate_*.go: the status, the web page, handovers, backups and benchmarks.
+//   - operate_*.go: the founding, the status, the web page, handovers, backups and benchmarks.
 //   - audit_*.go: the audit trail, the history, receipts and evidence.
 //   - proxy_*.go: serve, with or without --etcd, and bump-revision.
 //   - original_*.go: the original client, which has no subcommand.
@@ -215,8 +215,8 @@ func (p *program) command() *cobra.Command {
 		p.memberCommand(), p.programCommand(),
 		p.proposalsCommand(), p.approveCommand(), p.rejectCommand(),
 		p.withdrawCommand())
-	cli.Group(cmd, "Operating a cluster", p.statusCommand(), p.uiCommand(), p.handoverCommand(),
-		p.accuseCommand(), p.backupCommand(), p.benchCommand())
+	cli.Group(cmd, "Operating a cluster", p.foundCommand(), p.statusCommand(), p.uiCommand(),
+		p.handoverCommand(), p.accuseCommand(), p.backupCommand(), p.benchCommand())
 	cli.Group(cmd, "Auditing", p.auditCommand(), p.dumpCommand(), p.receiptCommand(), p.evidenceCommand(),
 		p.verifyCommand())
 	cli.Group(cmd, "Proxies and etcd", p.serveCommand(), p.bumpCommand())

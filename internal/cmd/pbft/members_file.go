@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/configfile"
 )
@@ -116,10 +115,6 @@ func (p *program) updateFile(ctx context.Context, c *cluster, next *config.Confi
 	if err != nil {
 		return err
 	}
-	if len(outdated) == 0 && mayFoundAgain(c.file) {
-		next.ClusterState = config.Existing
-		outdated = []string{"cluster_state"}
-	}
 
 	name := p.options.config
 	if len(outdated) == 0 {
@@ -149,12 +144,6 @@ func outdatedKeys(file, next *config.Config) ([]string, error) {
 		return []string{"nodes"}, nil
 	}
 	return changed, nil
-}
-
-// mayFoundAgain reports whether a replica that has lost its data might use the file to begin a second history. That
-// includes a file without a date, because the replica's environment may have a distant one.
-func mayFoundAgain(file *config.Config) bool {
-	return file.Keyed() && (founding.IsUnlimited(file) || founding.LacksPermission(file))
 }
 
 // writeFile changes some keys of a configuration file to their values in next.

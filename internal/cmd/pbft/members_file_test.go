@@ -29,19 +29,3 @@ func TestWriteMarksADurableClusterAsExisting(t *testing.T) {
 		})
 	}
 }
-
-func TestAFileThatCouldFoundItsClusterAtAnyDateIsReportedUntilItIsMended(t *testing.T) {
-	t.Parallel()
-	testport.Simulate(t, func(t *testing.T) {
-		r := startSigned(t, "durability: disk")
-		r.Config.File = r.file
-		r.Restart(1)
-
-		r.wants(t, exitOK, "founding the cluster again at any date", "--key", r.Keys[1], "status", "--wait")
-		r.wants(t, exitOK, `needs "pbft member list --write"`, "status", "--wait")
-		r.wants(t, exitOK, "updated cluster_state", "--key", r.Keys[1], "member", "list", "--write")
-		if out := r.want(t, exitOK, "status", "--wait"); strings.Contains(out, "warning") {
-			t.Errorf("the status still warns:\n%s", out)
-		}
-	})
-}

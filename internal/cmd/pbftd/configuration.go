@@ -6,8 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -109,9 +109,6 @@ func (p *program) printConfig(file string) error {
 	if noRules != nil {
 		fmt.Fprintf(&b, "# note: %v\n", noRules)
 	}
-	if founding.LacksPermission(cfg) {
-		fmt.Fprintf(&b, "# note: %s", describePermission(cfg))
-	}
 	if _, err := p.apps.Find(cfg.StateMachine); err != nil {
 		p.names.Notef(p.stderr, "warning: %s: %v", file, err)
 	}
@@ -125,14 +122,24 @@ func (p *program) printConfig(file string) error {
 	return p.emitConfig(cfg, out)
 }
 
-// isAboutToFound reports whether a configuration can only be meant for a new cluster, because its permission to found
-// one is current and no replica has left data beside it.
+// isAboutToFound reports whether a configuration can only be meant for a new cluster, because a replica has the
+// founding mark, either with its data or where init has left it.
 func isAboutToFound(cfg *config.Config) bool {
-	for i := range cfg.Nodes {
-		dir, _ := cfg.LocateData(i)                                          // loadConfig has checked the path.
-		if agreed, err := storage.Agreed(dir); agreed != nil || err != nil { // The replica reports any damage.
-			return false
+	for i, node := range cfg.Nodes {
+		dir, _ := cfg.LocateData(i) // loadConfig has checked the path.
+		if storage.IsFounder(dir, node.Key) || storage.IsFounder(founding.MarkedDir(cfg.File, i), node.Key) {
+			return true
 		}
 	}
-	return time.Now().Before(cfg.FoundUntil.AddDate(0, 0, 1))
+	return false
+}
+
+// anyHasData reports whether a directory holds the data of any replica of a configuration.
+func anyHasData(cfg *config.Config, dir string) bool {
+	for i := range cfg.Nodes {
+		if storage.HasData(filepath.Join(dir, strconv.Itoa(i))) {
+			return true
+		}
+	}
+	return false
 }

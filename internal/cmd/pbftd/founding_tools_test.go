@@ -4,122 +4,56 @@ package pbftd
 
 import (
 	"os"
-	"reflect"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
-
-	"gopkg.in/yaml.v3"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/cluster/founding"
+	"github.com/pbft-go/pbft/server/storage"
 )
 
-// rewrite parses a file and writes it again, as Helm, Ansible and yq do. It returns the configuration before and after.
-func rewrite(t *testing.T, file string) (before, after *config.Config) {
-	t.Helper()
-	load := func() *config.Config {
-		c, err := config.Load(file)
+func TestOnlyALocalInitLeavesFoundingMarks(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for dir, flags := range map[string]string{
+		"local": "", "loopback": "--hosts 127.0.0.1,127.0.0.2,localhost,::1", "single": "--hosts localhost",
+		"remote": "--hosts localhost,localhost,localhost,d.example",
+	} {
+		out := runs(t, exitOK, "", append([]string{"init", dir}, strings.Fields(flags)...)...)
+		cfg, err := config.Load(filepath.Join(dir, defaultConfig))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return c
-	}
-	before = load()
 
-	var values map[string]any
-	text, err := os.ReadFile(file)
-	if err == nil {
-		err = yaml.Unmarshal(text, &values)
-	}
-	if err == nil {
-		text, err = yaml.Marshal(values)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	writeText(t, file, string(text))
-	return before, load()
-}
-
-// wantNoGuardLost rewrites a generated file. It must mean the same afterwards, except that it may found nothing.
-func wantNoGuardLost(t *testing.T, file string) {
-	t.Helper()
-	before, after := rewrite(t, file)
-	if founding.IsUnlimited(before) || founding.IsUnlimited(after) {
-		t.Errorf("%s can found its cluster at any date", file)
-	}
-	if !before.FoundUntil.IsZero() {
-		runs(t, exitOK, "has lost the comment", "config", file)
-	}
-
-	before.FoundUntil = time.Time{}
-	if !reflect.DeepEqual(before, after) {
-		t.Errorf("%s has changed from\n%+v to\n%+v", file, before, after)
+		want := dir != "remote"
+		for i, node := range cfg.Nodes {
+			if marked := storage.IsFounder(filepath.Join(dir, dataName, strconv.Itoa(i)), node.Key); marked != want {
+				t.Errorf("%s: whether replica %d has the mark is %t, want %t", dir, i, marked, want)
+			}
+		}
+		if advised := strings.Contains(out, " found\n"); advised == want {
+			t.Errorf("%s: whether init advises to found the cluster is %t:\n%s", dir, advised, out)
+		}
 	}
 }
 
-func TestAToolThatDropsCommentsRemovesNoGuardSilently(t *testing.T) {
-	files := describeAll(t)
-	runs(t, exitOK, "", append([]string{"assemble", "--dir", "a"}, files...)...)
-	runs(t, exitOK, "", "init", "hosts", "--app", "program", "--hosts", "a.example,b.example,c.example,d.example")
-	runs(t, exitOK, "", "init", "trial", "--app", "etcd")
-	writeText(t, "printed.yaml", runs(t, exitOK, "", "config", "a/pbft.yaml"))
-
-	// This is what "pbft member list" makes of a file.
-	running, err := config.Load("a/pbft.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	running.ClusterState = config.Existing
-	text, err := running.YAML()
-	if err != nil {
-		t.Fatal(err)
-	}
-	writeText(t, "listed.yaml", string(text))
-
-	for _, file := range []string{"a/pbft.yaml", "hosts/pbft.yaml", "trial/pbft.yaml", "printed.yaml", "listed.yaml"} {
-		wantNoGuardLost(t, file)
-	}
-	runs(t, exitOK, "has lost the comment", "fingerprint", "a/pbft.yaml")
-}
-
-func TestFoundersWhoseIDCannotBeGuardedAreToldSo(t *testing.T) {
-	assemble := append([]string{"assemble"}, describeAll(t)...)
-	for dir, setting := range map[string]string{"a": "rules_version=7", "b": "cluster_id=" + strings.Repeat("ab", 32)} {
-		runs(t, exitOK, "at any date if it loses its comments", append(assemble, "--dir", dir, "--set", setting)...)
-		rewrite(t, dir+"/pbft.yaml")
-		runs(t, exitOK, "permits founding the cluster at any date", "fingerprint", dir+"/pbft.yaml")
-	}
-}
-
-func TestTheLastDayForFoundingCanBeGivenOutsideTheFile(t *testing.T) {
+func TestAFoundingDateIsAcceptedAndIgnored(t *testing.T) {
 	t.Chdir(t.TempDir())
 	runs(t, exitOK, "", "init", ".", "--app", "kv")
-	rewrite(t, defaultConfig)
-	want := func(day string, flags ...string) {
-		t.Helper()
-		b := newTestbed(1, untilEnd, syscall.SIGTERM)
-		if code := b.main(append(flags, "-i", "0")); code != exitOK {
-			t.Fatalf("%q: exit code %d: %s", flags, code, b.stderr.String())
-		}
-		if got := b.options[0].Config.FoundUntil.Format(time.DateOnly); got != day {
-			t.Errorf("%q permits the founding until %s, want %s", flags, got, day)
-		}
-	}
-
-	t.Setenv("PBFT_FOUND_UNTIL", "2030-01-08T00:00:00Z")
-	want("2030-01-08")
-	want("1970-01-01", "--found-until", "0001-01-01")
-	runs(t, exitUsage, "a date such as", "-i", "0", "--found-until", "tomorrow")
-
 	text, err := os.ReadFile(defaultConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
-	writeText(t, defaultConfig, string(text)+"cluster_state: existing\n")
-	want("0001-01-01")
+	printed := runs(t, exitOK, "", "config")
+
+	writeText(t, defaultConfig, "# may be founded until: 2020-01-08\ncluster_state: new\n"+string(text))
+	runs(t, exitOK, printed, "config")
+	t.Setenv("PBFT_FOUND_UNTIL", "2020-01-08")
+	b := newTestbed(1, untilEnd, syscall.SIGTERM)
+	if code := b.main([]string{"-i", "0", "--found-until", "2020-01-08"}); code != exitOK {
+		t.Errorf("exit code %d: %s", code, b.stderr.String())
+	}
 }
 
 func TestFoundersAreToldTheApplicationAndWhetherAnybodyChoseIt(t *testing.T) {

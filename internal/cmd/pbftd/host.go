@@ -12,27 +12,24 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/server/replica"
 )
 
 // All hosts of a cluster can share one configuration file. This file applies what differs between them: the data
-// directory, the listen address, and which replica a host runs. A host can also be given the last day for founding.
+// directory, the listen address, and which replica a host runs.
 
 // hostOptions says how this host runs its replica. An empty string overrides nothing in the configuration file.
 type hostOptions struct {
-	dataDir    string
-	listen     string
-	foundUntil string
-	hold       bool
+	dataDir string
+	listen  string
+	hold    bool
 
 	service      *options // service holds the options of the package's service, if the command concerns its replica.
 	dataDirGiven bool     // dataDirGiven is set if a flag or a variable has named dataDir.
@@ -44,11 +41,13 @@ func (h *hostOptions) define(fs *pflag.FlagSet) {
 	h.defineDataDir(fs)
 	fs.StringVar(&h.listen, "listen", "",
 		"listen on this `ADDRESS`, such as 0.0.0.0 for all of them (default: listen in the configuration)")
-	fs.StringVar(&h.foundUntil, "found-until", "",
-		"permit founding the cluster until this `DATE` (default: the comment in the configuration)")
 	fs.BoolVar(&h.hold, "hold", false,
 		"if the replica ends by itself, exit only after a signal, so that a container does not restart in a loop")
-	cli.MentionEnv(fs, "config", "index", "key", "data-dir", "listen", "found-until")
+	cli.MentionEnv(fs, "config", "index", "key", "data-dir", "listen")
+
+	// Existing units and manifests may pass this flag, which has no effect.
+	fs.String("found-until", "", "")
+	fs.Lookup("found-until").Hidden = true
 }
 
 func (h *hostOptions) defineDataDir(fs *pflag.FlagSet) {
@@ -59,7 +58,7 @@ func (h *hostOptions) defineDataDir(fs *pflag.FlagSet) {
 // readEnv sets the root command's flags from the environment, unless the command line has set them. It also
 // looks for the package's service, whose settings loadConfig applies.
 func (o *options) readEnv(fs *pflag.FlagSet) error {
-	flags := []string{"config", "data-dir", "listen", "found-until"}
+	flags := []string{"config", "data-dir", "listen"}
 	if !o.all { // --all takes precedence over the variables that select a single replica.
 		flags = append(flags, "index", "key")
 	}
@@ -122,30 +121,6 @@ func (h *hostOptions) applyListen(cfg *config.Config, indices []int) error {
 	}
 	return nil
 }
-
-// applyFoundUntil overrides the last day for founding the cluster. It cannot reopen a founding that the file says is
-// over.
-func (h *hostOptions) applyFoundUntil(cfg *config.Config) error {
-	if h.foundUntil == "" {
-		return nil
-	}
-
-	// A YAML tool may have turned a date without quotes into a timestamp.
-	date := midnight.ReplaceAllString(strings.TrimSpace(h.foundUntil), "")
-	day, err := time.Parse(time.DateOnly, date)
-	if err != nil {
-		return cli.Misused(fmt.Errorf("--found-until or PBFT_FOUND_UNTIL must be a date such as 2030-01-31, got %.40q",
-			h.foundUntil))
-	}
-
-	if founding.IsFirstFile(cfg) {
-		cfg.FoundUntil = time.Unix(max(day.Unix(), 0), 0).UTC() // The zero time would stand for no date at all.
-	}
-	return nil
-}
-
-// midnight matches the rest of a timestamp that stands for a date.
-var midnight = regexp.MustCompile(`[T ]00:00:00Z?$`)
 
 // errWhichReplica is the error if nothing indicates which replica to run.
 var errWhichReplica = errors.New("specify which replica to run with -i INDEX, or run all of them with --all")

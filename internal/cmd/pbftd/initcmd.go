@@ -26,6 +26,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/server/storage"
 )
 
 // These files are written next to the configuration.
@@ -56,10 +57,10 @@ func (p *program) initCommand() *cobra.Command {
 private key for each replica, and the replicas' certificates for tools such as
 curl. It never overwrites a file. By default, the replicas run on this machine and
 keep their data in DIR. Unless DIR has a .gitignore, it gets one for the keys and data.
-Start the replicas within a week, after which the file no longer permits a first start.
 
 With --hosts, they run on those hosts instead. Copy ` + defaultConfig + ` and one replica's key
-file to each host, and delete the key file here.
+file to each host, and delete the key file here. Start the replicas, and then run
+"pbft found" here.
 If several organisations run the replicas and no key may leave its host, use describe
 and assemble instead.
 
@@ -133,11 +134,23 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 		return err
 	}
 	text := configOf(nodes, crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)), data)
-	text = founding.Permit(append(text, app.YAML()...), founding.LastDay())
-	if err := keys.WriteNew(file, text, 0o644); err != nil {
+	if err := keys.WriteNew(file, append(text, app.YAML()...), 0o644); err != nil {
 		return err
 	}
+
+	// Marks for other hosts would be copied there again whenever a host is rebuilt.
+	isLocal := founding.IsLocal(checked)
+	for i := 0; isLocal && i < len(nodes); i++ {
+		if err := storage.MarkFounder(founding.MarkedDir(file, i), nodes[i].Key); err != nil {
+			return err
+		}
+	}
+
 	p.printMade(dir, nodes, soleAdmin, hosts != nil, app.Name)
+	if !isLocal {
+		fmt.Fprintf(p.stdout, "Once all replicas have started, found the cluster:\n  %s -c %s found\n",
+			p.names.Other, escape.ShellWord(file))
+	}
 	return p.emitCluster(file)
 }
 

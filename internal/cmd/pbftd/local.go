@@ -51,7 +51,6 @@ func (l *Local) Run(cmd *cobra.Command, names cli.Names) error {
 	}
 
 	o := &options{all: true, config: l.File(), logFormat: l.LogFormat, logLevel: l.LogLevel}
-	o.host.foundUntil = os.Getenv(cli.EnvName("found-until"))
 	cfg, err := o.loadConfig()
 	if err != nil {
 		return err
@@ -109,7 +108,7 @@ func (l *Local) movedData(cfg *config.Config, data string) (string, error) {
 	own, _ := os.Stat(data)
 	named, _ := os.Stat(filepath.Dir(first))
 	switch {
-	case own == nil, os.SameFile(own, named):
+	case !anyHasData(cfg, data), os.SameFile(own, named):
 		return "", nil
 	case named == nil, filepath.Clean(cfg.DataDir) == dataName:
 		return data, nil

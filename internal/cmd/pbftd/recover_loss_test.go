@@ -35,7 +35,6 @@ func (j *joint) refuses(i int, text string, args ...string) {
 func TestReplicasThatRestartedEmptyCannotOutvoteTheSurvivor(t *testing.T) {
 	longtest.Slow(t)
 	withJoint(t, func(_ *testing.T, j *joint) {
-		j.RestartAll() // This leaves the founding records beside the hosts' keys.
 		j.halt()
 		j.ok(os.RemoveAll(j.DataDir(1)), os.RemoveAll(j.DataDir(2)), os.RemoveAll(j.DataDir(3)))
 		j.refuses(1, "COPY", "seal")

@@ -50,9 +50,6 @@ func (p *program) serveBeside(o *options, server func(context.Context, *config.C
 	if err := o.host.checkUser(); err != nil {
 		return err
 	}
-	if err := o.host.applyFoundUntil(cfg); err != nil {
-		return err
-	}
 
 	indices, err := o.chooseReplicas(cfg)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/dismiss"
 	"github.com/pbft-go/pbft/internal/history/feed"
@@ -83,6 +84,8 @@ type Replica interface {
 	HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error)
 	// Accuse answers ClusterService.Accuse for the replica's operator.
 	Accuse(ctx context.Context, in *pbftv1.AccuseRequest) (*pbftv1.AccuseResponse, error)
+	// Found answers ClusterService.Found for a caller whose key may give that order.
+	Found(ctx context.Context, in *pbftv1.FoundRequest, by crypto.PublicKey) (*pbftv1.FoundResponse, error)
 }
 
 // A StandIn is a backend that is not a replica, but passes requests on to a cluster.

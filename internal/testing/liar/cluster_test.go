@@ -28,6 +28,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/testdisk"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/storage"
 )
 
 const (
@@ -96,6 +97,9 @@ func startCluster(t *testing.T, o liar.Options, app string, settings ...setting)
 		text += fmt.Sprintf("  - {host: %s, port: %d, peer_port: %d, key: %s}\n", n.Host, n.Port, n.PeerPort, n.Key)
 	}
 	c.config = must(config.Parse("", []byte(text)))
+	for i, n := range c.config.Nodes {
+		c.check(storage.MarkFounder(c.config.ReplicaDir(i), n.Key))
+	}
 
 	o.Cluster = c.config.ClusterID
 	o.Caller = c.userKey

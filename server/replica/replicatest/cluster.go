@@ -59,6 +59,7 @@ type Cluster struct {
 	newestApp  func() statemachine.StateMachine // newestApp is nil if the cluster runs a built-in application.
 	clients    map[string]*pbftclient.Client    // clients holds the results of Client, by client id.
 	clientKeys map[string]ed25519.PrivateKey    // clientKeys holds the keys that Client has granted, by name.
+	founded    bool                             // founded is set once all replicas have started for the first time.
 }
 
 // A node is one run of a replica.
@@ -173,6 +174,7 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 	for i := range n {
 		c.nodes = append(c.nodes, c.run(i, c.newestApp, public[i], peer[i]))
 	}
+	c.founded = true
 	t.Cleanup(c.Stop)
 	for i := range n {
 		c.WaitReady(i)
@@ -186,7 +188,7 @@ func (c *Cluster) run(i int, newApp func() statemachine.StateMachine, public, pe
 	logger := slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	o := replica.Options{
 		Config: c.Config, Index: i, Logger: logger.With("replica", i), Version: "test",
-		PublicListener: public, PeerListener: peer, KeyFile: c.keyFile(i),
+		PublicListener: public, PeerListener: peer, KeyFile: c.keyFile(i), Found: !c.founded,
 	}
 	if newApp != nil {
 		o.StateMachine = newApp()

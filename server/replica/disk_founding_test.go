@@ -11,13 +11,12 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/internal/base/testhook"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/testing/longtest"
-	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/storage"
 )
 
 // removeMatches deletes the files that match a pattern, of which there must be some.
@@ -43,11 +42,11 @@ func (l *epochLab) loseDisks(which ...int) {
 	}
 }
 
-// loseRecords deletes the founding records of replicas.
-func (l *epochLab) loseRecords(which ...int) {
+// mark gives replicas the right to found their cluster.
+func (l *epochLab) mark(which ...int) {
 	l.t.Helper()
 	for _, i := range which {
-		if err := removeMatches(filepath.Join(filepath.Dir(l.keys[i]), fmt.Sprint("founded-*-", i))); err != nil {
+		if err := storage.MarkFounder(l.file.ReplicaDir(i), l.file.Nodes[i].Key); err != nil {
 			l.t.Fatal(err)
 		}
 	}
@@ -65,35 +64,12 @@ func labWithBalance(t *testing.T, times int) *epochLab {
 	return l
 }
 
-func TestTheFoundingRecordIsNotLeftInMemory(t *testing.T) {
-	state := t.TempDir()
-	t.Setenv("XDG_STATE_HOME", state)
-	testport.Simulate(t, func(t *testing.T) {
-		l := newEpochLab(t, shortEpochs)
-		testhook.SetInMemory(filepath.Dir(l.keys[0]), true)
-		testhook.SetInMemory(state, false)
-		testhook.SetInMemory(l.file.DataDir, false)
-
-		l.start(0, 1, 2, 3)
-		l.awaitVotes(0, 0, 1, 2, 3)
-		if err := removeMatches(filepath.Join(state, "pbft", "founded-*-0")); err != nil {
-			t.Errorf("the record is not on a disk: %v", err)
-		}
-	})
-}
-
 func TestEmptyReplicasDoNotFoundTheirClusterAgain(t *testing.T) {
 	longtest.Slow(t)
 	for name, prepare := range map[string]func(*epochLab){
 		"the survivor runs":       func(*epochLab) {},
 		"the survivor is stopped": func(l *epochLab) { l.stop(3) },
 		"all disks are lost":      func(l *epochLab) { l.loseDisks(0, 1, 2, 3); l.start(0, 1, 2, 3) },
-		"only one has its record": func(l *epochLab) { l.loseRecords(0, 1) },
-		"an earlier release founded it": func(l *epochLab) {
-			l.stop(0, 1, 2, 3)
-			l.loseRecords(0, 1, 2, 3)
-			l.start(0, 1, 2)
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
@@ -109,13 +85,6 @@ func TestEmptyReplicasDoNotFoundTheirClusterAgain(t *testing.T) {
 	}
 }
 
-// permitFounding sets the last day for the founding, as a number of days from today.
-func (l *epochLab) permitFounding(days int) {
-	file := *l.file
-	file.FoundUntil = time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, days)
-	l.file = &file
-}
-
 // wantNoVotes checks that running replicas stay out of the ordering.
 func (l *epochLab) wantNoVotes(which ...int) {
 	l.t.Helper()
@@ -125,52 +94,19 @@ func (l *epochLab) wantNoVotes(which ...int) {
 	}
 }
 
-func TestRebuiltHostsDoNotFoundTheClusterOnceThePermissionHasLapsed(t *testing.T) {
+func TestOneRebuiltHostRejoinsButThreeFoundNothing(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := labWithBalance(t, 1)
-		l.permitFounding(-1)
 
 		// A single host rejoins as usual.
 		l.loseDisks(3)
-		l.loseRecords(3)
 		l.start(3)
 		l.await("replica 3 has rejoined", func() bool { return l.info(3).Status == message.Normal })
 
 		l.stop(3)
 		l.loseDisks(0, 1, 2)
-		l.loseRecords(0, 1, 2)
 		l.start(0, 1, 2)
 		l.wantNoVotes(0, 1, 2)
-	})
-}
-
-func TestALateFirstStartNeedsOnlyANewDate(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		l := newEpochLab(t, "")
-		l.permitFounding(-1)
-
-		together := l.options(l.file, 0, l.file.Nodes[0])
-		together.ReplicasInProcess = 4
-		if _, err := replica.New(together); !strings.Contains(fmt.Sprint(err), "'# may be founded until: 2000-01-02'") {
-			t.Errorf("running all replicas gives %v, want the line to append", err)
-		}
-
-		l.start(0, 1, 2, 3)
-		l.wantNoVotes(0, 1, 2, 3)
-
-		// The permission includes its last day.
-		l.stop(0, 1, 2, 3)
-		l.permitFounding(0)
-		l.start(0, 1, 2)
-		l.wantAnswer("put a 1")
-
-		// Neither a founder that comes late nor a restart needs it.
-		l.permitFounding(-1)
-		l.start(3)
-		l.awaitVotes(0, 0, 1, 2, 3)
-		l.stop(0, 1, 2, 3)
-		l.start(1, 2, 3)
-		l.wantAnswer("put a 2")
 	})
 }
 
@@ -179,7 +115,7 @@ func TestAnInterruptedFoundingContinues(t *testing.T) {
 		l := newEpochLab(t, "")
 		l.start(0, 1)
 		time.Sleep(time.Second)
-		l.loseDisks(0, 1)
+		l.stop(0, 1)
 		l.start(0, 1, 2)
 		l.wantAnswer("put a 1")
 		l.stop(0, 1, 2)
@@ -188,34 +124,7 @@ func TestAnInterruptedFoundingContinues(t *testing.T) {
 	})
 }
 
-func TestTheErrorSaysHowToStartOver(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		l := labWithBalance(t, 1)
-		l.loseDisks(0, 1, 2, 3)
-		o := l.options(l.file, 0, l.file.Nodes[0])
-		o.ReplicasInProcess = 4
-		_, err := replica.New(o)
-		if text := fmt.Sprint(err); !strings.Contains(text, "with new keys") || strings.Contains(text, "delete") {
-			t.Errorf("got %q, want advice that does not let the old keys sign a second history", text)
-		}
-		keyless := *l.file
-		keyless.Nodes, keyless.File = slices.Clone(keyless.Nodes), l.keys[0] // The records are beside that file.
-		for i := range keyless.Nodes {
-			keyless.Nodes[i].Key = ""
-		}
-		o = l.options(&keyless, 0, keyless.Nodes[0])
-		o.ReplicasInProcess, o.KeyFile = 4, ""
-		_, err = replica.New(o)
-		_, pattern, _ := strings.Cut(fmt.Sprint(err), "delete their data and the files ")
-		if failed := removeMatches(pattern); failed != nil {
-			t.Fatalf("cannot follow the advice in %q: %v", err, failed)
-		}
-		l.start(0, 1, 2, 3)
-		l.wantAnswer("put a 1")
-	})
-}
-
-// TestASurvivorKeepsItsState lets three replicas lose their founding records as well, so that they do begin again.
+// TestASurvivorKeepsItsState gives three replicas that have lost their data new marks, so that they do begin again.
 func TestASurvivorKeepsItsState(t *testing.T) {
 	longtest.Slow(t)
 	for name, tt := range map[string]struct {
@@ -236,7 +145,7 @@ func TestASurvivorKeepsItsState(t *testing.T) {
 					l.stop(3)
 				}
 				l.loseDisks(0, 1, 2)
-				l.loseRecords(0, 1, 2)
+				l.mark(0, 1, 2)
 				l.start(0, 1, 2)
 				for range tt.after {
 					l.wantAnswer("put balance 0")
@@ -298,94 +207,8 @@ func TestAReplicaHaltsWhenItsDirectoryDisappears(t *testing.T) {
 	}
 }
 
-func TestTheFoundingRecordGoesToTheFirstPlaceThatAcceptsIt(t *testing.T) {
-	state := t.TempDir()
-	t.Setenv("XDG_STATE_HOME", state)
-	testport.Simulate(t, func(t *testing.T) {
-		l := newEpochLab(t, "")
-		l.file.File = filepath.Join(t.TempDir(), "pbft.yaml")
-		places := []string{filepath.Dir(l.file.File), filepath.Dir(l.keys[0]), filepath.Join(state, "pbft"),
-			filepath.Dir(l.file.DataDir)}
-		name := func(i int) string { return fmt.Sprint("founded-abababababababab-", i) }
-		err := os.WriteFile(l.file.File, nil, 0o600)
-		for i := range places {
-			for _, place := range places[:i] { // Unlike permissions, a directory in the way also stops root.
-				err = errors.Join(err, os.MkdirAll(filepath.Join(place, name(i)+".tmp", "x"), 0o700))
-			}
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		l.start(0, 1, 2, 3)
-		l.awaitVotes(0, 0, 1, 2, 3)
-		l.stop(0, 1, 2, 3)
-		for i, place := range places {
-			if _, err := os.Stat(filepath.Join(place, name(i))); err != nil {
-				t.Error(err)
-			}
-		}
-	})
-}
-
-func TestAGeneratedFileThatHasLostItsPermissionFoundsNothing(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		l := newEpochLab(t, shortEpochs)
-		l.file.ClusterID = founding.Guard(l.file.ClusterID)
-
-		together := l.options(l.file, 0, l.file.Nodes[0])
-		together.ReplicasInProcess = 4
-		if _, err := replica.New(together); !strings.Contains(fmt.Sprint(err), "PBFT_FOUND_UNTIL=2000-01-02") {
-			t.Errorf("running all replicas gives %v, want the variable to set", err)
-		}
-		l.start(0, 1, 2, 3)
-		l.wantNoVotes(0, 1, 2, 3)
-
-		l.stop(0, 1, 2, 3)
-		l.permitFounding(0)
-		l.start(0, 1, 2, 3)
-		l.wantAnswer("put a 1")
-
-		// Neither a restart nor a single rebuilt host needs the permission.
-		l.stop(0, 1, 2, 3)
-		l.file.FoundUntil = time.Time{}
-		l.loseDisks(3)
-		l.loseRecords(3)
-		l.start(0, 1, 2, 3)
-		l.await("replica 3 has rejoined", func() bool { return l.info(3).Status == message.Normal })
-
-		l.stop(3)
-		l.loseDisks(0, 1, 2)
-		l.loseRecords(0, 1, 2)
-		l.start(0, 1, 2)
-		l.wantNoVotes(0, 1, 2)
-	})
-}
-
-func TestAReplicaWarnsOnlyIfItsFileCouldFoundTheClusterAtAnyDate(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		l := newEpochLab(t, "")
-		l.file.File = l.keys[0] // Any regular file will do.
-		wantWarnings := func(want int) {
-			t.Helper()
-			l.start(0, 1, 2, 3)
-			l.awaitVotes(0, 0, 1, 2, 3)
-			log := strings.Join(l.warnings.take(), "")
-			if got := strings.Count(log, "pbft member list --write"); got != want {
-				t.Errorf("got %d warnings, want %d:\n%s", got, want, log)
-			}
-			l.stop(0, 1, 2, 3)
-		}
-
-		wantWarnings(4)
-		l.permitFounding(-1)
-		wantWarnings(0)
-		l.permitFounding(1000)
-		wantWarnings(4)
-	})
-}
-
-// endPermission does what the manual's "cluster_state: existing" does to the file.
-func (l *epochLab) endPermission() {
+// markExisting adds "cluster_state: existing" to the file.
+func (l *epochLab) markExisting() {
 	file := *l.file
 	file.ClusterState = config.Existing
 	l.file = &file
@@ -402,7 +225,7 @@ func TestAFounderThatHasKeptItsLogStaysAFounder(t *testing.T) {
 					l.wantAnswer("put a 1")
 				}
 
-				l.endPermission()
+				l.markExisting()
 				for i := range 4 {
 					l.stop(i)
 					l.start(i)
@@ -422,17 +245,21 @@ func TestAFounderThatHasKeptItsLogStaysAFounder(t *testing.T) {
 
 func TestAReplicaThatMayNotFoundDoesNotCompleteAFoundingQuorum(t *testing.T) {
 	for name, forbid := range map[string]func(*epochLab){
-		"its permission has lapsed":          func(l *epochLab) { l.permitFounding(-1) },
-		"its file says that the cluster ran": (*epochLab).endPermission,
+		"it has no mark":                     func(*epochLab) {},
+		"its file says that the cluster ran": func(l *epochLab) { l.mark(2); l.markExisting() },
+		"its mark is for another key": func(l *epochLab) {
+			if err := storage.MarkFounder(l.file.ReplicaDir(2), l.file.Nodes[0].Key); err != nil {
+				l.t.Fatal(err)
+			}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				l := labWithBalance(t, 1)
 				l.stop(3)
 				l.loseDisks(0, 1, 2)
-				l.loseRecords(0, 1, 2)
 
-				l.permitFounding(7)
+				l.mark(0, 1)
 				l.start(0, 1)
 				forbid(l)
 				l.start(2)
@@ -449,9 +276,54 @@ func TestALateFounderTakesThePlaceOfOneThatHasFailed(t *testing.T) {
 		l.wantAnswer("put a 1")
 		l.stop(2)
 
-		l.permitFounding(-1)
 		l.start(3)
 		l.wantAnswer("put a 2")
+	})
+}
+
+func TestTheMarkDoesNotOutlastTheFirstVote(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := labWithBalance(t, 1)
+		loseAllButTheDirectories := func() {
+			l.stop(0, 1, 2, 3)
+			if err := errors.Join(removeMatches(l.file.DataDir+"/*/log"), removeMatches(l.file.DataDir+"/*/state")); err != nil {
+				t.Fatal(err)
+			}
+			l.start(0, 1, 2, 3)
+			l.wantNoVotes(0, 1, 2, 3)
+		}
+		loseAllButTheDirectories()
+
+		// A crash can come between the record of having joined and the removal of the mark.
+		l.stop(0, 1, 2, 3)
+		l.mark(0, 1, 2, 3)
+		l.start(0, 1, 2, 3)
+		l.awaitVotes(0, 0, 1, 2, 3)
+		l.stop(0, 1, 2, 3)
+		l.mark(0, 1, 2, 3)
+		l.start(0, 1, 2, 3)
+		loseAllButTheDirectories()
+	})
+}
+
+func TestAMarkThatCannotBeTakenFromBesideTheFileDoesNotCount(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, "")
+		l.file.File = filepath.Join(t.TempDir(), "pbft.yaml")
+		l.loseDisks(0, 1, 2, 3)
+		for i, node := range l.file.Nodes {
+			beside := founding.MarkedDir(l.file.File, i)
+			if err := errors.Join(storage.MarkFounder(beside, node.Key), os.Chmod(beside, 0o500)); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = os.Chmod(beside, 0o700) })
+			if os.Mkdir(filepath.Join(beside, "probe"), 0o700) == nil {
+				t.Skip("this user can write to a read-only directory")
+			}
+		}
+
+		l.start(0, 1, 2, 3)
+		l.wantNoVotes(0, 1, 2, 3)
 	})
 }
 
@@ -463,7 +335,7 @@ func TestASingleReplicaThatIsSaidToExistRunsOnlyWithItsData(t *testing.T) {
 		l := labOf(t, four.keys[:1], []string{line}, "")
 
 		l.start(0)
-		l.endPermission()
+		l.markExisting()
 		for range 2 { // The first restart comes before the first batch.
 			l.stop(0)
 			l.start(0)
@@ -471,7 +343,6 @@ func TestASingleReplicaThatIsSaidToExistRunsOnlyWithItsData(t *testing.T) {
 		}
 
 		l.loseDisks(0)
-		l.loseRecords(0)
 		for range 2 { // The refusal must leave nothing behind that passes for data.
 			_, err := replica.New(l.options(l.file, 0, node))
 			if !strings.Contains(fmt.Sprint(err), "cluster_state: existing") {
