@@ -32,21 +32,21 @@ func newSite(t *testing.T) *site {
 	return &site{lab: &lab{T: t, programs: build(t), dir: t.TempDir()}, hosts: strings.Join(hosts, ",")}
 }
 
-// shell runs a script, in which $i is each of the given indexes in turn.
-func (s *site) shell(indexes, script string) {
+// shell runs a script, in which $i is each of the given words in turn.
+func (s *site) shell(words, script string) {
 	s.Helper()
-	s.output(fmt.Sprintf("sh -ec 'for i in %s; do %s; done'", indexes, script))
+	s.output(fmt.Sprintf("/bin/sh -ec 'PATH=$PATH:/usr/bin:/bin; for i in %s; do %s; done'", words, script))
 }
 
 // distribute gives the files in the directory made to the administrator and to empty hosts.
 func (s *site) distribute(made string) {
 	s.shell("0 1 2 3", "rm -rf $i; mkdir $i; cp "+made+"/pbft.yaml "+made+"/replica-$i.pem $i")
-	s.output("cp " + made + "/pbft.yaml " + made + "/admin.pem .")
+	s.shell("pbft.yaml admin.pem", "cp "+made+"/$i .")
 }
 
 func (s *site) run(which ...int) {
 	for _, i := range which {
-		s.pids[i] = s.start(fmt.Sprintf("sh -c 'cd %d && HOME=$PWD exec pbftd'", i), "").pid
+		s.pids[i] = s.start(fmt.Sprintf("/bin/sh -c 'cd %d && HOME=$PWD exec pbftd'", i), "").pid
 	}
 }
 
@@ -106,7 +106,7 @@ func (s *site) wantNoSecondHistory(answering int) {
 		return strings.Count(string(out), `"uptime_s"`) >= answering
 	})
 
-	s.output("rm -f pbft.yaml.original")
+	s.shell("pbft.yaml.original", "rm -f $i")
 	for _, line := range []string{"pbft found --timeout 3s", "pbft get colour --timeout 2s"} {
 		cmd := s.command(line)
 		out, _ := cmd.CombinedOutput()
@@ -140,7 +140,7 @@ func TestRebuiltHostsBeginNoSecondHistory(t *testing.T) {
 			s.signal(syscall.SIGTERM, 0, 1, 2, 3)
 			s.shell("0 1 2 3", "(cd $i; pbftd recover seal >../$i.vote)")
 			s.shell("0 1 2 3", "(cd $i; pbftd recover finish ../*.vote)")
-			s.output("cp 0/pbft.yaml .")
+			s.shell("0", "cp $i/pbft.yaml .")
 			s.run(0, 1, 2)
 			s.pids[3] = 0
 		},

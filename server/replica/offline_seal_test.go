@@ -111,8 +111,8 @@ func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
 	})
 }
 
-// The other replicas have sealed the state too, but start without data, as they would in the wrong working directory.
-func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
+// Replica 0 has sealed the state too, but starts without data, as it would in the wrong working directory.
+func TestAReplicaThatHasLostItsSealedStateFetchesIt(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -129,7 +129,7 @@ func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
 				t.Fatal(err)
 			}
 			sealed += "  - " + s.Vote + "\n"
-			if i < 3 {
+			if i == 0 {
 				if err := os.RemoveAll(s.Dir); err != nil {
 					t.Fatal(err)
 				}

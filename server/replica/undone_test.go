@@ -318,6 +318,9 @@ func unopenedReplica(t *testing.T, c *config.Config) *Replica {
 	t.Helper()
 	r := &Replica{o: Options{Config: c}, file: c, cfg: c, keyring: keyring{cluster: c.ClusterID},
 		log: slog.New(slog.DiscardHandler), timings: newTimings()}
+	if err := r.awaitDisk(); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := r.resolveCluster(); err != nil {
 		t.Fatal(err)
 	}

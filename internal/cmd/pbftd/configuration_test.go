@@ -51,8 +51,10 @@ func TestConfigRefusesANewClustersFileWithKeysButWithoutRules(t *testing.T) {
 		t.Errorf("the refusal lacks the line to add:\n%s", out)
 	}
 
-	// Without the date, it may be the file of an existing cluster.
-	remove("# may be founded until")
+	// Without the marks, it may be the file of an existing cluster.
+	if err := os.RemoveAll("c/data"); err != nil {
+		t.Fatal(err)
+	}
 	if out := run(exitOK, "config", "c/pbft.yaml"); !strings.Contains(out, advice) {
 		t.Errorf("the output lacks the line to add:\n%s", out)
 	}

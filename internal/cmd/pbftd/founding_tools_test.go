@@ -17,7 +17,7 @@ import (
 func TestOnlyALocalInitLeavesFoundingMarks(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for dir, flags := range map[string]string{
-		"local": "", "loopback": "--hosts 127.0.0.1,127.0.0.2,localhost,::1", "single": "--hosts localhost",
+		"local": "", "loopback": "--hosts 127.0.0.1,127.0.0.2,127.0.0.3,localhost:30010", "single": "--hosts localhost",
 		"remote": "--hosts localhost,localhost,localhost,d.example",
 	} {
 		out := runs(t, exitOK, "", append([]string{"init", dir}, strings.Fields(flags)...)...)
