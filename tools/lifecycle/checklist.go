@@ -20,7 +20,6 @@ type chore string
 const (
 	addExisting chore = "cluster_state: existing"
 	listWrite   chore = "member list --write"
-	dropDate    chore = "no founding date"
 	tuneHost    chore = "local settings"
 )
 
@@ -79,9 +78,7 @@ func drawEdit(random *rand.Rand) *edit {
 	choices := [][]chore{
 		{addExisting},
 		{listWrite},
-		{dropDate},
 		{tuneHost},
-		{dropDate, listWrite}, // Without a date, the command adds cluster_state even if nothing else is out of date.
 		{tuneHost, addExisting},
 	}
 	return &edit{chores: choices[random.IntN(len(choices))], kill: random.IntN(3) == 0}
@@ -190,14 +187,9 @@ func (r *run) doChore(ctx context.Context, m *model, i int, c chore) error {
 
 // editText does a chore in an editor, which unlike cluster.Config leaves the comments as they are.
 func editText(text []byte, c chore) []byte {
-	var settings []string
-	switch c {
-	case dropDate:
-		return permissionLine.ReplaceAll(text, nil)
-	case tuneHost:
+	settings := []string{string(c)}
+	if c == tuneHost {
 		settings = localSettings
-	default:
-		settings = []string{string(c)}
 	}
 
 	for _, line := range settings {

@@ -6,19 +6,18 @@ import "testing"
 
 func TestAnEditorChangesOnlyTheLinesOfItsChore(t *testing.T) {
 	const (
-		date = "# may be founded until: 2030-01-08\n"
+		head = "# the first line\n"
 		rest = "# a comment\nsync_interval: 0.25\n"
 	)
 	for _, c := range []struct {
 		chore      chore
 		text, want string
 	}{
-		{chore: addExisting, text: date + rest, want: date + rest + "cluster_state: existing\n"},
+		{chore: addExisting, text: head + rest, want: head + rest + "cluster_state: existing\n"},
 		{chore: addExisting, text: "cluster_state: new\n" + rest, want: rest + "cluster_state: existing\n"},
-		{chore: dropDate, text: date + rest, want: "\n" + rest},
 		{
-			chore: tuneHost, text: "view_change_timeout: 1\n" + date,
-			want: date + "view_change_timeout: 2\nhistory_keep: all\nprimary_term: 30\n",
+			chore: tuneHost, text: "view_change_timeout: 1\n" + head,
+			want: head + "view_change_timeout: 2\nhistory_keep: all\nprimary_term: 30\n",
 		},
 	} {
 		if got := string(editText([]byte(c.text), c.chore)); got != c.want {

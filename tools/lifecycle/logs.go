@@ -20,7 +20,7 @@ var (
 		`contradicted what was agreed|is damaged|panic|fatal error|DATA RACE).*$`)
 	warning = regexp.MustCompile(`(?m)^.* level=(WARN|ERROR) .*$`)
 	// lossWarning matches the warnings of a replica that lacks its data.
-	lossWarning = regexp.MustCompile(`msg="this replica (will rejoin|lacks its data|is not taking part yet)`)
+	lossWarning = regexp.MustCompile(`msg="this replica (will rejoin|has no data|lacks its data|is not taking part yet)`)
 	// timeoutWarning matches the warnings that a timer raises. They are right after a replica was killed or suspended,
 	// and whenever the machine is too slow, so they are only counted. The tests of server/replica show, on a fake clock,
 	// that planned operations do not cause them.

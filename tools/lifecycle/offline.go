@@ -85,6 +85,9 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	if err := r.start(m, m.indexes()...); err != nil {
 		return err
 	}
+	if err := r.found(ctx, m); err != nil {
+		return err
+	}
 	all, err := r.settle(ctx, m)
 	if err != nil {
 		return err
@@ -93,6 +96,29 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	r.defaults = all[0].facts()
 	maps.DeleteFunc(r.defaults, func(name, _ string) bool { return strings.HasPrefix(name, "replica ") })
 	return nil
+}
+
+// found has a quorum of the administrators found the cluster. The replicas of the latest release need no order.
+func (r *run) found(ctx context.Context, m *model) error {
+	if m.released {
+		return nil
+	}
+	r.expectLoss(m, m.indexes()...) // They cannot know that this is the first day.
+
+	var partners []*cluster.Process
+	for _, key := range m.partners[:min(len(m.partners), adminQuorum-1)] {
+		p, err := r.launch(r.dir, r.pbftAs(m, key, r.file(0), "found", "--timeout", r.patience.String()))
+		if err != nil {
+			return err
+		}
+		partners = append(partners, p)
+	}
+
+	_, err := r.execute(ctx, r.dir, r.pbft(m, r.file(0), "found", "--timeout", r.patience.String())...)
+	for _, p := range partners {
+		err = cmp.Or(err, p.Wait(ctx, r.patience))
+	}
+	return err
 }
 
 // admitClients grants access to the clients that generate the load.

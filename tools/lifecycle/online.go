@@ -57,8 +57,8 @@ func (r *run) startWithoutData(_ context.Context, s *step) error {
 	return r.start(s.after, s.target)
 }
 
-// restartEmpty stops the target once it votes, and starts it without its data and its founding record, as happens to a
-// container that has no volume. The others must keep serving meanwhile.
+// restartEmpty stops the target once it votes, and starts it without its data, as happens to a container that has no
+// volume. The others must keep serving meanwhile.
 func (r *run) restartEmpty(ctx context.Context, s *step) error {
 	if err := r.checkCluster(ctx, s.after); err != nil {
 		return err
@@ -73,9 +73,6 @@ func (r *run) restartEmpty(ctx context.Context, s *step) error {
 		}
 	}
 
-	if err := removeAll(r.onHost(s.after.members[s.target].host, "founded-*")); err != nil {
-		return err
-	}
 	return inOrder((*run).removeDisk, (*run).startWithoutData)(r, ctx, s)
 }
 

@@ -8,18 +8,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/pbft-go/pbft/tools/internal/cluster"
 )
-
-// permissionText introduces the last day on which a file lets replicas found their cluster.
-const permissionText = "may be founded until"
-
-// permissionLine matches the comment that holds that day.
-var permissionLine = regexp.MustCompile(`(?m)^# ` + permissionText + `: .*$`)
 
 // rebuildHosts takes a new cluster through the loss of a quorum of its hosts. Their operators rebuild them from what
 // they were told to keep, which is the key and the founding file, and start them while the last replica is down. They
@@ -66,26 +59,20 @@ func (r *run) rebuildHost(m *model, i int) error {
 		return err
 	}
 
-	// The file that the plan uses has lost its comments, so the permission is that of the file which init wrote.
-	made, err := os.ReadFile(filepath.Join(r.dir, "made-0", "pbft.yaml"))
-	if err != nil {
-		return err
-	}
-	if !permissionLine.Match(made) {
-		return errors.New("the founding file has no permission that would lapse")
-	}
 	text, err := os.ReadFile(r.file(0))
 	if err != nil {
 		return err
 	}
 
-	// The test cannot wait for the permission to lapse, so it dates the file back instead.
-	text = fmt.Appendf(text, "# %s: %s\n", permissionText, time.Now().AddDate(0, 0, -2).Format(time.DateOnly))
+	// The latest release protects a cluster only once the date in its file has passed.
+	if m.released {
+		text = fmt.Appendf(text, "# may be founded until: %s\n", time.Now().AddDate(0, 0, -2).Format(time.DateOnly))
+	}
 	return os.WriteFile(r.onHost(host, "pbft.yaml"), text, 0o600)
 }
 
-// checkNothingIsFounded runs the given replicas until each has said that it may not found the cluster. They must then
-// neither answer a write nor vote.
+// checkNothingIsFounded runs the given replicas until each has said that it has no data. They must then neither answer
+// a write nor vote, even if the founding command is repeated.
 func (r *run) checkNothingIsFounded(ctx context.Context, m *model, indexes []int) error {
 	var all []*cluster.Process
 	for _, i := range indexes {
@@ -108,14 +95,21 @@ func (r *run) checkNothingIsFounded(ctx context.Context, m *model, indexes []int
 	}
 	err := cluster.Poll(ctx, pollInterval, r.patience, func() (string, error) {
 		for _, p := range all {
-			if !strings.Contains(p.Log(), permissionText) {
-				return fmt.Sprintf("%v has not said that its permission has lapsed", p), checkNoVotes()
+			if !strings.Contains(p.Log(), "has no data") {
+				return fmt.Sprintf("%v has not said that it has no data", p), checkNoVotes()
 			}
 		}
 		return "", nil
 	})
 	if err != nil {
 		return err
+	}
+
+	if !m.released {
+		_, err = r.execute(ctx, r.dir, r.pbft(m, r.file(0), "found", "--timeout", unattended.String())...)
+		if err == nil {
+			return errors.New("the cluster was founded again")
+		}
 	}
 
 	write := r.pbft(m, r.file(0), "submit", "--timeout", unattended.String(), "put second history")

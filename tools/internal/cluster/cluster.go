@@ -130,6 +130,9 @@ func (c *Cluster) configure(ctx context.Context) error {
 		return err
 	}
 	f["data_dir"] = c.Path("data")
+	if err := c.markFounders(f); err != nil {
+		return err
+	}
 	if c.NoKeys {
 		delete(f, "client_auth")
 		delete(f, "admins")
@@ -138,6 +141,20 @@ func (c *Cluster) configure(ctx context.Context) error {
 		}
 	}
 	return f.Write(c.Path("pbft.yaml"))
+}
+
+// markFounders lets the replicas found the cluster at their start. "pbftd init" does not see to that for emulated hosts,
+// or if it belongs to the previous release, whose pbft cannot give the order either.
+func (c *Cluster) markFounders(f Config) error {
+	for i, node := range f.Nodes() {
+		if err := os.MkdirAll(c.Data(i), 0o700); err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(c.Data(i), "may-found.tmp"), fmt.Appendln(nil, node["key"]), 0o600); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // StartReplica starts replica i with the current configuration file and whatever data it has.
