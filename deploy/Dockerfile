@@ -34,7 +34,7 @@ ENV PATH=/usr/bin PBFT_CONFIG=/etc/pbft/pbft.yaml PBFT_LISTEN=0.0.0.0
 # The data goes into the volume if data_dir is a path that exists only on some other machine.
 ENV PBFT_DATA_DIR_FALLBACK=/var/lib/pbft/data
 # podman would make the volume the home directory, which the replica takes for a safe place for its
-# founding record.
+# note of which disk holds the data.
 ENV HOME=/
 # The public port and the peer port that "pbftd init" chooses.
 EXPOSE 30000 30100

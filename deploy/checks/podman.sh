@@ -65,13 +65,11 @@ sed -i /^data_dir/d pbft.yaml
 echo 'data_dir: /home/founder/cluster/data' >>pbft.yaml
 
 create
+pbft found --timeout 2m &>../found.log
 healthy
 pbft submit 'put colour green' >/dev/null
-podman logs pbft0 &>../first.log
-! grep 'founding record' ../first.log || fail "a replica warns, although its permission to found the cluster lapses"
 podman rm --all --force >/dev/null
 
-sed -i '/^#/d' pbft.yaml
 create
 healthy
 prints '^green$' pbft get colour
@@ -114,19 +112,10 @@ eventually prints '^running 1$' podman inspect --format '{{.State.Status}} {{.Re
 eventually pbft submit 'put colour blue'
 echo "ok: a killed replica is restarted"
 
-# replace starts all replicas again, on empty volumes.
-replace() {
-  podman rm --all --force >/dev/null
-  podman volume rm --all >/dev/null
-  create
-}
-
-# The file has lost its comments above.
-replace
-eventually prints 'permission to found its cluster is missing' podman logs pbft0
-echo "ok: replicas that have lost their volumes and the permission do not found the cluster again"
-
-sed -i "s/^cluster_id:.*/cluster_id: $(openssl rand -hex 32)/" pbft.yaml
-replace
-eventually prints 'cannot keep a founding record' podman logs pbft0
-echo "ok: with a file that was written by hand, a replica warns that it could found its cluster again"
+podman rm --all --force >/dev/null
+podman volume rm --all >/dev/null
+create
+eventually prints 'waits to join its cluster' podman logs pbft0
+! pbft found &>../found.log || fail "the cluster was founded again"
+prints 'shows that the cluster has run' cat ../found.log
+echo "ok: replicas that have lost their volumes do not found the cluster again"

@@ -68,13 +68,13 @@ found() {
   done
   export PBFT_KEY=/run/founding/0/admin.pem
 
-  # The founding record cannot lie beside this configuration, and must not lie beside the key.
+  # A replica must be able to found the cluster although it cannot write beside its configuration or its key.
   mount --bind -o ro 1 1
   mkdir disk1
   PBFT_DATA_DIR=$PWD/disk1/data start 1
   start 0 2 3
+  pbft found --timeout 2m &>>setup.log
   healthy
-  ls .local/state/pbft/founded-* >/dev/null
   stop 1
   umount 1
   mv disk1/data 1/

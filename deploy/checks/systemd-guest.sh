@@ -52,6 +52,7 @@ install_replicas() {
     >/etc/systemd/system/peer@.service
 
   systemctl enable --now pbftd "${peers[@]}"
+  pbft found --timeout 2m
   healthy
   ls /var/lib/pbft-host/pbft/founded-*
 }
