@@ -116,7 +116,7 @@ func (s *site) wantNoSecondHistory(answering int) {
 	}
 
 	out, _ := s.command("pbft status --json").Output()
-	if learners := strings.Count(string(out), `"status":"REPLICA_STATUS_LEARNER","primary"`); learners != 3 {
+	if learners := strings.Count(string(out), `"state":"learner"`); learners != 3 {
 		s.Errorf("with %d replicas, %d of the rebuilt hosts are waiting, want all:\n%s", answering, learners, out)
 	}
 }
@@ -127,7 +127,7 @@ func TestRebuiltHostsBeginNoSecondHistory(t *testing.T) {
 		"a founding": (*site).found,
 		"a restore": func(s *site) {
 			s.found()
-			s.output("pbft backup state.pbft --timeout 2m")
+			s.output("pbft backup state.pbft")
 			s.signal(syscall.SIGKILL, 0, 1, 2, 3)
 			s.install("pbftd recover restore state.pbft")
 		},

@@ -286,7 +286,8 @@ func TestTheMarkDoesNotOutlastTheFirstVote(t *testing.T) {
 		l := labWithBalance(t, 1)
 		loseAllButTheDirectories := func() {
 			l.stop(0, 1, 2, 3)
-			if err := errors.Join(removeMatches(l.file.DataDir+"/*/log"), removeMatches(l.file.DataDir+"/*/state")); err != nil {
+			data := l.file.DataDir
+			if err := errors.Join(removeMatches(data+"/*/log"), removeMatches(data+"/*/state")); err != nil {
 				t.Fatal(err)
 			}
 			l.start(0, 1, 2, 3)

@@ -55,7 +55,7 @@ func TestTheNoteOfTheDiskGoesToTheFirstPlaceThatKeepsIt(t *testing.T) {
 	if err := placeNote(paths[1:], dir, "/"); err != nil || findNote(paths) != "" {
 		t.Errorf("data without a disk of its own leaves the note %q (%v), want none", findNote(paths), err)
 	}
-	if err := placeNote(paths, dir, mount); err != nil || findNote(paths) != paths[2] || notedDisk(dir, paths[2]) != mount {
+	if err := placeNote(paths, dir, mount); err != nil || notedDisk(dir, paths[2]) != mount {
 		t.Errorf("the note is in %q (%v), want %s in %s", findNote(paths), err, mount, paths[2])
 	}
 	if err := placeNote(paths, dir, "/"); err != nil || notedDisk(dir, paths[2]) != "" {

@@ -47,7 +47,8 @@ type keptPort struct {
 }
 
 func newKeptPort(ln net.Listener, succeeded *atomic.Bool) *keptPort {
-	return &keptPort{multiListener: newMultiListener([]net.Listener{ln}), succeeded: succeeded, ended: make(chan struct{})}
+	port := newMultiListener([]net.Listener{ln})
+	return &keptPort{multiListener: port, succeeded: succeeded, ended: make(chan struct{})}
 }
 
 func (p *keptPort) Accept() (net.Conn, error) {

@@ -118,8 +118,8 @@ func (f *founder) leaveOut(indexes []int) error {
 		f.without = f.without.With(i)
 	}
 	if most := f.c.file.F(); f.without.Len() > most {
-		return cli.Misused(fmt.Errorf("--without names %d replicas, but the others are a quorum only if it names at most %d",
-			f.without.Len(), most))
+		return cli.Misused(fmt.Errorf("--without names %d replicas, but the others are a quorum only if it names "+
+			"at most %d", f.without.Len(), most))
 	}
 	return nil
 }
@@ -231,8 +231,8 @@ func (f *founder) classify(s *survey, i int, status *pbftv1.GetStatusResponse) {
 
 	// Having joined does not count, or a founding that was interrupted could not be completed.
 	if batch := max(status.GetLastExecuted(), status.GetLastCommitted(), status.GetLowWatermark()); batch > 0 {
-		f.history = cmp.Or(f.history, fmt.Errorf("replica %d has reached batch %d, so the cluster has run, and must not be "+
-			"founded again. If too many replicas have lost their data, see docs/recovery.md", i, batch))
+		f.history = cmp.Or(f.history, fmt.Errorf("replica %d has reached batch %d, so the cluster has run, and must not "+
+			"be founded again. If too many replicas have lost their data, see docs/recovery.md", i, batch))
 	}
 }
 
@@ -307,7 +307,9 @@ func (f *founder) order(ctx context.Context, waiting quorum.Set, dryRun bool) (m
 }
 
 // orderOwn is like order, for a cluster without administrators.
-func (f *founder) orderOwn(ctx context.Context, waiting quorum.Set, call clusterview.Query[*pbftv1.FoundResponse]) error {
+func (f *founder) orderOwn(
+	ctx context.Context, waiting quorum.Set, call clusterview.Query[*pbftv1.FoundResponse],
+) error {
 	own := f.hostReplica()
 	switch {
 	case waiting == 0, own >= 0 && !waiting.Has(own):

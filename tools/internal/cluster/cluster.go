@@ -143,14 +143,15 @@ func (c *Cluster) configure(ctx context.Context) error {
 	return f.Write(c.Path("pbft.yaml"))
 }
 
-// markFounders lets the replicas found the cluster at their start. "pbftd init" does not see to that for emulated hosts,
-// or if it belongs to the previous release, whose pbft cannot give the order either.
+// markFounders lets the replicas found the cluster at their start. "pbftd init" does not see to that for emulated
+// hosts, or if it belongs to the previous release, whose pbft cannot give the order either.
 func (c *Cluster) markFounders(f Config) error {
 	for i, node := range f.Nodes() {
 		if err := os.MkdirAll(c.Data(i), 0o700); err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(c.Data(i), "may-found.tmp"), fmt.Appendln(nil, node["key"]), 0o600); err != nil {
+		mark := filepath.Join(c.Data(i), "may-found.tmp")
+		if err := os.WriteFile(mark, fmt.Appendln(nil, node["key"]), 0o600); err != nil {
 			return err
 		}
 	}

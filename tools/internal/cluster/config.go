@@ -32,8 +32,8 @@ func ReadConfig(path string, settings ...string) (Config, error) {
 	return f, nil
 }
 
-// Write writes the configuration to a file. The previous release founds a cluster only until a date in a comment, so the
-// file gets one.
+// Write writes the configuration to a file. The previous release founds a cluster only until a date in a comment, so
+// the file gets one.
 func (f Config) Write(path string) error {
 	text, err := yaml.Marshal(f)
 	if err != nil {
