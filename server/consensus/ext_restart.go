@@ -168,9 +168,10 @@ func (r *Replica) isReadyToVoteAsNew() bool {
 // countUnseen returns how many replicas, including this one, have seen no vote from this replica.
 func (r *Replica) countUnseen() int {
 	// When a cluster is founded, nobody votes yet, so peers that are starting must count. They do so only between
-	// replicas that may found it, or replicas that all lost their data could declare each other new.
+	// replicas that may found it, or replicas that all lost their data could declare each other new. That holds in
+	// every epoch, because one survivor is enough to give them its proof.
 	counts := func(p *peer) bool {
-		foundTogether := !r.isInvited() && !p.status.MayNotFound
+		foundTogether := !r.c.Invited && !p.status.MayNotFound
 		return p.answered && !p.sawOwnVote && (p.takesPart() || foundTogether)
 	}
 	return 1 + r.countPeers(counts)
@@ -186,7 +187,7 @@ func (r *Replica) orFound(why string) string {
 }
 
 // isInvited reports whether this replica may only join a running cluster, and has no proof of an epoch. Such a replica
-// believes only peers that are voting. Otherwise replicas that all lost their data could start again from nothing.
+// starts as a learner.
 func (r *Replica) isInvited() bool { return r.c.Invited && r.c.Current == nil }
 
 // mayBeNew reports whether a replica that entered the current epoch without votes may never have cast any. If so,

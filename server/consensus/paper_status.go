@@ -49,7 +49,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		SeenYou:           r.peers[to].hasVoted,
 		HighestVote:       r.peers[to].highestVote,
 		HighestViewChange: r.peers[to].highestViewChange,
-		MayNotFound:       r.isInvited() && !r.takesPart(),
+		MayNotFound:       r.c.Invited && !r.takesPart(),
 
 		Rejoins:    true,
 		VCView:     r.views.asked,

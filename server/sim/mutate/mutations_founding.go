@@ -57,4 +57,8 @@ var foundingMutations = []mutation{
 		scenario: "TestAReplicaThatKnowsOfAHistoryStopsTheFounding", says: "exit code 0, want 1", patches: []patch{
 			{foundCommandFile, "_, objection = f.order(ctx, s.waiting, true)", "objection = nil"},
 		}},
+	{id: "fd12", what: "rebuilt hosts that have the proof of an epoch declare each other new", pkg: commandPackage,
+		scenario: "TestReplicasThatRestartedEmptyCannotOutvoteTheSurvivor", says: "has lost its data", patches: []patch{
+			{restartFile, "!r.c.Invited && !p.status.MayNotFound", "!r.isInvited()"},
+		}},
 }
