@@ -8,11 +8,9 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
@@ -90,14 +88,9 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	}
 
 	file := filepath.Join(dir, defaultConfig)
-	c.Config.FoundUntil = lastDayFor(file)
-	text := c.File
-	if !c.Config.FoundUntil.IsZero() {
-		text = founding.Permit(text, c.Config.FoundUntil)
-	}
 	if err := writeOnce(newFile{
 		name: file,
-		text: text,
+		text: c.File,
 	}, newFile{
 		name: filepath.Join(dir, certificates),
 		text: c.Certificates,
@@ -107,14 +100,6 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	fmt.Fprintf(p.stdout, "Wrote %s and %s.\n\n",
 		escape.ShellWord(file), escape.ShellWord(filepath.Join(dir, certificates)))
 	return p.printFingerprint(file, c.Config, own)
-}
-
-// lastDayFor returns the last day for founding the cluster. Repeating the command does not extend it.
-func lastDayFor(file string) time.Time {
-	if earlier, err := config.Load(file); err == nil {
-		return earlier.FoundUntil
-	}
-	return founding.LastDay()
 }
 
 // chooseApp returns an error if the founders have a choice of applications, and have not made it.
