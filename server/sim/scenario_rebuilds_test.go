@@ -3,6 +3,8 @@ package sim
 import (
 	"fmt"
 	"testing"
+
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // runFounded runs a calm plan with disks, after edit has changed it. It fails the test if an invariant is violated.
@@ -71,4 +73,28 @@ func TestAFoundingNeedsAQuorumOfMarks(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Of six replicas, 2 and 3 do not sign the proof of an epoch, and 4 and 5 miss the writes that follow it. Then the
+// first four hosts are rebuilt, and get the proof from replica 4. If 2 and 3 took the word of the other empty replicas
+// that they are new, they would form a quorum with 4 and 5.
+func TestRebuiltHostsBeginNoSecondHistoryInALaterEpoch(t *testing.T) {
+	t.Parallel()
+	const cutAt, rebuiltAt, backAt = 3 * oneSecond / 2, 2 * oneSecond, 9 * oneSecond
+	w := changing(func(p *Plan) {
+		p.N, p.Clocks, p.End = 6, make([]ClockPlan, 6), backAt
+		p.Faults = []Fault{
+			{Kind: Cut, Nodes: []int{4}, At: cutAt, Until: rebuiltAt + tick},
+			{Kind: Cut, Nodes: []int{5}, At: cutAt, Until: backAt},
+			{Kind: Crash, Nodes: []int{0, 1, 2, 3}, At: rebuiltAt, Until: rebuiltAt + tick},
+		}
+		p.checkOnlySafety()
+	}, newInterval)
+	w.net.drop = func(from, _ int, m message.Message) bool {
+		_, signs := m.(*message.Checkpoint)
+		return signs && (from == 2 || from == 3) && w.now < cutAt
+	}
+
+	wantNoViolation(t, w)
+	wantCovered(t, w, "epochs entered")
 }

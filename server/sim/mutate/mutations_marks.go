@@ -12,4 +12,8 @@ var markMutations = []mutation{
 	{id: "mk2", what: "a rebuilt host gets a new mark", scenario: rebuildsTest, patches: []patch{
 		{"server/sim/disk.go", "d.marked = false", "d.marked = true"},
 	}},
+	{id: "mk3", what: "rebuilt hosts believe each other once they have the proof of an epoch",
+		scenario: "TestRebuiltHostsBeginNoSecondHistoryInALaterEpoch", patches: []patch{
+			{restartFile, "!r.c.Invited && !p.status.MayNotFound", "!r.isInvited()"},
+		}},
 }
