@@ -2,11 +2,11 @@ package gateway
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -25,9 +25,9 @@ type hosts map[string]bool
 // anyLoopback stands for all loopback addresses in a set of hosts. No URL can have it as its host.
 const anyLoopback = "/loopback"
 
-// replyHosts returns the hosts that reply URLs may name under a policy.
-func replyHosts(c *config.Config, policy string) hosts {
-	loopback := policy != config.ReplyListed
+// replyHosts returns the hosts that reply URLs may name.
+func replyHosts(c *config.Config) hosts {
+	loopback := c.ReplyPolicy != config.ReplyListed && isLocalTrial(c)
 	h := hosts{"localhost": loopback, anyLoopback: loopback}
 	for _, e := range c.Clients {
 		h[hostKey(e.Host)] = true
@@ -36,6 +36,14 @@ func replyHosts(c *config.Config, policy string) hosts {
 		h[hostKey(name)] = true
 	}
 	return h
+}
+
+// isLocalTrial reports whether a cluster has no keys, and can be reached only from its own machine, like the proof of
+// concept. Its callers can reach that machine's other ports anyway.
+func isLocalTrial(c *config.Config) bool {
+	isRemote := func(n config.Node) bool { return !n.Removed && !config.IsLoopback(n.Host) }
+	listensLocally := c.Listen == "" || config.IsLoopback(c.Listen)
+	return !c.Keyed() && !c.Signed() && listensLocally && !slices.ContainsFunc(c.Nodes, isRemote)
 }
 
 // ownHosts returns the names under which the replicas may be called.
@@ -96,26 +104,11 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 	case u.Hostname() == "":
 		return nil, invalid(field, "%s has no host; use a URL such as http://localhost:20001/reply", shown())
 	case !h.allows(u.Hostname()):
-		text := fmt.Sprintf("host %q is not allowed; it must be listed under clients or allow_reply_hosts in the "+
-			"replicas' configuration, or be a loopback address if reply_policy is loopback", u.Hostname())
+		text := fmt.Sprintf("host %q is not allowed; it must be listed under clients or allow_reply_hosts in this "+
+			"server's configuration", u.Hostname())
 		return nil, violation(codes.PermissionDenied, field, text)
 	}
 	return u, nil
-}
-
-// checkReplyURL validates the reply URL of a call.
-func (s *Server) checkReplyURL(ctx context.Context, field, raw string) error {
-	u, err := s.hosts.parse(field, raw)
-	if err != nil {
-		return err
-	}
-
-	if s.role.door().RepliesOnlyToListed(ctx) && !s.listed.allows(u.Hostname()) {
-		text := fmt.Sprintf("host %q is not allowed, because a balancer has forwarded this call; call the proxy directly, "+
-			"or list the host under clients or allow_reply_hosts in the proxy's configuration", u.Hostname())
-		return violation(codes.PermissionDenied, field, text)
-	}
-	return nil
 }
 
 // refuseOtherSites responds with an error and returns true if r comes from another site's page, or is a reply.

@@ -43,12 +43,21 @@ func TestPagesOfOtherSitesGetNothingButHealth(t *testing.T) {
 	}
 }
 
-func TestLoopbackMustBeListedUnlessThePolicyAllowsIt(t *testing.T) {
-	listed := replyHosts(&config.Config{AllowReplyHosts: []string{"127.0.0.2"}}, config.ReplyListed)
-	released := replyHosts(&config.Config{}, "")
-	for _, host := range []string{"localhost", "LOCALHOST", "127.0.0.1", "127.0.0.2", "::1", "::ffff:127.0.0.1"} {
-		if listed.allows(host) != (host == "127.0.0.2") || !released.allows(host) {
-			t.Errorf("allows(%q) = %t with a list and %t by default", host, listed.allows(host), released.allows(host))
+func TestLoopbackMustBeListedUnlessTheClusterIsLocalAndHasNoKeys(t *testing.T) {
+	local := []config.Node{{Host: "localhost"}, {Host: "127.0.0.1"}, {Host: "a.example", Removed: true}}
+	for what, c := range map[string]config.Config{
+		"nothing":        {Nodes: local},
+		"the policy":     {Nodes: local, ReplyPolicy: config.ReplyListed},
+		"clients' keys":  {Nodes: local, ClientAuth: config.Signature},
+		"replicas' keys": {Nodes: []config.Node{{Host: "localhost", Key: "a key"}}},
+		"another host":   {Nodes: []config.Node{{Host: "localhost"}, {Host: "a.example"}}},
+		"a wildcard":     {Nodes: local, Listen: "0.0.0.0"},
+	} {
+		c.AllowReplyHosts = []string{"127.0.0.2"}
+		for _, host := range []string{"localhost", "LOCALHOST", "127.0.0.1", "127.0.0.2", "::1", "::ffff:127.0.0.1"} {
+			if got := replyHosts(&c).allows(host); got != (what == "nothing" || host == "127.0.0.2") {
+				t.Errorf("with %s, allows(%q) is %t", what, host, got)
+			}
 		}
 	}
 }

@@ -175,7 +175,7 @@ func (s *Server) checkSubmit(
 		r.ClientTime = math.Float64bits(t)
 	}
 	if len(r.ReplyURL) > 0 {
-		err = s.checkReplyURL(ctx, names.replyURL, in.GetReplyUrl())
+		_, err = s.hosts.parse(names.replyURL, in.GetReplyUrl())
 	}
 	return r, err
 }

@@ -91,7 +91,6 @@ type Server struct {
 	health     *health.Server
 
 	hosts     hosts                    // hosts lists the hosts that reply URLs may name.
-	listed    hosts                    // listed is like hosts, without the unlisted loopback addresses.
 	ownHosts  atomic.Pointer[[]string] // ownHosts lists the names under which the replicas may be called.
 	poster    *poster
 	collector *collector
@@ -134,8 +133,7 @@ func New(o Options, b Backend) (*Server, error) {
 	log := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
 		o: o, log: log, index: o.Index, cluster: o.Config.ClusterID, auth: o.Auth,
-		hosts:     replyHosts(o.Config, o.Config.ReplyPolicy),
-		listed:    replyHosts(o.Config, config.ReplyListed),
+		hosts:     replyHosts(o.Config),
 		poster:    newPoster(o.Config.NetworkTimeout, log),
 		collector: newCollector(o.Config.ClusterID, len(o.Config.Nodes), o.Config.NumReplicas()),
 		sessions:  &sessions{byKey: map[sessionKey][]subscriber{}, streams: map[*outbox]struct{}{}},

@@ -25,8 +25,6 @@ type frontDoor interface {
 	GuardStream(grpc.StreamHandler) grpc.StreamHandler
 	GRPCOptions() []grpc.ServerOption
 
-	// RepliesOnlyToListed reports whether a call must obey "reply_policy: listed", whatever Options.Config says.
-	RepliesOnlyToListed(context.Context) bool
 	// NoteWrite names the request of a call in the access log, by its client id in the cluster.
 	NoteWrite(ctx context.Context, client string, number uint64, repeated bool)
 }
@@ -49,7 +47,6 @@ func (noDoor) Protects(*http.Request) bool                         { return fals
 func (noDoor) GuardUnary(h grpc.MethodHandler) grpc.MethodHandler  { return h }
 func (noDoor) GuardStream(h grpc.StreamHandler) grpc.StreamHandler { return h }
 func (noDoor) GRPCOptions() []grpc.ServerOption                    { return nil }
-func (noDoor) RepliesOnlyToListed(context.Context) bool            { return false }
 func (noDoor) NoteWrite(context.Context, string, uint64, bool)     {}
 
 func (noDoor) AdmitRequest(_ http.ResponseWriter, r *http.Request) (context.Context, func(), error) {

@@ -410,7 +410,8 @@ func (t *stream) checkRequest(r *request.Request, signed bool) error {
 	if len(r.ReplyURL) == 0 {
 		return nil
 	}
-	return t.s.checkReplyURL(t.g.Context(), "reply_url", string(r.ReplyURL))
+	_, err := t.s.hosts.parse("reply_url", string(r.ReplyURL))
+	return err
 }
 
 // plain strips the code from a status error, because a refusal has a code of its own.

@@ -116,7 +116,7 @@ func TestAWriteThatTimedOutCanBeRetriedAtAnyProxyWithTheSameName(t *testing.T) {
 func TestAProxyAcceptsARequestWithAReplyURLUnlessItForeseesAFailure(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		r := startSigned(t, "rules_version: 4")
+		r := startSigned(t, "rules_version: 4", "allow_reply_hosts: [127.0.0.1]")
 		ask := r.proxyPoster(t, r.grantKey(t, "web", "--ids", "2"))
 		reader := r.proxyPoster(t, r.grantKey(t, "reader", "--rights", "query"))
 		body := func(id string) string {

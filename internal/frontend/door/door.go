@@ -38,8 +38,8 @@ type Options struct {
 	IsProbe func(*http.Request) bool
 	// IsStream reports whether a request may last indefinitely. It then ends when its caller's certificate lapses.
 	IsStream func(*http.Request) bool
-	// ReadsMarks makes IsDirect work, and lets connections begin with a line of the PROXY protocol.
-	ReadsMarks bool
+	// ReadsProxyLine lets connections begin with a line of the PROXY protocol.
+	ReadsProxyLine bool
 	// StopDelay is how long a stopping proxy goes on taking calls, while it reports that it is not ready.
 	StopDelay time.Duration
 
@@ -147,9 +147,6 @@ func (d *Door) startBackground(ctx context.Context, running *sync.WaitGroup, pro
 func (d *Door) configure(web *http.Server) {
 	web.ErrorLog = cmp.Or(web.ErrorLog, d.errorLog())
 	web.DisableGeneralOptionsHandler = d.o.Users != nil // It would answer "OPTIONS *" without a password.
-	if d.o.ReadsMarks {
-		web.Handler = noteMarks(web.Handler)
-	}
 	if d.tls != nil {
 		web.Handler = d.certifyRequests(web.Handler)
 	}

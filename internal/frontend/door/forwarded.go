@@ -2,50 +2,18 @@ package door
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"io"
 	"net"
-	"net/http"
-	"slices"
 	"strings"
 	"sync/atomic"
 
-	"google.golang.org/grpc/metadata"
-
-	"github.com/pbft-go/pbft/internal/base/ingress"
 	"github.com/pbft-go/pbft/internal/base/rawconn"
 )
 
-// This file recognises the calls that a balancer has marked as forwarded. Anybody can forge a mark, so one may only
-// ever take a privilege away.
+// This file reads whom a balancer names as its caller. Anybody can forge that, so it serves only the access log.
 
 const forwardedFor = "X-Forwarded-For"
-
-// marks lists the headers that balancers add.
-var marks = []string{forwardedFor, "Forwarded", "X-Real-Ip", "Via"}
-
-type directKey struct{}
-
-// IsDirect reports whether a context belongs to a call at a port that no balancer has marked.
-func IsDirect(ctx context.Context) bool {
-	if direct, isHTTP := ctx.Value(directKey{}).(bool); isHTTP {
-		return direct
-	}
-
-	port := portOf(ctx)
-	has := func(mark string) bool { return metadata.ValueFromIncomingContext(ctx, mark) != nil }
-	return port.Addr != nil && originOf(port.Addr) == nil && !slices.ContainsFunc(marks, has)
-}
-
-// noteMarks wraps the handler of the HTTP server, so that IsDirect knows its requests.
-func noteMarks(next http.Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		has := func(mark string) bool { return r.Header[mark] != nil }
-		direct := originOf(ingress.ConnOf(r).LocalAddr()) == nil && !slices.ContainsFunc(marks, has)
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), directKey{}, direct)))
-	}
-}
 
 // originOf returns the caller's address according to the PROXY line of the connection with the given local address. It
 // returns nil if there was no such line.
@@ -60,7 +28,7 @@ func originOf(local net.Addr) []string {
 const maxProxyLine = 107
 
 // An announcing listener lets a connection begin with a line such as "PROXY TCP4 CALLER BALANCER PORT PORT". A balancer
-// that passes gRPC through as TCP has no other way to mark it.
+// that passes gRPC through as TCP has no other way to name its caller.
 type announcing struct{ net.Listener }
 
 func (l announcing) Accept() (net.Conn, error) {

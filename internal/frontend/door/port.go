@@ -31,7 +31,7 @@ func (d *Door) split(p Port, maxOpen, maxPending int) *oneport.Mux {
 	if p.TLS != nil {
 		o.Secure = p.TLS.secure
 	}
-	if d.o.ReadsMarks {
+	if d.o.ReadsProxyLine {
 		p.Listener = announcing{p.Listener}
 	}
 	return oneport.New(d.o.Monitor.Watch(p.Listener), o)

@@ -22,6 +22,9 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
+// allowReplies is the setting that lets replies reach the tests.
+const allowReplies = "allow_reply_hosts: [127.0.0.1]\n"
+
 // A mark is how a balancer shows that it has forwarded a call: with a header, or a line before the connection.
 type mark struct{ header, line string }
 
@@ -61,7 +64,7 @@ func (m mark) refusals(t *testing.T, addr, url string) map[string]bool {
 		ctx = metadata.AppendToOutgoingContext(ctx, m.header, "192.0.2.7")
 	}
 	_, err = pbftv1.NewClientServiceClient(conn).Submit(ctx, &pbftv1.SubmitRequest{Op: []byte("a"), ReplyUrl: url})
-	refused["gRPC"] = status.Code(err) == codes.PermissionDenied && strings.Contains(err.Error(), "forwarded")
+	refused["gRPC"] = status.Code(err) == codes.PermissionDenied && strings.Contains(err.Error(), "not allowed")
 
 	session, err := pbftv1.NewClientServiceClient(conn).Session(ctx, grpc.ForceCodecV2(wire.Codec()))
 	check(t, err)
@@ -83,13 +86,13 @@ func (m mark) refusals(t *testing.T, addr, url string) map[string]bool {
 	return refused
 }
 
-func TestOnlyDirectCallersAreExemptFromTheReplyPolicy(t *testing.T) {
+func TestAProxyPostsOnlyToListedHostsWhoeverCalls(t *testing.T) {
 	marks := []mark{
-		{}, {header: "X-Forwarded-For"}, {header: "Forwarded"}, {header: "X-Real-IP"}, {header: "Via"},
+		{}, {header: "X-Forwarded-For"},
 		{line: "PROXY TCP4 192.0.2.7 127.0.0.1 50000 8001\r\n"}, {line: "PROXY UNKNOWN\r\n"},
 	}
 	for settings, binds := range map[string]bool{
-		"reply_policy: listed": true, "reply_policy: loopback": false,
+		"reply_policy: listed": true, "reply_policy: loopback": true,
 		"reply_policy: listed\nallow_reply_hosts: [127.0.0.1]": false,
 	} {
 		runProxy(t, setUp{settings: settings}, func(t *testing.T, r *running) {
@@ -98,7 +101,7 @@ func TestOnlyDirectCallersAreExemptFromTheReplyPolicy(t *testing.T) {
 
 			for _, m := range marks {
 				for way, refused := range m.refusals(t, r.addr, "http://"+listener.Addr().String()+"/reply") {
-					if refused != (binds && m != mark{}) {
+					if refused != binds {
 						t.Errorf("with %q and the mark %q, the refusal over %s is %v", settings, m, way, refused)
 					}
 				}

@@ -75,7 +75,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	}
 	d.Door = door.New(door.Options{
 		Ports: []door.Port{{Listener: ln, TLS: o.TLS}}, Probes: o.Probes, Origins: o.Origins, Users: o.Users,
-		AccessLog: o.AccessLog, IsProbe: isProbe, IsStream: isStream, ReadsMarks: true, StopDelay: o.StopDelay,
+		AccessLog: o.AccessLog, IsProbe: isProbe, IsStream: isStream, ReadsProxyLine: true, StopDelay: o.StopDelay,
 		Dismisser: d.dismisser, Monitor: monitor, Logger: o.Logger,
 	})
 	d.warnings.Interval = service.WarnInterval
@@ -117,21 +117,13 @@ func alone(c *config.Config, addr net.Addr) *config.Config {
 	one := *c
 	one.ClientAuth = config.NoAuth
 	one.Admins = nil
+	one.ReplyPolicy = config.ReplyListed // The gateway would take this for a local cluster without keys.
 	node := config.Node{Host: "localhost"}
 	if a, ok := addr.(*net.TCPAddr); ok {
 		node = config.Node{Host: a.IP.String(), Port: a.Port}
 	}
-	if config.IsLoopback(node.Host) { // Its direct callers can reach this machine's other ports anyway.
-		one.ReplyPolicy = config.ReplyLoopback
-	}
 	one.Nodes = []config.Node{node}
 	return &one
-}
-
-// RepliesOnlyToListed is called by the gateway. It takes back the exception that alone makes, for a call that may have
-// come from another machine.
-func (d *proxy) RepliesOnlyToListed(ctx context.Context) bool {
-	return d.o.Config.ReplyPolicy == config.ReplyListed && !door.IsDirect(ctx)
 }
 
 var _ backend.StandIn = (*proxy)(nil)

@@ -45,7 +45,7 @@ func withLogOf(t *testing.T, settings string, needsUsers bool, test func(*testin
 		}
 	}
 
-	runProxy(t, setUp{routed: true, settings: settings, adjust: adjust}, func(t *testing.T, r *running) {
+	runProxy(t, setUp{routed: true, settings: allowReplies + settings, adjust: adjust}, func(t *testing.T, r *running) {
 		test(t, r, func() (lines []logLine) {
 			time.Sleep(time.Second)
 			text, err := os.ReadFile(file)

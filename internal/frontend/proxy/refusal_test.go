@@ -26,7 +26,9 @@ const unmet = `{"op":"atomic","conditions":[{"key":"none","exists":true}]}`
 // atBothServers runs a test at a proxy of the store, and at a replica without keys.
 func atBothServers(t *testing.T, test func(*testing.T, *running)) {
 	const store = "state_machine: kv"
-	t.Run("proxy", func(t *testing.T) { runProxy(t, setUp{settings: store, version: "8", routed: true}, test) })
+	t.Run("proxy", func(t *testing.T) {
+		runProxy(t, setUp{settings: allowReplies + store, version: "8", routed: true}, test)
+	})
 	t.Run("replica", func(t *testing.T) {
 		testport.Simulate(t, func(t *testing.T) {
 			c := replicatest.Start(t, 4, "rules_version: 8\n"+store)
