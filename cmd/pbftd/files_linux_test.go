@@ -31,7 +31,7 @@ func TestCallersCannotUseUpTheFilesOfAProcess(t *testing.T) {
 		{"the peer port", func(l *lab) port { return l.peer }, "", 64 + 4},
 		{"silent callers of pprof", func(l *lab) port { return l.pprof }, "", 128},
 		{"pprof", func(l *lab) port { return l.pprof }, request, 128},
-		{"pbft serve", func(l *lab) port { return l.serve("serve --listen") }, request, files / 2},
+		{"pbft serve", func(l *lab) port { return l.serve("serve --allow-anonymous --listen") }, request, files / 2},
 		{"pbft ui", func(l *lab) port { return l.serve("ui --listen") }, request, 128},
 	} {
 		t.Run(c.name, func(t *testing.T) {

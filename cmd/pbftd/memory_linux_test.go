@@ -33,7 +33,7 @@ func TestCallersCannotUseUpTheMemoryOfAProcess(t *testing.T) {
 	programs := build(t)
 	stranger := func(l *lab) port { return l.public.as("eve") }
 	client := func(l *lab) port { return l.public.as("bob") }
-	etcd := func(l *lab) port { return l.serve("serve --etcd") }
+	etcd := func(l *lab) port { return l.serve("serve --allow-anonymous --etcd") }
 	const submit = pbftv1.ClientService_Submit_FullMethodName
 	for _, c := range []struct {
 		name    string
@@ -115,7 +115,7 @@ func unfinishedBodies(path string) flood {
 
 func unreadResponses(l *lab, p port, bytes int) bool {
 	const calls, size = 32, 900 * kib
-	proxy := l.serve("serve --etcd")
+	proxy := l.serve("serve --allow-anonymous --etcd")
 	put := post("/v3/kv/put", `{"key":"aw==","value":"`+strings.Repeat("A", size/3*4)+`"}`)
 	testport.Until(l, "a large value is stored", func() bool { return statusOf(l.send(proxy, put)) == http.StatusOK })
 	get := op.Op{Kind: op.KindRequest, Request: op.Request{Kind: op.Range, Span: op.Span{Key: []byte("k")}}}

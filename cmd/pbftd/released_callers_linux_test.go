@@ -53,7 +53,7 @@ func TestWhatAReleaseHandedOutIsStillAccepted(t *testing.T) {
 	t.Run("a file of users and a token", func(t *testing.T) {
 		l := &lab{T: t, programs: programs, dir: unpackSample(t, "0.7-users.tgz")}
 		addr := testport.Addr(testport.Reserve(t))
-		l.start("pbftd etcd . --users-file users.htpasswd --listen-client-urls http://"+addr, addr)
+		l.start("pbftd etcd . --listen-client-urls http://"+addr, addr)
 		l.checkReleasedUsers(addr)
 	})
 
@@ -61,7 +61,7 @@ func TestWhatAReleaseHandedOutIsStillAccepted(t *testing.T) {
 		l := &lab{T: t, programs: programs, dir: unpackSample(t, "0.7-kv.tgz")}
 		l.start("pbftd --all", "")
 		addr := testport.Addr(testport.Reserve(t))
-		l.start("pbft -c current.yaml --key proxy.pem serve --listen "+addr, addr)
+		l.start("pbft -c current.yaml --key proxy.pem serve --allow-anonymous --listen "+addr, addr)
 
 		l.checkReleasedRetry(addr)
 		l.checkReleasedFeed(addr)

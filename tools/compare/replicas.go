@@ -40,7 +40,8 @@ func startProxied(ctx context.Context, c *cluster.Cluster) (system, error) {
 		return nil, err
 	}
 	t := &target{Endpoint: c.Endpoint(replicas)}
-	if err := t.start(c, cluster.Clients, "proxy", c.AsClient("serve", "--etcd", t.Endpoint)); err != nil {
+	serve := cluster.OpenProxy(c.AsClient("serve", "--etcd", t.Endpoint))
+	if err := t.start(c, cluster.Clients, "proxy", serve); err != nil {
 		return nil, err
 	}
 	t.Proxy = t.Processes[replicas]

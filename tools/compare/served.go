@@ -20,8 +20,7 @@ type served struct {
 	proxy *cluster.Process
 }
 
-// startServed starts the replicas and "pbft serve". The proxy has an ordinary grant and the default settings, as in
-// docs/proxy.md.
+// startServed starts the replicas and "pbft serve". The proxy has an ordinary grant, and checks no passwords.
 func startServed(ctx context.Context, c *cluster.Cluster) (system, error) {
 	if err := c.Start(ctx); err != nil {
 		return nil, err
@@ -36,7 +35,7 @@ func startServed(ctx context.Context, c *cluster.Cluster) (system, error) {
 
 // startProxy starts "pbft serve" on a host, with the key that was granted last.
 func startProxy(ctx context.Context, c *cluster.Cluster, host int, endpoint string) (*cluster.Process, error) {
-	proxy, err := c.Spawn(host, "proxy-"+c.Client, c.AsClient("serve", "--listen", endpoint))
+	proxy, err := c.Spawn(host, "proxy-"+c.Client, cluster.OpenProxy(c.AsClient("serve", "--listen", endpoint)))
 	if err != nil {
 		return nil, err
 	}

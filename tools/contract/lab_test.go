@@ -234,7 +234,7 @@ func (l *lab) startProxy() {
 	}
 
 	var err error
-	l.proxy, err = l.Spawn(proxyHost, "proxy", l.AsClient("serve", "--listen", l.Endpoint(proxyHost)))
+	l.proxy, err = l.Spawn(proxyHost, "proxy", cluster.OpenProxy(l.AsClient("serve", "--listen", l.Endpoint(proxyHost))))
 	l.must(err)
 
 	l.must(l.Await(l.ctx, func() error {

@@ -167,7 +167,8 @@ func connectProxy(ctx context.Context, c *trial) (sender, error) {
 		proxy.Endpoint = fmt.Sprint("127.0.0.1:", cluster.Port)
 	}
 
-	if _, err := c.Spawn(cluster.Clients, "proxy", c.AsClient("serve", "--listen", proxy.Endpoint)); err != nil {
+	serve := c.AsClient("serve", "--listen", proxy.Endpoint, "--allow-anonymous")
+	if _, err := c.Spawn(cluster.Clients, "proxy", serve); err != nil {
 		return nil, err
 	}
 	if err := c.Await(ctx, func() error { return c.Call(ctx, proxy, "/readyz", nil, new(string)) }); err != nil {

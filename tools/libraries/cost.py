@@ -30,7 +30,9 @@ def write(cluster: Cluster, tree: Path, client: str, *load: str) -> float:
         program = HERE.parents[1] / "client/typescript/build/test/deployed/load.js"
         return float(cluster.run("node", program, tree / "client/typescript/build/src/node.js", *load))
     address = f"127.0.0.1:{PORT + 50}"
-    proxy = cluster.start("proxy", cluster.client, "--key", "shop.pem", "serve", "--listen", address)
+    proxy = cluster.start(
+        "proxy", cluster.client, "--key", "shop.pem", "serve", "--listen", address, "--allow-anonymous"
+    )
     await_port(PORT + 50, proxy)
     return float(cluster.run(*python, address, *load)) + cpu_seconds(proxy)
 

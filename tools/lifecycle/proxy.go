@@ -60,7 +60,7 @@ func (r *run) startProxy(ctx context.Context, m *model) error {
 		"-c", r.proxyFile(), "--key", key, "serve", "--listen", r.proxy(), "--listen-metrics-urls", r.proxyMetrics(""),
 	}
 
-	p, err := r.cluster.Spawn(cluster.Clients, "proxy", exec.Command(r.program(m, "pbft"), args...))
+	p, err := r.cluster.Spawn(cluster.Clients, "proxy", cluster.OpenProxy(exec.Command(r.program(m, "pbft"), args...)))
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package demo
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"io"
 	"log/slog"
@@ -27,7 +28,7 @@ const (
 	// that both can be started beside the demo.
 	defaultAPIAddress = host + ":8400"
 
-	// guest is the client as which the proxy acts. Every user of the machine can reach the proxy, so it must not have the
+	// guest is the client as which the proxies act. Every user of the machine can reach them, so they must not have the
 	// administrator's key.
 	guest = "guest"
 )
@@ -102,34 +103,43 @@ func apiHint(app, address string) string {
 	return hint
 }
 
-// admitGuest creates the guest's key and grants it, and returns the options for a client with that key.
+// admitGuest returns the options for a client with the guest's key. The first call creates that key and grants it.
 func (c *cluster) admitGuest(ctx context.Context) (o pbftclient.Options, err error) {
+	if c.guest == nil {
+		if c.guest, err = c.grantGuest(ctx); err != nil {
+			return o, fmt.Errorf("granting the proxy's key: %w", err)
+		}
+	}
+
+	o = pbftclient.FromConfig(c.config)
+	o.Key = c.guest
+	o.ClientID = guest
+	o.Streams = pbftclient.AllStreams
+	o.Unchecked = true
+	return o, nil
+}
+
+func (c *cluster) grantGuest(ctx context.Context) (ed25519.PrivateKey, error) {
 	key, err := keys.MakeClient(filepath.Join(c.dir, guest+".pem"), guest)
 	if err != nil {
-		return o, err
+		return nil, err
 	}
 	grant, err := pbftclient.NewGrant(guest, crypto.FormatPublicKey(keys.Public(key)),
 		request.RightSubmit|request.RightRead)
 	if err != nil {
-		return o, err
+		return nil, err
 	}
 
-	err = c.administer(ctx, func(ctx context.Context, client *pbftclient.Client) (*pbftclient.Plan, error) {
+	return key, c.administer(ctx, func(ctx context.Context, client *pbftclient.Client) (*pbftclient.Plan, error) {
 		return client.PlanGrant(ctx, grant)
 	})
-	o = pbftclient.FromConfig(c.config)
-	o.Key = key
-	o.ClientID = guest
-	o.Streams = pbftclient.AllStreams
-	o.Unchecked = true
-	return o, err
 }
 
 // openAPI prepares the same proxy as "pbft serve" runs, and returns a function that serves it on ln until ctx ends.
 func openAPI(ctx context.Context, c *cluster, ln net.Listener, stderr io.Writer) (run func() error, err error) {
 	options, err := c.admitGuest(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("granting the proxy's key: %w", err)
+		return nil, err
 	}
 	client, err := pbftclient.New(options)
 	if err != nil {

@@ -39,6 +39,7 @@ type cluster struct {
 	file      string // file is the path of the configuration.
 	config    *config.Config
 	admin     ed25519.PrivateKey
+	guest     ed25519.PrivateKey // guest is nil until admitGuest has been called.
 	processes []*process
 	early     atomic.Bool // early is the value of early_commit in the file.
 }
@@ -80,7 +81,7 @@ func (c *cluster) create(app apps.App) error {
 	text := fmt.Appendf(app.YAML(), "cluster_id: %x\n%s: %d\ndata_dir: %q\nclient_auth: %s\nadmins:\n  - %s\nnodes:\n",
 		id[:], rules.RulesVersionName, rules.Latest, filepath.Join(c.dir, "data"), config.Signature,
 		crypto.FormatPublicKey(keys.Public(c.admin)))
-	text = append([]byte("reply_policy: listed\nearly_commit: off\n"), text...)
+	text = append([]byte("reply_policy: listed\nallow_reply_hosts: [localhost, 127.0.0.1]\nearly_commit: off\n"), text...)
 	for i := range replicas {
 		key, err := keys.MakeReplicaKey(filepath.Join(c.dir, keys.ReplicaKey(i)))
 		if err != nil {

@@ -15,7 +15,6 @@ import (
 	"github.com/pbft-go/pbft/internal/etcd/op"
 	"github.com/pbft-go/pbft/internal/frontend/door"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
-	"github.com/pbft-go/pbft/internal/protocol/request"
 )
 
 // defaultEtcdAddress is where etcd's clients connect unless they are told otherwise.
@@ -45,7 +44,7 @@ func (o *options) addEtcd(cmd *cobra.Command) error {
 		return cli.Misused(errors.New("--etcd runs the etcd application, so it cannot be combined with another --app"))
 	}
 	address, err := door.ParseAddress(o.etcd, false)
-	if err != nil {
+	if err != nil || address.IsExposed() {
 		return cli.Misused(fmt.Errorf("--etcd must be a loopback address such as %s, or unix:PATH, got %q",
 			defaultEtcdAddress, o.etcd))
 	}
@@ -59,6 +58,10 @@ func (o *options) addEtcd(cmd *cobra.Command) error {
 func openEtcd(
 	ctx context.Context, c *cluster, address door.Address, stderr io.Writer,
 ) (run func() error, hint string, err error) {
+	options, err := c.admitGuest(ctx)
+	if err != nil {
+		return nil, "", err
+	}
 	ln, err := address.Listen(net.Listen)
 	if err != nil {
 		return nil, "", fmt.Errorf("%w; use --etcd to choose another address", err)
@@ -70,9 +73,6 @@ func openEtcd(
 	}
 	hint = fmt.Sprintf("etcd's API is at %s:\n\n  %[2]s put colour green\n  %[2]s watch --prefix weather/", url, etcdctl)
 	return func() error {
-		options := c.clientOptions()
-		options.Streams = pbftclient.AllStreams
-		options.Unchecked = true
 		client, err := pbftclient.New(options)
 		if err != nil {
 			ln.Close()
@@ -83,7 +83,7 @@ func openEtcd(
 		log, flush := cli.NewLog(stderr, "text", slog.LevelInfo)
 		defer flush()
 		return etcdproxy.Serve(ctx, []door.Port{{Listener: ln}}, etcdproxy.Options{
-			Client: client, Name: request.AdminClient, Config: c.config, URL: url, Logger: log,
+			Client: client, Name: guest, Config: c.config, URL: url, Logger: log,
 		})
 	}, hint, nil
 }

@@ -50,7 +50,8 @@ type Flags struct {
 	listenReady                       []string
 	accessLog                         string
 	minVersion, maxVersion            string
-	clientAuth                        bool
+	clientAuth, anonymous             bool
+	openOnLoopback                    bool // openOnLoopback is set by StandInForEtcd.
 
 	// Check sets the remaining fields.
 	api, ready, probes []door.Address
@@ -112,6 +113,7 @@ func (f *Flags) defineShared() {
 	fs.StringSliceVar(&f.ciphers, "cipher-suites", nil, "allow only these `SUITES` in TLS 1.2")
 
 	f.passwords.define(fs)
+	fs.BoolVar(&f.anonymous, AnonymousFlag, false, "serve everybody who can connect, without a password or a certificate")
 	fs.StringVar(&f.accessLog, accessLogFlag, "", "append a line of JSON for each call to this `FILE` (- for stdout)")
 }
 
@@ -119,8 +121,12 @@ func (f *Flags) defineShared() {
 func (f *Flags) ReadEnv() (err error) {
 	f.set.VisitAll(func(flag *pflag.Flag) {
 		name := variable(flag.Name)
-		value := os.Getenv(name)
-		if err != nil || value == "" || flag.Changed {
+		value, isSet := os.LookupEnv(name)
+		if err != nil || !isSet || flag.Changed {
+			return
+		}
+		if value == "" {
+			err = refuseEmpty(flag.Name, name)
 			return
 		}
 
@@ -168,16 +174,13 @@ func FlagError(_ *cobra.Command, err error) error {
 func (f *Flags) Check(log *slog.Logger) (err error) {
 	f.WarnOfIgnoredEnv(log)
 
-	if err := f.checkLimits(); err != nil {
-		return cli.Misused(err)
-	}
-	if err := f.passwords.check(f.set); err != nil {
-		return cli.Misused(err)
-	}
-	if err := f.checkTLS(); err != nil {
+	if err := cmp.Or(f.checkLimits(), f.checkProtections()); err != nil {
 		return cli.Misused(err)
 	}
 	if err := f.checkAddresses(); err != nil {
+		return cli.Misused(err)
+	}
+	if err := f.checkAccess(slices.Concat(f.api, f.ready)); err != nil {
 		return cli.Misused(err)
 	}
 
@@ -202,24 +205,16 @@ func (f *Flags) load(log *slog.Logger) (err error) {
 		}
 	}
 
-	if f.options.Users, err = f.passwords.load(); err != nil {
+	if f.options.Users, err = f.passwords.load(log); err != nil {
 		return err
 	}
 
-	if f.set.Changed(accessLogFlag) { // An unset variable in a script must not turn the log off.
+	if f.accessLog != "" {
 		if f.options.AccessLog, err = door.OpenAccessLog(f.accessLog, log); err != nil {
 			return fmt.Errorf("--%s: %w", accessLogFlag, err)
 		}
 	}
 	return nil
-}
-
-// LogProtections says which protections are on, because an empty value turns one off without an error, as in etcd.
-func (f *Flags) LogProtections(log *slog.Logger) {
-	c := &f.certificates
-	log.Info("the proxy's protections", "tls", f.tls != nil, "passwords", f.options.Users != nil,
-		"client_certificates", c.CAFile != "", "revocation_list", c.CRLFile != "",
-		"allowed_hostnames", len(c.Hostnames) > 0, "access_log", f.options.AccessLog != nil)
 }
 
 // Close finishes the access log, if there is one. Call it when the proxy has stopped.
@@ -246,19 +241,11 @@ func (f *Flags) checkLimits() error {
 
 func (f *Flags) checkTLS() (err error) {
 	c := &f.certificates
-	checksCallers := f.clientAuth || len(c.Hostnames) > 0 || cmp.Or(c.CAFile, c.CRLFile) != ""
-	wanted := checksCallers || cmp.Or(c.CertFile, c.KeyFile) != ""
-	hasOwn := c.CertFile != "" && c.KeyFile != ""
 	switch {
-	case !wanted, hasOwn && c.CAFile != "":
-	case f.passwords.file == "":
-		return errors.New("--cert-file, --key-file and --trusted-ca-file must be given together, " +
-			"because the proxy always authenticates the callers that use TLS; the key with which it signs goes in --key; " +
-			"to check passwords instead of client certificates, replace --trusted-ca-file with --" + UsersFlag)
-	case checksCallers:
+	case f.asksForCertificates() && slices.Contains([]string{c.CertFile, c.KeyFile, c.CAFile}, ""):
 		return errors.New("to check client certificates, --cert-file, --key-file and --trusted-ca-file must be given " +
 			"together; for passwords alone, remove the flags that concern client certificates")
-	case !hasOwn:
+	case (c.CertFile == "") != (c.KeyFile == ""):
 		return errors.New("--cert-file and --key-file must be given together; the key with which the proxy signs goes " +
 			"in --key")
 	}

@@ -10,10 +10,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
+// parse treats a command line as "pbftd etcd ." does.
 func parse(line string) (*Flags, error) {
 	f, fs := &Flags{Listen: []string{"127.0.0.1:2379"}}, pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.Define(fs)
-	return f, cmp.Or(fs.Parse(strings.Fields(line)), f.ReadEnv(), f.Check(slog.Default()))
+	err := cmp.Or(fs.Parse(strings.Fields(line)), f.ReadEnv())
+	f.StandInForEtcd(".")
+	return f, cmp.Or(err, f.Check(slog.New(slog.DiscardHandler)))
 }
 
 func TestStrictChangesOnlyTheDefaultOfTheProgressInterval(t *testing.T) {
@@ -28,11 +31,11 @@ const certified = "--cert-file c --key-file k --trusted-ca-file a "
 
 func TestUnsafeOrUselessFlagsAreRefused(t *testing.T) {
 	for line, want := range map[string]string{
-		certified + "--listen-client-urls https://[::1]:1,http://0.0.0.0:2": "other machines could reach",
+		certified + "--listen-client-urls https://[::1]:1,http://0.0.0.0:2": "whoever can reach http://0.0.0.0",
 		certified + "--listen-client-urls http://127.0.0.1:1":               "asks for plaintext",
 
 		"--tls-cert c --tls-key k --client-ca a":     "cannot load the certificate c with the key k",
-		"--listen-client-http-urls http://0.0.0.0:1": "other machines could reach",
+		"--listen-client-http-urls http://0.0.0.0:1": "whoever can reach http://0.0.0.0",
 		"--listen-client-urls=":                      "at least one URL",
 		"--listen-metrics-urls https://[::1]:1":      "asks for TLS",
 		"--client-cert-auth":                         "must be given together",

@@ -23,9 +23,6 @@ type Entrance struct {
 	AccessLog *door.AccessLog // AccessLog is nil if calls are not logged.
 }
 
-// Authenticates reports whether callers need a certificate or a password. TLS always comes with one of them.
-func (e *Entrance) Authenticates() bool { return e.TLS != nil || e.Users != nil }
-
 // hasScheme matches the addresses that are written as for etcd. Any other is left to net.Listen.
 var hasScheme = regexp.MustCompile(`^(https?://|unixs?:)`)
 
@@ -38,7 +35,7 @@ func (f *Flags) CheckJSON(listen string, log *slog.Logger) (e *Entrance, err err
 			err = fmt.Errorf("--%s works only together with --etcd or --%s", flag.Name, ListenFlag)
 		}
 	})
-	if err := cmp.Or(err, f.passwords.check(f.set), f.checkTLS()); err != nil {
+	if err := cmp.Or(err, f.checkProtections()); err != nil {
 		return nil, cli.Misused(err)
 	}
 
@@ -48,6 +45,10 @@ func (f *Flags) CheckJSON(listen string, log *slog.Logger) (e *Entrance, err err
 	}
 	f.probes, err = parseAll(f.listenProbes, f.certificates.CertFile != "", door.ParseProbeAddress)
 	if err != nil {
+		return nil, cli.Misused(err)
+	}
+
+	if err := f.checkAccess([]door.Address{address}); err != nil {
 		return nil, cli.Misused(err)
 	}
 
@@ -62,7 +63,7 @@ func (f *Flags) parseListen(text string) (a door.Address, err error) {
 	certified := f.certificates.CertFile != ""
 	a = door.Address{Network: "tcp", Addr: text, Secure: certified}
 	if hasScheme.MatchString(text) {
-		if a, err = door.ParseAnyAddress(text, certified); err != nil {
+		if a, err = door.ParseAddress(text, certified); err != nil {
 			return a, err
 		}
 	}
@@ -70,5 +71,5 @@ func (f *Flags) parseListen(text string) (a door.Address, err error) {
 	if certified && !a.Secure {
 		return a, fmt.Errorf("%q asks for plaintext, but certificates are given: use https", text)
 	}
-	return a, f.passwords.checkExposure(a, text)
+	return a, nil
 }

@@ -15,20 +15,21 @@ func TestTheJSONProxyTakesTheFlagsOfTheDoorAndNoOthers(t *testing.T) {
 
 	// Each line begins with the value of --listen.
 	for line, want := range map[string]string{
-		":8080":                       "",
-		"localhost:http":              "",
-		"unix:socket " + withUsers:    "",
-		"127.0.0.1:1 " + withUsers:    "",
-		":1 " + withUsers:             "add --allow-plaintext-passwords",
-		"http://[::]:1 " + withUsers:  "add --allow-plaintext-passwords",
-		"https://0.0.0.0:1":           "asks for TLS",
-		":1 --users-file=":            "needs the name of a file",
-		":1 " + ownTLS:                "must be given together",
-		":1 " + ownTLS + withUsers:    "cannot load the certificate",
-		":1 --access-log=":            "--access-log: open",
-		":1 --auth-token-ttl 1":       "only together with --etcd",
-		":1 --listen-ready-urls :2":   "only together with --etcd",
-		":1 --tls-min-version TLS1.1": "must be TLS1.2 or TLS1.3",
+		":8080":                            "whoever can reach",
+		":8080 --allow-anonymous":          "",
+		"localhost:http --allow-anonymous": "",
+		"unix:socket " + withUsers:         "",
+		"127.0.0.1:1 " + withUsers:         "",
+		":1 " + withUsers:                  "add --allow-plaintext-passwords",
+		"http://[::]:1 " + withUsers:       "add --allow-plaintext-passwords",
+		"https://0.0.0.0:1":                "asks for TLS",
+		":1 --users-file=":                 "--users-file is empty",
+		":1 " + ownTLS:                     "whoever can reach",
+		":1 " + ownTLS + withUsers:         "cannot load the certificate",
+		":1 --access-log=":                 "--access-log is empty",
+		":1 --auth-token-ttl 1":            "only together with --etcd",
+		":1 --listen-ready-urls :2":        "only together with --etcd",
+		":1 --tls-min-version TLS1.1":      "must be TLS1.2 or TLS1.3",
 
 		":1 --allow-plaintext-passwords " + withUsers: "",
 		"http://127.0.0.1:1 " + ownTLS + withUsers:    "asks for plaintext",
@@ -42,7 +43,7 @@ func TestTheJSONProxyTakesTheFlagsOfTheDoorAndNoOthers(t *testing.T) {
 		}
 
 		e, err := f.CheckJSON(words[0], slog.New(slog.DiscardHandler))
-		if want == "" && (err != nil || e.Authenticates() != strings.Contains(line, withUsers)) {
+		if want == "" && (err != nil || (e.Users != nil) != strings.Contains(line, withUsers)) {
 			t.Errorf("%s: got %+v and %v", line, e, err)
 		}
 		if want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
@@ -51,28 +52,17 @@ func TestTheJSONProxyTakesTheFlagsOfTheDoorAndNoOthers(t *testing.T) {
 	}
 }
 
-func TestEmptyValuesAreAcceptedButTheProxySaysWhatIsOff(t *testing.T) {
+func TestTheJSONProxyPrefersHTTP2(t *testing.T) {
 	files := testpki.NewFiles(t)
 	var f Flags
 	fs := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	f.Define(fs)
-	err := fs.Parse([]string{
-		"--cert-file", files.Cert, "--key-file", files.Key, "--trusted-ca-file", files.CA,
-		"--client-crl-file=", "--client-cert-allowed-hostname=",
-	})
+	err := fs.Parse([]string{"--cert-file", files.Cert, "--key-file", files.Key, "--trusted-ca-file", files.CA})
 	if err != nil {
 		t.Fatal(err)
 	}
-
-	var text strings.Builder
-	log := slog.New(slog.NewTextHandler(&text, nil))
-	if _, err := f.CheckJSON(":1", log); err != nil {
+	if _, err := f.CheckJSON(":1", slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
-	}
-	f.LogProtections(log)
-	want := "tls=true passwords=false client_certificates=true revocation_list=false allowed_hostnames=false"
-	if !strings.Contains(text.String(), want) {
-		t.Errorf("the log is %q, want %s", text.String(), want)
 	}
 
 	if !f.certificates.PreferHTTP2 {

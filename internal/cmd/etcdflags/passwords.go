@@ -2,17 +2,19 @@ package etcdflags
 
 import (
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/internal/etcd/users"
-	"github.com/pbft-go/pbft/internal/frontend/door"
 )
 
 const (
 	// UsersFlag is the name of the flag that makes a proxy check passwords.
-	UsersFlag     = "users-file"
+	UsersFlag = "users-file"
+	// GenerateFlag is the name of the flag that creates the file of users.
+	GenerateFlag  = "generate-password"
 	plaintextFlag = "allow-plaintext-passwords"
 
 	// defaultTokenSeconds is etcd's default.
@@ -21,13 +23,15 @@ const (
 
 // passwordFlags holds the values of the flags that concern passwords.
 type passwordFlags struct {
-	file         string
-	tokenSeconds uint32
-	plaintext    bool
+	file                string
+	tokenSeconds        uint32
+	generate, plaintext bool
 }
 
 func (p *passwordFlags) define(fs *pflag.FlagSet) {
-	fs.StringVar(&p.file, UsersFlag, "", "require the password of a user in this `FILE`, which htpasswd -B writes")
+	fs.StringVar(&p.file, UsersFlag, "", "require the password of a user in this `FILE`, in htpasswd's format")
+	fs.BoolVar(&p.generate, GenerateFlag, false, "create that file if it is missing, with a password for the user "+
+		users.FirstUser)
 	fs.BoolVar(&p.plaintext, plaintextFlag, false, "with --"+UsersFlag+", serve other machines without TLS")
 }
 
@@ -36,44 +40,30 @@ func (p *passwordFlags) defineTokens(fs *pflag.FlagSet) {
 		"let an unused auth token expire after `SECONDS`")
 }
 
-func (p *passwordFlags) check(fs *pflag.FlagSet) error {
+func (p *passwordFlags) check() error {
 	switch {
 	case p.file != "":
 		return nil
-	case fs.Changed(UsersFlag): // An unset variable in a script must not leave the proxy open.
-		return fmt.Errorf("--%s needs the name of a file; to check no passwords, omit the flag", UsersFlag)
+	case p.generate:
+		return fmt.Errorf("--%s works only together with --%s", GenerateFlag, UsersFlag)
 	case p.plaintext:
 		return fmt.Errorf("--%s works only together with --%s", plaintextFlag, UsersFlag)
 	}
 	return nil
 }
 
-// parseAddress parses an address of etcd's API, and checks that it is safe to serve.
-func (p *passwordFlags) parseAddress(text string, certified bool) (door.Address, error) {
-	if p.file == "" {
-		return door.ParseAddress(text, certified)
-	}
-
-	a, err := door.ParseAnyAddress(text, certified)
-	if err != nil {
-		return a, err
-	}
-	return a, p.checkExposure(a, text)
-}
-
-// checkExposure returns an error if passwords would travel to an address in plain text without the operator's consent.
-func (p *passwordFlags) checkExposure(a door.Address, text string) error {
-	if p.file == "" || !a.IsExposed() || p.plaintext {
-		return nil
-	}
-	return fmt.Errorf("passwords and auth tokens would cross the network to %s unencrypted: use https with "+
-		"--cert-file and --key-file or, if you trust that network, add --%s", text, plaintextFlag)
-}
-
 // load returns the users, or nil if the proxy checks no passwords.
-func (p *passwordFlags) load() (*users.Registry, error) {
+func (p *passwordFlags) load(log *slog.Logger) (*users.Registry, error) {
 	if p.file == "" {
 		return nil, nil
+	}
+
+	if p.generate && !exists(p.file) {
+		if err := users.Create(p.file); err != nil {
+			return nil, fmt.Errorf("--%s: %w", GenerateFlag, err)
+		}
+		log.Info("created a file of users", "file", p.file, "user", users.FirstUser,
+			"password_file", users.SecretFile(p.file), "curl_config", users.CurlFile(p.file))
 	}
 
 	seconds := p.tokenSeconds

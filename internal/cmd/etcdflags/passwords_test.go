@@ -18,7 +18,8 @@ func TestPasswordsOpenAPortOnlyAsFarAsWasAsked(t *testing.T) {
 		withUsers + "--allow-plaintext-passwords" + exposed: "",
 		withUsers + exposed:                     "add --allow-plaintext-passwords",
 		"--allow-plaintext-passwords" + exposed: "only together with --users-file",
-		"--users-file=":                         "needs the name of a file",
+		"--users-file=":                         "--users-file is empty",
+		"--generate-password":                   "only together with --users-file",
 		"--users-file missing":                  "missing",
 
 		// The first line passes all checks of the flags.
@@ -27,7 +28,7 @@ func TestPasswordsOpenAPortOnlyAsFarAsWasAsked(t *testing.T) {
 		withUsers + ownTLS + "--client-crl-file f":                    "to check client certificates",
 		withUsers + ownTLS + "--client-cert-allowed-hostname h":       "to check client certificates",
 		withUsers + "--cert-file c":                                   "must be given together",
-		ownTLS:                                                        "must be given together",
+		ownTLS + "--listen-client-urls https://0.0.0.0:1":             "whoever can reach",
 	} {
 		f, err := parse(line)
 		if want == "" && (err != nil || f.options.Users == nil) {

@@ -45,7 +45,7 @@ func (f *Flags) parseAPI(texts []string, certified bool) ([]door.Address, error)
 	})
 	return parseAll(texts, certified, func(text string, certified bool) (door.Address, error) {
 		plain := explicit && strings.HasPrefix(text, "unix://")
-		return f.passwords.parseAddress(text, certified && !plain)
+		return door.ParseAddress(text, certified && !plain)
 	})
 }
 

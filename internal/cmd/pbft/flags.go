@@ -21,6 +21,7 @@ type options struct {
 	replicas    []string
 	key         string
 	warn        func(text string) // warn prints a warning on standard error. It may be nil.
+	withoutKey  func() error      // withoutKey, if it is not nil, refuses to let the administrator's key be the default.
 }
 
 // loadConfig reads the configuration file, which may have been written for a newer release.

@@ -31,6 +31,10 @@ func (c *cluster) identify(o *options) error {
 		}
 		return nil
 	}
+	if o.key == "" && o.withoutKey != nil {
+		return o.withoutKey()
+	}
+
 	file := cmp.Or(o.key, keys.AdminFile(filepath.Dir(o.config)))
 	var err error
 	c.key, c.name, err = cli.ReadSigner(file)

@@ -128,7 +128,7 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 		signals := make(chan os.Signal, 1)
 		b.signals, b.listen = signals, func(string, string) (net.Listener, error) { return ln, nil }
 		code := make(chan int, 1)
-		go func() { code <- b.main([]string{"serve", "--key", alice, "-c", r.file}) }()
+		go func() { code <- b.main([]string{"serve", "--allow-anonymous", "--key", alice, "-c", r.file}) }()
 		url := "http://" + ln.Addr().String()
 		if got := post(t, http.DefaultClient, url+"/request", `{"id":[7,0],"data":"old"}`); !strings.HasPrefix(got, "200 ") {
 			t.Errorf("POST /request returned %s, want 200", got)

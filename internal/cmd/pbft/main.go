@@ -31,6 +31,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -73,6 +74,8 @@ type program struct {
 	listen         func(network, addr string) (net.Listener, error)
 	// outliveReaders, if it is not nil, keeps the process alive when whatever reads its output has gone.
 	outliveReaders func()
+	// outlivesHangUps is set by a proxy, which SIGHUP stops only if its terminal has been closed.
+	outlivesHangUps atomic.Bool
 
 	options options      // the flags that all commands share
 	log     *slog.Logger // log writes to stderr for the commands that keep running.
@@ -82,13 +85,7 @@ type program struct {
 func (p *program) main(args []string) int {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
-	go func() {
-		select {
-		case s := <-p.signals:
-			cancel(signalled(s))
-		case <-ctx.Done():
-		}
-	}()
+	go p.awaitSignal(ctx, cancel)
 
 	var flush func()
 	p.log, flush = cli.NewLog(p.stderr, "text", slog.LevelInfo)
@@ -111,6 +108,25 @@ func (p *program) main(args []string) int {
 		p.explain(cmd, err)
 	}
 	return exitCode(ctx, err)
+}
+
+// awaitSignal cancels the command when a signal arrives that is to stop it.
+func (p *program) awaitSignal(ctx context.Context, cancel context.CancelCauseFunc) {
+	hadTerminal := cli.HasTerminal()
+	for {
+		select {
+		case s := <-p.signals:
+			// Tools such as logrotate send SIGHUP to make a server reopen its files, which a proxy does by itself.
+			lostTerminal := hadTerminal && !cli.HasTerminal()
+			if s == syscall.SIGHUP && p.outlivesHangUps.Load() && !lostTerminal {
+				continue
+			}
+			cancel(signalled(s))
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // explain prints the error with which a command has ended.

@@ -87,7 +87,6 @@ func (p *program) serveEtcd(
 	if err != nil {
 		return fmt.Errorf("%w (choose another address)", err)
 	}
-	o.LogProtections(p.log)
 
 	proxy.Client = client
 	proxy.Key = c.key

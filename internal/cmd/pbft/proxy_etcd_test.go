@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,9 +17,10 @@ import (
 func TestServeRefusesToStartAnEtcdProxyThatWouldBeUnsafeOrUseless(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "state_machine: kv")
+		key := r.grantKey(t, "web")
 		for flags, want := range map[string]string{
-			"--etcd 127.0.0.1:0":                      `this cluster runs "kv"`,
-			"--etcd 0.0.0.0:0":                        "require client certificates",
+			"--etcd 127.0.0.1:0 --allow-anonymous":    `this cluster runs "kv"`,
+			"--etcd 0.0.0.0:0":                        "whoever can reach",
 			"--etcd 0.0.0.0:0 --tls-cert a":           "must be given together",
 			"--etcd 127.0.0.1:0 --listen 127.0.0.1:0": "cannot be combined",
 			"--strict":    "only together with --etcd",
@@ -29,7 +31,7 @@ func TestServeRefusesToStartAnEtcdProxyThatWouldBeUnsafeOrUseless(t *testing.T) 
 				t.Errorf("%s: the proxy tried to listen, want a refusal before that", flags)
 				return nil, net.ErrClosed
 			}
-			code := b.main(append([]string{"serve", "-c", r.file}, strings.Fields(flags)...))
+			code := b.main(append([]string{"serve", "--key", key, "-c", r.file}, strings.Fields(flags)...))
 			if code != exitUsage || !strings.Contains(b.stderr.String(), want) {
 				t.Errorf("%s: exit code %d and %q, want %q", flags, code, &b.stderr, want)
 			}
@@ -47,11 +49,12 @@ func TestTheEtcdProxySeesABumpedRevision(t *testing.T) {
 				r, b := start(t), newTestbed("")
 				var as []string
 				if r.Admin != nil {
-					as = []string{"--client", "admin"}
+					as = []string{"--client", "admin", "--key", filepath.Join(filepath.Dir(r.file), adminKey)}
 				}
 				ln, signals, ended := testport.Listen(t), make(chan os.Signal, 1), make(chan int)
 				b.signals, b.listen = signals, func(string, string) (net.Listener, error) { return ln, nil }
-				go func() { ended <- b.main(append([]string{"serve", "--etcd", "127.0.0.1:0", "-c", r.file}, as...)) }()
+				serve := []string{"serve", "--allow-anonymous", "--etcd", "127.0.0.1:0", "-c", r.file}
+				go func() { ended <- b.main(append(serve, as...)) }()
 				out := r.want(t, exitOK, append([]string{"bump-revision", "1000"}, as...)...)
 				if !strings.Contains(out, "1001") {
 					t.Errorf("bump-revision printed %q, want revision 1001", out)

@@ -37,7 +37,8 @@ func TestBothProxiesServeAndStopAlthoughNothingReadsTheirOutput(t *testing.T) {
 
 			// An ignored variable makes the proxy log before it serves.
 			t.Setenv("ETCD_QUOTA_BACKEND_BYTES", "1")
-			stop := startUntilStopped(t, api, output, "serve", "-c", r.file, "--key", key, flag, api.Addr().String())
+			stop := startUntilStopped(t, api, output,
+				"serve", "--allow-anonymous", "-c", r.file, "--key", key, flag, api.Addr().String())
 
 			client := &http.Client{Transport: testport.Transport(), Timeout: testport.Patience}
 			testport.Until(t, "the proxy is ready", func() bool {
@@ -104,7 +105,7 @@ func TestAProxyReportsThatItsFileWasDeleted(t *testing.T) {
 			return strings.Contains(string(text), phrase)
 		}
 
-		stop := startUntilStopped(t, testport.Listen(t), log, "serve", "-c", r.file, "--key", key)
+		stop := startUntilStopped(t, testport.Listen(t), log, "serve", "--allow-anonymous", "-c", r.file, "--key", key)
 		defer stop()
 		if logged("out of date") {
 			t.Error("the proxy has called a current file out of date")

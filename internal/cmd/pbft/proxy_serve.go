@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/late"
 	"github.com/pbft-go/pbft/internal/base/private"
 	"github.com/pbft-go/pbft/internal/cluster/membership"
@@ -51,14 +50,14 @@ Proxies behind one load balancer must have the same name, because a retry under 
 name is a new write. A stopping proxy finishes the calls that it has accepted. If the
 cluster replaces its key, the proxy moves to the one in the key file or in FILE.next.
 
-Every caller acts with this key. Before you let other machines reach the proxy, give it
-a certificate with --cert-file and --key-file, and require passwords with --users-file
-or client certificates with --trusted-ca-file. See docs/proxy.md. Otherwise serve prints
-a warning for any address but a loopback one.
+Every caller acts with this key, so the proxy needs one of its own in --key, and starts
+only if its callers must authenticate: with passwords (--users-file), with client
+certificates (--trusted-ca-file), or through the permissions of a socket (unix:PATH).
+--allow-anonymous serves everybody instead. See docs/proxy.md.
 
 With --etcd or --listen-client-urls, the proxy offers etcd's v3 API instead, for etcdctl
 and etcd's client libraries. The cluster must run the application etcd, with or without
-keys. That proxy refuses to serve other machines unless it authenticates them.
+keys.
 
 The flags below --listen-client-urls apply only to etcd's API. If that flag is given,
 etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
@@ -67,7 +66,14 @@ etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 			if p.outliveReaders != nil {
 				p.outliveReaders()
 			}
-			return etcd.check(cmd, p.log)
+			p.outlivesHangUps.Store(true)
+			p.options.withoutKey = p.refuseDefaultKey
+
+			err := etcd.check(cmd, p.log)
+			if open, ok := errors.AsType[etcdflags.OpenError](err); ok {
+				return p.refuseOpenProxy(open, etcd.given)
+			}
+			return err
 		},
 		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
 			defer etcd.Close()
@@ -77,6 +83,11 @@ etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 			if etcd.given && o.origins != nil {
 				return cli.Misused(errors.New("--origin does not apply to --etcd"))
 			}
+			if c.file != nil {
+				if err := etcd.CheckImported(c.file); err != nil {
+					return err
+				}
+			}
 			if etcd.given {
 				return p.serveEtcd(ctx, c, &etcd, o.name, o.stopDelay)
 			}
@@ -85,7 +96,7 @@ etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 				return fmt.Errorf("%w (choose another address with --listen-metrics-urls)", err)
 			}
 			defer door.Close(probes)
-			return p.serve(ctx, c, &o, &etcd, probes)
+			return p.serve(ctx, c, &o, etcd.entrance, probes)
 		}),
 	}
 	cmd.Flags().StringVar(&o.listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on: HOST:PORT or unix:PATH")
@@ -109,12 +120,14 @@ func (p *program) announce(format string, args ...any) {
 	cli.Briefly(func() { fmt.Fprintf(p.stdout, "%s\nPress Ctrl-C to stop.\n", fmt.Sprintf(format, args...)) })
 }
 
+var errNeedsNoProxy = cli.Misused(errors.New("clients have no keys in this cluster, so callers can use its replicas " +
+	"directly and need no proxy; to serve etcd's API, add --etcd"))
+
 var webOrigin = regexp.MustCompile(`^https?://[a-z0-9_.:\[\]-]+$`)
 
 func (p *program) serve(
-	ctx context.Context, c *cluster, flags *serveOptions, shared *etcdOptions, probes []door.Port,
+	ctx context.Context, c *cluster, flags *serveOptions, entrance *etcdflags.Entrance, probes []door.Port,
 ) error {
-	entrance := shared.entrance
 	for _, origin := range flags.origins {
 		if !webOrigin.MatchString(origin) {
 			return cli.Misused(fmt.Errorf("--origin must be a scheme, a host and perhaps a port, in lower case and "+
@@ -122,8 +135,7 @@ func (p *program) serve(
 		}
 	}
 	if c.key == nil {
-		return cli.Misused(errors.New("clients have no keys in this cluster, so callers can use its replicas directly " +
-			"and need no proxy; to serve etcd's API, add --etcd"))
+		return errNeedsNoProxy
 	}
 	c.preferOwnID() // The cluster may have a higher admin_quorum than the file.
 	name, err := c.id(flags.name)
@@ -136,14 +148,10 @@ func (p *program) serve(
 		return err
 	}
 
-	if entrance.Network == "tcp" && !entrance.Authenticates() {
-		cli.Briefly(func() { p.warnIfPublic(entrance.Addr, name) })
-	}
 	ln, err := entrance.Listen(p.patientListen(ctx))
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
-	shared.LogProtections(p.log)
 	p.announce("The proxy serves the API at %s://%s, as client %q.", entrance.Scheme(), ln.Addr(), name)
 
 	host, _, _ := net.SplitHostPort(entrance.Addr) // A socket has none.
@@ -155,22 +163,6 @@ func (p *program) serve(
 		Succession: p.succession(c, o), Origins: flags.origins, Probes: probes,
 		StopDelay: flags.stopDelay, TLS: entrance.TLS, Users: entrance.Users, AccessLog: entrance.AccessLog,
 	})
-}
-
-// warnIfPublic warns if other machines may be able to reach the proxy's address.
-func (p *program) warnIfPublic(listen, name string) {
-	host, _, err := net.SplitHostPort(listen)
-	if err != nil || config.IsLoopback(host) { // A malformed address is reported when listening fails.
-		return
-	}
-	p.names.Notef(p.stderr, "WARNING: %s is not a loopback address, so other machines may reach this proxy.", listen)
-	p.names.Notef(p.stderr, "WARNING: anyone who reaches it can submit and read as client %q, "+
-		"without a key and without TLS.", name)
-	if request.NameOf(name) == request.AdminClient {
-		p.names.Notef(p.stderr, "WARNING: this is an administrator's key, which can read the requests of all clients; "+
-			"choose another one with --key.")
-	}
-	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT, or require TLS and passwords as in docs/proxy.md.")
 }
 
 // proxyOptions returns the options for a proxy's client, which keeps an eye on the configuration file.
@@ -215,7 +207,7 @@ func isRegular(file string) bool {
 // succession returns where a proxy whose client has the given options finds its next key, or nil if it has none.
 func (p *program) succession(c *cluster, o pbftclient.Options) *service.Succession {
 	// An administrator's idempotency keys and client ids belong to its key, and would not outlast a change.
-	if c.key == nil || p.options.key == "" || request.NameOf(o.ClientID) == request.AdminClient {
+	if c.key == nil || request.NameOf(o.ClientID) == request.AdminClient {
 		return nil
 	}
 	return &service.Succession{File: p.options.key, Read: etcdflags.ReadNextKey, Options: o, Config: c.file}

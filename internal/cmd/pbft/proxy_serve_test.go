@@ -3,7 +3,6 @@
 package pbft
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -19,33 +18,10 @@ import (
 	"github.com/pbft-go/pbft/internal/testing/testport"
 )
 
-// Refusing a public address would break a released flag, so the proxy warns instead.
-func TestTheProxyListensOnThisMachineOnly(t *testing.T) {
-	testport.Simulate(t, func(t *testing.T) {
-		r := startSigned(t)
-		for addr, public := range map[string]bool{
-			":8080": true, "0.0.0.0:8080": true, "[::]:8080": true, "192.0.2.1:8080": true,
-			"127.0.0.1:8080": false, "localhost:8080": false, "[::1]:8080": false,
-		} {
-			b, listened := newTestbed(""), false
-			b.listen = func(string, string) (net.Listener, error) {
-				listened = true
-				return nil, errors.New("not in a test")
-			}
-			b.main([]string{"serve", "--listen", addr, "--client", "admin", "-c", r.file})
-			warned := strings.Contains(b.stderr.String(), "WARNING") &&
-				strings.Contains(b.stderr.String(), "administrator's key")
-			if !listened || warned != public {
-				t.Errorf("%s: listened is %v and stderr is %q; want it to listen, and to warn only if the address is public",
-					addr, listened, &b.stderr)
-			}
-		}
-	})
-}
-
-// serveProxy runs "pbft serve" with a key file until the test ends, and returns its address.
+// serveProxy runs an open "pbft serve" with a key file until the test ends, and returns its address.
 func (r *running) serveProxy(t *testing.T, key string, flags ...string) string {
 	t.Helper()
+	flags = append([]string{"--allow-anonymous"}, flags...)
 	ln, signals, ended := testport.Listen(t), make(chan os.Signal, 1), make(chan int)
 	b := newTestbed("")
 	b.signals, b.listen = signals, func(string, string) (net.Listener, error) { return ln, nil }

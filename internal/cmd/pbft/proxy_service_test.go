@@ -42,7 +42,9 @@ func (r *running) deployProxies(t *testing.T) (json, etcd *deployedProxy) {
 			return map[string]net.Listener{p.api: api, p.probes: probes}[addr], nil
 		}
 		go func() {
-			ended <- b.main([]string{"serve", "-c", r.file, "--key", key, flag, p.api, "--listen-metrics-urls", p.probes})
+			ended <- b.main([]string{
+				"serve", "--allow-anonymous", "-c", r.file, "--key", key, flag, p.api, "--listen-metrics-urls", p.probes,
+			})
 		}()
 		t.Cleanup(func() {
 			signals <- syscall.SIGTERM

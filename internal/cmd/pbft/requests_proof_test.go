@@ -133,8 +133,9 @@ func TestOnlyTheNamedOriginsMayCallAProxy(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		const origin = "https://app.example"
 		r := startSigned(t)
-		r.want(t, exitUsage, "serve", "--origin", "*")
-		addr := r.serveProxy(t, strings.TrimPrefix(r.grantAlice(t), "--key="), "--origin", origin)
+		alice := r.grantAlice(t)
+		r.wants(t, exitUsage, "--origin must be", alice, "serve", "--allow-anonymous", "--origin", "*")
+		addr := r.serveProxy(t, strings.TrimPrefix(alice, "--key="), "--origin", origin)
 		for _, c := range [][4]string{
 			{"OPTIONS", origin, addr, "204 " + origin}, {"GET", origin, addr, "200 " + origin},
 			{"GET", origin + ".evil", addr, "403 "}, {"OPTIONS", "null", addr, "204 "},

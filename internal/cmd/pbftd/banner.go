@@ -36,7 +36,8 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 	fmt.Fprintf(w, "%d %s in this process; %d may be faulty. %s\nTry these commands in another terminal:\n\n",
 		cfg.NumReplicas(), noun, cfg.F(), describeStorage(cfg))
 	if cfg.StateMachine == "etcd" {
-		fmt.Fprintf(w, "  %s serve --etcd 127.0.0.1:2379 &\n  etcdctl put colour green\n\nPress Ctrl-C to stop.\n", client)
+		fmt.Fprintf(w, "  %s status\n\nTo serve etcd's API, start a proxy as in docs/etcd.md#on-several-hosts.\n"+
+			"Press Ctrl-C to stop.\n", client)
 		return
 	}
 	if cfg.Signed() {
@@ -49,8 +50,7 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 			command = "submit 'YOUR OPERATION'"
 		}
 		fmt.Fprintf(w, "  %s %s\n  %s status\n", client, command, client)
-		fmt.Fprintf(w, "  %s serve\n\nThe last one starts a proxy at http://127.0.0.1:8080 "+
-			"for curl and other callers without keys.\nPress Ctrl-C to stop.\n", client)
+		fmt.Fprint(w, "\nCallers without keys, such as curl, need a proxy; see docs/proxy.md.\nPress Ctrl-C to stop.\n")
 		return
 	}
 	if platform.Windows { // Its shells would drop the quotes from the JSON for curl and grpcurl.

@@ -1,45 +1,43 @@
 package pbftd
 
 import (
-	"bufio"
-	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/configfile"
 	"github.com/pbft-go/pbft/internal/etcd/snapshot"
 	"github.com/pbft-go/pbft/internal/etcd/users"
 )
 
-// planAccess says what an import does to etcd's authentication, and returns the text of the file of users, if there is
-// to be one. shared is set if other organisations import the same snapshot. It asks whether to go on only on a
-// terminal, because scripts must keep working.
-func (p *program) planAccess(file string, shared, accepted bool) (usersFile string, err error) {
+// planAccess reports whether the etcd of a snapshot required passwords, and returns the text of the file of users, if
+// there is to be one. shared is set if other organisations import the same snapshot.
+func (p *program) planAccess(file string, shared bool) (protected bool, usersFile string, err error) {
 	protected, all, err := snapshot.Authentication(file)
-	if !protected { // If the file is unreadable, the import itself fails, after it has checked its other arguments.
-		return "", nil
-	}
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", file, err)
-	}
-
-	p.warnAll([]string{"this etcd has authentication enabled, but unless a proxy is started with --users-file, " +
-		"every caller will be able to read and write everything, with any password or none; " +
-		"see docs/etcd-migration.md#users-and-roles"})
-
-	if shared {
+	switch {
+	case !protected: // If the file is unreadable, the import itself fails, after it has checked its other arguments.
+		return false, "", nil
+	case err != nil:
+		return true, "", fmt.Errorf("%s: %w", file, err)
+	case shared:
 		p.warnAll([]string{"no passwords are kept, because every organisation with this snapshot has their hashes, and " +
 			"can try to guess them; choose new passwords, as in docs/etcd.md#passwords"})
-	} else {
-		usersFile = p.keepPasswords(all)
+		return true, "", nil
+	}
+	return true, p.keepPasswords(all), nil
+}
+
+// requirePasswords marks the configuration of a founded cluster that is about to receive data that had passwords.
+func (r *recovery) requirePasswords() error {
+	if !r.own.Signed() {
+		return cli.BadConfig(fmt.Errorf("this data needed a password in etcd, but the replicas would serve it to anybody, "+
+			"because %s lacks client_auth: %s; found a cluster with keys", r.config, config.Signature))
 	}
 
-	if input, ok := p.stdin.(io.Writer); accepted || !ok || !cli.IsTerminal(input) {
-		return usersFile, nil
-	}
-	return usersFile, p.confirmOpenStore()
+	r.own.HadPasswords = true
+	return configfile.Write(r.config, nil, r.own, func(w string) { r.warnAll([]string{w}) })
 }
 
 // keepPasswords returns the lines of those users that gain nothing from having all the rights of a proxy, and names the
@@ -73,15 +71,4 @@ func (p *program) keepPasswords(all []snapshot.User) string {
 			"users cannot hold: " + strings.Join(unusable, ", ")})
 	}
 	return lines.String()
-}
-
-func (p *program) confirmOpenStore() error {
-	fmt.Fprint(p.stderr, "Import the data without its access control? [y/N] ")
-	answer, _ := bufio.NewReader(p.stdin).ReadString('\n') // No answer means no.
-
-	switch strings.ToLower(strings.TrimSpace(answer)) {
-	case "y", "yes":
-		return nil
-	}
-	return errors.New("nothing was imported; to accept the loss of authentication, answer yes or add --yes")
 }

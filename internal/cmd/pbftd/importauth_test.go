@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/pbft-go/pbft/config"
 )
 
 // snapshotWith writes a snapshot of etcd that holds only the given entries, each a bucket, a key and a value.
@@ -50,10 +52,8 @@ func snapshotWith(t *testing.T, entries ...string) string {
 	return path
 }
 
-func TestAnImportNamesTheProtectionThatItDrops(t *testing.T) {
+func TestAnImportNamesTheAlarmThatItDrops(t *testing.T) {
 	for want, file := range map[string]string{
-		"every caller will be able to read and write everything": snapshotWith(t, "auth", "authEnabled", "\x01"),
-
 		"CORRUPT": snapshotWith(t, "alarm", "\x08\x07\x10\x02", ""),
 		"":        snapshotWith(t, "auth", "authEnabled", "\x00"),
 	} {
@@ -66,12 +66,14 @@ func TestAnImportNamesTheProtectionThatItDrops(t *testing.T) {
 	}
 }
 
-func TestOnlyAClearYesAcceptsAnOpenStore(t *testing.T) {
-	for answer, accepts := range map[string]bool{"y\n": true, " Yes\r\n": true, "\n": false, "": false, "no\n": false} {
-		b := newTestbed(0, untilEnd)
-		b.stdin = strings.NewReader(answer)
-		if err := b.confirmOpenStore(); (err == nil) != accepts {
-			t.Errorf("%q gives %v", answer, err)
+func TestAnImportRecordsWhetherEtcdRequiredPasswords(t *testing.T) {
+	for enabled, want := range map[string]bool{"\x00": false, "\x01": true} {
+		b, dir := newTestbed(0, untilEnd), filepath.Join(t.TempDir(), "store")
+		if code := b.main([]string{"import", snapshotWith(t, "auth", "authEnabled", enabled), dir}); code != exitOK {
+			t.Fatalf("got code %d and %q", code, b.stderr.String())
+		}
+		if c, err := config.Load(filepath.Join(dir, defaultConfig)); err != nil || c.HadPasswords != want {
+			t.Errorf("the file does not say that HadPasswords is %v; the error is %v", want, err)
 		}
 	}
 }
@@ -109,10 +111,29 @@ func TestAnImportKeepsOnlyThePasswordsOfUsersWithAllRights(t *testing.T) {
 	}
 }
 
-func TestAJointImportAdvisesNewPasswords(t *testing.T) {
-	b := newTestbed(0, untilEnd)
-	text, err := b.planAccess(snapshotWithUsers(t), true, true)
-	if said := b.stderr.String(); text != "" || err != nil || !strings.Contains(said, "choose new passwords") {
-		t.Errorf("got the file %q, the error %v and the advice %q", text, err, said)
+func TestAJointImportRequiresNewPasswords(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, defaultConfig)
+	run := func(args ...string) *testbed {
+		b := newTestbed(0, untilEnd)
+		if code := b.main(args); code != exitOK {
+			t.Fatalf("%q: got code %d and %q", args, code, b.stderr.String())
+		}
+		return b
+	}
+	run("init", dir, "--app", "etcd", "--hosts", "127.0.0.1:1000")
+	t.Chdir(dir)
+
+	b := run("import", snapshotWithUsers(t), "-i=0")
+	if said := b.stderr.String(); !strings.Contains(said, "choose new passwords") || exists("users.htpasswd") {
+		t.Errorf("the import kept the passwords, or advised only %q", said)
+	}
+	if err := os.WriteFile("own.vote", []byte(b.stdout.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	run("recover", "finish", "own.vote", "-i=0")
+
+	if c, err := config.Load(file); err != nil || c.Epoch != 1 || !c.HadPasswords {
+		t.Errorf("the finished file does not require passwords; the error is %v", err)
 	}
 }

@@ -29,9 +29,9 @@ from "etcdctl snapshot save". With --hosts, also copy DIR/data/INDEX to each hos
 key may leave its host, found the cluster first, and omit DIR: import then prepares this
 host's replica, and prints a vote for "recover finish" (docs/etcd-migration.md).
 
-If etcd had authentication enabled, the users with the role root keep their passwords in
-DIR/users.htpasswd, for a proxy's --users-file. Other users and roles are not imported,
-nor are any without DIR. import says so, and on a terminal asks whether to go on.`,
+If etcd had authentication enabled, the proxies must check passwords too. The users with
+the role root keep theirs in DIR/users.htpasswd, which "etcd DIR" reads. Other users and
+roles are not imported, nor are any without DIR.`,
 		Args: cli.Args(1, 2, "a snapshot, and a directory for the new cluster"),
 	}
 
@@ -43,7 +43,6 @@ nor are any without DIR. import says so, and on a terminal asks whether to go on
 		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
 	r.host.defineDataDir(fs)
 	set := fs.StringArray("set", nil, "a `KEY=VALUE` of the configuration in DIR; may be repeated")
-	yes := fs.Bool("yes", false, "accept the loss of etcd's authentication without being asked")
 	var epoch uint64
 	defineEpoch(cmd, &epoch)
 
@@ -63,21 +62,23 @@ nor are any without DIR. import says so, and on a terminal asks whether to go on
 			return cli.Misused(errors.New("--hosts and --set need DIR; -c, -i, --key, --data-dir and --epoch exclude it"))
 		}
 
-		usersFile, err := p.planAccess(args[0], oneReplica, *yes)
+		protected, usersFile, err := p.planAccess(args[0], oneReplica)
 		if err != nil {
 			return err
 		}
 
 		b := &openBackup{args: r, name: args[0]}
 		if oneReplica {
-			return p.importHere(fs, b, epoch)
+			return p.importHere(fs, b, epoch, protected)
 		}
-		return p.importCluster(b, args[1], app, *set, usersFile)
+		return p.importCluster(b, args[1], app, *set, protected, usersFile)
 	}
 	return cmd
 }
 
-func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []string, usersFile string) (err error) {
+func (p *program) importCluster(
+	b *openBackup, dir string, app apps.App, set []string, protected bool, usersFile string,
+) (err error) {
 	for _, setting := range set {
 		switch key, _, _ := strings.Cut(setting, "="); key {
 		case "epoch", "state_machine", "durability", "rules_version":
@@ -93,6 +94,7 @@ func (p *program) importCluster(b *openBackup, dir string, app apps.App, set []s
 	}
 	next.ClientAuth = config.Signature
 	next.ReplyPolicy = config.ReplyListed
+	next.HadPasswords = protected
 	if _, err := b.args.createCluster(b, dir, next); err != nil {
 		return err
 	}

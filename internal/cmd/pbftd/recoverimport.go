@@ -13,8 +13,9 @@ import (
 )
 
 // importHere prepares this host's replica of a newly founded cluster from a snapshot of etcd, and prints its vote for
-// "recover finish". A cluster in epoch 0 always starts empty, so a first vote is for epoch 1.
-func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, epoch uint64) error {
+// "recover finish". A cluster in epoch 0 always starts empty, so a first vote is for epoch 1. protected is set if etcd
+// required passwords.
+func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, epoch uint64, protected bool) error {
 	r := &recovery{program: p, epoch: epoch}
 	root := pflag.NewFlagSet("", pflag.ContinueOnError)
 	r.options.define(root)
@@ -37,6 +38,11 @@ func (p *program) importHere(flags *pflag.FlagSet, in *openBackup, epoch uint64)
 			"found a new cluster, or name a new directory after the snapshot", r.config)
 	}
 
+	if protected {
+		if err := r.requirePasswords(); err != nil {
+			return err
+		}
+	}
 	return r.prepare(func() error { return r.voteForImport(in) })
 }
 

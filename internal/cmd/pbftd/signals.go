@@ -7,6 +7,8 @@ import (
 	"runtime/pprof"
 	"syscall"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
 // handOverTime bounds how long a primary takes to hand over its view. A second signal does not end the process until
@@ -33,7 +35,7 @@ func catchSignals() <-chan os.Signal {
 // second one exits immediately, except that it gives the primary time to hand over its view, because process managers
 // often send the same signal twice.
 func (l *process) watchSignals(signals <-chan os.Signal) {
-	terminal := hasTerminal()
+	terminal := cli.HasTerminal()
 	var stopping time.Time    // when the first terminating signal arrived, or zero
 	var exit <-chan time.Time // nil until a second terminating signal arrives
 	for {
@@ -63,7 +65,7 @@ func (l *process) watchSignals(signals <-chan os.Signal) {
 func (l *process) handle(s os.Signal, terminal bool) bool {
 	switch s {
 	case syscall.SIGHUP:
-		if terminal && !hasTerminal() {
+		if terminal && !cli.HasTerminal() {
 			return true
 		}
 		go l.logs.reopen() // The disk may block, so do not wait for it.
@@ -75,13 +77,6 @@ func (l *process) handle(s os.Signal, terminal bool) bool {
 		go writeStacks(l.logs.out)
 	}
 	return s != sigUSR2
-}
-
-// hasTerminal reports whether the process has a controlling terminal. If SIGHUP was caused by closing the terminal, the
-// process no longer has one by the time the signal arrives.
-func hasTerminal() bool {
-	f, err := os.Open("/dev/tty")
-	return err == nil && f.Close() == nil
 }
 
 // writeStacks writes the stacks of all goroutines.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
 	"os"
@@ -20,7 +21,6 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/cmd/pbftd"
-	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/frontend/etcdproxy"
 	"github.com/pbft-go/pbft/internal/frontend/service"
 )
@@ -35,6 +35,9 @@ func Command(names cli.Names) *cobra.Command {
 		Long: `etcd runs four replicas and a proxy for etcd's API in one process, so that
 "etcdctl put colour green" works. The first run creates the configuration, the keys
 and the data in DIR. Later runs continue from there. DIR may also come from import.
+
+Like etcd, it serves every user of this machine, unless it has a file of users: that
+of --users-file, or else DIR/users.htpasswd. Other machines must authenticate.
 
 The proxy's flags are etcd's, and can also be set with etcd's environment variables,
 such as ETCD_LISTEN_CLIENT_URLS. See docs/etcd.md.`,
@@ -52,10 +55,14 @@ such as ETCD_LISTEN_CLIENT_URLS. See docs/etcd.md.`,
 
 			log, flush := cli.NewLog(cmd.ErrOrStderr(), local.LogFormat, slog.LevelInfo)
 			defer flush()
+			flags.StandInForEtcd(local.Dir)
 			if err := flags.Check(log); err != nil {
 				return err
 			}
 			defer flags.Close()
+			if err := checkImported(flags, local.File()); err != nil {
+				return err
+			}
 			return run(cmd, names, local, flags, log)
 		},
 	}
@@ -94,19 +101,24 @@ func chooseDir(cmd *cobra.Command, args []string, dir *string) error {
 	return nil
 }
 
+// checkImported applies Flags.CheckImported to the cluster with this configuration, unless it is yet to be created.
+func checkImported(flags *etcdflags.Flags, file string) error {
+	cfg, err := config.Load(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return cli.BadConfig(err)
+	}
+	return flags.CheckImported(cfg)
+}
+
 func run(cmd *cobra.Command, names cli.Names, local *pbftd.Local, flags *etcdflags.Flags, log *slog.Logger) error {
 	proxy, err := flags.Open(late.Listen(cmd.Context(), log, net.Listen))
 	if err != nil {
 		return fmt.Errorf("%w (choose another address with --%s)", err, etcdflags.ListenFlag)
 	}
 	defer proxy.Close()
-	flags.LogProtections(log)
-
-	imported := filepath.Join(local.Dir, users.ImportedFile)
-	if _, err := os.Stat(imported); err == nil && proxy.Users == nil {
-		log.Warn("the directory has a file of users, but no passwords are checked; pass it to --"+etcdflags.UsersFlag+
-			", or delete it", "file", imported)
-	}
 
 	proxy.Ready = func() {
 		cli.Briefly(func() {

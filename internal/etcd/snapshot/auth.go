@@ -15,7 +15,7 @@ type User struct {
 }
 
 // Authentication reports whether the etcd of a snapshot required its callers to authenticate, and if so returns its
-// users in the order of their names. Read drops that protection, so its caller must tell the operator first.
+// users in the order of their names. Read drops that protection, so its caller must replace it.
 func Authentication(path string) (enabled bool, users []User, err error) {
 	err = view(path, func(tx *bbolt.Tx) error {
 		enabled = hasAuthentication(tx)

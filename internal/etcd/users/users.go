@@ -5,7 +5,7 @@
 //
 // file.go parses the file of users, users.go follows its changes, and password.go tells a new password from a new hash
 // of the old one. login.go checks passwords, in the order that queue.go decides, and failures.go remembers and logs the
-// wrong ones. token.go checks the tokens of later calls.
+// wrong ones. token.go checks the tokens of later calls. create.go writes a first file.
 package users
 
 import (

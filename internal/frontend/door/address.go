@@ -20,28 +20,9 @@ type Address struct {
 	Secure  bool   // Secure is set if callers must use TLS.
 }
 
-const tlsFlags = "--cert-file, --key-file and --trusted-ca-file"
-
-// ParseAddress parses an address for etcd's API: HOST:PORT, unix:PATH, or one of the URLs that etcd's clients accept as
-// endpoints. If the proxy has certificates, every address but an http URL is secure. Any other address must not be
-// reachable from other machines.
+// ParseAddress parses an address for a proxy's API: HOST:PORT, unix:PATH, or one of the URLs that etcd's clients accept
+// as endpoints. If the proxy has a certificate, every address but an http URL is secure.
 func ParseAddress(text string, certified bool) (Address, error) {
-	a, err := ParseAnyAddress(text, certified)
-	if err != nil {
-		return Address{}, err
-	}
-
-	if a.IsExposed() {
-		_, port, _ := net.SplitHostPort(a.Addr)
-		return Address{}, fmt.Errorf("other machines could reach %s, and change all data with this proxy's key: "+
-			"use 127.0.0.1:%s, or use https and require client certificates with %s, or passwords as in "+
-			"docs/etcd.md#passwords", text, port, tlsFlags)
-	}
-	return a, nil
-}
-
-// ParseAnyAddress is like ParseAddress, but also allows an exposed address.
-func ParseAnyAddress(text string, certified bool) (Address, error) {
 	a, err := ParseProbeAddress(text, certified)
 	if err != nil {
 		return Address{}, err
@@ -50,20 +31,26 @@ func ParseAnyAddress(text string, certified bool) (Address, error) {
 	return a, nil
 }
 
-// IsExposed reports whether other machines could reach the address without TLS.
-func (a Address) IsExposed() bool {
+// IsLoopback reports whether the address is a TCP port that only this machine can reach.
+func (a Address) IsLoopback() bool {
 	host, _, _ := net.SplitHostPort(a.Addr)
-	return a.Network == "tcp" && !a.Secure && !config.IsLoopback(strings.ToLower(host))
+	return a.Network == "tcp" && config.IsLoopback(strings.ToLower(host))
 }
 
-// ParseProbeAddress is like ParseAddress, but allows any host. The address is secure only if its scheme says so.
+// IsExposed reports whether other machines could reach the address without TLS.
+func (a Address) IsExposed() bool { return a.Network == "tcp" && !a.Secure && !a.IsLoopback() }
+
+// HasPermissions reports whether the address is a socket that Listen restricts to its owner and its group. On Windows,
+// a file's mode does not say who may open it.
+func (a Address) HasPermissions() bool { return a.Network == "unix" && !platform.Windows }
+
+// ParseProbeAddress is like ParseAddress, but the address is secure only if its scheme says so.
 func ParseProbeAddress(text string, certified bool) (Address, error) {
 	scheme, rest, _ := strings.Cut(text, ":")
 	rest = strings.TrimPrefix(rest, "//")
 	secure := scheme == "https" || scheme == "unixs"
 	if secure && !certified {
-		return Address{}, fmt.Errorf("%q asks for TLS, which needs %s (or --users-file in place of the last)",
-			text, tlsFlags)
+		return Address{}, fmt.Errorf("%q asks for TLS, which needs --cert-file and --key-file", text)
 	}
 
 	switch scheme {
@@ -99,7 +86,10 @@ func (a Address) Listen(listen func(network, addr string) (net.Listener, error))
 		}
 	}
 
+	// Whoever connected before the mode was set would stay connected.
+	restore := makeNewFilesPrivate()
 	ln, err := listen(a.Network, a.Addr)
+	restore()
 	if err != nil {
 		return nil, err
 	}

@@ -7,12 +7,11 @@ import (
 	"testing"
 )
 
-func TestOnlyClientCertificatesOpenTheProxyToOtherMachines(t *testing.T) {
+func TestAnAddressIsAPortOrASocketWithAPath(t *testing.T) {
 	for text, want := range map[string]Address{
 		"127.0.0.1:2379": {"tcp", "127.0.0.1:2379", false}, "[::1]:0": {"tcp", "[::1]:0", false},
 		"http://localhost:2379/": {"tcp", "localhost:2379", false},
 		"unix:etcd.sock":         {"unix", "etcd.sock", false}, "unix:///run/etcd.sock": {"unix", "/run/etcd.sock", false},
-		":2379": {}, "0.0.0.0:2379": {}, "[::]:2379": {}, "192.0.2.1:2379": {}, "localhost.example:2379": {},
 		"https://127.0.0.1:2379": {}, "127.0.0.1": {}, "127.0.0.1:65536": {}, "unix:": {}, "unix:@abstract": {}, "": {},
 	} {
 		if got, err := ParseAddress(text, false); got != want || (err == nil) != (want != Address{}) {
@@ -20,6 +19,17 @@ func TestOnlyClientCertificatesOpenTheProxyToOtherMachines(t *testing.T) {
 		}
 	}
 	must(ParseAddress("https://0.0.0.0:2379", true))(t)
+}
+
+func TestOnlyALoopbackAddressIsNotExposed(t *testing.T) {
+	for text, exposed := range map[string]bool{
+		":2379": true, "0.0.0.0:2379": true, "[::]:2379": true, "192.0.2.1:2379": true, "localhost.example:2379": true,
+		"127.0.0.2:2379": false, "[::1]:2379": false, "LocalHost:2379": false, "unix:socket": false,
+	} {
+		if a := must(ParseAddress(text, false))(t); a.IsExposed() != exposed {
+			t.Errorf("%s: IsExposed is %v", text, !exposed)
+		}
+	}
 }
 
 func TestOnlyAnAbandonedSocketIsReplaced(t *testing.T) {

@@ -171,6 +171,8 @@ func (l *lab) startProxy(i int, more ...string) {
 	}
 	if l.tls != nil {
 		flags = append(flags, "--cert-file", "server.crt", "--key-file", "server.key", "--users-file", "users")
+	} else {
+		flags = append(flags, "--allow-anonymous")
 	}
 	l.proxies[i] = l.start(port, "pbft", slices.Concat([]string{"serve", "--key", "web.pem"}, flags, more)...)
 }

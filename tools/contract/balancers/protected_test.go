@@ -74,7 +74,7 @@ func (password) GetRequestMetadata(context.Context, ...string) (map[string]strin
 	return map[string]string{"authorization": "Bearer app:" + secret}, nil
 }
 
-func TestEveryCallIsMarkedAsForwarded(t *testing.T) {
+func TestNoReplyGoesToAnUnlistedHost(t *testing.T) {
 	for _, how := range []protection{plain, protected} {
 		behind(t, balancers, "log", how, func(l *lab) {
 			const url = "http://127.0.0.1:9/reply" // The proxy refuses it, and so posts nothing.

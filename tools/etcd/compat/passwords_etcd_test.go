@@ -110,7 +110,7 @@ func TestPasswordsSurviveAnImport(t *testing.T) {
 	cluster.Output(t, exec.Command(pbftd, "import", file, store, "--hosts", strings.Join(hosts, ",")))
 
 	e := etcdctl{t, testport.Addr(testport.Reserve(t))}
-	serve := direct(exec.Command(pbftd, "etcd", ".", "--users-file", "users.htpasswd", "--listen-client-urls", e.addr))
+	serve := direct(exec.Command(pbftd, "etcd", ".", "--listen-client-urls", e.addr))
 	serve.Dir = store
 	cluster.Background(t, serve).AwaitLog(t, "Serving etcd's API")
 

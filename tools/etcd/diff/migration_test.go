@@ -68,7 +68,8 @@ func (s site) appendTo(name, text string) string {
 
 func (s site) serve() string {
 	addr := testport.Addr(testport.Reserve(s))
-	cluster.Background(s, s.command("pbft serve --etcd", addr)).AwaitLog(s, "Serving etcd's API")
+	serve := s.command("pbft --key admin.pem serve --allow-anonymous --etcd", addr)
+	cluster.Background(s, serve).AwaitLog(s, "Serving etcd's API")
 	return addr
 }
 
@@ -238,7 +239,8 @@ func TestImportedTenantsGetAProxyAndASpaceEach(t *testing.T) {
 		s.run("pbft grant", name, s.run("pbft key", name+".pem"), "--rights submit")
 		s.run("pbft space set /"+name+"/ --quota 100MiB --write", name)
 		addr := testport.Addr(testport.Reserve(t))
-		cluster.Background(t, s.command("pbft --key", name+".pem serve --etcd", addr)).AwaitLog(t, "Serving etcd's API")
+		serve := s.command("pbft --key", name+".pem serve --allow-anonymous --etcd", addr)
+		cluster.Background(t, serve).AwaitLog(t, "Serving etcd's API")
 		as[name] = etcdctl + " " + addr + " --user " + name + ":password"
 		s.run(as[name], "put /"+name+"/colour green")
 	}

@@ -81,7 +81,8 @@ export class TestCluster {
     }
     await this.pbft("key", "stranger.pem");
     const origin = `http://127.0.0.1:${PORT + 51}`;
-    this.#spawn("pbft", ["--key", "web.pem", "serve", "--listen", new URL(PROXY).host, "--origin", origin]);
+    const flags = ["--listen", new URL(PROXY).host, "--origin", origin, "--allow-anonymous"];
+    this.#spawn("pbft", ["--key", "web.pem", "serve", ...flags]);
     await eventually(async () => assert.ok((await fetch(`${PROXY}/readyz`)).ok));
   }
 

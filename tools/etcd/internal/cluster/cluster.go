@@ -7,6 +7,7 @@ package cluster
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -153,7 +154,7 @@ type Proxy struct {
 	flags   []string
 }
 
-// StartProxy starts another proxy, and waits until it serves.
+// StartProxy starts another proxy, and waits until it serves. Unless the flags give it users, it serves everybody.
 func (c *Cluster) StartProxy(flags ...string) *Proxy {
 	c.t.Helper()
 	p := &Proxy{Addr: c.c.Endpoint(Replicas + c.proxies), cluster: c, flags: flags}
@@ -191,7 +192,11 @@ func (c *Cluster) StartProxyAs(name string) *Proxy {
 func (p *Proxy) Start() {
 	c := p.cluster
 	c.t.Helper()
-	p.Process = Background(c.t, c.c.AsClient(append([]string{"serve", "--etcd", p.Addr}, p.flags...)...))
+	serve := c.c.AsClient(append([]string{"serve", "--etcd", p.Addr}, p.flags...)...)
+	if !slices.Contains(p.flags, "--users-file") {
+		serve = harness.OpenProxy(serve)
+	}
+	p.Process = Background(c.t, serve)
 	p.AwaitLog(c.t, "Serving etcd's API")
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -69,6 +70,9 @@ func Start(t TB, settings string) *Cluster {
 func (c *Cluster) Proxy(addr string, interval time.Duration, flags ...string) *os.Process {
 	if interval > 0 {
 		flags = append(flags, "--watch-progress-notify-interval", interval.String())
+	}
+	if !slices.Contains(flags, "--client-ca") {
+		flags = append(flags, "--allow-anonymous")
 	}
 	cmd := c.command("PBFT", append([]string{"--key", "proxy.pem", "serve", "--etcd", addr}, flags...)...)
 	out, err := cmd.StdoutPipe()
