@@ -46,7 +46,7 @@ func followTheDisputeAboutADeadline(t *testing.T) {
 	follow("If the receipt is disputed")
 
 	s.run("pbft grant web --key-file web.pem")
-	s.run("pbft --key web.pem serve")
+	s.run("pbft --key web.pem serve --users-file web.users --generate-password")
 	follow("A dated receipt with curl")
 }
 
@@ -82,10 +82,6 @@ func followThePageOnPrivacy(t *testing.T) {
 
 // followTheProtectedProxy sets the proxy up, and then changes its key.
 func followTheProtectedProxy(t *testing.T) {
-	if _, err := exec.LookPath("htpasswd"); err != nil {
-		longtest.Unable(t, "%v", err)
-	}
-
 	s := newShell(t)
 	page := read(t, "proxy.md")
 	for command := range strings.SplitSeq(regexp.MustCompile("`(pbftd init .*?)`").FindStringSubmatch(page)[1], "; ") {
@@ -114,14 +110,14 @@ func followTheProtectedProxy(t *testing.T) {
 	_, change, _ := strings.Cut(read(t, "keys.md"), "\n## Change a proxy's key\n")
 	change, _, _ = strings.Cut(change, "\n## ")
 	s.followText(strings.ReplaceAll(change, "\n   ", "\n"), func(string) {})
-	s.expect(s.run(write+` -u "app:$(cat app.secret)" --retry 30 --retry-delay 1`), `"repeated":true`)
+	s.expect(s.run(write+` -K web.curl --retry 30 --retry-delay 1`), `"repeated":true`)
 	s.expect(s.jobs[1].output(), "this proxy has moved to its next key")
 	s.run("pbft --key web.pem put colour red") // The renamed file must name the client, or a restart would fail.
 }
 
 // findEveryWriteInTheAccessLog makes awkward writes at the protected proxy, and runs the page's recipe for receipts.
 func (s *shell) findEveryWriteInTheAccessLog(page string) {
-	const curl = `curl --cacert server.crt -u "app:$(cat app.secret)" `
+	const curl = `curl --cacert server.crt -K web.curl `
 	writeAs := func(client, op string) {
 		body := fmt.Sprintf(`{"client":"%s","number":1,"op":"%s"}`, client, base64.StdEncoding.EncodeToString([]byte(op)))
 		s.run(curl + "-d '" + body + "' https://localhost:8443/v1/submit")
@@ -133,7 +129,7 @@ func (s *shell) findEveryWriteInTheAccessLog(page string) {
 	writeAs(`a\u0000--help`, "put nul 1")
 	want := []string{"put colour blue", "put spaced 1", "put quoted 1", "put abandoned 1"}
 
-	if s.run(`grpcurl -cacert server.crt -H "authorization: Bearer app:$(cat app.secret)" `+
+	if s.run(`grpcurl -cacert server.crt -H "authorization: Bearer app:$(cat web.secret)" `+
 		`-d '{"data":"put grpc 1"}' localhost:8443 pbft.v1.CompatService/Order`) != skipped {
 		want = append(want, "put grpc 1")
 	}

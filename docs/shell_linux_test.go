@@ -20,8 +20,8 @@ import (
 
 var (
 	// longRunning matches the commands that run until they are interrupted.
-	longRunning = regexp.MustCompile(`^(go run .*/)?pbftd (demo|etcd|--all|-i)|^pbft .*\b(ui|serve)$|` +
-		`^pbft .* serve --listen |^go run ./examples/replies`)
+	longRunning = regexp.MustCompile(`^(go run .*/)?pbftd (demo|etcd|--all|-i)|^pbft .*\bui$|` +
+		`^pbft .* serve --|^go run ./examples/replies`)
 	// optional matches the programs whose examples are skipped on a machine that lacks them.
 	optional = regexp.MustCompile(`(?m)^ *(etcdctl|grpcurl) `)
 	oneWord  = regexp.MustCompile(`^\w+\n?$`)

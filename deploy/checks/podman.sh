@@ -78,9 +78,10 @@ echo "ok: the data is in the volumes, even if data_dir belongs to another machin
 mkdir proxy
 pbft grant web "$(pbft key web.pem 2>/dev/null)" &>../grant.log
 install -m 644 pbft.yaml proxy
+echo 'allow_reply_hosts: [127.0.0.1]' >>proxy/pbft.yaml
 install -m 640 -g 65532 web.pem proxy
 podman run -d --name proxy "${nested[@]}" --log-opt "path=$ISOLATED/proxy.log" -v "$PWD/proxy:/etc/pbft:ro" \
-  --entrypoint pbft pbft --key /etc/pbft/web.pem serve >/dev/null
+  --entrypoint pbft pbft --key /etc/pbft/web.pem serve --allow-anonymous >/dev/null
 sleep infinity | openssl s_server -quiet -accept 127.0.0.1:8443 -cert ../replies.crt -key ../replies.key &>../replies.log &
 
 # A reply is posted only once, and the listener may not be up yet, so each attempt is a new request.

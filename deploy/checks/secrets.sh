@@ -124,7 +124,7 @@ change_proxy_key() {
   local proxy write=(curl -fsS -H 'Idempotency-Key: first' -d '{"data":"put size 4"}' 127.0.0.1:8080/request)
   pbft grant web --key-file /run/old/web.pem >>setup.log 2>&1
   provide web /run/old/web.pem
-  pbft --key /run/keys/web/key.pem serve --listen 127.0.0.1:8080 >proxy.log 2>&1 &
+  pbft --key /run/keys/web/key.pem serve --allow-anonymous --listen 127.0.0.1:8080 >proxy.log 2>&1 &
   proxy=$!
   eventually "${write[@]}"
 

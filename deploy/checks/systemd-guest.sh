@@ -18,8 +18,16 @@ serves() {
   eventually curl -fsS 192.0.2.10:8081/readyz
 }
 
+# call_etcd logs in with the password that the proxy has generated, and posts a body to a path.
+call_etcd() {
+  local token
+  token=$(printf '{"name":"app","password":"%s"}' "$(cat /var/lib/pbft-proxy-etcd/proxy.secret)" |
+    curl -fsS -d @- 127.0.0.1:2379/v3/auth/authenticate | sed -E 's/.*"token": ?"([^"]*)".*/\1/')
+  echo "Authorization: $token" | curl -fsS -H @- -d "$2" "127.0.0.1:2379$1"
+}
+
 has_the_write() {
-  eventually prints '"value": ?"Yg=="' curl -fsS -d '{"key":"YQ=="}' 127.0.0.1:2379/v3/kv/range
+  eventually prints '"value": ?"Yg=="' call_etcd /v3/kv/range '{"key":"YQ=="}'
 }
 
 # stays_down checks that the replica ends with the given exit code, and that systemd has scheduled no restart.
@@ -64,7 +72,9 @@ install_proxies() {
   systemctl enable --now "${services[@]}"
   serves
 
-  curl -fsS -o /dev/null -d '{"key":"YQ==","value":"Yg=="}' 127.0.0.1:2379/v3/kv/put
+  call_etcd /v3/kv/put '{"key":"YQ==","value":"Yg=="}' >/dev/null
+  prints 'user name is empty' curl -sS -d '{"key":"YQ=="}' 127.0.0.1:2379/v3/kv/range
+  prints 'requires a user' curl -sS 127.0.0.1:8080/
   echo "ok: the replica and both proxies serve"
 }
 

@@ -42,7 +42,7 @@ tcp:
             #tls tls: true
           - address: 127.0.0.1:8090
             #tls tls: true
-        serversTransport: marked
+        serversTransport: announced
         healthCheck: &readyz
           send: "GET /readyz HTTP/1.0\r\n\r\n"
           expect: "HTTP/1.0 200"
@@ -57,7 +57,7 @@ tcp:
           - address: 127.0.0.1:2479
         healthCheck: *readyz
   serversTransports:
-    # Over TCP, only a line of the PROXY protocol can mark the calls as forwarded.
-    marked:
+    # Over TCP, only a line of the PROXY protocol can name the caller's address.
+    announced:
       proxyProtocol: {version: 1}
       #tls tls: {rootCAs: [/etc/pbft/proxies.crt], serverName: localhost}

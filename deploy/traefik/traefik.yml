@@ -4,7 +4,7 @@ global:
   checkNewVersion: false
 
 entryPoints:
-  # JSON and gRPC, from "pbft serve". Give the proxies --users-file before you open these ports.
+  # JSON and gRPC, from "pbft serve". Passwords pass through, so add TLS before you open these ports.
   json:
     address: 127.0.0.1:8000
   grpc:

@@ -41,7 +41,9 @@ spec:
           image: registry.example/pbft:VERSION
           command: [/usr/bin/pbft, serve]
           args:
+            # Only this pod can reach that address. Replace --allow-anonymous before you change it.
             - --listen=127.0.0.1:8080
+            - --allow-anonymous
             - --listen-metrics-urls=http://0.0.0.0:8081
             # Both containers are told to stop at once, so allow as long as your service needs to finish.
             - --stop-delay=10s
