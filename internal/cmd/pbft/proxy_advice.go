@@ -78,6 +78,7 @@ func (p *program) refuseOpenProxy(open etcdflags.OpenError, etcd bool) error {
 	serve = append(serve, listen, address, "--"+etcdflags.UsersFlag, file, "--"+etcdflags.GenerateFlag)
 	commands = append(commands, p.line(serve...))
 
-	return cli.Misused(fmt.Errorf("%w\nTo serve this machine with a new password, run:\n  %s%s\nThen call the proxy:\n  %s\n"+
-		"To serve other machines, see docs/proxy.md.", open, strings.Join(commands, "\n  "), note, call))
+	return cli.Misused(fmt.Errorf("%w\nTo serve this machine with a new password, run:\n  %s%s\n"+
+		"Then call the proxy:\n  %s\nTo serve other machines, see docs/proxy.md.",
+		open, strings.Join(commands, "\n  "), note, call))
 }

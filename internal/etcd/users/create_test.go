@@ -24,7 +24,8 @@ func TestANewPasswordIsPrivateAndReplacesNothing(t *testing.T) {
 	}
 	password := texts["web.secret"]
 	hash := parse([]byte(texts["web.users"])).hashes[FirstUser]
-	if len(password) != secretDigits || !bcryptMatches(hash, password) || texts["web.curl"] != `user = "app:`+password+`"` {
+	forCurl := `user = "app:` + password + `"`
+	if len(password) != secretDigits || !bcryptMatches(hash, password) || texts["web.curl"] != forCurl {
 		t.Errorf("the files do not agree on a long password: %q", texts)
 	}
 
