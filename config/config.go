@@ -156,8 +156,10 @@ type Config struct {
 
 	// AllowReplyHosts lists the hosts that reply URLs may name, in addition to the hosts in Clients.
 	AllowReplyHosts []string
-	// ReplyPolicy says whether reply URLs may also name any loopback address. It is ReplyLoopback or ReplyListed.
+	// ReplyPolicy is ReplyLoopback or ReplyListed. It matters only to a cluster without keys on loopback addresses.
 	ReplyPolicy string
+	// HadPasswords is set if the data comes from an etcd that required passwords, so that proxies must do so too.
+	HadPasswords bool
 	// PublicHosts lists the names by which replicas and proxies may be called, in addition to the hosts in the file.
 	PublicHosts []string
 
@@ -179,7 +181,7 @@ func (c *Config) Signed() bool { return c.ClientAuth == Signature }
 
 // Values of ReplyPolicy.
 const (
-	ReplyLoopback = "loopback" // replies go to the listed hosts, and to all loopback addresses
+	ReplyLoopback = "loopback" // replies go to the listed hosts, and in a local cluster without keys to loopback
 	ReplyListed   = "listed"   // replies go only to the listed hosts
 )
 

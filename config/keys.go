@@ -63,7 +63,7 @@ func behaviourKeys(c *Config) []key {
 		{keyDataDir, "data", no, path{word{&c.DataDir}}, "data directory; replica i uses its subdirectory i"},
 		{keyListen, "", no, address{word{&c.Listen}}, "address to listen on; if empty, the replica's host"},
 		{keyReplyPolicy, ReplyLoopback, no, choice{allowed: []string{ReplyLoopback, ReplyListed}, word: word{&c.ReplyPolicy}},
-			"whether reply URLs may name any loopback address, or only the hosts that are listed"},
+			"whether a cluster without keys on loopback addresses may post replies to unlisted ones"},
 		{"history_keep", "1 GiB", no, sizeOrAll{size{low: mib, high: tib, field: &c.HistoryKeep}},
 			"total size of the executed batches kept on disk; all means no limit"},
 		{keyLogEntries, KeepEntries, no, choice{allowed: []string{KeepEntries, DeleteOldest}, word: word{&c.LogEntries}},

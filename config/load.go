@@ -80,6 +80,7 @@ func (p *parser) parse(data []byte) (*Config, error) {
 
 	p.config.readJoining(p.text)
 	p.noteOmitted()
+	p.config.HadPasswords = passwordsMark.Match(p.text)
 	return p.config, nil
 }
 

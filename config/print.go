@@ -48,7 +48,7 @@ func (c *Config) YAML() ([]byte, error) {
 	if err := enc.Encode(root); err != nil {
 		return nil, fmt.Errorf("cannot encode the configuration: %w", err)
 	}
-	return c.MarkJoining(out.Bytes()), enc.Close()
+	return c.MarkJoining(c.MarkPasswords(out.Bytes())), enc.Close()
 }
 
 // addSingleValues adds the keys in the table of keys to a mapping.

@@ -95,6 +95,9 @@ const (
 
 	// RetiredNote tells a replica that has left its cluster that it has nothing more to hand over.
 	RetiredNote = "This replica has no part in epoch %d, and the others know it.\n"
+
+	// HadPasswords begins the comment in pbft.yaml that keeps proxies from serving imported data without passwords.
+	HadPasswords = "# imported with passwords"
 )
 
 // Other people's packages have these in errors that have no type. Tests provoke the real errors, so they fail if an

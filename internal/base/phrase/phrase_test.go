@@ -44,6 +44,8 @@ var pinned = map[string]string{
 	"HaltNote":    "This replica halted after committing batch %d.\n",
 	"RetiredNote": "This replica has no part in epoch %d, and the others know it.\n",
 
+	"HadPasswords": "# imported with passwords",
+
 	"GRPCTooLarge":  "larger than max",
 	"GRPCNoService": "unknown service ",
 	"GRPCNoMethod":  "unknown method ",

@@ -30,7 +30,7 @@ func Write(name string, changed []string, next *config.Config, warn func(string)
 			return err
 		}
 	}
-	return Replace(name, next.MarkJoining(text))
+	return Replace(name, next.MarkJoining(next.MarkPasswords(text)))
 }
 
 // Replace replaces the contents of a file atomically. It follows symbolic links, and keeps the

@@ -251,19 +251,16 @@ func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts
 	}
 	line(certificates, "certificates of the replicas, for curl --cacert and similar tools")
 
-	// Whoever follows the advice after an import must not end up with an open store.
-	var proxyFlags, etcdctlFlags string
-	usersFile := filepath.Join(dir, users.ImportedFile)
-	if _, err := os.Stat(usersFile); err == nil {
+	var etcdctlFlags string
+	if exists(filepath.Join(dir, users.ImportedFile)) {
 		line(users.ImportedFile, "hashes of etcd's passwords, for the --users-file of your proxies")
-		proxyFlags = " --users-file " + escape.ShellWord(usersFile)
 		etcdctlFlags = " --user root"
 	}
 
 	fmt.Fprint(p.stdout, "\n", describeApp(app))
 	if !hosts && app == "etcd" {
-		fmt.Fprintf(p.stdout, "\nStart it: %s etcd %s%s\nUse it:   etcdctl%s put colour green\n",
-			p.names.Self, escape.ShellWord(dir), proxyFlags, etcdctlFlags)
+		fmt.Fprintf(p.stdout, "\nStart it: %s etcd %s\nUse it:   etcdctl%s put colour green\n",
+			p.names.Self, escape.ShellWord(dir), etcdctlFlags)
 		return
 	}
 	if !hosts {
