@@ -164,14 +164,18 @@ func (s *shell) serve(command string) string {
 	return j.output()
 }
 
+// strictCurl makes curl fail for every error but an application's refusal, which some pages show on purpose.
+const strictCurl = `curl() { local said; { said=$(command curl -sS --fail-with-body "$@" 2>&1 >&3); } 3>&1 || ` +
+	`case $said in *'error: 412') ;; *) echo "$said" >&2; return 22 ;; esac; }`
+
 func (s *shell) start(command string) job {
 	source, err := filepath.Abs("..")
 	check(s.t, err)
 	out, err := os.CreateTemp("", "output")
 	check(s.t, err)
 	defer func() { check(s.t, out.Close()) }()
-	// The go command works on the real source, curl fails if the server refuses, and Ctrl-C waits for background jobs.
-	prelude := fmt.Sprintf(`go() { command go -C %q "$@"; }; curl() { command curl -fsS "$@"; }; trap wait INT; `, source)
+	// The go command works on the real source, and Ctrl-C waits for background jobs.
+	prelude := fmt.Sprintf(`go() { command go -C %q "$@"; }; %s; trap wait INT; `, source, strictCurl)
 	cmd := exec.Command("bash", "-e", "-o", "pipefail", "-c", prelude+command)
 	if s.zsh {
 		// zsh treats only its standard input as typed. +m turns job control off, which keeps the process group together.
