@@ -112,12 +112,12 @@ func (p *program) main(args []string) int {
 
 // awaitSignal cancels the command when a signal arrives that is to stop it.
 func (p *program) awaitSignal(ctx context.Context, cancel context.CancelCauseFunc) {
-	hadTerminal := cli.HasTerminal()
+	hadTerminal := platform.HasTerminal()
 	for {
 		select {
 		case s := <-p.signals:
 			// Tools such as logrotate send SIGHUP to make a server reopen its files, which a proxy does by itself.
-			lostTerminal := hadTerminal && !cli.HasTerminal()
+			lostTerminal := hadTerminal && !platform.HasTerminal()
 			if s == syscall.SIGHUP && p.outlivesHangUps.Load() && !lostTerminal {
 				continue
 			}

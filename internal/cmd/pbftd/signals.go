@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // handOverTime bounds how long a primary takes to hand over its view. A second signal does not end the process until
@@ -35,7 +35,7 @@ func catchSignals() <-chan os.Signal {
 // second one exits immediately, except that it gives the primary time to hand over its view, because process managers
 // often send the same signal twice.
 func (l *process) watchSignals(signals <-chan os.Signal) {
-	terminal := cli.HasTerminal()
+	terminal := platform.HasTerminal()
 	var stopping time.Time    // when the first terminating signal arrived, or zero
 	var exit <-chan time.Time // nil until a second terminating signal arrives
 	for {
@@ -65,7 +65,7 @@ func (l *process) watchSignals(signals <-chan os.Signal) {
 func (l *process) handle(s os.Signal, terminal bool) bool {
 	switch s {
 	case syscall.SIGHUP:
-		if terminal && !cli.HasTerminal() {
+		if terminal && !platform.HasTerminal() {
 			return true
 		}
 		go l.logs.reopen() // The disk may block, so do not wait for it.

@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pbft-go/pbft/internal/base/platform"
 )
 
 // exitSignal plus the number of a signal is the exit code for a command that this signal has ended.
@@ -43,7 +45,7 @@ type command struct {
 
 // startCommand starts a command in the given process group or, if that is 0, in a new one.
 func startCommand(args []string, group int) (*command, error) {
-	c := &command{terminal: noTerminal, hadTerminal: hasTerminal()}
+	c := &command{terminal: noTerminal, hadTerminal: platform.HasTerminal()}
 	c.session, _ = unix.Getsid(0) // A process can always ask about itself.
 
 	attributes := commandAttributes()
@@ -123,7 +125,7 @@ func (c *command) passOn(sig syscall.Signal, groupHad bool) {
 	hasMissed := func(group int) bool { return !groupHad || group != c.group }
 
 	// A request to reload, or to reopen the logs, would kill a server's workers.
-	hungUp := c.hadTerminal && !hasTerminal()
+	hungUp := c.hadTerminal && !platform.HasTerminal()
 	if sig == syscall.SIGUSR1 || sig == syscall.SIGUSR2 || (sig == syscall.SIGHUP && !hungUp) {
 		if group, err := syscall.Getpgid(c.pid); !c.exited && err == nil && hasMissed(group) {
 			_ = syscall.Kill(c.pid, sig) // It may belong to another user.

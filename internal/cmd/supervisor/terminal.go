@@ -19,12 +19,6 @@ type terminal struct {
 
 var noTerminal = terminal{fd: -1}
 
-// hasTerminal reports whether this process has a controlling terminal. It loses that when the terminal is closed.
-func hasTerminal() bool {
-	f, err := os.Open("/dev/tty")
-	return err == nil && f.Close() == nil
-}
-
 func openTerminal() terminal {
 	holder, err := syscall.Getpgid(os.Getppid())
 	if err != nil || holder <= 1 { // To kill, these numbers mean something else.
