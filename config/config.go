@@ -33,7 +33,7 @@ const requestOverhead = 4 << 10
 // Config is a validated configuration, as returned by Load or Parse. Later changes to its fields are not validated. A
 // Config may be shared between goroutines as long as none of them modifies it.
 type Config struct {
-	// File is the path that Load read, or empty. A replica keeps a note of its disk beside it.
+	// File is the path that was loaded, or empty. A replica keeps a note of its disk beside it.
 	File string
 
 	// Nodes lists the replicas by index, including those that have been removed.

@@ -41,7 +41,9 @@ func LoadForClient(path string) (c *Config, ignored []string, err error) {
 		return nil, nil, err
 	}
 	p := &parser{file: path, lenient: true}
-	c, err = p.parse(data)
+	if c, err = p.parse(data); err == nil {
+		c.File = path
+	}
 	return c, p.ignored, err
 }
 

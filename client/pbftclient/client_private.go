@@ -21,7 +21,7 @@ type (
 	optionsPart = private.Part[privateapi.Shared]
 	clientPart  = private.Part[privateapi.Client]
 	sessionPart = private.Part[privateapi.Session]
-	wordingPart = private.Part[privateapi.Wording]
+	wordingPart = private.Part[privateapi.Wording] //nolint:unused // ApplicationError embeds it.
 )
 
 // shared returns what the client shares with the command that has created it.

@@ -28,7 +28,7 @@ type ApplicationError struct {
 	// key.
 	Repeated bool
 
-	wordingPart
+	wordingPart //nolint:unused // private.Of and private.Set reach it.
 }
 
 // Error implements error.

@@ -77,7 +77,7 @@ func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names f
 func (s *Server) newKeyedOrder(
 	ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames, key []byte, session uint64,
 ) (*order, error) {
-	req, err := s.checkSubmit(ctx, in, names)
+	req, err := s.checkSubmit(in, names)
 	if err != nil {
 		return nil, err
 	}
@@ -133,9 +133,7 @@ func (s *Server) authenticate(ctx context.Context, o *order) (err error) {
 }
 
 // checkSubmit validates the fields of a request.
-func (s *Server) checkSubmit(
-	ctx context.Context, in *pbftv1.SubmitRequest, names fieldNames,
-) (r request.Request, err error) {
+func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r request.Request, err error) {
 	r = request.Request{
 		Number: in.GetNumber(), Kind: request.KindOperation, Op: in.GetOp(),
 		ClientTime: request.NoClientTime, ReplyURL: []byte(in.GetReplyUrl()),

@@ -37,7 +37,7 @@ func (s *Server) checkUnnumbered(ctx context.Context, in *pbftv1.SubmitRequest, 
 		Client: identity.ReplicaStem(s.index),
 		Kind:   in.GetKind(), Op: in.GetOp(), ClientTime: in.ClientTime, ReplyUrl: in.GetReplyUrl(),
 	}
-	r, err := s.checkSubmit(ctx, sample, names)
+	r, err := s.checkSubmit(sample, names)
 	if err != nil {
 		return err
 	}

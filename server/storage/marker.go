@@ -194,10 +194,10 @@ func (m *marker) match(name string, want *marker) error {
 			"If it was restored from a backup of this one, "+catchUp)
 	case m.Cluster != want.Cluster:
 		return differs("cluster", m.Cluster, want.Cluster,
-			"the id is derived from the addresses under nodes unless the file sets it. If only the addresses changed, keep "+
+			"if this is a different cluster, such as the one after a rehearsal, give it its own data_dir. "+
+				"A file without cluster_id derives the id from the addresses under nodes. If only those have changed, keep "+
 				"the cluster and its data by adding the line \"cluster_id: "+m.Cluster+
-				"\" to the file of every replica and client. "+
-				"If this is a different cluster, give it its own data_dir")
+				"\" to the file of every replica and client")
 	case m.Replica != want.Replica:
 		return differs("replica", m.Replica, want.Replica,
 			"start the replica that this data belongs to, or set data_dir to the parent of this replica's own directory. "+

@@ -112,17 +112,24 @@ func (f *Flags) CheckImported(c *config.Config) error {
 		return nil
 	}
 
-	// A file of users is the only trace of an import that did not mark the configuration. No import is in epoch 0.
-	file := filepath.Join(filepath.Dir(c.File), users.ImportedFile)
-	hasFile := c.StateMachine == "etcd" && c.Epoch > 0 && exists(file)
-	if !c.HadPasswords && !hasFile {
+	file, needed := ImportedUsers(c)
+	if !needed {
 		return nil
 	}
 
-	remedy := fmt.Sprintf("--%s %s", UsersFlag, escape.ShellWord(file))
-	if !hasFile {
-		remedy += " --" + GenerateFlag
+	remedy := fmt.Sprintf("add --%s %s", UsersFlag, escape.ShellWord(file))
+	if !exists(file) {
+		remedy = fmt.Sprintf("put a copy of %s there and %s, with --%s if you have no copy", users.ImportedFile, remedy,
+			GenerateFlag)
 	}
-	return cli.BadConfig(fmt.Errorf("the data of the cluster in %s needed a password in etcd, so add %s; to serve it "+
+	return cli.BadConfig(fmt.Errorf("the data of the cluster in %s needed a password in etcd, so %s; to serve it "+
 		"without passwords, use --%s, or see docs/etcd-migration.md#keep-your-passwords", c.File, remedy, AnonymousFlag))
+}
+
+// ImportedUsers returns where an import leaves a cluster's users, and reports whether its data needed a password.
+func ImportedUsers(c *config.Config) (file string, needed bool) {
+	file = filepath.Join(filepath.Dir(c.File), users.ImportedFile)
+
+	// A file of users is the only trace of an import that did not mark the configuration. No import is in epoch 0.
+	return file, c.HadPasswords || (c.StateMachine == "etcd" && c.Epoch > 0 && exists(file))
 }

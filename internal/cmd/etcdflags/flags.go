@@ -205,6 +205,9 @@ func (f *Flags) load(log *slog.Logger) (err error) {
 		}
 	}
 
+	if f.anonymous {
+		log.Info("serving everybody who can connect, because of --" + AnonymousFlag)
+	}
 	if f.options.Users, err = f.passwords.load(log); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package etcdflags
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"regexp"
@@ -60,6 +61,10 @@ func (f *Flags) CheckJSON(listen string, log *slog.Logger) (e *Entrance, err err
 }
 
 func (f *Flags) parseListen(text string) (a door.Address, err error) {
+	if text == "" { // It would mean every interface.
+		return a, errors.New("--listen is empty; give it an address such as 127.0.0.1:8080, or remove it")
+	}
+
 	certified := f.certificates.CertFile != ""
 	a = door.Address{Network: "tcp", Addr: text, Secure: certified}
 	if hasScheme.MatchString(text) {

@@ -276,6 +276,9 @@ func (f *founder) advance(ctx context.Context, s survey) error {
 // checkFiles returns an error if the caller's files show that the cluster has run, or cannot found one.
 func (f *founder) checkFiles() error {
 	c := f.c
+	if err := f.checkOwnership(); err != nil {
+		return err
+	}
 	if kept := configfile.Oldest(c.path); kept != "" {
 		return fmt.Errorf("%s shows that the cluster has run, so it must not be founded again. If too many replicas have "+
 			"lost their data, see docs/recovery.md. If that file belongs to another cluster, move it away", kept)
@@ -286,6 +289,17 @@ func (f *founder) checkFiles() error {
 			"and start the replicas with empty data directories", c.path)
 	}
 	return founding.CheckFile(c.file)
+}
+
+// checkOwnership returns an error if the founding file that was kept is another cluster's, such as a rehearsal's.
+func (f *founder) checkOwnership() error {
+	kept := configfile.Oldest(f.c.path)
+	other, _, _ := config.LoadForClient(kept) // A file that cannot be read may be this cluster's.
+	if other == nil || other.Derived() || other.ClusterID == f.c.file.ClusterID || !founding.IsFirstFile(f.c.file) {
+		return nil
+	}
+	return fmt.Errorf("%s belongs to another cluster, with the id %x: move it away, and run this command again",
+		kept, other.ClusterID[:])
 }
 
 // order gives the order to the waiting replicas that accept this key, and returns the highest number of orders that one
@@ -351,6 +365,10 @@ func refusalOf(i int, err error) error {
 func (f *founder) conclude(asJSON bool) error {
 	c := f.c
 	if !*f.dryRun && c.file.Keyed() && founding.IsFirstFile(c.file) {
+		if err := f.checkOwnership(); err != nil {
+			return fmt.Errorf("the cluster is running, but its founding file cannot be kept: %w", err)
+		}
+
 		switch kept, err := configfile.KeepOriginal(c.path); {
 		case err != nil:
 			f.p.names.Notef(f.p.stderr, "warning: cannot copy the founding file: %v; keep one for audits, and never run "+

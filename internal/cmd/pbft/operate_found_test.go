@@ -222,6 +222,20 @@ func TestFoundRefusesBesideTheFoundingFile(t *testing.T) {
 	})
 }
 
+func TestARehearsalsFoundingFileIsNotKeptAsTheClustersOwn(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		d := foundedDay(t)
+		rehearsal := sure(config.Load(d.file))
+		rehearsal.ClusterID[0]++
+		d.check(os.WriteFile(d.file+".original", sure(rehearsal.YAML()), 0o600))
+		d.as(0, exitFailed, "belongs to another cluster", "found")
+
+		d.check(os.Remove(d.file + ".original"))
+		d.as(0, exitOK, "kept the founding file", "found")
+	})
+}
+
 func TestAReplicaThatKnowsOfAHistoryStopsTheFounding(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {

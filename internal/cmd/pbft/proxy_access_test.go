@@ -224,7 +224,7 @@ func TestTheCommandsInARefusalGiveAProxyWithAPassword(t *testing.T) {
 	for line, call := range map[string]string{
 		"serve":                `curl -K (\S+)\.curl http://127.0.0.1:8080/\n`,
 		"serve --listen :8090": `curl -K (\S+)\.curl http://127.0.0.1:8090/\n`,
-		"serve --etcd :2379":   `cat (\S+)\.secret\)" etcdctl --endpoints 127.0.0.1:2379 --user app`,
+		"serve --etcd :2379":   `cat (\S+)\.secret\)" etcdctl --endpoints http://127.0.0.1:2379 --user app`,
 	} {
 		t.Run(line, func(t *testing.T) {
 			b := newTestbed("")
@@ -255,14 +255,55 @@ func TestTheCommandsInARefusalGiveAProxyWithAPassword(t *testing.T) {
 	}
 }
 
+func TestTheCommandsInARefusalKeepWhatTheOperatorHasAskedFor(t *testing.T) {
+	r := startForProxies(t)
+	adviceFor := func(line string) string {
+		b := newTestbed("")
+		b.want(t, exitUsage, strings.Fields(line)...)
+		return b.stderr.String()
+	}
+
+	got := adviceFor("-c ./pbft.yaml --key admin.pem serve --etcd :2379 --read-only --access-log calls.log")
+	want := regexp.MustCompile(`(?s)client -c ./pbft.yaml grant web-.*client -c ./pbft.yaml --key web-\S+ serve ` +
+		`--etcd 127.0.0.1:2379 (--access-log calls.log |--read-only ){2}--users-file`)
+	if !want.MatchString(got) {
+		t.Errorf("the advice has lost a flag, or recommends the administrator's key:\n%s", got)
+	}
+
+	marked := *r.Config
+	marked.HadPasswords = true
+	dir := t.TempDir()
+	for name, text := range map[string][]byte{"pbft.yaml": sure(marked.YAML()), users.ImportedFile: nil} {
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	key := r.grantKey(t, "web")
+	for _, address := range []string{":2379", "unix:sock"} {
+		got := adviceFor("-c " + dir + "/pbft.yaml --key " + key + " serve --etcd " + address)
+		if !strings.Contains(got, filepath.Join(dir, users.ImportedFile)) || strings.Contains(got, "--generate-password") {
+			t.Errorf("the advice would lock the imported users out:\n%s", got)
+		}
+	}
+}
+
 func TestAProxyNeverFallsBackToTheAdministratorsKey(t *testing.T) {
 	startForProxies(t)
-	t.Setenv("PBFT_KEY", "")
-	for _, flags := range []string{"--allow-anonymous", "--key= --listen unix:sock", "--etcd unix:sock"} {
+	for flags, variable := range map[string]string{
+		"--allow-anonymous": "", "--key= --listen unix:sock": "", "--etcd unix:sock": "", "--listen unix:sock": "admin.pem",
+	} {
+		t.Setenv("PBFT_KEY", variable)
 		l := launchProxy(strings.Fields("serve " + flags)...)
 		if l.address(t) != nil || !strings.Contains(l.stderr.String(), "needs a key of its own") {
 			t.Fatalf("%s: the proxy did not ask for a key of its own", flags)
 		}
+	}
+}
+
+func TestAnEmptyAddressDoesNotMeanEveryInterface(t *testing.T) {
+	key := startForProxies(t).grantKey(t, "web")
+	if addr := launchProxy("serve", "--key", key, "--allow-anonymous", "--listen=").address(t); addr != nil {
+		t.Errorf("the proxy listens at %v", addr)
 	}
 }
 

@@ -5,8 +5,13 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/base/escape"
@@ -14,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdflags"
 	"github.com/pbft-go/pbft/internal/etcd/users"
+	"github.com/pbft-go/pbft/internal/frontend/door"
 )
 
 // This file refuses an unsafe proxy, with the commands that start a safe one.
@@ -40,8 +46,15 @@ func (p *program) adviseKey(name string) (command, note string) {
 		"\nIf the grant is only proposed, start the proxy once the other administrators have approved it."
 }
 
+// hasAdminsKey reports whether the chosen key is the administrator's file beside the configuration.
+func (p *program) hasAdminsKey() bool {
+	chosen, err := os.Stat(p.options.key)
+	admins, _ := os.Stat(keys.AdminFile(filepath.Dir(p.options.config)))
+	return err == nil && os.SameFile(chosen, admins)
+}
+
 // refuseOpenProxy returns the error for a proxy that would serve strangers.
-func (p *program) refuseOpenProxy(open etcdflags.OpenError, etcd bool) error {
+func (p *program) refuseOpenProxy(cmd *cobra.Command, open etcdflags.OpenError, etcd bool) error {
 	cfg, _, err := config.LoadForClient(p.options.config)
 	keyless := (err == nil && !cfg.Signed()) || (p.options.replicas != nil && !p.options.configGiven)
 	if keyless && !etcd {
@@ -51,34 +64,81 @@ func (p *program) refuseOpenProxy(open etcdflags.OpenError, etcd bool) error {
 	var commands []string
 	var note string
 	name := newProxyName()
-	serve := []any{"serve"}
-	if p.options.key == "" && !keyless {
+	if !keyless && (p.options.key == "" || p.hasAdminsKey()) {
 		var create string
+		p.options.key = ""
 		create, note = p.adviseKey(name)
 		commands = append(commands, create)
-		serve = []any{"--key", name + ".pem", "serve"}
+		p.options.key = name + ".pem"
 	}
 
-	// Passwords may leave the machine only with TLS, for which there may be no certificate yet.
-	address := open.Addr
+	serve, address := repeatServe(cmd, open.Address)
+	if file, needed := importedUsers(cfg); needed {
+		commands = append(commands, p.line(append(serve, "--"+etcdflags.UsersFlag, file)...))
+		return cli.Misused(fmt.Errorf("%w\nTo serve the users that were imported from etcd, run:\n  %s%s",
+			open, strings.Join(commands, "\n  "), note))
+	}
+
+	file := name + ".users"
+	commands = append(commands, p.line(append(serve, "--"+etcdflags.UsersFlag, file, "--"+etcdflags.GenerateFlag)...))
+	return cli.Misused(fmt.Errorf("%w\nTo serve this machine with a new password, run:\n  %s%s\n"+
+		"Then call the proxy:\n  %s\nTo serve other machines, see docs/proxy.md",
+		open, strings.Join(commands, "\n  "), note, adviseCall(cmd, address, file, etcd)))
+}
+
+// importedUsers returns the file of users that an import has left beside a configuration, which may be nil.
+func importedUsers(cfg *config.Config) (file string, ok bool) {
+	if cfg == nil {
+		return "", false
+	}
+	file, needed := etcdflags.ImportedUsers(cfg)
+	return file, needed && isFile(file)
+}
+
+// repeatServe returns the words of the refused command, so that none of its other protections is lost, and the address
+// at which this machine can call it. Passwords may leave the machine only with TLS, so the address may be another.
+func repeatServe(cmd *cobra.Command, open door.Address) (words []any, local door.Address) {
+	local = open
 	if !open.IsLoopback() {
-		_, port, _ := net.SplitHostPort(address) // A socket has none.
-		address = net.JoinHostPort("127.0.0.1", cmp.Or(port, "8080"))
+		_, port, _ := net.SplitHostPort(open.Addr) // A socket has none.
+		local.Network = "tcp"
+		local.Addr = net.JoinHostPort("127.0.0.1", cmp.Or(port, "8080"))
+	}
+	mustMove := local != open && (!open.Secure || open.Network != "tcp")
+
+	words = []any{"serve"}
+	cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+		value := flag.Value.String()
+		if list, ok := flag.Value.(pflag.SliceValue); ok {
+			value = strings.Join(list.GetSlice(), ",")
+		}
+
+		switch {
+		case !flag.Changed:
+		case mustMove && slices.Contains([]string{"listen", "etcd", etcdflags.ListenFlag}, flag.Name):
+			words = append(words, "--"+flag.Name, local.Addr)
+		case flag.NoOptDefVal == "":
+			words = append(words, "--"+flag.Name, value)
+		case value == flag.NoOptDefVal:
+			words = append(words, "--"+flag.Name)
+		}
+	})
+	return words, local
+}
+
+// adviseCall returns a command that calls a proxy with the password that it has generated for a file of users.
+func adviseCall(cmd *cobra.Command, at door.Address, file string, etcd bool) string {
+	var trust string
+	if at.Secure {
+		trust = " --cacert " + escape.ShellWord(cmd.Flag("cert-file").Value.String())
+	}
+
+	url := at.Scheme() + "://" + at.Addr
+	if etcd {
+		return fmt.Sprintf(`ETCDCTL_PASSWORD="$(cat %s)" etcdctl --endpoints %s --user %s%s get colour`,
+			users.SecretFile(file), escape.ShellWord(url), users.FirstUser, trust)
 	}
 
 	// The proxy's index page lists its calls, and suits every application.
-	file := name + ".users"
-	listen := "--listen"
-	call := fmt.Sprintf("curl -K %s %s", users.CurlFile(file), escape.ShellWord("http://"+address+"/"))
-	if etcd {
-		listen = "--etcd"
-		call = fmt.Sprintf(`ETCDCTL_PASSWORD="$(cat %s)" etcdctl --endpoints %s --user %s get colour`,
-			users.SecretFile(file), escape.ShellWord(address), users.FirstUser)
-	}
-	serve = append(serve, listen, address, "--"+etcdflags.UsersFlag, file, "--"+etcdflags.GenerateFlag)
-	commands = append(commands, p.line(serve...))
-
-	return cli.Misused(fmt.Errorf("%w\nTo serve this machine with a new password, run:\n  %s%s\n"+
-		"Then call the proxy:\n  %s\nTo serve other machines, see docs/proxy.md.",
-		open, strings.Join(commands, "\n  "), note, call))
+	return fmt.Sprintf("curl%s -K %s %s", trust, users.CurlFile(file), escape.ShellWord(url+"/"))
 }

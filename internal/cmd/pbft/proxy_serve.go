@@ -68,10 +68,16 @@ etcd's environment variables can set all those below --etcd. See docs/etcd.md.`,
 			}
 			p.outlivesHangUps.Store(true)
 			p.options.withoutKey = p.refuseDefaultKey
+			p.options.configGiven = cmd.Flags().Changed("config")
+
+			// A variable that serves an administrator's other commands does not choose a proxy's key.
+			if p.options.key == os.Getenv(cli.EnvName("key")) && p.hasAdminsKey() {
+				p.options.key = ""
+			}
 
 			err := etcd.check(cmd, p.log)
 			if open, ok := errors.AsType[etcdflags.OpenError](err); ok {
-				return p.refuseOpenProxy(open, etcd.given)
+				return p.refuseOpenProxy(cmd, open, etcd.given)
 			}
 			return err
 		},

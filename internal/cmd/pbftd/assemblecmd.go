@@ -35,8 +35,8 @@ The founders must agree on the application, because it can never change. Name it
 Every organisation gets one replica and one administrator, and a change needs a quorum
 of the administrators. The same descriptions and settings always give the same
 configuration, so each organisation can run assemble for itself. It prints a fingerprint,
-which all must compare before they start their replicas. The file permits the first start
-for a week, so that hosts which are later rebuilt from it cannot found a second cluster.`,
+which all must compare before they start their replicas. The replicas then wait until a
+quorum of the administrators has run "pbft found".`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return cli.Misused(errors.New("assemble needs the files with the descriptions of all organisations"))

@@ -208,7 +208,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 		fmt.Fprintf(&b, "Once all replicas have started, the administrators run: %s found\n", p.names.Other)
 	}
 
-	for _, warning := range p.warningsOf(file, c, own) {
+	for _, warning := range p.warningsOf(c, own) {
 		p.names.Notef(p.stderr, "warning: %s", warning)
 	}
 	if _, err := p.stdout.Write(b.Bytes()); err != nil {
@@ -228,7 +228,7 @@ func (p *program) startLine(file string, own ownKeys) string {
 
 // warningsOf returns warnings about anything that could not be checked, that gives some party more power than a founder
 // should have, or that makes a replica's address unusable.
-func (p *program) warningsOf(file string, c *config.Config, own ownKeys) (warnings []string) {
+func (p *program) warningsOf(c *config.Config, own ownKeys) (warnings []string) {
 	warn := func(applies bool, format string, args ...any) {
 		if applies {
 			warnings = append(warnings, fmt.Sprintf(format, args...))

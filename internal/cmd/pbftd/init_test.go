@@ -31,8 +31,9 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 	if err != nil || !cfg.Keyed() || cfg.Derived() {
 		t.Fatalf("got keyed %t and error %v, want a configuration with keys and an explicit cluster id", cfg.Keyed(), err)
 	}
-	if text, err := os.ReadFile(filepath.Join(dir, ".gitignore")); !strings.Contains(string(text), "/*.pem\n") {
-		t.Errorf("got the .gitignore %q (%v), want one that covers the private keys", text, err)
+	if text, err := os.ReadFile(filepath.Join(dir, ".gitignore")); !strings.Contains(string(text), "/*.pem\n") ||
+		!strings.Contains(string(text), "/*.secret\n") {
+		t.Errorf("got the .gitignore %q (%v), want one that covers the private keys and passwords", text, err)
 	}
 	if cfg.RulesVersion != rules.Latest {
 		t.Errorf("rules_version is %d, want %d", cfg.RulesVersion, rules.Latest)

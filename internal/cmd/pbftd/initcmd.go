@@ -121,11 +121,6 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	if ignore := filepath.Join(dir, ".gitignore"); !exists(ignore) {
-		if err := keys.WriteNew(ignore, []byte("/*.pem\n/*.pem.*\n/data/\n/founded-*\n"), 0o644); err != nil {
-			return err
-		}
-	}
 	if err := makeKeys(file, nodes); err != nil {
 		return err
 	}
@@ -147,16 +142,25 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 	}
 
 	p.printMade(dir, nodes, soleAdmin, hosts != nil, app.Name)
-	if !isLocal {
+	if hosts != nil { // Even a loopback host has no mark if it runs in another directory.
 		fmt.Fprintf(p.stdout, "Once all replicas have started, found the cluster:\n  %s -c %s found\n",
 			p.names.Other, escape.ShellWord(file))
 	}
 	return p.emitCluster(file)
 }
 
+// secrets lists what must stay out of git in a cluster's directory: keys, proxies' passwords, and data.
+const secrets = "/*.pem\n/*.pem.*\n/*.secret\n/*.curl\n/*.users\n/*.htpasswd\n/data/\n/founded-*\n"
+
 // makeKeys creates the private keys and certificates of all replicas next to the configuration file, and stores the
 // public keys in nodes.
 func makeKeys(file string, nodes []config.Node) error {
+	if ignore := filepath.Join(filepath.Dir(file), ".gitignore"); !exists(ignore) {
+		if err := keys.WriteNew(ignore, []byte(secrets), 0o644); err != nil {
+			return err
+		}
+	}
+
 	var all []byte
 	for i := range nodes {
 		key, err := keys.MakeReplicaKey(keyFile(file, i))

@@ -107,7 +107,7 @@ func (p *program) emitFingerprint(
 		Settings:    cli.Settings(settings),
 		OwnReplica:  own.replica,
 		OwnAdmin:    own.admin,
-		Warnings:    cli.List(p.warningsOf(file, c, own)),
+		Warnings:    cli.List(p.warningsOf(c, own)),
 	})
 }
 

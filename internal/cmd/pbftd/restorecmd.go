@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cluster/founding"
 	"github.com/pbft-go/pbft/internal/cluster/keys"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/etcd/users"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/protocol/rules"
 	"github.com/pbft-go/pbft/internal/replica/apps"
@@ -151,6 +152,10 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	p.printMade(dir, next.Nodes, admin, r.hosts != nil, next.StateMachine)
 	fmt.Fprintf(p.stdout, "\nThe new cluster begins with %s.\n%s\nThese settings come from the backup:\n\n%s",
 		done.Backup, laterAnswersDropped, r.describeSettings(b))
+	if next.HadPasswords {
+		fmt.Fprintf(p.stdout, "\nThe data needs passwords, which no backup holds. Copy the old cluster's %s into %s.\n",
+			users.ImportedFile, escape.ShellWord(dir))
+	}
 	if next.StateMachine == "etcd" {
 		file := escape.ShellWord(filepath.Join(dir, defaultConfig))
 		fmt.Fprintf(p.stdout, "\nThe revision has gone back, so etcd's clients would miss changes. Before any proxy starts, "+

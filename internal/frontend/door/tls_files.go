@@ -40,14 +40,36 @@ func (c *Certificates) parseLists(texts [][]byte) (all []revocations, _ error) {
 	}
 
 	for i, der := range values {
-		list, err := x509.ParseRevocationList(der)
+		list, err := parseList(der)
 		if err != nil {
-			return nil, fmt.Errorf("%s must hold revocation lists of version 2, but item %d of %d is not a valid one: %w",
+			return nil, fmt.Errorf("%s must hold only revocation lists, but item %d of %d is not a valid one: %w",
 				c.CRLFile, i+1, len(values), err)
 		}
 		all = append(all, newRevocations(list))
 	}
 	return all, nil
+}
+
+// parseList is like x509.ParseRevocationList, but also takes a list of version 1, which "openssl ca" writes unless it
+// numbers its lists. Such a list differs only in having no version.
+func parseList(der []byte) (*x509.RevocationList, error) {
+	var signed struct{ Content, Algorithm, Signature asn1.RawValue }
+	_, err := asn1.Unmarshal(der, &signed)
+	if err != nil || bytes.HasPrefix(signed.Content.Bytes, []byte{asn1.TagInteger}) {
+		return x509.ParseRevocationList(der)
+	}
+
+	original := signed.Content.FullBytes
+	signed.Content.FullBytes = nil
+	signed.Content.Bytes = append([]byte{asn1.TagInteger, 1, 1}, signed.Content.Bytes...)
+	versioned, _ := asn1.Marshal(signed) // Raw values can always be encoded.
+
+	list, err := x509.ParseRevocationList(versioned)
+	if err != nil {
+		return nil, err
+	}
+	list.RawTBSRevocationList = original // The signature covers these bytes.
+	return list, nil
 }
 
 // valuesIn returns the values in a file in DER or PEM, of which there must be at least one. It leaves out private keys,

@@ -154,6 +154,17 @@ func TestARevokedAuthoritysListLocksOutNobodyElse(t *testing.T) {
 	wantServed(t, load(t, f), f, f.Root.Issue(9, time.Hour))
 }
 
+func TestAListOfVersion1AppliesToItsIssuerAlone(t *testing.T) {
+	f := testpki.NewFiles(t)
+	other := testpki.NewAuthority(t, "other")
+	f.Trust(f.Root, other)
+	f.Revoke(f.Root.FirstVersionList(2))
+
+	server := load(t, f)
+	wantRefused(t, server, f, f.Root.Issue(2, time.Hour))
+	wantServed(t, server, f, f.Root.Issue(3, time.Hour), other.Issue(2, time.Hour))
+}
+
 func TestAnAuthorityNeedsNoList(t *testing.T) {
 	f := testpki.NewFiles(t)
 	unlisted := testpki.NewAuthority(t, "unlisted")

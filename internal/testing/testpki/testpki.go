@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"math/big"
 	"net"
@@ -98,6 +99,22 @@ func (a *Authority) ListUntil(due time.Time, serials ...int64) []byte {
 	}
 
 	der, err := x509.CreateRevocationList(nil, list, a.own, a.key)
+	a.must(err)
+	return encode("X509 CRL", der)
+}
+
+// FirstVersionList is like List, for a list of version 1.
+func (a *Authority) FirstVersionList(serial int64) []byte {
+	ed25519ID := pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 3, 101, 112}}
+	content := pkix.TBSCertificateList{ //nolint:staticcheck // Only the deprecated types can leave the version out.
+		Signature: ed25519ID, Issuer: a.own.Subject.ToRDNSequence(), ThisUpdate: time.Now().UTC(),
+		RevokedCertificates: []pkix.RevokedCertificate{{SerialNumber: big.NewInt(serial), RevocationTime: time.Now().UTC()}},
+	}
+	signed, err := asn1.Marshal(content)
+	a.must(err)
+
+	signature := asn1.BitString{Bytes: ed25519.Sign(a.key, signed), BitLength: 8 * ed25519.SignatureSize}
+	der, err := asn1.Marshal([]any{asn1.RawValue{FullBytes: signed}, ed25519ID, signature})
 	a.must(err)
 	return encode("X509 CRL", der)
 }

@@ -45,7 +45,7 @@ var doorMutations = []mutation{
 		{accessFile, "f.openOnLoopback && a.IsLoopback()", "f.openOnLoopback"},
 	}},
 	{id: "o12", what: "deleting an import's users opens its data", pkg: flagsPackage, scenario: "TestImportedDataKeepsNeedingAPassword", says: "for the imported store", patches: []patch{
-		{accessFile, "!c.HadPasswords && !hasFile", "!hasFile"},
+		{accessFile, "c.HadPasswords || ", ""},
 	}},
 	{id: "o13", what: "a cluster with keys posts to unlisted ports", pkg: gatewayPackage, scenario: "TestLoopbackMustBeListedUnlessTheClusterIsLocalAndHasNoKeys", says: "allows(", patches: []patch{
 		{gatewayPackage + "/http_hosts.go", " && isLocalTrial(c)", ""},
