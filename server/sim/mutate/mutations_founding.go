@@ -29,7 +29,7 @@ var foundingMutations = []mutation{
 			{"server/storage/founder.go", `string(text) == key+"\n"`, "len(text) > 0"},
 		}},
 	{id: "fd5", what: "a single replica founds its cluster by itself", pkg: foundPackage,
-		scenario: "TestASingleReplicaWaitsToBeFounded", says: "exit code 0", patches: []patch{
+		scenario: "TestASingleReplicaWaitsToBeFounded", says: "the cluster is already running", patches: []patch{
 			{restartFile, "if r.c.N == 1 && r.restart.restored {", "if r.c.N == 1 {"},
 		}},
 	{id: "fd6", what: "one administrator's orders count again and again", pkg: foundPackage,
