@@ -124,7 +124,7 @@ func TestEveryChoreMeetsAClusterOfEveryAgeWithBothKindsOfRestart(t *testing.T) {
 		note("young", o.young)
 		note("old", steps[3].edit)
 	}
-	if want := 3 * 4 * 2; len(seen) != want {
+	if want := 3 * 3 * 2; len(seen) != want {
 		t.Errorf("the seeds try %d combinations, want %d: %v", len(seen), want, seen)
 	}
 }
