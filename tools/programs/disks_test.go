@@ -93,10 +93,14 @@ func inMountNamespace(t *testing.T) bool {
 	return false
 }
 
+// mountDisks gives each replica a small disk, onto which it moves the founding mark.
 func (c *consortium) mountDisks() {
 	for i := range c.Replicas {
-		c.must(os.MkdirAll(c.Data(i), 0o700))
+		initial := c.Data(i) + ".initial"
+		c.must(os.Rename(c.Data(i), initial))
+		c.must(os.Mkdir(c.Data(i), 0o700))
 		c.must(syscall.Mount("none", c.Data(i), "tmpfs", 0, fmt.Sprintf("size=%d,mode=700", diskBytes)))
+		c.must(os.CopyFS(c.Data(i), os.DirFS(initial)))
 		c.t.Cleanup(func() {
 			if p := c.Procs[i]; p != nil {
 				p.Kill() // A replica would complain of the loss of its directory.
