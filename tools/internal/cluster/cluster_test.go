@@ -73,10 +73,10 @@ func TestAFailedProcessReportsOnlyItsOwnOutput(t *testing.T) {
 
 func TestOnlyFixturesMayBeMissingFromPrebuiltPrograms(t *testing.T) {
 	s := Source{Prebuilt: t.TempDir()}
-	write(t, filepath.Join(s.Prebuilt, "server"), "")
+	write(t, filepath.Join(s.Prebuilt, "pbftd"), "")
 	found, err := s.Programs(t.Context(), t.TempDir(), "pbftd")
-	if err != nil || found["pbftd"] != filepath.Join(s.Prebuilt, "server") {
-		t.Errorf("got %v and the error %v, want pbftd under its former name", found, err)
+	if err != nil || found["pbftd"] != filepath.Join(s.Prebuilt, "pbftd") {
+		t.Errorf("got %v and the error %v, want the prebuilt pbftd", found, err)
 	}
 	if found, err := s.Programs(t.Context(), t.TempDir(), "pbft"); err == nil {
 		t.Errorf("got %v, want an error", found)
