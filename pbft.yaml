@@ -20,7 +20,7 @@ clients:
       port: 20002
 
 # The version of the rules that a new cluster begins with. Existing data keeps its own.
-rules_version: 9
+rules_version: 10
 
 # The percentage of messages between replicas that is dropped, for experiments.
 loss%: 0

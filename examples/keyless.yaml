@@ -6,4 +6,4 @@ nodes:
     - {host: localhost, port: 30003}
 state_machine: kv
 durability: memory
-rules_version: 9
+rules_version: 10

@@ -9,7 +9,7 @@ import (
 )
 
 // Latest is the newest version of the rules that this server implements.
-const Latest = 9
+const Latest = 10
 
 // TimersSince is the first version of the rules in which applications can set timers.
 const TimersSince = 2
