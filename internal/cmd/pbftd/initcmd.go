@@ -155,7 +155,7 @@ const secrets = "/*.pem\n/*.pem.*\n/*.secret\n/*.curl\n/*.users\n/*.htpasswd\n/d
 // makeKeys creates the private keys and certificates of all replicas next to the configuration file, and stores the
 // public keys in nodes.
 func makeKeys(file string, nodes []config.Node) error {
-	if ignore := filepath.Join(filepath.Dir(file), ".gitignore"); !exists(ignore) {
+	if ignore := filepath.Join(filepath.Dir(file), ignoreName); !exists(ignore) {
 		if err := keys.WriteNew(ignore, []byte(secrets), 0o644); err != nil {
 			return err
 		}

@@ -15,6 +15,9 @@ const (
 	// dataName is the directory next to the configuration file that holds the replicas' data.
 	dataName = "data"
 
+	// ignoreName is the file that keeps a cluster's secrets out of git.
+	ignoreName = ".gitignore"
+
 	// unfinishedName marks a directory that restore has not completed. The last step renames it
 	// to the configuration file, so a directory is never both usable and marked.
 	unfinishedName = defaultConfig + ".restoring"
@@ -67,7 +70,7 @@ func (d *clusterDir) leftovers() (names []string, err error) {
 		isKey, _ := filepath.Match("replica-*.pem", name) // The pattern is valid.
 		switch {
 		case name == unfinishedName:
-		case marked && (isKey || name == adminKey || name == certificates || name == dataName):
+		case marked && (isKey || slices.Contains([]string{adminKey, certificates, dataName, ignoreName}, name)):
 			names = append(names, name)
 		default:
 			return nil, fmt.Errorf("%s already exists and contains %s: name another directory, or an empty one (%w)",
