@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/base/escape"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/transport"
 )
 
 // stopTimeout bounds how long a stopping replica waits for calls in progress.
@@ -104,9 +105,16 @@ func (r *Replica) halt(why string) {
 
 // configMismatch halts the replica when f+1 peers agree on a different configuration, since at least one of them is
 // correct.
-func (r *Replica) configMismatch(d crypto.Digest, differing []string) {
-	r.halt(fmt.Sprintf("%d replicas use another configuration (digest %s); these values differ here: %v. "+
-		"If the others have sealed the cluster without this host, catch up with \"pbftd recover finish --fetch *.vote\" "+
-		"(see \"If you missed a recovery\" in docs/recovery.md). Otherwise, compare this host's pbft.yaml with theirs",
-		r.config().F()+1, d.Hex(), differing))
+func (r *Replica) configMismatch(m transport.Mismatch) {
+	remedy := `If the others have sealed the cluster without this host, catch up with "pbftd recover finish --fetch ` +
+		`*.vote" (see "If you missed a recovery" in docs/recovery.md). Otherwise, compare this host's pbft.yaml with theirs`
+	if m.Epoch < r.file.Epoch && len(r.file.Sealed) > 0 {
+		remedy = fmt.Sprintf("This host has finished a seal that the others have not. If they are about to finish it, "+
+			"start this replica again once they have. If they have given it up, replace this host's pbft.yaml with theirs, "+
+			`move %s away, and start the replica, which then fetches their state (see "If the others have given up" in `+
+			"docs/recovery.md)", escape.ShellWord(r.dir))
+	}
+
+	r.halt(fmt.Sprintf("%d replicas use another configuration (digest %s); these values differ here: %v. %s",
+		r.config().F()+1, m.Digest.Hex(), m.Differing, remedy))
 }

@@ -120,6 +120,24 @@ func TestAReplicaThatMissedASealHaltsEvenIfItsPeersStartedEmpty(t *testing.T) {
 	})
 }
 
+func TestAReplicaThatHasFinishedASealAloneIsToldHowToReturn(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := labWithBalance(t, 1)
+		old := l.sealWithoutReplica3()
+		l.startWith(old, 1, 2, 3)
+		l.start(0)
+		got := fmt.Sprint(l.awaitEnd(0))
+		if !strings.Contains(got, "given it up") || strings.Contains(got, "--fetch") {
+			t.Fatalf("replica 0 stopped with %q, want the way back to the old cluster", got)
+		}
+
+		emptied := *old
+		emptied.DataDir = t.TempDir()
+		l.startWith(&emptied, 0)
+		l.await("replica 0 has caught up", func() bool { return l.info(0).LastExecuted >= max(l.info(1).LastExecuted, 1) })
+	})
+}
+
 func TestAFounderWithAWrongValueHalts(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := newEpochLab(t, "")

@@ -181,7 +181,7 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 	// Only voters count towards f+1, because any number of the other replicas may be faulty.
 	differing := differences(t.o.Config.Agreed(), h.GetValues())
 	if conclusive && e.isVoter(from) {
-		t.mismatch.differs(from, d, differing, e.weakQuorum)
+		t.mismatch.differs(from, Mismatch{Digest: d, Differing: differing, Epoch: sealedEpoch(h)}, e.weakQuorum)
 	}
 	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, but that of replica %d is %s: %v",
 		from, d, t.self, t.digest, differing)

@@ -10,10 +10,19 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
+// A Mismatch describes the configuration on which f+1 peers agree against this replica.
+type Mismatch struct {
+	Digest crypto.Digest
+
+	// The last of those peers reports these fields, so they are only good for advice.
+	Differing []string // Differing lists the values that differ.
+	Epoch     uint64   // Epoch is the one with which the peer's data began.
+}
+
 // mismatch tracks the peers that report a configuration different from this replica's. A single such peer may be
 // faulty, but if f+1 report the same configuration, at least one of them is correct.
 type mismatch struct {
-	tell func(crypto.Digest, []string)
+	tell func(Mismatch)
 
 	mu      sync.Mutex
 	digests map[message.ReplicaID]crypto.Digest // the latest digest of each peer that disagrees
@@ -28,13 +37,13 @@ func (m *mismatch) agrees(from message.ReplicaID) {
 	delete(m.digests, from)
 }
 
-// differs records that a peer has the configuration d, and calls tell if need peers now have it.
-func (m *mismatch) differs(from message.ReplicaID, d crypto.Digest, differing []string, need int) {
+// differs records that a peer has another configuration, and calls tell if need peers now have it.
+func (m *mismatch) differs(from message.ReplicaID, theirs Mismatch, need int) {
 	m.mu.Lock()
-	m.digests[from] = d
+	m.digests[from] = theirs.Digest
 	agreeing := 0
 	for _, other := range m.digests {
-		if other == d {
+		if other == theirs.Digest {
 			agreeing++
 		}
 	}
@@ -46,7 +55,7 @@ func (m *mismatch) differs(from message.ReplicaID, d crypto.Digest, differing []
 	m.mu.Unlock()
 
 	if mustTell {
-		m.tell(d, differing)
+		m.tell(theirs)
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
@@ -22,7 +21,7 @@ func blamesNobody(t *testing.T) func(*Options, *node) {
 	return func(o *Options, _ *node) {
 		o.Forged = func(peer int) { t.Errorf("replica %d is taken for a forger", peer) }
 		o.Banned = func(peer message.ReplicaID) { t.Errorf("replica %d is banned", peer) }
-		o.ConfigMismatch = func(crypto.Digest, []string) { t.Error("the replica believes that its settings are wrong") }
+		o.ConfigMismatch = func(Mismatch) { t.Error("the replica believes that its settings are wrong") }
 	}
 }
 

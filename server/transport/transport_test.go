@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol/request"
 	"github.com/pbft-go/pbft/internal/testing/testport"
 	"github.com/pbft-go/pbft/server/message"
@@ -205,26 +204,22 @@ func TestMessageTooLargeToSendIsDroppedAndCounted(t *testing.T) {
 func TestConfigMismatchIsReportedOnceEnoughPeersAgree(t *testing.T) {
 	for name, odd := range map[string]int{"the dialling replica": 3, "the dialled replica": 0} {
 		t.Run(name, func(t *testing.T) {
-			type report struct {
-				digest    crypto.Digest
-				differing []string
-			}
-			reports := make(chan report, 1)
+			reports := make(chan Mismatch, 1)
 			lns, addrs := addrsOf(t, 4)
 			for i := range 4 {
 				serve(t, i, lns[i], addrs, func(o *Options, _ *node) {
-					o.ConfigMismatch = func(crypto.Digest, []string) { t.Errorf("replica %d believed a single liar", i) }
+					o.ConfigMismatch = func(Mismatch) { t.Errorf("replica %d believed a single liar", i) }
 					if i == odd {
 						o.Config = testConfig(t, "ckpt_interval: 64\nmax_batch: 1000\n")
-						o.ConfigMismatch = func(d crypto.Digest, s []string) { reports <- report{d, s} }
+						o.ConfigMismatch = func(m Mismatch) { reports <- m }
 					}
 				})
 			}
 			r := <-reports
-			if r.digest != testConfig(t, "").Digest() {
-				t.Errorf("reported %s, want the others' digest", r.digest)
+			if r.Digest != testConfig(t, "").Digest() {
+				t.Errorf("reported %s, want the others' digest", r.Digest)
 			}
-			if got := strings.Join(r.differing, "; "); !strings.Contains(got, `ckpt_interval is 64 here and "128" there`) ||
+			if got := strings.Join(r.Differing, "; "); !strings.Contains(got, `ckpt_interval is 64 here and "128" there`) ||
 				!strings.Contains(got, `max_batch is 1000 here and "8192" there`) {
 				t.Errorf("the differences are %s, want ckpt_interval and max_batch", got)
 			}

@@ -66,7 +66,7 @@ func (a *adviser) advise(seals bool) error {
 	if a.here != "" {
 		a.say("On this host, each command also needs%s", a.here)
 	}
-	if c.Won != nil && len(a.ruling.Losses) > 0 {
+	if c.Won != nil && len(a.ruling.Losses) > 0 && a.ruling.Remedy != offline.Raise {
 		a.say("As a last resort, this drops the requests, although they may have been answered:")
 		a.sayFinish(a.fetchFlag() + " --accept-loss")
 	}
@@ -106,6 +106,11 @@ func (a *adviser) follow(seals bool) {
 func (a *adviser) raise() {
 	c := a.count
 	a.say("The votes are for different epochs, and no host can finish below its highest vote.")
+
+	if len(a.ruling.Losses) > 0 {
+		a.say(`Tell the others of this loss, and keep a copy of this host's data, which may be the only record of those ` +
+			`requests. See "If requests would be lost" and "Two histories" in docs/recovery.md before you go on.`)
+	}
 
 	switch {
 	case c.Won == nil:

@@ -134,7 +134,8 @@ func (r *recovery) judge(all []*ballot, won, mine *ballot, fetch bool) (keep *of
 		return nil, fmt.Errorf("the votes are for a cluster without replica %d, so this host has nothing to finish", r.Index)
 	case r.hasReached(won.plan): // A replica must not forget what it has voted for in an epoch.
 		return nil, fmt.Errorf("the votes are for epoch %d, but %s has already reached epoch %d. If the cluster has run "+
-			"since the votes were cast, everybody must vote again", won.plan.Epoch, r.live, r.held.Epoch)
+			"since the votes were cast, everybody must vote again. If this host has finished alone, see \"If the others "+
+			"have given up\" in docs/recovery.md", won.plan.Epoch, r.live, r.held.Epoch)
 	}
 
 	c, err := r.tally(all, won, mine)

@@ -114,7 +114,7 @@ func (e *edits) edit(c *config.Config, flag, arg string) error {
 	name, value, _ := strings.Cut(arg, "=")
 	switch flag {
 	case "set":
-		return c.SetAgreed(name, value)
+		return setAgreed(c, name, value)
 	case "admin-key":
 		var pair config.Config
 		if err := pair.SetAgreed("admins", arg); err != nil {

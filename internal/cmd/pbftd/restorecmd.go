@@ -106,8 +106,9 @@ func (p *program) warnAll(warnings []string) {
 
 // restore creates the data directories of the replicas in keys, which maps their indices to their key files.
 func (b *openBackup) restore(next *config.Config, keys map[int]string) (*offline.Restored, error) {
-	if app, err := apps.Builtin.Find(next.StateMachine); err == nil && b.args.fill != nil {
-		b.app = app.New() // An import is always for a built-in application.
+	changesApp := b.args.fill != nil || next.StateMachine != b.head.Header.Setting("state_machine")
+	if app, err := apps.Builtin.Find(next.StateMachine); err == nil && changesApp {
+		b.app = app.New() // An import or a conversion is always for a built-in application.
 	}
 	done, err := offline.Restore(offline.RestoreOptions{
 		Backup: b.whole, Bases: b.args.bases, SkipHistory: !b.args.history, From: b.from, Config: next, KeyFiles: keys,
@@ -203,6 +204,8 @@ func (p *program) warnOfOneParty(dir string, next *config.Config) {
 		fmt.Sprintf("unless the other organisations trust you with that, delete %s and have each of them restore its own "+
 			"replica with \"recover restore\" (\"If no key may leave its host\" in docs/backup.md)",
 			escape.ShellWord(dir)),
+		fmt.Sprintf("you cannot administer this cluster with %s alone; for a drill, delete %s, and repeat the command "+
+			"with --set admin_quorum=1", adminKey, escape.ShellWord(dir)),
 	})
 }
 
@@ -248,7 +251,7 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	next.FormerIDs = append([]crypto.ClusterID{b.head.Header.Cluster}, b.from.FormerIDs...)
 
 	for _, v := range r.changes {
-		if err := next.SetAgreed(v.Name, v.Value); err != nil {
+		if err := setAgreed(next, v.Name, v.Value); err != nil {
 			return nil, cli.Misused(fmt.Errorf("--set: %w", err))
 		}
 	}

@@ -152,8 +152,11 @@ func checkNewCluster(next *config.Config, of *backup.Header) error {
 		return errors.New("epoch is 0 in the new configuration, but epoch 0 always begins empty: write epoch: 1")
 	case next.Durability == config.Memory:
 		return errors.New("durability is memory in the new configuration, but a backup can only be restored to disk")
-	case next.StateMachine != machine:
-		return fmt.Errorf("state_machine is %s in the new configuration, but %s in the backup", next.StateMachine, machine)
+	case next.StateMachine != machine && !Converts(machine, next.StateMachine):
+		return fmt.Errorf("state_machine is %s in the new configuration, but %s in the backup; a restore can only turn "+
+			"kv into program", next.StateMachine, machine)
+	case next.StateMachine != machine && !rules.RunsPrograms(next.StateMachine, next.RulesVersion):
+		return fmt.Errorf("rules_version %d has no programs: add --set rules_version=%d", next.RulesVersion, rules.Latest)
 	case strconv.Itoa(next.ClientWindow) != window:
 		return fmt.Errorf("client_window is %d in the new configuration, but %s in the backup: "+
 			"it cannot change, because the state depends on it", next.ClientWindow, window)
@@ -260,6 +263,11 @@ func (f *founder) writeState(
 	if err := adopt(e, in); err != nil {
 		return err
 	}
+	if Converts(old.StateMachine, f.cfg.StateMachine) {
+		if done.Warnings, err = convert(e); err != nil {
+			return err
+		}
+	}
 	e.RecordRestore(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
 	undone := o.undone(e, in.Header, newer)
 	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.
@@ -270,11 +278,12 @@ func (f *founder) writeState(
 	if err := f.executeNull(e, f.cfg.Epoch, in.Header.State.N, in.Header.State.LastTimeUS); err != nil {
 		return err
 	}
-	if done.Warnings, err = restoreHistory(e, in, o); err != nil {
+	ofHistory, err := restoreHistory(e, in, o)
+	if err != nil {
 		return fmt.Errorf("cannot restore the history (--history=false restores the state alone): %w", err)
 	}
 	done.Backup = in.Describe()
-	done.Warnings = append(done.Warnings, undone...)
+	done.Warnings = slices.Concat(done.Warnings, ofHistory, undone)
 
 	if expiry := expiryIn(e, in.Header.State.LastTimeUS, f.cfg); expiry.Warnings != nil {
 		done.expiry = &expiry

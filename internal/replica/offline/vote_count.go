@@ -94,12 +94,13 @@ func (c *Count) Decide() Ruling {
 		return c.withoutQuorum()
 	}
 
+	// If the others have finished, they compare nothing any more, so only this host can still report a loss.
 	won := c.Won[0]
+	losses := c.losses()
 	if won.Epoch < c.Record.Epoch {
-		return Ruling{Remedy: Raise, Epoch: c.highestEpoch()}
+		return Ruling{Remedy: Raise, Losses: losses, Epoch: c.highestEpoch()}
 	}
 
-	losses := c.losses()
 	if len(losses) > 0 && !c.AcceptLoss {
 		return c.converge(losses)
 	}

@@ -23,6 +23,17 @@ func TestNoHostFinishesBelowItsHighestVote(t *testing.T) {
 	}
 }
 
+func TestALossIsReportedWhicheverEpochTheSurvivorHasVotedFor(t *testing.T) {
+	for _, voted := range []uint64{2, 3} {
+		c := fetching("a", "a", "a")
+		c.Held = tailOf(0, 2, "ab")
+		c.Record.Epoch = voted
+		if got := c.Decide(); got.Remedy == Finish || len(got.Losses) != 1 || got.Losses[0].Batches[0].N != 2 {
+			t.Errorf("after a vote for epoch %d, the ruling is %+v, want the loss of batch 2", voted, got)
+		}
+	}
+}
+
 func TestAQuorumWaitsForAMemberThatWantsTheSameChangesInALaterEpoch(t *testing.T) {
 	for name, test := range map[string]struct {
 		vote Vote

@@ -1,0 +1,22 @@
+package pbftd
+
+import (
+	"strings"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/internal/replica/apps"
+	"github.com/pbft-go/pbft/internal/replica/offline"
+)
+
+// setAgreed applies a recovery's --set. A store that becomes a program's cluster also gets the settings that programs
+// need.
+func setAgreed(c *config.Config, name, value string) error {
+	if name == "state_machine" && offline.Converts(c.StateMachine, strings.TrimSpace(value)) {
+		c.MaxBatch = min(c.MaxBatch, rules.MaxProgramBatch)
+		if c.AppVersion == 0 {
+			c.AppVersion = apps.MaxVersion(nil, rules.ProgramApp)
+		}
+	}
+	return c.SetAgreed(name, value)
+}

@@ -1,0 +1,27 @@
+package offline
+
+import (
+	"fmt"
+
+	"github.com/pbft-go/pbft/internal/protocol/rules"
+	"github.com/pbft-go/pbft/server/execution"
+)
+
+// Converts reports whether a restore may change the application in this way. Both keep nothing but plain entries.
+func Converts(from, to string) bool { return from == "kv" && to == rules.ProgramApp }
+
+// convert turns an adopted store into a program's state, and returns what the operators must know before they vote.
+func convert(e *execution.Engine) (warnings []string, err error) {
+	spaces, err := e.ConvertStore()
+	if err != nil {
+		return nil, err
+	}
+
+	if len(spaces) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the restore removes the spaces %q with their quotas, because a program "+
+			"would not enforce them; only its own rules will protect those entries", spaces))
+	}
+	return append(warnings, "the new cluster passes every write to a program, and refuses all until the administrators "+
+		`have deployed one with "pbft program propose"; stop whatever sends the store's writes to a proxy first, `+
+		"or the program would take them for its own operations"), nil
+}
