@@ -94,4 +94,5 @@
 //	backup_read.go          reading a checkpoint piece by piece
 //	backup_verify.go        verifying the pieces
 //	backup_adopt.go         starting a new cluster from the pieces
+//	backup_convert.go       turning an adopted store into a program's state
 package execution
