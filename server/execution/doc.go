@@ -94,4 +94,5 @@
 //	backup_read.go          reading a checkpoint piece by piece
 //	backup_verify.go        verifying the pieces
 //	backup_adopt.go         starting a new cluster from the pieces
+//	rollback.go             what a restore, or a seal that may lose writes, changes in the state
 package execution

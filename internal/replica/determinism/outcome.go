@@ -241,6 +241,8 @@ func (w *watcher) AppVersion() uint64 { return statemachine.VersionOf(w.State) }
 
 func (w *watcher) RulesVersion() uint64 { return statemachine.RulesVersionOf(w.State) }
 
+func (w *watcher) Floor() int64 { return statemachine.FloorOf(w.State) }
+
 func (w *watcher) Spaces() (statemachine.Spaces, uint64) { return statemachine.SpacesOf(w.State) }
 
 func (w *watcher) SpaceBytes(i int) int { return statemachine.SpaceBytes(w.State, i) }

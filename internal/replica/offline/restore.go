@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -36,6 +37,8 @@ type RestoreOptions struct {
 	// Newer names later records of the cluster: data directories, backups, or the output of "pbft audit --json". Restore
 	// warns of the batches in them that it drops, and of each revocation that it undoes.
 	Newer []string
+	// Rollback is the present time, and must be the same on all hosts. The floor is derived from it.
+	Rollback time.Time
 	// From is a configuration of the cluster that was backed up. Its replicas' keys are used to verify the backup.
 	From *config.Config
 	// Config is the configuration of the new cluster.
@@ -261,6 +264,9 @@ func (f *founder) writeState(
 		return err
 	}
 	e.RecordRestore(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
+	if !o.Rollback.IsZero() {
+		execution.RollBack(e, o.Rollback.UnixMicro())
+	}
 	undone := o.undone(e, in.Header, newer)
 	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.
 		if err := storage.MarkRemembers(dir, f.cfg.Digest()); err != nil {

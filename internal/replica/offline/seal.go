@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -37,6 +38,9 @@ type SealOptions struct {
 	Borrowed bool
 	// UpTo, if it is not nil, drops the batches after this one, unless they are known to be committed.
 	UpTo *uint64
+	// Rollback, if it is not zero, declares that the seal may lose answered writes. It is the present time, and must be
+	// the same on all hosts. See RestoreOptions.Rollback.
+	Rollback time.Time
 
 	// Current is the configuration that this host has used so far, if it is known. It supplies the previous addresses of
 	// a cluster that has never recorded any.

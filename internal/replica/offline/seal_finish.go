@@ -431,6 +431,9 @@ func (f *finisher) endEpoch(dir string) error {
 	}
 
 	e.RecordSeal(config.EncodeValues(next.Agreed()))
+	if !f.o.Rollback.IsZero() {
+		execution.RollBack(e, f.o.Rollback.UnixMicro())
+	}
 	e.LeaveEpochs(next.Epoch, next.Digest())
 	err := f.founder.executeNull(e, next.Epoch-1, f.report.Executed, f.timeUS)
 	return errors.Join(err, e.CopyBodies()) // the bodies are copied because the new directory has no log

@@ -96,6 +96,9 @@ func (s *recordingState) AppVersion() uint64 { return statemachine.VersionOf(s.S
 // RulesVersion passes on the version of the rules, for statemachine.RulesVersionOf.
 func (s *recordingState) RulesVersion() uint64 { return statemachine.RulesVersionOf(s.State) }
 
+// Floor returns the floor that the last rollback has set, for statemachine.FloorOf.
+func (s *recordingState) Floor() int64 { return statemachine.FloorOf(s.State) }
+
 // addResults records the results of the batch.
 func (s *recordingState) addResults() {
 	for i, n := 0, s.results.Len(); i < n; {
