@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/base/wait"
 	"github.com/pbft-go/pbft/internal/client/clusterview"
@@ -50,6 +49,7 @@ type attesters struct {
 	suppliers []supplier
 
 	failed   quorum.Set // failed holds the voters that are no longer asked.
+	denied   quorum.Set // denied holds those of them that have refused the client's key.
 	problems []error
 }
 
@@ -68,11 +68,11 @@ func (at *attesters) fail(i int, err error) {
 		return
 	}
 	at.failed = at.failed.With(i)
-	at.problems = append(at.problems, historyFailure(at.view, i, err))
-}
-
-func historyFailure(v *clusterview.View, i int, err error) error {
-	return fmt.Errorf("history of replica %d at %s: %s", i, v.Addrs[i], clusterview.Describe(err))
+	if clusterview.Denied(err) {
+		at.denied = at.denied.With(i)
+	}
+	at.problems = append(at.problems,
+		fmt.Errorf("history of replica %d at %s: %s", i, at.view.Addrs[i], clusterview.Describe(err)))
 }
 
 // next returns the first batch from n on that f+1 voters may attest.
@@ -145,7 +145,10 @@ func (at *attesters) charge(late quorum.Set, d time.Duration) {
 // ask returns a voter's attestation for a range that begins at batch n. It may be called concurrently.
 func (at *attesters) ask(ctx context.Context, i int, n uint64) (*archive.Attestation, error) {
 	data, err := insist(ctx, partTimeout, func(ctx context.Context) ([]byte, error) {
-		return attest(ctx, at.view.Conns[i], archive.Range{First: n, Last: at.last}, at.State)
+		out, err := pbftv1.NewClusterServiceClient(at.view.Conns[i]).AttestHistory(ctx,
+			&pbftv1.AttestHistoryRequest{First: n, Last: at.last, State: at.State[:]},
+			grpc.MaxCallRecvMsgSize(archive.MaxAttestation))
+		return out.GetAttestation(), err
 	})
 	if err != nil {
 		return nil, err
@@ -155,13 +158,6 @@ func (at *attesters) ask(ctx context.Context, i int, n uint64) (*archive.Attesta
 		err = errors.New("it sent an attestation that was not asked for")
 	}
 	return a, err
-}
-
-func attest(ctx context.Context, g grpc.ClientConnInterface, span archive.Range, state crypto.Digest) ([]byte, error) {
-	out, err := pbftv1.NewClusterServiceClient(g).AttestHistory(ctx,
-		&pbftv1.AttestHistoryRequest{First: span.First, Last: span.Last, State: state[:]},
-		grpc.MaxCallRecvMsgSize(archive.MaxAttestation))
-	return out.GetAttestation(), err
 }
 
 // insist makes a call with a timeout, and repeats it for a while if the replica is unavailable.

@@ -3,8 +3,8 @@
 //
 // A backup holds the application's state, the grants, and the record of which requests have been executed for each
 // client. It comes from a single replica, which need not be trusted, because the signatures of a quorum prove the
-// state. If that replica sends an invalid backup, the next one is asked. A backup can also hold the history, each batch
-// of which f+1 voters attest.
+// state. If that replica sends an invalid backup, the next one is asked. By default, a backup also holds the history,
+// each batch of which f+1 voters attest.
 //
 // This is a package of its own because verifying a state takes code that most users of package pbftclient do not need.
 package pbftbackup
@@ -34,7 +34,7 @@ type Options struct {
 	// new one. It is meant for a cluster that has too few replicas left to make progress. Verify ignores it.
 	Stable bool
 
-	// History says whether to include the history. Verify ignores it.
+	// History leaves the history out if it is WithoutHistory. Verify ignores it.
 	History HistoryMode
 
 	// Since makes the backup an increment, which has the whole state, but only the history that an earlier backup and its
@@ -117,7 +117,9 @@ func (i *Info) describe(r *backup.Reader, o Options) {
 // was answered before the call, and the cluster keeps serving requests meanwhile. The file gets its name only once it
 // is complete. If it exists already, the error matches [fs.ErrExist].
 //
-// cfg is the configuration from which c was created. If the client has a key, it needs [pbftclient.RightRead].
+// cfg is the configuration from which c was created. If the client has a key, it needs [pbftclient.RightBackup], and
+// [pbftclient.RightHistory] for the history. If the history cannot be copied, the file is still written, and the error
+// matches [ErrIncompleteHistory]. Batches that the replicas have trimmed cause that error only for the application log.
 func Save(ctx context.Context, c *pbftclient.Client, cfg *config.Config, name string, o Options) (*Info, error) {
 	if _, err := os.Lstat(name); err == nil {
 		return nil, fmt.Errorf("%s already exists: name another file (%w)", name, fs.ErrExist)
@@ -126,7 +128,8 @@ func Save(ctx context.Context, c *pbftclient.Client, cfg *config.Config, name st
 }
 
 // Write is like [Save], but writes the backup to w. It verifies the backup in a temporary file first, so w may be slow.
-// If there is no room for that file, it writes to w directly. After an error, the output may be incomplete.
+// If there is no room for that file, it writes to w directly. After an error other than [ErrIncompleteHistory],
+// the output may be incomplete.
 func Write(ctx context.Context, c *pbftclient.Client, cfg *config.Config, w io.Writer, o Options) (*Info, error) {
 	return take(ctx, c, cfg, o, func(ctx context.Context, j *job) error { return j.stream(ctx, w) })
 }
@@ -142,12 +145,15 @@ func take(
 		return nil, err
 	}
 	defer done()
-	j := &job{View: v, o: o, file: cfg}
+	j := &job{View: v, o: o, file: cfg, history: o.History != WithoutHistory}
 	if err := j.resolve(ctx); err != nil {
 		return nil, err
 	}
 	if err := write(ctx, j); err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err) // If ctx has ended, no replica is to blame.
+	}
+	if j.incomplete != nil {
+		return j.info, fmt.Errorf("%w: %w", ErrIncompleteHistory, j.incomplete)
 	}
 	return j.info, nil
 }

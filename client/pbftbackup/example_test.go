@@ -4,6 +4,7 @@ package pbftbackup_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 
@@ -28,7 +29,9 @@ func ExampleSave() {
 	}
 	defer c.Close()
 	info, err := pbftbackup.Save(context.Background(), c, cfg, "state.pbft", pbftbackup.Options{ConfigName: "pbft.yaml"})
-	if err != nil {
+	if errors.Is(err, pbftbackup.ErrIncompleteHistory) {
+		fmt.Println("somebody should look into this:", err)
+	} else if err != nil {
 		fmt.Println("no backup was written:", err)
 		return
 	}

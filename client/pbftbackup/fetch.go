@@ -30,6 +30,8 @@ type job struct {
 
 	problems []error // problems holds the errors of the replicas that were tried and failed.
 	info     *Info   // info describes the backup, once it is complete.
+
+	incomplete error // incomplete is the reason why that backup lacks some of the history, or nil.
 }
 
 // resolve finds the cluster's current members. It succeeds even if no quorum confirms them.
@@ -39,6 +41,27 @@ func (j *job) resolve(ctx context.Context) (err error) {
 	}
 	j.cfg, err = j.Config(j.file)
 	return err
+}
+
+// A historyError is a failure that came after the state had been written.
+type historyError struct{ error }
+
+func (e historyError) Unwrap() error { return e.error }
+
+// rescueState replaces the output with the state alone if err, a result of fetch, concerns only the history. Otherwise
+// it returns err.
+func (j *job) rescueState(ctx context.Context, out output, err error) error {
+	// An increment of another cluster's backup is the caller's mistake, and no failure to copy.
+	if !errors.As(err, &historyError{}) || errors.Is(err, errForeignBase) || ctx.Err() != nil {
+		return err
+	}
+	if failed := out.restart(); failed != nil {
+		return errors.Join(err, failed)
+	}
+
+	j.history = false
+	j.incomplete = fmt.Errorf("%w; remove the cause and take another backup, %s", err, orLeaveItOut)
+	return j.fetch(ctx, out)
 }
 
 // fetch writes a verified backup. If the output is at fault, the error is an outputError.
@@ -70,11 +93,8 @@ func (j *job) fetchOnce(ctx context.Context, out output) error {
 	if j.history {
 		j.state.Header.Format = backup.HistoryFormat
 		if err := j.appendHistory(ctx, j.state, out); err != nil {
-			return err
+			return historyError{err}
 		}
-	} else if j.wantsHistory() {
-		j.info.Warnings = append(j.info.Warnings, fmt.Sprintf("the backup has no history, because fewer than %d voters "+
-			"can supply it; \"pbft dump\" saves the requests", j.Voters().WeakQuorum()))
 	}
 	j.info.describe(j.state, j.o)
 	return nil
@@ -91,7 +111,6 @@ func (j *job) fetchFromMembers(ctx context.Context, out output) (err error) {
 		return err
 	}
 
-	j.history = j.wantsHistory() && j.canAttest(ctx)
 	j.problems = nil
 	j.oversized = 0
 	err = j.fetchFromSources(ctx, out, true)

@@ -9,14 +9,8 @@ import (
 	"reflect"
 	"slices"
 
-	"google.golang.org/grpc"
-
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/client/clusterview"
-	"github.com/pbft-go/pbft/internal/cluster/membership"
 	"github.com/pbft-go/pbft/internal/history/archive"
-	"github.com/pbft-go/pbft/internal/protocol/quorum"
 	"github.com/pbft-go/pbft/server/backup"
 )
 
@@ -25,7 +19,7 @@ type HistoryMode int
 
 // The values of [Options.History].
 const (
-	DefaultHistory HistoryMode = iota // DefaultHistory includes it for the log application, and in increments.
+	DefaultHistory HistoryMode = iota // DefaultHistory is the zero value, and includes it.
 	WithHistory
 	WithoutHistory
 )
@@ -80,36 +74,6 @@ func (i *Info) CheckBases(bases ...*Info) error {
 	return nil
 }
 
-func (j *job) wantsHistory() bool {
-	if j.o.History == DefaultHistory {
-		return j.o.Since != nil || j.cfg.StateMachine == "log"
-	}
-	return j.o.History == WithHistory
-}
-
-// canAttest reports false if the backup has to do without the history, which only a caller that expects replicas to be
-// down accepts.
-func (j *job) canAttest(ctx context.Context) bool {
-	if !j.o.Stable {
-		return true
-	}
-
-	var able quorum.Set
-	for a := range clusterview.Poll(ctx, j.View, func(ctx context.Context, g grpc.ClientConnInterface) ([]byte, error) {
-		return attest(ctx, g, archive.Range{First: 1, Last: 1}, crypto.Digest{})
-	}) {
-		if a.Err == nil {
-			able = able.With(a.Replica)
-		} else if errors.Is(a.Err, membership.ErrTooOld) {
-			j.info.Failures = append(j.info.Failures, historyFailure(j.View, a.Replica, a.Err))
-		}
-		if j.Voters().Vouch(able) {
-			return true
-		}
-	}
-	return false
-}
-
 // base returns the backup that the new one continues, or nil.
 func (j *job) base(h *backup.Header) (*backup.History, error) {
 	if j.o.Since == nil {
@@ -146,28 +110,31 @@ func (j *job) appendHistory(ctx context.Context, r *backup.Reader, to io.Writer)
 	if err != nil {
 		return err
 	}
-	out := bufio.NewWriterSize(to, partBytes)
+
+	written := &meter{w: to}
+	out := bufio.NewWriterSize(written, partBytes)
 	at := newAttesters(j.View, r.Header)
 	file := r.AppendHistory(out, base)
-	if err := at.copyHistory(ctx, file, base); err != nil {
+	err = at.copyHistory(ctx, file, base)
+	if err == nil {
+		err = errors.Join(file.Close(), out.Flush())
+	}
+	if written.failed != nil {
+		return outputError{written.failed}
+	}
+	if err != nil {
 		return err
 	}
-	if err := errors.Join(file.Close(), out.Flush()); err != nil {
-		return outputError{err}
-	}
-	j.info.Failures = append(j.info.Failures, at.problems...)
-	if at.failed == 0 || len(r.History.Warnings()) == 0 {
-		return nil
-	}
-	// The gaps may be due to the replicas that failed. Those that have a new key can attest only a newer state.
+
+	// Gaps may be due to the replicas that failed. Those that have a new key can attest only a newer state.
 	keys := j.Known.Anchor().Keys
-	if j.CanChange() && j.resolve(ctx) == nil && !reflect.DeepEqual(keys, j.Known.Anchor().Keys) {
+	suspect := at.failed != 0 && len(r.History.Warnings()) > 0
+	if suspect && j.CanChange() && j.resolve(ctx) == nil && !reflect.DeepEqual(keys, j.Known.Anchor().Keys) {
 		return errors.New("the members changed while the history was being copied")
 	}
-	if !j.o.Stable && at.Voters.Vouch(at.failed) {
-		return errors.Join(append(at.problems, errors.New("too many replicas failed while the history was being copied: "+
-			"remove the cause and try again, or leave the history out with --history=false"))...)
-	}
+
+	j.info.Failures = append(j.info.Failures, at.problems...)
+	j.incomplete = j.explainGaps(ctx, at, r.History)
 	return nil
 }
 
@@ -203,7 +170,7 @@ func (at *attesters) copyHistory(ctx context.Context, file *backup.HistoryWriter
 			}
 			if record := at.collect(ctx, &found, span.Last); record != nil {
 				if err := file.Add(record); err != nil {
-					return outputError{err}
+					return err
 				}
 			}
 		}

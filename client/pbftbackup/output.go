@@ -12,7 +12,9 @@ import (
 
 // save writes the backup to a new file, which gets its name only once it is complete.
 func (j *job) save(ctx context.Context, name string) error {
-	return files.Replace(name, func(f *os.File) error { return j.fetch(ctx, fileOutput{f}) })
+	return files.Replace(name, func(f *os.File) error {
+		return j.rescueState(ctx, fileOutput{f}, j.fetch(ctx, fileOutput{f}))
+	})
 }
 
 // stream writes the backup to a pipe. It buffers the backup in an unlinked temporary file for two reasons: a replica
@@ -32,10 +34,12 @@ func (j *job) stream(ctx context.Context, w io.Writer) error {
 		}()
 	}
 
-	if err := j.fetch(ctx, fileOutput{f}); errors.As(err, &outputError{}) {
+	err = j.fetch(ctx, fileOutput{f})
+	if errors.As(err, &outputError{}) {
 		_ = f.Truncate(0) // Free the space, which other programs may need.
 		return j.fetch(ctx, pipe)
-	} else if err != nil {
+	}
+	if err := j.rescueState(ctx, fileOutput{f}, err); err != nil {
 		return err
 	}
 

@@ -11,8 +11,12 @@ import (
 // Describe returns a one-line summary of what has been read.
 func (r *Reader) Describe() string {
 	h := r.Header
+	history := r.History.describe()
+	if h.Format < HistoryFormat {
+		history = "; it has no history, which receipts and feeds need"
+	}
 	return fmt.Sprintf("the state after batch %d, %s, in %d bytes; %d replicas signed it%s",
-		h.State.N, h.when(), r.size, len(h.Certificate.Votes), r.History.describe())
+		h.State.N, h.when(), r.size, len(h.Certificate.Votes), history)
 }
 
 // DescribeContents returns a phrase that gives the numbers of keys and clients read.

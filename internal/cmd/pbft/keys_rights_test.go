@@ -29,7 +29,7 @@ func TestEachNarrowRightAllowsOnlyItsOwnCommands(t *testing.T) {
 			r.wants(t, exitOK, "  "+held+" ", "grants")
 			for needed, args := range commands {
 				if needed == "backup" {
-					args = []string{"backup", filepath.Join(t.TempDir(), "backup")}
+					args = []string{"backup", "--history=false", filepath.Join(t.TempDir(), "backup")}
 				}
 				code, text := exitFailed, "the "+needed+" right is missing"
 				switch {

@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -26,28 +27,29 @@ The state comes from one replica, which is not trusted: it must carry the signat
 of a quorum, checked against the keys in the configuration. If it does not, another
 replica is asked.
 
-With --history, which is the default for the log application, the backup also holds
-the executed requests with their results and events, as far as f+1 replicas attest
-them. A warning lists any gaps. With --since, it is an increment: it has the whole
-state, but only the history that the earlier backups of its series lack.
+The backup also holds the history: the executed requests with their results and
+events, as far as f+1 replicas attest them. That needs the right history, besides the
+right backup. With --since, the backup is an increment: it has the whole state, but
+only the history that the earlier backups of its series lack.
+
+If the history cannot be copied, the state is still saved, but the exit code is 1.
+Old batches that the replicas have deleted cause only a warning, except in the log
+application.
 
 An existing file is never overwritten. FILE may also be a pipe, or - for standard
 output. The backup is then verified in a temporary file first, so the reader may
-take its time. Unless the exit code is 0, the output is incomplete.`,
+take its time. Unless the exit code is 0, the output may be incomplete.`,
 		Example: p.names.Example("backup state.pbft"),
 		Args:    cobra.MatchAll(cli.NoDetachedValue("history"), cli.Args(1, 1, "one file")),
 	}
 	stable := cmd.Flags().Bool("stable", false,
 		"use the last stable checkpoint, which may lack the newest requests; for a cluster with too few replicas left")
-	history := cmd.Flags().Bool("history", false,
-		"include the history, or leave it out with --history=false (default: only for the log application)")
-	since := cmd.Flags().String("since", "", "take an increment that continues the backup in `FILE`; implies --history")
+	history := cmd.Flags().Bool("history", true, "include the history; --history=false saves only the state")
+	since := cmd.Flags().String("since", "", "take an increment that continues the backup in `FILE`")
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		o := pbftbackup.Options{Stable: *stable, ConfigName: p.options.config}
-		if *history {
-			o.History = pbftbackup.WithHistory
-		} else if cmd.Flags().Changed("history") {
+		if !*history {
 			o.History = pbftbackup.WithoutHistory
 		}
 		return p.backup(ctx, c, args[0], *since, o, *asJSON)
@@ -72,19 +74,25 @@ func (p *program) backup(ctx context.Context, c *cluster, name, since string, o 
 		}
 	}
 	info, streamed, err := p.writeBackup(ctx, c, name, o)
-	if err != nil {
+	if err != nil && !errors.Is(err, pbftbackup.ErrIncompleteHistory) {
 		return err
 	}
 	p.warnUnconfirmed(c)
 	for _, err := range info.Failures { // The operator needs to know about a replica that lies.
 		p.names.Notef(p.stderr, "%v", err)
 	}
+
 	defer p.warnOfBackup(info.Warnings)
 	if streamed && !asJSON {
 		fmt.Fprintln(p.stderr, info.Summary)
-		return nil
+		return err
 	}
-	return p.report(asJSON, backupAsJSON(name, info), fmt.Appendf(nil, "%s: %s\n", name, info.Summary))
+
+	out := backupAsJSON(name, info)
+	if err != nil {
+		out.HistoryError = err.Error()
+	}
+	return cmp.Or(p.report(asJSON, out, fmt.Appendf(nil, "%s: %s\n", name, info.Summary)), err)
 }
 
 func (p *program) warnOfBackup(warnings []string) {
@@ -110,7 +118,8 @@ type backupJSON struct {
 	Settings  map[string]string `json:"settings"`
 	Warnings  []string          `json:"warnings"`
 
-	History *pbftbackup.History `json:"history,omitempty"`
+	History      *pbftbackup.History `json:"history,omitempty"`
+	HistoryError string              `json:"history_error,omitempty"`
 }
 
 func backupAsJSON(name string, i *pbftbackup.Info) backupJSON {

@@ -148,9 +148,7 @@ func TestABackupHoldsExactlyWhatEnoughVotersAttest(t *testing.T) {
 			{"scattered parts", [4]archivist{noResults, noResults, noEvents, noEvents}, ""},
 			{"half upgraded", [4]archivist{old, old, good, good}, ""},
 			{"a trickle that is needed", [4]archivist{drips, empty, empty, good}, "kept the backup waiting"},
-			{"a liar in a gap", [4]archivist{plants, holed, holed, good}, "lacks 2 batches (3"},
 			{"one copy of a part", [4]archivist{good, noResults, noResults, noResults}, "results or events of 16 batches"},
-			{"trimming", [4]archivist{trims, trims, trims, trims}, "lacks 5 batches (1"},
 		} {
 			began := time.Now()
 			file, _, out := r.saved(t, r.withArchivists(t, test.fakes))
@@ -162,10 +160,19 @@ func TestABackupHoldsExactlyWhatEnoughVotersAttest(t *testing.T) {
 				t.Errorf("%s: an increment has not filled the gaps: %s", test.name, out)
 			}
 		}
-		r.wants(t, exitFailed, "too many replicas failed", "backup", full+"x",
-			r.withArchivists(t, [4]archivist{down, down, down, good}))
-		r.wants(t, exitFailed, "must be upgraded to release 0.11", "backup", full+"x",
-			r.withArchivists(t, [4]archivist{old, old, old, good}))
+		for want, fakes := range map[string][4]archivist{ //maporder: each by itself
+			"of the running replicas hold batches 3": {plants, holed, holed, good},
+			"the replicas no longer have batches 1":  {trims, trims, trims, trims},
+			"too many replicas failed":               {down, down, down, good},
+			"must be upgraded to release 0.11":       {old, old, old, good},
+			"contradicts the certified history tree": {plants, plants, plants, plants},
+		} {
+			read.Store(false)
+			file := r.savedInPart(t, want, r.withArchivists(t, fakes))
+			if _, _, out := r.saved(t, "--since", file); strings.Contains(out, "lacks") {
+				t.Errorf("%s: an increment has not filled the gaps: %s", want, out)
+			}
+		}
 		r.wants(t, exitFailed, "batch 16 differs", "backup", full+"x", "--since", full,
 			r.withArchivists(t, [4]archivist{plants, plants, plants, plants}))
 	})
