@@ -203,7 +203,7 @@ export class Client {
    */
   async add(key: string | Uint8Array, amount: number | bigint | string, options: AddOptions = {}): Promise<bigint> {
     checkSurplus("add", arguments, 3);
-    const submit = this.#storeWriter(checkOptions("add", options, ...NAMING, "min", "ttlSeconds"));
+    const submit = this.#storeWriter(checkOptions("add", options, ...NAMING, "min", "ttlSeconds", "fromFloor"));
     return addTo(submit, key, amount, options);
   }
 
@@ -277,18 +277,19 @@ export class Client {
     });
   }
 
-  /** Returns a position in both feeds that follows all that this client has seen, and precedes all future items. */
+  /**
+   * Returns a position in both feeds that follows all that this client has seen, and precedes all future items. Like
+   * the `resume` of an item, it names its history, as in "12.0@...".
+   */
   position(options: CallOptions = {}): Promise<string> {
-    return this.#call(options, async (signal) => {
-      await this.#cluster.confirm(signal);
-      return `${this.#cluster.executed + 1}.0`;
-    });
+    return this.#call(options, (signal) => new Pager(this.#cluster, (work) => work(signal)).now());
   }
 
   /**
    * Yields each event whose topic begins with `topic` exactly once and in order, and waits for more at the end.
    *
-   * @throws OtherHistoryError if a restore or a seal has dropped batches that came before `from`, or that were yielded.
+   * @throws OtherHistoryError if a restore or a seal has dropped batches that came before `from`, or that were yielded,
+   * or if `from` is a plain position that it may have used again.
    */
   events(options: FollowOptions & { topic?: string } = {}): AsyncGenerator<FeedEvent | Gap, void> {
     const { from, topic } = options;

@@ -62,6 +62,8 @@ export interface AddOptions extends CallOptions {
   min?: number | bigint | string | undefined;
   /** The time after which the key expires if this call creates it, in seconds. An existing key keeps its expiry. */
   ttlSeconds?: number | undefined;
+  /** First raises a lower value to the floor that the last restore has set, so that no sum repeats. */
+  fromFloor?: boolean | undefined;
 }
 
 export interface PageOptions extends Pick<CallOptions, "timeout" | "signal"> {

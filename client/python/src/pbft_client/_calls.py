@@ -115,8 +115,7 @@ class Calls:
             return await fullest_receipt(self.cluster, deadline, attempt)
 
     async def position(self, deadline: float) -> str:
-        await self.cluster.confirm(deadline)
-        return f"{self.cluster.executed + 1}.0"
+        return await Pager(lambda: self.cluster, math.inf, deadline).now()
 
     async def get(self, key: str | bytes, deadline: float) -> bytes | None:
         key = encode_key(key)
@@ -167,9 +166,16 @@ class Calls:
         return await self._succeeds(op, once, deadline)
 
     async def add(
-        self, key: str | bytes, amount: int, least: int | None, ttl: float | None, once: str | None, deadline: float
+        self,
+        key: str | bytes,
+        amount: int,
+        least: int | None,
+        ttl: float | None,
+        from_floor: bool,
+        once: str | None,
+        deadline: float,
     ) -> int:
-        return add_result(await self._write(add_command(key, amount, least, ttl), once, deadline))
+        return add_result(await self._write(add_command(key, amount, least, ttl, from_floor), once, deadline))
 
     async def atomic(
         self,

@@ -260,17 +260,20 @@ class Client(_Base):
         *,
         min: int | None = None,
         ttl_seconds: float | None = None,
+        from_floor: bool = False,
         idempotency_key: str | None = None,
         timeout: float | None = None,
     ) -> int:
         """Add to the decimal integer under a key of the kv application, and return the sum. An absent key counts as 0.
 
-        If this creates the key, it expires after `ttl_seconds`. An existing key keeps its expiry.
+        If this creates the key, it expires after `ttl_seconds`. An existing key keeps its expiry. With
+        `from_floor`, a lower value is first raised to the floor that the last restore has set, so that no sum repeats.
 
         Raises:
             ConditionError: The sum would be lower than `min`.
         """
-        return block(self._calls.add(key, amount, min, ttl_seconds, idempotency_key, self._deadline(timeout)))
+        deadline = self._deadline(timeout)
+        return block(self._calls.add(key, amount, min, ttl_seconds, from_floor, idempotency_key, deadline))
 
     def atomic(
         self,
@@ -347,7 +350,10 @@ class Client(_Base):
         return block(self._calls.receipt(client_id, number, self._deadline(timeout)))
 
     def position(self, *, timeout: float | None = None) -> str:
-        """Return a position in both feeds that follows all that this client has seen, and precedes all future items."""
+        """Return a position in both feeds that follows all that this client has seen, and precedes all future items.
+
+        Like the `resume` of an item, it names its history, as in "12.0@...".
+        """
         return block(self._calls.position(self._deadline(timeout)))
 
     def events(self, start: str = "1.0", *, topic: str = "", timeout: float = math.inf) -> Iterator[Event | Gap]:
@@ -357,7 +363,8 @@ class Client(_Base):
         when the iteration begins. The timeout limits how long the cluster may be unreachable.
 
         Raises:
-            OtherHistoryError: A restore or a seal has dropped batches that came before `start`, or that were yielded.
+            OtherHistoryError: A restore or a seal has dropped batches that came before `start`, or that were yielded,
+                or `start` is a plain position that it may have used again.
         """
         yield from _iterate(self._events(start, topic, timeout))
 
@@ -469,11 +476,13 @@ class AsyncClient(_Base):
         *,
         min: int | None = None,
         ttl_seconds: float | None = None,
+        from_floor: bool = False,
         idempotency_key: str | None = None,
         timeout: float | None = None,
     ) -> int:
         """See `Client.add`."""
-        return await schedule(self._calls.add(key, amount, min, ttl_seconds, idempotency_key, self._deadline(timeout)))
+        deadline = self._deadline(timeout)
+        return await schedule(self._calls.add(key, amount, min, ttl_seconds, from_floor, idempotency_key, deadline))
 
     async def atomic(
         self,
